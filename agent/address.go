@@ -49,7 +49,8 @@ func resolve(cfg *config.Config) (endpoints, error) {
 			announce, port = h, p
 		}
 		if ip := net.ParseIP(strings.Trim(announce, "[]")); ip != nil && ip.IsUnspecified() {
-			return e, model.Errorf(model.CodeInvalid, "advertise.%s: %s is no address at which others can reach this agent: set it to an address of this machine", x.name, announce)
+			return e, model.Errorf(model.CodeInvalid,
+				"advertise.%s: %s is no address at which others can reach this agent: set it to an address of this machine", x.name, announce)
 		}
 		x.into.advertise = net.JoinHostPort(strings.Trim(announce, "[]"), port)
 	}

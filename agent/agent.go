@@ -81,7 +81,8 @@ type Agent struct {
 // New opens the resources that can fail: the data directory, the ports and the Raft log. The caller must then call
 // Run.
 func New(cfg *config.Config, logs *Logs) (*Agent, error) {
-	a := &Agent{cfg: cfg, logs: logs, log: logs.Logger(), leave: make(chan struct{}), restarts: make(chan struct{}, 1), started: time.Now(), localAtStart: localAddresses()}
+	a := &Agent{cfg: cfg, logs: logs, log: logs.Logger(), leave: make(chan struct{}), restarts: make(chan struct{}, 1),
+		started: time.Now(), localAtStart: localAddresses()}
 	if err := a.open(); err != nil {
 		return nil, errors.Join(err, a.release())
 	}

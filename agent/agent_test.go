@@ -110,7 +110,8 @@ func TestMonitor(t *testing.T) {
 
 func TestWhereAgentsGossip(t *testing.T) {
 	for addr, want := range map[string]string{
-		"10.0.0.1": "10.0.0.1:4648", "10.0.0.1:4647": "10.0.0.1:4648", "10.0.0.1:4649": "10.0.0.1:4649", "[::1]:4647": "[::1]:4648", "::1": "[::1]:4648", "node": "node:4648",
+		"10.0.0.1": "10.0.0.1:4648", "10.0.0.1:4647": "10.0.0.1:4648", "10.0.0.1:4649": "10.0.0.1:4649",
+		"[::1]:4647": "[::1]:4648", "::1": "[::1]:4648", "node": "node:4648",
 	} {
 		if got := gossipAddr(addr); got != want {
 			t.Errorf("%s: %s, not %s", addr, got, want)

@@ -16,7 +16,8 @@ func TestAlertsAreGuarded(t *testing.T) {
 	t.Parallel()
 	g := startGuarded(t, withACL)
 	g.want(200, rootSecret, "PUT /v1/namespace/team", `{"Name":"team"}`)
-	alerts := []*alert.Alert{{ID: "of-team", Namespace: "team"}, {ID: "of-default", Namespace: "default"}, {ID: "of-node", NodeID: "n"}, {ID: "of-server", ServerID: "s"}}
+	alerts := []*alert.Alert{{ID: "of-team", Namespace: "team"}, {ID: "of-default", Namespace: "default"},
+		{ID: "of-node", NodeID: "n"}, {ID: "of-server", ServerID: "s"}}
 	for _, a := range alerts {
 		a.Key = a.ID
 	}

@@ -13,7 +13,8 @@ func TestAutoscalingOverHTTP(t *testing.T) {
 		return `{"Job":{"ID":"web","TaskGroups":[{"Name":"g","Scaling":{"Min":1,"Max":5,` + scaling + `},
 			"Tasks":[{"Name":"t","Driver":"exec","Config":{"command":"/bin/true"}}]}]}}`
 	}
-	if text := g.want(500, rootSecret, "PUT /v1/jobs", job(`"Metrics":[{"Name":"queue","Query":"q","Value":1}]`)); !strings.Contains(text, "no Prometheus to ask") {
+	if text := g.want(500, rootSecret, "PUT /v1/jobs", job(`"Metrics":[{"Name":"queue","Query":"q","Value":1}]`)); !strings.Contains(text,
+		"no Prometheus to ask") {
 		t.Errorf("a query without Prometheus: %s", text)
 	}
 	g.want(200, rootSecret, "PUT /v1/jobs", job(`"Schedules":[{"From":"00:00","To":"24:00","Min":3}]`))

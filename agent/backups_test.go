@@ -49,7 +49,8 @@ func TestBackupsAreGuarded(t *testing.T) {
 	}}))))
 	team := g.token("team", `namespace "team" { policy = "write" }`+"\n"+`operator { policy = "read" }`).SecretID
 	for _, path := range []string{"/v1/backup/volumes?namespace=*", "/v1/backup"} {
-		if list := g.want(200, team, "GET "+path, ""); !strings.Contains(list, "of-team") || strings.Contains(list, "of-default") || strings.Contains(list, "of-earlier") {
+		if list := g.want(200, team, "GET "+path, ""); !strings.Contains(list, "of-team") ||
+			strings.Contains(list, "of-default") || strings.Contains(list, "of-earlier") {
 			t.Errorf("%s shows the team %s", path, list)
 		}
 	}

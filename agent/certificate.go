@@ -80,7 +80,8 @@ func (a *Agent) loadCertificate() error {
 	case len(a.ring.Keys()) == 0:
 		return model.Errorf(model.CodeInvalid, "the agent has a certificate of its cluster, but no encrypt key: set encrypt as on the other agents")
 	case is.ID != a.id || is.Region != a.cfg.Region:
-		return model.Errorf(model.CodeInvalid, "%s is the certificate of agent %s in region %q, and this is agent %s in region %q: run steppe join on this machine",
+		return model.Errorf(model.CodeInvalid,
+			"%s is the certificate of agent %s in region %q, and this is agent %s in region %q: run steppe join on this machine",
 			a.cert.dir.Path(trust.AgentFile), is.ID, is.Region, a.id, a.cfg.Region)
 	case ca == nil && a.cfg.Server.Enabled:
 		cause := "it does not hold the authority's key, as no client does"
@@ -88,7 +89,8 @@ func (a *Agent) loadCertificate() error {
 			cause = "the authority's key " + a.cert.dir.Path(filepath.Join(trust.KeysDir, trust.AuthorityKey)) + " is missing"
 		}
 		return model.Errorf(model.CodeDenied, "this agent cannot be a server: %s. "+
-			"To make it one, run steppe join with a token of steppe join-token create -role server. If you wrote its configuration yourself, add -agent %s", cause, a.id)
+			"To make it one, run steppe join with a token of steppe join-token create -role server. If you wrote its configuration yourself, add -agent %s",
+			cause, a.id)
 	case ca != nil:
 		chain, err := ca.Issue(a.identity(), own.Leaf.Leaf.PublicKey, a.hosts(), time.Now())
 		if err != nil {
@@ -176,7 +178,8 @@ func (a *Agent) barred(cert *x509.Certificate) error {
 		return model.Errorf(model.CodeDenied, "the certificate is of a client of region %q, and this is region %q", who.Region, a.cfg.Region)
 	}
 	if row := a.srv.store.Snapshot().Joined(who.ID); row != nil && !row.Holds(authority.KeyOf(cert)) {
-		return model.Errorf(model.CodeDenied, "the certificate of agent %s was revoked, or its node purged: to readmit it, run steppe join with a token of steppe join-token create -agent %[1]s", who.ID)
+		return model.Errorf(model.CodeDenied, "the certificate of agent %s was revoked, or its node purged: "+
+			"to readmit it, run steppe join with a token of steppe join-token create -agent %[1]s", who.ID)
 	}
 	return nil
 }

@@ -234,7 +234,8 @@ func setResources(conf *client.Config, cfg *config.Config) {
 	r := cl.Reserved
 	conf.Reserved = client.Reserved{MHz: r.CPU, Cores: r.Cores, MemoryMB: r.Memory, DiskMB: r.Disk, Ports: r.ReservedPorts}
 	for _, n := range cl.HostNetworks {
-		conf.HostNetworks = append(conf.HostNetworks, &model.HostNetworkInfo{Name: n.Name, CIDR: n.CIDR, Interface: n.Interface, ReservedPorts: n.ReservedPorts})
+		conf.HostNetworks = append(conf.HostNetworks,
+			&model.HostNetworkInfo{Name: n.Name, CIDR: n.CIDR, Interface: n.Interface, ReservedPorts: n.ReservedPorts})
 	}
 	conf.HostVolumes = map[string]*model.HostVolumeInfo{}
 	for _, v := range cl.HostVolumes {

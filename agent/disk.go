@@ -33,6 +33,7 @@ func diskFigures(h *consensus.Host) []prometheus.Collector {
 			return 0
 		}),
 		gauge("steppe_disk_free_bytes", "Bytes free for the server's data directory.", func(st diskspace.Status) int64 { return st.FreeBytes }),
-		gauge("steppe_disk_reserve_bytes", "Bytes of the reserve that is given up when the disk is full.", func(st diskspace.Status) int64 { return st.HeldBytes }),
+		gauge("steppe_disk_reserve_bytes", "Bytes of the reserve that is given up when the disk is full.",
+			func(st diskspace.Status) int64 { return st.HeldBytes }),
 	}
 }

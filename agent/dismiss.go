@@ -201,7 +201,8 @@ func (s *Stopped) leaveGossip(ctx context.Context) error {
 	if a.name == "" {
 		a.name, _ = os.Hostname() // only shown to people
 	}
-	pool, err := gossip.New(gossip.Config{ID: a.id, Bind: a.ends.serf.bind, Advertise: a.ends.serf.advertise, Meta: a.meta(), Keys: a.ring.Keys(), Logger: a.log})
+	pool, err := gossip.New(gossip.Config{ID: a.id, Bind: a.ends.serf.bind, Advertise: a.ends.serf.advertise,
+		Meta: a.meta(), Keys: a.ring.Keys(), Logger: a.log})
 	if err != nil {
 		return err
 	}

@@ -93,7 +93,8 @@ func (a *Agent) ownHealth(otherwise string) api.Finding {
 	health := (*httpAgent)(a).Health()
 	for _, role := range []string{"server", "client"} {
 		if h, has := health[role]; has && !h.OK {
-			return doctor.Found("agent", api.FindingFailed, "%s does not work as a %s: %s; agents need each other's gossip port and the servers' rpc port", a.name, role, h.Message)
+			return doctor.Found("agent", api.FindingFailed, "%s does not work as a %s: %s; agents need each other's gossip port and the servers' rpc port",
+				a.name, role, h.Message)
 		}
 	}
 	return doctor.Found("agent", api.FindingOK, "%s %s", a.name, otherwise)
@@ -358,6 +359,7 @@ func (c clockReading) faults(name, self string, err error) []msg.ProbeFault {
 	}
 	return []msg.ProbeFault{{
 		Check: checkClocks, Minor: off <= clockFailure,
-		Message: fmt.Sprintf("the clock of %s is %s %s that of %s: run timedatectl set-ntp true on both, or install chrony", name, off.Round(100*time.Millisecond), side, self),
+		Message: fmt.Sprintf("the clock of %s is %s %s that of %s: run timedatectl set-ntp true on both, or install chrony",
+			name, off.Round(100*time.Millisecond), side, self),
 	}}
 }

@@ -30,7 +30,8 @@ func TestTryPorts(t *testing.T) {
 	faults := (&Agent{name: "a"}).tryPorts(t.Context(), gossip.Member{Meta: gossip.Meta{Name: "b"}}, taskPorts([]msg.ProbePort{
 		{Addr: open.Addr().String(), Range: "1-2"}, {Addr: closed.Addr().String(), Range: "3-4", Published: true},
 	}))
-	if len(faults) != 1 || faults[0].Minor || !strings.Contains(faults[0].Message, "a does not reach b") || !strings.Contains(faults[0].Message, "open 3-4/tcp and 3-4/udp") {
+	if len(faults) != 1 || faults[0].Minor || !strings.Contains(faults[0].Message, "a does not reach b") ||
+		!strings.Contains(faults[0].Message, "open 3-4/tcp and 3-4/udp") {
 		t.Errorf("%+v", faults)
 	}
 	if got := agentPorts(gossip.Member{Addr: "127.0.0.1:4648"})[1].remedy("a", "b"); !strings.Contains(got, "one of the firewalls of b, a") {

@@ -82,7 +82,8 @@ func (a *Agent) admit(ctx context.Context, r trust.Request, shown *x509.Certific
 	case t.Pin != authority.Pin(a.cert.ca.Load().Cert):
 		return who, model.Errorf(model.CodeDenied, "the join token is of another cluster")
 	case t.Region != a.cfg.Region:
-		return who, model.Errorf(model.CodeDenied, "the join token is of region %q, and this server of region %q: name a server of the token's region", t.Region, a.cfg.Region)
+		return who, model.Errorf(model.CodeDenied, "the join token is of region %q, and this server of region %q: name a server of the token's region",
+			t.Region, a.cfg.Region)
 	case id.String() != r.ID:
 		return who, model.Errorf(model.CodeInvalid, "the agent's id is not a UUID")
 	}

@@ -88,7 +88,8 @@ func (a *Agent) noteRecovery(retired []string, successor string) {
 func (a *Agent) restartWith(name, text string) {
 	if a.dir.Write(name, text) != nil {
 		if err := os.WriteFile(filepath.Join(a.dir.Path(), name), nil, 0o600); err != nil {
-			a.log.Error("the cluster has removed this agent, and that cannot be recorded in the data directory: stop the agent, and run steppe join", "error", err)
+			a.log.Error("the cluster has removed this agent, and that cannot be recorded in the data directory: stop the agent, and run steppe join",
+				"error", err)
 			return
 		}
 	}

@@ -32,7 +32,8 @@ func (a *Agent) newGuard() error {
 	}
 	a.guarded.Keep = func() {
 		if err := a.dir.Write(guardedFile, "true"); err != nil {
-			a.log.Error("cannot record that access control is on: set acl.enabled, or this agent will be unprotected for a moment after its next start", "error", err)
+			a.log.Error("cannot record that access control is on: set acl.enabled, or this agent will be unprotected for a moment after its next start",
+				"error", err)
 		}
 	}
 	l, c := a.cfg.Limits, a.cfg.AuditLog

@@ -69,7 +69,8 @@ func startGuarded(t testing.TB, more string) *guarded {
 
 func runGuarded(t testing.TB, cfg *config.Config) *guarded {
 	log := must(os.Create(cfg.DataDir + ".log"))
-	g := &guarded{Agent: must(New(cfg, must(NewLogs(cfg, log)))), t: t, web: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}, Timeout: time.Minute}}
+	g := &guarded{Agent: must(New(cfg, must(NewLogs(cfg, log)))), t: t,
+		web: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}, Timeout: time.Minute}}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
 	go func() { done <- g.Run(ctx) }()
@@ -145,7 +146,8 @@ func (g *guarded) place(namespace, id string) *model.Allocation {
 func (g *guarded) identity(a *model.Allocation) string {
 	g.signingKey()
 	name := a.Job.TaskGroups[0].Tasks[0].ExposedIdentities()[0].Name
-	return must(msg.IdentitySign.Call(g.t.Context(), g.servers(), &msg.IdentityRequest{NodeID: ownNode, SecretID: nodeSecret, AllocID: a.ID, Task: "t", Name: name})).Token
+	return must(msg.IdentitySign.Call(g.t.Context(), g.servers(),
+		&msg.IdentityRequest{NodeID: ownNode, SecretID: nodeSecret, AllocID: a.ID, Task: "t", Name: name})).Token
 }
 
 // startWithNode also returns a connection with the certificate of the client ownNode.

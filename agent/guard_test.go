@@ -37,7 +37,8 @@ func TestNamespacesAreApart(t *testing.T) {
 		"PUT /v1/jobs/statuses": `{"Jobs":[{"Namespace":"hidden","ID":"x-hidden"}]}`,
 	} {
 		all, own := g.want(200, rootSecret, request+"?namespace=*", body), g.want(200, secret, request+"?namespace=*", body)
-		if !strings.Contains(all, "hidden") || strings.Contains(own, "hidden") || strings.Contains(own, other.ID) || strings.Contains(all, "team") != strings.Contains(own, "team") {
+		if !strings.Contains(all, "hidden") || strings.Contains(own, "hidden") || strings.Contains(own, other.ID) ||
+			strings.Contains(all, "team") != strings.Contains(own, "team") {
 			t.Errorf("%s: all %.200s, own %.200s", request, all, own)
 		}
 	}
@@ -75,10 +76,12 @@ func TestRemediesNameNoHiddenJob(t *testing.T) {
 	g := startGuarded(t, withACL)
 	g.place("hidden", "x-hidden")
 	secret := g.token("team", `namespace "default" { policy = "write" }`).SecretID
-	job := "{" + strings.NewReplacer(`"Driver"`, `"Resources":{"MemoryMB":7900},"Driver"`, `"ID"`, `"Priority":70,"ID"`).Replace(jobJSON("default", "big", "")) + "}"
+	job := "{" +
+		strings.NewReplacer(`"Driver"`, `"Resources":{"MemoryMB":7900},"Driver"`, `"ID"`, `"Priority":70,"ID"`).Replace(jobJSON("default", "big", "")) + "}"
 	g.want(200, secret, "PUT /v1/jobs", job)
 	for request, body := range map[string]string{"PUT /v1/job/big/plan": job, "GET /v1/explain/job/big": ""} {
-		if all, own := g.want(200, rootSecret, request, body), g.want(200, secret, request, body); !strings.Contains(all, "hidden") || strings.Contains(own, "hidden") {
+		if all, own :=
+			g.want(200, rootSecret, request, body), g.want(200, secret, request, body); !strings.Contains(all, "hidden") || strings.Contains(own, "hidden") {
 			t.Errorf("%s: all %s, own %s", request, all, own)
 		}
 	}

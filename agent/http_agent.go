@@ -129,7 +129,8 @@ func (f *httpAgent) Join(ctx context.Context, addrs []string, wan bool) (int, er
 	at := gossipAddr
 	if wan {
 		if pool = f.wan; pool == nil {
-			return 0, model.Errorf(model.CodeInvalid, "this agent takes no part in the federation of regions: it is not a server, or its ports.wan is -1; ask another agent")
+			return 0, model.Errorf(model.CodeInvalid,
+				"this agent takes no part in the federation of regions: it is not a server, or its ports.wan is -1; ask another agent")
 		}
 		at = wanAddr
 	}

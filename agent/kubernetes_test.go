@@ -61,7 +61,8 @@ func TestObjectsBecomeJobs(t *testing.T) {
 func TestObjectsComeInAnyOrder(t *testing.T) {
 	f := startFront(t)
 	f.do(201, "POST "+inDefault+"services", webService)
-	waiting := f.do(201, "POST "+deploymentsPath, deployment("web", `,"volumeMounts":[{"name":"v","mountPath":"/etc/web"}]`, `,"volumes":[{"name":"v","configMap":{"name":"conf"}}]`))
+	waiting := f.do(201, "POST "+deploymentsPath,
+		deployment("web", `,"volumeMounts":[{"name":"v","mountPath":"/etc/web"}]`, `,"volumes":[{"name":"v","configMap":{"name":"conf"}}]`))
 	f.mentions(waiting.warnings, `waits for the ConfigMap \"conf\"`)
 	f.mentions(waiting.at("status.conditions.*.message"), `ConfigMap "conf"`)
 	if f.job("web") != nil {
@@ -112,7 +113,8 @@ func TestReplicasOfAnAutoscaledDeployment(t *testing.T) {
 	f := startFront(t)
 	f.do(201, "POST "+deploymentsPath, deployment("web", "", ""))
 	f.do(201, "POST /apis/autoscaling/v1/namespaces/default/horizontalpodautoscalers", kubeObject("autoscaling/v1", "HorizontalPodAutoscaler", `"name":"web"`,
-		`,"spec":{"scaleTargetRef":{"apiVersion":"apps/v1","kind":"Deployment","name":"web"},"minReplicas":1,"maxReplicas":6,"targetCPUUtilizationPercentage":50}`))
+		`,"spec":{"scaleTargetRef":{"apiVersion":"apps/v1","kind":"Deployment","name":"web"},`+
+			`"minReplicas":1,"maxReplicas":6,"targetCPUUtilizationPercentage":50}`))
 	f.expect(f.do(200, "MERGE "+deploymentsPath+"/web", `{"spec":{"replicas":5}}`), "spec.replicas", "5")
 	f.mentions(f.do(200, "MERGE "+deploymentsPath+"/web", `{"spec":{"replicas":9}}`).warnings, "make it 6")
 	f.mentions(f.do(422, "MERGE "+deploymentsPath+"/web/scale", `{"spec":{"replicas":0}}`).at("message"), "HorizontalPodAutoscaler")
@@ -154,8 +156,10 @@ func TestBadObjectsGetKubernetesCodes(t *testing.T) {
 		status               int
 		request, body, words string
 	}{
-		{400, "POST " + deploymentsPath + "?fieldValidation=Strict", deployment("web", `,"imag":"x"`, ""), `unknown field "spec.template.spec.containers[0].imag"`},
-		{422, "POST " + deploymentsPath, deployment("web", `,"lifecycle":{"postStart":{"exec":{"command":["x"]}}}`, ""), "spec.template.spec.containers[0].lifecycle.postStart: no hook runs"},
+		{400, "POST " + deploymentsPath + "?fieldValidation=Strict", deployment("web", `,"imag":"x"`, ""),
+			`unknown field "spec.template.spec.containers[0].imag"`},
+		{422, "POST " + deploymentsPath, deployment("web", `,"lifecycle":{"postStart":{"exec":{"command":["x"]}}}`, ""),
+			"spec.template.spec.containers[0].lifecycle.postStart: no hook runs"},
 		{422, "POST " + deploymentsPath, deployment("Web_1", "", ""), "metadata.name"},
 		{409, "PUT " + inDefault + "configmaps/c", first.text(), "the object has been modified"},
 		{422, "POST " + inDefault + "configmaps", large(1<<20 + 1), "1048576"},
@@ -172,15 +176,18 @@ func TestBadObjectsGetKubernetesCodes(t *testing.T) {
 		f.expect(got, "kind", "Status")
 		f.mentions(got.at("message"), c.words)
 	}
-	f.mentions(f.do(201, "POST "+deploymentsPath, deployment("web", `,"imag":"x"`, `,"tolerations":[{"operator":"Exists"}]`)).warnings, "unknown field", "spec.template.spec.tolerations: nodes have no taints")
-	f.mentions(f.do(201, "POST /apis/rbac.authorization.k8s.io/v1/namespaces/default/roles", kubeObject("rbac.authorization.k8s.io/v1", "Role", `"name":"r"`, "")).warnings, "without effect")
+	f.mentions(f.do(201, "POST "+deploymentsPath, deployment("web", `,"imag":"x"`, `,"tolerations":[{"operator":"Exists"}]`)).warnings,
+		"unknown field", "spec.template.spec.tolerations: nodes have no taints")
+	f.mentions(f.do(201, "POST /apis/rbac.authorization.k8s.io/v1/namespaces/default/roles",
+		kubeObject("rbac.authorization.k8s.io/v1", "Role", `"name":"r"`, "")).warnings, "without effect")
 }
 
 func TestObjectsAreGuarded(t *testing.T) {
 	f := startFront(t)
 	const inShop, value = "/api/v1/namespaces/shop/", "hunter2-hunter2"
 	secret := func(name string) string {
-		return kubeObject("v1", "Secret", fmt.Sprintf(`"name":%q,"annotations":{"kubectl.kubernetes.io/last-applied-configuration":%q}`, name, value), `,"stringData":{"k":"`+value+`"}`)
+		return kubeObject("v1", "Secret", fmt.Sprintf(`"name":%q,"annotations":{"kubectl.kubernetes.io/last-applied-configuration":%q}`,
+			name, value), `,"stringData":{"k":"`+value+`"}`)
 	}
 	f.do(201, "POST /api/v1/namespaces", kubeObject("v1", "Namespace", `"name":"shop"`, ""))
 	f.do(201, "POST "+deploymentsPath, deployment("foreign", "", ""))
@@ -198,16 +205,20 @@ func TestObjectsAreGuarded(t *testing.T) {
 	allDeployments, allSecrets := tenant.watch("/apis/apps/v1/deployments?watch=1"), tenant.watch("/api/v1/secrets?watch=1")
 	f.expect(allSecrets(), "object.metadata.name", "open")
 	for _, request := range []string{
-		"GET " + deploymentsPath, "GET " + deploymentsPath + "/foreign", "GET " + deploymentsPath + "?watch=1", "DELETE " + deploymentsPath + "/foreign", "DELETE " + deploymentsPath,
-		"MERGE " + deploymentsPath + "/foreign", "MERGE " + deploymentsPath + "/foreign/scale", "GET " + inDefault + "pods", "GET " + inDefault + "pods/x/log", "GET " + inDefault + "pods/x/exec",
-		"GET " + inDefault + "secrets", "GET " + inDefault + "secrets/open", "GET " + inShop + "secrets/closed", "MERGE " + inShop + "secrets/closed", "DELETE " + inShop + "secrets/closed",
+		"GET " + deploymentsPath, "GET " + deploymentsPath + "/foreign", "GET " + deploymentsPath + "?watch=1",
+		"DELETE " + deploymentsPath + "/foreign", "DELETE " + deploymentsPath,
+		"MERGE " + deploymentsPath + "/foreign", "MERGE " + deploymentsPath + "/foreign/scale", "GET " + inDefault + "pods",
+		"GET " + inDefault + "pods/x/log", "GET " + inDefault + "pods/x/exec",
+		"GET " + inDefault + "secrets", "GET " + inDefault + "secrets/open", "GET " + inShop + "secrets/closed",
+		"MERGE " + inShop + "secrets/closed", "DELETE " + inShop + "secrets/closed",
 		"GET /api/v1/nodes", "GET /api/v1/namespaces/default", "MERGE /api/v1/namespaces/shop", "DELETE /api/v1/namespaces/shop",
 	} {
 		f.expect(tenant.do(403, request, "{}"), "reason", "Forbidden")
 	}
 	tenant.do(403, "POST "+deploymentsPath, deployment("web", "", ""))
 	tenant.do(403, "POST "+definitions, widgetDefinition)
-	tenant.do(400, "POST /apis/apps/v1/namespaces/shop/deployments", strings.Replace(deployment("web", "", ""), `"labels"`, `"namespace":"default","labels"`, 1))
+	tenant.do(400, "POST /apis/apps/v1/namespaces/shop/deployments",
+		strings.Replace(deployment("web", "", ""), `"labels"`, `"namespace":"default","labels"`, 1))
 	f.expect(tenant.do(200, "GET /api/v1/namespaces", ""), "items.*.metadata.name", "shop")
 	f.expect(tenant.do(200, "GET /api/v1/secrets", ""), "items.*.data.k", base64.StdEncoding.EncodeToString([]byte(value)))
 
@@ -218,7 +229,8 @@ func TestObjectsAreGuarded(t *testing.T) {
 	f.expect(allDeployments(), "object.metadata.name", "own")
 	f.expect(allSecrets(), "object.metadata.name", "open2")
 
-	review := `{"apiVersion":"authorization.k8s.io/v1","kind":"SelfSubjectAccessReview","spec":{"resourceAttributes":{"verb":"create","group":"apps","resource":"deployments","namespace":%q}}}`
+	review := `{"apiVersion":"authorization.k8s.io/v1","kind":"SelfSubjectAccessReview","spec":{"resourceAttributes":{"verb":"create",` +
+		`"group":"apps","resource":"deployments","namespace":%q}}}`
 	for namespace, allowed := range map[string]string{"shop": "true", "default": "false"} {
 		f.expect(tenant.do(201, "POST /apis/authorization.k8s.io/v1/selfsubjectaccessreviews", fmt.Sprintf(review, namespace)), "status.allowed", allowed)
 	}

@@ -182,7 +182,8 @@ func (m Machine) ForgetNode(ctx context.Context) error {
 // forgetTasks stops the tasks of a client that does not run, and keeps it from starting them again.
 func (m Machine) forgetTasks(ctx context.Context) error {
 	c := m.Config.Client
-	err := leftover.Remove(ctx, leftover.Client{StateDir: m.stateDir(), AllocDir: m.allocDir(), CSIDir: m.csiDir(), Bridge: c.BridgeNetworkName, Subnet: c.BridgeNetworkSubnet, CNIPath: c.CNIDirs()})
+	err := leftover.Remove(ctx, leftover.Client{StateDir: m.stateDir(), AllocDir: m.allocDir(), CSIDir: m.csiDir(),
+		Bridge: c.BridgeNetworkName, Subnet: c.BridgeNetworkSubnet, CNIPath: c.CNIDirs()})
 	if err != nil {
 		return err
 	}

@@ -157,7 +157,8 @@ func (a *Agent) announce() {
 func (a *Agent) joinAddrs() []string {
 	c, s := a.cfg.Client, a.cfg.Server
 	var out []string
-	for _, list := range [][]string{s.RetryJoin, s.StartJoin, s.ServerJoin.RetryJoin, s.ServerJoin.StartJoin, c.Servers, c.ServerJoin.RetryJoin, c.ServerJoin.StartJoin} {
+	for _, list := range [][]string{s.RetryJoin, s.StartJoin, s.ServerJoin.RetryJoin, s.ServerJoin.StartJoin,
+		c.Servers, c.ServerJoin.RetryJoin, c.ServerJoin.StartJoin} {
 		for _, addr := range list {
 			if !config.IsDiscovery(addr) {
 				out = append(out, gossipAddr(addr))

@@ -34,7 +34,8 @@ func (a *Agent) closed() bool {
 	if a.guarded.IsSet() || slices.ContainsFunc(servers, func(m gossip.Member) bool { return m.Meta.Guarded }) {
 		return true
 	}
-	return (a.cfg.ACL.Enabled || a.cert.stage() == port.StageOwn) && (time.Since(a.started) < openPatience || len(servers) == 0 || a.srv != nil && a.srv.host.Leadership().Addr == "")
+	return (a.cfg.ACL.Enabled || a.cert.stage() == port.StageOwn) &&
+		(time.Since(a.started) < openPatience || len(servers) == 0 || a.srv != nil && a.srv.host.Leadership().Addr == "")
 }
 
 // openPatience is how long an agent that expects access control waits for it before it warns.

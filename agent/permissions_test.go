@@ -35,7 +35,8 @@ var personas = [][2]string{
 	{"reader", `namespace "default" { policy = "read" }`},
 	{"writer", `namespace "default" { policy = "read" capabilities = ["submit-job"] }`},
 	{"admin", `namespace "default" { policy = "write" capabilities = ["alloc-node-exec"] }`},
-	{"operator", `namespace "*" { policy = "read" } node { policy = "write" } node_pool "*" { policy = "write" } agent { policy = "write" } operator { policy = "write" } quota { policy = "write" }`},
+	{"operator", `namespace "*" { policy = "read" } node { policy = "write" } node_pool "*" { policy = "write" } agent ` +
+		`{ policy = "write" } operator { policy = "write" } quota { policy = "write" }`},
 }
 
 const permissionsHead = `# Permissions
@@ -52,7 +53,8 @@ A management token may make every call but those of nodes and servers. [Enforcem
 | workload | the identity of a task of that job |
 `
 
-const permissionsColumns = "\n## %s\n\n| call | needs | anonymous | reader | writer | admin | operator | node | workload |\n|---|---|---|---|---|---|---|---|---|\n"
+const permissionsColumns = "\n## %s\n\n| call | needs | anonymous | reader | writer | admin | operator | node | workload |\n" +
+	"|---|---|---|---|---|---|---|---|---|\n"
 
 // persona is a column of the page.
 type persona struct {
@@ -67,7 +69,8 @@ func TestPermissions(t *testing.T) {
 	g.leaving.Store(true) // so that nobody ends it
 	a := g.place("default", "web")
 	// Each call for a ready node would wait seconds for its tunnel.
-	must(g.srv.host.Propose(t.Context(), must(fsm.NewCommand(&fsm.NodeStatus{Updates: []fsm.NodeStatusUpdate{{NodeID: ownNode, Status: model.NodeStatusInit}}}))))
+	must(g.srv.host.Propose(t.Context(),
+		must(fsm.NewCommand(&fsm.NodeStatus{Updates: []fsm.NodeStatusUpdate{{NodeID: ownNode, Status: model.NodeStatusInit}}}))))
 	who, legend := []persona{{"", g.servers()}}, ""
 	for _, p := range personas {
 		who = append(who, persona{g.token(p[0], p[1]).SecretID, g.servers()})
@@ -118,7 +121,8 @@ func callMethod(ctx context.Context, m rpc.Listed, a *model.Allocation, secret s
 	case m.Needs.Who == rpc.WhoNode:
 		node = ownNode
 	}
-	_ = json.Unmarshal(fmt.Appendf(nil, `{%s,"AllocID":%q,"Start":{"AllocID":%[2]q},"DeploymentID":%q,"NodeID":%q,"Kind":"job","Name":"x","Pool":{"Name":"x"},"Meta":{"k":"v"},"Noun":"token"}`,
+	_ = json.Unmarshal(fmt.Appendf(nil,
+		`{%s,"AllocID":%q,"Start":{"AllocID":%[2]q},"DeploymentID":%q,"NodeID":%q,"Kind":"job","Name":"x","Pool":{"Name":"x"},"Meta":{"k":"v"},"Noun":"token"}`,
 		jobJSON("default", "web", ""), a.ID, a.DeploymentID, node), req) // fields of another type stay empty
 	if _, ok := reflect.TypeOf(req).Elem().FieldByName("NodeProof"); ok {
 		must(0, json.Unmarshal([]byte(`{"SecretID":"`+nodeSecret+`","Task":"t","Add":[{}]}`), req))
@@ -161,7 +165,8 @@ func (g *guarded) routeRows(a *model.Allocation, who []persona) string {
 	var urls, rows []string
 	called := make(chan rpc.Needs, 100)
 	for _, p := range who {
-		api := httpapi.New(httpapi.Config{Servers: spy{p.caller, called}, Guard: g.guard, Agent: (*httpAgent)(g.Agent), Region: g.cfg.Region, Gatherer: g.registry, Logger: g.log})
+		api := httpapi.New(httpapi.Config{Servers: spy{p.caller, called}, Guard: g.guard, Agent: (*httpAgent)(g.Agent),
+			Region: g.cfg.Region, Gatherer: g.registry, Logger: g.log})
 		srv := httptest.NewServer(api.Handler())
 		defer srv.Close()
 		routes, urls = slices.Clone(api.Routes()), append(urls, srv.URL)

@@ -18,7 +18,8 @@ import (
 // see consensus.Recover. addr is the address by which others will reach it.
 func Recover(cfg *config.Config, logs *Logs, write, left bool) (r *consensus.Recovery, id, addr string, err error) {
 	if !cfg.Server.Enabled {
-		return nil, "", "", model.Errorf(model.CodeInvalid, "this is not a server's configuration: pass the one that a surviving server's agent is started with")
+		return nil, "", "", model.Errorf(model.CodeInvalid,
+			"this is not a server's configuration: pass the one that a surviving server's agent is started with")
 	}
 	if _, err := os.Stat(filepath.Join(cfg.DataDir, "server", "raft")); err != nil {
 		return nil, "", "", model.Errorf(model.CodeInvalid, "no server has run in the data directory %s: %w", cfg.DataDir, err)
@@ -29,7 +30,8 @@ func Recover(cfg *config.Config, logs *Logs, write, left bool) (r *consensus.Rec
 	}
 	dir, err := datadir.Open(cfg.DataDir)
 	if model.CodeOf(err) == model.CodeConflict {
-		return nil, "", "", model.Errorf(model.CodeConflict, "the data directory %s is in use: stop this server's agent first (systemctl stop steppe). Its tasks go on", cfg.DataDir)
+		return nil, "", "", model.Errorf(model.CodeConflict,
+			"the data directory %s is in use: stop this server's agent first (systemctl stop steppe). Its tasks go on", cfg.DataDir)
 	}
 	if err != nil {
 		return nil, "", "", err

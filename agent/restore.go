@@ -22,7 +22,8 @@ func (a *Agent) loadState(ctx context.Context, r io.Reader) (*state.Store, error
 	}
 	for j := range s.Snapshot().Jobs(state.Range{}) {
 		if j.Region != "" && j.Region != a.cfg.Region {
-			return nil, model.Errorf(model.CodeInvalid, "the snapshot is of region %q, as its job %q tells, and this is region %q", j.Region, j.ID, a.cfg.Region)
+			return nil, model.Errorf(model.CodeInvalid, "the snapshot is of region %q, as its job %q tells, and this is region %q",
+				j.Region, j.ID, a.cfg.Region)
 		}
 	}
 	return s, a.srv.server.Secrets().CheckSnapshot(ctx, s.Snapshot())

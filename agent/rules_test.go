@@ -101,7 +101,8 @@ func TestQuotaCountsStoredThings(t *testing.T) {
 	racers.Wait()
 
 	withVolume := func(mb int) string {
-		return "{" + jobJSON("default", "db", fmt.Sprintf(`"Volumes":{"v":{"Type":"host","Source":"data","Create":true,"PerAlloc":true,"SizeMB":%d}},`, mb)) + "}"
+		return "{" + jobJSON("default", "db", fmt.Sprintf(`"Volumes":{"v":{"Type":"host","Source":"data","Create":true,"PerAlloc":true,"SizeMB":%d}},`, mb)) +
+			"}"
 	}
 	f.mentions(f.want(500, rootSecret, "PUT /v1/jobs", withVolume(0)), "needs a size")
 	f.mentions(f.want(500, rootSecret, "PUT /v1/jobs", withVolume(600)), "allows volume_size = 500")

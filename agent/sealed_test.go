@@ -87,7 +87,8 @@ func TestBackupsHoldNoSecret(t *testing.T) {
 			t.Errorf("with the key %t: %s", whole, got)
 		}
 		if whole {
-			says(t, must(g.srv.server.Secrets().OpenRow(t.Context(), g.srv.store.Snapshot().ACLRow(acl.AuthMethods, "m"))).Method.Config.OIDCClientSecret, planted)
+			says(t, must(g.srv.server.Secrets().OpenRow(t.Context(), g.srv.store.Snapshot().ACLRow(acl.AuthMethods, "m"))).Method.Config.OIDCClientSecret,
+				planted)
 		}
 	}
 	must(0, g.restore(withMethod, ""))

@@ -86,7 +86,8 @@ func (a *Agent) newServer() error {
 		return err
 	}
 	a.ends.rpc.advertise = withPort(a.ends.rpc.advertise, l)
-	s.listener = port.NewListener(port.ListenerConfig{Listener: l, Security: a.security, Enroll: a.enroll, MaxConnsPerIP: conns, Logger: a.log.With("component", "rpc")})
+	s.listener = port.NewListener(port.ListenerConfig{Listener: l, Security: a.security, Enroll: a.enroll,
+		MaxConnsPerIP: conns, Logger: a.log.With("component", "rpc")})
 	dir, err := a.dir.Sub("server", "raft")
 	if err != nil {
 		return err
@@ -109,7 +110,8 @@ func (a *Agent) newServer() error {
 		return err
 	}
 	s.tunnels = rpc.NewTunnels(rpc.TunnelsConfig{Authorize: server.AuthorizeTunnel(s.store), Logger: a.log.With("component", "tunnel")})
-	s.rpc = rpc.NewServer(rpc.Config{Router: router{a}, Pool: a.pool, Regions: regions{a}, Guard: a.guard, Tunnels: s.tunnels, Logger: a.log.With("component", "rpc")})
+	s.rpc = rpc.NewServer(rpc.Config{Router: router{a}, Pool: a.pool, Regions: regions{a}, Guard: a.guard,
+		Tunnels: s.tunnels, Logger: a.log.With("component", "rpc")})
 	var front *kubeapi.Front // which needs the server, and gives it a task
 	s.server, err = server.New(a.serverConfig(), server.Deps{
 		Store: s.store, Host: s.host, RPC: s.rpc, Tunnels: s.tunnels, Pool: a.pool, Members: a.members, Federated: a.federated, Forget: a.forget,

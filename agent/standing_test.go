@@ -75,7 +75,8 @@ func TestStreamWithoutPayloadsEndsWithItsToken(t *testing.T) {
 	resp := g.open(g.token("reader", `namespace "default" { policy = "read" }`).SecretID, request, "")
 	defer resp.Body.Close()
 	lines := bufio.NewReader(resp.Body)
-	if first, next := must(lines.ReadString('\n')), must(lines.ReadString('\n')); first != "{}\n" || !strings.Contains(next, `"Key":"web"`) || strings.Contains(next, "Payload") {
+	if first, next := must(lines.ReadString('\n')), must(lines.ReadString('\n')); first != "{}\n" ||
+		!strings.Contains(next, `"Key":"web"`) || strings.Contains(next, "Payload") {
 		t.Errorf("the stream begins with %s%s", first, next)
 	}
 
@@ -101,7 +102,8 @@ func TestRemedyGivesAJobThatIsPlaced(t *testing.T) {
 		t.Fatalf("remedied: %+v", out)
 	}
 	job := string(must(json.Marshal(map[string]any{"Job": out.Job})))
-	if plan := g.want(200, rootSecret, "PUT /v1/job/picky/plan", job); !strings.Contains(plan, `"Place":1`) || strings.Contains(plan, "ConstraintFiltered\":{\"") {
+	if plan := g.want(200, rootSecret, "PUT /v1/job/picky/plan", job); !strings.Contains(plan, `"Place":1`) ||
+		strings.Contains(plan, "ConstraintFiltered\":{\"") {
 		t.Errorf("plan: %s", plan)
 	}
 	g.want(200, rootSecret, "PUT /v1/jobs", job)

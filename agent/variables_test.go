@@ -118,7 +118,8 @@ func (g *guarded) searchDisk(text string, but ...string) {
 		if err != nil || !e.Type().IsRegular() || slices.Contains(but, path) || strings.Contains(e.Name(), "reserve") {
 			return nil
 		}
-		if data, _ := os.ReadFile(path); bytes.Contains(data, []byte(text)) || bytes.Contains(data, []byte(base64.RawStdEncoding.EncodeToString([]byte(text)))) {
+		if data, _ := os.ReadFile(path); bytes.Contains(data, []byte(text)) ||
+			bytes.Contains(data, []byte(base64.RawStdEncoding.EncodeToString([]byte(text)))) {
 			g.t.Errorf("%s has %q", path, text)
 		}
 		return nil
@@ -205,7 +206,8 @@ func TestVariablesOverHTTP(t *testing.T) {
 	if g.srv.store.Snapshot().TableIndex(state.TableVariables) != before {
 		t.Error("equal items were written again")
 	}
-	blind := g.token("blind", `namespace "*" { variables { path "app/*" { capabilities = ["write", "list"] } path "steppe/*" { capabilities = ["read"] } } }`).SecretID
+	blind := g.token("blind",
+		`namespace "*" { variables { path "app/*" { capabilities = ["write", "list"] } path "steppe/*" { capabilities = ["read"] } } }`).SecretID
 	const items = `{"Items":{"k":"v"}}`
 	for _, c := range []struct {
 		status              int

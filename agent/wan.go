@@ -27,7 +27,8 @@ func (a *Agent) newWAN() (err error) {
 		return err
 	}
 	// Failing to bind a port that the operator did not configure must not stop the agent.
-	a.log.Warn("the default port between regions is not available, so this server federates on its serf port: set ports.wan to choose a port, or to -1 to stand alone",
+	a.log.Warn("the default port between regions is not available, so this server federates on its serf port: "+
+		"set ports.wan to choose a port, or to -1 to stand alone",
 		"address", a.gossip.Addr(), "cause", err)
 	return a.openWAN(serf, true)
 }
@@ -38,7 +39,8 @@ func (a *Agent) openWAN(at endpoint, share bool) (err error) {
 	join := seq.Map(a.cfg.Server.RetryJoinWAN, wanAddr)
 	slices.Sort(join)
 	a.wan, err = gossip.New(gossip.Config{
-		ID: a.id, WAN: true, LAN: a.gossip, SharePort: share, Bind: at.bind, Advertise: at.advertise, Meta: wanMeta(a.meta()), Keys: a.ring.Keys(), Seal: a.cert.seal,
+		ID: a.id, WAN: true, LAN: a.gossip, SharePort: share, Bind: at.bind, Advertise: at.advertise,
+		Meta: wanMeta(a.meta()), Keys: a.ring.Keys(), Seal: a.cert.seal,
 		RetryJoin: slices.Compact(join), Logger: a.log.With("component", "gossip", "pool", "wan"),
 	})
 	return err

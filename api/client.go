@@ -152,7 +152,8 @@ func (c *Client) Config() Config { return c.cfg }
 
 // Load reads the certificate files and builds a tls.Config.
 func (t TLSConfig) Load() (*tls.Config, error) {
-	out := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: t.ServerName, InsecureSkipVerify: t.SkipVerify} //nolint:gosec // only if the user explicitly asks for it
+	//nolint:gosec // only if the user explicitly asks for it
+	out := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: t.ServerName, InsecureSkipVerify: t.SkipVerify}
 	if t.CACert != "" || t.CAPath != "" {
 		pem, err := t.authorities()
 		if err != nil {

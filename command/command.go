@@ -50,7 +50,8 @@ import (
 func Tree() []*base.Command {
 	list := []*base.Command{
 		completion,
-		job.Run, job.Plan, job.Validate, job.Status, job.Stop, job.Start, job.Restart, job.Inspect, job.History, job.Scale, job.Autoscale, job.ScalingEvents, job.Eval, job.Allocs, job.Init, job.Dispatch, job.PeriodicForce,
+		job.Run, job.Plan, job.Validate, job.Status, job.Stop, job.Start, job.Restart, job.Inspect, job.History, job.Scale,
+		job.Autoscale, job.ScalingEvents, job.Eval, job.Allocs, job.Init, job.Dispatch, job.PeriodicForce,
 		job.Deployments, deployment.JobPromote, deployment.JobFail, deployment.JobPause, deployment.JobResume, job.Revert, job.TagApply, job.TagUnset,
 		deployment.List, deployment.Status, deployment.Promote, deployment.Fail, deployment.Pause, deployment.Resume, deployment.Unblock,
 		alloc.Status, alloc.Checks, alloc.Logs, alloc.Stop, alloc.Restart, alloc.Signal, alloc.FS, alloc.Exec, alloc.Action, alloc.Forward,
@@ -69,11 +70,14 @@ func Tree() []*base.Command {
 		cluster.TokenCreate, cluster.TokenList, cluster.TokenRevoke, cluster.Secure, cluster.CertificateList, cluster.CertificateRevoke,
 		server.Members, server.Join, server.Leave, server.ForceLeave,
 		operator.RaftList, operator.RaftRemove, operator.RaftTransfer, operator.SnapshotSave, operator.SnapshotRestore,
-		operator.SnapshotInspect, operator.SnapshotVerify, operator.SnapshotRelease, operator.SchedulerGet, operator.SchedulerSet, operator.Rebalance, operator.BrakeStatus, operator.BrakeRelease, operator.AutopilotGet, operator.AutopilotSet,
-		operator.AutopilotHealth, operator.FeatureList, operator.FeatureActivate, operator.API, operator.KeyGenerate, operator.KeyList, operator.KeyInstall, operator.KeyUse, operator.KeyRemove,
+		operator.SnapshotInspect, operator.SnapshotVerify, operator.SnapshotRelease, operator.SchedulerGet, operator.SchedulerSet,
+		operator.Rebalance, operator.BrakeStatus, operator.BrakeRelease, operator.AutopilotGet, operator.AutopilotSet,
+		operator.AutopilotHealth, operator.FeatureList, operator.FeatureActivate, operator.API, operator.KeyGenerate,
+		operator.KeyList, operator.KeyInstall, operator.KeyUse, operator.KeyRemove,
 		operator.SigningKeyList, operator.SigningKeyRotate, operator.SigningKeyRemove, operator.ClockStatus, operator.ClockReset,
 		undo.Command, ui.UI, kubeconfig.Command, system.GC, system.Monitor, system.EventStream, system.Version, system.Status, stats.Stats, top.Top,
-		job.RunAny, job.Apply, job.Convert, job.PS, short("plan", job.Plan), short("stop", job.Stop), short("start", job.Start), short("validate", job.Validate),
+		job.RunAny, job.Apply, job.Convert, job.PS, short("plan", job.Plan), short("stop", job.Stop),
+		short("start", job.Start), short("validate", job.Validate),
 		short("logs", alloc.Logs), short("exec", alloc.Exec), short("action", alloc.Action),
 	}
 	list = append(list, machineCommands()...)
@@ -132,7 +136,8 @@ func Run(args []string, in io.Reader, out, errOut io.Writer) int {
 		return base.ExitUnknown
 	}
 	if prefix != "" && strings.HasPrefix(rest[0], "-") {
-		fmt.Fprintf(errOut, "Options come after the command: steppe %s COMMAND %s ...\nFor a list of commands: steppe help %s\n", prefix, base.Clean(rest[0]), prefix)
+		fmt.Fprintf(errOut, "Options come after the command: steppe %s COMMAND %s ...\nFor a list of commands: steppe help %s\n",
+			prefix, base.Clean(rest[0]), prefix)
 		return base.ExitUnknown
 	}
 	return unknown(tree, args, prefix, errOut)

@@ -145,7 +145,8 @@ func TestTheWayToACommand(t *testing.T) {
 		if c.line == "" {
 			code, out, talk = invoke()
 		}
-		if code != c.code || !strings.HasPrefix(out, c.out) || !strings.HasPrefix(talk, c.talk) || (c.out == "") != (out == "") || (c.talk == "") != (talk == "") {
+		if code != c.code || !strings.HasPrefix(out, c.out) || !strings.HasPrefix(talk, c.talk) ||
+			(c.out == "") != (out == "") || (c.talk == "") != (talk == "") {
 			t.Errorf("%q: exit %d, out %q, talk %q", c.line, code, out, talk)
 		}
 	}
@@ -203,12 +204,14 @@ func TestOptionsOfScripts(t *testing.T) {
 	for _, line := range []string{
 		"node drain -enable -yes -self", "job promote -detach -verbose web", "deployment fail -detach -verbose d", "deployment status -monitor -wait 2s d",
 		"job run -policy-override -vault-token x -hcl1=false -ui f", "run -consul-token=x f", "plan -policy-override f", "validate -address x -namespace n f",
-		"quota inspect -json q", "alloc fs -verbose -job -group g web", "node pool jobs -per-page 1 -page-token t p", "server members -detailed -force-color -ca-path d",
+		"quota inspect -json q", "alloc fs -verbose -job -group g web", "node pool jobs -per-page 1 -page-token t p",
+		"server members -detailed -force-color -ca-path d",
 	} {
 		accepted(t, words(line))
 	}
 	for line, want := range map[string]string{
-		"job run -hcl1 f": "-hcl1 is not supported: job files", "monitor -node-id n": "-node-id is not supported: ", "init -connect": "-connect is not supported: ",
+		"job run -hcl1 f": "-hcl1 is not supported: job files", "monitor -node-id n": "-node-id is not supported: ",
+		"init -connect": "-connect is not supported: ",
 		"job validate -vault-token s3cret none.hcl": "Warning: -vault-token has no effect",
 	} {
 		if code, _, talk := invoke(words(line)...); code != base.ExitError || !strings.Contains(talk, want) || strings.Contains(talk, "s3cret") {

@@ -41,7 +41,8 @@ func TestCSIVolumes(t *testing.T) {
 	volumes, secrets := c.CSIVolumes(), api.CSISecrets{"key": "YQ=="}
 	v := &api.CSIVolume{
 		ID: "pg[0]", Name: "pg", PluginID: "strict", RequestedCapacityMin: 1 << 20, Secrets: secrets,
-		RequestedCapabilities: []*api.CSIVolumeCapability{{AccessMode: api.CSIVolumeAccessModeSingleNodeWriter, AttachmentMode: api.CSIVolumeAttachmentModeFilesystem}},
+		RequestedCapabilities: []*api.CSIVolumeCapability{{AccessMode: api.CSIVolumeAccessModeSingleNodeWriter,
+			AttachmentMode: api.CSIVolumeAttachmentModeFilesystem}},
 	}
 	made, _, err := volumes.Create(v, nil)
 	if err != nil || len(made) != 1 || made[0].ExternalID == "" {

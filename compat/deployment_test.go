@@ -16,7 +16,8 @@ func steady(version string, change func(u *api.UpdateStrategy)) *api.Job {
 	if change != nil {
 		change(u)
 	}
-	task := api.NewTask("main", "raw_exec").SetConfig("command", "/bin/sleep").SetConfig("args", []string{"1000"}).Require(&api.Resources{CPU: ptr(20), MemoryMB: ptr(16)})
+	task := api.NewTask("main", "raw_exec").SetConfig("command", "/bin/sleep").SetConfig("args",
+		[]string{"1000"}).Require(&api.Resources{CPU: ptr(20), MemoryMB: ptr(16)})
 	task.Env = map[string]string{"VERSION": version}
 	group := api.NewTaskGroup("g", 2).AddTask(task)
 	group.Update = u
@@ -92,7 +93,8 @@ func TestDeployments(t *testing.T) {
 		t.Errorf("%d listed, %v", len(list), err)
 	}
 	// An operator's word, and the end that one makes.
-	if _, _, err := c.Jobs().Register(steady("three", func(u *api.UpdateStrategy) { u.HealthCheck = ptr("manual"); u.AutoRevert = ptr(true) }), nil); err != nil {
+	if _, _, err := c.Jobs().Register(steady("three", func(u *api.UpdateStrategy) { u.HealthCheck = ptr("manual"); u.AutoRevert = ptr(true) }),
+		nil); err != nil {
 		t.Fatal(err)
 	}
 	d = deployed(t, c, 3, api.DeploymentStatusRunning)

@@ -58,7 +58,8 @@ func TestAction(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	for want, call := range map[string][2]string{"0 hello\n <nil>": {*job.ID, "greet"}, `no action "nope"`: {*job.ID, "nope"}, "another job": {"other", "greet"}} {
+	for want, call := range map[string][2]string{"0 hello\n <nil>": {*job.ID, "greet"},
+		`no action "nope"`: {*job.ID, "nope"}, "another job": {"other", "greet"}} {
 		var out bytes.Buffer
 		code, err := c.Jobs().ActionExec(ctx, alloc, call[0], "main", false, []string{"/bin/false"}, call[1], strings.NewReader(""), &out, &out, nil, nil)
 		if got := fmt.Sprintf("%d %s %v", code, &out, err); !strings.Contains(got, want) {

@@ -31,7 +31,8 @@ func TestScalingPolicies(t *testing.T) {
 	if err != nil || info.TaskGroups[0].Scaling.ID != id || !*info.TaskGroups[0].Scaling.Enabled {
 		t.Fatalf("job: %v %+v", err, info.TaskGroups[0].Scaling)
 	}
-	if _, _, err := c.Jobs().Scale("scaled", "g", ptr(3), "too much", false, nil, nil); err == nil || !strings.Contains(err.Error(), "greater than scaling policy maximum: 3 > 2") {
+	if _, _, err := c.Jobs().Scale("scaled", "g", ptr(3), "too much", false, nil, nil); err == nil ||
+		!strings.Contains(err.Error(), "greater than scaling policy maximum: 3 > 2") {
 		t.Fatalf("scaled beyond the maximum: %v", err)
 	}
 	if _, _, err := c.Jobs().Scale("scaled", "g", ptr(2), "more", false, nil, nil); err != nil {

@@ -46,7 +46,8 @@ func TestServices(t *testing.T) {
 	}
 	defer l.Close()
 	r := serviceEvent(t, events, "ServiceRegistration")
-	if r.ID != "_nomad-task-"+alloc.ID+"-group-g-shop-http" || r.Address != port.HostIP || r.Port != port.Value || r.Datacenter != "dc1" || !slices.Equal(r.Tags, []string{"a"}) {
+	if r.ID != "_nomad-task-"+alloc.ID+"-group-g-shop-http" || r.Address != port.HostIP || r.Port != port.Value ||
+		r.Datacenter != "dc1" || !slices.Equal(r.Tags, []string{"a"}) {
 		t.Fatalf("registered %+v", r)
 	}
 	listed(1)

@@ -62,7 +62,8 @@ func TestNamespaces(t *testing.T) {
 	if _, _, err := c.Namespaces().Info("team", nil); err == nil || !strings.Contains(err.Error(), "Namespace not found") {
 		t.Errorf("%v", err)
 	}
-	if _, err := c.Namespaces().Register(&api.Namespace{Name: "v", VaultConfiguration: &api.NamespaceVaultConfiguration{Default: "x"}}, nil); err == nil || !strings.Contains(err.Error(), "VaultConfiguration") {
+	if _, err := c.Namespaces().Register(&api.Namespace{Name: "v", VaultConfiguration: &api.NamespaceVaultConfiguration{Default: "x"}},
+		nil); err == nil || !strings.Contains(err.Error(), "VaultConfiguration") {
 		t.Errorf("what is not supported: %v", err)
 	}
 }
@@ -74,7 +75,8 @@ func TestNodePools(t *testing.T) {
 	}}
 	applied(t, "node pool", func() error { _, err := c.NodePools().Register(pool, nil); return err })
 	got, _, err := c.NodePools().Info("gpu", nil)
-	if err != nil || got.Description != "d" || got.Meta["k"] != "v" || got.SchedulerConfiguration.SchedulerAlgorithm != "spread" || !*got.SchedulerConfiguration.MemoryOversubscriptionEnabled {
+	if err != nil || got.Description != "d" || got.Meta["k"] != "v" || got.SchedulerConfiguration.SchedulerAlgorithm != "spread" ||
+		!*got.SchedulerConfiguration.MemoryOversubscriptionEnabled {
 		t.Fatalf("%+v, %v", got, err)
 	}
 	list, _, err := c.NodePools().List(nil)
@@ -119,7 +121,8 @@ func TestNodePools(t *testing.T) {
 
 func TestQuotas(t *testing.T) {
 	c := client(t)
-	spec := &api.QuotaSpec{Name: "small", Description: "d", Limits: []*api.QuotaLimit{{Region: "global", RegionLimit: &api.QuotaResources{CPU: ptr(500), MemoryMB: ptr(100)}}}}
+	spec := &api.QuotaSpec{Name: "small", Description: "d",
+		Limits: []*api.QuotaLimit{{Region: "global", RegionLimit: &api.QuotaResources{CPU: ptr(500), MemoryMB: ptr(100)}}}}
 	applied(t, "quota", func() error { _, err := c.Quotas().Register(spec, nil); return err })
 	if _, err := c.Namespaces().Register(&api.Namespace{Name: "bounded", Quota: "small"}, nil); err != nil {
 		t.Fatal(err)
@@ -127,7 +130,8 @@ func TestQuotas(t *testing.T) {
 	job := quick("large")
 	job.Namespace = ptr("bounded")
 	job.TaskGroups[0].Count = ptr(7)
-	if _, _, err := c.Jobs().Register(job, nil); err == nil || !strings.Contains(err.Error(), `quota "small": memory 112 MB asked by job "large" of 100 MB allowed: lower count of group "g" to 6`) {
+	if _, _, err := c.Jobs().Register(job, nil); err == nil ||
+		!strings.Contains(err.Error(), `quota "small": memory 112 MB asked by job "large" of 100 MB allowed: lower count of group "g" to 6`) {
 		t.Errorf("beyond the quota: %v", err)
 	}
 	param := quick("param-bounded")

@@ -191,7 +191,8 @@ func (c *PutSilence) apply(x *tx) (result, error) {
 		}
 	}
 	if count >= alert.MaxSilences {
-		return nil, model.Errorf(model.CodeInvalid, "namespace %q has %d silences, which is the limit: remove one with steppe alert silence remove", next.Namespace, count)
+		return nil, model.Errorf(model.CodeInvalid, "namespace %q has %d silences, which is the limit: remove one with steppe alert silence remove",
+			next.Namespace, count)
 	}
 	next.CreateIndex = x.index
 	x.Put(&next)

@@ -12,7 +12,8 @@ func (d draw) alerting() fsm.Body {
 	bodies := []fsm.Body{
 		&fsm.UpdateAlerts{Begin: []*alert.Alert{begin}},
 		&fsm.UpdateAlerts{End: []fsm.AlertEnd{{ID: id}}, Begin: []*alert.Alert{begin}, Collect: []string{d.one("alert", 4)}},
-		&fsm.AlertDelivery{Receiver: name, CreateIndex: uint64(d.count(9)), Status: d.of(alert.Firing, alert.Resolved), Alerts: []string{id}, Problem: d.of("", "down")},
+		&fsm.AlertDelivery{Receiver: name, CreateIndex: uint64(d.count(9)), Status: d.of(alert.Firing, alert.Resolved),
+			Alerts: []string{id}, Problem: d.of("", "down")},
 		&fsm.PutReceiver{Receiver: alert.Receiver{Name: name, Sealed: d.of("x", "y", "")}, Replace: d.yes(), Reseal: d.of("", "", "x")},
 		&fsm.DeleteReceiver{Name: name},
 		&fsm.PutSilence{Silence: alert.Silence{ID: id, Namespace: d.of("*", "default", "other"), Until: int64(d.count(1)) << 62}},

@@ -13,17 +13,20 @@ func (d draw) backingUp() fsm.Body {
 		config.Recovery = &backup.Recovery{RunID: "r", ReleasedAt: int64(d.count(1))}
 	}
 	nodeID := d.node()
-	v := model.HostVolume{ID: d.of("v1", "v2"), Namespace: "default", Name: d.of("a", "b"), NodeID: d.node(), PluginID: model.VolumePlugin, State: model.VolumeReady}
+	v := model.HostVolume{ID: d.of("v1", "v2"), Namespace: "default", Name: d.of("a", "b"),
+		NodeID: d.node(), PluginID: model.VolumePlugin, State: model.VolumeReady}
 	bodies := []fsm.Body{
 		&fsm.PutBackupConfig{Config: config},
-		&fsm.RecordBackups{ConfigIndex: config.CreateIndex, Runs: []backup.Run{{ID: d.of("r", "s")}}, Volumes: []backup.Volume{{ID: v.ID, Problem: d.of("", "down")}}},
+		&fsm.RecordBackups{ConfigIndex: config.CreateIndex, Runs: []backup.Run{{ID: d.of("r", "s")}},
+			Volumes: []backup.Volume{{ID: v.ID, Problem: d.of("", "down")}}},
 		&fsm.RecordBackups{ConfigIndex: config.CreateIndex, RemoveRuns: []string{"r"}, RemoveVolumes: []string{v.ID}},
 		&fsm.BeginRestore{Volume: v, NodeID: nodeID, Restore: backup.Restore{ID: "r"}},
 		&fsm.BeginRestores{Restores: []fsm.BeginRestore{
 			{Volume: v, NodeID: nodeID, Restore: backup.Restore{ID: "r", Job: "j"}},
 			{Volume: v, NodeID: nodeID}, // it fails, and the first must leave nothing
 		}[:1+d.count(1)]},
-		&fsm.AdvanceRestore{Volume: fsm.EpochOf(&v), RestoreID: "r", NodeID: d.of("", nodeID), Phase: d.of(backup.Running, backup.Restored, backup.Skipped, backup.Failed)},
+		&fsm.AdvanceRestore{Volume: fsm.EpochOf(&v), RestoreID: "r", NodeID: d.of("", nodeID),
+			Phase: d.of(backup.Running, backup.Restored, backup.Skipped, backup.Failed)},
 		&fsm.AdvanceRestore{Volume: fsm.EpochOf(&v), RestoreID: "r", Phase: backup.Running, Swapping: true, BeforeSwap: true},
 		&fsm.BeginRecovery{Config: config, Points: map[string]backup.Point{v.ID: {ID: "p"}}},
 		&fsm.EndRecovery{NodeIDs: []string{nodeID}},

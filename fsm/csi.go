@@ -113,7 +113,8 @@ func (c *DeleteCSIVolume) apply(x *tx) (result, error) {
 	attachments := slices.Collect(x.CSIAttachments(v))
 	if len(attachments) > 0 && (c.Begin || !c.Force) {
 		a := attachments[0]
-		return nil, model.Errorf(model.CodeConflict, "volume %q is still attached to node %s: steppe volume status says why, and steppe volume deregister -force forgets it anyway",
+		return nil, model.Errorf(model.CodeConflict,
+			"volume %q is still attached to node %s: steppe volume status says why, and steppe volume deregister -force forgets it anyway",
 			v.ID, a.NodeName)
 	}
 	if c.Begin {

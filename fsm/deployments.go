@@ -200,7 +200,8 @@ func (c *PromoteDeployment) apply(x *tx) (result, error) {
 			return nil, model.Errorf(model.CodeInvalid, "group %q of deployment %s has no canaries to promote", name, c.ID)
 		}
 		if n := s.HealthyCanaries(x.Alloc); n < s.DesiredCanaries {
-			return nil, model.Errorf(model.CodeInvalid, "group %q of deployment %s cannot be promoted: %d of %d canaries are healthy", name, c.ID, n, s.DesiredCanaries)
+			return nil, model.Errorf(model.CodeInvalid, "group %q of deployment %s cannot be promoted: %d of %d canaries are healthy",
+				name, c.ID, n, s.DesiredCanaries)
 		}
 		s.Promoted = true
 		s.ResetDeadline(x.now())

@@ -204,7 +204,8 @@ func DecodeEntry(index, term uint64, data []byte) (Entry, error) {
 		return Entry{}, fmt.Errorf("log entry %d has %d bytes, not 1 to %d", index, len(data), MaxEntryBytes)
 	}
 	if data[0] > entryFormat {
-		return Entry{}, &FatalError{fmt.Sprintf("log entry %d was written by a newer version of steppe (entry format %d; this version reads up to %d): upgrade this server", index, data[0], entryFormat)}
+		return Entry{}, &FatalError{fmt.Sprintf("log entry %d was written by a newer version of steppe (entry format %d; "+
+			"this version reads up to %d): upgrade this server", index, data[0], entryFormat)}
 	}
 	r := entryReader{data: data[1:]}
 	e := Entry{Index: index, Term: term, Time: r.int64()}

@@ -203,7 +203,8 @@ func (f *FSM) checkSupported(index uint64, c *Command) error {
 	if err := decodeBody(&level, c.Body); err != nil || level.Level <= f.understands {
 		return nil // a damaged body fails later, like that of any command
 	}
-	return &FatalError{fmt.Sprintf("log entry %d activates feature level %d, and this binary understands up to %d: upgrade this server", index, level.Level, f.understands)}
+	return &FatalError{fmt.Sprintf("log entry %d activates feature level %d, and this binary understands up to %d: upgrade this server",
+		index, level.Level, f.understands)}
 }
 
 // FeatureLevel activates a feature level, and with it all lower ones. It fails with conflict if the cluster has

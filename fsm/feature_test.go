@@ -17,7 +17,8 @@ import (
 func TestBaseLevelLeavesNoTrace(t *testing.T) {
 	m := newMachine(t)
 	m.must(&fsm.AutopilotConfig{Config: &model.AutopilotConfiguration{DisableUpgradeMigration: true}})
-	for _, out := range m.apply(&fsm.AutopilotConfig{Config: &model.AutopilotConfiguration{EnableRedundancyZones: true}}, &fsm.FeatureLevel{Level: feature.Base}) {
+	for _, out := range m.apply(&fsm.AutopilotConfig{Config: &model.AutopilotConfiguration{EnableRedundancyZones: true}},
+		&fsm.FeatureLevel{Level: feature.Base}) {
 		if model.CodeOf(out.Err) != model.CodeConflict || fsm.Fatal(out.Err) {
 			t.Errorf("taken at the base level: %v", out.Err)
 		}
@@ -93,7 +94,8 @@ func TestHigherLevelsAreRefused(t *testing.T) {
 		m := &machine{t: t, FSM: fsm.NewAt(state.New(), tt.understands), index: 9}
 		before := m.snap().Hash()
 		for i, out := range m.apply(&fsm.SchedulerConfig{Config: &model.SchedulerConfiguration{}}, &fsm.FeatureLevel{Level: tt.level}) {
-			if !fsm.Fatal(out.Err) || !strings.Contains(out.Err.Error(), "activates feature level") || !strings.HasSuffix(out.Err.Error(), "upgrade this server") {
+			if !fsm.Fatal(out.Err) || !strings.Contains(out.Err.Error(), "activates feature level") ||
+				!strings.HasSuffix(out.Err.Error(), "upgrade this server") {
 				t.Errorf("%s, command %d: %v", tt.name, i, out.Err)
 			}
 		}
@@ -111,7 +113,8 @@ func TestHigherLevelsAreRefused(t *testing.T) {
 	m.must(&fsm.RegisterNode{Node: testNode(1)})
 	before := m.snap().Hash()
 	err := m.Restore(&b)
-	if want := fmt.Sprintf("snapshot was written by a newer version of steppe: it is of feature level %d, and this binary understands up to %d: upgrade this server", beyond, feature.Newest); !fsm.Fatal(err) || err.Error() != want {
+	if want := fmt.Sprintf("snapshot was written by a newer version of steppe: it is of feature level %d, and this binary understands up to %d: "+
+		"upgrade this server", beyond, feature.Newest); !fsm.Fatal(err) || err.Error() != want {
 		t.Errorf("restored: %v, want %s", err, want)
 	}
 	if m.snap().Hash() != before {
@@ -129,13 +132,16 @@ func TestNeeds(t *testing.T) {
 		},
 		feature.Deployments: {
 			&fsm.RevertJob{}, &fsm.TagVersion{}, &fsm.DeploymentStatus{}, &fsm.PromoteDeployment{}, &fsm.AllocHealth{},
-			&fsm.ApplyPlan{Plan: &model.Plan{Deployment: &model.Deployment{}}}, &fsm.ApplyPlan{Plan: &model.Plan{Groups: []*model.PlanGroup{{OfPrevious: true}}}},
-			&fsm.RegisterJob{Job: &model.Job{Type: model.JobTypeService, TaskGroups: []*model.TaskGroup{{Update: &model.UpdateStrategy{MaxParallel: 1, Canary: 1}}}}},
+			&fsm.ApplyPlan{Plan: &model.Plan{Deployment: &model.Deployment{}}},
+			&fsm.ApplyPlan{Plan: &model.Plan{Groups: []*model.PlanGroup{{OfPrevious: true}}}},
+			&fsm.RegisterJob{Job: &model.Job{Type: model.JobTypeService,
+				TaskGroups: []*model.TaskGroup{{Update: &model.UpdateStrategy{MaxParallel: 1, Canary: 1}}}}},
 		},
 		feature.Rollouts: {&fsm.DeploymentPull{}},
 		feature.SystemDeployments: {
 			&fsm.ApplyPlan{Plan: &model.Plan{Groups: []*model.PlanGroup{{OfPrevious: true, Like: "a"}}}},
-			&fsm.RegisterJob{Job: &model.Job{Type: model.JobTypeSystem, TaskGroups: []*model.TaskGroup{{Update: &model.UpdateStrategy{MaxParallel: 1, Canary: 1}}}}},
+			&fsm.RegisterJob{Job: &model.Job{Type: model.JobTypeSystem,
+				TaskGroups: []*model.TaskGroup{{Update: &model.UpdateStrategy{MaxParallel: 1, Canary: 1}}}}},
 		},
 	} {
 		for _, b := range bodies {

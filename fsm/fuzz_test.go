@@ -31,7 +31,8 @@ func encoded(t testing.TB, bodies ...fsm.Body) []byte {
 // Nothing that can be read as a log entry makes the state machine panic, and
 // two machines agree on what it does.
 func FuzzDecodeEntry(f *testing.F) {
-	plan := &model.Plan{EvalID: "e", JobID: "web", Namespace: "default", Groups: []*model.PlanGroup{{TaskGroup: "web", Placements: []*model.Placement{{ID: "a", NodeID: "n"}}}}}
+	plan := &model.Plan{EvalID: "e", JobID: "web", Namespace: "default",
+		Groups: []*model.PlanGroup{{TaskGroup: "web", Placements: []*model.Placement{{ID: "a", NodeID: "n"}}}}}
 	for _, b := range []fsm.Body{
 		&fsm.RegisterNode{Node: testNode(1)}, &fsm.NodeStatus{Updates: []fsm.NodeStatusUpdate{{NodeID: "n", Status: "ready"}}},
 		&fsm.RegisterJob{Job: testJob("web", 1), Eval: testEval("e", "web")}, &fsm.DeregisterJob{ID: "web"},
@@ -81,7 +82,8 @@ func FuzzDecodeEntry(f *testing.F) {
 func TestEntries(t *testing.T) {
 	data := encoded(t, &fsm.Collect{}, &fsm.DeleteEvals{})
 	e, err := fsm.DecodeEntry(7, 3, data)
-	if err != nil || e.Index != 7 || e.Term != 3 || e.Time != 1 || len(e.Commands) != 2 || e.Commands[1].Kind != fsm.KindDeleteEvals || e.Commands[0].RequestID != "r" {
+	if err != nil || e.Index != 7 || e.Term != 3 || e.Time != 1 || len(e.Commands) != 2 ||
+		e.Commands[1].Kind != fsm.KindDeleteEvals || e.Commands[0].RequestID != "r" {
 		t.Fatalf("%+v, %v", e, err)
 	}
 	for n := range data {

@@ -82,7 +82,8 @@ func (c *JoinAgent) apply(x *tx) (result, error) {
 	taken := c.Seated || before != nil || x.Node(a.ID) != nil
 	entitled := t.AgentID != "" || before.Holds(a.Key) || c.Proven && (before == nil || !before.Revoked)
 	if taken && !entitled {
-		return nil, model.Errorf(model.CodeDenied, "the cluster knows an agent %s already: run steppe reset on the machine and join again, or join with a token of steppe join-token create -agent %[1]s", a.ID)
+		return nil, model.Errorf(model.CodeDenied, "the cluster knows an agent %s already: "+
+			"run steppe reset on the machine and join again, or join with a token of steppe join-token create -agent %[1]s", a.ID)
 	}
 	used := *t
 	used.Uses++

@@ -48,7 +48,8 @@ func (c *SetMesh) apply(x *tx) (result, error) {
 	}
 	if next.Range != now.Range {
 		if now.Active() {
-			return nil, model.Errorf(model.CodeConflict, "the range can only change from %s while the network is off: run steppe network disable first", now.Range)
+			return nil, model.Errorf(model.CodeConflict, "the range can only change from %s while the network is off: run steppe network disable first",
+				now.Range)
 		}
 		for _, p := range slices.Collect(x.MeshPeers()) {
 			x.Delete(p)

@@ -47,10 +47,12 @@ func (x *tx) requireNodePorts(j *model.Job) error {
 			switch name := wanted[port]; {
 			case sameJob(o, j):
 			case name != "" && (o.Namespace != j.Namespace || other != name):
-				return model.Errorf(model.CodeConflict, "service %q: node port %d belongs to service %q of job %q in namespace %q: choose another port, or stop that job",
+				return model.Errorf(model.CodeConflict,
+					"service %q: node port %d belongs to service %q of job %q in namespace %q: choose another port, or stop that job",
 					name, port, other, o.ID, o.Namespace)
 			case slices.Contains(static, port):
-				return model.Errorf(model.CodeConflict, "static port %d is the node port of service %q of job %q in namespace %q: choose another port, or stop that job",
+				return model.Errorf(model.CodeConflict,
+					"static port %d is the node port of service %q of job %q in namespace %q: choose another port, or stop that job",
 					port, other, o.ID, o.Namespace)
 			}
 		}
@@ -64,7 +66,8 @@ func (x *tx) requireNodePorts(j *model.Job) error {
 		}
 		for _, port := range StaticPorts(o) {
 			if name := wanted[port]; name != "" {
-				return model.Errorf(model.CodeConflict, "service %q: node port %d is a static port of job %q in namespace %q: choose another port, or stop that job",
+				return model.Errorf(model.CodeConflict,
+					"service %q: node port %d is a static port of job %q in namespace %q: choose another port, or stop that job",
 					name, port, o.ID, o.Namespace)
 			}
 		}

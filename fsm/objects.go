@@ -176,7 +176,8 @@ func (x *tx) deleteObject(o *kube.Object) {
 // dropNamespaceObjects deletes the object of a namespace, and refuses if there are others in it.
 func (x *tx) dropNamespaceObjects(name string) error {
 	for o := range x.ObjectsIn(name) {
-		return model.Errorf(model.CodeConflict, "namespace %q has Kubernetes objects, such as the %s %q: kubectl delete namespace %[1]s deletes them too", name, o.Key.Kind, o.Key.Name)
+		return model.Errorf(model.CodeConflict, "namespace %q has Kubernetes objects, such as the %s %q: kubectl delete namespace %[1]s deletes them too",
+			name, o.Key.Kind, o.Key.Name)
 	}
 	x.deleteObject(x.Object(kube.Key{Kind: "Namespace", Name: name}))
 	return nil

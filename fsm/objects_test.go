@@ -84,7 +84,8 @@ func TestObjectsAreWrittenWholeOrNotAtAll(t *testing.T) {
 	write.Bases, write.Delete = []kube.Basis{m.snap().ObjectBasis("default")}, []kube.Ref{{Key: old.Key, ModifyIndex: old.ModifyIndex}}
 	result := m.must(write).(*fsm.ObjectsResult)
 	s := m.snap()
-	if o := s.ObjectOfJob("default", "web"); o == nil || o.CreateIndex != m.index || s.Job("default", "web").ModifyIndex != m.index || s.Object(old.Key) != nil {
+	if o := s.ObjectOfJob("default", "web"); o == nil || o.CreateIndex != m.index ||
+		s.Job("default", "web").ModifyIndex != m.index || s.Object(old.Key) != nil {
 		t.Errorf("the object is %+v after entry %d", o, m.index)
 	}
 	if len(result.Jobs) != 1 || result.Jobs[0].JobModifyIndex != m.index {
@@ -139,7 +140,8 @@ func TestObjectsNeedTheirLevelAndSurviveSnapshots(t *testing.T) {
 	if want.Revisions[0].Index != m.index || s.Hash() != m.snap().Hash() {
 		t.Errorf("the revision is %+v, or the hashes differ", want.Revisions[0])
 	}
-	for i, got := range slices.Concat([]*kube.Object{s.ObjectOfJob("default", "web")}, slices.Collect(s.OwnedObjects()), slices.Collect(s.DeletedObjects()), make([]*kube.Object, 2))[:3] {
+	for i, got := range slices.Concat([]*kube.Object{s.ObjectOfJob("default", "web")}, slices.Collect(s.OwnedObjects()),
+		slices.Collect(s.DeletedObjects()), make([]*kube.Object, 2))[:3] {
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("index %d has %+v", i, got)
 		}

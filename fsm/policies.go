@@ -81,7 +81,8 @@ func (x *tx) handDown(p *policy.Policy) {
 
 func derivedError(p *policy.Policy) error {
 	if p.Name == policy.ClosedName {
-		return model.Errorf(model.CodeInvalid, "network policy %q belongs to its namespace: change it with steppe namespace apply -closed=true|false %s", p.Name, p.Namespace)
+		return model.Errorf(model.CodeInvalid, "network policy %q belongs to its namespace: change it with steppe namespace apply -closed=true|false %s",
+			p.Name, p.Namespace)
 	}
 	return model.Errorf(model.CodeInvalid, "network policy %q belongs to job %q: change the network_policy block of its group %q, or purge the job",
 		p.Name, p.Subject.Job, p.Subject.Group)
@@ -235,7 +236,8 @@ func (x *tx) deriveClosed(n *tenancy.Namespace) error {
 func (x *tx) dropNamespacePolicies(name string) error {
 	x.Delete(policy.Closed(name))
 	for p := range x.NetworkPolicies(state.Range{Namespace: name}) {
-		return model.Errorf(model.CodeConflict, "namespace %q has network policies, such as %q: delete them first (steppe network policy list -namespace %[1]s)", name, p.Name)
+		return model.Errorf(model.CodeConflict,
+			"namespace %q has network policies, such as %q: delete them first (steppe network policy list -namespace %[1]s)", name, p.Name)
 	}
 	return nil
 }

@@ -98,7 +98,8 @@ func TestAParentsPolicyOutlivesItWhileItHasChildren(t *testing.T) {
 func (m *machine) placeGuarded(id, job string) (end fsm.Body) {
 	group := &model.PlanGroup{TaskGroup: "g", Resources: &model.AllocatedResources{}, Placements: []*model.Placement{{ID: id, NodeID: testNode(1).ID}}}
 	m.must(&fsm.RegisterNode{Node: testNode(1)}, &fsm.UpsertEvals{Evals: []*model.Evaluation{testEval("e"+id, job)}})
-	m.must(&fsm.ApplyPlan{Plan: &model.Plan{EvalID: "e" + id, Namespace: "default", JobID: job, JobVersion: m.snap().Job("default", job).Version, Groups: []*model.PlanGroup{group}}})
+	m.must(&fsm.ApplyPlan{Plan: &model.Plan{EvalID: "e" + id, Namespace: "default", JobID: job,
+		JobVersion: m.snap().Job("default", job).Version, Groups: []*model.PlanGroup{group}}})
 	return &fsm.UpdateAllocs{Updates: []*model.AllocUpdate{{ID: id, ClientStatus: model.ClientComplete}}}
 }
 
@@ -165,7 +166,8 @@ func TestNoRollbackToAPolicyWhileTheNetworkIsOff(t *testing.T) {
 		}
 		m.must(&fsm.DeploymentStatus{ID: d.ID, Status: status, RevertID: "back"})
 	}
-	if got := m.snap().Deployment(model.DeploymentFailed).StatusDescription; m.snap().HasNetworkPolicies() || !strings.Contains(got, "does not go back to version 0: a network_policy block needs") {
+	if got := m.snap().Deployment(model.DeploymentFailed).StatusDescription; m.snap().HasNetworkPolicies() ||
+		!strings.Contains(got, "does not go back to version 0: a network_policy block needs") {
 		t.Error(got)
 	}
 }

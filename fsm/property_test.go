@@ -141,8 +141,10 @@ func (d draw) plan() *model.Plan {
 	}
 	if d.count(4) == 0 {
 		p.Deployment = &model.Deployment{
-			ID: d.one("deploy", 3), Namespace: ns, JobID: job, JobVersion: p.JobVersion, JobCreateIndex: uint64(9 + d.count(6)), Status: model.DeploymentRunning,
-			TaskGroups: map[string]*model.DeploymentState{"web": {DesiredTotal: 2, DesiredCanaries: d.count(1), AutoRevert: d.yes(), ProgressDeadline: time.Minute}},
+			ID: d.one("deploy", 3), Namespace: ns, JobID: job, JobVersion: p.JobVersion,
+			JobCreateIndex: uint64(9 + d.count(6)), Status: model.DeploymentRunning,
+			TaskGroups: map[string]*model.DeploymentState{"web": {DesiredTotal: 2, DesiredCanaries: d.count(1),
+				AutoRevert: d.yes(), ProgressDeadline: time.Minute}},
 		}
 		for _, g := range p.Groups {
 			g.OfPrevious = d.count(4) == 0
@@ -155,10 +157,12 @@ func (d draw) updates() *fsm.UpdateAllocs {
 	c := &fsm.UpdateAllocs{NodeID: d.of("", "", d.node())}
 	for range d.count(4) {
 		up := &model.AllocUpdate{ID: d.alloc(), Order: uint64(d.count(9)), ClientStatus: d.of(
-			model.ClientPending, model.ClientRunning, model.ClientRunning, model.ClientComplete, model.ClientFailed, model.ClientLost, model.ClientUnknown, "odd")}
+			model.ClientPending, model.ClientRunning, model.ClientRunning, model.ClientComplete,
+			model.ClientFailed, model.ClientLost, model.ClientUnknown, "odd")}
 		if d.yes() {
 			up.TaskStates = map[string]*model.TaskState{
-				"app": {State: model.TaskRunning, Events: []*model.TaskEvent{{Type: model.EventStarted, Time: 5, Details: map[string]string{"x": "1", "y": "2"}}}},
+				"app": {State: model.TaskRunning,
+					Events: []*model.TaskEvent{{Type: model.EventStarted, Time: 5, Details: map[string]string{"x": "1", "y": "2"}}}},
 				"log": {State: model.TaskDead, Failed: true},
 			}
 		}
@@ -192,18 +196,22 @@ func (d draw) body() fsm.Body {
 	count := d.count(4)
 	switch d.count(28) {
 	case 0, 1:
-		return &fsm.RegisterNode{Node: &model.Node{ID: d.node(), SecretID: d.of("s", "s", "s", "t"), NodePool: d.of("", "default", "gpu"), Meta: map[string]string{"a": d.of("1", "2"), "b": "2"}}}
+		return &fsm.RegisterNode{Node: &model.Node{ID: d.node(), SecretID: d.of("s", "s", "s", "t"),
+			NodePool: d.of("", "default", "gpu"), Meta: map[string]string{"a": d.of("1", "2"), "b": "2"}}}
 	case 2:
-		return &fsm.NodeStatus{Updates: []fsm.NodeStatusUpdate{{NodeID: d.node(), Status: d.of(model.NodeStatusReady, model.NodeStatusDown), Reason: d.of("", "why")}}, Evals: d.evals(ns, job)}
+		return &fsm.NodeStatus{Updates: []fsm.NodeStatusUpdate{{NodeID: d.node(), Status: d.of(model.NodeStatusReady, model.NodeStatusDown),
+			Reason: d.of("", "why")}}, Evals: d.evals(ns, job)}
 	case 3:
 		return &fsm.NodeEligibility{NodeID: d.node(), Eligibility: d.of(model.NodeEligible, model.NodeIneligible, "odd")}
 	case 4:
 		if count > 0 {
-			return &fsm.NodeEvents{Events: []fsm.NodeEventOf{{NodeID: d.node(), Event: &model.NodeEvent{Message: "m", Details: map[string]string{"a": "1", "b": "2"}}}}}
+			return &fsm.NodeEvents{Events: []fsm.NodeEventOf{{NodeID: d.node(),
+				Event: &model.NodeEvent{Message: "m", Details: map[string]string{"a": "1", "b": "2"}}}}}
 		}
 		return &fsm.DeregisterNodes{NodeIDs: []string{d.node()}}
 	case 5, 6, 7:
-		return &fsm.RegisterJob{Job: d.spec(ns), EnforceIndex: count == 0, JobModifyIndex: uint64(d.count(3)), Eval: d.eval(ns, job), Submission: &model.JobSubmission{Source: "x", VariableFlags: map[string]string{"a": "1", "b": "2"}}}
+		return &fsm.RegisterJob{Job: d.spec(ns), EnforceIndex: count == 0, JobModifyIndex: uint64(d.count(3)), Eval: d.eval(ns, job),
+			Submission: &model.JobSubmission{Source: "x", VariableFlags: map[string]string{"a": "1", "b": "2"}}}
 	case 8:
 		return &fsm.DeregisterJob{Namespace: ns, ID: job, Purge: count == 0, Eval: d.eval(ns, job)}
 	case 9:
@@ -226,7 +234,8 @@ func (d draw) body() fsm.Body {
 		return d.updates()
 	case 19:
 		yes := d.yes()
-		return &fsm.TransitionAllocs{Transitions: []fsm.AllocTransition{{ID: d.alloc(), Transition: model.DesiredTransition{Migrate: &yes}}}, Evals: d.evals(ns, job)}
+		return &fsm.TransitionAllocs{Transitions: []fsm.AllocTransition{{ID: d.alloc(), Transition: model.DesiredTransition{Migrate: &yes}}},
+			Evals: d.evals(ns, job)}
 	case 20:
 		if count == 4 {
 			return d.access()
@@ -264,7 +273,8 @@ func (d draw) deployment(ns, job string) fsm.Body {
 	case 5:
 		return &fsm.DeploymentPull{ID: id, Group: "g", Error: d.of("", "no answer"), Eval: d.eval(ns, job)}
 	case 0, 1:
-		return &fsm.DeploymentStatus{ID: id, Status: d.of("failed", "paused", "running", "successful", "cancelled", "odd"), RevertID: d.one("deploy", 3), Eval: d.eval(ns, job)}
+		return &fsm.DeploymentStatus{ID: id, Status: d.of("failed", "paused", "running", "successful", "cancelled", "odd"),
+			RevertID: d.one("deploy", 3), Eval: d.eval(ns, job)}
 	case 2:
 		return &fsm.PromoteDeployment{ID: id, Eval: d.eval(ns, job)}
 	case 3:
@@ -292,7 +302,8 @@ func (d draw) joining() fsm.Body {
 	digest, id := d.of("a", "b"), d.one("agent", 3)
 	switch d.count(4) {
 	case 0:
-		return &fsm.CreateJoinTokens{Tokens: []join.Token{{ID: digest, Digest: digest, Role: join.Client, SingleUse: d.yes(), ExpireTime: int64(d.count(1)) << 62}}}
+		return &fsm.CreateJoinTokens{Tokens: []join.Token{{ID: digest, Digest: digest, Role: join.Client,
+			SingleUse: d.yes(), ExpireTime: int64(d.count(1)) << 62}}}
 	case 1:
 		return &fsm.WithdrawJoinToken{Digest: digest}
 	case 2:
@@ -311,7 +322,8 @@ func (d draw) variable() fsm.Body {
 	}
 	switch d.count(7) {
 	case 2:
-		return &fsm.AcquireLock{Put: fsm.PutVariable{Namespace: ns, Path: path, KeyID: key, Data: []byte("z")}, KeepItems: d.yes(), ID: d.of("l", "m"), TTL: 1, Delay: 1}
+		return &fsm.AcquireLock{Put: fsm.PutVariable{Namespace: ns, Path: path, KeyID: key, Data: []byte("z")},
+			KeepItems: d.yes(), ID: d.of("l", "m"), TTL: 1, Delay: 1}
 	case 3:
 		return &fsm.RenewLock{Namespace: ns, Path: path, ID: d.of("l", "m")}
 	case 4:
@@ -345,14 +357,16 @@ func (d draw) volume() fsm.Body {
 	case 4:
 		return &fsm.PutCSIVolume{Volume: model.CSIVolume{Namespace: d.namespace(), ID: id, ExternalID: d.of("a", "b"), State: model.VolumeReady}}
 	case 5:
-		return &fsm.PutAttachment{Attachment: model.CSIAttachment{Namespace: d.namespace(), VolumeID: id, NodeID: d.node(), AccessMode: d.of(model.CSIAccessModes...)}}
+		return &fsm.PutAttachment{Attachment: model.CSIAttachment{Namespace: d.namespace(), VolumeID: id,
+			NodeID: d.node(), AccessMode: d.of(model.CSIAccessModes...)}}
 	case 6:
 		return &fsm.DeleteCSIVolume{Namespace: d.namespace(), ID: id, Begin: d.yes(), Force: d.yes()}
 	}
 	if d.yes() {
 		return &fsm.DeleteVolume{ID: id, Begin: d.yes()}
 	}
-	return &fsm.PutVolume{Volume: model.HostVolume{ID: id, Namespace: d.of("default", "other"), Name: d.of("a", "b"), NodeID: d.node(), State: model.VolumeReady}}
+	return &fsm.PutVolume{Volume: model.HostVolume{ID: id, Namespace: d.of("default", "other"),
+		Name: d.of("a", "b"), NodeID: d.node(), State: model.VolumeReady}}
 }
 
 func (d draw) copies(id string) fsm.Body {
@@ -624,7 +638,8 @@ func checkDeployments(t *rapid.T, s *state.Snapshot) {
 		}
 		for name, g := range d.TaskGroups {
 			if g.LiveAllocs != live[name] || g.HealthyAllocs != healthy[name] {
-				t.Fatalf("deployment %s counts %d, %d healthy of group %s; there are %d, %d", d.ID, g.LiveAllocs, g.HealthyAllocs, name, live[name], healthy[name])
+				t.Fatalf("deployment %s counts %d, %d healthy of group %s; there are %d, %d",
+					d.ID, g.LiveAllocs, g.HealthyAllocs, name, live[name], healthy[name])
 			}
 		}
 	}
@@ -651,7 +666,8 @@ func checkState(t *rapid.T, s *state.Snapshot) {
 		deployment := fmt.Sprint("deploy", i)
 		same(node, ids(slices.Collect(s.AllocsByNode(node))), pick(allocs, func(a *model.Allocation) bool { return a.NodeID == node }))
 		same(eval, ids(slices.Collect(s.AllocsByEval(eval))), pick(allocs, func(a *model.Allocation) bool { return a.EvalID == eval }))
-		same(deployment, ids(slices.Collect(s.AllocsByDeployment(deployment))), pick(allocs, func(a *model.Allocation) bool { return a.DeploymentID == deployment }))
+		same(deployment, ids(slices.Collect(s.AllocsByDeployment(deployment))),
+			pick(allocs, func(a *model.Allocation) bool { return a.DeploymentID == deployment }))
 	}
 	if s.Count(state.TableAllocs) != len(allocs) || s.Count(state.TableEvals) != len(evals) {
 		t.Fatalf("an index has lost rows")
@@ -708,7 +724,8 @@ func checkJob(t *rapid.T, s *state.Snapshot, j *model.Job, allocs []*model.Alloc
 		mine = append(mine, a.ID)
 		seen, live = true, live || !a.Terminal()
 		g := groups[a.TaskGroup]
-		*map[string]*int{"pending": &g.Starting, "running": &g.Running, "complete": &g.Complete, "failed": &g.Failed, "lost": &g.Lost, "unknown": &g.Unknown}[a.ClientStatus]++
+		*map[string]*int{"pending": &g.Starting, "running": &g.Running, "complete": &g.Complete,
+			"failed": &g.Failed, "lost": &g.Lost, "unknown": &g.Unknown}[a.ClientStatus]++
 		groups[a.TaskGroup] = g
 	}
 	slices.Sort(mine)

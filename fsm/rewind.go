@@ -183,8 +183,9 @@ func (r *rewinder) keepVolumes() error {
 }
 
 func twoVolumes(namespace, name string) error {
-	return model.Errorf(model.CodeConflict, "this cluster and the snapshot have different volumes named %q in namespace %q, so a job could start on the wrong data. "+
-		"Nothing was changed. Restore into a new cluster, or save this one's data with steppe volume export and delete the volume", name, namespace)
+	return model.Errorf(model.CodeConflict,
+		"this cluster and the snapshot have different volumes named %q in namespace %q, so a job could start on the wrong data. "+
+			"Nothing was changed. Restore into a new cluster, or save this one's data with steppe volume export and delete the volume", name, namespace)
 }
 
 func (r *rewinder) keepNamespace(name string) {

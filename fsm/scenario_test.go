@@ -206,7 +206,8 @@ func (l line) command() fsm.Body {
 		return c
 	case "transition":
 		yes := true
-		return &fsm.TransitionAllocs{Transitions: []fsm.AllocTransition{{ID: l.subject, Transition: model.DesiredTransition{Migrate: &yes}}}, Evals: l.evals(ns, l.get("job", ""))}
+		return &fsm.TransitionAllocs{Transitions: []fsm.AllocTransition{{ID: l.subject, Transition: model.DesiredTransition{Migrate: &yes}}},
+			Evals: l.evals(ns, l.get("job", ""))}
 	case "dispatch", "launch":
 		return l.launch(ns)
 	case "collect":
@@ -234,7 +235,8 @@ func (l line) configCommand() fsm.Body {
 	case "delete-pool":
 		return &fsm.DeleteNodePool{Name: l.subject}
 	case "scheduler":
-		return &fsm.SchedulerConfig{Config: &model.SchedulerConfiguration{SchedulerAlgorithm: l.subject}, CAS: l.get("cas", "") != "", Index: uint64(l.number("cas", 0))}
+		return &fsm.SchedulerConfig{Config: &model.SchedulerConfiguration{SchedulerAlgorithm: l.subject},
+			CAS: l.get("cas", "") != "", Index: uint64(l.number("cas", 0))}
 	case "autopilot":
 		return &fsm.AutopilotConfig{Config: &model.AutopilotConfiguration{
 			MaxTrailingLogs: uint64(l.number("logs", 1)), EnableRedundancyZones: l.get("zones", "") != "", EnableCustomUpgrades: l.get("custom", "") != "",
@@ -334,7 +336,8 @@ func (l line) launch(ns string) fsm.Body {
 func (l line) deployment(ns string) fsm.Body {
 	switch l.name {
 	case "deployment":
-		return &fsm.DeploymentStatus{ID: l.subject, Status: l.get("to", ""), Description: l.get("words", ""), IfIndex: uint64(l.number("if", 0)), RevertID: l.get("revert", ""), Eval: l.eval(ns, "")}
+		return &fsm.DeploymentStatus{ID: l.subject, Status: l.get("to", ""), Description: l.get("words", ""),
+			IfIndex: uint64(l.number("if", 0)), RevertID: l.get("revert", ""), Eval: l.eval(ns, "")}
 	case "promote":
 		return &fsm.PromoteDeployment{ID: l.subject, Groups: l.list("groups"), Eval: l.eval(ns, "")}
 	case "health":
@@ -414,7 +417,8 @@ func (s *scenario) show(what string) string {
 	switch what {
 	case "jobs":
 		for j := range snap.Jobs(state.Range{}) {
-			fmt.Fprintf(&b, "%s/%s v%d %s stop=%v count=%d create=%d modify=%d spec=%d\n", j.Namespace, j.ID, j.Version, j.Status, j.Stop, j.TaskGroups[0].Count, j.CreateIndex, j.ModifyIndex, j.JobModifyIndex)
+			fmt.Fprintf(&b, "%s/%s v%d %s stop=%v count=%d create=%d modify=%d spec=%d\n",
+				j.Namespace, j.ID, j.Version, j.Status, j.Stop, j.TaskGroups[0].Count, j.CreateIndex, j.ModifyIndex, j.JobModifyIndex)
 		}
 	case "children":
 		for j := range snap.Jobs(state.Range{}) {
@@ -426,7 +430,8 @@ func (s *scenario) show(what string) string {
 	case "launches":
 		for j := range snap.Jobs(state.Range{}) {
 			if row := snap.Launches(j.Namespace, j.ID); row != nil {
-				fmt.Fprintf(&b, "%s schedule=%d slot=%d skipped=%d modify=%d %q\n", j.ID, row.Schedule, row.Slot, row.Skipped, row.ModifyIndex, j.StatusDescription)
+				fmt.Fprintf(&b, "%s schedule=%d slot=%d skipped=%d modify=%d %q\n",
+					j.ID, row.Schedule, row.Slot, row.Skipped, row.ModifyIndex, j.StatusDescription)
 			}
 		}
 	case "versions":
@@ -436,7 +441,8 @@ func (s *scenario) show(what string) string {
 				if sub := snap.Submission(v.Namespace, v.ID, v.Version); sub != nil {
 					text = sub.Text.Source
 				}
-				fmt.Fprintf(&b, "%s/%s v%d count=%d stop=%v stable=%v text=%s%s\n", v.Namespace, v.ID, v.Version, v.TaskGroups[0].Count, v.Stop, v.Stable, text, tagged(v))
+				fmt.Fprintf(&b, "%s/%s v%d count=%d stop=%v stable=%v text=%s%s\n",
+					v.Namespace, v.ID, v.Version, v.TaskGroups[0].Count, v.Stop, v.Stable, text, tagged(v))
 			}
 		}
 	case "scaling":
@@ -473,7 +479,8 @@ func (s *scenario) show(what string) string {
 		for d := range snap.Deployments(state.Range{}) {
 			fmt.Fprintf(&b, "%s %s v%d %q modify=%d health=%d\n", d.ID, d.Status, d.JobVersion, d.StatusDescription, d.ModifyIndex, d.HealthIndex)
 			for g, s := range d.TaskGroups {
-				fmt.Fprintf(&b, "  %s placed=%d live=%d healthy=%d unhealthy=%d of %d canaries=%v of %d promoted=%v\n", g, s.PlacedAllocs, s.LiveAllocs, s.HealthyAllocs, s.UnhealthyAllocs,
+				fmt.Fprintf(&b, "  %s placed=%d live=%d healthy=%d unhealthy=%d of %d canaries=%v of %d promoted=%v\n",
+					g, s.PlacedAllocs, s.LiveAllocs, s.HealthyAllocs, s.UnhealthyAllocs,
 					s.DesiredTotal, s.PlacedCanaries, s.DesiredCanaries, s.Promoted)
 			}
 		}
@@ -542,7 +549,8 @@ func (s *scenario) scaling(b *strings.Builder) {
 				if e.EvalID != nil {
 					eval = *e.EvalID
 				}
-				fmt.Fprintf(b, "%s.%s %d -> %s error=%v eval=%s %q %s create=%d\n", j.ID, g, e.PreviousCount, count, e.Error, eval, e.Message, e.Meta, e.CreateIndex)
+				fmt.Fprintf(b, "%s.%s %d -> %s error=%v eval=%s %q %s create=%d\n",
+					j.ID, g, e.PreviousCount, count, e.Error, eval, e.Message, e.Meta, e.CreateIndex)
 			}
 		}
 	}

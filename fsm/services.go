@@ -116,7 +116,8 @@ func (x *tx) putRegistration(a *model.Allocation, node *model.Node, s *model.All
 
 func sameRegistration(a, b *model.ServiceRegistration) bool {
 	return a.Status == b.Status && a.Route == b.Route && a.Address == b.Address && a.Port == b.Port && a.Datacenter == b.Datacenter &&
-		a.Note == b.Note && a.Canary == b.Canary && slices.Equal(a.Tags, b.Tags) && maps.Equal(a.Meta, b.Meta) && maps.Equal(a.TaggedAddresses, b.TaggedAddresses)
+		a.Note == b.Note && a.Canary == b.Canary && slices.Equal(a.Tags, b.Tags) &&
+		maps.Equal(a.Meta, b.Meta) && maps.Equal(a.TaggedAddresses, b.TaggedAddresses)
 }
 
 // DeleteRegistration removes an instance from the catalogue. It stays removed even though its node keeps reporting

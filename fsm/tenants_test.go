@@ -89,7 +89,8 @@ func (x *tenants) register() {
 	now := x.m.snap().Job(j.Namespace, j.ID)
 	want := x.refused(j, now)
 	before := x.m.snap().Hash()
-	out := x.m.apply(&fsm.RegisterJob{Job: j, Eval: &model.Evaluation{ID: x.one("eval", 9), Namespace: j.Namespace, JobID: j.ID, Type: j.Type, Status: model.EvalPending}})[0]
+	out := x.m.apply(&fsm.RegisterJob{Job: j,
+		Eval: &model.Evaluation{ID: x.one("eval", 9), Namespace: j.Namespace, JobID: j.ID, Type: j.Type, Status: model.EvalPending}})[0]
 	if (out.Err != nil) != want {
 		x.Fatalf("registered: %v; a recount says refused=%v", out.Err, want)
 	}
@@ -159,7 +160,9 @@ func (x *tenants) run() {
 	x.m.apply(&fsm.ApplyPlan{Plan: &model.Plan{EvalID: "e" + id, Namespace: ns, JobID: job, JobVersion: j.Version, Eval: done, Groups: []*model.PlanGroup{{
 		TaskGroup: "web", Resources: &model.AllocatedResources{}, Placements: []*model.Placement{{ID: id, NodeID: testNode(1).ID, Index: x.draw.count(4)}},
 	}}}})
-	x.m.apply(&fsm.UpdateAllocs{Updates: []*model.AllocUpdate{{ID: id, ClientStatus: x.of(model.ClientComplete, model.ClientComplete, model.ClientFailed, model.ClientRunning)}}})
+	x.m.apply(
+		&fsm.UpdateAllocs{Updates: []*model.AllocUpdate{{ID: id,
+			ClientStatus: x.of(model.ClientComplete, model.ClientComplete, model.ClientFailed, model.ClientRunning)}}})
 }
 
 // TestAdmissionIsANaiveRecount checks, over random histories of jobs, namespaces and quotas, that each admission
@@ -170,9 +173,11 @@ func TestAdmissionIsANaiveRecount(t *testing.T) {
 		x := &tenants{draw{rt}, newMachine(t)}
 		x.m.must(&fsm.FeatureLevel{Level: feature.Newest}, &fsm.RegisterNode{Node: testNode(1)})
 		for _, q := range []string{"q1", "q2"} {
-			x.m.must(&fsm.UpsertQuota{Quota: &tenancy.Quota{Name: q, Limits: []*tenancy.Limit{{Region: model.DefaultRegion, RegionLimit: &tenancy.Resources{MemoryMB: 200, Count: 8}}}}})
+			x.m.must(&fsm.UpsertQuota{Quota: &tenancy.Quota{Name: q,
+				Limits: []*tenancy.Limit{{Region: model.DefaultRegion, RegionLimit: &tenancy.Resources{MemoryMB: 200, Count: 8}}}}})
 		}
-		x.m.must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "n1", Quota: "q1"}}, &fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "n2", Quota: "q1"}},
+		x.m.must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "n1", Quota: "q1"}},
+			&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "n2", Quota: "q1"}},
 			&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "n3"}})
 		for range rapid.IntRange(1, 40).Draw(rt, "steps") {
 			switch x.draw.count(9) {
@@ -223,7 +228,8 @@ func BenchmarkQuota(b *testing.B) {
 				m.must(&fsm.RegisterJob{Job: j, Eval: testEval(fmt.Sprintf("e%d", i), j.ID)})
 			}
 			if memory > 0 {
-				m.must(&fsm.UpsertQuota{Quota: &tenancy.Quota{Name: "q", Limits: []*tenancy.Limit{{Region: model.DefaultRegion, RegionLimit: &tenancy.Resources{MemoryMB: memory}}}}},
+				m.must(&fsm.UpsertQuota{Quota: &tenancy.Quota{Name: "q",
+					Limits: []*tenancy.Limit{{Region: model.DefaultRegion, RegionLimit: &tenancy.Resources{MemoryMB: memory}}}}},
 					&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: model.DefaultNamespace, Quota: "q"}})
 			}
 			n := 0

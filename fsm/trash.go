@@ -87,8 +87,10 @@ func (x *tx) makeRoom(namespace string, added []*trash.Item) error {
 	}
 	if needed > trash.MaxBytes {
 		largest := slices.MaxFunc(added, func(a, b *trash.Item) int { return a.Bytes - b.Bytes })
-		return model.Errorf(model.CodeConflict, "nothing was deleted, because it could not be undone: it has %.1f MiB, and the trash of a namespace holds %d MiB. "+
-			"The largest part is the %s. Delete less at once, or erase it with -forever of steppe job stop -purge, var purge or namespace delete (?forever=true)",
+		return model.Errorf(model.CodeConflict,
+			"nothing was deleted, because it could not be undone: it has %.1f MiB, and the trash of a namespace holds %d MiB. "+
+				"The largest part is the %s. Delete less at once, or erase it with -forever of steppe job stop -purge, "+
+				"var purge or namespace delete (?forever=true)",
 			float64(needed)/(1<<20), trash.MaxBytes>>20, largest.Label())
 	}
 	for item := range x.Trash(namespace) {
@@ -146,7 +148,8 @@ func CheckUndelete(snap *state.Snapshot, item *trash.Item) error {
 	const advice = "exists, and undo replaces nothing: delete it first, which moves it to the trash, and then choose the earlier one with -index or -from"
 	switch {
 	case item.Namespace != "" && snap.Namespace(item.Namespace) == nil:
-		return model.Errorf(model.CodeConflict, "the namespace %q of the %s is deleted too: first run steppe undo namespace %[1]s", item.Namespace, item.Label())
+		return model.Errorf(model.CodeConflict, "the namespace %q of the %s is deleted too: first run steppe undo namespace %[1]s",
+			item.Namespace, item.Label())
 	case item.Kind == trash.Job && snap.Job(item.Namespace, item.Name) != nil,
 		item.Kind == trash.Variable && snap.Variable(item.Namespace, item.Name) != nil,
 		item.Kind == trash.Namespace && snap.Namespace(item.Name) != nil:

@@ -48,7 +48,8 @@ func (c *RevertJob) apply(x *tx) (result, error) {
 		return nil, err
 	}
 	if same {
-		return nil, model.Errorf(model.CodeInvalid, "version %d of job %q asks for the same as its present version %d: there is nothing to revert", c.Version, c.ID, now.Version)
+		return nil, model.Errorf(model.CodeInvalid, "version %d of job %q asks for the same as its present version %d: there is nothing to revert",
+			c.Version, c.ID, now.Version)
 	}
 	if err := x.admit(to, now); err != nil {
 		return nil, err

@@ -49,13 +49,15 @@ func (c *BeginMove) apply(x *tx) (result, error) {
 		case v == nil:
 			return nil, model.Errorf(model.CodeNotFound, "volume not found")
 		case row.Move.Active():
-			return nil, model.Errorf(model.CodeConflict, "volume %q is being moved to node %s: wait, or run steppe volume move -cancel %[1]s", v.Name, row.Move.NodeName)
+			return nil, model.Errorf(model.CodeConflict, "volume %q is being moved to node %s: wait, or run steppe volume move -cancel %[1]s",
+				v.Name, row.Move.NodeName)
 		case v.Closed != "" || v.State != model.VolumeReady:
 			return nil, model.Errorf(model.CodeConflict, "volume %q is being restored or deleted", v.Name)
 		case v.NodeID == c.NodeID:
 			return nil, model.Errorf(model.CodeConflict, "volume %q is on node %s already", v.Name, v.NodeName)
 		}
-		row.Move = &model.VolumeMove{ID: c.ID, Phase: model.MoveFailed, FromNodeName: v.NodeName, Drain: c.Drain, Problem: c.Problem, StartedAt: x.time, EndedAt: x.time}
+		row.Move = &model.VolumeMove{ID: c.ID, Phase: model.MoveFailed, FromNodeName: v.NodeName,
+			Drain: c.Drain, Problem: c.Problem, StartedAt: x.time, EndedAt: x.time}
 		if target != nil {
 			row.Move.Phase, row.Move.EndedAt = model.MoveCopying, 0
 			row.Move.NodeID, row.Move.NodeName = target.ID, target.Name

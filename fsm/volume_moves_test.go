@@ -27,7 +27,8 @@ func movingCluster(t *testing.T) (*machine, *model.HostVolume) {
 
 func (m *machine) stopForMove(v *model.HostVolume) *fsm.SwitchVolumes {
 	m.must(&fsm.AdvanceMove{ID: "move", Phase: model.MoveStopping})
-	return &fsm.SwitchVolumes{Volumes: []fsm.VolumeEpoch{fsm.EpochOf(v)}, NodeID: testNode(1).ID, MoveID: "move", StoppedAt: m.snap().VolumeCopies(v.ID).Move.StoppedAt}
+	return &fsm.SwitchVolumes{Volumes: []fsm.VolumeEpoch{fsm.EpochOf(v)}, NodeID: testNode(1).ID,
+		MoveID: "move", StoppedAt: m.snap().VolumeCopies(v.ID).Move.StoppedAt}
 }
 
 func TestMoveSwitchesOnlyWhileItsTasksAreSuspended(t *testing.T) {
@@ -49,13 +50,16 @@ func TestMoveSwitchesOnlyWhileItsTasksAreSuspended(t *testing.T) {
 
 	m = m.restored()
 	moved, row := m.snap().Volume(v.ID), m.snap().VolumeCopies(v.ID)
-	if moved.NodeName != "n1" || moved.Epoch != 1 || moved.Closed != "" || moved.OnFirstUse || !slices.Equal(row.Leftovers, []string{v.NodeID}) || row.Move.Phase != model.MoveDone {
+	if moved.NodeName != "n1" || moved.Epoch != 1 || moved.Closed != "" || moved.OnFirstUse ||
+		!slices.Equal(row.Leftovers, []string{v.NodeID}) || row.Move.Phase != model.MoveDone {
 		t.Errorf("the volume is %+v, with %+v", moved, row)
 	}
 	if a := m.snap().Alloc("first"); a.Suspended == "" || !reconcile.NeedsReplacement(a) {
 		t.Errorf("the old allocation is %+v", a)
 	}
-	if !slices.ContainsFunc(slices.Collect(m.snap().Evals(state.Range{})), func(e *model.Evaluation) bool { return e.TriggeredBy == fsm.TriggerVolumeMove && e.JobID == "a" }) {
+	if !slices.ContainsFunc(slices.Collect(m.snap().Evals(state.Range{})), func(e *model.Evaluation) bool {
+		return e.TriggeredBy == fsm.TriggerVolumeMove && e.JobID == "a"
+	}) {
 		t.Error("the job is not evaluated")
 	}
 	if why := m.tryPlace("third", "a", 0, 1, "first"); why != "" || m.snap().Alloc("third").Volumes[0].Make {
@@ -120,7 +124,8 @@ func TestJobKeepsThePolicyOfItsVolume(t *testing.T) {
 		}
 		return m.snap().Volume(v.ID).Policy
 	}
-	if p := place("on", "a", model.VolumeRequest{Standby: true, Backup: new(false)}); p.StandbyEvery() != model.DefaultStandbyInterval || m.snap().Volume(v.ID).BackedUp() {
+	if p := place("on", "a", model.VolumeRequest{Standby: true, Backup: new(false)}); p.StandbyEvery() != model.DefaultStandbyInterval ||
+		m.snap().Volume(v.ID).BackedUp() {
 		t.Errorf("the policy is %+v", p)
 	}
 	if p := place("silent", "b", model.VolumeRequest{}); p == nil || p.SetBy != "a" {
@@ -155,7 +160,8 @@ func TestVolumesThatStayTogether(t *testing.T) {
 			}
 		})
 		for _, name := range []string{"v", "w", "x", "p[0]", "p[1]", "p[2]", "node.path.srv"} {
-			m.must(&fsm.PutVolume{Volume: model.HostVolume{ID: name, Name: name, Namespace: model.DefaultNamespace, NodeID: testNode(0).ID, PluginID: model.VolumePlugin}})
+			m.must(&fsm.PutVolume{Volume: model.HostVolume{ID: name, Name: name, Namespace: model.DefaultNamespace,
+				NodeID: testNode(0).ID, PluginID: model.VolumePlugin}})
 		}
 		set := copies.Together(m.snap(), m.snap().Volume("v"))
 		if got := strings.Join(set.Names(), " "); got != c.want || (set.Obstacle == "") != (c.obstacle == "") || !strings.Contains(set.Obstacle, c.obstacle) {

@@ -27,10 +27,11 @@ func volumeCluster(t *testing.T, change func(*model.Job, *model.TaskGroup)) *mac
 // tryPlace places an allocation that replaces previous, and returns the refusal.
 func (m *machine) tryPlace(id, job string, index, node int, previous string) string {
 	m.must(&fsm.UpsertEvals{Evals: []*model.Evaluation{testEval("e"+id, job)}})
-	plan := &model.Plan{EvalID: "e" + id, Namespace: model.DefaultNamespace, JobID: job, JobVersion: m.snap().Job(model.DefaultNamespace, job).Version, Stops: []*model.PlanStop{{ID: previous}}, Groups: []*model.PlanGroup{{
-		TaskGroup:  testJob(job, 1).TaskGroups[0].Name,
-		Placements: []*model.Placement{{ID: id, Index: index, NodeID: testNode(node).ID, PreviousAllocation: previous}},
-	}}}
+	plan := &model.Plan{EvalID: "e" + id, Namespace: model.DefaultNamespace, JobID: job, JobVersion: m.snap().Job(model.DefaultNamespace, job).Version,
+		Stops: []*model.PlanStop{{ID: previous}}, Groups: []*model.PlanGroup{{
+			TaskGroup:  testJob(job, 1).TaskGroups[0].Name,
+			Placements: []*model.Placement{{ID: id, Index: index, NodeID: testNode(node).ID, PreviousAllocation: previous}},
+		}}}
 	return m.must(&fsm.ApplyPlan{Plan: plan}).(*model.PlanResult).RefusedNodes[testNode(node).ID]
 }
 

@@ -155,7 +155,8 @@ func (j *Job) CheckDependencyCycle(lookup func(namespace, id string) *Job) error
 		}
 	}
 	if len(s.state) > MaxReachedGroups {
-		return Errorf(CodeInvalid, "job %q depends, over others, on more than %d groups, too many to be sure that none waits for itself", j.ID, MaxReachedGroups)
+		return Errorf(CodeInvalid, "job %q depends, over others, on more than %d groups, too many to be sure that none waits for itself",
+			j.ID, MaxReachedGroups)
 	}
 	return nil
 }

@@ -105,7 +105,8 @@ func TestDependencyCheck(t *testing.T) {
 	}, 10); !slices.Equal(got, []string{"later.x", "pg.backup"}) {
 		t.Errorf("dependents %v", got)
 	}
-	if err := job("w", "service", "a: pg.db completed").CheckConditions(lookup); err == nil || !strings.Contains(err.Error(), "a service job does not complete") {
+	if err := job("w", "service", "a: pg.db completed").CheckConditions(lookup); err == nil ||
+		!strings.Contains(err.Error(), "a service job does not complete") {
 		t.Errorf("%v", err)
 	}
 }

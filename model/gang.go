@@ -22,7 +22,8 @@ func (j *Job) GangProblems(g *TaskGroup) []AttrProblem {
 	}
 	var out []AttrProblem
 	if j.Type == JobTypeSystem || j.Type == JobTypeSysbatch {
-		out = append(out, AttrProblem{"", "a " + j.Type + " job runs once on every node, and cannot have gangs", `delete the block, or make it a job of type = "service" or "batch" with a count`})
+		out = append(out, AttrProblem{"", "a " + j.Type + " job runs once on every node, and cannot have gangs",
+			`delete the block, or make it a job of type = "service" or "batch" with a count`})
 	}
 	if u := j.DeploymentStrategy(g); u != nil && u.Canary > 0 {
 		out = append(out, AttrProblem{"", "a gang is updated as a whole, and cannot have canaries", "delete canary from the update block, or the gang block"})

@@ -112,7 +112,8 @@ func ExcessVersions(versions []*Job, size func(*Job) int64, now time.Time, l His
 		if l.Bytes > 0 {
 			length = size(v)
 		}
-		if !VersionPinned(versions, i) && (l.Versions > 0 && kept >= l.Versions || versionTooOld(versions, i, now, l.Age) || l.Bytes > 0 && bytes+length > l.Bytes) {
+		if !VersionPinned(versions, i) &&
+			(l.Versions > 0 && kept >= l.Versions || versionTooOld(versions, i, now, l.Age) || l.Bytes > 0 && bytes+length > l.Bytes) {
 			out = append(out, v)
 			continue
 		}

@@ -49,7 +49,8 @@ func TestCheck(t *testing.T) {
 func TestChildren(t *testing.T) {
 	parent := encode()
 	child := parent.DispatchedChild(DispatchID("encode", "big", 5, "abcdef01"), []byte("p"), map[string]string{"user": "jane"})
-	if child.ID != "encode/dispatch-big-5-abcdef01" || child.Name != child.ID || child.ParentID != "encode" || !child.Dispatched || string(child.Payload) != "p" ||
+	if child.ID != "encode/dispatch-big-5-abcdef01" || child.Name != child.ID || child.ParentID != "encode" ||
+		!child.Dispatched || string(child.Payload) != "p" ||
 		child.Meta["user"] != "jane" || child.Meta["team"] != "video" || child.Version != 0 || child.Stable || child.Status != "" || child.SubmitTime != 0 {
 		t.Errorf("dispatched: %+v", child)
 	}

@@ -140,7 +140,8 @@ func TestGroups(t *testing.T) {
 // TestLasts: large regions have longer leases, and a new leader still waits that long if up to half of the nodes
 // have gone meanwhile.
 func TestLasts(t *testing.T) {
-	if LeaseDuration(LeaseTTL, manyNodes) != LeaseTTL || LeaseDuration(LeaseTTL, manyNodes+1) != 2*LeaseTTL || LongestLease(LeaseTTL, manyNodes/2+1) != 2*LeaseTTL || LongestLease(LeaseTTL, 100) != LeaseTTL {
+	if LeaseDuration(LeaseTTL, manyNodes) != LeaseTTL || LeaseDuration(LeaseTTL, manyNodes+1) != 2*LeaseTTL ||
+		LongestLease(LeaseTTL, manyNodes/2+1) != 2*LeaseTTL || LongestLease(LeaseTTL, 100) != LeaseTTL {
 		t.Error("not what many nodes need")
 	}
 }

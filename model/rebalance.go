@@ -40,9 +40,11 @@ func (c *RebalanceConfig) Check() error {
 	switch {
 	case c == nil:
 	case c.MaxMoves < 0 || c.MaxMoves > MaxRebalanceMoves:
-		return Errorf(CodeInvalid, "invalid Rebalance.MaxMoves %d: it is how many instances may move a minute, from 0 (the default, %d) to %d", c.MaxMoves, DefaultRebalanceMoves, MaxRebalanceMoves)
+		return Errorf(CodeInvalid, "invalid Rebalance.MaxMoves %d: it is how many instances may move a minute, from 0 (the default, %d) to %d",
+			c.MaxMoves, DefaultRebalanceMoves, MaxRebalanceMoves)
 	case !(c.MinGain >= 0 && c.MinGain <= MaxRebalanceGain):
-		return Errorf(CodeInvalid, "invalid Rebalance.MinGain %v: it is by how much the score must be better, from 0 (the default, %v) to %v", c.MinGain, DefaultRebalanceGain, MaxRebalanceGain)
+		return Errorf(CodeInvalid, "invalid Rebalance.MinGain %v: it is by how much the score must be better, from 0 (the default, %v) to %v",
+			c.MinGain, DefaultRebalanceGain, MaxRebalanceGain)
 	}
 	return nil
 }

@@ -40,9 +40,11 @@ func (g *TaskGroup) DisconnectProblems() []DisconnectProblem {
 	case p.LostAfter > MaxLostAfter:
 		add(attr, old, "must not be longer than "+MaxLostAfter.String()+", but is "+p.LostAfter.String(), "replace = false without it waits without an end")
 	case p.LostAfter > 0 && g.Stateful != nil:
-		add(attr, old, "an ordinal of a stateful group is there once at most, and its node stops what is cut off: nothing would go on when the node is back", "delete it, or the stateful block")
+		add(attr, old, "an ordinal of a stateful group is there once at most, and its node stops what is cut off: nothing would go on when the node is back",
+			"delete it, or the stateful block")
 	case p.LostAfter > 0 && g.Gang != nil:
-		add(attr, old, "a gang runs whole or not at all: an instance that nobody hears of is not there", "delete it, or the gang block; max_partial says how long the rest goes on")
+		add(attr, old, "a gang runs whole or not at all: an instance that nobody hears of is not there",
+			"delete it, or the gang block; max_partial says how long the rest goes on")
 	case p.LostAfter > 0 && g.StopAfter() > 0:
 		add(attr, old, "stop_on_client_after has the node stop what is cut off: nothing would go on when the node is back", "delete one of the two")
 	}

@@ -108,7 +108,8 @@ func (v *validator) route(p Path, r *Route) {
 	v.routeHeaders(p.Attr("response_headers"), r.ResponseHeaders)
 	v.routeRedirect(p.Attr("redirect"), r.Redirect)
 	if redirectsToItself(r) {
-		v.add(p.Attr("redirect").Attr("to"), `another host or path; for HTTPS, delete the block and write https = "required"`, "the route would redirect to itself")
+		v.add(p.Attr("redirect").Attr("to"), `another host or path; for HTTPS, delete the block and write https = "required"`,
+			"the route would redirect to itself")
 	}
 	v.basicAuth(p.Attr("basic_auth"), r.BasicAuth)
 	v.forwardAuth(p.Attr("forward_auth"), r.ForwardAuth)
@@ -340,7 +341,8 @@ func (v *validator) cors(p Path, c *RouteCORS) {
 		scheme, authority, rest := splitURL(origin)
 		plain := PlainName(scheme, MaxNameLength, "+-.") && PlainName(strings.TrimPrefix(authority, "*."), maxHostName, "._-:[]")
 		if origin != "*" && (!plain || rest != "") {
-			v.add(p.Attr("origins"), "a scheme and a host without a path or a final slash, as in https://app.example.com", "%q is not an origin", shorten(origin))
+			v.add(p.Attr("origins"), "a scheme and a host without a path or a final slash, as in https://app.example.com", "%q is not an origin",
+				shorten(origin))
 		}
 	}
 	if c.Credentials && slices.Contains(c.Origins, "*") {

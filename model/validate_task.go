@@ -41,7 +41,8 @@ func (v *validator) networks(p Path, g *TaskGroup) map[string]bool {
 			continue
 		}
 		if len(g.Networks) > 0 && g.Networks[0].Isolated() {
-			v.add(tp.Index("network", 0), "move its ports into the group's network block", "the group has a network of its own, and its tasks cannot have another")
+			v.add(tp.Index("network", 0), "move its ports into the group's network block",
+				"the group has a network of its own, and its tasks cannot have another")
 		}
 		for i, n := range t.Resources.Networks {
 			if kind, _ := SplitNetworkMode(n.Mode); kind != "" || n.CNI != nil {

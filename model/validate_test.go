@@ -137,8 +137,10 @@ func TestValidate(t *testing.T) {
 		{"affinity regexp", affinity(OperatorRegexp, "(", 1), "is not a regular expression"},
 		{"affinity version", affinity(OperatorVersion, "x", 1), "is not a version constraint"},
 		{"affinity hosts", affinity(OperatorDistinctHosts, "", 1), "distinct_hosts cannot be an affinity"},
-		{"affinity without attribute", func(j *Job) { j.Affinities = []*Affinity{{Operand: "=", Weight: 1}} }, "job.affinity[0]: a constraint with the operator = needs an attribute"},
-		{"system affinity", func(j *Job) { systemJob(j); j.Affinities = []*Affinity{{}} }, "job.affinity[0]: a system job runs on every fitting node and prefers none"},
+		{"affinity without attribute", func(j *Job) { j.Affinities = []*Affinity{{Operand: "=", Weight: 1}} },
+			"job.affinity[0]: a constraint with the operator = needs an attribute"},
+		{"system affinity", func(j *Job) { systemJob(j); j.Affinities = []*Affinity{{}} },
+			"job.affinity[0]: a system job runs on every fitting node and prefers none"},
 		{"spread", spread("${node.datacenter}", 50, share("dc1", 70), share("dc2", 30)), ""},
 		{"spread in part", spread("${node.datacenter}", 1, share("dc1", 0)), ""},
 		{"spread of job and group", func(j *Job) {

@@ -114,7 +114,8 @@ func (v *Variable) Validate() error {
 			return Errorf(CodeInvalid, "variable %q has an item without a key", v.Path)
 		}
 		if !utf8.ValidString(key) || !utf8.ValidString(v.Items[key]) {
-			return Errorf(CodeInvalid, "variable %q: item %q is not UTF-8 text: convert it, or store it as base64 and use base64Decode in the template", v.Path, key)
+			return Errorf(CodeInvalid, "variable %q: item %q is not UTF-8 text: convert it, or store it as base64 and use base64Decode in the template",
+				v.Path, key)
 		}
 		size += len(key) + len(v.Items[key])
 	}
@@ -126,7 +127,8 @@ func (v *Variable) Validate() error {
 	case size > MaxVariableBytes:
 		return Errorf(CodeInvalid, "variable %q has %d bytes, and the limit is %d (1 MiB): split it, or use an artifact", v.Path, size, MaxVariableBytes)
 	case strings.HasPrefix(v.Path, RegistryLogins) && (v.Namespace != DefaultNamespace || v.Items["username"] == "" || v.Items["password"] == ""):
-		return Errorf(CodeInvalid, "%s is reserved for registry logins, with a username and a password in the default namespace: use steppe registry login", RegistryLogins)
+		return Errorf(CodeInvalid, "%s is reserved for registry logins, with a username and a password in the default namespace: use steppe registry login",
+			RegistryLogins)
 	}
 	return nil
 }

@@ -13,7 +13,8 @@ func TestBlockedEvaluationKnowsWhy(t *testing.T) {
 	w := newWorld()
 	w.setJob(&model.Job{
 		ID: "x", Namespace: "default", Type: model.JobTypeService, Datacenters: []string{"*"}, NodePool: "default",
-		TaskGroups: []*model.TaskGroup{{Name: "g", Count: 2, Tasks: []*model.Task{{Name: "t", Driver: "exec", Resources: &model.Resources{CPU: 1, MemoryMB: 1}}}}},
+		TaskGroups: []*model.TaskGroup{{Name: "g", Count: 2,
+			Tasks: []*model.Task{{Name: "t", Driver: "exec", Resources: &model.Resources{CPU: 1, MemoryMB: 1}}}}},
 	})
 	plan := w.process(w.newEval("x", model.TriggerJobRegister))
 	if len(plan.NewEvals) != 1 || plan.NewEvals[0].Status != model.EvalBlocked {

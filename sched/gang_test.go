@@ -118,7 +118,8 @@ func TestGangsAllOrNone(t *testing.T) {
 			if placements(plan) != count || m != nil {
 				t.Fatalf("%d of %d placed, with room for %d", placements(plan), count, room)
 			}
-		} else if want := fmt.Sprintf("gang of %d: %d of %d fit", count, room, count); placements(plan) != 0 || m == nil || m.Gang != want || m.CoalescedFailures != count-1 {
+		} else if want := fmt.Sprintf("gang of %d: %d of %d fit",
+			count, room, count); placements(plan) != 0 || m == nil || m.Gang != want || m.CoalescedFailures != count-1 {
 			t.Fatalf("%d placed, %+v; wanted none and %q", placements(plan), m, want)
 		}
 		if placements(plan) == 0 {

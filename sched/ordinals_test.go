@@ -170,7 +170,8 @@ func (s *ordinalStory) before(plan *model.Plan) {
 		case reconcile.DescNotNeeded, reconcile.DescStopped:
 			stops++
 			for _, o := range all {
-				if o.Index() > a.Index() && !o.ClientTerminal() && !lost[o.ID] && (!o.ServerTerminal() || s.w.now.Sub(time.Unix(0, o.ModifyTime)) < 6*time.Second) {
+				if o.Index() > a.Index() && !o.ClientTerminal() && !lost[o.ID] &&
+					(!o.ServerTerminal() || s.w.now.Sub(time.Unix(0, o.ModifyTime)) < 6*time.Second) {
 					s.t.Fatalf("ordinal %d is stopped before %d has ended", a.Index(), o.Index())
 				}
 			}

@@ -25,7 +25,8 @@ func Process(state State, eval *model.Evaluation, env Env) Result {
 	p := &process{
 		state: state, env: env, eval: &done, ids: newIDSource(env.Seed, eval, state.Index()),
 		job: state.Job(eval.Namespace, eval.JobID).WithoutIdle(), allocs: state.AllocsByJob(eval.Namespace, eval.JobID),
-		budgets: disruption.NewLedger(state, env.Now), asks: map[askKey]*ask{}, filled: map[string]bool{}, sparesUsed: map[string]uint64{}, evicted: map[string]bool{}, displaced: map[[2]string]bool{},
+		budgets: disruption.NewLedger(state, env.Now), asks: map[askKey]*ask{}, filled: map[string]bool{},
+		sparesUsed: map[string]uint64{}, evicted: map[string]bool{}, displaced: map[[2]string]bool{},
 	}
 	p.plan = &model.Plan{
 		EvalID: eval.ID, Namespace: eval.Namespace, JobID: eval.JobID, Priority: eval.Priority,
@@ -61,7 +62,8 @@ func checkSize(job *model.Job, state State) error {
 	if job.Type == model.JobTypeSystem || job.Type == model.JobTypeSysbatch {
 		nodes := state.Fleet().Len()
 		if len(job.TaskGroups)*nodes > maxSystemInstances {
-			return model.Errorf(model.CodeInvalid, "%d groups on %d nodes are more than %d instances: split the job", len(job.TaskGroups), nodes, maxSystemInstances)
+			return model.Errorf(model.CodeInvalid, "%d groups on %d nodes are more than %d instances: split the job",
+				len(job.TaskGroups), nodes, maxSystemInstances)
 		}
 	}
 	return job.CheckSize()

@@ -76,7 +76,8 @@ func (w *world) settle() {
 // lopsided returns a cluster whose jobs were placed before all of its nodes existed.
 func lopsided(t *rapid.T) *world {
 	w := newWorld()
-	w.config = &model.SchedulerConfiguration{SchedulerAlgorithm: rapid.SampledFrom([]string{model.AlgorithmBinpack, model.AlgorithmSpread}).Draw(t, "algorithm"), Rebalance: &model.RebalanceConfig{Enabled: true}}
+	w.config = &model.SchedulerConfiguration{SchedulerAlgorithm: rapid.SampledFrom([]string{model.AlgorithmBinpack, model.AlgorithmSpread}).Draw(t,
+		"algorithm"), Rebalance: &model.RebalanceConfig{Enabled: true}}
 	node := func(i int) {
 		w.setNode(buildNode(fmt.Sprintf("n%d", i), map[string]string{
 			"mem": rapid.SampledFrom([]string{"1000", "2000", "4000"}).Draw(t, "memory"), "cpu": rapid.SampledFrom([]string{"1000", "4000"}).Draw(t, "cpu"),
@@ -85,14 +86,16 @@ func lopsided(t *rapid.T) *world {
 	}
 	job := func(i int) {
 		var blocks []string
-		for _, b := range []string{"spread ${node.datacenter} 50", "spread ${meta.rack} 100", "affinity ${meta.rack} = r2 50", "affinity ${node.datacenter} = dc1 -50", "distinct_hosts", "${meta.rack} distinct_property 4"} {
+		for _, b := range []string{"spread ${node.datacenter} 50", "spread ${meta.rack} 100", "affinity ${meta.rack} = r2 50",
+			"affinity ${node.datacenter} = dc1 -50", "distinct_hosts", "${meta.rack} distinct_property 4"} {
 			if rapid.IntRange(0, 3).Draw(t, b) == 0 {
 				blocks = append(blocks, b)
 			}
 		}
 		id := fmt.Sprintf("j%d", i)
 		w.setJob(buildJob(id, map[string]string{
-			"count": fmt.Sprint(rapid.IntRange(1, 8).Draw(t, "count")), "mem": rapid.SampledFrom([]string{"50", "200", "700"}).Draw(t, "mem"), "cpu": rapid.SampledFrom([]string{"50", "400"}).Draw(t, "mhz"),
+			"count": fmt.Sprint(rapid.IntRange(1, 8).Draw(t, "count")), "mem": rapid.SampledFrom([]string{"50", "200", "700"}).Draw(t, "mem"),
+			"cpu": rapid.SampledFrom([]string{"50", "400"}).Draw(t, "mhz"),
 		}, strings.Join(blocks, "\n")))
 		w.newEval(id, model.TriggerJobRegister)
 		w.settle()

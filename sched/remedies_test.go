@@ -135,7 +135,8 @@ func (c *cases) neighbours() {
 
 var lines = []string{
 	"${attr.arch} = arm64", "${attr.arch} = riscv", "${meta.rack} != r1", "${meta.rack} = r9", "distinct_hosts", "${meta.rack} distinct_property 1",
-	"${meta.rack} distinct_property 2", "group ${attr.arch} = amd64", "group distinct_hosts", "spread ${meta.rack} 50", "${attr.gpu} is_set", "${attr.kernel.version} >= 4",
+	"${meta.rack} distinct_property 2", "group ${attr.arch} = amd64", "group distinct_hosts",
+	"spread ${meta.rack} 50", "${attr.gpu} is_set", "${attr.kernel.version} >= 4",
 	"group spread ${node.unique.name} 80", "affinity ${meta.rack} = r2 60",
 }
 
@@ -276,7 +277,8 @@ func (w *world) grow(s *insight.Step) {
 			continue
 		}
 		z := s.Size
-		n := buildNode(id, map[string]string{"mem": fmt.Sprint(z.Memory), "cpu": fmt.Sprint(z.CPU), "disk": fmt.Sprint(z.Disk), "dc": z.Datacenter, "pool": z.Pool, "class": z.Class}, 50+int(i))
+		n := buildNode(id, map[string]string{"mem": fmt.Sprint(z.Memory), "cpu": fmt.Sprint(z.CPU), "disk": fmt.Sprint(z.Disk),
+			"dc": z.Datacenter, "pool": z.Pool, "class": z.Class}, 50+int(i))
 		n.NodeResources.Cpu.CoreMHz, n.NodeResources.Cpu.ReservableCpuCores = 1000, nil
 		for k := range z.Cores {
 			n.NodeResources.Cpu.ReservableCpuCores = append(n.NodeResources.Cpu.ReservableCpuCores, uint16(k))
@@ -461,7 +463,8 @@ func TestRemediesAreSmall(t *testing.T) {
 				if s.Do == insight.DoAdd && len(s.Nodes) == 0 { // nodes tailored to the missing instances
 					continue
 				}
-				if len(r.Steps) > 1 || s.Do != insight.DoLower && s.Do != insight.DoCount && s.Do != insight.DoLimit && s.Do != insight.DoAdd && s.Do != insight.DoScale {
+				if len(r.Steps) > 1 || s.Do != insight.DoLower && s.Do != insight.DoCount &&
+					s.Do != insight.DoLimit && s.Do != insight.DoAdd && s.Do != insight.DoScale {
 					continue
 				}
 				step := *s
@@ -573,7 +576,8 @@ func TestExplainTells(t *testing.T) {
 		t.Errorf("what is about to be placed: %+v", g)
 	}
 	w.setJob(buildJob("last", map[string]string{"mem": "2500", "dcs": "dc2"}, ""))
-	if g := advice.Explain(w, "default", "last", sched.Env{Now: w.now, Seed: w.seed}).Groups[0]; g.Waiting != 1 || len(g.Binds) != 1 || g.Binds[0].MostFree != 1500 {
+	if g := advice.Explain(w, "default", "last", sched.Env{Now: w.now, Seed: w.seed}).Groups[0]; g.Waiting != 1 ||
+		len(g.Binds) != 1 || g.Binds[0].MostFree != 1500 {
 		t.Errorf("what is left beside what is about to be placed: %+v", g)
 	}
 	if advice.Explain(w, "default", "nobody", sched.Env{}) != nil {
@@ -610,7 +614,8 @@ func TestExplainTellsWhatIsOver(t *testing.T) {
 	w.run(w.newEval("j", model.TriggerJobRegister))
 	report(model.ClientFailed, model.ClientFailed)
 	w.run(w.newEval("j", model.TriggerJobRegister))
-	if got := told(); !strings.Contains(got, "group g: 1 failed and will not be replaced, as reschedule allows 1 in 1h0m0s; steppe job eval -force-reschedule j") {
+	if got := told(); !strings.Contains(got,
+		"group g: 1 failed and will not be replaced, as reschedule allows 1 in 1h0m0s; steppe job eval -force-reschedule j") {
 		t.Errorf("after all attempts: %q", got)
 	}
 }
@@ -727,7 +732,8 @@ func TestExplainHeldBack(t *testing.T) {
 	w.steer("j", model.DeploymentFailed)
 	e := advice.Explain(w, "default", "j", sched.Env{Now: w.now, Seed: w.seed, Deploys: true, Deployment: w.deployed["j"]})
 	g := e.Groups[0]
-	if g.Live != 2 || g.Missing != 1 || len(g.Waits) != 1 || !strings.Contains(g.Waits[0], "the deployment of version 1 has failed: change the job and run it again") ||
+	if g.Live != 2 || g.Missing != 1 || len(g.Waits) != 1 ||
+		!strings.Contains(g.Waits[0], "the deployment of version 1 has failed: change the job and run it again") ||
 		!slices.ContainsFunc(e.Notes, func(s string) bool { return strings.Contains(s, "group g: 1 still run an older version") }) {
 		t.Errorf("%+v; notes %q", g, e.Notes)
 	}

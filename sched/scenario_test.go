@@ -337,7 +337,8 @@ func escaped(e *model.Evaluation) string {
 }
 
 func failure(group string, m *model.AllocationMetric) []string {
-	out := []string{fmt.Sprintf("failed %s: %d evaluated, %d filtered, %d exhausted, %d more", group, m.NodesEvaluated, m.NodesFiltered, m.NodesExhausted, m.CoalescedFailures)}
+	out := []string{fmt.Sprintf("failed %s: %d evaluated, %d filtered, %d exhausted, %d more",
+		group, m.NodesEvaluated, m.NodesFiltered, m.NodesExhausted, m.CoalescedFailures)}
 	if m.Gang != "" {
 		out = append(out, "  "+m.Gang)
 	}
@@ -533,9 +534,11 @@ func buildJob(id string, args map[string]string, input string) *model.Job {
 	}
 	t := &model.Task{
 		Name: "t", Driver: driver, Config: map[string]any{"command": args["command"]},
-		Resources: &model.Resources{CPU: number(args, "cpu", 100), Cores: number(args, "cores", 0), MemoryMB: number(args, "mem", 100), MemoryMaxMB: number(args, "memory_max", 0)},
+		Resources: &model.Resources{CPU: number(args, "cpu", 100), Cores: number(args, "cores", 0),
+			MemoryMB: number(args, "mem", 100), MemoryMaxMB: number(args, "memory_max", 0)},
 	}
-	g := &model.TaskGroup{Name: "g", Count: number(args, "count", 1), Tasks: []*model.Task{t}, EphemeralDisk: &model.EphemeralDisk{SizeMB: number(args, "disk", 10)}}
+	g := &model.TaskGroup{Name: "g", Count: number(args, "count", 1), Tasks: []*model.Task{t},
+		EphemeralDisk: &model.EphemeralDisk{SizeMB: number(args, "disk", 10)}}
 	if v, ok := args["device"]; ok { // name:count
 		name, count, _ := strings.Cut(v, ":")
 		d := &model.RequestedDevice{Name: name, Count: uint64(atoi(count))}
@@ -557,7 +560,8 @@ func buildJob(id string, args map[string]string, input string) *model.Job {
 		g.Services = []*model.Service{{Name: id, Tags: []string{v}}}
 	}
 	if has(args, "max_parallel") {
-		g.Update = &model.UpdateStrategy{MaxParallel: number(args, "max_parallel", 1), MinHealthyTime: wait(args, "min_healthy"), Canary: number(args, "canary", 0), Stagger: wait(args, "stagger")}
+		g.Update = &model.UpdateStrategy{MaxParallel: number(args, "max_parallel", 1), MinHealthyTime: wait(args, "min_healthy"),
+			Canary: number(args, "canary", 0), Stagger: wait(args, "stagger")}
 	}
 	if has(args, "stop_on_client_after") {
 		g.Disconnect = model.NewDisconnectStrategy()
@@ -571,7 +575,8 @@ func buildJob(id string, args map[string]string, input string) *model.Job {
 	}
 	if has(args, "stateful") {
 		g.Stateful = &model.StatefulConfig{Ordered: !has(args, "unordered"), Partition: number(args, "partition", 0)}
-		g.Update = &model.UpdateStrategy{MaxParallel: number(args, "max_parallel", 1), MinHealthyTime: wait(args, "min_healthy"), HealthyDeadline: 5 * time.Minute}
+		g.Update = &model.UpdateStrategy{MaxParallel: number(args, "max_parallel", 1),
+			MinHealthyTime: wait(args, "min_healthy"), HealthyDeadline: 5 * time.Minute}
 		if g.Disconnect == nil {
 			g.Disconnect = model.NewDisconnectStrategy()
 			g.Disconnect.StopOnClientAfter = model.DefaultStateful

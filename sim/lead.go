@@ -48,7 +48,8 @@ func newLead(s *server) *lead {
 	}
 	l.view = fleet.New(s.store)
 	l.plans = planner.New(planner.Config{View: l.view, Proposer: proposer{s}, Logger: quiet})
-	l.workers = worker.New(worker.Config{Count: 1, Evals: l.evals, View: l.view, Planner: l, Proposer: proposer{s}, Now: s.clock, Steady: s.time.Steady, Logger: quiet})
+	l.workers = worker.New(worker.Config{Count: 1, Evals: l.evals, View: l.view, Planner: l,
+		Proposer: proposer{s}, Now: s.clock, Steady: s.time.Steady, Logger: quiet})
 	cluster, _ := w.ID(), w.ID() // the unused second draw keeps known seeds reproducing the same runs
 	cfg := control.DefaultGC()
 	cfg.Interval = time.Minute
@@ -57,7 +58,10 @@ func newLead(s *server) *lead {
 	cfg.Job = 2 * time.Minute
 	cfg.Node = 4 * time.Minute
 	moves := workload.Rebalancing(w.cfg.Seed)
-	for _, c := range []loop.Component{workload.Levels{Preempt: w.cfg.Seed%2 == 0, Rebalance: moves}, broker.NewQueue(l.evals), s.leases, control.NewNodeEvals(), control.NewDrainer(), control.NewDependencies(), control.NewDeployments(), control.NewOrdinals(), control.NewCollector(cfg), control.NewHistory(control.HistoryConfig{Interval: time.Minute, Limits: watch.Versions}), control.NewClusterID(cluster), control.NewLauncher()} {
+	for _, c := range []loop.Component{workload.Levels{Preempt: w.cfg.Seed%2 == 0, Rebalance: moves}, broker.NewQueue(l.evals),
+		s.leases, control.NewNodeEvals(), control.NewDrainer(), control.NewDependencies(), control.NewDeployments(), control.NewOrdinals(),
+		control.NewCollector(cfg), control.NewHistory(control.HistoryConfig{Interval: time.Minute, Limits: watch.Versions}),
+		control.NewClusterID(cluster), control.NewLauncher()} {
 		l.loops = append(l.loops, newLooper(l, c))
 	}
 	if moves != nil { // otherwise it would only consume random numbers

@@ -330,7 +330,8 @@ func (r *runner) report(urgent bool) {
 	if watch.Ended(status) && !r.allGone() || r.misses() {
 		return
 	}
-	u := &model.AllocUpdate{ID: r.id, ClientStatus: status, ClientDescription: words, TaskStates: map[string]*model.TaskState{}, DeploymentStatus: workload.Says(r.n.desc, r.assigned.Job, r.core.Health())}
+	u := &model.AllocUpdate{ID: r.id, ClientStatus: status, ClientDescription: words, TaskStates: map[string]*model.TaskState{},
+		DeploymentStatus: workload.Says(r.n.desc, r.assigned.Job, r.core.Health())}
 	for i := range r.tasks {
 		t, s := r.core.Task(i)
 		u.TaskStates[t.Name] = s.State(nil)

@@ -99,9 +99,11 @@ func TestSeeds(t *testing.T) {
 	}
 	close(seeds)
 	wg.Wait()
-	t.Logf("%d seeds, %d failed, in %s: %s of virtual time, %d events, %d entries, %d writes, %d placements, %d launches, %d preempted, %d admitted into quotas and %d refused, %d nodes down, %d held, %d tasks fenced, %d faults of %d kinds",
+	t.Logf("%d seeds, %d failed, in %s: %s of virtual time, %d events, %d entries, %d writes, %d placements, %d launches, "+
+		"%d preempted, %d admitted into quotas and %d refused, %d nodes down, %d held, %d tasks fenced, %d faults of %d kinds",
 		n, failures, time.Since(began).Round(time.Millisecond), total.Virtual.Round(time.Second), total.Events, total.Entries, total.Writes,
-		total.Placements, total.Launches, total.Preempted, total.Admitted, total.Refused, total.Downs, total.Held, total.Fenced, total.faults(), len(total.Faults))
+		total.Placements, total.Launches, total.Preempted, total.Admitted, total.Refused, total.Downs,
+		total.Held, total.Fenced, total.faults(), len(total.Faults))
 	if n >= 60 && failures == 0 && (total.Held == 0 || total.Fenced == 0) {
 		t.Errorf("%d nodes were held by the brake, %d tasks stopped for want of a lease: the check is idle", total.Held, total.Fenced)
 	}
@@ -109,7 +111,8 @@ func TestSeeds(t *testing.T) {
 	if n >= 60 && failures == 0 && min(total.After[0], total.After[1], total.After[2]) < n/30 {
 		t.Errorf("%v were begun, updated, stopped in the order of dependencies: the check is idle", total.After)
 	}
-	for _, what := range []string{model.DeploymentSuccessful, model.DeploymentFailed, model.DeploymentCancelled, watch.NodeByNode, "promoted", "reverted", "overran", "gangs", "disbanded", "budgets", "rebalanced", watch.Unknown, watch.Heard, watch.GivenUp} {
+	for _, what := range []string{model.DeploymentSuccessful, model.DeploymentFailed, model.DeploymentCancelled, watch.NodeByNode,
+		"promoted", "reverted", "overran", "gangs", "disbanded", "budgets", "rebalanced", watch.Unknown, watch.Heard, watch.GivenUp} {
 		if n >= 60 && failures == 0 && total.Counts[what] < n/20 {
 			t.Errorf("only %d were %s: the check is idle", total.Counts[what], what)
 		}

@@ -114,7 +114,8 @@ func (u *tenantUser) settle() {
 	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
 		o := msg.WriteOptions{RequestID: rid}
 		if f.namespace != "" {
-			_, err := msg.NamespaceUpsert.Call(ctx, to, &msg.NamespaceUpsertRequest{WriteOptions: o, Tenant: &tenancy.Namespace{Name: f.namespace, Quota: f.quota}})
+			_, err := msg.NamespaceUpsert.Call(ctx, to,
+				&msg.NamespaceUpsertRequest{WriteOptions: o, Tenant: &tenancy.Namespace{Name: f.namespace, Quota: f.quota}})
 			return err
 		}
 		q := &tenancy.Quota{Name: f.quota, Limits: []*tenancy.Limit{{RegionLimit: &tenancy.Resources{MemoryMB: 2500, Count: 6}}}}

@@ -16,7 +16,8 @@ const (
 
 // The messages that an excluded agent shows its operator.
 const (
-	SupersededText = "this server belongs to another cluster than the one that was recovered without it (steppe operator raft recover), and no longer serves. " +
+	SupersededText = "this server belongs to another cluster than the one that was recovered without it (steppe operator raft recover), " +
+		"and no longer serves. " +
 		"To bring it back, run the line of steppe join-token create -role server on its machine. " +
 		"If you wrote its configuration yourself, run steppe reset there, and start it without bootstrap_expect"
 	RemovedText = "the cluster has removed this node: it was purged, or its certificate was revoked. Its tasks are stopped, and its volumes are kept. " +

@@ -215,10 +215,14 @@ func (c *Client) assemble(ctx context.Context) error {
 	c.allocs = alloc.NewSet(alloc.Deps{
 		Devices: c.devices, CSI: c.csi, Watcher: c.watcher, RegistryLogin: atServer(c, msg.RegistryLoginGet), FetchImage: c.fetchImage,
 		DB: c.store, Drivers: c.drivers, Reports: c.reports, Node: c.description.current, Region: cfg.Region, Base: cfg.AllocDir, Artifacts: cfg.Artifacts,
-		HostEnv: hook.HostEnv(cfg.environ(), cfg.deniedEnv()), MaxKillTimeout: cfg.MaxKillTimeout, ParallelStarts: max(minStarts, startsPerCore*runtime.NumCPU()),
-		Lease: c.lease.State, Foreign: c.lease.Foreign, Boot: c.gate.Booted(), Gate: c.gate, Attacher: attach.Set{c.volumes, c.nets, c.csi}, FetchDisk: c.fetchDisk,
+		HostEnv: hook.HostEnv(cfg.environ(), cfg.deniedEnv()), MaxKillTimeout: cfg.MaxKillTimeout,
+		ParallelStarts: max(minStarts, startsPerCore*runtime.NumCPU()),
+		Lease:          c.lease.State, Foreign: c.lease.Foreign, Boot: c.gate.Booted(), Gate: c.gate,
+		Attacher: attach.Set{c.volumes, c.nets, c.csi}, FetchDisk: c.fetchDisk,
 		Sweep: driverset.Sweep, Processes: driverset.Processes, Place: driverset.Place, Logger: c.log,
-		TaskConns: cfg.TaskConns, Sign: atServer(c, msg.IdentitySign), Withdrawn: func(ctx context.Context, allocID string, ids []string) { c.session.Withdrawn(ctx, allocID, ids) },
+		TaskConns: cfg.TaskConns, Sign: atServer(c, msg.IdentitySign), Withdrawn: func(ctx context.Context, allocID string, ids []string) {
+			c.session.Withdrawn(ctx, allocID, ids)
+		},
 	})
 	if err := c.allocs.Restore(c.store.Contents()); err != nil {
 		c.log.Error("some allocations could not be restored", "error", err)
@@ -243,7 +247,8 @@ func (c *Client) assemble(ctx context.Context) error {
 // assembleDrivers finds the drivers of this node.
 func (c *Client) assembleDrivers(ctx context.Context, topology *plugins.Topology) error {
 	local := driverset.Local{
-		Options: c.cfg.Options, Blocks: c.cfg.blocks(), PluginDir: c.cfg.PluginDir, ImageDir: c.cfg.ImageDir, AllocDir: c.cfg.AllocDir, SocketDir: c.cfg.StateDir, Attached: c.cfg.Dev,
+		Options: c.cfg.Options, Blocks: c.cfg.blocks(), PluginDir: c.cfg.PluginDir, ImageDir: c.cfg.ImageDir,
+		AllocDir: c.cfg.AllocDir, SocketDir: c.cfg.StateDir, Attached: c.cfg.Dev,
 		Topology: topology, MinPort: c.cfg.MinDynamicPort, MaxPort: c.cfg.MaxDynamicPort,
 		Saved: c.store.Contents().Drivers, Remember: c.remember, Logger: c.log,
 	}

@@ -256,9 +256,11 @@ func shell(n int, jobType, script string) *msg.AssignedAlloc {
 	group := &model.TaskGroup{Name: "g", Tasks: []*model.Task{task}, RestartPolicy: &model.RestartPolicy{Mode: "fail", Interval: time.Minute}}
 	job := &model.Job{ID: "job", Name: "job", Namespace: "default", Type: jobType, TaskGroups: []*model.TaskGroup{group}}
 	return &msg.AssignedAlloc{Job: job, Alloc: &model.Allocation{
-		ID: fmt.Sprintf("%08x-0000-4000-8000-%012x", time.Now().UnixNano()&0xffffffff, n), Namespace: "default", Name: model.AllocName("job", "g", n), JobID: "job", TaskGroup: "g",
+		ID: fmt.Sprintf("%08x-0000-4000-8000-%012x", time.Now().UnixNano()&0xffffffff, n), Namespace: "default",
+		Name: model.AllocName("job", "g", n), JobID: "job", TaskGroup: "g",
 		DesiredStatus: model.DesiredRun, ClientStatus: model.ClientPending, AllocatedResources: &model.AllocatedResources{
-			Tasks: map[string]*model.AllocatedTaskResources{"sh": {Cpu: model.AllocatedCpuResources{CpuShares: 100}, Memory: model.AllocatedMemoryResources{MemoryMB: 32}}}},
+			Tasks: map[string]*model.AllocatedTaskResources{"sh": {Cpu: model.AllocatedCpuResources{CpuShares: 100},
+				Memory: model.AllocatedMemoryResources{MemoryMB: 32}}}},
 	}}
 }
 
@@ -357,7 +359,8 @@ func TestOffersNothing(t *testing.T) {
 	if err := start(t, cfg).stop(); err != nil {
 		t.Fatal(err)
 	}
-	if text := log.String(); !strings.Contains(text, "nothing can run here") || !strings.Contains(text, "host_network=gone interface=nope0") || strings.Contains(text, "=there") {
+	if text := log.String(); !strings.Contains(text, "nothing can run here") ||
+		!strings.Contains(text, "host_network=gone interface=nope0") || strings.Contains(text, "=there") {
 		t.Error(text)
 	}
 }

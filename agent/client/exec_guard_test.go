@@ -19,7 +19,8 @@ func TestExecWithoutIsolationNeedsMore(t *testing.T) {
 		{plugins.FSNone, nil, true}, {plugins.FSImage, nil, false}, {plugins.FSImage, map[string]any{"privileged": false}, false},
 		{plugins.FSImage, map[string]any{"privileged": "true"}, true}, {plugins.FSImage, map[string]any{"pid_mode": "host"}, true},
 	} {
-		a := &msg.AssignedAlloc{Alloc: &model.Allocation{Namespace: "ns"}, Job: &model.Job{TaskGroups: []*model.TaskGroup{{Tasks: []*model.Task{{Name: "t", Config: c.config}}}}}}
+		a := &msg.AssignedAlloc{Alloc: &model.Allocation{Namespace: "ns"},
+			Job: &model.Job{TaskGroups: []*model.TaskGroup{{Tasks: []*model.Task{{Name: "t", Config: c.config}}}}}}
 		for has, may := range map[acl.Capability]bool{acl.AllocExec: !c.open, acl.AllocNodeExec: true} {
 			who := &acl.Principal{Rules: acl.Rules{{Resource: acl.Namespace, Name: "ns", Capabilities: []acl.Capability{has}}}}
 			if err := mayEnter(rpc.WithPrincipal(t.Context(), who), a, "t", c.isolation, &model.Node{}); (err == nil) != may {
@@ -30,7 +31,8 @@ func TestExecWithoutIsolationNeedsMore(t *testing.T) {
 }
 
 func TestExecWithTheAgentsDefaultPIDMode(t *testing.T) {
-	a := &msg.AssignedAlloc{Alloc: &model.Allocation{Namespace: "ns"}, Job: &model.Job{TaskGroups: []*model.TaskGroup{{Tasks: []*model.Task{{Name: "t", Driver: "exec"}}}}}}
+	a := &msg.AssignedAlloc{Alloc: &model.Allocation{Namespace: "ns"},
+		Job: &model.Job{TaskGroups: []*model.TaskGroup{{Tasks: []*model.Task{{Name: "t", Driver: "exec"}}}}}}
 	who := &acl.Principal{Rules: acl.Rules{{Resource: acl.Namespace, Name: "ns", Capabilities: []acl.Capability{acl.AllocExec}}}}
 	for allows, may := range map[string]bool{"cap_chown": true, "host_pid,cap_chown": false} {
 		node := &model.Node{Attributes: map[string]string{"driver.exec.allows": allows}}

@@ -47,7 +47,8 @@ func identity(dir, file string) (string, error) {
 	if err == nil {
 		id, err := uuid.Parse(strings.TrimSpace(string(data)))
 		if err != nil {
-			return "", model.Errorf(model.CodeInvalid, "%s does not hold an id (%w); run steppe join on this machine, or steppe reset if you wrote its configuration yourself: both keep its volumes", path, err)
+			return "", model.Errorf(model.CodeInvalid, "%s does not hold an id (%w); run steppe join on this machine, "+
+				"or steppe reset if you wrote its configuration yourself: both keep its volumes", path, err)
 		}
 		return id.String(), nil
 	}

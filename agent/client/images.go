@@ -74,7 +74,8 @@ func (c *Client) pullImage(ctx context.Context, st *rpc.Stream[msg.ImagePullRepo
 // also follows an @, but has no slash after it.
 func withoutSecret(ref string) error {
 	if i := strings.LastIndexByte(ref, '@'); i >= 0 && strings.Contains(ref[i:], "/") {
-		return model.Errorf(model.CodeInvalid, `the name of an image carries no user and password: use steppe registry login, or the agent's configuration, see auth of the plugin "docker"`)
+		return model.Errorf(model.CodeInvalid,
+			`the name of an image carries no user and password: use steppe registry login, or the agent's configuration, see auth of the plugin "docker"`)
 	}
 	return nil
 }

@@ -136,7 +136,8 @@ func (s *collection) checks(runners []*alloc.Runner, each bool) {
 			continue
 		}
 		for k, n := range own {
-			s.out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(n), k.service, k.check, k.status, a.ID, s.node.Name, a.JobID, a.Namespace, k.task, a.TaskGroup)
+			s.out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(n), k.service, k.check,
+				k.status, a.ID, s.node.Name, a.JobID, a.Namespace, k.task, a.TaskGroup)
 		}
 	}
 	for status, n := range total {

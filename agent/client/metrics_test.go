@@ -60,15 +60,18 @@ func TestFigures(t *testing.T) {
 			t.Errorf("%s: %v, want %v", name, m, want)
 		}
 	}
-	for _, name := range []string{"nomad_client_host_memory_total", "nomad_client_host_cpu_idle", "nomad_client_uptime", "nomad_client_allocs_memory_usage", "nomad_client_allocs_cpu_total_percent"} {
+	for _, name := range []string{"nomad_client_host_memory_total", "nomad_client_host_cpu_idle", "nomad_client_uptime",
+		"nomad_client_allocs_memory_usage", "nomad_client_allocs_cpu_total_percent"} {
 		if len(got[name]) == 0 {
 			t.Errorf("no %s", name)
 		}
 	}
-	if l := labelsOf(got["nomad_client_allocated_cpu"][0]); l["host"] != "n1" || l["datacenter"] != "dc1" || l["node_id"] != a.NodeID() || l["node_status"] != "ready" {
+	if l := labelsOf(got["nomad_client_allocated_cpu"][0]); l["host"] != "n1" || l["datacenter"] != "dc1" ||
+		l["node_id"] != a.NodeID() || l["node_status"] != "ready" {
 		t.Errorf("labels of the node: %v", l)
 	}
-	if l := labelsOf(got["nomad_client_allocs_memory_usage"][0]); l["alloc_id"] != lives.Alloc.ID || l["job"] != "job" || l["task"] != "sh" || l["task_group"] != "g" || l["namespace"] != "default" {
+	if l := labelsOf(got["nomad_client_allocs_memory_usage"][0]); l["alloc_id"] != lives.Alloc.ID || l["job"] != "job" ||
+		l["task"] != "sh" || l["task_group"] != "g" || l["namespace"] != "default" {
 		t.Errorf("labels of the task: %v", l)
 	}
 }

@@ -67,7 +67,8 @@ func (s space) problem(dir string, wasFull bool) string {
 	const remedy = "free space there, or make the disk larger"
 	switch {
 	case s.bytes.short() || wasFull && !s.bytes.recovered():
-		return fmt.Sprintf("the disk of %s is full (less than %s of %s is free): %s", dir, humanize.IBytes(s.bytes.limit()), humanize.IBytes(s.bytes.total), remedy)
+		return fmt.Sprintf("the disk of %s is full (less than %s of %s is free): %s",
+			dir, humanize.IBytes(s.bytes.limit()), humanize.IBytes(s.bytes.total), remedy)
 	case s.inodes.short() || wasFull && !s.inodes.recovered():
 		return fmt.Sprintf("the disk of %s is full (fewer than %d of its %d inodes are free): remove files there", dir, s.inodes.limit(), s.inodes.total)
 	}

@@ -50,7 +50,8 @@ func TestRestart(t *testing.T) {
 		t.Run(lose, func(t *testing.T) {
 			c, dir := newCluster(t), t.TempDir()
 			a := start(t, config(t, c, dir))
-			long, short := shell(1, model.JobTypeService, stays), shell(2, model.JobTypeBatch, `echo $$ > $NOMAD_ALLOC_DIR/data/pid; while ! test -e $NOMAD_ALLOC_DIR/data/go; do sleep 0.01; done; exit 7`)
+			long, short := shell(1, model.JobTypeService, stays),
+				shell(2, model.JobTypeBatch, `echo $$ > $NOMAD_ALLOC_DIR/data/pid; while ! test -e $NOMAD_ALLOC_DIR/data/go; do sleep 0.01; done; exit 7`)
 			c.assign(long, short)
 			c.await(long.Alloc.ID, model.ClientRunning)
 			c.await(short.Alloc.ID, model.ClientRunning)
@@ -162,7 +163,8 @@ const (
 // prints every status it hears of.
 func childAgent(dir string) {
 	c := newCluster(nil)
-	long, short := shell(1, model.JobTypeService, stays), shell(2, model.JobTypeBatch, `echo $$ > $NOMAD_ALLOC_DIR/data/pid; while ! test -e $NOMAD_ALLOC_DIR/data/go; do sleep 0.01; done; exit 7`)
+	long, short := shell(1, model.JobTypeService, stays),
+		shell(2, model.JobTypeBatch, `echo $$ > $NOMAD_ALLOC_DIR/data/pid; while ! test -e $NOMAD_ALLOC_DIR/data/go; do sleep 0.01; done; exit 7`)
 	long.Alloc.ID, short.Alloc.ID = childLong, childShort
 	c.assigned = map[string]*msg.AssignedAlloc{childLong: long, childShort: short}
 	cfg := DefaultConfig()

@@ -23,7 +23,8 @@ var agents = map[string]func(c *Config) map[string][2]any{
 	},
 	"one_line_blocks.hcl": func(c *Config) map[string][2]any {
 		return is("ports", *c.Ports, Ports{5646, 5647, 5648, 4649}, "server", c.Server.Enabled, true, "client", c.Client.Enabled, true,
-			"options", c.Client.OptionsMap["driver.allowlist"], "exec,raw_exec", "meta", c.Client.MetaMap["a.b"], "c", "plugin", pluginText(c, "raw_exec"), "map[enabled:true]")
+			"options", c.Client.OptionsMap["driver.allowlist"], "exec,raw_exec", "meta", c.Client.MetaMap["a.b"],
+			"c", "plugin", pluginText(c, "raw_exec"), "map[enabled:true]")
 	},
 	"quoted_keys.hcl": func(c *Config) map[string][2]any {
 		return is("http", c.Ports.HTTP, 5646, "volume", *c.Client.HostVolumes[0], HostVolume{"certs", "/etc/ssl/certs", true},
@@ -71,7 +72,8 @@ var agents = map[string]func(c *Config) map[string][2]any{
 			"expect", c.Server.BootstrapExpect, 1, "plugin", pluginText(c, "raw_exec"), "map[enabled:true]", "reserved", c.Client.Reserved.CPU, 100)
 	},
 	"lists.json": func(c *Config) map[string][2]any {
-		return is("server", c.Server.Enabled, true, "meta", fmt.Sprint(c.Client.MetaMap), "map[rack:r1 row:7]", "volume", c.Client.HostVolumes[0].Path, "/srv/data",
+		return is("server", c.Server.Enabled, true, "meta", fmt.Sprint(c.Client.MetaMap),
+			"map[rack:r1 row:7]", "volume", c.Client.HostVolumes[0].Path, "/srv/data",
 			"names", fmt.Sprint(pluginNames(c)), "[docker raw_exec]", "docker", pluginText(c, "docker"), "map[allow_privileged:true]")
 	},
 }
@@ -122,7 +124,8 @@ func TestFaultsInOldSyntax(t *testing.T) {
 		text string
 		want []string
 	}{
-		"typo in a block":       {"client { enabled = true\n node_clas = \"x\" meta { \"a.b\" = \"c\" } }", []string{"line 2", "node_clas", `Did you mean "node_class"?`}},
+		"typo in a block": {"client { enabled = true\n node_clas = \"x\" meta { \"a.b\" = \"c\" } }",
+			[]string{"line 2", "node_clas", `Did you mean "node_class"?`}},
 		"typo of a block":       {"servr { enabled = true bootstrap_expect = 1 }", []string{"line 1", "servr", `Did you mean "server"?`}},
 		"wrong type":            {"ports { http = \"many\" rpc = 1 }", []string{"line 1", "a number is required"}},
 		"syntax behind old":     {"client { meta { \"a.b\" = \"c\" } }\nserver {\n enabled true\n}\n", []string{"line 3"}},

@@ -78,29 +78,37 @@ func TestFaultsNameFileLineAndAttribute(t *testing.T) {
 		}
 	}
 	for name, tc := range map[string]struct{ text, want string }{
-		"node pool":          {"client {\n enabled = true\n node_pool = \"a.b\"\n}", `a.hcl:3: client.node_pool: "a.b" is not a node pool's name`},
-		"duration":           {"client {\n enabled = true\n gc_interval = \"often\"\n}", `a.hcl:3: client.gc_interval: "often" is not a duration`},
-		"no role":            {"name = \"x\"", "enable the server role"},
-		"acl":                {`acl { token_min_expiration_ttl = "48h" }`, "a.hcl:1: acl.token_min_expiration_ttl"},
-		"key":                {"encrypt = \"short\"", "32 bytes"},
-		"wan port":           {"server {\n enabled = true\n}\nports {\n wan = -2\n}", "a.hcl:5: ports.wan"},
-		"wan of a client":    {"client {\n enabled = true\n}\nserver {\n retry_join_wan = [\"x\"]\n}", "a.hcl:5: server.retry_join_wan: regions federate through their servers"},
-		"alone and not":      {"server {\n enabled = true\n retry_join_wan = [\"x\"]\n}\nports {\n wan = -1\n}", "a.hcl:3: server.retry_join_wan: ports.wan is -1"},
-		"reserved ports":     {"client {\n enabled = true\n reserved {\n reserved_ports = \"8022,443-22,abc\"\n}\n}", `a.hcl:4: client.reserved.reserved_ports: "443-22" is not a number`},
-		"no port":            {"client {\n enabled = true\n reserved {\n reserved_ports = \"8022,443-22,abc\"\n}\n}", `a.hcl:4: client.reserved.reserved_ports: "abc" is not a number`},
-		"network's ports":    {"client {\n enabled = true\n host_network \"x\" {\n cidr = \"10.0.0.0/8\"\n reserved_ports = \"22,\"\n}\n}", `a.hcl:5: client.host_network[x].reserved_ports: "" is not a number`},
+		"node pool": {"client {\n enabled = true\n node_pool = \"a.b\"\n}", `a.hcl:3: client.node_pool: "a.b" is not a node pool's name`},
+		"duration":  {"client {\n enabled = true\n gc_interval = \"often\"\n}", `a.hcl:3: client.gc_interval: "often" is not a duration`},
+		"no role":   {"name = \"x\"", "enable the server role"},
+		"acl":       {`acl { token_min_expiration_ttl = "48h" }`, "a.hcl:1: acl.token_min_expiration_ttl"},
+		"key":       {"encrypt = \"short\"", "32 bytes"},
+		"wan port":  {"server {\n enabled = true\n}\nports {\n wan = -2\n}", "a.hcl:5: ports.wan"},
+		"wan of a client": {"client {\n enabled = true\n}\nserver {\n retry_join_wan = [\"x\"]\n}",
+			"a.hcl:5: server.retry_join_wan: regions federate through their servers"},
+		"alone and not": {"server {\n enabled = true\n retry_join_wan = [\"x\"]\n}\nports {\n wan = -1\n}",
+			"a.hcl:3: server.retry_join_wan: ports.wan is -1"},
+		"reserved ports": {"client {\n enabled = true\n reserved {\n reserved_ports = \"8022,443-22,abc\"\n}\n}",
+			`a.hcl:4: client.reserved.reserved_ports: "443-22" is not a number`},
+		"no port": {"client {\n enabled = true\n reserved {\n reserved_ports = \"8022,443-22,abc\"\n}\n}",
+			`a.hcl:4: client.reserved.reserved_ports: "abc" is not a number`},
+		"network's ports": {"client {\n enabled = true\n host_network \"x\" {\n cidr = \"10.0.0.0/8\"\n reserved_ports = \"22,\"\n}\n}",
+			`a.hcl:5: client.host_network[x].reserved_ports: "" is not a number`},
 		"driver's attribute": {"plugin \"raw_exec\" {\n config {\n enabld = true\n}\n}", "a.hcl:3: plugin[raw_exec].config.enabld: there is no such attribute"},
-		"driver's switch":    {"plugin \"raw_exec\" {\n config {\n enabled = \"maybe\"\n}\n}", "a.hcl:3: plugin[raw_exec].config.enabled: maybe is not true or false"},
-		"option":             {"client {\n enabled = true\n options = { \"driver.raw_exec.enable\" = \"maybe\" }\n}", `a.hcl:3: client.options: driver.raw_exec.enable: "maybe" is not true or false`},
-		"reserved cores":     {"client {\n enabled = true\n reserved {\n cores = \"all\"\n}\n}", `a.hcl:4: client.reserved.cores: "all" is not a number`},
-		"interface":          {"client {\n enabled = true\n host_network \"x\" {\n interface = \"eth(\"\n}\n}", `a.hcl:4: client.host_network[x].interface: "eth("`},
-		"connections":        {"limits {\n http_max_conns_per_client = -1\n}", "a.hcl:2: limits.http_max_conns_per_client: -1 is negative"},
-		"callers":            {"tls {\n verify_https_client = true\n}", "a.hcl:2: tls.verify_https_client: callers present no certificates without tls.http"},
-		"advertised host":    {"advertise {\n http = \"nonsense host\"\n}", `a.hcl:2: advertise.http: "nonsense host" is not an IP address`},
-		"advertised port":    {"advertise {\n rpc = \"10.0.0.1:99999\"\n}", `a.hcl:2: advertise.rpc: "10.0.0.1:99999"`},
-		"priority":           {"server {\n enabled = true\n job_default_priority = 500\n}", "a.hcl:3: server.job_default_priority: 500"},
-		"vault":              {"vault {\n enabled = true\n}", `block "vault" sets enabled`},
-		"consul address":     {"consul { address = \"1.2.3.4:8500\" }", `block "consul" sets address`},
+		"driver's switch": {"plugin \"raw_exec\" {\n config {\n enabled = \"maybe\"\n}\n}",
+			"a.hcl:3: plugin[raw_exec].config.enabled: maybe is not true or false"},
+		"option": {"client {\n enabled = true\n options = { \"driver.raw_exec.enable\" = \"maybe\" }\n}",
+			`a.hcl:3: client.options: driver.raw_exec.enable: "maybe" is not true or false`},
+		"reserved cores": {"client {\n enabled = true\n reserved {\n cores = \"all\"\n}\n}", `a.hcl:4: client.reserved.cores: "all" is not a number`},
+		"interface": {"client {\n enabled = true\n host_network \"x\" {\n interface = \"eth(\"\n}\n}",
+			`a.hcl:4: client.host_network[x].interface: "eth("`},
+		"connections":     {"limits {\n http_max_conns_per_client = -1\n}", "a.hcl:2: limits.http_max_conns_per_client: -1 is negative"},
+		"callers":         {"tls {\n verify_https_client = true\n}", "a.hcl:2: tls.verify_https_client: callers present no certificates without tls.http"},
+		"advertised host": {"advertise {\n http = \"nonsense host\"\n}", `a.hcl:2: advertise.http: "nonsense host" is not an IP address`},
+		"advertised port": {"advertise {\n rpc = \"10.0.0.1:99999\"\n}", `a.hcl:2: advertise.rpc: "10.0.0.1:99999"`},
+		"priority":        {"server {\n enabled = true\n job_default_priority = 500\n}", "a.hcl:3: server.job_default_priority: 500"},
+		"vault":           {"vault {\n enabled = true\n}", `block "vault" sets enabled`},
+		"consul address":  {"consul { address = \"1.2.3.4:8500\" }", `block "consul" sets address`},
 	} {
 		c, err := load(t, map[string]string{"a.hcl": tc.text})
 		if err != nil {
@@ -164,7 +172,8 @@ func TestSeats(t *testing.T) {
 		`non_voting_server = true
 		 bootstrap_expect = 1`: "server.non_voting_server: a server that founds a cluster alone",
 	} {
-		c, err := load(t, map[string]string{"a.hcl": "data_dir = \"/var/lib/steppe\"\nserver {\nenabled = true\n" + attrs + "\n}\nautopilot { enable_redundancy_zones = true }"})
+		c, err := load(t, map[string]string{"a.hcl": "data_dir = \"/var/lib/steppe\"\nserver {\nenabled = true\n" +
+			attrs + "\n}\nautopilot { enable_redundancy_zones = true }"})
 		if err == nil {
 			_, err = c.Validate()
 		}
@@ -187,7 +196,8 @@ func TestAddresses(t *testing.T) {
 
 // What built-in drivers know is written down here once more: it must be the same.
 func TestBuiltinDriversKnowTheirAttributes(t *testing.T) {
-	for name, d := range map[string]plugins.Base{"raw_exec": &rawexec.Driver{}, "exec": &exec.Driver{}, "mock_driver": &mock.Driver{}, "container": &container.Driver{}} {
+	for name, d := range map[string]plugins.Base{"raw_exec": &rawexec.Driver{}, "exec": &exec.Driver{},
+		"mock_driver": &mock.Driver{}, "container": &container.Driver{}} {
 		spec, err := d.ConfigSchema(t.Context())
 		if err != nil {
 			t.Fatal(err)

@@ -15,7 +15,8 @@ type AuditLog struct {
 // guards checks the limits of callers and the audit log.
 func (k *checker) guards() {
 	l, a := k.c.Limits, k.c.AuditLog
-	for path, n := range map[string]*int{"limits.http_rate_per_token": l.TokenRate, "limits.http_rate_per_address": l.AddressRate, "limits.http_max_request_kb": &l.RequestKB} {
+	for path, n := range map[string]*int{"limits.http_rate_per_token": l.TokenRate,
+		"limits.http_rate_per_address": l.AddressRate, "limits.http_max_request_kb": &l.RequestKB} {
 		if n != nil && *n < 0 {
 			k.bad(path, "%d is negative (0: no limit)", *n)
 		}

@@ -26,9 +26,11 @@ var others = []other{
 	{block: "ui", names: "consul vault label content_security_policy show_cli_hints", why: "the web console has no settings"},
 
 	{block: "server", names: "authoritative_region", why: noReplication},
-	{block: "server", names: "root_key_gc_interval root_key_gc_threshold root_key_rotation_threshold", why: "steppe operator root keyring rotates and removes signing keys"},
+	{block: "server", names: "root_key_gc_interval root_key_gc_threshold root_key_rotation_threshold",
+		why: "steppe operator root keyring rotates and removes signing keys"},
 	{block: "server", names: "client_introduction", why: "the encrypt key or certificates decide which clients may join", refuse: true},
-	{block: "server", names: "csi_volume_claim_gc_interval csi_volume_claim_gc_threshold csi_plugin_gc_threshold", why: "claims end with their allocations and plugins with their tasks, so nothing is left to collect"},
+	{block: "server", names: "csi_volume_claim_gc_interval csi_volume_claim_gc_threshold csi_plugin_gc_threshold",
+		why: "claims end with their allocations and plugins with their tasks, so nothing is left to collect"},
 	{block: "server", names: "license_path", why: "Steppe needs no licence"},
 	{block: "server", names: "enable_event_broker", why: "the event stream is always on"},
 	{block: "server", names: "protocol_version start_timeout search plan_rejection_tracker", why: untuned},
@@ -41,7 +43,8 @@ var others = []other{
 	{block: "server", names: "job_max_count", why: "a quota bounds the number of instances", refuse: true, usual: "50000"},
 
 	{block: "client", names: "network_speed", why: "bandwidth is not shared out"},
-	{block: "client", names: "template", why: "servers push changes, a job's wait block counts as written, and templates never run plugins or touch files outside their task"},
+	{block: "client", names: "template",
+		why: "servers push changes, a job's wait block counts as written, and templates never run plugins or touch files outside their task"},
 	{block: "client", names: "host_volume_plugin_dir gc_volumes_on_node_gc", why: noVolumes},
 	{block: "client", names: "nomad_service_discovery", why: "the service catalogue is always on"},
 	{block: "client", names: "users alloc_mounts_dir common_plugin_dir", why: "this version has nothing that uses it"},
@@ -52,7 +55,8 @@ var others = []other{
 	{block: "client", names: "bridge_network_subnet_ipv6", why: "the bridge has IPv4 only", refuse: true},
 	{block: "client", names: "preferred_address_family", why: "network_interface and host_network choose the addresses", refuse: true, usual: "ipv4"},
 	{block: "client.artifact", names: "gcs_timeout hg_timeout s3_timeout", why: "artifacts come by http, https, git or from local files"},
-	{block: "client.artifact", names: "filesystem_isolation_extra_paths disable_artifact_inspection", why: "a download may read what it needs, and writes only into its task's directory"},
+	{block: "client.artifact", names: "filesystem_isolation_extra_paths disable_artifact_inspection",
+		why: "a download may read what it needs, and writes only into its task's directory"},
 	{block: "client.reserved", names: "iops", why: "disk operations are not shared out"},
 
 	{block: "tls", names: "tls_prefer_server_cipher_suites", why: "Go's library orders the cipher suites"},
@@ -149,7 +153,8 @@ func (k *checker) ignored() {
 	s, cl := k.c.Server, k.c.Client
 	for _, name := range slices.Sorted(maps.Keys(cl.OptionsMap)) {
 		if !slices.Contains(options, name) {
-			k.warn("client.options", "%q has no effect: drivers take their settings from plugin blocks, and the options are %s", name, strings.Join(options, ", "))
+			k.warn("client.options", "%q has no effect: drivers take their settings from plugin blocks, and the options are %s",
+				name, strings.Join(options, ", "))
 		}
 	}
 	if own := filepath.Join(k.c.DataDir, "server"); s.DataDir != "" && filepath.Clean(s.DataDir) != own {

@@ -10,7 +10,8 @@ import (
 
 // innerLinks matches the links that lead only to this machine's own containers and virtual
 // machines: Steppe's, Docker's, and those of similar programs.
-var innerLinks = regexp.MustCompile(`^(steppe\d+|stsvc-.*|docker\d+|docker_gwbridge|br-[0-9a-f]{12}|podman\d+|cni\d+|cni-podman\d+|nomad|virbr\d+|lx[cd]br\d+|incusbr\d+)$`)
+var innerLinks = regexp.MustCompile(
+	`^(steppe\d+|stsvc-.*|docker\d+|docker_gwbridge|br-[0-9a-f]{12}|podman\d+|cni\d+|cni-podman\d+|nomad|virbr\d+|lx[cd]br\d+|incusbr\d+)$`)
 
 // IsInnerLink tells whether other machines cannot be reached over a link.
 func IsInnerLink(name string) bool {

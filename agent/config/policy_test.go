@@ -25,9 +25,11 @@ func TestPolicySpellings(t *testing.T) {
 	}
 	for _, src := range []string{
 		`namespace "default" { capabilities = ["list-jobs"] variables { path "a/*" { capabilities = ["read"] } } } node { policy = "write" }`,
-		"\ufeff# {\r\nnamespace\r\n{ \"capabilities\" = [\"list-jobs\",],\r\n variables = { path \"a/*\" { capabilities = [\"read\"] } } }\r\nnode = { policy = \"write\" }",
+		"\ufeff# {\r\nnamespace\r\n{ \"capabilities\" = [\"list-jobs\",],\r\n" +
+			" variables = { path \"a/*\" { capabilities = [\"read\"] } } }\r\nnode = { policy = \"write\" }",
 		`{"namespace": {"default": {"capabilities": ["list-jobs"], "variables": {"path": {"a/*": {"capabilities": ["read"]}}}}}, "node": {"policy": "write"}}`,
-		`{"namespace": [{"default": [{"capabilities": ["list-jobs"], "variables": [{"path": [{"a/*": [{"capabilities": ["read"]}]}]}]}]}], "node": [{"policy": "write"}]}`,
+		`{"namespace": [{"default": [{"capabilities": ["list-jobs"], "variables": [{"path": [{"a/*": ` +
+			`[{"capabilities": ["read"]}]}]}]}]}], "node": [{"policy": "write"}]}`,
 	} {
 		if got := mustPolicy(t, src); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %v", src, got)

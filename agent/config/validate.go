@@ -116,7 +116,8 @@ func (c *Config) Validate() (warnings []string, err error) {
 	warnings = append(warnings, more...)
 	k.problems = append(k.problems, foreign...)
 	if c.Key() == "" && !c.Dev {
-		warnings = append(warnings, "no encrypt key: gossip and RPC are neither encrypted nor authenticated (steppe operator gossip keyring generate makes one)")
+		warnings = append(warnings,
+			"no encrypt key: gossip and RPC are neither encrypted nor authenticated (steppe operator gossip keyring generate makes one)")
 	}
 	if len(k.problems) > 0 {
 		return warnings, k.problems
@@ -182,7 +183,8 @@ func (k *checker) logs() {
 		k.bad("log_level", "%q is not one of trace, debug, info, warn, error, off", c.LogLevel)
 	}
 	for path, n := range map[string]int64{
-		"log_rotate_bytes": c.LogRotateBytes, "log_rotate_max_files": int64(c.LogRotateMaxFiles), "log_rotate_duration": int64(max(0, Duration(c.LogRotateDuration))),
+		"log_rotate_bytes": c.LogRotateBytes, "log_rotate_max_files": int64(c.LogRotateMaxFiles),
+		"log_rotate_duration": int64(max(0, Duration(c.LogRotateDuration))),
 	} {
 		if n < 0 {
 			k.bad(path, "%d is negative (0: no limit)", n)
@@ -255,7 +257,8 @@ func (k *checker) server() (warnings []string) {
 	if s.BootstrapExpect < 0 || s.BootstrapExpect > 7 {
 		k.bad("server.bootstrap_expect", "%d: a cluster is founded by 1, 3, 5 or 7 servers (0: only join)", s.BootstrapExpect)
 	} else if s.BootstrapExpect > 0 && s.BootstrapExpect%2 == 0 {
-		warnings = append(warnings, fmt.Sprintf("server.bootstrap_expect = %d: an even number of servers tolerates no more failures than one less", s.BootstrapExpect))
+		warnings = append(warnings, fmt.Sprintf("server.bootstrap_expect = %d: an even number of servers tolerates no more failures than one less",
+			s.BootstrapExpect))
 	}
 	if s.NumSchedulers != nil && (*s.NumSchedulers < 0 || *s.NumSchedulers > 64) {
 		k.bad("server.num_schedulers", "%d is not between 0 and 64", *s.NumSchedulers)

@@ -100,7 +100,8 @@ func isHeartbeat(req *raft.AppendEntriesRequest) bool {
 
 // InstallSnapshot implements raft.Transport. Raft backs off after a failed snapshot as it does after failed
 // replication, so this failure also waits until the follower answers a heartbeat.
-func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest,
+	resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	err := t.addressedTransport.InstallSnapshot(id, target, args, resp, data)
 	if err != nil {
 		t.absent.await(id)

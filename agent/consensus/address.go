@@ -90,7 +90,8 @@ func (t *addressedTransport) answers(id, addr string) bool {
 }
 
 // RequestPreVote implements raft.WithPreVote.
-func (t *addressedTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+func (t *addressedTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddress,
+	args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	return t.raftTransport.RequestPreVote(id, t.resolve(id, target), args, resp)
 }
 
@@ -107,14 +108,16 @@ func (t *addressedTransport) RequestVote(id raft.ServerID, target raft.ServerAdd
 }
 
 // AppendEntries implements raft.Transport.
-func (t *addressedTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *addressedTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress,
+	args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	own := *args
 	own.Leader = t.address(id)
 	return t.raftTransport.AppendEntries(id, t.resolve(id, target), &own, resp)
 }
 
 // InstallSnapshot implements raft.Transport.
-func (t *addressedTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t *addressedTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest,
+	resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	own := *args
 	own.Leader = t.address(id)
 	return t.raftTransport.InstallSnapshot(id, t.resolve(id, target), &own, resp, data)

@@ -159,7 +159,8 @@ func readArchive(r io.Reader, w io.Writer) (ArchiveMeta, error) {
 		return meta, badArchive("its description cannot be read", err)
 	}
 	if meta.Format > archiveFormat {
-		return meta, model.Errorf(model.CodeInvalid, "the snapshot archive was made by a newer version of steppe (format %d, this one reads up to %d)", meta.Format, archiveFormat)
+		return meta, model.Errorf(model.CodeInvalid, "the snapshot archive was made by a newer version of steppe (format %d, this one reads up to %d)",
+			meta.Format, archiveFormat)
 	}
 	if err := readState(tr, w, meta, &want); err != nil {
 		return meta, err

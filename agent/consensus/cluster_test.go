@@ -61,7 +61,8 @@ func TestFounding(t *testing.T) {
 		{"others expect nothing", []Peer{p("a", 2), p("b", 0), p("c", 2)}, "a c"},
 		{"non-voters do not count", []Peer{p("a", 3), p("b", 3), watcher}, ""},
 		{"a cluster exists", []Peer{p("a", 2), p("b", 2), done}, ""},
-		{"disagreement", []Peer{p("a", 2), p("b", 3)}, "the servers disagree on bootstrap_expect (a:4647 expects 2, b:4647 expects 3): no cluster is founded until all say the same"},
+		{"disagreement", []Peer{p("a", 2), p("b", 3)},
+			"the servers disagree on bootstrap_expect (a:4647 expects 2, b:4647 expects 3): no cluster is founded until all say the same"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

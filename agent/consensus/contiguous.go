@@ -192,7 +192,8 @@ func trimApplied(req *raft.AppendEntriesRequest, first uint64, termAt func(index
 	}
 	if end >= covered && covered > 0 {
 		if ours := termAt(covered); ours != 0 && ours != theirs {
-			return nil, model.Errorf(model.CodeConflict, "this server restored a snapshot that the others never got (entry %d is of term %d, not %d): run steppe reset on its machine, then join it again", covered, ours, theirs)
+			return nil, model.Errorf(model.CodeConflict, "this server restored a snapshot that the others never got (entry %d is of term %d, not %d): "+
+				"run steppe reset on its machine, then join it again", covered, ours, theirs)
 		}
 	}
 	short.PrevLogEntry, short.PrevLogTerm = 0, 0 // makes Raft skip the consistency check

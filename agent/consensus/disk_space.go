@@ -21,7 +21,8 @@ var removes = map[fsm.Kind]bool{
 	fsm.KindDeleteNodePool: true, fsm.KindDeleteNamespace: true, fsm.KindDeleteQuota: true, fsm.KindDeleteSigningKey: true, fsm.KindAutopilotConfig: true,
 	fsm.KindDeleteNetworkPolicy: true, fsm.KindDeleteObjects: true, fsm.KindEraseTrash: true, fsm.KindRemoveImage: true,
 	fsm.KindRenewLock: true, fsm.KindReleaseLock: true, fsm.KindExpireLock: true, // a holder keeps its lock
-	fsm.KindUpdateAlerts: true, fsm.KindAlertDelivery: true, fsm.KindDeleteReceiver: true, fsm.KindDeleteSilences: true, // the alert about this disk must go out
+	// the alert about this disk must go out
+	fsm.KindUpdateAlerts: true, fsm.KindAlertDelivery: true, fsm.KindDeleteReceiver: true, fsm.KindDeleteSilences: true,
 }
 
 // Space returns the status of the log's disk. A log in memory always has ample space.

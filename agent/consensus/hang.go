@@ -86,7 +86,8 @@ func (h *Host) watchDisk(ctx context.Context) {
 			h.cfg.Logger.Info("the disk of the data directory is responding again", "dir", h.cfg.Dir)
 			return
 		}
-		var hung error = model.Errorf(model.CodeUnavailable, "the disk of the server's data directory hangs: a write to %s has not returned for more than %v", h.cfg.Dir, h.cfg.Timing.Hang)
+		var hung error = model.Errorf(model.CodeUnavailable, "the disk of the server's data directory hangs: a write to %s has not returned for more than %v",
+			h.cfg.Dir, h.cfg.Timing.Hang)
 		aside := hung
 		effect := "this server takes no part in the cluster"
 		if voters := h.voters(); len(voters) == 1 && voters[0] == raft.ServerID(h.cfg.ID) {

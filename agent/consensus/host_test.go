@@ -117,7 +117,8 @@ type member struct {
 func start(t testing.TB, m *member, tune ...func(*Config)) *member {
 	t.Helper()
 	m.ledger = &ledger{}
-	cfg := Config{ID: m.id, Addr: m.addr, Dir: m.dir, Machine: m.ledger, Logger: slog.New(slog.NewTextHandler(testLog{t}, &slog.HandlerOptions{Level: slog.LevelWarn}))}
+	cfg := Config{ID: m.id, Addr: m.addr, Dir: m.dir, Machine: m.ledger,
+		Logger: slog.New(slog.NewTextHandler(testLog{t}, &slog.HandlerOptions{Level: slog.LevelWarn}))}
 	if m.addr != "alone" {
 		if m.addr == "" {
 			m.addr = "127.0.0.1:0"

@@ -17,7 +17,8 @@ func TestMigration(t *testing.T) {
 	for round, backend := range []string{logstore.BoltDB, logstore.WAL, logstore.BoltDB, logstore.BoltDB, logstore.WAL} {
 		m := startAlone(t, dir, func(c *Config) { c.Backend = backend })
 		if !slices.Equal(m.all(), acked) || m.Leadership().Term <= term || m.Cluster() == "" || round > 0 && m.Cluster() != name {
-			t.Fatalf("round %d: %d of %d entries, term %d after %d, cluster %q after %q", round, len(m.all()), len(acked), m.Leadership().Term, term, m.Cluster(), name)
+			t.Fatalf("round %d: %d of %d entries, term %d after %d, cluster %q after %q",
+				round, len(m.all()), len(acked), m.Leadership().Term, term, m.Cluster(), name)
 		}
 		name, term = m.Cluster(), m.Leadership().Term
 		for i := range 10 {

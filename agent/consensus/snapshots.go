@@ -91,7 +91,8 @@ func (s *snapshotSink) Write(p []byte) (int, error) {
 }
 
 // Create implements raft.SnapshotStore.
-func (s durableSnapshots) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
+func (s durableSnapshots) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration,
+	confIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
 	sink, err := s.SnapshotStore.Create(version, index, term, conf, confIndex, trans)
 	if durable.OutOfSpace(err) && s.space.HandleNoSpace() {
 		sink, err = s.SnapshotStore.Create(version, index, term, conf, confIndex, trans)

@@ -130,10 +130,12 @@ func (s *store) contiguous(loaded uint64) error {
 		return err
 	}
 	if first > loaded+1 {
-		return fmt.Errorf("the newest snapshot that can be read ends at entry %d, the log begins at %d; entries between are missing: %w", loaded, first, checksum.ErrDamaged)
+		return fmt.Errorf("the newest snapshot that can be read ends at entry %d, the log begins at %d; entries between are missing: %w",
+			loaded, first, checksum.ErrDamaged)
 	}
 	if reached := max(last, loaded); reached < s.covered {
-		return fmt.Errorf("the newest snapshot, up to entry %d, cannot be read, and log and older ones end at %d; entries after it are missing: %w", s.covered, reached, checksum.ErrDamaged)
+		return fmt.Errorf("the newest snapshot, up to entry %d, cannot be read, and log and older ones end at %d; entries after it are missing: %w",
+			s.covered, reached, checksum.ErrDamaged)
 	}
 	return nil
 }

@@ -35,9 +35,11 @@ type transport struct {
 	done chan struct{}
 }
 
-func newTransport(w raftTransport, cfg *Config, cluster func() string, logs *contiguousLog, hang *hang, acked func(raft.ServerID, uint64, time.Time)) *transport {
+func newTransport(w raftTransport, cfg *Config, cluster func() string, logs *contiguousLog,
+	hang *hang, acked func(raft.ServerID, uint64, time.Time)) *transport {
 	t := &transport{
-		addressedTransport: &addressedTransport{raftTransport: w, ID: raft.ServerID(cfg.ID), Cluster: cluster, AddrOf: cfg.AddrOf}, acked: acked, logs: logs, hang: hang,
+		addressedTransport: &addressedTransport{raftTransport: w, ID: raft.ServerID(cfg.ID), Cluster: cluster, AddrOf: cfg.AddrOf},
+		acked:              acked, logs: logs, hang: hang,
 		in: make(chan raft.RPC), own: make(chan raft.RPC), stop: make(chan struct{}), done: make(chan struct{}),
 	}
 	t.locator.answers = t.answers
@@ -236,7 +238,8 @@ func (t *transport) callElection(id, addr string) {
 }
 
 // openTransport creates the network transport, or one in memory if cfg has no Streams.
-func openTransport(cfg *Config, logger hclog.Logger, cluster func() string, logs *contiguousLog, hang *hang, acked func(raft.ServerID, uint64, time.Time)) *transport {
+func openTransport(cfg *Config, logger hclog.Logger, cluster func() string, logs *contiguousLog,
+	hang *hang, acked func(raft.ServerID, uint64, time.Time)) *transport {
 	if cfg.Streams == nil {
 		_, inmem := raft.NewInmemTransport(raft.ServerAddress(cfg.Addr))
 		return newTransport(inmem, cfg, cluster, logs, hang, acked)

@@ -74,7 +74,8 @@ func kernel(release string) api.Finding {
 		return Found("kernel", api.FindingOK, "Linux %s", release)
 	}
 	if strings.Contains(release, ".el") {
-		return Found("kernel", api.FindingWarning, "Linux %s is older than %d.%d, but may have what is needed from later versions; see the other checks", release, lowestMajor, lowestMinor)
+		return Found("kernel", api.FindingWarning, "Linux %s is older than %d.%d, but may have what is needed from later versions; see the other checks",
+			release, lowestMajor, lowestMinor)
 	}
 	return Found("kernel", api.FindingFailed, "Linux %s is too old: install %d.%d or later", release, lowestMajor, lowestMinor)
 }
@@ -100,12 +101,15 @@ func cgroups(root string) api.Finding {
 	}
 	switch {
 	case len(missing) == 3:
-		return Found(check, api.FindingFailed, "%s has no control groups: run mount -t cgroup2 none %[1]s, or delegate them to the container that the agent runs in", root)
+		return Found(check, api.FindingFailed,
+			"%s has no control groups: run mount -t cgroup2 none %[1]s, or delegate them to the container that the agent runs in", root)
 	case len(missing) > 0:
-		return Found(check, api.FindingFailed, "cgroup %s lacks %s, so limits do not hold: boot with cgroup_enable=%s, or delegate it to the container that the agent runs in",
+		return Found(check, api.FindingFailed,
+			"cgroup %s lacks %s, so limits do not hold: boot with cgroup_enable=%s, or delegate it to the container that the agent runs in",
 			version, strings.Join(missing, " and "), missing[0])
 	case os.Geteuid() == 0 && unix.Access(written, unix.W_OK) != nil:
-		return Found(check, api.FindingFailed, "%s is read-only: run mount -o remount,rw %[1]s, or make the container that the agent runs in privileged", written)
+		return Found(check, api.FindingFailed, "%s is read-only: run mount -o remount,rw %[1]s, or make the container that the agent runs in privileged",
+			written)
 	}
 	return Found(check, api.FindingOK, "cgroup %s with cpu, memory and pids", version)
 }
@@ -128,7 +132,8 @@ func networks(f *plugins.Fingerprint, err error) (network, firewall api.Finding)
 		return Found("network", api.FindingFailed, "%s", f.Description), untried
 	}
 	if f.Health != plugins.Healthy {
-		return Found("network", api.FindingFailed, "%s; see firewall", strings.TrimSuffix(f.Description, "; "+remarks)), Found("firewall", api.FindingFailed, "%s", remarks)
+		return Found("network", api.FindingFailed, "%s; see firewall",
+			strings.TrimSuffix(f.Description, "; "+remarks)), Found("firewall", api.FindingFailed, "%s", remarks)
 	}
 	network = Found("network", api.FindingOK, "a container on %s reaches the name server and the node", f.Attributes["network.bridge.name"].Text())
 	if _, note, noted := strings.Cut(f.Description, "; "); noted {
@@ -162,5 +167,6 @@ func seLinux() api.Finding {
 	case "0":
 		return Found("selinux", api.FindingOK, "permissive")
 	}
-	return Found("selinux", api.FindingWarning, "enforcing; containers run in the agent's domain without a label of their own. If one is denied something, see ausearch -m avc")
+	return Found("selinux", api.FindingWarning,
+		"enforcing; containers run in the agent's domain without a label of their own. If one is denied something, see ausearch -m avc")
 }

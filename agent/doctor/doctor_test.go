@@ -16,7 +16,8 @@ import (
 
 func TestKernel(t *testing.T) {
 	for release, want := range map[string]string{
-		"6.1.0-18-amd64": api.FindingOK, "5.15.0": api.FindingOK, "5.4.0-42": api.FindingFailed, "4.19.0": api.FindingFailed, "5.14.0-427.el9.x86_64": api.FindingWarning,
+		"6.1.0-18-amd64": api.FindingOK, "5.15.0": api.FindingOK, "5.4.0-42": api.FindingFailed,
+		"4.19.0": api.FindingFailed, "5.14.0-427.el9.x86_64": api.FindingWarning,
 	} {
 		if got := kernel(release); got.Result != want {
 			t.Errorf("%s: %+v", release, got)
@@ -29,7 +30,8 @@ func TestCgroups(t *testing.T) {
 	if got := cgroups(root); got.Result != api.FindingFailed {
 		t.Errorf("none: %+v", got)
 	}
-	for controllers, want := range map[string]string{"cpuset cpu io memory pids\n": "cgroup v2 with", "cpuset cpu pids\n": "cgroup_enable=memory", "cpuset memory pids": "lacks cpu"} {
+	for controllers, want := range map[string]string{"cpuset cpu io memory pids\n": "cgroup v2 with",
+		"cpuset cpu pids\n": "cgroup_enable=memory", "cpuset memory pids": "lacks cpu"} {
 		if err := os.WriteFile(root+"/cgroup.controllers", []byte(controllers), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -42,7 +44,8 @@ func TestCgroups(t *testing.T) {
 func TestBlamedFirewall(t *testing.T) {
 	cause := "ufw drops its packets: run this"
 	network, firewall := networks(&plugins.Fingerprint{
-		Health: plugins.Unhealthy, Description: "a container does not reach the node; " + cause, Attributes: map[string]plugins.Attribute{plugins.AttrFirewall: {String: &cause}},
+		Health: plugins.Unhealthy, Description: "a container does not reach the node; " + cause,
+		Attributes: map[string]plugins.Attribute{plugins.AttrFirewall: {String: &cause}},
 	}, nil)
 	if network.Result != api.FindingFailed || strings.Contains(network.Message, "ufw") || firewall != Found("firewall", api.FindingFailed, "%s", cause) {
 		t.Errorf("%+v\n%+v", network, firewall)

@@ -37,7 +37,8 @@ func dataDirectory(dir string, runsTasks bool) api.Finding {
 		faults = append(faults, "is in memory, so the agent's identity, state and volumes are lost at the next boot: set data_dir to a directory on a disk")
 	}
 	if runsTasks && fs.Flags&unix.ST_NOEXEC != 0 {
-		faults = append(faults, "is mounted noexec, so programs in tasks' directories and volumes do not start: remount it with exec, or choose another data_dir")
+		faults = append(faults,
+			"is mounted noexec, so programs in tasks' directories and volumes do not start: remount it with exec, or choose another data_dir")
 	}
 	if len(faults) > 0 {
 		return Found(check, api.FindingWarning, "%s %s", dir, strings.Join(faults, "; it "))

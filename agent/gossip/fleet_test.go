@@ -159,7 +159,8 @@ func newFleet(b testing.TB, n int) *fleet {
 		at := f.air.place(i)
 		p, err := New(Config{
 			ID: fmt.Sprintf("m%05d", i), Bind: at.addr.String(), Transport: at,
-			Meta: Meta{Name: "m", Region: "global", Client: true}, Logger: slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{Level: slog.LevelError + 1})),
+			Meta:   Meta{Name: "m", Region: "global", Client: true},
+			Logger: slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{Level: slog.LevelError + 1})),
 		})
 		if err != nil {
 			b.Fatal(err)

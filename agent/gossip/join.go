@@ -70,7 +70,8 @@ func (p *Pool) explainJoin(addr string, err error) error {
 		hint = p.explainPool(text)
 	case strings.Contains(text, errOtherCluster.Error()): // needs no hint
 	case strings.Contains(text, "EOF"), strings.Contains(text, "reset by peer"), strings.Contains(text, "decrypt"), strings.Contains(text, "encrypt"):
-		hint = ": the agent there closed the connection; it may belong to another cluster or region (its encrypt key or region differs), or one of the two missed a change of the key (then set encrypt there to the present key and remove the file keyring of its data directory)"
+		hint = ": the agent there closed the connection; it may belong to another cluster or region (its encrypt key or region differs), " +
+			"or one of the two missed a change of the key (then set encrypt there to the present key and remove the file keyring of its data directory)"
 	case strings.Contains(text, "connection refused"):
 		hint = ": no agent listens there"
 	}
@@ -91,9 +92,12 @@ func (p *Pool) explainPool(text string) string {
 	region, lan := regionOf(text)
 	switch {
 	case lan && p.cfg.WAN:
-		return fmt.Sprintf(": that is the port on which the agents of region %q gossip, and that agent does not federate on it: it is a client, stands alone (ports.wan = -1, or -dev), or is an older server, which needs steppe server join -wan HOST", region)
+		return fmt.Sprintf(": that is the port on which the agents of region %q gossip, and that agent does not federate on it: "+
+			"it is a client, stands alone (ports.wan = -1, or -dev), or is an older server, which needs steppe server join -wan HOST", region)
 	case lan:
-		return fmt.Sprintf(": the agent there belongs to region %q, this one to %q; regions are not joined but federated, through their servers: steppe server join -wan HOST, or server.retry_join_wan; this agent is a client or stands alone (ports.wan = -1, or -dev)", region, p.cfg.Meta.Region)
+		return fmt.Sprintf(": the agent there belongs to region %q, this one to %q; regions are not joined but federated, through their servers: "+
+			"steppe server join -wan HOST, or server.retry_join_wan; this agent is a client or stands alone (ports.wan = -1, or -dev)",
+			region, p.cfg.Meta.Region)
 	}
 	return ": that is the port through which servers federate regions; the agents of a region join at ports.serf (4648)"
 }

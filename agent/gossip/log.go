@@ -110,7 +110,8 @@ func (s *sink) oneWay(line string) {
 		return
 	}
 	s.oneWayUntil = time.Now().Add(oneWayPause)
-	s.log.Warn("another agent answers by TCP but not by UDP, which is usual behind a NAT; otherwise, open the gossip port for UDP. This is said once a day", "detail", line)
+	s.log.Warn("another agent answers by TCP but not by UDP, which is usual behind a NAT; otherwise, open the gossip port for UDP. This is said once a day",
+		"detail", line)
 }
 
 // stranger logs an explanation if the line is about an agent of another cluster or region, and reports whether it

@@ -271,7 +271,8 @@ func (p *Pool) NotifyUpdate(n *memberlist.Node) {
 // NotifyConflict implements memberlist.ConflictDelegate.
 func (p *Pool) NotifyConflict(existing, other *memberlist.Node) {
 	p.lines.Log(p.cfg.Logger, slog.LevelError, existing.Name+" "+other.Address(),
-		"two agents use the same id, and the second is ignored. If one has moved to another address, this ends when the old address is known to have failed; otherwise give the second a data directory of its own",
+		"two agents use the same id, and the second is ignored. If one has moved to another address, this ends when the old address is known to have failed; "+
+			"otherwise give the second a data directory of its own",
 		"id", existing.Name, "first", existing.Address(), "second", other.Address())
 }
 

@@ -273,9 +273,13 @@ func TestStrangersAreRefused(t *testing.T) {
 		joiner, joined string // what the joiner's error and the other's log say
 		asked          string // what the joiner's log says, "" for nothing
 	}{
-		{"another key", func(c *Config) { c.Keys = [][]byte{otherKey} }, "it may belong to another cluster", "an agent of another cluster was refused: its encrypt key differs", "this agent was refused: its encrypt key differs from the one there; set the same encrypt key"},
-		{"no key", func(c *Config) { c.Keys = nil }, "it may belong to another cluster", "an agent was refused: it has no encrypt key, this cluster has one", "this agent was refused: it has no encrypt key, the cluster there has one; set the same encrypt key"},
-		{"another region", func(c *Config) { c.Meta.Region = "mars" }, `belongs to region "global", this one to "mars"`, "an agent of another region was refused", ""},
+		{"another key", func(c *Config) { c.Keys = [][]byte{otherKey} }, "it may belong to another cluster",
+			"an agent of another cluster was refused: its encrypt key differs",
+			"this agent was refused: its encrypt key differs from the one there; set the same encrypt key"},
+		{"no key", func(c *Config) { c.Keys = nil }, "it may belong to another cluster", "an agent was refused: it has no encrypt key, this cluster has one",
+			"this agent was refused: it has no encrypt key, the cluster there has one; set the same encrypt key"},
+		{"another region", func(c *Config) { c.Meta.Region = "mars" }, `belongs to region "global", this one to "mars"`,
+			"an agent of another region was refused", ""},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -286,7 +290,8 @@ func TestStrangersAreRefused(t *testing.T) {
 				t.Errorf("join: %v", err)
 			}
 			waitFor(t, "a line in the log", func() bool { return strings.Contains(a.log.String(), tt.joined) })
-			if log := b.log.String(); !strings.Contains(log, tt.asked) || strings.Contains(log, "=\"an agent") || tt.asked != "" && !strings.Contains(log, "asked="+a.Addr()) {
+			if log := b.log.String(); !strings.Contains(log, tt.asked) || strings.Contains(log, "=\"an agent") ||
+				tt.asked != "" && !strings.Contains(log, "asked="+a.Addr()) {
 				t.Errorf("the joiner logs %s", log)
 			}
 			if len(a.Members()) != 1 || len(b.Members()) != 1 {

@@ -81,7 +81,8 @@ func TestOnlyServersFederate(t *testing.T) {
 			t.Errorf("%s was let in", name)
 		}
 	}
-	if _, err := New(Config{ID: "b", WAN: true, Bind: "127.0.0.1:0", Meta: Meta{Region: "west", Client: true}, Logger: slog.New(slog.DiscardHandler)}); err == nil {
+	if _, err := New(Config{ID: "b", WAN: true, Bind: "127.0.0.1:0", Meta: Meta{Region: "west", Client: true},
+		Logger: slog.New(slog.DiscardHandler)}); err == nil {
 		t.Error("a client made a WAN pool")
 	}
 }
@@ -96,7 +97,8 @@ func TestWrongPool(t *testing.T) {
 		joiner, host func(*Config)
 		want         string
 	}{
-		{"another region", region, func(c *Config) { c.Meta.Region = "west" }, `belongs to region "west", this one to "east"; regions are not joined but federated, through their servers: steppe server join -wan`},
+		{"another region", region, func(c *Config) { c.Meta.Region = "west" },
+			`belongs to region "west", this one to "east"; regions are not joined but federated, through their servers: steppe server join -wan`},
 		{"the WAN port", region, wan("west"), "that is the port through which servers federate regions"},
 		{"a region's port", wan("east"), func(c *Config) { c.Meta.Region = "west" }, `that is the port on which the agents of region "west" gossip`},
 	} {
@@ -230,7 +232,8 @@ func TestFederationNeedsKeyAndConsent(t *testing.T) {
 	e, alone := start(t, "e", inRegion("east")), start(t, "alone", inRegion("south"))
 	w := start(t, "w", inRegion("west"), func(c *Config) { c.Keys = [][]byte{otherKey} })
 	eWAN, wWAN := startWAN(t, e, true), startWAN(t, w, true)
-	for want, pair := range map[string][2]*agent{"encrypt key": {e, w}, "that agent does not federate": {e, alone}, "this agent is a client or stands alone": {alone, e}} {
+	for want, pair := range map[string][2]*agent{"encrypt key": {e, w}, "that agent does not federate": {e, alone},
+		"this agent is a client or stands alone": {alone, e}} {
 		if _, err := pair[0].Join(testCtx(t), []string{pair[1].Addr()}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
 		}

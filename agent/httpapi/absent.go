@@ -112,7 +112,8 @@ func (s *Server) otherVolumeRoutes() []Route {
 // laterRoutes are stubs for features that are not implemented yet.
 func (s *Server) laterRoutes() []Route {
 	return []Route{
-		get("/v1/client/allocation/{alloc}/snapshot", "Not supported. To move an allocation's data, set migrate in its ephemeral_disk block.", later("downloading an allocation's data as an archive is")),
+		get("/v1/client/allocation/{alloc}/snapshot", "Not supported. To move an allocation's data, set migrate in its ephemeral_disk block.",
+			later("downloading an allocation's data as an archive is")),
 		get("/v1/agent/monitor/export", "Not supported yet.", later("export of logs is")),
 		get("/v1/operator/upgrade-check/{check}", "Not supported yet.", later("upgrade checks are")),
 	}

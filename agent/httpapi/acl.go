@@ -163,7 +163,8 @@ func bootstrapACL(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.writtenACL(msg.ACLBootstrap.Call(q.r.Context(), q.servers(), &msg.ACLSecretRequest{WriteOptions: q.writeOptions(), Secret: in.BootstrapSecret, Enable: enable}))
+	return q.writtenACL(msg.ACLBootstrap.Call(q.r.Context(), q.servers(),
+		&msg.ACLSecretRequest{WriteOptions: q.writeOptions(), Secret: in.BootstrapSecret, Enable: enable}))
 }
 
 func makeOneTime(q *request) (any, error) {
@@ -176,7 +177,8 @@ func exchangeOneTime(q *request) (any, error) {
 	if err := q.body(&in, false); err != nil {
 		return nil, err
 	}
-	token, err := q.writtenACL(msg.ACLExchange.Call(q.r.Context(), q.servers(), &msg.ACLSecretRequest{WriteOptions: q.writeOptions(), Secret: in.OneTimeSecretID}))
+	token, err := q.writtenACL(msg.ACLExchange.Call(q.r.Context(), q.servers(),
+		&msg.ACLSecretRequest{WriteOptions: q.writeOptions(), Secret: in.OneTimeSecretID}))
 	return map[string]any{"Token": token}, err
 }
 

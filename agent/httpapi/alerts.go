@@ -20,7 +20,8 @@ func (s *Server) alertRoutes() []Route {
 			with(http.MethodPut, s.putReceiver),
 		remove("/v1/alerts/receiver/{name}", "Remove a receiver.", s.deleteReceiver),
 		put("/v1/alerts/test", "Send a test to `receiver`, or to all, and report each outcome.", s.testReceivers),
-		get("/v1/alerts/silences", "List the silences; PUT adds one, which lasts two hours unless it has `For`.", s.listSilences).with(http.MethodPut, s.putSilence),
+		get("/v1/alerts/silences", "List the silences; PUT adds one, which lasts two hours unless it has `For`.", s.listSilences).with(http.MethodPut,
+			s.putSilence),
 		remove("/v1/alerts/silence/{id}", "Remove a silence.", s.deleteSilence),
 	}
 }

@@ -84,7 +84,8 @@ func bodyError(err error, limit int64) error {
 	case !errors.As(err, &tooLarge):
 		return bad("the request body ended early: %v", err)
 	case tooLarge.Limit < limit:
-		return &statusError{http.StatusRequestEntityTooLarge, fmt.Sprintf("request body is larger than the limit of %d KB (limits.http_max_request_kb)", tooLarge.Limit>>10)}
+		return &statusError{http.StatusRequestEntityTooLarge,
+			fmt.Sprintf("request body is larger than the limit of %d KB (limits.http_max_request_kb)", tooLarge.Limit>>10)}
 	}
 	return &statusError{http.StatusRequestEntityTooLarge, fmt.Sprintf("request body is larger than the limit of %d MB", limit>>20)}
 }

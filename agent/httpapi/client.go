@@ -30,7 +30,8 @@ func (s *Server) clientRoutes() []Route {
 		get("/v1/client/allocation/{alloc}/checks", "Read an allocation's health checks.", s.allocChecks),
 		get("/v1/allocation/{id}/checks", "Read an allocation's health checks.", s.allocChecks),
 		get("/v1/client/allocation/{alloc}/gc", "Remove an ended allocation's directory.", writes(s.allocGC)),
-		stream("/v1/client/allocation/{alloc}/exec", "Run a command beside a task, by websocket. With setup=true a first message gives its command, user, work_dir and env. With `action`, that action of the task runs instead.", s.allocExec),
+		stream("/v1/client/allocation/{alloc}/exec", "Run a command beside a task, by websocket. "+
+			"With setup=true a first message gives its command, user, work_dir and env. With `action`, that action of the task runs instead.", s.allocExec),
 		stream("/v1/client/allocation/{alloc}/forward", "Connect to a port of an allocation, by websocket.", s.allocForward),
 		get("/v1/client/images", "List the images of a node.", s.imageList),
 		streamed(put("/v1/client/images/pull", "Have a node pull an image.", s.imagePull)),

@@ -63,7 +63,8 @@ func beforeCSI(err error) error {
 }
 
 func (s *Server) listCSIVolumes(q *request) (any, error) {
-	out, err := msg.CSIVolumeList.Call(q.r.Context(), q.servers(), &msg.CSIVolumeQuery{QueryOptions: q.query, PluginID: q.param("plugin_id"), NodeID: q.param("node_id")})
+	out, err := msg.CSIVolumeList.Call(q.r.Context(), q.servers(),
+		&msg.CSIVolumeQuery{QueryOptions: q.query, PluginID: q.param("plugin_id"), NodeID: q.param("node_id")})
 	if rpc.IsUnknownMethod(err) {
 		return q.emptyList()
 	}

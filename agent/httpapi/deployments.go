@@ -86,7 +86,8 @@ func (s *Server) deploymentAllocs(q *request) (any, error) {
 	if err := checkPrefix(q.query.Prefix); err != nil {
 		return nil, err
 	}
-	out, err := msg.AllocList.Call(q.r.Context(), q.servers(), &msg.AllocListRequest{QueryOptions: q.query, DeploymentID: q.r.PathValue("id"), TaskStates: true})
+	out, err := msg.AllocList.Call(q.r.Context(), q.servers(),
+		&msg.AllocListRequest{QueryOptions: q.query, DeploymentID: q.r.PathValue("id"), TaskStates: true})
 	if err != nil {
 		return nil, err
 	}
@@ -191,5 +192,6 @@ func (s *Server) unblockDeployment(q *request) (any, error) {
 	if _, err := s.getDeployment(q); err != nil {
 		return nil, err
 	}
-	return nil, bad("deployment %s is not blocked: only one of several regions waits for the others, and Steppe deploys in each region by itself", q.r.PathValue("id"))
+	return nil, bad("deployment %s is not blocked: only one of several regions waits for the others, and Steppe deploys in each region by itself",
+		q.r.PathValue("id"))
 }

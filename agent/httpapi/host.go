@@ -29,7 +29,8 @@ func (s *Server) debugRoutes(mux *http.ServeMux) {
 	if !s.cfg.Debug {
 		return
 	}
-	for name, h := range map[string]http.HandlerFunc{"": pprof.Index, "cmdline": programName, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace} {
+	for name, h := range map[string]http.HandlerFunc{"": pprof.Index, "cmdline": programName,
+		"profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace} {
 		r := here(streamed(every("/debug/pprof/"+name, "", func(q *request) (any, error) {
 			h(q.w, q.r)
 			return nil, errDone

@@ -98,7 +98,8 @@ func TestQueryOptionsAndHeaders(t *testing.T) {
 		resp.Header.Get("X-Nomad-Lastcontact") != "3" || resp.Header.Get("X-Nomad-Nexttoken") != "default.x" {
 		t.Fatalf("answer %q %v", body, resp.Header)
 	}
-	want := msg.QueryOptions{Prefix: "a", PerPage: 3, NextToken: "t", Reverse: true, Stale: true, MinIndex: 5, MaxWait: 5 * time.Minute, Filter: "x", Namespace: "*"}
+	want := msg.QueryOptions{Prefix: "a", PerPage: 3, NextToken: "t", Reverse: true, Stale: true,
+		MinIndex: 5, MaxWait: 5 * time.Minute, Filter: "x", Namespace: "*"}
 	if got.QueryOptions != want || !got.WithMeta {
 		t.Fatalf("options %+v", got)
 	}
@@ -151,14 +152,16 @@ func TestErrorsBecomeStatuses(t *testing.T) {
 // waits as they do, for clients that watch it.
 func TestListsOfLaterVersions(t *testing.T) {
 	h := serverOn(t, func(*rpc.Server) {})
-	for _, path := range []string{"/v1/services", "/v1/service/x", "/v1/volumes?type=csi", "/v1/plugins", "/v1/vars", "/v1/job/x/services", "/v1/volumes/claims"} {
+	for _, path := range []string{"/v1/services", "/v1/service/x", "/v1/volumes?type=csi",
+		"/v1/plugins", "/v1/vars", "/v1/job/x/services", "/v1/volumes/claims"} {
 		resp, body := do(t, "GET", h.URL+path, "")
 		if resp.StatusCode != 200 || body != "[]" || resp.Header.Get("X-Nomad-Index") != "1" || resp.Header.Get("X-Nomad-Knownleader") != "true" {
 			t.Errorf("%s: %d %q %v", path, resp.StatusCode, body, resp.Header)
 		}
 	}
 	begin := time.Now()
-	if resp, body := do(t, "GET", h.URL+"/v1/services?index=1&wait=20ms", ""); resp.StatusCode != 200 || body != "[]" || time.Since(begin) < 20*time.Millisecond {
+	if resp, body := do(t, "GET", h.URL+"/v1/services?index=1&wait=20ms", ""); resp.StatusCode != 200 ||
+		body != "[]" || time.Since(begin) < 20*time.Millisecond {
 		t.Errorf("a blocking query came back after %s: %d %q", time.Since(begin), resp.StatusCode, body)
 	}
 }
@@ -169,9 +172,10 @@ func TestWhatIsNotThere(t *testing.T) {
 	for ask, want := range map[string]string{
 		"GET /v1/acl/policies": "400 ACL support disabled", "PUT /v1/acl/token": "400 ACL support disabled",
 		"GET /v1/acl/auth-methods": "400 ACL support disabled", "DELETE /v1/acl/role/x": "400 ACL support disabled",
-		"GET /v1/volume/csi/x": "404 volume not found", "DELETE /v1/volume/csi/x/delete": "501 CSI and NFS volumes are not supported until all servers are upgraded",
-		"DELETE /v1/volumes/claim/x": "404 volume claim not found",
-		"GET /v1/plugin/csi/x":       "404 plugin not found", "GET /v1/var/a/b": "404 variable not found",
+		"GET /v1/volume/csi/x":           "404 volume not found",
+		"DELETE /v1/volume/csi/x/delete": "501 CSI and NFS volumes are not supported until all servers are upgraded",
+		"DELETE /v1/volumes/claim/x":     "404 volume claim not found",
+		"GET /v1/plugin/csi/x":           "404 plugin not found", "GET /v1/var/a/b": "404 variable not found",
 		"PUT /v1/var/a/b?lock-acquire":    "501 locks on variables are not supported until all servers are upgraded",
 		"DELETE /v1/service/a/b":          "404 service registration not found",
 		"GET /v1/agent/schedulers/config": `200 {"enabled_schedulers":["_core","batch"],"num_schedulers":2,"server_id":"s1"}`,

@@ -21,14 +21,17 @@ func (s *Server) jobRoutes() []Route {
 		get("/v1/jobs", "List jobs, or register one.", s.listJobs).with(http.MethodPut, s.registerJob).faults(http.StatusInternalServerError),
 		get("/v1/jobs/statuses", "List jobs with their instances and newest deployment, the last changed first; a body names the Jobs.", s.jobStatuses).
 			with(http.MethodPut, s.jobStatuses),
-		put("/v1/jobs/check", "Tell which of the Jobs would be refused if they were registered in turn, after creating the Namespaces and removing the jobs in Purge.", s.checkJobs),
-		here(put("/v1/jobs/parse", "Turn a job file into the job's JSON; without Canonicalize, attributes of the job that the file leaves out are null.", s.parseJob))[0].
+		put("/v1/jobs/check", "Tell which of the Jobs would be refused if they were registered in turn, "+
+			"after creating the Namespaces and removing the jobs in Purge.", s.checkJobs),
+		here(put("/v1/jobs/parse", "Turn a job file into the job's JSON; without Canonicalize, attributes of the job that the file leaves out are null.",
+			s.parseJob))[0].
 			needs(rpc.Can(acl.Namespace, acl.ParseJob, acl.SubmitJob).In(rpc.ScopeRows)),
 		here(put("/v1/validate/job", "Check a job without registering it.", s.validateJob))[0].
 			needs(rpc.Can(acl.Namespace, acl.ReadJob, acl.SubmitJob).In(rpc.ScopeRows)),
 		get("/v1/job/{id}", "Read, register or stop a job. `purge` also deletes it.", s.getJob).with(http.MethodPut, s.registerJob).
 			with(http.MethodDelete, s.deregisterJob).faults(http.StatusInternalServerError),
-		get("/v1/job/{id}/versions", "List a job's versions, newest first. With `diffs`, each is compared with the previous one, or with `diff_version` or `diff_tag`.", s.jobVersions),
+		get("/v1/job/{id}/versions", "List a job's versions, newest first. "+
+			"With `diffs`, each is compared with the previous one, or with `diff_version` or `diff_tag`.", s.jobVersions),
 		get("/v1/job/{id}/allocations", "List a job's allocations.", s.jobAllocs),
 		get("/v1/job/{id}/actions", "List the actions of a job's tasks.", s.jobActions),
 		stream("/v1/job/{id}/action", "Run the `action` of a `task` in the allocation `allocID`, by websocket, as exec does.", s.jobAction),
@@ -37,7 +40,8 @@ func (s *Server) jobRoutes() []Route {
 		get("/v1/standing/job/{id}", "Read a job's status as the command line shows it: a Word, and the Cause if something went wrong.", s.jobStanding),
 		get("/v1/job/{id}/submission", "Read the text a job version came from.", s.jobSubmission),
 		put("/v1/job/{id}/evaluate", "Have the scheduler look at a job again.", s.evaluateJob),
-		put("/v1/job/{id}/plan", "Preview registering a job. With `context`, the diff includes unchanged fields.", s.planJob).faults(http.StatusInternalServerError),
+		put("/v1/job/{id}/plan", "Preview registering a job. With `context`, the diff includes unchanged fields.",
+			s.planJob).faults(http.StatusInternalServerError),
 		get("/v1/job/{id}/scale", "Read the counts of a job's groups, or change one.", s.jobScaleStatus).
 			with(http.MethodPut, s.scaleJob),
 		get("/v1/job/{id}/autoscaling", "Read why a job's autoscaled groups have their counts.", s.jobAutoscaling),

@@ -27,7 +27,8 @@ func (s *Server) checkJobs(q *request) (any, error) {
 		}
 		size += job.Msgsize()
 		if size > maxDecodedJobBytes {
-			return nil, &statusError{http.StatusBadRequest, fmt.Sprintf("with their defaults the jobs have more than %d MiB: check fewer at once", maxDecodedJobBytes>>20)}
+			return nil, &statusError{http.StatusBadRequest,
+				fmt.Sprintf("with their defaults the jobs have more than %d MiB: check fewer at once", maxDecodedJobBytes>>20)}
 		}
 		req.Jobs = append(req.Jobs, &msg.JobRegisterRequest{
 			WriteOptions: msg.WriteOptions{Namespace: job.Namespace}, Job: job,

@@ -37,7 +37,8 @@ type jobReply struct {
 // jobReplyOf converts a plan to its API form.
 func jobReplyOf(out *msg.JobPlanResponse, warnings string) jobReply {
 	return jobReply{
-		Annotations: cmp.Or(out.Annotations, &model.PlanAnnotations{}), FailedTGAllocs: out.FailedTGAllocs, JobModifyIndex: out.JobModifyIndex, CreatedEvals: out.CreatedEvals,
+		Annotations: cmp.Or(out.Annotations, &model.PlanAnnotations{}), FailedTGAllocs: out.FailedTGAllocs,
+		JobModifyIndex: out.JobModifyIndex, CreatedEvals: out.CreatedEvals,
 		Diff: out.Diff, NextPeriodicLaunch: out.NextPeriodicLaunch, Warnings: warnings,
 		Replaced: orEmpty(out.Replaced), DataLoss: out.DataLoss, Note: strings.Join(out.Notes, "\n"),
 		Placements: orEmpty(out.Placements), Stops: orEmpty(out.Stops), Index: out.Index,

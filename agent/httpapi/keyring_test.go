@@ -47,7 +47,8 @@ func TestKeyringRoutes(t *testing.T) {
 	}
 	members[0].Err = "disk full"
 	resp, body = do(t, "PUT", h.URL+"/v1/agent/keyring/install", `{"Key":"`+text+`"}`)
-	if resp.StatusCode != 500 || !strings.Contains(body, "installed on 1 of 2 agents") || !strings.Contains(body, "s1.global: disk full") || strings.Contains(body, text) {
+	if resp.StatusCode != 500 || !strings.Contains(body, "installed on 1 of 2 agents") ||
+		!strings.Contains(body, "s1.global: disk full") || strings.Contains(body, text) {
 		t.Errorf("a failure: %d %s", resp.StatusCode, body)
 	}
 	for _, bad := range []string{`{"Key":"secret!"}`, `{}`, ``} {

@@ -27,10 +27,12 @@ func TestLaunches(t *testing.T) {
 	})
 	body := `{"JobID":"a","Payload":"aGk=","Meta":{"k":"v"},"IdPrefixTemplate":"p","Priority":60}`
 	resp, out := do(t, http.MethodPut, h.URL+"/v1/job/a/dispatch?idempotency_token=tok&namespace=n", body)
-	if resp.StatusCode != http.StatusOK || !strings.Contains(out, `"DispatchedJobID":"a/dispatch-1-2"`) || !strings.Contains(out, `"EvalID":"e"`) || resp.Header.Get("X-Nomad-Index") != "7" {
+	if resp.StatusCode != http.StatusOK || !strings.Contains(out, `"DispatchedJobID":"a/dispatch-1-2"`) ||
+		!strings.Contains(out, `"EvalID":"e"`) || resp.Header.Get("X-Nomad-Index") != "7" {
 		t.Errorf("%d %s", resp.StatusCode, out)
 	}
-	if seen.JobID != "a" || string(seen.Payload) != "hi" || seen.Meta["k"] != "v" || seen.IDPrefix != "p" || seen.Priority != 60 || seen.Token != "tok" || seen.RequestID != "" || seen.Namespace != "n" {
+	if seen.JobID != "a" || string(seen.Payload) != "hi" || seen.Meta["k"] != "v" || seen.IDPrefix != "p" || seen.Priority != 60 ||
+		seen.Token != "tok" || seen.RequestID != "" || seen.Namespace != "n" {
 		t.Errorf("%+v", seen)
 	}
 	for _, c := range []struct {

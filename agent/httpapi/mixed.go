@@ -97,7 +97,8 @@ func (own OwnTLS) guard(next http.Handler) http.Handler {
 		} else if from, ok := c.RemoteAddr().(*net.TCPAddr); ok && !from.IP.IsLoopback() {
 			if _, required := own(); required {
 				w.Header().Set(api.CodeHeader, string(model.CodeInvalid))
-				turnAway(w, r, "this agent speaks plain http to loopback only: use https://"+r.Host+", and name cluster-ca.pem of an agent's data directory with -ca-cert or NOMAD_CACERT", http.StatusBadRequest)
+				turnAway(w, r, "this agent speaks plain http to loopback only: use https://"+r.Host+
+					", and name cluster-ca.pem of an agent's data directory with -ca-cert or NOMAD_CACERT", http.StatusBadRequest)
 				return
 			}
 		}

@@ -12,7 +12,8 @@ import (
 )
 
 func (s *Server) profileRoutes() []Route {
-	return here(stream("/v1/agent/pprof/{name}", "A Go profile of this agent. Without a token it needs `enable_debug`.", s.profile).needs(rpc.Can(acl.Agent, acl.Write)))
+	return here(stream("/v1/agent/pprof/{name}", "A Go profile of this agent. Without a token it needs `enable_debug`.",
+		s.profile).needs(rpc.Can(acl.Agent, acl.Write)))
 }
 
 func (s *Server) profile(q *request) (any, error) {

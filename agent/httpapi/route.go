@@ -137,9 +137,12 @@ func (s *Server) serve(r *Route) http.HandlerFunc {
 func (s *Server) table() []Route {
 	var all []Route
 	for _, part := range [][]Route{
-		s.jobRoutes(), s.allocRoutes(), s.nodeRoutes(), s.tenancyRoutes(), s.volumeRoutes(), s.csiRoutes(), s.aclRoutes(), s.variableRoutes(), s.profileRoutes(), s.evalRoutes(), s.clientRoutes(), s.agentRoutes(), s.joinRoutes(),
+		s.jobRoutes(), s.allocRoutes(), s.nodeRoutes(), s.tenancyRoutes(), s.volumeRoutes(), s.csiRoutes(), s.aclRoutes(),
+		s.variableRoutes(), s.profileRoutes(), s.evalRoutes(), s.clientRoutes(), s.agentRoutes(), s.joinRoutes(),
 		s.trashRoutes(),
-		s.operatorRoutes(), s.keyringRoutes(), s.signingRoutes(), s.whatIfRoutes(), s.deploymentRoutes(), s.serviceRoutes(), s.ingressRoutes(), s.networkRoutes(), s.networkPolicyRoutes(), s.usageRoutes(), s.alertRoutes(), s.backupRoutes(), s.standingRoutes(), s.applyRoutes(), s.objectRoutes(), s.statusRoutes(), s.absentRoutes(),
+		s.operatorRoutes(), s.keyringRoutes(), s.signingRoutes(), s.whatIfRoutes(), s.deploymentRoutes(), s.serviceRoutes(),
+		s.ingressRoutes(), s.networkRoutes(), s.networkPolicyRoutes(), s.usageRoutes(), s.alertRoutes(), s.backupRoutes(),
+		s.standingRoutes(), s.applyRoutes(), s.objectRoutes(), s.statusRoutes(), s.absentRoutes(),
 	} {
 		all = append(all, part...)
 	}

@@ -12,7 +12,8 @@ func (s *Server) serviceRoutes() []Route {
 	none := missing("service registration")
 	return []Route{
 		get("/v1/services", "List the services that have a ready instance, by namespace.", s.listServices),
-		get("/v1/services/status", "Describe services: address, names, all instances with their checks, and why endpoints are missing; `name` and `job` select.", s.serviceStatus),
+		get("/v1/services/status",
+			"Describe services: address, names, all instances with their checks, and why endpoints are missing; `name` and `job` select.", s.serviceStatus),
 		put("/v1/services/renumber", "Move the virtual addresses into the `Range` that the servers are configured with.", s.renumberServices),
 		get("/v1/service/{name}", "List a service's ready instances; `choose` picks some, the same ones for the same key.", func(q *request) (any, error) {
 			return s.registrations(q, &msg.ServiceQuery{Name: q.r.PathValue("name"), Choose: q.param("choose")})
@@ -86,7 +87,8 @@ func (s *Server) serviceStatus(q *request) (any, error) {
 }
 
 func (s *Server) deleteRegistration(q *request) (any, error) {
-	out, err := msg.ServiceDelete.Call(q.r.Context(), q.servers(), &msg.ServiceDeleteRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("name"), ID: q.r.PathValue("id")})
+	out, err := msg.ServiceDelete.Call(q.r.Context(), q.servers(),
+		&msg.ServiceDeleteRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("name"), ID: q.r.PathValue("id")})
 	if noCatalog(err) {
 		return nil, model.Errorf(model.CodeNotFound, "service registration not found")
 	}

@@ -21,9 +21,11 @@ func (s *Server) statusRoutes() []Route {
 		get("/v1/regions", "List the regions.", s.regions),
 		put("/v1/search", "Find ids by prefix.", s.search),
 		put("/v1/search/fuzzy", "Find names by part.", s.fuzzySearch),
-		stream("/v1/event/stream", "Stream the cluster's events. With `payload=false` they only name what has changed, and `{}` comes every five seconds.", s.events).orSocket(),
+		stream("/v1/event/stream", "Stream the cluster's events. With `payload=false` they only name what has changed, and `{}` comes every five seconds.",
+			s.events).orSocket(),
 		get("/.well-known/jwks.json", "Read the cluster's public signing keys.", s.jwks),
-		get("/.well-known/openid-configuration", "Discover the issuer of the identities of tasks, at a server with oidc_issuer.", s.discovery).needs(rpc.Public),
+		get("/.well-known/openid-configuration", "Discover the issuer of the identities of tasks, at a server with oidc_issuer.",
+			s.discovery).needs(rpc.Public),
 	}
 }
 
@@ -72,7 +74,8 @@ func (s *Server) search(q *request) (any, error) {
 		}
 		matches[c] = ids
 	}
-	return map[string]any{"Matches": matches, "Truncations": out.Truncations, "Index": out.Index, "KnownLeader": out.KnownLeader, "LastContact": out.LastContact}, nil
+	return map[string]any{"Matches": matches, "Truncations": out.Truncations, "Index": out.Index,
+		"KnownLeader": out.KnownLeader, "LastContact": out.LastContact}, nil
 }
 
 func (s *Server) fuzzySearch(q *request) (any, error) {
@@ -85,7 +88,8 @@ func (s *Server) fuzzySearch(q *request) (any, error) {
 		return nil, err
 	}
 	q.meta(out.QueryMeta)
-	return map[string]any{"Matches": out.Matches, "Truncations": out.Truncations, "Index": out.Index, "KnownLeader": out.KnownLeader, "LastContact": out.LastContact}, nil
+	return map[string]any{"Matches": out.Matches, "Truncations": out.Truncations, "Index": out.Index,
+		"KnownLeader": out.KnownLeader, "LastContact": out.LastContact}, nil
 }
 
 // topics reads ?topic=Topic:key (repeatable); none means all.

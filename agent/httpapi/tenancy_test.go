@@ -13,8 +13,9 @@ func TestDecode(t *testing.T) {
 	for body, want := range map[string]string{
 		``:           "body is empty",
 		`{"Name":3}`: "cannot unmarshal",
-		`{"name":"n","VaultConfiguration":null,"Capabilities":{"EnabledTaskDrivers":["x"]}}`:                                   "",
-		`{"Name":"n","VaultConfiguration":{"Default":"a"},"Capabilities":{"X":[""],"Y":["a"]}}`:                                "version: Capabilities.Y, VaultConfiguration: delete it",
+		`{"name":"n","VaultConfiguration":null,"Capabilities":{"EnabledTaskDrivers":["x"]}}`: "",
+		`{"Name":"n","VaultConfiguration":{"Default":"a"},"Capabilities":{"X":[""],` +
+			`"Y":["a"]}}`: "version: Capabilities.Y, VaultConfiguration: delete it",
 		`{"Name":"n","Meta":{"anything":"goes"},"RequiredExtraClaims":{},"ConsulConfiguration":{"Default":"","Allowed":null}}`: "",
 	} {
 		err := decode([]byte(body), &tenancy.Namespace{})
@@ -23,7 +24,8 @@ func TestDecode(t *testing.T) {
 		}
 	}
 	q := &tenancy.Quota{}
-	body := `{"Name":"q","Limits":[{"Region":"global","RegionLimit":{"CPU":5,"Cores":null,"Devices":[],"Storage":{"VariablesMB":0}},"Hash":null},{"RegionLimit":{"NUMA":{"Affinity":"require"}}}]}`
+	body := `{"Name":"q","Limits":[{"Region":"global","RegionLimit":{"CPU":5,"Cores":null,"Devices":[],` +
+		`"Storage":{"VariablesMB":0}},"Hash":null},{"RegionLimit":{"NUMA":{"Affinity":"require"}}}]}`
 	if err := decode([]byte(body), q); err == nil || !strings.Contains(err.Error(), "Limits[1].RegionLimit.NUMA:") {
 		t.Errorf("%v", err)
 	}

@@ -16,7 +16,8 @@ func (s *Server) variableRoutes() []Route {
 	return []Route{
 		get("/v1/vars", "List variables, without their items.", s.listVariables),
 		// Clients parse the body of every 409 on this route as a variable, so other conflicts return 400.
-		get("/v1/var/{path...}", "Read, write or delete a variable. With a `cas` that is not its ModifyIndex, the answer is 409 and the present variable. `lock-acquire`, `lock-renew` and `lock-release` act on its lock.", s.getVariable).
+		get("/v1/var/{path...}", "Read, write or delete a variable. With a `cas` that is not its ModifyIndex, the answer is 409 and the present variable. "+
+			"`lock-acquire`, `lock-renew` and `lock-release` act on its lock.", s.getVariable).
 			with(http.MethodPut, s.putVariable).with(http.MethodDelete, s.deleteVariable).faults(http.StatusBadRequest),
 		get("/v1/var-history/{path...}", "The present and previous values of a variable, newest first. To revert, write one of them again.", s.variableHistory),
 		put("/v1/operator/variable-key/export", "Return the `Key` that encrypts the variables.", func(q *request) (any, error) {

@@ -119,7 +119,8 @@ func (s *Server) setJobStable(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.JobStable.Call(q.r.Context(), q.servers(), &msg.JobStableRequest{WriteOptions: q.writeOptions(), JobID: id, Version: body.JobVersion, Stable: body.Stable})
+	out, err := msg.JobStable.Call(q.r.Context(), q.servers(),
+		&msg.JobStableRequest{WriteOptions: q.writeOptions(), JobID: id, Version: body.JobVersion, Stable: body.Stable})
 	if err != nil {
 		return nil, err
 	}
@@ -136,7 +137,8 @@ func (s *Server) tagVersion(q *request) (any, error) {
 	if err := q.body(&body, true); err != nil {
 		return nil, asBadRequest(err)
 	}
-	req := &msg.JobTagRequest{WriteOptions: q.writeOptions(), JobID: q.r.PathValue("id"), Tag: q.r.PathValue("tag"), Description: body.Description, Newest: body.Version == nil}
+	req := &msg.JobTagRequest{WriteOptions: q.writeOptions(), JobID: q.r.PathValue("id"), Tag: q.r.PathValue("tag"),
+		Description: body.Description, Newest: body.Version == nil}
 	if body.Version != nil {
 		req.Version = *body.Version
 	}

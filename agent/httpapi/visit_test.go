@@ -66,7 +66,8 @@ func TestExecMessages(t *testing.T) {
 	h := serverOn(t, func(srv *rpc.Server) { rpc.HandleStream(srv, msg.ClientExec, cat) })
 	conn := dial(t, h.URL+`/v1/client/allocation/0123/exec?task=t&tty=false&command=["cat"]&ws_handshake=true`, nil)
 	for _, m := range []string{
-		`{"version":1,"auth_token":"me"}`, `{}`, `{"stdin":{"data":"YQo="}}`, `{"tty_size":{"height":5,"width":7}}`, `{"stdin":{"close":true}}`, `{"stdin":{"data":"YQo="}}`,
+		`{"version":1,"auth_token":"me"}`, `{}`, `{"stdin":{"data":"YQo="}}`, `{"tty_size":{"height":5,"width":7}}`,
+		`{"stdin":{"close":true}}`, `{"stdin":{"data":"YQo="}}`,
 	} {
 		if err := conn.WriteMessage(websocket.TextMessage, []byte(m)); err != nil {
 			t.Fatal(err)
@@ -156,7 +157,8 @@ func TestExecByClient(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	r, _ := io.Pipe()
-	_, err = clientOf(t, h.URL).Allocations().Exec(ctx, "0123", api.Exec{Task: "t", Command: []string{"cat"}, Stdin: r, Stderr: writerFunc(func() { cancel() })})
+	_, err = clientOf(t, h.URL).Allocations().Exec(ctx, "0123",
+		api.Exec{Task: "t", Command: []string{"cat"}, Stdin: r, Stderr: writerFunc(func() { cancel() })})
 	if !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}

@@ -19,7 +19,8 @@ func (s *Server) volumeRoutes() []Route {
 		put("/v1/volume/host/adopt", "Reassign a host volume to the node that its data was copied to.", putVolume(msg.VolumeAdopt)),
 		get("/v1/volume/host/{id}", "Read or delete a host volume.", s.getVolume).with(http.MethodDelete, s.deleteVolume),
 		put("/v1/volume/host/{id}/set", "Change how a host volume is copied, or grow it.", s.setVolume),
-		put("/v1/volume/host/{id}/move", "Begin to move a host volume to another node, or cancel that.", s.moveVolume).with(http.MethodDelete, s.cancelVolumeMove),
+		put("/v1/volume/host/{id}/move", "Begin to move a host volume to another node, or cancel that.", s.moveVolume).with(http.MethodDelete,
+			s.cancelVolumeMove),
 		put("/v1/volume/host/{id}/promote", "Make the standby of a host volume the volume, or say what that would do.", s.promoteVolume),
 		get("/v1/volume/host/{id}/archive", "Export a host volume as a tar archive, or replace its data with one.", s.exportVolume).
 			with(http.MethodPut, s.importVolume),
@@ -31,7 +32,8 @@ func (s *Server) listVolumes(q *request) (any, error) {
 	if kind == "csi" {
 		return s.listCSIVolumes(q)
 	}
-	out, err := msg.VolumeList.Call(q.r.Context(), q.servers(), &msg.VolumeQuery{QueryOptions: q.query, NodeID: q.param("node_id"), NodePool: q.param("node_pool")})
+	out, err := msg.VolumeList.Call(q.r.Context(), q.servers(),
+		&msg.VolumeQuery{QueryOptions: q.query, NodeID: q.param("node_id"), NodePool: q.param("node_pool")})
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +81,8 @@ func (s *Server) deleteVolume(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.VolumeDelete.Call(q.r.Context(), q.servers(), &msg.VolumeDeleteRequest{WriteOptions: q.writeOptions(), ID: q.r.PathValue("id"), Force: force})
+	out, err := msg.VolumeDelete.Call(q.r.Context(), q.servers(),
+		&msg.VolumeDeleteRequest{WriteOptions: q.writeOptions(), ID: q.r.PathValue("id"), Force: force})
 	if err != nil {
 		return nil, err
 	}

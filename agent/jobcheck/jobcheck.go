@@ -60,7 +60,8 @@ func (f *Findings) outOfTime(p model.Path) bool {
 	if !f.cut && time.Now().After(f.deadline) {
 		f.cut = true
 		f.Cautions = append(f.Cautions, model.Problem{
-			Path: string(p), Message: fmt.Sprintf("checking the job takes longer than %s: from here on, config blocks and templates are checked only by the nodes", maxTime),
+			Path:    string(p),
+			Message: fmt.Sprintf("checking the job takes longer than %s: from here on, config blocks and templates are checked only by the nodes", maxTime),
 		})
 	}
 	return f.cut

@@ -98,14 +98,16 @@ func Open(store Store, configured []byte) (*Ring, error) {
 		return r, nil
 	}
 	if r.keys, err = decode(text); err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "the file %s of the data directory is damaged: %w: restore it, or remove it to use the configuration's encrypt key again", File, err)
+		return nil, model.Errorf(model.CodeInvalid,
+			"the file %s of the data directory is damaged: %w: restore it, or remove it to use the configuration's encrypt key again", File, err)
 	}
 	switch {
 	case bytes.Equal(configured, r.keys[0]):
 	case configured == nil:
 		r.notice = "the keys in the data directory are used, although the configuration has no encrypt: remove the file " + File + " to go by the configuration"
 	default:
-		r.notice = "the keys in the data directory are used, not encrypt of the configuration: they were changed while the cluster ran; set encrypt to the present key, or remove the file " + File + " to go by the configuration"
+		r.notice = "the keys in the data directory are used, not encrypt of the configuration: they were changed while the cluster ran; " +
+			"set encrypt to the present key, or remove the file " + File + " to go by the configuration"
 	}
 	return r, nil
 }

@@ -200,7 +200,8 @@ func (q *request) reviewRules(namespace string) (status authorizationv1.SubjectR
 				return q.check(a) == nil
 			})
 			if len(verbs) > 0 {
-				status.ResourceRules = append(status.ResourceRules, authorizationv1.ResourceRule{Verbs: verbs, APIGroups: []string{r.Group}, Resources: []string{described.Name}})
+				status.ResourceRules = append(status.ResourceRules,
+					authorizationv1.ResourceRule{Verbs: verbs, APIGroups: []string{r.Group}, Resources: []string{described.Name}})
 			}
 		}
 	}

@@ -222,7 +222,8 @@ func (c *collector) empty(holder *kube.Object) []*kube.Object {
 func heldBy(content []*kube.Object) string {
 	for _, row := range content {
 		if row.DeleteTime != 0 {
-			return fmt.Sprintf("the %s %s in %s waits for the finalizers %q", row.Key.Kind, row.Key.Name, cmp.Or(row.Key.Namespace, "the cluster"), row.Finalizers)
+			return fmt.Sprintf("the %s %s in %s waits for the finalizers %q",
+				row.Key.Kind, row.Key.Name, cmp.Or(row.Key.Namespace, "the cluster"), row.Finalizers)
 		}
 	}
 	return ""

@@ -98,7 +98,8 @@ func (q *request) serve() error {
 		return err
 	}
 	if q.r.Header.Get("Impersonate-User") != "" {
-		return failure(http.StatusForbidden, metav1.StatusReasonForbidden, "nobody can act as another user: leave out --as, and give that user's token with --token")
+		return failure(http.StatusForbidden, metav1.StatusReasonForbidden,
+			"nobody can act as another user: leave out --as, and give that user's token with --token")
 	}
 	if q.plural == "" {
 		return q.serveDiscovery()

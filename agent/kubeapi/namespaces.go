@@ -81,7 +81,8 @@ func foreignContent(snap *state.Snapshot, namespace string) string {
 	}
 	for p := range snap.NetworkPolicies(all) {
 		if key, _ := kube.KeyOf(namespace, "NetworkPolicy", p.Name); !p.Derived() && snap.Object(key) == nil {
-			return fmt.Sprintf("network policies that are no Kubernetes objects, such as %q: remove them with steppe network policy delete -namespace %s", p.Name, namespace)
+			return fmt.Sprintf("network policies that are no Kubernetes objects, such as %q: remove them with steppe network policy delete -namespace %s",
+				p.Name, namespace)
 		}
 	}
 	return ""

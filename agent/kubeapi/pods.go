@@ -98,7 +98,8 @@ func (q *request) checkBudget(pod kinds.Object) error {
 	if err != nil || ready > keeps {
 		return err
 	}
-	return apierrors.NewTooManyRequests(fmt.Sprintf("Cannot evict pod as it would violate the pod's disruption budget: job %q needs %d ready, and has %d", job.ID, keeps, ready), 0)
+	return apierrors.NewTooManyRequests(fmt.Sprintf("Cannot evict pod as it would violate the pod's disruption budget: job %q needs %d ready, and has %d",
+		job.ID, keeps, ready), 0)
 }
 
 func isReady(pod kinds.Object) bool {

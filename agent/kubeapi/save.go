@@ -121,7 +121,8 @@ func (q *request) save(verb string, next, current kinds.Object) (kinds.Object, e
 		return nil, err
 	}
 	if e.old != nil && slices.Contains(e.old.Finalizers, contentFinalizer) && !slices.Contains(e.Row.Finalizers, contentFinalizer) {
-		return nil, translate.Refusal{{Field: "metadata.finalizers", Text: contentFinalizer + " goes with the last of its objects: " + cmp.Or(e.old.Waiting, "they are being deleted")}}
+		return nil, translate.Refusal{{Field: "metadata.finalizers",
+			Text: contentFinalizer + " goes with the last of its objects: " + cmp.Or(e.old.Waiting, "they are being deleted")}}
 	}
 	if e.old != nil && e.old.DeleteTime != 0 && len(e.Row.Finalizers) == 0 {
 		return next, q.remove()
@@ -172,7 +173,8 @@ func (q *request) checkWritable(current kinds.Object) error {
 		return nil
 	}
 	if over := len(key.VariablePath()) - model.MaxVariablePath; over > 0 {
-		return translate.Refusal{{Field: "metadata.name", Text: fmt.Sprintf("must be no more than %d characters, to fit the path of its variable", len(q.name)-over)}}
+		return translate.Refusal{{Field: "metadata.name",
+			Text: fmt.Sprintf("must be no more than %d characters, to fit the path of its variable", len(q.name)-over)}}
 	}
 	if q.res.Namespaced && q.snap.Namespace(q.namespace) == nil {
 		return apierrors.NewNotFound(schema.GroupResource{Resource: "namespaces"}, q.namespace)
@@ -189,7 +191,8 @@ func (q *request) checkWritable(current kinds.Object) error {
 func (q *request) viewOnly(current kinds.Object) error {
 	text := fmt.Sprintf("%s show Steppe's own state, and cannot be written", q.res.Plural)
 	if claim, ok := current.(*corev1.PersistentVolumeClaim); ok {
-		text = fmt.Sprintf("it is only a view of a StatefulSet's volume: steppe volume delete -namespace %s '%s' deletes that with its data", q.namespace, claim.Spec.VolumeName)
+		text = fmt.Sprintf("it is only a view of a StatefulSet's volume: steppe volume delete -namespace %s '%s' deletes that with its data",
+			q.namespace, claim.Spec.VolumeName)
 	} else if current != nil && len(current.GetOwnerReferences()) > 0 {
 		text = "it is only a view of its workload: change the Deployment, StatefulSet or other object that it belongs to"
 	} else if q.is("Node") {

@@ -141,7 +141,8 @@ func (q *request) setCount(workload kinds.Object, count int32) (kinds.Object, er
 	}
 	if job := q.snap.Job(q.namespace, row.Job); job != nil && !job.Stop && row.Waiting == "" && !q.dryRun {
 		out, err := msg.JobScale.Call(q.ctx, q.cfg.Servers, &msg.JobScaleRequest{
-			WriteOptions: q.writeOptions(), JobID: job.ID, Group: job.TaskGroups[0].Name, Count: new(int64(count)), Message: "scaled through the Kubernetes API",
+			WriteOptions: q.writeOptions(), JobID: job.ID, Group: job.TaskGroups[0].Name,
+			Count: new(int64(count)), Message: "scaled through the Kubernetes API",
 		})
 		if err == nil {
 			next.SetResourceVersion(kinds.Version(out.Index))

@@ -148,7 +148,8 @@ func (q *request) checkFields(res *kinds.Resource, strict []string) error {
 		q.warnings = append(q.warnings, strict...)
 	case metav1.FieldValidationStrict:
 		if len(strict) > 0 {
-			return apierrors.NewBadRequest(fmt.Sprintf("%s in version %q cannot be handled as a %[1]s: strict decoding error: %[3]s", res.Kind, res.Version, strings.Join(strict, ", ")))
+			return apierrors.NewBadRequest(fmt.Sprintf("%s in version %q cannot be handled as a %[1]s: strict decoding error: %[3]s",
+				res.Kind, res.Version, strings.Join(strict, ", ")))
 		}
 	default:
 		return apierrors.NewBadRequest(fmt.Sprintf("fieldValidation is %.40q: write Ignore, Warn or Strict", mode))

@@ -242,7 +242,8 @@ func TestRestoredState(t *testing.T) {
 	steps := make(chan struct{}, 100)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
-	runner := New(Config{Source: p.store, Proposer: p, Clock: SystemClock{}, Logger: slog.New(slog.NewTextHandler(&logged, nil)), OnStep: func(Step) { steps <- struct{}{} }})
+	runner := New(Config{Source: p.store, Proposer: p, Clock: SystemClock{}, Logger: slog.New(slog.NewTextHandler(&logged, nil)),
+		OnStep: func(Step) { steps <- struct{}{} }})
 	go func() { done <- runner.Run(ctx, c) }()
 	<-steps
 	if _, err := p.store.Snapshot().WriteTo(&saved); err != nil {

@@ -155,7 +155,8 @@ func (r *run) functions() functions {
 		"scratch":  func() scratch { return func() *run { return r } },
 		"sockaddr": r.sockaddr,
 	}
-	for _, more := range []functions{printers(), r.variableFunctions(), r.serviceFunctions(), r.textFunctions(), dataFunctions(), numberFunctions(), r.sprig()} {
+	for _, more := range []functions{printers(), r.variableFunctions(), r.serviceFunctions(),
+		r.textFunctions(), dataFunctions(), numberFunctions(), r.sprig()} {
 		maps.Copy(all, more)
 	}
 	return all

@@ -27,8 +27,10 @@ func newShop() shop {
 		},
 		instances: []*model.ServiceRegistration{
 			{ID: "w3", ServiceName: "web", Address: "10.0.0.3", Port: 83, Status: "critical", Datacenter: "east"},
-			{ID: "w2", ServiceName: "web", Address: "10.0.0.2", Port: 82, Status: "warning", Datacenter: "west", Tags: []string{"v2", "blue"}, Meta: map[string]string{"shard": "10"}},
-			{ID: "w1", ServiceName: "web", Address: "10.0.0.1", Port: 81, Status: "passing", Datacenter: "east", Tags: []string{"blue"}, Meta: map[string]string{"shard": "9"}},
+			{ID: "w2", ServiceName: "web", Address: "10.0.0.2", Port: 82, Status: "warning", Datacenter: "west",
+				Tags: []string{"v2", "blue"}, Meta: map[string]string{"shard": "10"}},
+			{ID: "w1", ServiceName: "web", Address: "10.0.0.1", Port: 81, Status: "passing", Datacenter: "east",
+				Tags: []string{"blue"}, Meta: map[string]string{"shard": "9"}},
 			{ID: "d1", ServiceName: "db", Address: "10.0.0.4", Port: 5432, Status: "passing", Tags: []string{"primary"}},
 		},
 	}

@@ -266,7 +266,8 @@ func (r *run) secret(name string, arguments ...string) (*secret, error) {
 		return nil, nil
 	}
 	data := itemsOf(v).ItemsMap()
-	second := map[string]any{"data": data, "metadata": map[string]any{"version": v.ModifyIndex, "created_time": moment(v.ModifyTime).Format("2006-01-02T15:04:05Z")}}
+	second := map[string]any{"data": data,
+		"metadata": map[string]any{"version": v.ModifyIndex, "created_time": moment(v.ModifyTime).Format("2006-01-02T15:04:05Z")}}
 	switch {
 	case short != name:
 	// The path of a Vault KV version 2 secret may omit /data/.

@@ -35,7 +35,8 @@ var errNotHere = errors.New("node is not connected to this server")
 var errWrongRegion = &notSent{cause: model.Errorf(model.CodeUnavailable, "the server there is of another region")}
 
 // errNoLeader is returned while the cluster has no leader.
-var errNoLeader = &notSent{cause: model.Errorf(model.CodeUnavailable, "no cluster leader: an election is under way, most servers are unreachable, or too few have started to found the cluster; the log of a server says which")}
+var errNoLeader = &notSent{cause: model.Errorf(model.CodeUnavailable,
+	"no cluster leader: an election is under way, most servers are unreachable, or too few have started to found the cluster; the log of a server says which")}
 
 // notSent wraps the error of a request that never left this process.
 type notSent struct{ cause *model.Error }

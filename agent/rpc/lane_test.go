@@ -129,9 +129,11 @@ func TestLane(t *testing.T) {
 	if out, err := e.call(t.Context(), "long answer"); err != nil || len(out) != 3*lane.FrameBytes {
 		t.Errorf("long answer: %d bytes, %v", len(out), err)
 	}
-	for _, code := range []model.Code{model.CodeInvalid, model.CodeNotFound, model.CodeConflict, model.CodeDenied, model.CodeUnavailable, model.CodeNotLeader, model.CodeInternal} {
+	for _, code := range []model.Code{model.CodeInvalid, model.CodeNotFound, model.CodeConflict, model.CodeDenied,
+		model.CodeUnavailable, model.CodeNotLeader, model.CodeInternal} {
 		// As if forwarded: who is not the leader is asked again otherwise.
-		if err := e.c.invoke(t.Context(), led.Spec(), true, &note{Text: string(code) + "!ünïcode"}, new(note)); model.CodeOf(err) != code || err.Error() != "ünïcode" {
+		if err := e.c.invoke(t.Context(), led.Spec(), true, &note{Text: string(code) + "!ünïcode"},
+			new(note)); model.CodeOf(err) != code || err.Error() != "ünïcode" {
 			t.Errorf("%s: %v", code, err)
 		}
 	}

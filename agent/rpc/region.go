@@ -141,7 +141,8 @@ func (s *Server) admit(peer Peer, name, asked string) error {
 		return err
 	}
 	if asked == "" || h.spec.Inside {
-		return model.Errorf(model.CodeDenied, "%s: this server is of region %q, the calling agent of %q: only requests that name the region cross over", name, own, peer.Region)
+		return model.Errorf(model.CodeDenied, "%s: this server is of region %q, the calling agent of %q: only requests that name the region cross over",
+			name, own, peer.Region)
 	}
 	return nil
 }

@@ -167,7 +167,8 @@ func TestBorder(t *testing.T) {
 		t.Errorf("dialled as if it were of the own region: %v", err)
 	}
 	expecting := foreign.serversOf("east", func() []string { return []string{east.addr} })
-	if _, err := echo.Call(testCtx(t), expecting, &note{}); model.CodeOf(err) != model.CodeDenied || !strings.Contains(err.Error(), `the calling agent of "west"`) {
+	if _, err := echo.Call(testCtx(t), expecting, &note{}); model.CodeOf(err) != model.CodeDenied ||
+		!strings.Contains(err.Error(), `the calling agent of "west"`) {
 		t.Errorf("a request that names no region: %v", err)
 	}
 	if _, err := echo.Call(testCtx(t), InRegion(expecting, "east"), &note{}); err != nil {
@@ -180,7 +181,8 @@ func TestBorder(t *testing.T) {
 	regions := knows("south")
 	south := startIn(t, "s1", keyOf(t, "s1", "south"), regions)
 	regions.set("west", east.addr)
-	if _, err := echo.Call(testCtx(t), InRegion(south.Caller(), "west"), &note{}); !errors.Is(err, ErrNotSent) || !strings.Contains(err.Error(), `belongs to region "east"`) {
+	if _, err := echo.Call(testCtx(t), InRegion(south.Caller(), "west"), &note{}); !errors.Is(err, ErrNotSent) ||
+		!strings.Contains(err.Error(), `belongs to region "east"`) {
 		t.Errorf("a server of a third region: %v", err)
 	}
 }

@@ -277,7 +277,8 @@ func TestEveryWayBehavesTheSame(t *testing.T) {
 			if out, err := echo.Call(ctx, c, &note{Text: big}); err != nil || out.Text != "a:"+big {
 				t.Fatalf("big echo: %v", err)
 			}
-			for _, code := range []model.Code{model.CodeInvalid, model.CodeNotFound, model.CodeConflict, model.CodeDenied, model.CodeUnavailable, model.CodeNotLeader, model.CodeInternal} {
+			for _, code := range []model.Code{model.CodeInvalid, model.CodeNotFound, model.CodeConflict,
+				model.CodeDenied, model.CodeUnavailable, model.CodeNotLeader, model.CodeInternal} {
 				_, err := fail.Call(ctx, c, &note{Text: string(code)})
 				if model.CodeOf(err) != code || err.Error() != fmt.Sprintf("it was %s: ünïcode", code) {
 					t.Errorf("code %s came as %s: %v", code, model.CodeOf(err), err)

@@ -112,7 +112,8 @@ func TestBatchCounts(t *testing.T) {
 	if len(done) != *batchFlag || s.Complete != *batchFlag {
 		t.Errorf("%d instances completed, the summary says %+v", len(done), s)
 	}
-	t.Logf("%d completions, %d machines died, %d instances were lost with them and ran again, in %s", len(done), deaths, lost, time.Since(began).Round(time.Second))
+	t.Logf("%d completions, %d machines died, %d instances were lost with them and ran again, in %s",
+		len(done), deaths, lost, time.Since(began).Round(time.Second))
 }
 
 // busy tells whether the servers take something for running on a node.

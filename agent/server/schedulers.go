@@ -85,7 +85,8 @@ func (c *schedulers) apply() {
 	c.queue.Enable(func(jobType string) bool { return count > 0 && !slices.Contains(disabled, jobType) })
 	c.workers.Resize(max(count, 1)) // keep one worker for the evaluations that were already delivered
 	if len(disabled) > 0 {
-		c.log.Warn("jobs of some types are not scheduled: only the leader schedules, and its schedulers for them are off; turn them on with PUT /v1/agent/schedulers/config on this server",
+		c.log.Warn("jobs of some types are not scheduled: only the leader schedules, and its schedulers for them are off; "+
+			"turn them on with PUT /v1/agent/schedulers/config on this server",
 			"types", disabled, "num_schedulers", count)
 	}
 }

@@ -287,9 +287,11 @@ func TestMixedLevels(t *testing.T) {
 	}
 	all[1].stop()
 	_, err = consensus.Open(consensus.Config{
-		ID: all[1].id, Addr: all[1].addr, Dir: all[1].dir, Machine: fsm.NewAt(state.New(), feature.Base), Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
+		ID: all[1].id, Addr: all[1].addr, Dir: all[1].dir, Machine: fsm.NewAt(state.New(), feature.Base),
+		Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
 	})
-	if err == nil || !strings.Contains(err.Error(), fmt.Sprintf("it is of feature level %d, and this binary understands up to 1: upgrade this server", feature.Newest)) {
+	if err == nil ||
+		!strings.Contains(err.Error(), fmt.Sprintf("it is of feature level %d, and this binary understands up to 1: upgrade this server", feature.Newest)) {
 		t.Errorf("an older binary starts: %v", err)
 	}
 }

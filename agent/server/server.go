@@ -220,18 +220,21 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.features = features.New(features.Config{
 		Understands: cfg.Understands, Store: deps.Store, Host: deps.Host, Servers: s.featureServers, Healthy: s.healthy, Logger: deps.Logger,
 	})
-	s.secrets = secrets.New(secrets.Config{ID: cfg.ID, Dir: cfg.KeyDir, Store: deps.Store, Host: deps.Host, Reach: s.reachPeer, WriteRecord: s.writeRecord, Logger: deps.Logger})
+	s.secrets = secrets.New(secrets.Config{ID: cfg.ID, Dir: cfg.KeyDir, Store: deps.Store, Host: deps.Host,
+		Reach: s.reachPeer, WriteRecord: s.writeRecord, Logger: deps.Logger})
 	s.watches = watch.New(watch.Config{Store: deps.Store, Host: deps.Host, Open: s.secrets.OpenLocal, Logger: deps.Logger})
 	s.logins = &registrylogin.Handlers{Store: deps.Store, Refresh: s.watches.Refresh, Open: s.secrets.Open}
 	s.images = s.newImageStore()
 	s.volumes = csi.New(csi.Config{Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Node: deps.RPC.ReadyNode, Now: deps.Now, Logger: deps.Logger})
 	s.mover = mover.New(mover.Config{
-		Region: cfg.Region, Store: deps.Store, Proposer: deps.Host, Node: deps.RPC.Node, Basis: s.worlds.Basis, Pull: s.newPuller().PullOn, Now: deps.Now, Logger: deps.Logger,
+		Region: cfg.Region, Store: deps.Store, Proposer: deps.Host, Node: deps.RPC.Node, Basis: s.worlds.Basis,
+		Pull: s.newPuller().PullOn, Now: deps.Now, Logger: deps.Logger,
 	})
 	s.turns = turns.New(deps.Store, deps.Host.Leadership)
 	s.usage = usage.New(usage.Config{Store: deps.Store, Peers: s.otherServers})
 	s.idle = idle.New(idle.Config{Store: deps.Store, Proposer: deps.Host, Quiet: s.usage.Quiet, Now: deps.Now})
-	s.alerts = alerts.New(alerts.Config{Region: cfg.Region, Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Send: notify.Send, Now: deps.Now, Logger: deps.Logger})
+	s.alerts = alerts.New(alerts.Config{Region: cfg.Region, Store: deps.Store, Host: deps.Host,
+		Secrets: s.secrets, Send: notify.Send, Now: deps.Now, Logger: deps.Logger})
 	s.backups = backups.New(backups.Config{
 		Region: cfg.Region, KeyDir: cfg.KeyDir, Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Node: deps.RPC.ReadyNode,
 		Members: deps.Members, Reach: s.reach, Images: s.images, Now: deps.Now, TimeInDoubt: s.clocks.InDoubt, Logger: deps.Logger,
@@ -290,14 +293,16 @@ func (s *Server) register() {
 		Source: s.worlds, Proposer: d.Host, Now: d.Now, Admit: s.admitIn, Region: s.cfg.Region, LeaseTTL: s.cfg.LeaseTTL, Contact: s.contact,
 		Autoscaling: s.scaler.Explain, Images: s.images,
 	}).Register(srv)
-	query.New(query.Config{Store: d.Store, Consensus: reader{d.Host}, Secrets: s.secrets, Leaderless: s.Leaderless, TrashRetention: s.cfg.GC.Trash}).Register(srv)
+	query.New(query.Config{Store: d.Store, Consensus: reader{d.Host}, Secrets: s.secrets, Leaderless: s.Leaderless, TrashRetention: s.cfg.GC.Trash}).Register(
+		srv)
 	events.New(events.Config{Store: d.Store}).Register(srv)
 	noderelay.New(noderelay.Config{Store: d.Store, Server: srv, Tunnels: d.Tunnels, Login: s.logins.Login}).Register(srv)
 	operator.New(operator.Config{
 		ID: s.cfg.ID, Store: d.Store, Host: d.Host, Members: d.Members, Federated: d.Federated, Health: s.autopilot.Health, Region: s.cfg.Region,
 		Reach: s.reach, Caller: srv.Caller(), Leaving: s.autopilot.Leaving, ReleaseBackup: s.backups.Release, PlanRestore: d.PlanRestore, Take: s.objects.Take,
 	}).Register(srv)
-	(&enroll.Handlers{ID: s.cfg.ID, Addr: s.cfg.Addr, Region: s.cfg.Region, Store: d.Store, Host: d.Host, Members: d.Members, Federated: d.Federated, Reach: s.reach, Node: srv.Node}).Register(srv)
+	(&enroll.Handlers{ID: s.cfg.ID, Addr: s.cfg.Addr, Region: s.cfg.Region, Store: d.Store, Host: d.Host, Members: d.Members,
+		Federated: d.Federated, Reach: s.reach, Node: srv.Node}).Register(srv)
 	s.features.Register(srv)
 	s.access.Register(srv)
 	s.secrets.Register(srv)
@@ -314,7 +319,8 @@ func (s *Server) register() {
 	s.usage.Register(srv)
 	s.scaler.Register(srv)
 	control.NewGCHandlers(d.Store, d.Host, d.Now).Register(srv)
-	rpc.Handle(srv, msg.IdentitySign, (&identity.Signer{Store: d.Store, Region: s.cfg.Region, Issuer: s.cfg.Issuer, Open: s.secrets.OpenSigningKey, Now: d.Now}).Sign)
+	rpc.Handle(srv, msg.IdentitySign,
+		(&identity.Signer{Store: d.Store, Region: s.cfg.Region, Issuer: s.cfg.Issuer, Open: s.secrets.OpenSigningKey, Now: d.Now}).Sign)
 	s.hub.Register(srv)
 	s.catalog.Register(srv, s.otherServers, d.Now)
 	s.lease.Register(srv)

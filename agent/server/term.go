@@ -37,7 +37,8 @@ func (s *Server) term(ctx context.Context, lead consensus.Leadership) error {
 		s.deps.Logger.Warn(snap.HoldText())
 	}
 	if snap := s.deps.Store.Snapshot(); control.Renumbers(snap, s.cfg.ServiceRange) {
-		s.deps.Logger.Warn("service_range is not in force, because services would lose their addresses; to move them run: steppe service renumber "+s.cfg.ServiceRange,
+		s.deps.Logger.Warn("service_range is not in force, because services would lose their addresses; to move them run: steppe service renumber "+
+			s.cfg.ServiceRange,
 			"in_force", snap.ServiceNetwork().Range)
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -132,6 +133,9 @@ func (s *Server) pipeline(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { s.queries.Run(ctx); return nil })
 	g.Go(func() error { defer s.scaler.Forget(); return runner.Run(ctx, s.scaler) })
 	g.Go(func() error {
-		return runner.Run(ctx, queue, s.lease, control.NewNodeEvals(), control.NewDrainer(), control.NewDependencies(), control.NewDeployments(), control.NewOrdinals(), control.NewCorrections(), control.NewRebalancer(s.metrics.moved.Inc), control.NewLauncher(), control.NewCollector(s.cfg.GC), control.NewHistory(s.cfg.History), control.NewAddresses(s.cfg.ServiceRange), control.NewTagRoutes(), control.NewClusterID(proposal.RandomID()), control.NewDefaults(s.cfg.Initial))
+		return runner.Run(ctx, queue, s.lease, control.NewNodeEvals(), control.NewDrainer(), control.NewDependencies(),
+			control.NewDeployments(), control.NewOrdinals(), control.NewCorrections(), control.NewRebalancer(s.metrics.moved.Inc),
+			control.NewLauncher(), control.NewCollector(s.cfg.GC), control.NewHistory(s.cfg.History), control.NewAddresses(s.cfg.ServiceRange),
+			control.NewTagRoutes(), control.NewClusterID(proposal.RandomID()), control.NewDefaults(s.cfg.Initial))
 	})
 }

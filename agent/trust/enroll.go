@@ -91,7 +91,8 @@ func ask(ctx context.Context, addr, from string, pin [32]byte, show tls.Certific
 	if errors.Is(err, port.ErrOtherAuthority) {
 		return nil, err
 	} else if err != nil {
-		return nil, model.Errorf(model.CodeUnavailable, "%s gives out no certificates (%w): name the rpc port of a server that steppe init or steppe operator secure has set up", addr, err)
+		return nil, model.Errorf(model.CodeUnavailable,
+			"%s gives out no certificates (%w): name the rpc port of a server that steppe init or steppe operator secure has set up", addr, err)
 	}
 	var out answer
 	if err := errors.Join(json.NewEncoder(conn).Encode(r), json.NewDecoder(io.LimitReader(conn, answerBytes)).Decode(&out)); err != nil {
@@ -145,7 +146,8 @@ func (d Dir) Rejoin(ctx context.Context, addr, from string, t join.Ticket, r Req
 	r.Token = t.Text()
 	grant, err := ask(ctx, addr, from, t.Pin, show, r)
 	if errors.Is(err, port.ErrOtherAuthority) {
-		err = model.Errorf(model.CodeDenied, "the join token is of another cluster than the server at %s, and was not sent: check the address, or get a token there with steppe join-token create", addr)
+		err = model.Errorf(model.CodeDenied, "the join token is of another cluster than the server at %s, and was not sent: "+
+			"check the address, or get a token there with steppe join-token create", addr)
 	}
 	return grant, err
 }

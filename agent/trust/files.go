@@ -97,7 +97,8 @@ func (d Dir) Load() (*port.Own, error) {
 		own.CA, err = x509.ParseCertificate(own.Leaf.Certificate[len(own.Leaf.Certificate)-1])
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s is lost or damaged (%w): run steppe join on this machine. If you wrote its configuration yourself, use a token of steppe join-token create -agent ID", d.Path(AgentFile), err)
+		return nil, fmt.Errorf("%s is lost or damaged (%w): run steppe join on this machine. "+
+			"If you wrote its configuration yourself, use a token of steppe join-token create -agent ID", d.Path(AgentFile), err)
 	}
 	stage, err := d.read(StageFile)
 	n, _ := strconv.Atoi(string(stage))

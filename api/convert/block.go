@@ -141,7 +141,8 @@ func escapeTemplates(text string) string {
 }
 
 func quote(text string) string {
-	return `"` + control.ReplaceAllStringFunc(escapeTemplates(escapes.Replace(text)), func(c string) string { return fmt.Sprintf(`\u%04x`, []rune(c)[0]) }) + `"`
+	return `"` + control.ReplaceAllStringFunc(escapeTemplates(escapes.Replace(text)), func(c string) string { return fmt.Sprintf(`\u%04x`, []rune(c)[0]) }) +
+		`"`
 }
 
 // newLine stands for a line break and the attribute's indentation.

@@ -10,7 +10,8 @@ import (
 )
 
 func TestTextStaysText(t *testing.T) {
-	parts := []string{"$", "%", "{", "}", "${", "%{", "${NOMAD_X}", "${attr.a}", "${var.a}", `"`, `\`, "\n", "\r", "\x00", "EOT", " ", "é", "~", "{{ $x }}", "for"}
+	parts := []string{"$", "%", "{", "}", "${", "%{",
+		"${NOMAD_X}", "${attr.a}", "${var.a}", `"`, `\`, "\n", "\r", "\x00", "EOT", " ", "é", "~", "{{ $x }}", "for"}
 	dice := rand.New(rand.NewPCG(1, 1))
 	for range 3000 {
 		text := ""

@@ -11,7 +11,8 @@ import (
 
 func TestRouteParsesBack(t *testing.T) {
 	full := &model.Route{
-		Hosts: []string{"a.test", "*.b.test"}, Path: "/x", Exact: true, MatchHeaders: map[string]string{"X-A": "1"}, Weight: 3, StripPrefix: true, Rewrite: "/y",
+		Hosts: []string{"a.test", "*.b.test"}, Path: "/x", Exact: true, MatchHeaders: map[string]string{"X-A": "1"},
+		Weight: 3, StripPrefix: true, Rewrite: "/y",
 		Redirect:       &model.RouteRedirect{To: "https://c.test", DropPath: true, Status: 308},
 		RequestHeaders: map[string]string{"Cookie": "", "for": `"${a}" %{b} \`}, ResponseHeaders: map[string]string{"X-B": "2"},
 		Allow: []string{"::1"}, Closed: "why",
@@ -22,7 +23,8 @@ func TestRouteParsesBack(t *testing.T) {
 		Protocol: model.RouteHTTPS, TLSServerName: "d.test", Timeout: time.Hour, Idle: time.Minute, HTTPS: model.HTTPSRequired, Certificate: "tls",
 		Compress: true,
 		CORS: &model.RouteCORS{
-			Origins: []string{"https://e.test"}, Methods: []string{"PUT"}, Headers: []string{"X-D"}, ExposeHeaders: []string{"X-E"}, Credentials: true, MaxAge: time.Hour,
+			Origins: []string{"https://e.test"}, Methods: []string{"PUT"}, Headers: []string{"X-D"},
+			ExposeHeaders: []string{"X-E"}, Credentials: true, MaxAge: time.Hour,
 		},
 	}
 	for field, value := range reflect.ValueOf(*full).Fields() {

@@ -163,7 +163,8 @@ func (s Source) count(n *yaml.Node, depth int, added *expansion) error {
 		return s.fault(added.line, fmt.Sprintf("aliases nest the file deeper than %d levels: look for an anchor that holds its own alias", maxDepth))
 	case added.bytes <= 10*len(s.Data):
 	case added.values > maxAliasValues:
-		return s.fault(added.line, fmt.Sprintf("aliases make the file too large: they may add %d keys and values; share less, or split the file", maxAliasValues))
+		return s.fault(added.line, fmt.Sprintf("aliases make the file too large: they may add %d keys and values; share less, or split the file",
+			maxAliasValues))
 	case added.bytes > maxAliasBytes:
 		return s.fault(added.line, fmt.Sprintf("aliases make the file too large: they may add %d MiB; share less, or split the file", maxAliasBytes>>20))
 	}
@@ -188,7 +189,8 @@ func (s Source) inspect(n *yaml.Node, depth int, added *expansion) error {
 				return s.fault(child.Line, noBreakSpace)
 			}
 			if first := lines[child.Value]; first > 0 {
-				return s.fault(child.Line, "the key "+strconv.Quote(child.Value)+" is in line "+strconv.Itoa(first)+" already: check the indentation, and put --- between documents")
+				return s.fault(child.Line, "the key "+strconv.Quote(child.Value)+" is in line "+strconv.Itoa(first)+
+					" already: check the indentation, and put --- between documents")
 			}
 			lines[child.Value] = child.Line
 		}

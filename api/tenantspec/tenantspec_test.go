@@ -50,10 +50,12 @@ scheduler_config {
     memory_oversubscription_enabled = true
   }
 }`))
-	if err != nil || p.Name != "gpu" || p.Meta["a"] != "1" || p.SchedulerConfiguration.SchedulerAlgorithm != "spread" || !*p.SchedulerConfiguration.MemoryOversubscriptionEnabled {
+	if err != nil || p.Name != "gpu" || p.Meta["a"] != "1" || p.SchedulerConfiguration.SchedulerAlgorithm != "spread" ||
+		!*p.SchedulerConfiguration.MemoryOversubscriptionEnabled {
 		t.Errorf("%+v, %v", p, err)
 	}
-	q, err := Quota("q.hcl", []byte("name = \"q\"\nlimit {\n  region = \"global\"\n  region_limit {\n    cpu = 5\n    memory = -1\n    disk = 7\n    count = 8\n  }\n}\n"))
+	q, err := Quota("q.hcl",
+		[]byte("name = \"q\"\nlimit {\n  region = \"global\"\n  region_limit {\n    cpu = 5\n    memory = -1\n    disk = 7\n    count = 8\n  }\n}\n"))
 	if err != nil || len(q.Limits) != 1 || q.Limits[0].RegionLimit.CPU != 5 || q.Limits[0].RegionLimit.MemoryMB != -1 || q.Limits[0].RegionLimit.Count != 8 {
 		t.Errorf("%+v, %v", q, err)
 	}
@@ -75,7 +77,8 @@ func TestRefuses(t *testing.T) {
 		}
 	}
 	for src, want := range map[string]string{
-		"name = \"q\"\nlimit {\n  region_limit {\n    device \"gpu\" {}\n  }\n}\n": `q.hcl:4: Unsupported block type; Blocks of type "device" are not expected here`,
+		"name = \"q\"\nlimit {\n  region_limit {\n    device \"gpu\" {}\n  }\n}\n": `q.hcl:4: Unsupported block type; ` +
+			`Blocks of type "device" are not expected here`,
 		"name = \"q\"\nlimit {\n  region = \"global\"\n}\n":                        "region_limit",
 		"name = \"q\"\nlimit {\n  variables_limit = 5\n  region_limit {\n  }\n}\n": `"variables_limit" is not expected here`,
 	} {

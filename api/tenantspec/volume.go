@@ -43,7 +43,8 @@ func volumeOf(name string, src []byte) (*model.HostVolume, error) {
 	var f volumeFile
 	err := decode(name, src, &f)
 	if cmp.Or(f.Type, "host") != "host" {
-		return nil, model.Errorf(model.CodeInvalid, `%s: type = %q is not the type of a host volume: write "host", or "csi" for a CSI or NFS volume`, name, f.Type)
+		return nil, model.Errorf(model.CodeInvalid, `%s: type = %q is not the type of a host volume: write "host", or "csi" for a CSI or NFS volume`,
+			name, f.Type)
 	}
 	if err != nil && f.Type == "" && f.PluginID != "" && f.PluginID != model.VolumePlugin {
 		return nil, model.Errorf(model.CodeInvalid, "%w\nWithout type = \"csi\", the file describes a host volume", err)
@@ -55,7 +56,8 @@ func volumeOf(name string, src []byte) (*model.HostVolume, error) {
 		return nil, err
 	}
 	v := &model.HostVolume{
-		ID: f.ID, Name: f.Name, Namespace: f.Namespace, PluginID: f.PluginID, NodeID: f.NodeID, NodePool: f.NodePool, HostPath: f.HostPath, Parameters: f.Parameters,
+		ID: f.ID, Name: f.Name, Namespace: f.Namespace, PluginID: f.PluginID, NodeID: f.NodeID,
+		NodePool: f.NodePool, HostPath: f.HostPath, Parameters: f.Parameters,
 	}
 	for into, text := range map[*int64]string{&v.CapacityBytes: f.Capacity, &v.RequestedCapacityMinBytes: f.Min, &v.RequestedCapacityMaxBytes: f.Max} {
 		n, err := humanize.ParseBytes(cmp.Or(text, "0"))

@@ -128,7 +128,8 @@ func (m *measurer) containers(ctx context.Context) error {
 	row(fmt.Sprintf("container, submit → running, p50 of %d", len(took)), median(took), containerP50MS, "ms")
 	// podman's default ulimits exceed what a confined root may grant, and crun does not support hybrid cgroups.
 	if took, err = m.podman(ctx, podmanRounds, func() []string {
-		return []string{"--runtime=runc", "run", "-d", "--pull=never", "--label=steppe-bench=1", "--ulimit=nofile=1024:1024", "--ulimit=nproc=1024:1024", m.images.sleep}
+		return []string{"--runtime=runc", "run", "-d", "--pull=never", "--label=steppe-bench=1",
+			"--ulimit=nofile=1024:1024", "--ulimit=nproc=1024:1024", m.images.sleep}
 	}); err != nil {
 		return err
 	}

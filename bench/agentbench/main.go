@@ -56,7 +56,8 @@ func main() {
 func run(ctx context.Context) (err error) {
 	steppe := flag.String("steppe", "bin/steppe", "the `binary` to measure")
 	isQuick := flag.Bool("quick", false, "measure less: half a minute instead of three")
-	only := flag.String("only", "memory,latency,tasks,templates,containers", "what to measure, a `list` with commas; or node or idle alone, for the agent of steppe init")
+	only := flag.String("only", "memory,latency,tasks,templates,containers",
+		"what to measure, a `list` with commas; or node or idle alone, for the agent of steppe init")
 	pprofDir := flag.String("pprof", "", "write a CPU profile of the agent during the latency figures into this `directory`")
 	flag.Parse()
 	size := full
@@ -79,7 +80,8 @@ func run(ctx context.Context) (err error) {
 	for _, part := range []struct {
 		name string
 		run  func(context.Context) error
-	}{{"memory", m.memory}, {"latency", m.latency}, {"tasks", m.hundred}, {"templates", m.templates}, {"containers", m.containers}, {"node", m.node}, {"idle", m.fromZero}} {
+	}{{"memory", m.memory}, {"latency", m.latency}, {"tasks", m.hundred}, {"templates", m.templates},
+		{"containers", m.containers}, {"node", m.node}, {"idle", m.fromZero}} {
 		if !strings.Contains(","+*only+",", ","+part.name+",") {
 			continue
 		}

@@ -29,7 +29,8 @@ func (m *measurer) reader(driver string, count, templates int, path string) *mod
 }
 
 func (m *measurer) newPassword(ctx context.Context, path string) error {
-	_, _, err := m.agent.api.Variables().Put(ctx, &model.Variable{Path: path, Items: map[string]string{"password": fmt.Sprint(time.Now().UnixNano())}}, nil, nil)
+	_, _, err := m.agent.api.Variables().Put(ctx,
+		&model.Variable{Path: path, Items: map[string]string{"password": fmt.Sprint(time.Now().UnixNano())}}, nil, nil)
 	return err
 }
 

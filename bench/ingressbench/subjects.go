@@ -165,7 +165,8 @@ func (b *bench) startSteppe(ctx context.Context, s subject, pair *routing.KeyPai
 	t := &routing.Table{Services: map[string]*routing.Service{}, KeyPairs: map[string]*routing.KeyPair{model.AnyHost: pair}}
 	for i := range s.routes {
 		name := fmt.Sprint("app", i)
-		t.Entries = append(t.Entries, &routing.Entry{Namespace: "default", JobID: name, Service: name, Port: "http", Host: hostName(i), Route: &model.Route{Path: "/"}})
+		t.Entries = append(t.Entries,
+			&routing.Entry{Namespace: "default", JobID: name, Service: name, Port: "http", Host: hostName(i), Route: &model.Route{Path: "/"}})
 		instance := routing.Instance{ID: "bench-" + name + "-http", Address: netip.MustParseAddrPort(backend), Weight: 1}
 		t.Services[routing.Key("default", name)] = &routing.Service{Instances: []routing.Instance{instance}}
 	}

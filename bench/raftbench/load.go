@@ -106,7 +106,8 @@ func (g *group) fill(ctx context.Context, n int) (time.Duration, error) {
 	ids := make([]string, nodes)
 	for i := range ids {
 		ids[i] = uuid.NewString()
-		node := &model.Node{ID: ids[i], SecretID: ids[i], Name: fmt.Sprint("n", i), Datacenter: "dc1", NodePool: model.DefaultNodePool, Status: model.NodeStatusReady}
+		node := &model.Node{ID: ids[i], SecretID: ids[i], Name: fmt.Sprint("n", i), Datacenter: "dc1",
+			NodePool: model.DefaultNodePool, Status: model.NodeStatusReady}
 		if err := put(&fsm.RegisterNode{Node: node}); err != nil {
 			return 0, err
 		}

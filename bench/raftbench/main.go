@@ -81,7 +81,8 @@ func measure(ctx context.Context, o options) (err error) {
 	if err != nil {
 		return err
 	}
-	fmt.Printf("servers %d, writers %d: %.0f/s, p50 %.2f ms, p99 %.2f ms, worst %.1f ms, longest gap %.0f ms%s; raw append and fsync p50 %.2f ms before, %.2f ms after\n",
+	fmt.Printf("servers %d, writers %d: %.0f/s, p50 %.2f ms, p99 %.2f ms, worst %.1f ms, longest gap %.0f ms%s; "+
+		"raw append and fsync p50 %.2f ms before, %.2f ms after\n",
 		o.servers, o.writers, r.rate, ms(r.p50), ms(r.p99), ms(r.worst), ms(r.gap), r.snapshot, ms(raw), ms(after))
 	return nil
 }

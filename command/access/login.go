@@ -53,7 +53,8 @@ func keep(ctx context.Context, o *base.IO, t *acl.Token) {
 	cfg := o.Client.Config()
 	cfg.Token = ""
 	if saved, err := api.New(o.WithSaved(cfg)); err == nil && saved.Config().Token != "" {
-		if old, _, err := saved.WithRegion("").ACL().Self(ctx, nil); err == nil && old.AccessorID != "" && old.Type == acl.TokenManagement && old.ExpirationTime == nil {
+		if old, _, err := saved.WithRegion("").ACL().Self(ctx, nil); err == nil && old.AccessorID != "" &&
+			old.Type == acl.TokenManagement && old.ExpirationTime == nil {
 			o.Say("Logged in. Your saved management token stays; to use the new token, set STEPPE_TOKEN to its secret")
 			return
 		}

@@ -35,7 +35,8 @@ func methodOptions(e *editor[acl.AuthMethod]) {
 		e.text("name", "The method's `name`.", func(m *acl.AuthMethod) *string { return &m.Name })
 	}
 	e.text("type", "The `type`: OIDC or JWT.", func(m *acl.AuthMethod) *string { return &m.Type })
-	e.text("token-locality", "The `locality` of its tokens: local or global. A federation allows only local.", func(m *acl.AuthMethod) *string { return &m.TokenLocality })
+	e.text("token-locality", "The `locality` of its tokens: local or global. A federation allows only local.",
+		func(m *acl.AuthMethod) *string { return &m.TokenLocality })
 	e.text("token-name-format", "The `name` of its tokens, with ${auth_method_name}, ${auth_method_type} and ${value.NAME}.",
 		func(m *acl.AuthMethod) *string { return &m.TokenNameFormat })
 	ttl := e.fs.Duration("max-token-ttl", 0, "Its tokens expire after this `duration`.")

@@ -127,7 +127,8 @@ func bootstrap(fs *flag.FlagSet) action {
 		if err != nil && *enable && err.Error() == acl.Disabled {
 			return errors.New("this agent or a server is too old for access control: upgrade all agents first; steppe operator feature list shows the servers")
 		} else if err != nil && strings.Contains(err.Error(), "reset index: ") {
-			return fmt.Errorf("%w; if all management tokens are lost, write that index to DATA_DIR/server/acl-bootstrap-reset on the leader and bootstrap again", err)
+			return fmt.Errorf(
+				"%w; if all management tokens are lost, write that index to DATA_DIR/server/acl-bootstrap-reset on the leader and bootstrap again", err)
 		} else if err != nil {
 			return err
 		}

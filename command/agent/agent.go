@@ -169,7 +169,8 @@ func (r *run) apply(cfg *config.Config) error {
 		"data-dir": &cfg.DataDir, "bind": &cfg.BindAddr, "region": &cfg.Region, "dc": &cfg.Datacenter, "node": &cfg.Name,
 		"log-level": &cfg.LogLevel, "encrypt": &cfg.Encrypt, "node-pool": &cfg.Client.NodePool, "node-class": &cfg.Client.NodeClass,
 		"host-volumes-dir": &cfg.Client.HostVolumesDir,
-		"plugin-dir":       &cfg.PluginDir, "state-dir": &cfg.Client.StateDir, "alloc-dir": &cfg.Client.AllocDir, "network-interface": &cfg.Client.NetworkInterface,
+		"plugin-dir":       &cfg.PluginDir, "state-dir": &cfg.Client.StateDir, "alloc-dir": &cfg.Client.AllocDir,
+		"network-interface": &cfg.Client.NetworkInterface,
 	}
 	r.fs.Visit(func(f *flag.Flag) { // options that were given override the files, even when false
 		switch f.Name {

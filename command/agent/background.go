@@ -22,7 +22,8 @@ func startInBackground(ctx context.Context, o *base.IO, cfg *config.Config) erro
 		return model.Errorf(model.CodeInvalid, "-background cannot be combined with -dev")
 	}
 	if cfg.DataDir == "" {
-		return model.Errorf(model.CodeInvalid, "-background needs a data_dir for the log, and the configuration has none. If the steppe.hcl of init or join is lost, steppe join writes it again")
+		return model.Errorf(model.CodeInvalid, "-background needs a data_dir for the log, and the configuration has none. "+
+			"If the steppe.hcl of init or join is lost, steppe join writes it again")
 	}
 	if serves(ctx, cfg.DataDir) {
 		return model.Errorf(model.CodeConflict, "the agent of %s runs already", cfg.DataDir)

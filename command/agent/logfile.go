@@ -83,7 +83,8 @@ func (o *logOutput) close() {
 }
 
 // facilities lists the syslog facilities in numerical order.
-const facilities = "kern user mail daemon auth syslog lpr news uucp cron authpriv ftp ntp audit alert clock local0 local1 local2 local3 local4 local5 local6 local7"
+const facilities = "kern user mail daemon auth syslog lpr news uucp cron authpriv ftp ntp audit " +
+	"alert clock local0 local1 local2 local3 local4 local5 local6 local7"
 
 // dialSyslog connects to a syslog daemon; an empty network means the machine's.
 func dialSyslog(network, addr, facility string) (*syslog.Writer, error) {

@@ -20,17 +20,20 @@ var otherFlags = []struct {
 	{texts: "acl-replication-token authoritative-region", why: "nothing is replicated between regions: each has its own tokens and policies"},
 	{texts: "client-intro-token", why: "a client presents its token with steppe join"},
 	{texts: "network-speed", why: "bandwidth is not shared out"},
-	{texts: "raft-protocol license-path alloc-mounts-dir host-volume-plugin-dir eventlog-level", switches: "eventlog", why: "this version has nothing that uses it"},
+	{texts: "raft-protocol license-path alloc-mounts-dir host-volume-plugin-dir eventlog-level",
+		switches: "eventlog", why: "this version has nothing that uses it"},
 	{texts: "preferred-address-family", why: "-network-interface chooses the address", refuse: true},
 	{switches: "dev-connect dev-consul dev-vault", why: "Steppe does without Consul and Vault; use -dev", refuse: true},
-	{switches: "consul-auto-advertise consul-client-auto-join consul-server-auto-join", texts: "consul-address", why: "Steppe does without Consul; use -retry-join", refuse: true},
+	{switches: "consul-auto-advertise consul-client-auto-join consul-server-auto-join", texts: "consul-address",
+		why: "Steppe does without Consul; use -retry-join", refuse: true},
 	{switches: "consul-checks-use-advertise consul-ssl consul-verify-ssl consul-allow-unauthenticated", why: "Steppe does without Consul",
 		texts: `consul-auth consul-token consul-ca-file consul-cert-file consul-key-file consul-client-service-name consul-server-service-name
 		consul-client-http-check-name consul-server-http-check-name consul-server-serf-check-name consul-server-rpc-check-name
 		consul-client-failures-before-critical consul-client-failures-before-warning consul-server-failures-before-critical consul-server-failures-before-warning`},
 	{switches: "vault-enabled", why: "Steppe does without Vault", refuse: true},
 	{switches: "vault-tls-skip-verify vault-allow-unauthenticated", why: "Steppe does without Vault",
-		texts: "vault-address vault-token vault-create-from-role vault-ca-file vault-ca-path vault-cert-file vault-key-file vault-namespace vault-tls-server-name"},
+		texts: "vault-address vault-token vault-create-from-role vault-ca-file vault-ca-path " +
+			"vault-cert-file vault-key-file vault-namespace vault-tls-server-name"},
 }
 
 func registerOthers(fs *flag.FlagSet) {

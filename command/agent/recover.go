@@ -53,7 +53,8 @@ func (r *recovery) Run(_ context.Context, o *base.IO, _ []string) error {
 		return err
 	}
 	if admin.Marked(cfg.DataDir, admin.SupersededFile) {
-		o.Say("Warning: the cluster was already recovered on another server, and this one's data is older. Unless that server is lost too, run steppe join here instead.")
+		o.Say("Warning: the cluster was already recovered on another server, and this one's data is older. " +
+			"Unless that server is lost too, run steppe join here instead.")
 	}
 	was, id, addr, err := agent.Recover(cfg, logs, r.yes, r.left)
 	if err != nil {
@@ -70,7 +71,8 @@ func (r *recovery) Run(_ context.Context, o *base.IO, _ []string) error {
 	o.Table([]string{"ID", "Address", "Voter", ""}, rows)
 	o.Print("\nThis server has everything up to index %d (term %d).", was.Index, was.Term)
 	if !was.Member {
-		o.Say("It (%s) had left its cluster, or was removed, and may be behind: prefer one that belonged to it. To use it anyway, give -left as well as -yes.", id)
+		o.Say("It (%s) had left its cluster, or was removed, and may be behind: prefer one that belonged to it. To use it anyway, give -left as well as -yes.",
+			id)
 	} else if !was.Voter {
 		o.Say("It had no vote and may be behind: prefer a survivor that had one.")
 	}
@@ -78,6 +80,7 @@ func (r *recovery) Run(_ context.Context, o *base.IO, _ []string) error {
 		o.Say("Nothing was changed. With -yes this server becomes the only one; the others must then join again.")
 		return nil
 	}
-	o.Say("This server is the only one of its cluster now. Start its agent. Then run the line of steppe join-token create -role server on the other servers, or on new ones.")
+	o.Say("This server is the only one of its cluster now. Start its agent. " +
+		"Then run the line of steppe join-token create -role server on the other servers, or on new ones.")
 	return nil
 }

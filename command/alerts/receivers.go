@@ -117,7 +117,8 @@ func (n *notify) readSecrets(o *base.IO, url string) (err error) {
 
 var heartbeatCommand = &base.Command{
 	Name: "alert heartbeat", Synopsis: "Request a URL regularly, so that a dead cluster is noticed", Args: "URL", MinArgs: 1, MaxArgs: 1,
-	Long: "The leader requests the URL for as long as a majority of the servers follows it. A service such as healthchecks.io or Uptime Kuma tells you when the requests stop. " +
+	Long: "The leader requests the URL for as long as a majority of the servers follows it. " +
+		"A service such as healthchecks.io or Uptime Kuma tells you when the requests stop. " +
 		"The heartbeat is listed and removed like other receivers.\n\n" + urlHelp,
 	Example: "steppe alert heartbeat https://hc-ping.com/0a1b2c3d",
 	New:     func() base.Runner { return &heartbeat{notify{Receiver: alert.Receiver{Kind: alert.Heartbeat}}} },

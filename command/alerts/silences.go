@@ -15,7 +15,8 @@ import (
 var silenceCommand = &base.Command{
 	Name: "alert silence", Synopsis: "Hold back the notifications of alerts for a while", Args: "[ALERT]", MaxArgs: 1,
 	Long: "ALERT is the id of an alert, or a prefix of it. Or select alerts with -job, -node and -kind, which also covers those that begin later.\n\n" +
-		"A silenced alert is still listed. If it still fires when the silence is over, it is sent then. Receivers that were told of its beginning are told of its end in any case.",
+		"A silenced alert is still listed. If it still fires when the silence is over, it is sent then. " +
+		"Receivers that were told of its beginning are told of its end in any case.",
 	Example: "steppe alert silence 8f3a\nsteppe alert silence -job web -for 30m\nsteppe alert silence -node n3 -for 24h -comment \"new disk\"",
 	New:     func() base.Runner { return &silence{} },
 }
@@ -59,7 +60,8 @@ func (s *silence) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
-	o.Say("Silenced %s until %s. To undo: steppe alert silence remove %s", base.Clean(covers(made)), base.Time(time.Unix(0, made.Until)), base.ShortID(made.ID, false))
+	o.Say("Silenced %s until %s. To undo: steppe alert silence remove %s",
+		base.Clean(covers(made)), base.Time(time.Unix(0, made.Until)), base.ShortID(made.ID, false))
 	return nil
 }
 

@@ -15,7 +15,8 @@ import (
 var Action = &base.Command{
 	Name: "job action", Synopsis: "Run a command that a job defines in an action block", Args: "[JOB] ACTION", MinArgs: 1, MaxArgs: 2,
 	Long: "Runs the action inside its task, as steppe exec would, in the job's newest running allocation. -alloc chooses another. " +
-		"If several tasks have an action of that name, choose with -group and -task. steppe job status lists a job's actions. The exit code is that of the command.",
+		"If several tasks have an action of that name, choose with -group and -task. " +
+		"steppe job status lists a job's actions. The exit code is that of the command.",
 	Example: "steppe action cache flush\nsteppe action -job cache -alloc 8f3a flush",
 	New:     func() base.Runner { return &action{} },
 }
@@ -32,7 +33,8 @@ func (c *action) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&c.exec.task, "task", "", "The `task` that has the action.")
 	fs.BoolVar(&c.exec.stdin, "i", true, "Pass standard input to the command.")
 	fs.Var(&c.exec.tty, "t", "Give the command a terminal. Without this option it gets one where standard input and output are terminals.")
-	fs.StringVar(&c.exec.escape, "e", "~", "The `character` that, at the beginning of a line and followed by a dot, leaves the command's terminal; none for none.")
+	fs.StringVar(&c.exec.escape, "e", "~",
+		"The `character` that, at the beginning of a line and followed by a dot, leaves the command's terminal; none for none.")
 }
 
 func (c *action) Run(ctx context.Context, o *base.IO, args []string) error {

@@ -42,7 +42,8 @@ func showChecks(ctx context.Context, o *base.IO, args []string, data base.DataOp
 		return err
 	}
 	if len(all) == 0 {
-		o.Say("No check runs in allocation %s, which is %s. Checks are blocks of a service, and run while its tasks do.", base.ShortID(a.ID, data.Verbose), standing.OfAlloc(standing.Stub(a)).Word)
+		o.Say("No check runs in allocation %s, which is %s. Checks are blocks of a service, and run while its tasks do.",
+			base.ShortID(a.ID, data.Verbose), standing.OfAlloc(standing.Stub(a)).Word)
 		return nil
 	}
 	var rows [][]string

@@ -23,10 +23,14 @@ import (
 var Exec = &base.Command{
 	Name: "alloc exec", Synopsis: "Run a command, such as a shell, inside a task", Args: "ALLOC COMMAND [ARG...]", MinArgs: 2, MaxArgs: -1, Verbatim: 2,
 	Local: base.LocalTasks,
-	Long: "Runs a command in a task's container, as the task's user and with its environment. -u, -w and -env change these. ALLOC is the id of an allocation, or a job's name, which selects its newest running allocation. Put options before COMMAND; everything after it is passed to the command.\n\n" +
-		"If standard input and output are terminals, the command gets a terminal too, and typing ~. at the start of a line disconnects. Otherwise standard input is passed on. The exit code is that of the command.",
-	Example: "steppe exec web /bin/sh\nsteppe exec -u root -w /etc -e DEBUG=1 web sh\nsteppe exec -task db 8f3a psql -U postgres\nsteppe exec web tar -c /data > data.tar\nsteppe exec web sh -c 'cat > /tmp/file' < file",
-	New:     func() base.Runner { return &execCmd{} },
+	Long: "Runs a command in a task's container, as the task's user and with its environment. " +
+		"-u, -w and -env change these. ALLOC is the id of an allocation, " +
+		"or a job's name, which selects its newest running allocation. Put options before COMMAND; everything after it is passed to the command.\n\n" +
+		"If standard input and output are terminals, the command gets a terminal too, and typing ~. at the start of a line disconnects. " +
+		"Otherwise standard input is passed on. The exit code is that of the command.",
+	Example: "steppe exec web /bin/sh\nsteppe exec -u root -w /etc -e DEBUG=1 web sh\nsteppe exec -task db 8f3a psql -U postgres\n" +
+		"steppe exec web tar -c /data > data.tar\nsteppe exec web sh -c 'cat > /tmp/file' < file",
+	New: func() base.Runner { return &execCmd{} },
 }
 
 type execCmd struct {
@@ -72,7 +76,8 @@ func (e *execCmd) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&e.group, "group", "", "If the argument is a job, choose an allocation of this `group`.")
 	fs.BoolVar(&e.job, "job", false, "The first argument is a job, not an allocation.")
 	e.escape = "~"
-	fs.Func("e", "With NAME=value the same as -env. Otherwise the `character` that, at the beginning of a line and followed by a dot, leaves the command's terminal; none for none. Default: ~.", func(s string) error {
+	fs.Func("e", "With NAME=value the same as -env. Otherwise the `character` that, at the beginning of a line and followed by a dot, "+
+		"leaves the command's terminal; none for none. Default: ~.", func(s string) error {
 		if len(s) > 1 && strings.Contains(s, "=") {
 			return e.setVariable(s)
 		}

@@ -22,7 +22,10 @@ import (
 // Forward is "alloc port-forward".
 var Forward = &base.Command{
 	Name: "alloc port-forward", Synopsis: "Reach ports of an allocation from this machine", Args: "ALLOC [LOCAL:]PORT...", MinArgs: 2, MaxArgs: -1,
-	Long: "Listens on this machine, and forwards each connection through the agent to a TCP port of an allocation. PORT is a number inside the allocation's network, or a port's label; if the allocation uses its machine's network, only the ports assigned to it can be reached. LOCAL is the port to listen on. It defaults to the same number, and 0 picks a free one. ALLOC is the id of an allocation, or a job's name.\n\n" +
+	Long: "Listens on this machine, and forwards each connection through the agent to a TCP port of an allocation. " +
+		"PORT is a number inside the allocation's network, or a port's label; if the allocation uses its machine's network, " +
+		"only the ports assigned to it can be reached. LOCAL is the port to listen on. It defaults to the same number, and 0 picks a free one. " +
+		"ALLOC is the id of an allocation, or a job's name.\n\n" +
 		"The command runs until you press Ctrl-C or the allocation ends.",
 	Example: "steppe alloc port-forward web 8080:80\nsteppe alloc port-forward 8f3a http 15432:db\nsteppe alloc port-forward -bind 0.0.0.0 web 0:http",
 	New:     func() base.Runner { return &forward{} },
@@ -34,7 +37,8 @@ type forward struct {
 }
 
 func (f *forward) Flags(fs *flag.FlagSet) {
-	fs.StringVar(&f.bind, "bind", "127.0.0.1", "The `address` of this machine to listen at. With any address other than 127.0.0.1, anyone who can reach this machine can reach the port.")
+	fs.StringVar(&f.bind, "bind", "127.0.0.1",
+		"The `address` of this machine to listen at. With any address other than 127.0.0.1, anyone who can reach this machine can reach the port.")
 	fs.StringVar(&f.task, "task", "", "The `task`, where several have a network of their own.")
 	fs.BoolVar(&f.job, "job", false, "The first argument is a job, not an allocation.")
 }
@@ -139,7 +143,8 @@ func untilEnd(ctx context.Context, o *base.IO, id string) error {
 		case err != nil:
 			return err
 		case a.ClientTerminal():
-			return model.Errorf(model.CodeUnavailable, "allocation %s has ended: it is %s", base.ShortID(id, false), base.Clean(standing.OfAlloc(standing.Stub(a)).String()))
+			return model.Errorf(model.CodeUnavailable, "allocation %s has ended: it is %s",
+				base.ShortID(id, false), base.Clean(standing.OfAlloc(standing.Stub(a)).String()))
 		}
 		index = meta.Index
 	}

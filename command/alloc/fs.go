@@ -14,7 +14,8 @@ import (
 // FS is "alloc fs".
 var FS = &base.Command{
 	Name: "alloc fs", Synopsis: "List or read the files of an allocation", Args: "ALLOC [PATH]", MinArgs: 1, MaxArgs: 2,
-	Long:    "Lists a directory of an allocation, or prints a file. PATH is relative to the allocation's directory and cannot leave it. ALLOC is the id of an allocation, or a job's name, which selects its newest running allocation.",
+	Long: "Lists a directory of an allocation, or prints a file. PATH is relative to the allocation's directory and cannot leave it. " +
+		"ALLOC is the id of an allocation, or a job's name, which selects its newest running allocation.",
 	Example: "steppe alloc fs 8f3a alloc/logs\nsteppe alloc fs -f -n 20 8f3a alloc/data/access.log",
 	New:     func() base.Runner { return &fsCmd{} },
 }

@@ -64,7 +64,8 @@ func TestLogsOfAnEarlierAgent(t *testing.T) {
 	if code := Logs.Run([]string{"-address", agent.URL, "web"}, nil, &out, &errs); code != 0 || out.String() != "stdout" || errs.String() != "stderr" {
 		t.Errorf("%d %q %q", code, &out, &errs)
 	}
-	if code := Logs.Run([]string{"-address", agent.URL, "-since", "1m", "web"}, nil, &out, &errs); code != 1 || !strings.Contains(errs.String(), "too old to record") {
+	if code := Logs.Run([]string{"-address", agent.URL, "-since", "1m", "web"}, nil, &out, &errs); code != 1 ||
+		!strings.Contains(errs.String(), "too old to record") {
 		t.Errorf("%d %q", code, &errs)
 	}
 }

@@ -115,7 +115,8 @@ func (src *source) plain(ctx context.Context, s *logSession) error {
 				})
 				if err == nil && !r.Since.IsZero() {
 					_ = body.Close() // nothing was read
-					return nil, model.Errorf(model.CodeInvalid, "the agent is too old to record when lines were written: upgrade it, or use -n instead of -since")
+					return nil, model.Errorf(model.CodeInvalid,
+						"the agent is too old to record when lines were written: upgrade it, or use -n instead of -since")
 				}
 				return body, err
 			})

@@ -10,7 +10,8 @@ import (
 // Restart is "alloc restart".
 var Restart = &base.Command{
 	Name: "alloc restart", Synopsis: "Restart the tasks of an allocation in place", Args: "ALLOC [TASK]", MinArgs: 1, MaxArgs: 2,
-	Long:    "Restarts one task, or all running tasks of the allocation. They stay on their node and keep their files. They are stopped in the usual way: after the shutdown_delay of the group and the task, with the leader task first and sidecars last. The command does not wait for the restart.",
+	Long: "Restarts one task, or all running tasks of the allocation. They stay on their node and keep their files. They are stopped in the usual way: " +
+		"after the shutdown_delay of the group and the task, with the leader task first and sidecars last. The command does not wait for the restart.",
 	Example: "steppe alloc restart 8f3a\nsteppe alloc restart 8f3a web",
 	New:     func() base.Runner { return &restart{} },
 }

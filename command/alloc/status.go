@@ -21,7 +21,8 @@ import (
 // Status is "alloc status".
 var Status = &base.Command{
 	Name: "alloc status", Synopsis: "Show an allocation", Args: "[ALLOC]", MaxArgs: 1,
-	Long:    "Shows an allocation's node, resources, services and checks, and what happened to its tasks. -verbose adds the scores of the best nodes from when it was placed. ALLOC is an id or a prefix of one. Without ALLOC, -json and -t list all allocations.",
+	Long: "Shows an allocation's node, resources, services and checks, and what happened to its tasks. -verbose adds the scores " +
+		"of the best nodes from when it was placed. ALLOC is an id or a prefix of one. Without ALLOC, -json and -t list all allocations.",
 	Example: "steppe alloc status 8f3a\nsteppe alloc status -stats 8f3a",
 	New:     func() base.Runner { return &status{} },
 }

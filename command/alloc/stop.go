@@ -11,7 +11,8 @@ import (
 // Stop is "alloc stop".
 var Stop = &base.Command{
 	Name: "alloc stop", Synopsis: "Stop an allocation; another takes its place", Args: "ALLOC", MinArgs: 1, MaxArgs: 1,
-	Long:    "Stops the tasks of an allocation, and waits until its replacement is running. To stop a job, use job stop. To run fewer instances, use job scale.",
+	Long: "Stops the tasks of an allocation, and waits until its replacement is running. " +
+		"To stop a job, use job stop. To run fewer instances, use job scale.",
 	Example: "steppe alloc stop 8f3a",
 	New:     func() base.Runner { return &stop{} },
 }

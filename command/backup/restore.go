@@ -173,7 +173,8 @@ func awaitRestore(ctx context.Context, o *base.IO, plan *backup.RestorePlan) err
 func reportRestore(o *base.IO, plan *backup.RestorePlan, r *backup.Restore) error {
 	switch {
 	case r.Pending():
-		return fmt.Errorf("volume %s is not restored yet: %s. It stays closed, and the leader keeps trying: see steppe backup list %[1]s", plan.Volume.Name, base.Clean(r.Problem))
+		return fmt.Errorf("volume %s is not restored yet: %s. It stays closed, and the leader keeps trying: see steppe backup list %[1]s",
+			plan.Volume.Name, base.Clean(r.Problem))
 	case r.Phase == backup.Failed:
 		return fmt.Errorf("volume %s was not restored: %s", plan.Volume.Name, base.Clean(r.Problem))
 	case r.Phase == backup.Skipped:
@@ -217,7 +218,8 @@ func (r *Release) Run(ctx context.Context, o *base.IO, _ []string) error {
 		o.Say("%s", base.Clean(w))
 	}
 	if plan.Newer != 0 {
-		o.Say("The original cluster has made a newer backup than the restored one, at %s. If it still runs, both clusters will run the same jobs, and it will make no more backups.", when(plan.Newer))
+		o.Say("The original cluster has made a newer backup than the restored one, at %s. "+
+			"If it still runs, both clusters will run the same jobs, and it will make no more backups.", when(plan.Newer))
 	}
 	if (plan.Newer != 0 || len(plan.Warnings) > 0) && !r.yes {
 		if err := o.Confirm(ctx); err != nil {

@@ -29,8 +29,9 @@ var initCommand = &base.Command{
 	Name: "backup init", Synopsis: "Set up daily backups of the cluster and its volumes", Args: "ADDRESS", MinArgs: 1, MaxArgs: 1,
 	Long: `ADDRESS is s3://BUCKET/PREFIX, or an absolute directory of one machine, to which the data of all nodes then goes. The credentials of a bucket are read from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and stored encrypted.
 The leader tries the address before anything is stored. The command then prints the key of the backups, only this once. Keep it outside the cluster: without it, nobody can restore them.`,
-	Example: "steppe backup init s3://backups/production\nsteppe backup init -endpoint https://s3.example.com s3://backups/production\nsteppe backup init -node m3 /mnt/backup",
-	New:     func() base.Runner { return &setup{} },
+	Example: "steppe backup init s3://backups/production\nsteppe backup init -endpoint https://s3.example.com s3://backups/production\n" +
+		"steppe backup init -node m3 /mnt/backup",
+	New: func() base.Runner { return &setup{} },
 }
 
 type setup struct {
@@ -80,7 +81,8 @@ func (s *setup) Run(ctx context.Context, o *base.IO, args []string) error {
 
 var setCommand = &base.Command{
 	Name: "backup set", Synopsis: "Change the schedule, the retention or the credentials of backups",
-	Long: "Only the settings that you name are changed. New credentials are tried before they are stored. A shorter retention takes effect with the next backup, and the command asks first if that would delete most backups.",
+	Long: "Only the settings that you name are changed. New credentials are tried before they are stored. " +
+		"A shorter retention takes effect with the next backup, and the command asks first if that would delete most backups.",
 	Example: "steppe backup set -schedule '0 */6 * * *' -time-zone Europe/Berlin\nsteppe backup set -keep-daily 14 -keep-monthly 12\n" +
 		"AWS_ACCESS_KEY_ID=... AWS_SECRET_ACCESS_KEY=... steppe backup set -credentials",
 	New: func() base.Runner { return &set{} },
@@ -120,7 +122,8 @@ func (s *set) Flags(fs *flag.FlagSet) {
 		s.VerifyEvery = &every
 		return err
 	})
-	fs.BoolVar(&s.credentials, "credentials", false, "Store the credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and what else the AWS variables say.")
+	fs.BoolVar(&s.credentials, "credentials", false,
+		"Store the credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and what else the AWS variables say.")
 	fs.BoolVar(&s.TakeOver, "take-over", false, "Take the address back from another cluster, which then stops making backups.")
 	fs.BoolVar(&s.yes, "yes", false, "Do not ask.")
 	s.S3Flags(fs)
@@ -223,7 +226,8 @@ var enableCommand = &base.Command{
 
 var disableCommand = &base.Command{
 	Name: "backup disable", Synopsis: "Turn backups off",
-	Long:    "The cluster no longer writes to the address, deletes nothing there, and raises no alerts about backups. It keeps the address and the key, so volumes can still be restored.",
+	Long: "The cluster no longer writes to the address, deletes nothing there, and raises no alerts about backups. " +
+		"It keeps the address and the key, so volumes can still be restored.",
 	Example: "steppe backup disable",
 	New: base.Plain(func(ctx context.Context, o *base.IO, _ []string) error {
 		_, err := o.Client.Backups().Change(ctx, &backup.Change{Disabled: new(true)})
@@ -236,7 +240,8 @@ var disableCommand = &base.Command{
 
 var includeCommand = &base.Command{
 	Name: "backup include", Synopsis: "Include a volume, or a path of a node, in backups", Args: "VOLUME | NODE:/PATH", MinArgs: 1, MaxArgs: 1,
-	Long: "Backups include the volumes that Steppe made. Static, registered and plugin volumes are only included on request, and so are the absolute paths that jobs mount. " +
+	Long: "Backups include the volumes that Steppe made. " +
+		"Static, registered and plugin volumes are only included on request, and so are the absolute paths that jobs mount. " +
 		"A path becomes a registered volume. steppe backup status lists all data that is not included.",
 	Example: "steppe backup include m1:/srv/photos\nsteppe backup include -node m2 media",
 	New:     func() base.Runner { return &inclusion{} },
@@ -295,7 +300,8 @@ func warnOfUntiedJobs(ctx context.Context, o *base.IO, v *model.HostVolume) {
 		return
 	}
 	for _, job := range records[0].UntiedJobs {
-		o.Say("Warning: job %s mounts this path, and nothing ties it to node %s. On another node it would start without the data.", base.Clean(job), base.Clean(v.NodeName))
+		o.Say("Warning: job %s mounts this path, and nothing ties it to node %s. On another node it would start without the data.",
+			base.Clean(job), base.Clean(v.NodeName))
 	}
 	o.Say("Add this to the job:\n\n  constraint {\n    attribute = \"${node.unique.name}\"\n    value     = %q\n  }", v.NodeName)
 }

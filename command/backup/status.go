@@ -22,7 +22,8 @@ const notSetUp = "Backups are not set up. To begin: steppe backup init ADDRESS"
 
 var statusCommand = &base.Command{
 	Name: "backup status", Synopsis: "Show the state of backups and restores, and the data that is not covered",
-	Long:    "Each piece of data that backups do not cover is listed with the command that includes it. In a restored cluster, the command shows which volumes are back.",
+	Long: "Each piece of data that backups do not cover is listed with the command that includes it. " +
+		"In a restored cluster, the command shows which volumes are back.",
 	Example: "steppe backup status",
 	New: base.WithData(func(ctx context.Context, o *base.IO, _ []string, data base.DataOptions) error {
 		s, err := o.Client.Backups().Status(ctx)
@@ -241,12 +242,13 @@ func (l *list) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	for _, v := range volumes {
 		o.Say("Volume %s (%s) on node %s: %s", base.Clean(v.Name), base.ShortID(v.ID, false), base.Clean(v.NodeName), base.Clean(standing(v)))
-		showBackups(o, "No backups.", []string{"ID", "Time", "Age", "Files", "Size", "Stored", "Pause", "Note"}, base.Rows(v.Points, func(p backup.Point) []string {
-			return []string{
-				p.ID, stamp(p.At), base.Ago(p.At), strconv.FormatInt(p.Files, 10), base.Bytes(p.Size), base.Bytes(p.Stored),
-				pause(p), note(p.OtherCluster, p.Damaged),
-			}
-		}))
+		showBackups(o, "No backups.", []string{"ID", "Time", "Age", "Files", "Size", "Stored", "Pause", "Note"},
+			base.Rows(v.Points, func(p backup.Point) []string {
+				return []string{
+					p.ID, stamp(p.At), base.Ago(p.At), strconv.FormatInt(p.Files, 10), base.Bytes(p.Size), base.Bytes(p.Stored),
+					pause(p), note(p.OtherCluster, p.Damaged),
+				}
+			}))
 	}
 	return nil
 }
@@ -263,20 +265,21 @@ func (l *list) runs(ctx context.Context, o *base.IO) error {
 	if err != nil {
 		return err
 	}
-	showBackups(o, "No backups. See steppe backup status", []string{"ID", "Time", "Took", "Volumes", "Size", "Stored", "Note"}, base.Rows(runs, func(r *backup.Run) []string {
-		volumes := strconv.Itoa(r.Volumes)
-		if r.Failed > 0 {
-			volumes += fmt.Sprintf(" (%d not saved)", r.Failed)
-		}
-		if damaged[r.ID] > 0 {
-			volumes += fmt.Sprintf(" (%d damaged)", damaged[r.ID])
-		}
-		took := base.Age(time.Duration(r.Ended - r.Started))
-		if r.Unfinished {
-			took = "unfinished"
-		}
-		return []string{r.ID, stamp(r.Started), took, volumes, base.Bytes(r.Size), base.Bytes(r.Stored), note(r.OtherCluster, r.Damaged)}
-	}))
+	showBackups(o, "No backups. See steppe backup status", []string{"ID", "Time", "Took", "Volumes", "Size", "Stored", "Note"},
+		base.Rows(runs, func(r *backup.Run) []string {
+			volumes := strconv.Itoa(r.Volumes)
+			if r.Failed > 0 {
+				volumes += fmt.Sprintf(" (%d not saved)", r.Failed)
+			}
+			if damaged[r.ID] > 0 {
+				volumes += fmt.Sprintf(" (%d damaged)", damaged[r.ID])
+			}
+			took := base.Age(time.Duration(r.Ended - r.Started))
+			if r.Unfinished {
+				took = "unfinished"
+			}
+			return []string{r.ID, stamp(r.Started), took, volumes, base.Bytes(r.Size), base.Bytes(r.Stored), note(r.OtherCluster, r.Damaged)}
+		}))
 	return nil
 }
 
@@ -297,7 +300,8 @@ func damagedByRun(ctx context.Context, o *base.IO) (map[string]int, error) {
 
 var runCommand = &base.Command{
 	Name: "backup run", Synopsis: "Make a backup now",
-	Long: "The command follows the backup, and then lists the volumes and all data that is not covered. It exits with 0 only if the state and every included volume were saved. " +
+	Long: "The command follows the backup, and then lists the volumes and all data that is not covered. " +
+		"It exits with 0 only if the state and every included volume were saved. " +
 		"If you interrupt it, the backup goes on; steppe backup cancel ends it.",
 	Example: "steppe backup run",
 	New:     func() base.Runner { return &work{} },
@@ -319,8 +323,10 @@ var cancelCommand = &base.Command{
 
 var verifyCommand = &base.Command{
 	Name: "backup verify", Synopsis: "Check now that the backups can be restored",
-	Long: "The leader reads and authenticates all data of the newest backup of the state and of each volume, and checks that older backups have all of their objects. " +
-		"The command exits with 1 if one of the newest backups is damaged, and the next backup then stores that data again. Older backups that are damaged are listed.",
+	Long: "The leader reads and authenticates all data of the newest backup of the state and of each volume, " +
+		"and checks that older backups have all of their objects. " +
+		"The command exits with 1 if one of the newest backups is damaged, and the next backup then stores that data again. " +
+		"Older backups that are damaged are listed.",
 	Example: "steppe backup verify",
 	New:     func() base.Runner { return &work{verify: true} },
 }
@@ -375,7 +381,8 @@ func reportRun(o *base.IO, s *backup.Status) error {
 	if a.Problem != "" {
 		return fmt.Errorf("the backup has failed: %s", base.Clean(a.Problem))
 	}
-	o.Say("Saved the cluster's state and %s to %s in %s.", count(len(seq.Select(s.Volumes, func(v *backup.Volume) bool { return v.Problem == "" && v.Last() != nil }))),
+	o.Say("Saved the cluster's state and %s to %s in %s.",
+		count(len(seq.Select(s.Volumes, func(v *backup.Volume) bool { return v.Problem == "" && v.Last() != nil }))),
 		base.Clean(s.Config.Destination.String()), base.Age(time.Duration(a.Ended-a.Started)))
 	showVolumes(o, s.Volumes)
 	showUncovered(o, s)
@@ -395,7 +402,8 @@ func reportVerification(ctx context.Context, o *base.IO, s *backup.Status) error
 	case a.Problem != "":
 		return fmt.Errorf("the verification has failed: %s", base.Clean(a.Problem))
 	case a.Failed > 0:
-		return fmt.Errorf("the last backup of %s is damaged: run steppe backup run, which stores the damaged data again, and then verify once more", count(a.Failed))
+		return fmt.Errorf("the last backup of %s is damaged: run steppe backup run, which stores the damaged data again, and then verify once more",
+			count(a.Failed))
 	}
 	runs, err := o.Client.Backups().Runs(ctx)
 	if err != nil {

@@ -15,16 +15,19 @@ func (c *Command) flags(fs *flag.FlagSet, o *IO, r Runner) {
 	fs.BoolVar(&o.forceColor, "force-color", false, "Print with colour even if the output is not a terminal.")
 	if !c.Offline {
 		cl := &o.client
-		fs.StringVar(&cl.Address, "address", cl.Address, "`url` of an agent: http(s)://host:port or unix:///path. Default STEPPE_ADDR, else NOMAD_ADDR, else http://127.0.0.1:4646.")
+		fs.StringVar(&cl.Address, "address", cl.Address,
+			"`url` of an agent: http(s)://host:port or unix:///path. Default STEPPE_ADDR, else NOMAD_ADDR, else http://127.0.0.1:4646.")
 		fs.StringVar(&cl.Region, "region", cl.Region, "`name` of the region to ask. Default STEPPE_REGION, else the agent's.")
-		fs.StringVar(&cl.Namespace, "namespace", cl.Namespace, "`name` of the namespace; in lists, * means all namespaces. Default STEPPE_NAMESPACE, else default.")
+		fs.StringVar(&cl.Namespace, "namespace", cl.Namespace,
+			"`name` of the namespace; in lists, * means all namespaces. Default STEPPE_NAMESPACE, else default.")
 		fs.BoolVar(&cl.Stale, "stale", false, "Let any server answer reads, even without a leader. The answer may be slightly out of date.")
 		fs.StringVar(&cl.Token, "token", cl.Token, "`secret` of your ACL token. Default STEPPE_TOKEN.")
 		fs.StringVar(&cl.TLS.CACert, "ca-cert", cl.TLS.CACert, "`file` with the CA's certificate. Default STEPPE_CACERT.")
 		fs.StringVar(&cl.TLS.CAPath, "ca-path", cl.TLS.CAPath, "`directory` with certificates of CAs; -ca-cert wins over it. Default STEPPE_CAPATH.")
 		fs.StringVar(&cl.TLS.ClientCert, "client-cert", cl.TLS.ClientCert, "`file` with the caller's certificate. Default STEPPE_CLIENT_CERT.")
 		fs.StringVar(&cl.TLS.ClientKey, "client-key", cl.TLS.ClientKey, "`file` with the key of -client-cert. Default STEPPE_CLIENT_KEY.")
-		fs.StringVar(&cl.TLS.ServerName, "tls-server-name", cl.TLS.ServerName, "`name` that the agent's certificate must carry. Default STEPPE_TLS_SERVER_NAME.")
+		fs.StringVar(&cl.TLS.ServerName, "tls-server-name", cl.TLS.ServerName,
+			"`name` that the agent's certificate must carry. Default STEPPE_TLS_SERVER_NAME.")
 		fs.BoolVar(&cl.TLS.SkipVerify, "tls-skip-verify", cl.TLS.SkipVerify, "Do not check the agent's certificate. Unsafe. Default STEPPE_SKIP_VERIFY.")
 	}
 	r.Flags(fs)

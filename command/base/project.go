@@ -49,6 +49,7 @@ func (o *IO) sayNamesakes(ctx context.Context, job *model.Job) {
 		others = append(others, s.ID)
 	}
 	if len(others) > 0 {
-		o.Say("This is the job %q of %s. Other projects run their service of that name as: %s", Clean(job.ID), Clean(job.Meta[SetMeta]), Clean(strings.Join(others, ", ")))
+		o.Say("This is the job %q of %s. Other projects run their service of that name as: %s",
+			Clean(job.ID), Clean(job.Meta[SetMeta]), Clean(strings.Join(others, ", ")))
 	}
 }

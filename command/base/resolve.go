@@ -46,7 +46,8 @@ func (o *IO) searched(prefix string) *api.Query {
 }
 
 // byPrefix returns the one object whose id begins with prefix. If there are several, row describes each in the error.
-func byPrefix[T any](ctx context.Context, o *IO, what, prefix string, list func(context.Context, *api.Query) ([]*T, api.Meta, error), row func(*T) []string) (*T, error) {
+func byPrefix[T any](ctx context.Context, o *IO, what, prefix string, list func(context.Context, *api.Query) ([]*T, api.Meta, error),
+	row func(*T) []string) (*T, error) {
 	if !plausible(prefix) {
 		return nil, notFound(what, prefix)
 	}

@@ -15,7 +15,8 @@ import (
 
 // cluster answers what resolving asks for.
 func cluster(t *testing.T, namespace string) *IO {
-	jobs := []*model.JobListStub{{ID: "web", Namespace: "default"}, {ID: "web-2", Namespace: "default"}, {ID: "api", Namespace: "default"}, {ID: "api", Namespace: "prod"}}
+	jobs := []*model.JobListStub{{ID: "web", Namespace: "default"}, {ID: "web-2", Namespace: "default"},
+		{ID: "api", Namespace: "default"}, {ID: "api", Namespace: "prod"}}
 	allocs := []*model.AllocListStub{{ID: "aa11", JobID: "web"}, {ID: "aa22", JobID: "web"}, {ID: "bb33", JobID: "api"}}
 	nodes := []*model.NodeListStub{{ID: "cc11", Name: "one"}, {ID: "cc22", Name: "two"}, {ID: "dd33", Name: "cc"}}
 	evals := []*model.Evaluation{{ID: "ee11"}, {ID: "ee22"}}

@@ -35,8 +35,9 @@ var Init = &base.Command{
 The command refuses to change a machine that already has an agent; see steppe reset. The exception is the agent that the package starts: if you have not changed its configuration, that is replaced, and its jobs are kept. If the command fails, run it again.
 With -restore, the new cluster gets the jobs, variables, tokens and volumes of a backup, whose key the command asks for. It is on hold until you run steppe backup release.
 If you give a FILE or -short, or run it without root and without options, it acts as steppe job init and writes an example job.`,
-	Example: "sudo steppe init\nsudo steppe init -email ops@example.com\nsudo steppe init -advertise 10.0.0.1 -client=false\nsudo -E steppe init -restore s3://backups/production",
-	New:     func() base.Runner { return &initCmd{example: job.Init.New()} },
+	Example: "sudo steppe init\nsudo steppe init -email ops@example.com\nsudo steppe init -advertise 10.0.0.1 -client=false\n" +
+		"sudo -E steppe init -restore s3://backups/production",
+	New: func() base.Runner { return &initCmd{example: job.Init.New()} },
 }
 
 type initCmd struct {
@@ -49,7 +50,8 @@ type initCmd struct {
 func (c *initCmd) Flags(fs *flag.FlagSet) {
 	c.machine.Flags(fs)
 	fs.StringVar(&c.region, "region", "global", "The region's `name`.")
-	fs.StringVar(&c.email, "email", "", "Have Let's Encrypt issue certificates for routes, with this contact `address`. You thereby agree to its terms. Failures raise alerts, not mail.")
+	fs.StringVar(&c.email, "email", "",
+		"Have Let's Encrypt issue certificates for routes, with this contact `address`. You thereby agree to its terms. Failures raise alerts, not mail.")
 	c.network.Flags(fs)
 	c.recovery.Flags(fs)
 	c.example.Flags(fs)
@@ -119,7 +121,8 @@ func (m *machine) createCluster(ctx context.Context, o *base.IO, keys map[string
 		if err := m.dir().AddServerKeys(keys); err != nil {
 			return err
 		}
-		return errors.Join(m.dir().Found(authority.Identity{ID: dir.ID(), Role: join.Server, Region: m.region}, port.StageOwn), dir.Write(trust.FoundingFile, m.token))
+		return errors.Join(m.dir().Found(authority.Identity{ID: dir.ID(), Role: join.Server, Region: m.region}, port.StageOwn),
+			dir.Write(trust.FoundingFile, m.token))
 	})
 	if err != nil {
 		return err

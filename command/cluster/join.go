@@ -33,7 +33,8 @@ var direct = new(net.Dialer).DialContext
 
 // Join is "join".
 var Join = &base.Command{
-	Name: "join", Synopsis: "Add this machine to a cluster, bring it back, or change its role", Args: "ADDRESS [TOKEN]", MinArgs: 1, MaxArgs: 2, Offline: true, StopsSlowly: true,
+	Name: "join", Synopsis: "Add this machine to a cluster, bring it back, or change its role",
+	Args: "ADDRESS [TOKEN]", MinArgs: 1, MaxArgs: 2, Offline: true, StopsSlowly: true,
 	Long: `Gets a certificate from the server at ADDRESS (its RPC port, 4647 by default), writes the configuration, starts the agent, and waits until it is a member of the cluster. The token determines whether the machine becomes a server or a client. It is only ever sent to a server of the cluster that created it.
 The command also repairs a machine that was a member before, even if it has lost its data. The machine gets its volumes back and keeps its settings. If it still has its node identity, its tasks keep running. You can use this to turn a client into a server, or a server into a client, by joining with a token for the other role.
 To keep the token out of the process list and sudo's log, give - and write it to standard input, or use -token-file or STEPPE_JOIN_TOKEN.
@@ -241,7 +242,8 @@ func (c *joinCmd) readmit(ctx context.Context, o *base.IO, addr string, t join.T
 		c.dataDir = cmp.Or(c.cfg.DataDir, c.dataDir)
 	}
 	if !exists(c.dir().Path("agent-id")) {
-		return refuse("this token readmits an existing agent, and %s holds none: name its directory with -data-dir. If its files are lost, use an ordinary token of steppe join-token create", c.dataDir)
+		return refuse("this token readmits an existing agent, and %s holds none: name its directory with -data-dir. "+
+			"If its files are lost, use an ordinary token of steppe join-token create", c.dataDir)
 	}
 	if err := c.checkOwner(); err != nil {
 		return err

@@ -58,5 +58,6 @@ func unfinished(ctx context.Context, err error) error {
 	if err == nil || ctx.Err() == nil {
 		return err
 	}
-	return &base.Exit{Code: base.ExitInterrupt, Text: "Interrupted before the end: this machine's agent is stopped, or is stopping. Run the same command again to finish."}
+	return &base.Exit{Code: base.ExitInterrupt,
+		Text: "Interrupted before the end: this machine's agent is stopped, or is stopping. Run the same command again to finish."}
 }

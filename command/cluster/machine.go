@@ -59,13 +59,15 @@ type machine struct {
 
 func (m *machine) Flags(fs *flag.FlagSet) {
 	m.flags = fs
-	fs.StringVar(&m.configDir, "config-dir", "", "The `directory` to write the configuration to. Default: /etc/steppe.d; without root ~/.config/steppe/agent.d.")
+	fs.StringVar(&m.configDir, "config-dir", "",
+		"The `directory` to write the configuration to. Default: /etc/steppe.d; without root ~/.config/steppe/agent.d.")
 	fs.StringVar(&m.dataDir, "data-dir", "", "The `directory` of the agent's state. Default: /var/lib/steppe; without root ~/.local/state/steppe.")
 	fs.StringVar(&m.with, "with", "", "A `file` with further settings, which is copied into the configuration.")
 	fs.StringVar(&m.name, "name", "", "The agent's `name`. Default: the host's.")
 	fs.StringVar(&m.dc, "dc", "", "The datacenter's `name`. Default: dc1.")
 	fs.StringVar(&m.bind, "bind", "", "The only IP `address` to listen on. Default: all.")
-	fs.StringVar(&m.advertise, "advertise", "", "The IP `address` at which other machines reach this one. Default: the machine's first address, or for join the one that has a route to the server.")
+	fs.StringVar(&m.advertise, "advertise", "",
+		"The IP `address` at which other machines reach this one. Default: the machine's first address, or for join the one that has a route to the server.")
 	fs.IntVar(&m.http, "http-port", config.DefaultHTTPPort, "The `port` of the HTTP API.")
 	fs.IntVar(&m.rpc, "rpc-port", config.DefaultRPCPort, "A server's `port` for other agents.")
 	fs.IntVar(&m.serf, "serf-port", config.DefaultSerfPort, "The `port` of gossip.")
@@ -201,7 +203,8 @@ func (m *machine) check() error {
 	if err := cmp.Or(os.WriteFile(draft, m.text(), 0o600), config.Load(files, m.cfg), m.cfg.ResolveTemplates()); err != nil {
 		return err
 	}
-	if c := m.cfg; c.DataDir != m.dataDir || c.Region != m.region || c.Key() != "" || c.TLS.RPC || c.TLS.HTTP || c.Server.Enabled != m.server || !c.ACL.Enabled {
+	if c := m.cfg; c.DataDir != m.dataDir || c.Region != m.region || c.Key() != "" || c.TLS.RPC ||
+		c.TLS.HTTP || c.Server.Enabled != m.server || !c.ACL.Enabled {
 		return refuse("%s may not change data_dir, region, encrypt, tls, server.enabled or acl.enabled", cmp.Or(m.with, "the other files of "+m.configDir))
 	}
 	if _, err := m.cfg.Validate(); err != nil {
@@ -239,7 +242,8 @@ func (m *machine) text() []byte {
 		f.Body().AppendNewline()
 		return f.Body().AppendNewBlock(name, nil).Body()
 	}
-	texts(f.Body(), "name", m.name, "region", m.region, "datacenter", m.dc, "data_dir", m.dataDir, "bind_addr", m.bind, "encrypt", base64.StdEncoding.EncodeToString(m.key))
+	texts(f.Body(), "name", m.name, "region", m.region, "datacenter", m.dc, "data_dir", m.dataDir,
+		"bind_addr", m.bind, "encrypt", base64.StdEncoding.EncodeToString(m.key))
 	if m.advertise != "" {
 		texts(block("advertise"), "http", m.advertise, "rpc", m.advertise, "serf", m.advertise)
 		if m.server && m.wan != config.NoWAN && m.advertise != cmp.Or(m.bind, config.OutwardIP()) {
@@ -249,7 +253,8 @@ func (m *machine) text() []byte {
 	for _, p := range []struct {
 		name      string
 		is, usual int
-	}{{"http", m.http, config.DefaultHTTPPort}, {"rpc", m.rpc, config.DefaultRPCPort}, {"serf", m.serf, config.DefaultSerfPort}, {"wan", m.wan, config.DefaultWANPort}} {
+	}{{"http", m.http, config.DefaultHTTPPort}, {"rpc", m.rpc, config.DefaultRPCPort},
+		{"serf", m.serf, config.DefaultSerfPort}, {"wan", m.wan, config.DefaultWANPort}} {
 		if p.is != p.usual {
 			block("ports").SetAttributeValue(p.name, cty.NumberIntVal(int64(p.is)))
 		}

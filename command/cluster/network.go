@@ -30,7 +30,8 @@ type firstNetwork struct {
 
 func (n *firstNetwork) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&n.on, "network", true, "Turn on the encrypted network between nodes; -network=false leaves it off.")
-	fs.StringVar(&n.addresses, "network-range", "", "The network's IPv4 `range`, from /8 to /23. Default: "+mesh.DefaultRange+", or another private one if this machine has a route there.")
+	fs.StringVar(&n.addresses, "network-range", "", "The network's IPv4 `range`, from /8 to /23. Default: "+
+		mesh.DefaultRange+", or another private one if this machine has a route there.")
 }
 
 // checkNetworkFlags refuses options that would have no effect.

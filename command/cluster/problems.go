@@ -28,7 +28,8 @@ func (m *machine) examine(ctx context.Context) (problems []api.Finding) {
 	problems = append(problems, doctor.Setup(m.cfg, m.dataDir)...)
 	if addr, err := netip.ParseAddr(m.advertise); err == nil && !addr.IsLoopback() && doctor.LinkOf(addr) == "" {
 		problems = append(problems, doctor.Found("advertise", api.FindingWarning,
-			"this machine does not have the address %s. That is fine if NAT forwards it to this machine; otherwise correct the advertise block of %s and restart the agent",
+			"this machine does not have the address %s. That is fine if NAT forwards it to this machine; "+
+				"otherwise correct the advertise block of %s and restart the agent",
 			addr, filepath.Join(m.configDir, configFile)))
 	}
 	return slices.DeleteFunc(problems, func(f api.Finding) bool { return f.Result == api.FindingOK })

@@ -51,7 +51,8 @@ func (c *joinCmd) checkAdvertised(ctx context.Context, o *base.IO, dialled strin
 		switch here := <-gossipHere; {
 		case rpcThere:
 		case here:
-			text = fmt.Sprintf("the servers advertise %s, which this machine does not reach. If it has a route there, %s, and also %s/tcp. Otherwise:\n%s", list, open, rpcPort, move)
+			text = fmt.Sprintf("the servers advertise %s, which this machine does not reach. If it has a route there, %s, and also %s/tcp. Otherwise:\n%s",
+				list, open, rpcPort, move)
 		default:
 			text += fmt.Sprintf("\nNor does the rpc port answer at %s, which the servers advertise. If this machine has no route there:\n%s", theirHost, move)
 		}

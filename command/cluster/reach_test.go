@@ -45,7 +45,8 @@ func TestCheckAdvertised(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			gossip := c.advertised + ":" + listen(t, c.gossipAt)
 			text := fmt.Sprint(new(joinCmd).checkAdvertised(t.Context(), &base.IO{}, dialled+":"+listen(t, c.rpcAt...), []string{gossip}, 4650))
-			if !strings.HasPrefix(text, c.begins) || !strings.Contains(text, gossip) || !strings.Contains(text, "firewall") || strings.Contains(text, "init -advertise") != c.move {
+			if !strings.HasPrefix(text, c.begins) || !strings.Contains(text, gossip) || !strings.Contains(text, "firewall") ||
+				strings.Contains(text, "init -advertise") != c.move {
 				t.Errorf("%s: %s", name, text)
 			}
 			if !strings.Contains(text, "4650/udp") {

@@ -51,7 +51,8 @@ func (m *machine) otherCluster(t join.Ticket) bool {
 	return last != nil
 }
 
-const resetFirst = "this machine belongs to another cluster than the token, and nothing was changed. To move it, run steppe reset first, which keeps its volumes"
+const resetFirst = "this machine belongs to another cluster than the token, and nothing was changed. " +
+	"To move it, run steppe reset first, which keeps its volumes"
 
 // checkRunning refuses a join that would disturb a working cluster.
 func (c *joinCmd) checkRunning(ctx context.Context, addr string, t join.Ticket, m agent.Machine) (led bool, err error) {
@@ -71,7 +72,8 @@ func (c *joinCmd) checkRunning(ctx context.Context, addr string, t join.Ticket, 
 	case s.Working && c.otherCluster(t):
 		return false, refuse(resetFirst)
 	case s.Working && sameRoles && own != nil:
-		return false, refuse("this machine is a working %s of that cluster already, and nothing was changed. A token for the other role changes its role", t.Role)
+		return false, refuse("this machine is a working %s of that cluster already, and nothing was changed. A token for the other role changes its role",
+			t.Role)
 	case s.Led && s.Needed != "":
 		return false, refuse("%s. Nothing was changed", s.Needed)
 	}

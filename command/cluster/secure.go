@@ -64,7 +64,8 @@ func (s *secure) Run(ctx context.Context, o *base.IO, _ []string) error {
 	}
 	s.print(o)
 	for _, a := range out.Missed {
-		o.Print("\nThe %s %s was down and has no certificate. When it is back, run there the line that this prints:\n\n  steppe join-token create -role %[1]s -agent %[3]s", a.Role, base.Clean(a.Name), base.Clean(a.ID))
+		o.Print("\nThe %s %s was down and has no certificate. When it is back, run there the line that this prints:\n\n"+
+			"  steppe join-token create -role %[1]s -agent %[3]s", a.Role, base.Clean(a.Name), base.Clean(a.ID))
 	}
 	return err
 }

@@ -147,7 +147,8 @@ func (m *machine) startDetached(binary string) (*process, error) {
 func (m *machine) ownClient() (*api.Client, error) {
 	// TLS also on loopback: another program may hold the port.
 	addr, _ := m.localHost()
-	return api.New(api.Config{Address: "https://" + addr, Token: m.token, Dial: direct, TLS: api.TLSConfig{CACert: m.dir().Path(trust.CAFile), ServerName: "localhost"}})
+	return api.New(api.Config{Address: "https://" + addr, Token: m.token, Dial: direct,
+		TLS: api.TLSConfig{CACert: m.dir().Path(trust.CAFile), ServerName: "localhost"}})
 }
 
 // start starts the agent and waits until works returns nil. If that does not happen, it stops the agent again.
@@ -183,7 +184,8 @@ func (m *machine) start(ctx context.Context, o *base.IO, works func(context.Cont
 	}
 	lines := strings.Split(strings.TrimSpace(string(p.log())), "\n")
 	p.stop()
-	return fmt.Errorf("the agent does not work: %v. Its log ends:\n  %s\nRemove the cause and run this command again; -help lists options for ports and addresses",
+	return fmt.Errorf("the agent does not work: %v. Its log ends:\n  %s\n"+
+		"Remove the cause and run this command again; -help lists options for ports and addresses",
 		cmp.Or(err, ctx.Err()), strings.Join(lines[max(len(lines)-6, 0):], "\n  "))
 }
 

@@ -15,7 +15,8 @@ import (
 var (
 	TokenCreate = &base.Command{
 		Name: "join-token create", Synopsis: "Make a token with which machines join",
-		Long:    "Prints the steppe join command to run on the new machine. The token is shown only this once. A token for servers gives full control of the cluster.",
+		Long: "Prints the steppe join command to run on the new machine. The token is shown only this once. " +
+			"A token for servers gives full control of the cluster.",
 		Example: "steppe join-token create\nsteppe join-token create -role server -single-use -ttl 10m",
 		New:     func() base.Runner { return &create{} },
 	}
@@ -37,7 +38,8 @@ var (
 	}
 	CertificateRevoke = &base.Command{
 		Name: "operator certificate revoke", Synopsis: "Lock a client out", Args: "ID", MinArgs: 1, MaxArgs: 1,
-		Long:    "The servers close the client's connections and refuse new ones. steppe node purge does this too. To let the client back in, use steppe join-token create -agent.",
+		Long: "The servers close the client's connections and refuse new ones. steppe node purge does this too. " +
+			"To let the client back in, use steppe join-token create -agent.",
 		Example: "steppe operator certificate revoke 8f3a",
 		New:     revoke(api.Cluster.RevokeCertificate, "The certificate is revoked."),
 	}
@@ -89,7 +91,8 @@ func listTokens(o *base.IO, tokens []*join.Token, verbose bool) {
 func listAgents(o *base.IO, agents []*join.Agent, verbose bool) {
 	var rows [][]string
 	for _, a := range agents {
-		rows = append(rows, []string{base.ShortID(a.ID, verbose), base.Clean(a.Name), a.Role, base.Ago(a.JoinTime), base.ShortID(a.TokenID, verbose), base.YesNo(a.Revoked)})
+		rows = append(rows,
+			[]string{base.ShortID(a.ID, verbose), base.Clean(a.Name), a.Role, base.Ago(a.JoinTime), base.ShortID(a.TokenID, verbose), base.YesNo(a.Revoked)})
 	}
 	o.Table([]string{"ID", "Name", "Role", "Joined", "Token", "Revoked"}, rows)
 }

@@ -12,7 +12,8 @@ import (
 // Fail is "deployment fail".
 var Fail = &base.Command{
 	Name: "deployment fail", Synopsis: "Fail a deployment", Args: "DEPLOYMENT", MinArgs: 1, MaxArgs: 1,
-	Long:    "Stops the update, so that no further instances are replaced. Canaries are stopped, and a job with auto_revert goes back to its newest stable version.",
+	Long: "Stops the update, so that no further instances are replaced. " +
+		"Canaries are stopped, and a job with auto_revert goes back to its newest stable version.",
 	Example: "steppe deployment fail 3f1c",
 	New:     func() base.Runner { return &change{find: byID, do: failed} },
 }
@@ -20,7 +21,8 @@ var Fail = &base.Command{
 // Pause is "deployment pause".
 var Pause = &base.Command{
 	Name: "deployment pause", Synopsis: "Pause a deployment", Args: "DEPLOYMENT", MinArgs: 1, MaxArgs: 1,
-	Long:    "No further instances are updated until you resume the deployment, and its deadline is suspended. An instance that is lost in the meantime is replaced with the version that it had.",
+	Long: "No further instances are updated until you resume the deployment, and its deadline is suspended. " +
+		"An instance that is lost in the meantime is replaced with the version that it had.",
 	Example: "steppe deployment pause 3f1c",
 	New:     func() base.Runner { return &change{find: byID, do: paused} },
 }
@@ -36,7 +38,8 @@ var Resume = &base.Command{
 // Unblock is "deployment unblock".
 var Unblock = &base.Command{
 	Name: "deployment unblock", Synopsis: "Refused: deployments do not wait for other regions", Args: "DEPLOYMENT", MinArgs: 1, MaxArgs: 1,
-	Long:    "In Nomad, a multi-region deployment waits for the other regions, and this command lets it continue. Steppe deploys to each region independently, so there is nothing to unblock.",
+	Long: "In Nomad, a multi-region deployment waits for the other regions, and this command lets it continue. " +
+		"Steppe deploys to each region independently, so there is nothing to unblock.",
 	Example: "steppe deployment unblock 3f1c",
 	New: func() base.Runner {
 		return &change{find: byID, do: func(ctx context.Context, o *base.IO, d *model.Deployment) (string, *api.DeploymentUpdate, error) {

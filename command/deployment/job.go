@@ -11,7 +11,8 @@ import (
 // JobPromote is "job promote".
 var JobPromote = &base.Command{
 	Name: "job promote", Synopsis: "Promote a job's canaries", Args: "JOB", MinArgs: 1, MaxArgs: 1,
-	Long:    "The canaries of the job's newest deployment replace instances of the old version, and then the remaining instances are updated. All canaries must be healthy.",
+	Long: "The canaries of the job's newest deployment replace instances of the old version, " +
+		"and then the remaining instances are updated. All canaries must be healthy.",
 	Example: "steppe job promote web\nsteppe job promote -group api web",
 	New:     func() base.Runner { return &promote{find: newest} },
 }
@@ -32,7 +33,8 @@ func newest(ctx context.Context, o *base.IO, name string) (*model.Deployment, er
 // JobFail is "job fail".
 var JobFail = &base.Command{
 	Name: "job fail", Synopsis: "Fail a job's deployment", Args: "JOB", MinArgs: 1, MaxArgs: 1,
-	Long:    "Ends the job's newest deployment, so that no further instances are replaced. Canaries are stopped, and a job with auto_revert goes back to its newest stable version.",
+	Long: "Ends the job's newest deployment, so that no further instances are replaced. " +
+		"Canaries are stopped, and a job with auto_revert goes back to its newest stable version.",
 	Example: "steppe job fail web",
 	New:     func() base.Runner { return &change{find: newest, do: failed} },
 }
@@ -40,7 +42,8 @@ var JobFail = &base.Command{
 // JobPause is "job pause".
 var JobPause = &base.Command{
 	Name: "job pause", Synopsis: "Pause a job's deployment", Args: "JOB", MinArgs: 1, MaxArgs: 1,
-	Long:    "No further instances are updated until you resume the deployment, and its deadline is suspended. Running instances keep running. One that is lost in the meantime is replaced with the version that it had.",
+	Long: "No further instances are updated until you resume the deployment, and its deadline is suspended. Running instances keep running. " +
+		"One that is lost in the meantime is replaced with the version that it had.",
 	Example: "steppe job pause web",
 	New:     func() base.Runner { return &change{find: newest, do: paused} },
 }

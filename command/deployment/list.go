@@ -9,7 +9,8 @@ import (
 // List is "deployment list".
 var List = &base.Command{
 	Name: "deployment list", Synopsis: "List deployments",
-	Long:    "Lists deployments, newest first. A deployment is the rolling update of a job to a new version. A filter is an expression on the fields of the API's JSON.",
+	Long: "Lists deployments, newest first. A deployment is the rolling update of a job to a new version. " +
+		"A filter is an expression on the fields of the API's JSON.",
 	Example: "steppe deployment list\nsteppe deployment list -filter 'Status == \"running\"'",
 	New:     base.WithPages(list),
 }

@@ -70,7 +70,8 @@ func rows(d *model.Deployment) [][]string {
 		if !s.RequireProgressBy.IsZero() {
 			deadline = base.Time(s.RequireProgressBy)
 		}
-		out = append(out, append(row, strconv.Itoa(s.DesiredTotal), strconv.Itoa(placed(s)), strconv.Itoa(s.HealthyAllocs), strconv.Itoa(s.UnhealthyAllocs), deadline))
+		out = append(out,
+			append(row, strconv.Itoa(s.DesiredTotal), strconv.Itoa(placed(s)), strconv.Itoa(s.HealthyAllocs), strconv.Itoa(s.UnhealthyAllocs), deadline))
 	}
 	return out
 }

@@ -52,7 +52,8 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	o.Title("Allocations")
 	var rows [][]string
 	for _, a := range allocs {
-		rows = append(rows, []string{base.ShortID(a.ID, s.Verbose), a.NodeName, a.TaskGroup, a.DesiredStatus, standing.OfAlloc(a).Word, Health(a.DeploymentStatus), base.Ago(a.CreateTime)})
+		rows = append(rows, []string{base.ShortID(a.ID, s.Verbose), a.NodeName, a.TaskGroup, a.DesiredStatus,
+			standing.OfAlloc(a).Word, Health(a.DeploymentStatus), base.Ago(a.CreateTime)})
 	}
 	o.Table([]string{"ID", "Node", "Task Group", "Desired", "Status", "Health", "Created"}, rows)
 	return nil

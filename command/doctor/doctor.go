@@ -79,7 +79,8 @@ func (c *command) Run(ctx context.Context, o *base.IO, _ []string) error {
 // is the error from asking the agent.
 func needsRoot(asked error) error {
 	if model.CodeOf(asked) == model.CodeDenied {
-		return fmt.Errorf("nothing was checked, because the agent refused: %w\nRun sudo steppe doctor, or set STEPPE_TOKEN to a token with agent:write and node:write", asked)
+		return fmt.Errorf("nothing was checked, because the agent refused: %w\n"+
+			"Run sudo steppe doctor, or set STEPPE_TOKEN to a token with agent:write and node:write", asked)
 	}
 	return fmt.Errorf("nothing was checked: %w\nTo check this machine without an agent, run sudo steppe doctor", asked)
 }
@@ -118,5 +119,6 @@ func (c *command) alone(ctx context.Context, asked error) ([]api.Finding, error)
 	if errors.Is(asked, api.ErrNoAgent) {
 		return append(findings, doctor.Found("agent", api.FindingOK, "none runs here, so no cluster was checked")), nil
 	}
-	return append(findings, doctor.Found("agent", api.FindingWarning, "the cluster was not checked; that needs an agent of this version and a token with agent:write and node:write: %v", asked)), nil
+	return append(findings, doctor.Found("agent", api.FindingWarning,
+		"the cluster was not checked; that needs an agent of this version and a token with agent:write and node:write: %v", asked)), nil
 }

@@ -20,14 +20,21 @@ import (
 	"github.com/steppe-project/steppe/model/standing"
 )
 
-const long = `For each group of a job, shows how the best nodes score for its instances, why the other nodes are ruled out, and which resource is in short supply. It then suggests the smallest changes that would let all missing instances be placed. Each suggestion is tested by running the real scheduler on a copy of the state, and nothing is changed.`
+const long = `For each group of a job, shows how the best nodes score for its instances, why the other nodes are ruled out, ` +
+	`and which resource is in short supply. It then suggests the smallest changes that would let all missing instances be placed. ` +
+	`Each suggestion is tested by running the real scheduler on a copy of the state, and nothing is changed.`
 
 const codes = "\n\nExit codes: 0 everything is placed; 2 some instances cannot be placed; 1 an error occurred."
 
 // Explain is "explain".
 var Explain = &base.Command{
-	Name: "explain", Synopsis: "Explain why a job does not run, a URL does not answer, or a connection is refused", Args: "JOB|SERVICE|URL|ALLOC|EVAL | FROM TO:PORT", MinArgs: 1, MaxArgs: 2,
-	Long:    long + " For services, it says why instances get no connections and what would help. For a URL, it says which route would answer or why none does, where the name points, and why a certificate is missing. The argument is a job, a service, a URL, or the id of an allocation or evaluation, or a prefix of one." + codes + " For a service or URL, 2 means that no instance would answer." + connectionHelp,
+	Name: "explain", Synopsis: "Explain why a job does not run, a URL does not answer, or a connection is refused",
+	Args: "JOB|SERVICE|URL|ALLOC|EVAL | FROM TO:PORT", MinArgs: 1, MaxArgs: 2,
+	Long: long +
+		" For services, it says why instances get no connections and what would help. " +
+		"For a URL, it says which route would answer or why none does, where the name points, and why a certificate is missing. " +
+		"The argument is a job, a service, a URL, or the id of an allocation or evaluation, or a prefix of one." + codes +
+		" For a service or URL, 2 means that no instance would answer." + connectionHelp,
 	Example: "steppe explain web\nsteppe explain https://shop.example.com/cart\nsteppe explain 8f2c\nsteppe explain -json web\nsteppe explain web db:5432",
 	New:     func() base.Runner { return &command{} },
 }
@@ -171,7 +178,8 @@ func standings(ctx context.Context, o *base.IO, e *insight.Explanation) (s statu
 }
 
 func (c *command) print(o *base.IO, e *insight.Explanation, s status) {
-	fields := []string{"Job", e.JobID, "Namespace", e.Namespace, "Type", base.Dash(e.JobType), "Version", fmt.Sprint(e.JobVersion), "Status", base.Dash(s.job.String()), "Priority", fmt.Sprint(e.Priority)}
+	fields := []string{"Job", e.JobID, "Namespace", e.Namespace, "Type", base.Dash(e.JobType), "Version", fmt.Sprint(e.JobVersion),
+		"Status", base.Dash(s.job.String()), "Priority", fmt.Sprint(e.Priority)}
 	if e.AllocID != "" {
 		fields = append(fields, "Allocation", e.AllocID, "Its Status", s.alloc.String())
 	}
@@ -264,7 +272,8 @@ func (c *command) chosen(o *base.IO, e *insight.Explanation, g *insight.Group) {
 		is = "was placed on" // it may have ended
 	}
 	for _, x := range g.Chosen {
-		o.Print("%s %s node %s (allocation %s, placed %s)", base.Clean(x.Name), is, base.Clean(x.NodeName), base.ShortID(x.AllocID, c.Verbose), base.Ago(x.Placed.UnixNano()))
+		o.Print("%s %s node %s (allocation %s, placed %s)",
+			base.Clean(x.Name), is, base.Clean(x.NodeName), base.ShortID(x.AllocID, c.Verbose), base.Ago(x.Placed.UnixNano()))
 		if c.Verbose && len(x.Then) > 0 {
 			scores(o, x.Then, "when its group was placed")
 		}

@@ -96,7 +96,8 @@ func open(o *base.IO, path string) (f *os.File, drop func(), err error) {
 		}
 		if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
 			_ = f.Close() // it was not even read
-			return nil, nil, errors.Join(err, model.Errorf(model.CodeInvalid, "%s is not a regular file: give an archive from docker save, or - for standard input", path))
+			return nil, nil, errors.Join(err,
+				model.Errorf(model.CodeInvalid, "%s is not a regular file: give an archive from docker save, or - for standard input", path))
 		}
 		return f, func() { _ = f.Close() }, nil // read-only, so no data can be lost
 	}

@@ -61,7 +61,8 @@ func (s *set) checkAdmission(ctx context.Context, b *bundle) error {
 
 // checked returns the step's registration in the form that the admission check takes.
 func (st *step) checked() api.CheckedJob {
-	return api.CheckedJob{Job: st.job, PreserveCounts: st.request.PreserveCounts, PreserveResources: st.request.PreserveResources, KeepScaled: st.request.KeepScaled}
+	return api.CheckedJob{Job: st.job, PreserveCounts: st.request.PreserveCounts,
+		PreserveResources: st.request.PreserveResources, KeepScaled: st.request.KeepScaled}
 }
 
 // checkBatches groups the steps that register a job by region, in parts that fit a request.
@@ -81,7 +82,8 @@ func (s *set) checkBatches() ([][]*step, error) {
 		i, found := open[region]
 		if !found || bytes[region]+len(encoded) > maxCheckBytes || len(batches[i]) == maxCheckJobs {
 			if found {
-				warn(s.o, fmt.Sprintf("the jobs are too large for one check: those from %s on are checked without counting the ones before against quotas", st.what))
+				warn(s.o, fmt.Sprintf("the jobs are too large for one check: those from %s on are checked without counting the ones before against quotas",
+					st.what))
 			}
 			i = len(batches)
 			open[region] = i

@@ -57,7 +57,8 @@ func AllocTable(o *base.IO, list []*model.AllocListStub, verbose bool) {
 	for _, a := range slices.Backward(list) {
 		s := standing.OfAlloc(a)
 		for _, task := range base.Keys(a.TaskStates) {
-			if crash := standing.LastCrash(a.TaskStates[task]); s.Cause == "" && standing.Live(a) && crash != "" && a.TaskStates[task].State == model.TaskRunning {
+			if crash := standing.LastCrash(a.TaskStates[task]); s.Cause == "" && standing.Live(a) &&
+				crash != "" && a.TaskStates[task].State == model.TaskRunning {
 				s.Cause = fmt.Sprintf("restarted %s after %s", base.Ago(a.TaskStates[task].LastRestart.UnixNano()), crash)
 			}
 		}

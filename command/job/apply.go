@@ -28,8 +28,9 @@ var Apply = &base.Command{
 The jobs, variables and network policies form a set, which is named after the Compose project or the directory. Each job records its set in the meta key steppe.set, and the variable steppe/sets/NAME lists the set's variables. -prune lists and then removes the members of the set that are no longer in the files. Volumes and namespaces are never pruned.
 Several Compose projects can run side by side. If a job with a service's name already exists, the new job is called PROJECT-SERVICE, and the project's containers still reach it by the plain name.
 The exit codes are those of job run.`,
-	Example: "steppe apply shop/\nsteppe apply -dry-run -prune shop/\nsteppe apply compose.yaml compose.prod.yaml\nhelm template shop | steppe apply -set shop -",
-	New:     func() base.Runner { return &apply{} },
+	Example: "steppe apply shop/\nsteppe apply -dry-run -prune shop/\nsteppe apply compose.yaml compose.prod.yaml\n" +
+		"helm template shop | steppe apply -set shop -",
+	New: func() base.Runner { return &apply{} },
 }
 
 type apply struct {
@@ -48,7 +49,9 @@ func (a *apply) Flags(fs *flag.FlagSet) {
 	a.following.Flags(fs)
 	fs.Lookup("detach").Usage = "Return once everything is registered."
 	a.bundleOptions.register(fs)
-	fs.Lookup("force").Usage += " It also allows three things: taking over jobs and network policies of another set (except when applying a Compose project), replacing or removing containers whose data is not in a volume, and, with -prune, removing jobs that may belong to another project."
+	fs.Lookup("force").
+		Usage += " It also allows three things: taking over jobs and network policies of another set (except when applying a Compose project), " +
+		"replacing or removing containers whose data is not in a volume, and, with -prune, removing jobs that may belong to another project."
 	a.file.Register(fs)
 	a.keep.register(fs)
 	fs.StringVar(&a.set, "set", "", "The set's `name`. Default: that of the Compose project, or of the first argument's directory.")
@@ -83,7 +86,8 @@ func (a *apply) nameSet(path string) error {
 			dir = filepath.Dir(dir)
 			a.whole = false
 			if a.prune {
-				return model.Errorf(model.CodeInvalid, "-prune needs a directory, or -set: otherwise it would remove the jobs of the other files next to %s", path)
+				return model.Errorf(model.CodeInvalid, "-prune needs a directory, or -set: otherwise it would remove the jobs of the other files next to %s",
+					path)
 			}
 		}
 		a.set = setOfDir(dir)
@@ -194,7 +198,8 @@ func awaitPlacement(ctx context.Context, o *base.IO, job *model.Job) {
 	ctx, cancel := context.WithTimeout(ctx, nodesPatience)
 	defer cancel()
 	for ; ctx.Err() == nil; wake.Sleep(ctx, 50*time.Millisecond) {
-		if allocs, _, err := o.Client.Jobs().Allocations(ctx, job.ID, false, &api.Query{Namespace: job.Namespace}); err != nil || slices.ContainsFunc(allocs, standing.Live) {
+		if allocs, _, err := o.Client.Jobs().Allocations(ctx, job.ID, false, &api.Query{Namespace: job.Namespace}); err != nil ||
+			slices.ContainsFunc(allocs, standing.Live) {
 			return
 		}
 	}

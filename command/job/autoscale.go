@@ -22,7 +22,8 @@ import (
 var Autoscale = &base.Command{
 	Name: "job autoscale", Synopsis: "Let a group's count follow its load", Args: "JOB [GROUP]", MinArgs: 1, MaxArgs: 2,
 	Long: "Sets the bounds and targets in a group's scaling block, and switches it on. What you leave out stays as it is, and a target of 0 is removed. " +
-		"No instance is restarted. You can leave out GROUP if the job has only one. Running the job's file again replaces these settings with those of the file. " +
+		"No instance is restarted. You can leave out GROUP if the job has only one. " +
+		"Running the job's file again replaces these settings with those of the file. " +
 		"A change makes a new version of the job, so it starts an idle group, and is refused while a deployment is paused, has canaries or has failed.\n\n" +
 		"Without such options, it shows the settings, the current readings, and why the count is what it is.",
 	Example: "steppe job autoscale web -min 2 -max 10 -cpu 70\nsteppe job autoscale web\nsteppe job autoscale web -off",
@@ -120,7 +121,8 @@ func (a *autoscaling) edit(g *model.TaskGroup, settings []string) error {
 		p.Metrics = slices.DeleteFunc(p.Metrics, func(m *model.ScalingMetric) bool { return m.Name == metric && m.Task+m.Port+m.Query == "" })
 	}
 	if len(p.AllMetrics())+len(p.Schedules) == 0 {
-		return model.Errorf(model.CodeInvalid, "group %q would have no target: give -cpu, -memory, -requests or -in-flight, or switch autoscaling off with -off", g.Name)
+		return model.Errorf(model.CodeInvalid,
+			"group %q would have no target: give -cpu, -memory, -requests or -in-flight, or switch autoscaling off with -off", g.Name)
 	}
 	if !(p.Requests >= 0 && p.InFlight >= 0 && p.Requests+p.InFlight <= math.MaxFloat64) { // JSON has no NaN or infinity
 		return model.Errorf(model.CodeInvalid, "-requests and -in-flight take a number, 0 or more")
@@ -145,7 +147,8 @@ func (a *autoscaling) register(ctx context.Context, o *base.IO, job *model.Job, 
 	if a.off {
 		o.Print("Autoscaling of group %q is switched off. To set its count: steppe job scale %s %[1]s COUNT", base.Clean(g.Name), base.Clean(job.ID))
 	} else {
-		o.Print("Group %q is autoscaled from %d to %d instances. To see its readings: steppe job autoscale %s", base.Clean(g.Name), g.Scaling.Min, g.Scaling.Max, base.Clean(job.ID))
+		o.Print("Group %q is autoscaled from %d to %d instances. To see its readings: steppe job autoscale %s",
+			base.Clean(g.Name), g.Scaling.Min, g.Scaling.Max, base.Clean(job.ID))
 	}
 	o.Say("Running or applying the job's file again replaces this with what the file says. " +
 		"To keep it, write it into the group's scaling block, or in a Compose file into the service's x-steppe.scaling.")
@@ -162,13 +165,15 @@ func checkDeployment(ctx context.Context, o *base.IO, job *model.Job) error {
 	case !d.IsOf(job):
 		return nil
 	case d.Active() && (d.Status == model.DeploymentPaused || len(d.UnpromotedGroups()) > 0):
-		return model.Errorf(model.CodeConflict, "the deployment of job %q is paused or has canaries, and a change would begin it again: promote, resume or revert it first", job.ID)
+		return model.Errorf(model.CodeConflict,
+			"the deployment of job %q is paused or has canaries, and a change would begin it again: promote, resume or revert it first", job.ID)
 	case d.Status != model.DeploymentFailed:
 		return nil
 	}
 	allocs, _, err := o.Client.Jobs().Allocations(ctx, job.ID, false, q)
 	if slices.ContainsFunc(allocs, func(a *model.AllocListStub) bool { return standing.Live(a) && a.JobVersion != job.Version }) {
-		return model.Errorf(model.CodeConflict, "the deployment of job %q has failed, and a change would begin it again: run a corrected job first, or go back with steppe job revert %[1]s", job.ID)
+		return model.Errorf(model.CodeConflict, "the deployment of job %q has failed, and a change would begin it again: "+
+			"run a corrected job first, or go back with steppe job revert %[1]s", job.ID)
 	}
 	return err
 }
@@ -217,7 +222,8 @@ func showPolicy(o *base.IO, p *model.ScalingPolicy, s *autoscale.Status) {
 		rows = append(rows, []string{days, schedule.From, schedule.To, cmp.Or(schedule.TimeZone, "UTC"), strconv.Itoa(schedule.Min)})
 	}
 	o.Section("Schedules", []string{"Days", "From", "To", "Time Zone", "Min"}, rows)
-	o.Section("Pace", []string{"Direction", "Window", "Tolerance", "Limits"}, [][]string{paceRow("up", autoscale.UpPace(p)), paceRow("down", autoscale.DownPace(p))})
+	o.Section("Pace", []string{"Direction", "Window", "Tolerance", "Limits"},
+		[][]string{paceRow("up", autoscale.UpPace(p)), paceRow("down", autoscale.DownPace(p))})
 }
 
 func paceRow(direction string, pace model.ScalingPace) []string {
@@ -250,7 +256,8 @@ func noteEndedAutoscaling(ctx context.Context, o *base.IO, before *model.Job) {
 	}
 	for _, g := range after.TaskGroups {
 		if before.Group(g.Name).Autoscaled() && !g.Autoscaled() {
-			o.Say("In that version, group %q is not autoscaled. It has %d instances. For the other versions: steppe job history %s", base.Clean(g.Name), g.Count, base.Clean(after.ID))
+			o.Say("In that version, group %q is not autoscaled. It has %d instances. For the other versions: steppe job history %s",
+				base.Clean(g.Name), g.Count, base.Clean(after.ID))
 		}
 	}
 }

@@ -367,7 +367,8 @@ func (b *bundle) order() error {
 	return nil
 }
 
-var verdictColors = map[convert.Verdict]string{convert.Mapped: base.Green, convert.Differs: base.Yellow, convert.Dropped: base.Yellow, convert.Refused: base.Red}
+var verdictColors = map[convert.Verdict]string{convert.Mapped: base.Green, convert.Differs: base.Yellow,
+	convert.Dropped: base.Yellow, convert.Refused: base.Red}
 
 func (b *bundle) sortNotes() {
 	slices.SortStableFunc(b.Notes, func(x, y convert.Note) int { return cmp.Or(cmp.Compare(x.File, y.File), cmp.Compare(x.Line, y.Line)) })
@@ -380,7 +381,8 @@ func (b *bundle) check(o *base.IO, force bool) error {
 		o.Say("%s %s: %s", o.Paint(verdictColors[n.Verdict], fmt.Sprintf("%-10s", n.Verdict)), base.Clean(n.Place.String()), base.Clean(n.Text))
 	}
 	if n := b.Count(convert.Refused); n > 0 && !force {
-		return &base.Exit{Code: base.ExitError, Text: fmt.Sprintf("%d refused, because the application would behave differently. Change those lines, or go on without them: -force", n)}
+		return &base.Exit{Code: base.ExitError,
+			Text: fmt.Sprintf("%d refused, because the application would behave differently. Change those lines, or go on without them: -force", n)}
 	}
 	return b.checkJobFiles(o)
 }

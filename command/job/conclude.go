@@ -64,10 +64,12 @@ func (f *follower) conclude(ctx context.Context, v *rollout.View, p *rollout.Pro
 		if rollout.AutoReverts(p.Deployment) || p.Deployment.JobVersion == 0 {
 			return &base.Exit{Code: base.ExitError}
 		}
-		f.o.Say("\nNo more instances are updated to this version. Change the job and run it again, or go back to the last stable version: steppe job revert %s", id)
+		f.o.Say("\nNo more instances are updated to this version. Change the job and run it again, or go back to the last stable version: steppe job revert %s",
+			id)
 		return &base.Exit{Code: base.ExitError}
 	case rollout.AwaitsPromotion:
-		f.display.final(base.Green, "Job %q, version %d: its canaries are healthy. Promote them with steppe job promote %s, or end this with steppe deployment fail %s",
+		f.display.final(base.Green,
+			"Job %q, version %d: its canaries are healthy. Promote them with steppe job promote %s, or end this with steppe deployment fail %s",
 			id, p.Deployment.JobVersion, id, base.ShortID(p.Deployment.ID, f.display.verbose))
 		return nil
 	case rollout.Superseded:
@@ -135,7 +137,8 @@ func success(job *model.Job, p *rollout.Progress) string {
 	case rollout.IsBatch(job):
 		return fmt.Sprintf("Job %q%s has completed: %d of %d", id, version, min(n[rollout.Completed], p.Desired), p.Desired)
 	case n[rollout.Outdated] > 0:
-		return fmt.Sprintf("Job %q runs: %d of %d%s; %d of an older version on nodes that take no new work", id, n[rollout.Running], p.Desired, version, n[rollout.Outdated])
+		return fmt.Sprintf("Job %q runs: %d of %d%s; %d of an older version on nodes that take no new work",
+			id, n[rollout.Running], p.Desired, version, n[rollout.Outdated])
 	case n[rollout.Partitioned] > 0:
 		return fmt.Sprintf("Job %q runs: %d of %d%s: %s", id, n[rollout.Running]+n[rollout.Partitioned], p.Desired, version, partitions(job, p))
 	}
@@ -228,7 +231,8 @@ func (f *follower) unhealthy(p *rollout.Progress) {
 		for _, name := range base.Keys(i.TaskStates) {
 			for _, e := range slices.Backward(i.TaskStates[name].Events) {
 				if e.Type == model.EventUnhealthy && i.JobVersion == p.Deployment.JobVersion {
-					f.o.Say("\n%s on node %s: %s\nLook at: steppe alloc checks %s", base.Clean(i.Name), base.Clean(i.NodeName), base.Clean(e.DisplayMessage), base.ShortID(i.ID, false))
+					f.o.Say("\n%s on node %s: %s\nLook at: steppe alloc checks %s",
+						base.Clean(i.Name), base.Clean(i.NodeName), base.Clean(e.DisplayMessage), base.ShortID(i.ID, false))
 					return
 				}
 			}

@@ -272,7 +272,8 @@ func readPort(text string) ([]port, error) {
 	case hosts > 0 && hosts != n:
 		return nil, model.Errorf(model.CodeInvalid, "-p %q: the two ranges need the same length; the container's port alone takes any free one", text)
 	case !known:
-		return nil, model.Errorf(model.CodeInvalid, "-p %q: only 127.0.0.1 can be chosen here; for another address write the job with -o FILE, and add host_network", text)
+		return nil, model.Errorf(model.CodeInvalid,
+			"-p %q: only 127.0.0.1 can be chosen here; for another address write the job with -o FILE, and add host_network", text)
 	}
 	ports := make([]port, n)
 	for i := range ports {

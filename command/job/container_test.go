@@ -20,7 +20,8 @@ func TestContainerJob(t *testing.T) {
 	c := container{
 		image: "registry.lan:5000/team/My_web:1.2", command: []string{"sh", "-c", `echo "$A ${A} %{A}"`}, count: 2, cpu: 200, memory: "512m", user: "1000",
 		hostname: "inside", network: "", workDir: "/srv",
-		ports: []string{"8080:80", "80/udp", "53:53/udp", "53:53/tcp", "8081:80", "8081:80/udp"}, env: []string{"A=${x} %{y}", "FROM_HERE", "NOT_HERE", "a.b=c=d"}, envFiles: []string{file},
+		ports: []string{"8080:80", "80/udp", "53:53/udp", "53:53/tcp", "8081:80", "8081:80/udp"},
+		env:   []string{"A=${x} %{y}", "FROM_HERE", "NOT_HERE", "a.b=c=d"}, envFiles: []string{file},
 		volumes: []string{"data:/data"},
 	}
 	text, err := c.hcl(c.jobName())

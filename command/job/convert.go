@@ -42,7 +42,8 @@ func (c *converter) Run(ctx context.Context, o *base.IO, args []string) error {
 		return model.Errorf(model.CodeInvalid, "there is nothing to convert: job files run as they are")
 	}
 	for _, name := range base.Keys(b.NamespaceLabels) {
-		o.Say("No job file holds the labels of namespace %q. If a network policy selects it by them, make them its meta with steppe namespace apply.", base.Clean(name))
+		o.Say("No job file holds the labels of namespace %q. If a network policy selects it by them, make them its meta with steppe namespace apply.",
+			base.Clean(name))
 	}
 	if c.dir != "" {
 		if err := b.check(o, c.force); err != nil {

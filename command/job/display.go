@@ -150,7 +150,8 @@ type row struct {
 }
 
 func (d *display) rows(p *rollout.Progress) []row {
-	colors := map[rollout.Phase]string{rollout.Running: base.Green, rollout.Partitioned: base.Green, rollout.Completed: base.Green, rollout.Failed: base.Red, rollout.RetriedLater: base.Red}
+	colors := map[rollout.Phase]string{rollout.Running: base.Green, rollout.Partitioned: base.Green,
+		rollout.Completed: base.Green, rollout.Failed: base.Red, rollout.RetriedLater: base.Red}
 	name, node := 0, 0
 	for _, i := range p.Instances {
 		name, node = max(name, len(i.Name)), max(node, len(i.NodeName))

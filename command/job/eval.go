@@ -11,7 +11,8 @@ import (
 // Eval is "job eval".
 var Eval = &base.Command{
 	Name: "job eval", Synopsis: "Have the scheduler look at a job again", Args: "JOB", MinArgs: 1, MaxArgs: 1,
-	Long:    "The scheduler compares the job with what is running, and corrects any difference. It does this automatically whenever something changes, so you mainly need this command to replace failed allocations right away.",
+	Long: "The scheduler compares the job with what is running, and corrects any difference. " +
+		"It does this automatically whenever something changes, so you mainly need this command to replace failed allocations right away.",
 	Example: "steppe job eval -force-reschedule web",
 	New:     func() base.Runner { return &eval{} },
 }

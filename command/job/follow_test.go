@@ -149,7 +149,8 @@ func TestFollowingANewService(t *testing.T) {
 		t.Error("new instances were not given time to fail")
 	}
 	for _, want := range []string{
-		"T  Evaluation e of job \"j\"\n", "T  00000000  j.g[0]  one  running\n", "T  00000001  j.g[1]  one  running\n", "T  Job \"j\" runs: 2 of 2, version 1\n",
+		"T  Evaluation e of job \"j\"\n", "T  00000000  j.g[0]  one  running\n",
+		"T  00000001  j.g[1]  one  running\n", "T  Job \"j\" runs: 2 of 2, version 1\n",
 	} {
 		if !strings.Contains(untimed(talk), want) {
 			t.Errorf("no %q in:\n%s", want, untimed(talk))

@@ -15,7 +15,8 @@ import (
 // History is "job history".
 var History = &base.Command{
 	Name: "job history", Synopsis: "List a job's versions", Args: "JOB", MinArgs: 1, MaxArgs: 1,
-	Long:    "Lists the versions, newest first. -p shows how each differs from the previous one, or from the one named by -diff-version or -diff-tag. -full and -json print each version completely.",
+	Long: "Lists the versions, newest first. -p shows how each differs from the previous one, or from the one named by -diff-version or -diff-tag. " +
+		"-full and -json print each version completely.",
 	Example: "steppe job history web\nsteppe job history -p web\nsteppe job history -diff-tag golden web\nsteppe job history -full -version 3 web",
 	New:     func() base.Runner { return &history{} },
 }
@@ -59,7 +60,8 @@ func (h *history) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	h.diffs = h.diffs || h.base >= 0 || h.baseTag != ""
 	if h.diffs && (h.full || h.JSON) {
-		return model.Errorf(model.CodeInvalid, "-p, -diff-version and -diff-tag cannot be combined with -full or -json: for differences as JSON, use the API with diffs=true")
+		return model.Errorf(model.CodeInvalid,
+			"-p, -diff-version and -diff-tag cannot be combined with -full or -json: for differences as JSON, use the API with diffs=true")
 	}
 	if h.diffs {
 		return h.changes(ctx, o, job)
@@ -74,7 +76,8 @@ func (h *history) Run(ctx context.Context, o *base.IO, args []string) error {
 		for _, g := range v.TaskGroups {
 			groups = append(groups, g.Name+"="+strconv.Itoa(g.Count))
 		}
-		rows = append(rows, []string{strconv.FormatUint(v.Version, 10), base.YesNo(v.Stable), base.Dash(tagOf(v)), base.Ago(v.SubmitTime), strings.Join(groups, " "), base.YesNo(v.Stop)})
+		rows = append(rows, []string{strconv.FormatUint(v.Version, 10), base.YesNo(v.Stable), base.Dash(tagOf(v)),
+			base.Ago(v.SubmitTime), strings.Join(groups, " "), base.YesNo(v.Stop)})
 	}
 	o.Table([]string{"Version", "Stable", "Tag", "Submitted", "Groups", "Stopped"}, rows)
 	return nil

@@ -67,7 +67,8 @@ func (i *inspect) source(ctx context.Context, o *base.IO, job *model.Job) error 
 	}
 	s, _, err := o.Client.Jobs().Submission(ctx, job.ID, version, &api.Query{Namespace: job.Namespace})
 	if model.CodeOf(err) == model.CodeNotFound {
-		return model.Errorf(model.CodeNotFound, "version %d of job %q was registered without its file: try an older -version, or leave -hcl out", job.Version, job.ID)
+		return model.Errorf(model.CodeNotFound, "version %d of job %q was registered without its file: try an older -version, or leave -hcl out",
+			job.Version, job.ID)
 	}
 	if err != nil {
 		return err

@@ -108,7 +108,8 @@ func TestOlderServersGetRecordsAsVariables(t *testing.T) {
 		written = append(written, r.URL.Path)
 		fmt.Fprint(w, "{}")
 	})
-	s := planned(t, older, "{kind: ServiceAccount, metadata: {name: a}}\n---\n{kind: Service, metadata: {name: s}, spec: {selector: {a: b}, ports: [{port: 80}]}}")
+	s := planned(t, older,
+		"{kind: ServiceAccount, metadata: {name: a}}\n---\n{kind: Service, metadata: {name: s}, spec: {selector: {a: b}, ports: [{port: 80}]}}")
 	if err := s.carryOut(t.Context()); err != nil || !slices.Equal(written, []string{"/v1/var/steppe/kubernetes/Service/s"}) {
 		t.Errorf("got %q, %v", written, err)
 	}

@@ -143,7 +143,8 @@ func (s *set) checkData() error {
 		return nil
 	}
 	if s.options.prune && s.place != nil && len(s.place.doubtful) > 0 {
-		remedies = append(remedies, fmt.Sprintf("Leave out -prune then: with -force it also removes jobs that may be another project's, such as %q", s.place.doubtful[0].ID))
+		remedies = append(remedies, fmt.Sprintf("Leave out -prune then: with -force it also removes jobs that may be another project's, such as %q",
+			s.place.doubtful[0].ID))
 	}
 	return model.Errorf(model.CodeConflict, "%s. Nothing was changed. %s", text, strings.Join(remedies, ". "))
 }

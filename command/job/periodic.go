@@ -16,7 +16,8 @@ import (
 // PeriodicForce is "job periodic force".
 var PeriodicForce = &base.Command{
 	Name: "job periodic force", Synopsis: "Launch a periodic job now", Args: "JOB", MinArgs: 1, MaxArgs: 1,
-	Long:    "Launches a child right away, and follows it until its instances have completed. This works even if another child is running and prohibit_overlap is set. It does not affect the schedule.",
+	Long: "Launches a child right away, and follows it until its instances have completed. " +
+		"This works even if another child is running and prohibit_overlap is set. It does not affect the schedule.",
 	Example: "steppe job periodic force backup\nsteppe job periodic force -detach backup",
 	New:     func() base.Runner { return &force{} },
 }

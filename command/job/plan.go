@@ -135,7 +135,8 @@ func (p *plan) print(o *base.IO, job *model.Job, out *api.JobPlan, path string) 
 	if len(p.file.vars)+len(p.file.varFiles) > 0 { // values may be secret, so they are not repeated
 		same = ", with the same -var and -var-file options"
 	}
-	o.Print("\nJob Modify Index: %d\nTo run just what is shown here%s:\n\n    steppe job run -check-index %[1]d %[3]s", out.JobModifyIndex, same, strings.Join(args, " "))
+	o.Print("\nJob Modify Index: %d\nTo run just what is shown here%s:\n\n    steppe job run -check-index %[1]d %[3]s",
+		out.JobModifyIndex, same, strings.Join(args, " "))
 }
 
 // countLater corrects the plan's counts: instances that the first step leaves alone but a later step replaces are

@@ -94,7 +94,8 @@ func (s *set) policies(b *bundle) error {
 		return nil
 	}
 	if b.network.state() == convert.NetworkOff {
-		return model.Errorf(model.CodeConflict, "%s: a network policy needs the cluster's network, which is not on: %s, or delete the file", b.Policies[0].From, convert.EnableNetwork)
+		return model.Errorf(model.CodeConflict, "%s: a network policy needs the cluster's network, which is not on: %s, or delete the file",
+			b.Policies[0].From, convert.EnableNetwork)
 	}
 	stored, err := b.network.policies()
 	if unlessAbsent(err) != nil {
@@ -138,7 +139,8 @@ func (s *set) policy(b *bundle, p *convert.Policy, have *policy.Policy) error {
 	case foreign && !s.options.force && have.Owner == "":
 		return model.Errorf(model.CodeConflict, "%s: another network policy is called %q: rename this one, or replace the other with -force", p.From, p.Name)
 	case foreign && !s.options.force:
-		return model.Errorf(model.CodeConflict, "%s: the network policy %q belongs to the set %q, not %q: rename it, or take it over with -force", p.From, p.Name, path.Base(have.Owner), s.options.set)
+		return model.Errorf(model.CodeConflict, "%s: the network policy %q belongs to the set %q, not %q: rename it, or take it over with -force",
+			p.From, p.Name, path.Base(have.Owner), s.options.set)
 	}
 	st := s.add(verbCreate, policyKind, p.Namespace, p.Name, func(ctx context.Context) error {
 		warnings, err := s.o.Client.Network().PutPolicy(ctx, &p.Policy)

@@ -264,7 +264,8 @@ func (c *projectFinder) fresh() *projectPlace {
 	}
 	other := c.freeName(c.besideName())
 	p := c.unrecorded(other, other)
-	p.remark = fmt.Sprintf("Another project is called %q, so this one runs beside it as %q. To keep that name wherever the files are, write name: %[2]s in them.", name, other)
+	p.remark = fmt.Sprintf("Another project is called %q, so this one runs beside it as %q. "+
+		"To keep that name wherever the files are, write name: %[2]s in them.", name, other)
 	return p
 }
 
@@ -354,7 +355,8 @@ func runsAlike(t *model.Task, service compose.Container) bool {
 		return path.Join(path.Dir(name), last)
 	}
 	image, args := fmt.Sprint(t.Config["image"]), configTexts(t, "args")
-	built := strings.HasPrefix(image, "localhost/") && strings.HasPrefix(service.Image, "localhost/") // names of built images include the project's, which may differ
+	// names of built images include the project's, which may differ
+	built := strings.HasPrefix(image, "localhost/") && strings.HasPrefix(service.Image, "localhost/")
 	concealed := strings.Contains(strings.Join(args, ""), "${")
 	return (built || repository(image) == repository(service.Image)) && (concealed || slices.Equal(args, service.Command))
 }

@@ -22,8 +22,9 @@ import (
 // PS is "ps".
 var PS = &base.Command{
 	Name: "ps", Synopsis: "List the tasks that run", Args: "[JOB]", MaxArgs: 1,
-	Local:   base.LocalTasks,
-	Long:    "Lists the running tasks of all jobs or of one job, with their images or commands and their ports. The id is that of the allocation, which you can give to logs, exec and alloc status.",
+	Local: base.LocalTasks,
+	Long: "Lists the running tasks of all jobs or of one job, with their images or commands and their ports. " +
+		"The id is that of the allocation, which you can give to logs, exec and alloc status.",
 	Example: "steppe ps\nsteppe ps -a web",
 	New:     func() base.Runner { return &ps{} },
 }

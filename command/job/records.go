@@ -90,7 +90,8 @@ func recordName(variable string) (kind, name string, shown bool) {
 		return "variable", variable, true
 	}
 	kind = path.Dir(rest)
-	ownStep := strings.Fields("Service ServiceAccount PodDisruptionBudget HorizontalPodAutoscaler PersistentVolume PersistentVolumeClaim Ingress Gateway HTTPRoute")
+	ownStep := strings.Fields(
+		"Service ServiceAccount PodDisruptionBudget HorizontalPodAutoscaler PersistentVolume PersistentVolumeClaim Ingress Gateway HTTPRoute")
 	return kind, path.Base(rest), slices.Contains(ownStep, kind)
 }
 

@@ -43,7 +43,8 @@ func (r *run) Flags(fs *flag.FlagSet) {
 func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
 	if isBundle(o, args[0]) {
 		if r.output || r.checkIndex != "" || r.evalPriority != 0 {
-			return model.Errorf(model.CodeInvalid, "-output, -check-index and -eval-priority are for one job file: see steppe convert and steppe apply -dry-run")
+			return model.Errorf(model.CodeInvalid,
+				"-output, -check-index and -eval-priority are for one job file: see steppe convert and steppe apply -dry-run")
 		}
 		return (&apply{following: r.following, bundleOptions: r.bundle, file: File{r.file}, keep: r.keep}).Run(ctx, o, args)
 	}

@@ -24,8 +24,9 @@ var RunAny = &base.Command{
 The job is named after the image, such as web, and further jobs with the same image become web-2, web-3 and so on. With -name, you choose the name, and an existing job of that name is updated.
 Each VOLUME of the image at which -v mounts nothing gets a volume that keeps its data through updates, except with -once.
 If the argument is a file, or - for standard input, it is read as a job file. The command then acts as steppe job run, with all of its options.`,
-	Example: "steppe run -p 8080:80 nginx\nsteppe run nginx -domain shop.example.com\nsteppe run -e POSTGRES_PASSWORD=x -v data:/var/lib/postgresql/data -m 1g postgres:17\nsteppe run -once alpine ls -l /\nsteppe run -o web.hcl nginx -p 8080:80\nsteppe run web.hcl",
-	New:     func() base.Runner { return &runAny{} },
+	Example: "steppe run -p 8080:80 nginx\nsteppe run nginx -domain shop.example.com\nsteppe run -e POSTGRES_PASSWORD=x -v " +
+		"data:/var/lib/postgresql/data -m 1g postgres:17\nsteppe run -once alpine ls -l /\nsteppe run -o web.hcl nginx -p 8080:80\nsteppe run web.hcl",
+	New: func() base.Runner { return &runAny{} },
 }
 
 // maxNumbers is the highest suffix tried when naming a job after its image, as in web-2.
@@ -40,12 +41,16 @@ type runAny struct {
 func (r *runAny) Flags(fs *flag.FlagSet) {
 	r.run.Flags(fs)
 	c := &r.container
-	fs.Var(&c.ports, "p", "Publish a `port`: HOST:CONTAINER, 127.0.0.1:HOST:CONTAINER for the machine alone, or the container's for any free one of the machine. Ports may be ranges, as in 8000-8002:80-82. May be given many times.")
-	fs.Var(&c.domains, "domain", "Serve the container under this `host` name on every node, with HTTPS. auto takes a name below the cluster's domain. May be given many times.")
-	fs.IntVar(&c.domainPort, "domain-port", 0, "The container's `port` that serves HTTP for -domain. The default is the one that -p or the image names, else 80.")
+	fs.Var(&c.ports, "p", "Publish a `port`: HOST:CONTAINER, 127.0.0.1:HOST:CONTAINER for the machine alone, "+
+		"or the container's for any free one of the machine. Ports may be ranges, as in 8000-8002:80-82. May be given many times.")
+	fs.Var(&c.domains, "domain",
+		"Serve the container under this `host` name on every node, with HTTPS. auto takes a name below the cluster's domain. May be given many times.")
+	fs.IntVar(&c.domainPort, "domain-port", 0,
+		"The container's `port` that serves HTTP for -domain. The default is the one that -p or the image names, else 80.")
 	fs.Var(&c.env, "e", "A `variable` KEY=value, or KEY for the value it has here. May be given many times.")
 	fs.Var(&c.envFiles, "env-file", "A `file` of KEY=value lines.")
-	fs.Var(&c.volumes, "v", "A `volume` NAME:/path/inside, which is made on first use and outlives the job, or /path/of/the/machine:/path/inside where the agent allows it.")
+	fs.Var(&c.volumes, "v",
+		"A `volume` NAME:/path/inside, which is made on first use and outlives the job, or /path/of/the/machine:/path/inside where the agent allows it.")
 	fs.StringVar(&c.name, "name", "", "The job's `name`.")
 	fs.StringVar(&c.memory, "m", "", "The `memory` that it may use, such as 512m.")
 	fs.IntVar(&c.cpu, "cpu", 0, "The CPU to reserve for it, in `MHz`.")
@@ -61,7 +66,8 @@ func (r *runAny) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&c.network, "network", "", "The `network`: host is the machine's, none has none.")
 	fs.StringVar(&c.hostname, "hostname", "", "The container's host `name`.")
 	fs.BoolVar(&c.privileged, "privileged", false, "Give the container nearly all privileges of the machine, if the agent allows it.")
-	fs.BoolVar(&c.once, "once", false, "Run the container once, wait for it to exit, and print its output. Without this option, it is restarted whenever it exits.")
+	fs.BoolVar(&c.once, "once", false,
+		"Run the container once, wait for it to exit, and print its output. Without this option, it is restarted whenever it exits.")
 	fs.BoolVar(&c.once, "rm", false, "The same as -once.")
 	fs.BoolVar(&r.detach, "d", false, "The same as -detach.")
 	fs.StringVar(&r.write, "o", "", "Write the job `file` instead of running it; - is standard output.")

@@ -14,7 +14,9 @@ import (
 // Scale is "job scale".
 var Scale = &base.Command{
 	Name: "job scale", Synopsis: "Set a group's count", Args: "JOB [GROUP] COUNT", MinArgs: 2, MaxArgs: 3,
-	Long:    "Sets the number of instances of a group, and waits until that many are running. You can leave out GROUP if the job has only one. Running the job's file again keeps this count, unless the count in the file has changed or you use job run -reset-counts. In an autoscaled group, the autoscaler goes on from this count.",
+	Long: "Sets the number of instances of a group, and waits until that many are running. You can leave out GROUP if the job has only one. " +
+		"Running the job's file again keeps this count, unless the count in the file has changed or you use job run -reset-counts. " +
+		"In an autoscaled group, the autoscaler goes on from this count.",
 	Example: "steppe job scale web 5\nsteppe job scale web servers 5",
 	New:     func() base.Runner { return &scale{} },
 }
@@ -52,7 +54,8 @@ func (s *scale) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	if job.Stop {
-		o.Say("Job %q is stopped, and stays so. The count of group %q is kept, %d; to start the job with it: steppe job start %[1]s", base.Clean(job.ID), base.Clean(group), count)
+		o.Say("Job %q is stopped, and stays so. The count of group %q is kept, %d; to start the job with it: steppe job start %[1]s",
+			base.Clean(job.ID), base.Clean(group), count)
 		return nil
 	}
 	return s.end(ctx, o, out, job.ID, job.Namespace)

@@ -340,10 +340,12 @@ func (s *set) claim(l *loaded, have *model.Job) error {
 	}
 	joinSet(job, s.name())
 	if other != "" && other != s.name() && !have.Stop && !a.force {
-		return model.Errorf(model.CodeConflict, "the job %q belongs to the set %q, not %q: -namespace NAME runs both, steppe apply -set %[2]s updates it, and -force takes it over", job.ID, path.Base(other), a.set)
+		return model.Errorf(model.CodeConflict, "the job %q belongs to the set %q, not %q: -namespace NAME runs both, "+
+			"steppe apply -set %[2]s updates it, and -force takes it over", job.ID, path.Base(other), a.set)
 	}
 	if isProjectJob(have) && !isProjectJob(job) && s.place == nil && !have.Stop && !a.force && !a.setGiven {
-		return model.Errorf(model.CodeConflict, "the job %q belongs to the Compose project %q: -namespace NAME runs both, and -force takes it over", job.ID, a.set)
+		return model.Errorf(model.CodeConflict, "the job %q belongs to the Compose project %q: -namespace NAME runs both, and -force takes it over",
+			job.ID, a.set)
 	}
 	return nil
 }

@@ -17,7 +17,8 @@ import (
 // Start is "job start".
 var Start = &base.Command{
 	Name: "job start", Synopsis: "Start stopped jobs, or run finished ones again", Args: "JOB...", MinArgs: 1, MaxArgs: -1,
-	Long:    "Starts a stopped job again with the settings and counts that it had. A job that is complete or has failed is run again, with all of its instances. A running job is left alone. The command follows each job like job run, and has the same exit codes.",
+	Long: "Starts a stopped job again with the settings and counts that it had. A job that is complete or has failed is run again, " +
+		"with all of its instances. A running job is left alone. The command follows each job like job run, and has the same exit codes.",
 	Example: "steppe job start web\nsteppe job start -detach report backup",
 	New:     func() base.Runner { return &start{} },
 }
@@ -104,7 +105,8 @@ func startJob(ctx context.Context, o *base.IO, job *model.Job) (*api.Registered,
 	q := &api.Query{Namespace: job.Namespace}
 	id := base.Clean(job.ID)
 	if job.ParentID != "" {
-		return nil, model.Errorf(model.CodeInvalid, "it is one launch of job %q: launch another with steppe job dispatch or steppe job periodic force", job.ParentID)
+		return nil, model.Errorf(model.CodeInvalid, "it is one launch of job %q: launch another with steppe job dispatch or steppe job periodic force",
+			job.ParentID)
 	}
 	current, err := o.JobStanding(ctx, job.Namespace, job.ID)
 	switch {

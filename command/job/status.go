@@ -25,7 +25,9 @@ import (
 // Status is "job status".
 var Status = &base.Command{
 	Name: "job status", Synopsis: "List jobs, or show one", Args: "[JOB]", MaxArgs: 1,
-	Long:    "For one job, shows the counts of its groups, its addresses and services, its allocations, and why any have failed or could not be placed. For a periodic or parameterized job, it shows the children. Work that has ended is complete (it finished successfully), failed, stopped (it was told to stop) or lost (its node is down).",
+	Long: "For one job, shows the counts of its groups, its addresses and services, its allocations, and why any have failed or could not be placed. " +
+		"For a periodic or parameterized job, it shows the children. Work that has ended is complete (it finished successfully), " +
+		"failed, stopped (it was told to stop) or lost (its node is down).",
 	Example: "steppe job status\nsteppe job status -evals web",
 	New:     func() base.Runner { return &status{} },
 }

@@ -60,7 +60,8 @@ func absentNotes(live []*model.AllocListStub, nodes []*model.NodeListStub) []str
 	var notes []string
 	for _, n := range nodes {
 		if count[n.ID] > 0 && (n.Status == model.NodeStatusAway || n.Status == model.NodeStatusDisconnected) {
-			notes = append(notes, fmt.Sprintf("Node %s is %s, so it is not known whether its %d of the job's %d instances still run: %s", n.Name, n.Status, count[n.ID], len(live), n.StatusDescription))
+			notes = append(notes, fmt.Sprintf("Node %s is %s, so it is not known whether its %d of the job's %d instances still run: %s",
+				n.Name, n.Status, count[n.ID], len(live), n.StatusDescription))
 		}
 	}
 	return notes
@@ -83,8 +84,10 @@ func crowdedNotes(job *model.Job, live []*model.AllocListStub, nodes []*model.No
 			return takesWork && !slices.ContainsFunc(own, func(a *model.AllocListStub) bool { return a.CreateIndex > n.CreateIndex })
 		}
 		if slices.ContainsFunc(nodes, joinedSince) {
-			notes = append(notes, fmt.Sprintf("All %d instances of group %s run on node %s, and other nodes have joined since. To place them anew, one at a time: steppe job restart -reschedule %s",
-				len(own), g.Name, own[0].NodeName, job.ID))
+			notes = append(notes,
+				fmt.Sprintf("All %d instances of group %s run on node %s, and other nodes have joined since. "+
+					"To place them anew, one at a time: steppe job restart -reschedule %s",
+					len(own), g.Name, own[0].NodeName, job.ID))
 		}
 	}
 	return notes

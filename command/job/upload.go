@@ -47,7 +47,8 @@ func runUpload(client *api.Client, r *upload.Request) (*api.ApplyResult, error) 
 		u.result.Digest = u.digest()
 		if r.Mode == upload.Apply {
 			if r.Upload.Digest != "" && r.Upload.Digest != u.result.Digest {
-				return nil, model.Errorf(model.CodeConflict, "the files, or the jobs and variables that they change, are not as they were in the plan. Nothing was changed: plan again")
+				return nil, model.Errorf(model.CodeConflict,
+					"the files, or the jobs and variables that they change, are not as they were in the plan. Nothing was changed: plan again")
 			}
 			err = u.set.carryOut(ctx)
 			u.result.Applied = err == nil

@@ -71,6 +71,7 @@ func withoutDetails(r *api.ApplyResult) *api.ApplyResult {
 	for i := range r.Steps {
 		r.Steps[i].Plan = nil
 	}
-	r.Warnings = []api.FileMessage{{Message: "the job files, plans, warnings and the report are left out, because they have more than 32 MiB: steppe apply -dry-run shows them"}}
+	r.Warnings = []api.FileMessage{{Message: "the job files, plans, warnings and the report are left out, " +
+		"because they have more than 32 MiB: steppe apply -dry-run shows them"}}
 	return r
 }

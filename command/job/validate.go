@@ -11,7 +11,8 @@ import (
 // Validate is "job validate".
 var Validate = &base.Command{
 	Name: "job validate", Synopsis: "Check a job file", Args: "FILE", MinArgs: 1, MaxArgs: 1,
-	Long:    "Reads a job file (- is standard input) and reports every error with its line and column, including errors in the settings of built-in drivers. It also warns about things that are valid but probably unintended, such as a duration without a unit. No agent is needed.",
+	Long: "Reads a job file (- is standard input) and reports every error with its line and column, including errors in the settings of built-in drivers. " +
+		"It also warns about things that are valid but probably unintended, such as a duration without a unit. No agent is needed.",
 	Example: "steppe job validate web.hcl", Offline: true,
 	New: func() base.Runner { return &validate{} },
 }

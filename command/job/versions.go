@@ -15,7 +15,9 @@ import (
 // Revert is "job revert".
 var Revert = &base.Command{
 	Name: "job revert", Synopsis: "Take a job back to an older version", Args: "JOB [VERSION|TAG]", MinArgs: 1, MaxArgs: 2,
-	Long:    "Submits an older version of the job again, as a new version. If you name no version, it uses the last stable one before the current one. Any deployment in progress is cancelled, and canaries are skipped. Instances are replaced according to that version's update block. The command follows the update like job run, and has the same exit codes. Reverting a stopped job starts it again.",
+	Long: "Submits an older version of the job again, as a new version. If you name no version, it uses the last stable one before the current one. " +
+		"Any deployment in progress is cancelled, and canaries are skipped. Instances are replaced according to that version's update block. " +
+		"The command follows the update like job run, and has the same exit codes. Reverting a stopped job starts it again.",
 	Example: "steppe job revert web\nsteppe job revert web 3\nsteppe job revert web golden",
 	New:     func() base.Runner { return &revert{} },
 }
@@ -77,7 +79,8 @@ func revertTarget(ctx context.Context, o *base.IO, job *model.Job, args []string
 	stable := job.StableBefore(slices.Values(versions))
 	if stable == nil {
 		return nil, model.Errorf(model.CodeNotFound,
-			"job %q has no stable version before version %d: a version becomes stable when its deployment succeeds. Name one that steppe job history %[1]s lists", job.ID, job.Version)
+			"job %q has no stable version before version %d: a version becomes stable when its deployment succeeds. "+
+				"Name one that steppe job history %[1]s lists", job.ID, job.Version)
 	}
 	o.Say("The last stable version of job %q is %d", base.Clean(job.ID), stable.Version)
 	// The choice is valid only if nobody else has changed the job since.
@@ -87,7 +90,8 @@ func revertTarget(ctx context.Context, o *base.IO, job *model.Job, args []string
 // TagApply is "job tag apply".
 var TagApply = &base.Command{
 	Name: "job tag apply", Synopsis: "Tag a job's version with a name", Args: "JOB", MinArgs: 1, MaxArgs: 1,
-	Long:    "A tagged version is kept for as long as it has the tag, and you can give the tag to job revert. A version can have one tag, so applying another replaces it. A tag cannot consist of digits only, since that would look like a version number.",
+	Long: "A tagged version is kept for as long as it has the tag, and you can give the tag to job revert. " +
+		"A version can have one tag, so applying another replaces it. A tag cannot consist of digits only, since that would look like a version number.",
 	Example: "steppe job tag apply -name golden web\nsteppe job tag apply -name golden -version 3 -description 'before the move' web",
 	New:     func() base.Runner { return &tagApply{} },
 }

@@ -27,7 +27,8 @@ func convertKubernetes(sources []convert.Source, o convert.Options) (*convert.Re
 	return convertWatched(kubernetes.Convert, sources, o)
 }
 
-func convertWatched(run func([]convert.Source, convert.Options) (*convert.Result, error), sources []convert.Source, o convert.Options) (*convert.Result, error) {
+func convertWatched(run func([]convert.Source, convert.Options) (*convert.Result, error),
+	sources []convert.Source, o convert.Options) (*convert.Result, error) {
 	size := 0
 	for _, source := range sources {
 		size += len(source.Data)

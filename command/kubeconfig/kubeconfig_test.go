@@ -59,7 +59,8 @@ func TestSavedAuthorityIsInlined(t *testing.T) {
 		t.Fatal(talk)
 	}
 	want := cluster{Server: srv.URL, Authority: base64.StdEncoding.EncodeToString(authority), ServerName: "example.com"}
-	if *conf.Clusters[0].Cluster != want || *conf.Users[0].User != (user{Token: "secret"}) || *conf.Contexts[0].Context != (binding{"steppe", "steppe", "shop"}) {
+	if *conf.Clusters[0].Cluster != want || *conf.Users[0].User != (user{Token: "secret"}) ||
+		*conf.Contexts[0].Context != (binding{"steppe", "steppe", "shop"}) {
 		t.Errorf("got %s", must(encode(conf)))
 	}
 }

@@ -39,7 +39,8 @@ func reach(ctx context.Context, o *base.IO) (*cluster, *user, error) {
 	case err != nil:
 		return nil, nil, err
 	case may.Anonymous && !may.Management && len(may.Namespaces)+len(may.Node) == 0:
-		return nil, nil, model.Errorf(model.CodeDenied, "the cluster needs a token, and you have none: run steppe login, set STEPPE_TOKEN, or use sudo on the cluster's first machine")
+		return nil, nil, model.Errorf(model.CodeDenied,
+			"the cluster needs a token, and you have none: run steppe login, set STEPPE_TOKEN, or use sudo on the cluster's first machine")
 	}
 	address := strings.TrimSuffix(cfg.Address, "/")
 	rest, plain := strings.CutPrefix(address, "http://")

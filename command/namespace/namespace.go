@@ -53,7 +53,8 @@ func (a *apply) Flags(fs *flag.FlagSet) {
 	a.flags = fs
 	fs.StringVar(&a.description, "description", "", "A descriptive `text`.")
 	fs.StringVar(&a.quota, "quota", "", "The `name` of the quota that bounds the namespace; empty for none.")
-	fs.BoolVar(&a.closed, "closed", false, "Let only the namespace's own instances and routes connect to its instances, and what a network policy allows. -closed=false opens it again.")
+	fs.BoolVar(&a.closed, "closed", false,
+		"Let only the namespace's own instances and routes connect to its instances, and what a network policy allows. -closed=false opens it again.")
 	a.file.Flags(fs)
 }
 

@@ -117,7 +117,8 @@ func goBack(ctx context.Context, o *base.IO, api cluster, before, tried mesh.Con
 		outcome = "The network is off, with its previous settings, and tasks go on as before."
 	}
 	if err := restore(ctx, api, before, tried); err != nil {
-		outcome = fmt.Sprintf("The settings could not be put back: %v\nsteppe network status shows them, and steppe network disable turns the network off.", err)
+		outcome = fmt.Sprintf("The settings could not be put back: %v\nsteppe network status shows them, and steppe network disable turns the network off.",
+			err)
 	}
 	o.Say("%s", outcome)
 	if errors.Is(cause, errFailed) {

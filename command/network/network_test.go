@@ -137,9 +137,10 @@ func TestEnable(t *testing.T) {
 		"new port":        {mode: mesh.On, args: "-port 7", written: "on:7"},
 		"new port closed": {mode: mesh.On, args: "-port 7", written: "on:7 on:4650", fails: true, says: "stays on", change: func(f *fake) { f.close("n2") }},
 		"abandoned trial": {mode: mesh.Trial, written: "off:4650", fails: true, change: func(f *fake) { f.close("n2") }},
-		"new range":       {args: "-range 10.8.0.0/16 -port 7 -mtu 1300", written: "trial:7 off:4650 off:4650", fails: true, change: func(f *fake) { f.close("n2") }},
-		"port 0":          {args: "-port 0", fails: true, says: "from 1 to 65535"},
-		"empty range":     {args: "-range=", fails: true, says: "not an IPv4 range"},
+		"new range": {args: "-range 10.8.0.0/16 -port 7 -mtu 1300", written: "trial:7 off:4650 off:4650",
+			fails: true, change: func(f *fake) { f.close("n2") }},
+		"port 0":      {args: "-port 0", fails: true, says: "from 1 to 65535"},
+		"empty range": {args: "-range=", fails: true, says: "not an IPv4 range"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

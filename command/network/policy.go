@@ -21,21 +21,24 @@ const (
 
 var policyListCommand = &base.Command{
 	Name: "network policy list", Synopsis: "List network policies",
-	Long:    "Lists the policies of a namespace: those of network_policy blocks, that of a closed namespace, and those that were applied by themselves. A direction is open, closed, or has some rules that allow connections.",
+	Long: "Lists the policies of a namespace: those of network_policy blocks, that of a closed namespace, and those that were applied by themselves. " +
+		"A direction is open, closed, or has some rules that allow connections.",
 	Example: "steppe network policy list\nsteppe network policy list -namespace '*'",
 	New:     base.WithData(listPolicies),
 }
 
 var policyStatusCommand = &base.Command{
 	Name: "network policy status", Synopsis: "Show a network policy, and the instances that it guards", Args: "NAME", MinArgs: 1, MaxArgs: 1,
-	Long:    "Shows a policy's rules, and the instances that it applies to. Each instance has the packets that any policy has refused since it started; a caller that tries again is counted again. Warnings name the rules that match nothing now, and the instances that cannot be guarded.",
+	Long: "Shows a policy's rules, and the instances that it applies to. Each instance has the packets that any policy has refused since it started; " +
+		"a caller that tries again is counted again. Warnings name the rules that match nothing now, and the instances that cannot be guarded.",
 	Example: "steppe network policy status job/shop/db\nsteppe network policy status namespace/closed",
 	New:     base.WithData(showPolicy),
 }
 
 var policyDeleteCommand = &base.Command{
 	Name: "network policy delete", Synopsis: "Delete a network policy", Args: "NAME", MinArgs: 1, MaxArgs: 1,
-	Long:    "A direction that no other policy restricts is open afterwards. The policy of a group or a closed namespace cannot be deleted: change the job or the namespace.",
+	Long: "A direction that no other policy restricts is open afterwards. " +
+		"The policy of a group or a closed namespace cannot be deleted: change the job or the namespace.",
 	Example: "steppe network policy delete default-deny",
 	New: base.Plain(func(ctx context.Context, o *base.IO, args []string) error {
 		if err := o.Client.Network().DeletePolicy(ctx, "", args[0]); err != nil {
@@ -105,15 +108,16 @@ func showPolicy(ctx context.Context, o *base.IO, args []string, data base.DataOp
 	}
 	o.Section("Rules", nil, rules)
 	o.Title("Instances")
-	o.TableOr("None is running", []string{"ID", "Name", "Node", "Refused Inbound", "Refused Outbound"}, base.Rows(s.Instances, func(i *policy.Selected) []string {
-		counts := []string{"unknown", "unknown"}
-		if r := refused[i.AllocID]; r != nil {
-			counts = []string{fmt.Sprint(r.Inbound), fmt.Sprint(r.Outbound)}
-		} else if i.Unguarded != "" {
-			counts = []string{"not guarded", "not guarded"}
-		}
-		return append([]string{base.ShortID(i.AllocID, data.Verbose), i.Name, i.NodeName}, counts...)
-	}))
+	o.TableOr("None is running", []string{"ID", "Name", "Node", "Refused Inbound", "Refused Outbound"},
+		base.Rows(s.Instances, func(i *policy.Selected) []string {
+			counts := []string{"unknown", "unknown"}
+			if r := refused[i.AllocID]; r != nil {
+				counts = []string{fmt.Sprint(r.Inbound), fmt.Sprint(r.Outbound)}
+			} else if i.Unguarded != "" {
+				counts = []string{"not guarded", "not guarded"}
+			}
+			return append([]string{base.ShortID(i.AllocID, data.Verbose), i.Name, i.NodeName}, counts...)
+		}))
 	o.Section("Warnings", nil, base.Rows(s.Warnings, func(text string) []string { return []string{"* " + text} }))
 	return nil
 }

@@ -88,7 +88,8 @@ func printSettings(o *base.IO, c *mesh.Config) {
 
 func printNodes(o *base.IO, nodes []*mesh.NodeStatus) {
 	o.Section("Nodes", []string{"Name", "Status", "Blocks", "Address", "NAT", "Aliases", "Problem"}, base.Rows(nodes, func(n *mesh.NodeStatus) []string {
-		return []string{n.Name, n.Status, base.Dash(strings.Join(n.Blocks, ", ")), base.Dash(n.Address), base.Dash(n.NAT), strconv.Itoa(n.Aliases), base.Dash(n.Problem)}
+		return []string{n.Name, n.Status, base.Dash(strings.Join(n.Blocks, ", ")), base.Dash(n.Address),
+			base.Dash(n.NAT), strconv.Itoa(n.Aliases), base.Dash(n.Problem)}
 	}))
 }
 

@@ -35,8 +35,9 @@ var Drain = &base.Command{
 Host volumes stay on the node, and so do their jobs until the deadline. With -move-volumes, each volume that Steppe made is copied to a node that has room for its job, and the job follows it. The drain then lasts until they have moved.
 With -disable, the drain is cancelled and the node takes new work again. This also reopens a node whose drain is complete.
 Exit codes: 0 the drain is complete or, with -detach, has begun; 1 an error occurred, the drain was cancelled, or a volume could not move; 130 interrupted.`,
-	Example: "steppe node drain -enable -deadline 30m -m 'new disk' node-3\nsteppe node drain -enable -move-volumes node-3\nsteppe node drain -enable -self\nsteppe node drain -monitor node-3\nsteppe node drain -disable node-3",
-	New:     func() base.Runner { return &drain{} },
+	Example: "steppe node drain -enable -deadline 30m -m 'new disk' node-3\nsteppe node drain -enable -move-volumes node-3\n" +
+		"steppe node drain -enable -self\nsteppe node drain -monitor node-3\nsteppe node drain -disable node-3",
+	New: func() base.Runner { return &drain{} },
 }
 
 type drain struct {
@@ -228,7 +229,8 @@ func (w *drainWatch) conclude(n *model.Node) error {
 		}
 		w.o.Say("%s", w.o.Paint(base.Green, "Drain of node "+w.name+" is complete: "+what))
 		if names := w.volumes.unprotected; len(names) > 0 {
-			w.o.Say("These volumes have no whole standby on another node yet: %s\nTo keep them protected, leave the machine on until steppe volume list shows one.", some(names))
+			w.o.Say("These volumes have no whole standby on another node yet: %s\n"+
+				"To keep them protected, leave the machine on until steppe volume list shows one.", some(names))
 		}
 		if left := w.volumes.left; len(left) > 0 {
 			return &base.Exit{Code: base.ExitError, Text: "These volumes are still on the node: " + some(left)}
@@ -287,7 +289,8 @@ func (w *drainWatch) state(a *model.Allocation) string {
 		return stops
 	case system && w.keeps:
 		return stays
-	case !system && a.Job != nil && a.Job.Type != model.JobTypeBatch && slices.ContainsFunc(a.Volumes, func(c *model.VolumeClaim) bool { return c.ID != "" && !c.IsCSI() }):
+	case !system && a.Job != nil && a.Job.Type != model.JobTypeBatch &&
+		slices.ContainsFunc(a.Volumes, func(c *model.VolumeClaim) bool { return c.ID != "" && !c.IsCSI() }):
 		if w.moves {
 			return follows
 		}
@@ -315,7 +318,8 @@ func (w *drainWatch) wait(n *model.Node, left []string) {
 	}
 	text := fmt.Sprintf("Waiting for %d: %s", len(left), some(left))
 	if n.Status == model.NodeStatusDown {
-		text = "The node is down: its allocations are replaced. The drain completes when the node comes back and reports that they have ended, or when it is purged"
+		text = "The node is down: its allocations are replaced. " +
+			"The drain completes when the node comes back and reports that they have ended, or when it is purged"
 	}
 	if text != w.waiting {
 		w.waiting = text

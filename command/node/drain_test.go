@@ -63,7 +63,8 @@ func TestSystemJobsStay(t *testing.T) {
 	t.Parallel()
 	system := []*model.Allocation{{ID: "a", Name: "sys.g[0]", Job: &model.Job{Type: model.JobTypeSystem}, ClientStatus: model.ClientRunning}}
 	w, talk := stage(t, &drained{draining(model.DrainSpec{IgnoreSystemJobs: true}), system}, &drained{complete(), system})
-	if err := w.follow(t.Context()); err != nil || strings.Count(talk.String(), "sys.g[0]") != 1 || !strings.Contains(talk.String(), "has ended but those of system jobs") {
+	if err := w.follow(t.Context()); err != nil || strings.Count(talk.String(), "sys.g[0]") != 1 ||
+		!strings.Contains(talk.String(), "has ended but those of system jobs") {
 		t.Errorf("%v: %s", err, talk)
 	}
 }

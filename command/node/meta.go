@@ -13,7 +13,8 @@ import (
 // MetaRead is "node meta read".
 var MetaRead = &base.Command{
 	Name: "node meta read", Synopsis: "Show a node's metadata",
-	Long:    "Shows the metadata from the agent's configuration, and that set with node meta apply, which takes precedence. Jobs can refer to it as ${meta.KEY}, for example in constraints.",
+	Long: "Shows the metadata from the agent's configuration, and that set with node meta apply, which takes precedence. " +
+		"Jobs can refer to it as ${meta.KEY}, for example in constraints.",
 	Example: "steppe node meta read\nsteppe node meta read -node-id node-3",
 	New:     func() base.Runner { return &metaRead{} },
 }
@@ -86,7 +87,8 @@ func printMeta(o *base.IO, m *api.NodeMeta) {
 // MetaApply is "node meta apply".
 var MetaApply = &base.Command{
 	Name: "node meta apply", Synopsis: "Set or unset metadata of a node", Args: "[KEY=VALUE...]", MaxArgs: -1,
-	Long:    "The change takes effect at once and survives restarts of the agent. Jobs that are waiting for a node with this metadata are scheduled again. Tasks on the node keep running, even if it no longer meets their constraints.",
+	Long: "The change takes effect at once and survives restarts of the agent. Jobs that are waiting for a node with this metadata are scheduled again. " +
+		"Tasks on the node keep running, even if it no longer meets their constraints.",
 	Example: "steppe node meta apply rack=r12 ssd=true\nsteppe node meta apply -node-id node-3 -unset rack",
 	New:     func() base.Runner { return &metaApply{} },
 }

@@ -203,7 +203,8 @@ func (s *status) work(ctx context.Context, o *base.IO, n *model.Node) error {
 	var rows [][]string
 	for _, a := range all {
 		rows = append(rows, []string{
-			base.ShortID(a.ID, s.Verbose), o.Name(a.Namespace, a.JobID), a.TaskGroup, fmt.Sprint(a.JobVersion), a.DesiredStatus, standing.OfAlloc(standing.Stub(a)).Word,
+			base.ShortID(a.ID, s.Verbose), o.Name(a.Namespace, a.JobID), a.TaskGroup, fmt.Sprint(a.JobVersion),
+			a.DesiredStatus, standing.OfAlloc(standing.Stub(a)).Word,
 			base.Ago(a.CreateTime), base.Ago(a.ModifyTime),
 		})
 	}
@@ -211,7 +212,8 @@ func (s *status) work(ctx context.Context, o *base.IO, n *model.Node) error {
 		r := standing.NewNodeRow(n, slices.Values(all))
 		o.Title("Allocated Resources")
 		o.Table([]string{"CPU", "Memory", "Disk"}, [][]string{{
-			fmt.Sprintf("%d/%d MHz", r.CPU.Reserved, r.CPU.Total), fmt.Sprintf("%d/%d MB", r.Memory.Reserved, r.Memory.Total), fmt.Sprintf("%d/%d MB", r.Disk.Reserved, r.Disk.Total),
+			fmt.Sprintf("%d/%d MHz", r.CPU.Reserved, r.CPU.Total), fmt.Sprintf("%d/%d MB", r.Memory.Reserved, r.Memory.Total),
+			fmt.Sprintf("%d/%d MB", r.Disk.Reserved, r.Disk.Total),
 		}})
 	}
 	s.devices(o, n, all)

@@ -24,7 +24,8 @@ var resource = base.Resource[model.NodePool]{
 // Apply is "node pool apply".
 var Apply = &base.Command{
 	Name: "node pool apply", Synopsis: "Create or change a node pool", Args: "FILE", MinArgs: 1, MaxArgs: 1,
-	Long:    "Reads a file in HCL or JSON; - is standard input. You only need this to give a pool settings, since a pool is created automatically when a node names it.",
+	Long: "Reads a file in HCL or JSON; - is standard input. You only need this to give a pool settings, " +
+		"since a pool is created automatically when a node names it.",
 	Example: "steppe node pool init && steppe node pool apply pool.hcl",
 	New:     resource.Apply,
 }

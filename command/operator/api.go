@@ -16,7 +16,8 @@ import (
 // API is "operator api".
 var API = &base.Command{
 	Name: "operator api", Synopsis: "Send a request to the HTTP API and print the answer", Args: "PATH", MinArgs: 1, MaxArgs: 1,
-	Long:    "PATH is an API path such as /v1/jobs. A response with status 400 or above counts as an error. The usual options, such as -namespace and -token, apply.",
+	Long: "PATH is an API path such as /v1/jobs. A response with status 400 or above counts as an error. " +
+		"The usual options, such as -namespace and -token, apply.",
 	Example: "steppe operator api -X PUT /v1/system/gc\nsteppe operator api '/v1/jobs?prefix=web'",
 	New:     func() base.Runner { return &apiCmd{} },
 }

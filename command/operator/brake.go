@@ -25,7 +25,8 @@ func showBrake(o *base.IO, b *api.Brake, verbose bool) {
 	}
 	o.Fields(
 		"Engaged", base.YesNo(b.Engaged), "Alarm", base.Dash(b.Alarm),
-		"Threshold", fmt.Sprintf("%g %% of the nodes, at least %d", 100*b.Threshold, b.MinNodes), "Rate", rate, "Last Release", released(b.ReleasedAt, b.ReleasedUntil, time.Now()),
+		"Threshold", fmt.Sprintf("%g %% of the nodes, at least %d", 100*b.Threshold, b.MinNodes), "Rate",
+		rate, "Last Release", released(b.ReleasedAt, b.ReleasedUntil, time.Now()),
 	)
 	var rows [][]string
 	for _, n := range b.Held {

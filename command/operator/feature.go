@@ -15,7 +15,8 @@ import (
 // FeatureList is "operator feature list".
 var FeatureList = &base.Command{
 	Name: "operator feature list", Synopsis: "Show which feature levels the cluster has, and could have",
-	Long: "During an upgrade, servers of different versions use only the features that all of them support. These are numbered as feature levels. A new level is activated once every server " +
+	Long: "During an upgrade, servers of different versions use only the features that all of them support. " +
+		"These are numbered as feature levels. A new level is activated once every server " +
 		"supports it. Until then, you can still go back to the older binary.",
 	Example: "steppe operator feature list",
 	New:     base.ShowCluster(api.Cluster.Features, listFeatures),

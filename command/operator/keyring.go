@@ -16,7 +16,8 @@ import (
 // KeyGenerate is "operator gossip keyring generate".
 var KeyGenerate = &base.Command{
 	Name: "operator gossip keyring generate", Synopsis: "Generate a key for the encrypt setting", Offline: true,
-	Long:    `Put the key into each agent's configuration as encrypt = "...". All agents of a region, and of the regions that it is federated with, need the same key. To change the key of a running cluster, run the keyring commands install, use and remove, in that order.`,
+	Long: `Put the key into each agent's configuration as encrypt = "...". All agents of a region, and of the regions that it is federated with, ` +
+		`need the same key. To change the key of a running cluster, run the keyring commands install, use and remove, in that order.`,
 	Example: "steppe operator gossip keyring generate",
 	New:     base.Plain(generateKey),
 }
@@ -56,13 +57,16 @@ func sayMessages(o *base.IO, ring *api.Keyring) {
 var (
 	KeyInstall = keyChange(keyStep{op: "install", done: "Installed on %d agents", do: api.Cluster.InstallKey},
 		"Make all agents accept a new key",
-		"This is the first step of changing the key. Agents accept the new key, but do not send with it yet. Next, run keyring use, and then keyring remove for the old key.")
+		"This is the first step of changing the key. Agents accept the new key, but do not send with it yet. "+
+			"Next, run keyring use, and then keyring remove for the old key.")
 	KeyUse = keyChange(keyStep{op: "use", done: "Used by %d agents"},
 		"Have all agents send with an installed key",
-		"This is the second step of changing the key. Without -force, it is refused while any agent has not confirmed that it has the key, because that agent would be cut off.")
+		"This is the second step of changing the key. "+
+			"Without -force, it is refused while any agent has not confirmed that it has the key, because that agent would be cut off.")
 	KeyRemove = keyChange(keyStep{op: "remove", done: "Removed from %d agents", do: api.Cluster.RemoveKey},
 		"Remove an unused key from all agents",
-		"This is the last step of changing the key. From then on, an agent that has only the removed key is refused. Also set encrypt to the new key in your configuration files, because new agents need it.")
+		"This is the last step of changing the key. From then on, an agent that has only the removed key is refused. "+
+			"Also set encrypt to the new key in your configuration files, because new agents need it.")
 )
 
 // keyStep is one step of a rotation.

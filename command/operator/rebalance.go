@@ -16,7 +16,8 @@ const maxMoves = 30
 // Rebalance is "operator rebalance".
 var Rebalance = &base.Command{
 	Name: "operator rebalance", Synopsis: "Show which running services would move to better nodes",
-	Long: "The command changes nothing, and works whether or not rebalancing is on: it works out where the scheduler would place each healthy service instance today, " +
+	Long: "The command changes nothing, and works whether or not rebalancing is on: " +
+		"it works out where the scheduler would place each healthy service instance today, " +
 		"and lists the instance if another node scores better by at least the minimum gain. " +
 		"To have the moves carried out, run: steppe operator scheduler set-config -rebalance true",
 	Example: "steppe operator rebalance\nsteppe operator rebalance -json",
@@ -49,7 +50,8 @@ func showRebalancing(ctx context.Context, o *base.IO, _ []string, data base.Data
 			before = "-"
 		}
 		rows = append(rows, []string{
-			base.ShortID(m.AllocID, data.Verbose), o.Name(m.Namespace, m.Name), cmp.Or(m.From.Name, m.From.ID), cmp.Or(m.To.Name, m.To.ID), fmt.Sprintf("%s → %.2f", before, m.After), m.Reason,
+			base.ShortID(m.AllocID, data.Verbose), o.Name(m.Namespace, m.Name), cmp.Or(m.From.Name, m.From.ID),
+			cmp.Or(m.To.Name, m.To.ID), fmt.Sprintf("%s → %.2f", before, m.After), m.Reason,
 		})
 	}
 	o.Table([]string{"Alloc", "Name", "From", "To", "Score", "Why"}, rows)

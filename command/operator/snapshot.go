@@ -16,7 +16,8 @@ import (
 // SnapshotSave is "operator snapshot save".
 var SnapshotSave = &base.Command{
 	Name: "operator snapshot save", Synopsis: "Save the cluster's state to a file", Args: "FILE", MinArgs: 1, MaxArgs: 1,
-	Long:    "The snapshot is verified after it is written, and only then replaces an existing file. It contains the cluster's whole state, so store it securely. Variables, token secrets and signing keys in it are encrypted with a key that it does not contain; back that up with steppe var key export.",
+	Long: "The snapshot is verified after it is written, and only then replaces an existing file. It contains the cluster's whole state, so store it " +
+		"securely. Variables, token secrets and signing keys in it are encrypted with a key that it does not contain; back that up with steppe var key export.",
 	Example: "steppe operator snapshot save backup.snap",
 	New:     base.Plain(saveSnapshot),
 }
@@ -117,7 +118,9 @@ func (s *snapshotRestore) Run(ctx context.Context, o *base.IO, args []string) er
 // SnapshotRelease is "operator snapshot release".
 var SnapshotRelease = &base.Command{
 	Name: "operator snapshot release", Synopsis: "Start scheduling after another cluster's snapshot was restored",
-	Long:    "Assigns each volume to the node that its data was copied to, and resumes scheduling. Nodes in the snapshot that have not connected are marked down, their work is placed elsewhere, and periodic jobs start launching. Before you run this, stop any jobs that must not run in this cluster. After steppe init -restore, the command does what steppe backup release does.",
+	Long: "Assigns each volume to the node that its data was copied to, and resumes scheduling. " +
+		"Nodes in the snapshot that have not connected are marked down, their work is placed elsewhere, and periodic jobs start launching. " +
+		"Before you run this, stop any jobs that must not run in this cluster. After steppe init -restore, the command does what steppe backup release does.",
 	Example: "steppe operator snapshot release",
 	New:     base.Plain(releaseSnapshot),
 }
@@ -147,8 +150,10 @@ type keyOptions struct {
 }
 
 func (k *keyOptions) Flags(fs *flag.FlagSet) {
-	fs.StringVar(&k.file, "key", "", "The `file` that var key export wrote on the snapshot's cluster; - is standard input. Variables and OIDC client secrets of another cluster need it.")
-	fs.BoolVar(&k.without, "without-key", false, "Restore without the key of the variables. Tokens work; variables and OIDC logins fail until you run var key import.")
+	fs.StringVar(&k.file, "key", "",
+		"The `file` that var key export wrote on the snapshot's cluster; - is standard input. Variables and OIDC client secrets of another cluster need it.")
+	fs.BoolVar(&k.without, "without-key", false,
+		"Restore without the key of the variables. Tokens work; variables and OIDC logins fail until you run var key import.")
 }
 
 func (k *keyOptions) upload(ctx context.Context, o *base.IO, path string, send func(context.Context, io.Reader, string) error) (err error) {
@@ -186,7 +191,8 @@ func withArchive(path string, use func(r io.Reader) error) error {
 // SnapshotVerify is "operator snapshot verify".
 var SnapshotVerify = &base.Command{
 	Name: "operator snapshot verify", Synopsis: "Tell whether a saved state could be restored", Args: "FILE", MinArgs: 1, MaxArgs: 1,
-	Long:    "A server checks the snapshot and loads it as it would for a restore, but replaces nothing. To check just the file, without an agent, use steppe operator snapshot inspect.",
+	Long: "A server checks the snapshot and loads it as it would for a restore, but replaces nothing. " +
+		"To check just the file, without an agent, use steppe operator snapshot inspect.",
 	Example: "steppe operator snapshot verify backup.snap",
 	New:     func() base.Runner { return &snapshotVerify{} },
 }

@@ -17,7 +17,8 @@ import (
 // Status is "plugin status".
 var Status = &base.Command{
 	Name: "plugin status", Synopsis: "Show the plugins for CSI volumes, and their health", Args: "[PLUGIN]", MaxArgs: 1,
-	Long:    "Give a plugin's id or a prefix of it. Without an argument, the command lists all plugins. The built-in NFS client is listed as " + model.NFSPlugin + ". Drivers, networks and devices are shown by steppe node status.",
+	Long: "Give a plugin's id or a prefix of it. Without an argument, the command lists all plugins. The built-in NFS client is listed as " +
+		model.NFSPlugin + ". Drivers, networks and devices are shown by steppe node status.",
 	Example: "steppe plugin status\nsteppe plugin status -verbose ceph",
 	New:     func() base.Runner { return &status{} },
 }

@@ -25,7 +25,8 @@ var resource = base.Resource[tenancy.Quota]{
 // Apply is "quota apply".
 var Apply = &base.Command{
 	Name: "quota apply", Synopsis: "Create or change a quota", Args: "FILE", MinArgs: 1, MaxArgs: 1,
-	Long:    "Reads a file in HCL or JSON; - is standard input. A limit below the current use is refused. Each region stores its own quotas, and you can apply the same file to each.",
+	Long: "Reads a file in HCL or JSON; - is standard input. A limit below the current use is refused. " +
+		"Each region stores its own quotas, and you can apply the same file to each.",
 	Example: "steppe quota init && steppe quota apply quota.hcl\nsteppe namespace apply -quota team-a team-a",
 	New:     resource.Apply,
 }
@@ -95,7 +96,8 @@ func specAndUsage(ctx context.Context, o *base.IO, q *tenancy.Quota) (any, error
 // Status is "quota status".
 var Status = &base.Command{
 	Name: "quota status", Synopsis: "Show a quota and what is in use of it", Args: "NAME", MinArgs: 1, MaxArgs: 1,
-	Long:    "The use is the total that the jobs in the quota's namespaces ask for, whether or not they are placed. Batch jobs count with their unfinished instances, and system jobs with one instance for each node in their pool.",
+	Long: "The use is the total that the jobs in the quota's namespaces ask for, whether or not they are placed. " +
+		"Batch jobs count with their unfinished instances, and system jobs with one instance for each node in their pool.",
 	Example: "steppe quota status team-a",
 	New:     resource.Status(status, usage),
 }

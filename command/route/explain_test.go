@@ -19,7 +19,8 @@ func TestExplain(t *testing.T) {
 	failing := route("shop", "shop.example.com", model.Route{Path: "/"}, 1)
 	failing.Certificate = &routing.CertificateStatus{Problem: "the name points elsewhere"}
 	all := &routing.List{Nodes: routing.Nodes{Count: 1, HTTPPort: 8080, HTTPSPort: 443}, Routes: []*routing.Status{
-		failing, refused, route("cart", "shop.example.com", model.Route{Path: "/cart"}, 0), route("api", "api.example.com", model.Route{Path: "/v1", Exact: true}, 1),
+		failing, refused, route("cart", "shop.example.com", model.Route{Path: "/cart"}, 0),
+		route("api", "api.example.com", model.Route{Path: "/v1", Exact: true}, 1),
 	}}
 	for url, want := range map[string]string{
 		"https://SHOP.example.com":           "shop  [The certificate of shop.example.com: the name points elsewhere]",

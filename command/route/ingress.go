@@ -64,8 +64,9 @@ var ingressSetCommand = &base.Command{
 	Name: "ingress set", Synopsis: "Turn on certificates, or change other settings of the ingress",
 	Long: `Changes only the settings that you give, for the whole cluster. An empty value, as in -domain "", removes one.
 With -email, the cluster orders a certificate for every public host name of a route, and renews it. By giving the address you agree to the terms of the authority, which is Let's Encrypt unless -directory names another.`,
-	Example: "steppe ingress set -email ops@example.com\nsteppe ingress set -domain apps.example.com\nsteppe ingress set -tags=true -trusted-proxies 10.0.0.0/24",
-	New:     func() base.Runner { return &ingressSet{} },
+	Example: "steppe ingress set -email ops@example.com\nsteppe ingress set -domain apps.example.com\n" +
+		"steppe ingress set -tags=true -trusted-proxies 10.0.0.0/24",
+	New: func() base.Runner { return &ingressSet{} },
 }
 
 type ingressSet struct {
@@ -141,7 +142,8 @@ func Change(ctx context.Context, c *api.Client, changes ...func(*routing.Setting
 
 var authorityCommand = &base.Command{
 	Name: "ingress authority", Synopsis: "Print the root certificate for names that are not public",
-	Long:    "Hosts without a certificate from ACME or a variable get one from an authority of the ingress. Give its certificate to the browsers and programs that should trust those hosts. It is not the authority that signs agents.",
+	Long: "Hosts without a certificate from ACME or a variable get one from an authority of the ingress. " +
+		"Give its certificate to the browsers and programs that should trust those hosts. It is not the authority that signs agents.",
 	Example: "steppe ingress authority",
 	New:     base.Plain(authority),
 }

@@ -55,7 +55,8 @@ func (l *list) Run(ctx context.Context, o *base.IO, _ []string) error {
 
 var statusCommand = &base.Command{
 	Name: "route status", Synopsis: "Show the routes of a host or a job", Args: "HOST|JOB", MinArgs: 1, MaxArgs: 1,
-	Long:    "Shows what each route does with a request, its instances, and its certificate with the reason if that is missing. To see which route would answer a request, and to check its name in DNS, use steppe explain URL.",
+	Long: "Shows what each route does with a request, its instances, and its certificate with the reason if that is missing. " +
+		"To see which route would answer a request, and to check its name in DNS, use steppe explain URL.",
 	Example: "steppe route status shop.example.com\nsteppe route status shop",
 	New:     base.WithData(status),
 }
@@ -108,7 +109,8 @@ func hostOf(text string) string {
 
 var retryCommand = &base.Command{
 	Name: "route retry", Synopsis: "Order a missing certificate again now", Args: "HOST", MinArgs: 1, MaxArgs: 1,
-	Long:    "After a failed order the cluster waits longer each time before it tries again. Use this once you have removed the cause, such as a wrong DNS record. A pause that the authority has asked for is kept.",
+	Long: "After a failed order the cluster waits longer each time before it tries again. " +
+		"Use this once you have removed the cause, such as a wrong DNS record. A pause that the authority has asked for is kept.",
 	Example: "steppe route retry shop.example.com",
 	New:     base.Plain(retry),
 }

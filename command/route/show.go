@@ -186,7 +186,8 @@ func nodeProblems(nodes *routing.Nodes) []string {
 	}
 	out := seq.Map(nodes.Problems, func(p routing.NodeProblem) string { return fmt.Sprintf("Node %s: %s", p.Node, p.Problem) })
 	if nodes.Impaired > len(out) {
-		out = append(out, fmt.Sprintf("The ingress has a problem on %d of %d nodes, which an operator sees with: steppe node status NODE", nodes.Impaired, nodes.Count))
+		out = append(out, fmt.Sprintf("The ingress has a problem on %d of %d nodes, which an operator sees with: steppe node status NODE",
+			nodes.Impaired, nodes.Count))
 	}
 	return out
 }

@@ -13,7 +13,8 @@ import (
 // PolicyList is "scaling policy list".
 var PolicyList = &base.Command{
 	Name: "scaling policy list", Synopsis: "List scaling policies",
-	Long:    "A scaling policy is a group's scaling block. It sets the bounds of the group's count, and holds settings for an autoscaler such as nomad-autoscaler. Stopped jobs have no policies. For the groups that Steppe scales by itself, see job autoscale.",
+	Long: "A scaling policy is a group's scaling block. It sets the bounds of the group's count, and holds settings for an " +
+		"autoscaler such as nomad-autoscaler. Stopped jobs have no policies. For the groups that Steppe scales by itself, see job autoscale.",
 	Example: "steppe scaling policy list\nsteppe scaling policy list -job web",
 	New:     func() base.Runner { return &policyList{} },
 }

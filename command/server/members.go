@@ -18,8 +18,9 @@ import (
 // Members is "server members".
 var Members = &base.Command{
 	Name: "server members", Synopsis: "List the servers of all regions",
-	Local:   base.LocalAgent,
-	Long:    "Lists the servers of the agent's region and of all federated regions. With -all, it lists all agents of one region instead, including clients. That is the agent's region, or the one that you give with -region.",
+	Local: base.LocalAgent,
+	Long: "Lists the servers of the agent's region and of all federated regions. With -all, it lists all agents of one region instead, including clients. " +
+		"That is the agent's region, or the one that you give with -region.",
 	Example: "steppe server members\nsteppe server members -all",
 	New:     func() base.Runner { return &members{} },
 }

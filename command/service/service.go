@@ -16,7 +16,8 @@ import (
 // List is "service list".
 var List = &base.Command{
 	Name: "service list", Synopsis: "List services",
-	Long:    "Shows each service with its virtual address and how many instances are ready. -json and -t give the services that have a ready instance, as /v1/services does.",
+	Long: "Shows each service with its virtual address and how many instances are ready. " +
+		"-json and -t give the services that have a ready instance, as /v1/services does.",
 	Example: "steppe service list\nsteppe service list -namespace '*'",
 	New:     func() base.Runner { return &list{} },
 }
@@ -58,7 +59,8 @@ func (l *list) Run(ctx context.Context, o *base.IO, _ []string) error {
 // Info is "service info".
 var Info = &base.Command{
 	Name: "service info", Synopsis: "Show a service with its instances", Args: "SERVICE", MinArgs: 1, MaxArgs: 1,
-	Long:    "Shows the address and names of a service, each instance with its health and node, and why instances get no connections. -verbose adds registration ids, meta and checks. -json, -t, -filter and pages give the ready instances only, as /v1/service does.",
+	Long: "Shows the address and names of a service, each instance with its health and node, and why instances get no connections. " +
+		"-verbose adds registration ids, meta and checks. -json, -t, -filter and pages give the ready instances only, as /v1/service does.",
 	Example: "steppe service info web\nsteppe service info -verbose web",
 	New:     base.WithPages(info),
 }
@@ -112,7 +114,8 @@ func Find(ctx context.Context, o *base.IO, name string) (*insight.Service, error
 // Delete is "service delete".
 var Delete = &base.Command{
 	Name: "service delete", Synopsis: "Take an instance out of the catalogue", Args: "SERVICE ID", MinArgs: 2, MaxArgs: 2,
-	Long:    "The instance gets no new connections, but its tasks keep running. It stays out of the service until its node registers it again, for example when the allocation is replaced. ID is the id of the registration, or a prefix of the allocation's id.",
+	Long: "The instance gets no new connections, but its tasks keep running. It stays out of the service until its node registers it again, " +
+		"for example when the allocation is replaced. ID is the id of the registration, or a prefix of the allocation's id.",
 	Example: "steppe service delete web 8f2c1a07",
 	New:     base.Plain(remove),
 }
@@ -147,7 +150,8 @@ func remove(ctx context.Context, o *base.IO, args []string) error {
 // Renumber is "service renumber".
 var Renumber = &base.Command{
 	Name: "service renumber", Synopsis: "Move the virtual addresses into another range", Args: "RANGE", MinArgs: 1, MaxArgs: 1,
-	Long:    "First set service_range on all servers and restart them. The command then gives every service outside the new range a new address, so programs have to look up its name again. You do not need the command if the new range contains the old one.",
+	Long: "First set service_range on all servers and restart them. The command then gives every service outside the new range a new address, " +
+		"so programs have to look up its name again. You do not need the command if the new range contains the old one.",
 	Example: "steppe service renumber 10.96.0.0/16",
 	New:     base.Plain(renumber),
 }

@@ -18,7 +18,8 @@ import (
 // Stats is "stats".
 var Stats = &base.Command{
 	Name: "stats", Synopsis: "Show what jobs and nodes use, with charts", Args: "[JOB]", MaxArgs: 1,
-	Long: "Without a job, lists the groups and routes of all jobs, and the nodes if the token may read them. For one job, shows every figure of its groups, its routes and its instances. " +
+	Long: "Without a job, lists the groups and routes of all jobs, and the nodes if the token may read them. " +
+		"For one job, shows every figure of its groups, its routes and its instances. " +
 		"Figures are sampled every 10 seconds and kept for a day. A chart goes from zero to its own peak, and is blank where nothing was measured.",
 	Example: "steppe stats\nsteppe stats -since 24h web\nsteppe stats -node worker-3",
 	New:     func() base.Runner { return &stats{} },

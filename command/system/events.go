@@ -18,7 +18,9 @@ import (
 // EventStream is "event stream".
 var EventStream = &base.Command{
 	Name: "event stream", Synopsis: "Follow the cluster's events, as JSON lines",
-	Long:    `Prints events until it is interrupted. Each line holds the events of one change, with its index. Use -index to continue where an earlier stream ended. If the server no longer has all events since that index, the first line is {"MissedAfter":INDEX}.`,
+	Long: `Prints events until it is interrupted. Each line holds the events of one change, with its index. ` +
+		`Use -index to continue where an earlier stream ended. ` +
+		`If the server no longer has all events since that index, the first line is {"MissedAfter":INDEX}.`,
 	Example: "steppe event stream -topic Job:web -topic Node",
 	New:     func() base.Runner { return &eventStream{} },
 }
@@ -29,7 +31,8 @@ type eventStream struct {
 }
 
 func (e *eventStream) Flags(fs *flag.FlagSet) {
-	fs.Var(&e.topics, "topic", "`Topic[:key]` to follow, may be given many times: Job, Allocation, Evaluation, Node, Deployment, each with an id as key. Default: all.")
+	fs.Var(&e.topics, "topic",
+		"`Topic[:key]` to follow, may be given many times: Job, Allocation, Evaluation, Node, Deployment, each with an id as key. Default: all.")
 	fs.Uint64Var(&e.index, "index", 0, "Start after this `index`. Default: with the oldest event that is kept.")
 }
 

@@ -18,7 +18,8 @@ import (
 // Status is "status". It shows whichever kind of object an id belongs to.
 var Status = &base.Command{
 	Name: "status", Synopsis: "List jobs, or show a job, allocation, node or evaluation", Args: "[ID]", MaxArgs: 1,
-	Long:    "Without ID, the command lists jobs and the alerts that fire. ID is the name or id of a job, allocation, node or evaluation, or a prefix of one. For more options, see job status, alloc status, node status and eval status.",
+	Long: "Without ID, the command lists jobs and the alerts that fire. ID is the name or id of a job, allocation, node or evaluation, or a prefix of one. " +
+		"For more options, see job status, alloc status, node status and eval status.",
 	Example: "steppe status\nsteppe status web\nsteppe status 8f3a",
 	New:     func() base.Runner { return &status{} },
 }

@@ -172,7 +172,8 @@ func (l allocList) usage(ctx context.Context, c *api.Client) (uses, error) {
 func (l allocList) table(used uses) *table {
 	t := newTable(len(l.rows), column{title: "Instance"}, column{title: "Status"}, column{title: "ID", optional: 4}, column{title: "Node", optional: 1},
 		column{title: "CPU", numeric: true, optional: 2}, column{title: "Memory", numeric: true, optional: 2},
-		column{title: "Restarts", numeric: true, optional: 3}, column{title: "Version", numeric: true, optional: 6}, column{title: "Age", numeric: true, optional: 5})
+		column{title: "Restarts", numeric: true, optional: 3}, column{title: "Version", numeric: true, optional: 6},
+		column{title: "Age", numeric: true, optional: 5})
 	for _, a := range l.rows {
 		r := row{
 			key: a.ID, namespace: a.Namespace, id: a.ID, job: a.JobID, group: a.TaskGroup, standing: a.Standing,
@@ -184,7 +185,8 @@ func (l allocList) table(used uses) *table {
 			version.text += " canary"
 		}
 		cpu, memory := usageCells(used, a.ID)
-		t.add(r, text(qualified(l.namespace, a.Namespace, a.Name)), text(a.Standing.Word), cell{text: clean(base.ShortID(a.ID, false)), word: a.ID}, text(a.NodeName),
+		t.add(r, text(qualified(l.namespace, a.Namespace, a.Name)), text(a.Standing.Word),
+			cell{text: clean(base.ShortID(a.ID, false)), word: a.ID}, text(a.NodeName),
 			cpu, memory, count(a.Restarts), version, age(a.CreateTime))
 	}
 	return t

@@ -25,7 +25,8 @@ import (
 // Top is "top".
 var Top = &base.Command{
 	Name: "top", Synopsis: "Watch jobs, instances and nodes live, and act on them", Args: "[jobs|instances|nodes]", MaxArgs: 1,
-	Long: "Fills the terminal with a list that stays current, with status, CPU and memory. Keys show the logs of the selected row, open a shell, restart, scale and explain. " +
+	Long: "Fills the terminal with a list that stays current, with status, CPU and memory. " +
+		"Keys show the logs of the selected row, open a shell, restart, scale and explain. " +
 		"The last line names the keys that your token may use, ? lists all of them, and q quits.",
 	Example: "steppe top\nsteppe top nodes\nsteppe top -namespace '*' instances",
 	New:     base.Plain(run),
@@ -37,7 +38,8 @@ func run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	if base.Terminal(o.In) == nil || base.Terminal(o.Out) == nil || !o.Live {
-		return model.Errorf(model.CodeInvalid, "top needs a terminal that it can draw on. In a script or a pipe, use steppe job status, steppe ps, steppe node status or steppe stats")
+		return model.Errorf(model.CodeInvalid,
+			"top needs a terminal that it can draw on. In a script or a pipe, use steppe job status, steppe ps, steppe node status or steppe stats")
 	}
 	// A long list is many small objects at once. Collecting while they are made would delay the first screen by a sixth.
 	defer debug.SetGCPercent(debug.SetGCPercent(400))

@@ -88,7 +88,8 @@ func (s *screen) shows(t *testing.T, patterns ...string) {
 func jobsNamed(names ...string) jobList {
 	var l jobList
 	for _, name := range names {
-		l.rows = append(l.rows, &standing.JobRow{ID: name, Namespace: "default", Type: "service", Wanted: 1, Running: 1, Standing: standing.Standing{Word: "running"}})
+		l.rows = append(l.rows,
+			&standing.JobRow{ID: name, Namespace: "default", Type: "service", Wanted: 1, Running: 1, Standing: standing.Standing{Word: "running"}})
 	}
 	return l
 }

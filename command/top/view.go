@@ -35,7 +35,8 @@ type styles struct{ plain, strong, faint, selected, accent, good, waiting, bad l
 // newStyles uses the terminal's own palette, which suits its background.
 func newStyles(colored bool) styles {
 	plain := lipgloss.NewStyle()
-	st := styles{plain: plain, strong: plain.Bold(true), faint: plain.Faint(true), selected: plain.Reverse(true), accent: plain.Bold(true), bad: plain.Bold(true)}
+	st := styles{plain: plain, strong: plain.Bold(true), faint: plain.Faint(true),
+		selected: plain.Reverse(true), accent: plain.Bold(true), bad: plain.Bold(true)}
 	if colored {
 		st.accent = st.accent.Foreground(lipgloss.Cyan)
 		st.good = plain.Foreground(lipgloss.Green)

@@ -77,7 +77,8 @@ func start(t *testing.T, args ...string) *session {
 	in, enter := io.Pipe()
 	printed, out := io.Pipe()
 	s.enter, s.printed = enter, bufio.NewScanner(printed)
-	o := &base.IO{In: in, Out: out, Err: io.Discard, Client: must(api.New(api.Config{Address: agent.URL, Token: realToken, TLS: api.TLSConfig{SkipVerify: true}}))}
+	o := &base.IO{In: in, Out: out, Err: io.Discard,
+		Client: must(api.New(api.Config{Address: agent.URL, Token: realToken, TLS: api.TLSConfig{SkipVerify: true}}))}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() {

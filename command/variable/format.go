@@ -182,7 +182,8 @@ func parseJSON(name string, src []byte) (*model.Variable, error) {
 }
 
 func parseHCL(body hcl.Body, src []byte) (*model.Variable, hcl.Diagnostics) {
-	items, rest, diags := body.PartialContent(&hcl.BodySchema{Attributes: []hcl.AttributeSchema{{Name: "items"}}, Blocks: []hcl.BlockHeaderSchema{{Type: "items"}}})
+	items, rest, diags := body.PartialContent(&hcl.BodySchema{Attributes: []hcl.AttributeSchema{{Name: "items"}},
+		Blocks: []hcl.BlockHeaderSchema{{Type: "items"}}})
 	var spec hclSpec
 	diags = diags.Extend(gohcl.DecodeBody(rest, nil, &spec))
 	v := &model.Variable{Namespace: spec.Namespace, Path: spec.Path, ModifyIndex: spec.ModifyIndex, Items: map[string]string{}}

@@ -28,8 +28,10 @@ const (
 var lockCommand = &base.Command{
 	Name: "var lock", Synopsis: "Run a command while holding the lock of a variable", Args: "[PATH] [@FILE] COMMAND [ARG...]",
 	MinArgs: 2, MaxArgs: -1, Verbatim: 2, StopsSlowly: true,
-	Long: "Waits for the lock, runs COMMAND, and releases the lock when it ends. A missing variable is created. @FILE is a variable as for var put; its items are written when the lock is acquired. Put options before COMMAND. The exit code is that of the command.\n\n" +
-		"If the lock cannot be renewed, the command and its process group get SIGTERM, and then SIGKILL before anybody else can get the lock. The command can read a pipe or a file, but not the terminal.",
+	Long: "Waits for the lock, runs COMMAND, and releases the lock when it ends. A missing variable is created. @FILE is a variable as for var put; " +
+		"its items are written when the lock is acquired. Put options before COMMAND. The exit code is that of the command.\n\n" +
+		"If the lock cannot be renewed, the command and its process group get SIGTERM, and then SIGKILL before anybody else can get the lock. " +
+		"The command can read a pipe or a file, but not the terminal.",
 	Example: "steppe var lock locks/migrate ./migrate.sh\nsteppe var lock -early-return -shell=false locks/backup restic backup /data",
 	New:     func() base.Runner { return &lock{} },
 }

@@ -30,7 +30,8 @@ func TestCommandEndsBeforeTheLockIsFree(t *testing.T) {
 
 // The command ignores SIGTERM and has a child. The output's pipe ends only when both are gone.
 func TestLostLockEndsTheCommand(t *testing.T) {
-	for want, status := range map[string]int{"has expired or was released": http.StatusConflict, "could not be renewed in time": http.StatusInternalServerError} {
+	for want, status := range map[string]int{"has expired or was released": http.StatusConflict,
+		"could not be renewed in time": http.StatusInternalServerError} {
 		t.Run(want, func(t *testing.T) {
 			t.Parallel()
 			started := filepath.Join(t.TempDir(), "started")
@@ -49,7 +50,8 @@ func TestLostLockEndsTheCommand(t *testing.T) {
 			defer output.Close()
 			var said bytes.Buffer
 			script := "trap '' TERM; (sleep 60; echo survived) & touch '" + started + "'; wait"
-			code := lockCommand.Run([]string{"-address", srv.URL, "-ttl=3s", "-delay=0s", "-shell=false", "p", "sh", "-c", script}, strings.NewReader(""), out, &said)
+			code := lockCommand.Run([]string{"-address", srv.URL, "-ttl=3s", "-delay=0s", "-shell=false", "p", "sh", "-c", script},
+				strings.NewReader(""), out, &said)
 			out.Close()
 			if text, _ := io.ReadAll(output); code != 1 || len(text) > 0 || !strings.Contains(said.String(), want) {
 				t.Errorf("exit %d, output %q: %s", code, text, &said)

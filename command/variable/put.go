@@ -19,12 +19,16 @@ const maxSpecBytes = 8 * model.MaxVariableBytes
 
 var putCommand = &base.Command{
 	Name: "var put", Synopsis: "Create a variable, or replace it", Args: "[PATH] [@FILE | -] [KEY=VALUE...]", MinArgs: 1, MaxArgs: -1,
-	Long: "KEY=@FILE takes the value from a file and KEY=- from standard input, byte for byte. Write \\@ for a value that starts with @, and \\- for a dash.\n\n" +
-		"@FILE, or - for standard input, is a whole variable in HCL or JSON: see var init. KEY=VALUE arguments override its items, and KEY= removes one. If it contains a modify index, the write only succeeds if the variable is still at that index.\n\n" +
-		"The items that you give replace all existing items. If that would remove an item, you need -force or -check-index. To undo a write, use var revert.\n\n" +
+	Long: "KEY=@FILE takes the value from a file and KEY=- from standard input, byte for byte. " +
+		"Write \\@ for a value that starts with @, and \\- for a dash.\n\n" +
+		"@FILE, or - for standard input, is a whole variable in HCL or JSON: see var init. KEY=VALUE arguments override its items, and KEY= removes one. " +
+		"If it contains a modify index, the write only succeeds if the variable is still at that index.\n\n" +
+		"The items that you give replace all existing items. If that would remove an item, " +
+		"you need -force or -check-index. To undo a write, use var revert.\n\n" +
 		"The values are printed back only if -out, -json or -template asks for that.",
-	Example: "steppe var put db/main user=app password=s3cret\nsteppe var put config/web nginx.conf=@nginx.conf\nsteppe var get db/main | steppe var put - password=n3w",
-	New:     func() base.Runner { return &put{} },
+	Example: "steppe var put db/main user=app password=s3cret\nsteppe var put config/web nginx.conf=@nginx.conf\n" +
+		"steppe var get db/main | steppe var put - password=n3w",
+	New: func() base.Runner { return &put{} },
 }
 
 type put struct {
@@ -103,7 +107,8 @@ func (p *put) write(ctx context.Context, vars api.Variables, v *model.Variable) 
 		delete(now.Items, key)
 	}
 	if len(now.Items) > 0 {
-		return nil, meta, model.Errorf(model.CodeConflict, "variable %q also has %q, which this would drop: add -force to do so, or keep them with\n  steppe var get %[1]s | steppe var put - KEY=VALUE", v.Path, base.Keys(now.Items))
+		return nil, meta, model.Errorf(model.CodeConflict, "variable %q also has %q, which this would drop: add -force to do so, or keep them with\n"+
+			"  steppe var get %[1]s | steppe var put - KEY=VALUE", v.Path, base.Keys(now.Items))
 	}
 	return vars.Put(ctx, v, &now.ModifyIndex, nil)
 }

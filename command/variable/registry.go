@@ -20,7 +20,8 @@ import (
 
 var loginCommand = &base.Command{
 	Name: "registry login", Synopsis: "Store a registry's login for all nodes", Args: "[REGISTRY]", MaxArgs: 1,
-	Long: "REGISTRY is host[:port] as in the names of images; without it, Docker Hub. The login is stored encrypted, and serves the jobs of all namespaces. A job's own auth block wins. " +
+	Long: "REGISTRY is host[:port] as in the names of images; without it, Docker Hub. " +
+		"The login is stored encrypted, and serves the jobs of all namespaces. A job's own auth block wins. " +
 		"The command does not contact the registry, so test the login with steppe image pull. This needs a management token.",
 	Example: "steppe registry login -u ci registry.example.com\nsteppe registry login -u ci -password-stdin registry.example.com",
 	New:     func() base.Runner { return &login{} },
@@ -93,7 +94,8 @@ func (l *login) Run(ctx context.Context, o *base.IO, args []string) error {
 		return invalid("the user's name or the password is empty")
 	}
 	_, _, err = o.Client.Variables().Put(ctx, &model.Variable{
-		Namespace: model.DefaultNamespace, Path: model.RegistryLoginPath(host), Items: map[string]string{"registry": host, "username": l.user, "password": l.password},
+		Namespace: model.DefaultNamespace, Path: model.RegistryLoginPath(host),
+		Items: map[string]string{"registry": host, "username": l.user, "password": l.password},
 	}, nil, nil)
 	if err == nil {
 		o.Say("Stored the login for %s. Try it with: steppe image pull %[1]s/IMAGE", host)

@@ -17,7 +17,8 @@ import (
 
 // Commands lists the commands of this package.
 func Commands() []*base.Command {
-	return []*base.Command{putCommand, getCommand, listCommand, historyCommand, revertCommand, purgeCommand, lockCommand, initCommand, exportCommand, importCommand, loginCommand, logoutCommand, loginsCommand}
+	return []*base.Command{putCommand, getCommand, listCommand, historyCommand, revertCommand, purgeCommand, lockCommand,
+		initCommand, exportCommand, importCommand, loginCommand, logoutCommand, loginsCommand}
 }
 
 func invalid(format string, args ...any) error {
@@ -139,7 +140,8 @@ func (l *list) Run(ctx context.Context, o *base.IO, args []string) error {
 
 var purgeCommand = &base.Command{
 	Name: "var purge", Synopsis: "Delete a variable and its previous values", Args: "PATH", MinArgs: 1, MaxArgs: 1,
-	Long:    "The variable stays in the trash for seven days, still encrypted, and steppe undo var PATH brings it back.\nIt is not an error if it does not exist.",
+	Long: "The variable stays in the trash for seven days, still encrypted, and steppe undo var PATH brings it back.\n" +
+		"It is not an error if it does not exist.",
 	Example: "steppe var purge db/main",
 	New:     func() base.Runner { return &purge{} },
 }
@@ -225,7 +227,8 @@ func (e *example) Run(_ context.Context, o *base.IO, args []string) error {
 
 var exportCommand = &base.Command{
 	Name: "var key export", Synopsis: "Save the key that encrypts the variables", Args: "FILE", MinArgs: 1, MaxArgs: 1,
-	Long:    "It also encrypts token secrets, OIDC client secrets and signing keys. Snapshots do not contain the key, and restoring one on other servers needs it. Keep it apart from the snapshots. FILE may be - for standard output. This needs a management token.",
+	Long: "It also encrypts token secrets, OIDC client secrets and signing keys. Snapshots do not contain the key, " +
+		"and restoring one on other servers needs it. Keep it apart from the snapshots. FILE may be - for standard output. This needs a management token.",
 	Example: "steppe var key export variables.key",
 	New:     base.Plain(exportKey),
 }
@@ -245,7 +248,8 @@ func exportKey(ctx context.Context, o *base.IO, args []string) error {
 
 var importCommand = &base.Command{
 	Name: "var key import", Synopsis: "Give the key of the variables back to the servers", Args: "FILE", MinArgs: 1, MaxArgs: 1,
-	Long:    "You only need this if no server has the key, as after snapshot restore -without-key. A key other than the one that encrypted the variables is refused. FILE may be - for standard input.",
+	Long: "You only need this if no server has the key, as after snapshot restore -without-key. " +
+		"A key other than the one that encrypted the variables is refused. FILE may be - for standard input.",
 	Example: "steppe var key import variables.key",
 	New:     base.Plain(importKey),
 }

@@ -18,7 +18,8 @@ func findHost(ctx context.Context, o *base.IO, text string) (*model.HostVolume, 
 		return nil, err
 	}
 	if len(found.host) == 0 {
-		return nil, model.Errorf(model.CodeInvalid, "%s is a CSI or NFS volume, which belongs to no node: its storage system keeps its copies", base.Clean(found.csi[0].ID))
+		return nil, model.Errorf(model.CodeInvalid, "%s is a CSI or NFS volume, which belongs to no node: its storage system keeps its copies",
+			base.Clean(found.csi[0].ID))
 	}
 	return found.host[0], nil
 }
@@ -134,7 +135,8 @@ func MoveText(m *model.VolumeMove) string {
 	case m.Active() && m.AsOf != 0 && m.Problem == "":
 		return "stopping its tasks, to go on from the standby on " + m.NodeName
 	case m.Phase == model.MoveDone:
-		return fmt.Sprintf("moved from %s to %s; its tasks were stopped %s before the switch", m.FromNodeName, m.NodeName, base.Age(time.Duration(m.EndedAt-m.StoppedAt)))
+		return fmt.Sprintf("moved from %s to %s; its tasks were stopped %s before the switch",
+			m.FromNodeName, m.NodeName, base.Age(time.Duration(m.EndedAt-m.StoppedAt)))
 	case m.Phase == model.MoveFailed && m.NodeID == "":
 		return "cannot move: " + m.Problem
 	case m.Phase == model.MoveFailed:
@@ -154,5 +156,6 @@ func promotionText(m *model.VolumeMove) string {
 	if m.Automatic {
 		how = "promoted automatically"
 	}
-	return fmt.Sprintf("the standby on %s was %s at %s; what %s wrote after %s is lost", m.NodeName, how, base.Time(time.Unix(0, m.EndedAt)), m.FromNodeName, base.Time(time.Unix(0, m.AsOf)))
+	return fmt.Sprintf("the standby on %s was %s at %s; what %s wrote after %s is lost",
+		m.NodeName, how, base.Time(time.Unix(0, m.EndedAt)), m.FromNodeName, base.Time(time.Unix(0, m.AsOf)))
 }

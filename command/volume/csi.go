@@ -166,9 +166,10 @@ func (s *status) showCSI(ctx context.Context, o *base.IO, found *model.CSIVolume
 		o.Section("Parameters", nil, base.Pairs(v.Parameters))
 		o.Section("Context", nil, base.Pairs(v.Context))
 	}
-	o.Section("Attachments", []string{"Node", "Node ID", "State", "Writes", "Changed", "Problem"}, base.Rows(v.Attachments, func(a *model.CSIAttachment) []string {
-		return []string{a.NodeName, base.ShortID(a.NodeID, s.data.Verbose), a.State, base.YesNo(a.Writes), base.Ago(a.ModifyTime), base.Dash(a.Problem)}
-	}))
+	o.Section("Attachments", []string{"Node", "Node ID", "State", "Writes", "Changed", "Problem"},
+		base.Rows(v.Attachments, func(a *model.CSIAttachment) []string {
+			return []string{a.NodeName, base.ShortID(a.NodeID, s.data.Verbose), a.State, base.YesNo(a.Writes), base.Ago(a.ModifyTime), base.Dash(a.Problem)}
+		}))
 	o.Section("Allocations", []string{"ID", "Name", "Node", "Writes", "Desired", "Status"}, base.Rows(v.Allocations, func(a *model.AllocListStub) []string {
 		_, writes := v.WriteAllocs[a.ID]
 		return []string{base.ShortID(a.ID, s.data.Verbose), a.Name, a.NodeName, base.YesNo(writes), a.DesiredStatus, a.ClientStatus}
@@ -192,7 +193,8 @@ func csiFields(v *model.CSIVolumeStatus) []string {
 			capacity = base.Bytes(v.Capacity)
 		}
 		fields = append(fields, "External ID", base.Dash(v.ExternalID), "Capacity", capacity, "Plugin ID", v.PluginID,
-			"Provider", base.Dash(strings.TrimSpace(v.Provider+" "+v.ProviderVersion)), "Controllers Healthy", plugin.Healthy(v.ControllersHealthy, v.ControllersExpected))
+			"Provider", base.Dash(strings.TrimSpace(v.Provider+" "+v.ProviderVersion)), "Controllers Healthy",
+			plugin.Healthy(v.ControllersHealthy, v.ControllersExpected))
 	}
 	fields = append(fields, "Nodes Healthy", plugin.Healthy(v.NodesHealthy, v.NodesExpected), "Schedulable", base.YesNo(v.Schedulable),
 		"Access Mode", base.Dash(v.AccessMode), "Attachment Mode", base.Dash(v.AttachmentMode))
@@ -235,7 +237,8 @@ func listExternal(ctx context.Context, o *base.IO, p *model.CSIPlugin) error {
 
 func (r *remove) removeCSI(ctx context.Context, o *base.IO, v *model.CSIVolumeStatus) error {
 	if r.force {
-		return model.Errorf(model.CodeInvalid, "-force is for host volumes. To forget this volume and leave its data: steppe volume deregister -force %s", base.Clean(v.ID))
+		return model.Errorf(model.CodeInvalid, "-force is for host volumes. To forget this volume and leave its data: steppe volume deregister -force %s",
+			base.Clean(v.ID))
 	}
 	secrets, err := r.secrets.values()
 	if err != nil {

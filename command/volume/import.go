@@ -101,7 +101,8 @@ func (im *importer) create(ctx context.Context, o *base.IO, name string) (*model
 			return nil, err
 		}
 		if all.where(func(other string) bool { return other == name }).count() > 0 {
-			return nil, model.Errorf(model.CodeConflict, "volume %q exists, but not on node %s: leave out -node, or first make a second one with steppe volume create -node", name, base.Clean(n.Name))
+			return nil, model.Errorf(model.CodeConflict,
+				"volume %q exists, but not on node %s: leave out -node, or first make a second one with steppe volume create -node", name, base.Clean(n.Name))
 		}
 	}
 	made, err := o.Client.Volumes().Create(ctx, v)
@@ -124,7 +125,8 @@ func (im *importer) confirm(ctx context.Context, o *base.IO, v *model.HostVolume
 	if im.yes {
 		return nil
 	}
-	effect := fmt.Sprintf("volume %s exists on node %s. The import restarts the tasks that use it, and sets its data aside", base.Clean(v.Name), base.Clean(v.NodeName))
+	effect := fmt.Sprintf("volume %s exists on node %s. The import restarts the tasks that use it, and sets its data aside",
+		base.Clean(v.Name), base.Clean(v.NodeName))
 	if file == "-" {
 		return model.Errorf(model.CodeConflict, "%s. To do that, add -yes", effect)
 	}

@@ -112,7 +112,8 @@ func followMove(ctx context.Context, o *base.IO, v *model.HostVolume, nodeID str
 			return err
 		}
 		if now.Move == nil || now.Move.NodeID != nodeID || now.Move.Automatic {
-			return model.Errorf(model.CodeConflict, "another move, a promotion or a restore has taken over: volume %s is on node %s", base.Clean(v.Name), base.Clean(now.NodeName))
+			return model.Errorf(model.CodeConflict, "another move, a promotion or a restore has taken over: volume %s is on node %s",
+				base.Clean(v.Name), base.Clean(now.NodeName))
 		}
 		text := "Volume " + base.Clean(v.Name+": "+MoveText(now.Move))
 		switch {
@@ -154,7 +155,8 @@ func awaitUsers(ctx context.Context, o *base.IO, v *model.HostVolume, jobs []str
 		}
 		if len(waiting) > 0 && time.Since(began) > startPatience {
 			job := base.Clean(base.Keys(waiting)[0])
-			return &base.Exit{Code: base.ExitError, Text: "The volume is on node " + base.Clean(now.NodeName) + ", but job " + job + " does not run there yet. See: steppe explain " + job}
+			return &base.Exit{Code: base.ExitError, Text: "The volume is on node " + base.Clean(now.NodeName) +
+				", but job " + job + " does not run there yet. See: steppe explain " + job}
 		}
 	}
 	return nil

@@ -14,7 +14,8 @@ import (
 // SnapshotCreate is "volume snapshot create".
 var SnapshotCreate = &base.Command{
 	Name: "volume snapshot create", Synopsis: "Take a snapshot of a CSI volume", Args: "VOLUME [NAME]", MinArgs: 1, MaxArgs: 2,
-	Long:    "The plugin takes the snapshot and keeps it. NAME defaults to the volume's id and the time. To restore a snapshot, create a volume with its id as snapshot_id.",
+	Long: "The plugin takes the snapshot and keeps it. NAME defaults to the volume's id and the time. " +
+		"To restore a snapshot, create a volume with its id as snapshot_id.",
 	Example: "steppe volume snapshot create pgdata before-upgrade",
 	New:     func() base.Runner { return &snapshotCreate{} },
 }

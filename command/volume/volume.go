@@ -38,7 +38,8 @@ For a CSI volume, it has type = "csi", id, plugin_id, external_id and a capabili
 // List is "volume list".
 var List = &base.Command{
 	Name: "volume list", Synopsis: "List volumes",
-	Long:    "Lists host, NFS and CSI volumes. -json and -t print one type at a time: host volumes, unless you add -type csi. Static volumes, which are defined in an agent's configuration, are shown by steppe node status.",
+	Long: "Lists host, NFS and CSI volumes. -json and -t print one type at a time: host volumes, unless you add -type csi. " +
+		"Static volumes, which are defined in an agent's configuration, are shown by steppe node status.",
 	Example: "steppe volume list",
 	New:     func() base.Runner { return &status{} },
 }
@@ -54,7 +55,9 @@ var Status = &base.Command{
 // Delete is "volume delete".
 var Delete = &base.Command{
 	Name: "volume delete", Synopsis: "Delete a volume and its data", Args: "VOLUME", MinArgs: 1, MaxArgs: 1,
-	Long:    "Give a host volume's name or at least 8 characters of its id, or the whole id of a CSI or NFS volume. This is refused while an allocation uses the volume. The data of an NFS volume, or of a registered or static host volume, is not deleted. A CSI plugin deletes the data of its volume, even of one that was registered: to keep it, use steppe volume deregister.",
+	Long: "Give a host volume's name or at least 8 characters of its id, or the whole id of a CSI or NFS volume. " +
+		"This is refused while an allocation uses the volume. The data of an NFS volume, or of a registered or static host volume, is not deleted. " +
+		"A CSI plugin deletes the data of its volume, even of one that was registered: to keep it, use steppe volume deregister.",
 	Example: "steppe volume delete pgdata",
 	New:     func() base.Runner { return &remove{} },
 }
@@ -166,7 +169,8 @@ func (p *put) Run(ctx context.Context, o *base.IO, args []string) error {
 			o.Say("Volume %s exists on node %s", args[0], base.Clean(same.host[0].NodeName))
 			return nil
 		case len(same.csi) > 0:
-			return model.Errorf(model.CodeConflict, "volume %s exists as a CSI or NFS volume: choose another name, or give -node to make a host volume beside it", args[0])
+			return model.Errorf(model.CodeConflict,
+				"volume %s exists as a CSI or NFS volume: choose another name, or give -node to make a host volume beside it", args[0])
 		}
 	}
 	return p.putHost(ctx, o, &model.HostVolume{Name: args[0]})

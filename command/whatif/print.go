@@ -98,7 +98,8 @@ func (p *printer) groups(a *insight.Answer) {
 			break
 		}
 		rows = append(rows, []string{
-			p.o.Name(g.Namespace, g.JobID+"/"+g.Group), fmt.Sprint(g.Count), fmt.Sprintf("%d → %d", g.Before, g.After), num(g.Stay), num(g.Move), num(g.Update), num(g.Start), num(g.Stop), num(g.Pending),
+			p.o.Name(g.Namespace, g.JobID+"/"+g.Group), fmt.Sprint(g.Count), fmt.Sprintf("%d → %d", g.Before, g.After),
+			num(g.Stay), num(g.Move), num(g.Update), num(g.Start), num(g.Stop), num(g.Pending),
 		})
 	}
 	p.o.Section("Groups that change", []string{"Job/Group", "Wanted", "Placed", "Stay", "Move", "Update", "Start", "Stop", "Waiting"}, rows)
@@ -148,7 +149,8 @@ func (p *printer) full(a *insight.Answer) {
 	seen := map[[2]string]bool{}
 	var rows [][]string
 	row := func(b, f *insight.Fullness, dc, pool string) {
-		rows = append(rows, []string{dc, pool, fmt.Sprintf("%d → %d", b.Nodes, f.Nodes), change(b.CPU, f.CPU), change(b.Memory, f.Memory), change(b.Disk, f.Disk)})
+		rows = append(rows,
+			[]string{dc, pool, fmt.Sprintf("%d → %d", b.Nodes, f.Nodes), change(b.CPU, f.CPU), change(b.Memory, f.Memory), change(b.Disk, f.Disk)})
 	}
 	none := &insight.Fullness{}
 	for _, f := range a.After {

@@ -24,8 +24,9 @@ var WhatIf = &base.Command{
 	Long: `Simulates losing, draining or adding nodes, or running, scaling or stopping jobs. It shows which instances would stop, move, start or have to wait, and why, how full the nodes would be before and after, and how long it would take. You can combine several changes. The simulation runs the real scheduler on a copy of the state, and changes nothing.
 NODES is a node's name, its id or a prefix of the id; or dc:NAME, pool:NAME or class:NAME; or a comparison such as meta.rack=r1, attr.cpu.arch!=arm64 or attr.os.version>=22. If you give several conditions, separated by commas without spaces, a node must meet all of them.
 Exit codes: 0 every instance would be placed, apart from those that are already waiting; 2 some would have to wait for room; 1 an error occurred.`,
-	Example: "steppe whatif -lose meta.rack=r1\nsteppe whatif -drain node7 -deadline 10m\nsteppe whatif -scale web/servers=+20 -add 3:node7\nsteppe whatif -run web.hcl -lose dc:dc2,class:c5",
-	New:     func() base.Runner { return &command{} },
+	Example: "steppe whatif -lose meta.rack=r1\nsteppe whatif -drain node7 -deadline 10m\n" +
+		"steppe whatif -scale web/servers=+20 -add 3:node7\nsteppe whatif -run web.hcl -lose dc:dc2,class:c5",
+	New: func() base.Runner { return &command{} },
 }
 
 type command struct {
@@ -123,7 +124,8 @@ func (c *command) question(o *base.IO) (*insight.Question, error) {
 		q.Stop = append(q.Stop, &model.NamespacedID{ID: id})
 	}
 	if len(q.Lose)+len(q.Drain)+len(q.Add)+len(q.Jobs)+len(q.Scale)+len(q.Stop) == 0 {
-		return nil, model.Errorf(model.CodeInvalid, "no change to simulate. Name nodes with -lose, -drain or -add, or jobs with -run, -scale or -stop. For help: steppe whatif -help")
+		return nil, model.Errorf(model.CodeInvalid,
+			"no change to simulate. Name nodes with -lose, -drain or -add, or jobs with -run, -scale or -stop. For help: steppe whatif -help")
 	}
 	return q, nil
 }
@@ -176,10 +178,12 @@ func one(sel *insight.Selection, part string) error {
 	}
 	if at < 0 {
 		if part != "" && sel.Node != "" {
-			return model.Errorf(model.CodeInvalid, "%q and %q: a comma separates conditions that one node must all meet; to name several nodes, repeat the option", sel.Node, part)
+			return model.Errorf(model.CodeInvalid,
+				"%q and %q: a comma separates conditions that one node must all meet; to name several nodes, repeat the option", sel.Node, part)
 		}
 		if part == "" {
-			return model.Errorf(model.CodeInvalid, "select nodes by a name, an id, dc:NAME, pool:NAME, class:NAME or a rule such as meta.rack=r1, not by %q", part)
+			return model.Errorf(model.CodeInvalid, "select nodes by a name, an id, dc:NAME, pool:NAME, class:NAME or a rule such as meta.rack=r1, not by %q",
+				part)
 		}
 		sel.Node = part
 		return nil

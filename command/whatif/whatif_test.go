@@ -25,7 +25,8 @@ func TestNodes(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"": "select nodes by a name", "a,b": "repeat the option", "dc:": "name exactly one dc", "dc:a,dc:b": "name exactly one dc", "rack=r1": "must begin with meta.",
+		"": "select nodes by a name", "a,b": "repeat the option", "dc:": "name exactly one dc",
+		"dc:a,dc:b": "name exactly one dc", "rack=r1": "must begin with meta.",
 	} {
 		if _, err := Nodes(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v", text, err)

@@ -47,7 +47,8 @@ func (a *appArmor) profileFor(t *taskConfig) (profile, warning string, err error
 	case t.apparmor == unconfined, t.apparmor == "" && t.privileged, !named && !a.enabled():
 		return "", "", nil
 	case !a.enabled():
-		return "", "", fmt.Errorf("the AppArmor profile %q cannot be applied: this node has no AppArmor; constrain the job to nodes with ${attr.driver.docker.apparmor} = true", t.apparmor)
+		return "", "", fmt.Errorf("the AppArmor profile %q cannot be applied: this node has no AppArmor; "+
+			"constrain the job to nodes with ${attr.driver.docker.apparmor} = true", t.apparmor)
 	case named:
 		if loaded, err := a.isLoaded(t.apparmor); err == nil && !loaded {
 			return "", "", fmt.Errorf("the AppArmor profile %q is not loaded on this node: load it with `apparmor_parser -r FILE`", t.apparmor)

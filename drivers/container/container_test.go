@@ -49,7 +49,8 @@ func TestWhoTheTaskIs(t *testing.T) {
 		guard = []string{"NoNewPrivs:\t1", "Seccomp:\t0"}
 	}
 	want(t, d, c, append([]string{"0", "1235", "1235 78 99", "1", "CapEff:\t00000000a80425fb"}, guard...)...)
-	c = task(t, d, sh("grep CapEff /proc/self/status", "cap_add", []string{"CHOWN"}, "cap_drop", []string{"all"}, "security_opt", []string{"no-new-privileges"}))
+	c = task(t, d, sh("grep CapEff /proc/self/status", "cap_add", []string{"CHOWN"}, "cap_drop",
+		[]string{"all"}, "security_opt", []string{"no-new-privileges"}))
 	c.User = "4242"
 	want(t, d, c, "CapEff:\t0000000000000001")
 }
@@ -59,7 +60,8 @@ func TestKernelFiles(t *testing.T) {
 	script := `stat -f -c %s:%b /dev/shm; touch /sys/x /proc/sys/kernel/x 2>/dev/null; cat /proc/timer_list /proc/keys 2>/dev/null | wc -c; hostname`
 	lines := []string{"4096:256", "0", "named"}
 	if d.Tree().Version() == cgroup.V1 {
-		script += `; cat /sys/fs/cgroup/cpu/cpu.shares /sys/fs/cgroup/memory/memory.limit_in_bytes; mkdir /sys/fs/cgroup/memory/x 2>/dev/null && echo writable; exit 0`
+		script += `; cat /sys/fs/cgroup/cpu/cpu.shares /sys/fs/cgroup/memory/memory.limit_in_bytes; ` +
+			`mkdir /sys/fs/cgroup/memory/x 2>/dev/null && echo writable; exit 0`
 		lines = append(lines, "100", fmt.Sprint(64<<20))
 	}
 	want(t, d, task(t, d, sh(script, "shm_size", 1<<20, "hostname", "named")), lines...)
@@ -75,9 +77,13 @@ func TestDefaultHostnameIsNoNumber(t *testing.T) {
 
 func TestNetworkFiles(t *testing.T) {
 	d := newDriver(t, nil)
-	c := task(t, d, sh("echo $HOSTNAME; cat /etc/hosts | tail -n 3; cat /etc/resolv.conf /etc/hostname; ls /sys/class/net; grep -c 'lo:' /proc/net/dev; cat /sys/class/net/lo/flags; echo x >> /etc/hosts",
-		"network_mode", "none", "dns_servers", []string{"192.0.2.1"}, "dns_search_domains", []string{"a.test"}, "extra_hosts", []string{"db:192.0.2.2", "machine:host-gateway"}))
-	c.NetworkIsolation = &plugins.NetworkIsolation{Mode: plugins.NetNone, Hostname: "web", Address: "192.0.2.9", Labels: map[string]string{plugins.LabelGateway: "192.0.2.3"}}
+	c := task(t, d,
+		sh("echo $HOSTNAME; cat /etc/hosts | tail -n 3; cat /etc/resolv.conf /etc/hostname; ls /sys/class/net; "+
+			"grep -c 'lo:' /proc/net/dev; cat /sys/class/net/lo/flags; echo x >> /etc/hosts",
+			"network_mode", "none", "dns_servers", []string{"192.0.2.1"}, "dns_search_domains", []string{"a.test"},
+			"extra_hosts", []string{"db:192.0.2.2", "machine:host-gateway"}))
+	c.NetworkIsolation = &plugins.NetworkIsolation{Mode: plugins.NetNone, Hostname: "web", Address: "192.0.2.9",
+		Labels: map[string]string{plugins.LabelGateway: "192.0.2.3"}}
 	want(t, d, c, "web", "192.0.2.9 web", "192.0.2.2 db", "192.0.2.3 machine", "nameserver 192.0.2.1", "search a.test", "web", "lo", "1", "0x9")
 }
 
@@ -167,7 +173,8 @@ func TestRefusals(t *testing.T) {
 
 func TestPrivileged(t *testing.T) {
 	d := newDriver(t, nil)
-	c := task(t, d, sh(`grep Seccomp: /proc/self/status; ls /dev/null /dev/full; mkdir /m; mount -t tmpfs none /m && echo mounted; mkdir /sys/fs/cgroup/freezer/x 2>/dev/null; head -c 1 /dev/zero | wc -c`, "privileged", true))
+	c := task(t, d, sh(`grep Seccomp: /proc/self/status; ls /dev/null /dev/full; mkdir /m; mount -t tmpfs none /m && echo mounted; `+
+		`mkdir /sys/fs/cgroup/freezer/x 2>/dev/null; head -c 1 /dev/zero | wc -c`, "privileged", true))
 	want(t, d, c, "Seccomp:\t0", "/dev/full", "/dev/null", "mounted", "1")
 }
 

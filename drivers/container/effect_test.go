@@ -186,7 +186,8 @@ func TestRateLimitTakesTheNodesCopy(t *testing.T) {
 		t.Errorf("an image that is not here: %v", err)
 	}
 	forced.Msgpack = task(t, d, sh("")).Msgpack
-	if _, err := d.PullImage(t.Context(), &plugins.ImagePull{Task: forced, Digest: "sha256:4567"}, nil); err == nil || !strings.Contains(err.Error(), "test:1 is another image") {
+	if _, err := d.PullImage(t.Context(), &plugins.ImagePull{Task: forced, Digest: "sha256:4567"}, nil); err == nil ||
+		!strings.Contains(err.Error(), "test:1 is another image") {
 		t.Errorf("an image that was built again: %v", err)
 	}
 }
@@ -286,7 +287,8 @@ func TestEverySettingHasAnEffect(t *testing.T) {
 			}
 			continue
 		}
-		value := map[string]any{"string": "x", "bool": true, "number": 1, "list(string)": []string{"x"}, "map(string)": map[string]any{"x": "y"}}[attributes[name]]
+		value := map[string]any{"string": "x", "bool": true, "number": 1, "list(string)": []string{"x"},
+			"map(string)": map[string]any{"x": "y"}}[attributes[name]]
 		parsed, err := parseTask(task(t, d, sh("", name, value)).Msgpack)
 		if !strings.Contains(fmt.Sprint(err, parsed.warnings), name) {
 			t.Errorf("%s is passed over in silence", name)

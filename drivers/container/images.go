@@ -99,7 +99,8 @@ func (d *Driver) PullImage(ctx context.Context, p *plugins.ImagePull, report fun
 		err = nil
 	}
 	if err != nil && r.Digest != "" && findErr == nil && here.Digest != r.Digest {
-		err = fmt.Errorf("%w. This version of the job runs %.19s, and the node's %s is another image: load the earlier one, or give the job a new tag", err, r.Digest, r.Ref)
+		err = fmt.Errorf("%w. This version of the job runs %.19s, and the node's %s is another image: load the earlier one, or give the job a new tag",
+			err, r.Digest, r.Ref)
 	}
 	if err != nil {
 		return nil, err

@@ -79,7 +79,8 @@ func (p *planner) limit(d *Driver) error {
 func (p *planner) capMemory(grantedMB int64) {
 	hard := p.t.limits.memoryMB
 	if p.c.Confined && grantedMB > 0 && (hard < 0 || hard > grantedMB) {
-		p.warn("the memory limit is %d MB, and not memory_hard_limit = %d: that is the task's memory_max, or its memory where oversubscription is forbidden", grantedMB, hard)
+		p.warn("the memory limit is %d MB, and not memory_hard_limit = %d: that is the task's memory_max, or its memory where oversubscription is forbidden",
+			grantedMB, hard)
 		p.t.limits.memoryMB = grantedMB
 	}
 }

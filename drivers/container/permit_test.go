@@ -66,7 +66,8 @@ func planned(t *testing.T, d *Driver, c *plugins.TaskConfig) *planner {
 
 func TestDefaultsWithhold(t *testing.T) {
 	d := defaultDriver(t, map[string]any{"pids_limit": 50})
-	greedy := sh("true", "pids_limit", -1, "oom_score_adj", -1000, "memory_hard_limit", -1, "ulimit", map[string]any{"rtprio": "0"}, "security_opt", []string{"seccomp=unconfined"})
+	greedy := sh("true", "pids_limit", -1, "oom_score_adj", -1000, "memory_hard_limit", -1, "ulimit",
+		map[string]any{"rtprio": "0"}, "security_opt", []string{"seccomp=unconfined"})
 	for _, confined := range []bool{true, false} {
 		c := task(t, d, greedy)
 		c.Confined = confined

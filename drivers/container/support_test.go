@@ -72,7 +72,8 @@ func buildLayer(dir string) error {
 			return err
 		}
 	}
-	return errors.Join(os.Chmod(filepath.Join(dir, "tmp"), 0o1777), os.Chown(filepath.Join(dir, "data"), 1234, 1235), os.Chmod(filepath.Join(dir, "data"), 0o750))
+	return errors.Join(os.Chmod(filepath.Join(dir, "tmp"), 0o1777), os.Chown(filepath.Join(dir, "data"), 1234, 1235),
+		os.Chmod(filepath.Join(dir, "data"), 0o750))
 }
 
 // fakeStore has one image, under every name that begins with "test".

@@ -164,7 +164,8 @@ func (t *taskConfig) readModes(b *settings.Block) error {
 		case ipc:
 			errs = append(errs, fmt.Errorf("ipc_mode %q: put the tasks into one group and set %q in each, or %q for the machine's", mode, modeGroup, modeHost))
 		default:
-			errs = append(errs, fmt.Errorf("%s %q: a task cannot share a namespace with one specific container; leave it out, or set %q for the machine's", m.name, mode, modeHost))
+			errs = append(errs, fmt.Errorf("%s %q: a task cannot share a namespace with one specific container; leave it out, or set %q for the machine's",
+				m.name, mode, modeHost))
 		}
 	}
 	for _, name := range []string{"userns_mode", "userns"} {
@@ -175,9 +176,11 @@ func (t *taskConfig) readModes(b *settings.Block) error {
 	switch mode, _, _ := strings.Cut(t.networkMode, ":"); mode {
 	case "", "default", "bridge", modeHost, "none", "task", "group", "private", "slirp4netns", "pasta":
 	case "container":
-		errs = append(errs, fmt.Errorf("network_mode %q: put both tasks into one group with network { mode = \"bridge\" }; they then share a network", t.networkMode))
+		errs = append(errs, fmt.Errorf("network_mode %q: put both tasks into one group with network { mode = \"bridge\" }; they then share a network",
+			t.networkMode))
 	default:
-		errs = append(errs, fmt.Errorf("network_mode %q: there are no Docker networks; leave it out, and find other tasks by their services' names", t.networkMode))
+		errs = append(errs, fmt.Errorf("network_mode %q: there are no Docker networks; leave it out, and find other tasks by their services' names",
+			t.networkMode))
 	}
 	return errors.Join(errs...)
 }
@@ -251,7 +254,9 @@ func (t *taskConfig) readSecurity(b *settings.Block) error {
 			t.writableCgroups = value != "false"
 		case name == "label" && value == "disable", name == "seccomp" && value == "builtin":
 		default:
-			errs = append(errs, fmt.Errorf("security_opt %q is not supported; there are no-new-privileges, seccomp=unconfined, apparmor=<profile>, systempaths=unconfined and writable-cgroups=true", option))
+			errs = append(errs,
+				fmt.Errorf("security_opt %q is not supported; there are no-new-privileges, seccomp=unconfined, "+
+					"apparmor=<profile>, systempaths=unconfined and writable-cgroups=true", option))
 		}
 	}
 	return errors.Join(errs...)
@@ -271,7 +276,8 @@ func (t *taskConfig) readLogging(b *settings.Block) error {
 	case "none":
 		t.noLogs = true
 	default:
-		return fmt.Errorf("logging driver %q is not supported: logs are files of the allocation (alloc/logs, `alloc logs`), from where a log shipper can take them", kind)
+		return fmt.Errorf("logging driver %q is not supported: logs are files of the allocation (alloc/logs, "+
+			"`alloc logs`), from where a log shipper can take them", kind)
 	}
 	return nil
 }

@@ -117,7 +117,8 @@ func (p *planner) imageVolumes(asked []*configs.Mount) (out []*configs.Mount) {
 			return m.IsBind() && !anonymous && subpath.Below(path, m.Destination)
 		})
 		if above >= 0 {
-			p.warn("the image's VOLUME %s is not a part of the volume at %s, and its data ends with this allocation: mount the volume at %[1]s to keep it", path, asked[above].Destination)
+			p.warn("the image's VOLUME %s is not a part of the volume at %s, and its data ends with this allocation: mount the volume at %[1]s to keep it",
+				path, asked[above].Destination)
 		}
 	}
 	return out
@@ -231,7 +232,8 @@ func (p *planner) volumesAllowed(source string) error {
 	if p.conf.volumes {
 		return nil
 	}
-	return fmt.Errorf("%s is outside of the task's directory, which is not allowed on this node: its agent's plugin block needs volumes { enabled = true }", source)
+	return fmt.Errorf("%s is outside of the task's directory, which is not allowed on this node: its agent's plugin block needs volumes { enabled = true }",
+		source)
 }
 
 // bindOwn returns a bind mount of a path in the task's or the allocation's directory.

@@ -136,7 +136,8 @@ func TestMountOptions(t *testing.T) {
 		{"volumes", "local:/m:ro,rw,noexec,exec,nodev,cached,delegated,consistent", "rw nodev", "noexec"},
 		{"mount", block{"target": "/m", "readonly": true}, "ro", ""},
 		{"mounts", block{"destination": "/m", "source": "named", "readonly": true}, "ro", ""},
-		{"mount", block{"type": "tmpfs", "target": "/m", "tmpfs_options": block{"size": "2m", "mode": 0o700, "uid": 5, "gid": 6}}, "size=2048k mode=700 uid=5 gid=6", ""},
+		{"mount", block{"type": "tmpfs", "target": "/m", "tmpfs_options": block{"size": "2m", "mode": 0o700, "uid": 5, "gid": 6}},
+			"size=2048k mode=700 uid=5 gid=6", ""},
 	} {
 		_, out := run(t, d, task(t, d, sh("grep ' /m ' /proc/mounts | tr , ' '", tc.setting, []any{tc.value})))
 		for option := range strings.FieldsSeq(tc.has + " /m") {

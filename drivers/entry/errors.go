@@ -33,7 +33,8 @@ var knownErrors = []struct {
 	{outOfMemory, false, tooLittleMemory},
 	{"unable to set memory limit", false, tooLittleMemory},
 	{refused, true, func(s *Spec) string {
-		return fmt.Sprintf("%s is not a program for this machine, or the interpreter that its first line names does not exist inside the task's file system (the task's stderr has the kernel's word)", s.Args[0])
+		return fmt.Sprintf("%s is not a program for this machine, or the interpreter that its first line names does not exist "+
+			"inside the task's file system (the task's stderr has the kernel's word)", s.Args[0])
 	}},
 	{"no such file or directory", true, func(s *Spec) string {
 		return fmt.Sprintf("command not found: %s does not exist inside the task's file system", s.Args[0])

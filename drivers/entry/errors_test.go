@@ -10,7 +10,8 @@ import (
 )
 
 func TestExplainError(t *testing.T) {
-	s := &Spec{Args: []string{"/bin/web"}, Cwd: "/srv", UID: 7, Config: &configs.Config{Cgroups: &cgroups.Cgroup{Resources: &cgroups.Resources{Memory: 4 << 20}}}}
+	s := &Spec{Args: []string{"/bin/web"}, Cwd: "/srv", UID: 7,
+		Config: &configs.Config{Cgroups: &cgroups.Cgroup{Resources: &cgroups.Resources{Memory: 4 << 20}}}}
 	for in, want := range map[string]string{
 		`unable to start: exec: "web": executable file not found in $PATH`:            "command not found: /bin/web is in no directory",
 		`unable to start: exec: "/bin/web": stat /bin/web: no such file or directory`: "command not found: /bin/web does not exist",

@@ -133,7 +133,8 @@ func (c *copier) update(image int) error {
 		return os.NewSyscallError("flock", err)
 	}
 	var before map[string]copied
-	if err := readRegular(c.volume, copiesFile, func(r io.Reader) error { return json.NewDecoder(r).Decode(&before) }); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := readRegular(c.volume, copiesFile, func(r io.Reader) error { return json.NewDecoder(r).Decode(&before) }); err != nil &&
+		!errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%s: %w: delete it to have all files copied anew", copiesFile, err)
 	}
 	if _, err := c.volume.Lstat(c.Path); err != nil { // a part that was removed starts afresh

@@ -33,14 +33,16 @@ func planOn(t *testing.T, tree *cgroup.Tree, c *plugins.TaskConfig) *entry.Spec 
 
 func TestLimitsByVersion(t *testing.T) {
 	c := task(t, map[string]any{"command": "true", "pids_limit": 50})
-	c.Resources = &plugins.Resources{CPUShares: 1024, MemoryMB: 100, MemoryMaxMB: 200, Linux: &plugins.LinuxResources{CPUQuota: 5000, CPUPeriod: 10000, CpusetCPUs: "0-1"}}
+	c.Resources = &plugins.Resources{CPUShares: 1024, MemoryMB: 100, MemoryMaxMB: 200,
+		Linux: &plugins.LinuxResources{CPUQuota: 5000, CPUPeriod: 10000, CpusetCPUs: "0-1"}}
 	root := t.TempDir()
 	os.MkdirAll(filepath.Join(root, "memory"), 0o755)
 	os.WriteFile(filepath.Join(root, "memory", "memory.memsw.limit_in_bytes"), nil, 0o644)
 	for _, v := range []cgroup.Version{cgroup.V1, cgroup.V2} {
 		s := planOn(t, cgroup.At(root, v), c)
 		r := s.Config.Cgroups
-		if r.Memory != 200<<20 || r.MemoryReservation != 100<<20 || r.MemorySwap != 200<<20 || *r.PidsLimit != 50 || r.CpuQuota != 5000 || r.CpuPeriod != 10000 || r.CpusetCpus != "0-1" {
+		if r.Memory != 200<<20 || r.MemoryReservation != 100<<20 || r.MemorySwap != 200<<20 || *r.PidsLimit != 50 ||
+			r.CpuQuota != 5000 || r.CpuPeriod != 10000 || r.CpusetCpus != "0-1" {
 			t.Errorf("%v: %+v", v, r.Resources)
 		}
 		mounted := slices.ContainsFunc(s.Config.Mounts, func(m *configs.Mount) bool { return m.Destination == "/sys/fs/cgroup" })

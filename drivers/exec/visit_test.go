@@ -13,7 +13,8 @@ func TestExecOverridesAndChildren(t *testing.T) {
 	c := task(t, sh("exec sleep 1000"))
 	start(t, d, c)
 	var out strings.Builder
-	opts := &plugins.ExecOptions{Command: []string{"sh", "-c", "echo $(id -u) $PWD $COLOR"}, User: "77", WorkDir: "/etc", Env: map[string]string{"COLOR": "red"}, Stdout: &out}
+	opts := &plugins.ExecOptions{Command: []string{"sh", "-c", "echo $(id -u) $PWD $COLOR"}, User: "77",
+		WorkDir: "/etc", Env: map[string]string{"COLOR": "red"}, Stdout: &out}
 	if _, err := d.ExecTaskStreaming(t.Context(), c.ID, opts); err != nil || out.String() != "77 /etc red\n" {
 		t.Errorf("%q, %v", &out, err)
 	}

@@ -69,7 +69,8 @@ func TestTime(t *testing.T) {
 		want plugins.ExitResult
 	}{
 		{"at once", map[string]any{}, 0, 0, plugins.ExitResult{}},
-		{"by itself", map[string]any{"run_for": "90s", "exit_code": 3, "exit_err_msg": "oops"}, 0, 90 * time.Second, plugins.ExitResult{ExitCode: 3, Err: "oops"}},
+		{"by itself", map[string]any{"run_for": "90s", "exit_code": 3, "exit_err_msg": "oops"}, 0,
+			90 * time.Second, plugins.ExitResult{ExitCode: 3, Err: "oops"}},
 		{"by signal", map[string]any{"run_for": "1s", "exit_signal": 11}, 0, time.Second, plugins.ExitResult{Signal: 11}},
 		{"stopped", map[string]any{"run_for": "1h"}, time.Minute, time.Minute, plugins.ExitResult{}},
 		{"stopped, slowly", map[string]any{"run_for": "1h", "kill_after": "2s"}, time.Minute, 62 * time.Second, plugins.ExitResult{}},

@@ -58,7 +58,8 @@ func (l Limits) memory(r *cgroups.Resources) (warnings []string) {
 	case res.MemoryMaxMB > res.MemoryMB:
 		r.Memory, r.MemoryReservation = res.MemoryMaxMB<<20, res.MemoryMB<<20
 		if !l.Tree.KeepsMemory() {
-			warnings = append(warnings, fmt.Sprintf("memory = %d is no guarantee on this node: its kernel keeps no memory for tasks with memory_max", res.MemoryMB))
+			warnings = append(warnings, fmt.Sprintf("memory = %d is no guarantee on this node: its kernel keeps no memory for tasks with memory_max",
+				res.MemoryMB))
 		}
 	case res.MemoryMB > 0:
 		r.Memory = res.MemoryMB << 20

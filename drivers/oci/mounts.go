@@ -75,7 +75,8 @@ func (k Kernel) Mounts() []*configs.Mount {
 	mounts := []*configs.Mount{
 		{Device: "proc", Source: "proc", Destination: "/proc", Flags: safe},
 		{Device: "tmpfs", Source: "tmpfs", Destination: "/dev", Flags: unix.MS_NOSUID | unix.MS_STRICTATIME, Data: "mode=755,size=65536k"},
-		{Device: "devpts", Source: "devpts", Destination: "/dev/pts", Flags: unix.MS_NOSUID | unix.MS_NOEXEC, Data: "newinstance,ptmxmode=0666,mode=0620,gid=5"},
+		{Device: "devpts", Source: "devpts", Destination: "/dev/pts", Flags: unix.MS_NOSUID | unix.MS_NOEXEC,
+			Data: "newinstance,ptmxmode=0666,mode=0620,gid=5"},
 		{Device: "sysfs", Source: "sysfs", Destination: "/sys", Flags: safe | guard},
 	}
 	switch {
@@ -85,7 +86,8 @@ func (k Kernel) Mounts() []*configs.Mount {
 		mounts = append(mounts, Bind(k.Shm, "/dev/shm", false))
 	case !k.NoShm:
 		size := cmp.Or(k.ShmBytes, DefaultShmBytes)
-		mounts = append(mounts, &configs.Mount{Device: "tmpfs", Source: "shm", Destination: "/dev/shm", Flags: safe, Data: fmt.Sprintf("mode=1777,size=%d", size)})
+		mounts = append(mounts,
+			&configs.Mount{Device: "tmpfs", Source: "shm", Destination: "/dev/shm", Flags: safe, Data: fmt.Sprintf("mode=1777,size=%d", size)})
 	}
 	if !k.SharedIPC {
 		mounts = append(mounts, &configs.Mount{Device: "mqueue", Source: "mqueue", Destination: "/dev/mqueue", Flags: safe})

@@ -15,7 +15,8 @@ func TestCaps(t *testing.T) {
 		t.Fatal(err)
 	}
 	caps := g.For(false)
-	if !slices.Equal(caps.Effective, []string{"CAP_NET_BIND_SERVICE"}) || slices.Contains(caps.Bounding, "CAP_MKNOD") || !slices.Contains(caps.Bounding, "CAP_CHOWN") {
+	if !slices.Equal(caps.Effective, []string{"CAP_NET_BIND_SERVICE"}) || slices.Contains(caps.Bounding, "CAP_MKNOD") ||
+		!slices.Contains(caps.Bounding, "CAP_CHOWN") {
 		if os.Getuid() == 0 {
 			t.Errorf("%+v", caps)
 		}

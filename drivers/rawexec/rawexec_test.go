@@ -407,7 +407,8 @@ func TestExec(t *testing.T) {
 		if _, err := d.ExecTask(t.Context(), c.ID, []string{"nosuch"}, 0); err == nil || !strings.Contains(err.Error(), "command not found") {
 			t.Error(err)
 		}
-		if _, err := d.ExecTask(t.Context(), c.ID, []string{"sleep", "1000"}, 30*time.Millisecond); err == nil || !strings.Contains(err.Error(), "longer than") {
+		if _, err := d.ExecTask(t.Context(), c.ID, []string{"sleep", "1000"}, 30*time.Millisecond); err == nil ||
+			!strings.Contains(err.Error(), "longer than") {
 			t.Error(err)
 		}
 		r, err = d.ExecTask(t.Context(), c.ID, []string{"head", "-c", "2000000", "/dev/zero"}, patience)

@@ -113,7 +113,8 @@ func (e *StartError) workDirText() string {
 	case syscall.ENOTDIR:
 		return fmt.Sprintf("the working directory %s is not a directory", e.cfg.WorkDir)
 	case syscall.EACCES:
-		return fmt.Sprintf("the working directory %s may not be entered by %s: each directory above it, the agent's data_dir too, must let that user pass (chmod o+x)", e.cfg.WorkDir, e.who())
+		return fmt.Sprintf("the working directory %s may not be entered by %s: "+
+			"each directory above it, the agent's data_dir too, must let that user pass (chmod o+x)", e.cfg.WorkDir, e.who())
 	}
 	return fmt.Sprintf("cannot enter the working directory %s%s", e.cfg.WorkDir, e.suffix())
 }

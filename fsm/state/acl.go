@@ -45,7 +45,9 @@ var (
 	aclSettingsSchema = declare(keyed(TableACLSettings, 36, func(*acl.Settings) string { return "acl" }))
 	aclPolicySchema   = declare(keyed(TableACLPolicies, 37, func(p *acl.Policy) string { return p.Name }))
 	aclRoleSchema     = declare(keyed(TableACLRoles, 38, func(r *acl.Role) string { return r.ID }, byText(func(r *acl.Role) string { return r.Name })))
-	aclTokenSchema    = declare(keyed(TableACLTokens, 39, func(t *acl.Token) string { return t.AccessorID }, byText(func(t *acl.Token) string { return t.Digest })))
+	aclTokenSchema    = declare(keyed(TableACLTokens, 39, func(t *acl.Token) string {
+		return t.AccessorID
+	}, byText(func(t *acl.Token) string { return t.Digest })))
 )
 
 // ACLSettings returns nil while access control is off.

@@ -131,7 +131,8 @@ func snapshotOf(t testing.TB) []byte {
 	a := alloc("a", "web", "n1")
 	a.Job = job
 	write(s, node(1), job, a, &Submission{JobID: "web", Text: &model.JobSubmission{Source: "x"}}, &Request{ID: "r", Value: []byte{1}},
-		&model.Evaluation{ID: "e", JobID: "web", Namespace: "default"}, &model.Deployment{ID: "d"}, &model.ClusterMetadata{ClusterID: "c"}, &model.SigningKey{KeyID: "k"})
+		&model.Evaluation{ID: "e", JobID: "web", Namespace: "default"}, &model.Deployment{ID: "d"},
+		&model.ClusterMetadata{ClusterID: "c"}, &model.SigningKey{KeyID: "k"})
 	x := s.Begin(9)
 	x.PutVersion(job)
 	x.Publish()

@@ -129,7 +129,8 @@ func (s short) MarshalMsg(b []byte) ([]byte, error) {
 	at := len(b)
 	o, err := s.allocRecord.MarshalMsg(b)
 	out := uint16(0)
-	for _, zero := range [...]bool{s.Suspended == "", len(s.DiskFrom) == 0, len(s.Volumes) == 0, len(s.Services) == 0, s.UnknownSince == 0, s.ReportOrder == 0} {
+	for _, zero := range [...]bool{s.Suspended == "", len(s.DiskFrom) == 0, len(s.Volumes) == 0,
+		len(s.Services) == 0, s.UnknownSince == 0, s.ReportOrder == 0} {
 		if !zero {
 			break
 		}

@@ -160,7 +160,8 @@ var jobSchema = declare(schema[model.Job]{
 		},
 		{
 			order: func(a, b *model.Job) int {
-				return cmp.Or(comparePair(a.Namespace, a.ParentID, b.Namespace, b.ParentID), comparePair(a.DispatchIdempotencyToken, a.ID, b.DispatchIdempotencyToken, b.ID))
+				return cmp.Or(comparePair(a.Namespace, a.ParentID, b.Namespace, b.ParentID),
+					comparePair(a.DispatchIdempotencyToken, a.ID, b.DispatchIdempotencyToken, b.ID))
 			},
 			has: func(j *model.Job) bool { return j.ParentID != "" && j.DispatchIdempotencyToken != "" },
 		},

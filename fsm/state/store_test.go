@@ -30,7 +30,8 @@ func write(s *Store, rows ...any) uint64 {
 func node(i int) *model.Node { return &model.Node{ID: fmt.Sprint("n", i), NodePool: "default"} }
 
 func alloc(id, job, node string) *model.Allocation {
-	return &model.Allocation{ID: id, Namespace: "default", JobID: job, NodeID: node, EvalID: "e", ClientStatus: model.ClientPending, DesiredStatus: model.DesiredRun}
+	return &model.Allocation{ID: id, Namespace: "default", JobID: job, NodeID: node, EvalID: "e",
+		ClientStatus: model.ClientPending, DesiredStatus: model.DesiredRun}
 }
 
 // Watches wake for their topic and for nothing else.

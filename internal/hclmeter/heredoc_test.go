@@ -12,7 +12,8 @@ import (
 func TestLongHeredocsAreDividedAndReadTheSame(t *testing.T) {
 	const plain = "  10.0.0.1 some.host.example\n"
 	for _, odd := range []string{
-		plain, "  crlf line\r\n", "\n", "      \n", "     abcd\n", "  cost $abcd\n", "  a $${abc\n", "  a $${abc}\n", "  a %%{b} end\n", "  spaces   \n", "  café é\n",
+		plain, "  crlf line\r\n", "\n", "      \n", "     abcd\n", "  cost $abcd\n", "  a $${abc\n", "  a $${abc}\n", "  a %%{b} end\n",
+		"  spaces   \n", "  café é\n",
 		" less indented\n", "  trimmed end\n${~ 1} x\n", "  ${1 ~}   after it\n", "  %{ for x in [1, 2] }\n" + strings.Repeat(plain, 250) + "  %{~ endfor }\n",
 	} {
 		for _, opener := range []string{"<<E", "<<-E"} {

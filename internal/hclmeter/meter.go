@@ -157,7 +157,8 @@ func (m *Meter) value(expr hclsyntax.Expression, ctx *hcl.EvalContext) (cty.Valu
 	}
 	value, diags := call.Value(ctx)
 	if m.now().After(m.deadline) {
-		m.fail(call.Range(), tooMuch, "The expressions take longer than %s, and the time ran out in %s(). Give it less, or compute the value beforehand.", MaxTime, call.Name)
+		m.fail(call.Range(), tooMuch, "The expressions take longer than %s, and the time ran out in %s(). Give it less, or compute the value beforehand.",
+			MaxTime, call.Name)
 	}
 	return value, diags
 }

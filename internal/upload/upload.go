@@ -112,7 +112,8 @@ func checkFiles(files []api.UploadedFile) error {
 		}
 	}
 	if size > MaxBytes {
-		return invalid("the files have %d KiB together, and the limit is %d MiB: put large files into an image, or download them with an artifact block", size>>10, MaxBytes>>20)
+		return invalid("the files have %d KiB together, and the limit is %d MiB: put large files into an image, or download them with an artifact block",
+			size>>10, MaxBytes>>20)
 	}
 	return nil
 }

@@ -199,7 +199,8 @@ func TestToZeroAndBack(t *testing.T) {
 
 func randomPace(dice *rand.Rand) *model.ScalingPace {
 	pace := &model.ScalingPace{Window: time.Duration(dice.IntN(20)) * tick, Tolerance: dice.Float64() / 5, Select: model.SelectMin}
-	pace.Limits = []*model.ScalingLimit{{Instances: 1 + dice.IntN(5), Per: time.Duration(1+dice.IntN(12)) * tick}, {Percent: 1 + dice.IntN(100), Per: time.Minute}}
+	pace.Limits = []*model.ScalingLimit{{Instances: 1 + dice.IntN(5), Per: time.Duration(1+dice.IntN(12)) * tick},
+		{Percent: 1 + dice.IntN(100), Per: time.Minute}}
 	return pace
 }
 

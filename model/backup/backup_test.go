@@ -32,7 +32,8 @@ func TestRetention(t *testing.T) {
 		"nothing to keep still keeps the newest": {kept(Retention{}, wednesday, day, 3, time.UTC), []string{"12-23 03"}},
 		"days without a run do not count":        {kept(Retention{Daily: 2}, wednesday, 40*day, 3, time.UTC), []string{"12-23 03", "11-13 03"}},
 		"runs by hand outlive the next one":      {kept(Retention{Hours: 3}, wednesday, time.Hour, 5, time.UTC), []string{"12-23 03", "12-23 02", "12-23 01"}},
-		"a day ends in the zone":                 {kept(Retention{Daily: 2}, wednesday, time.Hour, 9, time.FixedZone("", 3600)), []string{"12-23 03", "12-22 22"}},
+		"a day ends in the zone": {kept(Retention{Daily: 2}, wednesday, time.Hour, 9, time.FixedZone("", 3600)),
+			[]string{"12-23 03", "12-22 22"}},
 	} {
 		if !slices.Equal(c.got, c.want) {
 			t.Errorf("%s: kept %q, want %q", name, c.got, c.want)

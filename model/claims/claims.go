@@ -417,7 +417,8 @@ func (l *Ledger) Remedies(in *Instance, nodes iter.Seq[*model.Node]) (out []stri
 			out = append(out, fmt.Sprintf("make the volume (steppe volume create '%s'), or write create = true in its block", name))
 			continue
 		}
-		const elsewhere = "put the volume on another node: steppe volume promote %.8s if it has a standby, steppe volume restore from a backup, or steppe volume adopt with a copy of your own"
+		const elsewhere = "put the volume on another node: steppe volume promote %.8s if it has a standby, " +
+			"steppe volume restore from a backup, or steppe volume adopt with a copy of your own"
 		what := "it can run only where the volume is"
 		switch n := l.state.Node(v.NodeID); {
 		case n == nil && v.ID != "":
@@ -425,9 +426,11 @@ func (l *Ledger) Remedies(in *Instance, nodes iter.Seq[*model.Node]) (out []stri
 		case n != nil && n.Status == model.NodeStatusDown && v.ID != "":
 			what = fmt.Sprintf("bring the node back, or "+elsewhere, v.ID)
 		case n != nil && n.Status == model.NodeStatusReady && !n.Ready() && v.Managed():
-			what = fmt.Sprintf("open the node again, or move the volume: steppe volume move %.8s NODE, or steppe node drain -enable -move-volumes %s", v.ID, n.Name)
+			what = fmt.Sprintf("open the node again, or move the volume: steppe volume move %.8s NODE, or steppe node drain -enable -move-volumes %s",
+				v.ID, n.Name)
 		case n != nil && n.Status == model.NodeStatusReady && !n.Ready() && v.ID != "":
-			what = fmt.Sprintf("a volume does not move by itself. Open the node again, or stop the job, copy the volume's data to another node and run steppe volume adopt -node NODE %.8s", v.ID)
+			what = fmt.Sprintf("a volume does not move by itself. Open the node again, or stop the job, "+
+				"copy the volume's data to another node and run steppe volume adopt -node NODE %.8s", v.ID)
 		case n != nil && n.DiskProblem() != "":
 			what = n.DiskProblem()
 		case n != nil && l.hasOtherWriter(in, claim(r, v, n), n.ID):

@@ -113,7 +113,8 @@ func HasOneWriter(r *model.VolumeRequest, v *model.CSIVolume) bool {
 // one too, because a volume is attached in one access mode at a time.
 func writersCapability(all []*model.CSIVolumeCapability, reader *model.CSIVolumeCapability) *model.CSIVolumeCapability {
 	for _, c := range all {
-		if !model.OnlyReads(c.AccessMode) && c.AttachmentMode == reader.AttachmentMode && model.SpansNodes(c.AccessMode) == model.SpansNodes(reader.AccessMode) {
+		if !model.OnlyReads(c.AccessMode) && c.AttachmentMode == reader.AttachmentMode &&
+			model.SpansNodes(c.AccessMode) == model.SpansNodes(reader.AccessMode) {
 			return c
 		}
 	}
@@ -285,7 +286,8 @@ func pluginRemedy(v *model.CSIVolume, nodes iter.Seq[*model.Node]) string {
 	case example == nil && v.PluginID == model.NFSPlugin:
 		return "upgrade the agent of a client: none has the NFS client"
 	case example == nil:
-		return fmt.Sprintf("run plugin %s on the nodes, as a system job with a csi_plugin block of type node or monolith; steppe plugin status lists the plugins", v.PluginID)
+		return fmt.Sprintf("run plugin %s on the nodes, as a system job with a csi_plugin block of type node or monolith; "+
+			"steppe plugin status lists the plugins", v.PluginID)
 	case example.NodePlugin(v.PluginID).Healthy:
 		return fmt.Sprintf("bring back or add a node in the topology of volume %s, which steppe volume status shows", v.ID)
 	}

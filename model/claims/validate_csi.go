@@ -46,7 +46,8 @@ func csiProblem(v *model.CSIVolume) string {
 		return fmt.Sprintf("it needs a capability block, such as: access_mode = %q, attachment_mode = %q", model.AccessWriter, model.AttachFileSystem)
 	}
 	for _, c := range v.RequestedCapabilities {
-		if c == nil || !slices.Contains(model.CSIAccessModes, c.AccessMode) || c.AttachmentMode != model.AttachFileSystem && c.AttachmentMode != model.AttachBlockDevice {
+		if c == nil || !slices.Contains(model.CSIAccessModes, c.AccessMode) ||
+			c.AttachmentMode != model.AttachFileSystem && c.AttachmentMode != model.AttachBlockDevice {
 			return fmt.Sprintf("a capability has the attachment_mode %s or %s, and one access_mode of: %s",
 				model.AttachFileSystem, model.AttachBlockDevice, strings.Join(model.CSIAccessModes, ", "))
 		}

@@ -104,8 +104,9 @@ func Together(s State, v *model.HostVolume) *Set {
 			}
 		}
 		if strings.HasPrefix(member.Name, MarkerPrefix) {
-			set.Obstacle = fmt.Sprintf("volume %q stands for an absolute path of node %s that a Compose service writes to, and Steppe does not move such paths: "+
-				"put the data into a named volume with steppe volume import", member.Name, v.NodeName)
+			set.Obstacle = fmt.Sprintf(
+				"volume %q stands for an absolute path of node %s that a Compose service writes to, and Steppe does not move such paths: "+
+					"put the data into a named volume with steppe volume import", member.Name, v.NodeName)
 		}
 	}
 	slices.SortFunc(set.Volumes, func(a, b *model.HostVolume) int { return strings.Compare(a.Name, b.Name) })

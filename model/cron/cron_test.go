@@ -105,7 +105,8 @@ func TestRefused(t *testing.T) {
 }
 
 var (
-	someSpecs = []string{"* * * * *", "*/7 * * * *", "30 2 * * *", "*/20 1-3 * * *", "0 0 1 * *", "15 */2 * * 1-7", "*/13 * * * * * *", "0 3 29 2 *", "59 23 L * *"}
+	someSpecs = []string{"* * * * *", "*/7 * * * *", "30 2 * * *", "*/20 1-3 * * *", "0 0 1 * *",
+		"15 */2 * * 1-7", "*/13 * * * * * *", "0 3 29 2 *", "59 23 L * *"}
 	someZones = []string{"UTC", "Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "Asia/Kathmandu", "America/Sao_Paulo", "Pacific/Apia"}
 )
 
@@ -147,7 +148,8 @@ func TestOnceADay(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		zone := rapid.SampledFrom(someZones[:6]).Draw(t, "zone") // Apia once left out a day
 		loc, _ := cron.Zone(zone)
-		s, err := cron.Of(&model.PeriodicConfig{Spec: rapid.SampledFrom([]string{"30 2 * * *", "0 0 * * *", "45 1 * * *", "59 23 * * *"}).Draw(t, "spec"), TimeZone: zone})
+		s, err := cron.Of(&model.PeriodicConfig{Spec: rapid.SampledFrom([]string{"30 2 * * *", "0 0 * * *", "45 1 * * *", "59 23 * * *"}).Draw(t, "spec"),
+			TimeZone: zone})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -186,7 +188,8 @@ func FuzzParse(f *testing.F) {
 // TestEveryHourInAnyNotation: the slots are an hour apart, also when the clocks change.
 func TestEveryHourInAnyNotation(t *testing.T) {
 	notations := [][]string{{"@hourly"}, {"0 30 0/1 * * * *"}, {"30 0-11 * * *", "30 12-23 * * *"}}
-	for _, hours := range strings.Fields("* ? */1 0/1 0-23 00-23 0-23/1 0-11,12-23 1-23,0 */2,1-23/2 0,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18,19,20,21,22,23") {
+	for _, hours := range strings.Fields(
+		"* ? */1 0/1 0-23 00-23 0-23/1 0-11,12-23 1-23,0 */2,1-23/2 0,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18,19,20,21,22,23") {
 		notations = append(notations, []string{"30 " + hours + " * * *"})
 	}
 	even := func(from string, specs ...string) bool {

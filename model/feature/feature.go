@@ -178,7 +178,8 @@ func All() []Description {
 		{Dependencies, "dependencies", "Groups wait for what they depend on, of their job and of others."},
 		{Stateful, "stateful", "Groups are stateful: each ordinal is there once at most, started, stopped and updated in order."},
 		{Gangs, "gangs", "Groups of which all instances or none run, and max_run_duration of batch work."},
-		{Again, "again", "What a plan does not bring is decided again: when part of it is refused and the rest has to wait, as a whole when its evaluation was handed out again, and where a name of a group that is stateful by now is held."},
+		{Again, "again", "What a plan does not bring is decided again: when part of it is refused and the rest has to wait, " +
+			"as a whole when its evaluation was handed out again, and where a name of a group that is stateful by now is held."},
 		{Devices, "devices", "Tasks ask for devices of nodes, such as GPUs."},
 		{Unknown, "unknown", "What a lost node ran is unknown for a time where its group says so: lost_after, replace and reconcile of disconnect."},
 		{History, "history", "Versions of jobs are kept by number, age and size, as the servers' configuration says."},
@@ -196,7 +197,8 @@ func All() []Description {
 		{Volumes, "volumes", "Volumes, and disks that stay with their instance."},
 		{RSAKeys, "rsa keys", "The identities of tasks can be signed with RS256."},
 		{VariableHistory, "variable history", "The previous values of variables are kept."},
-		{Rollouts, "rollouts", "A changed variable stops at the first instance that fails, updates pull images first, and ports follow a new address of their node."},
+		{Rollouts, "rollouts",
+			"A changed variable stops at the first instance that fails, updates pull images first, and ports follow a new address of their node."},
 		{Boundaries, "boundaries", "New and changed jobs are confined to their namespace, and namespaces can limit ports."},
 		{Rejoin, "rejoin", "A machine that joins again stays the same node, and its tasks keep running."},
 		{Ingress, "ingress", "Services have routes, and their host names get certificates."},
@@ -287,7 +289,8 @@ func Check(level, now, newest Level, servers []Server) error {
 		return fmt.Errorf("feature level %d is not known to the leader's binary, which understands up to %d", level, newest)
 	}
 	if common, lacking := Common(now, level, servers); common < level {
-		return fmt.Errorf("feature level %d cannot be activated: %s; upgrade these servers, or remove them if they are gone for good", level, strings.Join(lacking, ", "))
+		return fmt.Errorf("feature level %d cannot be activated: %s; upgrade these servers, or remove them if they are gone for good",
+			level, strings.Join(lacking, ", "))
 	}
 	return nil
 }

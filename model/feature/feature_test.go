@@ -33,7 +33,8 @@ func TestCommon(t *testing.T) {
 		{"one in between", []Server{srv("a", 3, "alive", true), srv("b", 2, "alive", true)}, 2, "b understands level 2, not 3"},
 		{"an old one that may come back", []Server{srv("a", 3, "alive", true), srv("b", 1, "failed", false)}, 1, "b understands level 1, not 3 (failed)"},
 		{"an old one that left", []Server{srv("a", 3, "alive", true), srv("b", 1, "left", false)}, 3, ""},
-		{"a member nobody sees", []Server{srv("a", 3, "alive", true), srv("b", 0, "unknown", true)}, 1, "b is not seen by gossip, so what it understands is not known"},
+		{"a member nobody sees", []Server{srv("a", 3, "alive", true), srv("b", 0, "unknown", true)},
+			1, "b is not seen by gossip, so what it understands is not known"},
 		{"an old one that has not joined", []Server{srv("a", 3, "alive", true), srv("b", 1, "alive", false)}, 1, "b understands level 1, not 3"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

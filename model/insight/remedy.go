@@ -151,7 +151,9 @@ func HowToEnable(drivers []string) string {
 		case "docker", "podman", "container":
 			ways = append(ways, "run the agent as root (`steppe node status NODE` says what a node lacks)")
 		default:
-			ways = append(ways, fmt.Sprintf("%s is not built in: put its plugin into the agent's plugin_dir, add `plugin \"FILE\" {}` to the configuration and restart it", name))
+			ways = append(ways,
+				fmt.Sprintf("%s is not built in: put its plugin into the agent's plugin_dir, add `plugin \"FILE\" {}` to the configuration and restart it",
+					name))
 		}
 	}
 	return strings.Join(slices.Compact(ways), "; ")

@@ -163,7 +163,8 @@ func Parse(text string) (t Ticket, err error) {
 	text = strings.TrimSpace(text)
 	parts := strings.SplitN(text, "-", 3)
 	if len(parts) != 3 || parts[0] != "steppe" || parts[1] != Server && parts[1] != Client {
-		return t, model.Errorf(model.CodeInvalid, "this is no join token: one begins with steppe-server- or steppe-client-, and steppe join-token create makes one")
+		return t, model.Errorf(model.CodeInvalid,
+			"this is no join token: one begins with steppe-server- or steppe-client-, and steppe join-token create makes one")
 	}
 	if b, err := letters.DecodeString(parts[2]); err == nil && len(b) > len(t.Pin)+len(t.Secret)+crc32.Size {
 		t.Role, t.Readmits = parts[1], b[0] == 1

@@ -149,7 +149,8 @@ var situations = []struct {
 		"db>guest:7000 db>guest:7010", "db>guest:6999 db>guest:7011 db>web:7000",
 	},
 	{"both ends consent", []*Policy{into("role=db", &rule{Job: "web"}), outOf("role=web", &rule{Job: "cache"})}, "web>cache:1", "web>db:1"},
-	{"a closed namespace", []*Policy{Closed("shop"), into("role=db", &rule{Namespace: "ops", Job: "probe"})}, "web>db:1 web>tool:1 probe>db:1", "probe>web:1 office>web:1"},
+	{"a closed namespace", []*Policy{Closed("shop"), into("role=db", &rule{Namespace: "ops", Job: "probe"})},
+		"web>db:1 web>tool:1 probe>db:1", "probe>web:1 office>web:1"},
 }
 
 func TestWhoReachesWhom(t *testing.T) {

@@ -60,7 +60,8 @@ func NewSet(policies iter.Seq[*Policy]) *Set {
 
 // Selector returns the selector for the instances that a policy applies to.
 func (p *Policy) Selector() (*Selector, error) {
-	s, _, err := parseSelector(p.Namespace, &model.NetworkRule{Job: p.Subject.Job, Group: p.Subject.Group, Service: p.Subject.Service, Labels: p.Subject.Labels})
+	s, _, err := parseSelector(p.Namespace,
+		&model.NetworkRule{Job: p.Subject.Job, Group: p.Subject.Group, Service: p.Subject.Service, Labels: p.Subject.Labels})
 	return s, err
 }
 

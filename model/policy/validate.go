@@ -24,7 +24,8 @@ const (
 // Validate returns an error for a policy that cannot be stored.
 func (p *Policy) Validate() error {
 	if !p.Derived() && (!model.PlainName(p.Name, MaxName, "-_.") || strings.Trim(p.Name, ".") == "") {
-		return model.Errorf(model.CodeInvalid, "%.300q is not a name for a network policy: use up to %d letters, digits, hyphens, underscores and dots", p.Name, MaxName)
+		return model.Errorf(model.CodeInvalid, "%.300q is not a name for a network policy: use up to %d letters, digits, hyphens, underscores and dots",
+			p.Name, MaxName)
 	}
 	if err := p.check(); err != nil {
 		return model.Errorf(model.CodeInvalid, "network policy %q: %w", p.Name, err)

@@ -330,7 +330,8 @@ func (p *Progress) Summary() string {
 		return d.StatusDescription
 	}
 	words := map[Phase]string{
-		Running: "run", Starting: "start", Completed: "have completed", Outdated: "run an older version", Partitioned: "keep an older version", Failed: "failed",
+		Running: "run", Starting: "start", Completed: "have completed", Outdated: "run an older version",
+		Partitioned: "keep an older version", Failed: "failed",
 		RetriedLater: "failed and are tried again", Stopping: "are being stopped",
 	}
 	var parts []string

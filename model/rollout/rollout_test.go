@@ -108,7 +108,8 @@ func TestOutcomesOfDeployments(t *testing.T) {
 		{"an instance failed", serviceJob().alloc(0, run, nil).alloc(1, fail, nil).deploying(model.DeploymentRunning, nil), TasksFailed},
 		{"an instance failed, and the job will go back", serviceJob().alloc(0, run, nil).alloc(1, fail, nil).
 			deploying(model.DeploymentRunning, func(s *model.DeploymentState) { s.AutoRevert = true }), Waiting},
-		{"the canary is healthy", serviceJob().alloc(0, run, old).alloc(1, run, old).alloc(0, run, canary).deploying(model.DeploymentRunning, waits), AwaitsPromotion},
+		{"the canary is healthy", serviceJob().alloc(0, run, old).alloc(1, run, old).alloc(0, run, canary).deploying(model.DeploymentRunning, waits),
+			AwaitsPromotion},
 		{"the canary is healthy, and promotes itself", serviceJob().alloc(0, run, old).alloc(1, run, old).alloc(0, run, canary).
 			deploying(model.DeploymentRunning, func(s *model.DeploymentState) { s.DesiredCanaries, s.AutoPromote = 1, true }), Waiting},
 		{"the older version had failed", serviceJob().alloc(0, fail, old).alloc(1, run, nil).deploying(model.DeploymentRunning, nil), Waiting},
@@ -116,11 +117,15 @@ func TestOutcomesOfDeployments(t *testing.T) {
 			deploying(model.DeploymentRunning, waits).beside(&model.DeploymentState{DesiredTotal: 1}), Waiting},
 		{"the canary and another group are healthy", serviceJob().alloc(0, run, old).alloc(1, run, old).alloc(0, run, canary).
 			deploying(model.DeploymentRunning, waits).beside(&model.DeploymentState{DesiredTotal: 1, HealthyAllocs: 1}), AwaitsPromotion},
-		{"a group that is gone had failed", serviceJob().alloc(0, run, nil).alloc(1, run, nil).alloc(0, fail, func(a *model.AllocListStub) { a.TaskGroup, a.Name = "was", "j.was[0]" }).
-			deploying(model.DeploymentSuccessful, nil), Reached},
-		{"one of more instances than there are now had failed", serviceJob().alloc(0, run, nil).alloc(1, run, nil).alloc(2, fail, old).deploying(model.DeploymentSuccessful, nil), Reached},
-		{"the deployment had failed before, and all runs", serviceJob().alloc(0, run, nil).alloc(1, run, nil).deploying(model.DeploymentFailed, nil).endedAt(9), Reached},
-		{"the deployment fails now, and all runs", serviceJob().alloc(0, run, nil).alloc(1, run, nil).deploying(model.DeploymentFailed, nil).endedAt(12), DeploymentFailed},
+		{"a group that is gone had failed",
+			serviceJob().alloc(0, run, nil).alloc(1, run, nil).alloc(0, fail, func(a *model.AllocListStub) { a.TaskGroup, a.Name = "was", "j.was[0]" }).
+				deploying(model.DeploymentSuccessful, nil), Reached},
+		{"one of more instances than there are now had failed",
+			serviceJob().alloc(0, run, nil).alloc(1, run, nil).alloc(2, fail, old).deploying(model.DeploymentSuccessful, nil), Reached},
+		{"the deployment had failed before, and all runs",
+			serviceJob().alloc(0, run, nil).alloc(1, run, nil).deploying(model.DeploymentFailed, nil).endedAt(9), Reached},
+		{"the deployment fails now, and all runs", serviceJob().alloc(0, run, nil).alloc(1, run, nil).deploying(model.DeploymentFailed, nil).endedAt(12),
+			DeploymentFailed},
 		{"the canary is missing", serviceJob().alloc(0, run, old).alloc(1, run, old).deploying(model.DeploymentRunning, waits), Waiting},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -172,8 +177,10 @@ func TestOutcomes(t *testing.T) {
 		{"one starts", serviceJob().alloc(0, run, nil).alloc(1, pend, nil), Waiting},
 		{"all run", serviceJob().alloc(0, run, nil).alloc(1, run, nil), Reached},
 		{"one of an older version is left", serviceJob().alloc(0, run, nil).alloc(1, run, old).with(after("r", 3*time.Second)), Waiting},
-		{"an older one is being stopped", serviceJob().alloc(0, run, nil).alloc(1, run, nil).alloc(1, run, func(a *model.AllocListStub) { old(a); leaving(a) }), Waiting},
-		{"an older one has ended", serviceJob().alloc(0, run, nil).alloc(1, run, nil).alloc(1, end, func(a *model.AllocListStub) { old(a); leaving(a) }), Reached},
+		{"an older one is being stopped", serviceJob().alloc(0, run, nil).alloc(1, run, nil).alloc(1, run, func(a *model.AllocListStub) { old(a); leaving(a) }),
+			Waiting},
+		{"an older one has ended", serviceJob().alloc(0, run, nil).alloc(1, run, nil).alloc(1, end, func(a *model.AllocListStub) { old(a); leaving(a) }),
+			Reached},
 		{"a task restarts", serviceJob().alloc(0, run, nil).alloc(1, run, restarts(1)), Waiting},
 		{"a task restarts all the time", serviceJob().alloc(0, run, nil).alloc(1, run, restarts(maxTries)), TasksFailed},
 		{"a task has yet to start", serviceJob().alloc(0, run, nil).alloc(1, run, restarts(0)), Waiting},
@@ -189,7 +196,8 @@ func TestOutcomes(t *testing.T) {
 			with(&model.Evaluation{ID: "x", Status: model.EvalPending}), Waiting},
 		{"a node is away", serviceJob().alloc(0, run, nil).alloc(1, model.ClientUnknown, nil), Waiting},
 		{"not all could be placed", func() *scene { s := serviceJob().alloc(0, run, nil); s.Eval.FailedTGAllocs = lacking(); return s }(), Unplaced},
-		{"not all could be placed, one starts", func() *scene { s := serviceJob().alloc(0, pend, nil); s.Eval.FailedTGAllocs = lacking(); return s }(), Waiting},
+		{"not all could be placed, one starts",
+			func() *scene { s := serviceJob().alloc(0, pend, nil); s.Eval.FailedTGAllocs = lacking(); return s }(), Waiting},
 		{"the rest was placed later", func() *scene {
 			s := serviceJob().alloc(0, run, nil).alloc(1, run, nil)
 			s.Eval.FailedTGAllocs = lacking()

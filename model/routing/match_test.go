@@ -119,7 +119,8 @@ func TestMatchReturnsTheRestOfThePath(t *testing.T) {
 func TestNoServerReadsAnOpenPathAsGuarded(t *testing.T) {
 	guard := &model.RouteBasicAuth{}
 	open := entryFor("open", "h", model.Route{Path: "/"})
-	m := NewMatcher([]*Entry{open, entryFor("a", "h", model.Route{Path: "/admin", BasicAuth: guard}), entryFor("b", "h", model.Route{Path: "/x/key", BasicAuth: guard})})
+	m := NewMatcher([]*Entry{open, entryFor("a", "h", model.Route{Path: "/admin", BasicAuth: guard}),
+		entryFor("b", "h", model.Route{Path: "/x/key", BasicAuth: guard})})
 	parameters, slashes := regexp.MustCompile(`;[^/]*`), regexp.MustCompile(`/+`)
 	steps := []func(string) string{
 		func(p string) string { decoded, _ := url.PathUnescape(p); return decoded },

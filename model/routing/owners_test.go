@@ -11,7 +11,8 @@ func TestClaimed(t *testing.T) {
 	a := &model.Allocation{AllocatedResources: &model.AllocatedResources{}, NetworkStatus: &model.AllocNetworkStatus{Address: "10.1.0.5"}}
 	a.AllocatedResources.Shared.Ports = append(a.AllocatedResources.Shared.Ports, model.PortMapping{Value: 20000, HostIP: "0.0.0.0"})
 	node := &model.Node{HTTPAddr: "192.0.2.1:4646"}
-	for address, want := range map[string]bool{"10.1.0.5:80": false, "192.0.2.1:20000": false, "10.1.0.6:80": true, "192.0.2.1:20001": true, "192.0.2.2:20000": true} {
+	for address, want := range map[string]bool{"10.1.0.5:80": false, "192.0.2.1:20000": false,
+		"10.1.0.6:80": true, "192.0.2.1:20001": true, "192.0.2.2:20000": true} {
 		if got := Claimed(model.ServiceRoute{Local: address, Remote: address}, a, node); got != want {
 			t.Errorf("%s: got %t, want %t", address, got, want)
 		}

@@ -42,11 +42,13 @@ func (c *checker) autoscaling(p model.Path, g *model.TaskGroup) {
 	queries := slices.ContainsFunc(s.Metrics, func(m *model.ScalingMetric) bool { return m.Query != "" })
 	switch {
 	case c.job.Type != model.JobTypeService:
-		c.add(p, "only a service is scaled automatically: the instances of a "+c.job.Type+" job end by themselves", `type = "service", or no targets and schedules`)
+		c.add(p, "only a service is scaled automatically: the instances of a "+c.job.Type+" job end by themselves",
+			`type = "service", or no targets and schedules`)
 	case g.Gang != nil:
 		c.add(p, "a gang runs whole or not at all, and cannot be scaled automatically", "delete the gang block, or the targets and schedules")
 	case len(s.Policy) > 0:
-		c.add(p.Attr("policy"), "a policy is for another autoscaler, which would fight Steppe's over the count", "delete the policy block, or the targets, schedules, up and down")
+		c.add(p.Attr("policy"), "a policy is for another autoscaler, which would fight Steppe's over the count",
+			"delete the policy block, or the targets, schedules, up and down")
 	case len(s.AllMetrics())+len(s.Schedules) == 0:
 		c.add(p, "up and down have no effect without a target or a schedule", "a target such as cpu = 70")
 	case s.Min == 0 && !queries && len(s.Schedules) == 0:
@@ -234,7 +236,8 @@ func (c *checker) schedule(p model.Path, s *model.ScalingSchedule, policy *model
 		c.add(p.Attr("time_zone"), err.Error(), `such as "UTC" or "Europe/Berlin"`)
 	}
 	if int64(s.Min) < max(1, policy.Min) || int64(s.Min) > policy.Max {
-		c.add(p.Attr("min"), fmt.Sprintf("a schedule raises the minimum: it needs a min from %d to scaling's max of %d, not %d", max(1, policy.Min), policy.Max, s.Min), "")
+		c.add(p.Attr("min"), fmt.Sprintf("a schedule raises the minimum: it needs a min from %d to scaling's max of %d, not %d",
+			max(1, policy.Min), policy.Max, s.Min), "")
 	}
 }
 

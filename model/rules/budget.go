@@ -11,7 +11,8 @@ func (c *checker) budgets() {
 		}
 		b, p := g.DisruptionBudget, model.JobPath.Label("group", g.Name).Attr("disruption_budget")
 		if g.Gang != nil {
-			c.add(p, "a gang leaves as a whole, and can keep no part of its instances available", "delete the block, or the gang block; a budget of the job holds for all of its groups: write it into the others")
+			c.add(p, "a gang leaves as a whole, and can keep no part of its instances available",
+				"delete the block, or the gang block; a budget of the job holds for all of its groups: write it into the others")
 		}
 		if own := c.job.DisruptionBudget; own != nil && *own == *b {
 			p = model.JobPath.Attr("disruption_budget")

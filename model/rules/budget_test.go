@@ -22,8 +22,10 @@ func TestBudgets(t *testing.T) {
 			j.DisruptionBudget = &model.Budget{MaxUnavailable: "1"}
 			j.TaskGroups[0].DisruptionBudget = &model.Budget{MinAvailable: "3"}
 		}, "", 1},
-		{"told once", "service", func(j *model.Job) { j.DisruptionBudget = &model.Budget{MaxUnavailable: "x"} }, `job.disruption_budget.max_unavailable: "x" is not an amount`, 0},
-		{"batch", "batch", func(j *model.Job) { j.DisruptionBudget = &model.Budget{MaxUnavailable: "1"} }, `job.disruption_budget: a batch job has no disruption budget`, 0},
+		{"told once", "service", func(j *model.Job) { j.DisruptionBudget = &model.Budget{MaxUnavailable: "x"} },
+			`job.disruption_budget.max_unavailable: "x" is not an amount`, 0},
+		{"batch", "batch", func(j *model.Job) { j.DisruptionBudget = &model.Budget{MaxUnavailable: "1"} },
+			`job.disruption_budget: a batch job has no disruption budget`, 0},
 		{"gang", "service", func(j *model.Job) {
 			j.TaskGroups[1].Gang, j.TaskGroups[1].DisruptionBudget = &model.GangConfig{}, &model.Budget{MaxUnavailable: "1"}
 		}, `job.group["b"].disruption_budget: a gang leaves as a whole`, 0},

@@ -40,7 +40,8 @@ func TestServiceBlocks(t *testing.T) {
 		}
 		j.Canonicalize()
 		problems, warnings := rules.Problems(j), rules.Warnings(j)
-		if (len(problems) == 0) != (c.problem == "") || !strings.Contains(fmt.Sprint(problems), c.problem) || !strings.Contains(fmt.Sprint(warnings), c.warning) {
+		if (len(problems) == 0) != (c.problem == "") || !strings.Contains(fmt.Sprint(problems), c.problem) ||
+			!strings.Contains(fmt.Sprint(warnings), c.warning) {
 			t.Errorf("%s: problems %v, warnings %v", c.service, problems, warnings)
 		}
 	}

@@ -66,6 +66,8 @@ func (c *checker) deviceTarget(p model.Path, target, operator string) {
 	case ok && isAttr && name != "":
 	case ok && (inner == "vendor}" || inner == "type}" || inner == "model}" || inner == "ids}"):
 	default:
-		c.add(p.Attr("attribute"), fmt.Sprintf("%.60q does not look at a device", target), "write ${device.vendor}, ${device.type}, ${device.model}, ${device.ids} or ${device.attr.<name>}; constraints on the node go into the task, the group or the job")
+		c.add(p.Attr("attribute"), fmt.Sprintf("%.60q does not look at a device", target),
+			"write ${device.vendor}, ${device.type}, ${device.model}, ${device.ids} or ${device.attr.<name>}; "+
+				"constraints on the node go into the task, the group or the job")
 	}
 }

@@ -25,10 +25,14 @@ func TestDevices(t *testing.T) {
 		{model.RequestedDevice{Name: "", Count: 1}, `.device[""]: "" is not the name of devices`},
 		{model.RequestedDevice{Name: "gpu"}, `.device["gpu"].count: must be at least 1`},
 		{model.RequestedDevice{Name: "gpu", Count: 5000}, `.device["gpu"].count: must be at most 1024, but is 5000`},
-		{model.RequestedDevice{Name: "gpu", Count: 1, Constraints: rule("${attr.cpu.arch}", "=", "amd64")}, `.device["gpu"].constraint[0].attribute: "${attr.cpu.arch}" does not look at a device`},
-		{model.RequestedDevice{Name: "gpu", Count: 1, Constraints: rule("", "distinct_hosts", "true")}, `.device["gpu"].constraint[0]: distinct_hosts cannot be asked of a device`},
-		{model.RequestedDevice{Name: "gpu", Count: 1, Constraints: rule("${device.model}", "regexp", "(")}, `.device["gpu"].constraint[0]: "(" is not a regular expression`},
-		{model.RequestedDevice{Name: "gpu", Count: 1, Affinities: []*model.Affinity{{LTarget: "${device.model}", Operand: "=", RTarget: "a", Weight: 101}}}, `.device["gpu"].affinity[0].weight: must be -100 to 100`},
+		{model.RequestedDevice{Name: "gpu", Count: 1, Constraints: rule("${attr.cpu.arch}", "=", "amd64")},
+			`.device["gpu"].constraint[0].attribute: "${attr.cpu.arch}" does not look at a device`},
+		{model.RequestedDevice{Name: "gpu", Count: 1, Constraints: rule("", "distinct_hosts", "true")},
+			`.device["gpu"].constraint[0]: distinct_hosts cannot be asked of a device`},
+		{model.RequestedDevice{Name: "gpu", Count: 1, Constraints: rule("${device.model}", "regexp", "(")},
+			`.device["gpu"].constraint[0]: "(" is not a regular expression`},
+		{model.RequestedDevice{Name: "gpu", Count: 1, Affinities: []*model.Affinity{{LTarget: "${device.model}", Operand: "=", RTarget: "a", Weight: 101}}},
+			`.device["gpu"].affinity[0].weight: must be -100 to 100`},
 	} {
 		j := model.NewJob("batch")
 		j.ID = "train"

@@ -43,13 +43,17 @@ func TestPolicy(t *testing.T) {
 		keeps  bool
 		level  feature.Level
 	}{
-		"nothing":    {func(*model.TaskGroup) {}, model.DisconnectPolicy{Replace: true, Reconcile: "best_score"}, false, feature.Base},
-		"fence":      {block(func(b *model.DisconnectStrategy) { b.StopOnClientAfter = d }), model.DisconnectPolicy{Replace: true, Reconcile: "best_score"}, false, feature.Base},
-		"new":        {block(func(b *model.DisconnectStrategy) { b.LostAfter = d }), model.DisconnectPolicy{LostAfter: d, Replace: true, Reconcile: "best_score"}, true, feature.Unknown},
-		"old":        {func(g *model.TaskGroup) { g.MaxClientDisconnect = d }, model.DisconnectPolicy{LostAfter: d, Replace: true, Reconcile: "best_score"}, true, feature.Unknown},
+		"nothing": {func(*model.TaskGroup) {}, model.DisconnectPolicy{Replace: true, Reconcile: "best_score"}, false, feature.Base},
+		"fence": {block(func(b *model.DisconnectStrategy) { b.StopOnClientAfter = d }),
+			model.DisconnectPolicy{Replace: true, Reconcile: "best_score"}, false, feature.Base},
+		"new": {block(func(b *model.DisconnectStrategy) { b.LostAfter = d }),
+			model.DisconnectPolicy{LostAfter: d, Replace: true, Reconcile: "best_score"}, true, feature.Unknown},
+		"old": {func(g *model.TaskGroup) { g.MaxClientDisconnect = d },
+			model.DisconnectPolicy{LostAfter: d, Replace: true, Reconcile: "best_score"}, true, feature.Unknown},
 		"waits":      {block(func(b *model.DisconnectStrategy) { b.Replace = false }), model.DisconnectPolicy{Reconcile: "best_score"}, true, feature.Unknown},
 		"waits, old": {func(g *model.TaskGroup) { g.PreventRescheduleOnLost = true }, model.DisconnectPolicy{Reconcile: "best_score"}, true, feature.Unknown},
-		"choice":     {block(func(b *model.DisconnectStrategy) { b.Reconcile = "keep_original" }), model.DisconnectPolicy{Replace: true, Reconcile: "keep_original"}, false, feature.Unknown},
+		"choice": {block(func(b *model.DisconnectStrategy) { b.Reconcile = "keep_original" }),
+			model.DisconnectPolicy{Replace: true, Reconcile: "keep_original"}, false, feature.Unknown},
 	} {
 		j := disconnectJob(c.change)
 		if got := j.TaskGroups[0].DisconnectPolicy(); got != c.want || got.Keeps() != c.keeps || j.FeatureLevel() != c.level {

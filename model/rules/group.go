@@ -43,7 +43,8 @@ func (c *checker) groups() {
 // attempts is accepted, since the user did not set it.
 func (c *checker) reschedule(p model.Path, r *model.ReschedulePolicy) {
 	if r != nil && r.Unlimited && r.Attempts > model.NewReschedulePolicy(c.job.Type).Attempts {
-		c.add(p, fmt.Sprintf("attempts = %d and unlimited = true exclude each other", r.Attempts), "unlimited = false, which is not the default of services, or no attempts")
+		c.add(p, fmt.Sprintf("attempts = %d and unlimited = true exclude each other", r.Attempts),
+			"unlimited = false, which is not the default of services, or no attempts")
 	}
 }
 
@@ -55,7 +56,8 @@ func (c *checker) exclusiveModes(p model.Path, g *model.TaskGroup) {
 	case g.Stateful != nil && g.Gang != nil:
 		c.add(p.Attr("gang"), "a stateful group starts one after the other, a gang all at once: a group cannot be both", "delete one of the blocks")
 	case g.Stateful != nil && waits:
-		c.add(p.Attr("stateful"), "a group that depends on others cannot be stateful yet", "delete its depends_on, or the stateful block; others may depend on a stateful group")
+		c.add(p.Attr("stateful"), "a group that depends on others cannot be stateful yet",
+			"delete its depends_on, or the stateful block; others may depend on a stateful group")
 	case g.Gang != nil && waits:
 		c.add(p.Attr("gang"), "a group that depends on others cannot be a gang yet", "delete its depends_on, or the gang block; others may depend on a gang")
 	}
@@ -74,7 +76,8 @@ func (c *checker) scaling(p model.Path, g *model.TaskGroup) {
 	case s.Max == 0 && max(s.Min, n) > 0:
 		c.add(p.Attr("max"), "must be set: how many instances there may be at most", "")
 	case s.Min < 0 || s.Max < s.Min || s.Max > model.MaxCount:
-		c.add(p, fmt.Sprintf("scaling needs 0 <= min <= max <= %d, not min %d and max %d", model.MaxCount, s.Min, s.Max), "a min that is left out is the group's count")
+		c.add(p, fmt.Sprintf("scaling needs 0 <= min <= max <= %d, not min %d and max %d",
+			model.MaxCount, s.Min, s.Max), "a min that is left out is the group's count")
 	case n < s.Min || n > s.Max:
 		c.add(p, fmt.Sprintf("count %d is not between scaling's min %d and max %d", n, s.Min, s.Max), "")
 	}

@@ -40,7 +40,8 @@ func (c *checker) idle(p model.Path, g *model.TaskGroup) {
 		}
 	})
 	if asked && g.Autoscaled() && g.Scaling.Min == 0 {
-		c.add(p.Attr("scaling").Attr("min"), "no request starts a group that the autoscaler has scaled to 0", "min = 1: an idle group stops whatever its minimum is")
+		c.add(p.Attr("scaling").Attr("min"), "no request starts a group that the autoscaler has scaled to 0",
+			"min = 1: an idle group stops whatever its minimum is")
 	}
 	if asked && len(lacking) > 0 {
 		c.add(lacking[0], fmt.Sprintf("this route has no idle time, but another route of group %q has one, and the group stops as a whole", g.Name),
@@ -68,7 +69,8 @@ func (c *checker) idleLosses(p model.Path, g *model.TaskGroup) {
 	}
 	eachService(p, g, func(p model.Path, s *model.Service) {
 		if len(s.Routes) == 0 || s.NodePort != 0 {
-			c.warn(p, "service %q is unreachable while group %q is idle, unless the request comes through a route: other traffic neither starts the group nor keeps it running", s.Name, g.Name)
+			c.warn(p, "service %q is unreachable while group %q is idle, unless the request comes through a route: "+
+				"other traffic neither starts the group nor keeps it running", s.Name, g.Name)
 		}
 	})
 	if g.KeepsDisk() {

@@ -24,7 +24,8 @@ func TestIdle(t *testing.T) {
 		{routes: idle, group: `scaling {min = 0; max = 2; metric "q" {query = "q"; value = 1}}`, want: "scaling.min: no request starts a group"},
 		{routes: idle, group: `ephemeral_disk {sticky = true}`, want: "loses its ephemeral disk"},
 	} {
-		text := fmt.Sprintf(`job "j" {%s; group "g" {network {mode = "bridge"} %s; service {name = "s"; port = "80"; %s} task "t" {driver = "exec"}}}`, c.job, c.group, c.routes)
+		text := fmt.Sprintf(`job "j" {%s; group "g" {network {mode = "bridge"} %s; service {name = "s"; port = "80"; %s} task "t" {driver = "exec"}}}`,
+			c.job, c.group, c.routes)
 		file, err := jobspec.Parse("j.hcl", []byte(strings.NewReplacer(";", "\n", "{", "{\n", "}", "\n}\n").Replace(text)), jobspec.Options{})
 		if err != nil {
 			t.Fatal(err)

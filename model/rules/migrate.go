@@ -23,10 +23,12 @@ func (c *checker) migrateAndDisconnect() {
 			c.add(at.Attr(wrong.Attr), wrong.Message, wrong.Hint)
 		}
 		if d := g.Disconnect; d != nil {
-			c.oneOf(p.Attr("disconnect").Attr("reconcile"), d.Reconcile, model.ReconcileBestScore, model.ReconcileLongestRunning, model.ReconcileKeepOriginal, model.ReconcileKeepReplacement)
+			c.oneOf(p.Attr("disconnect").Attr("reconcile"), d.Reconcile, model.ReconcileBestScore, model.ReconcileLongestRunning,
+				model.ReconcileKeepOriginal, model.ReconcileKeepReplacement)
 			c.notNegative(p.Attr("disconnect").Attr("stop_on_client_after"), d.StopOnClientAfter)
 			if d.StopOnClientAfter > 0 && g.StopAfterClientDisconnect > 0 {
-				c.add(p.Attr("stop_after_client_disconnect"), "disconnect has stop_on_client_after: only one of them may be written", "it is the old form of disconnect")
+				c.add(p.Attr("stop_after_client_disconnect"), "disconnect has stop_on_client_after: only one of them may be written",
+					"it is the old form of disconnect")
 			}
 		}
 	}

@@ -51,7 +51,8 @@ func (c *checker) networkRule(p model.Path, r *model.NetworkRule) {
 			c.add(p.Attr(a.name), "a rule is the same on all nodes, so it cannot use ${...} of a node or a task", "write the value, or use var.NAME")
 			return
 		case len(a.texts) > policy.MaxPorts:
-			c.add(p.Attr(a.name), fmt.Sprintf("%d are too many", len(a.texts)), fmt.Sprintf("at most %d: use larger ranges, or a second allow block", policy.MaxPorts))
+			c.add(p.Attr(a.name), fmt.Sprintf("%d are too many", len(a.texts)),
+				fmt.Sprintf("at most %d: use larger ranges, or a second allow block", policy.MaxPorts))
 			return
 		}
 	}
@@ -97,7 +98,8 @@ func (c *checker) doubtfulRules(p model.Path, g *model.TaskGroup) {
 		}
 		for _, ports := range slices.CompactFunc(r.Ports, func(a, b policy.Ports) bool { return a.First == b.First && a.Last == b.Last }) {
 			if label := published[int(ports.First)]; label != "" && ports.First == ports.Last && place.Direction == policy.Inbound {
-				c.warn(at.Attr("ports"), "network_policy of group %q: %s names %d, the number of port %q on the node: write the one at which the instance listens",
+				c.warn(at.Attr("ports"),
+					"network_policy of group %q: %s names %d, the number of port %q on the node: write the one at which the instance listens",
 					g.Name, place, ports.First, label)
 			}
 		}

@@ -18,7 +18,8 @@ func (c *checker) numa(p model.Path, g *model.TaskGroup) {
 		case !slices.Contains(model.NUMAAffinities(), affinity):
 			c.oneOf(at.Attr("affinity"), affinity, model.NUMAAffinities()...)
 		case affinity != model.NUMANone && t.Resources.Cores <= 0:
-			c.add(at, "the task reserves no cores that could be of one memory node", "cores = 4 in place of cpu; affinity is one of: "+strings.Join(model.NUMAAffinities(), ", "))
+			c.add(at, "the task reserves no cores that could be of one memory node",
+				"cores = 4 in place of cpu; affinity is one of: "+strings.Join(model.NUMAAffinities(), ", "))
 		}
 	}
 }

@@ -33,7 +33,8 @@ func (c *checker) stateful() {
 		case u.MaxParallel == 0:
 			c.add(up.Attr("max_parallel"), "max_parallel = 0 would replace all instances of a stateful group at once", "max_parallel = 1")
 		case s.Ordered && u.MaxParallel > 1:
-			c.add(up.Attr("max_parallel"), "max_parallel = "+strconv.Itoa(u.MaxParallel)+" cannot be had of an ordered stateful group: its instances are updated one at a time",
+			c.add(up.Attr("max_parallel"),
+				"max_parallel = "+strconv.Itoa(u.MaxParallel)+" cannot be had of an ordered stateful group: its instances are updated one at a time",
 				"max_parallel = 1, or ordered = false in the stateful block")
 		}
 	}

@@ -98,7 +98,8 @@ func TestRescheduleIsClear(t *testing.T) {
 		attempts int
 		wrong    bool
 	}{{"service", 0, false}, {"service", 3, true}, {"batch", 1, false}, {"batch", 3, true}} {
-		j := &model.Job{Type: c.kind, TaskGroups: []*model.TaskGroup{{Name: "g", ReschedulePolicy: &model.ReschedulePolicy{Unlimited: true, Attempts: c.attempts}}}}
+		j := &model.Job{Type: c.kind,
+			TaskGroups: []*model.TaskGroup{{Name: "g", ReschedulePolicy: &model.ReschedulePolicy{Unlimited: true, Attempts: c.attempts}}}}
 		found := false
 		for _, p := range rules.Problems(j) {
 			found = found || strings.Contains(p.Message, "exclude each other")

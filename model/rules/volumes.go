@@ -92,7 +92,8 @@ func (c *checker) hostVolume(p model.Path, g *model.TaskGroup, v *model.VolumeRe
 		c.add(p.Attr("standby"), "a "+c.job.Type+" job has one volume on each node", "delete it")
 	}
 	if v.AutoPromote && g.StopAfter() == 0 {
-		c.add(p.Attr("auto_promote"), "needs the fence, or a node that is only cut off would go on writing", `add disconnect { stop_on_client_after = "30s" } to the group`)
+		c.add(p.Attr("auto_promote"), "needs the fence, or a node that is only cut off would go on writing",
+			`add disconnect { stop_on_client_after = "30s" } to the group`)
 	}
 	for _, problem := range copies.Check(v.Policy(""), v.SizeMB) {
 		c.add(p.Attr(problem.Setting), problem.Fault, problem.Hint)
@@ -108,13 +109,15 @@ func (c *checker) weakVolumes(p model.Path, g *model.TaskGroup) {
 			c.add(p, fmt.Sprintf("only one instance of group %q can run, because volume %q allows one writer", g.Name, v.Source),
 				"per_alloc = true gives each its own, and the access_mode "+model.AccessMultiNodeMultiWriter+" lets them share one")
 		case shared && !v.IsCSI() && several && v.Create && v.AccessMode != model.AccessMultiWriter:
-			c.add(p, fmt.Sprintf("all instances of group %q share volume %q, and run on its node", g.Name, v.Source), "a volume block with per_alloc = true gives each its own")
+			c.add(p, fmt.Sprintf("all instances of group %q share volume %q, and run on its node", g.Name, v.Source),
+				"a volume block with per_alloc = true gives each its own")
 		}
 	}
 	for _, t := range g.Tasks {
 		for _, m := range t.VolumeMounts {
 			if m != nil && m.SELinuxLabel != "" {
-				c.warn(p.Label("task", t.Name), "selinux_label of volume %q has no effect: tasks have no SELinux label of their own, so their files need none", m.Volume)
+				c.warn(p.Label("task", t.Name), "selinux_label of volume %q has no effect: tasks have no SELinux label of their own, so their files need none",
+					m.Volume)
 			}
 			if m == nil || t.Driver != "raw_exec" {
 				continue
@@ -125,7 +128,8 @@ func (c *checker) weakVolumes(p model.Path, g *model.TaskGroup) {
 			}
 			// A read-only CSI volume is mounted that way on the node.
 			if readOnly := v.ReadOnly || model.OnlyReads(v.AccessMode); readOnly && !v.IsCSI() || !readOnly && m.ReadOnly {
-				c.add(p.Label("task", t.Name), fmt.Sprintf("raw_exec cannot keep task %q from writing to volume %q", t.Name, m.Volume), "exec and containers can")
+				c.add(p.Label("task", t.Name), fmt.Sprintf("raw_exec cannot keep task %q from writing to volume %q",
+					t.Name, m.Volume), "exec and containers can")
 			}
 		}
 	}

@@ -12,7 +12,8 @@ import (
 
 func volumeJob(t *testing.T, settings string) *model.Job {
 	t.Helper()
-	src := fmt.Sprintf("job \"db\" {\ngroup \"g\" {\nvolume \"v\" {\nsource = \"data\"\n%s\n}\ntask \"t\" {\ndriver = \"exec\"\nconfig { command = \"/bin/true\" }\n}\n}\n}\n", settings)
+	src := fmt.Sprintf("job \"db\" {\ngroup \"g\" {\nvolume \"v\" {\nsource = \"data\"\n%s\n}\ntask \"t\" {\n"+
+		"driver = \"exec\"\nconfig { command = \"/bin/true\" }\n}\n}\n}\n", settings)
 	parsed, err := jobspec.Parse("db.hcl", []byte(src), jobspec.Options{})
 	if err != nil {
 		t.Fatal(err)

@@ -51,10 +51,12 @@ func (c *checker) noEffect(p model.Path, g *model.TaskGroup) {
 	}
 	for _, t := range g.Tasks {
 		if len(t.ScalingPolicies) > 0 {
-			c.warn(p.Label("task", t.Name).Index("scaling", 0), "scaling in task %q has no effect: a task has the cpu and memory that its resources say", t.Name)
+			c.warn(p.Label("task", t.Name).Index("scaling", 0), "scaling in task %q has no effect: a task has the cpu and memory that its resources say",
+				t.Name)
 		}
 		if t.Resources != nil && t.Resources.DiskMB != 0 {
-			c.warn(p.Label("task", t.Name).Attr("resources").Attr("disk"), "disk of task %q has no effect: the size in the group's ephemeral_disk counts", t.Name)
+			c.warn(p.Label("task", t.Name).Attr("resources").Attr("disk"), "disk of task %q has no effect: the size in the group's ephemeral_disk counts",
+				t.Name)
 		}
 		if t.Resources != nil && t.Resources.IOPS != 0 {
 			c.warn(p.Label("task", t.Name).Attr("resources").Attr("iops"), "iops of task %q has no effect: disk operations are not shared out", t.Name)
@@ -70,14 +72,16 @@ func (c *checker) templates() {
 			p := model.JobPath.Label("group", g.Name).Label("task", t.Name)
 			if t.Vault != nil && !told {
 				told = true
-				c.warn(p.Attr("vault"), `vault: the values come from Steppe's variables (secret "kv/data/app" reads kv/app); tasks get no VAULT_TOKEN, and the block's settings have no effect`)
+				c.warn(p.Attr("vault"), `vault: the values come from Steppe's variables (secret "kv/data/app" reads kv/app); `+
+					`tasks get no VAULT_TOKEN, and the block's settings have no effect`)
 			}
 			for i, block := range t.Templates {
 				if block.VaultGrace != 0 {
 					c.warn(p.Index("template", i), "vault_grace of template %s has no effect: variables have no lease", block.DestPath)
 				}
 				if block.Envvars && block.ChangeMode == "signal" {
-					c.warn(p.Index("template", i), `a signal does not change the environment that template %s sets; change_mode = "restart" does`, block.DestPath)
+					c.warn(p.Index("template", i), `a signal does not change the environment that template %s sets; change_mode = "restart" does`,
+						block.DestPath)
 				}
 			}
 		}
@@ -93,7 +97,8 @@ func (c *checker) endlessRestarts(p model.Path, g *model.TaskGroup) {
 		case r.Attempts == model.UnlimitedAttempts:
 			c.warn(at, `attempts = -1 restarts task %q without limit: it never fails and is never rescheduled, though its mode is "fail"`, t.Name)
 		case !r.AttemptsFit():
-			c.warn(at, "%d restarts of task %q with a delay of %s take longer than the interval of %s: it never fails and is never rescheduled; set a longer interval", r.Attempts, t.Name, r.Delay, r.Interval)
+			c.warn(at, "%d restarts of task %q with a delay of %s take longer than the interval of %s: "+
+				"it never fails and is never rescheduled; set a longer interval", r.Attempts, t.Name, r.Delay, r.Interval)
 		}
 	}
 }
@@ -105,13 +110,16 @@ func (c *checker) stalls(p model.Path, g *model.TaskGroup) {
 		return
 	}
 	if g.DisruptionBudget.Keeps(g.Count) >= g.Count {
-		c.warn(p, "the disruption_budget of group %q keeps all instances, %d of %d: nothing gives way to other jobs, drains wait for their deadlines, and updates go on only with as many canaries as instances", g.Name, g.Count, g.Count)
+		c.warn(p, "the disruption_budget of group %q keeps all instances, %d of %d: nothing gives way to other jobs, "+
+			"drains wait for their deadlines, and updates go on only with as many canaries as instances", g.Name, g.Count, g.Count)
 	}
 	if u, end := c.job.DeploymentStrategy(g), shutdownTime(g); u != nil && end >= u.HealthyDeadline && u.HealthyDeadline > 0 {
-		c.warn(p, "instances of group %q may take %s to end (shutdown_delay and kill_timeout), and healthy_deadline is %s: one that has to wait for its predecessor on the same node may be called unhealthy before it begins", g.Name, end, u.HealthyDeadline)
+		c.warn(p, "instances of group %q may take %s to end (shutdown_delay and kill_timeout), and healthy_deadline is %s: "+
+			"one that has to wait for its predecessor on the same node may be called unhealthy before it begins", g.Name, end, u.HealthyDeadline)
 	}
 	if s := g.Stateful; s != nil && s.Partition >= g.Count {
-		c.warn(p, "partition = %d of group %q spares all of its %d instances: no update replaces any; with %d the highest ordinal alone is updated", s.Partition, g.Name, g.Count, g.Count-1)
+		c.warn(p, "partition = %d of group %q spares all of its %d instances: no update replaces any; with %d the highest ordinal alone is updated",
+			s.Partition, g.Name, g.Count, g.Count-1)
 	}
 }
 

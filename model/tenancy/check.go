@@ -58,7 +58,8 @@ func (q *Quota) Check(ask Ask) error {
 			continue
 		}
 		if i == memoryMax && Boundless(next[i]) && unlimitedTask(ask.Job) != "" {
-			return model.Errorf(model.CodeConflict, "quota %q limits memory_max, and %s: give it a number (in a Compose file mem_limit, in a Kubernetes file limits.memory)",
+			return model.Errorf(model.CodeConflict,
+				"quota %q limits memory_max, and %s: give it a number (in a Compose file mem_limit, in a Kubernetes file limits.memory)",
 				q.Name, unlimitedTask(ask.Job))
 		}
 		raise[i] = all

@@ -127,7 +127,8 @@ func (n *Namespace) admitsPorts(job *model.Job, g *model.TaskGroup) error {
 	if c.StaticPorts != "" {
 		for _, p := range g.Ports() {
 			if p.Static && !hasPort(c.StaticPorts, p.Value) {
-				return n.refuse(job, "it does not allow static port %d of group %q (static_ports = %q): choose another, or let it be dynamic", p.Value, g.Name, c.StaticPorts)
+				return n.refuse(job, "it does not allow static port %d of group %q (static_ports = %q): choose another, or let it be dynamic",
+					p.Value, g.Name, c.StaticPorts)
 			}
 		}
 	}

@@ -43,11 +43,15 @@ func TestDemand(t *testing.T) {
 		facts fixed
 		want  Amount
 	}{
-		"service":              {job(model.JobTypeService, group("g", 3, r), group("h", 0, r)), fixed{}, Amount{cpu: 300, memory: 192, memoryMax: 384, count: 3}},
-		"cores take no MHz":    {job(model.JobTypeService, pinned), fixed{}, Amount{cores: 4, memory: 20, memoryMax: 20, disk: 600, count: 2}},
-		"batch":                {job(model.JobTypeBatch, group("g", 3, r)), fixed{done: map[string][]int{"g": {0, 2}}}, Amount{cpu: 100, memory: 64, memoryMax: 128, count: 1}},
-		"system":               {job(model.JobTypeSystem, group("g", 1, r)), fixed{nodes: 4, done: map[string][]int{"g": {0, 2}}}, Amount{cpu: 400, memory: 256, memoryMax: 512, count: 4}},
-		"sysbatch":             {job(model.JobTypeSysbatch, group("g", 1, r)), fixed{nodes: 4, done: map[string][]int{"g": {0, 1, 2}}}, Amount{cpu: 100, memory: 64, memoryMax: 128, count: 1}},
+		"service": {job(model.JobTypeService, group("g", 3, r), group("h", 0, r)),
+			fixed{}, Amount{cpu: 300, memory: 192, memoryMax: 384, count: 3}},
+		"cores take no MHz": {job(model.JobTypeService, pinned), fixed{}, Amount{cores: 4, memory: 20, memoryMax: 20, disk: 600, count: 2}},
+		"batch": {job(model.JobTypeBatch, group("g", 3, r)), fixed{done: map[string][]int{"g": {0, 2}}},
+			Amount{cpu: 100, memory: 64, memoryMax: 128, count: 1}},
+		"system": {job(model.JobTypeSystem, group("g", 1, r)), fixed{nodes: 4, done: map[string][]int{"g": {0, 2}}},
+			Amount{cpu: 400, memory: 256, memoryMax: 512, count: 4}},
+		"sysbatch": {job(model.JobTypeSysbatch, group("g", 1, r)), fixed{nodes: 4, done: map[string][]int{"g": {0, 1, 2}}},
+			Amount{cpu: 100, memory: 64, memoryMax: 128, count: 1}},
 		"stopped":              {stopped, fixed{}, Amount{}},
 		"a batch that is over": {dead, fixed{}, Amount{}},
 		"a service stays":      {over, fixed{}, Amount{cpu: 200, memory: 128, memoryMax: 256, count: 2}},
@@ -75,8 +79,11 @@ func TestCheck(t *testing.T) {
 		{"0 is as much as one likes", Resources{}, Ask{Job: job("service", group("g", 99, r))}, ""},
 		{"below 0 is nothing", Resources{CPU: -1}, Ask{Job: job("service", group("g", 1, r))},
 			`quota "q": cpu 100 MHz asked by job "j" of 0 MHz allowed: ask for less, or raise the quota to cpu 100 MHz`},
-		{"several kinds", Resources{MemoryMB: 320, Count: 4}, Ask{Job: job("service", group("a", 1, r), group("g", 5, r)), Others: Use{Amount: Amount{count: 1, memory: 64}, Jobs: 1}},
-			`quota "q": memory 384 MB asked by job "j" (448 MB in all) of 320 MB allowed, 64 MB used by 1 job; count 6 asked by job "j" (7 in all) of 4 allowed, 1 used by 1 job: lower count of group "g" to 2, or raise the quota to memory 448 MB, count 7`},
+		{"several kinds", Resources{MemoryMB: 320, Count: 4},
+			Ask{Job: job("service", group("a", 1, r), group("g", 5, r)), Others: Use{Amount: Amount{count: 1, memory: 64}, Jobs: 1}},
+			`quota "q": memory 384 MB asked by job "j" (448 MB in all) of 320 MB allowed, 64 MB used by 1 job; ` +
+				`count 6 asked by job "j" (7 in all) of 4 allowed, 1 used by 1 job: ` +
+				`lower count of group "g" to 2, or raise the quota to memory 448 MB, count 7`},
 		{"it asks for no more", Resources{Count: 4}, Ask{Job: job("service", group("g", 5, r)), Before: Amount{count: 5}}, ""},
 		{"of another kind it does", Resources{Count: 4, MemoryMB: 300}, Ask{Job: job("service", group("g", 5, r)), Before: Amount{count: 5, memory: 5}},
 			`quota "q": memory 320 MB asked by job "j" of 300 MB allowed: lower count of group "g" to 4, or raise the quota to memory 320 MB`},
@@ -131,7 +138,8 @@ func TestAdmits(t *testing.T) {
 	j := job("service", group("g", 1, nil))
 	j.TaskGroups[0].Networks = []*model.NetworkResource{{}}
 	for want, n := range map[string]Namespace{
-		"":                                   {Capabilities: &Capabilities{EnabledTaskDrivers: []string{"exec"}, EnabledNetworkModes: []string{"host"}}, SchedulerConfiguration: &SchedulingRules{MaxPriority: 50}},
+		"": {Capabilities: &Capabilities{EnabledTaskDrivers: []string{"exec"}, EnabledNetworkModes: []string{"host"}},
+			SchedulerConfiguration: &SchedulingRules{MaxPriority: 50}},
 		"does not allow driver \"exec\"":     {Capabilities: &Capabilities{EnabledTaskDrivers: []string{"exec"}, DisabledTaskDrivers: []string{"exec"}}},
 		"it allows docker, raw_exec":         {Capabilities: &Capabilities{EnabledTaskDrivers: []string{"docker", "raw_exec"}}},
 		"does not allow network mode \"host": {Capabilities: &Capabilities{DisabledNetworkModes: []string{"host"}}},
@@ -150,16 +158,18 @@ func TestAdmits(t *testing.T) {
 func TestValidate(t *testing.T) {
 	long := strings.Repeat("x", 300)
 	for want, err := range map[string]error{
-		"invalid name \"a b\"":             (&Namespace{Name: "a b"}).Validate(),
-		"description of namespace":         (&Namespace{Name: "a", Description: long}).Validate(),
-		"the meta of namespace":            (&Namespace{Name: "a", Meta: map[string]string{"k": strings.Repeat("x", MaxMetaBytes)}}).Validate(),
-		"is not a quota's name":            (&Namespace{Name: "a", Quota: "q q"}).Validate(),
-		"has allowed and denied":           (&Namespace{Name: "a", NodePoolConfiguration: &NodePoolRules{Allowed: []string{}, Denied: []string{"x"}}}).Validate(),
-		"which is its default":             (&Namespace{Name: "a", NodePoolConfiguration: &NodePoolRules{Denied: []string{"def*"}}}).Validate(),
-		"not a name that can be allowed":   (&Namespace{Name: "a", NodePoolConfiguration: &NodePoolRules{Allowed: []string{"[x"}}}).Validate(),
-		"max_priority is 101":              (&Namespace{Name: "a", SchedulerConfiguration: &SchedulingRules{MaxPriority: 101}}).Validate(),
-		"scheduler_algorithm \"best\"":     (&Namespace{Name: "a", SchedulerConfiguration: &SchedulingRules{SchedulerAlgorithm: "best"}}).Validate(),
-		"node pool \"p\": scheduler":       ValidatePool(&model.NodePool{Name: "p", SchedulerConfiguration: &model.NodePoolSchedulerConfiguration{SchedulerAlgorithm: "best"}}),
+		"invalid name \"a b\"":     (&Namespace{Name: "a b"}).Validate(),
+		"description of namespace": (&Namespace{Name: "a", Description: long}).Validate(),
+		"the meta of namespace":    (&Namespace{Name: "a", Meta: map[string]string{"k": strings.Repeat("x", MaxMetaBytes)}}).Validate(),
+		"is not a quota's name":    (&Namespace{Name: "a", Quota: "q q"}).Validate(),
+		"has allowed and denied": (&Namespace{Name: "a",
+			NodePoolConfiguration: &NodePoolRules{Allowed: []string{}, Denied: []string{"x"}}}).Validate(),
+		"which is its default":           (&Namespace{Name: "a", NodePoolConfiguration: &NodePoolRules{Denied: []string{"def*"}}}).Validate(),
+		"not a name that can be allowed": (&Namespace{Name: "a", NodePoolConfiguration: &NodePoolRules{Allowed: []string{"[x"}}}).Validate(),
+		"max_priority is 101":            (&Namespace{Name: "a", SchedulerConfiguration: &SchedulingRules{MaxPriority: 101}}).Validate(),
+		"scheduler_algorithm \"best\"":   (&Namespace{Name: "a", SchedulerConfiguration: &SchedulingRules{SchedulerAlgorithm: "best"}}).Validate(),
+		"node pool \"p\": scheduler": ValidatePool(&model.NodePool{Name: "p",
+			SchedulerConfiguration: &model.NodePoolSchedulerConfiguration{SchedulerAlgorithm: "best"}}),
 		"limits nothing":                   (&Quota{Name: "q"}).Validate("global"),
 		"no limit for region \"east\"":     quotaOf(Resources{}).Validate("east"),
 		"limit 1 has no region_limit":      (&Quota{Name: "q", Limits: []*Limit{{Region: "global"}}}).Validate("global"),

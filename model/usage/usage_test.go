@@ -109,7 +109,8 @@ func TestGapsSurviveEncoding(t *testing.T) {
 }
 
 func TestUntilNextHitsEveryStepOnce(t *testing.T) {
-	for late, want := range map[time.Duration]time.Duration{0: 3 * time.Second, 3 * time.Second: Step, 2990 * time.Millisecond: 10010 * time.Millisecond, 9 * time.Second: 4 * time.Second} {
+	for late, want := range map[time.Duration]time.Duration{0: 3 * time.Second, 3 * time.Second: Step,
+		2990 * time.Millisecond: 10010 * time.Millisecond, 9 * time.Second: 4 * time.Second} {
 		if got := UntilNext(midnight.Add(late), 3*time.Second); got != want {
 			t.Errorf("%v into a step, it waits %v, want %v", late, got, want)
 		}
@@ -125,7 +126,8 @@ func TestAdvice(t *testing.T) {
 	}{
 		{"it fits", 600, 700, 20 * time.Hour, 0, ""},
 		{"idle, but not for long", 10, 100, 5 * time.Hour, 0, ""},
-		{"idle", 10, 100, 7 * time.Hour, 0, "Task t of group g asks for 1000 MHz and 1024 MB, and has used up to 10 MHz and 100 MB in 7h. In its resources, write cpu = 50 and memory = 160."},
+		{"idle", 10, 100, 7 * time.Hour, 0, "Task t of group g asks for 1000 MHz and 1024 MB, and has used up to 10 MHz and 100 MB in 7h. " +
+			"In its resources, write cpu = 50 and memory = 160."},
 		{"idle, but days ago", 10, 100, 7 * time.Hour, 48 * time.Hour, ""},
 		{"busy, but not for long", 2000, 700, 50 * time.Minute, 0, ""},
 		{"busy", 2000, 700, time.Hour, 0, "Task t of group g asks for 1000 MHz, and has used up to 2000 MHz in 1h. In its resources, write cpu = 3000."},

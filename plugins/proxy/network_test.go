@@ -69,7 +69,8 @@ func TestNetwork(t *testing.T) {
 	if f := receive(ch); f == nil || f.Health != plugins.Healthy || f.Description != "ready" {
 		t.Errorf("fingerprint %+v", f)
 	}
-	r := &plugins.NetworkRequest{ID: "a", HostDNS: true, Ports: []plugins.PublishedPort{{Label: "http", HostIP: "192.0.2.7", HostPort: 8080, To: 80, MembersOnly: true, Loopback: true}}}
+	r := &plugins.NetworkRequest{ID: "a", HostDNS: true,
+		Ports: []plugins.PublishedPort{{Label: "http", HostIP: "192.0.2.7", HostPort: 8080, To: 80, MembersOnly: true, Loopback: true}}}
 	r.Namespace, r.Upstreams = "shop", []plugins.Upstream{{Address: "127.0.0.2", Port: 5432, Namespace: "data", Service: "db"}}
 	if got, err := n.Attach(ctx, r); err != nil || !reflect.DeepEqual(got, &attached) || !reflect.DeepEqual(w.asked, r) {
 		t.Errorf("Attach: %+v, %v; the plugin was asked for %+v", got, err, w.asked)
@@ -121,7 +122,8 @@ func TestSyncServices(t *testing.T) {
 	}
 	for range 100 {
 		large.Services = append(large.Services, &plugins.Service{
-			ServiceName: plugins.ServiceName{Namespace: "shop", Name: "web"}, Address: addr, Instances: map[string]netip.Addr{"0": addr.Next()}, Headless: true, PreferLocal: true, Unused: true,
+			ServiceName: plugins.ServiceName{Namespace: "shop", Name: "web"}, Address: addr,
+			Instances: map[string]netip.Addr{"0": addr.Next()}, Headless: true, PreferLocal: true, Unused: true,
 			Endpoints: []plugins.Endpoint{{
 				Port: 80, NodePort: 30080, Target: netip.MustParseAddrPort("192.0.2.1:81"), Announced: netip.MustParseAddrPort("[2001:db8::1]:0"),
 				Local: true, Ready: true, Direct: true, Weight: 3, Instance: "0", Tags: []string{strings.Repeat("x", 50_000)},
@@ -162,15 +164,18 @@ func (m *meshed) ProbeMesh(_ context.Context, ids []string) ([]plugins.MeshLink,
 func TestMesh(t *testing.T) {
 	endpoint, blocks := netip.MustParseAddrPort("[2001:db8::1]:4650"), []netip.Prefix{netip.MustParsePrefix("10.208.1.0/24")}
 	u := &plugins.MeshUpdate{Full: true, Removed: []string{"gone"}, MeshSettings: plugins.MeshSettings{
-		Range: netip.MustParsePrefix("10.208.0.0/12"), Blocks: blocks, InUse: true, Address: endpoint.Addr(), Port: 4650, MTU: 1300, PrivateKey: "own", Keepalive: true,
+		Range: netip.MustParsePrefix("10.208.0.0/12"), Blocks: blocks, InUse: true, Address: endpoint.Addr(),
+		Port: 4650, MTU: 1300, PrivateKey: "own", Keepalive: true,
 	}}
 	for range 10_000 {
 		id := strings.Repeat("i", 36)
 		u.Peers = append(u.Peers, plugins.MeshPeer{ID: id, PublicKey: strings.Repeat("k", 44), Endpoint: endpoint, Via: id, Blocks: blocks, MTU: 1420})
 	}
 	m := &meshed{
-		status: &plugins.MeshStatus{MTU: 1420, Needed: 3, Aliases: map[netip.Addr]netip.Addr{blocks[0].Addr(): blocks[0].Addr().Next()}, Kernel: true, Problem: "p"},
-		links:  []plugins.MeshLink{{ID: "a", Endpoint: endpoint, Via: "b", Handshake: time.Unix(7, 1), RoundTrip: time.Second, MTU: 1300}, {ID: "b", Problem: "p"}},
+		status: &plugins.MeshStatus{MTU: 1420, Needed: 3, Aliases: map[netip.Addr]netip.Addr{blocks[0].Addr(): blocks[0].Addr().Next()},
+			Kernel: true, Problem: "p"},
+		links: []plugins.MeshLink{{ID: "a", Endpoint: endpoint, Via: "b", Handshake: time.Unix(7, 1), RoundTrip: time.Second, MTU: 1300},
+			{ID: "b", Problem: "p"}},
 	}
 	n := proxy.NewNetwork(connect(t, func(s *grpc.Server) { serve.RegisterNetwork(s, m) }))
 	if status, err := n.SyncMesh(deadline(t), u); err != nil || !reflect.DeepEqual(m.update, u) || !reflect.DeepEqual(status, m.status) {

@@ -272,7 +272,8 @@ func (gadget) Stats(_ context.Context, interval time.Duration) (<-chan []*plugin
 		return nil, errors.New("no interval")
 	}
 	ch := make(chan []*plugins.DeviceGroupStats, 1)
-	ch <- []*plugins.DeviceGroupStats{{Vendor: "acme", Instances: map[string]*plugins.DeviceStats{"0": {Summary: &plugins.StatValue{Float: new(math.NaN()), Unit: "%"}}}}}
+	ch <- []*plugins.DeviceGroupStats{{Vendor: "acme",
+		Instances: map[string]*plugins.DeviceStats{"0": {Summary: &plugins.StatValue{Float: new(math.NaN()), Unit: "%"}}}}}
 	close(ch)
 	return ch, nil
 }
@@ -292,7 +293,8 @@ func TestDevice(t *testing.T) {
 		t.Errorf("devices %+v", got)
 	}
 	r, err := d.Reserve(ctx, []string{"0"})
-	if err != nil || r.Env["GPU"] != "0" || len(r.Devices) != 1 || *r.Devices[0] != (plugins.DeviceNode{TaskPath: "/dev/gpu", HostPath: "/dev/gpu0", Permissions: "rw"}) {
+	if err != nil || r.Env["GPU"] != "0" || len(r.Devices) != 1 ||
+		*r.Devices[0] != (plugins.DeviceNode{TaskPath: "/dev/gpu", HostPath: "/dev/gpu0", Permissions: "rw"}) {
 		t.Errorf("%+v, %v", r, err)
 	}
 	if _, err := d.Reserve(ctx, []string{"7"}); err == nil || err.Error() != "unknown device 7" {

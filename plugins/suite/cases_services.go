@@ -31,7 +31,8 @@ func (e *networkEnv) balancer(t *testing.T) func(targets ...string) {
 		for _, target := range targets {
 			s.Endpoints = append(s.Endpoints, plugins.Endpoint{Port: 80, Target: netip.MustParseAddrPort(target), Local: true, Ready: true, Weight: 1})
 		}
-		mustSucceed(t, "SyncServices", b.SyncServices(deadline(t), &plugins.ServiceUpdate{Range: netip.PrefixFrom(s.Address, 16).Masked(), Services: []*plugins.Service{s}}))
+		mustSucceed(t, "SyncServices",
+			b.SyncServices(deadline(t), &plugins.ServiceUpdate{Range: netip.PrefixFrom(s.Address, 16).Masked(), Services: []*plugins.Service{s}}))
 	}
 }
 
@@ -73,7 +74,8 @@ func caseServices(t *testing.T, e *networkEnv) {
 	if client.DNS == nil || len(client.DNS.Servers) == 0 {
 		t.Fatalf("the network has no name server: %+v", client)
 	}
-	for name, r := range map[string]*net.Resolver{"web.": Resolver(client.Path, client.DNS.Servers[0]), "web.shop.svc.steppe.": Resolver(ownNamespace, plugins.HostResolver)} {
+	for name, r := range map[string]*net.Resolver{"web.": Resolver(client.Path, client.DNS.Servers[0]),
+		"web.shop.svc.steppe.": Resolver(ownNamespace, plugins.HostResolver)} {
 		if got, err := r.LookupHost(deadline(t), name); err != nil || !slices.Equal(got, []string{virtualAddress}) {
 			t.Errorf("%s is %q, %v", name, got, err)
 		}

@@ -57,7 +57,8 @@ func ToMeshStatus(s *plugins.MeshStatus) *network.MeshStatus {
 
 // FromMeshStatus is the inverse of ToMeshStatus.
 func FromMeshStatus(p *network.MeshStatus) *plugins.MeshStatus {
-	s := &plugins.MeshStatus{MTU: int(p.GetMtu()), Needed: int(p.GetNeeded()), Aliases: map[netip.Addr]netip.Addr{}, Kernel: p.GetKernel(), Problem: p.GetProblem()}
+	s := &plugins.MeshStatus{MTU: int(p.GetMtu()), Needed: int(p.GetNeeded()), Aliases: map[netip.Addr]netip.Addr{},
+		Kernel: p.GetKernel(), Problem: p.GetProblem()}
 	for own, alias := range p.GetAliases() {
 		s.Aliases[fromAddr(own)] = fromAddr(alias)
 	}

@@ -13,7 +13,8 @@ func ToPolicyUpdate(u *plugins.PolicyUpdate) []*network.PolicyUpdate {
 	var parts []*network.PolicyUpdate
 	for _, g := range u.Guards {
 		routed := each(g.Routed, func(port uint16) uint32 { return uint32(port) })
-		parts = append(parts, &network.PolicyUpdate{Guard: &network.Guard{Id: g.ID, Inbound: toFilter(g.Inbound), Outbound: toFilter(g.Outbound), Routed: routed}})
+		parts = append(parts,
+			&network.PolicyUpdate{Guard: &network.Guard{Id: g.ID, Inbound: toFilter(g.Inbound), Outbound: toFilter(g.Outbound), Routed: routed}})
 	}
 	for _, set := range u.Sets {
 		part := &network.PolicyUpdate{}
@@ -61,6 +62,7 @@ func fromFilter(f *network.Filter) *plugins.Filter {
 		return plugins.PortRange{Protocol: uint8(p.GetProtocol()), First: uint16(p.GetFirst()), Last: uint16(p.GetLast())}
 	}
 	return &plugins.Filter{Rules: each(f.GetRules(), func(r *network.FilterRule) plugins.FilterRule {
-		return plugins.FilterRule{Set: int(r.GetSet()), Range: fromPrefix(r.GetRange()), Except: each(r.GetExcept(), fromPrefix), Ports: each(r.GetPorts(), fromPorts)}
+		return plugins.FilterRule{Set: int(r.GetSet()), Range: fromPrefix(r.GetRange()),
+			Except: each(r.GetExcept(), fromPrefix), Ports: each(r.GetPorts(), fromPorts)}
 	})}
 }

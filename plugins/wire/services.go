@@ -16,7 +16,8 @@ const partBytes = 1 << 20
 // ToServiceUpdate converts an update to the messages of a stream, at least one.
 func ToServiceUpdate(u *plugins.ServiceUpdate) iter.Seq[*network.ServiceUpdate] {
 	return func(yield func(*network.ServiceUpdate) bool) {
-		part := &network.ServiceUpdate{Full: u.Full, Range: addressText(u.Range), Removed: each(u.Removed, toServiceName), Members: each(u.Members, addressText)}
+		part := &network.ServiceUpdate{Full: u.Full, Range: addressText(u.Range),
+			Removed: each(u.Removed, toServiceName), Members: each(u.Members, addressText)}
 		size := 0
 		for _, s := range u.Services {
 			if size > partBytes {

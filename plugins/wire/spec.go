@@ -38,10 +38,12 @@ func toBlockSpec(s *plugins.Spec) *hclspec.Spec {
 		return &hclspec.Spec{Block: &hclspec.Spec_BlockValue{BlockValue: &hclspec.Block{Name: b.Name, Required: b.Required, Nested: ToSpec(b.Nested)}}}
 	case s.BlockList != nil:
 		b := s.BlockList
-		return &hclspec.Spec{Block: &hclspec.Spec_BlockList{BlockList: &hclspec.BlockList{Name: b.Name, MinItems: b.Min, MaxItems: b.Max, Nested: ToSpec(b.Nested)}}}
+		return &hclspec.Spec{Block: &hclspec.Spec_BlockList{BlockList: &hclspec.BlockList{Name: b.Name,
+			MinItems: b.Min, MaxItems: b.Max, Nested: ToSpec(b.Nested)}}}
 	case s.BlockSet != nil:
 		b := s.BlockSet
-		return &hclspec.Spec{Block: &hclspec.Spec_BlockSet{BlockSet: &hclspec.BlockSet{Name: b.Name, MinItems: b.Min, MaxItems: b.Max, Nested: ToSpec(b.Nested)}}}
+		return &hclspec.Spec{Block: &hclspec.Spec_BlockSet{BlockSet: &hclspec.BlockSet{Name: b.Name,
+			MinItems: b.Min, MaxItems: b.Max, Nested: ToSpec(b.Nested)}}}
 	case s.BlockMap != nil:
 		b := s.BlockMap
 		return &hclspec.Spec{Block: &hclspec.Spec_BlockMap{BlockMap: &hclspec.BlockMap{Name: b.Name, Labels: b.Labels, Nested: ToSpec(b.Nested)}}}

@@ -396,7 +396,8 @@ func TestErrors(t *testing.T) {
 	}{
 		{"plain", errors.New("disk on fire"), "disk on fire", nil, codes.Unknown, false},
 		{"not found", plugins.ErrTaskNotFound, "task not found for given id", plugins.ErrTaskNotFound, codes.Unknown, false},
-		{"not found, wrapped", fmt.Errorf("stop: %w", plugins.ErrTaskNotFound), "stop: task not found for given id", plugins.ErrTaskNotFound, codes.Unknown, false},
+		{"not found, wrapped", fmt.Errorf("stop: %w", plugins.ErrTaskNotFound), "stop: task not found for given id",
+			plugins.ErrTaskNotFound, codes.Unknown, false},
 		{"recoverable", plugins.Recoverable(errors.New("pull failed")), "pull failed", nil, codes.FailedPrecondition, true},
 		{"unsupported", fmt.Errorf("exec: %w", errors.ErrUnsupported), "exec: unsupported operation", errors.ErrUnsupported, codes.Unimplemented, false},
 		{"canceled", context.Canceled, "context canceled", context.Canceled, codes.Canceled, false},

@@ -83,17 +83,21 @@ func Explain(s State, namespace, id string, env sched.Env) *insight.Explanation 
 		}
 		out.Notes = append(out.Notes, d.endedNotes(g)...)
 		if n := d.older(g); n > 0 {
-			out.Notes = append(out.Notes, fmt.Sprintf("group %s: %d still run an older version, as the deployment of version %d has failed: change the job and run it again, or take it back with steppe job revert %s VERSION",
-				g.Name, n, job.Version, id))
+			out.Notes = append(out.Notes,
+				fmt.Sprintf("group %s: %d still run an older version, as the deployment of version %d has failed: "+
+					"change the job and run it again, or take it back with steppe job revert %s VERSION",
+					g.Name, n, job.Version, id))
 		}
 		if n, one := d.crashing(g); n > 0 {
-			out.Notes = append(out.Notes, fmt.Sprintf("group %s: of %d a task has ended and waits to be started again, as restart says: steppe alloc status %s", g.Name, n, short(one)))
+			out.Notes = append(out.Notes, fmt.Sprintf("group %s: of %d a task has ended and waits to be started again, as restart says: steppe alloc status %s",
+				g.Name, n, short(one)))
 		}
 		if m := d.plan.Eval.FailedTGAllocs[g.Name]; m != nil && m.Gang != "" {
 			out.Notes = append(out.Notes, "group "+g.Name+" runs whole or not at all: "+m.Gang)
 		}
 		if list := d.blockingJobs(g.Name); len(list) > 0 {
-			out.Notes = append(out.Notes, "group "+g.Name+" would take the place of instances that have to stay for their disruption budgets: of "+strings.Join(list, ", "))
+			out.Notes = append(out.Notes,
+				"group "+g.Name+" would take the place of instances that have to stay for their disruption budgets: of "+strings.Join(list, ", "))
 		}
 	}
 	return out
@@ -163,7 +167,9 @@ func (d *decision) notes() []string {
 		case e.Status == model.EvalBlocked && readiness.OnlyDependenciesBlock(e):
 			out = append(out, fmt.Sprintf("evaluation %s waits for what the job depends on, and goes on as soon as that is ready", short(e.ID)))
 		case e.Status == model.EvalBlocked && readiness.HasDeferredWork(e):
-			out = append(out, fmt.Sprintf("evaluation %s waits for nodes or resources and, elsewhere, for what the job depends on, and places what is missing as soon as that is possible", short(e.ID)))
+			out = append(out,
+				fmt.Sprintf("evaluation %s waits for nodes or resources and, elsewhere, for what the job depends on, "+
+					"and places what is missing as soon as that is possible", short(e.ID)))
 		case e.Status == model.EvalBlocked:
 			out = append(out, fmt.Sprintf("evaluation %s waits for nodes or resources, and places what is missing as soon as that is possible", short(e.ID)))
 		}
@@ -211,10 +217,13 @@ func (d *decision) endedNotes(g *model.TaskGroup) []string {
 		out = append(out, fmt.Sprintf("group %s: %d completed", g.Name, complete))
 	}
 	if failed > 0 {
-		out = append(out, fmt.Sprintf("group %s: %d failed and will not be replaced, %s; steppe job eval -force-reschedule %s replaces them", g.Name, failed, reconcile.WhyNotReplaced(d.job, g), d.job.ID))
+		out = append(out, fmt.Sprintf("group %s: %d failed and will not be replaced, %s; steppe job eval -force-reschedule %s replaces them",
+			g.Name, failed, reconcile.WhyNotReplaced(d.job, g), d.job.ID))
 	}
 	if overran > 0 {
-		out = append(out, fmt.Sprintf("group %s: %d ran longer than max_run_duration allows and will not be replaced, whatever reschedule says; steppe job eval -force-reschedule %s replaces them", g.Name, overran, d.job.ID))
+		out = append(out,
+			fmt.Sprintf("group %s: %d ran longer than max_run_duration allows and will not be replaced, whatever reschedule says; "+
+				"steppe job eval -force-reschedule %s replaces them", g.Name, overran, d.job.ID))
 	}
 	return out
 }

@@ -22,7 +22,8 @@ func Apply(job *model.Job, steps []*insight.Step) (changed *model.Job, rest []*i
 			changed = job.Copy()
 		}
 		if s.To < 0 || !applies(changed, s) {
-			return nil, nil, model.Errorf(model.CodeConflict, "the step %.200q does not fit group %.100q of job %q as it is now: explain the job again", s.Words(), s.Group, job.ID)
+			return nil, nil, model.Errorf(model.CodeConflict, "the step %.200q does not fit group %.100q of job %q as it is now: explain the job again",
+				s.Words(), s.Group, job.ID)
 		}
 		edit(changed, s)
 	}

@@ -25,7 +25,8 @@ func Stuck(s State, job *model.Job, env sched.Env) map[string]*model.AllocationM
 			continue
 		}
 		out[g.Name] = &model.AllocationMetric{CoalescedFailures: older + missing - 1, Waits: []string{fmt.Sprintf(
-			"waits, as the deployment of version %d has failed: instances of an older version: %d, missing: %d. To run the same job again does nothing: change it, or take it back with steppe job revert %s VERSION",
+			"waits, as the deployment of version %d has failed: instances of an older version: %d, missing: %d. "+
+				"To run the same job again does nothing: change it, or take it back with steppe job revert %s VERSION",
 			job.Version, older, missing, job.ID)}}
 	}
 	return out
@@ -71,7 +72,8 @@ func (d *decision) heldBack(g *model.TaskGroup, out *insight.Group) (n int, why 
 	switch {
 	case n <= 0:
 	case dep.Status == model.DeploymentFailed:
-		return n, fmt.Sprintf("waits with %d, as the deployment of version %d has failed: change the job and run it again, or take it back with steppe job revert %s VERSION", n, dep.JobVersion, d.job.ID)
+		return n, fmt.Sprintf("waits with %d, as the deployment of version %d has failed: "+
+			"change the job and run it again, or take it back with steppe job revert %s VERSION", n, dep.JobVersion, d.job.ID)
 	case dep.Status == model.DeploymentPaused:
 		return n, fmt.Sprintf("waits with %d, as the deployment is paused: steppe job resume %s", n, d.job.ID)
 	case dep.TaskGroups[g.Name].NeedsPromotion():

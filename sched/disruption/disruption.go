@@ -33,7 +33,8 @@ import (
 // PickMigrations returns the candidates that may be marked for migration now. The candidates must be instances of
 // the service group g that are not migrating yet, and allocs are all allocations of their job. The result named
 // again is the time when the next recently started instance will count as healthy, or zero for never.
-func PickMigrations(g *model.TaskGroup, allocs iter.Seq[*model.Allocation], candidates []*model.Allocation, now time.Time) (leave []*model.Allocation, again time.Time) {
+func PickMigrations(g *model.TaskGroup, allocs iter.Seq[*model.Allocation], candidates []*model.Allocation,
+	now time.Time) (leave []*model.Allocation, again time.Time) {
 	c := healthChecker{policy: g.Migrate, now: now}
 	if c.policy == nil {
 		c.policy = model.NewMigrateStrategy()

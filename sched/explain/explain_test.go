@@ -18,7 +18,8 @@ func node(id string, cpu, mem, disk int64) *model.Node {
 		ID: id, Name: id, Datacenter: "dc1", NodePool: "default", Status: model.NodeStatusReady, SchedulingEligibility: model.NodeEligible,
 		Attributes: map[string]string{"driver.exec": "1", "kernel.name": "linux"},
 		NodeResources: &model.NodeResources{
-			Cpu: model.NodeCpuResources{CpuShares: cpu, TotalCpuCores: 4, ReservableCpuCores: []uint16{0, 1, 2, 3}}, Memory: model.NodeMemoryResources{MemoryMB: mem}, Disk: model.NodeDiskResources{DiskMB: disk},
+			Cpu:    model.NodeCpuResources{CpuShares: cpu, TotalCpuCores: 4, ReservableCpuCores: []uint16{0, 1, 2, 3}},
+			Memory: model.NodeMemoryResources{MemoryMB: mem}, Disk: model.NodeDiskResources{DiskMB: disk},
 			Networks: []*model.NetworkResource{{IP: "10.0.0.1"}},
 		},
 	}
@@ -64,27 +65,31 @@ func TestRemedies(t *testing.T) {
 		"disk":       {with(func(j *model.Job) { j.TaskGroups[0].EphemeralDisk.SizeMB = 2000 }), []*model.Node{n1}, "lower disk from 2000 MB to 1000 MB"},
 		"datacenter": {job(small), []*model.Node{changed(func(n *model.Node) { n.Datacenter = "dc2" })}, `add datacenter "dc2"`},
 		"pool":       {job(small), []*model.Node{changed(func(n *model.Node) { n.NodePool = "gpu" })}, `set node_pool to "gpu"`},
-		"down":       {job(small), []*model.Node{changed(func(n *model.Node) { n.Status = model.NodeStatusDown })}, "have node n1 take work again: node is down"},
-		"driver":     {with(func(j *model.Job) { j.TaskGroups[0].Tasks[0].Driver = "docker" }), []*model.Node{n1}, "enable the driver docker"},
+		"down": {job(small), []*model.Node{changed(func(n *model.Node) { n.Status = model.NodeStatusDown })},
+			"have node n1 take work again: node is down"},
+		"driver": {with(func(j *model.Job) { j.TaskGroups[0].Tasks[0].Driver = "docker" }), []*model.Node{n1}, "enable the driver docker"},
 		"failed mount": {with(container), []*model.Node{changed(func(n *model.Node) {
 			n.Drivers = map[string]*model.DriverInfo{"docker": {Detected: true, HealthDescription: "no overlayfs"}}
 		})}, "repair node n1: no overlayfs"},
 		"failed network": {with(container), []*model.Node{changed(func(n *model.Node) {
 			n.Attributes = map[string]string{"driver.docker": "1", model.AttrNetworkFailed: "1", model.AttrNetworkProblem: "run ufw"}
 		})}, "repair node n1: run ufw"},
-		"broken CDI file": {job(&model.Resources{CPU: 100, MemoryMB: 100, Devices: []*model.RequestedDevice{{Name: "gpu", Count: 1}}}), []*model.Node{changed(func(n *model.Node) {
-			n.Attributes = map[string]string{"driver.exec": "1", model.AttrDeviceProblems: "CDI file /etc/cdi/x.yaml: broken"}
-		})}, "repair node n1: CDI file /etc/cdi/x.yaml"},
-		"missing CNI network": {with(func(j *model.Job) { j.TaskGroups[0].Networks = []*model.NetworkResource{{Mode: "cni/lan"}} }), []*model.Node{changed(func(n *model.Node) {
-			n.Attributes = map[string]string{"driver.exec": "1", model.AttrNetwork: "1", model.AttrNetworkMode + "cni/other": "1"}
-		})}, `repair node n1: it lacks the network "cni/lan": put a conflist`},
+		"broken CDI file": {job(&model.Resources{CPU: 100, MemoryMB: 100, Devices: []*model.RequestedDevice{{Name: "gpu", Count: 1}}}),
+			[]*model.Node{changed(func(n *model.Node) {
+				n.Attributes = map[string]string{"driver.exec": "1", model.AttrDeviceProblems: "CDI file /etc/cdi/x.yaml: broken"}
+			})}, "repair node n1: CDI file /etc/cdi/x.yaml"},
+		"missing CNI network": {with(func(j *model.Job) { j.TaskGroups[0].Networks = []*model.NetworkResource{{Mode: "cni/lan"}} }),
+			[]*model.Node{changed(func(n *model.Node) {
+				n.Attributes = map[string]string{"driver.exec": "1", model.AttrNetwork: "1", model.AttrNetworkMode + "cni/other": "1"}
+			})}, `repair node n1: it lacks the network "cni/lan": put a conflist`},
 		"no IPv4": {with(func(j *model.Job) {
 			container(j)
 			j.TaskGroups[0].Networks = []*model.NetworkResource{{DynamicPorts: []model.Port{{Label: "http"}}}}
 		}), []*model.Node{changed(func(n *model.Node) {
 			n.Attributes = map[string]string{"driver.docker": "1", model.AttrWithoutIPv4: "default"}
 		})}, "give node n1 an IPv4 address"},
-		"old agent": {with(func(j *model.Job) { j.TaskGroups[0].Services = []*model.Service{{Headless: true}} }), []*model.Node{n1}, "upgrade the agent of a client such as node n1"},
+		"old agent": {with(func(j *model.Job) { j.TaskGroups[0].Services = []*model.Service{{Headless: true}} }),
+			[]*model.Node{n1}, "upgrade the agent of a client such as node n1"},
 		"constraint": {with(func(j *model.Job) {
 			j.Constraints = []*model.Constraint{{LTarget: "${attr.kernel.name}", Operand: "=", RTarget: "windows"}}
 		}), []*model.Node{n1}, "remove the constraint ${attr.kernel.name} = windows"},

@@ -326,7 +326,8 @@ func (k *Checker) CheckNode(nodeID string, ready bool) string {
 		return c.unready[i]
 	}
 	v := k.class(c, i).verdict
-	if why := k.reasons[v.reason].text; v.kind != kindFits && (ready || why != ReasonNetworkFailed && why != ReasonDiskFull && !strings.HasPrefix(why, missingNamed)) {
+	if why := k.reasons[v.reason].text; v.kind != kindFits &&
+		(ready || why != ReasonNetworkFailed && why != ReasonDiskFull && !strings.HasPrefix(why, missingNamed)) {
 		return why
 	}
 	return k.checkNode(row, c.info[i].node)

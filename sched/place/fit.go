@@ -43,7 +43,8 @@ func (b *Board) need(a *Ask) need {
 	if len(a.Ports) > 0 && b.nodePorts == nil && b.fleet.services != nil {
 		b.nodePorts = b.fleet.services.NodePorts()
 	}
-	return need{cpu: a.CPU, memory: a.Memory, disk: a.Disk, cores: a.Cores, numaAsks: a.numaAsks, ports: a.Ports, nodePorts: b.nodePorts, devices: a.Devices, plain: !a.needsOwnGrant()}
+	return need{cpu: a.CPU, memory: a.Memory, disk: a.Disk, cores: a.Cores, numaAsks: a.numaAsks, ports: a.Ports,
+		nodePorts: b.nodePorts, devices: a.Devices, plain: !a.needsOwnGrant()}
 }
 
 func (d *Demand) need() need {

@@ -26,11 +26,13 @@ func TestPorts(t *testing.T) {
 	n := testNode(1)
 	n.NodeResources.MinDynamicPort, n.NodeResources.MaxDynamicPort = 20000, 20002
 	n.NodeResources.NodeNetworks = append(n.NodeResources.NodeNetworks, &model.NodeNetworkResource{
-		Addresses: []model.NodeNetworkAddress{{Family: "ipv6", Alias: "default", Address: "fd00::1"}, {Family: "ipv4", Alias: "private", Address: "192.168.0.1", ReservedPorts: "20000"}},
+		Addresses: []model.NodeNetworkAddress{{Family: "ipv6", Alias: "default", Address: "fd00::1"},
+			{Family: "ipv4", Alias: "private", Address: "192.168.0.1", ReservedPorts: "20000"}},
 	})
 	f := NewFleet()
 	f.UpsertNode(n)
-	job := withPorts(testJob(9), model.Port{Label: "http", Value: 80, To: 8080}, model.Port{Label: "any", To: -1}, model.Port{Label: "inner", HostNetwork: "private"})
+	job := withPorts(testJob(9), model.Port{Label: "http", Value: 80, To: 8080}, model.Port{Label: "any", To: -1},
+		model.Port{Label: "inner", HostNetwork: "private"})
 	s := NewBoard(f, Settings{Seed: 1}).Select(NewAsk(job, job.TaskGroups[0]))
 	first := s.Next(nil)
 	if first == nil {

@@ -166,7 +166,8 @@ func (y *Preemptor) victimsAt(row int32) []Victim {
 	c, i := y.k.board.fleet.at(row)
 	list := slices.DeleteFunc(y.victims(c.id[i]), func(v Victim) bool { return y.taken[v.Alloc.ID] })
 	slices.SortFunc(list, func(a, b Victim) int {
-		return cmp.Or(cmp.Compare(a.Priority, b.Priority), cmp.Compare(min(b.Limit, 1), min(a.Limit, 1)), -cmp.Compare(y.size(&a), y.size(&b)), strings.Compare(a.Alloc.ID, b.Alloc.ID))
+		return cmp.Or(cmp.Compare(a.Priority, b.Priority), cmp.Compare(min(b.Limit, 1), min(a.Limit, 1)),
+			-cmp.Compare(y.size(&a), y.size(&b)), strings.Compare(a.Alloc.ID, b.Alloc.ID))
 	})
 	n := 0
 	for fits := false; n < len(list) && !fits; n++ {
@@ -210,7 +211,8 @@ func (y *Preemptor) singleVictim(row int32, list []Victim) []Victim {
 	var best *Victim
 	for j := range list {
 		v := &list[j]
-		if best != nil && cmp.Or(cmp.Compare(v.Priority, best.Priority), cmp.Compare(min(best.Limit, 1), min(v.Limit, 1)), cmp.Compare(y.size(v), y.size(best))) > 0 {
+		if best != nil &&
+			cmp.Or(cmp.Compare(v.Priority, best.Priority), cmp.Compare(min(best.Limit, 1), min(v.Limit, 1)), cmp.Compare(y.size(v), y.size(best))) > 0 {
 			continue
 		}
 		y.free(v, -1)

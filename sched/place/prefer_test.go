@@ -51,7 +51,8 @@ func newStage(t *rapid.T, limits bool) *stage {
 		for left, v := 100, 1; s.draw("target", 0, 2) > 0 && v < 4; v++ {
 			share := s.draw("percent", 0, left)
 			left -= share
-			value := map[string]string{"${node.datacenter}": fmt.Sprintf("dc%d", v), "${meta.rack}": fmt.Sprint(v), "${node.unique.name}": fmt.Sprintf("n%d", v)}[attribute]
+			value := map[string]string{"${node.datacenter}": fmt.Sprintf("dc%d", v), "${meta.rack}": fmt.Sprint(v),
+				"${node.unique.name}": fmt.Sprintf("n%d", v)}[attribute]
 			b.SpreadTarget = append(b.SpreadTarget, &model.SpreadTarget{Value: value, Percent: uint8(share)})
 		}
 		g.Spreads = append(g.Spreads, b)
@@ -59,7 +60,8 @@ func newStage(t *rapid.T, limits bool) *stage {
 	}
 	for range s.draw("affinities", 0, 2) {
 		left := rapid.SampledFrom([]string{"${node.datacenter}", "${node.unique.name}"}).Draw(t, "left")
-		g.Affinities = append(g.Affinities, affinity(left, model.OperatorRegexp, fmt.Sprint(s.draw("right", 1, 3)), int8(rapid.SampledFrom([]int{-100, -30, 30, 100}).Draw(t, "liking"))))
+		g.Affinities = append(g.Affinities,
+			affinity(left, model.OperatorRegexp, fmt.Sprint(s.draw("right", 1, 3)), int8(rapid.SampledFrom([]int{-100, -30, 30, 100}).Draw(t, "liking"))))
 	}
 	if limits {
 		switch s.draw("limit", 0, 4) {

@@ -84,7 +84,8 @@ func (k *Checker) kindOf(n *model.Node, is kind, reason string) string {
 		return LacksDriver
 	case reason == ReasonDistinctHosts, strings.HasPrefix(reason, model.OperatorDistinctProperty+": "):
 		return Distinct
-	case reason == ReasonNetwork, reason == ReasonNetworkFailed, reason == ReasonNoIPv4, strings.HasPrefix(reason, missingNetwork), strings.HasPrefix(reason, missingNamed):
+	case reason == ReasonNetwork, reason == ReasonNetworkFailed, reason == ReasonNoIPv4,
+		strings.HasPrefix(reason, missingNetwork), strings.HasPrefix(reason, missingNamed):
 		return LacksNetwork
 	}
 	return Constrained

@@ -79,10 +79,15 @@ func TestWords(t *testing.T) {
 		{"no job", "", model.Dependency{}, nil, 0, "waits until job pg is healthy: there is no such job yet"},
 		{"no instance", "service", model.Dependency{}, nil, 0, "waits until group g of job pg is healthy: 0 of 2"},
 		{"no group", "service", model.Dependency{Group: "x"}, nil, 0, "waits until group x of job pg is healthy: the job has no such group"},
-		{"stopped", "service", model.Dependency{Group: "g"}, func(_ *world, o *model.Job) { o.Stop = true }, 0, "waits until group g of job pg is healthy: the job is stopped"},
-		{"a template", "batch", model.Dependency{Condition: "completed"}, func(_ *world, o *model.Job) { o.Periodic = &model.PeriodicConfig{} }, 0, "only launches others"},
+		{"stopped", "service", model.Dependency{Group: "g"}, func(_ *world, o *model.Job) { o.Stop = true },
+			0, "waits until group g of job pg is healthy: the job is stopped"},
+		{"a template", "batch", model.Dependency{Condition: "completed"}, func(_ *world, o *model.Job) {
+			o.Periodic = &model.PeriodicConfig{}
+		}, 0, "only launches others"},
 		{"unfit", "batch", model.Dependency{}, nil, 0, "nothing of a batch job is ever called healthy"},
-		{"one runs", "service", model.Dependency{Condition: "started"}, func(w *world, o *model.Job) { w.add(alloc(o, 0, "running")) }, 0, "is started: 1 of 2"},
+		{"one runs", "service", model.Dependency{Condition: "started"}, func(w *world, o *model.Job) {
+			w.add(alloc(o, 0, "running"))
+		}, 0, "is started: 1 of 2"},
 		{"two run", "service", model.Dependency{Condition: "started"}, func(w *world, o *model.Job) {
 			w.add(alloc(o, 0, "running"))
 			w.add(alloc(o, 1, "running"))
@@ -170,7 +175,8 @@ func TestProperties(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld()
 		kind := rapid.SampledFrom([]string{"service", "batch"}).Draw(t, "kind")
-		condition := rapid.SampledFrom([]string{model.ConditionStarted, map[string]string{"service": model.ConditionHealthy, "batch": model.ConditionCompleted}[kind]}).Draw(t, "condition")
+		condition := rapid.SampledFrom([]string{model.ConditionStarted,
+			map[string]string{"service": model.ConditionHealthy, "batch": model.ConditionCompleted}[kind]}).Draw(t, "condition")
 		other := w.put(job("pg", kind, rapid.IntRange(0, 3).Draw(t, "count"), nil))
 		web := w.put(job("web", "service", 1, &model.Dependency{Name: "pg", Job: "pg", Condition: condition}))
 		statuses := []string{model.ClientPending, model.ClientRunning, model.ClientComplete, model.ClientFailed, model.ClientLost}

@@ -9,8 +9,10 @@ import (
 
 // TestTakesOver checks which is kept: a reconnected instance or its replacement.
 func TestTakesOver(t *testing.T) {
-	job := &model.Job{ID: "j", Type: model.JobTypeService, Version: 1, TaskGroups: []*model.TaskGroup{{Name: "g", Count: 1, Tasks: []*model.Task{{Name: "t", Driver: "exec"}}}}}
-	older := &model.Job{ID: "j", Type: model.JobTypeService, TaskGroups: []*model.TaskGroup{{Name: "g", Count: 1, Tasks: []*model.Task{{Name: "t", Driver: "raw_exec"}}}}}
+	job := &model.Job{ID: "j", Type: model.JobTypeService, Version: 1,
+		TaskGroups: []*model.TaskGroup{{Name: "g", Count: 1, Tasks: []*model.Task{{Name: "t", Driver: "exec"}}}}}
+	older := &model.Job{ID: "j", Type: model.JobTypeService,
+		TaskGroups: []*model.TaskGroup{{Name: "g", Count: 1, Tasks: []*model.Task{{Name: "t", Driver: "raw_exec"}}}}}
 	now := time.Unix(1000, 0).UTC()
 	alloc := func(j *model.Job, status string, started int64) *model.Allocation {
 		return &model.Allocation{

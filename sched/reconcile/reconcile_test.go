@@ -14,7 +14,8 @@ func testJob() *model.Job {
 		ID: "j", Name: "j", Type: model.JobTypeService, Priority: 50, Meta: map[string]string{"a": "b"},
 		TaskGroups: []*model.TaskGroup{{
 			Name: "g", Count: 1, Meta: map[string]string{},
-			Tasks: []*model.Task{{Name: "t", Driver: "exec", Config: map[string]any{"command": "x", "args": []any{"1", int64(2)}}, Resources: &model.Resources{CPU: 100}}},
+			Tasks: []*model.Task{{Name: "t", Driver: "exec", Config: map[string]any{"command": "x", "args": []any{"1", int64(2)}},
+				Resources: &model.Resources{CPU: 100}}},
 		}},
 	}
 }
@@ -224,8 +225,9 @@ func TestNames(t *testing.T) {
 				Name:          model.AllocName("j", "g", rapid.IntRange(0, 7).Draw(t, "index")),
 				NodeID:        rapid.SampledFrom([]string{"up", "down", "gone"}).Draw(t, "node"),
 				DesiredStatus: rapid.SampledFrom([]string{model.DesiredRun, model.DesiredRun, model.DesiredStop}).Draw(t, "desired"),
-				ClientStatus:  rapid.SampledFrom([]string{model.ClientPending, model.ClientRunning, model.ClientFailed, model.ClientComplete, model.ClientLost}).Draw(t, "client"),
-				CreateIndex:   uint64(i),
+				ClientStatus: rapid.SampledFrom([]string{model.ClientPending, model.ClientRunning,
+					model.ClientFailed, model.ClientComplete, model.ClientLost}).Draw(t, "client"),
+				CreateIndex: uint64(i),
 			})
 		}
 		out := Job(Input{

@@ -191,7 +191,8 @@ func (c *Watch) updated(a, prev *model.Allocation, seen uint64) {
 // stopped checks an instance that is stopped with its job: the groups that depend on it must have ended, or have
 // had their time to stop.
 func (c *Watch) stopped(before, after *model.Allocation) {
-	if before == nil || before.ServerTerminal() || !after.ServerTerminal() || after.DesiredDescription != reconcile.DescStopped || before.ClientTerminal() || before.Migrating() {
+	if before == nil || before.ServerTerminal() || !after.ServerTerminal() || after.DesiredDescription != reconcile.DescStopped ||
+		before.ClientTerminal() || before.Migrating() {
 		return
 	}
 	snap := c.store.Snapshot()

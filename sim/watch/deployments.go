@@ -37,7 +37,8 @@ const NodeByNode = "node by node"
 
 // Counts returns the run's statistics by name: ended deployments by status, promotions, reverts and other events.
 func (c *Watch) Counts() map[string]int {
-	out := map[string]int{"promoted": c.promoted, "reverted": c.reverted, "overran": c.overran, "gangs": c.gangs.whole, "disbanded": c.gangs.disbanded, "budgets": c.spares, "rebalanced": len(c.better.at)}
+	out := map[string]int{"promoted": c.promoted, "reverted": c.reverted, "overran": c.overran, "gangs": c.gangs.whole,
+		"disbanded": c.gangs.disbanded, "budgets": c.spares, "rebalanced": len(c.better.at)}
 	maps.Copy(out, c.ended)
 	maps.Copy(out, c.seen)
 	maps.Copy(out, c.unknowns.Seen)
@@ -136,7 +137,8 @@ func (c *Watch) counts(snap *state.Snapshot, d *model.Deployment) {
 	}
 	for name, s := range d.TaskGroups {
 		if s.LiveAllocs != live[name] || s.HealthyAllocs != healthy[name] {
-			c.fail("group %s of %s counts %d instances, %d healthy; there are %d, %d healthy", name, d.JobID, s.LiveAllocs, s.HealthyAllocs, live[name], healthy[name])
+			c.fail("group %s of %s counts %d instances, %d healthy; there are %d, %d healthy",
+				name, d.JobID, s.LiveAllocs, s.HealthyAllocs, live[name], healthy[name])
 		}
 		if n := len(canaries[name]); n > s.DesiredCanaries {
 			c.fail("group %s of %s has %d canaries, %d are wanted", name, d.JobID, n, s.DesiredCanaries)
@@ -199,7 +201,8 @@ func (c *Watch) budget(before, after *model.Allocation) {
 	}
 	unwell := func(s *state.Snapshot) bool { a := s.Alloc(before.ID); return a == nil || !well(a) }
 	if most := job.DeploymentStrategy(g).MaxParallel; away > most && !c.since(seen, unwell) { // stopping an unhealthy instance disrupts nothing
-		c.fail("the update of %s takes %d instances of %s at once, max_parallel is %d; %s was stopped%s", after.JobID, away, after.TaskGroup, most, after.ID[:8], EvalsOf(snap, job))
+		c.fail("the update of %s takes %d instances of %s at once, max_parallel is %d; %s was stopped%s",
+			after.JobID, away, after.TaskGroup, most, after.ID[:8], EvalsOf(snap, job))
 	}
 }
 

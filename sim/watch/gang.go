@@ -93,7 +93,8 @@ func (c *Watch) muster() {
 		m := musterOf(snap, key)
 		over := time.Duration(c.real - from.real)
 		if m.partial() && over > m.allowed+lateTime && snap.Index() > from.index+lateEntries {
-			c.fail("gang %v has %d of %d instances for %s, max_partial is %s%s", key, m.there, m.size, over, m.allowed, EvalsOf(snap, snap.Job(key.namespace, key.job)))
+			c.fail("gang %v has %d of %d instances for %s, max_partial is %s%s",
+				key, m.there, m.size, over, m.allowed, EvalsOf(snap, snap.Job(key.namespace, key.job)))
 		}
 		if m.partial() && int64(over) > soonTime && snap.Index() > from.index+soonEntries && !pending(snap, key) {
 			c.fail("gang %v has %d of %d instances for %s, and nobody will look%s", key, m.there, m.size, over, EvalsOf(snap, snap.Job(key.namespace, key.job)))

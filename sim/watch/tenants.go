@@ -28,7 +28,8 @@ func (c *Watch) admits(before, after *model.Job) {
 	}
 	views := []*state.Snapshot{c.tenants.prior, c.Snapshot()}
 	if !slices.ContainsFunc(views, func(s *state.Snapshot) bool { return permitted(s.Namespace(after.Namespace), after) }) {
-		c.fail("job %s of namespace %s in pool %s, priority %d, was admitted against its namespace's rules", after.ID, after.Namespace, after.NodePool, after.Priority)
+		c.fail("job %s of namespace %s in pool %s, priority %d, was admitted against its namespace's rules",
+			after.ID, after.Namespace, after.NodePool, after.Priority)
 	}
 	quota := ""
 	if ns := c.Snapshot().Namespace(after.Namespace); ns != nil {

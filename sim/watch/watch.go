@@ -98,7 +98,8 @@ type Watch struct {
 // New returns a Watch. Each job version carries a unique marker under the meta key mark. now is a monotonic clock.
 func New(mark string, now func() time.Time, fail func(format string, args ...any)) *Watch {
 	store := state.New()
-	c := &Watch{now: now, fail: fail, store: store, machine: fsm.New(store), mark: mark, marks: map[string]int{}, launches: newLaunches(), deployments: newDeployments(), ordinals: ordinals{stops: map[[2]string]int64{}}, gangs: newGangs(), unknowns: newUnknowns()}
+	c := &Watch{now: now, fail: fail, store: store, machine: fsm.New(store), mark: mark, marks: map[string]int{}, launches: newLaunches(),
+		deployments: newDeployments(), ordinals: ordinals{stops: map[[2]string]int64{}}, gangs: newGangs(), unknowns: newUnknowns()}
 	c.volumeNodes = map[string]string{}
 	c.seen = map[string]int{}
 	_, c.feed = store.Subscribe(state.TableAllocs, state.TableJobs, state.TableNodes, state.TableNamespaces, state.TableDeployments)
@@ -319,7 +320,8 @@ func Undecided(store *state.Store, env sched.Env) string {
 		return err.Error()
 	}
 	for j := range snap.Jobs(state.Range{}) {
-		if old := model.ExcessVersions(slices.Collect(snap.JobVersions(j.Namespace, j.ID)), nil, env.Now, model.HistoryLimits{Versions: Versions.Versions}); len(old) > 0 {
+		if old := model.ExcessVersions(slices.Collect(snap.JobVersions(j.Namespace, j.ID)), nil, env.Now,
+			model.HistoryLimits{Versions: Versions.Versions}); len(old) > 0 {
 			return fmt.Sprintf("job %s: %d versions too many", j.ID, len(old))
 		}
 		e := &model.Evaluation{
@@ -368,10 +370,12 @@ func EvalsOf(snap *state.Snapshot, j *model.Job) string {
 	}
 	out := fmt.Sprintf(" (job at %d)", j.ModifyIndex)
 	for e := range snap.EvalsByJob(j.Namespace, j.ID) {
-		out += fmt.Sprintf("\n\t%s by %s, %s, created %d, changed %d, seen %d, %s", e.ID[:8], e.TriggeredBy, e.Status, e.CreateIndex, e.ModifyIndex, e.SnapshotIndex, e.StatusDescription)
+		out += fmt.Sprintf("\n\t%s by %s, %s, created %d, changed %d, seen %d, %s",
+			e.ID[:8], e.TriggeredBy, e.Status, e.CreateIndex, e.ModifyIndex, e.SnapshotIndex, e.StatusDescription)
 	}
 	for a := range snap.AllocsByJob(j.Namespace, j.ID) {
-		out += fmt.Sprintf("\n\t%s %s v%d on %s: %s (%s), %s (%s), created %d, changed %d", a.ID[:8], a.Name, a.JobVersion, a.NodeName, a.DesiredStatus, a.DesiredDescription, a.ClientStatus, a.ClientDescription, a.CreateIndex, a.ModifyIndex)
+		out += fmt.Sprintf("\n\t%s %s v%d on %s: %s (%s), %s (%s), created %d, changed %d", a.ID[:8], a.Name, a.JobVersion, a.NodeName,
+			a.DesiredStatus, a.DesiredDescription, a.ClientStatus, a.ClientDescription, a.CreateIndex, a.ModifyIndex)
 	}
 	return out
 }

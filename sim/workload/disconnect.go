@@ -17,7 +17,8 @@ func unknown(dice *rand.Rand, j *model.Job) {
 		g.Disconnect = model.NewDisconnectStrategy()
 		g.Disconnect.LostAfter = []time.Duration{3 * time.Second, 10 * time.Second, 30 * time.Second, 2 * time.Minute}[dice.IntN(4)]
 		g.Disconnect.Replace = chance(dice, 0.75)
-		g.Disconnect.Reconcile = []string{model.ReconcileBestScore, model.ReconcileLongestRunning, model.ReconcileKeepOriginal, model.ReconcileKeepReplacement}[dice.IntN(4)]
+		g.Disconnect.Reconcile = []string{model.ReconcileBestScore, model.ReconcileLongestRunning,
+			model.ReconcileKeepOriginal, model.ReconcileKeepReplacement}[dice.IntN(4)]
 		if !g.Disconnect.Replace && chance(dice, 0.3) {
 			g.Disconnect.LostAfter = 0
 		}

@@ -22,7 +22,8 @@ import (
 // versions differ in what users change.
 func Job(dice *rand.Rand, id string, meta map[string]string) *model.Job {
 	kind := id[:1]
-	j := model.NewJob(map[string]string{"s": model.JobTypeService, "b": model.JobTypeBatch, "y": model.JobTypeSystem, "z": model.JobTypeSysbatch, "p": model.JobTypeBatch, "d": model.JobTypeBatch}[kind])
+	j := model.NewJob(map[string]string{"s": model.JobTypeService, "b": model.JobTypeBatch, "y": model.JobTypeSystem,
+		"z": model.JobTypeSysbatch, "p": model.JobTypeBatch, "d": model.JobTypeBatch}[kind])
 	j.ID = id
 	j.Name = id
 	j.Datacenters = []string{"*"}

@@ -185,7 +185,8 @@ func words(u *model.AllocUpdate) string {
 
 // allocation makes a job with one group of tasks, assigned to the node.
 func allocation(n int, jobType string, tasks ...*model.Task) *msg.AssignedAlloc {
-	group := &model.TaskGroup{Name: "g", Tasks: tasks, RestartPolicy: &model.RestartPolicy{Attempts: 1, Interval: time.Minute, Delay: 10 * time.Millisecond, Mode: "fail"}}
+	group := &model.TaskGroup{Name: "g", Tasks: tasks,
+		RestartPolicy: &model.RestartPolicy{Attempts: 1, Interval: time.Minute, Delay: 10 * time.Millisecond, Mode: "fail"}}
 	job := &model.Job{ID: "job", Name: "job", Namespace: "default", Type: jobType, TaskGroups: []*model.TaskGroup{group}}
 	alloc := &model.Allocation{
 		ID: fmt.Sprintf("00000000-0000-4000-8000-%012d", n), Namespace: "default", Name: model.AllocName("job", "g", n), JobID: "job", TaskGroup: "g",

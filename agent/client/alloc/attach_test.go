@@ -32,7 +32,8 @@ func (s *shelf) Attach(_ context.Context, a attach.Alloc) (*attach.Result, error
 	s.held[a.Alloc.ID]++
 	return &attach.Result{
 		NeedsDetach: true, Network: &model.AllocNetworkStatus{Address: "172.26.64.9"},
-		Tasks: map[string]*attach.Task{a.Group.Tasks[0].Name: {Env: map[string]string{"GIVEN": "yes"}, DNS: &plugins.DNSConfig{Servers: []string{"192.0.2.1"}}}},
+		Tasks: map[string]*attach.Task{a.Group.Tasks[0].Name: {Env: map[string]string{"GIVEN": "yes"},
+			DNS: &plugins.DNSConfig{Servers: []string{"192.0.2.1"}}}},
 	}, nil
 }
 

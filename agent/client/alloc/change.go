@@ -101,7 +101,8 @@ func (r *Runner) noteWait(t *taskRun, changed []model.ChangedVariable) {
 		return
 	}
 	change := &model.TemplateChange{Variables: changed}
-	t.trial.waiting = fmt.Sprintf("Variable %.300s has changed; the task keeps its values until the instances before it are healthy with the change", change.Paths())
+	t.trial.waiting = fmt.Sprintf("Variable %.300s has changed; the task keeps its values until the instances before it are healthy with the change",
+		change.Paths())
 	r.noteTrial(t, t.trial.waiting)
 }
 

@@ -142,7 +142,8 @@ func (c *Core) step(o Order, t *coreTask, w intent, seen task.Observed, now time
 	if w.stop == causeLease && before.Phase != task.Dead {
 		next.Fenced = true
 	}
-	if w.stop == causeServer && !before.StopSeen && before.Phase != task.Dead && seen.Kind != task.Exited { // unless it exited on its own, or was already stopping
+	// unless it exited on its own, or was already stopping
+	if w.stop == causeServer && !before.StopSeen && before.Phase != task.Dead && seen.Kind != task.Exited {
 		next.Dismissed = true
 	}
 	if overruns(w, before) && (seen.Kind != task.Exited || !next.Succeeded()) { // unless it finished in time
@@ -235,7 +236,8 @@ func (c *Core) killAction(o Order, i int, now time.Time) task.Action {
 // desired translates a task's intent into the input of task.Step.
 func (c *Core) desired(o Order, t *coreTask, w intent, now time.Time) task.Desired {
 	d := task.Desired{
-		Start: w.start, Hold: o.holds(t.role), Stop: w.stop != causeNone, Fails: t.status.Overran || overruns(w, t.status), NoDelay: o.noDelay() || w.stop == causeNever,
+		Start: w.start, Hold: o.holds(t.role), Stop: w.stop != causeNone, Fails: t.status.Overran || overruns(w, t.status),
+		NoDelay:      o.noDelay() || w.stop == causeNever,
 		RestartNonce: t.nonce, Revive: t.revive, GroupDelay: c.group.ShutdownDelay,
 		RestartOnSuccess: t.role.restartsOnSuccess(o.Assigned.Job.Type),
 		KillTimeout:      t.task.KillTimeout, KillSignal: t.task.KillSignal, ShutdownDelay: t.task.ShutdownDelay,

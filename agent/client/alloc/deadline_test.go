@@ -28,11 +28,12 @@ func TestDeadlineOfCore(t *testing.T) {
 		fails      bool // at once: it has no process
 		wake       time.Duration
 	}{
-		"in time":              {main: task.Status{Phase: task.Running, Started: true, FirstStart: ran(59 * time.Second)}, wake: time.Second},
-		"time is over":         {main: task.Status{Phase: task.Running, Started: true, FirstStart: ran(time.Minute)}, over: true},
-		"restarts count":       {main: task.Status{Phase: task.Running, Started: true, FirstStart: ran(time.Hour), StartedAt: ran(time.Second)}, over: true},
-		"of an older record":   {main: task.Status{Phase: task.Running, Started: true, StartedAt: ran(time.Minute)}, over: true},
-		"between restarts":     {main: task.Status{Phase: task.Delaying, Started: true, FirstStart: ran(time.Minute), WakeAt: now.Add(time.Hour)}, over: true, fails: true},
+		"in time":            {main: task.Status{Phase: task.Running, Started: true, FirstStart: ran(59 * time.Second)}, wake: time.Second},
+		"time is over":       {main: task.Status{Phase: task.Running, Started: true, FirstStart: ran(time.Minute)}, over: true},
+		"restarts count":     {main: task.Status{Phase: task.Running, Started: true, FirstStart: ran(time.Hour), StartedAt: ran(time.Second)}, over: true},
+		"of an older record": {main: task.Status{Phase: task.Running, Started: true, StartedAt: ran(time.Minute)}, over: true},
+		"between restarts": {main: task.Status{Phase: task.Delaying, Started: true, FirstStart: ran(time.Minute), WakeAt: now.Add(time.Hour)},
+			over: true, fails: true},
 		"killed for a restart": {main: task.Status{Phase: task.Killing, Restarting: true, Started: true, FirstStart: ran(time.Minute)}, over: true},
 		"not started":          {main: task.Status{Phase: task.Starting}, hook: task.Status{Phase: task.Dead, Started: true, FirstStart: ran(time.Hour)}},
 		"done":                 {main: task.Status{Phase: task.Dead, Started: true, FirstStart: ran(time.Hour)}},
@@ -60,7 +61,8 @@ func TestDeadlineOfCore(t *testing.T) {
 				}
 			})
 			_, s := core.Task(0)
-			if s.Overran != c.over || s.Failed != c.fails || strings.Contains(strings.Join(events, "|"), model.EventOverran+" ran longer than max_run_duration (1m)") != c.over {
+			if s.Overran != c.over || s.Failed != c.fails ||
+				strings.Contains(strings.Join(events, "|"), model.EventOverran+" ran longer than max_run_duration (1m)") != c.over {
 				t.Errorf("%+v, events %v", s, events)
 			}
 			if wake := core.WakeAt(order, now); c.wake != 0 && wake.Sub(now) != c.wake || c.wake == 0 && !wake.IsZero() {

@@ -69,7 +69,8 @@ func (r *Runner) diskSize() int64 {
 }
 
 func (r *Runner) evict(ctx context.Context, used int64) {
-	why := fmt.Sprintf("Stopped because its node's disk is full, and it used %s with an ephemeral_disk of %s: write less, raise the size, or keep the data on a volume",
+	why := fmt.Sprintf("Stopped because its node's disk is full, and it used %s with an ephemeral_disk of %s: "+
+		"write less, raise the size, or keep the data on a volume",
 		humanize.IBytes(uint64(used)), humanize.IBytes(uint64(r.diskSize())))
 	if !r.evicted.Swap(true) {
 		r.log.Error("the disk is full: stopping the allocation that is furthest over its ephemeral_disk, and removing its files",

@@ -34,10 +34,11 @@ func TestFence(t *testing.T) {
 		event  string
 		wake   time.Duration // 0: never
 	}{
-		"lease held":               {silent: 59 * time.Second, phase: task.Running, wake: time.Second},
-		"starts":                   {silent: 59 * time.Second, phase: task.Waiting, verb: task.VerbStart, wake: time.Second},
-		"a longer lease is held":   {silent: 89 * time.Second, lasts: 90 * time.Second, phase: task.Running, wake: time.Second},
-		"a longer lease is over":   {silent: 90 * time.Second, lasts: 90 * time.Second, phase: task.Running, verb: task.VerbKill, event: model.EventDisconnected},
+		"lease held":             {silent: 59 * time.Second, phase: task.Running, wake: time.Second},
+		"starts":                 {silent: 59 * time.Second, phase: task.Waiting, verb: task.VerbStart, wake: time.Second},
+		"a longer lease is held": {silent: 89 * time.Second, lasts: 90 * time.Second, phase: task.Running, wake: time.Second},
+		"a longer lease is over": {silent: 90 * time.Second, lasts: 90 * time.Second,
+			phase: task.Running, verb: task.VerbKill, event: model.EventDisconnected},
 		"must not start":           {silent: time.Minute, phase: task.Waiting, wake: holdPause},
 		"stops":                    {silent: time.Minute, phase: task.Running, verb: task.VerbKill, event: model.EventDisconnected},
 		"gives up its start":       {silent: time.Minute, phase: task.Starting, verb: task.VerbCancel, event: model.EventDisconnected},

@@ -20,8 +20,9 @@ func patient(t *testing.T, change func(u *model.UpdateStrategy)) (*Core, Order) 
 		{Name: "init", Lifecycle: &model.TaskLifecycle{Hook: model.HookPrestart}}, {Name: "main"},
 	}}
 	a := &msg.AssignedAlloc{
-		Alloc: &model.Allocation{ID: "a", TaskGroup: "g", DesiredStatus: model.DesiredRun, ClientStatus: model.ClientPending, DeploymentID: "d", AllocModifyIndex: 7},
-		Job:   &model.Job{ID: "web", Type: model.JobTypeService, TaskGroups: []*model.TaskGroup{g}},
+		Alloc: &model.Allocation{ID: "a", TaskGroup: "g", DesiredStatus: model.DesiredRun,
+			ClientStatus: model.ClientPending, DeploymentID: "d", AllocModifyIndex: 7},
+		Job: &model.Job{ID: "web", Type: model.JobTypeService, TaskGroups: []*model.TaskGroup{g}},
 	}
 	c, err := NewCore(a, 0)
 	if err != nil {

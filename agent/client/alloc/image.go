@@ -59,7 +59,8 @@ func (imagePull) Install(ctx context.Context, p *startPlan) error {
 const loginTimeout = 3 * time.Second
 
 // obtain finds an image on the node, or else gets it from the cluster or from its registry.
-func (p *startPlan) obtain(ctx context.Context, images plugins.ImageKeeper, want plugins.ImagePull, report func(plugins.ImageProgress)) (*plugins.Image, error) {
+func (p *startPlan) obtain(ctx context.Context, images plugins.ImageKeeper, want plugins.ImagePull,
+	report func(plugins.ImageProgress)) (*plugins.Image, error) {
 	offer := want
 	offer.AskLogin = p.r.deps.RegistryLogin != nil
 	image, err := images.PullImage(ctx, &offer, report)

@@ -45,9 +45,11 @@ func (s *Set) keepUnderForeignServers(a *msg.NodeAssign) {
 	for _, r := range s.runners {
 		r.post(event{task: -1}) // the time without contact to its own servers may already exceed stop_on_client_after
 	}
-	s.deps.Logger.Warn("the servers are of another cluster than the one that this node works for, and know none of its allocations: these run on until the new cluster places work here",
+	s.deps.Logger.Warn("the servers are of another cluster than the one that this node works for, and know none of its allocations: "+
+		"these run on until the new cluster places work here",
 		"cluster", s.connected, "before", s.cluster, "index", a.Index,
-		"remedy", "restore a snapshot of the earlier cluster, with steppe operator snapshot restore; if it is gone for good, run a job on this node and they end")
+		"remedy",
+		"restore a snapshot of the earlier cluster, with steppe operator snapshot restore; if it is gone for good, run a job on this node and they end")
 }
 
 // adoptCluster makes the node take its assignments from the cluster that it is now connected to. It returns full if

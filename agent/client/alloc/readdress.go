@@ -49,7 +49,8 @@ func (r *Runner) restartStranded(given *attach.Result) {
 		if slices.Contains(given.Bound, p.Value) || !bound(p.from, p.Value) || bound(p.HostIP, p.Value) {
 			continue
 		}
-		why := fmt.Sprintf("The node's address has changed from %s to %s; the task restarts, because port %q is bound to the old one", p.from, p.HostIP, p.Label)
+		why := fmt.Sprintf("The node's address has changed from %s to %s; the task restarts, because port %q is bound to the old one",
+			p.from, p.HostIP, p.Label)
 		r.post(event{task: -1, apply: func() {
 			for _, t := range r.tasks {
 				if p.For(t.task.Name) && given.Task(t.task.Name).Network == nil && t.serves() {

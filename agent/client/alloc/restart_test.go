@@ -17,7 +17,8 @@ func TestRestartKeepsDelaysAndOrder(t *testing.T) {
 	const want = "7 SIGUSR1 leader, 8 SIGTERM main, 9 SIGTERM proxy, 10 start proxy, 10 start init, 12 start main, 12 start leader"
 	for newAgentAt := range 13 {
 		leader := plainTask("leader")
-		as := allocation(1, model.JobTypeService, hooked("proxy", model.HookPrestart, true), plainTask("main"), leader, hooked("init", model.HookPrestart, false))
+		as := allocation(1, model.JobTypeService, hooked("proxy", model.HookPrestart, true),
+			plainTask("main"), leader, hooked("init", model.HookPrestart, false))
 		as.Job.TaskGroups[0].ShutdownDelay = 5 * time.Second
 		core, _ := NewCore(as, 0)
 		for _, ct := range core.tasks {

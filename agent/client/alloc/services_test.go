@@ -131,7 +131,8 @@ func newSite(t *testing.T, code int32) *site {
 	s.code.Store(code)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(int(s.code.Load())) }))
 	t.Cleanup(func() { s.stop(); server.Close() })
-	s.as.Alloc.AllocatedResources.Shared.Ports = []model.PortMapping{{Label: "http", HostIP: "127.0.0.1", Value: server.Listener.Addr().(*net.TCPAddr).Port, IgnoreCollision: true}}
+	s.as.Alloc.AllocatedResources.Shared.Ports = []model.PortMapping{{Label: "http", HostIP: "127.0.0.1",
+		Value: server.Listener.Addr().(*net.TCPAddr).Port, IgnoreCollision: true}}
 	groupOf(s.as).Services = []*model.Service{{Name: "web", PortLabel: "http", Checks: []*model.ServiceCheck{
 		{Name: "alive", Type: "http", Path: "/", Interval: 10 * time.Millisecond, Timeout: patience},
 	}}}

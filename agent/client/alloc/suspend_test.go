@@ -16,7 +16,8 @@ import (
 func TestSuspension(t *testing.T) {
 	const want = "2 kill main, 2 kill late, 3 kill proxy, 10 start proxy, 11 start main, 11 start late"
 	for newAgentAt := range 12 {
-		as := allocation(1, model.JobTypeService, hooked("proxy", model.HookPrestart, true), plainTask("main"), plainTask("late"), hooked("cleanup", model.HookPoststop, false))
+		as := allocation(1, model.JobTypeService, hooked("proxy", model.HookPrestart, true), plainTask("main"),
+			plainTask("late"), hooked("cleanup", model.HookPoststop, false))
 		core, _ := NewCore(as, 0)
 		for _, ct := range core.tasks[:3] {
 			ct.status = task.Status{Phase: task.Running, Started: true}

@@ -167,7 +167,8 @@ func (c *changer) Signal(ctx context.Context, signal string) error {
 func (c *changer) Script(ctx context.Context, s *model.ChangeScript) error {
 	out, err := c.r.execIn(ctx, *c.b, append([]string{s.Command}, s.Args...), cmp.Or(s.Timeout, callTimeout))
 	if err == nil && out.Exit != (plugins.ExitResult{}) {
-		err = fmt.Errorf("%s: %s", cmp.Or(out.Exit.Err, fmt.Sprint("exit code ", out.Exit.ExitCode)), lastLines(c.r.mask(string(out.Stdout)+string(out.Stderr))))
+		err = fmt.Errorf("%s: %s",
+			cmp.Or(out.Exit.Err, fmt.Sprint("exit code ", out.Exit.ExitCode)), lastLines(c.r.mask(string(out.Stdout)+string(out.Stderr))))
 	}
 	if err == nil {
 		return nil

@@ -62,7 +62,8 @@ func zipped(name string, content []byte) []byte {
 func TestFetch(t *testing.T) {
 	sum := fmt.Sprintf("%x", sha256.Sum256([]byte("hi")))
 	files := map[string][]byte{
-		"/f": []byte("hi"), "/sums": []byte("00  other\r\n" + sum + " *f\r\n"), "/a.tar.gz": tgz("v1/bin/x", "v1/y->bin/x"), "/w.zip": zipped(`d\x`, []byte("hi")),
+		"/f": []byte("hi"), "/sums": []byte("00  other\r\n" + sum + " *f\r\n"),
+		"/a.tar.gz": tgz("v1/bin/x", "v1/y->bin/x"), "/w.zip": zipped(`d\x`, []byte("hi")),
 		"/up.tgz": tgz("x", "../x"), "/link.tgz": tgz("l->/etc"), "/own.tgz": tgz("private/x"), "/many.tgz": tgz("1", "2", "3", "4"),
 		"/up.zip": zipped(`..\x`, nil), "/bomb.zip": zipped("x", make([]byte, 1<<20)), "/cut.tgz": tgz("x")[:60], "/large": make([]byte, 1<<20),
 		"/deep.tgz": tgz(strings.Repeat("a/", 3000) + "x"), "/window.zst": []byte("\x28\xb5\x2f\xfd\x00\x98\x10\x00\x00hi\x11\x00\x00hi"),
@@ -147,7 +148,8 @@ func TestFetch(t *testing.T) {
 			if err := errors.Join(dir.Build(), dir.BuildTask("t", allocdir.Owner{}), os.Symlink("../t/private", dir.SharedPath()+"/trap")); err != nil {
 				t.Fatal(err)
 			}
-			config := Config{MaxBytes: 1 << 16, MaxUnpacked: 1 << 16, MaxFiles: 3, LocalPaths: []string{disk}, Unconfined: !hasLandlock(), Env: []string{"GORACE"}}
+			config := Config{MaxBytes: 1 << 16, MaxUnpacked: 1 << 16, MaxFiles: 3, LocalPaths: []string{disk},
+				Unconfined: !hasLandlock(), Env: []string{"GORACE"}}
 			if c.source == "WEB/stall" {
 				config.StallTimeout = 300 * time.Millisecond
 			}

@@ -64,8 +64,10 @@ func (s *source) clone() error {
 func (s *source) gitEnv() (env []string, address string, err error) {
 	u := *s.url
 	settings := [][2]string{
-		{"protocol.allow", "never"}, {"protocol.http.allow", "always"}, {"protocol.https.allow", "always"}, {"protocol.ssh.allow", "always"}, {"protocol.git.allow", "always"},
-		{"http.sslVerify", strconv.FormatBool(!s.Artifact.GetterInsecure)}, {"http.lowSpeedLimit", "1"}, {"http.lowSpeedTime", strconv.Itoa(int(s.Config.StallTimeout.Seconds()))},
+		{"protocol.allow", "never"}, {"protocol.http.allow", "always"}, {"protocol.https.allow", "always"},
+		{"protocol.ssh.allow", "always"}, {"protocol.git.allow", "always"},
+		{"http.sslVerify", strconv.FormatBool(!s.Artifact.GetterInsecure)}, {"http.lowSpeedLimit", "1"},
+		{"http.lowSpeedTime", strconv.Itoa(int(s.Config.StallTimeout.Seconds()))},
 	}
 	switch header := "http." + u.Scheme + "://" + u.Host + ".extraHeader"; u.Scheme {
 	case "file":

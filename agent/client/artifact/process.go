@@ -38,7 +38,8 @@ func Main(args []string) (handled bool) {
 		if err = confine(); err == nil {
 			err = unix.Exec(self, args[:2], os.Environ())
 		}
-		err = fmt.Errorf("cannot confine the download: %w; use Linux 5.13 or later with Landlock, or set client { artifact { disable_filesystem_isolation = true } }", err)
+		err = fmt.Errorf("cannot confine the download: %w; use Linux 5.13 or later with Landlock, "+
+			"or set client { artifact { disable_filesystem_isolation = true } }", err)
 	} else {
 		out.Path, err = serve()
 	}
@@ -63,7 +64,8 @@ func confine() error {
 	if abi >= 3 {
 		writes |= unix.LANDLOCK_ACCESS_FS_TRUNCATE
 	}
-	const special = unix.LANDLOCK_ACCESS_FS_MAKE_CHAR | unix.LANDLOCK_ACCESS_FS_MAKE_BLOCK | unix.LANDLOCK_ACCESS_FS_MAKE_FIFO | unix.LANDLOCK_ACCESS_FS_MAKE_SOCK
+	const special = unix.LANDLOCK_ACCESS_FS_MAKE_CHAR | unix.LANDLOCK_ACCESS_FS_MAKE_BLOCK |
+		unix.LANDLOCK_ACCESS_FS_MAKE_FIFO | unix.LANDLOCK_ACCESS_FS_MAKE_SOCK
 	handled := unix.LandlockRulesetAttr{Handled_access_fs: writes | special}
 	rules, _, errno := unix.Syscall(unix.SYS_LANDLOCK_CREATE_RULESET, uintptr(unsafe.Pointer(&handled)), unsafe.Sizeof(handled), 0)
 	if errno != 0 {
@@ -75,7 +77,8 @@ func confine() error {
 			return err
 		}
 		rule := unix.LandlockPathBeneathAttr{Allowed_access: access, Parent_fd: int32(fd)}
-		if _, _, errno := unix.Syscall6(unix.SYS_LANDLOCK_ADD_RULE, rules, unix.LANDLOCK_RULE_PATH_BENEATH, uintptr(unsafe.Pointer(&rule)), 0, 0, 0); errno != 0 {
+		if _, _, errno := unix.Syscall6(unix.SYS_LANDLOCK_ADD_RULE, rules, unix.LANDLOCK_RULE_PATH_BENEATH,
+			uintptr(unsafe.Pointer(&rule)), 0, 0, 0); errno != 0 {
 			return errno
 		}
 	}

@@ -55,7 +55,9 @@ func TestPluginFollows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &plugin{done: make(chan struct{})}
 		c := New(Config{
-			NodeID: "1", Marker: filepath.Join(t.TempDir(), "marker"), Routes: func(context.Context, *routes.Catalog) {}, Mesh: func(context.Context, *peering.Change) {}, Guard: func(*netpolicy.Catalog) {}, Replaced: func() {}, ProblemChanged: func() {}, Logger: slog.New(slog.DiscardHandler),
+			NodeID: "1", Marker: filepath.Join(t.TempDir(), "marker"), Routes: func(context.Context, *routes.Catalog) {},
+			Mesh: func(context.Context, *peering.Change) {}, Guard: func(*netpolicy.Catalog) {}, Replaced: func() {},
+			ProblemChanged: func() {}, Logger: slog.New(slog.DiscardHandler),
 			File: filepath.Join(t.TempDir(), "catalog"), Led: func() bool { return true },
 			Plugin: func(context.Context) (plugins.Network, <-chan struct{}, error) {
 				p.Lock()
@@ -123,7 +125,8 @@ func TestWithoutLeader(t *testing.T) {
 		start := func(booted bool) (*Catalog, func()) {
 			c := New(Config{
 				NodeID: "1", Marker: filepath.Join(dir, "marker"), File: filepath.Join(dir, "catalog"), Booted: booted,
-				Routes: func(context.Context, *routes.Catalog) {}, Mesh: func(context.Context, *peering.Change) {}, Guard: func(*netpolicy.Catalog) {}, Replaced: func() {}, ProblemChanged: func() {}, Foreign: func() bool { return false }, Logger: slog.New(slog.DiscardHandler),
+				Routes: func(context.Context, *routes.Catalog) {}, Mesh: func(context.Context, *peering.Change) {}, Guard: func(*netpolicy.Catalog) {},
+				Replaced: func() {}, ProblemChanged: func() {}, Foreign: func() bool { return false }, Logger: slog.New(slog.DiscardHandler),
 				Plugin: func(context.Context) (plugins.Network, <-chan struct{}, error) { return p, p.done, nil },
 				Led:    func() (is bool) { p.set(func() { is = led }); return is },
 				Peer: func(string) (bool, uint64) {
@@ -149,7 +152,8 @@ func TestWithoutLeader(t *testing.T) {
 		}
 		const here, moved, there = "172.26.64.2:80", "172.26.64.9:80", "192.0.2.2:20000"
 		whole := &msg.CatalogUpdate{
-			Index: 7, Full: true, Endpoints: append(endpoint(1, true), endpoint(2, true)...), Nodes: []*msg.CatalogNode{{ID: "2", Addresses: []string{"192.0.2.2"}}},
+			Index: 7, Full: true, Endpoints: append(endpoint(1, true), endpoint(2, true)...),
+			Nodes: []*msg.CatalogNode{{ID: "2", Addresses: []string{"192.0.2.2"}}},
 		}
 		c, stop := start(false)
 		gossips := func(why string, want uint64) {

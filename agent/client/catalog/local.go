@@ -126,7 +126,8 @@ func (v *view) snapshot() *msg.CatalogUpdate {
 	u := &msg.CatalogUpdate{Full: true, Range: v.addresses.String()}
 	for name, s := range v.services {
 		for instance, addr := range s.addresses {
-			u.Addresses = append(u.Addresses, &msg.CatalogAddress{Namespace: name.Namespace, Name: name.Name, Instance: instance, Address: addr.String(), Unused: s.unused})
+			u.Addresses = append(u.Addresses,
+				&msg.CatalogAddress{Namespace: name.Namespace, Name: name.Name, Instance: instance, Address: addr.String(), Unused: s.unused})
 		}
 		u.Endpoints = slices.AppendSeq(u.Endpoints, maps.Values(s.endpoints))
 	}

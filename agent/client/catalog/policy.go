@@ -85,7 +85,8 @@ func (v *view) guarded() *netpolicy.Catalog {
 		}
 		p.parsed = policy.NewSet(slices.Values(all))
 	}
-	return &netpolicy.Catalog{Index: p.index, Policies: p.parsed, Instances: slices.Collect(maps.Values(p.instances)), Peers: maps.Clone(v.mesh.peers), Routed: routed}
+	return &netpolicy.Catalog{Index: p.index, Policies: p.parsed, Instances: slices.Collect(maps.Values(p.instances)),
+		Peers: maps.Clone(v.mesh.peers), Routed: routed}
 }
 
 // routedPorts lists the ports on this node to which routes lead, also those of instances that are not ready.

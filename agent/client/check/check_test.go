@@ -35,12 +35,15 @@ func TestMonitor(t *testing.T) {
 		"initial status lasts an interval": {spec{}, "passing", "ccc", "10 critical"},
 		"successes in a row":               {spec{SuccessBeforePassing: 3}, "pending", "ppppp", "20 passing"},
 		"early warnings count once":        {spec{SuccessBeforePassing: 2}, "pending", "www", "10 warning"},
-		"failures in a row":                {spec{FailuresBeforeWarning: 2, FailuresBeforeCritical: 3}, "pending", "ppccppccccc", "0 passing, 40 warning, 50 critical"},
-		"failures make nothing ready":      {spec{FailuresBeforeWarning: 1, FailuresBeforeCritical: 3}, "pending", "ccccccc", "30 critical"},
-		"restart after grace":              {spec{CheckRestart: &model.CheckRestart{Limit: 2, Grace: 15 * time.Second}}, "pending", "ccccccc", "10 critical, 30 restart"},
-		"a pass resets the limit":          {spec{CheckRestart: &model.CheckRestart{Limit: 2}}, "pending", "ppccppcc", "0 passing, 10 critical, 20 passing, 30 critical"},
-		"warnings restart":                 {spec{CheckRestart: &model.CheckRestart{Limit: 1}}, "pending", "www", "0 warning, 10 restart"},
-		"ignore_warnings":                  {spec{CheckRestart: &model.CheckRestart{Limit: 1, IgnoreWarnings: true}}, "pending", "www", "0 warning"},
+		"failures in a row": {spec{FailuresBeforeWarning: 2, FailuresBeforeCritical: 3},
+			"pending", "ppccppccccc", "0 passing, 40 warning, 50 critical"},
+		"failures make nothing ready": {spec{FailuresBeforeWarning: 1, FailuresBeforeCritical: 3}, "pending", "ccccccc", "30 critical"},
+		"restart after grace": {spec{CheckRestart: &model.CheckRestart{Limit: 2, Grace: 15 * time.Second}},
+			"pending", "ccccccc", "10 critical, 30 restart"},
+		"a pass resets the limit": {spec{CheckRestart: &model.CheckRestart{Limit: 2}}, "pending",
+			"ppccppcc", "0 passing, 10 critical, 20 passing, 30 critical"},
+		"warnings restart": {spec{CheckRestart: &model.CheckRestart{Limit: 1}}, "pending", "www", "0 warning, 10 restart"},
+		"ignore_warnings":  {spec{CheckRestart: &model.CheckRestart{Limit: 1, IgnoreWarnings: true}}, "pending", "www", "0 warning"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			const slot = 5 * time.Second
@@ -51,7 +54,8 @@ func TestMonitor(t *testing.T) {
 			note := func(what string) { got = append(got, fmt.Sprint(int(time.Since(began).Seconds()), " ", what)) }
 			probe := func(context.Context) Result { return Result{Status: statuses[c.answers[time.Since(began)/slot]]} }
 			c.spec.Interval, c.spec.Timeout = 2*slot, time.Second
-			NewMonitor(&c.spec, probe, State{CheckState: model.CheckState{Status: c.from}}).Run(ctx, func(s State) { note(s.Status) }, func() { note("restart") })
+			NewMonitor(&c.spec, probe, State{CheckState: model.CheckState{Status: c.from}}).Run(ctx,
+				func(s State) { note(s.Status) }, func() { note("restart") })
 			if text := strings.Join(got, ", "); text != c.want {
 				t.Errorf("%s: %s, want %s", name, text, c.want)
 			}
@@ -104,7 +108,8 @@ func TestNetworkProbes(t *testing.T) {
 		{plain, spec{Type: "http", Path: "/loop"}, "critical GET /loop: more than 10 redirects"},
 		{plain, spec{Type: "http", Path: "/huge"}, "critical GET /huge: 503 Service Unavailable: é é"},
 		{plain, spec{Type: "http", Path: "/hang", Timeout: 20 * time.Millisecond}, "critical no answer within the timeout of 20ms"},
-		{plain, spec{Type: "http", Path: "/echo", Method: "post", Body: "ping", Header: map[string][]string{"host": {"shop"}, "Authorization": {"Bearer 0123456789"}}},
+		{plain, spec{Type: "http", Path: "/echo", Method: "post", Body: "ping",
+			Header: map[string][]string{"host": {"shop"}, "Authorization": {"Bearer 0123456789"}}},
 			"critical POST /echo: 500 Internal Server Error: ping true [hidden]"},
 		{secure, spec{Type: "http", Protocol: "https"}, "critical GET /: tls: failed to verify"},
 		{secure, spec{Type: "http", Protocol: "https", TLSSkipVerify: true}, "passing"},

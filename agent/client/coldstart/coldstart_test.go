@@ -165,7 +165,8 @@ func TestNobodyAnswers(t *testing.T) {
 			t.Error("it waits for ever")
 		}
 	})
-	if len(n.said) != 2 || !strings.Contains(n.said[0], "no server says whether this runs: group db; waits for 5m0s at most") || !strings.Contains(n.said[1], "Starts without what the group depends on, 5m0s after the boot") {
+	if len(n.said) != 2 || !strings.Contains(n.said[0], "no server says whether this runs: group db; waits for 5m0s at most") ||
+		!strings.Contains(n.said[1], "Starts without what the group depends on, 5m0s after the boot") {
 		t.Errorf("said %q", n.said)
 	}
 }

@@ -194,7 +194,8 @@ func (n *node) attach(mode string) {
 	c, err := n.controller("strict")
 	must(n.t, err)
 	v := &model.CSIVolume{
-		Namespace: "default", ID: "data", Secrets: map[string]string{"key": "hunter2"}, MountOptions: &model.CSIMountOptions{MountFlags: []string{"pass=swordfish"}},
+		Namespace: "default", ID: "data", Secrets: map[string]string{"key": "hunter2"},
+		MountOptions:          &model.CSIMountOptions{MountFlags: []string{"pass=swordfish"}},
 		RequestedCapabilities: []*model.CSIVolumeCapability{{AccessMode: mode, AttachmentMode: model.AttachFileSystem}},
 	}
 	made, err := c.Create(n.t.Context(), v)

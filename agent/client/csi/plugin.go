@@ -114,7 +114,8 @@ func (m *Manager) Prepare(t Task) (*attach.Task, error) {
 		socket = filepath.Join("/", block.MountDir, socketName)
 	}
 	if len(socket) > maxSocketPath {
-		return nil, fmt.Errorf("the path of its socket, %s, is longer than %d bytes: choose a shorter mount_dir, or for raw_exec a shorter data_dir", socket, maxSocketPath)
+		return nil, fmt.Errorf("the path of its socket, %s, is longer than %d bytes: choose a shorter mount_dir, or for raw_exec a shorter data_dir",
+			socket, maxSocketPath)
 	}
 	given.Env = map[string]string{"CSI_ENDPOINT": "unix://" + socket}
 	if err := m.addPlugin(name, rec); err != nil { // first, so that Detach removes what follows

@@ -168,7 +168,8 @@ func TestFlippedBits(t *testing.T) {
 	path := filepath.Join(dir, "client.db")
 	d, closeDB := open(t, path)
 	for _, id := range []string{"a", "b", "c"} {
-		if err := d.Write(t.Context(), PutAlloc(assigned(id)), PutTask(id, "web", &TaskRecord{ID: id + "/web/1"}), PutDriver(id, []byte("pid 4711"))); err != nil {
+		if err := d.Write(t.Context(), PutAlloc(assigned(id)), PutTask(id, "web", &TaskRecord{ID: id + "/web/1"}),
+			PutDriver(id, []byte("pid 4711"))); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -206,7 +207,8 @@ func TestFlippedBits(t *testing.T) {
 		}
 		for _, id := range []string{"a", "b", "c"} {
 			c := d.Contents()
-			if a, r := c.Allocs[id], c.Tasks[id]["web"]; a == nil || a.Alloc.ID != id || r == nil || r.ID != id+"/web/1" || string(c.Drivers[id]) != "pid 4711" {
+			if a, r :=
+				c.Allocs[id], c.Tasks[id]["web"]; a == nil || a.Alloc.ID != id || r == nil || r.ID != id+"/web/1" || string(c.Drivers[id]) != "pid 4711" {
 				t.Fatalf("case %d: %s is not what was written", i, id)
 			}
 		}

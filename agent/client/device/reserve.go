@@ -117,7 +117,8 @@ func (s *Set) sources(granted []*model.AllocatedDeviceResource) (asks, error) {
 				name = s.catalog.Qualified(want.Vendor, want.Type, id)
 			}
 			if name == "" {
-				return asks{}, fmt.Errorf("no CDI file or device plugin of this node offers device %s of %s any more: see steppe node status", id, label(want.Vendor, want.Type, want.Name))
+				return asks{}, fmt.Errorf("no CDI file or device plugin of this node offers device %s of %s any more: see steppe node status",
+					id, label(want.Vendor, want.Type, want.Name))
 			}
 			if err := s.heldAsOther(name); err != nil {
 				return asks{}, fmt.Errorf("device %s: %w", name, err)

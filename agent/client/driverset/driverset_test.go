@@ -77,7 +77,8 @@ func (s *source) boot(health plugins.Health) {
 	s.change(func() {
 		p := &plugin{reports: make(chan *plugins.Fingerprint, 10)}
 		version := "7"
-		p.reports <- &plugins.Fingerprint{Health: health, Description: "said so", Attributes: map[string]plugins.Attribute{"driver.x.version": {String: &version}}}
+		p.reports <- &plugins.Fingerprint{Health: health, Description: "said so",
+			Attributes: map[string]plugins.Attribute{"driver.x.version": {String: &version}}}
 		s.current = p
 		s.done = make(chan struct{})
 		s.failure = nil
@@ -224,7 +225,8 @@ func TestLocal(t *testing.T) {
 	}{
 		{"nothing said", Local{}, "exec container docker podman", "raw_exec mock_driver"},
 		{"by option", Local{Options: map[string]string{"driver.raw_exec.enable": "1", "driver.mock.enable": "true"}}, "exec raw_exec mock_driver", ""},
-		{"by block", Local{Blocks: map[string]Block{"raw_exec": {Config: map[string]any{"enabled": true}}, "mock_driver": {}}}, "exec raw_exec mock_driver", ""},
+		{"by block", Local{Blocks: map[string]Block{"raw_exec": {Config: map[string]any{"enabled": true}}, "mock_driver": {}}},
+			"exec raw_exec mock_driver", ""},
 		{"block without enabled", Local{Blocks: map[string]Block{"raw_exec": {}}}, "exec", "raw_exec mock_driver"},
 		{"denied", Local{Options: map[string]string{"driver.denylist": "exec"}}, "", "exec raw_exec mock_driver"},
 		{"one name denied", Local{Options: map[string]string{"driver.denylist": "podman,container"}}, "exec docker", "podman"},

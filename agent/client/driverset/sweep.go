@@ -48,14 +48,16 @@ func Sweep(allocID, task string) error {
 func RemoveGroups() error {
 	var errs []error
 	for _, pattern := range []string{
-		"/sys/fs/cgroup/*/nomad/steppe-plugins", "/sys/fs/cgroup/nomad.slice/steppe-plugins.scope", "/sys/fs/cgroup/*/nomad/share", "/sys/fs/cgroup/*/nomad/reserve", "/sys/fs/cgroup/*/nomad",
+		"/sys/fs/cgroup/*/nomad/steppe-plugins", "/sys/fs/cgroup/nomad.slice/steppe-plugins.scope",
+		"/sys/fs/cgroup/*/nomad/share", "/sys/fs/cgroup/*/nomad/reserve", "/sys/fs/cgroup/*/nomad",
 		"/sys/fs/cgroup/nomad.slice/share.slice", "/sys/fs/cgroup/nomad.slice/reserve.slice", "/sys/fs/cgroup/nomad.slice",
 	} {
 		dirs, err := filepath.Glob(pattern)
 		errs = append(errs, err)
 		for _, dir := range dirs {
 			err := syscall.Rmdir(dir)
-			if err != nil && !errors.Is(err, syscall.EBUSY) && !errors.Is(err, syscall.ENOTEMPTY) && !errors.Is(err, syscall.ENOENT) && !errors.Is(err, os.ErrPermission) {
+			if err != nil && !errors.Is(err, syscall.EBUSY) && !errors.Is(err, syscall.ENOTEMPTY) &&
+				!errors.Is(err, syscall.ENOENT) && !errors.Is(err, os.ErrPermission) {
 				errs = append(errs, fmt.Errorf("remove control group %s: %w", dir, err))
 			}
 		}

@@ -17,7 +17,8 @@ func TestCollect(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{"kernel.name", "kernel.version", "os.name", "cpu.arch", "cpu.numcores", "cpu.frequency", "cpu.totalcompute", "numa.node.count",
+	for _, name := range []string{"kernel.name", "kernel.version", "os.name", "cpu.arch",
+		"cpu.numcores", "cpu.frequency", "cpu.totalcompute", "numa.node.count",
 		"memory.totalbytes", "unique.hostname", "unique.storage.bytesfree", "unique.network.ip-address", "nomad.version"} {
 		if f.Attributes[name] == "" {
 			t.Errorf("no attribute %s", name)

@@ -131,7 +131,8 @@ func (f *Facts) addLoopback(c Config) {
 	if i < 0 {
 		i, all = len(all), append(all, &model.NodeNetworkResource{Mode: "host", Device: loopback, Speed: assumedSpeed})
 	}
-	all[i].Addresses = append(all[i].Addresses, model.NodeNetworkAddress{Family: "ipv4", Alias: loopbackAlias, Address: "127.0.0.1", ReservedPorts: c.ReservedPorts})
+	all[i].Addresses = append(all[i].Addresses,
+		model.NodeNetworkAddress{Family: "ipv4", Alias: loopbackAlias, Address: "127.0.0.1", ReservedPorts: c.ReservedPorts})
 	f.Resources.NodeNetworks = all
 }
 

@@ -265,7 +265,8 @@ func TestSeek(t *testing.T) {
 			from, want = "end", all[max(len(all)-int(offset), 0):]
 		}
 		s := newSink()
-		if err := Logs(context.Background(), root, LogRequest{Task: "t", Type: "stdout", Origin: from, Offset: offset}, s.send); err != nil || s.text() != want {
+		if err := Logs(context.Background(), root, LogRequest{Task: "t", Type: "stdout", Origin: from, Offset: offset},
+			s.send); err != nil || s.text() != want {
 			rt.Fatalf("%q %s %d: %q, want %q (%v)", all, from, offset, s.text(), want, err)
 		}
 	})

@@ -41,8 +41,10 @@ func build(t testing.TB) *Build {
 	alloc := &model.Allocation{
 		ID: allocID, Name: "job.g[3]", JobID: "job", Namespace: "default", TaskGroup: "g",
 		AllocatedResources: &model.AllocatedResources{
-			Tasks:  map[string]*model.AllocatedTaskResources{"app": {Cpu: model.AllocatedCpuResources{CpuShares: 500, ReservedCores: []uint16{0, 1, 2, 5}}, Memory: model.AllocatedMemoryResources{MemoryMB: 64, MemoryMaxMB: 128}}},
-			Shared: model.AllocatedSharedResources{Ports: []model.PortMapping{{Label: "http", Value: 21000, HostIP: "10.0.0.1"}, {Label: "in-side", Value: 21001, To: 80, HostIP: "fe80::1"}}},
+			Tasks: map[string]*model.AllocatedTaskResources{"app": {Cpu: model.AllocatedCpuResources{CpuShares: 500, ReservedCores: []uint16{0, 1, 2, 5}},
+				Memory: model.AllocatedMemoryResources{MemoryMB: 64, MemoryMaxMB: 128}}},
+			Shared: model.AllocatedSharedResources{Ports: []model.PortMapping{{Label: "http", Value: 21000, HostIP: "10.0.0.1"},
+				{Label: "in-side", Value: 21001, To: 80, HostIP: "fe80::1"}}},
 		},
 	}
 	return &Build{

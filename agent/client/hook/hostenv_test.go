@@ -13,7 +13,8 @@ func TestIsolatedTasksInheritNoSecret(t *testing.T) {
 		confined, inherits bool
 	}{{"exec", true, false}, {"docker", true, false}, {"raw_exec", true, true}, {"exec", false, true}} {
 		env := NewEnv(&Build{
-			Alloc: &model.Allocation{}, Node: &model.Node{}, Job: &model.Job{Confined: c.confined}, Group: &model.TaskGroup{}, Task: &model.Task{Driver: c.driver},
+			Alloc: &model.Allocation{}, Node: &model.Node{}, Job: &model.Job{Confined: c.confined},
+			Group: &model.TaskGroup{}, Task: &model.Task{Driver: c.driver},
 			Dir: &allocdir.Dir{}, HostEnv: map[string]string{"DB_PASSWORD": "secret", "LC_ALL": "C"},
 		})
 		if got := env.Replace("${DB_PASSWORD}"); (got == "secret") != c.inherits || env.Replace("${LC_ALL}") != "C" {

@@ -127,7 +127,8 @@ func TestRemovedFilesAreCounted(t *testing.T) {
 	down.Store(false)
 	n.awaitShipped(s, 9)
 	n.await("only the losses are shown", func() bool {
-		return s.Status().Problem == "Lines lost since the agent started: about 16 rotated away before they were shipped, about 7 removed with their allocations."
+		return s.Status().Problem ==
+			"Lines lost since the agent started: about 16 rotated away before they were shipped, about 7 removed with their allocations."
 	})
 	if got := in.text(); got != numbered(0, 1)+numbered(0, 4)+numbered(20, 24) {
 		t.Errorf("got %q", got)

@@ -39,7 +39,8 @@ var _ attach.Provider = (*Attacher)(nil)
 
 // NewAttacher returns an Attacher that creates networks through plugin. caps returns a driver's capabilities, or
 // nil if the node lacks the driver, in which case the task fails when it starts.
-func NewAttacher(plugin func(context.Context) (plugins.Network, error), caps func(ctx context.Context, driver string) (*plugins.Capabilities, error)) *Attacher {
+func NewAttacher(plugin func(context.Context) (plugins.Network, error),
+	caps func(ctx context.Context, driver string) (*plugins.Capabilities, error)) *Attacher {
 	return &Attacher{plugin: plugin, caps: caps, Admit: func(context.Context) error { return nil }, Changed: func() {}}
 }
 
@@ -160,7 +161,8 @@ func joinTasks(given *attach.Result, a attach.Alloc, n *Net, got *plugins.Networ
 	dns = mergeDNS(dns, got.DNS)
 	for _, name := range n.Tasks {
 		t := given.Tasks[name]
-		t.Network = &plugins.NetworkIsolation{Mode: n.Mode, Path: got.Path, Hostname: hostname(a), Address: address, Labels: map[string]string{plugins.LabelGateway: got.Gateway}}
+		t.Network = &plugins.NetworkIsolation{Mode: n.Mode, Path: got.Path, Hostname: hostname(a),
+			Address: address, Labels: map[string]string{plugins.LabelGateway: got.Gateway}}
 		if forwarded && slices.Equal(ownServers(a, name), n.Request.Forwarders) {
 			t.Network.Labels[plugins.LabelForwarded] = "true"
 		}

@@ -11,7 +11,8 @@ import (
 )
 
 func TestExposure(t *testing.T) {
-	a := attach.Alloc{Group: &model.TaskGroup{Networks: []*model.NetworkResource{{DynamicPorts: []model.Port{{Label: "web"}, {Label: "db", HostNetwork: "private"}}}}}}
+	a := attach.Alloc{Group: &model.TaskGroup{Networks: []*model.NetworkResource{{DynamicPorts: []model.Port{{Label: "web"},
+		{Label: "db", HostNetwork: "private"}}}}}}
 	ports := publish([]model.PortMapping{{Label: "web", HostIP: "10.0.0.1", Value: 80}, {Label: "db", HostIP: "10.0.0.1", Value: 5432}}, nil)
 	const db = "10.0.0.1:5432 127.0.0.1:5432"
 	for want, e := range map[string]Exposure{

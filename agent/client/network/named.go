@@ -22,7 +22,8 @@ const cniDir = "cni"
 
 // NewCNI returns the provider of a client's CNI networks.
 func NewCNI(stateDir string, p *Place, configDir string, path []string, log *slog.Logger) *cni.Provider {
-	return cni.New(cni.Config{ConfigDir: configDir, Path: path, StateDir: filepath.Join(stateDir, cniDir), NamespaceDir: filepath.Join(p.Dir, cniDir), Logger: log})
+	return cni.New(cni.Config{ConfigDir: configDir, Path: path, StateDir: filepath.Join(stateDir, cniDir),
+		NamespaceDir: filepath.Join(p.Dir, cniDir), Logger: log})
 }
 
 // Named holds the providers of the networks that groups choose by name. The key is "cni" for all CNI networks, and
@@ -185,7 +186,8 @@ func arguments(a attach.Alloc) map[string]string {
 	}
 	separators := strings.NewReplacer(";", "_", "=", "_") // CNI cannot escape them
 	for name, value := range map[string]string{
-		"NOMAD_REGION": a.Job.Region, "NOMAD_NAMESPACE": a.Alloc.Namespace, "NOMAD_JOB_ID": a.Job.ID, "NOMAD_GROUP_NAME": a.Group.Name, "NOMAD_ALLOC_ID": a.Alloc.ID,
+		"NOMAD_REGION": a.Job.Region, "NOMAD_NAMESPACE": a.Alloc.Namespace, "NOMAD_JOB_ID": a.Job.ID,
+		"NOMAD_GROUP_NAME": a.Group.Name, "NOMAD_ALLOC_ID": a.Alloc.ID,
 	} {
 		args[name] = separators.Replace(value)
 	}

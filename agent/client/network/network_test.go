@@ -31,10 +31,11 @@ func group(mode string, tasks ...string) attach.Alloc {
 		name, driver, _ := strings.Cut(t, ":")
 		g.Tasks = append(g.Tasks, &model.Task{Name: name, Driver: driver, Config: map[string]any{}})
 	}
-	a := &model.Allocation{ID: allocID, TaskGroup: "g", AllocatedResources: &model.AllocatedResources{Shared: model.AllocatedSharedResources{Ports: []model.PortMapping{
-		{Label: "http", Value: 21000, To: 80, HostIP: "192.0.2.1"}, {Label: "db", Value: 21001, HostIP: "192.0.2.1"},
-		{Label: "db", Value: 21002, HostIP: "192.0.2.1", Task: "own"},
-	}}}}
+	a := &model.Allocation{ID: allocID, TaskGroup: "g",
+		AllocatedResources: &model.AllocatedResources{Shared: model.AllocatedSharedResources{Ports: []model.PortMapping{
+			{Label: "http", Value: 21000, To: 80, HostIP: "192.0.2.1"}, {Label: "db", Value: 21001, HostIP: "192.0.2.1"},
+			{Label: "db", Value: 21002, HostIP: "192.0.2.1", Task: "own"},
+		}}}}
 	return attach.Alloc{Alloc: a, Job: &model.Job{ID: "j", TaskGroups: []*model.TaskGroup{g}}, Group: g}
 }
 
@@ -89,14 +90,20 @@ func TestPlan(t *testing.T) {
 			configs: map[string]map[string]any{"a": {"ports": []any{"http"}}, "b": {"port_map": []map[string]any{{"db": 5432}}}},
 			want:    "task a http:21000>80; task b db:21001>5432"},
 		{name: "a task's own ports", alloc: group("", "own:docker"), want: "task own db:21002>0"},
-		{name: "port_map as a text in a map", alloc: group("", "a:docker"), configs: map[string]map[string]any{"a": {"port_map": map[string]any{"http": "8080"}}}, want: "task a http:21000>8080"},
+		{name: "port_map as a text in a map", alloc: group("", "a:docker"),
+			configs: map[string]map[string]any{"a": {"port_map": map[string]any{"http": "8080"}}}, want: "task a http:21000>8080"},
 		{name: "taken twice", alloc: group("", "a:docker", "b:docker"),
-			configs: map[string]map[string]any{"a": {"ports": []any{"http"}}, "b": {"ports": []string{"http"}}}, want: `!task "b": the port "http" is published by task "a" already`},
-		{name: "no such port", alloc: group("", "a:docker"), configs: map[string]map[string]any{"a": {"ports": []any{"web"}}}, want: `!task "a": the port "web" is not in a network block`},
-		{name: "on the machine", alloc: group("bridge", "a:docker", "b:exec"), configs: map[string]map[string]any{"a": {"network_mode": "host"}}, want: "group b http:21000>80 db:21001>0 db:21002>0"},
+			configs: map[string]map[string]any{"a": {"ports": []any{"http"}}, "b": {"ports": []string{"http"}}},
+			want:    `!task "b": the port "http" is published by task "a" already`},
+		{name: "no such port", alloc: group("", "a:docker"), configs: map[string]map[string]any{"a": {"ports": []any{"web"}}},
+			want: `!task "a": the port "web" is not in a network block`},
+		{name: "on the machine", alloc: group("bridge", "a:docker", "b:exec"), configs: map[string]map[string]any{"a": {"network_mode": "host"}},
+			want: "group b http:21000>80 db:21001>0 db:21002>0"},
 		{name: "a container alone", alloc: group("", "a:docker"), configs: map[string]map[string]any{"a": {"network_mode": "none"}}, want: "task isolated a"},
-		{name: "a network by name", alloc: group("", "a:docker"), configs: map[string]map[string]any{"a": {"network_mode": "backend"}}, want: `!task "a": network_mode = "backend": there are no networks by name`},
-		{name: "a bad port", alloc: group("", "a:docker"), configs: map[string]map[string]any{"a": {"port_map": map[string]any{"http": 80.5}}}, want: `!task "a": port_map: http = 80.5 is not a port`},
+		{name: "a network by name", alloc: group("", "a:docker"), configs: map[string]map[string]any{"a": {"network_mode": "backend"}},
+			want: `!task "a": network_mode = "backend": there are no networks by name`},
+		{name: "a bad port", alloc: group("", "a:docker"), configs: map[string]map[string]any{"a": {"port_map": map[string]any{"http": 80.5}}},
+			want: `!task "a": port_map: http = 80.5 is not a port`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			for _, task := range c.alloc.Group.Tasks {
@@ -129,7 +136,8 @@ func (f *fake) Attach(_ context.Context, r *plugins.NetworkRequest) (*plugins.Ne
 		return nil, errors.New("no room")
 	}
 	f.nets[r.ID] = true
-	return &plugins.NetworkStatus{ID: r.ID, Path: "/ns/" + r.ID, Interface: "eth0", Address: "172.26.64.5/20", DNS: &plugins.DNSConfig{Servers: []string{"192.0.2.53"}}}, nil
+	return &plugins.NetworkStatus{ID: r.ID, Path: "/ns/" + r.ID, Interface: "eth0", Address: "172.26.64.5/20",
+		DNS: &plugins.DNSConfig{Servers: []string{"192.0.2.53"}}}, nil
 }
 
 func (f *fake) Detach(_ context.Context, id string) error {
@@ -162,10 +170,12 @@ func TestHold(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := given.Task("a")
-		if got.Network.Mode != plugins.NetTask || got.Network.Address != "172.26.64.5" || got.Network.Hostname != "0a1b2c3d" || got.Ports["http"] != 8080 || got.DNS.Servers[0] != "192.0.2.53" {
+		if got.Network.Mode != plugins.NetTask || got.Network.Address != "172.26.64.5" || got.Network.Hostname != "0a1b2c3d" ||
+			got.Ports["http"] != 8080 || got.DNS.Servers[0] != "192.0.2.53" {
 			t.Errorf("%+v %+v", got, got.Network)
 		}
-		if given.Task("c").Network != nil || given.Task("b").Network.Path == got.Network.Path || !given.NeedsDetach || !slices.Equal(given.Bound, []int{21000}) {
+		if given.Task("c").Network != nil || given.Task("b").Network.Path == got.Network.Path ||
+			!given.NeedsDetach || !slices.Equal(given.Bound, []int{21000}) {
 			t.Errorf("%+v", given)
 		}
 	}

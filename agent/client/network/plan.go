@@ -91,7 +91,8 @@ func ownNet(a attach.Alloc, t *model.Task, shared *Net, owner map[int]string) (*
 		shared.Tasks = append(shared.Tasks, t.Name)
 		return nil, nil
 	case want.mode != "" && want.mode != model.NetworkBridge && want.mode != model.NetworkNone && want.mode != "default":
-		return nil, fmt.Errorf(`network_mode = %q: there are no networks by name; tasks of a group share one with network { mode = "bridge" } in the group`, want.mode)
+		return nil, fmt.Errorf(`network_mode = %q: there are no networks by name; tasks of a group share one with network { mode = "bridge" } in the group`,
+			want.mode)
 	case shared != nil:
 		return nil, fmt.Errorf(`network_mode = %q does not go with the group's network mode %q: delete it`, want.mode, groupMode(a.Group))
 	}
@@ -110,7 +111,8 @@ func ownNet(a attach.Alloc, t *model.Task, shared *Net, owner map[int]string) (*
 		case n.Request.Isolated:
 			return nil, fmt.Errorf("the port %q cannot be published with network_mode = \"none\"", granted[i].Label)
 		case other != "":
-			return nil, fmt.Errorf(`the port %q is published by task %q already: only one of them can have it, or the group needs network { mode = "bridge" }`, granted[i].Label, other)
+			return nil, fmt.Errorf(`the port %q is published by task %q already: only one of them can have it, or the group needs network { mode = "bridge" }`,
+				granted[i].Label, other)
 		}
 		owner[i] = t.Name
 		n.Request.Ports = append(n.Request.Ports, publish(granted[i:i+1], want.inside)...)

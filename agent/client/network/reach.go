@@ -137,7 +137,8 @@ func find(all []site, task, port string) (*Target, error) {
 	case isNumber && len(apart) > 1:
 		return nil, model.Errorf(model.CodeInvalid, "each task has a network of its own, name one: %s", strings.Join(tasksOf(apart), ", "))
 	case isNumber:
-		return nil, model.Errorf(model.CodeDenied, "the allocation is on its machine's network, and port %d is not one of its own%s", number, describePorts(all))
+		return nil, model.Errorf(model.CodeDenied, "the allocation is on its machine's network, and port %d is not one of its own%s",
+			number, describePorts(all))
 	}
 	return nil, model.Errorf(model.CodeNotFound, "the allocation has no port with the label %q%s", port, describePorts(all))
 }

@@ -134,7 +134,8 @@ func TestTunnelsThatKeepFailingAreReported(t *testing.T) {
 
 func (w *world) node(dir string) *Node {
 	return New(Config{
-		NodeID: "1", KeyFile: filepath.Join(dir, "key"), Address: netip.MustParseAddr("192.0.2.1"), ProblemChanged: func() {}, Logger: slog.New(slog.DiscardHandler),
+		NodeID: "1", KeyFile: filepath.Join(dir, "key"), Address: netip.MustParseAddr("192.0.2.1"),
+		ProblemChanged: func() {}, Logger: slog.New(slog.DiscardHandler),
 		Plugin: func(context.Context) (plugins.Network, <-chan struct{}, error) { return w, nil, nil },
 		Observe: func(context.Context, *msg.MeshObserveRequest) (*msg.MeshObserveResponse, error) {
 			return &msg.MeshObserveResponse{Address: "198.51.100.1"}, nil

@@ -96,8 +96,9 @@ func TestSecretsFollowTheRoutes(t *testing.T) {
 				t.Errorf("without a server: %+v", n.table)
 			}
 			n.secrets = &msg.IngressSecretsResponse{
-				KeyPairs: map[string]*routing.KeyPair{"acme.com": {Source: routing.SourceACME, Index: 1}, "own.com": {Source: routing.SourceVariable, Index: 2}},
-				Users:    map[string]*routing.Users{"ns/users": {Lines: []string{"ann"}, Index: 3}},
+				KeyPairs: map[string]*routing.KeyPair{"acme.com": {Source: routing.SourceACME, Index: 1},
+					"own.com": {Source: routing.SourceVariable, Index: 2}},
+				Users: map[string]*routing.Users{"ns/users": {Lines: []string{"ann"}, Index: 3}},
 			}
 		})
 		n.with(func() {
@@ -148,7 +149,8 @@ func TestPrivateAddressesAreNotPublished(t *testing.T) {
 	m := &Manager{}
 	tasks := map[int]TaskPort{20000: {Namespace: "ours"}, 20001: {Namespace: "theirs"}}
 	for address, want := range map[string]int{
-		"10.0.0.1:4646": 1, "127.0.0.1:20000": 1, "127.0.0.1:20001": 0, "127.0.0.1:4646": 0, "[::ffff:127.0.0.1]:4646": 0, "0.0.0.0:4646": 0, "169.254.1.1:20000": 0,
+		"10.0.0.1:4646": 1, "127.0.0.1:20000": 1, "127.0.0.1:20001": 0, "127.0.0.1:4646": 0,
+		"[::ffff:127.0.0.1]:4646": 0, "0.0.0.0:4646": 0, "169.254.1.1:20000": 0,
 	} {
 		s := &routing.Service{Instances: []routing.Instance{{Address: netip.MustParseAddrPort(address)}}}
 		if got := len(m.withoutPrivate(s, "ours", tasks, nil).Instances); got != want {

@@ -146,7 +146,8 @@ func TestInstancesThatHangDelayNoOther(t *testing.T) {
 		var s Scraper
 		start := time.Now()
 		got := shown(s.Pass(t.Context(), start, all))
-		if time.Since(start) != patience || strings.Count(got, "no complete answer within 3s") != 100 || !strings.HasSuffix(got, "nothing listens there; queue=1") {
+		if time.Since(start) != patience || strings.Count(got, "no complete answer within 3s") != 100 ||
+			!strings.HasSuffix(got, "nothing listens there; queue=1") {
 			t.Errorf("after %s: %s", time.Since(start), got)
 		}
 	})

@@ -46,7 +46,8 @@ func (s *source) TaskStats(ctx context.Context, id string, every time.Duration) 
 		defer close(out)
 		defer func() { s.closed++ }()
 		for {
-			u := &plugins.TaskUsage{Timestamp: time.Now(), Total: plugins.Usage{CPU: plugins.CPUUsage{Percent: 5, TotalTicks: math.NaN()}, Memory: plugins.MemoryUsage{RSS: 7}}}
+			u := &plugins.TaskUsage{Timestamp: time.Now(),
+				Total: plugins.Usage{CPU: plugins.CPUUsage{Percent: 5, TotalTicks: math.NaN()}, Memory: plugins.MemoryUsage{RSS: 7}}}
 			select {
 			case out <- u:
 			case <-ctx.Done():

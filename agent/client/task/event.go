@@ -47,7 +47,8 @@ func PullEvent(now time.Time, ref, progress string) *model.TaskEvent {
 
 // Follows reports whether a and b are progress events of the same pull, so that b can replace a.
 func Follows(a, b *model.TaskEvent) bool {
-	return a.Type == model.EventDriver && b.Type == a.Type && b.Details["progress"] != "" && a.Details["progress"] != "" && a.Details["image"] == b.Details["image"]
+	return a.Type == model.EventDriver && b.Type == a.Type && b.Details["progress"] != "" &&
+		a.Details["progress"] != "" && a.Details["image"] == b.Details["image"]
 }
 
 // SiblingFailedEvent is for a task that is stopped because another task of its group has failed.

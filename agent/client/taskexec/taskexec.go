@@ -44,7 +44,8 @@ func Run(
 	}
 	setup := SetupOf(start)
 	if start.Setup != nil && !d.Caps.ExecOverrides {
-		return model.Errorf(model.CodeInvalid, "the driver %s cannot run a command with another user, directory or environment: leave out -u, -w and -env", d.Name)
+		return model.Errorf(model.CodeInvalid, "the driver %s cannot run a command with another user, directory or environment: leave out -u, -w and -env",
+			d.Name)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -85,7 +86,8 @@ func ResolveAction(start *msg.ExecStart, a *msg.AssignedAlloc, task string) (*ms
 			return &resolved, nil
 		}
 	}
-	return nil, model.Errorf(model.CodeNotFound, "task %q has no action %q in the version of the job that allocation %s runs", task, start.Action, start.AllocID)
+	return nil, model.Errorf(model.CodeNotFound, "task %q has no action %q in the version of the job that allocation %s runs",
+		task, start.Action, start.AllocID)
 }
 
 // unsupported reports whether err means that a third-party plugin has no streaming exec. The error may come from

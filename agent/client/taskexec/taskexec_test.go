@@ -80,7 +80,8 @@ func TestStreams(t *testing.T) {
 		return &plugins.ExitResult{ExitCode: size.Height}, nil
 	}}
 	c := &caller{in: []*msg.ExecInput{
-		{Size: &msg.TerminalSize{Height: 1}}, {Size: &msg.TerminalSize{Height: 7}}, {Stdin: []byte("in")}, {Stdin: []byte("put"), StdinEnd: true}, {Stdin: []byte("late")},
+		{Size: &msg.TerminalSize{Height: 1}}, {Size: &msg.TerminalSize{Height: 7}}, {Stdin: []byte("in")},
+		{Stdin: []byte("put"), StdinEnd: true}, {Stdin: []byte("late")},
 	}}
 	if err := run(t, f, c, true); err != nil || c.out.String() != "inputERR" || c.code != 7 {
 		t.Errorf("%v %q %d", err, &c.out, c.code)

@@ -39,7 +39,8 @@ func spellings(values []string) (out []string) {
 		}
 		inJSON, _ := json.Marshal(v)
 		inGo := strconv.Quote(v)
-		out = append(out, strings.TrimSpace(v), string(inJSON[1:len(inJSON)-1]), inGo[1:len(inGo)-1], url.QueryEscape(v), base64.RawStdEncoding.EncodeToString([]byte(v)))
+		out = append(out, strings.TrimSpace(v), string(inJSON[1:len(inJSON)-1]), inGo[1:len(inGo)-1],
+			url.QueryEscape(v), base64.RawStdEncoding.EncodeToString([]byte(v)))
 		if decoded, err := base64.StdEncoding.DecodeString(v); err == nil && utf8.Valid(decoded) {
 			v += "\n" + string(decoded)
 		}

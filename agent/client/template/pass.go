@@ -356,7 +356,8 @@ func (p *pass) File(name string) (string, error) {
 	}
 	p.polls = true
 	data, err := p.Dir.Read(at, render.MaxBytes)
-	inside := slices.ContainsFunc([]string{"/local/", "/secrets/", "/alloc/", p.Dir.Path() + "/"}, func(dir string) bool { return strings.HasPrefix(name, dir) })
+	inside := slices.ContainsFunc([]string{"/local/", "/secrets/", "/alloc/", p.Dir.Path() + "/"},
+		func(dir string) bool { return strings.HasPrefix(name, dir) })
 	if err != nil && path.IsAbs(name) && !inside {
 		return "", fmt.Errorf("%s is not in the task's directories, and a template cannot read the node's files", name)
 	}

@@ -315,7 +315,8 @@ func TestPeersDoNotRestartEachOther(t *testing.T) {
 	with(t, func(r *rig) {
 		r.b.Group.Services = []*model.Service{{Name: "s"}}
 		r.start(false)
-		own := &msg.WatchValue{Instances: []*model.ServiceRegistration{{ID: "x", AllocID: "id", Status: model.CheckPassing}, {ID: "y", ServiceName: "s", Status: model.CheckPassing}}}
+		own := &msg.WatchValue{Instances: []*model.ServiceRegistration{{ID: "x", AllocID: "id", Status: model.CheckPassing},
+			{ID: "y", ServiceName: "s", Status: model.CheckPassing}}}
 		r.answer(own)
 		r.expect("restart", "xy")
 		r.answer(&msg.WatchValue{})

@@ -112,7 +112,8 @@ func (c *Copier) restore(ctx context.Context, start *msg.CopyStart, conn *msg.Co
 	}
 	result, err := r.run(ctx)
 	if errors.As(err, new(*backup.Damage)) {
-		return nil, model.Errorf(model.CodeConflict, "%w. Nothing was replaced. Restore an earlier backup, or save the other files with steppe backup extract", err)
+		return nil, model.Errorf(model.CodeConflict, "%w. Nothing was replaced. Restore an earlier backup, or save the other files with steppe backup extract",
+			err)
 	}
 	if err != nil {
 		return nil, err

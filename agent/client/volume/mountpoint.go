@@ -35,8 +35,9 @@ func checkNoMountsBelow(path string) error {
 	mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(path))
 	for _, m := range mounts {
 		if m.Mountpoint != path {
-			return model.Errorf(model.CodeConflict, "%s is a mount point inside the volume, and would be set aside with the old data, so nothing was replaced: "+
-				"unmount it, try again, and then mount it again", m.Mountpoint)
+			return model.Errorf(model.CodeConflict,
+				"%s is a mount point inside the volume, and would be set aside with the old data, so nothing was replaced: "+
+					"unmount it, try again, and then mount it again", m.Mountpoint)
 		}
 	}
 	return err
@@ -64,7 +65,8 @@ func checkVacant(v *model.HostVolume, path string) error {
 		}
 		next += v.Name
 	}
-	return model.Errorf(model.CodeConflict, "%s is a mount point, which can only be filled while it is empty, and it has %.64q. %s", path, entries[i].Name(), next)
+	return model.Errorf(model.CodeConflict, "%s is a mount point, which can only be filled while it is empty, and it has %.64q. %s",
+		path, entries[i].Name(), next)
 }
 
 func hasDraft(dir string) bool {
@@ -131,7 +133,8 @@ func (r *replacement) commitDraft(ctx context.Context, path, receipt string) err
 		return model.Errorf(model.CodeConflict, "the backup is of a single file, and %s is the mount point of a directory: unmount it, and try again", path)
 	}
 	if hasDraft(draft) {
-		return model.Errorf(model.CodeConflict, "the new data has %s or %s at its top, and Steppe needs these names in a mount point: put it into another volume", partialName, wholeName)
+		return model.Errorf(model.CodeConflict,
+			"the new data has %s or %s at its top, and Steppe needs these names in a mount point: put it into another volume", partialName, wholeName)
 	}
 	// Stopping tasks may have written, and so may those that mount the path without a claim and have started since.
 	if err := checkVacant(v, path); err != nil {

@@ -105,7 +105,8 @@ type snapshot struct {
 	close func() error
 }
 
-var errTight = model.Errorf(model.CodeConflict, "its tasks rewrote so much during the copy that the image had no room to keep the old data: raise the volume's size")
+var errTight = model.Errorf(model.CodeConflict,
+	"its tasks rewrote so much during the copy that the image had no room to keep the old data: raise the volume's size")
 
 func takeSnapshot(ctx context.Context, of btrfs.Image) (*snapshot, error) {
 	begun := time.Now()

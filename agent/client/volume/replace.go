@@ -142,7 +142,8 @@ func homeNextTo(path string, usual holder) (holder, error) {
 func checkHome(dir string) error {
 	var st unix.Stat_t
 	if err := unix.Lstat(dir, &st); err != nil || st.Mode != unix.S_IFDIR|0o700 && st.Mode != unix.S_IFDIR|unix.S_ISGID|0o700 || int(st.Uid) != os.Geteuid() {
-		return model.Errorf(model.CodeConflict, "%s is in the way: Steppe keeps the volume's replaced data there, in a directory that only the agent can enter", dir)
+		return model.Errorf(model.CodeConflict, "%s is in the way: Steppe keeps the volume's replaced data there, in a directory that only the agent can enter",
+			dir)
 	}
 	return nil
 }

@@ -39,7 +39,8 @@ func (c *Copier) checkSource(v *model.HostVolume, path string) (source, error) {
 	last := c.lastSource(v)
 	now := source{Mount: mountOf(path), HadFiles: last.HadFiles}
 	if len(now.Mount) < len(last.Mount) && subpath.Within(path, last.Mount) {
-		return now, model.Errorf(model.CodeConflict, "%s was a mount point, and nothing is mounted there now: mount its disk. If it is to stay so, delete %s on node %s",
+		return now, model.Errorf(model.CodeConflict,
+			"%s was a mount point, and nothing is mounted there now: mount its disk. If it is to stay so, delete %s on node %s",
 			last.Mount, c.sourcePath(v), v.NodeName)
 	}
 	return now, nil
@@ -51,7 +52,8 @@ func (c *Copier) noteSource(v *model.HostVolume, now source, files int64) (warni
 		return nil
 	}
 	if now.HadFiles && files == 0 {
-		warnings = []string{fmt.Sprintf("it is empty, and had files before: check its disk. If it is meant to be empty, delete %s on node %s", c.sourcePath(v), v.NodeName)}
+		warnings = []string{fmt.Sprintf("it is empty, and had files before: check its disk. If it is meant to be empty, delete %s on node %s",
+			c.sourcePath(v), v.NodeName)}
 	}
 	now.HadFiles = now.HadFiles || files > 0
 	if now == c.lastSource(v) {

@@ -180,7 +180,8 @@ func (a *Autopilot) servers() []KnownServer {
 		// Any client can claim in gossip that a server has left, so the claim is ignored while the server answers
 		// heartbeats, and until a new leader has had time to hear from it. This applies to voters only: a
 		// non-voter that really is shutting down must not be promoted meanwhile.
-		if at := slices.IndexFunc(members, func(m consensus.Server) bool { return m.ID == s.ID && m.Voter }); at >= 0 && s.Status == string(raftautopilot.NodeLeft) &&
+		if at := slices.IndexFunc(members, func(m consensus.Server) bool { return m.ID == s.ID && m.Voter }); at >= 0 &&
+			s.Status == string(raftautopilot.NodeLeft) &&
 			min(time.Since(a.host.LastHeartbeat(s.ID)), time.Since(time.Unix(0, a.began.Load()))) < followsWithin {
 			s.Status, s.Addr = string(raftautopilot.NodeAlive), members[at].Addr
 		}

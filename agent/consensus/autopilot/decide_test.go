@@ -126,8 +126,10 @@ func TestDecide(t *testing.T) {
 
 		// Both.
 		{"zones: waiting for all", "zones migrate", "a1:L,z=a b1:V,z=b c1:V,z=c a2:n,z=a,v=1.1.0 b2:n,z=b,v=1.1.0", ""},
-		{"zones: three new ones of one zone are one vote", "zones migrate", "a1:L,z=a b1:V,z=b c1:V,z=c a2:n,z=a,v=1.1.0 a3:n,z=a,v=1.1.0 a4:n,z=a,v=1.1.0", ""},
-		{"zones: all are there", "zones migrate", "a1:L,z=a b1:V,z=b c1:V,z=c a2:n,z=a,v=1.1.0 b2:n,z=b,v=1.1.0 c2:n,z=c,v=1.1.0", "+a2 +b2 +c2 | >a2 | -a1 -b1 -c1"},
+		{"zones: three new ones of one zone are one vote", "zones migrate",
+			"a1:L,z=a b1:V,z=b c1:V,z=c a2:n,z=a,v=1.1.0 a3:n,z=a,v=1.1.0 a4:n,z=a,v=1.1.0", ""},
+		{"zones: all are there", "zones migrate", "a1:L,z=a b1:V,z=b c1:V,z=c a2:n,z=a,v=1.1.0 b2:n,z=b,v=1.1.0 c2:n,z=c,v=1.1.0",
+			"+a2 +b2 +c2 | >a2 | -a1 -b1 -c1"},
 		{"zones: other zones", "zones migrate", "a1:L,z=a b1:V,z=b c1:V,z=c a2:n,z=a,v=1.1.0 b2:n,z=b,v=1.1.0 d2:n,z=d,v=1.1.0", "+a2 +b2 +d2 | >a2 | -a1 -b1"},
 		{"zones: a voter fails meanwhile, its standby is new", "zones migrate", "a1:V!,z=a b1:L,z=b c1:V,z=c a2:n,z=a,v=1.1.0", "+a2 | -a1"},
 		{"zones: it prefers an old one", "zones migrate", "a1:V!,z=a b1:L,z=b c1:V,z=c a2:n,z=a,v=1.1.0 a3:n,z=a", "+a3 | -a1"},

@@ -93,7 +93,8 @@ func (a *Autopilot) survey(c *raftautopilot.Config, settings *model.AutopilotCon
 // number of further failures that the cluster survives. For example, one dead server of three is kept: the other
 // two tolerate no failure either way, and its return restores the third vote. One server of a lost zone is also
 // kept, so that the zone's vote is not forgotten.
-func (p *promoter) FilterFailedServerRemovals(c *raftautopilot.Config, s *raftautopilot.State, failed *raftautopilot.FailedServers) *raftautopilot.FailedServers {
+func (p *promoter) FilterFailedServerRemovals(c *raftautopilot.Config, s *raftautopilot.State,
+	failed *raftautopilot.FailedServers) *raftautopilot.FailedServers {
 	if time.Since(time.Unix(0, p.pilot.began.Load())) < staleGrace {
 		failed.StaleVoters, failed.StaleNonVoters = nil, nil
 	}

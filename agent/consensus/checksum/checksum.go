@@ -26,7 +26,8 @@ import (
 
 // ErrDamaged reports that stored data differs from what was written. The server must not continue with it, because
 // its state would diverge from the others'.
-var ErrDamaged = errors.New("the server's log is damaged; run steppe join on this machine to get the state from the other servers (with a configuration of your own: steppe reset, then start it). A lone server needs steppe reset -force and a snapshot")
+var ErrDamaged = errors.New("the server's log is damaged; run steppe join on this machine to get the state from the other servers " +
+	"(with a configuration of your own: steppe reset, then start it). A lone server needs steppe reset -force and a snapshot")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 

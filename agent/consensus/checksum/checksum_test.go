@@ -67,7 +67,8 @@ func TestTail(t *testing.T) {
 		}
 	}
 	store(1, 9)
-	if err := errors.Join(votes.SetUint64([]byte(KeyTerm), 3), votes.SetUint64([]byte(KeyVoteTerm), 3), votes.Set([]byte(KeyCandidate), []byte("b"))); err != nil {
+	if err := errors.Join(votes.SetUint64([]byte(KeyTerm), 3), votes.SetUint64([]byte(KeyVoteTerm), 3),
+		votes.Set([]byte(KeyCandidate), []byte("b"))); err != nil {
 		t.Fatal(err)
 	}
 	if err := logs.DeleteRange(8, 9); err != nil { // a conflict
@@ -79,7 +80,8 @@ func TestTail(t *testing.T) {
 	tl = open()
 	defer tl.Close()
 	empty, other := raft.NewInmemStore(), raft.NewInmemStore()
-	if err := errors.Join(other.SetUint64([]byte(KeyTerm), 3), other.SetUint64([]byte(KeyVoteTerm), 3), other.Set([]byte(KeyCandidate), []byte("a"))); err != nil {
+	if err := errors.Join(other.SetUint64([]byte(KeyTerm), 3), other.SetUint64([]byte(KeyVoteTerm), 3),
+		other.Set([]byte(KeyCandidate), []byte("a"))); err != nil {
 		t.Fatal(err)
 	}
 	for _, tt := range []struct {

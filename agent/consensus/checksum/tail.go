@@ -56,7 +56,8 @@ func (t Tail) Check(logs raft.LogStore, stable raft.StableStore, covered uint64)
 	candidate, err := stable.Get([]byte(KeyCandidate))
 	changed := err == nil && voteTerm == v[tailVoteTerm] && v[tailCandidate] != noCandidate && candidateSum(candidate) != v[tailCandidate]
 	if term < v[tailTerm] || voteTerm < v[tailVoteTerm] || changed {
-		return fmt.Errorf("the newest term or vote is missing (term %d, vote of term %d; there were %d and %d): %w", term, voteTerm, v[tailTerm], v[tailVoteTerm], ErrDamaged)
+		return fmt.Errorf("the newest term or vote is missing (term %d, vote of term %d; there were %d and %d): %w",
+			term, voteTerm, v[tailTerm], v[tailVoteTerm], ErrDamaged)
 	}
 	return nil
 }
@@ -66,7 +67,8 @@ func (t Tail) CheckLast(last, covered uint64) error {
 	reached := max(last, covered)
 	want := t.Values()[tailLast]
 	if reached < want {
-		return fmt.Errorf("entries %d to %d are missing at the log's end (only if an older version of steppe ran here since, and ran without them, remove %s to accept their loss): %w", reached+1, want, TailFile, ErrDamaged)
+		return fmt.Errorf("entries %d to %d are missing at the log's end (only if an older version of steppe ran here since, "+
+			"and ran without them, remove %s to accept their loss): %w", reached+1, want, TailFile, ErrDamaged)
 	}
 	return nil
 }

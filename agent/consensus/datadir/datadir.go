@@ -194,7 +194,8 @@ func (d *Dir) checkFormat() error {
 		return model.Errorf(model.CodeInvalid, "data directory %s: its format file holds %q, not a version", d.path, text)
 	case found > Format:
 		return model.Errorf(model.CodeInvalid,
-			"data directory %s was written by a newer version of steppe (format %d, this binary understands up to %d): run that version, or run its steppe reset first, which keeps the volumes",
+			"data directory %s was written by a newer version of steppe (format %d, this binary understands up to %d): "+
+				"run that version, or run its steppe reset first, which keeps the volumes",
 			d.path, found, Format)
 	case found < Format:
 		return d.Write(formatFile, strconv.Itoa(Format))

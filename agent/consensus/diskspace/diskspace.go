@@ -281,7 +281,8 @@ func (s *Space) Refuse() error {
 	}
 	return model.Errorf(model.CodeUnavailable,
 		"the disk of the leader's data directory is full (%s free in %s): new work is refused until %s are free. "+
-			"If another voter has room, it takes over within seconds: try again. Otherwise free space on a server (steppe operator autopilot health lists the full ones). "+
+			"If another voter has room, it takes over within seconds: try again. "+
+			"Otherwise free space on a server (steppe operator autopilot health lists the full ones). "+
 			"Reading, stopping and purging jobs (-forever frees their space), system gc, operator commands and leaving work meanwhile%s",
 		size(st.FreeBytes), s.cfg.Dir, size(st.NeededBytes), map[Level]string{Scarce: " as far as the remaining space goes"}[st.Level])
 }

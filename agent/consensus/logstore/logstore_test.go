@@ -90,7 +90,8 @@ func reopen(t *testing.T, c Config, backend string, first, last uint64) error {
 	for i := first; i <= last && i > 0; i++ {
 		var got raft.Log
 		want := entry(i)
-		if err := (checksum.Log{LogStore: s}).GetLog(i, &got); err != nil || got.Term != want.Term || got.Type != want.Type || !bytes.Equal(got.Data, want.Data) {
+		if err := (checksum.Log{LogStore: s}).GetLog(i, &got); err != nil || got.Term != want.Term ||
+			got.Type != want.Type || !bytes.Equal(got.Data, want.Data) {
 			t.Errorf("entry %d: %+v, %v", i, got, err)
 		}
 	}

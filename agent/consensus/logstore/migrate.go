@@ -34,7 +34,8 @@ func (c Config) migrate(source, target string) error {
 		return copyEntries(checksum.Log{LogStore: from}, checksum.Log{LogStore: to}, first, last)
 	})
 	if err != nil {
-		return fmt.Errorf("migrating it to %s failed, and it is unchanged; make room for a second copy, or set raft_logstore's backend to %q: %w", target, source, err)
+		return fmt.Errorf("migrating it to %s failed, and it is unchanged; make room for a second copy, or set raft_logstore's backend to %q: %w",
+			target, source, err)
 	}
 	return nil
 }

@@ -216,7 +216,8 @@ func TestTornBatch(t *testing.T) {
 		for at := begin; at < len(bytes.TrimRight(after, "\x00")); at += 16 {
 			dir := t.TempDir()
 			torn := append(bytes.Clone(after[:at]), make([]byte, len(after)-at)...)
-			if err := errors.Join(os.WriteFile(filepath.Join(dir, filepath.Base(path)), torn, 0o600), os.WriteFile(filepath.Join(dir, metaFile), meta, 0o600)); err != nil {
+			if err := errors.Join(os.WriteFile(filepath.Join(dir, filepath.Base(path)), torn, 0o600),
+				os.WriteFile(filepath.Join(dir, metaFile), meta, 0o600)); err != nil {
 				t.Fatal(err)
 			}
 			s := open(t, dir)

@@ -89,7 +89,8 @@ func TestForwardAuth(t *testing.T) {
 		fmt.Fprint(w, "fine")
 	})
 	auth.VirtualPort = 9091
-	f.route("h", model.Route{ForwardAuth: &model.RouteForwardAuth{URL: "http://auth/verify?a=b", CopyHeaders: []string{"remote-user", "Remote-Groups"}}}, f.echo("app"))
+	f.route("h", model.Route{ForwardAuth: &model.RouteForwardAuth{URL: "http://auth/verify?a=b", CopyHeaders: []string{"remote-user", "Remote-Groups"}}},
+		f.echo("app"))
 	f.route("port", model.Route{ForwardAuth: &model.RouteForwardAuth{URL: "http://auth:9091"}}, f.echo("app"))
 	f.get("http://h/").want(503, "authentication service")
 	f.instances("auth", f.dead("gone"))
@@ -100,7 +101,8 @@ func TestForwardAuth(t *testing.T) {
 		want(200, "app body", "Set-Cookie: session=2", "Got-Remote-User: ann", "Got-Remote-Groups: ", "Got-Remote_user: ")
 	r := <-asked
 	got := fmt.Sprint(r.Method, " ", r.Host, r.RequestURI, " ", r.ContentLength)
-	for _, name := range []string{"Forwarded-Method", "Forwarded-Proto", "Forwarded-Host", "Forwarded-Uri", "Forwarded-For", "Original-URL", "Original-Method"} {
+	for _, name := range []string{"Forwarded-Method", "Forwarded-Proto", "Forwarded-Host",
+		"Forwarded-Uri", "Forwarded-For", "Original-URL", "Original-Method"} {
 		got += " " + r.Header.Get("X-"+name)
 	}
 	if want := "GET auth/verify?a=b 0 POST https h /b?c 127.0.0.1 https://h/b?c POST"; got != want {

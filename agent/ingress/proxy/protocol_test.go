@@ -72,13 +72,14 @@ func TestGRPC(t *testing.T) {
 
 func TestWebsocketOutlivesItsRoute(t *testing.T) {
 	f := newFront(t)
-	f.route("*", model.Route{Protocol: model.RouteH2C, ResponseHeaders: map[string]string{"X-Set": "1"}}, f.instance("ws", func(w http.ResponseWriter, r *http.Request) {
-		conn := must(new(websocket.Upgrader).Upgrade(w, r, nil))
-		defer conn.Close()
-		for kind, data, err := conn.ReadMessage(); err == nil; kind, data, err = conn.ReadMessage() {
-			_ = conn.WriteMessage(kind, data)
-		}
-	}))
+	f.route("*", model.Route{Protocol: model.RouteH2C, ResponseHeaders: map[string]string{"X-Set": "1"}},
+		f.instance("ws", func(w http.ResponseWriter, r *http.Request) {
+			conn := must(new(websocket.Upgrader).Upgrade(w, r, nil))
+			defer conn.Close()
+			for kind, data, err := conn.ReadMessage(); err == nil; kind, data, err = conn.ReadMessage() {
+				_ = conn.WriteMessage(kind, data)
+			}
+		}))
 	dialer := websocket.Dialer{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
 	conn, response, err := dialer.Dial("wss://"+f.secure.listener.Addr().String(), nil)
 	if err != nil || response.Header.Get("X-Set") != "1" {

@@ -20,7 +20,8 @@ func TestCORS(t *testing.T) {
 	f := newFront(t)
 	app := f.instance("app", func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Access-Control-Allow-Origin", "*") })
 	f.route("h", model.Route{BasicAuth: &model.RouteBasicAuth{Users: []string{shaUser}}, CORS: &model.RouteCORS{
-		Origins: []string{"https://a.test", "https://*.b.test"}, Methods: []string{"PUT"}, ExposeHeaders: []string{"X-Id"}, Credentials: true, MaxAge: time.Minute,
+		Origins: []string{"https://a.test", "https://*.b.test"}, Methods: []string{"PUT"},
+		ExposeHeaders: []string{"X-Id"}, Credentials: true, MaxAge: time.Minute,
 	}}, app)
 	const allow, asks = "Access-Control-Allow-", "Access-Control-Request-Method: PUT"
 	f.do("OPTIONS", "http://h/", nil, "Origin: https://x.b.test", asks, "Access-Control-Request-Headers: x-a").

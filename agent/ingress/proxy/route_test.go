@@ -46,7 +46,8 @@ func TestIngressConformance(t *testing.T) {
 	}
 	f.route("*", model.Route{}, f.echo("default"))
 	for _, method := range []string{"GET", "POST", "PUT", "DELETE", "PATCH"} {
-		f.do(method, "http://some-host/sub-path", nil).want(200, "default", "Got-Line: "+method+" some-host/sub-path HTTP/1.1", "Got-User-Agent: Go-http-client/1.1")
+		f.do(method, "http://some-host/sub-path", nil).want(200, "default",
+			"Got-Line: "+method+" some-host/sub-path HTTP/1.1", "Got-User-Agent: Go-http-client/1.1")
 	}
 	f.get("http://FOO.bar.com.:80/").want(200, "named")
 }

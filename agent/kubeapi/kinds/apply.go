@@ -56,7 +56,9 @@ func (r *Resource) Apply(current Object, body []byte, m Manager) (Object, error)
 		return nil, badRequest("the configuration cannot be applied: %v", err)
 	}
 	if unmanaged {
-		o.SetManagedFields(slices.DeleteFunc(o.GetManagedFields(), func(e metav1.ManagedFieldsEntry) bool { return e.Manager == firstManager && m.Name != firstManager }))
+		o.SetManagedFields(slices.DeleteFunc(o.GetManagedFields(), func(e metav1.ManagedFieldsEntry) bool {
+			return e.Manager == firstManager && m.Name != firstManager
+		}))
 	}
 	if r.sameButForTimes(current, o) {
 		o.SetManagedFields(slices.Clone(current.GetManagedFields()))

@@ -31,7 +31,8 @@ func TestApplyAddsAndRemovesItsOwnFields(t *testing.T) {
 
 func TestApplyingAgainChangesNothing(t *testing.T) {
 	s := &slot{Resource: builtin("Deployment")}
-	body := replaced(deployment, `"ports"`, `"resources":{"limits":{"cpu":0.5}},"tty":false,"env":null,"ports"`, `"containers"`, `"imagePullSecrets":[{}],"containers"`)
+	body := replaced(deployment, `"ports"`, `"resources":{"limits":{"cpu":0.5}},"tty":false,"env":null,"ports"`,
+		`"containers"`, `"imagePullSecrets":[{}],"containers"`)
 	ok(t, s.apply(helm, body))
 	s.row.Managers = regexp.MustCompile(`"time":"\d+`).ReplaceAll(s.row.Managers, []byte(`"time":"2001`))
 	before := *s.row
@@ -72,10 +73,12 @@ func TestAClientMayResetTheManagers(t *testing.T) {
 func TestManagersOfBothVersionsConflict(t *testing.T) {
 	v2 := builtin(autoscalerKind)
 	s := &slot{Resource: v2.versions[1]}
-	const body = `{"apiVersion":"autoscaling/v1","kind":"HorizontalPodAutoscaler","metadata":{"name":"h"},"spec":{"maxReplicas":4,"targetCPUUtilizationPercentage":50}}`
+	const body = `{"apiVersion":"autoscaling/v1","kind":"HorizontalPodAutoscaler","metadata":{"name":"h"},` +
+		`"spec":{"maxReplicas":4,"targetCPUUtilizationPercentage":50}}`
 	ok(t, s.apply(helm, body))
 	s.Resource = v2
-	newer := replaced(body, "/v1", "/v2", `"targetCPUUtilizationPercentage":50`, `"metrics":[{"type":"Resource","resource":{"name":"cpu","target":{"averageUtilization":60}}}]`)
+	newer := replaced(body, "/v1", "/v2", `"targetCPUUtilizationPercentage":50`,
+		`"metrics":[{"type":"Resource","resource":{"name":"cpu","target":{"averageUtilization":60}}}]`)
 	refused(t, s.apply(Manager{Name: "other"}, newer), 409, "targetCPUUtilizationPercentage")
 	ok(t, s.apply(helm, newer))
 	has(t, s.row.Manifest, `"averageUtilization":60`, "!50")
@@ -95,7 +98,8 @@ func TestBadConfigurations(t *testing.T) {
 
 func TestEveryResourceIsDescribedAndCanBeApplied(t *testing.T) {
 	for _, r := range append([]*Resource{Scale(), Eviction()}, Builtin()...) {
-		o := must(r.Apply(nil, jsontree.Encode(jsontree.Map{"apiVersion": r.APIVersion(), "kind": r.Kind, "metadata": jsontree.Map{"name": "a", "labels": jsontree.Map{"b": "c"}}}), helm))
+		o := must(r.Apply(nil, jsontree.Encode(jsontree.Map{"apiVersion": r.APIVersion(), "kind": r.Kind,
+			"metadata": jsontree.Map{"name": "a", "labels": jsontree.Map{"b": "c"}}}), helm))
 		has(t, jsontree.Encode(o.GetManagedFields()), `"f:b"`)
 	}
 	data := must(OpenAPIV3(Builtin()))
@@ -108,7 +112,8 @@ func TestEveryResourceIsDescribedAndCanBeApplied(t *testing.T) {
 	}
 	has(t, jsontree.Encode(jsontree.At(document, "paths", "/apis/apps/v1/namespaces/{namespace}/deployments/{name}", "patch")),
 		`"fieldValidation"`, `"dryRun"`, "strategic-merge-patch", `"kind":"Deployment"`)
-	has(t, jsontree.Encode(jsontree.At(document, "paths", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{name}", "patch")), "merge-patch", "!strategic")
+	has(t, jsontree.Encode(jsontree.At(document, "paths", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{name}", "patch")),
+		"merge-patch", "!strategic")
 	has(t, jsontree.Encode(jsontree.At(schemas, "io.k8s.api.core.v1.PodSpec", "properties", "volumes")),
 		`"x-kubernetes-patch-merge-key":"name"`, `"x-kubernetes-patch-strategy":"merge,retainKeys"`, `"description":"`)
 	has(t, jsontree.Encode(jsontree.At(schemas, "io.k8s.api.apps.v1.DeploymentSpec", "properties", "strategy")), `"x-kubernetes-patch-strategy":"retainKeys"`)

@@ -101,7 +101,8 @@ func TestCustomResourcesFollowTheirSchema(t *testing.T) {
 	has(t, s.row.Managers, `k:{\"path\":\"/\"}`)
 	for patch, text := range map[string]string{
 		`"size":0`: "spec.size: Invalid value: 0", `"size":"1"`: "must be of type integer", `"host":null`: "spec.host: Required", `"host":"A"`: "should match",
-		`"color":"blue"`: `supported values: "red"`, `"port":true`: "spec.port", `"sizes":{"b":"x"}`: "spec.sizes.b", `"inner":{"kind":null}`: "spec.inner.kind",
+		`"color":"blue"`: `supported values: "red"`, `"port":true`: "spec.port",
+		`"sizes":{"b":"x"}`: "spec.sizes.b", `"inner":{"kind":null}`: "spec.inner.kind",
 		`"pages":[{"path":"/"},{"path":"/"}]`: "spec.pages[1]: Duplicate", `"pages":[null]`: "spec.pages[0]",
 	} {
 		refused(t, s.merge(`{"spec":{`+patch+`}}`), 422, text)
@@ -128,7 +129,8 @@ func TestStatusHasItsOwnWriters(t *testing.T) {
 		ok(t, write(s, helm, withStatus(withSpec(`"size":3`), false)))
 		has(t, s.row.Manifest, `"ready":true`, `"size":3`)
 		for _, e := range s.get().GetManagedFields() {
-			if fields := string(jsontree.Encode(e.FieldsV1)); strings.Contains(fields, "f:status") != (e.Manager == "controller") || strings.Contains(fields, "f:spec") != (e.Manager == "helm") {
+			if fields := string(jsontree.Encode(e.FieldsV1)); strings.Contains(fields, "f:status") != (e.Manager == "controller") ||
+				strings.Contains(fields, "f:spec") != (e.Manager == "helm") {
 				t.Errorf("%s: %s owns %s", name, e.Manager, fields)
 			}
 		}

@@ -25,7 +25,8 @@ func TestDecodeNamesUnknownAndRepeatedFields(t *testing.T) {
 		"Deployment": `duplicate field "metadata.name" unknown field "metadata.nam" unknown field "spec.Replicas" unknown field "top"`,
 		"HTTPRoute":  `duplicate field "metadata.name" unknown field "metadata.nam" unknown field "top"`,
 	} {
-		o, strict, err := builtin(kind).Decode("application/json; charset=utf-8", []byte(`{"metadata":{"name":"a","name":"b","nam":1},"spec":{"Replicas":1},"top":1}`))
+		o, strict, err := builtin(kind).Decode("application/json; charset=utf-8",
+			[]byte(`{"metadata":{"name":"a","name":"b","nam":1},"spec":{"Replicas":1},"top":1}`))
 		ok(t, err)
 		if got := strings.Join(strict, " "); got != want {
 			t.Errorf("%s: got %s", kind, got)
@@ -42,7 +43,8 @@ func TestDecodeProtobuf(t *testing.T) {
 	sameManifest(t, s.row.Manifest, deployment)
 
 	message := must((&metav1.DeleteOptions{DryRun: []string{"All"}}).Marshal())
-	for contentType, body := range map[string][]byte{runtime.ContentTypeProtobuf: wrapped("apps/v1", "DeleteOptions", message), "": []byte(`{"dryRun":["All"]}`)} {
+	for contentType, body := range map[string][]byte{runtime.ContentTypeProtobuf: wrapped("apps/v1", "DeleteOptions", message),
+		"": []byte(`{"dryRun":["All"]}`)} {
 		has(t, jsontree.Encode(must(DecodeDeleteOptions(contentType, body))), `"dryRun":["All"]`)
 	}
 	has(t, jsontree.Encode(must(DecodeDeleteOptions("text/plain", nil))), "{}")

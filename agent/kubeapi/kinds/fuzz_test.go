@@ -25,7 +25,8 @@ func damage(t *rapid.T, value any) any {
 			return list
 		}
 	}
-	return rapid.SampledFrom([]any{nil, "", "1", int64(-1), 1.5, true, []any{}, []any{nil}, []any{value, value}, jsontree.Map{}, jsontree.Map{"$patch": "delete"}}).Draw(t, "value")
+	return rapid.SampledFrom([]any{nil, "", "1", int64(-1), 1.5, true, []any{}, []any{nil}, []any{value, value},
+		jsontree.Map{}, jsontree.Map{"$patch": "delete"}}).Draw(t, "value")
 }
 
 func TestDamagedInputIsRefusedOrCanBeShown(t *testing.T) {

@@ -29,10 +29,12 @@ func TestInvalidObjects(t *testing.T) {
 func TestForbiddenChanges(t *testing.T) {
 	const template = `"spec":{"containers":[{"name":"a","image":"b"}]}`
 	for _, c := range []struct{ kind, fields, allowed, forbidden, text string }{
-		{"Deployment", `"spec":{"selector":{"matchLabels":{"a":"b"}}}`, `{"spec":{"replicas":2}}`, `{"spec":{"selector":{"matchLabels":{"c":"d"}}}}`, "spec.selector"},
+		{"Deployment", `"spec":{"selector":{"matchLabels":{"a":"b"}}}`, `{"spec":{"replicas":2}}`,
+			`{"spec":{"selector":{"matchLabels":{"c":"d"}}}}`, "spec.selector"},
 		{"Job", `"spec":{"template":{` + template + `}}`, `{"spec":{"suspend":true}}`, `{"spec":{"template":{"spec":{"hostPID":true}}}}`, "spec.template"},
 		{"Pod", template, `{"spec":{"containers":[{"name":"a","image":"c"}]}}`, `{"spec":{"hostname":"x"}}`, "only the images"},
-		{"PersistentVolumeClaim", `"spec":{}`, `{"spec":{"resources":{"requests":{"storage":"1Gi"}}}}`, `{"spec":{"storageClassName":"x"}}`, "only resources.requests"},
+		{"PersistentVolumeClaim", `"spec":{}`, `{"spec":{"resources":{"requests":{"storage":"1Gi"}}}}`,
+			`{"spec":{"storageClassName":"x"}}`, "only resources.requests"},
 		{"ConfigMap", `"immutable":true`, `{"metadata":{"labels":{"a":"b"}}}`, `{"data":{"a":"b"}}`, "data: Invalid"},
 		{"Secret", `"immutable":false`, `{"immutable":true}`, `{"stringData":{"a":"hunter2"}}`, "data: Invalid"},
 		{"Secret", `"immutable":true`, `{"type":"Opaque"}`, `{"immutable":null}`, "immutable: Invalid"},

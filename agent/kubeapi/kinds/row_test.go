@@ -38,14 +38,17 @@ func TestShowTightensLooseManifests(t *testing.T) {
 			[]string{`"targetPort":8080`, `"targetPort":"8x"`, `"targetPort":82`, `"type":"ClusterIP"`}},
 		{"Pod", `{"metadata":{"name":"p"},"spec":{"tolerations":"x","priority":"99999999999","overhead":{"cpu":"lots"},"containers":[null,{"name":"a"}]}}`,
 			[]string{`"name":"a"`, "!tolerations", "!priority"}},
-		{"Job", `{"metadata":{"name":"j"},"spec":{"parallelism":"2"}}`, []string{`"backoffLimit":6`, `"job-name":"j"`, `controller-uid":"u1"`, `!"completions"`}},
+		{"Job", `{"metadata":{"name":"j"},"spec":{"parallelism":"2"}}`,
+			[]string{`"backoffLimit":6`, `"job-name":"j"`, `controller-uid":"u1"`, `!"completions"`}},
 		{"Ingress", `{"metadata":{"name":"i"},"spec":{"backend":{"serviceName":"a","servicePort":"80"},
 			"rules":[{"http":{"paths":[{"backend":{"serviceName":"b","servicePort":"http"}}]}}]}}`,
 			[]string{`"defaultBackend":{"service":{"name":"a","port":{"number":80}}}`, `{"name":"b","port":{"name":"http"}}`, "ImplementationSpecific"}},
-		{"HTTPRoute", `{"metadata":{"name":"r","labels":null},"spec":{"rules":[{"backendRefs":[{"name":"1","port":"80"}]}]}}`, []string{`{"name":"1","port":80}`, "!labels"}},
+		{"HTTPRoute", `{"metadata":{"name":"r","labels":null},"spec":{"rules":[{"backendRefs":[{"name":"1","port":"80"}]}]}}`,
+			[]string{`{"name":"1","port":80}`, "!labels"}},
 		{autoscalerKind, `{"metadata":{"name":"h"},"spec":{"targetCPUUtilizationPercentage":"50","metrics":[
 			{"type":"Object","object":{"target":{"kind":"Ingress","name":"i"},"metricName":"rps","targetValue":"2k"}}]}}`,
-			[]string{`"averageUtilization":50`, `"describedObject":{"kind":"Ingress","name":"i"}`, `"target":{"type":"Value","value":"2k"}`, `"metric":{"name":"rps"}`}},
+			[]string{`"averageUtilization":50`, `"describedObject":{"kind":"Ingress","name":"i"}`,
+				`"target":{"type":"Value","value":"2k"}`, `"metric":{"name":"rps"}`}},
 	} {
 		s := holding(builtin(c.kind), c.manifest)
 		has(t, s.shown(), c.want...)
@@ -56,13 +59,14 @@ func TestShowTightensLooseManifests(t *testing.T) {
 
 func TestAChangeLeavesTheRestAsWritten(t *testing.T) {
 	for patch, edits := range map[string][]string{
-		`{"spec":{"replicas":3}}`:                                                                   {`"replicas":"2"`, `"replicas":3`},
-		`{"spec":{"replicas":null}}`:                                                                {`"replicas":"2",`, ``},
-		`{"metadata":{"annotations":{"a":"b"}}}`:                                                    {`"annotations":null`, `"annotations":{"a":"b"}`},
-		`{"spec":{"revisionHistoryLimit":10}}`:                                                      nil,
-		`{"status":{"replicas":7}}`:                                                                 nil,
-		`{"spec":{"progressDeadlineSeconds":60}}`:                                                   {`"x-note"`, `"progressDeadlineSeconds":60,"x-note"`},
-		`{"spec":{"strategy":{"$retainKeys":["type"],"type":"Recreate"}}}`:                          {`{"rollingUpdate":{"maxSurge":"1"}}`, `{"type":"Recreate"}`},
+		`{"spec":{"replicas":3}}`:                 {`"replicas":"2"`, `"replicas":3`},
+		`{"spec":{"replicas":null}}`:              {`"replicas":"2",`, ``},
+		`{"metadata":{"annotations":{"a":"b"}}}`:  {`"annotations":null`, `"annotations":{"a":"b"}`},
+		`{"spec":{"revisionHistoryLimit":10}}`:    nil,
+		`{"status":{"replicas":7}}`:               nil,
+		`{"spec":{"progressDeadlineSeconds":60}}`: {`"x-note"`, `"progressDeadlineSeconds":60,"x-note"`},
+		`{"spec":{"strategy":{"$retainKeys":["type"],"type":"Recreate"}}}`: {`{"rollingUpdate":{"maxSurge":"1"}}`,
+			`{"type":"Recreate"}`},
 		`{"metadata":{"annotations":{"` + revisionAnnotation + `":"3"}}}`:                           nil,
 		`{"spec":{"template":{"spec":{"containers":[{"name":"web","image":"nginx:1"}]}}}}`:          {`"nginx"`, `"nginx:1"`},
 		`{"spec":{"template":{"spec":{"containers":[{"name":"web","imagePullPolicy":"Always"}]}}}}`: {`"tty"`, `"imagePullPolicy":"Always","tty"`},
@@ -104,7 +108,8 @@ func TestOnlyMeaningfulEmptiesAreStored(t *testing.T) {
 		"Deployment":    replaced(deployment, `"containers"`, `"volumes":[{"name":"e","emptyDir":{}}],"containers"`, `"selector"`, `"replicas":0,"selector"`),
 		"NetworkPolicy": `{"kind":"NetworkPolicy","metadata":{"name":"n"},"spec":{"podSelector":{},"ingress":[{},{"from":[{"namespaceSelector":{}}]}]}}`,
 		"Service":       `{"kind":"Service","metadata":{"name":"s"},"spec":{"clusterIP":"None","type":"ClusterIP","ports":[{"port":80}]}}`,
-		"Pod":           `{"kind":"Pod","metadata":{"name":"p"},"spec":{"containers":[{"env":[{"valueFrom":{"resourceFieldRef":{"resource":"limits.cpu"}}}]}]}}`,
+		"Pod": `{"kind":"Pod","metadata":{"name":"p"},` +
+			`"spec":{"containers":[{"env":[{"valueFrom":{"resourceFieldRef":{"resource":"limits.cpu"}}}]}]}}`,
 	} {
 		typed, _, err := builtin(kind).Decode("", []byte(body))
 		ok(t, err)
@@ -128,7 +133,8 @@ func TestAutoscalersSurviveVersionOne(t *testing.T) {
 	const pods = `{"type":"Pods","pods":{"metric":{"name":"m"},"target":{"type":"AverageValue","averageValue":"3"}}}`
 	v2 := builtin(autoscalerKind)
 	for _, metrics := range []string{cpu, pods, cpu + "," + pods, pods + "," + cpu} {
-		body := `{"kind":"HorizontalPodAutoscaler","metadata":{"name":"h"},"spec":{"maxReplicas":4,"behavior":{"scaleUp":{"selectPolicy":"Min"}},"metrics":[` + metrics + `]}}`
+		body := `{"kind":"HorizontalPodAutoscaler","metadata":{"name":"h"},"spec":{"maxReplicas":4,"behavior":{"scaleUp":{"selectPolicy":"Min"}},"metrics":[` +
+			metrics + `]}}`
 		s := created(v2, body)
 		s.Resource = v2.versions[1]
 		if got := strings.Contains(s.shown(), `"targetCPUUtilizationPercentage":50`); got != strings.HasPrefix(metrics, cpu) {
@@ -138,7 +144,8 @@ func TestAutoscalersSurviveVersionOne(t *testing.T) {
 		sameManifest(t, s.row.Manifest, replaced(body, `:4,`, `:5,`))
 		has(t, s.row.Managers, `"writer"`, `"f:metrics"`, `"patcher"`)
 	}
-	s := holding(v2, `{"metadata":{"name":"h","annotations":{"a":"b","autoscaling.alpha.kubernetes.io/behavior":"{\"ScaleUp\":{\"SelectPolicy\":\"Min\"}}"}},"spec":{}}`)
+	s := holding(v2,
+		`{"metadata":{"name":"h","annotations":{"a":"b","autoscaling.alpha.kubernetes.io/behavior":"{\"ScaleUp\":{\"SelectPolicy\":\"Min\"}}"}},"spec":{}}`)
 	ok(t, s.merge(`{"metadata":{"annotations":null}}`))
 	has(t, s.shown(), `"behavior":{"scaleUp":{"selectPolicy":"Min"}}`)
 }
@@ -197,7 +204,8 @@ func loosen(value any) any {
 }
 
 func TestFilesGiveTheSameJobsAndSurviveAnEdit(t *testing.T) {
-	files := slices.Concat(must(filepath.Glob("../../../api/convert/kubernetes/testdata/*.yaml")), must(filepath.Glob("../../../examples/shop/kubernetes/*.yaml")))
+	files := slices.Concat(must(filepath.Glob("../../../api/convert/kubernetes/testdata/*.yaml")),
+		must(filepath.Glob("../../../examples/shop/kubernetes/*.yaml")))
 	if len(files) < 9 {
 		t.Fatalf("found only %v", files)
 	}

@@ -128,8 +128,9 @@ func testPod() Pod {
 	waits.State = model.TaskPending
 	states := map[string]*model.TaskState{"web": state, "crashes": &waits, "once": {State: model.TaskRunning, StartedAt: state.StartedAt}, "new": nil}
 	return Pod{
-		Object: &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "p"}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "web", Args: []string{"/bin/bash"}, Stdin: true, TTY: true}}}},
-		Alloc:  &model.Allocation{ID: "a", TaskStates: states},
+		Object: &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "p"},
+			Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "web", Args: []string{"/bin/bash"}, Stdin: true, TTY: true}}}},
+		Alloc: &model.Allocation{ID: "a", TaskStates: states},
 		Task: func(name string) *model.Task {
 			if _, ok := states[name]; !ok {
 				return nil

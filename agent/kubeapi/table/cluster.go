@@ -30,7 +30,8 @@ func addCluster(all map[string]layout) {
 	all["ServiceAccount"] = columns("Name|Secrets#|Age", func(a *corev1.ServiceAccount, _ time.Time) []any { return []any{int64(len(a.Secrets))} })
 	all["Lease"] = columns("Name|Holder|Age", func(l *coordinationv1.Lease, _ time.Time) []any { return []any{valueOf(l.Spec.HolderIdentity)} })
 	all["PersistentVolumeClaim"] = columns("Name|Status|Volume|Capacity|Access Modes|StorageClass|VolumeAttributesClass|Age|+VolumeMode", claimCells)
-	all["PersistentVolume"] = columns("Name|Capacity|Access Modes|Reclaim Policy|Status|Claim|StorageClass|VolumeAttributesClass|Reason|Age|+VolumeMode", volumeCells)
+	all["PersistentVolume"] = columns("Name|Capacity|Access Modes|Reclaim Policy|Status|Claim|StorageClass|VolumeAttributesClass|Reason|Age|+VolumeMode",
+		volumeCells)
 
 	created := columns("Name|Created At", func(o kinds.Object, _ time.Time) []any {
 		return []any{o.GetCreationTimestamp().UTC().Format(time.RFC3339)}

@@ -46,7 +46,9 @@ func TestEveryCellFitsItsColumn(t *testing.T) {
 func TestWideColumns(t *testing.T) {
 	columns, _ := Of(kinds.Lookup("", "Pod"))
 	narrow := seq.Select(columns, func(c metav1.TableColumnDefinition) bool { return c.Priority == 0 })
-	if got := seq.Map(narrow, func(c metav1.TableColumnDefinition) string { return c.Name + c.Format }); fmt.Sprint(got) != "[Namename Ready Status Restarts Age]" {
+	if got := seq.Map(narrow, func(c metav1.TableColumnDefinition) string {
+		return c.Name + c.Format
+	}); fmt.Sprint(got) != "[Namename Ready Status Restarts Age]" {
 		t.Errorf("got %v", got)
 	}
 }
@@ -57,7 +59,9 @@ func TestRows(t *testing.T) {
 		{"", "Pod", `"spec":{"nodeName":"n","containers":[{},{}]},"status":{"phase":"Running","podIP":"10.0.0.1","containerStatuses":[{"ready":true},` +
 			`{"restartCount":3,"state":{"waiting":{"reason":"CrashLoopBackOff"}},"lastState":{"terminated":{"finishedAt":"2026-01-01T11:59:55Z"}}}]}`,
 			"x|1/2|CrashLoopBackOff|3 (5s ago)|60m|10.0.0.1|n|<none>|<none>"},
-		{"", "Pod", `"spec":{"initContainers":[{}],"containers":[{}]},"status":{"initContainerStatuses":[{"restartCount":1,"state":{"terminated":{"exitCode":1,"reason":"Error"}}}]}`,
+		{"", "Pod",
+			`"spec":{"initContainers":[{}],"containers":[{}]},"status":{"initContainerStatuses":[{"restartCount":1,` +
+				`"state":{"terminated":{"exitCode":1,"reason":"Error"}}}]}`,
 			"x|0/1|Init:Error|1|60m|<none>|<none>|<none>|<none>"},
 		{"apps", "Deployment", `"spec":{"replicas":3,` + template + `},"status":{"readyReplicas":2,"updatedReplicas":3,"availableReplicas":1}`,
 			"x|2/3|3|1|60m|a,b|a:1,b:1|app=x"},
@@ -70,7 +74,8 @@ func TestRows(t *testing.T) {
 			`{"resource":{"name":"cpu","target":{"averageUtilization":50}}},{"pods":{"target":{"averageValue":"10"}}}]},` +
 			`"status":{"currentReplicas":2,"currentMetrics":[{},{"pods":{"current":{"averageValue":"2500m"}}}]}`,
 			"x|Deployment/web|cpu: <unknown>/50%, 2500m/10|1|4|2|60m"},
-		{"", "Service", `"spec":{"type":"LoadBalancer","clusterIP":"240.96.0.1","selector":{"app":"x"},"ports":[{"port":80,"nodePort":30080,"protocol":"TCP"}]}`,
+		{"", "Service",
+			`"spec":{"type":"LoadBalancer","clusterIP":"240.96.0.1","selector":{"app":"x"},"ports":[{"port":80,"nodePort":30080,"protocol":"TCP"}]}`,
 			"x|LoadBalancer|240.96.0.1|<pending>|80:30080/TCP|60m|app=x"},
 		{"", "Endpoints", `"subsets":[{"addresses":[{"ip":"a"},{"ip":"b"}],"ports":[{"port":1},{"port":2}]}]`, "x|a:1,a:2,b:1 + 1 more...|60m"},
 		{"networking.k8s.io", "Ingress", `"spec":{"tls":[{}],"rules":[{"host":"a.example"}]}`, "x|<none>|a.example||80, 443|60m"},

@@ -26,16 +26,18 @@ func addWorkloads(all map[string]layout) {
 	all["Pod"] = columns("Name|Ready|Status|Restarts|Age|+IP|+Node|+Nominated Node|+Readiness Gates", podCells)
 	all["Deployment"] = columns("Name|Ready|Up-to-date#|Available#|Age"+templateHeadings, func(d *appsv1.Deployment, _ time.Time) []any {
 		s := d.Status
-		return withTemplate(&d.Spec.Template, d.Spec.Selector, ratio(s.ReadyReplicas, valueOf(d.Spec.Replicas)), int64(s.UpdatedReplicas), int64(s.AvailableReplicas))
+		return withTemplate(&d.Spec.Template, d.Spec.Selector, ratio(s.ReadyReplicas, valueOf(d.Spec.Replicas)),
+			int64(s.UpdatedReplicas), int64(s.AvailableReplicas))
 	})
 	all["StatefulSet"] = columns("Name|Ready|Age|+Containers|+Images", func(s *appsv1.StatefulSet, _ time.Time) []any {
 		return withTemplate(&s.Spec.Template, s.Spec.Selector, ratio(s.Status.ReadyReplicas, valueOf(s.Spec.Replicas)))
 	})
-	all["DaemonSet"] = columns("Name|Desired#|Current#|Ready#|Up-to-date#|Available#|Node Selector|Age"+templateHeadings, func(d *appsv1.DaemonSet, _ time.Time) []any {
-		s := d.Status
-		return withTemplate(&d.Spec.Template, d.Spec.Selector, int64(s.DesiredNumberScheduled), int64(s.CurrentNumberScheduled), int64(s.NumberReady),
-			int64(s.UpdatedNumberScheduled), int64(s.NumberAvailable), labels.FormatLabels(d.Spec.Template.Spec.NodeSelector))
-	})
+	all["DaemonSet"] = columns("Name|Desired#|Current#|Ready#|Up-to-date#|Available#|Node Selector|Age"+templateHeadings,
+		func(d *appsv1.DaemonSet, _ time.Time) []any {
+			s := d.Status
+			return withTemplate(&d.Spec.Template, d.Spec.Selector, int64(s.DesiredNumberScheduled), int64(s.CurrentNumberScheduled), int64(s.NumberReady),
+				int64(s.UpdatedNumberScheduled), int64(s.NumberAvailable), labels.FormatLabels(d.Spec.Template.Spec.NodeSelector))
+		})
 	all["ReplicaSet"] = columns("Name|Desired#|Current#|Ready#|Age"+templateHeadings, func(s *appsv1.ReplicaSet, _ time.Time) []any {
 		return withTemplate(&s.Spec.Template, s.Spec.Selector, int64(valueOf(s.Spec.Replicas)), int64(s.Status.Replicas), int64(s.Status.ReadyReplicas))
 	})
@@ -52,10 +54,11 @@ func addWorkloads(all map[string]layout) {
 	all["Job"] = columns("Name|Status|Completions|Duration|Age"+templateHeadings, jobCells)
 	all["CronJob"] = columns("Name|Schedule|Timezone|Suspend|Active#|Last Schedule|Age"+templateHeadings, cronJobCells)
 	all["HorizontalPodAutoscaler"] = columns("Name|Reference|Targets|MinPods|MaxPods#|Replicas#|Age", autoscalerCells)
-	all["PodDisruptionBudget"] = columns("Name|Min Available|Max Unavailable|Allowed Disruptions#|Age", func(b *policyv1.PodDisruptionBudget, _ time.Time) []any {
-		absent := new(intstr.FromString("N/A"))
-		return []any{cmp.Or(b.Spec.MinAvailable, absent).String(), cmp.Or(b.Spec.MaxUnavailable, absent).String(), int64(b.Status.DisruptionsAllowed)}
-	})
+	all["PodDisruptionBudget"] = columns("Name|Min Available|Max Unavailable|Allowed Disruptions#|Age",
+		func(b *policyv1.PodDisruptionBudget, _ time.Time) []any {
+			absent := new(intstr.FromString("N/A"))
+			return []any{cmp.Or(b.Spec.MinAvailable, absent).String(), cmp.Or(b.Spec.MaxUnavailable, absent).String(), int64(b.Status.DisruptionsAllowed)}
+		})
 }
 
 // withTemplate adds the cells for templateHeadings.

@@ -80,7 +80,8 @@ func (t *translation) ownWorkload(w *kubernetes.Workload, row *kube.Object, job 
 
 // finished reports whether a batch job has run to its end. A suspended one has no instances, and has not.
 func finished(job *model.Job) bool {
-	return rollout.IsBatch(job) && job.Status == model.JobStatusDead && slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return g.Count > 0 })
+	return rollout.IsBatch(job) && job.Status == model.JobStatusDead &&
+		slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return g.Count > 0 })
 }
 
 func (t *translation) setWaiting(row *kube.Object, text string) {

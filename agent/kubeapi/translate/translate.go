@@ -107,7 +107,8 @@ func (t *Translator) namespacesOf(key kube.Key) []string {
 
 func (t *translation) run(ctx context.Context) error {
 	for v := range t.State.Variables(state.Range{Namespace: t.namespace, Prefix: kube.Records}) {
-		return model.Errorf(model.CodeUnavailable, "the leader has not yet turned the variable %q into an object: try again, and if this lasts, see the leader's log", v.Path)
+		return model.Errorf(model.CodeUnavailable,
+			"the leader has not yet turned the variable %q into an object: try again, and if this lasts, see the leader's log", v.Path)
 	}
 	old := t.State.Object(t.Key)
 	t.samePods = old != nil && t.Next != nil && kube.SamePods(old.Manifest, t.Next.Manifest)

@@ -184,7 +184,8 @@ func (r *Reader) replicationController(w *workload, s *corev1.ReplicationControl
 	}
 	if o := r.obstacle(w); o != nil {
 		s.Status.Conditions = []corev1.ReplicationControllerCondition{{
-			Type: corev1.ReplicationControllerReplicaFailure, Status: corev1.ConditionTrue, Reason: o.reason, Message: o.message, LastTransitionTime: at(o.since),
+			Type: corev1.ReplicationControllerReplicaFailure, Status: corev1.ConditionTrue,
+			Reason: o.reason, Message: o.message, LastTransitionTime: at(o.since),
 		}}
 	}
 }

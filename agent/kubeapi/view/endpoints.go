@@ -86,7 +86,8 @@ func (r *Reader) backend(s *corev1.Service, a *model.Allocation) *backend {
 	}
 	for _, p := range s.Spec.Ports {
 		if target := targetOf(p, &r.basePod(o).Spec); target > 0 {
-			b.ports = append(b.ports, corev1.EndpointPort{Name: p.Name, Port: target, Protocol: cmp.Or(p.Protocol, corev1.ProtocolTCP), AppProtocol: p.AppProtocol})
+			b.ports = append(b.ports,
+				corev1.EndpointPort{Name: p.Name, Port: target, Protocol: cmp.Or(p.Protocol, corev1.ProtocolTCP), AppProtocol: p.AppProtocol})
 		}
 	}
 	return b

@@ -47,7 +47,8 @@ func (r *Reader) namespace(res *kinds.Resource, name Name) (kinds.Object, error)
 	o.(*corev1.Namespace).Status = corev1.NamespaceStatus{Phase: choose(o.GetDeletionTimestamp() == nil, corev1.NamespaceActive, corev1.NamespaceTerminating)}
 	if row := r.snap.Object(res.Key("", name.Name)); row != nil && row.Waiting != "" {
 		o.(*corev1.Namespace).Status.Conditions = []corev1.NamespaceCondition{{
-			Type: corev1.NamespaceFinalizersRemaining, Status: corev1.ConditionTrue, Reason: "SomeFinalizersRemain", Message: row.Waiting, LastTransitionTime: at(row.DeleteTime),
+			Type: corev1.NamespaceFinalizersRemaining, Status: corev1.ConditionTrue, Reason: "SomeFinalizersRemain",
+			Message: row.Waiting, LastTransitionTime: at(row.DeleteTime),
 		}}
 	}
 	return o, err

@@ -44,7 +44,8 @@ func TestServicesAndEndpoints(t *testing.T) {
 	s.want("endpoints", []any{len(subset.Addresses), len(subset.NotReadyAddresses), subset.Ports[0].Name, subset.Ports[0].Port}, "[1 1 web 8080]")
 	s.want("its pod", get[*corev1.Pod](s, "Pod", subset.Addresses[0].TargetRef.Name).Status.PodIP, subset.Addresses[0].IP)
 	slice := get[*discoveryv1.EndpointSlice](s, "EndpointSlice", "web")
-	s.want("slice", []any{slice.Labels[discoveryv1.LabelServiceName], *slice.Endpoints[0].Conditions.Ready, *slice.Endpoints[1].Conditions.Ready}, "[web true false]")
+	s.want("slice", []any{slice.Labels[discoveryv1.LabelServiceName], *slice.Endpoints[0].Conditions.Ready, *slice.Endpoints[1].Conditions.Ready},
+		"[web true false]")
 
 	s.apply(service("web", `"type":"LoadBalancer",`))
 	s.do(&fsm.NodeStatus{Updates: []fsm.NodeStatusUpdate{{NodeID: s.reader().Node("n0").ID, Status: model.NodeStatusDown}}})
@@ -171,7 +172,8 @@ func TestEvents(t *testing.T) {
 	s.schedule()
 	s.report(s.allocs("web")[0], checks(model.CheckCritical))
 	pod := s.pods()[0]
-	s.store(s.row(fmt.Sprintf(`{"apiVersion":"v1","kind":"Event","metadata":{"name":"own"},"type":"Normal","reason":"Seen","involvedObject":{"name":%q}}`, pod.Name)))
+	s.store(s.row(fmt.Sprintf(`{"apiVersion":"v1","kind":"Event","metadata":{"name":"own"},"type":"Normal","reason":"Seen","involvedObject":{"name":%q}}`,
+		pod.Name)))
 	s.want("of the pod", reasons("involvedObject.name="+pod.Name), "[Normal:Scheduled Normal:Seen Normal:Started Warning:Unhealthy]")
 
 	before := list[*corev1.Event](s, "Event", "")

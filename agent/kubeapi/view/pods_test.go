@@ -76,7 +76,8 @@ func TestLifeOfAPod(t *testing.T) {
 	s.report(a, func(up *model.AllocUpdate) { up.Services[0].Checks[0].Since = s.now.Add(time.Second).UnixNano() })
 	s.want("recovered", s.line(name), "Running 1/1 Running")
 
-	s.report(a, pending(&model.TaskEvent{Type: model.EventTerminated, Signal: 9, Details: map[string]string{"oom_killed": "true"}}, &model.TaskEvent{Type: model.EventRestarting}))
+	s.report(a, pending(&model.TaskEvent{Type: model.EventTerminated, Signal: 9, Details: map[string]string{"oom_killed": "true"}},
+		&model.TaskEvent{Type: model.EventRestarting}))
 	s.want("crashed", s.line(name), "Running 0/1 CrashLoopBackOff")
 	c := s.pods()[0].Status.ContainerStatuses[0]
 	s.want("its last run", []any{c.RestartCount, c.LastTerminationState.Terminated.Reason, c.LastTerminationState.Terminated.ExitCode}, "[2 OOMKilled 137]")

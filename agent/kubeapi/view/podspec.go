@@ -202,7 +202,8 @@ func portsOf(g *model.TaskGroup, t *model.Task, first bool) []corev1.ContainerPo
 	}
 	for _, p := range g.Ports() {
 		if n := cmp.Or(max(p.To, 0), p.Value); n > 0 && (p.Task == t.Name || p.Task == "" && first) {
-			ports[n] = corev1.ContainerPort{Name: sanitize(p.Label, "", maxPortName), ContainerPort: int32(n), HostPort: int32(p.Value), Protocol: corev1.ProtocolTCP}
+			ports[n] = corev1.ContainerPort{Name: sanitize(p.Label, "", maxPortName), ContainerPort: int32(n),
+				HostPort: int32(p.Value), Protocol: corev1.ProtocolTCP}
 		}
 	}
 	return slices.SortedFunc(maps.Values(ports), func(a, b corev1.ContainerPort) int { return cmp.Compare(a.ContainerPort, b.ContainerPort) })

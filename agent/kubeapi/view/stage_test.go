@@ -378,7 +378,8 @@ func sortedKeys(m map[string]string) []string { return slices.Sorted(maps.Keys(m
 
 // podSpec has one container with a port and a readiness probe.
 func podSpec(image, more string) string {
-	return fmt.Sprintf(`{%s"containers":[{"name":"main","image":%q,"ports":[{"name":"http","containerPort":8080}],"readinessProbe":{"tcpSocket":{"port":8080}}}]}`, more, image)
+	return fmt.Sprintf(`{%s"containers":[{"name":"main","image":%q,"ports":[{"name":"http",`+
+		`"containerPort":8080}],"readinessProbe":{"tcpSocket":{"port":8080}}}]}`, more, image)
 }
 
 // app returns a workload of the group apps. more are further fields of its spec, each with a comma.

@@ -92,7 +92,8 @@ func TestTouchedMissesNothing(t *testing.T) {
 			}
 			g := &game{s, rand.New(rand.NewPCG(seed, 1))}
 			for range 120 {
-				pick(g, g.changeObject, g.changeObject, g.changeWorkload, g.changeWorkload, g.changeJob, g.changeAlloc, g.changeAlloc, g.changeCluster, s.schedule)()
+				pick(g, g.changeObject, g.changeObject, g.changeWorkload, g.changeWorkload, g.changeJob,
+					g.changeAlloc, g.changeAlloc, g.changeCluster, s.schedule)()
 			}
 			for _, w := range watchers {
 				changed[w.res] += w.changed

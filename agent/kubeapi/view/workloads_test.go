@@ -26,7 +26,8 @@ func rolledOut(object kinds.Object) bool {
 	switch o := object.(type) {
 	case *appsv1.Deployment:
 		s := o.Status
-		return s.ObservedGeneration == o.Generation && s.UpdatedReplicas >= *o.Spec.Replicas && s.Replicas <= s.UpdatedReplicas && s.AvailableReplicas >= s.UpdatedReplicas
+		return s.ObservedGeneration == o.Generation && s.UpdatedReplicas >= *o.Spec.Replicas &&
+			s.Replicas <= s.UpdatedReplicas && s.AvailableReplicas >= s.UpdatedReplicas
 	case *appsv1.StatefulSet:
 		s := o.Status
 		done := s.UpdateRevision == s.CurrentRevision
@@ -124,9 +125,11 @@ func TestReplicaSets(t *testing.T) {
 	s.want("the Deployment's revision", d.Annotations[revisionAnnotation], "3")
 	history := map[string]string{}
 	for _, set := range list[*appsv1.ReplicaSet](s, "ReplicaSet", "") {
-		history[set.Annotations[revisionAnnotation]] = fmt.Sprint(set.Annotations[causeAnnotation], " ", set.Annotations["owner"], " ", *set.Spec.Replicas, set.Status.ReadyReplicas)
+		history[set.Annotations[revisionAnnotation]] = fmt.Sprint(set.Annotations[causeAnnotation], " ",
+			set.Annotations["owner"], " ", *set.Spec.Replicas, set.Status.ReadyReplicas)
 		current := set.Annotations[revisionAnnotation] == "3"
-		if !metav1.IsControlledBy(set, d) || metav1.IsControlledBy(pod, set) != current || selects(set.Spec.Selector, pod) != current || !selects(d.Spec.Selector, set) {
+		if !metav1.IsControlledBy(set, d) || metav1.IsControlledBy(pod, set) != current ||
+			selects(set.Spec.Selector, pod) != current || !selects(d.Spec.Selector, set) {
 			t.Errorf("%s is not between its Deployment and its pods", set.Name)
 		}
 		template := set.Spec.Template.DeepCopy()
@@ -185,7 +188,8 @@ func TestJobs(t *testing.T) {
 	s.want("complete", state("sum"), "0 2 1 [Complete:CompletionsReached]")
 	job := get[*batchv1.Job](s, "Job", "sum")
 	pods := seq.Select(s.pods(), func(p *corev1.Pod) bool {
-		return selects(job.Spec.Selector, p) && p.Labels["job-name"] == "sum" && p.Labels[batchv1.JobCompletionIndexAnnotation] != "" && metav1.IsControlledBy(p, job)
+		return selects(job.Spec.Selector, p) && p.Labels["job-name"] == "sum" &&
+			p.Labels[batchv1.JobCompletionIndexAnnotation] != "" && metav1.IsControlledBy(p, job)
 	})
 	s.want("its pods", len(pods), "3")
 

@@ -9,19 +9,23 @@ import (
 // Backups. The leader answers the reads too, because only it knows the progress. Whoever chooses the address learns the
 // key, and so can read every secret of the cluster.
 var (
-	BackupStatus  = rpc.Method[StatusRequest, BackupStatusResponse]{Name: "Backup.Status", Forward: rpc.Leader, Idempotent: true, Needs: operatorRead.Unaudited()}
+	BackupStatus = rpc.Method[StatusRequest, BackupStatusResponse]{Name: "Backup.Status",
+		Forward: rpc.Leader, Idempotent: true, Needs: operatorRead.Unaudited()}
 	BackupRuns    = rpc.Method[StatusRequest, BackupRunsResponse]{Name: "Backup.Runs", Forward: rpc.Leader, Idempotent: true, Needs: operatorRead.Unaudited()}
-	BackupVolumes = rpc.Method[BackupVolumeQuery, BackupVolumesResponse]{Name: "Backup.Volumes", Forward: rpc.Leader, Idempotent: true, Needs: list(acl.HostVolumeRead).Unaudited()}
+	BackupVolumes = rpc.Method[BackupVolumeQuery, BackupVolumesResponse]{Name: "Backup.Volumes", Forward: rpc.Leader,
+		Idempotent: true, Needs: list(acl.HostVolumeRead).Unaudited()}
 
 	BackupSetup   = rpc.Method[BackupSetupRequest, BackupSetupResponse]{Name: "Backup.Setup", Forward: rpc.Leader, Needs: rpc.Management}
 	BackupChange  = rpc.Method[BackupChangeRequest, BackupConfigResponse]{Name: "Backup.Change", Forward: rpc.Leader, Idempotent: true, Needs: operatorWrite}
 	BackupRun     = rpc.Method[BackupStartRequest, BackupConfigResponse]{Name: "Backup.Run", Forward: rpc.Leader, Idempotent: true, Needs: operatorWrite}
 	BackupCancel  = rpc.Method[BackupStartRequest, BackupConfigResponse]{Name: "Backup.Cancel", Forward: rpc.Leader, Needs: operatorWrite}
 	BackupVerify  = rpc.Method[BackupStartRequest, BackupConfigResponse]{Name: "Backup.Verify", Forward: rpc.Leader, Idempotent: true, Needs: operatorWrite}
-	BackupRelease = rpc.Method[BackupReleaseRequest, BackupReleaseResponse]{Name: "Backup.Release", Forward: rpc.Leader, Idempotent: true, Needs: rpc.Management}
+	BackupRelease = rpc.Method[BackupReleaseRequest, BackupReleaseResponse]{Name: "Backup.Release",
+		Forward: rpc.Leader, Idempotent: true, Needs: rpc.Management}
 
 	// The handlers of these ask for more if data is replaced, or if the operator chose the volume's path.
-	BackupInclude = rpc.Method[BackupIncludeRequest, VolumesResponse]{Name: "Backup.Include", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.HostVolumeCreate)}
+	BackupInclude = rpc.Method[BackupIncludeRequest, VolumesResponse]{Name: "Backup.Include",
+		Forward: rpc.Leader, Idempotent: true, Needs: named(acl.HostVolumeCreate)}
 	BackupRestore = rpc.Method[BackupRestoreRequest, BackupRestoreResponse]{Name: "Backup.Restore", Forward: rpc.Leader, Needs: named(acl.HostVolumeCreate)}
 
 	BackupRestoreJob = rpc.Method[BackupRestoreJobRequest, BackupRestoreJobResponse]{

@@ -9,22 +9,33 @@ import (
 // The methods of users for CSI volumes, their snapshots and their plugins.
 var (
 	// CSIVolumeList lists volumes, and CSIVolumeGet returns the one with CSIVolumeQuery.ID, or none.
-	CSIVolumeList = rpc.Method[CSIVolumeQuery, CSIVolumesResponse]{Name: "CSIVolume.List", Forward: rpc.LeaderOrStale, Needs: list(acl.CSIListVolume, acl.CSIReadVolume, acl.CSIWriteVolume, acl.CSIMountVolume)}
-	CSIVolumeGet  = rpc.Method[CSIVolumeQuery, CSIVolumesResponse]{Name: "CSIVolume.Get", Forward: rpc.LeaderOrStale, Needs: named(acl.CSIReadVolume, acl.CSIWriteVolume, acl.CSIMountVolume)}
+	CSIVolumeList = rpc.Method[CSIVolumeQuery, CSIVolumesResponse]{Name: "CSIVolume.List", Forward: rpc.LeaderOrStale,
+		Needs: list(acl.CSIListVolume, acl.CSIReadVolume, acl.CSIWriteVolume, acl.CSIMountVolume)}
+	CSIVolumeGet = rpc.Method[CSIVolumeQuery, CSIVolumesResponse]{Name: "CSIVolume.Get", Forward: rpc.LeaderOrStale,
+		Needs: named(acl.CSIReadVolume, acl.CSIWriteVolume, acl.CSIMountVolume)}
 	// CSIVolumeCreate has the plugin make a volume, and CSIVolumeRegister records one that exists. Both update a
 	// volume that is known already, and expand it if its capacity_min has grown.
-	CSIVolumeCreate   = rpc.Method[CSIVolumeRequest, CSIVolumeResponse]{Name: "CSIVolume.Create", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.CSIWriteVolume)}
-	CSIVolumeRegister = rpc.Method[CSIVolumeRequest, CSIVolumeResponse]{Name: "CSIVolume.Register", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.CSIWriteVolume)}
+	CSIVolumeCreate = rpc.Method[CSIVolumeRequest, CSIVolumeResponse]{Name: "CSIVolume.Create",
+		Forward: rpc.Leader, Idempotent: true, Needs: named(acl.CSIWriteVolume)}
+	CSIVolumeRegister = rpc.Method[CSIVolumeRequest, CSIVolumeResponse]{Name: "CSIVolume.Register",
+		Forward: rpc.Leader, Idempotent: true, Needs: named(acl.CSIWriteVolume)}
 	// CSIVolumeDelete has the plugin remove a volume's data, and CSIVolumeDeregister only forgets the volume.
-	CSIVolumeDelete     = rpc.Method[CSIVolumeIDRequest, WriteMeta]{Name: "CSIVolume.Delete", Forward: rpc.Leader, Keyed: true, Needs: named(acl.CSIWriteVolume)}
-	CSIVolumeDeregister = rpc.Method[CSIVolumeIDRequest, WriteMeta]{Name: "CSIVolume.Deregister", Forward: rpc.Leader, Keyed: true, Needs: named(acl.CSIWriteVolume)}
+	CSIVolumeDelete = rpc.Method[CSIVolumeIDRequest, WriteMeta]{Name: "CSIVolume.Delete",
+		Forward: rpc.Leader, Keyed: true, Needs: named(acl.CSIWriteVolume)}
+	CSIVolumeDeregister = rpc.Method[CSIVolumeIDRequest, WriteMeta]{Name: "CSIVolume.Deregister",
+		Forward: rpc.Leader, Keyed: true, Needs: named(acl.CSIWriteVolume)}
 	// CSIVolumeDetach takes a volume from a node that cannot confirm that it has let go.
-	CSIVolumeDetach = rpc.Method[CSIVolumeIDRequest, WriteMeta]{Name: "CSIVolume.Detach", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.CSIWriteVolume)}
+	CSIVolumeDetach = rpc.Method[CSIVolumeIDRequest, WriteMeta]{Name: "CSIVolume.Detach",
+		Forward: rpc.Leader, Idempotent: true, Needs: named(acl.CSIWriteVolume)}
 
-	CSIExternalList   = rpc.Method[CSIExternalQuery, CSIExternalResponse]{Name: "CSIVolume.ListExternal", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.CSIListVolume, acl.CSIReadVolume, acl.CSIWriteVolume)}
-	CSISnapshotList   = rpc.Method[CSIExternalQuery, CSIExternalResponse]{Name: "CSIVolume.ListSnapshots", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.CSIListVolume, acl.CSIReadVolume, acl.CSIWriteVolume)}
-	CSISnapshotCreate = rpc.Method[CSISnapshotRequest, CSISnapshotResponse]{Name: "CSIVolume.CreateSnapshot", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.CSIWriteVolume)}
-	CSISnapshotDelete = rpc.Method[CSISnapshotRequest, CSISnapshotResponse]{Name: "CSIVolume.DeleteSnapshot", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.CSIWriteVolume)}
+	CSIExternalList = rpc.Method[CSIExternalQuery, CSIExternalResponse]{Name: "CSIVolume.ListExternal", Forward: rpc.Leader,
+		Idempotent: true, Needs: named(acl.CSIListVolume, acl.CSIReadVolume, acl.CSIWriteVolume)}
+	CSISnapshotList = rpc.Method[CSIExternalQuery, CSIExternalResponse]{Name: "CSIVolume.ListSnapshots", Forward: rpc.Leader,
+		Idempotent: true, Needs: named(acl.CSIListVolume, acl.CSIReadVolume, acl.CSIWriteVolume)}
+	CSISnapshotCreate = rpc.Method[CSISnapshotRequest, CSISnapshotResponse]{Name: "CSIVolume.CreateSnapshot",
+		Forward: rpc.Leader, Idempotent: true, Needs: named(acl.CSIWriteVolume)}
+	CSISnapshotDelete = rpc.Method[CSISnapshotRequest, CSISnapshotResponse]{Name: "CSIVolume.DeleteSnapshot",
+		Forward: rpc.Leader, Idempotent: true, Needs: named(acl.CSIWriteVolume)}
 
 	// CSIPluginList lists plugins, and CSIPluginGet returns the one with IDQuery.ID, or none.
 	CSIPluginList = rpc.Method[IDQuery, CSIPluginsResponse]{Name: "CSIPlugin.List", Forward: rpc.LeaderOrStale, Needs: rpc.Can(acl.Plugin, acl.List)}

@@ -14,9 +14,11 @@ var (
 	JoinRevoke        = rpc.Method[JoinIDRequest, JoinListResponse]{Name: "Join.Revoke", Needs: rpc.Management, Forward: rpc.Leader, Idempotent: true}
 	JoinList          = rpc.Method[JoinIDRequest, JoinListResponse]{Name: "Join.List", Needs: rpc.Management.Unaudited(), Forward: rpc.Leader, Idempotent: true}
 	Secure            = rpc.Method[SecureRequest, join.Secured]{Name: "Operator.Secure", Needs: rpc.Management, Forward: rpc.Leader, Idempotent: true}
-	JoinAdmit         = rpc.Method[JoinAdmitRequest, JoinListResponse]{Name: "Join.Admit", Needs: rpc.ServerOnly, Forward: rpc.Leader, Idempotent: true, Inside: true}
-	NodeReplace       = rpc.Method[NodeReplaceRequest, join.Returned]{Name: "Join.ReplaceNode", Needs: rpc.ServerOnly, Forward: rpc.Leader, Idempotent: true, Inside: true}
-	AgentTrust        = rpc.Method[TrustRequest, TrustResponse]{Name: "Agent.Trust", Needs: rpc.ServerOnly, Idempotent: true, Inside: true}
+	JoinAdmit         = rpc.Method[JoinAdmitRequest, JoinListResponse]{Name: "Join.Admit",
+		Needs: rpc.ServerOnly, Forward: rpc.Leader, Idempotent: true, Inside: true}
+	NodeReplace = rpc.Method[NodeReplaceRequest, join.Returned]{Name: "Join.ReplaceNode",
+		Needs: rpc.ServerOnly, Forward: rpc.Leader, Idempotent: true, Inside: true}
+	AgentTrust = rpc.Method[TrustRequest, TrustResponse]{Name: "Agent.Trust", Needs: rpc.ServerOnly, Idempotent: true, Inside: true}
 
 	ClientCertificate = rpc.Method[NodeStatsRequest, CertificateResponse]{Name: "Client.Certificate", Needs: nodeRead}
 	ClientRenew       = rpc.Method[NodeStatsRequest, Empty]{Name: "Client.RenewCertificate", Needs: nodeWrite.Audited()}

@@ -7,49 +7,65 @@ import (
 
 // Jobs.
 var (
-	JobRegister    = rpc.Method[JobRegisterRequest, JobRegisterResponse]{Name: "Job.Register", Forward: rpc.Leader, Keyed: true, Needs: object(acl.SubmitJob, acl.RegisterJob)}
-	JobDeregister  = rpc.Method[JobDeregisterRequest, JobRegisterResponse]{Name: "Job.Deregister", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob, acl.DeregisterJob, acl.PurgeJob)}
-	JobEvaluate    = rpc.Method[JobEvaluateRequest, JobRegisterResponse]{Name: "Job.Evaluate", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob, acl.EvaluateJob)}
-	JobScale       = rpc.Method[JobScaleRequest, JobRegisterResponse]{Name: "Job.Scale", Forward: rpc.Leader, Keyed: true, Needs: named(acl.ScaleJob, acl.SubmitJob)}
-	JobPlan        = rpc.Method[JobPlanRequest, JobPlanResponse]{Name: "Job.Plan", Forward: rpc.Leader, Idempotent: true, Needs: object(acl.SubmitJob, acl.PlanJob).Unaudited()}
-	JobCheck       = rpc.Method[JobCheckRequest, JobCheckResponse]{Name: "Job.Check", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.SubmitJob, acl.RegisterJob, acl.PlanJob).Unaudited()}
-	JobDispatch    = rpc.Method[JobDispatchRequest, JobLaunchResponse]{Name: "Job.Dispatch", Forward: rpc.Leader, Keyed: true, Needs: named(acl.DispatchJob)}
-	JobForce       = rpc.Method[JobForceRequest, JobLaunchResponse]{Name: "Job.PeriodicForce", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob, acl.ForcePeriodicJob, acl.DispatchJob)}
-	JobGet         = rpc.Method[JobQuery, JobResponse]{Name: "Job.Get", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
-	JobList        = rpc.Method[JobListRequest, JobListResponse]{Name: "Job.List", Forward: rpc.LeaderOrStale, Needs: list(acl.ListJobs)}
-	JobStatuses    = rpc.Method[JobStatusesRequest, JobStatusesResponse]{Name: "Job.Statuses", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
-	JobVersions    = rpc.Method[JobQuery, JobVersionsResponse]{Name: "Job.Versions", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
-	JobSummary     = rpc.Method[JobQuery, JobSummaryResponse]{Name: "Job.Summary", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
-	JobSubmission  = rpc.Method[JobQuery, JobSubmissionResponse]{Name: "Job.Submission", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
-	JobScaleInfo   = rpc.Method[JobQuery, JobScaleStatusResponse]{Name: "Job.ScaleStatus", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJobScaling, acl.ReadJob)}
+	JobRegister = rpc.Method[JobRegisterRequest, JobRegisterResponse]{Name: "Job.Register", Forward: rpc.Leader,
+		Keyed: true, Needs: object(acl.SubmitJob, acl.RegisterJob)}
+	JobDeregister = rpc.Method[JobDeregisterRequest, JobRegisterResponse]{Name: "Job.Deregister", Forward: rpc.Leader,
+		Keyed: true, Needs: named(acl.SubmitJob, acl.DeregisterJob, acl.PurgeJob)}
+	JobEvaluate = rpc.Method[JobEvaluateRequest, JobRegisterResponse]{Name: "Job.Evaluate",
+		Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob, acl.EvaluateJob)}
+	JobScale = rpc.Method[JobScaleRequest, JobRegisterResponse]{Name: "Job.Scale", Forward: rpc.Leader,
+		Keyed: true, Needs: named(acl.ScaleJob, acl.SubmitJob)}
+	JobPlan = rpc.Method[JobPlanRequest, JobPlanResponse]{Name: "Job.Plan", Forward: rpc.Leader,
+		Idempotent: true, Needs: object(acl.SubmitJob, acl.PlanJob).Unaudited()}
+	JobCheck = rpc.Method[JobCheckRequest, JobCheckResponse]{Name: "Job.Check", Forward: rpc.Leader, Idempotent: true,
+		Needs: named(acl.SubmitJob, acl.RegisterJob, acl.PlanJob).Unaudited()}
+	JobDispatch = rpc.Method[JobDispatchRequest, JobLaunchResponse]{Name: "Job.Dispatch", Forward: rpc.Leader, Keyed: true, Needs: named(acl.DispatchJob)}
+	JobForce    = rpc.Method[JobForceRequest, JobLaunchResponse]{Name: "Job.PeriodicForce", Forward: rpc.Leader,
+		Keyed: true, Needs: named(acl.SubmitJob, acl.ForcePeriodicJob, acl.DispatchJob)}
+	JobGet        = rpc.Method[JobQuery, JobResponse]{Name: "Job.Get", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
+	JobList       = rpc.Method[JobListRequest, JobListResponse]{Name: "Job.List", Forward: rpc.LeaderOrStale, Needs: list(acl.ListJobs)}
+	JobStatuses   = rpc.Method[JobStatusesRequest, JobStatusesResponse]{Name: "Job.Statuses", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
+	JobVersions   = rpc.Method[JobQuery, JobVersionsResponse]{Name: "Job.Versions", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
+	JobSummary    = rpc.Method[JobQuery, JobSummaryResponse]{Name: "Job.Summary", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
+	JobSubmission = rpc.Method[JobQuery, JobSubmissionResponse]{Name: "Job.Submission", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
+	JobScaleInfo  = rpc.Method[JobQuery, JobScaleStatusResponse]{Name: "Job.ScaleStatus",
+		Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJobScaling, acl.ReadJob)}
 	JobDeployments = rpc.Method[JobQuery, DeploymentsResponse]{Name: "Job.Deployments", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
-	JobRevert      = rpc.Method[JobRevertRequest, JobRegisterResponse]{Name: "Job.Revert", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob, acl.RevertJob)}
-	JobStable      = rpc.Method[JobStableRequest, WriteMeta]{Name: "Job.Stable", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob, acl.StableJob)}
-	JobTag         = rpc.Method[JobTagRequest, WriteMeta]{Name: "Job.Tag", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob, acl.TagJobVersion)}
+	JobRevert      = rpc.Method[JobRevertRequest, JobRegisterResponse]{Name: "Job.Revert",
+		Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob, acl.RevertJob)}
+	JobStable = rpc.Method[JobStableRequest, WriteMeta]{Name: "Job.Stable", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob, acl.StableJob)}
+	JobTag    = rpc.Method[JobTagRequest, WriteMeta]{Name: "Job.Tag", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob, acl.TagJobVersion)}
 )
 
 // Deployments.
 var (
-	DeploymentList    = rpc.Method[DeploymentListRequest, DeploymentsResponse]{Name: "Deployment.List", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
-	DeploymentGet     = rpc.Method[IDQuery, DeploymentResponse]{Name: "Deployment.Get", Forward: rpc.LeaderOrStale, Needs: rows(acl.ReadJob)}
-	DeploymentStatus  = rpc.Method[DeploymentStatusRequest, DeploymentWriteResponse]{Name: "Deployment.Status", Forward: rpc.Leader, Keyed: true, Needs: object(acl.SubmitJob, acl.PauseDeployment)}
-	DeploymentPromote = rpc.Method[DeploymentPromoteRequest, DeploymentWriteResponse]{Name: "Deployment.Promote", Forward: rpc.Leader, Keyed: true, Needs: object(acl.SubmitJob, acl.PromoteDeployment)}
-	AllocHealth       = rpc.Method[AllocHealthRequest, DeploymentWriteResponse]{Name: "Deployment.AllocHealth", Forward: rpc.Leader, Keyed: true, Needs: object(acl.SubmitJob, acl.SetAllocHealthDeployment)}
+	DeploymentList   = rpc.Method[DeploymentListRequest, DeploymentsResponse]{Name: "Deployment.List", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
+	DeploymentGet    = rpc.Method[IDQuery, DeploymentResponse]{Name: "Deployment.Get", Forward: rpc.LeaderOrStale, Needs: rows(acl.ReadJob)}
+	DeploymentStatus = rpc.Method[DeploymentStatusRequest, DeploymentWriteResponse]{Name: "Deployment.Status",
+		Forward: rpc.Leader, Keyed: true, Needs: object(acl.SubmitJob, acl.PauseDeployment)}
+	DeploymentPromote = rpc.Method[DeploymentPromoteRequest, DeploymentWriteResponse]{Name: "Deployment.Promote",
+		Forward: rpc.Leader, Keyed: true, Needs: object(acl.SubmitJob, acl.PromoteDeployment)}
+	AllocHealth = rpc.Method[AllocHealthRequest, DeploymentWriteResponse]{Name: "Deployment.AllocHealth", Forward: rpc.Leader,
+		Keyed: true, Needs: object(acl.SubmitJob, acl.SetAllocHealthDeployment)}
 )
 
 // Services.
 var (
-	ServiceList          = rpc.Method[ServiceQuery, ServiceListResponse]{Name: "Service.List", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob, acl.ReadServices)}
-	ServiceRegistrations = rpc.Method[ServiceQuery, RegistrationsResponse]{Name: "Service.Registrations", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob, acl.ReadServices)}
-	ServiceStatus        = rpc.Method[ServiceQuery, ServiceStatusResponse]{Name: "Service.Status", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
-	ServiceDelete        = rpc.Method[ServiceDeleteRequest, WriteMeta]{Name: "Service.Delete", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob, acl.DeleteServiceRegistration)}
-	ServiceRenumber      = rpc.Method[ServiceRenumberRequest, WriteMeta]{Name: "Service.Renumber", Forward: rpc.Leader, Keyed: true, Needs: operatorWrite}
+	ServiceList = rpc.Method[ServiceQuery, ServiceListResponse]{Name: "Service.List",
+		Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob, acl.ReadServices)}
+	ServiceRegistrations = rpc.Method[ServiceQuery, RegistrationsResponse]{Name: "Service.Registrations",
+		Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob, acl.ReadServices)}
+	ServiceStatus = rpc.Method[ServiceQuery, ServiceStatusResponse]{Name: "Service.Status", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
+	ServiceDelete = rpc.Method[ServiceDeleteRequest, WriteMeta]{Name: "Service.Delete", Forward: rpc.Leader,
+		Keyed: true, Needs: named(acl.SubmitJob, acl.DeleteServiceRegistration)}
+	ServiceRenumber = rpc.Method[ServiceRenumberRequest, WriteMeta]{Name: "Service.Renumber", Forward: rpc.Leader, Keyed: true, Needs: operatorWrite}
 )
 
 // Scaling policies.
 var (
-	ScalingList = rpc.Method[ScalingListRequest, ScalingListResponse]{Name: "Scaling.List", Forward: rpc.LeaderOrStale, Needs: list(acl.ListScalingPolicies, acl.ReadJob)}
-	ScalingGet  = rpc.Method[IDQuery, ScalingResponse]{Name: "Scaling.Get", Forward: rpc.LeaderOrStale, Needs: rows(acl.ReadScalingPolicy, acl.ReadJob)}
+	ScalingList = rpc.Method[ScalingListRequest, ScalingListResponse]{Name: "Scaling.List",
+		Forward: rpc.LeaderOrStale, Needs: list(acl.ListScalingPolicies, acl.ReadJob)}
+	ScalingGet = rpc.Method[IDQuery, ScalingResponse]{Name: "Scaling.Get", Forward: rpc.LeaderOrStale, Needs: rows(acl.ReadScalingPolicy, acl.ReadJob)}
 )
 
 // Forecasts: reads that are expensive to compute.
@@ -83,9 +99,11 @@ var (
 
 // Node pools, namespaces and quotas.
 var (
-	NodePools       = rpc.Method[StatusRequest, NodePoolsResponse]{Name: "NodePool.List", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
-	NodePoolUpsert  = rpc.Method[NodePoolUpsertRequest, WriteMeta]{Name: "NodePool.Upsert", Forward: rpc.Leader, Keyed: true, Needs: rpc.Can(acl.NodePool, acl.Write).In(rpc.ScopeObject)}
-	NodePoolDelete  = rpc.Method[NameRequest, WriteMeta]{Name: "NodePool.Delete", Forward: rpc.Leader, Keyed: true, Needs: rpc.Can(acl.NodePool, acl.Delete).In(rpc.ScopeObject)}
+	NodePools      = rpc.Method[StatusRequest, NodePoolsResponse]{Name: "NodePool.List", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
+	NodePoolUpsert = rpc.Method[NodePoolUpsertRequest, WriteMeta]{Name: "NodePool.Upsert", Forward: rpc.Leader,
+		Keyed: true, Needs: rpc.Can(acl.NodePool, acl.Write).In(rpc.ScopeObject)}
+	NodePoolDelete = rpc.Method[NameRequest, WriteMeta]{Name: "NodePool.Delete", Forward: rpc.Leader,
+		Keyed: true, Needs: rpc.Can(acl.NodePool, acl.Delete).In(rpc.ScopeObject)}
 	Namespaces      = rpc.Method[StatusRequest, NamespacesResponse]{Name: "Namespace.List", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
 	NamespaceUpsert = rpc.Method[NamespaceUpsertRequest, WriteMeta]{Name: "Namespace.Upsert", Forward: rpc.Leader, Keyed: true, Needs: rpc.Management}
 	NamespaceDelete = rpc.Method[NameRequest, WriteMeta]{Name: "Namespace.Delete", Forward: rpc.Leader, Keyed: true, Needs: rpc.Management}
@@ -97,15 +115,21 @@ var (
 
 // The node stream and what the server that holds it tells the leader.
 var (
-	NodeSession      = rpc.StreamMethod[NodeUp, NodeDown]{Name: "Node.Session", Inside: true, Needs: rpc.NodeOnly}
-	NodeRegisterAt   = rpc.Method[NodeRegisterRequest, NodeWriteResponse]{Name: "Node.Register", Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
-	NodeUpdateAllocs = rpc.Method[NodeUpdateAllocsRequest, WriteMeta]{Name: "Node.UpdateAllocs", Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
-	NodeReportAt     = rpc.Method[NodeReportRequest, NodeReportResponse]{Name: "Node.Report", Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
-	NodeRenewAt      = rpc.Method[NodeRenewRequest, NodeRenewResponse]{Name: "Node.Renew", Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
-	NodeAway         = rpc.Method[NodeAwayRequest, NodeAwayResponse]{Name: "Node.Away", Inside: true, Needs: rpc.NodeOnly}
-	NodeAwayAt       = rpc.Method[NodeAwayRequest, NodeAwayResponse]{Name: "Node.AwayAt", Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
-	NodeMayBegin     = rpc.Method[NodeMayBeginRequest, NodeMayBeginResponse]{Name: "Node.MayBegin", Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
-	HasNode          = rpc.Method[HasNodeRequest, BoolResponse]{Name: "Node.HasTunnel", Inside: true, Needs: rpc.ServerOnly}
+	NodeSession    = rpc.StreamMethod[NodeUp, NodeDown]{Name: "Node.Session", Inside: true, Needs: rpc.NodeOnly}
+	NodeRegisterAt = rpc.Method[NodeRegisterRequest, NodeWriteResponse]{Name: "Node.Register",
+		Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
+	NodeUpdateAllocs = rpc.Method[NodeUpdateAllocsRequest, WriteMeta]{Name: "Node.UpdateAllocs",
+		Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
+	NodeReportAt = rpc.Method[NodeReportRequest, NodeReportResponse]{Name: "Node.Report",
+		Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
+	NodeRenewAt = rpc.Method[NodeRenewRequest, NodeRenewResponse]{Name: "Node.Renew",
+		Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
+	NodeAway   = rpc.Method[NodeAwayRequest, NodeAwayResponse]{Name: "Node.Away", Inside: true, Needs: rpc.NodeOnly}
+	NodeAwayAt = rpc.Method[NodeAwayRequest, NodeAwayResponse]{Name: "Node.AwayAt",
+		Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
+	NodeMayBegin = rpc.Method[NodeMayBeginRequest, NodeMayBeginResponse]{Name: "Node.MayBegin",
+		Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
+	HasNode = rpc.Method[HasNodeRequest, BoolResponse]{Name: "Node.HasTunnel", Inside: true, Needs: rpc.ServerOnly}
 )
 
 // The cluster.
@@ -114,29 +138,33 @@ var (
 	StatusPeers       = rpc.Method[StatusRequest, StringsResponse]{Name: "Status.Peers", Idempotent: true, Needs: rpc.Public}
 	StatusRegions     = rpc.Method[StatusRequest, StringsResponse]{Name: "Status.Regions", Idempotent: true, Needs: rpc.Public}
 	StatusMembers     = rpc.Method[StatusRequest, MembersResponse]{Name: "Status.Members", Idempotent: true, Needs: nodeRead}
-	RaftConfiguration = rpc.Method[StatusRequest, RaftConfigurationResponse]{Name: "Operator.RaftConfiguration", Forward: rpc.LeaderOrStale, Needs: operatorRead}
-	RaftRemovePeer    = rpc.Method[RaftPeerRequest, WriteMeta]{Name: "Operator.RaftRemovePeer", Forward: rpc.Leader, Needs: rpc.Management}
-	RaftTransfer      = rpc.Method[RaftPeerRequest, WriteMeta]{Name: "Operator.RaftTransferLeadership", Forward: rpc.Leader, Needs: rpc.Management}
-	SchedulerGet      = rpc.Method[StatusRequest, SchedulerConfigResponse]{Name: "Operator.SchedulerGet", Forward: rpc.LeaderOrStale, Needs: operatorRead}
-	SchedulerSet      = rpc.Method[SchedulerConfigRequest, CASResponse]{Name: "Operator.SchedulerSet", Forward: rpc.Leader, Keyed: true, Needs: operatorWrite}
-	BrakeGet          = rpc.Method[StatusRequest, BrakeResponse]{Name: "Operator.BrakeGet", Forward: rpc.LeaderOrStale, Needs: operatorRead}
-	BrakeRelease      = rpc.Method[BrakeReleaseRequest, CASResponse]{Name: "Operator.BrakeRelease", Forward: rpc.Leader, Keyed: true, Needs: operatorWrite}
-	AutopilotGet      = rpc.Method[StatusRequest, AutopilotConfigResponse]{Name: "Operator.AutopilotGet", Forward: rpc.LeaderOrStale, Needs: operatorRead}
-	AutopilotSet      = rpc.Method[AutopilotConfigRequest, CASResponse]{Name: "Operator.AutopilotSet", Forward: rpc.Leader, Keyed: true, Needs: operatorWrite}
-	Features          = rpc.Method[StatusRequest, FeaturesResponse]{Name: "Operator.Features", Idempotent: true, Needs: operatorRead}
-	FeatureActivate   = rpc.Method[FeatureActivateRequest, FeatureActivateResponse]{Name: "Operator.FeatureActivate", Forward: rpc.Leader, Needs: operatorWrite}
-	AutopilotHealth   = rpc.Method[StatusRequest, ServersHealthResponse]{Name: "Operator.AutopilotHealth", Forward: rpc.LeaderOrStale, Needs: operatorRead}
-	SnapshotSave      = rpc.StreamMethod[StatusRequest, Chunk]{Name: "Operator.SnapshotSave", Forward: rpc.LeaderOrStale, Needs: rpc.Can(acl.Operator, acl.SnapshotSave).Audited()}
-	SnapshotRestore   = rpc.StreamMethod[Chunk, WriteMeta]{Name: "Operator.SnapshotRestore", Forward: rpc.Leader, Needs: rpc.Management}
-	SnapshotRelease   = rpc.Method[BrakeReleaseRequest, CASResponse]{Name: "Operator.SnapshotRelease", Forward: rpc.Leader, Keyed: true, Needs: rpc.Management}
-	SnapshotVerify    = rpc.StreamMethod[Chunk, WriteMeta]{Name: "Operator.SnapshotVerify", Needs: rpc.Management}
-	SystemGC          = rpc.Method[SystemGCRequest, WriteMeta]{Name: "System.GC", Forward: rpc.Leader, Needs: rpc.Management}
-	SystemReconcile   = rpc.Method[SystemGCRequest, WriteMeta]{Name: "System.ReconcileSummaries", Forward: rpc.Leader, Needs: rpc.Management}
-	Search            = rpc.Method[SearchRequest, SearchResponse]{Name: "Search.Find", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
-	EventStream       = rpc.StreamMethod[EventStreamRequest, EventBatch]{Name: "Event.Stream", Needs: rpc.HandlerDecides}
-	SigningKeyRotate  = rpc.Method[NameRequest, WriteMeta]{Name: "Keyring.RotateSigning", Forward: rpc.Leader, Keyed: true, Needs: rpc.Can(acl.Operator, acl.KeyringRotate)}
-	SigningKeyDelete  = rpc.Method[NameRequest, WriteMeta]{Name: "Keyring.DeleteSigning", Forward: rpc.Leader, Keyed: true, Needs: rpc.Can(acl.Operator, acl.KeyringDelete)}
-	SigningKeys       = rpc.Method[StatusRequest, SigningKeysResponse]{Name: "Keyring.Public", Forward: rpc.LeaderOrStale, Needs: rpc.Public}
+	RaftConfiguration = rpc.Method[StatusRequest, RaftConfigurationResponse]{Name: "Operator.RaftConfiguration",
+		Forward: rpc.LeaderOrStale, Needs: operatorRead}
+	RaftRemovePeer  = rpc.Method[RaftPeerRequest, WriteMeta]{Name: "Operator.RaftRemovePeer", Forward: rpc.Leader, Needs: rpc.Management}
+	RaftTransfer    = rpc.Method[RaftPeerRequest, WriteMeta]{Name: "Operator.RaftTransferLeadership", Forward: rpc.Leader, Needs: rpc.Management}
+	SchedulerGet    = rpc.Method[StatusRequest, SchedulerConfigResponse]{Name: "Operator.SchedulerGet", Forward: rpc.LeaderOrStale, Needs: operatorRead}
+	SchedulerSet    = rpc.Method[SchedulerConfigRequest, CASResponse]{Name: "Operator.SchedulerSet", Forward: rpc.Leader, Keyed: true, Needs: operatorWrite}
+	BrakeGet        = rpc.Method[StatusRequest, BrakeResponse]{Name: "Operator.BrakeGet", Forward: rpc.LeaderOrStale, Needs: operatorRead}
+	BrakeRelease    = rpc.Method[BrakeReleaseRequest, CASResponse]{Name: "Operator.BrakeRelease", Forward: rpc.Leader, Keyed: true, Needs: operatorWrite}
+	AutopilotGet    = rpc.Method[StatusRequest, AutopilotConfigResponse]{Name: "Operator.AutopilotGet", Forward: rpc.LeaderOrStale, Needs: operatorRead}
+	AutopilotSet    = rpc.Method[AutopilotConfigRequest, CASResponse]{Name: "Operator.AutopilotSet", Forward: rpc.Leader, Keyed: true, Needs: operatorWrite}
+	Features        = rpc.Method[StatusRequest, FeaturesResponse]{Name: "Operator.Features", Idempotent: true, Needs: operatorRead}
+	FeatureActivate = rpc.Method[FeatureActivateRequest, FeatureActivateResponse]{Name: "Operator.FeatureActivate", Forward: rpc.Leader, Needs: operatorWrite}
+	AutopilotHealth = rpc.Method[StatusRequest, ServersHealthResponse]{Name: "Operator.AutopilotHealth", Forward: rpc.LeaderOrStale, Needs: operatorRead}
+	SnapshotSave    = rpc.StreamMethod[StatusRequest, Chunk]{Name: "Operator.SnapshotSave",
+		Forward: rpc.LeaderOrStale, Needs: rpc.Can(acl.Operator, acl.SnapshotSave).Audited()}
+	SnapshotRestore  = rpc.StreamMethod[Chunk, WriteMeta]{Name: "Operator.SnapshotRestore", Forward: rpc.Leader, Needs: rpc.Management}
+	SnapshotRelease  = rpc.Method[BrakeReleaseRequest, CASResponse]{Name: "Operator.SnapshotRelease", Forward: rpc.Leader, Keyed: true, Needs: rpc.Management}
+	SnapshotVerify   = rpc.StreamMethod[Chunk, WriteMeta]{Name: "Operator.SnapshotVerify", Needs: rpc.Management}
+	SystemGC         = rpc.Method[SystemGCRequest, WriteMeta]{Name: "System.GC", Forward: rpc.Leader, Needs: rpc.Management}
+	SystemReconcile  = rpc.Method[SystemGCRequest, WriteMeta]{Name: "System.ReconcileSummaries", Forward: rpc.Leader, Needs: rpc.Management}
+	Search           = rpc.Method[SearchRequest, SearchResponse]{Name: "Search.Find", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
+	EventStream      = rpc.StreamMethod[EventStreamRequest, EventBatch]{Name: "Event.Stream", Needs: rpc.HandlerDecides}
+	SigningKeyRotate = rpc.Method[NameRequest, WriteMeta]{Name: "Keyring.RotateSigning", Forward: rpc.Leader,
+		Keyed: true, Needs: rpc.Can(acl.Operator, acl.KeyringRotate)}
+	SigningKeyDelete = rpc.Method[NameRequest, WriteMeta]{Name: "Keyring.DeleteSigning", Forward: rpc.Leader,
+		Keyed: true, Needs: rpc.Can(acl.Operator, acl.KeyringDelete)}
+	SigningKeys = rpc.Method[StatusRequest, SigningKeysResponse]{Name: "Keyring.Public", Forward: rpc.LeaderOrStale, Needs: rpc.Public}
 )
 
 // What a client agent answers, directly or through a server's tunnel to it. A

@@ -8,15 +8,19 @@ import (
 
 // Network policies.
 var (
-	NetworkPolicyList   = rpc.Method[StatusRequest, NetworkPoliciesResponse]{Name: "NetworkPolicy.List", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
-	NetworkPolicyGet    = rpc.Method[NetworkPolicyQuery, NetworkPolicyResponse]{Name: "NetworkPolicy.Get", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
-	NetworkPolicyPut    = rpc.Method[NetworkPolicyPutRequest, NetworkPolicyPutResponse]{Name: "NetworkPolicy.Put", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
+	NetworkPolicyList = rpc.Method[StatusRequest, NetworkPoliciesResponse]{Name: "NetworkPolicy.List", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
+	NetworkPolicyGet  = rpc.Method[NetworkPolicyQuery, NetworkPolicyResponse]{Name: "NetworkPolicy.Get",
+		Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
+	NetworkPolicyPut = rpc.Method[NetworkPolicyPutRequest, NetworkPolicyPutResponse]{Name: "NetworkPolicy.Put",
+		Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
 	NetworkPolicyDelete = rpc.Method[NameRequest, WriteMeta]{Name: "NetworkPolicy.Delete", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
 
-	NetworkPolicyStatus = rpc.Method[NetworkPolicyQuery, NetworkPolicyStatusResponse]{Name: "NetworkPolicy.Status", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
-	NetworkGraph        = rpc.Method[StatusRequest, NetworkGraphResponse]{Name: "NetworkPolicy.Graph", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
+	NetworkPolicyStatus = rpc.Method[NetworkPolicyQuery, NetworkPolicyStatusResponse]{Name: "NetworkPolicy.Status",
+		Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
+	NetworkGraph = rpc.Method[StatusRequest, NetworkGraphResponse]{Name: "NetworkPolicy.Graph", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
 	// NetworkExplain needs its capability in the namespaces of both ends.
-	NetworkExplain = rpc.Method[NetworkExplainRequest, NetworkExplainResponse]{Name: "NetworkPolicy.Explain", Forward: rpc.LeaderOrStale, Needs: rows(acl.ReadJob)}
+	NetworkExplain = rpc.Method[NetworkExplainRequest, NetworkExplainResponse]{Name: "NetworkPolicy.Explain",
+		Forward: rpc.LeaderOrStale, Needs: rows(acl.ReadJob)}
 )
 
 // NetworkPoliciesResponse lists policies by namespace and name.

@@ -12,16 +12,21 @@ var readsSecret = rpc.HandlerDecides.Audited()
 
 // The methods of users.
 var (
-	VariableGet       = rpc.Method[IDQuery, VariablesResponse]{Name: "Variables.Read", Forward: rpc.LeaderOrStale, Needs: readsSecret}
-	VariableList      = rpc.Method[IDQuery, VariablesResponse]{Name: "Variables.List", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
-	VariableHistory   = rpc.Method[IDQuery, VariablesResponse]{Name: "Variables.History", Forward: rpc.LeaderOrStale, Needs: readsSecret}
-	VariablePut       = rpc.Method[VariableRequest, VariableResponse]{Name: "Variables.Put", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
-	VariableDelete    = rpc.Method[VariableRequest, VariableResponse]{Name: "Variables.Delete", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
-	VariableAcquire   = rpc.Method[VariableRequest, VariableResponse]{Name: "Variables.AcquireLock", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
-	VariableRenew     = rpc.Method[VariableRequest, VariableResponse]{Name: "Variables.RenewLock", Forward: rpc.Leader, Idempotent: true, Needs: rpc.HandlerDecides}
-	VariableRelease   = rpc.Method[VariableRequest, VariableResponse]{Name: "Variables.ReleaseLock", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
-	VariableKeyExport = rpc.Method[VariableKeyRequest, VariableKeyResponse]{Name: "Variables.KeyExport", Forward: rpc.Leader, Idempotent: true, Needs: rpc.Management}
-	VariableKeyImport = rpc.Method[VariableKeyRequest, VariableKeyResponse]{Name: "Variables.KeyImport", Forward: rpc.Leader, Idempotent: true, Needs: rpc.Management}
+	VariableGet     = rpc.Method[IDQuery, VariablesResponse]{Name: "Variables.Read", Forward: rpc.LeaderOrStale, Needs: readsSecret}
+	VariableList    = rpc.Method[IDQuery, VariablesResponse]{Name: "Variables.List", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
+	VariableHistory = rpc.Method[IDQuery, VariablesResponse]{Name: "Variables.History", Forward: rpc.LeaderOrStale, Needs: readsSecret}
+	VariablePut     = rpc.Method[VariableRequest, VariableResponse]{Name: "Variables.Put", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
+	VariableDelete  = rpc.Method[VariableRequest, VariableResponse]{Name: "Variables.Delete", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
+	VariableAcquire = rpc.Method[VariableRequest, VariableResponse]{Name: "Variables.AcquireLock",
+		Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
+	VariableRenew = rpc.Method[VariableRequest, VariableResponse]{Name: "Variables.RenewLock",
+		Forward: rpc.Leader, Idempotent: true, Needs: rpc.HandlerDecides}
+	VariableRelease = rpc.Method[VariableRequest, VariableResponse]{Name: "Variables.ReleaseLock",
+		Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
+	VariableKeyExport = rpc.Method[VariableKeyRequest, VariableKeyResponse]{Name: "Variables.KeyExport",
+		Forward: rpc.Leader, Idempotent: true, Needs: rpc.Management}
+	VariableKeyImport = rpc.Method[VariableKeyRequest, VariableKeyResponse]{Name: "Variables.KeyImport",
+		Forward: rpc.Leader, Idempotent: true, Needs: rpc.Management}
 )
 
 // The methods between servers.

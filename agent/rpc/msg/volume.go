@@ -12,9 +12,11 @@ import (
 var (
 	VolumeList     = rpc.Method[VolumeQuery, VolumesResponse]{Name: "HostVolume.List", Forward: rpc.LeaderOrStale, Needs: list(acl.HostVolumeRead)}
 	VolumeCreate   = rpc.Method[VolumeRequest, VolumeResponse]{Name: "HostVolume.Create", Forward: rpc.Leader, Keyed: true, Needs: named(acl.HostVolumeCreate)}
-	VolumeRegister = rpc.Method[VolumeRequest, VolumeResponse]{Name: "HostVolume.Register", Forward: rpc.Leader, Keyed: true, Needs: named(acl.HostVolumeRegister)}
-	VolumeAdopt    = rpc.Method[VolumeRequest, VolumeResponse]{Name: "HostVolume.Adopt", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.HostVolumeRegister)}
-	VolumeDelete   = rpc.Method[VolumeDeleteRequest, WriteMeta]{Name: "HostVolume.Delete", Forward: rpc.Leader, Keyed: true, Needs: named(acl.HostVolumeDelete)}
+	VolumeRegister = rpc.Method[VolumeRequest, VolumeResponse]{Name: "HostVolume.Register",
+		Forward: rpc.Leader, Keyed: true, Needs: named(acl.HostVolumeRegister)}
+	VolumeAdopt = rpc.Method[VolumeRequest, VolumeResponse]{Name: "HostVolume.Adopt", Forward: rpc.Leader,
+		Idempotent: true, Needs: named(acl.HostVolumeRegister)}
+	VolumeDelete = rpc.Method[VolumeDeleteRequest, WriteMeta]{Name: "HostVolume.Delete", Forward: rpc.Leader, Keyed: true, Needs: named(acl.HostVolumeDelete)}
 )
 
 // The methods of agents.

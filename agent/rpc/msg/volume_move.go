@@ -9,8 +9,10 @@ import (
 
 // The methods that change where a host volume and its copies are.
 var (
-	VolumeSet     = rpc.Method[VolumeSetRequest, VolumeResponse]{Name: "HostVolume.Set", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.HostVolumeCreate)}
-	VolumeMove    = rpc.Method[VolumeMoveRequest, VolumeMoveResponse]{Name: "HostVolume.Move", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.HostVolumeCreate)}
+	VolumeSet = rpc.Method[VolumeSetRequest, VolumeResponse]{Name: "HostVolume.Set",
+		Forward: rpc.Leader, Idempotent: true, Needs: named(acl.HostVolumeCreate)}
+	VolumeMove = rpc.Method[VolumeMoveRequest, VolumeMoveResponse]{Name: "HostVolume.Move",
+		Forward: rpc.Leader, Idempotent: true, Needs: named(acl.HostVolumeCreate)}
 	VolumePromote = rpc.Method[VolumePromoteRequest, VolumePromoteResponse]{Name: "HostVolume.Promote", Forward: rpc.Leader, Needs: named(acl.HostVolumeDelete)}
 
 	// ClientSuspension returns once a node has stopped the tasks of suspended allocations, and would not start them

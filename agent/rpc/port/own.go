@@ -154,7 +154,8 @@ func (l *Listener) enroll(ctx context.Context, pc *peekedConn, m *material) erro
 	if _, err := pc.r.Discard(1); err != nil {
 		return err
 	}
-	conf := &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{m.own.Leaf}, ClientAuth: tls.RequireAnyClientCert, SessionTicketsDisabled: true}
+	conf := &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{m.own.Leaf},
+		ClientAuth: tls.RequireAnyClientCert, SessionTicketsDisabled: true}
 	tc, err := l.pacer.handshake(ctx, pc, func(c net.Conn) *tls.Conn { return tls.Server(c, conf) })
 	if err != nil {
 		return err

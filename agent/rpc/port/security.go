@@ -146,7 +146,8 @@ func (s *Security) SetFiles(f Files) error {
 	return nil
 }
 
-const strangerKey = "belongs to another cluster: its encrypt key differs (one of the two may have missed a key rotation), or it has tls certificates and this one has none"
+const strangerKey = "belongs to another cluster: its encrypt key differs (one of the two may have missed a key rotation), " +
+	"or it has tls certificates and this one has none"
 
 // peerCheck holds the requirements for a peer's certificate. Empty fields are not checked.
 type peerCheck struct {
@@ -204,7 +205,8 @@ func (p peerCheck) verify(cs tls.ConnectionState) error {
 	})
 	if errors.As(err, new(x509.UnknownAuthorityError)) {
 		if p.stranger == strangerKey && authority.IdentityOf(cs.PeerCertificates[0]).Role != "" {
-			return &strangerError{"belongs to a secured cluster, of which this agent has no certificate: run steppe join with a token of steppe join-token create -agent ID"}
+			return &strangerError{"belongs to a secured cluster, of which this agent has no certificate: " +
+				"run steppe join with a token of steppe join-token create -agent ID"}
 		}
 		return &strangerError{p.stranger}
 	}

@@ -375,7 +375,8 @@ func TestReturned(t *testing.T) {
 	register()
 	s.Must(&fsm.FeatureLevel{Level: feature.Unknown})
 	s.register(t, &msg.JobRegisterRequest{Job: web()})
-	plan := &model.Plan{EvalID: "e", Namespace: model.DefaultNamespace, JobID: "web", Groups: []*model.PlanGroup{{TaskGroup: "g", Resources: &model.AllocatedResources{}}}}
+	plan := &model.Plan{EvalID: "e", Namespace: model.DefaultNamespace, JobID: "web",
+		Groups: []*model.PlanGroup{{TaskGroup: "g", Resources: &model.AllocatedResources{}}}}
 	down := &model.Plan{EvalID: "f", Namespace: model.DefaultNamespace, JobID: "web"}
 	for i, id := range []string{"a", "b", "c"} {
 		plan.Groups[0].Placements = append(plan.Groups[0].Placements, &model.Placement{ID: id, Index: i, NodeID: n.ID})

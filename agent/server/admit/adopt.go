@@ -186,7 +186,8 @@ func (h *Handlers) nodeWithData(ctx context.Context, snap *state.Snapshot, v *mo
 	if len(found) > 1 {
 		names := seq.Map(found, func(n *model.Node) string { return n.Name })
 		slices.Sort(names)
-		return nil, model.Errorf(model.CodeConflict, "several nodes have a copy of volume %q (%s): name the right one with steppe volume adopt -node NODE %[1]s", v.Name, strings.Join(names, ", "))
+		return nil, model.Errorf(model.CodeConflict,
+			"several nodes have a copy of volume %q (%s): name the right one with steppe volume adopt -node NODE %[1]s", v.Name, strings.Join(names, ", "))
 	}
 	return nil, h.noData(ctx, snap, v, named)
 }
@@ -238,7 +239,9 @@ func (h *Handlers) noData(ctx context.Context, snap *state.Snapshot, v *model.Ho
 		dir = n.Attributes[model.AttrVolumesDir]
 	}
 	if v.PluginID != model.VolumePlugin {
-		return model.Errorf(model.CodeConflict, "%s the data of volume %q: put it at %s %s, then run steppe volume adopt %s%[2]s", where, v.Name, v.HostPath, target, cmp.Or(option, "-node NODE "))
+		return model.Errorf(model.CodeConflict, "%s the data of volume %q: put it at %s %s, then run steppe volume adopt %s%[2]s",
+			where, v.Name, v.HostPath, target, cmp.Or(option, "-node NODE "))
 	}
-	return model.Errorf(model.CodeConflict, "%s the data of volume %q: copy its directory to %s %s, then run steppe volume adopt %s%[2]s", where, v.Name, path.Join(dir, v.ID), target, option)
+	return model.Errorf(model.CodeConflict, "%s the data of volume %q: copy its directory to %s %s, then run steppe volume adopt %s%[2]s",
+		where, v.Name, path.Join(dir, v.ID), target, option)
 }

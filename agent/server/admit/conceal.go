@@ -16,7 +16,8 @@ var foreignConflicts = []struct {
 	instead string
 }{
 	{
-		regexp.MustCompile(`^(.*? port \d+) (?:belongs to|is the node port of|is a static port of) .* in namespace "([^"]*)": choose another port, or stop that job$`),
+		regexp.MustCompile(`^(.*? port \d+) (?:belongs to|is the node port of|is a static port of) .* in namespace "([^"]*)": ` +
+			`choose another port, or stop that job$`),
 		"%s is taken in another namespace: choose another port",
 	},
 	{

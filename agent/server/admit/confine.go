@@ -32,7 +32,8 @@ func checkNodePorts(snap *state.Snapshot, job *model.Job) error {
 		}
 		for _, p := range a.AllocatedResources.Shared.Ports {
 			if service, taken := wanted[p.Value]; taken && !isStatic(a, p.Value) {
-				return model.Errorf(model.CodeConflict, "service %q: node port %d is a dynamic port of a running allocation: choose another port", service, p.Value)
+				return model.Errorf(model.CodeConflict, "service %q: node port %d is a dynamic port of a running allocation: choose another port",
+					service, p.Value)
 			}
 		}
 	}

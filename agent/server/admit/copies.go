@@ -31,7 +31,8 @@ func (h *Handlers) checkCopy(ctx context.Context, snap *state.Snapshot, v *model
 	var original *msg.VolumeCopy
 	if owner != nil {
 		for a := range snap.Claimants(v) {
-			return "", model.Errorf(model.CodeConflict, "volume %q is in use by allocation %s %.8s on node %s: stop job %s, and copy the data once it has ended", v.Name, a.Name, a.ID, a.NodeName, a.JobID)
+			return "", model.Errorf(model.CodeConflict, "volume %q is in use by allocation %s %.8s on node %s: "+
+				"stop job %s, and copy the data once it has ended", v.Name, a.Name, a.ID, a.NodeName, a.JobID)
 		}
 		// The flag Own marks the original as last used by its old node, so that it is recognized as outdated after
 		// the move.
@@ -48,11 +49,13 @@ func (h *Handlers) checkCopy(ctx context.Context, snap *state.Snapshot, v *model
 		return fmt.Sprintf("the copy was not checked, because node %s runs an older version", heir.Name), nil
 	}
 	if fault := copyFault(v, out.Copy, original); fault != "" {
-		return "", model.Errorf(model.CodeConflict, "the copy of volume %q on node %s %s. Replace it with a complete and current one, or take it as it is: steppe volume adopt -force -node %[2]s %[1]s",
+		return "", model.Errorf(model.CodeConflict, "the copy of volume %q on node %s %s. "+
+			"Replace it with a complete and current one, or take it as it is: steppe volume adopt -force -node %[2]s %[1]s",
 			v.Name, heir.Name, fault)
 	}
 	if original == nil {
-		return fmt.Sprintf("the copy could not be compared with the data on node %s. Check that it is complete: it has %s", v.NodeName, describeCopy(out.Copy)), nil
+		return fmt.Sprintf("the copy could not be compared with the data on node %s. Check that it is complete: it has %s",
+			v.NodeName, describeCopy(out.Copy)), nil
 	}
 	return "", nil
 }
@@ -64,7 +67,8 @@ func copyFault(v *model.HostVolume, found, original *msg.VolumeCopy) string {
 	case original != nil && found.Digest == original.Digest && found.Changed >= original.Changed:
 		return ""
 	case found.LastNodeID != "" && found.LastNodeID != v.NodeID && found.LastNodeName != v.NodeName:
-		return fmt.Sprintf("is outdated: it was last used on node %s, and the volume has been on node %s since. It has %s", found.LastNodeName, v.NodeName, describeCopy(found))
+		return fmt.Sprintf("is outdated: it was last used on node %s, and the volume has been on node %s since. It has %s",
+			found.LastNodeName, v.NodeName, describeCopy(found))
 	case original == nil:
 		return ""
 	}

@@ -121,7 +121,8 @@ func (h *Handlers) jobRevert(ctx context.Context, r *msg.JobRevertRequest) (*msg
 	}
 	eval := h.eval(job, model.TriggerJobRegister, 0, r.RequestID)
 	if v := snap.JobVersion(job.Namespace, job.ID, version); v != nil && v.NodePool != "" && snap.NodePool(v.NodePool) == nil {
-		return nil, model.Errorf(model.CodeConflict, "version %d of job %q is in node pool %q, which does not exist any more: apply it first (steppe node pool apply)", version, job.ID, v.NodePool)
+		return nil, model.Errorf(model.CodeConflict,
+			"version %d of job %q is in node pool %q, which does not exist any more: apply it first (steppe node pool apply)", version, job.ID, v.NodePool)
 	}
 	out, err := h.propose(ctx, r.RequestID, &fsm.RevertJob{
 		Namespace: job.Namespace, ID: job.ID, Version: version, EnforcePrior: r.EnforcePrior, IfVersion: r.PriorVersion,
@@ -168,7 +169,8 @@ func (h *Handlers) jobTag(ctx context.Context, r *msg.JobTagRequest) (*msg.Write
 		return nil, err
 	}
 	if !r.Remove && r.Tag != "" && strings.Trim(r.Tag, "0123456789") == "" {
-		return nil, model.Errorf(model.CodeInvalid, "the tag %q is a number, and would be mistaken for a version when the job is reverted; add a letter, such as v%s", r.Tag, r.Tag)
+		return nil, model.Errorf(model.CodeInvalid,
+			"the tag %q is a number, and would be mistaken for a version when the job is reverted; add a letter, such as v%s", r.Tag, r.Tag)
 	}
 	c := &fsm.TagVersion{Namespace: job.Namespace, ID: job.ID, Version: r.Version, Name: r.Tag, Description: r.Description, Remove: r.Remove}
 	if r.Newest {

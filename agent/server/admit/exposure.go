@@ -38,8 +38,9 @@ func exposureWarnings(before, after *state.Snapshot, namespace, jobID string) []
 		if lost := lostGuard(e, now); lost != "" {
 			warnings = append(warnings, fmt.Sprintf("%s%s %s: job %q now serves it to everybody", e.Host, e.Route.Path, lost, now.JobID))
 		} else if e.JobID != jobID && e.Served() && (now == nil || now.Closes()) {
-			warnings = append(warnings, fmt.Sprintf("%s%s of job %q is no longer served, because it uses a middleware in the tags of %q: define it in its own tags",
-				e.Host, e.Route.Path, e.JobID, jobID))
+			warnings = append(warnings,
+				fmt.Sprintf("%s%s of job %q is no longer served, because it uses a middleware in the tags of %q: define it in its own tags",
+					e.Host, e.Route.Path, e.JobID, jobID))
 		}
 	}
 	if len(warnings) > maxExposures {

@@ -95,7 +95,8 @@ func (h *Handlers) checkJob(ctx context.Context, snap *state.Snapshot, job *mode
 	defaultPool(snap, job)
 	job.Canonicalize()
 	if job.Region != h.cfg.Region {
-		return model.Errorf(model.CodeInvalid, "No path to region: the job is for region %q, and this is %q: ask for that region (?region=, -region), or change the job's", job.Region, h.cfg.Region)
+		return model.Errorf(model.CodeInvalid, "No path to region: the job is for region %q, and this is %q: "+
+			"ask for that region (?region=, -region), or change the job's", job.Region, h.cfg.Region)
 	}
 	if err := model.ProblemsError(rules.Problems(job)); err != nil {
 		return err
@@ -271,7 +272,8 @@ func dependentsOf(ctx context.Context, snap *state.Snapshot, job *model.Job) []s
 	if len(list) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("other jobs depend on %q, and go on without it; what of them is started anew waits for it: %s", job.ID, strings.Join(list, ", "))}
+	return []string{fmt.Sprintf("other jobs depend on %q, and go on without it; what of them is started anew waits for it: %s",
+		job.ID, strings.Join(list, ", "))}
 }
 
 // jobEvaluate creates an evaluation of a job. With ForceReschedule, failed allocations are replaced now,

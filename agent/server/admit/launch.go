@@ -85,7 +85,8 @@ func (h *Handlers) launched(out fsm.Outcome, err error) (*msg.JobLaunchResponse,
 // checkLaunches refuses to register a child job, or a periodic or parameterized job that could never launch.
 func (h *Handlers) checkLaunches(job *model.Job, level feature.Level) error {
 	if job.ParentID != "" || job.Dispatched || len(job.Payload) > 0 || job.DispatchIdempotencyToken != "" {
-		return model.Errorf(model.CodeInvalid, "job %q is a child of %q: children come from dispatches and launches, and cannot be registered", job.ID, job.ParentID)
+		return model.Errorf(model.CodeInvalid, "job %q is a child of %q: children come from dispatches and launches, and cannot be registered",
+			job.ID, job.ParentID)
 	}
 	if !job.IsTemplate() {
 		return nil

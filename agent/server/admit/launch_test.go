@@ -69,7 +69,8 @@ func TestLaunch(t *testing.T) {
 	if child == nil || !strings.HasPrefix(child.ID, "param/dispatch-x-") || child.Priority != 70 || string(child.Payload) != "p" {
 		t.Errorf("child %+v", child)
 	}
-	if eval == nil || eval.JobID != child.ID || eval.Priority != 70 || eval.Type != model.JobTypeBatch || eval.TriggeredBy != model.TriggerJobRegister || eval.JobModifyIndex != child.JobModifyIndex {
+	if eval == nil || eval.JobID != child.ID || eval.Priority != 70 || eval.Type != model.JobTypeBatch ||
+		eval.TriggeredBy != model.TriggerJobRegister || eval.JobModifyIndex != child.JobModifyIndex {
 		t.Errorf("evaluation %+v", eval)
 	}
 	if again, err := msg.JobDispatch.Call(t.Context(), s.call, dispatch); err != nil || again.JobID != got.JobID || again.EvalID != "" {

@@ -65,7 +65,8 @@ func (h *Handlers) checkMesh(snap *state.Snapshot, now, next *mesh.Config) error
 	}
 	for job := range snap.Jobs(state.Range{}) {
 		if takesPort(job, next.Port) {
-			return model.Errorf(model.CodeConflict, "a job has port %d as a static port or node port: give the network another one with steppe network enable -port", next.Port)
+			return model.Errorf(model.CodeConflict,
+				"a job has port %d as a static port or node port: give the network another one with steppe network enable -port", next.Port)
 		}
 	}
 	return nil
@@ -83,7 +84,8 @@ func checkMeshPort(snap *state.Snapshot, job *model.Job) error {
 	if !c.Active() || !takesPort(job, c.Port) || takesPort(snap.Job(job.Namespace, job.ID), c.Port) {
 		return nil
 	}
-	return model.Errorf(model.CodeConflict, "port %d carries the cluster's network: choose another port, or move the network with steppe network enable -port", c.Port)
+	return model.Errorf(model.CodeConflict, "port %d carries the cluster's network: choose another port, or move the network with steppe network enable -port",
+		c.Port)
 }
 
 // meshJoin stores a node's end of the tunnel. Nodes repeat the call, so one that changes nothing or must fail stays

@@ -29,7 +29,8 @@ func TestMeshJoin(t *testing.T) {
 	s.Must(&fsm.FeatureLevel{Level: feature.Mesh})
 	s.Must(&fsm.RegisterNode{Node: &model.Node{ID: "a", SecretID: "secret"}})
 	join := func(secret string) error {
-		peer := mesh.Peer{NodeID: "other", PublicKey: base64.StdEncoding.EncodeToString(make([]byte, 32)), Address: "192.0.2.1", MTU: 1420, Blocks: []string{"10.208.7.0/24"}}
+		peer := mesh.Peer{NodeID: "other", PublicKey: base64.StdEncoding.EncodeToString(make([]byte, 32)),
+			Address: "192.0.2.1", MTU: 1420, Blocks: []string{"10.208.7.0/24"}}
 		_, err := msg.MeshJoin.Call(t.Context(), s.call, &msg.MeshJoinRequest{NodeProof: msg.NodeProof{NodeID: "a", SecretID: secret}, Peer: peer})
 		return err
 	}

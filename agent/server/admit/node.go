@@ -41,7 +41,8 @@ func (h *Handlers) nodeRegister(ctx context.Context, r *msg.NodeRegisterRequest)
 		return nil, deniedNode(r.Node.ID)
 	}
 	if snap.ACLSettings() != nil && !EnforcesACL(r.Node) {
-		return nil, model.Errorf(model.CodeConflict, "node %s: the cluster has access control on, and this agent is too old to enforce it: upgrade the agent", r.Node.Name)
+		return nil, model.Errorf(model.CodeConflict, "node %s: the cluster has access control on, and this agent is too old to enforce it: upgrade the agent",
+			r.Node.Name)
 	}
 	if now != nil && now.Status == model.NodeStatusAway && now.ReportsFrom != 0 && now.ReportsFrom == r.Node.ReportsFrom {
 		// A leftover session of the stopped agent must not make the node ready again.

@@ -12,7 +12,8 @@ import (
 func (h *Handlers) evalDelete(ctx context.Context, r *msg.EvalDeleteRequest) (*msg.WriteMeta, error) {
 	snap := h.cfg.Store.Snapshot()
 	if !snap.SchedulerConfig().PauseEvalBroker {
-		return nil, model.Errorf(model.CodeConflict, "eval broker is enabled: pause it first, with steppe operator scheduler set-config -pause-eval-broker=true")
+		return nil, model.Errorf(model.CodeConflict,
+			"eval broker is enabled: pause it first, with steppe operator scheduler set-config -pause-eval-broker=true")
 	}
 	for _, id := range r.IDs {
 		if snap.Eval(id) == nil && !wasDone(snap, r.RequestID) {

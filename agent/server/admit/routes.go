@@ -53,8 +53,9 @@ func checkIngressPorts(snap *state.Snapshot, job *model.Job) error {
 		inPool := job.NodePool == model.AllNodePool || job.NodePool == n.NodePool
 		for _, port := range []string{n.Attributes[routing.AttrHTTPPort], n.Attributes[routing.AttrHTTPSPort]} {
 			if slices.Contains(everywhere, port) || inPool && slices.Contains(static, port) {
-				return model.Errorf(model.CodeConflict, "port %s serves the cluster's routes: give the service a route block instead (steppe run: -domain HOST), "+
-					"choose another port, or use a node pool whose agents have client { ingress { enabled = false } }", port)
+				return model.Errorf(model.CodeConflict,
+					"port %s serves the cluster's routes: give the service a route block instead (steppe run: -domain HOST), "+
+						"choose another port, or use a node pool whose agents have client { ingress { enabled = false } }", port)
 			}
 		}
 	}
@@ -86,7 +87,8 @@ func onlyRoutesOf(snap *state.Snapshot, job *model.Job) bool {
 func routeRemarks(snap *state.Snapshot, job *model.Job) (warnings, notes []string) {
 	for e := range snap.RoutesOfJob(job.Namespace, job.ID) {
 		if path := e.UsersVariable(); path != "" && e.UsersIndex == 0 {
-			warnings = append(warnings, fmt.Sprintf("service %q: basic_auth reads the variable %q, which does not exist: steppe var put %s users=@FILE", e.Service, path, path))
+			warnings = append(warnings, fmt.Sprintf("service %q: basic_auth reads the variable %q, which does not exist: steppe var put %s users=@FILE",
+				e.Service, path, path))
 		}
 		if e.Served() && e.Origin == "" && e.Route.Guarded() && isPublished(job, e) {
 			warnings = append(warnings, fmt.Sprintf("service %q: port %q is published, and whoever reaches it there gets past the route's access rules: "+

@@ -112,9 +112,11 @@ func countNotes(snap *state.Snapshot, file, now *model.Job) []string {
 		case is != g.Count && g.Autoscaled():
 			notes = append(notes, fmt.Sprintf("Group %q is autoscaled, so its count is %d and not the file's %d. %s", g.Name, is, g.Count, back))
 		case is != g.Count && is == was:
-			notes = append(notes, fmt.Sprintf("Group %q was scaled to %d and stays at %d: the file's count, %d, has not changed. %s", g.Name, was, is, g.Count, back))
+			notes = append(notes, fmt.Sprintf("Group %q was scaled to %d and stays at %d: the file's count, %d, has not changed. %s",
+				g.Name, was, is, g.Count, back))
 		case is != g.Count:
-			notes = append(notes, fmt.Sprintf("Group %q was scaled to %d and gets %d, the nearest count within its new bounds; the file says %d. %s", g.Name, was, is, g.Count, back))
+			notes = append(notes, fmt.Sprintf("Group %q was scaled to %d and gets %d, the nearest count within its new bounds; the file says %d. %s",
+				g.Name, was, is, g.Count, back))
 		case is == was:
 		case g.Autoscaled() && g.ClampCount(was) == is:
 			notes = append(notes, fmt.Sprintf("Group %q had %d instances and gets %d, the nearest count within its new bounds.", g.Name, was, is))

@@ -44,7 +44,8 @@ func TestScaleKeepsOperatorsWord(t *testing.T) {
 			next := web()
 			next.TaskGroups[0].Tasks[0].Env = map[string]string{"V": "1"}
 			eval := s.register(t, &msg.JobRegisterRequest{Job: next}).EvalID
-			d := model.NewDeployment("d1", s.Store.Snapshot().Job(model.DefaultNamespace, "web"), time.Unix(0, 0), func(*model.TaskGroup) bool { return c.status == "" })
+			d := model.NewDeployment("d1", s.Store.Snapshot().Job(model.DefaultNamespace, "web"),
+				time.Unix(0, 0), func(*model.TaskGroup) bool { return c.status == "" })
 			if c.status == "" {
 				d.TaskGroups["g"].DesiredCanaries = 1
 			}
@@ -61,7 +62,8 @@ func TestScaleKeepsOperatorsWord(t *testing.T) {
 			if err := scale(1); err != nil {
 				t.Errorf("to what it is: %v", err)
 			}
-			if err := scale(5); (err == nil) != (c.want == "") || err != nil && (model.CodeOf(err) != model.CodeInvalid || !strings.Contains(err.Error(), c.want)) {
+			if err := scale(5); (err == nil) != (c.want == "") ||
+				err != nil && (model.CodeOf(err) != model.CodeInvalid || !strings.Contains(err.Error(), c.want)) {
 				t.Errorf("%v, want %q", err, c.want)
 			}
 		})

@@ -53,7 +53,8 @@ func boundServices(up *model.AllocUpdate, level feature.Level) *model.AllocUpdat
 		out.Services = append(out.Services, &s)
 	}
 	if cut {
-		out.ClientDescription += fmt.Sprintf(" (some services are not registered: an allocation has at most %d, of %d KiB together)", maxReportedServices, maxReportedBytes>>10)
+		out.ClientDescription += fmt.Sprintf(" (some services are not registered: an allocation has at most %d, of %d KiB together)",
+			maxReportedServices, maxReportedBytes>>10)
 	}
 	return &out
 }
@@ -78,7 +79,8 @@ func (h *Handlers) serviceRenumber(ctx context.Context, r *msg.ServiceRenumberRe
 		return nil, err
 	}
 	if setting := cmp.Or(h.cfg.ServiceRange, model.DefaultServiceRange); r.Range != setting {
-		return nil, model.Errorf(model.CodeConflict, "the leader's service_range is %s: set service_range = %q on all servers and restart them first", setting, r.Range)
+		return nil, model.Errorf(model.CodeConflict, "the leader's service_range is %s: set service_range = %q on all servers and restart them first",
+			setting, r.Range)
 	}
 	return h.write(ctx, r.RequestID, &fsm.SettleAddresses{Range: r.Range, Renumber: true})
 }

@@ -10,7 +10,8 @@ import (
 
 func TestBoundServices(t *testing.T) {
 	long := strings.Repeat("x", maxReportedBytes)
-	up := &model.AllocUpdate{Services: []*model.AllocService{nil, {Name: "huge", Tags: []string{long}}, {Name: "loud", Checks: []*model.CheckState{nil, {Output: long}}}}}
+	up := &model.AllocUpdate{Services: []*model.AllocService{nil, {Name: "huge", Tags: []string{long}},
+		{Name: "loud", Checks: []*model.CheckState{nil, {Output: long}}}}}
 	got := boundServices(up, feature.Services)
 	if len(got.Services) != 1 || len(got.Services[0].Checks[0].Output) != maxCheckOutput || !strings.Contains(got.ClientDescription, "not registered") {
 		t.Errorf("kept %d services, and said %q", len(got.Services), got.ClientDescription)

@@ -15,7 +15,8 @@ func TestStoppedJobsAreBounded(t *testing.T) {
 		x.Put(&model.Job{Namespace: "full", ID: fmt.Sprint(i), Stop: true})
 	}
 	x.Publish()
-	for job, want := range map[*model.Job]bool{{Namespace: "full", ID: "new"}: true, {Namespace: "full", ID: "1"}: false, {Namespace: "other", ID: "new"}: false} {
+	for job, want := range map[*model.Job]bool{{Namespace: "full", ID: "new"}: true,
+		{Namespace: "full", ID: "1"}: false, {Namespace: "other", ID: "new"}: false} {
 		if err := checkStopped(store.Snapshot(), job); (err != nil) != want {
 			t.Errorf("job %s/%s: got %v, want refused = %t", job.Namespace, job.ID, err, want)
 		}

@@ -39,15 +39,16 @@ func TestTenancyRefusals(t *testing.T) {
 	s := shared()
 	before := s.Store.Snapshot().Hash()
 	for want, err := range map[string]error{
-		"missing namespace":       second(msg.NamespaceUpsert.Call(t.Context(), s.call, &msg.NamespaceUpsertRequest{})),
-		`invalid name "a/b"`:      second(msg.NamespaceUpsert.Call(t.Context(), s.call, &msg.NamespaceUpsertRequest{Tenant: &tenancy.Namespace{Name: "a/b"}})),
-		`invalid name "*"`:        second(msg.NamespaceUpsert.Call(t.Context(), s.call, &msg.NamespaceUpsertRequest{Tenant: &tenancy.Namespace{Name: "*"}})),
-		"missing node pool":       second(msg.NodePoolUpsert.Call(t.Context(), s.call, &msg.NodePoolUpsertRequest{})),
-		"modifying node pool":     second(msg.NodePoolUpsert.Call(t.Context(), s.call, &msg.NodePoolUpsertRequest{Pool: &model.NodePool{Name: "all"}})),
-		"missing quota":           second(msg.QuotaUpsert.Call(t.Context(), s.call, &msg.QuotaUpsertRequest{})),
-		`no limit for region "gl`: second(msg.QuotaUpsert.Call(t.Context(), s.call, &msg.QuotaUpsertRequest{Quota: &tenancy.Quota{Name: "q", Limits: []*tenancy.Limit{{Region: "x", RegionLimit: &tenancy.Resources{}}}}})),
-		`quota "q" not found`:     second(msg.QuotaDelete.Call(t.Context(), s.call, &msg.NameRequest{Name: "q"})),
-		`"n" not found`:           second(msg.NamespaceDelete.Call(t.Context(), s.call, &msg.NameRequest{Name: "n"})),
+		"missing namespace":   second(msg.NamespaceUpsert.Call(t.Context(), s.call, &msg.NamespaceUpsertRequest{})),
+		`invalid name "a/b"`:  second(msg.NamespaceUpsert.Call(t.Context(), s.call, &msg.NamespaceUpsertRequest{Tenant: &tenancy.Namespace{Name: "a/b"}})),
+		`invalid name "*"`:    second(msg.NamespaceUpsert.Call(t.Context(), s.call, &msg.NamespaceUpsertRequest{Tenant: &tenancy.Namespace{Name: "*"}})),
+		"missing node pool":   second(msg.NodePoolUpsert.Call(t.Context(), s.call, &msg.NodePoolUpsertRequest{})),
+		"modifying node pool": second(msg.NodePoolUpsert.Call(t.Context(), s.call, &msg.NodePoolUpsertRequest{Pool: &model.NodePool{Name: "all"}})),
+		"missing quota":       second(msg.QuotaUpsert.Call(t.Context(), s.call, &msg.QuotaUpsertRequest{})),
+		`no limit for region "gl`: second(msg.QuotaUpsert.Call(t.Context(), s.call,
+			&msg.QuotaUpsertRequest{Quota: &tenancy.Quota{Name: "q", Limits: []*tenancy.Limit{{Region: "x", RegionLimit: &tenancy.Resources{}}}}})),
+		`quota "q" not found`: second(msg.QuotaDelete.Call(t.Context(), s.call, &msg.NameRequest{Name: "q"})),
+		`"n" not found`:       second(msg.NamespaceDelete.Call(t.Context(), s.call, &msg.NameRequest{Name: "n"})),
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %s", err, want)
@@ -64,7 +65,8 @@ func TestTenancyDefaults(t *testing.T) {
 	s := shared()
 	for _, err := range []error{
 		second(msg.NodePoolUpsert.Call(t.Context(), s.call, &msg.NodePoolUpsertRequest{Pool: &model.NodePool{Name: "gpu"}})),
-		second(msg.QuotaUpsert.Call(t.Context(), s.call, &msg.QuotaUpsertRequest{Quota: &tenancy.Quota{Name: "q", Limits: []*tenancy.Limit{{RegionLimit: &tenancy.Resources{Count: 2}}}}})),
+		second(msg.QuotaUpsert.Call(t.Context(), s.call,
+			&msg.QuotaUpsertRequest{Quota: &tenancy.Quota{Name: "q", Limits: []*tenancy.Limit{{RegionLimit: &tenancy.Resources{Count: 2}}}}})),
 		second(msg.NamespaceUpsert.Call(t.Context(), s.call, &msg.NamespaceUpsertRequest{Tenant: &tenancy.Namespace{
 			Name: "team", Quota: "q", NodePoolConfiguration: &tenancy.NodePoolRules{Default: "gpu", Allowed: []string{}},
 		}})),
@@ -81,13 +83,15 @@ func TestTenancyDefaults(t *testing.T) {
 	}
 	elsewhere := web()
 	elsewhere.Namespace, elsewhere.NodePool = "team", "default"
-	if _, err := msg.JobRegister.Call(t.Context(), s.call, &msg.JobRegisterRequest{Job: elsewhere}); err == nil || !strings.Contains(err.Error(), "it allows gpu only") {
+	if _, err := msg.JobRegister.Call(t.Context(), s.call, &msg.JobRegisterRequest{Job: elsewhere}); err == nil ||
+		!strings.Contains(err.Error(), "it allows gpu only") {
 		t.Errorf("%v", err)
 	}
 	three := int64(3)
 	scale := &msg.JobScaleRequest{JobID: "web", Group: "g", Count: &three}
 	scale.Namespace = "team"
-	if _, err := msg.JobScale.Call(t.Context(), s.call, scale); err == nil || !strings.Contains(err.Error(), `quota "q": count 3 asked by job "web" of 2 allowed: lower count of group "g" to 2`) {
+	if _, err := msg.JobScale.Call(t.Context(), s.call, scale); err == nil ||
+		!strings.Contains(err.Error(), `quota "q": count 3 asked by job "web" of 2 allowed: lower count of group "g" to 2`) {
 		t.Errorf("%v", err)
 	}
 	plain := web()
@@ -101,8 +105,10 @@ func TestTenancyDefaults(t *testing.T) {
 func TestTenancyOversubscription(t *testing.T) {
 	s := shared()
 	yes, no := true, false
-	s.Must(&fsm.UpsertNodePool{Pool: &model.NodePool{Name: "soft", SchedulerConfiguration: &model.NodePoolSchedulerConfiguration{MemoryOversubscriptionEnabled: &yes}}})
-	s.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "hard", SchedulerConfiguration: &tenancy.SchedulingRules{MemoryOversubscriptionEnabled: &no}}})
+	s.Must(&fsm.UpsertNodePool{Pool: &model.NodePool{Name: "soft",
+		SchedulerConfiguration: &model.NodePoolSchedulerConfiguration{MemoryOversubscriptionEnabled: &yes}}})
+	s.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "hard",
+		SchedulerConfiguration: &tenancy.SchedulingRules{MemoryOversubscriptionEnabled: &no}}})
 	for _, tt := range []struct {
 		namespace, pool string
 		warned          bool

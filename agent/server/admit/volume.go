@@ -168,7 +168,8 @@ func (h *Handlers) volumeDelete(ctx context.Context, r *msg.VolumeDeleteRequest)
 		return nil, model.Errorf(model.CodeNotFound, "volume not found")
 	}
 	if s := snap.VolumeCopies(v.ID).Standby; s != nil && s.At != 0 && r.Force && abandoned(snap, snap.Node(v.NodeID)) {
-		return nil, model.Errorf(model.CodeConflict, "node %s has a standby of volume %q, which may be the last copy: run steppe volume promote %[2]s, and delete it then if you still want to", s.NodeName, v.Name)
+		return nil, model.Errorf(model.CodeConflict, "node %s has a standby of volume %q, which may be the last copy: "+
+			"run steppe volume promote %[2]s, and delete it then if you still want to", s.NodeName, v.Name)
 	}
 	if snap.VolumeCopies(v.ID).Move.Active() {
 		return nil, model.Errorf(model.CodeConflict, "volume %q is being moved: wait, or run steppe volume move -cancel %[1]s", v.Name)
@@ -199,7 +200,8 @@ func checkCanaries(snap *state.Snapshot, job *model.Job) error {
 		}
 		for _, r := range g.VolumeRequests() {
 			if v := snap.CSIVolume(job.Namespace, r.Source); r.IsCSI() && v != nil && claims.HasOneWriter(r, v) {
-				return model.Errorf(model.CodeInvalid, "group %q: volume %q allows one writer, and a canary would run beside it: write canary = 0", g.Name, v.ID)
+				return model.Errorf(model.CodeInvalid, "group %q: volume %q allows one writer, and a canary would run beside it: write canary = 0",
+					g.Name, v.ID)
 			}
 		}
 	}

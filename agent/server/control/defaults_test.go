@@ -39,7 +39,8 @@ func TestInitialSettings(t *testing.T) {
 		t.Fatalf("zones need a level first: %v", cmds)
 	}
 	apply(cmds...)
-	if s := m.Store().Snapshot().SchedulerConfig(); s.SchedulerAlgorithm != model.AlgorithmSpread || !s.PreemptionConfig.ServiceSchedulerEnabled || s.PreemptionConfig.SystemSchedulerEnabled {
+	if s := m.Store().Snapshot().SchedulerConfig(); s.SchedulerAlgorithm != model.AlgorithmSpread ||
+		!s.PreemptionConfig.ServiceSchedulerEnabled || s.PreemptionConfig.SystemSchedulerEnabled {
 		t.Errorf("%+v", s)
 	}
 	level, err := fsm.NewCommand(&fsm.FeatureLevel{Level: feature.Seats})

@@ -225,7 +225,8 @@ func (w *Dependencies) wakeEvals(k jobKey, now time.Time, snap *state.Snapshot) 
 		e := snap.Eval(id)
 		switch {
 		case e == nil:
-		case e.Status == model.EvalBlocked && (dependenciesMet(e, waits) || w.budgetChanged(k, e, budgets, snap)), e.Status == model.EvalPending && e.WaitUntil.After(now) && groupEndedUnseen(snap, k):
+		case e.Status == model.EvalBlocked && (dependenciesMet(e, waits) || w.budgetChanged(k, e, budgets, snap)),
+			e.Status == model.EvalPending && e.WaitUntil.After(now) && groupEndedUnseen(snap, k):
 			c := *e
 			c.Status = model.EvalPending
 			c.StatusDescription = ""

@@ -36,10 +36,12 @@ func newDependencyScene(t *testing.T) *dependencyScene {
 	s.Log.Now = func() time.Time { return s.now }
 	s.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	s.Must(&fsm.RegisterNode{Node: &model.Node{
-		ID: dependencyNode, Name: "n1", Datacenter: "dc1", NodePool: model.DefaultNodePool, Status: model.NodeStatusReady, SchedulingEligibility: model.NodeEligible,
+		ID: dependencyNode, Name: "n1", Datacenter: "dc1", NodePool: model.DefaultNodePool,
+		Status: model.NodeStatusReady, SchedulingEligibility: model.NodeEligible,
 		Attributes: map[string]string{"driver.mock_driver": "1"}, Drivers: map[string]*model.DriverInfo{"mock_driver": {Detected: true, Healthy: true}},
 		NodeResources: &model.NodeResources{
-			Cpu: model.NodeCpuResources{CpuShares: 100_000}, Memory: model.NodeMemoryResources{MemoryMB: 100_000}, Disk: model.NodeDiskResources{DiskMB: 1 << 20},
+			Cpu: model.NodeCpuResources{CpuShares: 100_000}, Memory: model.NodeMemoryResources{MemoryMB: 100_000},
+			Disk: model.NodeDiskResources{DiskMB: 1 << 20},
 		},
 	}})
 	s.view = fleet.New(s.Store)
@@ -304,7 +306,8 @@ func (s *dependencyScene) start(job string) {
 	var ups []*model.AllocUpdate
 	for a := range s.Store.Snapshot().AllocsByJob(model.DefaultNamespace, job) {
 		if a.ClientStatus == model.ClientPending && !a.Terminal() {
-			ups = append(ups, &model.AllocUpdate{ID: a.ID, ClientStatus: model.ClientRunning, TaskStates: map[string]*model.TaskState{"t": {State: model.TaskRunning, StartedAt: s.now}}})
+			ups = append(ups, &model.AllocUpdate{ID: a.ID, ClientStatus: model.ClientRunning,
+				TaskStates: map[string]*model.TaskState{"t": {State: model.TaskRunning, StartedAt: s.now}}})
 		}
 	}
 	s.Must(&fsm.UpdateAllocs{NodeID: dependencyNode, Updates: ups})
@@ -355,7 +358,9 @@ func TestDependencyBudget(t *testing.T) {
 			// One is not missed any more: it may give way.
 			for a := range s.Store.Snapshot().AllocsByJob(model.DefaultNamespace, "web") {
 				if !a.Terminal() {
-					s.Must(&fsm.UpdateAllocs{NodeID: dependencyNode, Updates: []*model.AllocUpdate{{ID: a.ID, ClientStatus: model.ClientRunning, TaskStates: map[string]*model.TaskState{"t": {State: model.TaskPending}}}}})
+					s.Must(&fsm.UpdateAllocs{NodeID: dependencyNode,
+						Updates: []*model.AllocUpdate{{ID: a.ID, ClientStatus: model.ClientRunning,
+							TaskStates: map[string]*model.TaskState{"t": {State: model.TaskPending}}}}})
 					break
 				}
 			}

@@ -79,10 +79,13 @@ func (s *deploymentStage) lead() {
 
 func (s *deploymentStage) node(i int) {
 	s.Must(&fsm.RegisterNode{Node: &model.Node{
-		ID: uuid.NewSHA1(uuid.Nil, fmt.Append(nil, i)).String(), Name: fmt.Sprint("n", i), Datacenter: "dc1", NodePool: model.DefaultNodePool, Status: model.NodeStatusReady,
-		Attributes: map[string]string{"driver.mock_driver": "1", model.AttrHealth: s.word}, Drivers: map[string]*model.DriverInfo{"mock_driver": {Detected: true, Healthy: true}},
+		ID: uuid.NewSHA1(uuid.Nil, fmt.Append(nil, i)).String(), Name: fmt.Sprint("n", i), Datacenter: "dc1",
+		NodePool: model.DefaultNodePool, Status: model.NodeStatusReady,
+		Attributes: map[string]string{"driver.mock_driver": "1", model.AttrHealth: s.word},
+		Drivers:    map[string]*model.DriverInfo{"mock_driver": {Detected: true, Healthy: true}},
 		NodeResources: &model.NodeResources{
-			Cpu: model.NodeCpuResources{CpuShares: 100_000}, Memory: model.NodeMemoryResources{MemoryMB: 100_000}, Disk: model.NodeDiskResources{DiskMB: 1 << 20},
+			Cpu: model.NodeCpuResources{CpuShares: 100_000}, Memory: model.NodeMemoryResources{MemoryMB: 100_000},
+			Disk: model.NodeDiskResources{DiskMB: 1 << 20},
 		},
 	}})
 }
@@ -114,7 +117,8 @@ func (s *deploymentStage) run(version string, count int, change func(u *model.Up
 	task.Env = map[string]string{"V": version}
 	g.Tasks, j.TaskGroups = append(g.Tasks, task), append(j.TaskGroups, g)
 	s.Must(&fsm.RegisterJob{Job: j, KeepScaled: s.scaling != nil, Eval: &model.Evaluation{
-		ID: uuid.NewString(), Namespace: j.Namespace, JobID: "web", Type: j.Type, Priority: 50, Status: model.EvalPending, TriggeredBy: model.TriggerJobRegister,
+		ID: uuid.NewString(), Namespace: j.Namespace, JobID: "web", Type: j.Type, Priority: 50,
+		Status: model.EvalPending, TriggeredBy: model.TriggerJobRegister,
 	}})
 	s.settle()
 }
@@ -181,7 +185,8 @@ func (s *deploymentStage) nodes() {
 			up.TaskStates = map[string]*model.TaskState{"t": {State: model.TaskRunning, StartedAt: s.now}}
 		case allocVersion(a) == "bad":
 			up.ClientStatus = model.ClientFailed
-		case model.ReportsHealth(s.word, a.Job) && a.DeploymentID != "" && !a.Healthy() && runs && allocVersion(a) != "slow" && !s.now.Before(started.Add(healthyAfter)):
+		case model.ReportsHealth(s.word, a.Job) && a.DeploymentID != "" && !a.Healthy() && runs &&
+			allocVersion(a) != "slow" && !s.now.Before(started.Add(healthyAfter)):
 			yes := true
 			up.DeploymentStatus = &model.AllocDeploymentStatus{Healthy: &yes, Timestamp: s.now, ModifyIndex: a.AllocModifyIndex}
 		default:
@@ -258,7 +263,8 @@ func (s *deploymentStage) want(status, what string) {
 // look has the scheduler look at the job.
 func (s *deploymentStage) look() {
 	s.Must(&fsm.UpsertEvals{Evals: []*model.Evaluation{{
-		ID: uuid.NewString(), Namespace: "default", JobID: "web", Type: "service", Priority: 50, Status: model.EvalPending, TriggeredBy: model.TriggerNodeUpdate,
+		ID: uuid.NewString(), Namespace: "default", JobID: "web", Type: "service", Priority: 50,
+		Status: model.EvalPending, TriggeredBy: model.TriggerNodeUpdate,
 	}}})
 	s.settle()
 }
@@ -419,7 +425,8 @@ func TestRevertsNeverLoop(t *testing.T) {
 }
 
 func (s *deploymentStage) promote(groups ...string) error {
-	cmd, err := fsm.NewCommand(&fsm.PromoteDeployment{ID: s.newest().ID, Groups: groups, Eval: &model.Evaluation{ID: uuid.NewString(), Status: model.EvalPending}})
+	cmd, err := fsm.NewCommand(&fsm.PromoteDeployment{ID: s.newest().ID, Groups: groups,
+		Eval: &model.Evaluation{ID: uuid.NewString(), Status: model.EvalPending}})
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -487,9 +494,10 @@ func TestLostWhileHeld(t *testing.T) {
 	yes := true
 	for a := range s.Store.Snapshot().AllocsByJob("default", "web") {
 		if allocVersion(a) == "one" {
-			s.Must(&fsm.TransitionAllocs{Transitions: []fsm.AllocTransition{{ID: a.ID, Transition: model.DesiredTransition{Migrate: &yes}}}, Evals: []*model.Evaluation{{
-				ID: uuid.NewString(), Namespace: "default", JobID: "web", Type: "service", Status: model.EvalPending, TriggeredBy: model.TriggerAllocStop,
-			}}})
+			s.Must(&fsm.TransitionAllocs{Transitions: []fsm.AllocTransition{{ID: a.ID, Transition: model.DesiredTransition{Migrate: &yes}}},
+				Evals: []*model.Evaluation{{
+					ID: uuid.NewString(), Namespace: "default", JobID: "web", Type: "service", Status: model.EvalPending, TriggeredBy: model.TriggerAllocStop,
+				}}})
 			break
 		}
 	}
@@ -524,7 +532,8 @@ func TestUpdateBesideDrain(t *testing.T) {
 }
 
 func (s *deploymentStage) set(status string) error {
-	cmd, err := fsm.NewCommand(&fsm.DeploymentStatus{ID: s.newest().ID, Status: status, Eval: &model.Evaluation{ID: uuid.NewString(), Status: model.EvalPending}})
+	cmd, err := fsm.NewCommand(&fsm.DeploymentStatus{ID: s.newest().ID, Status: status,
+		Eval: &model.Evaluation{ID: uuid.NewString(), Status: model.EvalPending}})
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -686,9 +695,10 @@ func TestCanaryMoves(t *testing.T) {
 	yes := true
 	for a := range s.Store.Snapshot().AllocsByJob("default", "web") {
 		if allocVersion(a) == "two" {
-			s.Must(&fsm.TransitionAllocs{Transitions: []fsm.AllocTransition{{ID: a.ID, Transition: model.DesiredTransition{Migrate: &yes}}}, Evals: []*model.Evaluation{{
-				ID: uuid.NewString(), Namespace: "default", JobID: "web", Type: "service", Status: model.EvalPending, TriggeredBy: model.TriggerAllocStop,
-			}}})
+			s.Must(&fsm.TransitionAllocs{Transitions: []fsm.AllocTransition{{ID: a.ID, Transition: model.DesiredTransition{Migrate: &yes}}},
+				Evals: []*model.Evaluation{{
+					ID: uuid.NewString(), Namespace: "default", JobID: "web", Type: "service", Status: model.EvalPending, TriggeredBy: model.TriggerAllocStop,
+				}}})
 		}
 	}
 	s.pass(6 * time.Second)

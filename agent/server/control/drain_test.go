@@ -46,7 +46,8 @@ func (s *drainStage) node(i int, memory int64) {
 		Attributes: map[string]string{"driver.mock_driver": "1", model.AttrLevel: fmt.Sprint(int(feature.Newest))},
 		Drivers:    map[string]*model.DriverInfo{"mock_driver": {Detected: true, Healthy: true}},
 		NodeResources: &model.NodeResources{
-			Cpu: model.NodeCpuResources{CpuShares: 100_000}, Memory: model.NodeMemoryResources{MemoryMB: memory}, Disk: model.NodeDiskResources{DiskMB: 1 << 20},
+			Cpu: model.NodeCpuResources{CpuShares: 100_000}, Memory: model.NodeMemoryResources{MemoryMB: memory},
+			Disk: model.NodeDiskResources{DiskMB: 1 << 20},
 		},
 	}})
 }
@@ -315,7 +316,8 @@ func TestCallOffAndBatch(t *testing.T) {
 	s.Must(&fsm.NodeDrain{NodeID: testID(0), MarkEligible: true})
 	s.node(2, 500)
 	s.pass(30*time.Second, nil)
-	if on := s.on(0); !slices.Equal(s.left(0, "web"), before) || on["calc"] != 1 || s.status(0) != model.DrainStatusCanceled || !s.Store.Snapshot().Node(testID(0)).Ready() {
+	if on := s.on(0); !slices.Equal(s.left(0, "web"), before) || on["calc"] != 1 ||
+		s.status(0) != model.DrainStatusCanceled || !s.Store.Snapshot().Node(testID(0)).Ready() {
 		t.Errorf("called off: %v are left, %s", on, s.status(0))
 	}
 	s.drain(0, model.DrainSpec{Deadline: -1})

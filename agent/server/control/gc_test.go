@@ -175,7 +175,8 @@ func TestDeployments(t *testing.T) {
 	for range 2 {
 		j := w.job("web", model.JobTypeService)
 		d := &model.Deployment{
-			ID: fmt.Sprint("d", j.Version), Namespace: j.Namespace, JobID: j.ID, JobVersion: j.Version, JobCreateIndex: j.CreateIndex, Status: model.DeploymentRunning,
+			ID: fmt.Sprint("d", j.Version), Namespace: j.Namespace, JobID: j.ID, JobVersion: j.Version,
+			JobCreateIndex: j.CreateIndex, Status: model.DeploymentRunning,
 		}
 		w.Must(&fsm.ApplyPlan{Plan: &model.Plan{EvalID: "none", Namespace: j.Namespace, JobID: j.ID, JobVersion: j.Version, Deployment: d}})
 		w.Must(&fsm.DeploymentStatus{ID: d.ID, Status: model.DeploymentFailed})

@@ -153,7 +153,9 @@ func TestKept(t *testing.T) {
 	w.version("web", 2, 1)
 	w.step(historyEpoch.Add(time.Hour))
 	w.want("web", 2, 0)
-	out, err := w.Propose(t.Context(), proposal.Of(&fsm.Collect{Versions: []model.VersionRef{{Namespace: "default", JobID: "web", Version: 0}, {Namespace: "default", JobID: "web", Version: 2}}}))
+	out, err := w.Propose(t.Context(),
+		proposal.Of(
+			&fsm.Collect{Versions: []model.VersionRef{{Namespace: "default", JobID: "web", Version: 0}, {Namespace: "default", JobID: "web", Version: 2}}}))
 	if err != nil || len(out[0].Value.(*fsm.Collected).Kept) != 2 {
 		t.Fatalf("the state machine let them go: %v %+v", err, out)
 	}

@@ -132,7 +132,8 @@ func TestLatePlans(t *testing.T) {
 				done.Status, done.SnapshotIndex = model.EvalComplete, seen.Index()
 				s.Must(&fsm.ApplyPlan{Plan: &model.Plan{
 					EvalID: "e", Namespace: job.Namespace, JobID: job.ID, JobVersion: seen.Job(job.Namespace, job.ID).Version, Eval: &done,
-					Groups: []*model.PlanGroup{{TaskGroup: "g", Resources: &model.AllocatedResources{}, Placements: []*model.Placement{{ID: "a", NodeID: "n1"}}}},
+					Groups: []*model.PlanGroup{{TaskGroup: "g", Resources: &model.AllocatedResources{},
+						Placements: []*model.Placement{{ID: "a", NodeID: "n1"}}}},
 				}})
 			}
 			if planFirst {
@@ -190,7 +191,8 @@ func TestBackBeforeItsTime(t *testing.T) {
 		later := &model.Evaluation{
 			ID: "later", Namespace: lost.Namespace, JobID: "waits", Type: lost.Type, Status: model.EvalPending, WaitUntil: s.Now().Add(time.Hour),
 		}
-		s.decide(lost, &model.Plan{NewEvals: []*model.Evaluation{later}, Stops: []*model.PlanStop{{ID: "of waits", FollowupEvalID: "later", KeepDesired: true}}})
+		s.decide(lost,
+			&model.Plan{NewEvals: []*model.Evaluation{later}, Stops: []*model.PlanStop{{ID: "of waits", FollowupEvalID: "later", KeepDesired: true}}})
 		s.step()
 		if got := s.step(); len(got) > 0 {
 			t.Errorf("while the node is lost: %v", got)

@@ -113,9 +113,11 @@ func (s *rebalanceStage) tick() {
 		switch {
 		case a.ClientTerminal():
 		case a.ServerTerminal():
-			up.Updates = append(up.Updates, &model.AllocUpdate{ID: a.ID, ClientStatus: model.ClientComplete, TaskStates: map[string]*model.TaskState{"t": {State: model.TaskDead}}})
+			up.Updates = append(up.Updates,
+				&model.AllocUpdate{ID: a.ID, ClientStatus: model.ClientComplete, TaskStates: map[string]*model.TaskState{"t": {State: model.TaskDead}}})
 		case a.ClientStatus == model.ClientPending:
-			up.Updates = append(up.Updates, &model.AllocUpdate{ID: a.ID, ClientStatus: model.ClientRunning, TaskStates: map[string]*model.TaskState{"t": {State: model.TaskRunning, StartedAt: s.now}}})
+			up.Updates = append(up.Updates, &model.AllocUpdate{ID: a.ID, ClientStatus: model.ClientRunning,
+				TaskStates: map[string]*model.TaskState{"t": {State: model.TaskRunning, StartedAt: s.now}}})
 		}
 	}
 	if len(up.Updates) > 0 {
@@ -263,7 +265,8 @@ func TestBounds(t *testing.T) {
 			for name, n := range count {
 				healthy := 0
 				for a := range s.Store.Snapshot().AllocsByJob(model.DefaultNamespace, name) {
-					if a.ClientStatus == model.ClientRunning && a.DesiredStatus == model.DesiredRun && !a.TaskStates["t"].StartedAt.After(s.now.Add(-5*time.Second)) {
+					if a.ClientStatus == model.ClientRunning && a.DesiredStatus == model.DesiredRun &&
+						!a.TaskStates["t"].StartedAt.After(s.now.Add(-5*time.Second)) {
 						healthy++
 					}
 				}

@@ -22,7 +22,8 @@ func newOrdinalScene(t *testing.T) *ordinalScene {
 	s := &ordinalScene{Log: memlog.New(), t: t, c: NewOrdinals()}
 	s.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	for _, id := range []string{"n1", "n2"} {
-		s.Must(&fsm.RegisterNode{Node: &model.Node{ID: id, NodePool: model.DefaultNodePool, Status: model.NodeStatusReady, SchedulingEligibility: model.NodeEligible}})
+		s.Must(&fsm.RegisterNode{Node: &model.Node{ID: id, NodePool: model.DefaultNodePool,
+			Status: model.NodeStatusReady, SchedulingEligibility: model.NodeEligible}})
 	}
 	s.begin("db", model.JobTypeService, &model.StatefulConfig{Ordered: true})
 	s.begin("web", model.JobTypeService, nil)
@@ -42,7 +43,8 @@ func (s *ordinalScene) begin(id, kind string, stateful *model.StatefulConfig) {
 	task.Name, task.Driver = "t", "exec"
 	g.Tasks, job.TaskGroups = append(g.Tasks, task), append(job.TaskGroups, g)
 	s.Must(&fsm.RegisterJob{Job: job, Eval: &model.Evaluation{ID: "e-" + id, Namespace: job.Namespace, JobID: id, Type: job.Type, Status: model.EvalPending}})
-	done := &model.Evaluation{ID: "e-" + id, Namespace: job.Namespace, JobID: id, Type: job.Type, Status: model.EvalComplete, SnapshotIndex: s.Store.Snapshot().Index()}
+	done := &model.Evaluation{ID: "e-" + id, Namespace: job.Namespace, JobID: id, Type: job.Type,
+		Status: model.EvalComplete, SnapshotIndex: s.Store.Snapshot().Index()}
 	s.Must(&fsm.ApplyPlan{Plan: &model.Plan{
 		EvalID: "e-" + id, Namespace: job.Namespace, JobID: id, Eval: done, Groups: []*model.PlanGroup{{
 			TaskGroup: "g", Resources: &model.AllocatedResources{}, Placements: []*model.Placement{{ID: id + "0", NodeID: "n1"}},
@@ -155,7 +157,8 @@ func TestBecameStateful(t *testing.T) {
 	g := *job.TaskGroups[0]
 	g.Stateful = &model.StatefulConfig{Ordered: true}
 	job.TaskGroups = []*model.TaskGroup{&g}
-	s.Must(&fsm.RegisterJob{Job: &job, Eval: &model.Evaluation{ID: "became", Namespace: job.Namespace, JobID: "web", Type: job.Type, Status: model.EvalPending}})
+	s.Must(&fsm.RegisterJob{Job: &job,
+		Eval: &model.Evaluation{ID: "became", Namespace: job.Namespace, JobID: "web", Type: job.Type, Status: model.EvalPending}})
 	s.step()
 	s.decide()
 	s.step()

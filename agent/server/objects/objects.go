@@ -198,7 +198,8 @@ func authorize(who *acl.Principal, r *msg.ObjectsWriteRequest) error {
 func (h *Handlers) row(ctx context.Context, snap *state.Snapshot, put *msg.ObjectPut) (*kube.Object, error) {
 	next, old := put.Object, snap.Object(put.Object.Key)
 	if len(next.Manifest) > kube.MaxObjectBytes {
-		return nil, model.Errorf(model.CodeInvalid, "%s %q has %d bytes, and the limit is %d", next.Key.Kind, next.Key.Name, len(next.Manifest), kube.MaxObjectBytes)
+		return nil, model.Errorf(model.CodeInvalid, "%s %q has %d bytes, and the limit is %d",
+			next.Key.Kind, next.Key.Name, len(next.Manifest), kube.MaxObjectBytes)
 	}
 	if put.Overwrite {
 		if err := checkManifest(&next); err != nil {

@@ -21,7 +21,8 @@ import (
 // variables with which older command lines do that.
 func (h *Handlers) WriteRecord(ctx context.Context, r *msg.VariableRequest) (*msg.VariableResponse, error) {
 	if r.CAS != nil || r.Lock != nil {
-		return nil, model.Errorf(model.CodeInvalid, "%q stands for a Kubernetes object, and takes neither a check index nor a lock: use kubectl or steppe apply", r.Path)
+		return nil, model.Errorf(model.CodeInvalid,
+			"%q stands for a Kubernetes object, and takes neither a check index nor a lock: use kubectl or steppe apply", r.Path)
 	}
 	if r.Forever {
 		return nil, model.Errorf(model.CodeInvalid, "%q stands for a Kubernetes object: delete it without -forever, and then run steppe undo -erase", r.Path)

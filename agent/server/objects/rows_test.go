@@ -36,10 +36,11 @@ func TestRowsSayWhatObjectsHaveBecome(t *testing.T) {
 		query msg.ObjectRowsQuery
 		want  []string
 	}{
-		"all":               {w.ctx, msg.ObjectRowsQuery{QueryOptions: everywhere}, slices.Concat([]string{zone}, values, rest, []string{site})},
-		"one namespace":     {w.ctx, msg.ObjectRowsQuery{QueryOptions: msg.QueryOptions{Namespace: "other"}}, []string{zone, site}},
-		"a job":             {w.ctx, msg.ObjectRowsQuery{JobID: "web"}, []string{web}},
-		"a manifest":        {w.ctx, msg.ObjectRowsQuery{Group: "example.com", Kind: "Zone", Name: "x"}, []string{zone + `{"kind":"Zone","metadata":{"name":"x"}}`}},
+		"all":           {w.ctx, msg.ObjectRowsQuery{QueryOptions: everywhere}, slices.Concat([]string{zone}, values, rest, []string{site})},
+		"one namespace": {w.ctx, msg.ObjectRowsQuery{QueryOptions: msg.QueryOptions{Namespace: "other"}}, []string{zone, site}},
+		"a job":         {w.ctx, msg.ObjectRowsQuery{JobID: "web"}, []string{web}},
+		"a manifest": {w.ctx, msg.ObjectRowsQuery{Group: "example.com", Kind: "Zone", Name: "x"},
+			[]string{zone + `{"kind":"Zone","metadata":{"name":"x"}}`}},
 		"a reader of jobs":  {reader, msg.ObjectRowsQuery{QueryOptions: everywhere}, rest},
 		"a hidden manifest": {reader, msg.ObjectRowsQuery{Kind: "Secret", Name: "db"}, nil},
 	} {

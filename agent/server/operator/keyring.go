@@ -119,7 +119,8 @@ func (h *Handlers) keyringHere(ctx context.Context, r *msg.KeyringRequest) []*ms
 		entry.Server = m.Meta.Server
 		out = append(out, entry)
 		if m.Status == gossip.StatusFailed {
-			entry.Down, entry.Err = true, "it is down and keeps the keys that it has: if it lacks the present one when it returns, it needs it in its configuration"
+			entry.Down, entry.Err =
+				true, "it is down and keeps the keys that it has: if it lacks the present one when it returns, it needs it in its configuration"
 			continue
 		}
 		wg.Go(func() {

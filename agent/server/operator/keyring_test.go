@@ -92,7 +92,9 @@ func TestKeyringOfAll(t *testing.T) {
 		t.Errorf("%v, wanted %v", got, want)
 	}
 	resp, err = f.handlers(map[string]*fleet{"west": nil}).keyring(t.Context(), &msg.KeyringRequest{})
-	if err != nil || !slices.ContainsFunc(resp.Members, func(m *msg.KeyringMember) bool { return m.Name == "region west" && strings.Contains(m.Err, "line cut") }) {
+	if err != nil || !slices.ContainsFunc(resp.Members, func(m *msg.KeyringMember) bool {
+		return m.Name == "region west" && strings.Contains(m.Err, "line cut")
+	}) {
 		t.Errorf("a region that is cut off: %+v %v", resp, err)
 	}
 }
@@ -105,8 +107,9 @@ func TestKeyringRefusals(t *testing.T) {
 		west bool   // is cut off
 		want string // "" for allowed
 	}{
-		"all have it":          {func(*fleet) {}, msg.KeyringRequest{Op: opUse, Key: keyB}, false, ""},
-		"one lacks it":         {func(f *fleet) { f.keys["c1"] = [][]byte{keyA} }, msg.KeyringRequest{Op: opUse, Key: keyB}, false, "would be cut off: c1.east:"},
+		"all have it": {func(*fleet) {}, msg.KeyringRequest{Op: opUse, Key: keyB}, false, ""},
+		"one lacks it": {func(f *fleet) { f.keys["c1"] = [][]byte{keyA} },
+			msg.KeyringRequest{Op: opUse, Key: keyB}, false, "would be cut off: c1.east:"},
 		"one lacks it, forced": {func(f *fleet) { f.keys["c1"] = [][]byte{keyA} }, msg.KeyringRequest{Op: opUse, Key: keyB, Force: true}, false, ""},
 		"one does not answer":  {func(f *fleet) { f.broken["c1"] = true }, msg.KeyringRequest{Op: opUse, Key: keyB}, false, "c1.east (no answer)"},
 		"one is down":          {func(f *fleet) { f.members[1].Status = gossip.StatusFailed }, msg.KeyringRequest{Op: opUse, Key: keyB}, false, ""},

@@ -166,7 +166,8 @@ func (h *Handlers) raftRemovePeer(ctx context.Context, r *msg.RaftPeerRequest) (
 	}
 	lives := func(m gossip.Member) bool { return m.ID == id && m.Meta.Server && m.Status == gossip.StatusAlive }
 	if !r.Leaving && slices.ContainsFunc(h.cfg.Members(), lives) {
-		return nil, model.Errorf(model.CodeConflict, "server %s is alive, and would be added again: stop its agent first, or have it leave with steppe server leave", id)
+		return nil, model.Errorf(model.CodeConflict,
+			"server %s is alive, and would be added again: stop its agent first, or have it leave with steppe server leave", id)
 	}
 	if r.Leaving && h.cfg.Leaving != nil {
 		h.cfg.Leaving(id)

@@ -47,11 +47,14 @@ func scalable(snap *state.Snapshot, job *model.Job, group string, count int) err
 	case last == nil || harmless || job.Stop:
 		return nil
 	case last.Status == model.DeploymentPaused:
-		return model.Errorf(model.CodeInvalid, "%s: it is paused; steppe job resume %s continues it, steppe job revert %s VERSION rolls it back", blocked, job.ID, job.ID)
+		return model.Errorf(model.CodeInvalid, "%s: it is paused; steppe job resume %s continues it, steppe job revert %s VERSION rolls it back",
+			blocked, job.ID, job.ID)
 	case last.Active() && len(last.UnpromotedGroups()) > 0:
-		return model.Errorf(model.CodeInvalid, "%s: its canaries wait; steppe job promote %s continues it, steppe job revert %s VERSION rolls it back", blocked, job.ID, job.ID)
+		return model.Errorf(model.CodeInvalid, "%s: its canaries wait; steppe job promote %s continues it, steppe job revert %s VERSION rolls it back",
+			blocked, job.ID, job.ID)
 	case last.StatusDescription == model.DeploymentDescOperator && behind(snap, job):
-		return model.Errorf(model.CodeInvalid, "job scaling blocked: an operator failed the deployment of version %d, and it would begin again; roll it back first, with steppe job revert %s VERSION", job.Version, job.ID)
+		return model.Errorf(model.CodeInvalid, "job scaling blocked: an operator failed the deployment of version %d, and it would begin again; "+
+			"roll it back first, with steppe job revert %s VERSION", job.Version, job.ID)
 	}
 	return nil
 }

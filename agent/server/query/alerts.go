@@ -37,7 +37,8 @@ func (q *Queries) alertList(ctx context.Context, r *msg.AlertQuery) (*msg.AlertL
 		func(snap *state.Snapshot) (result[msg.AlertListResponse], error) {
 			var list []*alert.Alert
 			for a := range snap.Alerts() {
-				if !r.All && !a.Fires() || !strings.HasPrefix(a.ID, r.Prefix) || a.Namespace != "" && !visible(&r.QueryOptions, a.Namespace) || !a.VisibleTo(who) {
+				if !r.All && !a.Fires() || !strings.HasPrefix(a.ID, r.Prefix) ||
+					a.Namespace != "" && !visible(&r.QueryOptions, a.Namespace) || !a.VisibleTo(who) {
 					continue
 				}
 				public := *a

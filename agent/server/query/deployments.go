@@ -28,7 +28,8 @@ func (q *Queries) deploymentList(ctx context.Context, r *msg.DeploymentListReque
 	return run(ctx, q, &r.QueryOptions, table(state.TableDeployments),
 		func(snap *state.Snapshot) (result[msg.DeploymentsResponse], error) {
 			rows := snap.Deployments(state.Range{Namespace: namespaceOf(&r.QueryOptions), Prefix: r.Prefix, From: from, Reverse: r.Reverse})
-			list, next, err := page(permitted(ctx, readJob, rows), &r.QueryOptions, nil, func(d *model.Deployment) string { return createdToken(d.CreateIndex, d.ID) })
+			list, next, err := page(permitted(ctx, readJob, rows), &r.QueryOptions, nil,
+				func(d *model.Deployment) string { return createdToken(d.CreateIndex, d.ID) })
 			return result[msg.DeploymentsResponse]{&msg.DeploymentsResponse{Deployments: list}, snap.TableIndex(state.TableDeployments), next}, err
 		})
 }

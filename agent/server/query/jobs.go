@@ -36,7 +36,8 @@ func (q *Queries) jobList(ctx context.Context, r *msg.JobListRequest) (*msg.JobL
 	return run(ctx, q, &r.QueryOptions, table(state.TableJobs, state.TableJobSummary),
 		func(snap *state.Snapshot) (result[msg.JobListResponse], error) {
 			rows := snap.Jobs(state.Range{Namespace: namespaceOf(&r.QueryOptions), Prefix: r.Prefix, From: from, Reverse: r.Reverse})
-			jobs, next, err := page(permitted(ctx, msg.JobList.Needs, rows), &r.QueryOptions, nil, func(j *model.Job) string { return j.Namespace + "." + j.ID })
+			jobs, next, err := page(permitted(ctx, msg.JobList.Needs, rows), &r.QueryOptions, nil,
+				func(j *model.Job) string { return j.Namespace + "." + j.ID })
 			resp := &msg.JobListResponse{Jobs: make([]*model.JobListStub, 0, len(jobs))}
 			for _, j := range jobs {
 				resp.Jobs = append(resp.Jobs, j.Stub(snap.JobSummary(j.Namespace, j.ID), r.WithMeta))

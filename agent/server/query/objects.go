@@ -37,7 +37,8 @@ func objectsOf(who *acl.Principal, snap *state.Snapshot, namespace string) (*msg
 		return out, nil
 	}
 	for v := range snap.Variables(state.Range{Namespace: namespace, Prefix: kube.Records}) {
-		return nil, model.Errorf(model.CodeUnavailable, "the leader has not yet turned the variable %q into an object: try again, and if this lasts, see the leader's log", v.Path)
+		return nil, model.Errorf(model.CodeUnavailable,
+			"the leader has not yet turned the variable %q into an object: try again, and if this lasts, see the leader's log", v.Path)
 	}
 	out.Basis = new(snap.ObjectBasis(namespace))
 	for _, in := range []string{"", namespace} {

@@ -30,7 +30,8 @@ func page[T any](rows iter.Seq[*T], o *msg.QueryOptions, keep func(*T) bool, tok
 		}
 		if filter != nil {
 			if time.Now().After(deadline) {
-				return nil, "", model.Errorf(model.CodeInvalid, "the filter takes longer than %s: make it simpler, or narrow the list with prefix or namespace", maxFilterTime)
+				return nil, "", model.Errorf(model.CodeInvalid, "the filter takes longer than %s: make it simpler, or narrow the list with prefix or namespace",
+					maxFilterTime)
 			}
 			match, err := filter.Evaluate(row)
 			if err != nil {

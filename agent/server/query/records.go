@@ -14,7 +14,8 @@ import (
 )
 
 // releasedKinds are those that the command line of version 0.1 converts. It fails at the record of any other.
-const releasedKinds = "ConfigMap Secret PersistentVolumeClaim Deployment StatefulSet DaemonSet ReplicaSet ReplicationController CronJob Job Pod Service PodDisruptionBudget"
+const releasedKinds = "ConfigMap Secret PersistentVolumeClaim Deployment StatefulSet DaemonSet ReplicaSet " +
+	"ReplicationController CronJob Job Pod Service PodDisruptionBudget"
 
 // withRecords adds a namespace's Kubernetes objects to its variables, if the range asks for records by their prefix.
 func withRecords(ctx context.Context, snap *state.Snapshot, r state.Range, variables iter.Seq[*model.Variable]) iter.Seq[*model.Variable] {

@@ -152,7 +152,8 @@ func (d *describer) undeclared(namespace string) {
 		}
 	}
 	if len(d.found) == 0 && d.snap.ServiceAddress(namespace, d.name, "") != nil {
-		note(d.service(namespace, d.name, ""), problem("run a job with a service of this name", "no job has this service any more; its address is kept for %.0f days", model.ServiceAddressRetention.Hours()/24))
+		note(d.service(namespace, d.name, ""), problem("run a job with a service of this name",
+			"no job has this service any more; its address is kept for %.0f days", model.ServiceAddressRetention.Hours()/24))
 	}
 }
 
@@ -260,7 +261,8 @@ func (d *describer) instance(a *model.Allocation, reported *model.AllocService) 
 	case route.Local == "" && route.Remote == "":
 		note(s, problem("announce an IPv4 address and a port", "the virtual address cannot lead to %q, which %s announces", i.Address, a.Name))
 	case !reachedFromOthers(d.snap, row) && d.snap.Count(state.TableNodes) > 1:
-		note(s, problem("give the service a port of the group's network block, on an address that other nodes reach", "%s is reached from node %s only", a.Name, a.NodeName))
+		note(s, problem("give the service a port of the group's network block, on an address that other nodes reach", "%s is reached from node %s only",
+			a.Name, a.NodeName))
 	}
 }
 

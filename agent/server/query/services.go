@@ -81,7 +81,8 @@ func (q *Queries) serviceRegistrations(ctx context.Context, r *msg.ServiceQuery)
 		func(snap *state.Snapshot) (result[msg.RegistrationsResponse], error) {
 			list, err := registrations(snap, r)
 			if err == nil {
-				list, _, err = page(permitted(ctx, msg.ServiceRegistrations.Needs, slices.Values(list)), &msg.QueryOptions{Filter: r.Filter}, (*model.ServiceRegistration).Ready, nil)
+				list, _, err = page(permitted(ctx, msg.ServiceRegistrations.Needs, slices.Values(list)),
+					&msg.QueryOptions{Filter: r.Filter}, (*model.ServiceRegistration).Ready, nil)
 			}
 			if err != nil {
 				return result[msg.RegistrationsResponse]{}, err
@@ -137,14 +138,16 @@ func choose(list []*model.ServiceRegistration, count int, key string) []*model.S
 }
 
 func (q *Queries) serviceStatus(ctx context.Context, r *msg.ServiceQuery) (*msg.ServiceStatusResponse, error) {
-	tables := []state.Table{state.TableJobs, state.TableAllocs, state.TableNodes, state.TableServiceAddresses, state.TableServiceNetwork, state.TableMeshConfig, state.TableMeshPeers}
+	tables := []state.Table{state.TableJobs, state.TableAllocs, state.TableNodes, state.TableServiceAddresses,
+		state.TableServiceNetwork, state.TableMeshConfig, state.TableMeshPeers}
 	return run(ctx, q, &r.QueryOptions, table(tables...),
 		func(snap *state.Snapshot) (res result[msg.ServiceStatusResponse], err error) {
 			c := &insight.Catalog{
 				Range:         cmp.Or(snap.ServiceNetwork(), &model.ServiceNetwork{}).Range,
 				AddressesUsed: snap.Count(state.TableServiceAddresses), AddressesFree: snap.FreeAddresses(),
 			}
-			list := slices.DeleteFunc(Services(snap, namespaceOf(&r.QueryOptions), r.JobID, r.Name), func(s *insight.Service) bool { return !strings.HasPrefix(s.Name, r.Prefix) })
+			list := slices.DeleteFunc(Services(snap, namespaceOf(&r.QueryOptions), r.JobID, r.Name),
+				func(s *insight.Service) bool { return !strings.HasPrefix(s.Name, r.Prefix) })
 			list = slices.Collect(permitted(ctx, readJob, slices.Values(list)))
 			c.Services, res.next, err = pageOf(list, &r.QueryOptions, func(s *insight.Service) string { return s.Namespace + "." + s.Name })
 			res.resp = &msg.ServiceStatusResponse{Catalog: c}

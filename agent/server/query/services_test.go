@@ -14,7 +14,8 @@ import (
 )
 
 func shopJob(count int) fsm.Body {
-	return &fsm.RegisterJob{Job: &model.Job{ID: "shop", Namespace: "default", TaskGroups: []*model.TaskGroup{{Name: "g", Count: count, Services: []*model.Service{{Name: "web"}}}}}}
+	return &fsm.RegisterJob{Job: &model.Job{ID: "shop", Namespace: "default",
+		TaskGroups: []*model.TaskGroup{{Name: "g", Count: count, Services: []*model.Service{{Name: "web"}}}}}}
 }
 
 func shopNode(attributes map[string]string) fsm.Body {
@@ -22,7 +23,8 @@ func shopNode(attributes map[string]string) fsm.Body {
 }
 
 func shopPlan(id string) fsm.Body {
-	return &fsm.ApplyPlan{Plan: &model.Plan{EvalID: "e", Namespace: "default", JobID: "shop", Groups: []*model.PlanGroup{{TaskGroup: "g", Placements: []*model.Placement{{ID: id, NodeID: "n"}}}}}}
+	return &fsm.ApplyPlan{Plan: &model.Plan{EvalID: "e", Namespace: "default", JobID: "shop",
+		Groups: []*model.PlanGroup{{TaskGroup: "g", Placements: []*model.Placement{{ID: id, NodeID: "n"}}}}}}
 }
 
 func shopReport(id, name, status string, port int) fsm.Body {
@@ -71,7 +73,8 @@ func TestReadyInstances(t *testing.T) {
 	for _, b := range []fsm.Body{&fsm.FeatureLevel{Level: feature.Services}, shopNode(nil), shopJob(5)} {
 		s.Must(b)
 	}
-	for id, v := range map[string][2]string{"a": {"web", "passing"}, "b": {"web", "critical"}, "c": {"web", "warning"}, "d": {"db", "passing"}, "e": {"new", "pending"}} {
+	for id, v := range map[string][2]string{"a": {"web", "passing"}, "b": {"web", "critical"},
+		"c": {"web", "warning"}, "d": {"db", "passing"}, "e": {"new", "pending"}} {
 		s.Must(shopPlan(id))
 		s.Must(shopReport(id, v[0], v[1], 80))
 	}

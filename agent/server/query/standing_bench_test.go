@@ -22,11 +22,13 @@ func largeStage(jobs int) *stage {
 		attributes[fmt.Sprint("attribute.", i)] = "value"
 	}
 	for i := range nodes {
-		txn.Put(&model.Node{ID: id(0, i), Name: fmt.Sprint("node-", i), Status: model.NodeStatusReady, Attributes: attributes, NodeResources: &model.NodeResources{}})
+		txn.Put(&model.Node{ID: id(0, i), Name: fmt.Sprint("node-", i), Status: model.NodeStatusReady,
+			Attributes: attributes, NodeResources: &model.NodeResources{}})
 	}
 	for j := range jobs {
 		group := &model.TaskGroup{Name: "g", Count: allocs / jobs, Tasks: []*model.Task{{Name: "t", Config: map[string]any{"image": "nginx"}}}}
-		job := &model.Job{Namespace: "default", ID: fmt.Sprint("job-", j), Type: model.JobTypeService, Status: model.JobStatusRunning, TaskGroups: []*model.TaskGroup{group}}
+		job := &model.Job{Namespace: "default", ID: fmt.Sprint("job-", j), Type: model.JobTypeService,
+			Status: model.JobStatusRunning, TaskGroups: []*model.TaskGroup{group}}
 		txn.Put(job)
 		for i := range group.Count {
 			n := j*group.Count + i

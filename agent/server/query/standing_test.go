@@ -22,7 +22,8 @@ func TestStandingOf(t *testing.T) {
 		}
 	}
 	failedDeployment := func(jobModifyIndex uint64) *model.Deployment {
-		return &model.Deployment{ID: "d", ModifyIndex: 9, Namespace: "default", JobID: "web", JobSpecModifyIndex: jobModifyIndex, Status: model.DeploymentFailed, StatusDescription: "late"}
+		return &model.Deployment{ID: "d", ModifyIndex: 9, Namespace: "default", JobID: "web", JobSpecModifyIndex: jobModifyIndex,
+			Status: model.DeploymentFailed, StatusDescription: "late"}
 	}
 	for _, c := range []struct {
 		name string

@@ -27,7 +27,8 @@ func (q *Queries) variableHistory(ctx context.Context, r *msg.IDQuery) (*msg.Var
 }
 
 // openVariable decrypts the values of a variable that choose selects.
-func (q *Queries) openVariable(ctx context.Context, r *msg.IDQuery, choose func(*model.SealedVariable) []*model.SealedVariable) (*msg.VariablesResponse, error) {
+func (q *Queries) openVariable(ctx context.Context, r *msg.IDQuery,
+	choose func(*model.SealedVariable) []*model.SealedVariable) (*msg.VariablesResponse, error) {
 	ns := r.RequestNamespace()
 	if ns == model.AllNamespaces {
 		return nil, model.Errorf(model.CodeInvalid, `variable %q needs one namespace, not "*"`, r.ID)

@@ -49,15 +49,19 @@ func (s *service) adopt(c *staticConfig) {
 		s.adoptEntryPoint("http", "address", ":80") // Traefik's default
 	}
 	if s.NetworkMode != "host" && !slices.ContainsFunc(s.Ports, func(p types.ServicePortConfig) bool { return publicAddress(p.HostIP) }) {
-		x.unsafe = s.Name + " publishes no port to everybody, as the ingress would: publish 80 and 443, and add an ipallowlist middleware to the routers that are not public"
+		x.unsafe = s.Name +
+			" publishes no port to everybody, as the ingress would: publish 80 and 443, and add an ipallowlist middleware to the routers that are not public"
 	}
 	if c.guards {
-		x.unsafe = c.unread + " may put an authentication in front of all routes, and only YAML is read: convert it, or move its middlewares to labels and delete its mount"
+		x.unsafe = c.unread +
+			" may put an authentication in front of all routes, and only YAML is read: convert it, or move its middlewares to labels and delete its mount"
 	} else if c.unread != "" {
-		s.p.note(s.at(""), differs, "%s is not read: if it has constraints, private entry points or middlewares on entry points, guard the routers with middlewares", c.unread)
+		s.p.note(s.at(""), differs,
+			"%s is not read: if it has constraints, private entry points or middlewares on entry points, guard the routers with middlewares", c.unread)
 		for _, p := range s.Ports {
 			if _, why := s.outerPort("web", fmt.Sprint(":", p.Target)); why != "" && (p.Target == 80 || p.Target == 443) {
-				x.unsafe = "an entry point may be a private one, because " + why + ": publish it at all addresses, and add an ipallowlist middleware to the routers that are not public"
+				x.unsafe = "an entry point may be a private one, because " + why +
+					": publish it at all addresses, and add an ipallowlist middleware to the routers that are not public"
 			}
 		}
 	}
@@ -77,11 +81,13 @@ func (s *service) adoptEntryPoint(name, option, value string) {
 		point.Default = !strings.EqualFold(value, "false")
 	case option == "http.middlewares":
 		point.Middlewares = append(point.Middlewares, each(strings.Split(value, ","), strings.TrimSpace)...)
-		s.p.note(s.at(""), differs, "the routes of other projects and jobs do not get the middlewares of its entry point %s: define them there, and add them to each router", name)
+		s.p.note(s.at(""), differs,
+			"the routes of other projects and jobs do not get the middlewares of its entry point %s: define them there, and add them to each router", name)
 	case strings.HasPrefix(option, "http.redirections."), option == "redirect.entrypoint":
 		point.Redirects = true
 	case option == "http.tls.options" && !strings.HasPrefix(value, "default"):
-		x.unsafe = "the entry point " + name + " of " + s.Name + " has tls.options, which may ask for client certificates: delete them if the services are safe without"
+		x.unsafe = "the entry point " + name + " of " + s.Name +
+			" has tls.options, which may ask for client certificates: delete them if the services are safe without"
 	case first == "auth", first == "ca", strings.HasPrefix(first, "whitelist"):
 		x.unsafe = "the entry point " + name + " of " + s.Name + " has Auth, WhiteList or CA, as in Traefik 1: guard each service with labels, and delete that"
 	default:
@@ -95,8 +101,9 @@ func (s *service) adoptEntryPoint(name, option, value string) {
 var staticOptions = [...]struct{ parts, text string }{
 	{".trustedips", "trustedIPs: name the proxies in front of the nodes with steppe ingress set -trusted-proxies"},
 	{".forwardedheaders.insecure .proxyprotocol.insecure", "forwarded headers count only from the proxies named with steppe ingress set -trusted-proxies"},
-	{"acme.dnschallenge", "dnsChallenge: the ingress has no DNS challenge, so a wildcard, or a host that the internet does not reach, gets no trusted certificate: " +
-		"put your own into a variable, and name it in x-steppe: {route: {certificate: PATH}}"},
+	{"acme.dnschallenge",
+		"dnsChallenge: the ingress has no DNS challenge, so a wildcard, or a host that the internet does not reach, gets no trusted certificate: " +
+			"put your own into a variable, and name it in x-steppe: {route: {certificate: PATH}}"},
 	{"acme.caserver", "caServer: choose the authority with steppe ingress set -directory URL"},
 	{".tls.domains", "tls.domains has no effect: each host gets a certificate of its own"},
 	{".defaultrule", "defaultRule has no effect: give each router a rule with Host"},
@@ -214,7 +221,8 @@ func (s *service) unmetConstraint() string {
 	for _, text := range s.p.proxy.constraints {
 		m := regexp.MustCompile("^\\s*Label\\(\\s*[`\"]([^`\"]+)[`\"]\\s*,\\s*[`\"]([^`\"]+)[`\"]\\s*\\)\\s*$").FindStringSubmatch(text)
 		if m == nil || cmp.Or(s.Labels[m[1]], s.Deploy.Labels[m[1]]) != m[2] {
-			return "the constraints of Traefik's provider may have kept it private: set traefik.enable=false on the services that are not public, or delete the constraints"
+			return "the constraints of Traefik's provider may have kept it private: " +
+				"set traefik.enable=false on the services that are not public, or delete the constraints"
 		}
 	}
 	return ""

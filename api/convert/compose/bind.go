@@ -35,8 +35,10 @@ var (
 		`(\.(cnf|sh|sql|py|js|ts|rb|html|template|pem|crt)|/(nginx|redis|httpd)\.conf|/php\.ini)$`)
 	// fileName matches paths that look like files rather than directories. It is used for sources that do not
 	// exist.
-	fileName = regexp.MustCompile(`[^/]\.(conf|cnf|cfg|config|ini|ya?ml|toml|json|xml|properties|hcl|txt|sh|sql|py|js|ts|rb|php|html|template|pem|crt|key|db|sqlite3?|log|gz|jar|lock)$|` +
-		`/[A-Z]\w*file$|\.env(\.\w+)?$|htpasswd$|/\.\w+rc$`)
+	fileName = regexp.MustCompile(
+		`[^/]\.(conf|cnf|cfg|config|ini|ya?ml|toml|json|xml|properties|hcl|txt|sh|sql|py|js|` +
+			`ts|rb|php|html|template|pem|crt|key|db|sqlite3?|log|gz|jar|lock)$|` +
+			`/[A-Z]\w*file$|\.env(\.\w+)?$|htpasswd$|/\.\w+rc$`)
 	placeholders = []string{".gitkeep", ".keep", ".gitignore", ".DS_Store"}
 )
 
@@ -125,7 +127,8 @@ func (s *service) bind(b *bindMount) {
 		note(dropped, "%s does not exist on this machine", b.Source)
 	case built:
 		setNonZero(s.mountPart(b), "from_image", b.built)
-		note(differs, "%s is in the volume %s, and gets its files from the built image: build again after a change; nothing is written back", shown, s.p.volumeName())
+		note(differs, "%s is in the volume %s, and gets its files from the built image: build again after a change; nothing is written back",
+			shown, s.p.volumeName())
 	case b.err != nil:
 		note(refused, "%s cannot be copied to the nodes: %v. To use it in place, write %q and give this machine's agent %s; or put it into the image",
 			shown, b.err, strings.TrimSuffix(b.Source+":"+b.Target+":"+access(b.ReadOnly), ":rw"), allowsPaths)
@@ -152,7 +155,8 @@ func (s *service) mountPart(b *bindMount) *convert.Block {
 	if !s.host.declared[projectVolume] {
 		s.host.declared[projectVolume] = true
 		s.group.AddBefore(s.host.task, "volume", projectVolume).Set("type", "host").Set("source", s.p.volumeName()).Set("create", true)
-		s.p.note(s.p.at("services"), differs, "written bind mounts live on one node: steppe volume status %s shows where. A dev agent deletes them when it ends", s.p.volumeName())
+		s.p.note(s.p.at("services"), differs,
+			"written bind mounts live on one node: steppe volume status %s shows where. A dev agent deletes them when it ends", s.p.volumeName())
 	}
 	rel, _ := filepath.Rel(s.p.WorkingDir, b.Source) // both are absolute
 	names := each(strings.Split(filepath.ToSlash(rel), "/"), func(name string) string {

@@ -100,7 +100,8 @@ func TestFields(t *testing.T) {
 		bomb += fmt.Sprintf("x-%d: &a%[1]d [*a%d, *a%[2]d]\n", i+1, i)
 	}
 	inProject(t, map[string]string{
-		"data/rows": "1", "bomb.yaml": bomb, "bad.env": "A=1\nB!=hunter2\n", "dollar.env": "A=x$hunter2\n", "windows.env": "\xff\xfeA\x00=\x001\x00\r\x00\n\x00",
+		"data/rows": "1", "bomb.yaml": bomb, "bad.env": "A=1\nB!=hunter2\n", "dollar.env": "A=x$hunter2\n",
+		"windows.env": "\xff\xfeA\x00=\x001\x00\r\x00\n\x00",
 	})
 	const fails, refuses, notes = "error c.yaml:4: service a.b: ", "refused c.yaml:4: service a.b: ", "differs c.yaml:4: service a.b: "
 	for _, c := range [][2]string{

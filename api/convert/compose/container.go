@@ -19,7 +19,8 @@ import (
 var (
 	notInImage = regexp.MustCompile(`[^a-z0-9]{2,}`)
 	shellWord  = regexp.MustCompile(`^[\w./:=@,+-]+$`)
-	security   = regexp.MustCompile(`^(no-new-privileges([:=].*)?|seccomp[:=](unconfined|builtin)|apparmor[:=].+|label[:=]disable|systempaths[:=]unconfined|writable-cgroups[:=]true)$`)
+	security   = regexp.MustCompile(
+		`^(no-new-privileges([:=].*)?|seccomp[:=](unconfined|builtin)|apparmor[:=].+|label[:=]disable|systempaths[:=]unconfined|writable-cgroups[:=]true)$`)
 )
 
 // image returns the service's image name. Locally built images get a localhost prefix, so that no public registry
@@ -66,7 +67,8 @@ func (s *service) build() {
 		words = append(words, "--build-arg", name)
 	}
 	words = append(words, credentials.ReplaceAllString(s.p.shown(b.Context), "://"))
-	s.note("build", differs, "Steppe builds no images. Run first: %s && docker save %s | steppe image load -", strings.Join(each(words, shellQuote), " "), s.image())
+	s.note("build", differs, "Steppe builds no images. Run first: %s && docker save %s | steppe image load -",
+		strings.Join(each(words, shellQuote), " "), s.image())
 }
 
 func (s *service) process() {

@@ -45,7 +45,8 @@ func readDockerfile(b *types.BuildConfig) *stage {
 	data, _ := readFile(file, maxCarried)
 	text := commentLine.ReplaceAllString(cmp.Or(b.DockerfileInline, string(textfile.Decode(data))), "")
 	for _, m := range instruction.FindAllStringSubmatch(continuation.ReplaceAllString(text, " "), -1) {
-		words := strings.FieldsFunc(os.Expand(m[3], func(name string) string { return now.env[name] }), func(r rune) bool { return strings.ContainsRune(" \t[],\"'", r) })
+		words := strings.FieldsFunc(os.Expand(m[3], func(name string) string { return now.env[name] }),
+			func(r rune) bool { return strings.ContainsRune(" \t[],\"'", r) })
 		switch verb := strings.ToUpper(m[1]); {
 		case len(words) == 0:
 		case verb == "FROM":
@@ -89,7 +90,8 @@ func healthOf(flags types.Mapping, text string) *types.HealthCheckConfig {
 	}
 	retries, _ := strconv.ParseUint(flags["--retries"], 10, 16)
 	h := &types.HealthCheckConfig{
-		Test: []string{"CMD-SHELL", strings.TrimSpace(command)}, Interval: period("--interval"), Timeout: period("--timeout"), StartPeriod: period("--start-period"), Retries: &retries,
+		Test: []string{"CMD-SHELL", strings.TrimSpace(command)}, Interval: period("--interval"),
+		Timeout: period("--timeout"), StartPeriod: period("--start-period"), Retries: &retries,
 	}
 	if words := []string{}; json.Unmarshal([]byte(command), &words) == nil {
 		h.Test = append([]string{"CMD"}, words...)
@@ -111,7 +113,8 @@ func (s *service) inheritHealth() {
 // imageHas reports whether the build puts a mount's source at its target.
 func (s *service) imageHas(v types.ServiceVolumeConfig) bool {
 	return slices.ContainsFunc(s.stage.copies, func(c [2]string) bool {
-		return within(v.Source, c[0]) && path.Join(c[1], strings.TrimPrefix(v.Source, c[0])) == path.Clean(v.Target) && (v.Source == c[0] || !s.ignores(v.Source))
+		return within(v.Source, c[0]) && path.Join(c[1], strings.TrimPrefix(v.Source, c[0])) == path.Clean(v.Target) &&
+			(v.Source == c[0] || !s.ignores(v.Source))
 	})
 }
 

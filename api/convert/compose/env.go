@@ -135,7 +135,8 @@ func (s *service) environment() error {
 		if err != nil && (bool(file.Required) || !errors.Is(err, fs.ErrNotExist)) {
 			s.note("env_file", refused, "%s: %v: create it, or write required: false", s.p.shown(file.Path), err)
 		}
-		values, err := s.p.parseEnv(s.p.shown(file.Path), data, s.oneOf("env_file", file.Format, "raw"), s.p.env.Clone().Merge(s.Environment.ToMapping()).Merge(all))
+		values, err := s.p.parseEnv(s.p.shown(file.Path), data, s.oneOf("env_file", file.Format, "raw"),
+			s.p.env.Clone().Merge(s.Environment.ToMapping()).Merge(all))
 		if err != nil {
 			return err
 		}
@@ -187,7 +188,8 @@ func (s *service) writeHidden() {
 		return name + "={{ index . " + strconv.Quote(name) + " | toJSON }}\n"
 	})
 	s.p.store(path, s.hidden)
-	s.task.Add("template").Set("destination", "secrets/env").Set("env", true).Set("data", fmt.Sprintf("{{ with nomadVar %q }}\n%s{{ end }}\n", path, strings.Join(lines, "")))
+	s.task.Add("template").Set("destination", "secrets/env").Set("env", true).Set("data",
+		fmt.Sprintf("{{ with nomadVar %q }}\n%s{{ end }}\n", path, strings.Join(lines, "")))
 	s.note("environment", mapped, "the variable %s holds %s", path, strings.Join(keys(s.hidden), ", "))
 }
 

@@ -17,7 +17,8 @@ type rule struct {
 }
 
 var rules = []rule{
-	{mapped, `.name .volumes.*.name .volumes.*.external .networks.*.name .networks.*.external .networks.*.internal .networks.*.attachable .networks.*.driver .volumes.*.driver
+	{mapped,
+		`.name .volumes.*.name .volumes.*.external .networks.*.name .networks.*.external .networks.*.internal .networks.*.attachable .networks.*.driver .volumes.*.driver
 		.secrets.*.name .secrets.*.file .secrets.*.environment .secrets.*.content .secrets.*.Content .secrets.*.external
 		.configs.*.name .configs.*.file .configs.*.environment .configs.*.content .configs.*.external
 		name annotations cap_add cap_drop cgroup command configs container_name cpu_shares cpuset devices dns dns_opt dns_search entrypoint env_file
@@ -34,7 +35,8 @@ var rules = []rule{
 		deploy.update_config.parallelism deploy.update_config.delay deploy.update_config.monitor deploy.update_config.failure_action deploy.update_config.order`, ""},
 
 	{differs, "build.*", "the printed build command lacks it: add its flag"},
-	{differs, "cpus cpu_count cpu_percent cpu_quota cpu_period deploy.resources.limits.cpus", "the container has its share, and may use idle processor time beyond it"},
+	{differs, "cpus cpu_count cpu_percent cpu_quota cpu_period deploy.resources.limits.cpus",
+		"the container has its share, and may use idle processor time beyond it"},
 	{differs, "memswap_limit mem_swappiness", "containers do not swap"},
 	{differs, "depends_on.*.restart", "an update of the dependency does not restart this service; its address stays"},
 	{differs, "healthcheck.start_interval", "the node probes at its own short intervals until the first success"},
@@ -56,16 +58,18 @@ var rules = []rule{
 	{refused, "mac_address networks.*.mac_address networks.*.link_local_ips", "the node chooses addresses: delete it, and use the service's name"},
 	{refused, "volume_driver", noVolumeDrivers},
 	{refused, "deploy.resources.reservations.generic_resources", "ask for GPUs with gpus, and for other devices with a device block in the job file"},
-	{refused, "pre_start post_start pre_stop", "there are no hooks inside a container: move it to the entrypoint, or to a service that others wait to complete"},
+	{refused, "pre_start post_start pre_stop",
+		"there are no hooks inside a container: move it to the entrypoint, or to a service that others wait to complete"},
 	{refused, "use_api_socket", noDockerAPI},
 	{refused, "domainname", "write the whole name in hostname"},
 	{refused, ".jobs", "write a service with deploy.mode: replicated-job, or a job file with a periodic block"},
 }
 
 const (
-	noVolumeDrivers = "only NFS is mounted: make the volume with a CSI plugin, or mount the storage on a node and offer it with steppe volume register; then write external: true"
-	noDockerAPI     = "nodes have no Docker API: delete it; the ingress serves Traefik's labels, and Prometheus finds services with nomad_sd_configs"
-	ofService       = ".services.*."
+	noVolumeDrivers = "only NFS is mounted: make the volume with a CSI plugin, or mount the storage on a node and offer it with steppe volume register; " +
+		"then write external: true"
+	noDockerAPI = "nodes have no Docker API: delete it; the ingress serves Traefik's labels, and Prometheus finds services with nomad_sd_configs"
+	ofService   = ".services.*."
 )
 
 // ruleTable indexes the rules by field path. A nil entry marks a path whose children have rules.

@@ -16,12 +16,16 @@ func FuzzConvert(f *testing.F) {
 		"ports: ['8080:80', '53/udp', '127.0.0.1:1-2:3-4']\n    expose: [90]\n    hostname: h\n    extra_hosts: ['a:1.2.3.4']",
 		"environment: {A: $B, PASS: '${B}x', C: null}\n    env_file: .env\n    command: sh -c 'echo $$A ${B}'\n    entrypoint: []",
 		"volumes: ['v:/v:ro', './data:/d', '/tmp', {type: tmpfs, target: /t, tmpfs: {size: 1m}}]\nvolumes: {v: {name: w}}",
-		"healthcheck: {test: [CMD, a], interval: 5s, retries: 2, start_period: 1m}\n    restart: on-failure:3\n    stop_grace_period: 1s\n    stop_signal: SIGINT",
+		"healthcheck: {test: [CMD, a], interval: 5s, retries: 2, start_period: 1m}\n" +
+			"    restart: on-failure:3\n    stop_grace_period: 1s\n    stop_signal: SIGINT",
 		"deploy: {replicas: 2, resources: {limits: {cpus: '0.5', memory: 64m}}, update_config: {parallelism: 1}, placement: {constraints: [node.role == a]}}",
-		"depends_on: {b: {condition: service_healthy}}\n    networks: {n: {aliases: [c]}}\n  b: {image: y, network_mode: 'service:c'}\n  c: {image: z}\nnetworks: {n: {}}",
-		"labels: ['traefik.http.routers.a.rule=Host(`${B}`)', traefik.http.routers.a.middlewares=m, 'traefik.http.middlewares.m.forwardauth.address=http://a:1']\n" +
+		"depends_on: {b: {condition: service_healthy}}\n    networks: {n: {aliases: [c]}}\n" +
+			"  b: {image: y, network_mode: 'service:c'}\n  c: {image: z}\nnetworks: {n: {}}",
+		"labels: ['traefik.http.routers.a.rule=Host(`${B}`)', traefik.http.routers.a.middlewares=m, " +
+			"'traefik.http.middlewares.m.forwardauth.address=http://a:1']\n" +
 			"  t: {image: traefik, command: '--entrypoints.web.address=:80', volumes: ['/run/docker.sock:/s']}",
-		"secrets: [s]\n    configs: [{source: c, target: /c, mode: 0440}]\n    ulimits: {nofile: 9}\n    user: '1:2'\n    labels: [a=b]\nsecrets: {s: {environment: B}}\nconfigs: {c: {content: x}}",
+		"secrets: [s]\n    configs: [{source: c, target: /c, mode: 0440}]\n    ulimits: {nofile: 9}\n    user: '1:2'\n" +
+			"    labels: [a=b]\nsecrets: {s: {environment: B}}\nconfigs: {c: {content: x}}",
 	} {
 		f.Add(service+fields+"\n", "B=b\nexport IMAGE=\"r/${B}:1\"\n")
 	}

@@ -42,7 +42,8 @@ func (s *service) join() {
 	}
 	switch {
 	case host == nil || strings.Contains(host.NetworkMode, ":"):
-		s.note("network_mode", refused, "%s is no service of the project with a network of its own: move both into one project, or use the other's name", s.NetworkMode)
+		s.note("network_mode", refused, "%s is no service of the project with a network of its own: move both into one project, or use the other's name",
+			s.NetworkMode)
 		return
 	case s.GetScale() != host.GetScale():
 		s.note("network_mode", refused, "each replica of %s runs with one of %s: give both the same number", host.Name, s.Name)

@@ -182,7 +182,8 @@ func (p *project) explain(err error) error {
 		if known[m[2]] != nil {
 			hint = "turn its profile on with -profile"
 		}
-		return fault(p.at(append(path, strings.Replace(m[1]+"s", "services", "depends_on", 1), m[2])...), "there is no %s %q: %s", m[1], m[2], suggest(m[2], keys(known), hint))
+		return fault(p.at(append(path, strings.Replace(m[1]+"s", "services", "depends_on", 1), m[2])...), "there is no %s %q: %s",
+			m[1], m[2], suggest(m[2], keys(known), hint))
 	}
 	at := p.at(path...)
 	if m := find(`: ['"]?([^\s'"]+)`, text); path == nil && m != nil { // such as "invalid containerPort: 8o"

@@ -74,11 +74,13 @@ func (p *project) reviewNetworks() {
 		maps.Copy(used, s.Networks)
 	}
 	if len(used) > 1 && p.options.NetworkIs(convert.NetworkOff) {
-		p.note(p.at("networks"), differs, "networks do not isolate: every service reaches every other by its name; to keep them apart, %s", convert.EnableNetwork)
+		p.note(p.at("networks"), differs, "networks do not isolate: every service reaches every other by its name; to keep them apart, %s",
+			convert.EnableNetwork)
 	}
 	for name, n := range p.Networks {
 		if n.Internal && p.options.NetworkIs(convert.NetworkOff) {
-			p.note(p.at("networks", name, "internal"), refused, "internal: containers can reach the outside while the cluster's network is off: %s, or delete it", convert.EnableNetwork)
+			p.note(p.at("networks", name, "internal"), refused,
+				"internal: containers can reach the outside while the cluster's network is off: %s, or delete it", convert.EnableNetwork)
 		}
 		if !slices.Contains([]string{"", "bridge", "overlay"}, n.Driver) {
 			p.note(p.at("networks", name, "driver"), refused, "driver: containers are on the node's bridge: publish ports, or write network_mode: host")
@@ -127,7 +129,9 @@ var hostNetworks = map[string]string{"": "", "0.0.0.0": "", "::": "", "127.0.0.1
 
 // isPublic reports whether a port of the node is published at all addresses, for any protocol.
 func (s *service) isPublic(published string) bool {
-	return published != "" && slices.ContainsFunc(s.Ports, func(p types.ServicePortConfig) bool { return p.Published == published && hostNetworks[p.HostIP] == "" })
+	return published != "" && slices.ContainsFunc(s.Ports, func(p types.ServicePortConfig) bool {
+		return p.Published == published && hostNetworks[p.HostIP] == ""
+	})
 }
 
 // yieldsToTCP reports whether a UDP port's number is also published for TCP, with another target.
@@ -167,7 +171,8 @@ func (s *service) publish() (labels []string) {
 		}
 		switch {
 		case !known:
-			s.p.note(at, refused, `ports: %s cannot be chosen: write %q for the node's address, or "127.0.0.1:%s:%d" for its own programs`, port.HostIP, text, port.Published, port.Target)
+			s.p.note(at, refused, `ports: %s cannot be chosen: write %q for the node's address, or "127.0.0.1:%s:%d" for its own programs`,
+				port.HostIP, text, port.Published, port.Target)
 			continue
 		case network != "" && s.isPublic(port.Published):
 			s.p.note(at, refused, "ports: another entry opens %s to other machines, for both TCP and UDP: give this one another number", port.Published)
@@ -177,7 +182,8 @@ func (s *service) publish() (labels []string) {
 		case choice == nil:
 			s.oneOf("ports", strings.TrimLeft(port.Published, "0"), "a number up to 65535")
 		case s.yieldsToTCP(port):
-			s.p.note(at, differs, "ports: a port of the node takes TCP and UDP to one target, so UDP port %d gets a free one instead of %s: steppe ps shows it", port.Target, port.Published)
+			s.p.note(at, differs, "ports: a port of the node takes TCP and UDP to one target, so UDP port %d gets a free one instead of %s: steppe ps shows it",
+				port.Target, port.Published)
 		case len(choice) > 1 && s.GetScale() > 1:
 			s.p.note(at, differs, "ports: each replica gets a free port outside %s: steppe ps shows it", port.Published)
 		case len(choice) > 1:
@@ -348,7 +354,8 @@ func (s *service) register() {
 		}
 		// The check gets its own service: in Compose, names resolve regardless of health, and peers need them to
 		// become healthy.
-		b := s.task.Add("service").Set("name", strings.ToLower(name)+"-healthcheck").Set("headless", true).Set("meta", map[string]string{"steppe.warnings": "critical"})
+		b := s.task.Add("service").Set("name", strings.ToLower(name)+"-healthcheck").Set("headless", true).Set("meta",
+			map[string]string{"steppe.warnings": "critical"})
 		s.check(b.Add("check"))
 	} else if h != nil && !h.Disable && len(h.Test) == 0 {
 		s.note("healthcheck", differs, "an image's own HEALTHCHECK is not run: write its command in test")

@@ -52,7 +52,8 @@ func (p *project) isolate(hosts []*service) {
 			s.note("network_mode", differs, "no policy guards it or lets it in, so it reaches the other services only at the ports that they publish")
 		}
 	}
-	p.note(p.at("networks"), mapped, "networks: a network policy for each job lets in only the services that share a network with it, its routes, and anyone at its published ports")
+	p.note(p.at("networks"), mapped,
+		"networks: a network policy for each job lets in only the services that share a network with it, its routes, and anyone at its published ports")
 }
 
 // isJoinable reports whether other projects can join a network by its name.

@@ -30,7 +30,8 @@ func convertIn(t *testing.T, state convert.Network, text string, site Site) (*co
 	t.Helper()
 	site.Name = "shop"
 	o := convert.Options{Project: site.Name, Network: func() convert.Network { return state }}
-	r, err := Apply([]convert.Source{{Name: filepath.Join(t.TempDir(), "compose.yaml"), Data: []byte(text)}}, o, func(Outline) (Site, error) { return site, nil })
+	r, err := Apply([]convert.Source{{Name: filepath.Join(t.TempDir(), "compose.yaml"), Data: []byte(text)}},
+		o, func(Outline) (Site, error) { return site, nil })
 	must(t, err)
 	var report strings.Builder
 	for _, n := range r.Notes {

@@ -63,7 +63,8 @@ func (s *service) readLabels() {
 	})
 	if x.keeper != nil {
 		if len(routes)+len(notes) > 0 || refusal != nil {
-			s.note(field, differs, "Traefik's labels stay labels, and no route leads here, because %s has port 80 or 443: delete those ports to use the ingress", x.keeper.Name)
+			s.note(field, differs,
+				"Traefik's labels stay labels, and no route leads here, because %s has port 80 or 443: delete those ports to use the ingress", x.keeper.Name)
 		}
 		if len(s.extension.Route)+len(s.extension.Routes) > 0 {
 			s.note(extensionField, refused, "no route leads here, because %s has port 80 or 443: delete those ports to use the ingress", x.keeper.Name)
@@ -120,7 +121,8 @@ func (s *service) collision() *tags.Refusal {
 	x := &s.p.proxy
 	for _, r := range s.asked {
 		if other := cmp.Or(holder(x.placed, r.Route), holder(x.foreign, r.Route)); other != "" {
-			return &tags.Refusal{Origin: r.Origin, Problem: fmt.Sprintf("%s is already a route of %s: choose another host or path, or remove that route", convert.DescribeRoute(r.Route), other)}
+			return &tags.Refusal{Origin: r.Origin, Problem: fmt.Sprintf("%s is already a route of %s: choose another host or path, or remove that route",
+				convert.DescribeRoute(r.Route), other)}
 		}
 	}
 	return nil
@@ -156,7 +158,8 @@ func (s *service) checkRoutes(routes []tags.Route) *tags.Refusal {
 	for _, r := range routes {
 		problem := cmp.Or(s.p.proxy.unsafe, s.unmetConstraint())
 		if name := s.p.secretIn(r.Route); name != "" {
-			problem = fmt.Sprintf("${%s} looks secret, and a route is part of the job, which others can read: write the value out, or rename the variable, if that is acceptable", name)
+			problem = fmt.Sprintf("${%s} looks secret, and a route is part of the job, which others can read: "+
+				"write the value out, or rename the variable, if that is acceptable", name)
 		} else if r.Port != "" && len(portRange(r.Port)) != 1 {
 			problem = "its port is not a number from 1 to 65535: correct it"
 		} else if s.host.NetworkMode == "none" {
@@ -176,7 +179,8 @@ func (s *service) addRoute(r tags.Route) {
 	port := s.routePort(r.Port)
 	s.routed = true
 	if other := holder(s.p.proxy.former, r.Route); other != "" {
-		s.note(field, differs, "%s, which is no longer in the project, shares the requests for %s until it is stopped: apply with -prune", other, convert.DescribeRoute(r.Route))
+		s.note(field, differs, "%s, which is no longer in the project, shares the requests for %s until it is stopped: apply with -prune",
+			other, convert.DescribeRoute(r.Route))
 	}
 	r.Weight = cmp.Or(r.Weight, convert.UsualWeight)
 	if note := s.p.options.FitRoute(r.Route); note != "" {
@@ -308,7 +312,8 @@ func (s *service) nameAuthServers() {
 		if server := s.p.serviceNamed(rest[:end]); server != nil && !server.isGuest() {
 			r.ForwardAuth.URL = scheme + "://" + server.nameWithoutDot() + rest[end:]
 		} else if name, _ := r.ForwardAuth.Service(); name != "" {
-			s.note(s.labelField(), differs, "forwardauth asks %s, which is not in this project: requests fail until a job of the namespace has a service of that name", name)
+			s.note(s.labelField(), differs,
+				"forwardauth asks %s, which is not in this project: requests fail until a job of the namespace has a service of that name", name)
 		}
 	}
 }

@@ -207,7 +207,8 @@ func attribute(name string) string {
 		return "${meta." + label + "}"
 	}
 	return map[string]string{
-		"node.id": "${node.unique.id}", "node.hostname": "${attr.unique.hostname}", "node.platform.os": "${attr.kernel.name}", "node.platform.arch": "${attr.cpu.arch}",
+		"node.id": "${node.unique.id}", "node.hostname": "${attr.unique.hostname}",
+		"node.platform.os": "${attr.kernel.name}", "node.platform.arch": "${attr.cpu.arch}",
 	}[name]
 }
 

@@ -102,8 +102,9 @@ func (s *service) declareVolumes() {
 		case bool(v.External):
 			s.p.note(at, differs, "Docker's volumes are not seen, and jobs wait for this one: steppe volume create %s", v.Name)
 		case isNFS(v):
-			s.p.note(s.p.at("volumes", mount.Source, "driver_opts"), refused, "driver_opts: %s is a host volume, which may hold data: give the NFS volume another name, "+
-				"or remove its jobs with steppe stop -purge and the volume with steppe volume delete", v.Name)
+			s.p.note(s.p.at("volumes", mount.Source, "driver_opts"), refused,
+				"driver_opts: %s is a host volume, which may hold data: give the NFS volume another name, "+
+					"or remove its jobs with steppe stop -purge and the volume with steppe volume delete", v.Name)
 		case len(v.DriverOpts) > 0:
 			s.p.note(s.p.at("volumes", mount.Source, "driver_opts"), refused, "driver_opts: %s", noVolumeDrivers)
 		case v.Driver != "" && v.Driver != "local":
@@ -238,7 +239,8 @@ func (s *service) object(kind, dir string, ref types.FileReferenceConfig, o type
 	if !path.IsAbs(target) {
 		target = path.Join(dir, target)
 	}
-	b := s.task.Add("template").Set("destination", s.mountCopy(target, "ro")).Set("data", fmt.Sprintf("{{ with nomadVar %q }}{{ .value%s }}{{ end }}", variable, decode))
+	b := s.task.Add("template").Set("destination", s.mountCopy(target, "ro")).Set("data",
+		fmt.Sprintf("{{ with nomadVar %q }}{{ .value%s }}{{ end }}", variable, decode))
 	if ref.Mode != nil {
 		b.Set("perms", fmt.Sprintf("%04o", int64(*ref.Mode)))
 	} else {

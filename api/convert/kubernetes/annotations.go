@@ -26,9 +26,11 @@ var nginxRules = []rule{
 	{`use-regex service-upstream proxy-buffering proxy-request-buffering proxy-buffer-size proxy-buffers-number proxy-busy-buffers-size proxy-max-temp-file-size
 		client-body-buffer-size proxy-http-version proxy-next-upstream proxy-next-upstream-timeout proxy-next-upstream-tries
 		enable-access-log enable-rewrite-log enable-opentracing enable-opentelemetry http2-push-preload connection-proxy-header preserve-trailing-slash
-		ssl-ciphers ssl-prefer-server-ciphers websocket-services auth-cache-key auth-cache-duration auth-keepalive`, dropped, "it tunes nginx, and the ingress needs no such setting"},
+		ssl-ciphers ssl-prefer-server-ciphers websocket-services auth-cache-key auth-cache-duration auth-keepalive`,
+		dropped, "it tunes nginx, and the ingress needs no such setting"},
 	{`affinity-mode affinity-canary-behavior session-cookie-expires session-cookie-max-age session-cookie-path session-cookie-samesite session-cookie-secure
-		session-cookie-hash session-cookie-domain session-cookie-change-on-failure session-cookie-conditional-samesite-none`, differs, "the ingress chooses the cookie's attributes"},
+		session-cookie-hash session-cookie-domain session-cookie-change-on-failure session-cookie-conditional-samesite-none`,
+		differs, "the ingress chooses the cookie's attributes"},
 	{"proxy-connect-timeout", differs, "the ingress tries to connect for 30 seconds, or for the route's timeout if that is shorter"},
 	{"load-balance upstream-hash-by", differs, "requests are spread over all instances; affinity: cookie keeps a client on one"},
 	{"auth-signin auth-signin-redirect-param", differs, "a client that is not signed in gets the response of auth-url, so let that redirect"},

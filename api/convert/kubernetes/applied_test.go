@@ -53,7 +53,8 @@ func applied(t *testing.T, files ...string) map[string]string {
 func TestFileByFile(t *testing.T) {
 	const service = "{kind: Service, metadata: {name: %s}, spec: {type: LoadBalancer, selector: {app: web}, ports: [{port: 80}]}}\n---\n"
 	odd := manifest("Job", "", "", `args: ["\x7f\x85 \U0001F600 <\\/ ${a}", "", "null", 010]`) + fmt.Sprintf(service, "b") + fmt.Sprintf(service, "a")
-	for i, text := range []string{read(t, "testdata/pod.yaml"), read(t, "testdata/services.yaml"), read(t, "testdata/batch.yaml"), read(t, "testdata/autoscaler.yaml"), odd} {
+	for i, text := range []string{read(t, "testdata/pod.yaml"), read(t, "testdata/services.yaml"),
+		read(t, "testdata/batch.yaml"), read(t, "testdata/autoscaler.yaml"), odd} {
 		forward, backward := strings.SplitAfter(text, "\n---\n"), strings.SplitAfter(text, "\n---\n")
 		slices.Reverse(backward)
 		for _, files := range [][]string{forward, backward} {

@@ -84,7 +84,8 @@ func (d *document) readAutoscaler() {
 	case !hasWord("deployment statefulset replicaset replicationcontroller", strings.ToLower(target.Kind)):
 		d.note(target.line("kind"), refused, "scaleTargetRef: a %s has no replicas to change: name a Deployment or a StatefulSet", target.Kind)
 	case i < 0 && d.all.cluster == nil:
-		d.note(line, differs, "scaleTargetRef: these files have no %s %q, so it has no effect; if it should, name the workload's file beside %s", target.Kind, target.Name, d.place.File)
+		d.note(line, differs, "scaleTargetRef: these files have no %s %q, so it has no effect; if it should, name the workload's file beside %s",
+			target.Kind, target.Name, d.place.File)
 	case i < 0:
 		d.note(line, differs, "scaleTargetRef: it takes effect when the %s %q is applied", target.Kind, target.Name)
 	case d.all.workloads[i].scaler != nil:

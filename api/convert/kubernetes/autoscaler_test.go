@@ -29,10 +29,11 @@ func TestAutoscalerVersionsAgree(t *testing.T) {
 	web := inContainer("ports: [{containerPort: 80}]")
 	cpu := withMetric("{type: Resource, resource: {name: cpu, target: {type: Utilization, averageUtilization: 80}}}")
 	for name, c := range map[string]struct{ old, v2 string }{
-		"no metric":  {scaled(web, "", ofWeb), cpu},
-		"v1":         {scaled(web, "", ofWeb+"targetCPUUtilizationPercentage: 80"), cpu},
-		"extensions": {scaled(web, "", "scaleRef: {kind: Deployment, name: web, subresource: scale}, maxReplicas: 5, cpuUtilization: {targetPercentage: 80}"), cpu},
-		"v2beta1":    {withMetric("{type: Resource, resource: {name: cpu, targetAverageUtilization: 80}}"), cpu},
+		"no metric": {scaled(web, "", ofWeb), cpu},
+		"v1":        {scaled(web, "", ofWeb+"targetCPUUtilizationPercentage: 80"), cpu},
+		"extensions": {scaled(web, "", "scaleRef: {kind: Deployment, name: web, subresource: scale}, maxReplicas: 5, cpuUtilization: {targetPercentage: 80}"),
+			cpu},
+		"v2beta1": {withMetric("{type: Resource, resource: {name: cpu, targetAverageUtilization: 80}}"), cpu},
 		"v2beta1 pods": {
 			withMetric("{type: Pods, pods: {metricName: jobs, selector: {matchLabels: {a: b}}, targetAverageValue: 1k}}"),
 			withMetric("{type: Pods, pods: {metric: {name: jobs, selector: {matchLabels: {a: b}}}, target: {averageValue: 1000}}}"),
@@ -81,11 +82,13 @@ func TestAutoscalerProblems(t *testing.T) {
 		{scaled(web, "", "scaleTargetRef: {kind: Deployment, name: other}, maxReplicas: 5"), "# differs f:8", `no Deployment "other"`},
 		{scaled(web, "", ofWeb), "# differs f:8", "requests no cpu"},
 		{scaled(web, "", "scaleTargetRef: {kind: DaemonSet, name: web}, maxReplicas: 5"), "# refused f:8", "has no replicas"},
-		{scaled(web, "", ofWeb) + "\n---\n{kind: HorizontalPodAutoscaler, metadata: {name: i}, spec: {" + ofWeb + "}}", "# refused f:10", "scales the same workload"},
+		{scaled(web, "", ofWeb) + "\n---\n{kind: HorizontalPodAutoscaler, metadata: {name: i}, spec: {" + ofWeb + "}}",
+			"# refused f:10", "scales the same workload"},
 		{scaled(web, "", ofWeb+"metrics: [{type: Pods, pods: {metricName: a, targetAverageValue: 1}}]"), "# refused f:8", "prometheus.io/port"},
 		{withMetric(cpu + "," + cpu), "# refused f:8", "has a target already"},
 		{withMetric("{type: Resource, resource: {name: gpu, targetAverageUtilization: 1}}"), "# refused f:8", "write cpu or memory"},
-		{withMetric("{type: ContainerResource, containerResource: {name: cpu, container: x, targetAverageUtilization: 1}}"), "# refused f:8", `no container "x"`},
+		{withMetric("{type: ContainerResource, containerResource: {name: cpu, container: x, targetAverageUtilization: 1}}"),
+			"# refused f:8", `no container "x"`},
 		{withMetric("{type: External, external: {metricName: 'a.com|b', targetValue: 1}}"), "# refused f:8", "only Prometheus is asked"},
 		{withMetric("{type: Object, object: {metricName: rps, target: {kind: Ingress, name: i}, targetValue: 1}}"), "# refused f:8", "no route leads to"},
 		{scaled(web, "", "scaleTargetRef: {kind: Deployment, name: web}"), "error f:8", "maxReplicas must be at least 1"},

@@ -79,8 +79,9 @@ func (e *Edit) measure() []FieldNote {
 	if size <= maxInputBytes && values <= maxInputValues {
 		return nil
 	}
-	return []FieldNote{{Text: fmt.Sprintf("the namespace's workloads and the objects that go with them have %d values in %d MiB, and the limits are %d and %d MiB: "+
-		"delete some, or use more namespaces", values, size>>20, maxInputValues, maxInputBytes>>20)}}
+	return []FieldNote{{Text: fmt.Sprintf(
+		"the namespace's workloads and the objects that go with them have %d values in %d MiB, and the limits are %d and %d MiB: "+
+			"delete some, or use more namespaces", values, size>>20, maxInputValues, maxInputBytes>>20)}}
 }
 
 // readStored parses a record's manifest, once for both conversions of an Edit.

@@ -101,14 +101,16 @@ func (d *document) keepData(c *claim) {
 	have, want := stored.CSI, c.backing
 	switch {
 	case have == nil && stored.Host && want != nil:
-		d.note(c.line("storageClassName"), differs, "the claim stays the host volume %q, which exists and may hold data. To change to an empty CSI or NFS volume, "+
-			"remove its jobs with steppe stop -purge, and the volume with steppe volume delete", c.source)
+		d.note(c.line("storageClassName"), differs,
+			"the claim stays the host volume %q, which exists and may hold data. To change to an empty CSI or NFS volume, "+
+				"remove its jobs with steppe stop -purge, and the volume with steppe volume delete", c.source)
 		c.backing = nil
 	case have == nil, want == nil && stored.Host:
 	case want == nil && (c.class() == "" && !c.perAlloc || have.PluginID == model.NFSPlugin):
 		c.backing = &backing{}
 	case want == nil:
-		d.note(c.line("storageClassName"), differs, "storageClassName: it chooses no plugin at the moment, and the claim stays the CSI volume %q, which exists", c.source)
+		d.note(c.line("storageClassName"), differs, "storageClassName: it chooses no plugin at the moment, and the claim stays the CSI volume %q, which exists",
+			c.source)
 		c.backing = cmp.Or(d.backings[c.source], &backing{PluginID: have.PluginID})
 	case want.NFS != "" && (have.PluginID != model.NFSPlugin || have.ExternalID != want.NFS):
 		d.note(0, refused, "the volume %q exists, and is not %s: stop its jobs, and run steppe volume deregister %s", c.source, want.NFS, c.source)
@@ -153,7 +155,8 @@ func (d *document) noteHostClaim(c *claim, asked bool) {
 		return
 	}
 	if c.class() != "" && c.VolumeName == "" {
-		d.note(c.line("storageClassName"), dropped, "storageClassName: no CSI plugin with the id %q is known or may be listed, so the claim is a host volume", c.class())
+		d.note(c.line("storageClassName"), dropped, "storageClassName: no CSI plugin with the id %q is known or may be listed, so the claim is a host volume",
+			c.class())
 	}
 	const beginsEmpty = "%s: the volume begins empty, unless one of the claim's name exists"
 	if c.VolumeName != "" {
@@ -237,7 +240,8 @@ func (w *workload) declareClaim(g *convert.Block, label string, c *claim) {
 	}
 	mode := w.accessMode(c)
 	if mode != "" && c.modes != nil && !slices.Contains(c.modes, mode) {
-		w.note(0, differs, "the volume %q has only the access mode %s, and not %s: its pods may wait for one another; add a capability with steppe volume create FILE",
+		w.note(0, differs,
+			"the volume %q has only the access mode %s, and not %s: its pods may wait for one another; add a capability with steppe volume create FILE",
 			c.source, strings.Join(c.modes, ", "), mode)
 		mode = c.modes[0]
 	}

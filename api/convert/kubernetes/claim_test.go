@@ -34,9 +34,11 @@ func withStorage(stored convert.Stored) convert.Options {
 
 func TestClaimsChooseTheirVolumes(t *testing.T) {
 	none, host := withStorage(convert.Stored{}), withStorage(convert.Stored{Host: true})
-	gone := withStorage(convert.Stored{CSI: &model.CSIVolume{PluginID: "gone", RequestedCapabilities: []*model.CSIVolumeCapability{{AccessMode: model.AccessMultiWriter}}}})
+	gone := withStorage(
+		convert.Stored{CSI: &model.CSIVolume{PluginID: "gone", RequestedCapabilities: []*model.CSIVolumeCapability{{AccessMode: model.AccessMultiWriter}}}})
 	share := withStorage(convert.Stored{CSI: &model.CSIVolume{PluginID: model.NFSPlugin, ExternalID: "other:/x"}})
-	templates := manifest("StatefulSet", "volumeClaimTemplates: [{metadata: {name: d}, spec: {storageClassName: ceph}}],", "", "volumeMounts: [{name: d, mountPath: /d}]")
+	templates := manifest("StatefulSet", "volumeClaimTemplates: [{metadata: {name: d}, spec: {storageClassName: ceph}}],",
+		"", "volumeMounts: [{name: d, mountPath: /d}]")
 	many := claimWith("accessModes: [ReadWriteMany]") + usesClaim
 	for _, c := range []struct {
 		cluster  convert.Options
@@ -51,22 +53,27 @@ func TestClaimsChooseTheirVolumes(t *testing.T) {
 		{none, fastClass + claimWith("storageClassName: fast") + usesClaim, []string{`plugin_id = "ceph"`, `fs_type = "xfs"`}},
 		{none, fastWith("pool: a, csi.storage.k8s.io/node-stage-secret-name: ceph"), []string{`pool = "a"`, `"secrets/ceph"`}},
 		{none, fastWith("csi.storage.k8s.io/secret-name: a, csi.storage.k8s.io/secret-namespace: ceph"), []string{"not from ceph"}},
-		{none, fastWith("csi.storage.k8s.io/secret-name: a, csi.storage.k8s.io/node-stage-secret-name: b"), []string{"refused f:1: StorageClass fast: parameters"}},
+		{none, fastWith("csi.storage.k8s.io/secret-name: a, csi.storage.k8s.io/node-stage-secret-name: b"),
+			[]string{"refused f:1: StorageClass fast: parameters"}},
 		{none, claimWith("storageClassName: slow") + usesClaim, []string{`type = "host"`, `no CSI plugin with the id "slow"`}},
 		{none, templates, []string{`source = "d-web" create = true plugin_id = "ceph" per_alloc = true`}},
 		{none, persistent("a", nfsExport) + many, []string{`source = "pg" create = true nfs = "nas:/pg"`, `mount_flags = ["hard", "nfsvers=4.1"]`}},
-		{none, persistent("a", nfsExport) + persistent("b", "capacity: {storage: 2Gi}, nfs: {server: nas, path: /b}") + many, []string{`"nas:/b"`, "a: no claim is bound"}},
+		{none, persistent("a", nfsExport) + persistent("b", "capacity: {storage: 2Gi}, nfs: {server: nas, path: /b}") + many,
+			[]string{`"nas:/b"`, "a: no claim is bound"}},
 		{none, persistent("a", nfsExport+", claimRef: {name: another}") + many, []string{`type = "host"`}},
 		{none, persistent("a", nfsExport+", storageClassName: manual") + many, []string{`type = "host"`}},
-		{none, persistent("a", "csi: {driver: nfs.csi.k8s.io, volumeHandle: x, volumeAttributes: {server: nas, share: /s}}") + claimWith("volumeName: a") + usesClaim, []string{`nfs = "nas:/s"`}},
+		{none, persistent("a", "csi: {driver: nfs.csi.k8s.io, volumeHandle: x, volumeAttributes: {server: nas, share: /s}}") +
+			claimWith("volumeName: a") + usesClaim, []string{`nfs = "nas:/s"`}},
 		{none, persistent("a", "csi: {driver: rbd.example.com, volumeHandle: vol-1}") + claimWith("volumeName: a") + usesClaim,
 			[]string{`"external_id":"vol-1","id":"pg","namespace":"default","plugin_id":"ceph"`, `type = "csi" source = "pg" access_mode`}},
 
 		// A volume that exists may hold data, and is kept.
-		{host, claimWith("storageClassName: ceph") + usesClaim, []string{`type = "host"`, "differs f:1: PersistentVolumeClaim pg: the claim stays the host volume"}},
+		{host, claimWith("storageClassName: ceph") + usesClaim,
+			[]string{`type = "host"`, "differs f:1: PersistentVolumeClaim pg: the claim stays the host volume"}},
 		{host, templates, []string{`type = "host"`, "stays the host volume"}},
 		{host, persistent("a", nfsExport) + many, []string{`type = "host"`, "stays the host volume"}},
-		{gone, claimWith("storageClassName: gone") + usesClaim, []string{`plugin_id = "gone"`, "stays the CSI volume", `access_mode = "single-node-multi-writer"`}},
+		{gone, claimWith("storageClassName: gone") + usesClaim,
+			[]string{`plugin_id = "gone"`, "stays the CSI volume", `access_mode = "single-node-multi-writer"`}},
 		{gone, claimWith("storageClassName: ceph") + usesClaim, []string{`plugin_id = "gone"`, `stays with the plugin "gone"`}},
 		{share, usesClaim, []string{`type = "csi" source = "pg" }`}},
 		{share, persistent("a", nfsExport) + many, []string{`refused f:3: PersistentVolumeClaim pg: the volume "pg" exists, and is not nas:/pg`}},

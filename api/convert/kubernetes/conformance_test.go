@@ -50,7 +50,8 @@ func tableOf(t *testing.T, manifests string) *routing.Table {
 			table.Entries = append(table.Entries, e)
 			for _, v := range r.Variables {
 				if v.Path == e.Route.Certificate {
-					table.KeyPairs[e.Host] = &routing.KeyPair{Chain: []byte(v.Items["tls.crt"]), Key: []byte(v.Items["tls.key"]), Source: routing.SourceVariable}
+					table.KeyPairs[e.Host] = &routing.KeyPair{Chain: []byte(v.Items["tls.crt"]),
+						Key: []byte(v.Items["tls.key"]), Source: routing.SourceVariable}
 				}
 			}
 		}
@@ -86,12 +87,13 @@ func serve(t *testing.T, manifests string, roots *x509.CertPool) *http.Client {
 		return l.Addr().String()
 	}
 	plain, secure := listen(false), listen(true)
-	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
-		if strings.HasSuffix(address, ":80") {
-			return new(net.Dialer).DialContext(ctx, network, plain)
-		}
-		return new(net.Dialer).DialContext(ctx, network, secure)
-	}}
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots},
+		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+			if strings.HasSuffix(address, ":80") {
+				return new(net.Dialer).DialContext(ctx, network, plain)
+			}
+			return new(net.Dialer).DialContext(ctx, network, secure)
+		}}
 	t.Cleanup(transport.CloseIdleConnections)
 	return &http.Client{Transport: transport}
 }
@@ -127,7 +129,8 @@ func selfSigned(t *testing.T, host string) (string, *x509.CertPool) {
 func rulesOf(lines ...string) (rules, services string) {
 	for _, line := range lines {
 		f := strings.Fields(line)
-		rules += fmt.Sprintf("{host: '%s', http: {paths: [{pathType: %s, path: %s, backend: {service: {name: %s, port: {number: 8080}}}}]}}, ", f[0], f[1], f[2], f[3])
+		rules += fmt.Sprintf("{host: '%s', http: {paths: [{pathType: %s, path: %s, backend: {service: {name: %s, port: {number: 8080}}}}]}}, ",
+			f[0], f[1], f[2], f[3])
 		if !strings.Contains(services, application(f[3])) {
 			services += application(f[3])
 		}
@@ -205,7 +208,8 @@ func TestConformanceOfBalancing(t *testing.T) {
 
 // The suite has no scenario for these, but what they do depends on the converter and the proxy together.
 func TestRewritesAndRedirectsArrive(t *testing.T) {
-	const moves = "{matches: [{path: {value: /old}}], filters: [{type: RequestRedirect, requestRedirect: {path: {type: ReplacePrefixMatch, replacePrefixMatch: /v1}}}]}"
+	const moves = "{matches: [{path: {value: /old}}], filters: [{type: RequestRedirect, requestRedirect: " +
+		"{path: {type: ReplacePrefixMatch, replacePrefixMatch: /v1}}}]}"
 	client := serve(t, application("web")+httpRoute("r", moves)+ingress("i", "/rewrite-target: /$2", ruleTo("/api(/|$)(.*)", "web"))+
 		ingress("j", "/rewrite-target: /one/$1, /upstream-vhost: inner", ruleTo("/v1/(.*)", "web")), nil)
 	for path, want := range map[string]string{"/api": "a.test/", "/api/x/": "a.test/x/", "/v1/x": "inner/one/x", "/old/x": "inner/one/x"} {

@@ -51,7 +51,8 @@ func TestEditsGiveTheJobsOfFiles(t *testing.T) {
 		service = "{kind: Service, metadata: {name: front}, spec: {selector: {app: web}, ports: [{port: 80}]}}"
 	)
 	deployment := func(inPod, inContainer string) string {
-		return "{kind: Deployment, metadata: {name: web}, spec: {template: {metadata: {labels: {app: web}}, spec: {containers: [{name: c, image: worker, " + inContainer + "}], " + inPod + "}}}}"
+		return "{kind: Deployment, metadata: {name: web}, spec: {template: {metadata: {labels: {app: web}}, spec: {containers: [{name: c, image: worker, " +
+			inContainer + "}], " + inPod + "}}}}"
 	}
 	for _, documents := range [][]string{{deployment("", probed)}, {deployment("", probed), service}, {deployment(volumes, mounts), config, service}} {
 		want := applied(t, strings.Join(documents, "\n---\n"))

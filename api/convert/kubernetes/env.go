@@ -103,7 +103,8 @@ const maxExpansion = 128 << 10
 func (t *task) lookup(line int) func(string) value {
 	size := 0
 	return func(name string) value {
-		if t.env[name] == nil && t.unlisted != nil && identifier.MatchString(name) && name == strings.ToUpper(name) && !t.awaits(line, "the object of an envFrom, which may define $(%s)", name) {
+		if t.env[name] == nil && t.unlisted != nil && identifier.MatchString(name) && name == strings.ToUpper(name) &&
+			!t.awaits(line, "the object of an envFrom, which may define $(%s)", name) {
 			t.note(line, refused, "$(%s) may come from an envFrom that is not in these files: add that object, or name the key in env with valueFrom", name)
 		}
 		for _, p := range t.env[name] {
@@ -323,7 +324,8 @@ func (t *task) resourceField(ref *resourceRef) value {
 		t.fail(ref.line("containerName"), "the pod has no container %q", name)
 		return nil
 	}
-	t.oneOf(ref.origin, "resource", ref.Resource, "limits.cpu", "limits.memory", "limits.ephemeral-storage", "requests.cpu", "requests.memory", "requests.ephemeral-storage")
+	t.oneOf(ref.origin, "resource", ref.Resource, "limits.cpu", "limits.memory", "limits.ephemeral-storage",
+		"requests.cpu", "requests.memory", "requests.ephemeral-storage")
 	kind, resource, _ := strings.Cut(ref.Resource, ".")
 	divisor := cmp.Or(t.quantity(ref.line("divisor"), "divisor", ref.Divisor), 1)
 	switch request, limit := t.amounts(all[i].Resources, resource, divisor); {

@@ -15,6 +15,7 @@ func FuzzConvert(f *testing.F) {
 		}
 	}
 	f.Add(application("web") + tlsSecret + ingress("i", "/rewrite-target: /$2, /limit-rps: '1', /app-root: /a", withTLS+ruleTo("/a(/|$)(.*)", "web")))
-	f.Add(application("web") + front + httpRoute("r", "{"+toWeb+"}, {matches: [{path: {value: /a}}], filters: [{type: RequestRedirect, requestRedirect: {port: 1}}]}"))
+	f.Add(application("web") + front +
+		httpRoute("r", "{"+toWeb+"}, {matches: [{path: {value: /a}}], filters: [{type: RequestRedirect, requestRedirect: {port: 1}}]}"))
 	f.Fuzz(func(t *testing.T, text string) { outcome(t, text) })
 }

@@ -145,11 +145,13 @@ func (d *document) listeners(parents []objectRef) (found []parentListener) {
 		g := d.all.gateways[d.sibling("Gateway", ref.Name)]
 		switch {
 		case cmp.Or(ref.Kind, "Gateway") != "Gateway":
-			d.note(ref.line("kind"), refused, "parentRefs: only requests from outside are routed, not those between services: name a Gateway, or delete this object")
+			d.note(ref.line("kind"), refused,
+				"parentRefs: only requests from outside are routed, not those between services: name a Gateway, or delete this object")
 		case soundsPrivate(ref.Namespace + " " + ref.Name + " " + ref.SectionName):
 			d.note(ref.line("name"), refused, "parentRefs: the Gateway "+privateGateway, strings.Trim(ref.Namespace+"/"+ref.Name+"/"+ref.SectionName, "/"))
 		case g == nil || cmp.Or(ref.Namespace, d.namespace) != d.namespace:
-			d.note(ref.line("name"), differs, "parentRefs: the Gateway %q is not among this namespace's objects, so its hosts and certificates do not count", ref.Name)
+			d.note(ref.line("name"), differs, "parentRefs: the Gateway %q is not among this namespace's objects, so its hosts and certificates do not count",
+				ref.Name)
 		case g.refused:
 			d.note(ref.line("name"), refused, "parentRefs: the Gateway %q is refused: correct that first", ref.Name)
 		default:
@@ -323,7 +325,8 @@ func (d *document) applyFilters(r *route, filters []httpFilter) {
 				r.RequestHeaders = withHeader(r.RequestHeaders, "Host", f.URLRewrite.Hostname)
 			}
 			if p := f.URLRewrite.Path; p != nil && p.ReplaceFullPath != "" && !r.Exact {
-				d.note(f.line("urlRewrite"), refused, "urlRewrite: a route replaces only the part of the path that it matches: write ReplacePrefixMatch, or match an Exact path")
+				d.note(f.line("urlRewrite"), refused,
+					"urlRewrite: a route replaces only the part of the path that it matches: write ReplacePrefixMatch, or match an Exact path")
 			} else if p != nil {
 				replacePrefix(&r.Route, cmp.Or(p.ReplaceFullPath, p.ReplacePrefixMatch, "/"))
 			}
@@ -332,7 +335,8 @@ func (d *document) applyFilters(r *route, filters []httpFilter) {
 		case "RequestMirror":
 			d.note(f.line("type"), differs, "RequestMirror: no copies of requests are sent")
 		default:
-			d.note(f.line("type"), refused, "the filter %q is not understood, and skipping it could drop a protection: delete it if the service is safe without it", f.Type)
+			d.note(f.line("type"), refused,
+				"the filter %q is not understood, and skipping it could drop a protection: delete it if the service is safe without it", f.Type)
 		}
 	}
 }

@@ -31,7 +31,8 @@ func (c *converter) findGuards() {
 	for _, d := range c.documents {
 		for _, key := range strings.Fields(controllerGuards) {
 			if d.Kind == "ConfigMap" && d.Data[key] != "" && d.Data[key] != "false" {
-				d.note(origin{child(d.node, "data")}.line(key), refused, "%s: ingress-nginx applies it to every Ingress, and routes have no shared settings: annotate each Ingress, and delete it", key)
+				d.note(origin{child(d.node, "data")}.line(key), refused,
+					"%s: ingress-nginx applies it to every Ingress, and routes have no shared settings: annotate each Ingress, and delete it", key)
 				mark(d, func(o *document) bool { return o.Kind == "Ingress" })
 			}
 		}

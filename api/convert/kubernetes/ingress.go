@@ -177,7 +177,8 @@ func (d *document) readPath(r *route, p ingressPath, target string) {
 	}
 	switch {
 	case strings.Contains(head, "$"):
-		d.note(r.line, refused, "path: rewrite-target %q does more with %q than replace its prefix: write the path as /PREFIX(/|$)(.*), and the target as /NEW/$2", target, p.Path)
+		d.note(r.line, refused, "path: rewrite-target %q does more with %q than replace its prefix: "+
+			"write the path as /PREFIX(/|$)(.*), and the target as /NEW/$2", target, p.Path)
 		return
 	case !keepsRest && !r.Exact && target != cmp.Or(p.Path, "/"):
 		d.note(r.line, differs, "path: rewrite-target replaces only %s, and the rest of a request's path is kept", r.Path)

@@ -195,10 +195,12 @@ func (c *converter) collect(file string, n *yaml.Node, kind string) {
 	case r != nil:
 		d.note(0, r.verdict, "%s", r.text)
 	case strings.Contains(group, ".") && group != kindGroups[d.Kind]:
-		d.note(d.line("kind"), refused, "unknown kind %q of %s, which needs its controller: apply it and its CustomResourceDefinition with kubectl, or write what it stands for", d.Kind, group)
+		d.note(d.line("kind"), refused, "unknown kind %q of %s, which needs its controller: "+
+			"apply it and its CustomResourceDefinition with kubectl, or write what it stands for", d.Kind, group)
 		c.unknown = append(c.unknown, d)
 	case !slices.Contains(kinds, d.Kind):
-		d.note(d.line("kind"), refused, "unknown kind %q: %s", d.Kind, suggest(d.Kind, slices.Concat(kinds, others), "these are converted: "+strings.Join(kinds, ", ")))
+		d.note(d.line("kind"), refused, "unknown kind %q: %s",
+			d.Kind, suggest(d.Kind, slices.Concat(kinds, others), "these are converted: "+strings.Join(kinds, ", ")))
 	default:
 		d.read(n, "the object", &d.object)
 		d.register()

@@ -118,7 +118,8 @@ func TestOutcomes(t *testing.T) {
 		return container("") + "{kind: Service, metadata: {name: web}, spec: {" + text + "}}"
 	}
 	avoid := func(app string) string {
-		return pod("affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: " + app + "}}}]}}")
+		return pod("affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: " +
+			"kubernetes.io/hostname, labelSelector: {matchLabels: {app: " + app + "}}}]}}")
 	}
 	for _, c := range [][2]string{
 		{manifest("Deploymnet", "", "", ""), `refused f:1: Deploymnet web: unknown kind "Deploymnet": did you mean "Deployment"?`},
@@ -139,9 +140,11 @@ func TestOutcomes(t *testing.T) {
 		{"kind: RoleBinding", "differs f:1: RoleBinding: it has no effect"},
 		{"{kind: NetworkPolicy, spec: {ingress: [{ports: [{port: 1}]}, {from: [{podSelector: {}}]}]}}", "differs"},
 		{"{kind: NetworkPolicy, spec: {ingress: [{ports: [{port: 1}]}, {from: [{ipBlock: {cidr: 10.0.0.0/8}}]}]}}", "refused"},
-		{"{kind: PodDisruptionBudget, metadata: {name: a}, spec: {maxUnavailable: 1, selector: {matchLabels: {a: b}}}}", "differs f:1: PodDisruptionBudget a: selector"},
+		{"{kind: PodDisruptionBudget, metadata: {name: a}, spec: {maxUnavailable: 1, selector: {matchLabels: {a: b}}}}",
+			"differs f:1: PodDisruptionBudget a: selector"},
 		{container("livenessProbe: {tcpSocket: {port: 6379}, initialDelaySeconds: 60}"),
-			`service { name = "web" port = "6379" } service { name = "web-liveness" headless = true on_update = "ignore" check { name = "main-live" type = "tcp" port = "6379"`},
+			`service { name = "web" port = "6379" } service { name = "web-liveness" headless = true ` +
+				`on_update = "ignore" check { name = "main-live" type = "tcp" port = "6379"`},
 		{strings.Replace(container("imagePullPolicy: Always"), "redis", "'redis:7'", 1), "force_pull = true"},
 		{service("selector: {app: web}, ports: [{port: 1}], externalTrafficPolicy: Local"), "differs f:8: Service web: externalTrafficPolicy"},
 		{service("selector: {app: web}, ports: [{port: 1}], sessionAffinity: ClientIP"), "differs f:8: Service web: sessionAffinity"},
@@ -175,7 +178,8 @@ func TestOutcomes(t *testing.T) {
 		{volume("secret: {secretName: tls}", ""), "steppe var put secrets/tls KEY=VALUE"},
 		{volume("hostPath: {path: /srv}", ""), `volumes = ["/srv:/v"]`},
 		{"{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {volumes: [{name: m, emptyDir: {medium: Memory, sizeLimit: 1Gi}}], containers: [" +
-			"{name: a, image: a, volumeMounts: [{name: m, mountPath: /dev/shm}]}, {name: b, image: a, volumeMounts: [{name: m, mountPath: /dev/shm}]}]}}", "shm_size = 1073741824"},
+			"{name: a, image: a, volumeMounts: [{name: m, mountPath: /dev/shm}]}, {name: b, image: a, volumeMounts: [{name: m, mountPath: /dev/shm}]}]}}",
+			"shm_size = 1073741824"},
 		{volume("emptyDir: {}", "{name: v, mountPath: /w, subPath: ../x}"), "stay inside the volume"},
 		{service("selector: {app: other}, ports: [{port: 1}]"), "differs f:8: Service web: selector: it matches no pod"},
 		{service("selector: {app: other}, ports: [{port: 1}]"), `name = "web-pods"`},

@@ -154,7 +154,8 @@ func (a *autoscaler) noteRequests(line int, m *model.ScalingMetric) {
 	for _, c := range a.of.pod.Containers {
 		counts := m.Percent > 0 && (m.Task == "" || m.Task == taskName(c.Name))
 		if counts && cmp.Or(c.Resources.Requests[m.Name], c.Resources.Limits[m.Name]) == "" {
-			a.note(line, differs, "the container %q requests no %s, so the percentage is of the default request: write resources.requests.%[2]s", c.Name, m.Name)
+			a.note(line, differs, "the container %q requests no %s, so the percentage is of the default request: write resources.requests.%[2]s",
+				c.Name, m.Name)
 		}
 	}
 }
@@ -216,7 +217,8 @@ func (a *autoscaler) outsideMetric(s *metricSource, m *model.ScalingMetric) *mod
 	}
 	m.Name = strings.ReplaceAll(s.metricName(), "-", "_")
 	if !prometheusName.MatchString(m.Name) {
-		a.note(line, refused, "only Prometheus is asked for outside metrics, and %q is no name of one of its metrics: write the name that it has there", s.metricName())
+		a.note(line, refused, "only Prometheus is asked for outside metrics, and %q is no name of one of its metrics: write the name that it has there",
+			s.metricName())
 		return nil
 	}
 	matchers := a.matchers(s.selector())
@@ -243,7 +245,8 @@ func (a *autoscaler) matchers(s *selector) (out []string) {
 			values = append(values, regexp.QuoteMeta(v))
 		}
 		operator := a.oneOf(r.origin, "operator", r.Operator, "In", "NotIn", "Exists", "DoesNotExist")
-		out = append(out, matcher(r.Key, map[string]string{"In": "=~", "NotIn": "!~", "Exists": "!=", "DoesNotExist": "="}[operator], strings.Join(values, "|")))
+		out = append(out,
+			matcher(r.Key, map[string]string{"In": "=~", "NotIn": "!~", "Exists": "!=", "DoesNotExist": "="}[operator], strings.Join(values, "|")))
 	}
 	return out
 }

@@ -57,7 +57,9 @@ type policyPort struct {
 
 // keepLabels hands on the labels of a Namespace, if there can be policies to select it by them, or if they set Pod Security.
 func (d *document) keepLabels() bool {
-	secures := slices.ContainsFunc(slices.Collect(maps.Keys(d.Metadata.Labels)), func(key string) bool { return strings.HasPrefix(key, tenancy.PodSecurityPrefix) })
+	secures := slices.ContainsFunc(slices.Collect(maps.Keys(d.Metadata.Labels)), func(key string) bool {
+		return strings.HasPrefix(key, tenancy.PodSecurityPrefix)
+	})
 	if len(d.Metadata.Labels) == 0 || d.all.options.NetworkIs(convert.NetworkOff) && !secures {
 		return false
 	}
@@ -190,7 +192,8 @@ func (d *document) peerRule(peer policyPeer) (r model.NetworkRule) {
 		if err != nil {
 			d.fail(peer.line("ipBlock"), "%s: %v", attribute, err)
 		} else if parsed.Allows(policy.End{Address: netip.MustParsePrefix(mesh.DefaultRange).Addr()}, policy.TCP, 0) {
-			d.note(peer.line("ipBlock"), differs, "ipBlock: %s also matches instances, whose addresses are in %s by default; except leaves them out", r.CIDR, mesh.DefaultRange)
+			d.note(peer.line("ipBlock"), differs, "ipBlock: %s also matches instances, whose addresses are in %s by default; except leaves them out",
+				r.CIDR, mesh.DefaultRange)
 		}
 	}
 	return r
@@ -245,7 +248,8 @@ func (d *document) podsOf(line int, peer policyPeer) (found []*workload) {
 		selected := d.matches(pods, w.meta.Labels)
 		if selected != d.matches(pods, w.jobMeta()) {
 			outcome := map[bool]string{false: "selects", true: "does not select"}[selected]
-			d.note(line, differs, "podSelector: it %s job %q, because the labels of the %s and the annotations of its pods count too: remove or rename that one", outcome, w.id, w.Kind)
+			d.note(line, differs, "podSelector: it %s job %q, because the labels of the %s and the annotations of its pods count too: "+
+				"remove or rename that one", outcome, w.id, w.Kind)
 		}
 		if selected && w.pod.HostNetwork {
 			d.note(line, differs, "podSelector: job %q has hostNetwork, so no policy guards or selects it; an ipBlock of the nodes' addresses lets it in", w.id)
@@ -285,11 +289,13 @@ func (d *document) portText(p policyPort, listeners []*workload) string {
 			return ""
 		}
 		if len(numbers) == 0 {
-			d.note(p.line("port"), refused, "port: no selected pod in these files has a %s port named %q: write its number, or apply the workload's file too", protocol, p.Port)
+			d.note(p.line("port"), refused, "port: no selected pod in these files has a %s port named %q: write its number, or apply the workload's file too",
+				protocol, p.Port)
 			return ""
 		}
 		if len(numbers) > 1 {
-			d.note(p.line("port"), refused, "port: the selected pods have the numbers %v for %q: write the number, with one policy for each workload", numbers, p.Port)
+			d.note(p.line("port"), refused, "port: the selected pods have the numbers %v for %q: write the number, with one policy for each workload",
+				numbers, p.Port)
 			return ""
 		}
 		text = strconv.Itoa(numbers[0])
@@ -323,7 +329,9 @@ func namedPorts(name, protocol string, workloads []*workload) (numbers []int) {
 
 // noteAlwaysAllowed names the connections that the policy would stop in Kubernetes, but that no rule is asked about.
 func (d *document) noteAlwaysAllowed(p *policy.Policy, guarded []*workload) {
-	if in := p.Rules.Inbound; in != nil && !slices.ContainsFunc(in.Allow, func(r *model.NetworkRule) bool { return r.Namespace+r.NamespaceLabels+r.Job+r.Labels+r.CIDR == "" }) {
+	if in := p.Rules.Inbound; in != nil && !slices.ContainsFunc(in.Allow, func(r *model.NetworkRule) bool {
+		return r.Namespace+r.NamespaceLabels+r.Job+r.Labels+r.CIDR == ""
+	}) {
 		for _, w := range guarded {
 			if len(w.routes) > 0 {
 				d.note(0, differs, "the ingress always reaches the routes of job %q, and needs no rule; whitelist-source-range limits their clients", w.id)

@@ -12,7 +12,8 @@ import (
 var networkOn = convert.Options{Network: func() convert.Network { return convert.NetworkOn }}
 
 func labelledPod(namespace, name, labels, ports string) string {
-	return fmt.Sprintf("{kind: Pod, metadata: {namespace: %s, name: %s, labels: {%s}}, spec: {containers: [{name: c, image: i, ports: [%s]}]}}\n---\n", namespace, name, labels, ports)
+	return fmt.Sprintf("{kind: Pod, metadata: {namespace: %s, name: %s, labels: {%s}}, spec: {containers: [{name: c, image: i, ports: [%s]}]}}\n---\n",
+		namespace, name, labels, ports)
 }
 
 func networkPolicy(name, spec string) string {
@@ -36,7 +37,8 @@ func TestWhoReachesWhom(t *testing.T) {
 				{ipBlock: {cidr: 172.20.0.0/16, except: [172.20.9.0/24]}}, {namespaceSelector: {matchLabels: {team: a}}}, {podSelector: {matchLabels: {role: web}}}]}]`,
 			`web>db:5432 !web>db:80 !web>db:5432/udp !other>db:5432 blue/other>db:5432 !red/web>db:5432 172.20.1.1>db:5432 !172.20.9.1>db:5432
 				db>192.0.2.7:443 !db>192.0.2.7:80 !db>web:443 other>web:80`},
-		"both selectors in one peer": {from("{namespaceSelector: {matchLabels: {team: a}}, podSelector: {matchLabels: {role: web}}}"), "blue/web>db:1 !blue/other>db:1 !web>db:1 !red/web>db:1"},
+		"both selectors in one peer": {from("{namespaceSelector: {matchLabels: {team: a}}, podSelector: {matchLabels: {role: web}}}"),
+			"blue/web>db:1 !blue/other>db:1 !web>db:1 !red/web>db:1"},
 		"deny ingress":               {"podSelector: {}, policyTypes: [Ingress]", "!web>db:1 !192.0.2.1>web:1 web>blue/web:1 red/web>blue/web:1"},
 		"allow ingress after a deny": {"podSelector: {} | podSelector: {}, ingress: [{}]", "web>db:1 192.0.2.1>db:1/udp"},
 		"deny egress":                {"podSelector: {}, policyTypes: [Egress]", "!web>db:1 !web>192.0.2.1:1 blue/web>db:1"},
@@ -52,7 +54,8 @@ func TestWhoReachesWhom(t *testing.T) {
 		"all namespaces":             {from("{namespaceSelector: {}}"), "other>db:1 red/web>db:1 !192.0.2.1>db:1"},
 		"some pods of all":           {from("{namespaceSelector: {}, podSelector: {matchLabels: {role: web}}}"), "web>db:1 red/web>db:1 !blue/other>db:1"},
 		"namespaces by name": {
-			from("{namespaceSelector: {matchExpressions: [{key: kubernetes.io/metadata.name, operator: In, values: [red, green]}]}}"), "red/web>db:1 !blue/web>db:1 !web>db:1"},
+			from("{namespaceSelector: {matchExpressions: [{key: kubernetes.io/metadata.name, operator: In, values: [red, green]}]}}"),
+			"red/web>db:1 !blue/web>db:1 !web>db:1"},
 		"not in":             {expression("{key: role, operator: NotIn, values: [web]}"), "other>db:1 !web>db:1"},
 		"exists":             {expression("{key: tier, operator: Exists}"), "!other>db:1 web>db:1"},
 		"does not exist":     {expression("{key: role, operator: DoesNotExist}"), "other>db:1 !web>db:1"},
@@ -94,7 +97,8 @@ func TestPolicyReport(t *testing.T) {
 		{in("ports: [{port: sql}]"), `differs f:1: NetworkPolicy p: port: "sql" becomes 5432, also for job "web"`},
 		{in("ports: [{port: 0}]"), "error f:1: NetworkPolicy p: port must be from 1"},
 		{in("ports: [{port: sql, endPort: 9}]"), "endPort needs a number"},
-		{in("form: []"), `error f:1: NetworkPolicy p: the policy could allow more than it was meant to; line 1 has the unknown field "form": did you mean "from"?`},
+		{in("form: []"),
+			`error f:1: NetworkPolicy p: the policy could allow more than it was meant to; line 1 has the unknown field "form": did you mean "from"?`},
 		{in("from: [{podSelector: {matchLabel: {a: b}}}]"), "error f:1: NetworkPolicy p: the policy could allow more"},
 		{in("ports: [{prot: 80}]"), "error f:1: NetworkPolicy p: the policy could allow more"},
 		{networkPolicy("p", "egres: []"), "error f:1: NetworkPolicy p: the policy could allow more"},
@@ -108,7 +112,8 @@ func TestPolicyReport(t *testing.T) {
 		{in("from: [" + strings.Repeat("{podSelector: {}},", 1025) + "]"), "more than 1024 rules"},
 		{selecting(`a: "b,c"`), "cannot be the key or the value"},
 		{selecting("statefulset.kubernetes.io/pod-name: db-0"), "refused f:1: NetworkPolicy p: podSelector: no controller adds"},
-		{selecting("team: a") + strings.Replace(web, "{name: web}", "{name: web, labels: {team: a}}", 1), `it selects job "web", because the labels of the Deployment`},
+		{selecting("team: a") + strings.Replace(web, "{name: web}", "{name: web, labels: {team: a}}", 1),
+			`it selects job "web", because the labels of the Deployment`},
 		{selecting("") + manifest("Deployment", "", "hostNetwork: true,", ""), "has hostNetwork"},
 		{selecting("") + web + routed, `the ingress always reaches the routes of job "web"`},
 		{networkPolicy("p", "policyTypes: [Egress]"), "names always resolve"},

@@ -39,9 +39,11 @@ func (w *workload) checks(service *convert.Block, e endpoint, restarts bool) {
 		case p == nil:
 		case c.ReadinessProbe == nil:
 			w.probe(service, e, c, "started", p)
-			w.note(c.line("startupProbe"), differs, "startupProbe: it goes on as a readiness probe; only a liveness probe restarts, after %s", seconds(p.allowance()))
+			w.note(c.line("startupProbe"), differs, "startupProbe: it goes on as a readiness probe; only a liveness probe restarts, after %s",
+				seconds(p.allowance()))
 		default:
-			w.note(c.line("startupProbe"), differs, "startupProbe: the readiness probe takes its place; only a liveness probe restarts, after %s", seconds(p.allowance()))
+			w.note(c.line("startupProbe"), differs, "startupProbe: the readiness probe takes its place; only a liveness probe restarts, after %s",
+				seconds(p.allowance()))
 		}
 	}
 }

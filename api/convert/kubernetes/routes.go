@@ -132,9 +132,11 @@ func (c *converter) placeRoutes() {
 	for _, r := range routes {
 		c.settleTLS(r)
 		if r.service == "" && !r.borrowService(routes) {
-			r.from.note(r.line, differs, "the redirect of %s has no effect, because a route is part of a service: add a rule with a backend", convert.DescribeRoute(&r.Route))
+			r.from.note(r.line, differs, "the redirect of %s has no effect, because a route is part of a service: add a rule with a backend",
+				convert.DescribeRoute(&r.Route))
 		} else if guard := c.unguarded[unguarded{hostname{r.from.namespace, r.host()}, r.service}]; guard != nil {
-			r.from.note(r.line, differs, "%s is not served while %s is refused, because it would get that object's requests", convert.DescribeRoute(&r.Route), guard.place.Object)
+			r.from.note(r.line, differs, "%s is not served while %s is refused, because it would get that object's requests",
+				convert.DescribeRoute(&r.Route), guard.place.Object)
 		} else {
 			r.place()
 		}
@@ -223,7 +225,8 @@ func (r *route) place() {
 	s := d.all.services[d.sibling("", r.service)]
 	if s == nil || len(s.workloads) == 0 {
 		if d.all.cluster == nil {
-			d.note(r.line, differs, "%s leads nowhere, because these files have no Service %q with pods; if it should, name their files beside %s", what, r.service, d.place.File)
+			d.note(r.line, differs, "%s leads nowhere, because these files have no Service %q with pods; if it should, name their files beside %s",
+				what, r.service, d.place.File)
 		} else {
 			d.note(r.line, differs, "%s takes effect when the Service %q and its pods are applied", what, r.service)
 		}

@@ -12,7 +12,8 @@ import (
 
 // application returns a Deployment and its Service, whose port 8080 has the name http.
 func application(name string) string {
-	return fmt.Sprintf(`{kind: Deployment, metadata: {name: %[1]s}, spec: {template: {metadata: {labels: {app: %[1]s}}, spec: {containers: [{name: main, image: app}]}}}}
+	return fmt.Sprintf(
+		`{kind: Deployment, metadata: {name: %[1]s}, spec: {template: {metadata: {labels: {app: %[1]s}}, spec: {containers: [{name: main, image: app}]}}}}
 ---
 {kind: Service, metadata: {name: %[1]s}, spec: {selector: {app: %[1]s}, ports: [{name: http, port: 8080, targetPort: 3000}]}}
 ---
@@ -32,7 +33,8 @@ func ruleTo(path, service string) string {
 }
 
 func httpRoute(name, rules string) string {
-	return fmt.Sprintf("{apiVersion: gateway.networking.k8s.io/v1, kind: HTTPRoute, metadata: {name: %s}, spec: {parentRefs: [{name: front}], hostnames: [a.test], rules: [%s]}}\n---\n", name, rules)
+	return fmt.Sprintf("{apiVersion: gateway.networking.k8s.io/v1, kind: HTTPRoute, metadata: {name: %s}, spec: "+
+		"{parentRefs: [{name: front}], hostnames: [a.test], rules: [%s]}}\n---\n", name, rules)
 }
 
 const (
@@ -70,8 +72,10 @@ func TestIngress(t *testing.T) {
 	}
 	wantRoutes(t, [][]string{
 		{annotated(""), `a.test/ leads to port 8080 of service "web"`, `port = "3000" virtual_port = 8080 route { host = "a.test" https = "optional" }`},
-		{"{apiVersion: extensions/v1beta1, kind: Ingress, metadata: {name: i}, spec: {backend: {serviceName: web, servicePort: 8080}}}\n---\n", `route { host = "*"`},
-		{ingress("i", "", "defaultBackend: "+backend("next")+", "+ruleTo("/x/*", "web")), `a.test/x leads to port 8080 of service "web"`, `a.test/ leads to port 8080 of service "next"`},
+		{"{apiVersion: extensions/v1beta1, kind: Ingress, metadata: {name: i}, spec: {backend: {serviceName: web, servicePort: 8080}}}\n---\n",
+			`route { host = "*"`},
+		{ingress("i", "", "defaultBackend: "+backend("next")+", "+ruleTo("/x/*", "web")),
+			`a.test/x leads to port 8080 of service "web"`, `a.test/ leads to port 8080 of service "next"`},
 		{ingress("i", "", withTLS+root) + tlsSecret, `route { host = "a.test" certificate = "secrets/own" }`},
 		{ingress("i", "", withTLS+root), `Secret "own" is not in these files`, `route { host = "a.test" }`},
 		{ingress("i", "cert-manager.io/cluster-issuer: le, /ssl-redirect: 'true'", withTLS+root) + tlsSecret, `route { host = "a.test" https = "required" }`},
@@ -82,10 +86,14 @@ func TestIngress(t *testing.T) {
 		{rewriting("/", "/"), `route { host = "a.test" https`},
 		{rewriting("/api(/|$)(.*)", "/$1"), "refused", "does more"},
 		{rewriting("/u/[0-9]+", "/"), "refused", "is a pattern"},
-		{annotated("/backend-protocol: GRPC, /proxy-body-size: 2M, /proxy-read-timeout: '90', /affinity: cookie, /whitelist-source-range: '::1, 10.0.0.0/8', /force-ssl-redirect: 'true'"),
+		{annotated("/backend-protocol: GRPC, /proxy-body-size: 2M, /proxy-read-timeout: '90', /affinity: " +
+			"cookie, /whitelist-source-range: '::1, 10.0.0.0/8', /force-ssl-redirect: 'true'"),
 			`allow = ["::1", "10.0.0.0/8"] max_body_bytes = 2097152 sticky_cookie = "INGRESSCOOKIE" protocol = "h2c" timeout = "1m30s" https = "required"`},
-		{annotated("/auth-type: basic, /auth-secret: default/users, /limit-rpm: '6'"), `basic_auth { variable = "secrets/users" } rate_limit { requests = 6 per = "1m0s" burst = 30 }`, "steppe var put secrets/users users=@FILE", "behind a password"},
-		{annotated("/auth-url: 'http://sso.default.svc.cluster.local:4180/auth', /auth-response-headers: 'A, B'"), `url = "http://sso:4180/auth" copy_headers = ["A", "B"]`},
+		{annotated("/auth-type: basic, /auth-secret: default/users, /limit-rpm: '6'"),
+			`basic_auth { variable = "secrets/users" } rate_limit { requests = 6 per = "1m0s" burst = 30 }`,
+			"steppe var put secrets/users users=@FILE", "behind a password"},
+		{annotated("/auth-url: 'http://sso.default.svc.cluster.local:4180/auth', /auth-response-headers: 'A, B'"),
+			`url = "http://sso:4180/auth" copy_headers = ["A", "B"]`},
 		{annotated("/permanent-redirect: 'https://b.test'"), `redirect { to = "https://b.test" drop_path = true status = 301 }`},
 		{annotated("/app-root: /app"), "exactly a.test/ redirects to /app", "a.test/ leads to"},
 		{annotated("/whitelist-source-range: '::1'") + ingress("j", "/canary: 'true', /canary-weight: '20', /canary-by-header: X-New", ruleTo("/", "next")),
@@ -113,22 +121,28 @@ func TestHTTPRoute(t *testing.T) {
 	}
 	wantRoutes(t, [][]string{
 		{front + tlsSecret + httpRoute("r", "{"+toWeb+"}"), `route { host = "a.test" https = "optional" certificate = "secrets/own" }`},
-		{front + httpRoute("r", "{"+toWeb+"}") + httpRoute("s", "{filters: [{type: RequestRedirect, requestRedirect: {scheme: https}}]}"), `route { host = "a.test" https = "required" }`},
-		{httpRoute("r", "{matches: [{path: {type: Exact, value: /x}, headers: [{name: V, value: '2'}]}], backendRefs: [{name: web, port: 8080, weight: 9}, {name: next, port: 8080}]}"),
+		{front + httpRoute("r", "{"+toWeb+"}") + httpRoute("s", "{filters: [{type: RequestRedirect, requestRedirect: {scheme: https}}]}"),
+			`route { host = "a.test" https = "required" }`},
+		{httpRoute("r", "{matches: [{path: {type: Exact, value: /x}, headers: [{name: V, value: '2'}]}], backendRefs: "+
+			"[{name: web, port: 8080, weight: 9}, {name: next, port: 8080}]}"),
 			`path = "/x" exact = true match_headers = { v = "2" } weight = 9`, "weight = 1 "},
-		{filtered("{type: RequestHeaderModifier, requestHeaderModifier: {set: [{name: A, value: b}], remove: [C]}}", toWeb), `request_headers = { a = "b" c = "" }`},
+		{filtered("{type: RequestHeaderModifier, requestHeaderModifier: {set: [{name: A, value: b}], remove: [C]}}", toWeb),
+			`request_headers = { a = "b" c = "" }`},
 		{filtered("{type: URLRewrite, urlRewrite: {path: {type: ReplacePrefixMatch, replacePrefixMatch: /new}}}", toWeb), `path = "/old" rewrite = "/new"`},
 		{filtered("{type: RequestRedirect, requestRedirect: {hostname: b.test, statusCode: 301}}", ""), `redirect { to = "https://b.test/old" status = 301 }`},
-		{filtered("{type: RequestRedirect, requestRedirect: {path: {type: ReplaceFullPath, replaceFullPath: /new}}}", ""), `redirect { to = "/new" drop_path = true }`},
+		{filtered("{type: RequestRedirect, requestRedirect: {path: {type: ReplaceFullPath, replaceFullPath: /new}}}", ""),
+			`redirect { to = "/new" drop_path = true }`},
 		{filtered("{type: ExtensionRef, extensionRef: {name: sso}}", toWeb), "refused", "ExtensionRef"},
 		{httpRoute("r", "{matches: [{method: GET}], "+toWeb+"}"), "refused", "method"},
 		{httpRoute("r", "{backendRefs: [{name: web, namespace: other, port: 8080}]}"), "refused", "its own namespace"},
-		{strings.Replace(front, "mode: Terminate", "frontendValidation: {a: b}", 1) + httpRoute("r", "{"+toWeb+"}"), "refused", `the Gateway "front" is refused`},
+		{strings.Replace(front, "mode: Terminate", "frontendValidation: {a: b}", 1) + httpRoute("r", "{"+toWeb+"}"),
+			"refused", `the Gateway "front" is refused`},
 		{"{apiVersion: cert-manager.io/v1, kind: ClusterIssuer}\n---\n", "ingress set -email"},
 	})
 }
 
-const envoyGuard = "{apiVersion: gateway.envoyproxy.io/v1alpha1, kind: SecurityPolicy, metadata: {name: p}, spec: {targetRefs: [{kind: HTTPRoute, name: r}]}}\n---\n"
+const envoyGuard = "{apiVersion: gateway.envoyproxy.io/v1alpha1, kind: SecurityPolicy, metadata: " +
+	"{name: p}, spec: {targetRefs: [{kind: HTTPRoute, name: r}]}}\n---\n"
 
 func TestGuardsInOtherObjects(t *testing.T) {
 	route := httpRoute("r", "{"+toWeb+"}")
@@ -136,7 +150,8 @@ func TestGuardsInOtherObjects(t *testing.T) {
 		{strings.Replace(route, "name: front", "name: front, namespace: internal", 1), "refused", "may be private"},
 		{route + envoyGuard, "refused", "SecurityPolicy p guarded it"},
 		{route + strings.Replace(envoyGuard, "HTTPRoute, name: r", "Gateway, name: front", 1), "refused", "SecurityPolicy p guarded it"},
-		{ingress("i", "", ruleTo("/", "web")) + "{kind: ConfigMap, metadata: {name: c}, data: {global-auth-url: x}}\n---\n", "refused", "ConfigMap c guarded it"},
+		{ingress("i", "", ruleTo("/", "web")) + "{kind: ConfigMap, metadata: {name: c}, data: {global-auth-url: x}}\n---\n",
+			"refused", "ConfigMap c guarded it"},
 	})
 	c := &changing{}
 	for _, text := range []string{route + envoyGuard, application("web")} {
@@ -170,7 +185,8 @@ func TestUnservedPathsAreClosed(t *testing.T) {
 
 func TestRoutesFileByFile(t *testing.T) {
 	for _, text := range []string{
-		application("web") + application("next") + tlsSecret + ingress("i", "", withTLS+ruleTo("/", "web")) + ingress("j", "/canary: 'true', /canary-weight: '5'", ruleTo("/", "next")),
+		application("web") + application("next") + tlsSecret + ingress("i", "", withTLS+ruleTo("/", "web")) +
+			ingress("j", "/canary: 'true', /canary-weight: '5'", ruleTo("/", "next")),
 		application("web") + tlsSecret + front + httpRoute("r", "{matches: [{path: {value: /x}}], "+toWeb+"}"),
 	} {
 		want := applied(t, text)

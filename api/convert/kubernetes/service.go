@@ -85,7 +85,8 @@ func (d *document) readService() {
 		}
 	}
 	if s.sets > 1 {
-		d.note(s.line("selector"), differs, "selector: each pod's own name leads to that pod; among the Service's addresses, equal ordinals of the StatefulSets share one")
+		d.note(s.line("selector"), differs,
+			"selector: each pod's own name leads to that pod; among the Service's addresses, equal ordinals of the StatefulSets share one")
 	}
 }
 
@@ -146,7 +147,8 @@ func (d *document) route(s *service, p servicePort, to []*workload) {
 		d.publish(s, p)
 	}
 	if !routed {
-		d.note(p.line("targetPort"), differs, "targetPort: no container has a port named %q, so port %d leads nowhere, as in Kubernetes; if it should, write the number", p.TargetPort, p.Port)
+		d.note(p.line("targetPort"), differs,
+			"targetPort: no container has a port named %q, so port %d leads nowhere, as in Kubernetes; if it should, write the number", p.TargetPort, p.Port)
 	}
 }
 
@@ -162,7 +164,9 @@ func (d *document) publish(s *service, p servicePort) {
 			d.note(p.line("port"), differs, "LoadBalancer: another Service has port %d of the nodes", p.Port)
 		} else {
 			take(p.Port)
-			d.all.result.AdviseOnNodePort(p.Port, fmt.Sprintf("Service %q has type LoadBalancer, which opens its port on every node: change port, or write type: NodePort and set nodePort", s.name))
+			d.all.result.AdviseOnNodePort(p.Port,
+				fmt.Sprintf("Service %q has type LoadBalancer, which opens its port on every node: change port, or write type: NodePort and set nodePort",
+					s.name))
 		}
 	}
 	switch {

@@ -88,7 +88,8 @@ func (t *task) lifecycle(index int) {
 	c := t.c
 	grace := valueOr(t.pod.TerminationGracePeriodSeconds, defaultGraceSeconds)
 	if grace > defaultGraceSeconds {
-		t.note(t.pod.line("terminationGracePeriodSeconds"), differs, "terminationGracePeriodSeconds: a node waits at most for its max_kill_timeout, by default 30s")
+		t.note(t.pod.line("terminationGracePeriodSeconds"), differs,
+			"terminationGracePeriodSeconds: a node waits at most for its max_kill_timeout, by default 30s")
 	}
 	if h := c.Lifecycle.PreStop; h != nil {
 		delay := h.Sleep.Seconds
@@ -243,7 +244,8 @@ func (t *task) privileges() {
 var (
 	quantityForm = regexp.MustCompile(`^(\+?[\d.]+(?:[eE][+-]?\d+)?)([a-zA-Z]*)$`)
 	suffixes     = map[string]float64{
-		"n": 1e-9, "u": 1e-6, "m": 1e-3, "": 1, "k": 1e3, "M": 1e6, "G": 1e9, "T": 1e12, "P": 1e15, "Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30, "Ti": 1 << 40, "Pi": 1 << 50,
+		"n": 1e-9, "u": 1e-6, "m": 1e-3, "": 1, "k": 1e3, "M": 1e6, "G": 1e9, "T": 1e12, "P": 1e15,
+		"Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30, "Ti": 1 << 40, "Pi": 1 << 50,
 	}
 )
 

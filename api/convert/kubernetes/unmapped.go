@@ -39,7 +39,8 @@ var unmappedFields = map[string][]rule{
 		{"immutable=false", dropped, "a variable can always be changed"},
 		{"imagePullSecrets", differs, "nodes pull with the cluster's logins: steppe registry login REGISTRY"},
 	},
-	"metadata": {{"uid resourceVersion generation creationTimestamp deletionTimestamp deletionGracePeriodSeconds selfLink managedFields ownerReferences finalizers clusterName",
+	"metadata": {{"uid resourceVersion generation creationTimestamp deletionTimestamp deletionGracePeriodSeconds " +
+		"selfLink managedFields ownerReferences finalizers clusterName",
 		dropped, recorded}},
 	"namespaceSpec": {{"finalizers", dropped, recorded}},
 	"workloadSpec": {
@@ -56,7 +57,8 @@ var unmappedFields = map[string][]rule{
 		{"tolerations", differs, "nodes have no taints, so the pod may run on any node of its pool; node pools set nodes aside"},
 		{"imagePullSecrets", differs, "nodes pull with the cluster's logins: steppe registry login REGISTRY"},
 		{"enableServiceLinks=false", differs, "NAME_SERVICE_HOST and NAME_SERVICE_PORT are set only where the manifest names them"},
-		{"priority=0 priorityClassName preemptionPolicy=PreemptLowerPriority", differs, "the job has the default priority; a job file can set priority = 1 to 100"},
+		{"priority=0 priorityClassName preemptionPolicy=PreemptLowerPriority", differs,
+			"the job has the default priority; a job file can set priority = 1 to 100"},
 		{"schedulerName=default-scheduler os overhead", dropped, "Steppe's scheduler places the pod on a Linux node"},
 		{"ephemeralContainers", dropped, "use steppe exec"},
 		{"resources resourceClaims", refused, "write resources for each container"},
@@ -96,14 +98,16 @@ var unmappedFields = map[string][]rule{
 		{"recursiveReadOnly=Disabled recursiveReadOnly=IfPossible", refused, "write IfPossible"},
 	},
 	"volume": {
-		{"cephfs glusterfs iscsi rbd fc csi flexVolume azureFile", refused, "write persistentVolumeClaim, with the name of a CSI volume; or mount the storage on the nodes, and write hostPath"},
+		{"cephfs glusterfs iscsi rbd fc csi flexVolume azureFile", refused,
+			"write persistentVolumeClaim, with the name of a CSI volume; or mount the storage on the nodes, and write hostPath"},
 		{"awsElasticBlockStore azureDisk gcePersistentDisk cinder vsphereVolume portworxVolume photonPersistentDisk quobyte scaleIO storageos flocker",
 			refused, "write persistentVolumeClaim, which is a CSI volume or a directory on a node"},
 		{"ephemeral", refused, "write emptyDir"},
 		{"gitRepo image", refused, "have an init container fill an emptyDir"},
 	},
 	"projection": {
-		{"serviceAccountToken", differs, "the file is missing: automountServiceAccountToken: true gives a token for the Kubernetes API, and an identity block in a job file one for others"},
+		{"serviceAccountToken", differs, "the file is missing: automountServiceAccountToken: " +
+			"true gives a token for the Kubernetes API, and an identity block in a job file one for others"},
 		{"clusterTrustBundle podCertificate", refused, "put the certificates in a Secret"},
 	},
 	"claimTemplate": {{"apiVersion=v1 kind=PersistentVolumeClaim status", dropped, recorded}},
@@ -120,8 +124,9 @@ var unmappedFields = map[string][]rule{
 	},
 	"csiSource": {{"nodeStageSecretRef nodePublishSecretRef nodeExpandSecretRef controllerPublishSecretRef controllerExpandSecretRef",
 		differs, "add the Secret's keys and values to the volume's file, as secrets"}},
-	"podTerm":        {{"namespaceSelector matchLabelKeys mismatchLabelKeys", differs, "the instances of this job count, of all versions"}},
-	"topologySpread": {{"minDomains=1 matchLabelKeys nodeAffinityPolicy=Honor nodeTaintsPolicy", dropped, "instances are spread over the nodes that may run them"}},
+	"podTerm": {{"namespaceSelector matchLabelKeys mismatchLabelKeys", differs, "the instances of this job count, of all versions"}},
+	"topologySpread": {{"minDomains=1 matchLabelKeys nodeAffinityPolicy=Honor nodeTaintsPolicy",
+		dropped, "instances are spread over the nodes that may run them"}},
 	"serviceSpec": {
 		{"clusterIPs healthCheckNodePort", dropped, recorded},
 		{"ipFamilies=IPv4 ipFamilyPolicy=SingleStack ipFamilyPolicy=PreferDualStack", refused, "services are IPv4 only: delete it"},
@@ -156,20 +161,27 @@ var unmappedKinds = []rule{
 	{"Role ClusterRole", dropped, noRoles + "; kubectl apply stores the object for programs that read it"},
 	{"RoleBinding ClusterRoleBinding", differs, noRoles + ", and the application may need one, such as for discovery; kubectl apply stores the object"},
 	{"CustomResourceDefinition", refused, "only the Kubernetes API takes it: apply it, and the objects of its kind, with kubectl (see steppe kubeconfig)"},
-	{"APIService MutatingWebhookConfiguration ValidatingWebhookConfiguration", refused, "the Kubernetes API has no webhooks and no aggregated APIs: run the application without them"},
-	{"StorageClass PriorityClass RuntimeClass PodSecurityPolicy PodTemplate ControllerRevision Event Node Lease", dropped, "it describes the Kubernetes cluster and runs nothing"},
+	{"APIService MutatingWebhookConfiguration ValidatingWebhookConfiguration", refused,
+		"the Kubernetes API has no webhooks and no aggregated APIs: run the application without them"},
+	{"StorageClass PriorityClass RuntimeClass PodSecurityPolicy PodTemplate ControllerRevision Event Node Lease",
+		dropped, "it describes the Kubernetes cluster and runs nothing"},
 	{"Endpoints EndpointSlice", dropped, "a service's instances come from its selector"},
 	{"ServiceMonitor PodMonitor PrometheusRule", dropped, "Prometheus finds services with nomad_sd_configs"},
 	{"IngressClass GatewayClass", dropped, "the ingress of every node serves the routes, and needs no class"},
 	{"ReferenceGrant", dropped, "a route uses only the Services and Secrets of its own namespace"},
-	{"Issuer ClusterIssuer ManagedCertificate", differs, "the cluster gets the certificates of all routes, once steppe ingress set -email ADDRESS has turned that on"},
+	{"Issuer ClusterIssuer ManagedCertificate", differs,
+		"the cluster gets the certificates of all routes, once steppe ingress set -email ADDRESS has turned that on"},
 	{"Certificate", differs, "the cluster gets a certificate for each host of a route, and writes no Secret: a pod that mounts it needs one of your own"},
-	{"GRPCRoute Route IngressRoute HTTPProxy VirtualService", refused, "only Ingress and HTTPRoute become routes: write one of these; for gRPC, give the Service's port appProtocol: kubernetes.io/h2c"},
-	{"TCPRoute TLSRoute UDPRoute IngressRouteTCP IngressRouteUDP", refused, "the ingress speaks only HTTP: delete this object, and give the Service type: LoadBalancer"},
-	{"VerticalPodAutoscaler", refused, "resources are not changed automatically: delete this object; steppe job status says when a job asks for too much or too little"},
+	{"GRPCRoute Route IngressRoute HTTPProxy VirtualService", refused,
+		"only Ingress and HTTPRoute become routes: write one of these; for gRPC, give the Service's port appProtocol: kubernetes.io/h2c"},
+	{"TCPRoute TLSRoute UDPRoute IngressRouteTCP IngressRouteUDP", refused,
+		"the ingress speaks only HTTP: delete this object, and give the Service type: LoadBalancer"},
+	{"VerticalPodAutoscaler", refused,
+		"resources are not changed automatically: delete this object; steppe job status says when a job asks for too much or too little"},
 	{"ScaledObject ScaledJob", refused, "there is no KEDA: write a HorizontalPodAutoscaler with an External metric, or a query in a job file's scaling block"},
 	{policyKind, refused, "every instance can reach every service while the cluster's network is off: " + convert.EnableNetwork + ", or delete this object"},
-	{"PersistentVolume", refused, "only those with nfs or csi are converted, and the claim gets a new directory: delete this object; for existing data, give an agent a host_volume of the claim's name"},
+	{"PersistentVolume", refused, "only those with nfs or csi are converted, and the claim gets a new directory: " +
+		"delete this object; for existing data, give an agent a host_volume of the claim's name"},
 	{"ResourceQuota", refused, "delete this object, and use steppe quota apply"},
 	{"LimitRange", refused, "delete this object, and write resources for each container"},
 	{"Kustomization Component", refused, "render it first: kubectl kustomize DIR | steppe apply -"},
@@ -181,7 +193,8 @@ func (d *document) harmless() bool {
 	spec := child(d.node, "spec")
 	switch dir := cmp.Or(child(spec, "hostPath", "path").Value, child(spec, "local", "path").Value); {
 	case d.Kind == "PersistentVolume" && dir != "":
-		d.note(0, differs, "its claim gets a new directory; to use the files of %s, write client { host_volume \"CLAIM\" { path = %[1]q } } in the agent's file", dir)
+		d.note(0, differs,
+			"its claim gets a new directory; to use the files of %s, write client { host_volume \"CLAIM\" { path = %[1]q } } in the agent's file", dir)
 	case d.Kind == policyKind && admitsEveryPeer(spec):
 		d.note(0, differs, "it admits every peer, and the pods' other ports are open to all too")
 	case d.Kind == "Kustomization" && d.listsTheSources():

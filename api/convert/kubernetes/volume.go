@@ -165,7 +165,8 @@ func (t *task) hostPath(m mount) string {
 		return ""
 	}
 	t.note(line, differs, "hostPath: %svolumes { enabled = true }", needsAgent)
-	switch t.oneOf(origin{child(m.volume.node, "hostPath")}, "type", h.Type, "DirectoryOrCreate", "Directory", "FileOrCreate", "File", "Socket", "CharDevice", "BlockDevice") {
+	switch t.oneOf(origin{child(m.volume.node, "hostPath")}, "type", h.Type, "DirectoryOrCreate", "Directory",
+		"FileOrCreate", "File", "Socket", "CharDevice", "BlockDevice") {
 	case "DirectoryOrCreate":
 		return h.Path
 	case "FileOrCreate":

@@ -243,7 +243,8 @@ func (w *workload) rollout(g *convert.Block, count int, staticPort bool) {
 	if canary {
 		update.Set("canary", min(surge, count)).Set("auto_promote", true)
 		if r.node != nil && surge < count {
-			w.note(r.line("maxUnavailable"), differs, "rollingUpdate: after %d extra, the other instances are replaced one at a time; maxSurge: 100%% keeps all available", surge)
+			w.note(r.line("maxUnavailable"), differs,
+				"rollingUpdate: after %d extra, the other instances are replaced one at a time; maxSurge: 100%% keeps all available", surge)
 		}
 	} else if r.MaxSurge != "" && surge > 0 || r.MaxUnavailable != "" && away == 0 && w.Kind == "Deployment" {
 		w.note(r.line("maxSurge"), differs, "rollingUpdate: instances are replaced %d at a time, without extra ones", max(1, away))

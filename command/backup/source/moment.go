@@ -52,7 +52,8 @@ func ParseMoment(text string, now time.Time) (Moment, error) {
 			return Moment{Until: t.Add(l.span - time.Nanosecond)}, nil
 		}
 	}
-	return Moment{}, model.Errorf(model.CodeInvalid, `write a time such as 2026-12-26, "2026-12-26 14:00" or 2026-12-26T14:00:00Z, an age such as 3h or 2d, or the id of a backup`)
+	return Moment{}, model.Errorf(model.CodeInvalid,
+		`write a time such as 2026-12-26, "2026-12-26 14:00" or 2026-12-26T14:00:00Z, an age such as 3h or 2d, or the id of a backup`)
 }
 
 func parseAge(text string) (time.Duration, bool) {
@@ -66,7 +67,8 @@ func parseAge(text string) (time.Duration, bool) {
 
 // Flag registers -at.
 func (m *Moment) Flag(fs *flag.FlagSet) {
-	fs.Func("at", `Take the newest backup that is not after this `+"`time`"+`: 2026-12-26, "2026-12-26 14:00", RFC 3339, an age such as 3h or 2d, or a backup's id. Default: the newest.`,
+	fs.Func("at", `Take the newest backup that is not after this `+"`time`"+
+		`: 2026-12-26, "2026-12-26 14:00", RFC 3339, an age such as 3h or 2d, or a backup's id. Default: the newest.`,
 		func(text string) (err error) {
 			*m, err = ParseMoment(text, time.Now())
 			return err

@@ -14,16 +14,21 @@ func TestLoad(t *testing.T) {
 	layer := tarOf(t, file{name: "a", body: "one"})
 	img := build(t, packings["gzip"], nil, layer)
 	config := encode(t, object{"os": "linux", "architecture": runnable()[0].arch, "rootfs": object{"type": "layers", "diff_ids": []string{digestOf(layer)}}})
-	layout := []file{{name: "oci-layout", body: `{"imageLayoutVersion": "1.0.0"}`}, {name: "index.json", body: string(encode(t, object{"schemaVersion": 2, "manifests": []object{
-		{"mediaType": "application/vnd.oci.image.manifest.v1+json", "digest": img.digest(), "size": len(img.manifest), "annotations": object{"io.containerd.image.name": "docker.io/library/web:1", "org.opencontainers.image.ref.name": "1"}},
-		{"mediaType": "application/vnd.oci.image.manifest.v1+json", "digest": img.digest(), "size": len(img.manifest), "annotations": object{"org.opencontainers.image.ref.name": "x/web:2"}},
-		{"mediaType": "application/vnd.oci.image.manifest.v1+json", "digest": img.digest(), "size": len(img.manifest), "annotations": object{"org.opencontainers.image.ref.name": "web"}},
-	}}))}, {name: blobName(img.digest()), body: string(img.manifest)}}
+	layout := []file{{name: "oci-layout", body: `{"imageLayoutVersion": "1.0.0"}`},
+		{name: "index.json", body: string(encode(t, object{"schemaVersion": 2, "manifests": []object{
+			{"mediaType": "application/vnd.oci.image.manifest.v1+json", "digest": img.digest(), "size": len(img.manifest),
+				"annotations": object{"io.containerd.image.name": "docker.io/library/web:1", "org.opencontainers.image.ref.name": "1"}},
+			{"mediaType": "application/vnd.oci.image.manifest.v1+json", "digest": img.digest(), "size": len(img.manifest),
+				"annotations": object{"org.opencontainers.image.ref.name": "x/web:2"}},
+			{"mediaType": "application/vnd.oci.image.manifest.v1+json", "digest": img.digest(), "size": len(img.manifest),
+				"annotations": object{"org.opencontainers.image.ref.name": "web"}},
+		}}))}, {name: blobName(img.digest()), body: string(img.manifest)}}
 	for digest, data := range img.blobs {
 		layout = append(layout, file{name: blobName(digest), body: string(data)})
 	}
 	docker := []file{
-		{name: "1/layer.tar", kind: tar.TypeSymlink, body: "../2/layer.tar"}, {name: "2/layer.tar", body: string(layer)}, {name: "c.json", body: string(config)},
+		{name: "1/layer.tar", kind: tar.TypeSymlink, body: "../2/layer.tar"},
+		{name: "2/layer.tar", body: string(layer)}, {name: "c.json", body: string(config)},
 		{name: "manifest.json", body: `[{"Config": "c.json", "RepoTags": ["web:1", "x/web:2"], "Layers": ["1/layer.tar"]}]`},
 	}
 	for name, c := range map[string]struct {
@@ -56,7 +61,8 @@ func TestLoad(t *testing.T) {
 			if err != nil || len(images) != 1 {
 				t.Fatalf("%v, %v", images, err)
 			}
-			if strings.HasPrefix(name, "layout") && !slices.Equal(images[0].Names, []string{"docker.io/library/web:1", "docker.io/library/web:latest", "docker.io/x/web:2"}) {
+			if strings.HasPrefix(name, "layout") &&
+				!slices.Equal(images[0].Names, []string{"docker.io/library/web:1", "docker.io/library/web:latest", "docker.io/x/web:2"}) {
 				t.Errorf("names %v", images[0].Names)
 			}
 			for _, ref := range []string{"web:1", "x/web:2", images[0].Digest} {
@@ -78,9 +84,11 @@ func TestLoadedThenPulled(t *testing.T) {
 	img := simple(t, "one")
 	h := newHub(t, nil)
 	ref := h.push(t, "web", "latest", img)
-	layout := []file{{name: "oci-layout", body: `{"imageLayoutVersion": "1.0.0"}`}, {name: "index.json", body: string(encode(t, object{"schemaVersion": 2, "manifests": []object{
-		{"mediaType": "application/vnd.oci.image.manifest.v1+json", "digest": img.digest(), "size": len(img.manifest), "annotations": object{"org.opencontainers.image.ref.name": ref}},
-	}}))}, {name: blobName(img.digest()), body: string(img.manifest)}}
+	layout := []file{{name: "oci-layout", body: `{"imageLayoutVersion": "1.0.0"}`},
+		{name: "index.json", body: string(encode(t, object{"schemaVersion": 2, "manifests": []object{
+			{"mediaType": "application/vnd.oci.image.manifest.v1+json", "digest": img.digest(), "size": len(img.manifest),
+				"annotations": object{"org.opencontainers.image.ref.name": ref}},
+		}}))}, {name: blobName(img.digest()), body: string(img.manifest)}}
 	for digest, data := range img.blobs {
 		layout = append(layout, file{name: blobName(digest), body: string(data)})
 	}

@@ -14,7 +14,8 @@ func FuzzLoad(f *testing.F) {
 		"rootfs": object{"type": "layers", "diff_ids": []string{digestOf(layer)}},
 	}))
 	f.Add(`[{"Config": "c.json", "RepoTags": ["web:1"], "Layers": ["1/layer.tar"]}]`, config, "../2/layer.tar", false)
-	f.Add(`{"schemaVersion": 2, "config": {"digest": "CONFIG"}, "layers": [{"mediaType": "application/vnd.oci.image.layer.v1.tar", "digest": "`+digestOf(layer)+`"}]}`, config, "web:1", true)
+	f.Add(`{"schemaVersion": 2, "config": {"digest": "CONFIG"}, "layers": [{"mediaType": "application/vnd.oci.image.layer.v1.tar", "digest": "`+
+		digestOf(layer)+`"}]}`, config, "web:1", true)
 	f.Fuzz(func(t *testing.T, manifest, config, name string, isLayout bool) {
 		files := []file{{name: "manifest.json", body: manifest}, {name: "c.json", body: config}, {name: "2/layer.tar", body: string(layer)}}
 		if !isLayout && !bytes.ContainsRune([]byte(name), 0) {

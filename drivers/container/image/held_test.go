@@ -25,7 +25,8 @@ func archivesOf(t *testing.T, layer []byte) map[string][]byte {
 		{"digest": img.digest(), "platform": object{"os": "linux", "architecture": arch}},
 	}})
 	layout := []file{
-		{name: "index.json", body: string(encode(t, object{"manifests": []object{{"digest": digestOf(index), "annotations": object{annotationName: "web:1"}}}}))},
+		{name: "index.json",
+			body: string(encode(t, object{"manifests": []object{{"digest": digestOf(index), "annotations": object{annotationName: "web:1"}}}}))},
 		{name: blobName(digestOf(index)), body: string(index)}, {name: blobName(img.digest()), body: string(img.manifest)},
 	}
 	for digest, data := range img.blobs {

@@ -174,7 +174,8 @@ func TestCrash(t *testing.T) {
 	if _, err := next.Find(images[1].Digest); !errors.Is(err, ErrNotFound) {
 		t.Errorf("the image of an earlier boot: %v", err)
 	}
-	for name, there := range map[string]bool{"tmp/old": false, "layers/lost": false, "layers/kept": true, "images/0123.json": false, "users/earlier": false, "tmp/" + filepath.Base(s.tmp): true} {
+	for name, there := range map[string]bool{"tmp/old": false, "layers/lost": false, "layers/kept": true,
+		"images/0123.json": false, "users/earlier": false, "tmp/" + filepath.Base(s.tmp): true} {
 		if _, err := os.Stat(filepath.Join(dir, name)); (err == nil) != there {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -186,7 +187,8 @@ func TestNotRoot(t *testing.T) {
 	const user, dirEnv = 12345, "STEPPE_IMAGE_TEST_DIR"
 	if dir := os.Getenv(dirEnv); dir != "" {
 		s := open(t, Options{Dir: dir})
-		layer := tarOf(t, file{name: "d", kind: tar.TypeDir, mode: 0o555}, file{name: "d/a", body: "one", mode: 0o4711}, file{name: "null", kind: tar.TypeChar}, file{name: "d/.wh.b"}, file{name: "d/.wh..wh..opq"})
+		layer := tarOf(t, file{name: "d", kind: tar.TypeDir, mode: 0o555}, file{name: "d/a", body: "one", mode: 0o4711},
+			file{name: "null", kind: tar.TypeChar}, file{name: "d/.wh.b"}, file{name: "d/.wh..wh..opq"})
 		ref := newHub(t, nil).push(t, "web", "1", build(t, packings["gzip"], nil, layer))
 		if _, err := s.Pull(t.Context(), Request{Ref: ref}, nil); err != nil {
 			t.Fatal(err)

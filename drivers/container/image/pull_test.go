@@ -183,7 +183,8 @@ func TestCredentials(t *testing.T) {
 			ref := h.push(t, "web", "1", simple(t, "one"))
 			dir := t.TempDir()
 			t.Setenv("PATH", dir)
-			helper := "#!/bin/sh\nread -r server\nif [ \"$server\" = " + h.host + " ]; then echo '{\"Username\": \"ann\", \"Secret\": \"secret\"}'; else echo credentials not found in native keychain; exit 1; fi\n"
+			helper := "#!/bin/sh\nread -r server\nif [ \"$server\" = " + h.host +
+				" ]; then echo '{\"Username\": \"ann\", \"Secret\": \"secret\"}'; else echo credentials not found in native keychain; exit 1; fi\n"
 			if err := os.WriteFile(filepath.Join(dir, "docker-credential-test"), []byte(helper), 0o700); err != nil {
 				t.Fatal(err)
 			}
@@ -218,7 +219,8 @@ func TestCredentials(t *testing.T) {
 					s := open(t, Options{DockerConfig: path, CredentialHelper: c.helper})
 					_, err := s.Pull(t.Context(), Request{Ref: ref, Auth: c.auth}, nil)
 					want := strings.ReplaceAll(c.want, "CONFIG", path)
-					if (err == nil) != (want == "") || err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") || strings.Contains(err.Error(), "wrong-one")) {
+					if (err == nil) != (want == "") || err != nil &&
+						(!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") || strings.Contains(err.Error(), "wrong-one")) {
 						t.Errorf("%v, want %q", err, want)
 					}
 				})
@@ -298,7 +300,8 @@ func TestRefused(t *testing.T) {
 // TestFullDisk: an image that does not fit is refused before the disk is full, and leaves nothing.
 func TestFullDisk(t *testing.T) {
 	h := newHub(t, nil)
-	ref := h.push(t, "web", "1", build(t, packings["gzip"], nil, tarOf(t, file{name: "small", body: "x"}), tarOf(t, file{name: "large", body: strings.Repeat("x", 3<<20)})))
+	ref := h.push(t, "web", "1",
+		build(t, packings["gzip"], nil, tarOf(t, file{name: "small", body: "x"}), tarOf(t, file{name: "large", body: strings.Repeat("x", 3<<20)})))
 	asked := atomic.Int64{}
 	main := newHub(t, func(http.Handler) http.Handler {
 		return http.HandlerFunc(func(http.ResponseWriter, *http.Request) { asked.Add(1) })
@@ -325,7 +328,8 @@ func TestIndex(t *testing.T) {
 	h.push(t, "web", "a", mine)
 	h.push(t, "web", "b", other)
 	entry := func(b *built, arch string) object {
-		return object{"mediaType": "application/vnd.oci.image.manifest.v1+json", "digest": b.digest(), "size": len(b.manifest), "platform": object{"os": "linux", "architecture": arch}}
+		return object{"mediaType": "application/vnd.oci.image.manifest.v1+json", "digest": b.digest(),
+			"size": len(b.manifest), "platform": object{"os": "linux", "architecture": arch}}
 	}
 	index := encode(t, object{"schemaVersion": 2, "manifests": []object{entry(other, "mips"), entry(mine, runnable()[0].arch)}})
 	h.send(t, http.MethodPut, "/v2/web/manifests/1", "application/vnd.oci.image.index.v1+json", index)

@@ -28,7 +28,8 @@ func TestPull(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got.Digest != img.digest() || got.Size != 6 || !slices.Equal(got.Names, []string{ref}) || !slices.Equal(got.Config.Cmd, []string{"/run"}) || got.Config.User != "1:2" {
+			if got.Digest != img.digest() || got.Size != 6 || !slices.Equal(got.Names, []string{ref}) ||
+				!slices.Equal(got.Config.Cmd, []string{"/run"}) || got.Config.User != "1:2" {
 				t.Errorf("%+v", got)
 			}
 			for i, want := range []string{"b two", "etc/a one"} {

@@ -339,7 +339,8 @@ func elements(id string, r *record) map[firewall.Port]firewall.Target {
 	for _, p := range r.Ports {
 		to := cmp.Or(p.To, p.HostPort)
 		for _, proto := range protocols {
-			out[firewall.Port{Proto: proto, Addr: hostIP(p), Port: uint16(p.HostPort)}] = firewall.Target{Addr: r.Address, Port: uint16(to), Network: id, MembersOnly: p.MembersOnly}
+			out[firewall.Port{Proto: proto, Addr: hostIP(p), Port: uint16(p.HostPort)}] = firewall.Target{Addr: r.Address,
+				Port: uint16(to), Network: id, MembersOnly: p.MembersOnly}
 		}
 	}
 	return out

@@ -473,7 +473,8 @@ func TestIPTables(t *testing.T) {
 func TestFirewalld(t *testing.T) {
 	d := started(t, nil)
 	other := machine(t, "192.0.2.1/24", "192.0.2.2/24")
-	run(t, "nft", "add table inet firewalld; add chain inet firewalld filter_FORWARD { type filter hook forward priority 10; }; add rule inet firewalld filter_FORWARD reject with icmpx admin-prohibited")
+	run(t, "nft", "add table inet firewalld; add chain inet firewalld filter_FORWARD { type filter hook forward priority 10; "+
+		"}; add rule inet firewalld filter_FORWARD reject with icmpx admin-prohibited")
 	defer run(t, "nft", "delete table inet firewalld")
 	before := run(t, "nft", "list", "ruleset")
 	s, err := d.Attach(t.Context(), &plugins.NetworkRequest{ID: "web", Ports: []plugins.PublishedPort{port(8080, 80)}})
@@ -502,7 +503,8 @@ func TestFingerprint(t *testing.T) {
 	}
 	attach(t, d, "a")
 	configure(t, d, map[string]any{"bridge_network_subnet": "10.1.0.0/16"})
-	if f := d.fingerprint(); f.Health != plugins.Healthy || *f.Attributes["network.bridge.subnet"].String != defaultSubnet || !strings.Contains(f.Description, "10.1.0.0/16") {
+	if f := d.fingerprint(); f.Health != plugins.Healthy || *f.Attributes["network.bridge.subnet"].String != defaultSubnet ||
+		!strings.Contains(f.Description, "10.1.0.0/16") {
 		t.Errorf("after a change of the configuration: %+v", f)
 	}
 }

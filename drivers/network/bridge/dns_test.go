@@ -15,7 +15,8 @@ import (
 func TestNamesAsInDocker(t *testing.T) {
 	d := started(t, nil)
 	offer(t, d, service(1))
-	s, err := d.Attach(t.Context(), &plugins.NetworkRequest{ID: "a", Upstreams: []plugins.Upstream{{Port: 81, Service: "s1"}}, Forwarders: []string{plugins.DockerResolver, "127.0.0.1"}})
+	s, err := d.Attach(t.Context(),
+		&plugins.NetworkRequest{ID: "a", Upstreams: []plugins.Upstream{{Port: 81, Service: "s1"}}, Forwarders: []string{plugins.DockerResolver, "127.0.0.1"}})
 	if err != nil {
 		t.Fatal(err)
 	}

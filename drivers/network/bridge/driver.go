@@ -150,7 +150,8 @@ func (c config) withSubnet(subnet string) (config, error) {
 	c.bridge = cmp.Or(c.bridge, defaultBridge)
 	subnet = cmp.Or(subnet, defaultSubnet)
 	if len(c.bridge) > maxLinkName || !validID(c.bridge) {
-		return c, fmt.Errorf("bridge_network_name %q is not a valid interface name: use at most %d letters, digits, dots, dashes and underscores", c.bridge, maxLinkName)
+		return c, fmt.Errorf("bridge_network_name %q is not a valid interface name: use at most %d letters, digits, dots, dashes and underscores",
+			c.bridge, maxLinkName)
 	}
 	var err error
 	if c.subnet, err = netip.ParsePrefix(subnet); err != nil || !c.subnet.Addr().Is4() || c.subnet.Bits() < 8 || c.subnet.Bits() > 29 {

@@ -117,7 +117,8 @@ func checkKernel(c config) error {
 	f := firewall.New()
 	defer f.Close()
 	if err := f.Install(firewall.Config{Bridge: c.bridge, Subnet: c.subnet, AllowAgentPorts: c.allowAgentPorts}); err != nil {
-		return fmt.Errorf("the kernel's nftables lack what published ports need (modules nf_tables, nft_chain_nat, nft_fib_ipv4, nft_masq and nft_reject_ipv4): %w", err)
+		return fmt.Errorf("the kernel's nftables lack what published ports need (modules nf_tables, "+
+			"nft_chain_nat, nft_fib_ipv4, nft_masq and nft_reject_ipv4): %w", err)
 	}
 	return nil
 }

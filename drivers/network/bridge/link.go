@@ -261,7 +261,8 @@ func mayUse(link netlink.Link, owner string) error {
 	}
 	for _, l := range links {
 		if l.Attrs().MasterIndex == a.Index {
-			return fmt.Errorf("bridge %s is in use by another agent, whose folder is %s: set another bridge_network_name and bridge_network_subnet in client { }", a.Name, other)
+			return fmt.Errorf("bridge %s is in use by another agent, whose folder is %s: "+
+				"set another bridge_network_name and bridge_network_subnet in client { }", a.Name, other)
 		}
 	}
 	if err := netlink.LinkSetAlias(link, alias(owner)); err != nil {

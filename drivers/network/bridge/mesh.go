@@ -146,7 +146,8 @@ func (d *Driver) meshStatus(l lease, failure error) *plugins.MeshStatus {
 			status.Aliases[r.Address] = r.Alias
 		}
 		if failure == nil && l.Range.Contains(r.Address) && !l.contains(r.Address) {
-			failure = fmt.Errorf("an instance still has the address %s of an earlier range, which hides a block of another node: replace it with steppe alloc stop", r.Address)
+			failure = fmt.Errorf("an instance still has the address %s of an earlier range, which hides a block of another node: "+
+				"replace it with steppe alloc stop", r.Address)
 		}
 	}
 	if failure != nil {

@@ -202,7 +202,8 @@ func TestMeshRefusals(t *testing.T) {
 		t.Errorf("a range that hides a route: %v", err)
 	}
 	suite.Greet(t, "/proc/thread-self/ns/net", 4650, "another program")
-	if status, err := d.SyncMesh(t.Context(), meshOf(t, "10.208.2.0/24")); err != nil || !strings.Contains(status.Problem, "another program uses UDP port 4650") {
+	if status, err := d.SyncMesh(t.Context(), meshOf(t, "10.208.2.0/24")); err != nil ||
+		!strings.Contains(status.Problem, "another program uses UDP port 4650") {
 		t.Errorf("a port that is taken: %+v, %v", status, err)
 	}
 }

@@ -160,7 +160,8 @@ func TestOutboundGuard(t *testing.T) {
 	wants(t, other, "192.0.2.1:8080", "it 192.0.2.2")
 	stale := save(t)
 
-	allow(plugins.FilterRule{Set: 1}, plugins.FilterRule{Range: netip.MustParsePrefix("192.0.2.0/24"), Except: []netip.Prefix{netip.MustParsePrefix("192.0.2.1/32")}, Ports: port80})
+	allow(plugins.FilterRule{Set: 1},
+		plugins.FilterRule{Range: netip.MustParsePrefix("192.0.2.0/24"), Except: []netip.Prefix{netip.MustParsePrefix("192.0.2.1/32")}, Ports: port80})
 	works := func() {
 		t.Helper()
 		wants(t, app.Path, "192.0.2.2:80", "it 192.0.2.1")

@@ -47,7 +47,8 @@ func TestSavedRuleset(t *testing.T) {
 	d, other := online(t)
 	shell(t, strictRules)
 	web := attach(t, d, "web", port(8080, 80), plugins.PublishedPort{Label: "lan", HostIP: "192.0.2.1", HostPort: 8081, To: 80},
-		plugins.PublishedPort{Label: "lo", HostIP: "127.0.0.1", HostPort: 8082, To: 80}, plugins.PublishedPort{Label: "member", HostPort: 8083, To: 80, MembersOnly: true})
+		plugins.PublishedPort{Label: "lo", HostIP: "127.0.0.1", HostPort: 8082, To: 80},
+		plugins.PublishedPort{Label: "member", HostPort: 8083, To: 80, MembersOnly: true})
 	suite.Greet(t, web.Path, 80, "web")
 	suite.Greet(t, other, 90, "other")
 	var many []string // nft prints the numbers of their slots in hexadecimal
@@ -121,8 +122,10 @@ func TestStaleRuleset(t *testing.T) {
 	for name, prepare := range map[string]string{"no bridge": "true", "operator's bridge": "ip link add steppe0 type bridge"} {
 		t.Run(name, func(t *testing.T) {
 			d, _ := online(t)
-			shell(t, strictRules+`; nft 'table ip steppe-mine { chain out { type filter hook postrouting priority 500; oifname lan0 ip daddr 172.26.64.0/20 counter; }; }; `+
-				`add rule inet own in tcp dport 22 accept comment "steppe-ssh"'; iptables-nft -P FORWARD DROP; iptables-nft -P INPUT DROP; iptables-nft -P OUTPUT ACCEPT`)
+			shell(t, strictRules+
+				`; nft 'table ip steppe-mine { chain out { type filter hook postrouting priority 500; oifname lan0 ip daddr 172.26.64.0/20 counter; }; }; `+
+				`add rule inet own in tcp dport 22 accept comment "steppe-ssh"'; iptables-nft -P FORWARD DROP; `+
+				`iptables-nft -P INPUT DROP; iptables-nft -P OUTPUT ACCEPT`)
 			before := listing(t)
 			if _, err := d.Attach(t.Context(), &plugins.NetworkRequest{ID: "web", Ports: []plugins.PublishedPort{port(8080, 80)}}); err != nil {
 				t.Fatal(err)
@@ -168,12 +171,14 @@ func TestClosedPorts(t *testing.T) {
 	nft := func(rules string) string {
 		return "nft 'table inet own { chain zone { tcp dport 22 accept; reject; }; chain in { type filter hook input priority 0; " + rules + "; }; }'"
 	}
-	const iptables = "iptables-nft -P INPUT DROP; iptables-nft -A INPUT -i lo -j ACCEPT; iptables-nft -A INPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT; iptables-nft -A INPUT "
+	const iptables = "iptables-nft -P INPUT DROP; iptables-nft -A INPUT -i lo -j ACCEPT; " +
+		"iptables-nft -A INPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT; iptables-nft -A INPUT "
 	here := netip.MustParseAddr("192.0.2.1")
 	ports := []firewall.Port{{Proto: unix.IPPROTO_TCP, Addr: here, Port: 4647}, {Proto: unix.IPPROTO_UDP, Addr: here, Port: 4648}}
 	online(t)
 	for rules, want := range map[string]string{
-		nft("policy drop; iif lo accept; ct state { established, related } accept; tcp dport { 22, 80 } accept"):                              "4647/tcp, 4648/udp",
+		nft("policy drop; iif lo accept; ct state { established, related } accept; " +
+			"tcp dport { 22, 80 } accept"): "4647/tcp, 4648/udp",
 		nft("policy drop; ct state vmap { established : accept, invalid : drop }; tcp dport { 22, 4646-4648 } accept"):                        "4648/udp",
 		nft("udp dport 4646-4648 accept; iifname lan0 goto zone"):                                                                             "4647/tcp",
 		nft("policy drop; ip saddr 10.0.0.0/24 accept"):                                                                                       "",

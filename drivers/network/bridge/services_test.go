@@ -22,7 +22,8 @@ var serviceRange = netip.MustParsePrefix("240.96.0.0/16")
 
 // service is "sN" at port 80 of the range's Nth address.
 func service(n int, targets ...string) *plugins.Service {
-	s := &plugins.Service{ServiceName: plugins.ServiceName{Namespace: "default", Name: fmt.Sprint("s", n)}, Address: netip.AddrFrom4([4]byte{240, 96, byte(n >> 8), byte(n)})}
+	s := &plugins.Service{ServiceName: plugins.ServiceName{Namespace: "default", Name: fmt.Sprint("s", n)},
+		Address: netip.AddrFrom4([4]byte{240, 96, byte(n >> 8), byte(n)})}
 	for _, target := range targets {
 		s.Endpoints = append(s.Endpoints, plugins.Endpoint{Port: 80, Target: netip.MustParseAddrPort(target), Ready: true, Weight: 1})
 	}
@@ -249,7 +250,8 @@ func TestServiceRange(t *testing.T) {
 	d := started(t, nil)
 	machine(t, "192.0.2.1/24", "192.0.2.2/24")
 	before := state(t, d.files.dir)
-	for addresses, want := range map[string]string{"192.0.0.0/16": "route to 192.0.2.0/24 over lan0", "172.26.0.0/16": "bridge steppe0", "127.0.0.0/16": "address 127.0.0.1"} {
+	for addresses, want := range map[string]string{"192.0.0.0/16": "route to 192.0.2.0/24 over lan0",
+		"172.26.0.0/16": "bridge steppe0", "127.0.0.0/16": "address 127.0.0.1"} {
 		err := d.SyncServices(t.Context(), &plugins.ServiceUpdate{Full: true, Range: netip.MustParsePrefix(addresses), Services: catalogue(1)})
 		if err == nil || !strings.Contains(err.Error(), want+": set server { service_range }") || state(t, d.files.dir) != before {
 			t.Errorf("%s: %v", addresses, err)
@@ -317,7 +319,8 @@ func TestMembersOnly(t *testing.T) {
 func TestResolverAmongOthers(t *testing.T) {
 	d := started(t, nil)
 	offer(t, d, service(1))
-	run(t, "nft", "add table inet wall; add chain inet wall input { type filter hook input priority 0; policy drop; }; add rule inet wall input iif lo accept; add rule inet wall input ct state established accept")
+	run(t, "nft", "add table inet wall; add chain inet wall input { type filter hook input priority 0; policy drop; }; "+
+		"add rule inet wall input iif lo accept; add rule inet wall input ct state established accept")
 	defer run(t, "nft", "delete table inet wall")
 	s := attach(t, d, "dns", port(53, 53))
 	suite.Greet(t, s.Path, 53, "job")

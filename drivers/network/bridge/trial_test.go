@@ -47,11 +47,12 @@ func TestOpenedFirewalls(t *testing.T) {
 	}
 	for name, rules := range map[string]string{
 		"last REJECT": "iptables-nft -A INPUT -j REJECT; iptables-nft -A FORWARD -j REJECT --reject-with icmp-host-prohibited",
-		"jump":        "iptables-nft -N last; iptables-nft -A last -j LOG; iptables-nft -A last -j DROP; iptables-nft -A INPUT -j last; iptables-nft -A FORWARD -g last",
-		"new":         "iptables-nft -A INPUT -m conntrack --ctstate NEW -m comment --comment no -j DROP; iptables-nft -A FORWARD -p tcp -j REJECT",
-		"output":      "iptables-nft -P OUTPUT DROP",
-		"nft jump":    nft("chain last { counter reject; }; ", "ct original ip daddr 10.0.0.1 accept; jump last"),
-		"nft not lo":  nft("", "iifname != lo ct state new drop"),
+		"jump": "iptables-nft -N last; iptables-nft -A last -j LOG; iptables-nft -A last -j DROP; " +
+			"iptables-nft -A INPUT -j last; iptables-nft -A FORWARD -g last",
+		"new":        "iptables-nft -A INPUT -m conntrack --ctstate NEW -m comment --comment no -j DROP; iptables-nft -A FORWARD -p tcp -j REJECT",
+		"output":     "iptables-nft -P OUTPUT DROP",
+		"nft jump":   nft("chain last { counter reject; }; ", "ct original ip daddr 10.0.0.1 accept; jump last"),
+		"nft not lo": nft("", "iifname != lo ct state new drop"),
 	} {
 		t.Run(name, func(t *testing.T) {
 			d, other := online(t)
@@ -79,9 +80,11 @@ func TestOpenedFirewalls(t *testing.T) {
 // suggested command fixes it.
 func TestNamedFirewalls(t *testing.T) {
 	for name, c := range map[string]struct{ rules, lost string }{
-		"verdict map": {"nft 'table inet own { chain no { reject; }; chain on { type filter hook forward priority 0; ct state vmap { new : jump no }; }; }'", "other machines"},
-		"prerouting":  {"iptables-nft -t raw -A PREROUTING -p udp --dport 53 -j DROP", "the name server"},
-		"legacy":      {"iptables-legacy -N no; iptables-legacy -A no -j REJECT; iptables-legacy -A INPUT -j no; iptables-legacy -A FORWARD -j no", "the name server or the node, nor other machines"},
+		"verdict map": {"nft 'table inet own { chain no { reject; }; chain on { type filter hook forward priority 0; ct state vmap { new : jump no }; }; }'",
+			"other machines"},
+		"prerouting": {"iptables-nft -t raw -A PREROUTING -p udp --dport 53 -j DROP", "the name server"},
+		"legacy": {"iptables-legacy -N no; iptables-legacy -A no -j REJECT; iptables-legacy -A INPUT -j no; iptables-legacy -A FORWARD -j no",
+			"the name server or the node, nor other machines"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d, _ := online(t)
@@ -117,7 +120,8 @@ func own(t *testing.T, rule string) {
 		in.Close()
 		_ = cmd.Wait()
 	})
-	_, _ = in.Write([]byte("add table inet firewalld { flags owner; chain filter_FORWARD { type filter hook forward priority 10; " + rule + "; }; }\nlist tables\n"))
+	_, _ = in.Write(
+		[]byte("add table inet firewalld { flags owner; chain filter_FORWARD { type filter hook forward priority 10; " + rule + "; }; }\nlist tables\n"))
 	for seen, buffer := "", make([]byte, 512); !strings.Contains(seen, "\ntable inet firewalld") && !strings.HasPrefix(seen, "table inet firewalld"); {
 		n, err := out.Read(buffer)
 		if err != nil {
@@ -163,7 +167,8 @@ func TestLimitingFirewall(t *testing.T) {
 // touch the networks of another process.
 func TestTrialWithoutAgent(t *testing.T) {
 	d, other := online(t)
-	shell(t, "iptables-nft -P FORWARD DROP; nft 'table ip seen { chain out { type filter hook postrouting priority 500; ip daddr "+firewall.Outside.String()+" counter; }; }'")
+	shell(t, "iptables-nft -P FORWARD DROP; nft 'table ip seen { chain out { type filter hook postrouting priority 500; ip daddr "+
+		firewall.Outside.String()+" counter; }; }'")
 	counters := regexp.MustCompile(`counter packets \d+ bytes \d+`)
 	try := func() {
 		t.Helper()

@@ -89,7 +89,8 @@ func (d *Driver) ruleInside(n *network) error {
 			return err
 		}
 		if len(n.inside.Upstreams) > 0 {
-			_, _ = netlink.ConntrackDeleteFilters(netlink.ConntrackTable, unix.AF_INET, movedUpstreams{n.inside, in}) // on an error, the entries expire eventually
+			// on an error, the entries expire eventually
+			_, _ = netlink.ConntrackDeleteFilters(netlink.ConntrackTable, unix.AF_INET, movedUpstreams{n.inside, in})
 		}
 		return nil
 	})

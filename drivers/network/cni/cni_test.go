@@ -109,7 +109,8 @@ const (
 func TestBridgeWithPortmap(t *testing.T) {
 	s := newSite(t)
 	s.conflist(`"type": "bridge", "bridge": "cni0", "isGateway": true, "dns": {"nameservers": ["10.1.0.53"], "domain": "lan"}`, "10.1.0.0/24", portmap)
-	r := &plugins.NetworkRequest{ID: "a", Args: map[string]string{"IP": "10.1.0.7"}, Ports: []plugins.PublishedPort{{HostIP: "10.1.0.1", HostPort: 8080, To: 80}}}
+	r := &plugins.NetworkRequest{ID: "a", Args: map[string]string{"IP": "10.1.0.7"},
+		Ports: []plugins.PublishedPort{{HostIP: "10.1.0.1", HostPort: 8080, To: 80}}}
 	got := s.attach(r)
 	if got.Address != "10.1.0.7" || got.Gateway != "10.1.0.1" || got.Interface != "eth0" || got.Direct || fmt.Sprint(*got.DNS) != "{[10.1.0.53] [lan] []}" {
 		t.Errorf("%+v, %+v", got, got.DNS)
@@ -221,7 +222,8 @@ func TestFingerprint(t *testing.T) {
 		{"a.conflist", `{"cniVersion": "1.0.0", "name": "a", "plugins": [{"type": "ptp"}]}`, "network.a", "true"},
 		{"b.conf", `{"cniVersion": "0.3.1", "name": "b", "type": "ptp"}`, "network.b", "true"},
 		{"c.conflist", `{"name": "c",`, "problem.c.conflist", "not a conflist in JSON"},
-		{"d.conflist", `{"cniVersion": "1.0.0", "name": "d", "plugins": [{"type": "ptp", "ipam": {"type": "nowhere"}}]}`, "problem.d", `"nowhere" is not in cni_path`},
+		{"d.conflist", `{"cniVersion": "1.0.0", "name": "d", "plugins": [{"type": "ptp", "ipam": {"type": "nowhere"}}]}`,
+			"problem.d", `"nowhere" is not in cni_path`},
 		{"e.conflist", `{"cniVersion": "1.0.0", "name": "a", "plugins": [{"type": "ptp"}]}`, "problem.e.conflist", `a.conflist has the name "a" too`},
 		{"f.conflist", `{"cniVersion": "1.0.0", "name": "f", "plugins": []}`, "problem.f.conflist", "plugins"},
 		{"g.conflist", `{"name": "g", "plugins": [{"type": "ptp"}]}`, "problem.g", "cniVersion"},

@@ -28,7 +28,8 @@ var (
 func catalogue() *Names {
 	var all []*plugins.Service
 	add := func(namespace, name string, endpoints ...plugins.Endpoint) *plugins.Service {
-		s := &plugins.Service{ServiceName: plugins.ServiceName{Namespace: namespace, Name: name}, Address: ip(fmt.Sprint("240.96.0.", len(all)+1)), Endpoints: endpoints}
+		s := &plugins.Service{ServiceName: plugins.ServiceName{Namespace: namespace, Name: name},
+			Address: ip(fmt.Sprint("240.96.0.", len(all)+1)), Endpoints: endpoints}
 		all = append(all, s)
 		return s
 	}
@@ -122,19 +123,23 @@ func ask(s *Server, asker, kind, name string) string {
 func TestNames(t *testing.T) {
 	s, _ := listen(t, upstream(t, public))
 	for _, c := range []struct{ asker, kind, names, want string }{
-		{"", "A", "web WeB.Default web.default.svc web.default.svc.steppe web.default.svc.cluster.local web.service.consul web.service.dc1.consul", "240.96.0.1"},
+		{"", "A", "web WeB.Default web.default.svc web.default.svc.steppe web.default.svc.cluster.local web.service.consul web.service.dc1.consul",
+			"240.96.0.1"},
 		{"shop", "A", "web web.shop web.service.consul", "240.96.0.2"},
 		{"", "A", "web.shop web.shop.svc", "240.96.0.2"},
 		{"", "AAAA", "web web.default.svc.steppe db default.svc.steppe svc.steppe service.consul", ""},
 		{"", "A", "blue.web.service.consul c0000201.addr.steppe", "192.0.2.1"},
-		{"", "SRV", "web _web._tcp.service.consul _http._tcp.web.default.svc _web._udp.default.svc.steppe", "1 1 82 c0000202.addr.steppe., 1 3 81 c0000201.addr.steppe., 192.0.2.1, 192.0.2.2"},
+		{"", "SRV", "web _web._tcp.service.consul _http._tcp.web.default.svc _web._udp.default.svc.steppe",
+			"1 1 82 c0000202.addr.steppe., 1 3 81 c0000201.addr.steppe., 192.0.2.1, 192.0.2.2"},
 		{"", "SRV", "_web._blue.service.dc1.consul", "1 3 81 c0000201.addr.steppe., 192.0.2.1"},
 		{"shop", "A", "db.default db.service.consul", "240.96.1.0"},
 		{"", "A", "1.db db-1.db db-1 1.db.default db-1.db.default.svc.cluster.local db-1.default.svc.steppe 1.db.service.consul", "240.96.1.1"},
 		{"", "A", "my_app.v2 My_App.v2.default.svc my_app.v2.service.consul", "240.96.0.4"},
 		{"", "A", "worker", "192.0.2.9"},
 		{"", "AAAA", "worker", "2001:db8::9"},
-		{"", "A", "no.default no.default.svc no.steppe no.service.consul red.web.service.consul 2.db.default.svc.cluster.local twin.default x.addr.steppe web.office.site", "NXDOMAIN"},
+		{"", "A",
+			"no.default no.default.svc no.steppe no.service.consul red.web.service.consul " +
+				"2.db.default.svc.cluster.local twin.default x.addr.steppe web.office.site", "NXDOMAIN"},
 		{"", "A", "example.com example.org printer twin", "203.0.113.1"},
 		{"shop", "A", "example.com db", "203.0.113.1"},
 		{"default", "A", "example.com", "240.96.0.6"},

@@ -108,7 +108,8 @@ func (m *match) srv(name string) (answer, extra []dns.RR) {
 		addr := e.Announced.Addr()
 		target := hex.EncodeToString(addr.AsSlice()) + "." + addrZone + "."
 		answer = append(answer, &dns.SRV{
-			Hdr: header(name, dns.TypeSRV, changingTTL), Priority: 1, Weight: uint16(max(0, min(e.Weight, math.MaxUint16))), Port: e.Announced.Port(), Target: target,
+			Hdr: header(name, dns.TypeSRV, changingTTL), Priority: 1, Weight: uint16(max(0, min(e.Weight, math.MaxUint16))),
+			Port: e.Announced.Port(), Target: target,
 		})
 		if !named[addr] {
 			extra = append(extra, addressRecord(target, addr, addressTTL))

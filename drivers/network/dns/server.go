@@ -77,7 +77,8 @@ func Listen(addr netip.Addr, c Config) (*Server, error) {
 	_ = udp.SetReadBuffer(readBuffer) // a smaller one works, too
 	s := &Server{
 		UDP: addrOf(udp.LocalAddr()).Port(), TCP: addrOf(tcp.Addr()).Port(), config: c, forward: newForwarder(c),
-		servers: []*dns.Server{{PacketConn: udp, UDPSize: maxDatagram}, {Listener: netutil.LimitListener(timedListener{tcp}, maxConnections), MaxTCPQueries: -1}},
+		servers: []*dns.Server{{PacketConn: udp, UDPSize: maxDatagram},
+			{Listener: netutil.LimitListener(timedListener{tcp}, maxConnections), MaxTCPQueries: -1}},
 	}
 	for _, server := range s.servers {
 		started := make(chan struct{})

@@ -131,7 +131,8 @@ func (f *Table) addPassRules() error {
 			}
 			for _, match := range f.passes(chain.Chain) {
 				accept := slices.Concat(match, []expr.Any{&expr.Counter{}}, verdict(expr.VerdictAccept, ""))
-				c.InsertRule(&nftables.Rule{Table: chain.Table, Chain: chain.Chain, UserData: userdata.AppendString(nil, userdata.TypeComment, f.mark()), Exprs: accept})
+				c.InsertRule(&nftables.Rule{Table: chain.Table, Chain: chain.Chain,
+					UserData: userdata.AppendString(nil, userdata.TypeComment, f.mark()), Exprs: accept})
 			}
 		}
 		return nil

@@ -214,7 +214,8 @@ func Legacy(bridge string) []string {
 			words = append(words, "iptables-legacy drops packets of containers: run "+iptablesCommand("iptables-legacy", l.name, unix.NF_INET_FORWARD, bridge))
 		}
 		if l.name == "filter" && l.drops(unix.NF_INET_LOCAL_IN, bridge) {
-			words = append(words, fmt.Sprintf("iptables-legacy drops the DNS queries of containers: run iptables-legacy -I INPUT -i %s -d %s -j ACCEPT", bridge, Resolver))
+			words = append(words, fmt.Sprintf("iptables-legacy drops the DNS queries of containers: run iptables-legacy -I INPUT -i %s -d %s -j ACCEPT",
+				bridge, Resolver))
 		}
 	}
 	return words

@@ -74,7 +74,8 @@ func sentBy(user uint32) []expr.Any {
 
 // notSentByGroup is "meta skgid != GROUP".
 func notSentByGroup(group uint32) []expr.Any {
-	return []expr.Any{&expr.Meta{Key: expr.MetaKeySKGID, Register: 1}, &expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: binaryutil.NativeEndian.PutUint32(group)}}
+	return []expr.Any{&expr.Meta{Key: expr.MetaKeySKGID, Register: 1},
+		&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: binaryutil.NativeEndian.PutUint32(group)}}
 }
 
 // fromIngress is "ip saddr & 0.0.0.255 == 0.0.0.255", which in the tunnel holds for Mesh.Ingress of any machine.

@@ -60,7 +60,8 @@ func (c foreignChain) closes(ports []Port) string {
 		case c.ofIPTables():
 			commands = append(commands, fmt.Sprintf("iptables -t %s -I INPUT -p %s --dport %d -j ACCEPT", c.Table.Name, k.protoName(), k.Port))
 		default:
-			commands = append(commands, fmt.Sprintf("nft insert rule %s %s %s %s dport %d accept", familyNames[c.Table.Family], c.Table.Name, c.Name, k.protoName(), k.Port))
+			commands = append(commands, fmt.Sprintf("nft insert rule %s %s %s %s dport %d accept",
+				familyNames[c.Table.Family], c.Table.Name, c.Name, k.protoName(), k.Port))
 		}
 	}
 	remedy := "run " + strings.Join(commands, " && ")

@@ -249,16 +249,19 @@ func (s *Services) addRules(c *nftables.Conn) {
 	s.addNodePorts(c, lookup)
 	s.addLocal(c)
 	chain("incoming", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, beforePorts,
-		rule{ifname(expr.MetaKeyIIFNAME, expr.CmpOpEq, s.config.Bridge), verdict(expr.VerdictJump, balanceChain)}, rule{verdict(expr.VerdictJump, "node-ports")})
+		rule{ifname(expr.MetaKeyIIFNAME, expr.CmpOpEq, s.config.Bridge), verdict(expr.VerdictJump, balanceChain)},
+		rule{verdict(expr.VerdictJump, "node-ports")})
 	chain("unbalanced", nftables.ChainTypeFilter, nftables.ChainHookForward, beforePorts,
 		rule{isNewConnection(), verdict(expr.VerdictJump, "refuse")})
 	s.addSources(c)
 	chain("resolver", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityFilter,
-		rule{single(destAddr, Resolver), ifname(expr.MetaKeyIIFNAME, expr.CmpOpNeq, "lo"), isNewConnection(), translated(expr.CmpOpEq), verdict(expr.VerdictDrop, "")})
+		rule{single(destAddr, Resolver), ifname(expr.MetaKeyIIFNAME, expr.CmpOpNeq, "lo"), isNewConnection(),
+			translated(expr.CmpOpEq), verdict(expr.VerdictDrop, "")})
 	// While the plugin restarts, an ICMP error would fail a container's DNS lookup. Drop it, so that the client
 	// retries.
 	chain("resolver-away", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter,
-		rule{protocol(unix.IPPROTO_ICMP), single(sourceAddr, Resolver), ifname(expr.MetaKeyOIFNAME, expr.CmpOpEq, s.config.Bridge), verdict(expr.VerdictDrop, "")})
+		rule{protocol(unix.IPPROTO_ICMP), single(sourceAddr, Resolver),
+			ifname(expr.MetaKeyOIFNAME, expr.CmpOpEq, s.config.Bridge), verdict(expr.VerdictDrop, "")})
 }
 
 // addSources adds the source NAT that replies need to find their way back. A local UDP server bound to 0.0.0.0
@@ -321,7 +324,8 @@ func (s *Services) changeElements(c *nftables.Conn, was, next Slots) error {
 			oldServices = append(oldServices, nftables.SetElement{Key: pairBytes(key)})
 		}
 		if len(before) != len(targets) && len(targets) > 0 {
-			newServices = append(newServices, nftables.SetElement{Key: pairBytes(key), VerdictData: &expr.Verdict{Kind: expr.VerdictJump, Chain: pickName(len(targets))}})
+			newServices = append(newServices,
+				nftables.SetElement{Key: pairBytes(key), VerdictData: &expr.Verdict{Kind: expr.VerdictJump, Chain: pickName(len(targets))}})
 		}
 		for i, target := range before {
 			if i >= len(targets) || targets[i] != target {

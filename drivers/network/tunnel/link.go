@@ -101,7 +101,8 @@ func ensureLink(name string, s plugins.MeshSettings) (_ link, made []string, err
 	}
 	own, index := NodeAddress(s.Blocks), l.Attrs().Index
 	added("the address of link "+name, netlink.AddrAdd(l, &netlink.Addr{IPNet: ipnet.From(own, own.BitLen())}))
-	added("the route to "+s.Range.String(), netlink.RouteAdd(&netlink.Route{LinkIndex: index, Dst: ipnet.Of(s.Range), Src: own.AsSlice(), Scope: netlink.SCOPE_LINK}))
+	added("the route to "+s.Range.String(),
+		netlink.RouteAdd(&netlink.Route{LinkIndex: index, Dst: ipnet.Of(s.Range), Src: own.AsSlice(), Scope: netlink.SCOPE_LINK}))
 	return link{index: index, mtu: mtu, kernel: l.Type() == "wireguard"}, made, err
 }
 

@@ -27,7 +27,8 @@ func TestSlots(t *testing.T) {
 			c.endpoints[i].Port, c.endpoints[i].Target = 80, netip.AddrPortFrom(netip.MustParseAddr("192.0.2.1"), uint16(i+1))
 		}
 		unusable := endpoints{{Port: 80, Ready: true, Weight: 1}, {Port: 80, Ready: true, Weight: 1, Target: netip.MustParseAddrPort("[2001:db8::1]:1")}}
-		slots := slotsOf(&plugins.Service{Address: addr, Instances: map[string]netip.Addr{"0": addr.Next()}, PreferLocal: c.preferLocal, Endpoints: append(unusable, c.endpoints...)})
+		slots := slotsOf(&plugins.Service{Address: addr, Instances: map[string]netip.Addr{"0": addr.Next()},
+			PreferLocal: c.preferLocal, Endpoints: append(unusable, c.endpoints...)})
 		for at, want := range map[netip.Addr]string{addr: c.service, addr.Next(): c.instance} {
 			var counts [2]int
 			for _, target := range slots[netip.AddrPortFrom(at, 80)] {

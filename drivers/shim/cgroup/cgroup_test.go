@@ -127,7 +127,8 @@ func TestUsageV2(t *testing.T) {
 	})
 	u, ok := s.Usage()
 	want := Usage{
-		CPUTotal: 1500 * time.Microsecond, CPUUser: time.Millisecond, CPUSystem: 500 * time.Microsecond, ThrottledPeriods: 2, ThrottledTime: 3 * time.Microsecond,
+		CPUTotal: 1500 * time.Microsecond, CPUUser: time.Millisecond, CPUSystem: 500 * time.Microsecond,
+		ThrottledPeriods: 2, ThrottledTime: 3 * time.Microsecond,
 		RSS: 20, Cache: 30, Swap: -1, Usage: 50, MaxUsage: 60, Kernel: 40, KernelMax: -1,
 	}
 	if !ok || u != want {
@@ -145,7 +146,8 @@ func TestNoCgroups(t *testing.T) {
 	}
 	s := tree.Scope("a", "b", false)
 	_, measured := s.Usage()
-	if s.Create() != nil || s.Remove() != nil || s.KillDir() != "" || s.Path() != "" || len(s.JoinFiles()) > 0 || measured || s.OOMKills() != 0 || s.PIDLimitHits() != 0 {
+	if s.Create() != nil || s.Remove() != nil || s.KillDir() != "" || s.Path() != "" || len(s.JoinFiles()) > 0 ||
+		measured || s.OOMKills() != 0 || s.PIDLimitHits() != 0 {
 		t.Errorf("%+v", s)
 	}
 	if l, err := tree.List(); err != nil || len(l) > 0 {

@@ -43,10 +43,14 @@ func TestExplain(t *testing.T) {
 	}{
 		{"well", shim.Exit{}, 1, 1, limit, plugins.ExitResult{}},
 		{"badly", shim.Exit{Code: 3}, 0, 0, limit, plugins.ExitResult{ExitCode: 3}},
-		{"memory_max", shim.Exit{Code: 137, Signal: 9}, 1, 0, limit, plugins.ExitResult{ExitCode: 137, Signal: 9, OOMKilled: true, Err: "out of memory: the task used its memory limit of 128 MB"}},
-		{"memory", shim.Exit{Code: 1}, 1, 0, &plugins.Resources{MemoryMB: 64}, plugins.ExitResult{ExitCode: 1, OOMKilled: true, Err: "out of memory: the task used its memory limit of 64 MB"}},
-		{"no limit", shim.Exit{Code: 137, Signal: 9}, 1, 0, nil, plugins.ExitResult{ExitCode: 137, Signal: 9, OOMKilled: true, Err: "out of memory: the kernel killed the task"}},
-		{"pids", shim.Exit{Code: 2}, 0, 7, limit, plugins.ExitResult{ExitCode: 2, Err: "the task hit its limit on processes: 7 times the kernel refused it a new process or thread"}},
+		{"memory_max", shim.Exit{Code: 137, Signal: 9}, 1, 0, limit,
+			plugins.ExitResult{ExitCode: 137, Signal: 9, OOMKilled: true, Err: "out of memory: the task used its memory limit of 128 MB"}},
+		{"memory", shim.Exit{Code: 1}, 1, 0, &plugins.Resources{MemoryMB: 64},
+			plugins.ExitResult{ExitCode: 1, OOMKilled: true, Err: "out of memory: the task used its memory limit of 64 MB"}},
+		{"no limit", shim.Exit{Code: 137, Signal: 9}, 1, 0, nil,
+			plugins.ExitResult{ExitCode: 137, Signal: 9, OOMKilled: true, Err: "out of memory: the kernel killed the task"}},
+		{"pids", shim.Exit{Code: 2}, 0, 7, limit,
+			plugins.ExitResult{ExitCode: 2, Err: "the task hit its limit on processes: 7 times the kernel refused it a new process or thread"}},
 	} {
 		if got := explain(tc.exit, tc.oom, tc.pids, tc.r); got != tc.want {
 			t.Errorf("%s: %+v", tc.name, got)
@@ -128,7 +132,8 @@ func TestControlDirs(t *testing.T) {
 		}
 		seen[dir] = true
 	}
-	for _, bad := range []*plugins.TaskConfig{nil, {}, {ID: "x", Name: "../y", AllocDir: "/a"}, {ID: "x", Name: "..", AllocDir: "/a"}, {ID: "x", Name: "y", AllocDir: "a"}} {
+	for _, bad := range []*plugins.TaskConfig{nil, {}, {ID: "x", Name: "../y", AllocDir: "/a"},
+		{ID: "x", Name: "..", AllocDir: "/a"}, {ID: "x", Name: "y", AllocDir: "a"}} {
 		if CheckConfig(bad) == nil {
 			t.Errorf("%+v was accepted", bad)
 		}

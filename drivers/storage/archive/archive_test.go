@@ -40,7 +40,8 @@ func describe(t *testing.T, dir string) (lines []string) {
 			data, err = os.ReadFile(filepath.Join(dir, e.Path))
 			check(t, err)
 		}
-		lines = append(lines, fmt.Sprintf("%q %o %d:%d %d %d %q %q %q %q", e.Path, e.Mode, e.UID, e.GID, e.ModTime, e.Size, e.Target, e.LinkTo, e.Xattrs, bytes.Trim(data, "\x00")))
+		lines = append(lines, fmt.Sprintf("%q %o %d:%d %d %d %q %q %q %q",
+			e.Path, e.Mode, e.UID, e.GID, e.ModTime, e.Size, e.Target, e.LinkTo, e.Xattrs, bytes.Trim(data, "\x00")))
 	}
 	return lines
 }
@@ -141,7 +142,8 @@ func TestAnyOrderAndStripping(t *testing.T) {
 			t.Errorf("%s has %q, %v", name, got, err)
 		}
 	}
-	if got := describe(t, dir); !strings.HasPrefix(got[0], `"." 40750`) || !strings.HasPrefix(got[1], `"a" 40710`) || !strings.Contains(got[1], " 5000000000 ") {
+	if got := describe(t, dir); !strings.HasPrefix(got[0], `"." 40750`) || !strings.HasPrefix(got[1], `"a" 40710`) ||
+		!strings.Contains(got[1], " 5000000000 ") {
 		t.Errorf("got\n%s", strings.Join(got, "\n"))
 	}
 }

@@ -44,7 +44,8 @@ func describe(t *testing.T, dir string) (lines []string) {
 		if e.HasData() && e.Size < 1<<30 {
 			sum = sha256.Sum256(must(os.ReadFile(filepath.Join(dir, e.Path))))
 		}
-		lines = append(lines, fmt.Sprintf("%q %o %d:%d %d %d %q %q %d %q %.6x", e.Path, e.Mode, e.UID, e.GID, e.ModTime, e.Size, e.Target, e.LinkTo, e.Rdev, e.Xattrs, sum))
+		lines = append(lines, fmt.Sprintf("%q %o %d:%d %d %d %q %q %d %q %.6x",
+			e.Path, e.Mode, e.UID, e.GID, e.ModTime, e.Size, e.Target, e.LinkTo, e.Rdev, e.Xattrs, sum))
 	}
 	return lines
 }

@@ -70,7 +70,8 @@ func TestANodeStaysInItsRepositoryAndDestroysNothing(t *testing.T) {
 	check(t, store.Put(ctx, "volumes/a/packs/old", []byte("old")))
 	check(t, store.Put(ctx, "volumes/b/packs/secret", []byte("secret")))
 	node := served(t, site.StoreOf("volumes/a"))
-	for _, name := range []string{"../b/packs/secret", "/owner", "", ".", "packs/../../b/packs/secret", `..\b`, "a//b", "a%2f..", "a\x00", strings.Repeat("a", 300)} {
+	for _, name := range []string{"../b/packs/secret", "/owner", "", ".", "packs/../../b/packs/secret", `..\b`, "a//b", "a%2f..",
+		"a\x00", strings.Repeat("a", 300)} {
 		_, getErr := node.Get(ctx, name, 0, -1)
 		_, listErr := node.List(ctx, name+"/")
 		for _, err := range []error{getErr, listErr, node.Put(ctx, name, nil), node.Delete(ctx, name)} {

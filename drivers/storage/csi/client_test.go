@@ -209,7 +209,8 @@ func TestValidateComparesWhatIsConfirmed(t *testing.T) {
 	v := &model.CSIVolume{RequestedCapabilities: []*model.CSIVolumeCapability{{AccessMode: model.AccessWriter, AttachmentMode: model.AttachBlockDevice}}}
 	confirm := func(block bool) error {
 		list := []*spec.VolumeCapability{capability(model.AccessWriter, block, nil, false)}
-		f.answer("ValidateVolumeCapabilities", &spec.ValidateVolumeCapabilitiesResponse{Confirmed: &spec.ValidateVolumeCapabilitiesResponse_Confirmed{VolumeCapabilities: list}})
+		f.answer("ValidateVolumeCapabilities",
+			&spec.ValidateVolumeCapabilitiesResponse{Confirmed: &spec.ValidateVolumeCapabilitiesResponse_Confirmed{VolumeCapabilities: list}})
 		return c.Validate(t.Context(), v)
 	}
 	wantError(t, confirm(false), model.CodeInvalid, "does not confirm single-node-writer as block-device")

@@ -155,7 +155,8 @@ func (c *Client) Delete(ctx context.Context, v *model.CSIVolume) error {
 	if err := c.need(spec.ControllerServiceCapability_RPC_CREATE_DELETE_VOLUME, "delete volumes"); err != nil {
 		return err
 	}
-	_, err := call(ctx, "DeleteVolume", CallTimeout, c.controller.DeleteVolume, &spec.DeleteVolumeRequest{VolumeId: v.ExternalID, Secrets: v.Secrets}, Sensitive(v.Secrets))
+	_, err := call(ctx, "DeleteVolume", CallTimeout, c.controller.DeleteVolume,
+		&spec.DeleteVolumeRequest{VolumeId: v.ExternalID, Secrets: v.Secrets}, Sensitive(v.Secrets))
 	return unlessGone(err)
 }
 
@@ -164,7 +165,8 @@ func (c *Client) Expand(ctx context.Context, v *model.CSIVolume) (*model.CSIVolu
 	if err := c.need(spec.ControllerServiceCapability_RPC_EXPAND_VOLUME, "expand volumes"); err != nil {
 		return nil, err
 	}
-	req := &spec.ControllerExpandVolumeRequest{VolumeId: v.ExternalID, CapacityRange: capacityRange(v.RequestedCapacityMin, v.RequestedCapacityMax), Secrets: v.Secrets}
+	req := &spec.ControllerExpandVolumeRequest{VolumeId: v.ExternalID,
+		CapacityRange: capacityRange(v.RequestedCapacityMin, v.RequestedCapacityMax), Secrets: v.Secrets}
 	if all := c.requested(v); len(all) == 1 { // with several, it is not known whether the volume has a file system
 		req.VolumeCapability = all[0]
 	}

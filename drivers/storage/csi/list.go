@@ -69,7 +69,8 @@ func (c *Client) DeleteSnapshot(ctx context.Context, s *model.CSISnapshot) error
 	if err := c.need(spec.ControllerServiceCapability_RPC_CREATE_DELETE_SNAPSHOT, "delete snapshots"); err != nil {
 		return err
 	}
-	_, err := call(ctx, "DeleteSnapshot", CallTimeout, c.controller.DeleteSnapshot, &spec.DeleteSnapshotRequest{SnapshotId: s.ID, Secrets: s.Secrets}, Sensitive(s.Secrets))
+	_, err := call(ctx, "DeleteSnapshot", CallTimeout, c.controller.DeleteSnapshot,
+		&spec.DeleteSnapshotRequest{SnapshotId: s.ID, Secrets: s.Secrets}, Sensitive(s.Secrets))
 	return unlessGone(err)
 }
 

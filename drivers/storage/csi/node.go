@@ -41,7 +41,8 @@ func (c *Client) describeNode(ctx context.Context, caps *capabilities) (*model.C
 		return nil, err
 	}
 	if node.GetNodeId() == "" {
-		return nil, model.Errorf(model.CodeInvalid, "NodeGetInfo: the plugin has no id for this node: most plugins take one as an argument, such as ${node.unique.id}")
+		return nil, model.Errorf(model.CodeInvalid,
+			"NodeGetInfo: the plugin has no id for this node: most plugins take one as an argument, such as ${node.unique.id}")
 	}
 	info := &model.CSINodeInfo{
 		ID: node.GetNodeId(), MaxVolumes: max(node.GetMaxVolumesPerNode(), 0),
@@ -77,13 +78,15 @@ func (c *Client) Publish(ctx context.Context, m *Mount) error {
 // Unpublish undoes Publish. It also succeeds if the plugin does not know the volume, so the caller checks that
 // nothing is mounted any more.
 func (c *Client) Unpublish(ctx context.Context, m *Mount) error {
-	_, err := call(ctx, "NodeUnpublishVolume", CallTimeout, c.node.NodeUnpublishVolume, &spec.NodeUnpublishVolumeRequest{VolumeId: m.VolumeID, TargetPath: m.Target}, nil)
+	_, err := call(ctx, "NodeUnpublishVolume", CallTimeout, c.node.NodeUnpublishVolume,
+		&spec.NodeUnpublishVolumeRequest{VolumeId: m.VolumeID, TargetPath: m.Target}, nil)
 	return unlessGone(err)
 }
 
 // Unstage undoes Stage, in the way of Unpublish.
 func (c *Client) Unstage(ctx context.Context, m *Mount) error {
-	_, err := call(ctx, "NodeUnstageVolume", CallTimeout, c.node.NodeUnstageVolume, &spec.NodeUnstageVolumeRequest{VolumeId: m.VolumeID, StagingTargetPath: m.Staging}, nil)
+	_, err := call(ctx, "NodeUnstageVolume", CallTimeout, c.node.NodeUnstageVolume,
+		&spec.NodeUnstageVolumeRequest{VolumeId: m.VolumeID, StagingTargetPath: m.Staging}, nil)
 	return unlessGone(err)
 }
 

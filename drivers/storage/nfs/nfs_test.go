@@ -104,7 +104,8 @@ func (k *fakeKernel) mount(options []option, attributes int) (detachedMount, err
 }
 
 func (m *fakeMount) attach(target string) error {
-	info := &mountinfo.Info{Mountpoint: target, FSType: "nfs4", Options: "rw", VFSOptions: fmt.Sprintf("proto=tcp,port=%d,addr=127.0.0.1", m.kernel.server.port())}
+	info := &mountinfo.Info{Mountpoint: target, FSType: "nfs4", Options: "rw",
+		VFSOptions: fmt.Sprintf("proto=tcp,port=%d,addr=127.0.0.1", m.kernel.server.port())}
 	if m.attributes&unix.MOUNT_ATTR_RDONLY != 0 {
 		info.Options = "ro"
 	}
@@ -187,7 +188,8 @@ func TestOptions(t *testing.T) {
 				return
 			}
 			all := r.kernelOptions(r.versions[len(r.versions)-1], &peer{}, func() bool { return false })
-			if all[0].value != "[::1]:/data" || strings.Join(r.versions, " ") != c.versions || fmt.Sprint(all[3:]) != c.options || r.attributes != always|c.attributes {
+			if all[0].value != "[::1]:/data" || strings.Join(r.versions, " ") != c.versions ||
+				fmt.Sprint(all[3:]) != c.options || r.attributes != always|c.attributes {
 				t.Errorf("versions %v, options %v, attributes %#x", r.versions, all, r.attributes)
 			}
 		})
@@ -204,10 +206,11 @@ func TestVersions(t *testing.T) {
 		refusals   map[string]error
 		calls, err string
 	}{
-		"newest":        {calls: "4.2"},
-		"older":         {refusals: map[string]error{"4.2": old, "4.1": old}, calls: "4.2 4.1 4.0"},
-		"path of 3":     {refusals: map[string]error{"4.2": unix.ENOENT}, calls: "4.2 3"},
-		"no export":     {refusals: map[string]error{"4.2": unix.ENOENT, "3": unix.EACCES}, calls: "4.2 3", err: "has no such export, or hides it from this machine (127.0.0.1)"},
+		"newest":    {calls: "4.2"},
+		"older":     {refusals: map[string]error{"4.2": old, "4.1": old}, calls: "4.2 4.1 4.0"},
+		"path of 3": {refusals: map[string]error{"4.2": unix.ENOENT}, calls: "4.2 3"},
+		"no export": {refusals: map[string]error{"4.2": unix.ENOENT, "3": unix.EACCES}, calls: "4.2 3",
+			err: "has no such export, or hides it from this machine (127.0.0.1)"},
 		"denied":        {refusals: map[string]error{"4.2": unix.EPERM, "3": old}, calls: "4.2 3", err: "denies this machine"},
 		"none":          {refusals: map[string]error{"4.2": old, "4.1": old, "4.0": old, "3": old}, calls: "4.2 4.1 4.0 3", err: "no NFS version in common"},
 		"unknown flag":  {refusals: map[string]error{"4.2": &optionError{"hrad", unix.EINVAL}}, calls: "4.2", err: "the mount flag hrad"},

@@ -80,7 +80,8 @@ func unreachable(req *request, cause error) error {
 		cause = errno
 	}
 	port := cmp.Or(transportOf(req.options).port, nfsPort)
-	return plugins.Recoverable(fmt.Errorf("the server %s is unreachable (%w): check that NFS runs there, and that no firewall blocks port %d", req.server, cause, port))
+	return plugins.Recoverable(fmt.Errorf("the server %s is unreachable (%w): check that NFS runs there, and that no firewall blocks port %d",
+		req.server, cause, port))
 }
 
 // offersVersion3 is false if the kernel would wait in vain for the server's rpcbind.

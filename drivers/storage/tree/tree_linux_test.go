@@ -267,7 +267,8 @@ func TestStagingKeepsHolesAndLeavesRoom(t *testing.T) {
 	s, err := Stage(t.Context(), Dir(from), disk+"/s", nil, Writers{Pause: noPause})
 	must(t, err)
 	must(t, s.Close(), os.WriteFile(from+"/large", bytes.Repeat([]byte("x"), 7900<<10), 0o600), os.Mkdir(disk+"/s", 0o700))
-	if _, err = Stage(t.Context(), Dir(from), disk+"/s", nil, Writers{Pause: noPause}); !errors.Is(err, unix.ENOSPC) || !strings.Contains(err.Error(), "must stay free") {
+	if _, err = Stage(t.Context(), Dir(from), disk+"/s", nil, Writers{Pause: noPause}); !errors.Is(err, unix.ENOSPC) ||
+		!strings.Contains(err.Error(), "must stay free") {
 		t.Errorf("got %v", err)
 	}
 	must(t, checkEmpty(disk))

@@ -66,7 +66,8 @@ func (v *veth) SetConfig(_ context.Context, c *plugins.Config) error {
 
 // Fingerprint decides whether the node offers the network.
 func (v *veth) Fingerprint(ctx context.Context) (<-chan *plugins.Fingerprint, error) {
-	f := &plugins.Fingerprint{Health: plugins.Healthy, Description: "Healthy", Attributes: map[string]plugins.Attribute{"subnet": {String: new(v.subnet.String())}}}
+	f := &plugins.Fingerprint{Health: plugins.Healthy, Description: "Healthy",
+		Attributes: map[string]plugins.Attribute{"subnet": {String: new(v.subnet.String())}}}
 	if _, err := exec.LookPath("ip"); err != nil || os.Geteuid() != 0 {
 		f = &plugins.Fingerprint{Health: plugins.Unhealthy, Description: "it needs root and the program ip"}
 	}

@@ -123,7 +123,8 @@ func TestStrangeServers(t *testing.T) {
 	first := c.Servers[0]
 
 	// Another region's key.
-	stranger := c.Site.Agent("stranger", "encrypt = \"AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\"\nserver {\n enabled = true\n retry_join = [\""+first.Addr+"\"]\n retry_interval = \"1s\"\n}\n")
+	stranger := c.Site.Agent("stranger", "encrypt = \"AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\"\nserver {\n enabled = true\n retry_join = [\""+
+		first.Addr+"\"]\n retry_interval = \"1s\"\n}\n")
 	stranger.Start()
 	c.says(stranger, "key")
 

@@ -38,7 +38,8 @@ func seatConf(expect int, zone, version string, others []*faults.Agent) string {
 	for _, o := range others {
 		first += fmt.Sprintf("%q, ", o.Addr)
 	}
-	return fmt.Sprintf("server {\n enabled = true\n bootstrap_expect = %d\n retry_join = [%s]\n retry_interval = \"1s\"\n redundancy_zone = %q\n upgrade_version = %q\n}\n",
+	return fmt.Sprintf("server {\n enabled = true\n bootstrap_expect = %d\n retry_join = [%s]\n"+
+		" retry_interval = \"1s\"\n redundancy_zone = %q\n upgrade_version = %q\n}\n",
 		expect, strings.TrimSuffix(first, ", "), zone, version) + fmt.Sprintf(quickPilot, true)
 }
 

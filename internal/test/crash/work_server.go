@@ -97,7 +97,8 @@ func startServer(dir, backend string, say func(string, ...any)) (*server, error)
 	s := &server{ledger: &ledger{}, done: make(chan error, 1), say: say}
 	var err error
 	s.Host, err = consensus.Open(consensus.Config{
-		ID: "s1", Addr: "alone", Dir: dir, Backend: backend, SegmentBytes: segmentBytes, Machine: s.ledger, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
+		ID: "s1", Addr: "alone", Dir: dir, Backend: backend, SegmentBytes: segmentBytes,
+		Machine: s.ledger, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
 		Timing: consensus.Timing{Heartbeat: 100 * time.Millisecond, Election: 100 * time.Millisecond, Lease: 100 * time.Millisecond,
 			SnapshotInterval: time.Hour, TrailingEntries: 4},
 	})

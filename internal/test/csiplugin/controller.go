@@ -210,7 +210,8 @@ func (*plugin) ValidateVolumeCapabilities(ctx context.Context, r *csi.ValidateVo
 		return nil, missing("a volume and capabilities")
 	}
 	_, err := stateOf(ctx).volume(r.VolumeId)
-	confirmed := &csi.ValidateVolumeCapabilitiesResponse_Confirmed{VolumeContext: r.VolumeContext, VolumeCapabilities: r.VolumeCapabilities, Parameters: r.Parameters}
+	confirmed := &csi.ValidateVolumeCapabilitiesResponse_Confirmed{VolumeContext: r.VolumeContext,
+		VolumeCapabilities: r.VolumeCapabilities, Parameters: r.Parameters}
 	return &csi.ValidateVolumeCapabilitiesResponse{Confirmed: confirmed}, err
 }
 

@@ -27,7 +27,8 @@ var writer = &csi.VolumeCapability{
 }
 
 func call[Request, Reply any](p *plugin, name string, method func(context.Context, Request) (Reply, error), r Request) (Reply, error) {
-	reply, err := p.intercept(context.Background(), r, &grpc.UnaryServerInfo{FullMethod: name}, func(ctx context.Context, _ any) (any, error) { return method(ctx, r) })
+	reply, err := p.intercept(context.Background(), r, &grpc.UnaryServerInfo{FullMethod: name},
+		func(ctx context.Context, _ any) (any, error) { return method(ctx, r) })
 	typed, _ := reply.(Reply)
 	return typed, err
 }
@@ -41,7 +42,8 @@ func newStory(t *testing.T) *story {
 		}
 	}
 	p := s.nodes["a"]
-	reply, err := call(p, "CreateVolume", p.CreateVolume, &csi.CreateVolumeRequest{Name: "data", VolumeCapabilities: []*csi.VolumeCapability{writer}, Secrets: s.secrets})
+	reply, err := call(p, "CreateVolume", p.CreateVolume,
+		&csi.CreateVolumeRequest{Name: "data", VolumeCapabilities: []*csi.VolumeCapability{writer}, Secrets: s.secrets})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,11 +66,13 @@ func (s *story) do(step string) (err error) {
 			s.context[name] = reply.GetPublishContext()
 		}
 	case "detach":
-		_, err = call(p, "ControllerUnpublishVolume", p.ControllerUnpublishVolume, &csi.ControllerUnpublishVolumeRequest{VolumeId: s.volume, NodeId: name, Secrets: s.secrets})
+		_, err = call(p, "ControllerUnpublishVolume", p.ControllerUnpublishVolume,
+			&csi.ControllerUnpublishVolumeRequest{VolumeId: s.volume, NodeId: name, Secrets: s.secrets})
 	case "stage":
 		_ = os.Mkdir(staging, 0o755)
 		_, err = call(p, "NodeStageVolume", p.NodeStageVolume,
-			&csi.NodeStageVolumeRequest{VolumeId: s.volume, StagingTargetPath: staging, VolumeCapability: writer, PublishContext: s.context[name], Secrets: s.secrets})
+			&csi.NodeStageVolumeRequest{VolumeId: s.volume, StagingTargetPath: staging,
+				VolumeCapability: writer, PublishContext: s.context[name], Secrets: s.secrets})
 	case "unstage":
 		_, err = call(p, "NodeUnstageVolume", p.NodeUnstageVolume, &csi.NodeUnstageVolumeRequest{VolumeId: s.volume, StagingTargetPath: staging})
 	case "publish", "publish2":

@@ -127,7 +127,8 @@ func commands() map[string]func(*testscript.TestScript, bool, []string) {
 	return map[string]func(*testscript.TestScript, bool, []string){
 		"registry": cmdRegistry, "nowhere": cmdNowhere, "receiver": cmdReceiver,
 		"fill": cmdFill, "examples": cmdExamples, "csiplugin": cmdCSIPlugin, "busybox": cmdBusybox, "page": cmdPage,
-		"code": cmdCode, "until": cmdUntil, "set": cmdSet, "archive": cmdArchive, "agent": cmdAgent, "end": ending(syscall.SIGINT), "crash": ending(syscall.SIGKILL), "terminate": ending(syscall.SIGTERM), "killplugins": cmdKillPlugins,
+		"code": cmdCode, "until": cmdUntil, "set": cmdSet, "archive": cmdArchive, "agent": cmdAgent, "end": ending(syscall.SIGINT),
+		"crash": ending(syscall.SIGKILL), "terminate": ending(syscall.SIGTERM), "killplugins": cmdKillPlugins,
 	}
 }
 

@@ -58,7 +58,8 @@ func newDescribed(t *testing.T, address string) *described {
 
 // check validates JSON against the schema of one part of an operation.
 func (d *described) check(method, path, part string, text []byte) {
-	pointer := "/paths/" + url.PathEscape(strings.ReplaceAll(path, "/", "~1")) + "/" + strings.ToLower(method) + "/" + part + "/content/application~1json/schema"
+	pointer := "/paths/" + url.PathEscape(strings.ReplaceAll(path, "/", "~1")) + "/" +
+		strings.ToLower(method) + "/" + part + "/content/application~1json/schema"
 	schema, err := d.compiler.Compile("openapi.json#" + pointer)
 	if err == nil {
 		err = schema.Validate(succeed(jsonschema.UnmarshalJSON(bytes.NewReader(text))))
@@ -152,7 +153,8 @@ func TestAnswersMatchTheOpenAPIDescription(t *testing.T) {
 		t.Errorf("only %d reads were answered", answered)
 	}
 	for _, write := range [][2]string{
-		{"PUT /v1/deployment/pause/{id}", `{"Pause":true}`}, {"PUT /v1/node/{id}/eligibility", `{"Eligibility":"ineligible"}`}, {"PUT /v1/allocation/{id}/stop"}, {"DELETE /v1/job/{id}"},
+		{"PUT /v1/deployment/pause/{id}", `{"Pause":true}`}, {"PUT /v1/node/{id}/eligibility", `{"Eligibility":"ineligible"}`},
+		{"PUT /v1/allocation/{id}/stop"}, {"DELETE /v1/job/{id}"},
 	} {
 		d.ids["pause"] = d.ids["deployment"]
 		if _, err := d.call(write[0], write[1]); err != nil {

@@ -35,7 +35,9 @@ func cmdRegistry(ts *testscript.TestScript, neg bool, args []string) {
 			w.WriteHeader(http.StatusUnauthorized)
 		} else if strings.Contains(r.URL.Path, "/manifests/") {
 			w.Header().Set("Content-Type", oci+"manifest.v1+json")
-			fmt.Fprintf(w, `{"schemaVersion":2,"mediaType":"%smanifest.v1+json","config":{"mediaType":"%[1]sconfig.v1+json",%s},"layers":[{"mediaType":"%[1]slayer.v1.tar",%[3]s}]}`,
+			fmt.Fprintf(w,
+				`{"schemaVersion":2,"mediaType":"%smanifest.v1+json","config":{"mediaType":"%[1]sconfig.v1+json",`+
+					`%s},"layers":[{"mediaType":"%[1]slayer.v1.tar",%[3]s}]}`,
 				oci, described["config.json"], described["layer.tar"])
 		} else {
 			_, _ = w.Write(blobs[path.Base(r.URL.Path)])

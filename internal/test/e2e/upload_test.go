@@ -67,7 +67,8 @@ func files(pairs ...string) *api.Upload {
 }
 
 func jobFile(id, note string) string {
-	return fmt.Sprintf("job %q {\n  meta { note = %s }\n  group \"g\" {\n    task \"t\" {\n      driver = \"docker\"\n      config { image = \"x\" }\n    }\n  }\n}\n", id, note)
+	return fmt.Sprintf("job %q {\n  meta { note = %s }\n  group \"g\" {\n    task \"t\" {\n"+
+		"      driver = \"docker\"\n      config { image = \"x\" }\n    }\n  }\n}\n", id, note)
 }
 
 // prying returns files that name those of the agent, each with the name that a problem must have, if any.
@@ -114,7 +115,8 @@ func TestUploadsSeeNothingOfTheAgent(t *testing.T) {
 					t.Skip(err) // refusing is safe too
 				}
 				answer := string(succeed(json.Marshal(out)))
-				if err != nil || strings.Contains(answer, canary) || !strings.Contains(fmt.Sprint(out.Problems), named) || strings.Contains(answer, "the variable nomad/jobs") {
+				if err != nil || strings.Contains(answer, canary) || !strings.Contains(fmt.Sprint(out.Problems), named) ||
+					strings.Contains(answer, "the variable nomad/jobs") {
 					t.Errorf("%s\ngives %v, %s", text, err, answer)
 				}
 			}
@@ -154,14 +156,17 @@ func TestUploads(t *testing.T) {
 	}
 
 	shop := files("compose.yaml", "name: shop\nservices:\n  web: {image: x, env_file: web.env}\n  db: {image: y}", "web.env", "PASSWORD=hunter2")
-	shop.Digest = want("shop: create variable nomad/jobs/web plan=false done=false, create job db plan=true done=false, create job web plan=true done=false")(plan(ctx, shop, nil)).Digest
-	want("shop: create variable nomad/jobs/web plan=false done=true, create job db plan=false done=true, create job web plan=false done=true")(apply(ctx, shop, nil))
+	shop.Digest = want("shop: create variable nomad/jobs/web plan=false done=false, create job db plan=true done=false, create job web plan=true done=false")(
+		plan(ctx, shop, nil)).Digest
+	want("shop: create variable nomad/jobs/web plan=false done=true, create job db plan=false done=true, create job web plan=false done=true")(
+		apply(ctx, shop, nil))
 	if _, err := apply(ctx, shop, nil); model.CodeOf(err) != model.CodeConflict {
 		t.Errorf("an outdated plan gives %v", err)
 	}
 	less := files("x", "name: shop\nservices: {db: {image: y}}")
 	less.Set, less.Prune = "shop", true
-	want("shop: remove job web plan=false done=true, unchanged job db plan=false done=true, remove variable nomad/jobs/web plan=false done=true")(apply(ctx, less, nil))
+	want("shop: remove job web plan=false done=true, unchanged job db plan=false done=true, remove variable nomad/jobs/web plan=false done=true")(
+		apply(ctx, less, nil))
 
 	want(": compose.yaml:2:17")(apply(ctx, files("compose.yaml", jobFile("lone", "var.absent")), nil))
 	want(": create job lone plan=false done=true")(apply(ctx, files("compose.yaml", jobFile("lone", `"a"`)), nil))
@@ -182,7 +187,8 @@ func TestUploads(t *testing.T) {
 	var root, token acl.Token
 	succeed(client.Put(ctx, "/v1/acl/bootstrap?enable=true", nil, nil, &root))
 	admin := succeed(api.New(api.Config{Address: a.addr(), Token: root.SecretID}))
-	succeed(admin.Put(ctx, "/v1/acl/policy/jobs", nil, acl.Policy{Name: "jobs", Rules: `namespace "default" { capabilities = ["submit-job", "read-job", "list-jobs"] }`}, nil))
+	succeed(admin.Put(ctx, "/v1/acl/policy/jobs", nil,
+		acl.Policy{Name: "jobs", Rules: `namespace "default" { capabilities = ["submit-job", "read-job", "list-jobs"] }`}, nil))
 	succeed(admin.Put(ctx, "/v1/acl/token", nil, acl.Token{Type: acl.TokenClient, Policies: []string{"jobs"}}, &token))
 	limited := succeed(api.New(api.Config{Address: a.addr(), Token: token.SecretID})).Uploads()
 	want(": create job own plan=false done=true")(limited.Apply(ctx, files("own.hcl", jobFile("own", `"a"`)), nil))

@@ -154,7 +154,8 @@ func (a *Agent) UseToken(token string) {
 	a.site.t.Helper()
 	a.secure = true
 	var err error
-	if a.API, err = api.New(api.Config{Address: a.URL(), Dial: a.site.dial, Token: token, TLS: api.TLSConfig{CACert: filepath.Join(a.DataDir, "cluster-ca.pem")}}); err != nil {
+	if a.API, err = api.New(api.Config{Address: a.URL(), Dial: a.site.dial, Token: token,
+		TLS: api.TLSConfig{CACert: filepath.Join(a.DataDir, "cluster-ca.pem")}}); err != nil {
 		a.site.t.Fatal(err)
 	}
 }

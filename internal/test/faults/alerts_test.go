@@ -76,14 +76,15 @@ func (in *inbox) hasOnce(types ...string) error {
 	return nil
 }
 
-// TestAlerts: each kind of alert about jobs, agents, disks and certificates is provoked once. Its beginning and its end arrive once each, although two leaders are
-// killed and another receiver hangs.
+// TestAlerts: each kind of alert about jobs, agents, disks and certificates is provoked once. Its beginning and its end arrive
+// once each, although two leaders are killed and another receiver hangs.
 func TestAlerts(t *testing.T) {
 	t.Parallel()
 	s := NewSite(t, Loopback)
 	servers := []*Agent{s.Agent("s1", ""), s.Agent("s2", ""), s.Agent("s3", "")}
 	for _, a := range servers {
-		a.Append(fmt.Sprintf("server {\n enabled = true\n bootstrap_expect = 3\n retry_join = [%q, %q]\n retry_interval = \"1s\"\n}\n", servers[0].Addr, servers[1].Addr))
+		a.Append(fmt.Sprintf("server {\n enabled = true\n bootstrap_expect = 3\n retry_join = [%q, %q]\n retry_interval = \"1s\"\n}\n",
+			servers[0].Addr, servers[1].Addr))
 	}
 	worker, doomed, full := s.Agent("worker", clientOf(servers[0])), s.Agent("doomed", clientOf(servers[0])), s.Agent("full", clientOf(servers[0]))
 	full.smallDisk(t, "48m")

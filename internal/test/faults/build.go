@@ -84,7 +84,8 @@ func provide(ready string) error {
 // buildAt builds the program of the source tree at root, static as it is released: the
 // demo puts it into an image.
 func buildAt(root, out string, flags ...string) error {
-	build := exec.Command("go", "build", "-buildvcs=false", "-tags=seccomp,netgo,osusergo,runc_nocriu,steppe_faults", `-ldflags=-s -w -linkmode external -extldflags "-static"`, "-o", out)
+	build := exec.Command("go", "build", "-buildvcs=false", "-tags=seccomp,netgo,osusergo,runc_nocriu,steppe_faults",
+		`-ldflags=-s -w -linkmode external -extldflags "-static"`, "-o", out)
 	build.Args = append(append(build.Args, flags...), ".")
 	if outside := os.Getenv(outsideVar); outside != "" { // the build may have to fetch modules
 		build = exec.Command("nsenter", append([]string{"--net=" + outside}, build.Args...)...)

@@ -53,7 +53,8 @@ func TestCertificateOrder(t *testing.T) {
 	s := NewSite(t, Namespaces)
 	var nodes []*Agent
 	for i := range 3 {
-		conf := fmt.Sprintf("server {\n enabled = true\n bootstrap_expect = 3\n retry_join = [%q]\n retry_interval = \"1s\"\n}\nclient {\n enabled = true\n%s}\n",
+		conf := fmt.Sprintf("server {\n enabled = true\n bootstrap_expect = 3\n retry_join = [%q]\n"+
+			" retry_interval = \"1s\"\n}\nclient {\n enabled = true\n%s}\n",
 			subnet+"11", options)
 		nodes = append(nodes, s.Agent(fmt.Sprintf("n%d", i+1), conf))
 		nodes[i].Start()

@@ -26,7 +26,8 @@ func WriteImage(file, name, program string, volumes ...string) error {
 	for i, path := range volumes {
 		declared[i] = fmt.Sprintf("%q: {}", path)
 	}
-	const config = `{"architecture": %q, "os": "linux", "config": {"Env": ["PATH=/bin"], "Labels": {"name": %q}, "Volumes": {%s}}, "rootfs": {"type": "layers", "diff_ids": ["sha256:%x"]}}`
+	const config = `{"architecture": %q, "os": "linux", "config": {"Env": ["PATH=/bin"], "Labels": {"name": ` +
+		`%q}, "Volumes": {%s}}, "rootfs": {"type": "layers", "diff_ids": ["sha256:%x"]}}`
 	archive, err := tarOf(map[string][]byte{
 		"config.json":   fmt.Appendf(nil, config, runtime.GOARCH, name, strings.Join(declared, ", "), sha256.Sum256(layer)),
 		"manifest.json": fmt.Appendf(nil, `[{"Config": "config.json", "RepoTags": [%q], "Layers": ["layer.tar"]}]`, name),

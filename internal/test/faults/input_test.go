@@ -148,9 +148,11 @@ func refused(code int, text string) bool {
 
 func numbers(t *testing.T, s *Site, a *Agent) {
 	job := s.Script("numbers", model.JobTypeService, "raw_exec", 1, Forever)
-	for _, number := range []string{"1e400", "-1e400", "99999999999999999999999", strings.Repeat("9", 100_000), "-1", "1.5", "9223372036854775807", "2000000000", `"5"`, "NaN"} {
+	for _, number := range []string{"1e400", "-1e400", "99999999999999999999999", strings.Repeat("9", 100_000),
+		"-1", "1.5", "9223372036854775807", "2000000000", `"5"`, "NaN"} {
 		body := asJSON(t, job, `"Count":1,`, `"Count":`+number+`,`)
-		if code, text := a.put(t, "/v1/jobs", strings.NewReader(body)); !refused(code, text) || !strings.Contains(strings.ToLower(text), "count") && number != "NaN" || len(text) > 2000 {
+		if code, text := a.put(t, "/v1/jobs", strings.NewReader(body)); !refused(code, text) ||
+			!strings.Contains(strings.ToLower(text), "count") && number != "NaN" || len(text) > 2000 {
 			t.Errorf("count %.40s: %d %.300s", number, code, text)
 		}
 	}
@@ -203,7 +205,8 @@ func paths(t *testing.T, _ *Site, a *Agent) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, path := range []string{"../../../../../../../../etc/passwd", "/../../../../etc/passwd", "t/../../../../../../etc/passwd", "t/\x00", "alloc/logs/../../../client/client.db"} {
+	for _, path := range []string{"../../../../../../../../etc/passwd", "/../../../../etc/passwd",
+		"t/../../../../../../etc/passwd", "t/\x00", "alloc/logs/../../../client/client.db"} {
 		for _, verb := range []string{"cat", "stat", "ls", "readat"} {
 			target := a.URL() + "/v1/client/fs/" + verb + "/" + allocs[0].ID + "?offset=0&limit=10&path=" + url.QueryEscape(path)
 			resp, err := http.Get(target)

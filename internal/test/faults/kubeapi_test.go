@@ -54,7 +54,8 @@ spec:
 // kube returns a client of one agent for a resource such as deployments.v1.apps, in the default namespace.
 func (s *Site) kube(a *Agent, resource string) dynamic.ResourceInterface {
 	parts := append(strings.SplitN(resource, ".", 3), "")
-	all := must(dynamic.NewForConfig(&rest.Config{Host: a.URL(), Dial: s.dial, QPS: -1})).Resource(schema.GroupVersionResource{Resource: parts[0], Version: parts[1], Group: parts[2]})
+	all := must(dynamic.NewForConfig(&rest.Config{Host: a.URL(), Dial: s.dial, QPS: -1})).Resource(
+		schema.GroupVersionResource{Resource: parts[0], Version: parts[1], Group: parts[2]})
 	if parts[0] == "customresourcedefinitions" {
 		return all
 	}
@@ -207,7 +208,8 @@ func TestManifestsAfterUpgrade(t *testing.T) {
 		return s.cli("apply", "-set", "shop", file)
 	}
 	const service = "apiVersion: v1\nkind: Service\nmetadata: {name: %s}\nspec: {selector: {app: web}, ports: [{port: 80}]}\n"
-	all := s.manifest("web", 2) + "---\n" + fmt.Sprintf(service, "first") + "---\napiVersion: v1\nkind: Secret\nmetadata: {name: settings}\nstringData: {A: b}\n"
+	all := s.manifest("web", 2) + "---\n" + fmt.Sprintf(service, "first") +
+		"---\napiVersion: v1\nkind: Secret\nmetadata: {name: settings}\nstringData: {A: b}\n"
 	apply(old, "all", all)
 	s.nodes[0].AwaitRunning("web", 2)
 	tasks := s.Tasks()

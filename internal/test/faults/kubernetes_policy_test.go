@@ -50,7 +50,8 @@ func policyCases() []policyCase {
 		{"some pods of all namespaces", from("{namespaceSelector: {}, podSelector: {matchLabels: {role: web}}}"), "web>db:80 red/web>db:80 !blue/other>db:80"},
 		{"namespaces by name", from("{namespaceSelector: {matchExpressions: [{key: kubernetes.io/metadata.name, operator: In, values: [red, green]}]}}"),
 			"red/web>db:80 !blue/web>db:80 !web>db:80"},
-		{"egress to namespaces by label", db + "policyTypes: [Egress], egress: [{to: [{namespaceSelector: {matchExpressions: [{key: team, operator: In, values: [a, b]}]}}]}]",
+		{"egress to namespaces by label",
+			db + "policyTypes: [Egress], egress: [{to: [{namespaceSelector: {matchExpressions: [{key: team, operator: In, values: [a, b]}]}}]}]",
 			"db>blue/web:80 db>blue/other:80/udp !db>red/web:80 !db>web:80 web>db:80"},
 		{"not in", from("{podSelector: {matchExpressions: [{key: role, operator: NotIn, values: [web]}]}}"), "other>db:80 !web>db:80"},
 		{"a range of ports", ports("{port: 100, endPort: 200}"), "!web>db:99 web>db:100 web>db:200 !web>db:201 !web>db:100/udp"},
@@ -127,7 +128,8 @@ func namespaceAndName(pod string) (namespace, name string) {
 func (s *shop) applyPolicies(specs string) {
 	const pod = `{apiVersion: apps/v1, kind: DaemonSet, metadata: {namespace: %[1]s, name: %[2]s}, spec: {selector: {matchLabels: {app: %[2]s}}, template: {
  metadata: {labels: {app: %[2]s, %[3]s}}, spec: {containers: [{name: c, image: %[5]q, command: [web, "8000"], env: [{name: %[6]s, value: %[7]s}], ports: [%[4]s]}]}}}}`
-	documents := []string{"{apiVersion: v1, kind: Namespace, metadata: {name: blue, labels: {team: a}}}", "{apiVersion: v1, kind: Namespace, metadata: {name: red}}"}
+	documents := []string{"{apiVersion: v1, kind: Namespace, metadata: {name: blue, labels: {team: a}}}",
+		"{apiVersion: v1, kind: Namespace, metadata: {name: red}}"}
 	for full, p := range policyPods {
 		namespace, name := namespaceAndName(full)
 		documents = append(documents, fmt.Sprintf(pod, namespace, name, p[0], p[1], webImage, Mark, s.tag))

@@ -211,7 +211,8 @@ func TestStandby(t *testing.T) {
 	s.Cut(from) // it must not start its old instance while it cannot ask
 	from.Start()
 	s.Await("the old instance waits", Patience, func() error {
-		if out, _ := from.CLI("ps", "-address", "unix://"+from.DataDir+"/agent.sock"); !strings.Contains(out, "pending") && !strings.Contains(out, "restarting") {
+		if out, _ := from.CLI("ps", "-address", "unix://"+from.DataDir+"/agent.sock"); !strings.Contains(out, "pending") &&
+			!strings.Contains(out, "restarting") {
 			return fmt.Errorf("ps says: %s", out)
 		}
 		return nil

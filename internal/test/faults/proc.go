@@ -192,7 +192,8 @@ func (s *Site) Groups() []string {
 	var out []string
 	for _, dir := range s.allocDirs() {
 		id := filepath.Base(dir)
-		for _, pattern := range []string{"/sys/fs/cgroup/*/nomad/" + id + ".*", "/sys/fs/cgroup/*/nomad/*/" + id + ".*", "/sys/fs/cgroup/nomad.slice/*/" + id + ".*"} {
+		for _, pattern := range []string{"/sys/fs/cgroup/*/nomad/" + id + ".*", "/sys/fs/cgroup/*/nomad/*/" + id + ".*",
+			"/sys/fs/cgroup/nomad.slice/*/" + id + ".*"} {
 			found, err := filepath.Glob(pattern)
 			if err != nil {
 				s.t.Error(err)

@@ -156,7 +156,8 @@ func TestNewAddress(t *testing.T) {
 	server.AwaitRunning("web", 1)
 	before, moved := s.Tasks(), subnet+"99"
 
-	for _, args := range [][]string{{"addr", "flush", "dev", "eth0"}, {"addr", "add", moved + "/24", "dev", "eth0"}, {"route", "add", "default", "via", subnet + "1"}} {
+	for _, args := range [][]string{{"addr", "flush", "dev", "eth0"}, {"addr", "add", moved + "/24", "dev", "eth0"},
+		{"route", "add", "default", "via", subnet + "1"}} {
 		if err := s.ip(append([]string{"-n", s.space("node")}, args...)...); err != nil {
 			t.Fatal(err)
 		}

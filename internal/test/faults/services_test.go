@@ -246,7 +246,8 @@ func (s *shop) agreed(nodes []*Agent, count int) time.Duration {
 		for _, probe := range probes(nodes) {
 			for _, network := range []string{"tcp", "udp"} {
 				var got map[string]int
-				if err := s.get(probe+"/ask?n=12&patience=500ms&to=web:80&net="+network, &got); err != nil || !slices.Equal(slices.Sorted(maps.Keys(got)), want) {
+				if err := s.get(probe+"/ask?n=12&patience=500ms&to=web:80&net="+network, &got); err != nil ||
+					!slices.Equal(slices.Sorted(maps.Keys(got)), want) {
 					return errors.Join(err, fmt.Errorf("%s reaches by %s %v, not %v", probe, network, got, want))
 				}
 			}

@@ -44,7 +44,8 @@ func passwordContainers(t *testing.T, s *Site, a *Agent) (jobs []string) {
 	s.Await("the image is loaded", Patience, func() error { _, err := a.CLI("image", "load", program+".tar"); return err })
 	for user, perms := range map[string]string{"": "644", "1234": "400"} {
 		job, task := passwordJob(s, "container"+user, "docker", "")
-		task.Config = map[string]any{"image": "localhost/secret:1", "network_mode": "host", "command": "secret", "args": []string{"${PW}"}, "labels": map[string]any{"auth": "${PW}"}}
+		task.Config = map[string]any{"image": "localhost/secret:1", "network_mode": "host", "command": "secret",
+			"args": []string{"${PW}"}, "labels": map[string]any{"auth": "${PW}"}}
 		task.User = user
 		task.Templates[1].Perms = perms
 		task.Resources.MemoryMB = 64
@@ -68,7 +69,8 @@ func TestTemplates(t *testing.T) {
 	crash, _ := passwordJob(s, "crash", "raw_exec", `echo "wrong: $PW" >&2; exit 1`)
 	script, task := passwordJob(s, "script", "raw_exec", Forever)
 	for _, block := range task.Templates {
-		block.ChangeMode, block.ChangeScript = "script", &model.ChangeScript{Command: "/bin/sh", Args: []string{"-c", "echo no ${PW}; exit 3"}, FailOnError: true}
+		block.ChangeMode, block.ChangeScript =
+			"script", &model.ChangeScript{Command: "/bin/sh", Args: []string{"-c", "echo no ${PW}; exit 3"}, FailOnError: true}
 	}
 	a.Register(crash)
 	a.Register(script)

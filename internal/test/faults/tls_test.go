@@ -164,7 +164,8 @@ func TestTLS(t *testing.T) {
 	flags := func(more ...string) []string { return append(append([]string{}, members...), more...) }
 	cert := []string{"-ca-cert", ca.certFile("ca"), "-client-cert", ca.certFile("cli"), "-client-key", ca.keyFile("cli")}
 	says("works", server, nil, flags(cert...), "server.global", "alive")
-	says("works", client, []string{"NOMAD_CACERT=" + ca.certFile("ca"), "NOMAD_CLIENT_CERT=" + ca.certFile("cli"), "NOMAD_CLIENT_KEY=" + ca.keyFile("cli")}, members, "server.global")
+	says("works", client, []string{"NOMAD_CACERT=" + ca.certFile("ca"), "NOMAD_CLIENT_CERT=" + ca.certFile("cli"), "NOMAD_CLIENT_KEY=" + ca.keyFile("cli")},
+		members, "server.global")
 	says("works", server, []string{"STEPPE_CACERT=" + ca.certFile("ca"), "NOMAD_TLS_SERVER_NAME=server.global.nomad"}, flags(cert[2:]...), "server.global")
 	says("another name", server, nil, flags(append(cert, "-tls-server-name", "example.org")...), "example.org", "-tls-server-name")
 	says("no authority", server, nil, flags(cert[2:]...), "-ca-cert")

@@ -55,7 +55,8 @@ func failsWith(t *testing.T, what string, err error, words string) {
 func (c secured) setUp(a *Agent, args ...string) (string, error) {
 	a.conf = filepath.Join(c.dir, a.Name, "conf")
 	a.Env = append([]string{"XDG_CONFIG_HOME=" + filepath.Join(c.dir, a.Name, "user")}, c.environment...)
-	out, err := a.CLI(append(args, "-name", a.Name, "-bind", a.Addr, "-config-dir", a.conf, "-data-dir", a.DataDir, "-with", filepath.Join(c.dir, "with.hcl"))...)
+	out, err := a.CLI(append(args, "-name", a.Name, "-bind", a.Addr, "-config-dir", a.conf,
+		"-data-dir", a.DataDir, "-with", filepath.Join(c.dir, "with.hcl"))...)
 	if err != nil {
 		err = errors.New(out)
 	}
@@ -113,7 +114,8 @@ func TestInitAndJoin(t *testing.T) {
 func (c secured) comesBackLate(t *testing.T, client *Agent) {
 	dir := trust.Dir(client.DataDir)
 	leaf := must(dir.Load()).Leaf
-	leaf.Certificate = must(must(trust.Dir(c.server.DataDir).Authority()).Issue(authority.IdentityOf(leaf.Leaf), leaf.Leaf.PublicKey, nil, time.Now().AddDate(-1, 0, 0)))
+	leaf.Certificate = must(must(trust.Dir(c.server.DataDir).Authority()).Issue(authority.IdentityOf(leaf.Leaf),
+		leaf.Leaf.PublicKey, nil, time.Now().AddDate(-1, 0, 0)))
 	must(0, dir.Save(leaf, port.StageOwn))
 	client.Start()
 	c.Await("the client is ready", Patience, func() error { return c.server.Nodes(2) })

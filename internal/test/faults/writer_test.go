@@ -115,7 +115,8 @@ func (s *writerSite) lines(name string) []string {
 func (s *writerSite) volumeJob(id, volume, mode string, count int, script string) *model.Job {
 	job := s.Script(id, model.JobTypeService, "raw_exec", count, script)
 	g := job.TaskGroups[0]
-	g.Volumes = map[string]*model.VolumeRequest{"v": {Name: "v", Type: model.VolumeTypeCSI, Source: volume, AccessMode: mode, AttachmentMode: model.AttachFileSystem}}
+	g.Volumes = map[string]*model.VolumeRequest{"v": {Name: "v", Type: model.VolumeTypeCSI,
+		Source: volume, AccessMode: mode, AttachmentMode: model.AttachFileSystem}}
 	g.Tasks[0].VolumeMounts = []*model.VolumeMount{{Volume: "v", Destination: "/data"}}
 	g.Tasks[0].RestartPolicy.Attempts = 1000
 	g.Tasks[0].RestartPolicy.Delay = 100 * time.Millisecond

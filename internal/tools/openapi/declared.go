@@ -95,7 +95,8 @@ func declarations() map[string]declaration {
 // declareResources adds the operations of the nouns that share generic handlers.
 func declareResources(all map[string]declaration) {
 	for _, n := range [][3]string{
-		{"/v1/node/pool", "/v1/node/pools", "model.NodePool"}, {"/v1/namespace", "/v1/namespace", "tenancy.Namespace"}, {"/v1/quota", "/v1/quota", "tenancy.Quota"},
+		{"/v1/node/pool", "/v1/node/pools", "model.NodePool"}, {"/v1/namespace", "/v1/namespace", "tenancy.Namespace"},
+		{"/v1/quota", "/v1/quota", "tenancy.Quota"},
 	} {
 		all["GET "+n[0]+"/{name}"] = declaration{answer: n[2]}
 		all["PUT "+n[0]+"/{name}"] = declaration{body: n[2]}

@@ -67,9 +67,10 @@ func describe() ([]byte, error) {
 	}
 	var out bytes.Buffer
 	err = write(&out, "", object{
-		"openapi":  "3.1.0",
-		"info":     object{"title": "Steppe", "version": "1", "description": introduction},
-		"servers":  []object{{"url": "/", "description": "The agent that serves this file."}, {"url": api.DefaultAddress, "description": "The agent on this machine."}},
+		"openapi": "3.1.0",
+		"info":    object{"title": "Steppe", "version": "1", "description": introduction},
+		"servers": []object{{"url": "/", "description": "The agent that serves this file."},
+			{"url": api.DefaultAddress, "description": "The agent on this machine."}},
 		"security": []object{{"token": []string{}}, {"bearer": []string{}}, {}},
 		"paths":    paths,
 		"components": object{
@@ -106,7 +107,8 @@ func write(out *bytes.Buffer, indent string, v any) error {
 }
 
 var errorResponse = object{
-	"description": "An error: 400 invalid, 403 denied, 404 not found, 409 conflict, 413 too large, 429 too many requests, 501 not supported, and 500 for the rest. " +
+	"description": "An error: 400 invalid, 403 denied, 404 not found, 409 conflict, 413 too large, " +
+		"429 too many requests, 501 not supported, and 500 for the rest. " +
 		"Some routes answer 500 for invalid and conflicting writes too, so go by the header.",
 	"headers": object{api.CodeHeader: object{"schema": object{
 		"type": "string", "enum": []string{"invalid", "not_found", "conflict", "denied", "unavailable", "not_leader", "internal"},
@@ -180,7 +182,8 @@ func (d *description) operation(r httpapi.Route, method string) (object, error) 
 		responses["200"] = ok
 	}
 	if strings.HasPrefix(r.Path, "/v1/var/") && method != http.MethodGet {
-		responses["409"] = object{"description": "The present variable, which cas or a lock has kept.", "content": object{"application/json": object{"schema": ref("schemas", "Variable")}}}
+		responses["409"] = object{"description": "The present variable, which cas or a lock has kept.",
+			"content": object{"application/json": object{"schema": ref("schemas", "Variable")}}}
 	}
 	if h.blocks {
 		ok["headers"] = object{"X-Nomad-Index": ref("headers", "Index")}

@@ -60,7 +60,8 @@ func (r *reader) urlPrefix(prefix string, s settings) error {
 	case prefix == "":
 		return errors.New("it has neither a host nor a path: write it like urlprefix-example.com/api")
 	case port != "" && port != "80" && port != "443":
-		return fmt.Errorf("port %.20s may be a private one, and the ingress serves everybody on ports 80 and 443: delete the port, and add allow= if the service is not public", port)
+		return fmt.Errorf("port %.20s may be a private one, and the ingress serves everybody on ports 80 and 443: "+
+			"delete the port, and add allow= if the service is not public", port)
 	}
 	route := m.route()
 	c := &candidate{Route: Route{Route: route, Origin: r.origin}, plain: port != "443", secure: port != "80"}

@@ -72,8 +72,9 @@ func Bypass(routes, all []Route) *Refusal {
 		}
 		for _, guarded := range all {
 			if guarded.Guarded() && guarded.priority != 0 && guarded.priority > open.priority && takesFrom(open.Route, guarded.Route) {
-				return &Refusal{open.Origin, fmt.Sprintf("Traefik preferred %s for its priority or longer rule, and here this router would get those requests without that guard: "+
-					"give it the same middlewares, or a priority above %d if it is meant to be open", guarded.Origin, guarded.priority)}
+				return &Refusal{open.Origin,
+					fmt.Sprintf("Traefik preferred %s for its priority or longer rule, and here this router would get those requests without that guard: "+
+						"give it the same middlewares, or a priority above %d if it is meant to be open", guarded.Origin, guarded.priority)}
 			}
 		}
 	}

@@ -95,7 +95,8 @@ func Entries(j *model.Job, shared *Definitions) (entries []*routing.Entry, notes
 			r.name, _ = j.ServiceName(g, t, s)
 			r.routes, r.notes, r.refusal = readService(j, g, t, s, common)
 			if len(r.entries()) > room && r.refusal == nil {
-				r.refusal = &Refusal{r.routes[0].Origin, fmt.Sprintf("the job's tags ask for more than %d routes: use a wildcard, or several jobs", model.MaxJobRoutes)}
+				r.refusal = &Refusal{r.routes[0].Origin,
+					fmt.Sprintf("the job's tags ask for more than %d routes: use a wildcard, or several jobs", model.MaxJobRoutes)}
 			}
 			r.refuse(r.refusal, room)
 			room = max(0, room-len(r.entries()))
@@ -215,7 +216,8 @@ func reachable(g *model.TaskGroup, t *model.Task, s *model.Service, r Route) err
 	case strings.Contains(s.PortLabel, "${"):
 		return errors.New("the port of a service with a route cannot be a variable: write the label out")
 	case r.Port != "" && !slices.Contains(portNames(g, t, s.PortLabel), r.Port):
-		return fmt.Errorf("server.port is %.40s, and a route leads to its service's port, %q: make them agree, or move the router to a service with that port", r.Port, s.PortLabel)
+		return fmt.Errorf("server.port is %.40s, and a route leads to its service's port, %q: make them agree, or move the router to a service with that port",
+			r.Port, s.PortLabel)
 	}
 	return nil
 }

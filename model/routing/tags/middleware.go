@@ -152,7 +152,8 @@ func (b *builder) apply(kind string, s settings) error {
 		clear(s)
 		b.note("retry has no effect: the ingress always tries another instance if a connection fails")
 	default:
-		return fmt.Errorf("the kind %.40q is not understood, and skipping it could drop an authentication: take it off the router if the service is safe without it", kind)
+		return fmt.Errorf("the kind %.40q is not understood, and skipping it could drop an authentication: "+
+			"take it off the router if the service is safe without it", kind)
 	}
 	return nil
 }

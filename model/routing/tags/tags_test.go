@@ -93,32 +93,39 @@ func TestRoutes(t *testing.T) {
 		{pair + "R.middlewares=m\nM.redirectscheme.scheme=https", a + ",HTTPS:required}"},
 		{pair + "T.middlewares=m\nM.ipwhitelist.sourcerange=10.0.0.0/8, ::1", a + ",Allow:[10.0.0.0/8,::1],HTTPS:required}"},
 		// The service answered nothing but /api, and a redirect of the rest must not publish it.
-		{pair[:len(host)] + "R.entrypoints=web\nR.middlewares=m\nM.redirectscheme.scheme=https\nT.rule=Host(`a.test`) && PathPrefix(`/api`)\nT.tls=true", a + "api,HTTPS:required}"},
+		{pair[:len(host)] + "R.entrypoints=web\nR.middlewares=m\nM.redirectscheme.scheme=https\nT.rule=Host(`a.test`) && PathPrefix(`/api`)\nT.tls=true",
+			a + "api,HTTPS:required}"},
 		{host + "T.rule=Host(`a.test`)\nT.priority=99\nT.middlewares=m\nM.buffering.maxRequestBodyBytes=7", a + ",MaxBodyBytes:7}"},
 		{uses + "M.ipallowlist.sourcerange=::1\nT.rule=Host(`a.test`)\nT.priority=1", a + ",Allow:[::1]}"},
 		{api + "M.stripprefix.prefixes=/other,/api/v1/", a + "api/v1,StripPrefix:true}"},
 		{api + "M.stripprefix.prefixes=/api", a + "api/v1,Rewrite:/v1}"},
 		{uses + "M.addprefix.prefix=/admin", a + ",Rewrite:/admin}"},
-		{uses + "M.chain.middlewares=n,m\nN.basicauth.users=ann:" + hash + "\nN.basicauth.removeheader=true", a + ",RequestHeaders:{Authorization:},BasicAuth:{Users:[ann:" + hash + "]}}"},
+		{uses + "M.chain.middlewares=n,m\nN.basicauth.users=ann:" + hash + "\nN.basicauth.removeheader=true",
+			a + ",RequestHeaders:{Authorization:},BasicAuth:{Users:[ann:" + hash + "]}}"},
 		{uses + "M.compress=true", a + ",Compress:true}"},
-		{uses + "M.headers.accessControlAllowOriginList=https://b,https://c\nM.headers.accessControlAllowCredentials=true", a + ",CORS:{Origins:[https://b,https://c],Credentials:true}}"},
+		{uses + "M.headers.accessControlAllowOriginList=https://b,https://c\nM.headers.accessControlAllowCredentials=true",
+			a + ",CORS:{Origins:[https://b,https://c],Credentials:true}}"},
 		{uses + "M.headers.accessControlAllowOriginList=*\nM.headers.accessControlAllowCredentials=true", a + ",CORS:{Origins:[*]}}"},
 		{uses + "M.headers.accessControlAllowOriginList=null", a + ",ResponseHeaders:{Access-Control-Allow-Origin:null}}"},
-		{uses + "M.forwardauth.address=http://auth:9091/v\nM.forwardauth.authResponseHeaders=A,B", a + ",ForwardAuth:{URL:http://auth:9091/v,CopyHeaders:[A,B]}}"},
+		{uses + "M.forwardauth.address=http://auth:9091/v\nM.forwardauth.authResponseHeaders=A,B",
+			a + ",ForwardAuth:{URL:http://auth:9091/v,CopyHeaders:[A,B]}}"},
 		{uses + "M.ratelimit.average=5\nM.ratelimit.period=2\nM.ratelimit.burst=9", a + ",RateLimit:{Requests:5,Per:2000000000,Burst:9}}"},
 		{uses + "M.headers.stsSeconds=9\nM.headers.stsPreload=true\nM.headers.frameDeny=true\nM.headers.customRequestHeaders.X-A=",
 			a + ",RequestHeaders:{X-A:},ResponseHeaders:{Strict-Transport-Security:max-age=9; preload,X-Frame-Options:DENY}}"},
-		{"R.rule=Host(`a.test`,`www.a.test`)\nR.middlewares=m\nM.redirectregex.regex=^https?://www\\.(.+)\nM.redirectregex.replacement=https://${1}\nM.redirectregex.permanent=true",
+		{"R.rule=Host(`a.test`,`www.a.test`)\nR.middlewares=m\nM.redirectregex.regex=^https?://www\\.(.+)\n" +
+			"M.redirectregex.replacement=https://${1}\nM.redirectregex.permanent=true",
 			a + "} {Hosts:[www.a.test],Path:/,Redirect:{To:https://a.test,Status:301}}"},
 		{uses + "M.redirectregex.regex=^http://(.*)\nM.redirectregex.replacement=https://$1", a + ",HTTPS:required}"},
-		{uses + "M.redirectregex.regex=^https?://a.test/$\nM.redirectregex.replacement=https://a.test/admin/", a + ",Exact:true,Redirect:{To:https://a.test/admin/,DropPath:true}} " + a + "}"},
+		{uses + "M.redirectregex.regex=^https?://a.test/$\nM.redirectregex.replacement=https://a.test/admin/",
+			a + ",Exact:true,Redirect:{To:https://a.test/admin/,DropPath:true}} " + a + "}"},
 		{uses + "M.redirectregex.regex=https://(.*)/.well-known/(?:card|cal)dav\nM.redirectregex.replacement=https://${1}/dav",
 			a + ".well-known/carddav,Redirect:{To:https://a.test/dav}} " + a + ".well-known/caldav,Redirect:{To:https://a.test/dav}} " + a + "}"},
 		{uses + "M.redirectregex.regex=https?://([^/]*)(/.well-known[^#]*)\nM.redirectregex.replacement=https://${1}/index.php${2}",
 			a + ".well-known,Redirect:{To:https://a.test/index.php/.well-known}} " + a + "}"},
 		{"traefik.frontend.rule=Host:a.test, b.test;PathPrefixStrip:/x\ntraefik.port=81\ntraefik.frontend.auth.basic=ann:" + hash,
 			"{Hosts:[a.test,b.test],Path:/x,StripPrefix:true,BasicAuth:{Users:[ann:" + hash + "]}}81"},
-		{"traefik.ui.frontend.rule=Host:a.test\ntraefik.ui.port=81\ntraefik.api.frontend.rule=Host:b.test\ntraefik.api.port=82", "{Hosts:[b.test],Path:/}82 " + a + "}81"},
+		{"traefik.ui.frontend.rule=Host:a.test\ntraefik.ui.port=81\ntraefik.api.frontend.rule=Host:b.test\ntraefik.api.port=82",
+			"{Hosts:[b.test],Path:/}82 " + a + "}81"},
 		{"urlprefix-/api strip=/api", "{Hosts:[*],Path:/api,Weight:100,StripPrefix:true,HTTPS:optional}"},
 		{"urlprefix-a.test/ weight=0.2 proto=grpc allow=ip:10.0.0.0/8", a + ",Weight:25,Allow:[10.0.0.0/8],Protocol:h2c,HTTPS:optional}"},
 		{"urlprefix-a.test:80/ redirect=301,https://a.test$path\nurlprefix-a.test/", a + ",Weight:100,HTTPS:required}"},
@@ -196,7 +203,8 @@ func TestNotes(t *testing.T) {
 		host + "R.entrypoints=web,lan":                                            `"lan" is not served`,
 		"R.rule=PathPrefix(`/a`)\nR.middlewares=m\nM.ipallowlist.sourcerange=::1": "but not /a.php",
 	} {
-		if routes, notes, _ := Read(Service{Tags: tagsOf(text), ExposedByDefault: true}); len(routes) != 1 || len(notes) != 1 || !strings.Contains(notes[0], want) {
+		if routes, notes, _ := Read(Service{Tags: tagsOf(text), ExposedByDefault: true}); len(routes) != 1 ||
+			len(notes) != 1 || !strings.Contains(notes[0], want) {
 			t.Errorf("%s: %d routes, and the notes %q", text, len(routes), notes)
 		}
 	}
@@ -233,16 +241,19 @@ func TestEntries(t *testing.T) {
 	canaries.TaskGroups[0].Services[0].CanaryTags = tagsOf(enable + host)
 	portless.TaskGroups[0].Services[0].PortLabel = ""
 	for _, c := range [][2]string{
-		{entriesShown(t, jobWith("j", "R.rule=Host(`${JOB}.test`,`b.test`)", "traefik.enable=true")), "j0:http j.test {Path:/}\nj0:http b.test {Path:/}\nj1:http  {Path:/}"},
+		{entriesShown(t, jobWith("j", "R.rule=Host(`${JOB}.test`,`b.test`)", "traefik.enable=true")),
+			"j0:http j.test {Path:/}\nj0:http b.test {Path:/}\nj1:http  {Path:/}"},
 		{entriesShown(t, jobWith("j", uses), one, one), "j0:http a.test {Path:/,Allow:[::1]}"},
 		{entriesShown(t, jobWith("j", uses), one, two, one), closed + `middleware "m": two services define it differently: make them agree, or rename one`},
 		{entriesShown(t, jobWith("j", uses, allows+"::3"), one, two), "j0:http a.test {Path:/,Allow:[::3]}\nj1:http  {Path:/}"},
-		{entriesShown(t, jobWith("j", uses+"\nM.forwardauth.address=http://auth.service.consul:9091/v")), "j0:http a.test {Path:/,ForwardAuth:{URL:http://auth:9091/v}}"},
+		{entriesShown(t, jobWith("j", uses+"\nM.forwardauth.address=http://auth.service.consul:9091/v")),
+			"j0:http a.test {Path:/,ForwardAuth:{URL:http://auth:9091/v}}"},
 		{entriesShown(t, jobWith("j", host+"S.server.port=8080", "urlprefix-/x\n"+host+"S.server.port=${NOMAD_PORT_http}")),
 			"j0:http a.test {Path:/}\nj1:http a.test {Path:/}\nj1:http * {Path:/x,Weight:100,HTTPS:optional}"},
 		{entriesShown(t, jobWith("j", host+"S.server.port=9")),
 			closed + `server.port is 9, and a route leads to its service's port, "http": make them agree, or move the router to a service with that port`},
-		{entriesShown(t, jobWith("j", uses), jobWith("sso", "M.forwardauth.address=http://${NOMAD_IP_http}:${NOMAD_PORT_http}/")), "j0:http a.test {Path:/,ForwardAuth:{URL:http://sso0:8080/}}"},
+		{entriesShown(t, jobWith("j", uses), jobWith("sso", "M.forwardauth.address=http://${NOMAD_IP_http}:${NOMAD_PORT_http}/")),
+			"j0:http a.test {Path:/,ForwardAuth:{URL:http://sso0:8080/}}"},
 		{entriesShown(t, portless), strings.Replace(closed, "http", "", 1) + "the service has no port: set port to the label of the port that speaks HTTP"},
 		{entriesShown(t, canaries), "j0:http a.test {Path:/}\nj0:http b.test {Path:/,Canary:{}}"},
 		{entriesShown(t, blocks), ""},
@@ -306,7 +317,8 @@ func TestWorkIsLimitedForTheWholeJob(t *testing.T) {
 }
 
 func TestUses(t *testing.T) {
-	for text, want := range map[string]bool{"http": false, "traefik.enable=false": false, "traefik.enable=true": true, "M.compress=true": true, "urlprefix-/": true} {
+	for text, want := range map[string]bool{"http": false, "traefik.enable=false": false,
+		"traefik.enable=true": true, "M.compress=true": true, "urlprefix-/": true} {
 		j := jobWith("j", "")
 		j.TaskGroups[0].Services[0].Tags = tagsOf(text)
 		if got := Uses(j); got != want {
@@ -318,9 +330,11 @@ func TestUses(t *testing.T) {
 // FuzzRead: any rule with any further tags gives a refusal, or valid routes of which no two match alike, and the same
 // each time.
 func FuzzRead(f *testing.F) {
-	f.Add("(Host(`a`, \"b\") || HostRegexp(`{x:.+}.c`)) && PathPrefix(`/p`) && Header(`A`, `b`)", "R.middlewares=m\nM.chain.middlewares=n\nN.stripprefix.prefixes=/p")
+	f.Add("(Host(`a`, \"b\") || HostRegexp(`{x:.+}.c`)) && PathPrefix(`/p`) && Header(`A`, `b`)",
+		"R.middlewares=m\nM.chain.middlewares=n\nN.stripprefix.prefixes=/p")
 	f.Add("Host(`www.a`) || Path(`/x`)", "R.middlewares=m\nM.redirectregex.regex=^https?://www\\.(.+)/(a|bc)?$\nM.redirectregex.replacement=https://$1")
-	f.Add("HostRegexp(`^.+\\.a$`)", "T.entrypoints=web\nS.sticky=true\ntraefik.frontend.rule=Host:a;Path:/\nurlprefix-a:80/x redirect=301,https://$host$path weight=0.5")
+	f.Add("HostRegexp(`^.+\\.a$`)",
+		"T.entrypoints=web\nS.sticky=true\ntraefik.frontend.rule=Host:a;Path:/\nurlprefix-a:80/x redirect=301,https://$host$path weight=0.5")
 	f.Fuzz(func(t *testing.T, rule, more string) {
 		tags := append(tagsOf(more), "traefik.enable=true", "traefik.http.routers.r.rule="+rule)
 		routes, notes, refusal := Read(Service{Tags: tags})

@@ -155,7 +155,8 @@ func (r *reader) backendOf(reference string, backends map[string]backend) (backe
 	case fromTags && defined:
 		return b, nil
 	case reference != "" && !(fromTags && own):
-		return b, fmt.Errorf("it leads to the service %.80q, which is defined elsewhere: move the router to that service, or delete its service option", reference)
+		return b, fmt.Errorf("it leads to the service %.80q, which is defined elsewhere: move the router to that service, or delete its service option",
+			reference)
 	case len(backends) > 1:
 		return b, fmt.Errorf("it could lead to %s: set its service option", strings.Join(sortedKeys(backends), " or "))
 	}
@@ -262,7 +263,8 @@ func (r *reader) listeners(s settings, c *candidate) (middlewares []string, err 
 // tls reports whether a router answers only over TLS.
 func (r *reader) tls(s settings) (bool, error) {
 	if options, _ := localName(s.take("tls.options")); options != "" && options != "default" {
-		return false, errors.New("tls.options are defined in Traefik's own configuration, and may ask for client certificates: delete the option if the service is safe without it")
+		return false, errors.New("tls.options are defined in Traefik's own configuration, and may ask for client certificates: " +
+			"delete the option if the service is safe without it")
 	}
 	domains := s.takeBelow("tls.domains")
 	if domains {

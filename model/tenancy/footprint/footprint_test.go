@@ -56,7 +56,8 @@ func TestTakes(t *testing.T) {
 			t.Errorf("%s {%s} needs %q, want %q", c.driver, c.config, got, c.want)
 		}
 	}
-	for user, want := range map[string]string{"": "", "100:100": "", "root": "allow_root", "00": "allow_root", "nobody:0": "allow_root", "${X}": "allow_root?"} {
+	for user, want := range map[string]string{"": "", "100:100": "", "root": "allow_root",
+		"00": "allow_root", "nobody:0": "allow_root", "${X}": "allow_root?"} {
 		if got := needs(Of(Task{Driver: Exec, User: user})); got != want {
 			t.Errorf("user %q needs %q, want %q", user, got, want)
 		}
@@ -68,7 +69,8 @@ func TestTakes(t *testing.T) {
 
 func TestMemory(t *testing.T) {
 	for value, want := range map[string]int64{
-		`0`: 0, `512`: 512, `"512"`: 512, `"1e3"`: 1000, `-1`: Unlimited, `"-1"`: Unlimited, `"${X}"`: Unlimited, `17592186044416`: Unlimited, `"1p10"`: Unlimited,
+		`0`: 0, `512`: 512, `"512"`: 512, `"1e3"`: 1000, `-1`: Unlimited, `"-1"`: Unlimited,
+		`"${X}"`: Unlimited, `17592186044416`: Unlimited, `"1p10"`: Unlimited,
 	} {
 		if got := Of(Task{Driver: "docker", Config: config(t, `"memory_hard_limit": `+value)}).MemoryMB; got != want {
 			t.Errorf("memory_hard_limit = %s is %d MB, want %d", value, got, want)

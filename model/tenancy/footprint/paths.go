@@ -9,9 +9,10 @@ import (
 	"github.com/steppe-project/steppe/internal/subpath"
 )
 
-var systemPath = regexp.MustCompile(`^/(proc|sys|dev|boot|s?bin|lib(32|64)?|usr/(s?bin|lib(32|64|exec)?|src|share)|var/run|var/lib/(docker|containerd|dbus))(/|$)|` +
-	`^/(|etc|usr|var|tmp|var/tmp|var/log|var/log/journal|tmp/\.X11-unix)$|\.sock(et)?$|` +
-	`^/etc/(localtime|timezone|hosts|hostname|resolv\.conf|passwd|group|shadow|machine-id|os-release|ssl/certs(/.*)?)$`)
+var systemPath = regexp.MustCompile(
+	`^/(proc|sys|dev|boot|s?bin|lib(32|64)?|usr/(s?bin|lib(32|64|exec)?|src|share)|var/run|var/lib/(docker|containerd|dbus))(/|$)|` +
+		`^/(|etc|usr|var|tmp|var/tmp|var/log|var/log/journal|tmp/\.X11-unix)$|\.sock(et)?$|` +
+		`^/etc/(localtime|timezone|hosts|hostname|resolv\.conf|passwd|group|shadow|machine-id|os-release|ssl/certs(/.*)?)$`)
 
 // IsSystemPath reports whether a clean, absolute path exists on every node and contains no application data.
 func IsSystemPath(name string) bool {

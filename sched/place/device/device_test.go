@@ -23,8 +23,10 @@ func node() *model.Node {
 		return out
 	}
 	return &model.Node{NodeResources: &model.NodeResources{Devices: []*model.NodeDeviceResource{
-		{Vendor: "nvidia", Type: "gpu", Name: "a100", Instances: some(2, "a"), Attributes: map[string]*model.Attribute{"memory": number(40, "GiB"), "driver": word("535.1.2")}},
-		{Vendor: "nvidia", Type: "gpu", Name: "t4", Instances: some(4, "t", 0), Attributes: map[string]*model.Attribute{"memory": number(16384, "MiB"), "cores": number(2560, "")}},
+		{Vendor: "nvidia", Type: "gpu", Name: "a100", Instances: some(2, "a"),
+			Attributes: map[string]*model.Attribute{"memory": number(40, "GiB"), "driver": word("535.1.2")}},
+		{Vendor: "nvidia", Type: "gpu", Name: "t4", Instances: some(4, "t", 0),
+			Attributes: map[string]*model.Attribute{"memory": number(16384, "MiB"), "cores": number(2560, "")}},
 		{Vendor: "mellanox", Type: "nic", Name: "cx6/dual", Instances: some(1, "m")},
 	}}}
 }
@@ -59,7 +61,8 @@ func TestAssign(t *testing.T) {
 		{"the next group", []*model.RequestedDevice{{Name: "gpu", Count: 2}}, []string{"nvidia/gpu/a100/a0"}, "t4:t1+t2"},
 		{"a constraint with a unit", []*model.RequestedDevice{{Name: "gpu", Count: 1, Constraints: big}}, nil, "a100:a0"},
 		{"an affinity", []*model.RequestedDevice{{Name: "gpu", Count: 1, Affinities: small}}, nil, "t4:t1"},
-		{"the first choice leaves nothing for the second", []*model.RequestedDevice{{Name: "gpu", Count: 2}, {Name: "gpu", Count: 2, Constraints: big}}, nil, "t4:t1+t2 a100:a0+a1"},
+		{"the first choice leaves nothing for the second", []*model.RequestedDevice{{Name: "gpu", Count: 2}, {Name: "gpu", Count: 2, Constraints: big}},
+			nil, "t4:t1+t2 a100:a0+a1"},
 		{"two of one group", []*model.RequestedDevice{{Name: "nvidia/gpu", Count: 1}, {Name: "nvidia/gpu", Count: 1}}, nil, "a100:a0 a100:a1"},
 		{"two are too many", []*model.RequestedDevice{{Name: "nic", Count: 1}, {Name: "mellanox/nic", Count: 1}}, nil, "!mellanox/nic"},
 	} {
@@ -113,7 +116,8 @@ func TestLacks(t *testing.T) {
 			t.Errorf("%s: %q, want %q", name, got, want)
 		}
 	}
-	ask := Asks(group(&model.RequestedDevice{Name: "gpu", Count: 1, Constraints: []*model.Constraint{{LTarget: "${device.attr.memory}", Operand: ">=", RTarget: "80 GiB"}}}))[0]
+	ask := Asks(group(&model.RequestedDevice{Name: "gpu", Count: 1,
+		Constraints: []*model.Constraint{{LTarget: "${device.attr.memory}", Operand: ">=", RTarget: "80 GiB"}}}))[0]
 	if got := ask.Lacks(devices); got != "device gpu: ${device.attr.memory} >= 80 GiB" {
 		t.Errorf("%q", got)
 	}

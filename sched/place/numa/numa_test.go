@@ -39,10 +39,13 @@ func TestMemoryNodes(t *testing.T) {
 		{"preferred, and had", []uint16{0, 2}, nil, []Ask{{"a", 3, model.NUMAPrefer}}, "[[1 3 5]]"},
 		{"preferred, and not had", []uint16{0, 1, 3}, nil, []Ask{{"a", 4, model.NUMAPrefer}}, "[[2 4 5 6]]"},
 		{"each task on one", nil, nil, []Ask{{"a", 3, model.NUMARequire}, {"b", 4, model.NUMARequire}}, "[[1 3 5] [0 2 4 6]]"},
-		{"the rest takes what is left", nil, nil, []Ask{{"a", 2, model.NUMANone}, {"b", 2, model.NUMAPrefer}, {"c", 4, model.NUMARequire}}, "[[5 7] [1 3] [0 2 4 6]]"},
-		{"three that fit one way only", nil, nil, []Ask{{"a", 2, model.NUMARequire}, {"b", 3, model.NUMARequire}, {"c", 2, model.NUMARequire}}, "[[1 3] [0 2 4] [5 7]]"},
+		{"the rest takes what is left", nil, nil, []Ask{{"a", 2, model.NUMANone}, {"b", 2, model.NUMAPrefer}, {"c", 4, model.NUMARequire}},
+			"[[5 7] [1 3] [0 2 4 6]]"},
+		{"three that fit one way only", nil, nil, []Ask{{"a", 2, model.NUMARequire}, {"b", 3, model.NUMARequire}, {"c", 2, model.NUMARequire}},
+			"[[1 3] [0 2 4] [5 7]]"},
 		{"one memory node", nil, func(n *model.Node) { n.Attributes["numa.node.count"] = "1" }, []Ask{{"a", 8, model.NUMARequire}}, "[[0 1 2 3 4 5 6 7]]"},
-		{"nothing is said of them", nil, func(n *model.Node) { delete(n.Attributes, "numa.node.count") }, []Ask{{"a", 8, model.NUMARequire}}, "[[0 1 2 3 4 5 6 7]]"},
+		{"nothing is said of them", nil, func(n *model.Node) { delete(n.Attributes, "numa.node.count") },
+			[]Ask{{"a", 8, model.NUMARequire}}, "[[0 1 2 3 4 5 6 7]]"},
 		{"not told apart", nil, func(n *model.Node) {
 			delete(n.Attributes, "numa.node0.cores")
 			delete(n.Attributes, "numa.node1.cores")

@@ -48,7 +48,8 @@ func (r Resource) addPaths(paths jsontree.Map) {
 		patches[string(kind)] = jsontree.Map{}
 	}
 	operation := func(action string, body jsontree.Map) jsontree.Map {
-		out := jsontree.Map{"x-kubernetes-action": action, kindExtension: kindOf(r.Kind), "responses": jsontree.Map{"200": jsontree.Map{"description": "OK", "content": object}}}
+		out := jsontree.Map{"x-kubernetes-action": action, kindExtension: kindOf(r.Kind),
+			"responses": jsontree.Map{"200": jsontree.Map{"description": "OK", "content": object}}}
 		if body != nil {
 			out["requestBody"] = jsontree.Map{"required": true, "content": body}
 			// kubectl leaves validation to the server only if it finds these.
@@ -58,7 +59,8 @@ func (r Resource) addPaths(paths jsontree.Map) {
 	}
 	paths[path] = jsontree.Map{"parameters": inPath, "post": operation("post", object)}
 	paths[path+"/{name}"] = jsontree.Map{
-		"parameters": append(inPath, parameter("name", "path")), "get": operation("get", nil), "put": operation("put", object), "patch": operation("patch", patches),
+		"parameters": append(inPath, parameter("name", "path")), "get": operation("get", nil),
+		"put": operation("put", object), "patch": operation("patch", patches),
 	}
 }
 

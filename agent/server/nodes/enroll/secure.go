@@ -115,7 +115,8 @@ func (h *Handlers) upgraded() error {
 		}
 	}
 	if len(old) > 0 {
-		return model.Errorf(model.CodeConflict, "nothing was changed: upgrade these agents first, or remove them if they are gone for good: %s", strings.Join(old, ", "))
+		return model.Errorf(model.CodeConflict, "nothing was changed: upgrade these agents first, or remove them if they are gone for good: %s",
+			strings.Join(old, ", "))
 	}
 	return nil
 }
@@ -123,7 +124,8 @@ func (h *Handlers) upgraded() error {
 func (h *Handlers) securable(self *msg.TrustResponse) error {
 	if self.Plain {
 		return model.Errorf(model.CodeConflict, "nothing was changed: the agents have no encrypt key, so they cannot be authenticated. "+
-			"Make a key (steppe operator gossip keyring generate), set encrypt to it in every agent's file, restart all agents together (tasks go on), and run this again. "+
+			"Make a key (steppe operator gossip keyring generate), set encrypt to it in every agent's file, "+
+			"restart all agents together (tasks go on), and run this again. "+
 			"On a single machine with the package's configuration, steppe init does all of it")
 	}
 	for _, m := range h.Federated() {
@@ -135,7 +137,8 @@ func (h *Handlers) securable(self *msg.TrustResponse) error {
 	peers, _ := h.Host.Servers()
 	for _, s := range peers {
 		if !slices.ContainsFunc(h.Members(), func(m gossip.Member) bool { return m.ID == s.ID && m.Status == gossip.StatusAlive }) {
-			return model.Errorf(model.CodeConflict, "the server at %s is down and would be locked out: start it, or remove it with steppe operator raft remove-peer", s.Addr)
+			return model.Errorf(model.CodeConflict,
+				"the server at %s is down and would be locked out: start it, or remove it with steppe operator raft remove-peer", s.Addr)
 		}
 	}
 	return nil
@@ -201,7 +204,8 @@ func (h *Handlers) certify(ctx context.Context, all []*agent) ([]byte, error) {
 			made := h.mint(o, ca)
 			a.token, tokens = made.Secret, append(tokens, made.Token)
 		} else if !bytes.Equal(a.Authority, ca) {
-			return nil, model.Errorf(model.CodeConflict, "%s and %s have different authorities: remove one of them from the cluster", a.Meta.Name, all[at].Meta.Name)
+			return nil, model.Errorf(model.CodeConflict, "%s and %s have different authorities: remove one of them from the cluster",
+				a.Meta.Name, all[at].Meta.Name)
 		}
 	}
 	for part := range slices.Chunk(tokens, perEntry) {
@@ -236,7 +240,8 @@ func (h *Handlers) move(ctx context.Context, all []*agent, r msg.TrustRequest) e
 			})
 		}
 		if g.Wait() != nil {
-			return model.Errorf(model.CodeConflict, "the cluster is still working, but is not secured yet. Repair or stop these agents, and run this again:\n%v", errors.Join(errs...))
+			return model.Errorf(model.CodeConflict,
+				"the cluster is still working, but is not secured yet. Repair or stop these agents, and run this again:\n%v", errors.Join(errs...))
 		}
 	}
 	return nil

@@ -84,7 +84,8 @@ func (h *Handlers) create(ctx context.Context, r *msg.JoinTokenRequest) (*join.C
 		return nil, model.Errorf(model.CodeInvalid, "a join token lasts for more than 0s and at most ten years, not %s", o.TTL)
 	}
 	if n := o.Node; len(n.Name) > longestName || n.Pool == model.AllNodePool || n.Pool != "" && !model.PlainName(n.Pool, longestPool, "-_") {
-		return nil, model.Errorf(model.CodeInvalid, "no node can have the name %.80q and the pool %.80q: a name has up to %d bytes, and a pool is not \"all\" and has letters, digits, - and _", n.Name, n.Pool, longestName)
+		return nil, model.Errorf(model.CodeInvalid, "no node can have the name %.80q and the pool %.80q: "+
+			"a name has up to %d bytes, and a pool is not \"all\" and has letters, digits, - and _", n.Name, n.Pool, longestName)
 	}
 	self, err := h.ask(ctx, gossip.Member{ID: h.ID}, &msg.TrustRequest{})
 	switch {
@@ -161,7 +162,8 @@ func (h *Handlers) revoke(ctx context.Context, r *msg.JoinIDRequest) (*msg.JoinL
 		return nil, err
 	}
 	if a.Role == join.Server {
-		return nil, model.Errorf(model.CodeInvalid, "%s is a server and holds the authority's key, so it cannot be revoked: run steppe uninstall on its machine", a.Name)
+		return nil, model.Errorf(model.CodeInvalid,
+			"%s is a server and holds the authority's key, so it cannot be revoked: run steppe uninstall on its machine", a.Name)
 	}
 	return &msg.JoinListResponse{}, h.propose(ctx, &fsm.RevokeAgent{ID: a.ID})
 }

@@ -44,7 +44,8 @@ type Reader interface {
 // NewInbox makes an inbox. now must be the machine's monotonic clock, so that adjusting the wall clock expires no
 // lease. Lost and returning nodes are logged to log.
 func NewInbox(l *Liveness, store *state.Store, leads Reader, now func() time.Time, log *slog.Logger) *Inbox {
-	return &Inbox{Liveness: l, store: store, leads: leads, now: now, statusLog: statusLogger{log: log}, heard: make(map[string]time.Time), loads: make(serverLoads)}
+	return &Inbox{Liveness: l, store: store, leads: leads, now: now, statusLog: statusLogger{log: log},
+		heard: make(map[string]time.Time), loads: make(serverLoads)}
 }
 
 // Register adds the handler to srv.

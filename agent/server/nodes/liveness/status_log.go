@@ -67,7 +67,8 @@ func (h *statusLogger) write(engaged bool, held, down, back []*model.Node) {
 		if engaged {
 			what = "the brake holds more nodes"
 		}
-		h.log.Warn(what, "nodes", names(held), "advice", "look at the network between them and the servers; if they will not come back: steppe operator brake release")
+		h.log.Warn(what, "nodes", names(held), "advice",
+			"look at the network between them and the servers; if they will not come back: steppe operator brake release")
 	}
 	if len(down) > 0 {
 		h.log.Warn("nodes are marked down: their allocations will be replaced", "nodes", names(down), "reason", down[0].StatusDescription,

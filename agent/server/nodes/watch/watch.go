@@ -339,7 +339,8 @@ func refusal(w *acl.Workload, namespace, path string, c acl.Capability) string {
 	case strings.HasPrefix(path, model.RegistryLogins):
 		return what + ": no task reads registry logins; keep a copy under another path"
 	case namespace == w.Namespace && subpath.Below(path, acl.JobVariables):
-		return fmt.Sprintf("%s: below %s it reads the paths of its own job, group and task only; use a path outside, or grant %s in %s", what, acl.JobVariables, c, policyOf(w))
+		return fmt.Sprintf("%s: below %s it reads the paths of its own job, group and task only; use a path outside, or grant %s in %s",
+			what, acl.JobVariables, c, policyOf(w))
 	}
 	return fmt.Sprintf("%s: grant %s on that path in %s", what, c, policyOf(w))
 }

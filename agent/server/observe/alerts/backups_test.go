@@ -34,7 +34,8 @@ func TestBackups(t *testing.T) {
 		v.ID, v.Closed = "b", ""
 		w.put(new(v), &backup.Volume{ID: "b", Name: "files", Namespace: "default", Problem: "its node is down"})
 		w.after(2*tick, "warning backup_failed volumes of namespace default")
-		w.put(&backup.Volume{ID: "a", Name: "db", Namespace: "default"}, &backup.Volume{ID: "b", Name: "files", Namespace: "default", Damage: "a pack is missing"})
+		w.put(&backup.Volume{ID: "a", Name: "db", Namespace: "default"},
+			&backup.Volume{ID: "b", Name: "files", Namespace: "default", Damage: "a pack is missing"})
 		w.after(2*time.Minute, "critical backup_verification_failed volumes of namespace default")
 	})
 }

@@ -171,7 +171,8 @@ func TestTokensKeepToTheirAlerts(t *testing.T) {
 		alerts := []*alert.Alert{{ID: "team", Namespace: "team"}, {ID: "other", Namespace: "default"}, {ID: "node", NodeID: "n"}, {ID: "server", ServerID: "s"}}
 		w.put(&tenancy.Namespace{Name: "team"}, alerts[0], alerts[1], alerts[2], alerts[3])
 		all := []acl.Capability{acl.ReadJob, acl.SubmitJob, acl.Read, acl.Write}
-		for own, rule := range map[string]acl.Rule{"team": {Resource: acl.Namespace, Name: "team"}, "node": {Resource: acl.Node}, "server": {Resource: acl.Operator}} {
+		for own, rule := range map[string]acl.Rule{"team": {Resource: acl.Namespace, Name: "team"},
+			"node": {Resource: acl.Node}, "server": {Resource: acl.Operator}} {
 			rule.Capabilities = all
 			who := &acl.Principal{Kind: acl.KindToken, Rules: acl.Rules{rule}}
 			ctx := rpc.WithPrincipal(w.t.Context(), who)

@@ -117,7 +117,8 @@ func (p *pass) job(job *model.Job, firing []*alert.Alert) report {
 	slices.SortFunc(l.findings, func(a, b finding) int { return slices.Index(precedence, a.kind) - slices.Index(precedence, b.kind) })
 	if outage := l.find(alert.NoInstances); outage != nil && !outage.holdsOnly {
 		for i := range l.findings {
-			if kind := l.findings[i].kind; kind != alert.DeploymentFailed && kind != alert.InstanceDown { // they outlast the outage, and would hide the next one
+			// they outlast the outage, and would hide the next one
+			if kind := l.findings[i].kind; kind != alert.DeploymentFailed && kind != alert.InstanceDown {
 				l.findings[i].severity = alert.Critical
 			}
 		}
@@ -159,7 +160,8 @@ func (l *jobLook) deployments(job *model.Job) {
 			continue
 		}
 		f := finding{
-			kind: alert.DeploymentFailed, after: deploymentAfter, cause: fmt.Sprintf("version %d: %s%s", d.JobVersion, d.StatusDescription, l.whyFailed(job, d)),
+			kind: alert.DeploymentFailed, after: deploymentAfter, cause: fmt.Sprintf("version %d: %s%s",
+				d.JobVersion, d.StatusDescription, l.whyFailed(job, d)),
 			next: command("deployment status", job.Namespace, d.ID[:min(len(d.ID), shortID)]),
 		}
 		if d.IsOf(job) {

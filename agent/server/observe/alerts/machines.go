@@ -87,7 +87,8 @@ func (p *pass) machine(id string, firing []*alert.Alert) report {
 			cause: "the disk of its data directory: " + server.Disk, next: "steppe operator autopilot health",
 		})
 	case node != nil && node.DiskProblem() != "":
-		rep.findings = append(rep.findings, finding{kind: alert.DiskFull, severity: alert.Warning, after: diskAfter, cause: node.DiskProblem(), next: nodeStatus(node)})
+		rep.findings = append(rep.findings,
+			finding{kind: alert.DiskFull, severity: alert.Warning, after: diskAfter, cause: node.DiskProblem(), next: nodeStatus(node)})
 	}
 	rep.findings = append(rep.findings, p.tunnels(node)...)
 	rep.findings = append(rep.findings, shippedLogs(node)...)
@@ -184,7 +185,8 @@ func (p *pass) certificate(host string) report {
 		break
 	}
 	day := func(at int64) string { return time.Unix(0, at).UTC().Format("2006-01-02 15:04 UTC") }
-	f := finding{kind: alert.CertificateEnds, severity: alert.Warning, after: expiryAfter, next: command("route status", cmp.Or(rep.about.Namespace, model.DefaultNamespace), host)}
+	f := finding{kind: alert.CertificateEnds, severity: alert.Warning, after: expiryAfter,
+		next: command("route status", cmp.Or(rep.about.Namespace, model.DefaultNamespace), host)}
 	notice := c.NotAfter - min(int64(expiryNotice), (c.NotAfter-c.NotBefore)/expiryShare)
 	switch {
 	case c.Lapsed != 0:

@@ -122,7 +122,8 @@ func (r *Rules) Name() string { return "alerts" }
 
 // Reads implements loop.Component.
 func (r *Rules) Reads() []state.Table {
-	return []state.Table{state.TableJobs, state.TableAllocs, state.TableEvals, state.TableDeployments, state.TableNodes, state.TableCertificates, state.TableAlerts,
+	return []state.Table{state.TableJobs, state.TableAllocs, state.TableEvals, state.TableDeployments,
+		state.TableNodes, state.TableCertificates, state.TableAlerts,
 		state.TableBackupConfig, state.TableBackupVolumes, state.TableVolumeCopies}
 }
 
@@ -246,7 +247,8 @@ func (r *Rules) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.T
 		cmds = append(cmds, collect(snap, now)...)
 		maps.DeleteFunc(r.passed, func(_ string, started int64) bool { return !p.within(started, bootTime) })
 		if p.waiting > 0 {
-			r.logger.Warn("too many alerts are stored, so new ones about jobs and hosts wait: fix or stop the jobs in steppe alert list", "limit", maxRows, "waiting", p.waiting)
+			r.logger.Warn("too many alerts are stored, so new ones about jobs and hosts wait: fix or stop the jobs in steppe alert list",
+				"limit", maxRows, "waiting", p.waiting)
 		}
 	}
 	return cmds, r.next

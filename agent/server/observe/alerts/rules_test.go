@@ -22,7 +22,8 @@ func story(t *testing.T, name string, tell func(w *world)) {
 }
 
 func blocked(job *model.Job, m *model.AllocationMetric) *model.Evaluation {
-	return &model.Evaluation{ID: "e" + job.ID, Namespace: job.Namespace, JobID: job.ID, Status: model.EvalBlocked, FailedTGAllocs: map[string]*model.AllocationMetric{"g": m}}
+	return &model.Evaluation{ID: "e" + job.ID, Namespace: job.Namespace, JobID: job.ID, Status: model.EvalBlocked,
+		FailedTGAllocs: map[string]*model.AllocationMetric{"g": m}}
 }
 
 func TestCrashes(t *testing.T) {
@@ -191,7 +192,8 @@ func TestMachines(t *testing.T) {
 	})
 	story(t, "a certificate runs out without any change", func(w *world) {
 		now := time.Now()
-		c := routing.Certificate{Host: "a.test", Source: routing.SourceVariable, NotBefore: now.Add(-time.Hour).UnixNano(), NotAfter: now.Add(3 * time.Hour).UnixNano()}
+		c := routing.Certificate{Host: "a.test", Source: routing.SourceVariable,
+			NotBefore: now.Add(-time.Hour).UnixNano(), NotAfter: now.Add(3 * time.Hour).UnixNano()}
 		own := c
 		own.Host, own.Source = "b.test", routing.SourceCluster
 		w.put(new(c), &own)
@@ -310,7 +312,8 @@ func TestAlertsThatWaitAreSeen(t *testing.T) {
 			w.t.Fatal(err)
 		}
 		w.with(func() {
-			if room := gauges[len(gauges)-1]; room.GetName() != "steppe_alerts_room" || room.Metric[0].Gauge.GetValue() != 0 || !strings.Contains(w.log, "waiting=1") {
+			if room := gauges[len(gauges)-1]; room.GetName() != "steppe_alerts_room" ||
+				room.Metric[0].Gauge.GetValue() != 0 || !strings.Contains(w.log, "waiting=1") {
 				w.t.Errorf("gauge %v, log %q", room, w.log)
 			}
 		})

@@ -76,7 +76,8 @@ func validateSilence(req *msg.SilenceRequest) error {
 	case req.AlertID != "" && req.JobID+req.NodeID+req.Kind != "":
 		return model.Errorf(model.CodeInvalid, "the silence names an alert: leave out the job, the node and the kind")
 	case req.JobID != "" && (req.NodeID != "" || ofMachines), req.NodeID != "" && req.Kind != "" && !ofMachines:
-		return model.Errorf(model.CodeInvalid, "no alert could match: an alert is about a job or about a machine, and only %s are about machines", strings.Join(machineKinds, ", "))
+		return model.Errorf(model.CodeInvalid, "no alert could match: an alert is about a job or about a machine, and only %s are about machines",
+			strings.Join(machineKinds, ", "))
 	case req.JobID != "" && req.RequestNamespace() == model.AllNamespaces:
 		return model.Errorf(model.CodeInvalid, `the silence of a job needs its namespace, not "*"`)
 	}

@@ -34,7 +34,8 @@ func (p *pass) standby(volumeID string) report {
 	if left := promotedFor - p.now.Sub(time.Unix(0, m.EndedAt)); left > 0 {
 		cause := fmt.Sprintf("node %s was lost, and its standby on node %s has taken over; what was written after %s is lost",
 			m.FromNodeName, m.NodeName, time.Unix(0, m.AsOf).UTC().Format("2006-01-02 15:04:05 UTC"))
-		rep.findings = append(rep.findings, finding{kind: alert.StandbyPromoted, severity: alert.Warning, cause: cause, next: command("volume status", v.Namespace, v.Name)})
+		rep.findings = append(rep.findings,
+			finding{kind: alert.StandbyPromoted, severity: alert.Warning, cause: cause, next: command("volume status", v.Namespace, v.Name)})
 		rep.again = min(cmp.Or(rep.again, left), left)
 	}
 	return rep
@@ -53,7 +54,8 @@ func (p *pass) standbyAge(v *model.HostVolume, s *model.VolumeStandby) report {
 	case s.Problem == "" && (s.At == 0 || v.Policy.StandbyEvery() == 0):
 		return rep // a first copy takes its time, and a volume without settings follows the interval of another
 	case s.At != 0:
-		cause = fmt.Sprintf("its standby on node %s is of %s: %s", s.NodeName, time.Unix(0, s.At).UTC().Format("2006-01-02 15:04 UTC"), cmp.Or(s.Problem, "the renewal is still under way"))
+		cause = fmt.Sprintf("its standby on node %s is of %s: %s",
+			s.NodeName, time.Unix(0, s.At).UTC().Format("2006-01-02 15:04 UTC"), cmp.Or(s.Problem, "the renewal is still under way"))
 	}
 	rep.findings = []finding{{kind: alert.StandbyBehind, severity: alert.Warning, cause: cause, next: command("volume status", v.Namespace, v.Name)}}
 	return rep

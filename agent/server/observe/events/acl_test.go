@@ -24,7 +24,8 @@ func TestACLEventsHaveNoSecrets(t *testing.T) {
 }
 
 func TestVolumeEventsHaveNoSecrets(t *testing.T) {
-	v := &model.CSIVolume{Namespace: "team", ID: "data", SealedSecrets: "hunter2", MountOptions: &model.CSIMountOptions{MountFlags: []string{"password=hunter2"}}}
+	v := &model.CSIVolume{Namespace: "team", ID: "data", SealedSecrets: "hunter2",
+		MountOptions: &model.CSIMountOptions{MountFlags: []string{"password=hunter2"}}}
 	e, ok := of(&state.Change{Table: state.TableCSIVolumes, Before: v})
 	text, _ := json.Marshal(e)
 	if !ok || e.Type != "CSIVolumeDeregistered" || e.Key != "data" || strings.Contains(string(text), "hunter2") || mayRead(&acl.Principal{}, &e) {

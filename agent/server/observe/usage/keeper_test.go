@@ -56,7 +56,8 @@ func (c *cluster) run(id string, nodes ...string) *model.Job {
 		for i, node := range nodes {
 			txn.Put(&model.Node{ID: node, Name: node, SecretID: "secret"})
 			txn.Put(&model.Allocation{
-				ID: id + "@" + node, Name: model.AllocName(id, "g", i), Namespace: "default", JobID: id, Job: job, TaskGroup: "g", NodeID: node, CreateIndex: index,
+				ID: id + "@" + node, Name: model.AllocName(id, "g", i), Namespace: "default",
+				JobID: id, Job: job, TaskGroup: "g", NodeID: node, CreateIndex: index,
 				DesiredStatus: model.DesiredRun, ClientStatus: model.ClientRunning,
 				AllocatedResources: &model.AllocatedResources{Tasks: map[string]*model.AllocatedTaskResources{"t": {}}},
 			})

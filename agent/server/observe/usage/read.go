@@ -50,7 +50,8 @@ func instances(snap *state.Snapshot, reports map[string]*report, allocs []*model
 		if r == nil || node == nil {
 			continue
 		}
-		in := &usage.Instance{AllocID: a.ID, Name: a.Name, Group: a.TaskGroup, NodeID: node.ID, NodeName: node.Name, Time: r.at.UTC(), Tasks: map[string]usage.Figures{}}
+		in := &usage.Instance{AllocID: a.ID, Name: a.Name, Group: a.TaskGroup, NodeID: node.ID,
+			NodeName: node.Name, Time: r.at.UTC(), Tasks: map[string]usage.Figures{}}
 		for _, t := range r.Tasks {
 			if t.AllocID == a.ID {
 				in.Tasks[t.Task] = t.Values.Figures()

@@ -51,7 +51,8 @@ func newRig(t *testing.T, count int, change func(*model.TaskGroup)) *rig {
 		Attributes: map[string]string{"driver.exec": "1", model.AttrLevel: fmt.Sprint(int(feature.Newest))},
 		Drivers:    map[string]*model.DriverInfo{"exec": {Detected: true, Healthy: true}},
 		NodeResources: &model.NodeResources{
-			Cpu: model.NodeCpuResources{CpuShares: 100_000}, Memory: model.NodeMemoryResources{MemoryMB: 100_000}, Disk: model.NodeDiskResources{DiskMB: 1 << 20},
+			Cpu: model.NodeCpuResources{CpuShares: 100_000}, Memory: model.NodeMemoryResources{MemoryMB: 100_000},
+			Disk: model.NodeDiskResources{DiskMB: 1 << 20},
 		},
 	}})
 	r.view = fleet.New(r.Store)
@@ -71,7 +72,8 @@ func newRig(t *testing.T, count int, change func(*model.TaskGroup)) *rig {
 		change(g)
 	}
 	j.Canonicalize()
-	r.Must(&fsm.RegisterJob{Job: j, Eval: proposal.Eval(proposal.ID("first"), model.TriggerJobRegister, model.NamespacedID{Namespace: j.Namespace, ID: j.ID}, j, r.now)})
+	r.Must(&fsm.RegisterJob{Job: j,
+		Eval: proposal.Eval(proposal.ID("first"), model.TriggerJobRegister, model.NamespacedID{Namespace: j.Namespace, ID: j.ID}, j, r.now)})
 	return r
 }
 
@@ -202,7 +204,8 @@ func TestCountFollowsAStepOfLoad(t *testing.T) {
 			falls := slices.DeleteFunc(r.pass(2*window, 150), func(n int) bool { return n == 3 }) // late samples called for it
 			r.want(falls, "which calls for 2", 2)
 			events := r.events()
-			if e := events[len(events)-1]; r.job().Version != 0 || !strings.Contains(string(e.Meta), `"wanted":4`) || !strings.Contains(e.Message, "calls for 4") {
+			if e := events[len(events)-1]; r.job().Version != 0 || !strings.Contains(string(e.Meta), `"wanted":4`) ||
+				!strings.Contains(e.Message, "calls for 4") {
 				t.Errorf("version %d, first event %+v", r.job().Version, e)
 			}
 		})
@@ -256,7 +259,8 @@ func TestFailingQuery(t *testing.T) {
 func TestQuotaHolds(t *testing.T) {
 	r := newRig(t, 1, nil)
 	limit := func(cpu int) {
-		r.Must(&fsm.UpsertQuota{Quota: &tenancy.Quota{Name: "q", Limits: []*tenancy.Limit{{Region: model.DefaultRegion, RegionLimit: &tenancy.Resources{CPU: cpu}}}}})
+		r.Must(&fsm.UpsertQuota{Quota: &tenancy.Quota{Name: "q",
+			Limits: []*tenancy.Limit{{Region: model.DefaultRegion, RegionLimit: &tenancy.Resources{CPU: cpu}}}}})
 	}
 	limit(700)
 	r.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "default", Quota: "q"}})
@@ -300,7 +304,8 @@ func TestWhatIsLeftAlone(t *testing.T) {
 		g.Scaling.CPU, g.Scaling.Requests = 0, 10
 		g.Services = []*model.Service{{Name: "web", PortLabel: "80", Routes: []*model.Route{{Hosts: []string{"example.com"}, Idle: time.Minute}}}}
 	})
-	r.Must(&fsm.SetIdle{Group: "g", Idle: true, Eval: proposal.Eval(proposal.ID("idle"), model.TriggerScaling, model.NamespacedID{Namespace: "default", ID: "web"}, r.job(), r.now)})
+	r.Must(&fsm.SetIdle{Group: "g", Idle: true,
+		Eval: proposal.Eval(proposal.ID("idle"), model.TriggerScaling, model.NamespacedID{Namespace: "default", ID: "web"}, r.job(), r.now)})
 	r.want(r.pass(2*window, 0), "idle until its next request")
 }
 

@@ -80,7 +80,8 @@ func TestCredentialsOfPrometheus(t *testing.T) {
 	}))
 	defer server.Close()
 	dir := t.TempDir()
-	cfg := PrometheusConfig{URL: server.URL, CAFile: filepath.Join(dir, "ca"), TokenFile: filepath.Join(dir, "token"), Headers: map[string]string{"X-Scope-OrgID": "team"}}
+	cfg := PrometheusConfig{URL: server.URL, CAFile: filepath.Join(dir, "ca"), TokenFile: filepath.Join(dir, "token"),
+		Headers: map[string]string{"X-Scope-OrgID": "team"}}
 	for _, file := range []struct{ path, content, without string }{
 		{cfg.TokenFile, "secret\n", "token_file"},
 		{cfg.CAFile, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})), "ca_file"},
@@ -121,7 +122,8 @@ func TestPrometheusHangs(t *testing.T) {
 	cancel()
 	<-ended
 
-	if _, err := p.ask(t.Context(), &http.Client{Timeout: time.Millisecond}, http.Header{}, "q"); err == nil || !strings.Contains(err.Error(), "has not answered") {
+	if _, err := p.ask(t.Context(), &http.Client{Timeout: time.Millisecond}, http.Header{}, "q"); err == nil ||
+		!strings.Contains(err.Error(), "has not answered") {
 		t.Errorf("after the timeout: %v", err)
 	}
 	p.store("q", 1, nil)

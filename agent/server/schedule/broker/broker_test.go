@@ -278,7 +278,8 @@ func TestScenarios(t *testing.T) {
 				return fmt.Sprintf("index %d\n", s.index)
 			case "feature": // and everybody may preempt
 				s.apply(must(&fsm.FeatureLevel{Level: feature.Newest}))
-				s.apply(must(&fsm.SchedulerConfig{Config: &model.SchedulerConfiguration{PreemptionConfig: model.PreemptionConfig{ServiceSchedulerEnabled: true}}}))
+				s.apply(
+					must(&fsm.SchedulerConfig{Config: &model.SchedulerConfiguration{PreemptionConfig: model.PreemptionConfig{ServiceSchedulerEnabled: true}}}))
 				return ""
 			case "ended":
 				return s.ended(d)

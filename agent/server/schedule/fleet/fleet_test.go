@@ -186,7 +186,8 @@ func TestEnv(t *testing.T) {
 	log.Must(&fsm.UpsertNodePool{Pool: &model.NodePool{Name: "p", SchedulerConfiguration: &model.NodePoolSchedulerConfiguration{
 		SchedulerAlgorithm: model.AlgorithmBinpack, MemoryOversubscriptionEnabled: &yes,
 	}}})
-	log.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "n", SchedulerConfiguration: &tenancy.SchedulingRules{SchedulerAlgorithm: model.AlgorithmSpread}}})
+	log.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "n",
+		SchedulerConfiguration: &tenancy.SchedulingRules{SchedulerAlgorithm: model.AlgorithmSpread}}})
 	for _, id := range []string{"default/default", "n/p", "default/p"} {
 		ns, pool, _ := strings.Cut(id, "/")
 		log.Must(&fsm.RegisterJob{Job: &model.Job{ID: pool, Namespace: ns, NodePool: pool, Type: model.JobTypeService}})

@@ -135,7 +135,8 @@ func TestNeededGroupsRun(t *testing.T) {
 	}
 	withRig(t, "a schedule", func(r *rig) { // the test's clock begins at midnight
 		job := webJob()
-		job.TaskGroups[0].Scaling = &model.ScalingPolicy{Enabled: true, Min: 1, Max: 5, Schedules: []*model.ScalingSchedule{{From: "01:00", To: "02:00", Min: 2}}}
+		job.TaskGroups[0].Scaling = &model.ScalingPolicy{Enabled: true, Min: 1, Max: 5,
+			Schedules: []*model.ScalingSchedule{{From: "01:00", To: "02:00", Min: 2}}}
 		r.log.Must(&fsm.RegisterJob{Job: job})
 		r.after(time.Hour, true)
 		r.after(interval, false)
@@ -145,14 +146,17 @@ func TestNeededGroupsRun(t *testing.T) {
 }
 
 func TestDeploymentsKeepAGroupRunning(t *testing.T) {
-	for status, want := range map[string]bool{model.DeploymentRunning: true, model.DeploymentPaused: true, model.DeploymentFailed: true, model.DeploymentSuccessful: false} {
+	for status, want := range map[string]bool{model.DeploymentRunning: true, model.DeploymentPaused: true,
+		model.DeploymentFailed: true, model.DeploymentSuccessful: false} {
 		job := webJob()
 		job.Version = 1
 		store := state.New()
 		txn := store.Begin(1)
 		txn.Put(job)
-		txn.Put(&model.Deployment{ID: "d", Namespace: "default", JobID: "web", JobVersion: 1, Status: status, TaskGroups: map[string]*model.DeploymentState{"g": {}}})
-		txn.Put(&model.Allocation{ID: "old", Namespace: "default", JobID: "web", TaskGroup: "g", DesiredStatus: model.DesiredRun, ClientStatus: model.ClientRunning})
+		txn.Put(&model.Deployment{ID: "d", Namespace: "default", JobID: "web", JobVersion: 1,
+			Status: status, TaskGroups: map[string]*model.DeploymentState{"g": {}}})
+		txn.Put(&model.Allocation{ID: "old", Namespace: "default", JobID: "web", TaskGroup: "g",
+			DesiredStatus: model.DesiredRun, ClientStatus: model.ClientRunning})
 		txn.Publish()
 		if got := deploying(store.Snapshot(), job, "g"); got != want || deploying(store.Snapshot(), job, "other") {
 			t.Errorf("%s: %t", status, got)

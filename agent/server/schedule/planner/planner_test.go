@@ -266,7 +266,8 @@ func TestBudget(t *testing.T) {
 	s.log.Must(&fsm.ApplyPlan{Plan: plan})
 	var ups []*model.AllocUpdate
 	for a := range s.log.Store.Snapshot().AllocsByJob(model.DefaultNamespace, "low") {
-		ups = append(ups, &model.AllocUpdate{ID: a.ID, ClientStatus: model.ClientRunning, TaskStates: map[string]*model.TaskState{"t": {State: model.TaskRunning, StartedAt: now}}})
+		ups = append(ups, &model.AllocUpdate{ID: a.ID, ClientStatus: model.ClientRunning,
+			TaskStates: map[string]*model.TaskState{"t": {State: model.TaskRunning, StartedAt: now}}})
 	}
 	s.log.Must(&fsm.UpdateAllocs{Updates: ups})
 	now = now.Add(time.Hour)

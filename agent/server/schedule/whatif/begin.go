@@ -173,7 +173,8 @@ func (s *simulation) write(ctx context.Context) error {
 		if job == nil {
 			return model.Errorf(model.CodeInvalid, "missing job to run")
 		}
-		out, err := msg.JobRegister.Call(ctx, s.Admit, &msg.JobRegisterRequest{WriteOptions: msg.WriteOptions{Namespace: job.Namespace}, Job: job, KeepScaled: true})
+		out, err := msg.JobRegister.Call(ctx, s.Admit,
+			&msg.JobRegisterRequest{WriteOptions: msg.WriteOptions{Namespace: job.Namespace}, Job: job, KeepScaled: true})
 		if err != nil {
 			return err
 		}

@@ -54,7 +54,8 @@ func machine(i int) *model.Node {
 	return &model.Node{
 		ID: uuid.NewSHA1(uuid.Nil, []byte(fmt.Sprint(i))).String(), SecretID: uuid.NewSHA1(uuid.Nil, []byte(fmt.Sprint("s", i))).String(),
 		Name: fmt.Sprint("n", i), Datacenter: fmt.Sprint("dc", i%3), NodePool: model.DefaultNodePool, Status: model.NodeStatusReady,
-		SchedulingEligibility: model.NodeEligible, Attributes: map[string]string{"driver.raw_exec": "1"}, Meta: map[string]string{"rack": fmt.Sprint("r", i/100)},
+		SchedulingEligibility: model.NodeEligible, Attributes: map[string]string{"driver.raw_exec": "1"},
+		Meta:          map[string]string{"rack": fmt.Sprint("r", i/100)},
 		Drivers:       map[string]*model.DriverInfo{"raw_exec": {Detected: true, Healthy: true}},
 		ComputedClass: fmt.Sprint("v1:", i%3, "/", i/100),
 		NodeResources: &model.NodeResources{

@@ -39,7 +39,9 @@ func (s *simulation) breaks(basis *fleet.Basis, plan *model.Plan) {
 		}
 		s.broken[id] = true
 		if len(s.broken) <= maxBroken {
-			s.answer.Warnings = append(s.answer.Warnings, fmt.Sprintf("the disruption_budget of group %q of job %q is broken: %d instances are available then, and %d have to be", id.group, id.job, b.Available, b.Keep))
+			s.answer.Warnings = append(s.answer.Warnings,
+				fmt.Sprintf("the disruption_budget of group %q of job %q is broken: %d instances are available then, and %d have to be",
+					id.group, id.job, b.Available, b.Keep))
 		} else if len(s.broken) == maxBroken+1 {
 			s.answer.Warnings = append(s.answer.Warnings, "more disruption budgets are broken")
 		}

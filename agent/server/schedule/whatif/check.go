@@ -67,7 +67,8 @@ func prepareCheck(ctx context.Context, w *World, admit rpc.Caller, r *msg.JobChe
 		if err := rpc.Can(acl.Namespace, acl.ListJobs, acl.ReadJob).Check(rpc.PrincipalOf(ctx), cmp.Or(id.Namespace, model.DefaultNamespace)); err != nil {
 			return err
 		}
-		_, err := msg.JobDeregister.Call(ctx, admit, &msg.JobDeregisterRequest{WriteOptions: msg.WriteOptions{Namespace: id.Namespace}, JobID: id.ID, Purge: true})
+		_, err := msg.JobDeregister.Call(ctx, admit,
+			&msg.JobDeregisterRequest{WriteOptions: msg.WriteOptions{Namespace: id.Namespace}, JobID: id.ID, Purge: true})
 		if err != nil && model.CodeOf(err) != model.CodeNotFound {
 			return err
 		}

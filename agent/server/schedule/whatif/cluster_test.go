@@ -85,7 +85,8 @@ func start(t testing.TB, seed uint64, workers int) *cluster {
 	for _, run := range []func(context.Context) error{
 		view.Run, plans.Run, work.Run, c.renew, c.react,
 		func(ctx context.Context) error {
-			return runner.Run(ctx, broker.NewQueue(evals), leases, control.NewNodeEvals(), control.NewDrainer(), control.NewDependencies(), control.NewDeployments(), control.NewOrdinals())
+			return runner.Run(ctx, broker.NewQueue(evals), leases, control.NewNodeEvals(), control.NewDrainer(),
+				control.NewDependencies(), control.NewDeployments(), control.NewOrdinals())
 		},
 	} {
 		c.wg.Go(func() {

@@ -61,7 +61,8 @@ type jobChange struct {
 
 // job compares the instances of a job.
 func (s *simulation) job(id model.NamespacedID, end *fleet.Basis) {
-	c := &jobChange{simulation: s, id: id, job: end.Job(id.Namespace, id.ID), heirs: make(map[string][]*model.Allocation), groups: make(map[string]*insight.Outcome)}
+	c := &jobChange{simulation: s, id: id, job: end.Job(id.Namespace, id.ID),
+		heirs: make(map[string][]*model.Allocation), groups: make(map[string]*insight.Outcome)}
 	c.before, c.after = liveAllocs(s.before, id), liveAllocs(end, id)
 	for _, list := range [][]*model.Allocation{c.before, c.after} {
 		for _, a := range list {
@@ -105,7 +106,8 @@ func allocGone(a *model.Allocation) bool {
 func liveAllocs(b *fleet.Basis, id model.NamespacedID) []*model.Allocation {
 	list := slices.DeleteFunc(b.AllocsByJob(id.Namespace, id.ID), allocGone)
 	slices.SortFunc(list, func(a, b *model.Allocation) int {
-		return cmp.Or(strings.Compare(a.TaskGroup, b.TaskGroup), cmp.Compare(a.Index(), b.Index()), strings.Compare(a.NodeName, b.NodeName), strings.Compare(a.ID, b.ID))
+		return cmp.Or(strings.Compare(a.TaskGroup, b.TaskGroup), cmp.Compare(a.Index(), b.Index()),
+			strings.Compare(a.NodeName, b.NodeName), strings.Compare(a.ID, b.ID))
 	})
 	return list
 }

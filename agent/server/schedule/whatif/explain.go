@@ -102,7 +102,8 @@ func (h *Handlers) explainAlloc(basis *fleet.Basis, id string) (*insight.Explana
 		e.Groups[0].Chosen = []*insight.Choice{c}
 	}
 	if a.Terminal() {
-		e.Notes = append(e.Notes, fmt.Sprintf("the allocation has ended, or is to end (%s, desired: %s): %s", a.ClientStatus, a.DesiredStatus, cmp.Or(a.DesiredDescription, a.ClientDescription, "no reason was noted")))
+		e.Notes = append(e.Notes, fmt.Sprintf("the allocation has ended, or is to end (%s, desired: %s): %s",
+			a.ClientStatus, a.DesiredStatus, cmp.Or(a.DesiredDescription, a.ClientDescription, "no reason was noted")))
 	}
 	return e, nil
 }

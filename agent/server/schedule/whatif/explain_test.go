@@ -65,7 +65,8 @@ func TestExplain(t *testing.T) {
 		t.Errorf("the evaluation: %+v %q", eval.Groups[0], eval.Notes)
 	}
 	for _, kind := range []string{msg.ExplainJob, msg.ExplainAlloc, msg.ExplainEval} {
-		if _, err := msg.Explain.Call(t.Context(), s.call, &msg.ExplainRequest{Kind: kind, ID: "nobody"}); model.CodeOf(err) != model.CodeNotFound || !strings.Contains(err.Error(), "nobody") {
+		if _, err := msg.Explain.Call(t.Context(), s.call, &msg.ExplainRequest{Kind: kind, ID: "nobody"}); model.CodeOf(err) != model.CodeNotFound ||
+			!strings.Contains(err.Error(), "nobody") {
 			t.Errorf("an unknown %s: %v", kind, err)
 		}
 	}
@@ -164,7 +165,8 @@ func TestPlanTellsOfAFailedDeployment(t *testing.T) {
 	up := &fsm.UpdateAllocs{}
 	for a := range s.Store.Snapshot().AllocsByJob(model.DefaultNamespace, "web") {
 		up.Updates = append(up.Updates, &model.AllocUpdate{
-			ID: a.ID, ClientStatus: model.ClientRunning, TaskStates: map[string]*model.TaskState{"t": {State: model.TaskRunning, StartedAt: s.Now().Add(-time.Hour)}},
+			ID: a.ID, ClientStatus: model.ClientRunning,
+			TaskStates:       map[string]*model.TaskState{"t": {State: model.TaskRunning, StartedAt: s.Now().Add(-time.Hour)}},
 			DeploymentStatus: &model.AllocDeploymentStatus{Healthy: new(true), Timestamp: s.Now()},
 		})
 	}
@@ -174,7 +176,8 @@ func TestPlanTellsOfAFailedDeployment(t *testing.T) {
 	end(model.DeploymentFailed)
 	m := s.plan(t, version(5, "2")).FailedTGAllocs["g"]
 	if m == nil || m.CoalescedFailures != 3 || len(m.Waits) != 1 ||
-		!strings.Contains(m.Waits[0], "the deployment of version 1 has failed: instances of an older version: 3, missing: 1. To run the same job again does nothing") {
+		!strings.Contains(m.Waits[0],
+			"the deployment of version 1 has failed: instances of an older version: 3, missing: 1. To run the same job again does nothing") {
 		t.Errorf("the same again: %+v", m)
 	}
 	if m := s.plan(t, version(4, "3")).FailedTGAllocs["g"]; m != nil {

@@ -162,7 +162,8 @@ func TestPlanIsWhatRunDoes(t *testing.T) {
 			s.Must(&fsm.FeatureLevel{Level: feature.Newest})
 		}
 		for range rapid.IntRange(1, 4).Draw(rt, "versions") {
-			job := web(rapid.IntRange(0, 8).Draw(rt, "count"), rapid.IntRange(100, 1500).Draw(rt, "size"), rapid.SampledFrom([]string{"1", "2"}).Draw(rt, "version"))
+			job := web(rapid.IntRange(0, 8).Draw(rt, "count"), rapid.IntRange(100, 1500).Draw(rt, "size"),
+				rapid.SampledFrom([]string{"1", "2"}).Draw(rt, "version"))
 			g := job.TaskGroups[0]
 			if deployed {
 				g.Update = model.NewUpdateStrategy()
@@ -193,7 +194,8 @@ func TestPlanTellsWhatChanges(t *testing.T) {
 	}
 	next := s.plan(t, web(5, 1000, "2"))
 	g := next.Diff.TaskGroups[0]
-	if next.Diff.Type != jobdiff.Edited || g.Updates["create/destroy update"] != 0 || g.Updates["ignore"] != 2 || g.Updates["create"] != 3 || g.Tasks[0].Annotations[0] != jobdiff.ForcesReplace {
+	if next.Diff.Type != jobdiff.Edited || g.Updates["create/destroy update"] != 0 || g.Updates["ignore"] != 2 ||
+		g.Updates["create"] != 3 || g.Tasks[0].Annotations[0] != jobdiff.ForcesReplace {
 		t.Errorf("an update: %+v", g)
 	}
 	if m := next.FailedTGAllocs["g"]; m == nil || m.DimensionExhausted["memory"] == 0 {

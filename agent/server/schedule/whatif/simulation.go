@@ -322,7 +322,8 @@ func (s *simulation) ended(horizon time.Duration) error {
 					left++
 				}
 			}
-			s.answer.Unended = fmt.Sprintf("after %s node %s is still being drained, with %d instances there: batch tasks leave when they end or at the deadline, the others when there is a place for them", horizon, n.Name, left)
+			s.answer.Unended = fmt.Sprintf("after %s node %s is still being drained, with %d instances there: "+
+				"batch tasks leave when they end or at the deadline, the others when there is a place for them", horizon, n.Name, left)
 		}
 	}
 	return nil

@@ -143,7 +143,8 @@ func (c *timeline) course(s *simulation) {
 		a.MadeOf = append(a.MadeOf, c.brakeText(a.Brake))
 	}
 	if c.drained > 0 {
-		a.MadeOf = append(a.MadeOf, fmt.Sprintf("%s until the last drain is complete, a few of a group at a time as its migrate block says", c.drained.Round(time.Millisecond)))
+		a.MadeOf = append(a.MadeOf, fmt.Sprintf("%s until the last drain is complete, a few of a group at a time as its migrate block says",
+			c.drained.Round(time.Millisecond)))
 	}
 	for _, w := range []struct{ trigger, text string }{
 		{model.TriggerRollingUpdate, "replacing the last instances of an older version, a few at a time as the update block says"},
@@ -202,6 +203,7 @@ func (c *timeline) brakeText(b *insight.BrakeWord) string {
 	if b.Rate < 0 {
 		return "for ever: the brake engages, and its rate lets no node be given up before it is released (steppe operator brake release)"
 	}
-	return fmt.Sprintf("%s until the last lost node is given up: the brake engages (%d of %d nodes vanish together) and gives up %d a minute; steppe operator brake release ends it",
+	return fmt.Sprintf("%s until the last lost node is given up: the brake engages (%d of %d nodes vanish together) and gives up %d a minute; "+
+		"steppe operator brake release ends it",
 		b.Lasts.Round(time.Second), b.Vanished, b.Nodes, b.Rate)
 }

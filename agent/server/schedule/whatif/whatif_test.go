@@ -143,7 +143,8 @@ func TestTriedAgain(t *testing.T) {
 			l.Must(&fsm.UpsertEvals{Evals: []*model.Evaluation{&again}})
 		}
 	}
-	out, err := msg.WhatIf.Call(t.Context(), l.call, &msg.WhatIfRequest{Question: &insight.Question{Add: []*insight.Addition{{Count: 1, Like: insight.Selection{Node: "n1"}}}}})
+	out, err := msg.WhatIf.Call(t.Context(), l.call,
+		&msg.WhatIfRequest{Question: &insight.Question{Add: []*insight.Addition{{Count: 1, Like: insight.Selection{Node: "n1"}}}}})
 	if err != nil || len(out.Answer.Groups) > 0 {
 		t.Fatalf("%v, %+v", err, out.Answer.Groups)
 	}
@@ -195,18 +196,19 @@ func TestRefusals(t *testing.T) {
 			"a selection of nodes is empty":           {Lose: []*insight.Selection{{}}},
 			"no node is selected by datacenter \"x\"": {Drain: []*insight.Draining{{Selection: insight.Selection{Datacenter: "x"}}}},
 			"a constraint on the node alone":          {Lose: []*insight.Selection{{Rules: []*model.Constraint{{Operand: "distinct_hosts"}}}}},
-			"regexp":                                  {Lose: []*insight.Selection{{Rules: []*model.Constraint{{LTarget: "${meta.a}", Operand: "regexp", RTarget: "("}}}}},
-			"an addition needs a count":               {Add: []*insight.Addition{{Like: insight.Selection{Node: nodes[0].ID}}}},
-			"job \"none\" not found":                  {Scale: []*insight.Scaling{{JobID: "none", Count: 1}}},
-			"several groups, name one: g, h":          {Scale: []*insight.Scaling{{JobID: "two", Count: 1}}},
-			"no group \"x\"; it has: g":               {Scale: []*insight.Scaling{{JobID: "web", Group: "x", Count: 1}}},
-			"count can't be negative":                 {Scale: []*insight.Scaling{{JobID: "web", Count: -5, Relative: true}}},
-			"job \"gone\" not found":                  {Stop: []*model.NamespacedID{{ID: "gone"}}},
-			"is to be stopped, and to be run":         {Stop: []*model.NamespacedID{{ID: "web"}}, Scale: []*insight.Scaling{{JobID: "web", Count: 1}}},
-			"and to be run or scaled as well":         {Stop: []*model.NamespacedID{{ID: "web"}}, Jobs: []*model.Job{service("web", 1, 100)}},
-			"driver":                                  {Jobs: []*model.Job{bad}},
-			"missing job to run":                      {Jobs: []*model.Job{nil}},
-			"300000 instances together":               {Jobs: []*model.Job{service("a", 100_000, 1), service("b", 100_000, 1), service("c", 100_000, 1)}},
+			"regexp": {Lose: []*insight.Selection{{Rules: []*model.Constraint{{LTarget: "${meta.a}",
+				Operand: "regexp", RTarget: "("}}}}},
+			"an addition needs a count":       {Add: []*insight.Addition{{Like: insight.Selection{Node: nodes[0].ID}}}},
+			"job \"none\" not found":          {Scale: []*insight.Scaling{{JobID: "none", Count: 1}}},
+			"several groups, name one: g, h":  {Scale: []*insight.Scaling{{JobID: "two", Count: 1}}},
+			"no group \"x\"; it has: g":       {Scale: []*insight.Scaling{{JobID: "web", Group: "x", Count: 1}}},
+			"count can't be negative":         {Scale: []*insight.Scaling{{JobID: "web", Count: -5, Relative: true}}},
+			"job \"gone\" not found":          {Stop: []*model.NamespacedID{{ID: "gone"}}},
+			"is to be stopped, and to be run": {Stop: []*model.NamespacedID{{ID: "web"}}, Scale: []*insight.Scaling{{JobID: "web", Count: 1}}},
+			"and to be run or scaled as well": {Stop: []*model.NamespacedID{{ID: "web"}}, Jobs: []*model.Job{service("web", 1, 100)}},
+			"driver":                          {Jobs: []*model.Job{bad}},
+			"missing job to run":              {Jobs: []*model.Job{nil}},
+			"300000 instances together":       {Jobs: []*model.Job{service("a", 100_000, 1), service("b", 100_000, 1), service("c", 100_000, 1)}},
 			"too many for a forecast": {
 				Scale: []*insight.Scaling{{JobID: "web", Count: 51_000}},
 				Add:   []*insight.Addition{{Count: 13_000, Like: insight.Selection{Node: nodes[0].ID}}},
@@ -285,7 +287,9 @@ func TestUpdateOfWhatWaits(t *testing.T) {
 					t.Errorf("version %s: %+v", version, g)
 				}
 			}
-			if got := slices.ContainsFunc(a.Warnings, func(w string) bool { return strings.Contains(w, "fails after") }); got != warned || len(a.Groups) == 0 && warned {
+			if got := slices.ContainsFunc(a.Warnings, func(w string) bool {
+				return strings.Contains(w, "fails after")
+			}); got != warned || len(a.Groups) == 0 && warned {
 				t.Errorf("version %s: warnings %q, groups %d", version, a.Warnings, len(a.Groups))
 			}
 		}

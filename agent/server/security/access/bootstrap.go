@@ -112,7 +112,8 @@ func (h *Handlers) oldAgents(snap *state.Snapshot) error {
 	if len(old) > maxNamed {
 		old = append(old[:maxNamed], fmt.Sprintf("and %d more", len(old)-maxNamed))
 	}
-	return model.Errorf(model.CodeConflict, "access control stays off while older agents would answer everybody; upgrade or remove these: %s", strings.Join(old, ", "))
+	return model.Errorf(model.CodeConflict, "access control stays off while older agents would answer everybody; upgrade or remove these: %s",
+		strings.Join(old, ", "))
 }
 
 // awaitLevel gives a leader that was just elected the time to activate the feature level.

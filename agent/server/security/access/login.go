@@ -74,7 +74,8 @@ func (h *Handlers) stateOf(ticket string, l acl.Login) string {
 
 func (is *issuer) oauth(redirect string) *oauth2.Config {
 	scopes := slices.Compact(slices.Sorted(slices.Values(append([]string{oidc.ScopeOpenID}, is.cfg.OIDCScopes...))))
-	return &oauth2.Config{ClientID: is.cfg.OIDCClientID, ClientSecret: is.cfg.OIDCClientSecret, Endpoint: is.provider.Endpoint(), RedirectURL: redirect, Scopes: scopes}
+	return &oauth2.Config{ClientID: is.cfg.OIDCClientID, ClientSecret: is.cfg.OIDCClientSecret,
+		Endpoint: is.provider.Endpoint(), RedirectURL: redirect, Scopes: scopes}
 }
 
 func (h *Handlers) authURL(ctx context.Context, snap *state.Snapshot, r *msg.ACLLoginRequest) (*msg.ACLAuthURLResponse, error) {

@@ -53,7 +53,8 @@ func newTestIssuer(t *testing.T) *testIssuer {
 
 func (is *testIssuer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	at := "https://" + r.Host
-	var out any = object{"issuer": at, "jwks_uri": at + "/keys", "authorization_endpoint": at + "/auth", "token_endpoint": at + "/token", "userinfo_endpoint": at + "/user"}
+	var out any = object{"issuer": at, "jwks_uri": at + "/keys", "authorization_endpoint": at + "/auth",
+		"token_endpoint": at + "/token", "userinfo_endpoint": at + "/user"}
 	switch r.URL.Path {
 	case "/keys":
 		out = jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: is.key.Public()}}}
@@ -87,7 +88,8 @@ func (is *testIssuer) sign(change object) string { return is.signWith(jose.EdDSA
 // method writes the method "m" and its rules.
 func (is *testIssuer) method(kind string, c acl.AuthConfig) *acl.AuthMethod {
 	c.ClaimMappings, c.ListClaimMappings = map[string]string{"id": "id", "/org/team": "team"}, map[string]string{"groups": "groups"}
-	m := is.ok(is.put(&acl.AuthMethod{Name: "m", Type: kind, MaxTokenTTL: acl.Duration(time.Hour), TokenNameFormat: "${auth_method_name}-${value.id}", Config: &c})).Method
+	m := is.ok(is.put(&acl.AuthMethod{Name: "m", Type: kind, MaxTokenTTL: acl.Duration(time.Hour),
+		TokenNameFormat: "${auth_method_name}-${value.id}", Config: &c})).Method
 	is.ok(is.put(&acl.BindingRule{AuthMethod: "m", BindType: acl.BindPolicy, BindName: "team-${value.team}"}))
 	is.ok(is.put(&acl.BindingRule{AuthMethod: "m", BindType: acl.BindRole, BindName: "ops", Selector: "ops in list.groups"}))
 	is.ok(is.put(&acl.BindingRule{AuthMethod: "m", BindType: acl.BindManagement, Selector: "root in list.groups"}))
@@ -112,7 +114,8 @@ func TestLoginByJWT(t *testing.T) {
 		c.BoundAudiences, c.BoundIssuer = []string{"steppe"}, []string{is.url}
 		is.method(acl.MethodJWT, c)
 		got := is.ok(is.login(is.sign(object{"groups": "rooted"}))).Token
-		if got.Name != "m-9007199254740993" || !slices.Equal(got.Policies, []string{"team-blue"}) || len(got.Roles) > 0 || got.ExpirationTime.Sub(is.now) != time.Hour {
+		if got.Name != "m-9007199254740993" || !slices.Equal(got.Policies, []string{"team-blue"}) ||
+			len(got.Roles) > 0 || got.ExpirationTime.Sub(is.now) != time.Hour {
 			t.Errorf("%+v", got)
 		}
 		if got := is.ok(is.login(is.sign(object{"groups": []string{"root"}}))).Token; got.Type != acl.TokenManagement {
@@ -146,7 +149,8 @@ func TestLoginByOIDC(t *testing.T) {
 	is := newTestIssuer(t)
 	const back = "http://localhost:4649/oidc/callback"
 	m := is.method(acl.MethodOIDC, acl.AuthConfig{
-		OIDCDiscoveryURL: is.url, DiscoveryCaPem: []string{is.ca}, OIDCClientID: "steppe", OIDCClientSecret: "hush", OIDCEnablePKCE: true, AllowedRedirectURIs: []string{back},
+		OIDCDiscoveryURL: is.url, DiscoveryCaPem: []string{is.ca}, OIDCClientID: "steppe", OIDCClientSecret: "hush",
+		OIDCEnablePKCE: true, AllowedRedirectURIs: []string{back},
 	})
 	if m.Config.OIDCClientSecret != acl.Redacted {
 		t.Error("the client secret is shown")
@@ -173,7 +177,8 @@ func TestLoginByOIDC(t *testing.T) {
 	used, _ := is.tokens.Load(first.Code)
 	is.fails("completed before")(end(first))
 	is.fails("of type OIDC")(is.login(used.(string)))
-	for want, change := range map[string]object{"audience": {"aud": "x"}, "expired": {"exp": 1}, "nonce": {"nonce": nil}, "another user": {"sub": "v"}, "another client": {"azp": "x"}} {
+	for want, change := range map[string]object{"audience": {"aud": "x"}, "expired": {"exp": 1}, "nonce": {"nonce": nil},
+		"another user": {"sub": "v"}, "another client": {"azp": "x"}} {
 		is.fails(want)(end(begin(change)))
 	}
 	for want, change := range map[string]func(*acl.Login){

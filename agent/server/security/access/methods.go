@@ -221,7 +221,8 @@ func checkTemplate(m *acl.AuthMethod, field, template string) error {
 		u.values[name] = "x"
 	}
 	if text, missing := u.fill(template); missing != "" || strings.Contains(text, "${") {
-		return invalid("%s: %s is unknown; ${value.NAME} takes the names in the method's ClaimMappings: %q", field, cmp.Or(missing, template), slices.Sorted(maps.Keys(u.values)))
+		return invalid("%s: %s is unknown; ${value.NAME} takes the names in the method's ClaimMappings: %q",
+			field, cmp.Or(missing, template), slices.Sorted(maps.Keys(u.values)))
 	}
 	return checkText(strings.TrimPrefix(field, "the "), template)
 }

@@ -62,7 +62,8 @@ func (h *Handlers) admitToken(snap *state.Snapshot, t *acl.Token) error {
 
 func (h *Handlers) checkTTL(what string, ttl time.Duration) error {
 	if ttl < h.cfg.MinTTL || ttl > h.cfg.MaxTTL {
-		return invalid("%s is %s; it must be %s to %s (acl.token_min_expiration_ttl and token_max_expiration_ttl of the servers)", what, ttl, h.cfg.MinTTL, h.cfg.MaxTTL)
+		return invalid("%s is %s; it must be %s to %s (acl.token_min_expiration_ttl and token_max_expiration_ttl of the servers)",
+			what, ttl, h.cfg.MinTTL, h.cfg.MaxTTL)
 	}
 	return nil
 }

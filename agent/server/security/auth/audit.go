@@ -80,7 +80,8 @@ func clip(text string) string { return text[:min(len(text), maxText)] }
 // The variable "naming" lists the only request fields whose values are written to the audit log. "holding" lists the
 // struct fields that are searched for more of them.
 var (
-	naming  = strings.Fields("Namespace ID IDs Name Names JobID AllocID NodeID DeploymentID AccessorID Group Task TaskName Action Port Signal Tag Op Noun Key Address Eligibility AuthMethodName Path")
+	naming = strings.Fields("Namespace ID IDs Name Names JobID AllocID NodeID DeploymentID AccessorID Group Task " +
+		"TaskName Action Port Signal Tag Op Noun Key Address Eligibility AuthMethodName Path")
 	holding = strings.Fields("WriteOptions Job Pool Tenant Quota Policy Role Token Method Binding Row Login")
 	fields  sync.Map // caches, by request type, its fields that are in naming or holding
 )
@@ -91,7 +92,8 @@ func fieldsOf(t reflect.Type) []reflect.StructField {
 	}
 	var out []reflect.StructField
 	for i := range t.NumField() {
-		if f := t.Field(i); slices.Contains(naming, f.Name) || slices.Contains(holding, f.Name) && (f.Type.Kind() == reflect.Struct || f.Type.Kind() == reflect.Pointer) {
+		if f := t.Field(i); slices.Contains(naming, f.Name) ||
+			slices.Contains(holding, f.Name) && (f.Type.Kind() == reflect.Struct || f.Type.Kind() == reflect.Pointer) {
 			out = append(out, f)
 		}
 	}

@@ -87,7 +87,8 @@ func TestJudgeTokens(t *testing.T) {
 		{"its evaluation", reader, object, &msg.ExplainRequest{Kind: msg.ExplainEval, ID: "mine"}, ""},
 		{"another evaluation", reader, object, &msg.ExplainRequest{QueryOptions: *in("mine"), Kind: msg.ExplainEval, ID: "theirs"}, denied},
 		{"its job", reader, object, &msg.JobPlanRequest{Job: &model.Job{Namespace: "mine"}}, ""},
-		{"another job, under its own namespace", reader, object, &msg.JobRegisterRequest{WriteOptions: claimsMine, Job: &model.Job{Namespace: "theirs"}}, denied},
+		{"another job, under its own namespace", reader, object,
+			&msg.JobRegisterRequest{WriteOptions: claimsMine, Job: &model.Job{Namespace: "theirs"}}, denied},
 		{"no job", reader, object, &msg.JobRegisterRequest{WriteOptions: claimsMine}, model.CodeInvalid},
 		{"a stream into its allocation", reader, object, &msg.ExecInput{Start: &msg.ExecStart{AllocID: "mine"}}, ""},
 		{"a stream without a start", reader, object, &msg.ExecInput{}, model.CodeInvalid},
@@ -130,8 +131,10 @@ func TestAuditEntries(t *testing.T) {
 		result            error
 		namespace, object string
 	}{
-		{"the object's namespace counts", &msg.AllocStopRequest{WriteOptions: msg.WriteOptions{Namespace: "mine"}, AllocID: "theirs"}, nil, "theirs", "AllocID=theirs"},
-		{"a job", &msg.JobRegisterRequest{Job: &model.Job{Namespace: "mine", ID: "web", Meta: map[string]string{"k": clientSecret}}}, nil, "mine", "Job ID=web"},
+		{"the object's namespace counts", &msg.AllocStopRequest{WriteOptions: msg.WriteOptions{Namespace: "mine"}, AllocID: "theirs"},
+			nil, "theirs", "AllocID=theirs"},
+		{"a job", &msg.JobRegisterRequest{Job: &model.Job{Namespace: "mine", ID: "web", Meta: map[string]string{"k": clientSecret}}},
+			nil, "mine", "Job ID=web"},
 		{"no items", &msg.VariableRequest{Path: "db", Items: map[string]string{"k": clientSecret}}, nil, "", "Path=db"},
 		{"no token", &msg.NameRequest{WriteOptions: msg.WriteOptions{AuthToken: clientSecret}, Name: "a"}, nil, "", "Name=a"},
 		{"no secret in place of a name", &msg.NameRequest{Name: clientSecret}, nil, "", "Name=(a secret)"},

@@ -193,7 +193,8 @@ func (s *Server) lookup(snap *state.Snapshot, secret string) (*acl.Principal, er
 	}
 	t := snap.ACLTokenOf(secret)
 	if t == nil {
-		return nil, model.Errorf(model.CodeDenied, "ACL token not found in region %q: it is mistyped or deleted, or of another region, whose tokens do not count here", s.Region)
+		return nil, model.Errorf(model.CodeDenied,
+			"ACL token not found in region %q: it is mistyped or deleted, or of another region, whose tokens do not count here", s.Region)
 	}
 	who := &acl.Principal{Kind: acl.KindToken, ID: t.AccessorID, Name: t.Name, Management: t.Type == acl.TokenManagement}
 	if t.ExpirationTime != nil {

@@ -30,12 +30,14 @@ func TestTokens(t *testing.T) {
 		return &model.SigningKey{KeyID: "k", Algorithm: model.SigningEdDSA, Public: public, Private: private.Seed(), State: "active"}
 	}
 	policy := func(job string, r acl.Resource) *acl.Policy {
-		return &acl.Policy{Name: job, JobACL: &acl.Workload{Namespace: "ns", JobID: job}, Parsed: acl.Rules{{Resource: r, Capabilities: []acl.Capability{acl.Read}}}}
+		return &acl.Policy{Name: job, JobACL: &acl.Workload{Namespace: "ns", JobID: job},
+			Parsed: acl.Rules{{Resource: r, Capabilities: []acl.Capability{acl.Read}}}}
 	}
-	a := model.Allocation{ID: "a", NodeID: "1", Namespace: "ns", JobID: "web", TaskGroup: "g", Job: &model.Job{TaskGroups: []*model.TaskGroup{{Name: "g", Tasks: []*model.Task{{
-		Name: "t", Identity: &model.WorkloadIdentity{Env: true, TTL: time.Hour},
-		Identities: []*model.WorkloadIdentity{{Name: "cloud", File: true, Audience: []string{"example.org"}}},
-	}}}}}}
+	a := model.Allocation{ID: "a", NodeID: "1", Namespace: "ns", JobID: "web", TaskGroup: "g",
+		Job: &model.Job{TaskGroups: []*model.TaskGroup{{Name: "g", Tasks: []*model.Task{{
+			Name: "t", Identity: &model.WorkloadIdentity{Env: true, TTL: time.Hour},
+			Identities: []*model.WorkloadIdentity{{Name: "cloud", File: true, Audience: []string{"example.org"}}},
+		}}}}}}
 	put(key(), &a, &model.Node{ID: "1", SecretID: "s1"}, &model.Node{ID: "2", SecretID: "s2"}, policy("web", acl.Node), policy("db", acl.Agent))
 	sign := func(node, secret, name string) string {
 		signer := Signer{Store: store, Now: func() time.Time { return now }}

@@ -8,7 +8,8 @@ import (
 )
 
 func TestRegistryIsTheDrivers(t *testing.T) {
-	for _, ref := range []string{"x", "x:1", "a/x", "a.test/x", "a:5/b/x:1", "localhost/x", "Host/x", " docker://a.test/x", "https://a.test/x", "index.docker.io/x", "[::1]:5/x"} {
+	for _, ref := range []string{"x", "x:1", "a/x", "a.test/x", "a:5/b/x:1", "localhost/x", "Host/x",
+		" docker://a.test/x", "https://a.test/x", "index.docker.io/x", "[::1]:5/x"} {
 		if name, err := image.ParseName(ref); err != nil || model.RegistryLoginPath(name.Host) != model.RegistryLoginPath(registryOf(ref)) {
 			t.Errorf("%s: %s, and the driver says %s (%v)", ref, registryOf(ref), name.Host, err)
 		}

@@ -75,7 +75,8 @@ func (k *key) open(v *model.SealedVariable) (*model.Variable, error) {
 // errNoKey returns the error for a missing key. Its code is not CodeUnavailable, because the transport would retry
 // that for many seconds.
 func errNoKey(id string) error {
-	return model.Errorf(model.CodeInternal, "this server lacks the key of the variables (%s), and no other server gave it: start a server that has it, or run steppe var key import FILE", id)
+	return model.Errorf(model.CodeInternal,
+		"this server lacks the key of the variables (%s), and no other server gave it: start a server that has it, or run steppe var key import FILE", id)
 }
 
 // keyFiles stores this server's encryption keys. Old keys are kept, so that old snapshots can still be decrypted.

@@ -161,7 +161,8 @@ func (h *Handlers) importKey(ctx context.Context, r *msg.VariableKeyRequest) (*m
 	snap := h.cfg.Store.Snapshot()
 	forTrash := h.keys.get(k.id) == nil && sealsTrash(snap, k.id)
 	if id := snap.VariableKeyID(); id != k.id && !seals(snap, k.id, acl.Tokens) && !forTrash && !sealsSettings(snap, k.id) {
-		return nil, model.Errorf(model.CodeInvalid, "this is key %q, and the cluster's is %q; a snapshot's key goes to steppe operator snapshot restore -key", k.id, id)
+		return nil, model.Errorf(model.CodeInvalid, "this is key %q, and the cluster's is %q; a snapshot's key goes to steppe operator snapshot restore -key",
+			k.id, id)
 	}
 	err = h.spread(ctx, k)
 	wake.Signal(h.imported)

@@ -229,7 +229,8 @@ func TestRecoveryOnFewerMachines(t *testing.T) {
 	x.Publish()
 	w := recovered(old, address, key)
 	snap := w.Store.Snapshot()
-	if c := snap.BackupConfig(); c.Saving.Started != c.Recovery.At || snap.Count(state.TableAlerts) != 0 || snap.BackupVolume("db").Last().OtherCluster != "first" {
+	if c := snap.BackupConfig(); c.Saving.Started != c.Recovery.At || snap.Count(state.TableAlerts) != 0 ||
+		snap.BackupVolume("db").Last().OtherCluster != "first" {
 		t.Errorf("the restored cluster has %d alerts, %+v and %+v", snap.Count(state.TableAlerts), c.Saving, snap.BackupVolume("db").Last())
 	}
 	_, err := w.requestRun(w.ctx(), nil)
@@ -260,7 +261,8 @@ func TestRecoveryOnFewerMachines(t *testing.T) {
 
 	_, err = w.Release(w.ctx(), &msg.BackupReleaseRequest{})
 	failsWith(t, err, "newer than the restored one")
-	if out := must(w.Release(w.ctx(), &msg.BackupReleaseRequest{Release: backup.Release{Force: true}})); !strings.Contains(strings.Join(out.Result.Warnings, ""), "-skip cache") {
+	if out := must(w.Release(w.ctx(), &msg.BackupReleaseRequest{Release: backup.Release{Force: true}})); !strings.Contains(
+		strings.Join(out.Result.Warnings, ""), "-skip cache") {
 		t.Errorf("the release does not name the volume without a backup: %q", out.Result.Warnings)
 	}
 	if _, err = w.requestRun(w.ctx(), nil); err == nil || strings.Contains(err.Error(), "backup release") {
@@ -301,9 +303,11 @@ func TestSurvivorKeepsItsData(t *testing.T) {
 
 func TestCoverage(t *testing.T) {
 	w, address, _ := newCluster(t)
-	group := &model.TaskGroup{Name: "g", Tasks: []*model.Task{{Driver: "docker", Config: map[string]any{"volumes": []any{"/srv/my data:/d", "/etc/localtime:/t"}}}}}
+	group := &model.TaskGroup{Name: "g",
+		Tasks: []*model.Task{{Driver: "docker", Config: map[string]any{"volumes": []any{"/srv/my data:/d", "/etc/localtime:/t"}}}}}
 	x := w.Store.Begin(w.Store.Snapshot().Index())
-	x.Put(&model.Allocation{ID: "1", Namespace: "default", NodeID: "a", NodeName: "m1", TaskGroup: "g", ClientStatus: model.ClientRunning, Job: &model.Job{TaskGroups: []*model.TaskGroup{group}}})
+	x.Put(&model.Allocation{ID: "1", Namespace: "default", NodeID: "a", NodeName: "m1", TaskGroup: "g",
+		ClientStatus: model.ClientRunning, Job: &model.Job{TaskGroups: []*model.TaskGroup{group}}})
 	x.Publish()
 	include := func(in backup.Inclusion) error {
 		_, err := w.include(w.ctx(), &msg.BackupIncludeRequest{Inclusion: in})

@@ -155,7 +155,8 @@ func uncovered(snap *state.Snapshot) []backup.Uncovered {
 	}
 	for _, v := range staticInUse(snap) {
 		out = append(out, backup.Uncovered{
-			Namespace: v.Namespace, Name: v.Name, Kind: "static volume", NodeName: v.NodeName, Remedy: command("backup include", v.Namespace, "-node", v.NodeName, v.Name),
+			Namespace: v.Namespace, Name: v.Name, Kind: "static volume", NodeName: v.NodeName,
+			Remedy: command("backup include", v.Namespace, "-node", v.NodeName, v.Name),
 		})
 	}
 	for v := range snap.CSIVolumes(state.Range{}) {
@@ -166,7 +167,8 @@ func uncovered(snap *state.Snapshot) []backup.Uncovered {
 			out = append(out, backup.Uncovered{Namespace: a.Namespace, Name: a.JobID + "." + g.Name, Kind: "sticky disk", Remedy: "keep its data in a volume"})
 		}
 		for _, p := range dataPaths(g) {
-			u := backup.Uncovered{Namespace: a.Namespace, Name: p, Kind: kindPath, NodeName: a.NodeName, Remedy: command("backup include", a.Namespace, a.NodeName+":"+p)}
+			u := backup.Uncovered{Namespace: a.Namespace, Name: p, Kind: kindPath, NodeName: a.NodeName,
+				Remedy: command("backup include", a.Namespace, a.NodeName+":"+p)}
 			if strings.Contains(p, "${") {
 				u.Remedy = "steppe backup include NODE:PATH, with the path as it is on the node"
 			}

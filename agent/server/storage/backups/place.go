@@ -151,7 +151,8 @@ func (r *restorer) placeVolume(ctx context.Context, v *model.HostVolume, heir *m
 	case heir == nil && !released:
 		next.Problem = fmt.Sprintf("it waits for a node called %s in node pool %q, or for steppe backup release", v.NodeName, v.NodePool)
 	case heir == nil:
-		next.Problem = fmt.Sprintf("node pool %q has no node: join one, or run %s", v.NodePool, command("volume restore", v.Namespace, "-node", "NODE", nameOf(snap, v)))
+		next.Problem = fmt.Sprintf("node pool %q has no node: join one, or run %s",
+			v.NodePool, command("volume restore", v.Namespace, "-node", "NODE", nameOf(snap, v)))
 	case obstacle(snap, v, heir) != "":
 		next.Problem = fmt.Sprintf("node %s cannot take it: %s. Choose another with %s, or give it up with steppe volume delete -force",
 			heir.Name, obstacle(snap, v, heir), command("volume restore", v.Namespace, "-node", "NODE", nameOf(snap, v)))

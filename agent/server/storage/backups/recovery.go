@@ -132,7 +132,8 @@ func (h *Handlers) releaseWarnings(snap *state.Snapshot) (out []string) {
 			out = append(out, fmt.Sprintf("Volume %s is not in the restored backup, so its jobs wait. To get its backup of %s, run: %s",
 				v.Name, day(row.Last().At), command("volume restore", v.Namespace, nameOf(snap, v))))
 		case row.Restore.Phase == backup.Missing:
-			out = append(out, fmt.Sprintf("Volume %s is not in the backup, so its jobs wait. Put its data in place or do without, then run: %s", v.Name, skipCommand(snap, v)))
+			out = append(out, fmt.Sprintf("Volume %s is not in the backup, so its jobs wait. Put its data in place or do without, then run: %s",
+				v.Name, skipCommand(snap, v)))
 		case v.PluginID == "":
 			paths = append(paths, v)
 		}
@@ -143,7 +144,8 @@ func (h *Handlers) releaseWarnings(snap *state.Snapshot) (out []string) {
 		}
 		text := fmt.Sprintf("The path %s:%s is not in the backup, so its job starts without that data.", u.NodeName, u.Name)
 		if i := slices.IndexFunc(paths, func(v *model.HostVolume) bool { return subpath.Within(u.Name, v.HostPath) }); i >= 0 {
-			text = fmt.Sprintf("The backup has %s of another node than %s, where its job last ran. Make sure that a constraint ties the job to the node that gets volume %s.",
+			text = fmt.Sprintf("The backup has %s of another node than %s, where its job last ran. "+
+				"Make sure that a constraint ties the job to the node that gets volume %s.",
 				u.Name, u.NodeName, paths[i].Name)
 		}
 		out = append(out, text)
@@ -152,7 +154,8 @@ func (h *Handlers) releaseWarnings(snap *state.Snapshot) (out []string) {
 	for a, g := range running(snap) {
 		for _, v := range paths {
 			if several && lostNodeOf(snap, v) == a.NodeID && mountsLoosely(a, g, v) {
-				out = append(out, fmt.Sprintf("Job %s mounts %s, and no volume ties it to the node that has it. Make sure that a constraint does.", a.JobID, v.HostPath))
+				out = append(out, fmt.Sprintf("Job %s mounts %s, and no volume ties it to the node that has it. Make sure that a constraint does.",
+					a.JobID, v.HostPath))
 			}
 		}
 	}

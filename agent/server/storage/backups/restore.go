@@ -188,7 +188,8 @@ func (q *restoreRequest) choose() (source *backup.Volume, point backup.Point, er
 	case source != nil:
 		return source, point, nil
 	case oldest == 0 && q.live != nil && q.live.Closed == model.VolumeRestoring:
-		return nil, point, model.Errorf(model.CodeNotFound, "volume %q has no backup: put its data in place or do without, then run %s", name, skipCommand(q.snap, q.live))
+		return nil, point, model.Errorf(model.CodeNotFound, "volume %q has no backup: put its data in place or do without, then run %s",
+			name, skipCommand(q.snap, q.live))
 	case oldest == 0:
 		return nil, point, model.Errorf(model.CodeNotFound, "volume %q has no backup: see steppe backup status", name)
 	case q.PointID != "":
@@ -225,7 +226,8 @@ func (h *Handlers) planRestore(q *restoreRequest, plan *backup.RestorePlan) (fsm
 
 // newVolume returns the record of a volume that gets a backup under a new name, or comes back after its deletion.
 func (q *restoreRequest) newVolume(source *backup.Volume) (v model.HostVolume, err error) {
-	v = *cmp.Or(q.snap.Volume(source.ID), source.Record, &model.HostVolume{ID: source.ID, Namespace: source.Namespace, Name: source.Name, PluginID: model.VolumePlugin})
+	v = *cmp.Or(q.snap.Volume(source.ID), source.Record,
+		&model.HostVolume{ID: source.ID, Namespace: source.Namespace, Name: source.Name, PluginID: model.VolumePlugin})
 	v.State, v.KeptBy, v.CreateIndex, v.ModifyIndex = model.VolumeReady, nil, 0, 0
 	v.Epoch++
 	switch {
@@ -266,7 +268,8 @@ func (h *Handlers) nodeOfExisting(q *restoreRequest, plan *backup.RestorePlan) (
 	case !leaves:
 		return own, nil
 	case there && plan.Replaces:
-		return nil, conflict("volume %q is on node %s, which runs: restore it there and use steppe volume move, or make a new volume with -as", v.Name, v.NodeName)
+		return nil, conflict("volume %q is on node %s, which runs: restore it there and use steppe volume move, or make a new volume with -as",
+			v.Name, v.NodeName)
 	}
 	if plan.Replaces {
 		plan.LostNodeName = v.NodeName
@@ -324,7 +327,8 @@ func planCancel(q *restoreRequest, plan *backup.RestorePlan) (fsm.Body, error) {
 	case q.pending() == nil:
 		return nil, conflict("volume %.128q is not being restored", q.Volume)
 	case q.live.Closed == model.VolumeRestoring:
-		return nil, conflict("volume %q is closed until it has its data, so the restore goes on. To give it up and keep what the node has, run %s", q.live.Name, skipCommand(q.snap, q.live))
+		return nil, conflict("volume %q is closed until it has its data, so the restore goes on. To give it up and keep what the node has, run %s",
+			q.live.Name, skipCommand(q.snap, q.live))
 	}
 	plan.Volume, plan.Restore = q.live, *q.pending()
 	plan.Restore.Phase, plan.Restore.Problem = backup.Failed, "it was canceled. Nothing was replaced"

@@ -143,7 +143,8 @@ func (j *jobRestore) written(job *model.Job) (live []*model.HostVolume, deleted 
 		if len(near) == 0 {
 			near = candidates
 			if !job.OnEveryNode() && slices.ContainsFunc(near, func(v *model.HostVolume) bool { return v.NodeID != near[0].NodeID }) {
-				err = conflict("several nodes have volumes that job %q could use, and it runs on none of them: start it, or restore each volume by its ID", job.ID)
+				err = conflict("several nodes have volumes that job %q could use, and it runs on none of them: start it, or restore each volume by its ID",
+					job.ID)
 			}
 		}
 		live = append(live, near...)

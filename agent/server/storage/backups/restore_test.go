@@ -57,7 +57,8 @@ func TestBrokenRestoreSaysWhatIsLeft(t *testing.T) {
 	w.after(aDay)
 	w.swapping = func() error { return io.ErrUnexpectedEOF }
 	must(w.restore(backup.RestoreRequest{Volume: "db"}))
-	if got := w.Store.Snapshot().BackupVolume("db").Restore.Problem; !strings.Contains(got, "connection to node m1") || !strings.Contains(got, "either its old data") {
+	if got := w.Store.Snapshot().BackupVolume("db").Restore.Problem; !strings.Contains(got, "connection to node m1") ||
+		!strings.Contains(got, "either its old data") {
 		t.Errorf("the problem is %q", got)
 	}
 }

@@ -87,7 +87,8 @@ func (r *restorer) step(ctx context.Context, snap *state.Snapshot, c *backup.Con
 		switch {
 		case last != nil && last.runs():
 		case v == nil || v.State != model.VolumeReady:
-			failed = cmp.Or(failed, r.advance(ctx, row, &model.HostVolume{ID: row.ID}, fsm.AdvanceRestore{Phase: backup.Failed, Problem: "the volume was deleted"}))
+			failed = cmp.Or(failed,
+				r.advance(ctx, row, &model.HostVolume{ID: row.ID}, fsm.AdvanceRestore{Phase: backup.Failed, Problem: "the volume was deleted"}))
 		case row.Restore.Unplaced || row.Restore.Phase == backup.Missing:
 		case row.Restore.Phase == backup.Running && v.Closed != model.VolumeRestoring:
 			why := whatIsLeft("the leader changed during the restore", row.Restore)

@@ -335,7 +335,8 @@ func (r *run) saveState(ctx context.Context) (id string, err error) {
 		return "", err
 	}
 	_, err = r.cfg.Host.SaveSnapshot(ctx, f)
-	if err = cmp.Or(err, f.Close(), os.WriteFile(filepath.Join(dir, backup.RegionFile), []byte(r.cfg.Region+"\n"), 0o600), copyKeys(r.cfg.KeyDir, dir)); err != nil {
+	if err = cmp.Or(err, f.Close(), os.WriteFile(filepath.Join(dir, backup.RegionFile), []byte(r.cfg.Region+"\n"), 0o600),
+		copyKeys(r.cfg.KeyDir, dir)); err != nil {
 		return "", err
 	}
 	info, err := r.site.Repository(engine.StateRepository).SaveDir(ctx, dir)

@@ -79,7 +79,8 @@ func mayReplace(snap *state.Snapshot, in *backup.Setup) error {
 	case now == nil:
 		return nil
 	case !in.Replace:
-		return conflict("backups go to %s already. To change the schedule or the credentials, use steppe backup set. To give that address up, add -replace", now.Destination)
+		return conflict("backups go to %s already. To change the schedule or the credentials, use steppe backup set. To give that address up, add -replace",
+			now.Destination)
 	case seq.Any(snap.BackupVolumes(), func(v *backup.Volume) bool { return v.Restore.Pending() }):
 		return conflict("volumes are still to be restored from %s: see steppe backup status", now.Destination)
 	}
@@ -134,7 +135,8 @@ func (h *Handlers) setUp(ctx context.Context, r *msg.BackupSetupRequest) (*msg.B
 }
 
 // install proposes the configuration of a new address, and records the runs that it has.
-func (h *Handlers) install(ctx context.Context, next backup.Config, runs []*engine.Run, command func(backup.Config) fsm.Body) (*msg.BackupSetupResponse, error) {
+func (h *Handlers) install(ctx context.Context, next backup.Config, runs []*engine.Run,
+	command func(backup.Config) fsm.Body) (*msg.BackupSetupResponse, error) {
 	h.writing.Lock()
 	if now := h.cfg.Store.Snapshot().BackupConfig(); now != nil && next.ModifyIndex != 0 {
 		next.ModifyIndex = now.ModifyIndex // a run at the old address may have ended meanwhile

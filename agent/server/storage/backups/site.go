@@ -195,7 +195,8 @@ type displacedError struct {
 // Error implements error.
 func (e *displacedError) Error() string {
 	return fmt.Sprintf("another cluster (%s) took %s over on %s, so this one makes no backups. If that one has replaced this one, shut this one down. "+
-		"Otherwise run steppe backup init -replace with a new address, or take it back with steppe backup set -take-over", e.owner.Name, e.at, day(e.owner.Since))
+		"Otherwise run steppe backup init -replace with a new address, or take it back with steppe backup set -take-over",
+		e.owner.Name, e.at, day(e.owner.Since))
 }
 
 func day(at int64) string { return time.Unix(0, at).UTC().Format("2006-01-02 15:04:05 UTC") }

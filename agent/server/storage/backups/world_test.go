@@ -171,7 +171,8 @@ func (w *world) holds(id, nodeID, data string) {
 	w.t.Helper()
 	v := w.Store.Snapshot().Volume(id)
 	if got, err := os.ReadFile(w.file(v)); v.NodeID != nodeID || v.Closed != "" || string(got) != data {
-		w.t.Fatalf("volume %s is on %s (closed: %q) with %q (%v), want it on %s with %q; %+v", id, v.NodeID, v.Closed, got, err, nodeID, data, w.Store.Snapshot().BackupVolume(id).Restore)
+		w.t.Fatalf("volume %s is on %s (closed: %q) with %q (%v), want it on %s with %q; %+v",
+			id, v.NodeID, v.Closed, got, err, nodeID, data, w.Store.Snapshot().BackupVolume(id).Restore)
 	}
 }
 

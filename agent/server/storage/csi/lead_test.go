@@ -116,9 +116,10 @@ func TestAccessModes(t *testing.T) {
 		"writers on one node":  {use{"a", model.AccessMultiWriter, false}, use{"a", model.AccessMultiWriter, false}, ""},
 		"writers on two nodes": {use{"a", model.AccessMultiWriter, false}, use{"b", model.AccessMultiWriter, false}, "is taken by allocation first"},
 		"reader, then writer":  {use{"a", model.AccessMultiNodeReader, false}, use{"b", model.AccessMultiNodeSingleWriter, false}, ""},
-		"a second writer":      {use{"a", model.AccessMultiNodeSingleWriter, false}, use{"b", model.AccessMultiNodeSingleWriter, false}, "is taken by allocation first"},
-		"shared":               {use{"a", model.AccessMultiNodeMultiWriter, false}, use{"b", model.AccessMultiNodeMultiWriter, false}, ""},
-		"another mode":         {use{"a", model.AccessWriter, false}, use{"a", model.AccessMultiNodeMultiWriter, false}, "as single-node-writer"},
+		"a second writer": {use{"a", model.AccessMultiNodeSingleWriter, false},
+			use{"b", model.AccessMultiNodeSingleWriter, false}, "is taken by allocation first"},
+		"shared":       {use{"a", model.AccessMultiNodeMultiWriter, false}, use{"b", model.AccessMultiNodeMultiWriter, false}, ""},
+		"another mode": {use{"a", model.AccessWriter, false}, use{"a", model.AccessMultiNodeMultiWriter, false}, "as single-node-writer"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			play(t, func(s *stage) {

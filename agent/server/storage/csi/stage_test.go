@@ -120,7 +120,8 @@ func (s *stage) register(name string, change func(*model.Node)) {
 		Drivers:        map[string]*model.DriverInfo{"mock_driver": {Detected: true, Healthy: true}},
 		CSINodePlugins: map[string]*model.CSIInfo{plugin: info}, CSIControllerPlugins: map[string]*model.CSIInfo{plugin: info},
 		NodeResources: &model.NodeResources{
-			Cpu: model.NodeCpuResources{CpuShares: 100_000}, Memory: model.NodeMemoryResources{MemoryMB: 100_000}, Disk: model.NodeDiskResources{DiskMB: 1 << 20},
+			Cpu: model.NodeCpuResources{CpuShares: 100_000}, Memory: model.NodeMemoryResources{MemoryMB: 100_000},
+			Disk: model.NodeDiskResources{DiskMB: 1 << 20},
 		},
 	}
 	if change != nil {

@@ -155,7 +155,8 @@ func requiredTopologies(v *model.CSIVolume) []*model.CSITopology {
 func (h *Handlers) registerNew(ctx context.Context, v *model.CSIVolume) error {
 	switch {
 	case v.ExternalID == "":
-		return model.Errorf(model.CodeInvalid, "volume %q needs the external_id by which its storage system knows it; steppe volume create makes a new one", v.ID)
+		return model.Errorf(model.CodeInvalid, "volume %q needs the external_id by which its storage system knows it; steppe volume create makes a new one",
+			v.ID)
 	case v.PluginID != model.NFSPlugin && !pluginExists(h.cfg.Store.Snapshot(), v.PluginID):
 		return model.Errorf(model.CodeInvalid, "volume %q: no node has plugin %q: run its job first; steppe plugin status lists the plugins", v.ID, v.PluginID)
 	}
@@ -351,7 +352,8 @@ func (h *Handlers) detach(ctx context.Context, r *msg.CSIVolumeIDRequest) (*msg.
 	}
 	for holder := range snap.CSIHolders(v) {
 		if holder.NodeID == a.NodeID {
-			return nil, model.Errorf(model.CodeConflict, "allocation %s %.8s uses volume %q on node %s: stop it with steppe alloc stop, or wait until it counts as lost",
+			return nil, model.Errorf(model.CodeConflict,
+				"allocation %s %.8s uses volume %q on node %s: stop it with steppe alloc stop, or wait until it counts as lost",
 				holder.Name, holder.ID, v.ID, a.NodeName)
 		}
 	}

@@ -63,7 +63,8 @@ func TestSecretsReachOnlyThePluginAndItsNode(t *testing.T) {
 		}
 		s.create(status.CSIVolume) // a client writes back what it has read
 		grant := func(node string) (*msg.CSIGrantResponse, error) {
-			return s.h.grant(s.t.Context(), &msg.CSIGrantRequest{NodeProof: msg.NodeProof{NodeID: node, SecretID: node}, AllocID: status.Allocations[0].ID, Request: "v"})
+			return s.h.grant(s.t.Context(),
+				&msg.CSIGrantRequest{NodeProof: msg.NodeProof{NodeID: node, SecretID: node}, AllocID: status.Allocations[0].ID, Request: "v"})
 		}
 		if out, err := grant("a"); err != nil || out.Volume.Secrets["key"] != "hunter2" || out.Volume.MountOptions.MountFlags[0] != "password=hunter2" {
 			t.Errorf("its node gets %+v, %v", out, err)

@@ -152,7 +152,8 @@ func Missing(snap *state.Snapshot, job *model.Job, lost []string) (out []string)
 		}
 	}
 	for _, ref := range Unrecorded(snap, job) {
-		out = append(out, fmt.Sprintf("the cluster does not hold the image %s, so only a node that has it already can start it: load it with steppe image load", ref))
+		out = append(out, fmt.Sprintf("the cluster does not hold the image %s, so only a node that has it already can start it: load it with steppe image load",
+			ref))
 	}
 	return out
 }

@@ -83,7 +83,8 @@ type Anonymous struct{ Namespace, JobID, Group, Task, Path string }
 // volume keeps.
 func (s *Store) AnonymousVolumes(ctx context.Context, allocs []*model.Allocation) (out []Anonymous) {
 	allocs = slices.DeleteFunc(slices.Clone(allocs), func(a *model.Allocation) bool {
-		return a.ClientStatus != model.ClientRunning || a.Job.Group(a.TaskGroup) == nil || a.Job.Type != model.JobTypeService && a.Job.Type != model.JobTypeSystem
+		return a.ClientStatus != model.ClientRunning || a.Job.Group(a.TaskGroup) == nil ||
+			a.Job.Type != model.JobTypeService && a.Job.Type != model.JobTypeSystem
 	})
 	s.inspect(ctx, allocs)
 	for _, a := range allocs {

@@ -129,7 +129,8 @@ func (w *world) loadOn(nodeID, content string) {
 // run registers a new version of the job "shop".
 func (w *world) run(image string) *model.Job {
 	task := &model.Task{Name: "t", Driver: "docker", Config: map[string]any{"image": image, "volumes": []any{"data:/data"}}}
-	job := &model.Job{ID: "shop", Meta: map[string]string{"at": fmt.Sprint(w.log.Store.Snapshot().Index())}, TaskGroups: []*model.TaskGroup{{Name: "g", Count: 1, Tasks: []*model.Task{task}}}}
+	job := &model.Job{ID: "shop", Meta: map[string]string{"at": fmt.Sprint(w.log.Store.Snapshot().Index())},
+		TaskGroups: []*model.TaskGroup{{Name: "g", Count: 1, Tasks: []*model.Task{task}}}}
 	job.Canonicalize()
 	w.log.Must(&fsm.RegisterJob{Job: job})
 	return w.job()

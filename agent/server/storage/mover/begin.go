@@ -89,7 +89,8 @@ func (m *Mover) target(ctx context.Context, set *copies.Set, nodeID, avoid strin
 	case set.Obstacle != "":
 		return nil, set.Obstacle, nil
 	case from == nil || from.Status != model.NodeStatusReady:
-		return nil, fmt.Sprintf("its node %s is down. If that node is lost, use steppe volume promote with a standby, or steppe volume restore -node with a backup", v.NodeName), nil
+		return nil, fmt.Sprintf("its node %s is down. If that node is lost, use steppe volume promote with a standby, "+
+			"or steppe volume restore -node with a backup", v.NodeName), nil
 	case copies.TooOld(from):
 		return nil, fmt.Sprintf("its node %s needs a newer agent", v.NodeName), nil
 	case nodeID == "":

@@ -174,7 +174,8 @@ func (l *leader) startRetire(ctx context.Context, row *model.VolumeCopies) {
 	volumes := []*model.HostVolume{{ID: row.VolumeID}}
 	l.start(ctx, kindRetire, volumes, func(ctx context.Context) {
 		if err := l.retire(ctx, row.VolumeID, row.Leftovers[i]); err != nil {
-			l.cfg.Logger.Debug("a node cannot set aside its outdated data of a volume yet", "volume_id", row.VolumeID, "node_id", row.Leftovers[i], "error", err)
+			l.cfg.Logger.Debug("a node cannot set aside its outdated data of a volume yet",
+				"volume_id", row.VolumeID, "node_id", row.Leftovers[i], "error", err)
 			l.tasks.backOff(kindRetire, volumes, time.Second)
 			return
 		}

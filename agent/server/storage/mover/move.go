@@ -79,7 +79,8 @@ func (m *Mover) runMove(ctx context.Context, id string) {
 		if errors.As(err, new(final)) || a.move.Attempts+1 >= maxAttempts {
 			next.Phase = model.MoveFailed
 		}
-		m.cfg.Logger.Warn("a volume could not be moved, and stays where it is", "volume", volumes[0].Name, "to", a.move.NodeName, "error", err, "retrying", next.Phase != model.MoveFailed)
+		m.cfg.Logger.Warn("a volume could not be moved, and stays where it is", "volume", volumes[0].Name, "to",
+			a.move.NodeName, "error", err, "retrying", next.Phase != model.MoveFailed)
 		if _, err := m.propose(ctx, next); err == nil && next.Phase == model.MoveFailed {
 			return
 		}
@@ -292,7 +293,8 @@ func (a *attempt) suspend(ctx context.Context) (stoppedAt int64, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("the tasks have not stopped within %v", patience))
 	defer cancel()
 	ids := seq.Map(live, func(alloc *model.Allocation) string { return alloc.ID })
-	if _, err := msg.ClientSuspension.Call(ctx, a.cfg.Node(first.NodeID), &msg.SuspensionRequest{NodeID: first.NodeID, AllocIDs: ids, Index: index}); err != nil {
+	if _, err := msg.ClientSuspension.Call(ctx, a.cfg.Node(first.NodeID),
+		&msg.SuspensionRequest{NodeID: first.NodeID, AllocIDs: ids, Index: index}); err != nil {
 		return 0, onNode(first.NodeName, cause(ctx, err))
 	}
 	return snap.VolumeCopies(first.ID).Move.StoppedAt, nil

@@ -72,10 +72,12 @@ func (m *Mover) doubt(snap *state.Snapshot, set *copies.Set) error {
 		row := snap.VolumeCopies(v.ID)
 		if s := row.Standby; s != nil && s.At != 0 && s.Problem != "" { // it may be the only good copy, which a move would overwrite
 			return model.Errorf(model.CodeConflict, "node %s answers, but the standby of volume %q has not been renewed since %s: %s. "+
-				"To go on from the standby, use steppe volume promote -force. To keep the data of node %[1]s, use steppe volume move", v.NodeName, v.Name, instant(s.At), s.Problem)
+				"To go on from the standby, use steppe volume promote -force. To keep the data of node %[1]s, use steppe volume move",
+				v.NodeName, v.Name, instant(s.At), s.Problem)
 		}
 		if last := row.Move; last != nil && last.Phase == model.MoveDone && last.AsOf != 0 && m.cfg.Now().Sub(time.Unix(0, last.EndedAt)) < justPromoted {
-			return model.Errorf(model.CodeConflict, "volume %q has just been promoted, and is on node %s. To move it on, use steppe volume move", v.Name, v.NodeName)
+			return model.Errorf(model.CodeConflict, "volume %q has just been promoted, and is on node %s. To move it on, use steppe volume move",
+				v.Name, v.NodeName)
 		}
 	}
 	return nil
@@ -106,7 +108,8 @@ func (m *Mover) describe(ctx context.Context, set *copies.Set) (*copies.Promotio
 			p.Wait = fmt.Sprintf("node %s may only be cut off, and has %v left to stop its tasks", from.Name, left.Round(time.Second))
 		}
 	default:
-		p.Wait = fmt.Sprintf("node %s does not answer, but does not count as down yet, and its tasks may be running. If it is gone for good, run steppe node purge %[1]s", from.Name)
+		p.Wait = fmt.Sprintf("node %s does not answer, but does not count as down yet, and its tasks may be running. "+
+			"If it is gone for good, run steppe node purge %[1]s", from.Name)
 	}
 	return p, nil
 }
@@ -130,9 +133,11 @@ func wholeStandbys(basis *fleet.Basis, set *copies.Set) (to *model.Node, at int6
 		s := basis.VolumeCopies(v.ID).Standby
 		switch {
 		case s == nil:
-			return nil, 0, model.Errorf(model.CodeConflict, "volume %q has no standby. If its node is lost, steppe volume restore -node brings back its backup", v.Name)
+			return nil, 0, model.Errorf(model.CodeConflict, "volume %q has no standby. If its node is lost, steppe volume restore -node brings back its backup",
+				v.Name)
 		case s.At == 0 || s.NodeID != nodeID:
-			return nil, 0, model.Errorf(model.CodeConflict, "the standby of volume %q has no whole copy: %s", v.Name, cmp.Or(s.Problem, "its first pass has not ended"))
+			return nil, 0, model.Errorf(model.CodeConflict, "the standby of volume %q has no whole copy: %s",
+				v.Name, cmp.Or(s.Problem, "its first pass has not ended"))
 		case v.Closed == model.VolumeRestoring:
 			return nil, 0, model.Errorf(model.CodeConflict, "volume %q is being restored", v.Name)
 		}

@@ -52,7 +52,8 @@ func (p *pass) loadAuthority(ctx context.Context) error {
 		return err
 	}
 	if stored != "" && p.authority.sealed == next.Key {
-		p.cfg.Logger.Warn("the ingress's authority is replaced, because its key is lost or it expires; clients that trust it need the new one: steppe ingress authority")
+		p.cfg.Logger.Warn("the ingress's authority is replaced, because its key is lost or it expires; " +
+			"clients that trust it need the new one: steppe ingress authority")
 	}
 	return nil
 }

@@ -138,14 +138,16 @@ func (h *Handlers) retry(ctx context.Context, r *msg.NameRequest) (*msg.WriteMet
 	host := model.CanonicalHost(r.Name)
 	snap := h.cfg.Store.Snapshot()
 	if !seq.Any(snap.RoutesOfHost(host), func(e *routing.Entry) bool { return e.Namespace == r.RequestNamespace() }) {
-		return nil, model.Errorf(model.CodeNotFound, "namespace %q serves no route for %.255q: see steppe route list -namespace '*'", r.RequestNamespace(), host)
+		return nil, model.Errorf(model.CodeNotFound, "namespace %q serves no route for %.255q: see steppe route list -namespace '*'",
+			r.RequestNamespace(), host)
 	}
 	if why := whyNoOrders(snap, host); why != "" {
 		return nil, model.Errorf(model.CodeInvalid, "no certificate is ordered for %s: %s", host, why)
 	}
 	index, err := h.update(ctx, host, func(row *routing.Certificate) error {
 		if until := max(row.Progress.LimitedUntil, accountLimit(snap)); until > h.cfg.Now().UnixNano() {
-			return model.Errorf(model.CodeConflict, "the certificate authority's rate limit lasts until %s, and the order is repeated after that", moment(until))
+			return model.Errorf(model.CodeConflict, "the certificate authority's rate limit lasts until %s, and the order is repeated after that",
+				moment(until))
 		}
 		if row.Source == routing.SourceACME && row.Problem == "" && row.Progress.OrderURL == "" {
 			return model.Errorf(model.CodeConflict, "%s has its certificate, which is valid until %s and will be renewed in time", host, moment(row.NotAfter))

@@ -47,7 +47,8 @@ func diagnose(snap *state.Snapshot, host, challenge string, found []netip.Addr, 
 		return fmt.Sprintf("%s points to a node, but its AAAA record points to %s, which no node reports as its address, and IPv6 is tried first: "+
 			"correct or delete that record, or if it is right, open ports 80 and 443", host, list(foreign6))
 	case len(ours) > 0 && len(foreign) > 0:
-		return fmt.Sprintf("%s points to a node, but also to %s, which is no node's address: delete that record, unless it is forwarded to a node", host, list(foreign))
+		return fmt.Sprintf("%s points to a node, but also to %s, which is no node's address: delete that record, unless it is forwarded to a node",
+			host, list(foreign))
 	case len(ours) > 0:
 		return diagnoseNodes(host, challenge, ours, nodes)
 	}
@@ -78,7 +79,8 @@ func diagnoseNodes(host, challenge string, addresses []netip.Addr, nodes map[net
 		}
 	}
 	if !slices.ContainsFunc(addresses, internet) {
-		return fmt.Sprintf("%s points to a node, but at the private address %s: a public certificate authority needs a public address with ports 80 and 443 open",
+		return fmt.Sprintf("%s points to a node, but at the private address %s: "+
+			"a public certificate authority needs a public address with ports 80 and 443 open",
 			host, list(addresses))
 	}
 	return fmt.Sprintf("%s points to a node (%s): open ports 80 and 443 in the firewalls of the machine and its provider, or wait if the DNS record is new",

@@ -120,7 +120,8 @@ func (a *attempt) classify(ctx context.Context, err error) failure {
 	case a.last.status == http.StatusServiceUnavailable && a.last.retryAfter > 0:
 		return failure{problem: "the certificate authority asks for a pause: " + detail, limit: a.last.retryAfter, accountWide: true}
 	case problem.Type == acme.ProblemTypeInvalidContact || problem.Type == acme.ProblemTypeUnsupportedContact:
-		return failure{problem: "the certificate authority refuses the e-mail address (" + detail + "): set another with steppe ingress set -email ADDRESS", final: true}
+		return failure{problem: "the certificate authority refuses the e-mail address (" + detail +
+			"): set another with steppe ingress set -email ADDRESS", final: true}
 	case problem.Type == acme.ProblemTypeExternalAccountRequired:
 		return failure{problem: "the certificate authority requires an external account binding, which Steppe does not support: " +
 			"choose another with steppe ingress set -directory URL", final: true}

@@ -64,8 +64,9 @@ func (h *Handlers) Lead(ctx context.Context) {
 	l := h.newLeader()
 	defer l.close()
 	loop.RunTasks(ctx, h.cfg.Store, h.cfg.Logger, loop.Task{
-		Run:        l.tend,
-		Tables:     []state.Table{state.TableRoutes, state.TableIngressSettings, state.TableCertificates, state.TableVariables, state.TableVariableKey, state.TableConfig},
+		Run: l.tend,
+		Tables: []state.Table{state.TableRoutes, state.TableIngressSettings, state.TableCertificates,
+			state.TableVariables, state.TableVariableKey, state.TableConfig},
 		Wake:       l.wake,
 		MaxBackoff: keyPatience / 2,
 		Failure:    "cannot update the certificates of the ingress; retrying",

@@ -18,7 +18,8 @@ type collector struct {
 // Collector returns the metrics of the certificates that are in use.
 func (h *Handlers) Collector() prometheus.Collector {
 	return collector{store: h.cfg.Store, expiry: prometheus.NewDesc(
-		"steppe_ingress_certificate_expiry_timestamp_seconds", "When the certificate of a host expires, or when its trusted one did.", []string{"host", "source"}, nil,
+		"steppe_ingress_certificate_expiry_timestamp_seconds", "When the certificate of a host expires, or when its trusted one did.",
+		[]string{"host", "source"}, nil,
 	)}
 }
 
@@ -29,7 +30,8 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) { ch <- c.expiry }
 func (c collector) Collect(ch chan<- prometheus.Metric) {
 	for row := range c.store.Snapshot().Certificates() {
 		if row.UnusedSince == 0 {
-			ch <- prometheus.MustNewConstMetric(c.expiry, prometheus.GaugeValue, float64(cmp.Or(row.Lapsed, row.NotAfter)/int64(time.Second)), row.Host, row.Source)
+			ch <- prometheus.MustNewConstMetric(c.expiry, prometheus.GaugeValue,
+				float64(cmp.Or(row.Lapsed, row.NotAfter)/int64(time.Second)), row.Host, row.Source)
 		}
 	}
 }

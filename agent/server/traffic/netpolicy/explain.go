@@ -174,7 +174,8 @@ func (x *explaining) noteLimits(own, other *end, d policy.Direction, rules []*po
 	splits := func(p netip.Prefix) bool { return p.Overlaps(network) && p.Bits() > network.Bits() }
 	byAddress := func(r *policy.Rule) bool { return splits(r.Range) || slices.ContainsFunc(r.Except, splits) }
 	if other.Instance != nil && other.self.AllocID == "" && slices.ContainsFunc(rules, byAddress) {
-		x.note("a cidr covers only a part of the cluster's network, and this answer assumes %s for %s: name an allocation to be sure", other.Address, other.name)
+		x.note("a cidr covers only a part of the cluster's network, and this answer assumes %s for %s: name an allocation to be sure",
+			other.Address, other.name)
 	}
 }
 

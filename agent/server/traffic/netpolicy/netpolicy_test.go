@@ -37,7 +37,8 @@ func shop() *state.Snapshot {
 	web, db, host, probe := job("shop", "web", "docker"), job("shop", "db", "docker"), job("shop", "host", "exec"), job("ops", "probe", "docker")
 	web.TaskGroups[0].NetworkPolicy = &model.NetworkPolicy{Outbound: allow(&rule{Service: "sql", Ports: []string{"5000-6000/tcp", "53"}})}
 	g := db.TaskGroups[0]
-	g.Networks = []*model.NetworkResource{{DynamicPorts: []model.Port{{Label: "sql", To: 5432}, {Label: "admin"}}, ReservedPorts: []model.Port{{Label: "http", Value: 8081, To: 81}}}}
+	g.Networks = []*model.NetworkResource{{DynamicPorts: []model.Port{{Label: "sql", To: 5432}, {Label: "admin"}},
+		ReservedPorts: []model.Port{{Label: "http", Value: 8081, To: 81}}}}
 	g.Services = []*model.Service{{Name: "sql", PortLabel: "sql", VirtualPort: 1}, {Name: "admin", PortLabel: "admin"}}
 	store := state.New()
 	x := store.Begin(2)
@@ -88,7 +89,8 @@ func TestExplain(t *testing.T) {
 		{"web db:5432/udp", `false 5432: web.g [job/web/g] allow { job = "db", ports = ["5432/udp"] }`},
 		{"web admin:80", "dynamic port"},
 		{"web 192.0.2.1:443", `false 443: web.g [job/web/g] allow { cidr = "192.0.2.1/32", ports = ["443/tcp"] }; 192.0.2.1 it is not an instance`},
-		{"ops/probe db:80", `false 80: probe.g no policy restricts its outbound connections; db.g [namespace/closed] allow { namespace = "ops", job = "probe", ports`},
+		{"ops/probe db:80",
+			`false 80: probe.g no policy restricts its outbound connections; db.g [namespace/closed] allow { namespace = "ops", job = "probe", ports`},
 		{"bbbb host:80", "true 80: probe.g[0] no policy restricts its outbound connections; host.g task \"t\" uses the machine's network"},
 		{"host db:80", "only a cidr matches host.g"},
 		{"aaaa1 aaaa1:80", "true 80: web.g[0] both ends are one allocation"},
@@ -149,7 +151,8 @@ func TestWhatIsNotGuardedIsNamed(t *testing.T) {
 	v := NewView(t.Context(), shop())
 	s := v.Status(policy.Closed("shop"))
 	got := strings.Join(s.Warnings, "\n")
-	if len(s.Instances) != 3 || len(s.Warnings) != 2 || !strings.Contains(got, "web.g are not guarded: the agent") || !strings.Contains(got, "host.g are not guarded: task") {
+	if len(s.Instances) != 3 || len(s.Warnings) != 2 || !strings.Contains(got, "web.g are not guarded: the agent") ||
+		!strings.Contains(got, "host.g are not guarded: task") {
 		t.Errorf("%d instances: %s", len(s.Instances), got)
 	}
 	if got := fmt.Sprint(v.JobWarnings(v.snap.Job("shop", "host"))); !strings.Contains(got, `"namespace/closed" does not guard group "g"`) {

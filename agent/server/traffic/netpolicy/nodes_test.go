@@ -19,7 +19,8 @@ func threeNodes(mode string, rules ...*rule) *state.Snapshot {
 	store := state.New()
 	x := store.Begin(2)
 	for i := 1; i <= 3; i++ {
-		n := &model.Node{ID: fmt.Sprint(i), HTTPAddr: fmt.Sprintf("192.0.2.%d:4646", i), Attributes: map[string]string{model.AttrLevel: fmt.Sprint(int(feature.Policies))}}
+		n := &model.Node{ID: fmt.Sprint(i), HTTPAddr: fmt.Sprintf("192.0.2.%d:4646", i),
+			Attributes: map[string]string{model.AttrLevel: fmt.Sprint(int(feature.Policies))}}
 		if i == 3 {
 			n.Attributes[mesh.AttrUnreached] = "2"
 		}
@@ -32,7 +33,8 @@ func threeNodes(mode string, rules ...*rule) *state.Snapshot {
 	g.NetworkPolicy = &model.NetworkPolicy{Inbound: allow(rules...)}
 	g.Networks = []*model.NetworkResource{{ReservedPorts: []model.Port{{Label: "http", Value: 8081, To: 80}}}}
 	only := running("dddd", db, "2", "10.208.2.2")
-	only.AllocatedResources = &model.AllocatedResources{Shared: model.AllocatedSharedResources{Ports: []model.PortMapping{{Label: "http", Value: 8081, To: 80}}}}
+	only.AllocatedResources = &model.AllocatedResources{Shared: model.AllocatedSharedResources{Ports: []model.PortMapping{{Label: "http",
+		Value: 8081, To: 80}}}}
 	only.Services = []*model.AllocService{{Name: "db", Route: model.ServiceRoute{NodePort: 8090, Local: "10.208.2.2:80"}}}
 	for _, row := range []any{
 		&mesh.Config{Mode: mode, Range: mesh.DefaultRange}, &tenancy.Namespace{Name: "shop"}, web, db, policy.OfGroup("shop", "db", g),

@@ -157,7 +157,8 @@ func ask(ctx context.Context, helper, host string) (*Credentials, error) {
 		return nil, nil
 	}
 	if err != nil { // leave out the helper's output, which could contain secrets
-		return nil, fmt.Errorf("registry credentials: %s get: %w; install or repair it, or take it out of credsStore and credHelpers in Docker's config.json", program, err)
+		return nil, fmt.Errorf("registry credentials: %s get: %w; install or repair it, or take it out of credsStore and credHelpers in Docker's config.json",
+			program, err)
 	}
 	var answer struct{ Username, Secret string }
 	if err := json.Unmarshal(out, &answer); err != nil {

@@ -162,7 +162,8 @@ func TestNothingOutside(t *testing.T) {
 		return out.String()
 	}
 	before := seen()
-	names := rapid.SampledFrom([]string{"a", "b", "a/a", "a/b", "b/a", "../a", "/.", ".", "a/../b", ".wh.a", "a/.wh.b", "a/.wh..wh..opq", ".wh...", "a/.wh..", ".wh."})
+	names := rapid.SampledFrom([]string{"a", "b", "a/a", "a/b", "b/a", "../a", "/.", ".", "a/../b",
+		".wh.a", "a/.wh.b", "a/.wh..wh..opq", ".wh...", "a/.wh..", ".wh."})
 	targets := rapid.SampledFrom([]string{"/", "..", "../outside", "../../outside", outside, outside + "/a", "a", "b", "./b/..", "a/a"})
 	rapid.Check(t, func(t *rapid.T) {
 		dir, err := os.MkdirTemp(top, "layer-")
@@ -298,7 +299,8 @@ func TestMetadata(t *testing.T) {
 	for _, h := range []*tar.Header{
 		{Name: "d", Typeflag: tar.TypeDir, Mode: 0o1700, Uid: 5, Gid: 6},
 		{Name: "d/suid", Mode: 0o4751, Uid: 7, Gid: 8},
-		{Name: "d/cap", Mode: 0o755, Uid: 7, PAXRecords: map[string]string{"SCHILY.xattr.security.capability": capability, "SCHILY.xattr.trusted.overlay.redirect": "/etc", "SCHILY.xattr.user.x": "y"}},
+		{Name: "d/cap", Mode: 0o755, Uid: 7, PAXRecords: map[string]string{"SCHILY.xattr.security.capability": capability,
+			"SCHILY.xattr.trusted.overlay.redirect": "/etc", "SCHILY.xattr.user.x": "y"}},
 		{Name: "d/open", Mode: 0o666},
 		{Name: "d/null", Typeflag: tar.TypeChar, Mode: 0o666, Devmajor: 1, Devminor: 3},
 		{Name: "d/" + strings.Repeat("long", 60), Mode: 0o600},

@@ -145,7 +145,8 @@ func (s *session) run(conn net.Conn) error {
 		return err
 	}
 	if len(refused) > 0 {
-		return PartialError(fmt.Sprintf("the mail server took the message for %d of %d recipients, and refused %s", all-len(refused), all, strings.Join(refused, ", ")))
+		return PartialError(fmt.Sprintf("the mail server took the message for %d of %d recipients, and refused %s",
+			all-len(refused), all, strings.Join(refused, ", ")))
 	}
 	return nil
 }

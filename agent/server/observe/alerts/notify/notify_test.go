@@ -32,7 +32,8 @@ func message(count int) *Message {
 	m := &Message{ID: "id", Status: alert.Firing}
 	for i := range count {
 		text := alert.Line(hostile, alert.MaxText)
-		m.Alerts = append(m.Alerts, &alert.Alert{ID: fmt.Sprint(i), Kind: alert.CrashLoop, Severity: alert.Critical, Subject: "job " + text, Cause: text, Next: text})
+		m.Alerts = append(m.Alerts,
+			&alert.Alert{ID: fmt.Sprint(i), Kind: alert.CrashLoop, Severity: alert.Critical, Subject: "job " + text, Cause: text, Next: text})
 	}
 	return m
 }
@@ -56,7 +57,8 @@ func capture(t *testing.T, r alert.Receiver, m *Message) (req *http.Request, bod
 func TestSignature(t *testing.T) {
 	// The test vector of the Standard Webhooks libraries.
 	key, err := signingKey(secret)
-	if got := sign(key, "msg_p5jXN8AQM9LWM0D4loKWxJek", "1614265330", []byte(`{"test": 2432232314}`)); err != nil || got != "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=" {
+	if got := sign(key, "msg_p5jXN8AQM9LWM0D4loKWxJek", "1614265330", []byte(`{"test": 2432232314}`)); err != nil ||
+		got != "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=" {
 		t.Errorf("signature %s, %v", got, err)
 	}
 	req, body := capture(t, alert.Receiver{Kind: alert.Webhook, Secret: secret}, message(100))
@@ -96,7 +98,8 @@ func TestMarkupStaysText(t *testing.T) {
 		}
 		check("slack", got.Blocks[1].Text.Text, 3000, "<", ">")
 		req, body := capture(t, alert.Receiver{Kind: alert.Discord}, message(count))
-		if err := json.Unmarshal(body, &got); err != nil || string(got.Mentions) != `{"parse":[]}` || req.URL.RawQuery != "wait=true" || strings.Count(got.Content, "`") != 6 {
+		if err := json.Unmarshal(body, &got); err != nil || string(got.Mentions) != `{"parse":[]}` ||
+			req.URL.RawQuery != "wait=true" || strings.Count(got.Content, "`") != 6 {
 			t.Fatalf("%v: %s", err, body)
 		}
 		check("discord", got.Content, 2000)

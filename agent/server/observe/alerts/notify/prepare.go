@@ -183,7 +183,8 @@ func signingKey(secret string) ([]byte, error) {
 	encoded, ok := strings.CutPrefix(secret, secretPrefix)
 	key, err := base64.StdEncoding.DecodeString(encoded)
 	if !ok || err != nil || len(key) < minKey || len(key) > maxKey {
-		return nil, invalid("a webhook needs a secret of %s and %d to %d bytes in base64, such as from: echo %[1]s$(openssl rand -base64 32)", secretPrefix, minKey, maxKey)
+		return nil, invalid("a webhook needs a secret of %s and %d to %d bytes in base64, such as from: echo %[1]s$(openssl rand -base64 32)",
+			secretPrefix, minKey, maxKey)
 	}
 	return key, nil
 }
