@@ -138,7 +138,8 @@ func TestWaitingEndsWithItsToken(t *testing.T) {
 	}
 	g.want(200, rootSecret, "DELETE /v1/acl/token/"+token.AccessorID, "")
 	g.place("team", "x-later")
-	if seen += string(must(io.ReadAll(lines))); regexp.MustCompile(`hidden|x-later|"Topic":"Node`).MatchString(seen) {
+	seen += string(must(io.ReadAll(lines)))
+	if regexp.MustCompile(`hidden|x-later|"Topic":"Node`).MatchString(seen) {
 		t.Errorf("events: %s", seen)
 	}
 	must(io.ReadAll(monitor.Body))

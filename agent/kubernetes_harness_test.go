@@ -23,7 +23,8 @@ const (
 	widgetDefinition = `{"apiVersion":"apiextensions.k8s.io/v1","kind":"CustomResourceDefinition","metadata":{"name":"widgets.example.com"},
 		"spec":{"group":"example.com","scope":"Namespaced","names":{"kind":"Widget","plural":"widgets"},"versions":[{"name":"v1","served":true,"storage":true,
 		"subresources":{"status":{}},"schema":{"openAPIV3Schema":{"type":"object","properties":{
-		"spec":{"type":"object","properties":{"size":{"type":"integer","minimum":0}}},"status":{"type":"object","properties":{"seen":{"type":"integer"}}}}}}}]}}`
+		"spec":{"type":"object","properties":{"size":{"type":"integer","minimum":0}}},"status":{"type":"object",` +
+		`"properties":{"seen":{"type":"integer"}}}}}}}]}}`
 )
 
 // front calls the Kubernetes API of a server without nodes.

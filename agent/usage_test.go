@@ -23,7 +23,8 @@ func TestUsageIsGuarded(t *testing.T) {
 	for namespace, id := range map[string]string{"default": "shop", "other": "hidden-shop"} {
 		g.want(200, rootSecret, "PUT /v1/jobs",
 			fmt.Sprintf(`{"Job":{"Namespace":%q,"ID":%q,"TaskGroups":[{"Name":"g","Networks":[{"DynamicPorts":[{"Label":"http"}]}],
-			"Services":[{"Name":"s","PortLabel":"http","Routes":[{"Hosts":[%[2]q]}]}],"Tasks":[{"Name":"t","Driver":"exec","Config":{"command":"/bin/true"}}]}]}}`, namespace, id))
+			"Services":[{"Name":"s","PortLabel":"http","Routes":[{"Hosts":[%[2]q]}]}],"Tasks":[{"Name":"t","Driver":"exec",`+
+				`"Config":{"command":"/bin/true"}}]}]}}`, namespace, id))
 		route := usage.RouteID{Namespace: namespace, JobID: id, Service: "s", Address: id + "/"}
 		report.Report.Ingress.Routes = append(report.Report.Ingress.Routes, usage.RouteSample{ID: route, Rates: usage.RouteRates{Requests: 456}})
 	}

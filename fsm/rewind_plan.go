@@ -37,7 +37,8 @@ func PlanRewind(live, saved, merged *state.Snapshot) *rewind.Plan {
 	listed := map[string]int{}
 	add := func(effect, kind string, c *state.Change, note string) {
 		group := effect + " " + kind
-		if listed[group]++; listed[group] > rewind.MaxListed {
+		listed[group]++
+		if listed[group] > rewind.MaxListed {
 			plan.Unlisted[group]++
 			return
 		}

@@ -98,7 +98,8 @@ func (d *Deployment) WithoutPartitioned(job *Job, allocs iter.Seq[*Allocation]) 
 	}
 	for name, ordinals := range stay {
 		if s := d.TaskGroups[name]; s != nil {
-			if s.DesiredTotal -= len(ordinals); s.DesiredTotal <= 0 {
+			s.DesiredTotal -= len(ordinals)
+			if s.DesiredTotal <= 0 {
 				delete(d.TaskGroups, name)
 			}
 		}

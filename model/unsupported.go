@@ -14,7 +14,8 @@ import (
 // because they describe (meta, ui) or belong to the server (status, indexes).
 // Package rules judges the parts of a connect block.
 var supported = map[string]string{
-	"Job": `Region Namespace ID Name Type Priority Datacenters NodePool Constraints Affinities Spreads TaskGroups Update Periodic ParameterizedJob Reschedule Migrate Meta UI DependsOn DisruptionBudget
+	"Job": `Region Namespace ID Name Type Priority Datacenters NodePool Constraints Affinities Spreads TaskGroups Update Periodic
+		ParameterizedJob Reschedule Migrate Meta UI DependsOn DisruptionBudget
 		Stop ParentID Dispatched DispatchIdempotencyToken Payload NomadTokenID Status StatusDescription Stable
 		Version SubmitTime CreateIndex ModifyIndex JobModifyIndex VersionTag Confined Idle`,
 	"JobUIConfig":            "Description Links",
@@ -24,7 +25,8 @@ var supported = map[string]string{
 	"ParameterizedJobConfig": "Payload MetaRequired MetaOptional",
 	"DispatchPayloadConfig":  "File",
 	"TaskGroup": `Name Count Constraints Affinities Spreads Tasks RestartPolicy ReschedulePolicy EphemeralDisk Update Migrate Stateful Networks Meta Services
-		ShutdownDelay MaxRunDuration Disconnect StopAfterClientDisconnect MaxClientDisconnect PreventRescheduleOnLost DependsOn Gang DisruptionBudget Scaling Volumes Consul
+		ShutdownDelay MaxRunDuration Disconnect StopAfterClientDisconnect MaxClientDisconnect PreventRescheduleOnLost DependsOn Gang
+		DisruptionBudget Scaling Volumes Consul
 		NetworkPolicy`,
 	"NetworkPolicy":      "Inbound Outbound",
 	"NetworkRules":       "Allow",
@@ -57,7 +59,8 @@ var supported = map[string]string{
 	"CNIConfig":           "Args",
 	"DNSConfig":           "Servers Searches Options",
 	"Port":                "Label Value To HostNetwork IgnoreCollision",
-	"Task": `Name Driver User VolumeMounts Lifecycle Config Constraints Affinities Env Services Resources RestartPolicy DispatchPayload Meta KillTimeout LogConfig
+	"Task": `Name Driver User VolumeMounts Lifecycle Config Constraints Affinities Env Services Resources RestartPolicy DispatchPayload Meta
+		KillTimeout LogConfig
 		Leader ShutdownDelay KillSignal Identity Identities Artifacts Templates Vault Consul ScalingPolicies Actions CSIPluginConfig`,
 	"Action": "Name Command Args",
 	"Template": "SourcePath DestPath EmbeddedTmpl ChangeMode ChangeScript ChangeSignal Once Splay " +

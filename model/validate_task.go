@@ -119,7 +119,8 @@ func (v *validator) tasks(p Path, g *TaskGroup, labels map[string]bool) {
 			v.add(tp, "", "the task name %q is used twice in group %q", t.Name, g.Name)
 		}
 		if t.Leader {
-			if leaders++; leaders > 1 {
+			leaders++
+			if leaders > 1 {
 				v.add(tp.Attr("leader"), "", "only one task of a group can be its leader")
 			}
 		}

@@ -97,7 +97,8 @@ func (p *process) placeAnywhere(g *reconcile.Group, a *ask, out *model.PlanGroup
 			}
 		case want.SpareAfter > 0 || want.OnlyIfBetter: // the old instance keeps running, so this is not reported as a failure
 		default:
-			if failures++; failures == 1 {
+			failures++
+			if failures == 1 {
 				failed = want.Index
 			}
 			if want.Stop == nil {

@@ -146,7 +146,8 @@ func TestRebalancingEnds(t *testing.T) {
 					continue
 				}
 				found = true
-				if moves++; moves > 8*before {
+				moves++
+				if moves > 8*before {
 					t.Fatalf("%d instances moved %d times, and it goes on", before, moves)
 				}
 				w.one(t, job)

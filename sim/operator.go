@@ -85,7 +85,8 @@ func (o operator) steerDeployment(snap *state.Snapshot, job string, next func())
 func (o operator) resumeDeployments(snap *state.Snapshot, done func()) {
 	left := 1
 	over := func() {
-		if left--; left == 0 {
+		left--
+		if left == 0 {
 			done()
 		}
 	}

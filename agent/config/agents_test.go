@@ -152,7 +152,8 @@ func TestFaultsInOldSyntax(t *testing.T) {
 func TestAddressesAskTheMachine(t *testing.T) {
 	c, err := load(t, map[string]string{"a.hcl": `
 		bind_addr = "{{ GetAllInterfaces | include \"name\" \"lo\" | include \"type\" \"IPv4\" | limit 1 | attr \"address\" }}"
-		advertise { http = "{{ GetAllInterfaces | include \"name\" \"lo\" | include \"type\" \"IPv4\" | limit 1 | attr \"address\" }}:4646" rpc = "10.0.0.1" }`})
+		advertise { http = "{{ GetAllInterfaces | include \"name\" \"lo\" | include \"type\" \"IPv4\" | limit 1 | attr \"address\" }}:4646" rpc = ` +
+		`"10.0.0.1" }`})
 	if err != nil || c.BindAddr != "127.0.0.1" || c.Advertise.HTTP != "127.0.0.1:4646" || c.Advertise.RPC != "10.0.0.1" {
 		t.Errorf("%v: %q %+v", err, c.BindAddr, c.Advertise)
 	}

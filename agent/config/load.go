@@ -112,7 +112,8 @@ func checkDepth(path string, src []byte) error {
 	for _, b := range src {
 		switch b {
 		case '{', '[', '(':
-			if depth++; depth > maxDepth {
+			depth++
+			if depth > maxDepth {
 				return fmt.Errorf("configuration %s: nested deeper than %d levels", path, maxDepth)
 			}
 		case '}', ']', ')':

@@ -81,7 +81,8 @@ func (s *snapshotSink) Write(p []byte) (int, error) {
 		return 0, fmt.Errorf("the snapshot does not fit into %s: %w", s.store.dir, syscall.ENOSPC)
 	}
 	n, err := s.SnapshotSink.Write(p)
-	if s.dirty += n; err == nil && s.dirty >= unsynced {
+	s.dirty += n
+	if err == nil && s.dirty >= unsynced {
 		s.dirty, err = 0, durable.Sync(filepath.Join(s.store.dir, s.ID()+tmpSuffix, stateFile))
 	}
 	if durable.OutOfSpace(err) {

@@ -192,7 +192,8 @@ func (t *connTable) drop(c net.Conn) {
 	if k.idle != nil {
 		t.byIP[k.ip].Remove(k.idle)
 	}
-	if t.n[k.ip]--; t.n[k.ip] == 0 {
+	t.n[k.ip]--
+	if t.n[k.ip] == 0 {
 		delete(t.n, k.ip)
 		delete(t.byIP, k.ip)
 	}

@@ -92,7 +92,8 @@ func (q *request) addJobs(req *msg.ObjectsWriteRequest, jobs []registerBody) (wa
 		if err != nil {
 			return nil, err
 		}
-		if size += job.Msgsize(); size > maxDecodedJobBytes {
+		size += job.Msgsize()
+		if size > maxDecodedJobBytes {
 			return nil, bad("with their defaults the jobs have more than %d MiB: write fewer at once", maxDecodedJobBytes>>20)
 		}
 		job.Namespace = q.partNamespace(job.Namespace)

@@ -47,7 +47,8 @@ func (b *budget) step() string {
 }
 
 func (b *budget) enter() string {
-	if b.depth++; b.depth > maxDepth {
+	b.depth++
+	if b.depth > maxDepth {
 		panic(fmt.Errorf("templates call each other deeper than %d", maxDepth))
 	}
 	return b.step()

@@ -139,7 +139,8 @@ func (t *Template) locate(err error) *Error {
 
 // visit checks the functions below a node, and adds the calls that bound a rendering.
 func (t *Template) visit(node parse.Node, known functions, depth int) *Error {
-	if t.nodes++; depth > maxSyntaxDepth || t.nodes > maxNodes {
+	t.nodes++
+	if depth > maxSyntaxDepth || t.nodes > maxNodes {
 		return t.fault(int(node.Position()), "the template is too long or nested too deeply", "split it")
 	}
 	for _, child := range children(node) {

@@ -435,7 +435,8 @@ func (t *tally) add() {
 func (t *tally) done() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.n--; t.n == 0 && t.zero != nil {
+	t.n--
+	if t.n == 0 && t.zero != nil {
 		close(t.zero)
 		t.zero = nil
 	}

@@ -257,7 +257,8 @@ func (d *decoder) free(out map[string]any, in instance, p model.Path) {
 func (d *decoder) instances(blocks hclsyntax.Blocks, ctx *hcl.EvalContext) []instance {
 	var out []instance
 	for _, b := range blocks {
-		if d.blocks++; d.blocks > maxBlocks {
+		d.blocks++
+		if d.blocks > maxBlocks {
 			if d.blocks == maxBlocks+1 {
 				d.diags.add(b.TypeRange, "", "the file has more than %d blocks, dynamic ones included", maxBlocks)
 			}
@@ -310,7 +311,8 @@ func (d *decoder) dynamic(b *hclsyntax.Block, ctx *hcl.EvalContext) []instance {
 	}
 	var out []instance
 	for it := coll.ElementIterator(); it.Next(); {
-		if d.blocks++; d.blocks > maxBlocks {
+		d.blocks++
+		if d.blocks > maxBlocks {
 			d.diags.add(at, "", "the file has more than %d blocks, dynamic ones included", maxBlocks)
 			return nil
 		}

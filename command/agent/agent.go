@@ -20,9 +20,12 @@ import (
 // Agent is "agent".
 var Agent = &base.Command{
 	Name: "agent", Synopsis: "Run an agent: a server, a client, or both", Offline: true, StopsSlowly: true,
-	Long: `With -dev, the agent is both server and client, listens on loopback only, and stops its tasks and deletes its data when it exits. If you give it a data directory, it works in a new subdirectory and leaves everything else there alone.
-Without -dev, the configuration determines the agent's roles. You can repeat -config, with files or with directories of *.hcl and *.json files. Later files override earlier ones, and other options override all files.
-SIGINT and SIGTERM stop the agent. A client's tasks keep running, and the agent takes them over when it starts again. SIGHUP reopens the log file, and reloads log_level and the certificates.
+	Long: `With -dev, the agent is both server and client, listens on loopback only, and stops its tasks and deletes its data when it exits. ` +
+		`If you give it a data directory, it works in a new subdirectory and leaves everything else there alone.
+Without -dev, the configuration determines the agent's roles. You can repeat -config, ` +
+		`with files or with directories of *.hcl and *.json files. Later files override earlier ones, and other options override all files.
+SIGINT and SIGTERM stop the agent. A client's tasks keep running, and the agent takes them over when it starts again. ` +
+		`SIGHUP reopens the log file, and reloads log_level and the certificates.
 Nomad options that Steppe does not implement (-consul-*, -vault-*, -rejoin, ...) give a warning, or an error if they would turn a feature on.`,
 	Example: "steppe agent -dev\nsteppe agent -config /etc/steppe.d",
 	New:     func() base.Runner { return &run{} },

@@ -29,7 +29,8 @@ var otherFlags = []struct {
 	{switches: "consul-checks-use-advertise consul-ssl consul-verify-ssl consul-allow-unauthenticated", why: "Steppe does without Consul",
 		texts: `consul-auth consul-token consul-ca-file consul-cert-file consul-key-file consul-client-service-name consul-server-service-name
 		consul-client-http-check-name consul-server-http-check-name consul-server-serf-check-name consul-server-rpc-check-name
-		consul-client-failures-before-critical consul-client-failures-before-warning consul-server-failures-before-critical consul-server-failures-before-warning`},
+		consul-client-failures-before-critical consul-client-failures-before-warning consul-server-failures-before-critical
+		consul-server-failures-before-warning`},
 	{switches: "vault-enabled", why: "Steppe does without Vault", refuse: true},
 	{switches: "vault-tls-skip-verify vault-allow-unauthenticated", why: "Steppe does without Vault",
 		texts: "vault-address vault-token vault-create-from-role vault-ca-file vault-ca-path " +

@@ -13,9 +13,14 @@ import (
 // Recover is "operator raft recover".
 var Recover = &base.Command{
 	Name: "operator raft recover", Synopsis: "Recover from one server after the majority was lost for good", Offline: true,
-	Long: `Use this when so many servers are permanently lost that the rest cannot elect a leader. Stop the agent of a surviving server, and run the command on its machine with the agent's configuration. That server becomes the cluster's only server, with the state that it has. Start its agent, and then join further servers to it.
-If several servers have survived, choose the one with the highest log index. Without -yes, the command only prints that index and changes nothing. Any changes beyond that index are lost.
-All other servers, including survivors, stop acting as servers when they learn of the recovery. Run steppe join on each, which keeps its tasks and volumes. If you wrote their configuration yourself, run steppe reset -force instead, and start them without bootstrap_expect. Clients need no action, and their tasks keep running.`,
+	Long: `Use this when so many servers are permanently lost that the rest cannot elect a leader. ` +
+		`Stop the agent of a surviving server, and run the command on its machine with the agent's configuration. ` +
+		`That server becomes the cluster's only server, with the state that it has. Start its agent, and then join further servers to it.
+If several servers have survived, choose the one with the highest log index. ` +
+		`Without -yes, the command only prints that index and changes nothing. Any changes beyond that index are lost.
+All other servers, including survivors, stop acting as servers when they learn of the recovery. ` +
+		`Run steppe join on each, which keeps its tasks and volumes. If you wrote their configuration yourself, run steppe reset -force instead, ` +
+		`and start them without bootstrap_expect. Clients need no action, and their tasks keep running.`,
 	Example: "steppe operator raft recover -config /etc/steppe.d\nsteppe operator raft recover -config /etc/steppe.d -yes",
 	New:     func() base.Runner { return &recovery{} },
 }

@@ -19,8 +19,11 @@ import (
 var Logs = &base.Command{
 	Name: "alloc logs", Synopsis: "Print or follow what tasks wrote", Args: "JOB|ALLOC [TASK]", MinArgs: 1, MaxArgs: 2,
 	Local: base.LocalTasks,
-	Long: `Prints the standard output and error of an allocation's tasks, or of all instances of a job, in the order in which they were written. A task's standard error is printed to standard error, unless -stderr is given. With more than one task, each line begins with its instance and allocation, and -n and -c apply to each task separately.
-With -f, the command keeps following across restarts of tasks and agents, and continues with the new allocation after an update. For a job, it also picks up every new instance, and exits when the job has ended. At most 64 tasks are read at a time.`,
+	Long: `Prints the standard output and error of an allocation's tasks, or of all instances of a job, ` +
+		`in the order in which they were written. A task's standard error is printed to standard error, unless -stderr is given. ` +
+		`With more than one task, each line begins with its instance and allocation, and -n and -c apply to each task separately.
+With -f, the command keeps following across restarts of tasks and agents, and continues with the new allocation after an update. ` +
+		`For a job, it also picks up every new instance, and exits when the job has ended. At most 64 tasks are read at a time.`,
 	Example: "steppe logs -f web\nsteppe logs -since 10m -timestamps web\nsteppe logs -tail -stderr 8f3a server",
 	New:     func() base.Runner { return &logs{} },
 }

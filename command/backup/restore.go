@@ -20,9 +20,12 @@ import (
 
 var restoreCommand = &base.Command{
 	Name: "volume restore", Synopsis: "Bring a volume back from a backup", Args: "NAME", MinArgs: 1, MaxArgs: 1,
-	Long: `The node fetches the backup while the job runs. It then stops the tasks that use the volume, swaps the data, and starts them again. The data that was replaced is set aside, and the command says where. It asks before it replaces data.
+	Long: `The node fetches the backup while the job runs. It then stops the tasks that use the volume, swaps the data, and starts them again. ` +
+		`The data that was replaced is set aside, and the command says where. It asks before it replaces data.
 For a job that writes to several volumes, use steppe job restore, which brings them back together.
-With -as the backup becomes a new volume, and the original is not touched. With -node a volume whose node is lost comes back on another one, where its jobs follow it. A volume that was deleted comes back under its name. An included path may be given as NODE:/PATH.
+With -as the backup becomes a new volume, and the original is not touched. ` +
+		`With -node a volume whose node is lost comes back on another one, where its jobs follow it. ` +
+		`A volume that was deleted comes back under its name. An included path may be given as NODE:/PATH.
 Ctrl-C and -cancel stop a restore in place, unless the swap has begun. Other restores go on, and -skip gives them up.`,
 	Example: "steppe volume restore pgdata\nsteppe volume restore -at '2026-12-24 18:00' -as pgdata-old pgdata\nsteppe volume restore -node m2 pgdata",
 	New:     func() base.Runner { return &restore{} }, StopsSlowly: true,
@@ -190,7 +193,9 @@ func reportRestore(o *base.IO, plan *backup.RestorePlan, r *backup.Restore) erro
 var releaseCommand = &base.Command{
 	Name: "backup release", Synopsis: "Start a cluster that was restored from a backup",
 	Long: `A cluster made by steppe init -restore runs nothing and writes no backups until this command. Join its other machines first.
-The cluster takes the address of the backups over, so that the original makes no more backups if it still runs. Volumes whose node has no namesake go to other nodes, the old nodes are forgotten, and each job starts as soon as its volumes are back. The command asks first if the address has a newer backup than the restored one, or if some data is not in the backup.`,
+The cluster takes the address of the backups over, so that the original makes no more backups if it still runs. ` +
+		`Volumes whose node has no namesake go to other nodes, the old nodes are forgotten, and each job starts as soon as its volumes are back. ` +
+		`The command asks first if the address has a newer backup than the restored one, or if some data is not in the backup.`,
 	Example: "steppe backup release",
 	New:     func() base.Runner { return &Release{} },
 }

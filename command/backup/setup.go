@@ -27,8 +27,10 @@ func AccessOf(s engine.S3Options) backup.Access {
 
 var initCommand = &base.Command{
 	Name: "backup init", Synopsis: "Set up daily backups of the cluster and its volumes", Args: "ADDRESS", MinArgs: 1, MaxArgs: 1,
-	Long: `ADDRESS is s3://BUCKET/PREFIX, or an absolute directory of one machine, to which the data of all nodes then goes. The credentials of a bucket are read from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and stored encrypted.
-The leader tries the address before anything is stored. The command then prints the key of the backups, only this once. Keep it outside the cluster: without it, nobody can restore them.`,
+	Long: `ADDRESS is s3://BUCKET/PREFIX, or an absolute directory of one machine, to which the data of all nodes then goes. ` +
+		`The credentials of a bucket are read from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and stored encrypted.
+The leader tries the address before anything is stored. The command then prints the key of the backups, only this once. ` +
+		`Keep it outside the cluster: without it, nobody can restore them.`,
 	Example: "steppe backup init s3://backups/production\nsteppe backup init -endpoint https://s3.example.com s3://backups/production\n" +
 		"steppe backup init -node m3 /mnt/backup",
 	New: func() base.Runner { return &setup{} },

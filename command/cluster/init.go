@@ -31,9 +31,15 @@ import (
 // Init is "init".
 var Init = &base.Command{
 	Name: "init", Synopsis: "Start a new, secure cluster on this machine", Args: "[FILE]", MaxArgs: 1, Offline: true, StopsSlowly: true,
-	Long: `Writes the configuration, creates the cluster's keys and certificate authority, and starts an agent that is both server and client, with access control and the encrypted network between nodes on. It prints a management token, which is shown only this once, and the commands that join further machines. Afterwards, your steppe commands on this machine work without further setup.
-The command refuses to change a machine that already has an agent; see steppe reset. The exception is the agent that the package starts: if you have not changed its configuration, that is replaced, and its jobs are kept. If the command fails, run it again.
-With -restore, the new cluster gets the jobs, variables, tokens and volumes of a backup, whose key the command asks for. It is on hold until you run steppe backup release.
+	Long: `Writes the configuration, creates the cluster's keys and certificate authority, and starts an agent that is both server and client, ` +
+		`with access control and the encrypted network between nodes on. ` +
+		`It prints a management token, which is shown only this once, and the commands that join further machines. ` +
+		`Afterwards, your steppe commands on this machine work without further setup.
+The command refuses to change a machine that already has an agent; see steppe reset. ` +
+		`The exception is the agent that the package starts: if you have not changed its configuration, that is replaced, and its jobs are kept. ` +
+		`If the command fails, run it again.
+With -restore, the new cluster gets the jobs, variables, tokens and volumes of a backup, whose key the command asks for. ` +
+		`It is on hold until you run steppe backup release.
 If you give a FILE or -short, or run it without root and without options, it acts as steppe job init and writes an example job.`,
 	Example: "sudo steppe init\nsudo steppe init -email ops@example.com\nsudo steppe init -advertise 10.0.0.1 -client=false\n" +
 		"sudo -E steppe init -restore s3://backups/production",

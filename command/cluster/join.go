@@ -35,8 +35,12 @@ var direct = new(net.Dialer).DialContext
 var Join = &base.Command{
 	Name: "join", Synopsis: "Add this machine to a cluster, bring it back, or change its role",
 	Args: "ADDRESS [TOKEN]", MinArgs: 1, MaxArgs: 2, Offline: true, StopsSlowly: true,
-	Long: `Gets a certificate from the server at ADDRESS (its RPC port, 4647 by default), writes the configuration, starts the agent, and waits until it is a member of the cluster. The token determines whether the machine becomes a server or a client. It is only ever sent to a server of the cluster that created it.
-The command also repairs a machine that was a member before, even if it has lost its data. The machine gets its volumes back and keeps its settings. If it still has its node identity, its tasks keep running. You can use this to turn a client into a server, or a server into a client, by joining with a token for the other role.
+	Long: `Gets a certificate from the server at ADDRESS (its RPC port, 4647 by default), writes the configuration, starts the agent, ` +
+		`and waits until it is a member of the cluster. The token determines whether the machine becomes a server or a client. ` +
+		`It is only ever sent to a server of the cluster that created it.
+The command also repairs a machine that was a member before, even if it has lost its data. ` +
+		`The machine gets its volumes back and keeps its settings. If it still has its node identity, its tasks keep running. ` +
+		`You can use this to turn a client into a server, or a server into a client, by joining with a token for the other role.
 To keep the token out of the process list and sudo's log, give - and write it to standard input, or use -token-file or STEPPE_JOIN_TOKEN.
 A token from steppe join-token create -agent lets an existing agent back in, and only replaces its certificate.`,
 	Example: "sudo steppe join 10.0.0.1 steppe-client-...\nsudo steppe join 10.0.0.1 - < token.txt",

@@ -23,8 +23,10 @@ import (
 // Reset is "reset".
 var Reset = &base.Command{
 	Name: "reset", Synopsis: "Take this machine out of its cluster, and keep its volumes", Offline: true, StopsSlowly: true,
-	Long: `The agent leaves the cluster and exits. Its tasks are stopped, and its certificate, keys and state are deleted. Volumes, images and your settings are kept. Afterwards, steppe join brings the machine back with its volumes, or steppe init starts a new cluster.
-The command asks for confirmation, and also works if the agent is not running or cannot start. Without -force, it refuses to run on the last server, if the remaining servers would have no majority, or while CSI or NFS volumes are mounted.`,
+	Long: `The agent leaves the cluster and exits. Its tasks are stopped, and its certificate, keys and state are deleted. ` +
+		`Volumes, images and your settings are kept. Afterwards, steppe join brings the machine back with its volumes, or steppe init starts a new cluster.
+The command asks for confirmation, and also works if the agent is not running or cannot start. ` +
+		`Without -force, it refuses to run on the last server, if the remaining servers would have no majority, or while CSI or NFS volumes are mounted.`,
 	Example: "sudo steppe reset\nsudo steppe reset -yes",
 	New:     func() base.Runner { return &reset{} },
 }
@@ -32,8 +34,12 @@ The command asks for confirmation, and also works if the agent is not running or
 // Uninstall is "uninstall".
 var Uninstall = &base.Command{
 	Name: "uninstall", Synopsis: "Remove Steppe from this machine", Offline: true, StopsSlowly: true,
-	Long: `Does everything that steppe reset does, and also removes the images, the logs, the systemd service, and the configuration that init or join wrote. No task, process, firewall rule, route, network interface, control group or mount is left. Volumes are kept unless you give -volumes. The steppe program itself is not deleted, so remove its package or its file afterwards.
-The command lists what it will remove and asks for confirmation. Without -force, it refuses to run on the last server, if the remaining servers would have no majority, or while CSI or NFS volumes are mounted.`,
+	Long: `Does everything that steppe reset does, and also removes the images, the logs, the systemd service, ` +
+		`and the configuration that init or join wrote. No task, process, firewall rule, route, network interface, ` +
+		`control group or mount is left. Volumes are kept unless you give -volumes. ` +
+		`The steppe program itself is not deleted, so remove its package or its file afterwards.
+The command lists what it will remove and asks for confirmation. Without -force, it refuses to run on the last server, ` +
+		`if the remaining servers would have no majority, or while CSI or NFS volumes are mounted.`,
 	Example: "sudo steppe uninstall\nsudo steppe uninstall -yes -force -volumes",
 	New:     func() base.Runner { return &reset{uninstall: true} },
 }

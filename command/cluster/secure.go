@@ -22,8 +22,12 @@ import (
 // Secure is "operator secure".
 var Secure = &base.Command{
 	Name: "operator secure", Synopsis: "Give a running cluster certificates and access control",
-	Long: `Creates the cluster's certificate authority, gives every agent a certificate, stops accepting agents that only have the encrypt key, and turns access control on. No agent restarts, and no configuration file changes. If you use your own certificates (tls.rpc), it only turns access control on.
-Afterwards, every request needs a token, and must use HTTPS unless it comes from the same machine. This cannot be undone. All agents must be upgraded, and all servers must be up. Run the command on a server, because the network is not protected until it has finished. If it is interrupted, run it again.`,
+	Long: `Creates the cluster's certificate authority, gives every agent a certificate, ` +
+		`stops accepting agents that only have the encrypt key, and turns access control on. ` +
+		`No agent restarts, and no configuration file changes. If you use your own certificates (tls.rpc), it only turns access control on.
+Afterwards, every request needs a token, and must use HTTPS unless it comes from the same machine. This cannot be undone. ` +
+		`All agents must be upgraded, and all servers must be up. Run the command on a server, ` +
+		`because the network is not protected until it has finished. If it is interrupted, run it again.`,
 	Example: "steppe operator secure",
 	New:     func() base.Runner { return &secure{} },
 }

@@ -12,7 +12,11 @@ import (
 
 const connectionHelp = `
 
-With two arguments, says whether network policies allow a connection, and by which rule at each end. For a refusal it prints the allow block that would lift it. FROM and TO are a job, JOB.GROUP or a service, with NAMESPACE/ before it if that is another one, or else the id of an allocation or an IP address. No instance has to run. PORT is TCP unless it ends with /udp, and for a service it may be its virtual port. The exit code is 0 if the connection is allowed for all groups that the names stand for, and otherwise 1.`
+With two arguments, says whether network policies allow a connection, and by which rule at each end. ` +
+	`For a refusal it prints the allow block that would lift it. FROM and TO are a job, JOB.GROUP or a service, ` +
+	`with NAMESPACE/ before it if that is another one, or else the id of an allocation or an IP address. No instance has to run. ` +
+	`PORT is TCP unless it ends with /udp, and for a service it may be its virtual port. ` +
+	`The exit code is 0 if the connection is allowed for all groups that the names stand for, and otherwise 1.`
 
 func (c *command) connection(ctx context.Context, o *base.IO, from, to string) error {
 	e, err := o.Client.Network().Explain(ctx, from, to)

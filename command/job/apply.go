@@ -24,9 +24,15 @@ import (
 // Apply is "apply".
 var Apply = &base.Command{
 	Name: "apply", Synopsis: "Run the jobs that the files in a directory describe", Args: "DIR|FILE|- ...", MinArgs: 1, MaxArgs: -1,
-	Long: `Reads job files, variables (*.nv.hcl, *.nv.json), network policies (*.network-policy.json), Kubernetes manifests and Compose files, including those in subdirectories. Nothing is written unless all files are valid and all jobs together fit their namespaces' rules and quotas. The command then creates missing namespaces, writes the network policies and variables, submits the jobs in the order of their dependencies, and follows the jobs that changed. Applying the same files again changes nothing.
-The jobs, variables and network policies form a set, which is named after the Compose project or the directory. Each job records its set in the meta key steppe.set, and the variable steppe/sets/NAME lists the set's variables. -prune lists and then removes the members of the set that are no longer in the files. Volumes and namespaces are never pruned.
-Several Compose projects can run side by side. If a job with a service's name already exists, the new job is called PROJECT-SERVICE, and the project's containers still reach it by the plain name.
+	Long: `Reads job files, variables (*.nv.hcl, *.nv.json), network policies (*.network-policy.json), Kubernetes manifests and Compose files, ` +
+		`including those in subdirectories. Nothing is written unless all files are valid and all jobs together fit their namespaces' rules and ` +
+		`quotas. The command then creates missing namespaces, writes the network policies and variables, ` +
+		`submits the jobs in the order of their dependencies, and follows the jobs that changed. Applying the same files again changes nothing.
+The jobs, variables and network policies form a set, which is named after the Compose project or the directory. ` +
+		`Each job records its set in the meta key steppe.set, and the variable steppe/sets/NAME lists the set's variables. ` +
+		`-prune lists and then removes the members of the set that are no longer in the files. Volumes and namespaces are never pruned.
+Several Compose projects can run side by side. If a job with a service's name already exists, the new job is called PROJECT-SERVICE, ` +
+		`and the project's containers still reach it by the plain name.
 The exit codes are those of job run.`,
 	Example: "steppe apply shop/\nsteppe apply -dry-run -prune shop/\nsteppe apply compose.yaml compose.prod.yaml\n" +
 		"helm template shop | steppe apply -set shop -",

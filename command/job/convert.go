@@ -16,7 +16,9 @@ import (
 // Convert is "convert".
 var Convert = &base.Command{
 	Name: "convert", Synopsis: "Turn Kubernetes or Compose files into job files", Args: "FILE|DIR|- ...", MinArgs: 1, MaxArgs: -1,
-	Long: `Prints the job files that steppe apply would run. A report on standard error lists, with file and line, what was converted, what works differently and what was left out. The values of ConfigMaps and secrets become variables, which -o writes to files but which are never printed.
+	Long: `Prints the job files that steppe apply would run. A report on standard error lists, with file and line, what was converted, ` +
+		`what works differently and what was left out. The values of ConfigMaps and secrets become variables, ` +
+		`which -o writes to files but which are never printed.
 No agent is needed. If one is reachable, it is asked for the ports of the images that it has, and whether the cluster's network is on.
 Exit codes: 0 nothing was refused, or -force was given; 1 something was refused, or an error occurred.`,
 	Example: "steppe convert app.yaml\nsteppe convert -o jobs docker-compose.yml && steppe apply jobs",

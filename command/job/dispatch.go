@@ -15,7 +15,9 @@ import (
 // Dispatch is "job dispatch".
 var Dispatch = &base.Command{
 	Name: "job dispatch", Synopsis: "Launch a parameterized job", Args: "JOB [INPUT]", MinArgs: 1, MaxArgs: 2,
-	Long: `Launches a child of a parameterized job, and follows it until its instances have completed. INPUT is a file with the payload, up to 16 KiB, or - for standard input. The child is a copy of the job as it is now, so later changes to the job do not affect it.
+	Long: `Launches a child of a parameterized job, and follows it until its instances have completed. ` +
+		`INPUT is a file with the payload, up to 16 KiB, or - for standard input. ` +
+		`The child is a copy of the job as it is now, so later changes to the job do not affect it.
 The exit codes are those of job run.`,
 	Example: "steppe job dispatch -meta user=jane encode input.json\nsteppe job dispatch -idempotency-token 7f3a -detach encode -",
 	New:     func() base.Runner { return &dispatch{} },

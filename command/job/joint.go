@@ -45,7 +45,8 @@ func (j *joint) flush(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if size += len(encoded); size > maxJointBytes && i > first {
+		size += len(encoded)
+		if size > maxJointBytes && i > first {
 			if err := j.write(ctx, steps[first:i]); err != nil {
 				return err
 			}

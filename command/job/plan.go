@@ -29,8 +29,12 @@ const maxNodes = 20
 // Plan is "job plan".
 var Plan = &base.Command{
 	Name: "job plan", Synopsis: "Show what running a job file would do", Args: "FILE", MinArgs: 1, MaxArgs: 1,
-	Long: `Reads a job file (- is standard input) and shows how it differs from the running job, which instances the update would replace, what the scheduler would stop and place in its first step, and what could not be placed and why. It runs the real scheduler on a copy of the current state, and changes nothing. If you pass the printed job modify index to job run -check-index, the job is only updated if nobody has changed it in the meantime.
-Exit codes: 0 no instance would be stopped or placed; 1 some would, even if there is no room for them or a failed deployment holds them back; 255 an error occurred.`,
+	Long: `Reads a job file (- is standard input) and shows how it differs from the running job, which instances the update would replace, ` +
+		`what the scheduler would stop and place in its first step, and what could not be placed and why. ` +
+		`It runs the real scheduler on a copy of the current state, and changes nothing. ` +
+		`If you pass the printed job modify index to job run -check-index, the job is only updated if nobody has changed it in the meantime.
+Exit codes: 0 no instance would be stopped or placed; 1 some would, ` +
+		`even if there is no room for them or a failed deployment holds them back; 255 an error occurred.`,
 	Example: "steppe job plan web.hcl\nsteppe job plan -var image=v2 -diff=false web.hcl\nsteppe job plan -json web.hcl",
 	Fault:   planError,
 	New:     func() base.Runner { return &plan{} },
@@ -155,7 +159,8 @@ func countLater(out *api.JobPlan) {
 	for _, g := range out.Diff.TaskGroups {
 		if n := min(later[g.Name], g.Updates["ignore"]); n > 0 {
 			g.Updates["replaced later"] = n
-			if g.Updates["ignore"] -= n; g.Updates["ignore"] == 0 {
+			g.Updates["ignore"] -= n
+			if g.Updates["ignore"] == 0 {
 				delete(g.Updates, "ignore")
 			}
 		}

@@ -23,7 +23,10 @@ import (
 // Restart is "job restart".
 var Restart = &base.Command{
 	Name: "job restart", Synopsis: "Restart a job's instances, one after the other", Args: "JOB", MinArgs: 1, MaxArgs: 1,
-	Long: `Restarts the tasks of each instance on its node or, with -reschedule, replaces the instance. Each batch of instances begins when the previous one has been running for a second. If an instance does not come back, the command stops and leaves the remaining ones alone. If you interrupt the command, no further instances are restarted.
+	Long: `Restarts the tasks of each instance on its node or, with -reschedule, replaces the instance. ` +
+		`Each batch of instances begins when the previous one has been running for a second. ` +
+		`If an instance does not come back, the command stops and leaves the remaining ones alone. ` +
+		`If you interrupt the command, no further instances are restarted.
 A job that is stopped, complete or failed is started, as with job start.`,
 	Example: "steppe job restart web\nsteppe job restart -batch-size 25% -batch-wait 30s -group api web",
 	New:     func() base.Runner { return &restart{} },

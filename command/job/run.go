@@ -13,9 +13,14 @@ import (
 var Run = &base.Command{
 	Name: "job run", Synopsis: "Run a job file, or update the job", Args: "FILE", MinArgs: 1, MaxArgs: 1,
 	Long: `Reads a job file (- is standard input) and submits the job. It goes to the region that the file names, or else to that of -region or of the agent.
-The command then follows the job. For a service, it waits until all instances run the new version and are healthy, or until the canaries are healthy and ready for job promote. For a batch job, it waits until all instances have completed. A periodic or parameterized job is only registered. If instances cannot start, the command says why and what would help. Interrupting the command does not stop the job.
+The command then follows the job. For a service, it waits until all instances run the new version and are healthy, ` +
+		`or until the canaries are healthy and ready for job promote. For a batch job, it waits until all instances have completed. ` +
+		`A periodic or parameterized job is only registered. If instances cannot start, the command says why and what would help. ` +
+		`Interrupting the command does not stop the job.
 You can also give a Kubernetes manifest, a Compose file or a directory, which is run as with steppe apply.
-Exit codes: 0 the tasks are running, or have completed in a batch job; 1 an error occurred, tasks or the deployment failed, or somebody stopped the job; 2 some instances could not be placed; 130 interrupted. With -detach, 0 means that the job was submitted.`,
+Exit codes: 0 the tasks are running, or have completed in a batch job; ` +
+		`1 an error occurred, tasks or the deployment failed, or somebody stopped the job; 2 some instances could not be placed; 130 interrupted. ` +
+		`With -detach, 0 means that the job was submitted.`,
 	Example: "steppe job run web.hcl\nsteppe job run -var image=v2 -var-file prod.vars web.hcl\nsteppe job inspect web | steppe job run -",
 	New:     func() base.Runner { return &run{} },
 }

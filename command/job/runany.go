@@ -20,8 +20,11 @@ import (
 // RunAny is "run". It runs an image, or a job file as "job run" does.
 var RunAny = &base.Command{
 	Name: "run", Synopsis: "Run an image, or a job file", Args: "IMAGE [COMMAND [ARG...]] | FILE", MinArgs: 1, MaxArgs: -1, Verbatim: 2,
-	Long: `Runs a container on the cluster, and waits until it is running. The options are modelled on those of docker run. Put them before COMMAND, and put -- before a COMMAND that has options of its own. With -o, the command writes a job file instead, which you can edit and run later.
-The job is named after the image, such as web, and further jobs with the same image become web-2, web-3 and so on. With -name, you choose the name, and an existing job of that name is updated.
+	Long: `Runs a container on the cluster, and waits until it is running. The options are modelled on those of docker run. ` +
+		`Put them before COMMAND, and put -- before a COMMAND that has options of its own. ` +
+		`With -o, the command writes a job file instead, which you can edit and run later.
+The job is named after the image, such as web, and further jobs with the same image become web-2, web-3 and so on. ` +
+		`With -name, you choose the name, and an existing job of that name is updated.
 Each VOLUME of the image at which -v mounts nothing gets a volume that keeps its data through updates, except with -once.
 If the argument is a file, or - for standard input, it is read as a job file. The command then acts as steppe job run, with all of its options.`,
 	Example: "steppe run -p 8080:80 nginx\nsteppe run nginx -domain shop.example.com\nsteppe run -e POSTGRES_PASSWORD=x -v " +

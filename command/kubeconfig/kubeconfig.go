@@ -16,8 +16,10 @@ import (
 // Command is "kubeconfig".
 var Command = &base.Command{
 	Name: "kubeconfig", Synopsis: "Configure kubectl, Helm and k9s for this cluster",
-	Long: `Prints a configuration with your address, token, namespace and certificates. It contains your token, so keep it private. On a machine of the cluster it has the address that the agent advertises, so that it works elsewhere too. -address names another.
-With -merge, the configuration is added to the first file of KUBECONFIG, or else to ~/.kube/config, and becomes the current context. Entries of the same name are replaced, and all others stay. Under sudo, the user who called sudo gets it too.
+	Long: `Prints a configuration with your address, token, namespace and certificates. It contains your token, so keep it private. ` +
+		`On a machine of the cluster it has the address that the agent advertises, so that it works elsewhere too. -address names another.
+With -merge, the configuration is added to the first file of KUBECONFIG, or else to ~/.kube/config, and becomes the current context. ` +
+		`Entries of the same name are replaced, and all others stay. Under sudo, the user who called sudo gets it too.
 kubectl sends a token only over https, so the configuration uses https wherever the agent offers it.`,
 	Example: "steppe kubeconfig -merge\nsteppe kubeconfig -merge -name shop -namespace shop\nsteppe kubeconfig -address https://10.0.0.1:4646",
 	New:     func() base.Runner { return &command{} },

@@ -36,7 +36,8 @@ var resource = base.Resource[tenancy.Namespace]{
 // Apply is "namespace apply".
 var Apply = &base.Command{
 	Name: "namespace apply", Synopsis: "Create or change a namespace", Args: "FILE|NAME", MinArgs: 1, MaxArgs: 1,
-	Long: `Give either a file that describes the namespace (- is standard input), or the namespace's name with options. A file replaces all settings, so anything that it leaves out is removed. Options change only the settings that they name.
+	Long: `Give either a file that describes the namespace (- is standard input), or the namespace's name with options. ` +
+		`A file replaces all settings, so anything that it leaves out is removed. Options change only the settings that they name.
 A namespace's rules apply to jobs that are submitted after the change. Closing it applies to running instances too, and needs the cluster's network.`,
 	Example: "steppe namespace apply team-a.hcl\nsteppe namespace apply -description 'Team A' -quota team-a team-a",
 	New:     func() base.Runner { return &apply{file: resource.Apply()} },

@@ -26,9 +26,12 @@ const (
 
 var enableCommand = &base.Command{
 	Name: "network enable", Synopsis: "Test and turn on the encrypted network between nodes", StopsSlowly: true,
-	Long: `Sets up WireGuard tunnels between the nodes, and tests every pair of them, or a sample if there are more than 100 nodes. If all work, it turns the network on: every allocation with a network of its own then has an address that works on all nodes. No task is restarted.
-If a node has a problem or a pair fails, the command says what to do, turns the network off again and exits with 1. Ctrl-C turns it off too. Nodes that cannot take part are named, and go on using published ports.
-If the network is on, the command changes its port or MTU, and goes back to the previous ones if the test fails. The range can only change while the network is off. Settings that you do not give stay as they are.`,
+	Long: `Sets up WireGuard tunnels between the nodes, and tests every pair of them, or a sample if there are more than 100 nodes. ` +
+		`If all work, it turns the network on: every allocation with a network of its own then has an address that works on all nodes. No task is restarted.
+If a node has a problem or a pair fails, the command says what to do, turns the network off again and exits with 1. ` +
+		`Ctrl-C turns it off too. Nodes that cannot take part are named, and go on using published ports.
+If the network is on, the command changes its port or MTU, and goes back to the previous ones if the test fails. ` +
+		`The range can only change while the network is off. Settings that you do not give stay as they are.`,
 	Example: "steppe network enable\nsteppe network enable -range 172.28.0.0/15 -port 51820",
 	New:     func() base.Runner { return &enable{} },
 }

@@ -25,7 +25,8 @@ type cluster interface {
 
 var disableCommand = &base.Command{
 	Name: "network disable", Synopsis: "Turn the cluster's network off",
-	Long: `Ends the tunnels between the nodes. Services are then reached through published ports, in the clear, and ports that no job declares work only within a node. No task is restarted, but open connections between nodes break.
+	Long: `Ends the tunnels between the nodes. Services are then reached through published ports, in the clear, ` +
+		`and ports that no job declares work only within a node. No task is restarted, but open connections between nodes break.
 The nodes keep their address blocks for the next steppe network enable. It is refused while there is a network policy.`,
 	Example: "steppe network disable",
 	New:     func() base.Runner { return &disable{} },

@@ -18,8 +18,12 @@ const mostTabulated = 10
 
 var statusCommand = &base.Command{
 	Name: "network status", Synopsis: "Test the links between nodes, and show what is not encrypted", Args: "[NODE]", MaxArgs: 1,
-	Long: `Shows the network's settings and nodes, and has the nodes test their tunnels, from a container's network on one node to one on the other. Each pair has its last handshake, round trip and MTU, and the node that relays its packets if one does. With more than 10 nodes only the pairs that fail are listed, unless you give -verbose. With more than 100, each node tests a sample. With NODE, that node tests all of its links.
-The last part names the nodes and jobs that the network does not cover, whose traffic between nodes is in the clear. The exit code is 1 if a pair fails or a node cannot be asked.`,
+	Long: `Shows the network's settings and nodes, and has the nodes test their tunnels, ` +
+		`from a container's network on one node to one on the other. Each pair has its last handshake, round trip and MTU, ` +
+		`and the node that relays its packets if one does. With more than 10 nodes only the pairs that fail are listed, unless you give -verbose. ` +
+		`With more than 100, each node tests a sample. With NODE, that node tests all of its links.
+The last part names the nodes and jobs that the network does not cover, whose traffic between nodes is in the clear. ` +
+		`The exit code is 1 if a pair fails or a node cannot be asked.`,
 	Example: "steppe network status\nsteppe network status worker-3 -json",
 	New:     base.WithData(runStatus),
 }

@@ -12,7 +12,9 @@ import (
 var Config = &base.Command{
 	Name: "node config", Synopsis: "Show or change where a node finds its servers", Args: "[ADDRESS...]", MaxArgs: -1,
 	Local: base.LocalAgent,
-	Long: `-servers lists the servers that the agent knows. -update-servers makes the agent join the servers at the given addresses, which is needed if all servers were replaced while it was cut off. An address is a host, or host:port with the gossip port (4648). The agent learns the other servers from these, and remembers them.
+	Long: `-servers lists the servers that the agent knows. -update-servers makes the agent join the servers at the given addresses, ` +
+		`which is needed if all servers were replaced while it was cut off. An address is a host, or host:port with the gossip port (4648). ` +
+		`The agent learns the other servers from these, and remembers them.
 The command acts on the agent that it connects to, which you choose with -address.`,
 	Example: "steppe node config -servers\nsteppe node config -update-servers 10.0.0.1 10.0.0.2",
 	New:     func() base.Runner { return &config{} },

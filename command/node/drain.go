@@ -31,8 +31,13 @@ const (
 // Drain is "node drain".
 var Drain = &base.Command{
 	Name: "node drain", Synopsis: "Move all work off a node", Args: "[NODE]", MaxArgs: 1,
-	Long: `With -enable, the node takes no new work and its allocations are moved away. Services move as fast as their migrate blocks allow, each instance once another node has room for it. Batch jobs are left to finish, and system jobs are stopped last. Anything that is still on the node at the deadline is stopped. The command follows the drain until all tasks on the node have ended. Interrupting the command does not cancel the drain.
-Host volumes stay on the node, and so do their jobs until the deadline. With -move-volumes, each volume that Steppe made is copied to a node that has room for its job, and the job follows it. The drain then lasts until they have moved.
+	Long: `With -enable, the node takes no new work and its allocations are moved away. ` +
+		`Services move as fast as their migrate blocks allow, each instance once another node has room for it. ` +
+		`Batch jobs are left to finish, and system jobs are stopped last. Anything that is still on the node at the deadline is stopped. ` +
+		`The command follows the drain until all tasks on the node have ended. Interrupting the command does not cancel the drain.
+Host volumes stay on the node, and so do their jobs until the deadline. ` +
+		`With -move-volumes, each volume that Steppe made is copied to a node that has room for its job, and the job follows it. ` +
+		`The drain then lasts until they have moved.
 With -disable, the drain is cancelled and the node takes new work again. This also reopens a node whose drain is complete.
 Exit codes: 0 the drain is complete or, with -detach, has begun; 1 an error occurred, the drain was cancelled, or a volume could not move; 130 interrupted.`,
 	Example: "steppe node drain -enable -deadline 30m -m 'new disk' node-3\nsteppe node drain -enable -move-volumes node-3\n" +

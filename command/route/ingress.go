@@ -63,7 +63,8 @@ func settingsFields(s *routing.Settings) []string {
 var ingressSetCommand = &base.Command{
 	Name: "ingress set", Synopsis: "Turn on certificates, or change other settings of the ingress",
 	Long: `Changes only the settings that you give, for the whole cluster. An empty value, as in -domain "", removes one.
-With -email, the cluster orders a certificate for every public host name of a route, and renews it. By giving the address you agree to the terms of the authority, which is Let's Encrypt unless -directory names another.`,
+With -email, the cluster orders a certificate for every public host name of a route, and renews it. ` +
+		`By giving the address you agree to the terms of the authority, which is Let's Encrypt unless -directory names another.`,
 	Example: "steppe ingress set -email ops@example.com\nsteppe ingress set -domain apps.example.com\n" +
 		"steppe ingress set -tags=true -trusted-proxies 10.0.0.0/24",
 	New: func() base.Runner { return &ingressSet{} },

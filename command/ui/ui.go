@@ -28,7 +28,9 @@ import (
 // UI is "ui".
 var UI = &base.Command{
 	Name: "ui", Synopsis: "Open the web console", Args: "[JOB|NODE|ALLOCATION]", MaxArgs: 1,
-	Long: `Opens the console in your browser, already logged in, and stays until Ctrl-C. The browser talks to a port on 127.0.0.1, and the command passes its requests on to the agent with your token and certificates. So there is no certificate warning, and the browser never sees your token. Choose the browser with $BROWSER.
+	Long: `Opens the console in your browser, already logged in, and stays until Ctrl-C. ` +
+		`The browser talks to a port on 127.0.0.1, and the command passes its requests on to the agent with your token and certificates. ` +
+		`So there is no certificate warning, and the browser never sees your token. Choose the browser with $BROWSER.
 The address that the command prints logs in once, within ten minutes. Press Enter for a new one.
 To use it on a server, forward the port: ssh -t -L 4747:127.0.0.1:4747 SERVER steppe ui -show-url -port 4747`,
 	Example: "steppe ui\nsteppe ui web\nsteppe ui -show-url -port 4747",

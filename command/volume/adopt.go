@@ -12,8 +12,10 @@ import (
 // Adopt is "volume adopt".
 var Adopt = &base.Command{
 	Name: "volume adopt", Synopsis: "Use a volume's data on the node that it was copied to", Args: "[VOLUME]", MaxArgs: 1,
-	Long: `First copy the volume's directory, which is named after the volume's id, into host_volumes on another node. This command does not copy or delete anything. It only records the volume's new node, so that the jobs that use it run there.
-Without -node, the servers look for the one node that has the data, and skip a volume whose current node is still reachable. Without VOLUME, they do this for all volumes. With -node, you can also move a volume off a working node, once no task is using it.
+	Long: `First copy the volume's directory, which is named after the volume's id, into host_volumes on another node. ` +
+		`This command does not copy or delete anything. It only records the volume's new node, so that the jobs that use it run there.
+Without -node, the servers look for the one node that has the data, and skip a volume whose current node is still reachable. ` +
+		`Without VOLUME, they do this for all volumes. With -node, you can also move a volume off a working node, once no task is using it.
 A copy is refused if it differs from the data on the current node, or if it was made before the volume was last moved. -force accepts it anyway.`,
 	Example: "steppe volume adopt\nsteppe volume adopt -node m2 pgdata",
 	New:     func() base.Runner { return &adopt{} },

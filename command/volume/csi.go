@@ -23,7 +23,8 @@ var Deregister = &base.Command{
 // Detach is "volume detach".
 var Detach = &base.Command{
 	Name: "volume detach", Synopsis: "Take a CSI volume from a node that is down", Args: "VOLUME NODE", MinArgs: 2, MaxArgs: 2,
-	Long: `A volume leaves a node by itself once the node has unmounted it. Use this command if the node cannot confirm that. NODE is a name or a prefix of an id.
+	Long: `A volume leaves a node by itself once the node has unmounted it. Use this command if the node cannot confirm that. ` +
+		`NODE is a name or a prefix of an id.
 First make sure that the machine is off. If its tasks still write while another node mounts the volume, the data can be destroyed.`,
 	Example: "steppe volume detach pgdata node-3",
 	New:     base.Plain(detach),

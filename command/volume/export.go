@@ -24,7 +24,8 @@ import (
 // Export is "volume export".
 var Export = &base.Command{
 	Name: "volume export", Synopsis: "Write the files of a host volume as a tar archive", Args: "VOLUME [FILE]", MinArgs: 1, MaxArgs: 2,
-	Long: `The archive has the files as of one instant. Tasks that write to the volume are paused for a moment, and its node needs room for a second copy meanwhile.
+	Long: `The archive has the files as of one instant. Tasks that write to the volume are paused for a moment, ` +
+		`and its node needs room for a second copy meanwhile.
 Without FILE, or with -, it goes to standard output. A FILE whose name ends in .gz, .tgz or .zst is compressed. It appears only once it is complete.`,
 	Example: "steppe volume export uploads uploads.tar.gz\nsteppe volume export uploads | tar -t",
 	New:     func() base.Runner { return &export{} },

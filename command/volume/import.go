@@ -19,7 +19,8 @@ import (
 var Import = &base.Command{
 	Name: "volume import", Synopsis: "Fill a host volume from a tar archive", Args: "VOLUME [FILE]", MinArgs: 1, MaxArgs: 2,
 	Long: `The archive may be compressed with gzip or zstd. Without FILE, or with -, it is read from standard input.
-If there is no such volume, it is made. Otherwise the command asks first: the tasks that use the volume are restarted, and its old data is set aside on its node. Nothing changes unless the whole archive arrives.`,
+If there is no such volume, it is made. Otherwise the command asks first: the tasks that use the volume are restarted, ` +
+		`and its old data is set aside on its node. Nothing changes unless the whole archive arrives.`,
 	Example: "steppe volume import uploads uploads.tar.gz\ndocker cp -a db:/var/lib/postgresql/data - | steppe volume import pgdata -strip 1",
 	New:     func() base.Runner { return &importer{} },
 }

@@ -24,7 +24,9 @@ const (
 // Move is "volume move".
 var Move = &base.Command{
 	Name: "volume move", Synopsis: "Move a volume and its job to another node", Args: "VOLUME [NODE]", MinArgs: 1, MaxArgs: 2,
-	Long: `Copies the volume while its job runs, stops the job, copies the rest, and starts the job on the new node. If anything fails before that, the job runs on where it was. Volumes that one group uses move together. Without NODE, Steppe chooses one that has room for the job. The old node keeps its data for a day.
+	Long: `Copies the volume while its job runs, stops the job, copies the rest, and starts the job on the new node. ` +
+		`If anything fails before that, the job runs on where it was. Volumes that one group uses move together. ` +
+		`Without NODE, Steppe chooses one that has room for the job. The old node keeps its data for a day.
 The command follows the move. Interrupting it does not cancel the move.
 Exit codes: 0 the volume has moved or, with -detach, the move has begun; 1 it has not moved, or its job does not run there yet; 130 interrupted.`,
 	Example: "steppe volume move pgdata node-2\nsteppe volume move -cancel pgdata",

@@ -22,8 +22,11 @@ const (
 // Promote is "volume promote".
 var Promote = &base.Command{
 	Name: "volume promote", Synopsis: "Start a volume's job on its standby", Args: "VOLUME", MinArgs: 1, MaxArgs: 1,
-	Long: `If the volume's node is down, the command says how much time is lost, asks, and then makes the standby the volume. When the old node returns, it stops its tasks and sets its data aside. If that node is only cut off, its tasks go on writing until then, unless their group has stop_on_client_after. So turn the machine off first.
-If the volume's node answers, nothing is lost: the volume moves to the node of its standby. If that node has lost the data, -force stops the tasks there and takes the standby as it is.`,
+	Long: `If the volume's node is down, the command says how much time is lost, asks, and then makes the standby the volume. ` +
+		`When the old node returns, it stops its tasks and sets its data aside. ` +
+		`If that node is only cut off, its tasks go on writing until then, unless their group has stop_on_client_after. So turn the machine off first.
+If the volume's node answers, nothing is lost: the volume moves to the node of its standby. ` +
+		`If that node has lost the data, -force stops the tasks there and takes the standby as it is.`,
 	Example: "steppe volume promote pgdata\nsteppe volume promote -dry-run pgdata",
 	New:     func() base.Runner { return &promote{} },
 }

@@ -18,7 +18,9 @@ import (
 // Set is "volume set".
 var Set = &base.Command{
 	Name: "volume set", Synopsis: "Change how a volume is copied, or grow it", Args: "VOLUME", MinArgs: 1, MaxArgs: 1,
-	Long: `Changes the settings that you give, and keeps the others. No task restarts. This is for volumes without a volume block of your own, such as those of Compose files and of steppe run -v. If a job's volume block has settings, change them there.
+	Long: `Changes the settings that you give, and keeps the others. No task restarts. ` +
+		`This is for volumes without a volume block of your own, such as those of Compose files and of steppe run -v. ` +
+		`If a job's volume block has settings, change them there.
 To turn a setting off, write -standby=false.`,
 	Example: "steppe volume set -standby -standby-interval 10s pgdata\nsteppe volume set -backup=false cache\n" +
 		"steppe volume set -before-backup 'redis-cli SAVE' redisdata\nsteppe volume set -size 20GiB pgdata",

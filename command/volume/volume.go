@@ -20,7 +20,8 @@ import (
 // Create is "volume create".
 var Create = &base.Command{
 	Name: "volume create", Synopsis: "Make a volume: on a node, from an NFS export, or with a CSI plugin", Args: "NAME|FILE", MinArgs: 1, MaxArgs: 1,
-	Long: `Takes a name, or a file in HCL or JSON; - is standard input. A name alone makes a host volume, which is a directory on one node. With -size, it is a file system image there. With -nfs, the volume is that export, which all nodes can mount.
+	Long: `Takes a name, or a file in HCL or JSON; - is standard input. A name alone makes a host volume, which is a directory on one node. ` +
+		`With -size, it is a file system image there. With -nfs, the volume is that export, which all nodes can mount.
 A file with type = "csi" has a CSI plugin make the volume. To expand it, raise capacity_min and run the command again.`,
 	Example: "steppe volume create pgdata\nsteppe volume create media -nfs nas:/export/media -o nfsvers=4.1\nsteppe volume create volume.hcl",
 	New:     func() base.Runner { return &put{} },

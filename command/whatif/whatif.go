@@ -21,8 +21,12 @@ import (
 // WhatIf is "whatif".
 var WhatIf = &base.Command{
 	Name: "whatif", Synopsis: "Simulate changes to nodes and jobs", MaxArgs: 0,
-	Long: `Simulates losing, draining or adding nodes, or running, scaling or stopping jobs. It shows which instances would stop, move, start or have to wait, and why, how full the nodes would be before and after, and how long it would take. You can combine several changes. The simulation runs the real scheduler on a copy of the state, and changes nothing.
-NODES is a node's name, its id or a prefix of the id; or dc:NAME, pool:NAME or class:NAME; or a comparison such as meta.rack=r1, attr.cpu.arch!=arm64 or attr.os.version>=22. If you give several conditions, separated by commas without spaces, a node must meet all of them.
+	Long: `Simulates losing, draining or adding nodes, or running, scaling or stopping jobs. ` +
+		`It shows which instances would stop, move, start or have to wait, and why, how full the nodes would be before and after, ` +
+		`and how long it would take. You can combine several changes. The simulation runs the real scheduler on a copy of the state, and changes nothing.
+NODES is a node's name, its id or a prefix of the id; or dc:NAME, pool:NAME or class:NAME; ` +
+		`or a comparison such as meta.rack=r1, attr.cpu.arch!=arm64 or attr.os.version>=22. ` +
+		`If you give several conditions, separated by commas without spaces, a node must meet all of them.
 Exit codes: 0 every instance would be placed, apart from those that are already waiting; 2 some would have to wait for room; 1 an error occurred.`,
 	Example: "steppe whatif -lose meta.rack=r1\nsteppe whatif -drain node7 -deadline 10m\n" +
 		"steppe whatif -scale web/servers=+20 -add 3:node7\nsteppe whatif -run web.hcl -lose dc:dc2,class:c5",

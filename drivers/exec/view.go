@@ -42,7 +42,8 @@ func (v *view) stat(path string) (info fs.FileInfo, known bool) {
 			continue
 		}
 		target, err := os.Readlink(host)
-		if links++; err != nil || links > maxLinks {
+		links++
+		if err != nil || links > maxLinks {
 			return nil, true
 		}
 		if !filepath.IsAbs(target) {

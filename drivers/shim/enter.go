@@ -82,7 +82,8 @@ func readNotes(f *os.File, msg []byte, c *Config) error {
 	var note [12]byte
 	for have := 0; ; {
 		n, err := f.Read(note[have:])
-		if have += n; have == len(note) {
+		have += n
+		if have == len(note) {
 			have = 0
 			word := func(i int) uint32 { return binary.NativeEndian.Uint32(note[4*i:]) }
 			if word(0) != 0 {

@@ -727,7 +727,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "ID")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.Namespace, bts, err = msgp.ReadStringBytes(bts)
@@ -735,7 +736,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "Namespace")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.EvalID, bts, err = msgp.ReadStringBytes(bts)
@@ -743,7 +745,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "EvalID")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.Index, bts, err = msgp.ReadIntBytes(bts)
@@ -751,7 +754,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "Index")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.Name, bts, err = msgp.ReadStringBytes(bts)
@@ -759,7 +763,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "Name")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.NodeID, bts, err = msgp.ReadStringBytes(bts)
@@ -767,7 +772,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "NodeID")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.NodeName, bts, err = msgp.ReadStringBytes(bts)
@@ -775,7 +781,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "NodeName")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.JobID, bts, err = msgp.ReadStringBytes(bts)
@@ -783,7 +790,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "JobID")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.JobVersion, bts, err = msgp.ReadUint64Bytes(bts)
@@ -791,7 +799,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "JobVersion")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.TaskGroup, bts, err = msgp.ReadStringBytes(bts)
@@ -799,7 +808,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "TaskGroup")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.JobRef, bts, err = msgp.ReadUint32Bytes(bts)
@@ -807,7 +817,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "JobRef")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.JobValue, bts, err = msgp.ReadBytesBytes(bts, z.JobValue)
@@ -815,7 +826,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "JobValue")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.ResourcesRef, bts, err = msgp.ReadUint32Bytes(bts)
@@ -823,7 +835,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "ResourcesRef")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.ResourcesValue, bts, err = msgp.ReadBytesBytes(bts, z.ResourcesValue)
@@ -831,7 +844,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "ResourcesValue")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.MetricsRef, bts, err = msgp.ReadUint32Bytes(bts)
@@ -839,7 +853,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "MetricsRef")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.MetricsValue, bts, err = msgp.ReadBytesBytes(bts, z.MetricsValue)
@@ -847,7 +862,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "MetricsValue")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.DesiredStatus, bts, err = msgp.ReadStringBytes(bts)
@@ -855,7 +871,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "DesiredStatus")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.DesiredDescription, bts, err = msgp.ReadStringBytes(bts)
@@ -863,7 +880,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "DesiredDescription")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		if msgp.IsNil(bts) {
@@ -882,7 +900,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				return
 			}
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.ClientStatus, bts, err = msgp.ReadStringBytes(bts)
@@ -890,7 +909,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "ClientStatus")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.ClientDescription, bts, err = msgp.ReadStringBytes(bts)
@@ -898,7 +918,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "ClientDescription")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		var zb0002 uint32
@@ -941,7 +962,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			}
 			z.TaskStates[za0001] = za0002
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.DeploymentID, bts, err = msgp.ReadStringBytes(bts)
@@ -949,7 +971,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "DeploymentID")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		if msgp.IsNil(bts) {
@@ -968,7 +991,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				return
 			}
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.FollowupEvalID, bts, err = msgp.ReadStringBytes(bts)
@@ -976,7 +1000,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "FollowupEvalID")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.PreviousAllocation, bts, err = msgp.ReadStringBytes(bts)
@@ -984,7 +1009,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "PreviousAllocation")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.NextAllocation, bts, err = msgp.ReadStringBytes(bts)
@@ -992,7 +1018,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "NextAllocation")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		if msgp.IsNil(bts) {
@@ -1011,7 +1038,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				return
 			}
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		if msgp.IsNil(bts) {
@@ -1030,7 +1058,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				return
 			}
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		var zb0003 uint32
@@ -1051,7 +1080,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				return
 			}
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.PreemptedByAllocation, bts, err = msgp.ReadStringBytes(bts)
@@ -1059,7 +1089,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "PreemptedByAllocation")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.CreateIndex, bts, err = msgp.ReadUint64Bytes(bts)
@@ -1067,7 +1098,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "CreateIndex")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.ModifyIndex, bts, err = msgp.ReadUint64Bytes(bts)
@@ -1075,7 +1107,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "ModifyIndex")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.AllocModifyIndex, bts, err = msgp.ReadUint64Bytes(bts)
@@ -1083,7 +1116,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "AllocModifyIndex")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.CreateTime, bts, err = msgp.ReadInt64Bytes(bts)
@@ -1091,7 +1125,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "CreateTime")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.ModifyTime, bts, err = msgp.ReadInt64Bytes(bts)
@@ -1099,7 +1134,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "ModifyTime")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.ReportOrder, bts, err = msgp.ReadUint64Bytes(bts)
@@ -1107,7 +1143,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "ReportOrder")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.UnknownSince, bts, err = msgp.ReadInt64Bytes(bts)
@@ -1115,7 +1152,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "UnknownSince")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		var zb0004 uint32
@@ -1147,7 +1185,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		var zb0005 uint32
@@ -1179,7 +1218,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		var zb0006 uint32
@@ -1211,7 +1251,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		z.Suspended, bts, err = msgp.ReadStringBytes(bts)
@@ -1219,7 +1260,8 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "Suspended")
 			return
 		}
-		if zb0001--; zb0001 == 0 {
+		zb0001--
+		if zb0001 == 0 {
 			break
 		}
 		for ; zb0001 > 0; zb0001-- {

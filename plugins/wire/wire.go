@@ -13,7 +13,9 @@
 //	caps := wire.FromCapabilities(reply.GetCapabilities())
 package wire
 
-//go:generate go run ../../internal/tools/protogen plugins/wire/shared/shared.proto plugins/wire/hclspec/hclspec.proto plugins/wire/base/base.proto plugins/wire/device/device.proto plugins/wire/driver/driver.proto plugins/wire/network/network.proto plugins/wire/image/image.proto plugins/wire/storage/storage.proto
+//go:generate go run ../../internal/tools/protogen plugins/wire/shared/shared.proto plugins/wire/hclspec/hclspec.proto plugins/wire/base/base.proto
+//go:generate go run ../../internal/tools/protogen plugins/wire/device/device.proto plugins/wire/driver/driver.proto plugins/wire/network/network.proto
+//go:generate go run ../../internal/tools/protogen plugins/wire/image/image.proto plugins/wire/storage/storage.proto
 
 import (
 	"math"

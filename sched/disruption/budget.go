@@ -57,7 +57,8 @@ func (b *Budget) Take(a *model.Allocation) {
 	if b.taken == nil {
 		b.taken = make(map[string]int)
 	}
-	if b.taken[a.Name]++; b.taken[a.Name] == b.named[a.Name] {
+	b.taken[a.Name]++
+	if b.taken[a.Name] == b.named[a.Name] {
 		b.Available--
 	}
 }

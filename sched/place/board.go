@@ -135,7 +135,8 @@ func (b *Board) countInstance(row int32, group string, sign int32) {
 }
 
 func add(rows map[int32]int32, row, sign int32) {
-	if rows[row] += sign; rows[row] <= 0 {
+	rows[row] += sign
+	if rows[row] <= 0 {
 		delete(rows, row)
 	}
 }

@@ -100,7 +100,8 @@ func TestFetch(t *testing.T) {
 	t.Cleanup(other.Close)
 	t.Cleanup(web.Close)
 	disk, closed := t.TempDir(), t.TempDir()
-	const repo = `cd "$0"; ln -s "$1" out; mkdir -p repo/d; cd repo; git init -q; c() { git add .; git -c user.name=t -c user.email=t@example.org commit -qm m; }
+	const repo = `cd "$0"; ln -s "$1" out; mkdir -p repo/d; cd repo; git init -q; c() { git add .; ` +
+		`git -c user.name=t -c user.email=t@example.org commit -qm m; }
 		printf hi >d/x; c; git tag v1; printf no >d/x; c; printf hi >d/x`
 	if out, err := exec.Command("sh", "-ec", repo, disk, closed).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

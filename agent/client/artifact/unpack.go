@@ -38,7 +38,8 @@ type budget struct {
 }
 
 func (b *budget) spend(n int64) error {
-	if b.used += n; b.limit > 0 && b.used > b.limit {
+	b.used += n
+	if b.limit > 0 && b.used > b.limit {
 		return fmt.Errorf("it has more than %d %s: the limit is client { artifact { %s } }", b.limit, b.unit, b.setting)
 	}
 	return nil

@@ -207,7 +207,8 @@ func TestSecretsAreSentButNotShown(t *testing.T) {
 	shown := s.Status().Problem
 	must(t, os.WriteFile(n.receiver.TokenFile, []byte("secret-new\n"), 0o600))
 	n.awaitProblem(s, "you sent")
-	if shown += s.Status().Problem + n.logged(); strings.Contains(shown, "secret-") || !strings.Contains(shown, "you sent") {
+	shown += s.Status().Problem + n.logged()
+	if strings.Contains(shown, "secret-") || !strings.Contains(shown, "you sent") {
 		t.Error(shown)
 	}
 }

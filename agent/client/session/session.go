@@ -398,7 +398,10 @@ func (c *connection) probe(ctx context.Context, caller rpc.Caller) error {
 		cancel()
 		if err == nil || ctx.Err() != nil {
 			missed = 0
-		} else if missed++; missed == Strikes {
+		} else {
+			missed++
+		}
+		if missed == Strikes {
 			return model.Errorf(model.CodeUnavailable, "the server does not answer any more: %w", err)
 		}
 		wake.Sleep(ctx, time.Until(next))

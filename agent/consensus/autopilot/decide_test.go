@@ -244,7 +244,8 @@ func guarded(t *rapid.T, set Settings, servers []Server) {
 		}
 		if step.Leader != "" {
 			i := slices.IndexFunc(servers, func(s Server) bool { return s.ID == step.Leader })
-			if touched[">"]++; touched[">"] > 2 || !servers[i].Voter || !servers[i].Stable || servers[i].NonVoter {
+			touched[">"]++
+			if touched[">"] > 2 || !servers[i].Voter || !servers[i].Stable || servers[i].NonVoter {
 				t.Fatalf("leadership goes to %+v: %s", servers[i], log)
 			}
 			do(servers, step)

@@ -116,7 +116,8 @@ func TestStreamsInBothDirections(t *testing.T) {
 		got := must(reader.ReadString('\n'))
 		fmt.Fprintln(writer, "two")
 		writer.Close()
-		if got += string(must(io.ReadAll(reader))); got != "one\ntwo\n" || response.Trailer.Get("Sum") != "7" {
+		got += string(must(io.ReadAll(reader)))
+		if got != "one\ntwo\n" || response.Trailer.Get("Sum") != "7" {
 			t.Errorf("%s: got %q with %v", url, got, response.Trailer)
 		}
 	}

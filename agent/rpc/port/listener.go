@@ -134,7 +134,8 @@ func (l *Listener) accept(ctx context.Context, nc net.Conn) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.total--
-		if l.perIP[ip]--; l.perIP[ip] == 0 {
+		l.perIP[ip]--
+		if l.perIP[ip] == 0 {
 			delete(l.perIP, ip)
 		}
 	}}

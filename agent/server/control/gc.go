@@ -118,7 +118,8 @@ type gcPass struct {
 
 // count adds n to the size of the current command, and starts a new command when it is full.
 func (s *gcPass) count(n int) {
-	if s.size += n; s.size >= maxCollect {
+	s.size += n
+	if s.size >= maxCollect {
 		s.flush()
 	}
 }

@@ -258,7 +258,8 @@ func TestBounds(t *testing.T) {
 		}
 		change := rapid.IntRange(5, 100).Draw(rt, "election")
 		s.pass(time.Duration(3+total/rate)*time.Minute, func() {
-			if change--; change == 0 {
+			change--
+			if change == 0 {
 				s.elect()
 				change = rapid.IntRange(5, 100).Draw(rt, "election")
 			}

@@ -18,7 +18,8 @@ type rule struct {
 
 var rules = []rule{
 	{mapped,
-		`.name .volumes.*.name .volumes.*.external .networks.*.name .networks.*.external .networks.*.internal .networks.*.attachable .networks.*.driver .volumes.*.driver
+		`.name .volumes.*.name .volumes.*.external .networks.*.name .networks.*.external .networks.*.internal .networks.*.attachable
+		.networks.*.driver .volumes.*.driver
 		.secrets.*.name .secrets.*.file .secrets.*.environment .secrets.*.content .secrets.*.Content .secrets.*.external
 		.configs.*.name .configs.*.file .configs.*.environment .configs.*.content .configs.*.external
 		name annotations cap_add cap_drop cgroup command configs container_name cpu_shares cpuset devices dns dns_opt dns_search entrypoint env_file
@@ -32,7 +33,8 @@ var rules = []rule{
 		deploy.mode deploy.replicas deploy.labels deploy.endpoint_mode deploy.placement deploy.resources.limits.memory deploy.resources.limits.pids
 		deploy.resources.reservations.cpus deploy.resources.reservations.memory deploy.resources.reservations.devices gpus
 		deploy.restart_policy.condition deploy.restart_policy.delay deploy.restart_policy.max_attempts
-		deploy.update_config.parallelism deploy.update_config.delay deploy.update_config.monitor deploy.update_config.failure_action deploy.update_config.order`, ""},
+		deploy.update_config.parallelism deploy.update_config.delay deploy.update_config.monitor deploy.update_config.failure_action
+		deploy.update_config.order`, ""},
 
 	{differs, "build.*", "the printed build command lacks it: add its flag"},
 	{differs, "cpus cpu_count cpu_percent cpu_quota cpu_period deploy.resources.limits.cpus",

@@ -47,8 +47,10 @@ var nginxRules = []rule{
 const (
 	controllers = `ingress.kubernetes.io nginx.org nginx.com haproxy.org haproxy-ingress.github.io konghq.com projectcontour.io networking.gke.io
 		ingress.cilium.io ingress.pomerium.io k8s.apisix.apache.org higress.io haproxy.router.openshift.io`
-	harmlessWords = `scheme target-type target-group-attributes healthcheck healthy-threshold unhealthy-threshold success-codes listen-ports certificate-arn ssl-policy
-		ssl-redirect tags group. load-balancer-name ip-address-type subnets managed-certificates router.tls.certresolver router.priority websocket proxy-connect-timeout
+	harmlessWords = `scheme target-type target-group-attributes healthcheck healthy-threshold unhealthy-threshold success-codes listen-ports
+		certificate-arn ssl-policy
+		ssl-redirect tags group. load-balancer-name ip-address-type subnets managed-certificates router.tls.certresolver router.priority
+		websocket proxy-connect-timeout
 		proxy-read-timeout backends forwarding-rule https-forwarding-rule target-proxy https-target-proxy url-map`
 	guardWords = "auth allow whitelist deny block snippet middleware plugin policy waf secur internal private"
 )

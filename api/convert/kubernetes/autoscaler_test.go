@@ -49,7 +49,8 @@ func TestAutoscalerVersionsAgree(t *testing.T) {
 		"v1 annotations": {
 			scaled(web, `annotations: {
 				autoscaling.alpha.kubernetes.io/metrics: '[{"type":"Resource","resource":{"name":"memory","targetAverageValue":"1Gi"}}]',
-				autoscaling.alpha.kubernetes.io/behavior: '{"ScaleUp":null,"ScaleDown":{"StabilizationWindowSeconds":60,"Policies":[{"Type":"Pods","Value":1,"PeriodSeconds":15}]}}'}`, ofWeb),
+				autoscaling.alpha.kubernetes.io/behavior: '{"ScaleUp":null,"ScaleDown":{"StabilizationWindowSeconds":60,"Policies":[{"Type":"Pods",`+
+				`"Value":1,"PeriodSeconds":15}]}}'}`, ofWeb),
 			scaled(web, "", ofWeb+`metrics: [{type: Resource, resource: {name: memory, target: {averageValue: 1024Mi}}}],
 				behavior: {scaleDown: {stabilizationWindowSeconds: 60, policies: [{type: Pods, value: 1, periodSeconds: 15}]}}`),
 		},

@@ -194,7 +194,7 @@ func (d *document) structure(n *yaml.Node, key string, v reflect.Value) {
 		switch kinds := f.Tag.Get("of"); {
 		case !known:
 			d.unmapped(p, key, v.Type())
-		case kinds != "" && !hasWord(kinds, d.Kind):
+		case kinds != "" && !hasWord(kinds, d.Kind) && !hasWord(kindLists[kinds], d.Kind):
 			d.note(p.key.Line, refused, "a %s has no field %s here: delete it, or check the indentation", d.Kind, p.key.Value)
 		default:
 			d.decode(p.value, p.key.Value, v.FieldByIndex(f.Index))

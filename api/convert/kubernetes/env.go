@@ -109,7 +109,8 @@ func (t *task) lookup(line int) func(string) value {
 		}
 		for _, p := range t.env[name] {
 			t.spend(itemCost + len(p.text) + len(p.call))
-			if size += 16 + len(p.text); size > maxExpansion || t.all.err != nil {
+			size += 16 + len(p.text)
+			if size > maxExpansion || t.all.err != nil {
 				t.fail(line, "$(%s) makes the value longer than %d KiB", name, maxExpansion>>10)
 				return nil
 			}

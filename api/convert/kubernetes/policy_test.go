@@ -33,8 +33,10 @@ func TestWhoReachesWhom(t *testing.T) {
 	expression := func(text string) string { return from("{podSelector: {matchExpressions: [" + text + "]}}") }
 	for name, c := range map[string]struct{ specs, want string }{
 		"peers and ports in both directions": {
-			db + `policyTypes: [Ingress, Egress], egress: [{to: [{ipBlock: {cidr: 192.0.2.0/24}}], ports: [{port: 443}]}], ingress: [{ports: [{port: 5432}], from: [
-				{ipBlock: {cidr: 172.20.0.0/16, except: [172.20.9.0/24]}}, {namespaceSelector: {matchLabels: {team: a}}}, {podSelector: {matchLabels: {role: web}}}]}]`,
+			db + `policyTypes: [Ingress, Egress], egress: [{to: [{ipBlock: {cidr: 192.0.2.0/24}}], ports: [{port: 443}]}], ` +
+				`ingress: [{ports: [{port: 5432}], from: [
+				{ipBlock: {cidr: 172.20.0.0/16, except: [172.20.9.0/24]}}, {namespaceSelector: {matchLabels: {team: a}}}, ` +
+				`{podSelector: {matchLabels: {role: web}}}]}]`,
 			`web>db:5432 !web>db:80 !web>db:5432/udp !other>db:5432 blue/other>db:5432 !red/web>db:5432 172.20.1.1>db:5432 !172.20.9.1>db:5432
 				db>192.0.2.7:443 !db>192.0.2.7:80 !db>web:443 other>web:80`},
 		"both selectors in one peer": {from("{namespaceSelector: {matchLabels: {team: a}}, podSelector: {matchLabels: {role: web}}}"),

@@ -7,12 +7,18 @@ import "go.yaml.in/yaml/v3"
 
 type labels = map[string]string
 
+// kindLists has names that the tag "of" can use for long lists of kinds.
+var kindLists = map[string]string{
+	"withSpec": `Deployment ReplicaSet ReplicationController StatefulSet DaemonSet Job CronJob Pod Service PersistentVolume
+		PersistentVolumeClaim Namespace PodDisruptionBudget HorizontalPodAutoscaler Ingress Gateway HTTPRoute NetworkPolicy`,
+}
+
 type object struct {
 	origin
 	APIVersion string `key:"apiVersion"`
 	Kind       string
 	Metadata   metadata
-	Spec       *yaml.Node        `of:"Deployment ReplicaSet ReplicationController StatefulSet DaemonSet Job CronJob Pod Service PersistentVolume PersistentVolumeClaim Namespace PodDisruptionBudget HorizontalPodAutoscaler Ingress Gateway HTTPRoute NetworkPolicy"`
+	Spec       *yaml.Node        `of:"withSpec"`
 	Data       map[string]string `of:"ConfigMap Secret"`
 	BinaryData map[string]string `of:"ConfigMap"`
 	StringData map[string]string `of:"Secret"`

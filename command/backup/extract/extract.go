@@ -23,7 +23,9 @@ var Command = &base.Command{
 	Name: "backup extract", Synopsis: "List backups, or restore their files, without a cluster", Args: "ADDRESS [VOLUME DIR]",
 	MinArgs: 1, MaxArgs: 3, Offline: true,
 	Long: `Needs only the address and the key, and writes nothing there. A bucket's credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
-With the address alone, it lists the backups. With a volume, it restores that into DIR, which must be new or empty. Name the volume as NAME, NAMESPACE/NAME, or by at least 8 characters of its id. Run it as root to get the owners of the files back. Restoring needs Linux.
+With the address alone, it lists the backups. With a volume, it restores that into DIR, which must be new or empty. ` +
+		`Name the volume as NAME, NAMESPACE/NAME, or by at least 8 characters of its id. Run it as root to get the owners of the files back. ` +
+		`Restoring needs Linux.
 If the backup is damaged, it restores all the rest, names the affected files, and exits with 1.`,
 	Example: "steppe backup extract s3://backups/prod\nsteppe backup extract s3://backups/prod pgdata ./pgdata -at 2026-12-26\n" +
 		"steppe backup extract /mnt/backups uploads ./found -path avatars/17.png\nsteppe backup extract /mnt/backups -state ./state",

@@ -62,7 +62,8 @@ func (d *Driver) unlockNetwork(n *network) {
 	n.mu.Unlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if n.users--; n.users == 0 && n.record == nil {
+	n.users--
+	if n.users == 0 && n.record == nil {
 		delete(d.networks, n.id)
 	}
 }

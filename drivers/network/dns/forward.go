@@ -272,7 +272,8 @@ func (l *limit) release(asker netip.Addr) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.total--
-	if l.clients[asker]--; l.clients[asker] == 0 {
+	l.clients[asker]--
+	if l.clients[asker] == 0 {
 		delete(l.clients, asker)
 	}
 }

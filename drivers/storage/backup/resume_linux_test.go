@@ -68,7 +68,8 @@ func TestARestoreGoesOnFromItsFiles(t *testing.T) {
 		id := must(r.SaveDir(t.Context(), from)).ID
 		room := int64(5*blockBytes + blockBytes/2)
 		_, err := r.Extract(t.Context(), id, into, RestoreOptions{Resume: true, Room: func(size int64) error {
-			if room -= size; room < 0 {
+			room -= size
+			if room < 0 {
 				return errCrash
 			}
 			return nil

@@ -284,7 +284,8 @@ func (m *Matrix) PowerFails(ctx context.Context, rec *Recording, at int) error {
 			said = append(said, strings.Split(o.Said, "\n")...)
 			continue
 		}
-		if n++; n > at {
+		n++
+		if n > at {
 			break
 		}
 		if err := disk.Apply(o); err != nil {

@@ -314,7 +314,8 @@ func remember(said []string) *remembered {
 				p.must[n], p.may[n] = true, true
 			}
 		case line == "archiving":
-			if archives++; archives == 1 {
+			archives++
+			if archives == 1 {
 				r.before = r.pasts[0].clone()
 			}
 		case line == "restoring":

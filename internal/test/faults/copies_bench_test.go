@@ -85,7 +85,8 @@ func (s *writerSite) acknowledged() (times []time.Time) {
 // consistency fails unless the tables and indexes are whole, pgbench's books balance, and the writer's rows have no
 // gap and reach a given number. Each statement needs a line of its own.
 const consistency = `create extension amcheck
-do $$ begin assert not exists (select from pg_class c, verify_heapam(c.oid) where relkind = 'r' and relnamespace = 'public'::regnamespace), 'damaged table'; end $$
+do $$ begin assert not exists (select from pg_class c, verify_heapam(c.oid) where relkind = 'r' and relnamespace = 'public'::regnamespace), ` +
+	`'damaged table'; end $$
 select bt_index_check(oid, true) from pg_class where relkind = 'i' and relnamespace = 'public'::regnamespace
 create view sums as select sum(abalance) from pgbench_accounts union select sum(tbalance) from pgbench_tellers union select sum(delta) from pgbench_history
 do $$ begin assert (select count(*) from sums) = 1, 'unbalanced'; end $$

@@ -30,8 +30,10 @@ func policyCases() []policyCase {
 	ports := func(ports string) string { return db + "ingress: [{ports: [" + ports + "]}]" }
 	return []policyCase{
 		{"peers and ports in both directions",
-			db + `policyTypes: [Ingress, Egress], egress: [{to: [{ipBlock: {cidr: 192.0.2.0/24}}], ports: [{port: 443}]}], ingress: [{ports: [{port: 5432}], from: [
-			 {ipBlock: {cidr: 172.20.0.0/16, except: [172.20.9.0/24]}}, {namespaceSelector: {matchLabels: {team: a}}}, {podSelector: {matchLabels: {role: web}}}]}]`,
+			db + `policyTypes: [Ingress, Egress], egress: [{to: [{ipBlock: {cidr: 192.0.2.0/24}}], ports: [{port: 443}]}], ` +
+				`ingress: [{ports: [{port: 5432}], from: [
+			 {ipBlock: {cidr: 172.20.0.0/16, except: [172.20.9.0/24]}}, {namespaceSelector: {matchLabels: {team: a}}}, ` +
+				`{podSelector: {matchLabels: {role: web}}}]}]`,
 			`web>db:5432 !web>db:80 !web>db:5432/udp !other>db:5432 blue/other>db:5432 !red/web>db:5432 172.20.1.1>db:5432 !172.20.9.1>db:5432
 			 db>192.0.2.7:443 !db>192.0.2.7:80 !db>172.20.1.1:443 !db>web:443 other>web:80`},
 		{"both selectors in one peer", from("{namespaceSelector: {matchLabels: {team: a}}, podSelector: {matchLabels: {role: web}}}"),
@@ -127,7 +129,8 @@ func namespaceAndName(pod string) (namespace, name string) {
 // applyPolicies applies the pods with some policies, and removes the earlier ones.
 func (s *shop) applyPolicies(specs string) {
 	const pod = `{apiVersion: apps/v1, kind: DaemonSet, metadata: {namespace: %[1]s, name: %[2]s}, spec: {selector: {matchLabels: {app: %[2]s}}, template: {
- metadata: {labels: {app: %[2]s, %[3]s}}, spec: {containers: [{name: c, image: %[5]q, command: [web, "8000"], env: [{name: %[6]s, value: %[7]s}], ports: [%[4]s]}]}}}}`
+ metadata: {labels: {app: %[2]s, %[3]s}}, spec: {containers: [{name: c, image: %[5]q, command: [web, "8000"], env: [{name: %[6]s, ` +
+		`value: %[7]s}], ports: [%[4]s]}]}}}}`
 	documents := []string{"{apiVersion: v1, kind: Namespace, metadata: {name: blue, labels: {team: a}}}",
 		"{apiVersion: v1, kind: Namespace, metadata: {name: red}}"}
 	for full, p := range policyPods {

@@ -138,7 +138,8 @@ func countUp(t *testing.T, text, format string) (n int) {
 		if strings.HasPrefix(line, "==> ") {
 			continue
 		}
-		if n++; line != fmt.Sprintf(format, n) {
+		n++
+		if line != fmt.Sprintf(format, n) {
 			t.Fatalf("line %d is %q", n, line)
 		}
 	}

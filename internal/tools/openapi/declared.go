@@ -115,7 +115,8 @@ func declareResources(all map[string]declaration) {
 
 // paged are the lists that take a prefix and a filter, and come in pages.
 var paged = strings.Fields(`/v1/jobs /v1/jobs/statuses /v1/allocations /v1/evaluations /v1/deployments /v1/nodes /v1/node/pools /v1/namespaces /v1/quotas
-	/v1/network/policies /v1/vars /v1/volumes /v1/plugins /v1/scaling/policies /v1/acl/policies /v1/acl/roles /v1/acl/tokens /v1/acl/auth-methods /v1/acl/binding-rules`)
+	/v1/network/policies /v1/vars /v1/volumes /v1/plugins /v1/scaling/policies /v1/acl/policies /v1/acl/roles /v1/acl/tokens
+	/v1/acl/auth-methods /v1/acl/binding-rules`)
 
 // declare completes what the source says about an operation, such as "GET /v1/jobs".
 func (s *source) declare(h *handler, operation string) (err error) {

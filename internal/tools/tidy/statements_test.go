@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// hiddenStatements finds the statements in the header of an if whose condition does not use them.
+// hiddenStatements finds the statements in the header of an if that do not just provide a value for its condition.
 func hiddenStatements(f *ast.File) []ast.Stmt {
 	var found []ast.Stmt
 	ast.Inspect(f, func(n ast.Node) bool {
@@ -22,13 +22,12 @@ func hiddenStatements(f *ast.File) []ast.Stmt {
 
 func usesResult(cond ast.Expr, init ast.Stmt) bool {
 	results := map[string]bool{}
-	switch x := init.(type) {
-	case *ast.AssignStmt:
-		for _, target := range x.Lhs {
-			results[types.ExprString(target)] = true
-		}
-	case *ast.IncDecStmt:
-		results[types.ExprString(x.X)] = true
+	assign, ok := init.(*ast.AssignStmt)
+	if !ok || assign.Tok != token.DEFINE && assign.Tok != token.ASSIGN {
+		return false // a reader overlooks a count that changes here
+	}
+	for _, target := range assign.Lhs {
+		results[types.ExprString(target)] = true
 	}
 	for n := range ast.Preorder(cond) {
 		if e, ok := n.(ast.Expr); ok && results[types.ExprString(e)] {
@@ -46,7 +45,7 @@ func TestNoStatementHidesInAnIfHeader(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, s := range hiddenStatements(f) {
-			t.Errorf("%s: the condition does not use this statement: give it a line of its own", fset.Position(s.Pos()))
+			t.Errorf("%s: this statement does more than provide a value for the condition: give it a line of its own", fset.Position(s.Pos()))
 		}
 	}
 }
@@ -54,7 +53,8 @@ func TestNoStatementHidesInAnIfHeader(t *testing.T) {
 func TestHiddenStatementsAreFound(t *testing.T) {
 	for header, hidden := range map[string]bool{
 		"err := f(); err != nil": false,
-		"s.n++; s.n > most":      false,
+		"s.n++; s.n > most":      true,
+		"n += 2; n > most":       true,
 		"_, ok := m[k]; ok":      false,
 		"s.dirty = true; s.ok":   true,
 		"h.Del(k); h.Len() > 0":  true,

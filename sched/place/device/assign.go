@@ -57,7 +57,8 @@ func (s *search) from(i int) bool {
 	}
 	for _, g := range s.candidates(a) {
 		ids := s.free(g, a.Count)
-		if s.tries++; len(ids) < a.Count || s.tries > maxTries {
+		s.tries++
+		if len(ids) < a.Count || s.tries > maxTries {
 			continue
 		}
 		grants, taken := len(s.granted), len(s.taken)

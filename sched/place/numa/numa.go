@@ -162,7 +162,8 @@ func (s *search) required(i int) bool {
 	n := s.asks[k].Count
 	for _, node := range s.fullest() {
 		free := s.free[node]
-		if s.tries++; len(free) < n || s.tries > maxTries {
+		s.tries++
+		if len(free) < n || s.tries > maxTries {
 			continue
 		}
 		s.got[k], s.free[node] = free[:n:n], free[n:]

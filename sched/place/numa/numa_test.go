@@ -113,7 +113,8 @@ func room(asks []Ask, free [2]int) bool {
 		}
 		for node := range free {
 			less := free
-			if less[node] -= a.Count; less[node] >= 0 && room(asks[i+1:], less) {
+			less[node] -= a.Count
+			if less[node] >= 0 && room(asks[i+1:], less) {
 				return true
 			}
 		}

@@ -178,7 +178,8 @@ func (l *Lanes) Put(i int32, c Candidate) {
 		n.replace(at, c)
 	} else {
 		n.push(c)
-		if n.rows++; n.rows == 1 {
+		n.rows++
+		if n.rows == 1 {
 			l.open(i, 1)
 		}
 	}
@@ -193,7 +194,8 @@ func (l *Lanes) Drop(i, row int32) {
 	at := l.pos[row]
 	n := &l.list[i]
 	n.drop(at)
-	if n.rows--; n.rows == 0 {
+	n.rows--
+	if n.rows == 0 {
 		l.open(i, -1)
 	}
 	l.touch(i)

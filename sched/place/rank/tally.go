@@ -81,7 +81,8 @@ func (t *tally) open(id int32, by int) {
 		return
 	}
 	v := &t.values[id]
-	if v.open += by; v.open != max(0, by) || !t.even() || t.stale {
+	v.open += by
+	if v.open != max(0, by) || !t.even() || t.stale {
 		return
 	}
 	if v.instances == t.least {

@@ -58,7 +58,8 @@ func (f *findings) keywords(path *field.Path, raw jsontree.Map, depth int, alter
 		return
 	}
 	if alternatives != nil {
-		if *alternatives++; *alternatives == maxAlternatives+1 {
+		*alternatives++
+		if *alternatives == maxAlternatives+1 {
 			f.add(field.Forbidden(path, fmt.Sprintf("allOf, anyOf, oneOf and not may hold at most %d schemas for one field", maxAlternatives)))
 		}
 	}

@@ -33,7 +33,8 @@ func TestAway(t *testing.T) {
 		s.dead["n"] = true
 		said := s.run(30 * time.Second)
 		c.then(s)
-		if said += s.run(c.left - time.Second); strings.Contains(said, "down") {
+		said += s.run(c.left - time.Second)
+		if strings.Contains(said, "down") {
 			t.Errorf("%s: too early: %s", name, said)
 		}
 		if said = s.run(2 * time.Second); !strings.Contains(said, c.why) {

@@ -242,7 +242,8 @@ func (w *watcher) answer() (failed bool, err error) {
 			value = &msg.WatchValue{Denied: err.Error()}
 		}
 		down.Answers = append(down.Answers, msg.WatchAnswer{ID: id, Value: value, Failed: err != nil || now.ended})
-		if size += value.Msgsize(); size > messageBytes {
+		size += value.Msgsize()
+		if size > messageBytes {
 			if err := w.st.Send(down); err != nil {
 				return false, err
 			}

@@ -261,7 +261,8 @@ func (b *Broker) drop(e *entry) {
 	case placeDead:
 		delete(b.dead, e)
 	}
-	if q.size--; q.size == 0 {
+	q.size--
+	if q.size == 0 {
 		delete(b.jobs, q.key)
 	}
 }

@@ -27,7 +27,8 @@ func room(t *rapid.T, f *place.Fleet, job *model.Job, nodes []string) map[string
 		need := place.DemandOf(grant())
 		for check.CheckGrant(id, nil, &need) == "" {
 			board.Book(id, "g", grant())
-			if out[id]++; out[id] > 1000 {
+			out[id]++
+			if out[id] > 1000 {
 				t.Fatal("endless room")
 			}
 		}

@@ -39,7 +39,10 @@ func enough(ctx context.Context, servers []consensus.Server, need int, call func
 	for range servers {
 		if err := <-results; err != nil {
 			failed = errors.Join(failed, err)
-		} else if need--; need == 0 {
+			continue
+		}
+		need--
+		if need == 0 {
 			return nil
 		}
 	}

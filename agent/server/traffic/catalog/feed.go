@@ -281,7 +281,8 @@ func (w *Follower) Close() {
 }
 
 func (w *Follower) uncount() {
-	if w.feed.reached[w.confirmed]--; w.feed.reached[w.confirmed] == 0 {
+	w.feed.reached[w.confirmed]--
+	if w.feed.reached[w.confirmed] == 0 {
 		delete(w.feed.reached, w.confirmed)
 	}
 	for _, id := range w.draining {

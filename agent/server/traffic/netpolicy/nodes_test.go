@@ -79,7 +79,8 @@ func TestExplainFollowsThePathOverNodes(t *testing.T) {
 		if first.To.Rule != nil {
 			got += " " + policy.Text(first.To.Rule)
 		}
-		if got += fmt.Sprint(" ", e.Notes); !strings.Contains(got, c.want) {
+		got += fmt.Sprint(" ", e.Notes)
+		if !strings.Contains(got, c.want) {
 			t.Errorf("%s with %s:\n got %s\nwant %s", c.ends, policy.Text(&c.rule), got, c.want)
 		}
 	}

@@ -111,7 +111,8 @@ func (w *writer) dir(name string, create bool) (*openDirectory, error) {
 			at = next
 			continue
 		}
-		if links++; links > maxLinks {
+		links++
+		if links > maxLinks {
 			return nil, fmt.Errorf("%s: %w", name, unix.ELOOP)
 		}
 		if path.IsAbs(target) {

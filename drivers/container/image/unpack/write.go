@@ -148,7 +148,8 @@ func (w *writer) mark(file string) error {
 func (w *writer) file(d *openDirectory, base string, h *tar.Header) error {
 	sparse := isSparse(h)
 	if sparse {
-		if w.sparse += h.Size; w.sparse > maxSparse {
+		w.sparse += h.Size
+		if w.sparse > maxSparse {
 			return fmt.Errorf("the layer has sparse files of more than %d GB", maxSparse>>30)
 		}
 	}
