@@ -24,7 +24,7 @@ func (c *Client) assembleCSI(found map[string]csi.Direct) (err error) {
 		Problem: nfs.Problem(),
 	}
 	node := c.description.current()
-	proof := msg.NodeProof{NodeID: node.ID, SecretID: node.SecretID}
+	proof := c.proof()
 	c.csi, err = csi.New(csi.Config{
 		Dir: c.cfg.CSIDir, BootID: c.cfg.bootID(), NodeName: node.Name, Direct: direct, Changed: c.description.csiPlugins, Logger: c.log,
 		Live: func(id string) bool { return c.allocs.MayRun(id) },

@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/client/alloc"
 	"github.com/steppe-project/steppe/agent/client/taskexec"
@@ -25,6 +26,8 @@ const (
 	maxExecSessions = 4096
 	// forwardChunkBytes is the most data of a forwarded connection in one message.
 	forwardChunkBytes = 32 << 10
+	// execUserTimeout bounds the wait for a server to allow the user of a command.
+	execUserTimeout = 5 * time.Second
 )
 
 func (c *Client) acquireExecSlot(allocID string) (done func(), err error) {
@@ -65,6 +68,9 @@ func (c *Client) exec(ctx context.Context, st *rpc.Stream[msg.ExecOutput, msg.Ex
 	if err := mayEnter(ctx, r.Assigned(), live.Task, isolation, c.Node()); err != nil {
 		return err
 	}
+	if err := c.checkExecUser(ctx, r.Assigned().Alloc, taskexec.SetupOf(start).User); err != nil {
+		return err
+	}
 	if start.Action != "" {
 		if start, err = taskexec.ResolveAction(start, r.Assigned(), live.Task); err != nil {
 			return err
@@ -72,6 +78,26 @@ func (c *Client) exec(ctx context.Context, st *rpc.Stream[msg.ExecOutput, msg.Ex
 	}
 	c.log.Debug("running a command in a task", "alloc_id", start.AllocID, "task", live.Task, "tty", start.TTY)
 	return ignoreDisconnect(taskexec.Run(ctx, d, live.ID, start, st.Recv, st.Send))
+}
+
+// checkExecUser asks a server whether the allocation's namespace allows the user. If no server answers, only a caller
+// who may run commands on the node itself can choose one.
+func (c *Client) checkExecUser(ctx context.Context, a *model.Allocation, user string) error {
+	if user == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, execUserTimeout)
+	defer cancel()
+	_, err := atServer(c, msg.ExecCheckUser)(ctx, &msg.ExecUserRequest{NodeProof: c.proof(), AllocID: a.ID, User: user})
+	switch {
+	case err == nil, rpc.IsUnknownMethod(err): // older servers have no such rules
+		return nil
+	case model.CodeOf(err) == model.CodeInvalid:
+		return err
+	case rpc.Can(acl.Namespace, acl.AllocNodeExec).Check(rpc.PrincipalOf(ctx), a.Namespace) == nil:
+		return nil
+	}
+	return model.Errorf(model.CodeUnavailable, "no server confirmed that the namespace allows the user %q (%v): try again, or leave out -u", user, err)
 }
 
 // runningTask returns the running task of that name. If the name is empty, exactly one task must be running.

@@ -221,7 +221,7 @@ func (c *Client) dropOrphans(ctx context.Context, pruned []*plugins.Image) {
 		if !c.held.Holds(i.Digest) {
 			continue
 		}
-		recorded, err := atServer(c, msg.ImageRecorded)(ctx, &msg.ImageRecordedRequest{NodeProof: c.imageProof(), Digest: i.Digest})
+		recorded, err := atServer(c, msg.ImageRecorded)(ctx, &msg.ImageRecordedRequest{NodeProof: c.proof(), Digest: i.Digest})
 		if err == nil && !recorded.Value {
 			err = c.held.Drop(i.Digest)
 		}
@@ -229,11 +229,6 @@ func (c *Client) dropOrphans(ctx context.Context, pruned []*plugins.Image) {
 			c.log.Warn("the blobs of a pruned image stay", "digest", i.Digest, "error", err)
 		}
 	}
-}
-
-func (c *Client) imageProof() msg.NodeProof {
-	n := c.Node()
-	return msg.NodeProof{NodeID: n.ID, SecretID: n.SecretID}
 }
 
 // fetchImage implements alloc.Deps.FetchImage.
@@ -250,7 +245,7 @@ func (c *Client) fetchImage(ctx context.Context, r *msg.ImageFetchRequest, repor
 	if err != nil {
 		return "", err
 	}
-	r.NodeProof = c.imageProof()
+	r.NodeProof = c.proof()
 	_ = st.Send(r) // if this fails, Recv returns the reason
 	for {
 		progress, err := st.Recv()

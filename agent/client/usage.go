@@ -20,8 +20,7 @@ const networkPatience = 20 * time.Millisecond
 
 // assembleUsage creates the sampler of usage.
 func (c *Client) assembleUsage() {
-	node := c.description.current()
-	proof := msg.NodeProof{NodeID: node.ID, SecretID: node.SecretID}
+	proof := c.proof()
 	report := atServer(c, msg.UsageReport)
 	var scraper scrape.Scraper
 	c.sampler = sampling.New(sampling.Config{

@@ -135,7 +135,7 @@ func (c *Client) sendDisk(ctx context.Context, st *rpc.Stream[msg.DiskPart, mode
 
 // fetchDisk implements alloc.Deps.FetchDisk.
 func (c *Client) fetchDisk(ctx context.Context, allocID, from string, read func(io.Reader) error) error {
-	server, node := c.server(), c.description.current()
+	server := c.server()
 	if server == nil {
 		return model.Errorf(model.CodeUnavailable, "no server is known")
 	}
@@ -144,7 +144,7 @@ func (c *Client) fetchDisk(ctx context.Context, allocID, from string, read func(
 		return model.Errorf(model.CodeUnavailable, "%v", err)
 	}
 	defer st.Close()
-	_ = st.Send(&msg.DiskRequest{NodeProof: msg.NodeProof{NodeID: node.ID, SecretID: node.SecretID}, AllocID: allocID, From: from}) // a failure shows in Recv
+	_ = st.Send(&msg.DiskRequest{NodeProof: c.proof(), AllocID: allocID, From: from}) // a failure shows in Recv
 	return read(&msg.PartReader{Next: func() ([]byte, error) {
 		part, err := st.Recv()
 		if err != nil {

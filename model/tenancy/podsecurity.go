@@ -71,7 +71,7 @@ func podSecurityViolations(level string, job *model.Job) (list []string) {
 		}
 		for _, t := range g.Tasks {
 			forbidden := beyondBaseline(g, t)
-			if level != baseline && footprint.Driver(t.Driver) == footprint.Container {
+			if isRestricted(level) && footprint.Driver(t.Driver) == footprint.Container {
 				forbidden = append(forbidden, beyondRestricted(t)...)
 			}
 			for _, what := range forbidden {
@@ -80,6 +80,17 @@ func podSecurityViolations(level string, job *model.Job) (list []string) {
 		}
 	}
 	return list
+}
+
+func isRestricted(level string) bool { return level != "" && level != privileged && level != baseline }
+
+// CheckExecUser refuses a user for `steppe exec -u` that may be root, if the namespace forbids root. An image can give
+// any name the ID 0, so only a number is safe.
+func (n *Namespace) CheckExecUser(user string) error {
+	if (n.rules().NoRoot || isRestricted(n.Meta[PodSecurityEnforce])) && mayBeRoot(&model.Task{Driver: footprint.Container, User: user}) {
+		return invalid("namespace %q forbids root, which the user %.100q may be: give -u a number other than 0, or leave it out", n.Name, user)
+	}
+	return nil
 }
 
 func beyondBaseline(g *model.TaskGroup, t *model.Task) (list []string) {

@@ -77,3 +77,14 @@ func TestEntriesThatMatchNothingAreRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestExecUserUnderPodSecurity(t *testing.T) {
+	for level, allowsRoot := range map[string]bool{"": true, "privileged": true, "baseline": true, "restricted": false} {
+		n := tenancy.Namespace{Meta: map[string]string{tenancy.PodSecurityEnforce: level}}
+		for user, want := range map[string]bool{"1000": true, "1000:0": true, "0": allowsRoot, "app": allowsRoot, ":5": allowsRoot, "4294967296": allowsRoot} {
+			if err := n.CheckExecUser(user); (err == nil) != want {
+				t.Errorf("user %q at level %q: got %v, want allowed = %v", user, level, err, want)
+			}
+		}
+	}
+}

@@ -79,6 +79,7 @@ func (q *Queries) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.CSIPluginList, q.csiPluginList)
 	rpc.Handle(srv, msg.CSIPluginGet, q.csiPluginGet)
 	rpc.Handle(srv, msg.Namespaces, q.namespaces)
+	rpc.Handle(srv, msg.ExecCheckUser, q.checkExecUser)
 	rpc.Handle(srv, msg.ACLRead, q.aclRead)
 	rpc.Handle(srv, msg.Quotas, q.quotas)
 	rpc.Handle(srv, msg.QuotaUsages, q.quotaUsages)

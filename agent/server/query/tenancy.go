@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/security/identity"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -34,6 +35,18 @@ func (q *Queries) namespaces(ctx context.Context, r *msg.StatusRequest) (*msg.Na
 			return result[msg.NamespacesResponse]{
 				&msg.NamespacesResponse{Namespaces: list}, snap.TableIndex(state.TableNamespaces), next}, err
 		})
+}
+
+func (q *Queries) checkExecUser(_ context.Context, r *msg.ExecUserRequest) (*msg.Empty, error) {
+	snap := q.cfg.Store.Snapshot()
+	a, err := identity.LiveAlloc(snap, r.NodeProof, r.AllocID)
+	if err != nil {
+		return nil, err
+	}
+	if ns := snap.Namespace(a.Namespace); ns != nil {
+		err = ns.CheckExecUser(r.User)
+	}
+	return &msg.Empty{}, err
 }
 
 func (q *Queries) quotas(ctx context.Context, r *msg.StatusRequest) (*msg.QuotasResponse, error) {
