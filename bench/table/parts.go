@@ -211,7 +211,7 @@ var parts = []part{
 		growthRow("list", "one list, 30 MB against 3"),
 		growthRow("rules", "rules of a Role, 90,000 against 9,000"),
 		growthRow("properties", "properties of a schema, 10,000 against 1,000"),
-		growthRow("hosts", "hosts of routes, on a server that is no node, 10,000 against 1,000"),
+		growthRow("hosts", "hosts of routes, 10,000 against 1,000"),
 		growthRow("import", "files of an import, 20,000 against 2,000"),
 		growthRow("configmaps", "ConfigMaps of 1 MB, 300 against 30"),
 		growthRow("jobs", "unplaced jobs, 1,000 against 100"),

@@ -230,14 +230,10 @@ func BenchmarkGrowth(b *testing.B) {
 
 // measure sends the input to a new agent, after one of size 1 that pays for what is set up at first use.
 func (g growing) measure(s *Site, n int) time.Duration {
-	roles, nodes := bothRoles, 1
-	if g.name == "hosts" { // a node would add the work of its ingress
-		roles, nodes = serverOnly, 0
-	}
-	a := s.Agent(fmt.Sprint("n", len(s.agents)), roles)
+	a := s.Agent(fmt.Sprint("n", len(s.agents)), bothRoles)
 	a.Start()
 	defer a.PowerOff()
-	s.Await("the agent is ready", Patience, func() error { return a.Nodes(nodes) })
+	s.Await("the agent is ready", Patience, func() error { return a.Nodes(1) })
 	g.send(tenant{Agent: a}.in("first"), 1, func() {})
 	u := tenant{Agent: a}.in("measured")
 	start := a.settledTime()

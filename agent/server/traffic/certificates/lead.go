@@ -20,8 +20,10 @@ import (
 )
 
 const (
-	// batchSize is the number of rows in one command. With chains of the largest size, it stays at a few megabytes.
-	batchSize = 128
+	// batchSize and batchBytes bound the rows and the chains of one command. Every command makes each node build its
+	// table of routes again, so commands are large.
+	batchSize  = 2048
+	batchBytes = 4 << 20
 	// longestSleep bounds the wait for the next due time, because the cluster's clock can jump.
 	longestSleep = 10 * time.Minute
 	// keyPatience is how long a sealing key must be missing before it counts as lost. Replacing everything because
@@ -85,6 +87,7 @@ type pass struct {
 	limit    int64 // the end of a rate limit on the whole account
 	next     int64 // when another pass is due
 	batch    fsm.PutCertificates
+	chains   int // the bytes of the chains in batch
 }
 
 func (l *leader) tend(ctx context.Context) error {
@@ -359,15 +362,17 @@ func (p *pass) put(ctx context.Context, stored, row *routing.Certificate) error 
 		return nil
 	}
 	p.batch.Put = append(p.batch.Put, row)
+	p.chains += len(row.Chain)
 	return p.flush(ctx, batchSize)
 }
 
-// flush writes the batch if it has at least the given number of rows.
+// flush writes the batch if it has at least the given number of rows, or has reached batchBytes.
 func (p *pass) flush(ctx context.Context, atLeast int) error {
-	if len(p.batch.Put)+len(p.batch.Delete) < atLeast {
+	if len(p.batch.Put)+len(p.batch.Delete) < atLeast && p.chains < batchBytes {
 		return nil
 	}
 	_, err := p.writer.Propose(ctx, "", &p.batch)
 	p.batch = fsm.PutCertificates{}
+	p.chains = 0
 	return err
 }
