@@ -32,7 +32,7 @@ func (q *request) refresh() error {
 		if current == nil {
 			return nil, q.notFound()
 		}
-		return current.DeepCopyObject().(kinds.Object), nil
+		return kinds.Copy(current), nil
 	})
 }
 

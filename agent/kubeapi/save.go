@@ -113,7 +113,7 @@ func (q *request) save(verb string, next, current kinds.Object) (kinds.Object, e
 	if secret, ok := next.(*corev1.Secret); ok && secret.Type == corev1.SecretTypeServiceAccountToken && current == nil {
 		q.warn("type: no token is put into it; steppe acl token create makes one")
 	}
-	e, err := q.editOf(next.DeepCopyObject().(kinds.Object), current)
+	e, err := q.editOf(kinds.Copy(next), current)
 	if err == nil {
 		err = q.checkOwners(e, current)
 	}

@@ -133,7 +133,7 @@ func (q *request) rescale(revise revision) (*autoscalingv1.Scale, error) {
 // setCount scales a workload's job as steppe job scale does, which needs no permission to change anything else. Where
 // that cannot be done, as while canaries start, it writes the workload.
 func (q *request) setCount(workload kinds.Object, count int32) (kinds.Object, error) {
-	next := workload.DeepCopyObject().(kinds.Object)
+	next := kinds.Copy(workload)
 	*replicasOf(next) = &count
 	row := q.snap.Object(q.key())
 	if row == nil {

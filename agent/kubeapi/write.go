@@ -40,7 +40,7 @@ func (q *request) create() error {
 		if current != nil {
 			return nil, apierrors.NewAlreadyExists(q.res.GroupResource(), q.name)
 		}
-		return q.res.Track(nil, o.DeepCopyObject().(kinds.Object), q.manager()), nil
+		return q.res.Track(nil, kinds.Copy(o), q.manager()), nil
 	})
 }
 
@@ -56,7 +56,7 @@ func (q *request) update() error {
 		if q.res.Custom != nil && o.GetResourceVersion() == "" {
 			return nil, q.invalid(translate.Refusal{{Field: "metadata.resourceVersion", Text: "must be specified for an update"}})
 		}
-		return q.res.Track(current, o.DeepCopyObject().(kinds.Object), q.manager()), nil
+		return q.res.Track(current, kinds.Copy(o), q.manager()), nil
 	})
 }
 

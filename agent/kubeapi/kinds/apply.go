@@ -126,7 +126,7 @@ func (r *Resource) effective(o Object) Object {
 	if _, ok := o.(*unstructured.Unstructured); ok {
 		o = &unstructured.Unstructured{Object: treeOf(o)}
 	} else {
-		o = o.DeepCopyObject().(Object)
+		o = Copy(o)
 	}
 	mergeStringData(o)
 	r.fill(o)

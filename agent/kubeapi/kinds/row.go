@@ -109,7 +109,7 @@ func (r *Resource) content(o Object) jsontree.Map {
 
 func (r *Resource) manifest(next Object, old *kube.Object) (jsontree.Map, error) {
 	if _, ok := next.(*unstructured.Unstructured); !ok {
-		next = next.DeepCopyObject().(Object)
+		next = Copy(next)
 	}
 	var err error
 	if r.is(autoscalerKind) {

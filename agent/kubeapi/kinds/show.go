@@ -150,6 +150,14 @@ func tightenGateway(value any) {
 // Convert returns a copy of an object of another version of the kind in r's version, with its status.
 func (r *Resource) Convert(o Object) (Object, error) { return r.from(treeOf(o)) }
 
+// Copy returns a deep copy of an object. For a large custom object it is much faster than DeepCopyObject.
+func Copy(o Object) Object {
+	if _, custom := o.(*unstructured.Unstructured); custom {
+		return &unstructured.Unstructured{Object: treeOf(o)}
+	}
+	return o.DeepCopyObject().(Object)
+}
+
 // treeOf returns the tree of an object, which shares no memory with it.
 func treeOf(o Object) jsontree.Map {
 	if u, ok := o.(*unstructured.Unstructured); ok {

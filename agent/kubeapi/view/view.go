@@ -167,7 +167,7 @@ func (r *Reader) Get(res *kinds.Resource, name Name) (kinds.Object, error) {
 	if o == nil || err != nil {
 		return nil, err
 	}
-	return o.DeepCopyObject().(kinds.Object), nil
+	return kinds.Copy(o), nil
 }
 
 // Query selects objects.

@@ -63,9 +63,16 @@ func Clone(value any) any {
 	case nil, string, bool, int64:
 		return value
 	case Map:
-		object := make(Map, len(v))
+		if v == nil {
+			return Map{}
+		}
+		object := maps.Clone(v) // this hashes no key again, which is the main cost of copying a large object
 		for key, field := range v {
-			object[key] = Clone(field)
+			switch field.(type) {
+			case nil, string, bool, int64:
+			default:
+				object[key] = Clone(field)
+			}
 		}
 		return object
 	case []any:
