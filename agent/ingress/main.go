@@ -136,7 +136,7 @@ func dropPrivileges(user int) error {
 // tuneCollector trades a few megabytes under load for fewer collections. The heap is small, and requests allocate.
 func tuneCollector() {
 	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(200)
+		debug.SetGCPercent(400)
 	}
 }
 

@@ -22,7 +22,7 @@ func fitMachine(p *proxy.Proxy) {
 	limitGarbage(memory/6, 0)
 }
 
-// limitGarbage keeps garbage from tripling what the bounds allow. A fixed soft limit would make the collector spin once
+// limitGarbage keeps garbage from multiplying what the bounds allow. A fixed soft limit would make the collector spin once
 // the requests need as much, so it follows their memory, and is set again after each collection.
 func limitGarbage(least, current uint64) {
 	used := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}

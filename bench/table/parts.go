@@ -34,8 +34,7 @@ func ingressRows(kind string, timesNginx float64) []row {
 		{name: kind + ", processor time for a request", unit: " µs", find: ours},
 		{name: kind + ", against nginx", unit: "×", most: timesNginx, find: ours, per: cell(kind+", nginx", "µs")},
 		{name: kind + ", against Traefik", unit: "×", most: 1, find: ours, per: cell(kind+", Traefik", "µs"), without: "no traefik on the PATH"},
-		// The margin is for the noise between two processes.
-		{name: kind + ", against the last release", unit: "×", most: 1.05, find: ours, per: cell(kind+", last release", "µs"), without: "not built"},
+		{name: kind + ", against the last release", unit: "×", most: 1, find: ours, per: cell(kind+", last release", "µs"), without: "not built"},
 	}
 }
 
