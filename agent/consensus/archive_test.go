@@ -59,6 +59,8 @@ func TestArchiveRoundTrip(t *testing.T) {
 		}
 	}
 	for _, m := range members {
+		// A follower that has applied nothing takes the snapshot for its first state, and not for a restore.
+		waitFor(t, "its own history everywhere", func() bool { return len(m.all()) == 5 })
 		if m != leader {
 			if _, err := m.RestoreSnapshot(ctx, bytes.NewReader(archive)); model.CodeOf(err) != model.CodeNotLeader {
 				t.Errorf("restore at a follower: %v", err)
