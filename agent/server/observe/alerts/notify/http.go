@@ -2,6 +2,7 @@ package notify
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
@@ -53,7 +54,13 @@ func sendHTTP(ctx context.Context, r *alert.Receiver, m *Message) error {
 	answer, _ := io.ReadAll(io.LimitReader(resp.Body, redact.MaxInput)) // the status is enough to report
 	secrets := append(redact.OfRequest(req), r.Secret, req.URL.Host, req.URL.Hostname(), req.Header.Get("Webhook-Signature"))
 	err = fmt.Errorf("it answered %d %s%s%s", resp.StatusCode, http.StatusText(resp.StatusCode), reason(string(answer), secrets), advice(resp.StatusCode))
-	if after := retryAfter(resp.Header.Get("Retry-After")); after > 0 {
+	var telegram struct {
+		Parameters struct {
+			RetryAfter json.Number `json:"retry_after"`
+		}
+	}
+	_ = json.Unmarshal(answer, &telegram) // other receivers use the header
+	if after := retryAfter(cmp.Or(resp.Header.Get("Retry-After"), telegram.Parameters.RetryAfter.String())); after > 0 {
 		return &RetryError{err, after}
 	}
 	return err

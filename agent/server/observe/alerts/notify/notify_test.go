@@ -121,6 +121,8 @@ func TestFailuresNameNoSecret(t *testing.T) {
 		case "limit":
 			w.Header().Set("Retry-After", "1.5")
 			http.Error(w, r.URL.String(), http.StatusTooManyRequests)
+		case "telegram":
+			http.Error(w, `{"ok":false,"parameters":{"retry_after":7}}`, http.StatusTooManyRequests)
 		case "hang":
 			giveUp()
 			_, _ = io.Copy(io.Discard, r.Body)
@@ -145,6 +147,9 @@ func TestFailuresNameNoSecret(t *testing.T) {
 	_ = send(t.Context(), url+"flood", "<nil>")
 	_ = send(hung, url+"hang", "no answer")
 	_ = send(t.Context(), strings.Replace(url, "http", "https", 1), "does not speak TLS")
+	if limited := new(RetryError); !errors.As(send(t.Context(), url+"telegram", "429"), &limited) || limited.After != 7*time.Second {
+		t.Errorf("pause = %v, want 7s", limited.After)
+	}
 	if limited := new(RetryError); !errors.As(send(t.Context(), url+"limit", "429"), &limited) || limited.After != 1500*time.Millisecond {
 		t.Errorf("pause: %v", limited.After)
 	}
