@@ -26,6 +26,7 @@ var resource = base.Resource[tenancy.Namespace]{
 	Stored: func(ctx context.Context, o *base.IO, n *tenancy.Namespace) {
 		warnUnguarded(ctx, o, n)
 		warnOfViolations(ctx, o, n)
+		warnOfServedHosts(ctx, o, n)
 	},
 	Columns: []string{"Name", "Quota", "Description"},
 	Row: func(n *tenancy.Namespace) []string {
@@ -111,6 +112,22 @@ func warnOfViolations(ctx context.Context, o *base.IO, n *tenancy.Namespace) {
 	}
 	if err != nil {
 		o.Say("Could not check whether its jobs follow the rules: %s", base.Clean(err.Error()))
+	}
+}
+
+// warnOfServedHosts names the routes of other namespaces whose hosts this one has now reserved.
+func warnOfServedHosts(ctx context.Context, o *base.IO, n *tenancy.Namespace) {
+	if n.Capabilities == nil || len(n.Capabilities.RouteHosts) == 0 {
+		return
+	}
+	routes, _, err := o.Client.Ingress().Routes(ctx, "", &api.Query{Namespace: model.AllNamespaces})
+	if err != nil {
+		o.Say("Could not check whether other namespaces serve its hosts: %s", base.Clean(err.Error()))
+	}
+	for _, r := range routes {
+		if r.Namespace != n.Name && n.Reservation(r.Host) > 0 {
+			o.Say("Warning: job %q of namespace %q already serves %s, and keeps it until that route is removed", r.JobID, r.Namespace, base.Clean(r.Host))
+		}
 	}
 }
 

@@ -113,8 +113,8 @@ func hostOf(url string) string {
 	return host
 }
 
-// imageViolation says why a task may not have its image, or returns "".
-func (n *Namespace) imageViolation(t *model.Task) string {
+// ImageViolation says why a task may not have its image, or returns "".
+func (n *Namespace) ImageViolation(t *model.Task) string {
 	list := n.rules().Registries
 	if len(list) == 0 || footprint.Driver(t.Driver) != footprint.Container {
 		return ""

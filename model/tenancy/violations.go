@@ -27,7 +27,7 @@ func (n *Namespace) Violations(job *model.Job) []string {
 	}
 	for _, g := range job.TaskGroups {
 		for _, t := range g.Tasks {
-			add("task", t.Name, n.imageViolation(t))
+			add("task", t.Name, n.ImageViolation(t))
 			if n.Capabilities.NoRoot && mayBeRoot(t) {
 				add("task", t.Name, "no_root forbids "+rootViolation)
 			}

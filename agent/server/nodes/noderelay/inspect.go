@@ -66,6 +66,10 @@ func (t *Routes) findImage(ctx context.Context, r *msg.ImageInspectRequest) (*ms
 	if !r.Pull || answered == "" {
 		return &msg.ImagesResponse{}, nil
 	}
+	task := &model.Task{Driver: footprint.Container, Config: map[string]any{"image": r.Ref}}
+	if ns := t.cfg.Store.Snapshot().Namespace(ask.Namespace); ns != nil && ns.ImageViolation(task) != "" {
+		return nil, model.Errorf(model.CodeDenied, "namespace %q: %s", ns.Name, ns.ImageViolation(task))
+	}
 	ask.NodeID = answered
 	ask.Pull = true
 	if t.cfg.Login != nil {
