@@ -123,8 +123,9 @@ func warnOfServedHosts(ctx context.Context, o *base.IO, n *tenancy.Namespace) {
 	routes, _, err := o.Client.Ingress().Routes(ctx, "", &api.Query{Namespace: model.AllNamespaces})
 	if err != nil {
 		o.Say("Could not check whether other namespaces serve its hosts: %s", base.Clean(err.Error()))
+		return
 	}
-	for _, r := range routes {
+	for _, r := range routes.Routes {
 		if r.Namespace != n.Name && n.Reservation(r.Host) > 0 {
 			o.Say("Warning: job %q of namespace %q already serves %s, and keeps it until that route is removed", r.JobID, r.Namespace, base.Clean(r.Host))
 		}
