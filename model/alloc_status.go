@@ -37,9 +37,11 @@ func ClientStatusCanAdvance(from, to string) bool {
 // ClientStatusReportable reports whether a node may report this change of status. Only the servers
 // mark an allocation unknown, with a plan. They do so to pending allocations too, so the node may answer that
 // it is still pending.
-func ClientStatusReportable(from, to string, level feature.Level) bool {
+//
+// That answer needs a feature level. The argument is optional because released programs call this in both forms.
+func ClientStatusReportable(from, to string, level ...feature.Level) bool {
 	if from == ClientUnknown && to == ClientPending {
-		return level >= feature.Pending
+		return len(level) > 0 && level[0] >= feature.Pending
 	}
 	return to != ClientUnknown && ClientStatusCanAdvance(from, to)
 }

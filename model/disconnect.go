@@ -114,6 +114,6 @@ func ClearUnknown(was, next *Allocation) {
 
 // Reconnects reports whether a report ends the allocation's unknown status at a feature level. Its job then needs
 // an evaluation.
-func (was *Allocation) Reconnects(up *AllocUpdate, level feature.Level) bool {
-	return was.ClientStatus == ClientUnknown && ClientStatusReportable(was.ClientStatus, up.ClientStatus, level)
+func (was *Allocation) Reconnects(up *AllocUpdate, level ...feature.Level) bool {
+	return was.ClientStatus == ClientUnknown && ClientStatusReportable(was.ClientStatus, up.ClientStatus, level...)
 }
