@@ -18,6 +18,7 @@ FUZZTIME  ?= 20s
 SEEDS     ?= 1000
 FROM      ?= 1
 LAST_RELEASE := 62c0bb53
+RELEASES := 3de4281 1671f1d2 $(LAST_RELEASE)
 
 help: ## print this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z0-9-]+:.*## / {printf "  %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -44,8 +45,8 @@ docs: setup ## build the manual as a static site in dist/docs
 	@$(GO) generate ./internal/tools/manual
 	@./website/site/build.sh
 
-check: setup ## format, vet, staticcheck, tidy, import rules, generated files, the console's linter and types
-	@./internal/tools/check/check.sh
+check: build ## format, vet, staticcheck, tidy, import rules, apidiff, budgets, generated files, the console's linter and types
+	@RELEASES="$(RELEASES)" ./internal/tools/check/check.sh
 
 test: build ## the quick tests: all packages, a few simulated clusters, and the README's first commands on a real agent
 	@./internal/tools/check/test.sh "$(TEST_TIMEOUT)" quick
@@ -75,6 +76,7 @@ accept: accept-hosts test-upgrade year ## what takes long: virtual machines, a t
 	$(GO) test ./internal/test/e2e -run '^TestScriptsAlone$$/^cni$$' -count=1 -timeout 30m -cni-rounds 50
 	$(GO) test ./internal/test/faults -run '^TestServices$$' -count=1 -v -timeout 30m -service-load 30s -service-kills 20
 	$(GO) test ./internal/test/faults -run '^TestRoutes$$' -count=1 -v -timeout 30m -route-upgrades 10
+	STEPPE_PREVIOUS=$(LAST_RELEASE) $(GO) test ./internal/test/chaos -run '^TestUpgrade$$' -count=1 -timeout 30m
 	STEPPE_PREVIOUS=1671f1d2 $(GO) test ./internal/test/chaos -run '^TestUpgrade$$' -count=1 -timeout 30m
 	STEPPE_PREVIOUS=1671f1d2 $(GO) test ./internal/test/faults -run '^TestNetworkAfterUpgrade$$' -count=1 -v -timeout 30m -network-upgrade
 	$(GO) test ./internal/test/faults -run '^TestKubernetesPolicies$$' -count=1 -v -timeout 30m -kubernetes-policies

@@ -14,6 +14,9 @@ GOOS=windows CGO_ENABLED=0 go build -gcflags='all=-N -l -dwarf=false' -o /dev/nu
 go tool staticcheck -checks 'all,-ST1000,-ST1003,-ST1005,-ST1016,-ST1020,-ST1021,-ST1022,-ST1023' ./... || say "staticcheck"
 go mod tidy -diff >/dev/null || say "go.mod is not tidy: run go mod tidy"
 go test -count=1 ./internal/tools/deptest/... ./internal/tools/tidy/... || say "import or style rules"
+# shellcheck disable=SC2086 # a list of commits
+go run ./internal/tools/promises ${RELEASES:?run make check} || say "the promise to released programs"
+internal/tools/check/budget.sh bin/steppe || say "budgets"
 generated=('*_gen.go' '*_gen.json' '*.pb.go' website/docs)
 before=$(git status --porcelain -- "${generated[@]}" ; git diff -- "${generated[@]}" | sha256sum)
 go generate ./... || say "go generate"

@@ -1,0 +1,81 @@
+// Command promises fails if a program that was written against a release might no longer compile. It runs apidiff on
+// the promised packages, and accepts only the changes in exceptions.txt. Run it in the module's root:
+//
+//	go run ./internal/tools/promises COMMIT...
+package main
+
+import (
+	_ "embed"
+	"fmt"
+	"log"
+	"os"
+	"os/exec"
+	"strings"
+
+	"golang.org/x/exp/apidiff"
+)
+
+//go:embed exceptions.txt
+var exceptions string
+
+func main() {
+	log.SetFlags(0)
+	log.SetPrefix("promises: ")
+	present, err := presentTree()
+	if err != nil {
+		log.Fatal(err)
+	}
+	failed := false
+	for _, commit := range os.Args[1:] {
+		if exec.Command("git", "cat-file", "-e", commit).Run() != nil {
+			log.Printf("NOT checked against %s, which this clone lacks: run git fetch --unshallow", commit)
+			continue
+		}
+		changes, err := compare(commit, present)
+		if err != nil {
+			log.Fatalf("%s: %v", commit, err)
+		}
+		for _, change := range changes {
+			log.Printf("breaks programs of %s: %s", commit, change)
+			failed = true
+		}
+	}
+	if failed {
+		os.Exit(1)
+	}
+}
+
+// compare returns the incompatible changes since a commit that are not excepted.
+func compare(commit string, present *tree) (changes []string, err error) {
+	dir, err := os.MkdirTemp("", "promises")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(dir)
+	if out, err := exec.Command("sh", "-c", `git archive "$0" '*.go' | tar -x -C "$1"`, commit, dir).CombinedOutput(); err != nil {
+		return nil, fmt.Errorf("%w: %s", err, out)
+	}
+	released := present.at(dir)
+	names, err := released.promised()
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		before, err := released.Import(module + name)
+		if err != nil {
+			return nil, err
+		}
+		after, err := present.Import(module + name)
+		if err != nil {
+			return nil, err
+		}
+		for _, c := range apidiff.Changes(before, after).Changes {
+			if text := name + ": " + strings.ReplaceAll(c.Message, module, ""); !c.Compatible && !excepted(text) {
+				changes = append(changes, text)
+			}
+		}
+	}
+	return changes, nil
+}
+
+func excepted(change string) bool { return strings.Contains(exceptions, "\n"+change+"\n") }

@@ -1,0 +1,95 @@
+package main
+
+import (
+	"fmt"
+	"go/ast"
+	"go/build"
+	"go/importer"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"io"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+)
+
+const module = "github.com/steppe-project/steppe/"
+
+// tree type-checks the declarations of one source tree. That takes a second, while compiling a release takes minutes.
+type tree struct {
+	dir      string
+	files    *token.FileSet
+	others   types.Importer // for packages outside the module, in their present versions
+	packages map[string]*types.Package
+}
+
+// presentTree returns the tree in the working directory.
+func presentTree() (*tree, error) {
+	list := exec.Command("go", "list", "-deps", "-export", "-f", "{{.ImportPath}} {{.Export}}", "./api/...", "./model", "./plugins/...")
+	list.Stderr = os.Stderr
+	out, err := list.Output()
+	if err != nil {
+		return nil, fmt.Errorf("go list: %w", err)
+	}
+	exports := map[string]string{}
+	for line := range strings.Lines(string(out)) {
+		path, file, _ := strings.Cut(strings.TrimSpace(line), " ")
+		exports[path] = file
+	}
+	t := tree{files: token.NewFileSet()}
+	t.others = importer.ForCompiler(t.files, "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })
+	return t.at("."), nil
+}
+
+// at returns a tree in another directory, with the same outside packages.
+func (t *tree) at(dir string) *tree {
+	return &tree{dir: dir, files: t.files, others: t.others, packages: map[string]*types.Package{}}
+}
+
+// promised lists the folders of the packages that programs may import.
+func (t *tree) promised() ([]string, error) {
+	names := []string{"model"}
+	err := fs.WalkDir(os.DirFS(t.dir), ".", func(name string, d fs.DirEntry, err error) error {
+		if err != nil || !d.IsDir() || name == "." {
+			return err
+		}
+		top, _, _ := strings.Cut(name, "/")
+		if top != "api" && top != "plugins" || d.Name() == "internal" || d.Name() == "testdata" {
+			return fs.SkipDir
+		}
+		if p, err := build.ImportDir(filepath.Join(t.dir, name), 0); err == nil && !p.IsCommand() && len(p.GoFiles) > 0 {
+			names = append(names, name)
+		}
+		return nil
+	})
+	return names, err
+}
+
+// Import implements types.Importer.
+func (t *tree) Import(path string) (*types.Package, error) {
+	name, ours := strings.CutPrefix(path, module)
+	if !ours {
+		return t.others.Import(path)
+	}
+	if p := t.packages[path]; p != nil {
+		return p, nil
+	}
+	source, err := build.ImportDir(filepath.Join(t.dir, name), 0)
+	if err != nil {
+		return nil, err
+	}
+	var files []*ast.File
+	for _, name := range source.GoFiles {
+		f, err := parser.ParseFile(t.files, filepath.Join(source.Dir, name), nil, parser.SkipObjectResolution)
+		if err != nil {
+			return nil, err
+		}
+		files = append(files, f)
+	}
+	config := types.Config{Importer: t, IgnoreFuncBodies: true}
+	t.packages[path], err = config.Check(path, t.files, files, nil)
+	return t.packages[path], err
+}
