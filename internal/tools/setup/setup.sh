@@ -4,6 +4,7 @@
 # nothing is missing. Arguments are further packages that the caller needs.
 set -euo pipefail
 
+PATH=$PATH:/usr/sbin:/sbin # an ordinary user's PATH lacks them
 need=()
 have() { command -v "$1" >/dev/null 2>&1; }
 have gcc || need+=(gcc libc6-dev)
