@@ -101,7 +101,7 @@ if is_fetched; then false; fi
 step "firewalld $(firewall-cmd --version) with the manual's commands"
 rm /etc/firewalld/zones/trusted.xml
 firewall-cmd --reload
-grep -o 'firewall-cmd --permanent.*--reload' /usr/share/doc/steppe/manual/networking.md | sed 's,10.0.0.0/24,192.0.2.0/24,' | sh -ex
+grep -o 'firewall-cmd --permanent.*--reload' /usr/share/doc/steppe/manual/firewalls.md | sed 's,10.0.0.0/24,192.0.2.0/24,' | sh -ex
 own_rules
 works
 eventually is_fetched

@@ -35,7 +35,7 @@ func writtenPages(t *testing.T) map[string]string {
 }
 
 func TestOnlyTheUpgradePageMentionsOlderVersions(t *testing.T) {
-	history := regexp.MustCompile(`(?i)feature\s+level|\b0\.1\.0\b|(version|Steppe)\s+0\.1\b`)
+	history := regexp.MustCompile(`(?i)feature\s+level|\b0\.1\.0\b|\s0\.1\.1\b|(version|Steppe)\s+0\.1\b`)
 	for path, text := range writtenPages(t) {
 		if found := history.FindString(text); found != "" && filepath.Base(path) != "upgrade.md" {
 			t.Errorf("%s mentions %q: that belongs in upgrade.md", path, found)
