@@ -261,8 +261,10 @@ func (m *measurer) perTask(ctx context.Context, driver string) error {
 	if driver == container {
 		target = perContainerMB
 	}
+	// A process that returns the garbage of its start meanwhile must not hide what the others gain.
+	agent, drivers, shims := max(0, all.agent-one.agent)/n, max(0, all.drivers-one.drivers)/n, max(0, all.shims-one.shims)/n
 	row(fmt.Sprintf("%s, PSS per further task, of %d (agent %.2f, drivers %.2f, shims %.2f)", driver, m.size.extra,
-		(all.agent-one.agent)/n, (all.drivers-one.drivers)/n, (all.shims-one.shims)/n), (all.total()-one.total())/n, target, "MB")
+		agent, drivers, shims), agent+drivers+shims, target, "MB")
 	return errors.Join(m.remove(ctx, first.ID), m.remove(ctx, more.ID))
 }
 
