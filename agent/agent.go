@@ -16,17 +16,18 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/steppe-project/steppe/agent/certs"
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/consensus/autopilot"
 	"github.com/steppe-project/steppe/agent/consensus/datadir"
+	"github.com/steppe-project/steppe/agent/doctor"
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/httpapi"
 	"github.com/steppe-project/steppe/agent/keyring"
+	"github.com/steppe-project/steppe/agent/repair"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/agent/server/security/auth"
-	"github.com/steppe-project/steppe/agent/trust"
 	"github.com/steppe-project/steppe/internal/version"
 	"github.com/steppe-project/steppe/model"
 )
@@ -42,8 +43,9 @@ type Agent struct {
 	dir      *datadir.Dir
 	ends     endpoints
 	ring     *keyring.Ring
-	security *port.Security
-	cert     certificate
+	cert     certs.Keeper
+	enroller certs.Enroller
+	doctor   doctor.Agent
 	pool     *rpc.Pool
 	gossip   *gossip.Pool // the agents of this region
 	wan      *gossip.Pool // the servers of all regions; nil if WAN gossip is off
@@ -53,13 +55,10 @@ type Agent struct {
 	audit   *auth.Audit // nil when it is switched off
 	guarded auth.Latch
 
-	srv    *serverRole // nil unless the agent is a server
-	cl     *clientRole // nil unless the agent is a client
-	httpLn net.Listener
-	// httpTLSConf is the HTTP listener's TLS configuration, or nil without TLS. Each handshake reads the current
-	// certificates from httpCerts.
-	httpTLSConf *tls.Config
-	httpCerts   atomic.Pointer[tls.Config]
+	srv         *serverRole // nil unless the agent is a server
+	cl          *clientRole // nil unless the agent is a client
+	httpLn      net.Listener
+	httpTLSConf *tls.Config // nil without TLS
 
 	leave      chan struct{} // closed when the agent is to leave for good
 	leaving    atomic.Bool
@@ -97,8 +96,6 @@ func (a *Agent) open() (err error) {
 		return err
 	}
 	a.id = a.dir.ID()
-	a.cert.dir = trust.Dir(a.dir.Path())
-	a.cert.theirs, a.cert.ours = a.certificateMarks()
 	if err := a.applyExclusion(); err != nil {
 		return err
 	}
@@ -113,20 +110,17 @@ func (a *Agent) open() (err error) {
 	if a.httpLn, err = listen("http", a.ends.http.bind); err != nil {
 		return err
 	}
-	if a.httpTLSConf, err = a.httpTLS(); err != nil {
-		return err
-	}
 	a.ends.http.advertise = withPort(a.ends.http.advertise, a.httpLn)
-	if err := a.openRing(); err != nil {
-		return err
-	}
 	if err := a.secure(); err != nil {
 		return err
 	}
-	if err := a.loadCertificate(); err != nil {
+	if a.httpTLSConf, err = a.cert.HTTPTLS(); err != nil {
 		return err
 	}
-	a.pool = rpc.NewPool(a.security, a.log.With("component", "rpc"))
+	if err := a.cert.Load(); err != nil {
+		return err
+	}
+	a.pool = rpc.NewPool(a.cert.Security, a.log.With("component", "rpc"))
 	if a.registry, err = newRegistry(); err != nil {
 		return err
 	}
@@ -144,13 +138,29 @@ func (a *Agent) open() (err error) {
 	if err := a.newWAN(); err != nil {
 		return err
 	}
+	a.cert.Pool = a.pool
+	a.cert.Gossip, a.cert.WAN = a.gossip, a.wan
+	a.doctor = doctor.Agent{Config: a.cfg, ID: a.id, Name: a.name, Gossip: a.gossip, Pool: a.pool, Servers: a.servers(), Now: wallClock(), Trouble: a.trouble}
 	if a.cfg.Client.Enabled {
-		if err := a.newClient(); err != nil {
-			return err
-		}
+		return a.newClient()
 	}
 	return nil
 }
+
+// secure opens the gossip keys and the certificates.
+func (a *Agent) secure() error {
+	if err := a.openRing(); err != nil {
+		return err
+	}
+	a.cert = certs.Keeper{
+		Config: a.cfg, ID: a.id, Name: a.name, HTTPAddr: a.ends.http.advertise, RPCAddr: a.ends.rpc.advertise, DataDir: a.dir, Ring: a.ring,
+		Now: wallClock(), Log: a.log, Servers: router{a}.Servers, Removed: &a.removed, OnRemoval: a.noteRemoval, OnRenewal: a.noteReadmission,
+	}
+	return a.cert.Open()
+}
+
+// Reload rereads the operator's certificates.
+func (a *Agent) Reload() error { return a.cert.Reload() }
 
 // key returns the configured gossip encryption key, or nil if there is none.
 func (a *Agent) key() ([]byte, error) {
@@ -159,21 +169,6 @@ func (a *Agent) key() ([]byte, error) {
 		return nil, nil
 	}
 	return base64.StdEncoding.DecodeString(text)
-}
-
-func (a *Agent) secure() (err error) {
-	t, keys := a.cfg.TLS, a.ring.Keys()
-	switch {
-	case t.RPC:
-		a.security, err = port.FromFiles(a.rpcFiles())
-	case len(keys) > 0:
-		if a.security, err = port.FromKey(keys[0], a.id, a.cfg.Region); err == nil {
-			err = a.security.SetKeys(keys[0], keys[1:]...)
-		}
-	default:
-		a.security = port.Plaintext()
-	}
-	return err
 }
 
 // release closes everything that open opened. It is for an agent that will not be run.
@@ -215,7 +210,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	if a.srv != nil {
 		parts = append(parts, a.serverParts()...)
 	}
-	parts = append(parts, &part{name: "certificates", run: a.tendCertificates, early: true}, &part{name: "openness", run: a.sayOpen}, a.farewell())
+	parts = append(parts, &part{name: "certificates", run: a.cert.Run, early: true}, &part{name: "openness", run: a.sayOpen}, a.farewell())
 	if a.cl != nil {
 		parts = append(parts, &part{name: "client", run: a.runClient, early: true})
 	}
@@ -229,7 +224,7 @@ func (a *Agent) Run(ctx context.Context) error {
 
 // httpURL is where the HTTP API is.
 func (a *Agent) httpURL() string {
-	if a.servesTLS() {
+	if a.cert.ServesTLS() {
 		return "https://" + a.ends.http.advertise
 	}
 	return "http://" + a.ends.http.advertise
@@ -263,7 +258,7 @@ func (a *Agent) httpPart() *part {
 		conf := httpapi.Config{
 			Servers: a.servers(), Agent: (*httpAgent)(a), ID: a.id, Region: a.cfg.Region, Gatherer: a.registry, Guard: a.guard,
 			Logger: a.log.With("component", "http"), Headers: a.cfg.HTTPHeaders, Debug: a.cfg.EnableDebug,
-			TLS: a.httpTLSConf, OwnTLS: a.ownTLS, MaxConnsPerIP: conns, Issuer: a.cfg.Server.OIDCIssuer, Doctor: a.doctor,
+			TLS: a.httpTLSConf, OwnTLS: a.cert.OwnTLS, MaxConnsPerIP: conns, Issuer: a.cfg.Server.OIDCIssuer, Doctor: a.doctor.Check,
 			Kubernetes: a.kubernetes(),
 		}
 		if a.cl != nil {
@@ -281,16 +276,13 @@ func (a *Agent) servers() rpc.Caller {
 	return whileAdmitted{a, a.pool.Servers((*httpAgent)(a).Servers)}
 }
 
-// departPatience bounds the call that removes this server from the Raft configuration.
-const departPatience = 5 * time.Second
-
 // depart removes this server from the Raft configuration while it is still running. With two voters, the other one
 // would have no quorum to do that alone.
 func (a *Agent) depart(ctx context.Context) error {
 	if servers, _ := a.srv.host.Servers(); len(servers) < 2 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, departPatience)
+	ctx, cancel := context.WithTimeout(ctx, repair.DepartPatience)
 	defer cancel()
 	_, err := msg.RaftRemovePeer.Call(ctx, a.srv.rpc.Caller(), &msg.RaftPeerRequest{ID: a.id, Leaving: true})
 	return err

@@ -20,17 +20,17 @@ func TestCertificateWrittenDuringTheStartIsRead(t *testing.T) {
 	cfg.Server.Enabled = true
 	cfg.Encrypt = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="
 	a := must(New(cfg, must(NewLogs(cfg, io.Discard))))
-	must(0, a.cert.dir.Found(a.identity(), port.StageOwn))
+	must(0, a.cert.Dir.Found(a.cert.Identity(), port.StageOwn))
 
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- a.Run(ctx) }()
-	for deadline := time.Now().Add(30 * time.Second); a.cert.own.Load() == nil && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(30 * time.Second); a.cert.Own.Load() == nil && time.Now().Before(deadline); {
 		time.Sleep(10 * time.Millisecond)
 	}
 	cancel()
 	must(0, <-done)
-	if a.cert.own.Load() == nil {
+	if a.cert.Own.Load() == nil {
 		t.Error("the agent has not read its new certificate")
 	}
 }

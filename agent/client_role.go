@@ -21,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/doctor"
 	"github.com/steppe-project/steppe/agent/gossip"
+	"github.com/steppe-project/steppe/agent/repair"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/storage/backups"
@@ -57,8 +58,6 @@ const (
 	// usually answer at once.
 	twinPatience = 2 * time.Second
 	twinPoll     = 10 * time.Millisecond
-	// copyFile marks a data directory that is a copy of a living agent's.
-	copyFile = "copy-of"
 )
 
 // runClient runs the client role, unless its data directory is a copy of a living agent's.
@@ -70,7 +69,7 @@ func (a *Agent) runClient(ctx context.Context) error {
 	}
 	if a.srv == nil { // Raft detects a duplicate server by itself
 		if twin := a.gossip.DuplicateAddr(); twin != "" {
-			return errors.Join(a.copied(twin), a.dir.Write(copyFile, twin))
+			return errors.Join(a.copied(twin), a.dir.Write(repair.CopyFile, twin))
 		}
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -100,7 +99,7 @@ func (a *Agent) announceUnserved(ctx context.Context) {
 func (a *Agent) copied(other string) error {
 	return model.Errorf(model.CodeConflict, "the data directory %s is a copy of the data directory of the agent at %s, and both would run the same tasks: "+
 		"for a node of its own run steppe reset here, then join again; if the other agent is gone for good, remove the file %s there instead",
-		a.cfg.DataDir, other, copyFile)
+		a.cfg.DataDir, other, repair.CopyFile)
 }
 
 // stopTasks makes the client stop and remove all its tasks when it shuts down.
@@ -129,7 +128,7 @@ func (r reach) At(addr string) rpc.Caller {
 }
 
 func (a *Agent) newClient() error {
-	if other, err := a.dir.Read(copyFile); err != nil {
+	if other, err := a.dir.Read(repair.CopyFile); err != nil {
 		return err
 	} else if other != "" {
 		return a.copied(other)
@@ -139,10 +138,10 @@ func (a *Agent) newClient() error {
 		return err
 	}
 	rpc.Handle(conf.Handlers, msg.AgentKeyring, a.keyring)
-	rpc.Handle(conf.Handlers, msg.AgentTrust, a.moveTrust)
-	rpc.Handle(conf.Handlers, msg.ClientCertificate, a.showCertificate)
-	rpc.Handle(conf.Handlers, msg.ClientRenew, a.renewNow)
-	rpc.HandleStream(conf.Handlers, msg.ClientProbe, a.probe)
+	rpc.Handle(conf.Handlers, msg.AgentTrust, a.cert.MoveTrust)
+	rpc.Handle(conf.Handlers, msg.ClientCertificate, a.cert.Show)
+	rpc.Handle(conf.Handlers, msg.ClientRenew, a.cert.RenewNow)
+	rpc.HandleStream(conf.Handlers, msg.ClientProbe, a.doctor.Probe)
 	rpc.HandleStream(conf.Handlers, msg.ClientBackupDir, backups.ServeDirectory)
 	role := &clientRole{handlers: conf.Handlers, allocDir: conf.AllocDir, id: a.id, conns: make(chan net.Conn)}
 	conf.TaskConns = role.conns
@@ -150,6 +149,8 @@ func (a *Agent) newClient() error {
 		return err
 	}
 	a.cl = role
+	a.cert.Client = role.client
+	a.doctor.Client, a.doctor.AllocDir = role.client, conf.AllocDir
 	if unserved, _ := role.client.Unserved(); unserved != 0 {
 		a.announce() // gossip the stopped services before other nodes learn that this machine is back
 	}
@@ -168,14 +169,14 @@ func (a *Agent) clientConfig() (client.Config, error) {
 	conf.Meta = cl.NodeMeta()
 	conf.Options = cl.OptionsMap
 	conf.StateDir = cmp.Or(cl.StateDir, filepath.Join(a.cfg.DataDir, "client"))
-	conf.AllocDir = withoutLinks(cmp.Or(cl.AllocDir, filepath.Join(a.cfg.DataDir, "alloc")))
+	conf.AllocDir = repair.Machine{Config: a.cfg}.AllocDir()
 	conf.VolumesDir = cmp.Or(cl.HostVolumesDir, filepath.Join(a.cfg.DataDir, "host_volumes"))
-	conf.CSIDir = Machine{Config: a.cfg}.csiDir()
+	conf.CSIDir = repair.Machine{Config: a.cfg}.CSIDir()
 	conf.ImageDir = filepath.Join(a.cfg.DataDir, "images")
 	conf.PluginDir = cmp.Or(a.cfg.PluginDir, filepath.Join(a.cfg.DataDir, "plugins"))
 	conf.Dev = a.cfg.Dev
 	conf.HTTPAddr = a.ends.http.advertise
-	conf.TLS = a.servesTLS()
+	conf.TLS = a.cert.ServesTLS()
 	conf.Servers, conf.Handlers = reach{a}, rpc.NewServer(rpc.Config{Guard: a.guard, Logger: a.log.With("component", "rpc")})
 	conf.Plugins = map[string]driverset.Block{}
 	for _, p := range a.cfg.Plugins {
@@ -257,18 +258,6 @@ func logReceiver(l *config.Logs) logship.Receiver {
 		URL: u, CAFile: l.CAFile, CertFile: l.CertFile, KeyFile: l.KeyFile, TokenFile: l.TokenFile,
 		Headers: l.Headers, Labels: l.Labels, AllocLabel: l.AllocLabel,
 	}
-}
-
-// withoutLinks resolves the symbolic links in as much of a path as exists. Operators link the data
-// directory to a larger disk, and the path of a container's root must have no link in it.
-func withoutLinks(path string) string {
-	if resolved, err := filepath.EvalSymlinks(path); err == nil {
-		return resolved
-	}
-	if parent := filepath.Dir(path); parent != path {
-		return filepath.Join(withoutLinks(parent), filepath.Base(path))
-	}
-	return path
 }
 
 func ingressConfig(cfg *config.Config) client.Ingress {

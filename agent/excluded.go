@@ -10,6 +10,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/admin"
 	"github.com/steppe-project/steppe/agent/gossip"
+	"github.com/steppe-project/steppe/agent/repair"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
@@ -17,9 +18,6 @@ import (
 
 // An agent that learns that it was removed from its cluster, or replaced in a recovery, writes a marker file and
 // restarts. The file determines its behavior from then on, even after a reboot.
-
-// retiredFile lists the clusters that a recovery has replaced.
-const retiredFile = "retired-clusters"
 
 // Restarts returns a channel that signals when the caller should stop the agent and create a new one.
 func (a *Agent) Restarts() <-chan struct{} { return a.restarts }
@@ -45,7 +43,7 @@ func (a *Agent) applyExclusion() (err error) {
 	if !a.cfg.Client.Enabled || !admin.Marked(a.cfg.DataDir, admin.RemovedFile) {
 		return nil
 	}
-	if err := (Machine{Config: a.cfg}).forgetTasks(context.Background()); err != nil {
+	if err := (repair.Machine{Config: a.cfg}).ForgetTasks(context.Background()); err != nil {
 		return fmt.Errorf("the cluster has removed this node, and its tasks cannot be stopped: %w", err)
 	}
 	a.removed.Store(true)
@@ -65,7 +63,7 @@ func (a *Agent) excluded() string {
 }
 
 func (a *Agent) retiredClusters() []string {
-	text, err := a.dir.Read(retiredFile)
+	text, err := a.dir.Read(repair.RetiredFile)
 	if err != nil {
 		a.log.Warn("cannot read which clusters were replaced by a recovery", "error", err)
 	}
@@ -78,7 +76,7 @@ func (a *Agent) noteRecovery(retired []string, successor string) {
 		a.log.Warn("the cluster was recovered without this server", "recovered_at", successor)
 		a.restartWith(admin.SupersededFile, successor)
 	}
-	if err := a.dir.Write(retiredFile, strings.Join(retired, "\n")); err != nil {
+	if err := a.dir.Write(repair.RetiredFile, strings.Join(retired, "\n")); err != nil {
 		a.log.Warn("cannot record that the cluster was recovered", "error", err)
 	}
 }

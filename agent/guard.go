@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/config"
+	"github.com/steppe-project/steppe/agent/repair"
 	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/agent/server/security/auth"
 	"github.com/steppe-project/steppe/internal/logfile"
@@ -14,8 +15,6 @@ import (
 )
 
 const (
-	// guardedFile marks the data directory of an agent that has seen access control enabled.
-	guardedFile = "acl-enabled"
 	// defaultTokenTTL is how long a client caches a resolved token.
 	defaultTokenTTL = 5 * time.Second
 )
@@ -23,7 +22,7 @@ const (
 // newGuard sets up access control to resolve tokens by asking the servers, as a client does. On a server,
 // guardServer replaces that source.
 func (a *Agent) newGuard() error {
-	mark, err := a.dir.Read(guardedFile)
+	mark, err := a.dir.Read(repair.GuardedFile)
 	if err != nil {
 		return err
 	}
@@ -31,7 +30,7 @@ func (a *Agent) newGuard() error {
 		a.guarded.Set()
 	}
 	a.guarded.Keep = func() {
-		if err := a.dir.Write(guardedFile, "true"); err != nil {
+		if err := a.dir.Write(repair.GuardedFile, "true"); err != nil {
 			a.log.Error("cannot record that access control is on: set acl.enabled, or this agent will be unprotected for a moment after its next start",
 				"error", err)
 		}
@@ -76,5 +75,5 @@ func (a *Agent) guardServer(s *serverRole) {
 
 // portsAreGuarded reports whether every port of the agent requires a token, a certificate or a key.
 func (a *Agent) portsAreGuarded() bool {
-	return a.guarded.IsSet() && a.security.Encrypted() || a.cfg.ACL.Enabled && a.cert.stage() == port.StageOwn
+	return a.guarded.IsSet() && a.cert.Security.Encrypted() || a.cfg.ACL.Enabled && a.cert.Stage() == port.StageOwn
 }

@@ -154,9 +154,9 @@ func (g *guarded) identity(a *model.Allocation) string {
 func startWithNode(t *testing.T) (*guarded, rpc.Caller) {
 	g := startGuarded(t, withACL+`encrypt = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="`)
 	for stage := range int(port.StageOwn) {
-		must(g.moveTrust(t.Context(), &msg.TrustRequest{Stage: stage + 1}))
+		must(g.cert.MoveTrust(t.Context(), &msg.TrustRequest{Stage: stage + 1}))
 	}
-	ca, key := g.cert.ca.Load(), must(authority.NewKey())
+	ca, key := g.cert.CA.Load(), must(authority.NewKey())
 	chain := must(ca.Issue(authority.Identity{ID: ownNode, Role: join.Client, Region: g.cfg.Region}, key.Public(), nil, time.Now()))
 	security := must(port.FromKey(g.ring.Keys()[0], ownNode, g.cfg.Region))
 	security.SetOwn(port.Own{CA: ca.Cert, Stage: port.StageOwn, Leaf: tls.Certificate{Certificate: chain, PrivateKey: key}})

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -59,7 +60,7 @@ func (f *httpAgent) Self() map[string]any {
 // Members implements httpapi.Agent.
 func (f *httpAgent) Members() []*msg.Member {
 	var out []*msg.Member
-	for _, m := range withoutReplaced((*Agent)(f).members()) {
+	for _, m := range gossip.WithoutReplaced((*Agent)(f).members()) {
 		if m.Pruned() {
 			continue
 		}
@@ -103,13 +104,13 @@ func (f *httpAgent) Health() map[string]httpapi.Health {
 		if why := a.cl.client.DiskProblem(); why != "" {
 			h = httpapi.Health{Message: why}
 		}
-		if why := a.cert.refusal.Load(); why != nil {
+		if why := a.cert.Refusal.Load(); why != nil {
 			h = httpapi.Health{Message: *why}
 		}
 		if a.removed.Load() {
 			h = httpapi.Health{Message: admin.RemovedText}
 		}
-		if a.cert.own.Load() != nil && !a.cl.client.Registered() {
+		if a.cert.Own.Load() != nil && !a.cl.client.Registered() {
 			h.Pending = "the node has not registered yet"
 		}
 		h.Warning = a.openWarning()
@@ -186,4 +187,18 @@ func (f *httpAgent) Reload() error { return (*Agent)(f).Reload() }
 // Servers implements httpapi.Membership.
 func (f *httpAgent) Servers() []string {
 	return seq.Map((*Agent)(f).liveServers(), func(m gossip.Member) string { return m.Meta.RPCAddr })
+}
+
+// trouble returns what keeps the agent from working, or "".
+func (a *Agent) trouble() string {
+	if why := a.excluded(); why != "" {
+		return a.name + ": " + why
+	}
+	health := (*httpAgent)(a).Health()
+	for _, role := range []string{"server", "client"} {
+		if h, has := health[role]; has && !h.OK {
+			return fmt.Sprintf("%s does not work as a %s: %s; agents need each other's gossip port and the servers' rpc port", a.name, role, h.Message)
+		}
+	}
+	return ""
 }

@@ -29,7 +29,7 @@ func (a *Agent) openRing() error {
 func (a *Agent) useKeys(keys [][]byte) error {
 	if !a.cfg.TLS.RPC {
 		// Update TLS first, so that peers who join through gossip with the new key are not refused.
-		if err := a.security.SetKeys(keys[0], keys[1:]...); err != nil {
+		if err := a.cert.Security.SetKeys(keys[0], keys[1:]...); err != nil {
 			return err
 		}
 	}

@@ -4,15 +4,14 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/admin"
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/consensus/autopilot"
 	"github.com/steppe-project/steppe/agent/httpapi"
+	"github.com/steppe-project/steppe/agent/repair"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/server/query"
 	"github.com/steppe-project/steppe/agent/server/security/auth"
@@ -130,39 +129,10 @@ func (a *Agent) standing(ctx context.Context) admin.Standing {
 		servers, _ := a.srv.host.Servers()
 		snap := a.srv.server.Preview()
 		s.Led = a.srv.host.Leadership().Addr != ""
-		s.Needed = needed(a.id, servers, func(o consensus.Server) bool { return rpc.Answers(ctx, a.pool.At(o.Addr)) })
+		s.Needed = repair.Needed(a.id, servers, func(o consensus.Server) bool { return rpc.Answers(ctx, a.pool.At(o.Addr)) })
 		s.Unused = snap.Count(state.TableJobs)+snap.Count(state.TableVariables)+snap.Count(state.TableVolumes)+snap.Count(state.TableCSIVolumes) == 0
 	}
 	return s
-}
-
-// needed returns the reason why the cluster depends on the server with this ID, or "" if it can be removed safely.
-func needed(id string, servers []consensus.Server, answers func(consensus.Server) bool) string {
-	var votes, heir bool
-	var voters int
-	var silent []string
-	for _, s := range servers {
-		switch {
-		case s.ID == id:
-			votes = s.Voter
-		case !s.Voter:
-			heir = heir || answers(s)
-		default:
-			voters++
-			if !answers(s) {
-				silent = append(silent, s.Addr)
-			}
-		}
-	}
-	switch {
-	case !votes || voters == 0 && heir:
-		return ""
-	case voters == 0:
-		return "this is the cluster's last server: all jobs, variables and tokens would be lost"
-	case 2*len(silent) >= voters:
-		return fmt.Sprintf("the other servers would have no majority: %s of them must answer first", strings.Join(silent, ", "))
-	}
-	return ""
 }
 
 // resign takes this server out of the Raft configuration.

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"net"
 	"slices"
 	"strconv"
@@ -62,14 +61,14 @@ func (a *Agent) openGossip() (err error) {
 	join := a.joinAddrs()
 	if len(join) > 0 { // without join addresses, the agent waits for the others to find it
 		remembered = a.rememberedPeers()
-	} else if a.cert.own.Load() != nil { // otherwise the first server would wait for the others to retry
+	} else if a.cert.Own.Load() != nil { // otherwise the first server would wait for the others to retry
 		join = a.rememberedPeers()
 	}
 	if a.successor != "" {
 		join = append(join, a.successor)
 	}
 	a.gossip, err = gossip.New(gossip.Config{
-		ID: a.id, Bind: a.ends.serf.bind, Advertise: a.ends.serf.advertise, Meta: a.meta(), Keys: a.ring.Keys(), Seal: a.cert.seal,
+		ID: a.id, Bind: a.ends.serf.bind, Advertise: a.ends.serf.advertise, Meta: a.meta(), Keys: a.ring.Keys(), Seal: a.cert.Seal,
 		RetryJoin: join, Remembered: remembered, Logger: a.log.With("component", "gossip"),
 		Retired: a.retiredClusters(), OnRecovery: a.noteRecovery,
 	})
@@ -77,25 +76,6 @@ func (a *Agent) openGossip() (err error) {
 }
 
 func (a *Agent) members() []gossip.Member { return a.gossip.Members() }
-
-// withoutReplaced drops the earlier ids of machines that have joined again under the same name and address.
-func withoutReplaced(all []gossip.Member) []gossip.Member {
-	rank := func(m gossip.Member) int {
-		if m.Leaving() {
-			return 1
-		}
-		return slices.Index([]gossip.Status{gossip.StatusLeft, gossip.StatusFailed, gossip.StatusAlive}, m.Status)
-	}
-	machine := func(m gossip.Member) string { return m.Addr + " " + m.Meta.Name }
-	current := make(map[string]gossip.Member, len(all))
-	for _, m := range all {
-		other, seen := current[machine(m)]
-		if !seen || cmp.Or(cmp.Compare(rank(m), rank(other)), m.Since.Compare(other.Since)) > 0 {
-			current[machine(m)] = m
-		}
-	}
-	return slices.DeleteFunc(all, func(m gossip.Member) bool { return current[machine(m)].ID != m.ID })
-}
 
 // forget marks a failed gossip member as having left.
 func (a *Agent) forget(id string) {

@@ -12,7 +12,7 @@ func TestAMachineIsListedOnce(t *testing.T) {
 		return gossip.Member{ID: id, Addr: addr, Status: status, Meta: gossip.Meta{Name: name}}
 	}
 	var ids []string
-	for _, m := range withoutReplaced([]gossip.Member{
+	for _, m := range gossip.WithoutReplaced([]gossip.Member{
 		member("lost", "m1", "a:1", gossip.StatusFailed),
 		member("rejoined", "m1", "a:1", gossip.StatusAlive),
 		member("namesake", "m1", "b:1", gossip.StatusFailed),

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/certs"
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/internal/wake"
@@ -13,10 +14,10 @@ import (
 
 // openWarning returns a warning if other machines can use this agent without access control, and otherwise "".
 func (a *Agent) openWarning() string {
-	beyond := func(e endpoint) bool { return !net.ParseIP(hostOf(e.bind)).IsLoopback() }
+	beyond := func(e endpoint) bool { return !net.ParseIP(certs.HostOf(e.bind)).IsLoopback() }
 	at := a.ends.http
 	if !beyond(at) || a.cfg.TLS.VerifyHTTPSClient {
-		if at = a.ends.rpc; a.srv == nil || a.security.Encrypted() || !beyond(at) {
+		if at = a.ends.rpc; a.srv == nil || a.cert.Security.Encrypted() || !beyond(at) {
 			return ""
 		}
 	}
@@ -34,7 +35,7 @@ func (a *Agent) closed() bool {
 	if a.guarded.IsSet() || slices.ContainsFunc(servers, func(m gossip.Member) bool { return m.Meta.Guarded }) {
 		return true
 	}
-	return (a.cfg.ACL.Enabled || a.cert.stage() == port.StageOwn) &&
+	return (a.cfg.ACL.Enabled || a.cert.Stage() == port.StageOwn) &&
 		(time.Since(a.started) < openPatience || len(servers) == 0 || a.srv != nil && a.srv.host.Leadership().Addr == "")
 }
 

@@ -11,17 +11,17 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/gossip"
+	"github.com/steppe-project/steppe/agent/repair"
 )
 
 // An agent stores the addresses of some peers in its data directory, so that after a restart it finds the cluster
 // even if its configured join addresses are down. Otherwise the servers would consider a client lost.
 const (
-	peersFile = "peers"
 	maxPeers  = 8       // addresses remembered, servers first
 	peersSize = 4 << 10 // a larger file was not written by an agent
 )
 
-func (a *Agent) peersPath() string { return filepath.Join(a.dir.Path(), peersFile) }
+func (a *Agent) peersPath() string { return filepath.Join(a.dir.Path(), repair.PeersFile) }
 
 // rememberedPeers are the gossip addresses of the last run.
 func (a *Agent) rememberedPeers() []string {
@@ -74,7 +74,7 @@ func (a *Agent) endPeers() error {
 func peersText(self string, members []gossip.Member) []byte {
 	members = slices.DeleteFunc(members, func(m gossip.Member) bool { return m.ID == self || m.Status != gossip.StatusAlive })
 	slices.SortFunc(members, func(x, y gossip.Member) int {
-		return cmp.Or(serversFirst(x, y), cmp.Compare(x.ID, y.ID))
+		return cmp.Or(gossip.ServersFirst(x, y), cmp.Compare(x.ID, y.ID))
 	})
 	var b bytes.Buffer
 	for _, m := range members[:min(len(members), maxPeers)] {

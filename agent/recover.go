@@ -5,10 +5,10 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/steppe-project/steppe/agent/admin"
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/consensus/datadir"
+	"github.com/steppe-project/steppe/agent/repair"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -45,7 +45,7 @@ func Recover(cfg *config.Config, logs *Logs, write, left bool) (r *consensus.Rec
 		ID: dir.ID(), Addr: ends.rpc.advertise, Dir: raft, Machine: fsm.NewAt(state.New(), newestLevel()), Logger: logs.Logger(),
 	}, write, left)
 	if err == nil && write {
-		err = Machine{Config: cfg}.remove(admin.SupersededFile)
+		err = repair.Machine{Config: cfg}.Reinstate()
 	}
 	return r, dir.ID(), ends.rpc.advertise, err
 }

@@ -62,7 +62,7 @@ func (a *Agent) mergeState(ctx context.Context, s *state.Store, live *state.Snap
 	}
 	state.KeepAccess(s, live)                         // another cluster's snapshot must not turn access control off
 	state.KeepToken(s, live, rpc.PrincipalOf(ctx).ID) // nor lock out the operator who restores it
-	if a.cert.own.Load() != nil {
+	if a.cert.Own.Load() != nil {
 		fsm.KeepTrust(s, live)
 	}
 	return nil

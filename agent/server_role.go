@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/certs"
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/gossip"
@@ -80,13 +81,14 @@ func (a *Agent) newServer() error {
 	s := &serverRole{store: state.New()}
 	s.store.Limits = state.Limits{Region: a.cfg.Region, Bytes: a.stateLimit()}
 	a.srv = s
+	a.cert.Store = s.store
 	conns := connsOf(a.cfg.Limits.RPCMaxConns)
 	l, err := listen("rpc", a.ends.rpc.bind)
 	if err != nil {
 		return err
 	}
 	a.ends.rpc.advertise = withPort(a.ends.rpc.advertise, l)
-	s.listener = port.NewListener(port.ListenerConfig{Listener: l, Security: a.security, Enroll: a.enroll,
+	s.listener = port.NewListener(port.ListenerConfig{Listener: l, Security: a.cert.Security, Enroll: a.enroller.Enroll,
 		MaxConnsPerIP: conns, Logger: a.log.With("component", "rpc")})
 	dir, err := a.dir.Sub("server", "raft")
 	if err != nil {
@@ -130,8 +132,9 @@ func (a *Agent) newServer() error {
 	})
 	s.front = front
 	rpc.Handle(s.rpc, msg.AgentKeyring, a.keyring)
-	rpc.Handle(s.rpc, msg.AgentClock, tellTime)
-	rpc.Handle(s.rpc, msg.AgentTrust, a.moveTrust)
+	a.enroller = certs.Enroller{Keeper: &a.cert, Guard: a.guard, Raft: s.host, Leader: s.rpc.Caller(), LiveServers: a.liveServers, Federated: a.federated}
+	rpc.Handle(s.rpc, msg.AgentClock, a.doctor.TellTime)
+	rpc.Handle(s.rpc, msg.AgentTrust, a.cert.MoveTrust)
 	rpc.HandleStream(s.rpc, msg.KubernetesRelay, a.serveRelayed)
 	for _, c := range append(rpcFigures(s.rpc), diskFigures(s.host)...) {
 		if err := a.registry.Register(c); err != nil {
@@ -183,7 +186,7 @@ func (a *Agent) serverParts() []*part {
 		{name: "rpc", run: func(ctx context.Context) error { return s.rpc.Run(ctx, s.listener.RPC()) }},
 		{name: "guard", run: s.auth.Run},
 		{name: "server", run: s.server.Run},
-		{name: "revocations", run: a.watchRevocations},
+		{name: "revocations", run: a.cert.WatchRevocations},
 		{name: "membership", run: a.watchMembers},
 	}
 }

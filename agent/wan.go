@@ -40,7 +40,7 @@ func (a *Agent) openWAN(at endpoint, share bool) (err error) {
 	slices.Sort(join)
 	a.wan, err = gossip.New(gossip.Config{
 		ID: a.id, WAN: true, LAN: a.gossip, SharePort: share, Bind: at.bind, Advertise: at.advertise,
-		Meta: wanMeta(a.meta()), Keys: a.ring.Keys(), Seal: a.cert.seal,
+		Meta: wanMeta(a.meta()), Keys: a.ring.Keys(), Seal: a.cert.Seal,
 		RetryJoin: slices.Compact(join), Logger: a.log.With("component", "gossip", "pool", "wan"),
 	})
 	return err

@@ -1,7 +1,7 @@
 //go:build linux
 
-// Package doctor checks whether this machine can run containers. The agent and the command
-// line share it, so that steppe doctor finds the same with and without an agent.
+// Package doctor checks whether this machine can run containers, and whether its agent reaches the others. The agent
+// and the command line share it, so that steppe doctor finds the same with and without an agent.
 package doctor
 
 import (

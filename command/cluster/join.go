@@ -15,9 +15,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/steppe-project/steppe/agent"
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/consensus/datadir"
+	"github.com/steppe-project/steppe/agent/repair"
 	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/agent/trust"
 	"github.com/steppe-project/steppe/api"
@@ -182,7 +182,7 @@ func (c *joinCmd) enter(ctx context.Context, o *base.IO, addr string, t join.Tic
 		o.Say("It gets a vote once it has been stable for about ten seconds: see steppe operator raft list-peers.")
 	}
 	defer report(o, problems)
-	return errors.Join(c.finish(), agent.Machine{Config: c.cfg}.Settled())
+	return errors.Join(c.finish(), repair.Machine{Config: c.cfg}.Settled())
 }
 
 func (c *joinCmd) ask(ctx context.Context, addr string, t join.Ticket, id string, past *join.Return) (*trust.Grant, error) {

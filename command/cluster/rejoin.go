@@ -14,9 +14,9 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/steppe-project/steppe/agent"
 	"github.com/steppe-project/steppe/agent/admin"
 	"github.com/steppe-project/steppe/agent/doctor"
+	"github.com/steppe-project/steppe/agent/repair"
 	"github.com/steppe-project/steppe/agent/trust"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
@@ -55,7 +55,7 @@ const resetFirst = "this machine belongs to another cluster than the token, and 
 	"To move it, run steppe reset first, which keeps its volumes"
 
 // checkRunning refuses a join that would disturb a working cluster.
-func (c *joinCmd) checkRunning(ctx context.Context, addr string, t join.Ticket, m agent.Machine) (led bool, err error) {
+func (c *joinCmd) checkRunning(ctx context.Context, addr string, t join.Ticket, m repair.Machine) (led bool, err error) {
 	if c.isOwn(addr) && c.before != nil && c.before.Server.Enabled {
 		return false, refuse("%s is this machine: name another server. The last server of a cluster cannot join; it is repaired from a snapshot", addr)
 	}
@@ -94,7 +94,7 @@ func (m *machine) isOwn(addr string) bool {
 // apply asks the cluster for admission before anything on the machine is stopped, so that a wrong token or address
 // does no harm.
 func (c *joinCmd) apply(ctx context.Context, addr string, t join.Ticket) (a admission, err error) {
-	m := agent.Machine{Config: c.cfg}
+	m := repair.Machine{Config: c.cfg}
 	past, intact := m.Past()
 	a.past = past
 	if c.packaged || c.again || c.federate { // the data directory stays as it is
@@ -138,7 +138,7 @@ func (c *joinCmd) apply(ctx context.Context, addr string, t join.Ticket) (a admi
 // retireOld stops the machine's previous agent and tasks, and then has the cluster hand over its volumes. In this
 // order no volume has two writers.
 func (c *joinCmd) retireOld(ctx context.Context, o *base.IO, addr string, t join.Ticket, a *admission) (err error) {
-	m := agent.Machine{Config: c.cfg}
+	m := repair.Machine{Config: c.cfg}
 	replaces := !c.packaged && !c.again
 	if a.led {
 		if err := c.tell(ctx, admin.ResignPath); err != nil {
@@ -176,7 +176,7 @@ func (c *joinCmd) retireOld(ctx context.Context, o *base.IO, addr string, t join
 // forgetMembership removes the machine's old membership. It backs up a server's state, which may be newer than that
 // of a recovered or restored cluster. There is no backup if the machine rejoins the same cluster as a client, because
 // a client must not keep that cluster's server keys.
-func (c *joinCmd) forgetMembership(o *base.IO, t join.Ticket, m agent.Machine) error {
+func (c *joinCmd) forgetMembership(o *base.IO, t join.Ticket, m repair.Machine) error {
 	if exists(c.dir().Path("server/raft")) && (c.server || c.otherCluster(t)) {
 		aside, err := os.MkdirTemp(c.dataDir, "before-join-")
 		if err != nil {

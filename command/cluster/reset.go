@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/agent"
 	"github.com/steppe-project/steppe/agent/admin"
 	"github.com/steppe-project/steppe/agent/config"
+	"github.com/steppe-project/steppe/agent/repair"
 	"github.com/steppe-project/steppe/command/base"
 )
 
@@ -67,7 +68,7 @@ func (r *reset) Run(ctx context.Context, o *base.IO, _ []string) error {
 	if err := r.load(o); err != nil {
 		return err
 	}
-	m := agent.Machine{Config: r.cfg}
+	m := repair.Machine{Config: r.cfg}
 	if err := r.guard(ctx, o, m); err != nil {
 		return err
 	}
@@ -164,7 +165,7 @@ func (m *machine) checkOwner() error {
 }
 
 // guard refuses the reset if the cluster still depends on this server, or waits for this node to let go of volumes.
-func (r *reset) guard(ctx context.Context, o *base.IO, m agent.Machine) error {
+func (r *reset) guard(ctx context.Context, o *base.IO, m repair.Machine) error {
 	why := r.needed(ctx, m)
 	r.endsCluster = why != ""
 	advice := "steppe operator snapshot save and steppe var key export keep the cluster's state"
@@ -186,7 +187,7 @@ func (r *reset) guard(ctx context.Context, o *base.IO, m agent.Machine) error {
 	return refuse("%s.\nNothing was changed. %s. To go on anyway: steppe %s -force", why, advice, name)
 }
 
-func (r *reset) needed(ctx context.Context, m agent.Machine) string {
+func (r *reset) needed(ctx context.Context, m repair.Machine) string {
 	if !exists(r.dir().Path("server/raft")) {
 		return ""
 	}
@@ -204,7 +205,7 @@ func (r *reset) needed(ctx context.Context, m agent.Machine) string {
 	return stopped.Needed(ctx)
 }
 
-func (r *reset) announce(o *base.IO, m agent.Machine) {
+func (r *reset) announce(o *base.IO, m repair.Machine) {
 	o.Say("This takes the machine out of its cluster, and removes:")
 	o.Say("  - the agent's process, its plugins and all its tasks, with their files and logs")
 	o.Say("  - their networks, links, routes, firewall rules, control groups and mounts")
@@ -233,7 +234,7 @@ func (r *reset) announce(o *base.IO, m agent.Machine) {
 }
 
 // leave ends the agent, and takes it out of Raft and gossip.
-func (r *reset) leave(ctx context.Context, o *base.IO, m agent.Machine) error {
+func (r *reset) leave(ctx context.Context, o *base.IO, m repair.Machine) error {
 	left := r.tell(ctx, admin.LeavePath) == nil
 	if left {
 		if err := m.StopAgent(ctx, true); err != nil {
@@ -257,7 +258,7 @@ func (r *reset) leave(ctx context.Context, o *base.IO, m agent.Machine) error {
 	return ctx.Err()
 }
 
-func (r *reset) forget(ctx context.Context, m agent.Machine) error {
+func (r *reset) forget(ctx context.Context, m repair.Machine) error {
 	if err := m.ForgetMembership(); err != nil {
 		return err
 	}

@@ -104,7 +104,7 @@ var rules = []rule{
 	{pkgs: "agent/httpapi", only: []string{"model", "agent/rpc", "agent/jobcheck", "api", "website", "internal"},
 		why: "siblings on floor 4 never import one another"},
 	{pkgs: "command/cluster", only: []string{"model", "api", "command", "internal", "packaging", "agent", "agent/admin", "agent/config",
-		"agent/doctor", "agent/trust", "agent/consensus/datadir", "agent/rpc/authority", "agent/rpc/port", "drivers/storage/backup"},
+		"agent/doctor", "agent/repair", "agent/trust", "agent/consensus/datadir", "agent/rpc/authority", "agent/rpc/port", "drivers/storage/backup"},
 		why: "init, join and reset work on an agent's files"},
 	{pkgs: "command/backup/...", only: []string{"model", "api", "command", "internal", "drivers/storage/backup"},
 		why: "backups are also read where there is no cluster"},

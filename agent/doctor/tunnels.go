@@ -1,4 +1,6 @@
-package agent
+//go:build linux
+
+package doctor
 
 import (
 	"context"
@@ -6,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/steppe-project/steppe/agent/doctor"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api"
@@ -123,5 +124,5 @@ func acrossNAT(ctx context.Context, servers rpc.Caller, self, token string) map[
 }
 
 func tunnelFinding(result, format string, args ...any) []api.Finding {
-	return []api.Finding{doctor.Found(checkTunnels, result, format, args...)}
+	return []api.Finding{Found(checkTunnels, result, format, args...)}
 }

@@ -1,4 +1,4 @@
-package agent
+package repair
 
 import (
 	"strings"
@@ -17,7 +17,7 @@ func TestNeeded(t *testing.T) {
 		for i, letter := range servers {
 			list = append(list, consensus.Server{ID: string(rune('0' + i)), Addr: string(letter), Voter: letter == 'V' || letter == 'v'})
 		}
-		got := needed("0", list, func(s consensus.Server) bool { return s.Addr == strings.ToUpper(s.Addr) })
+		got := Needed("0", list, func(s consensus.Server) bool { return s.Addr == strings.ToUpper(s.Addr) })
 		if (got == "") != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("%s: %q, want %q", servers, got, want)
 		}

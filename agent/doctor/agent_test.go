@@ -1,4 +1,6 @@
-package agent
+//go:build linux
+
+package doctor
 
 import (
 	"net"
@@ -24,10 +26,10 @@ func TestClockFaults(t *testing.T) {
 }
 
 func TestTryPorts(t *testing.T) {
-	open, closed := must(net.Listen("tcp", "127.0.0.1:0")), must(net.Listen("tcp", "127.0.0.1:0"))
+	open, closed := listen(t), listen(t)
 	defer open.Close()
 	closed.Close()
-	faults := (&Agent{name: "a"}).tryPorts(t.Context(), gossip.Member{Meta: gossip.Meta{Name: "b"}}, taskPorts([]msg.ProbePort{
+	faults := (&Agent{Name: "a"}).tryPorts(t.Context(), gossip.Member{Meta: gossip.Meta{Name: "b"}}, taskPorts([]msg.ProbePort{
 		{Addr: open.Addr().String(), Range: "1-2"}, {Addr: closed.Addr().String(), Range: "3-4", Published: true},
 	}))
 	if len(faults) != 1 || faults[0].Minor || !strings.Contains(faults[0].Message, "a does not reach b") ||
@@ -37,4 +39,12 @@ func TestTryPorts(t *testing.T) {
 	if got := agentPorts(gossip.Member{Addr: "127.0.0.1:4648"})[1].remedy("a", "b"); !strings.Contains(got, "one of the firewalls of b, a") {
 		t.Error(got)
 	}
+}
+
+func listen(t *testing.T) net.Listener {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l
 }

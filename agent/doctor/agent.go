@@ -1,4 +1,6 @@
-package agent
+//go:build linux
+
+package doctor
 
 import (
 	"context"
@@ -13,7 +15,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/steppe-project/steppe/agent/admin"
-	"github.com/steppe-project/steppe/agent/doctor"
+	"github.com/steppe-project/steppe/agent/client"
+	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -41,79 +44,73 @@ const (
 	checkClocks   = "clocks"
 )
 
-// doctor runs the checks of steppe doctor. options carry the caller's token to other nodes.
-func (a *Agent) doctor(ctx context.Context, options msg.WriteOptions) []api.Finding {
+// Agent checks a running agent, and its connections to the others.
+type Agent struct {
+	Config   *config.Config
+	ID, Name string
+	Gossip   *gossip.Pool
+	Pool     *rpc.Pool
+	Servers  rpc.Caller
+	Now      func() time.Time
+	// Trouble returns what keeps the agent from working, or "".
+	Trouble  func() string
+	Client   *client.Client // nil unless the agent is a client
+	AllocDir string
+}
+
+// Check runs the checks of steppe doctor. options carry the caller's token to other nodes.
+func (a *Agent) Check(ctx context.Context, options msg.WriteOptions) []api.Finding {
 	var findings []api.Finding
-	if a.cl != nil {
-		findings = doctor.Machine{AllocDir: a.cl.allocDir, Network: a.cl.client.TryNetwork}.Check(ctx)
+	if a.Client != nil {
+		findings = Machine{AllocDir: a.AllocDir, Network: a.Client.TryNetwork}.Check(ctx)
 	}
-	findings = append(findings, doctor.Setup(a.cfg, a.cfg.DataDir)...)
-	peers := slices.DeleteFunc(withoutReplaced(a.members()), func(m gossip.Member) bool { return m.ID == a.id || m.Status == gossip.StatusLeft })
+	findings = append(findings, Setup(a.Config, a.Config.DataDir)...)
+	peers := slices.DeleteFunc(gossip.WithoutReplaced(a.Gossip.Members()), func(m gossip.Member) bool { return m.ID == a.ID || m.Status == gossip.StatusLeft })
 	what := "is the only agent of its region"
 	if len(peers) > 0 {
 		what = fmt.Sprintf("is one of %d agents", len(peers)+1)
 	}
 	if len(peers) > maxChecked {
-		slices.SortStableFunc(peers, serversFirst)
+		slices.SortStableFunc(peers, gossip.ServersFirst)
 		peers, what = peers[:maxChecked], fmt.Sprintf("%s, of which %d are checked", what, maxChecked)
 	}
-	if a.cl == nil {
+	if a.Client == nil {
 		what += "; it runs no tasks, so its machine was not checked"
 	}
-	findings = append(findings, a.ownHealth(what))
+	own := Found("agent", api.FindingOK, "%s %s", a.Name, what)
+	if trouble := a.Trouble(); trouble != "" {
+		own = Found("agent", api.FindingFailed, "%s", trouble)
+	}
+	findings = append(findings, own)
 	for _, m := range peers {
 		if m.Meta.Superseded && m.Status == gossip.StatusAlive {
-			findings = append(findings, doctor.Found("servers", api.FindingFailed, "%s: %s", m.Meta.Name, admin.SupersededText))
+			findings = append(findings, Found("servers", api.FindingFailed, "%s: %s", m.Meta.Name, admin.SupersededText))
 		}
 	}
 	if len(peers) == 0 {
 		return findings
 	}
 	findings = append(findings, a.checkPeers(ctx, options, peers)...)
-	if a.cl != nil {
-		findings = append(findings, tryTunnels(ctx, a.servers(), a.id, options.AuthToken)...)
+	if a.Client != nil {
+		findings = append(findings, tryTunnels(ctx, a.Servers, a.ID, options.AuthToken)...)
 	}
 	return findings
-}
-
-func serversFirst(x, y gossip.Member) int {
-	switch {
-	case x.Meta.Server == y.Meta.Server:
-		return 0
-	case x.Meta.Server:
-		return -1
-	}
-	return 1
-}
-
-func (a *Agent) ownHealth(otherwise string) api.Finding {
-	if why := a.excluded(); why != "" {
-		return doctor.Found("agent", api.FindingFailed, "%s: %s", a.name, why)
-	}
-	health := (*httpAgent)(a).Health()
-	for _, role := range []string{"server", "client"} {
-		if h, has := health[role]; has && !h.OK {
-			return doctor.Found("agent", api.FindingFailed, "%s does not work as a %s: %s; agents need each other's gossip port and the servers' rpc port",
-				a.name, role, h.Message)
-		}
-	}
-	return doctor.Found("agent", api.FindingOK, "%s %s", a.name, otherwise)
 }
 
 // checkPeers checks the connections to other agents. For each kind of check it returns the faults found, or one
 // finding that there are none.
 func (a *Agent) checkPeers(ctx context.Context, options msg.WriteOptions, peers []gossip.Member) []api.Finding {
-	request := msg.ProbeRequest{WriteOptions: options, From: a.id}
+	request := msg.ProbeRequest{WriteOptions: options, From: a.ID}
 	faults := make([][]msg.ProbeFault, len(peers)+1)
-	if a.cl != nil {
-		ports, done, err := a.cl.client.OpenPorts(ctx)
+	if a.Client != nil {
+		ports, done, err := a.Client.OpenPorts(ctx)
 		if err == nil {
 			defer done()
 		}
 		request.Ports = ports
-		faults[len(peers)] = untried(a.name, err)
+		faults[len(peers)] = untried(a.Name, err)
 	}
-	hidden := acrossNAT(ctx, a.servers(), a.id, options.AuthToken)
+	hidden := acrossNAT(ctx, a.Servers, a.ID, options.AuthToken)
 	var all errgroup.Group
 	all.SetLimit(peersAtOnce)
 	for i, m := range peers {
@@ -140,13 +137,13 @@ func (a *Agent) checkPeers(ctx context.Context, options msg.WriteOptions, peers 
 			if f.Minor {
 				result = api.FindingWarning
 			}
-			findings = append(findings, doctor.Found(f.Check, result, "%s", f.Message))
+			findings = append(findings, Found(f.Check, result, "%s", f.Message))
 		}
 		if len(findings) == before {
 			if len(hidden) > 0 && (check[0] == checkGossip || check[0] == checkServices) {
 				check[1] += ", except across a NAT, where only the tunnel is needed"
 			}
-			findings = append(findings, doctor.Found(check[0], api.FindingOK, "%s", check[1]))
+			findings = append(findings, Found(check[0], api.FindingOK, "%s", check[1]))
 		}
 	}
 	return findings
@@ -179,16 +176,16 @@ func (a *Agent) checkPeer(ctx context.Context, m gossip.Member, request msg.Prob
 	}
 	if m.Meta.Server && clock.sent.IsZero() {
 		err = clock.read(func() (*msg.ProbeReport, error) {
-			return msg.AgentClock.Call(ctx, a.pool.At(m.Meta.RPCAddr), &msg.ProbeRequest{})
+			return msg.AgentClock.Call(ctx, a.Pool.At(m.Meta.RPCAddr), &msg.ProbeRequest{})
 		})
 	}
 	wg.Wait()
-	return slices.Concat(there, faults, clock.faults(m.Meta.Name, a.name, err))
+	return slices.Concat(there, faults, clock.faults(m.Meta.Name, a.Name, err))
 }
 
 // exchangeProbes has a node try this agent's ports, and tries those that the node opens.
 func (a *Agent) exchangeProbes(ctx context.Context, m gossip.Member, request *msg.ProbeRequest, clock *clockReading) ([]msg.ProbeFault, error) {
-	st, err := msg.ClientProbe.Open(ctx, a.servers())
+	st, err := msg.ClientProbe.Open(ctx, a.Servers)
 	if err != nil {
 		return nil, err
 	}
@@ -207,8 +204,8 @@ func (a *Agent) exchangeProbes(ctx context.Context, m gossip.Member, request *ms
 	return append(report.Faults, a.tryPorts(ctx, m, taskPorts(report.Ports))...), nil
 }
 
-// probe answers msg.ClientProbe.
-func (a *Agent) probe(ctx context.Context, st *rpc.Stream[msg.ProbeReport, msg.ProbeRequest]) error {
+// Probe answers msg.ClientProbe.
+func (a *Agent) Probe(ctx context.Context, st *rpc.Stream[msg.ProbeReport, msg.ProbeRequest]) error {
 	ctx, cancel := context.WithTimeout(ctx, peerPatience)
 	defer cancel()
 	request, err := st.Recv()
@@ -218,13 +215,13 @@ func (a *Agent) probe(ctx context.Context, st *rpc.Stream[msg.ProbeReport, msg.P
 	if err := st.Send(&msg.ProbeReport{Time: time.Now().UnixNano()}); err != nil {
 		return err
 	}
-	ports, done, err := a.cl.client.OpenPorts(ctx)
+	ports, done, err := a.Client.OpenPorts(ctx)
 	if err == nil {
 		defer done()
 	}
-	report := &msg.ProbeReport{Ports: ports, Faults: untried(a.name, err)}
+	report := &msg.ProbeReport{Ports: ports, Faults: untried(a.Name, err)}
 	const mostPorts = 3
-	if from, known := a.gossip.Member(request.From); known && len(request.Ports) <= mostPorts {
+	if from, known := a.Gossip.Member(request.From); known && len(request.Ports) <= mostPorts {
 		report.Faults = append(report.Faults, a.tryPorts(ctx, from, append(agentPorts(from), taskPorts(request.Ports)...))...)
 	}
 	if err := st.Send(report); err != nil {
@@ -234,9 +231,9 @@ func (a *Agent) probe(ctx context.Context, st *rpc.Stream[msg.ProbeReport, msg.P
 	return nil
 }
 
-// tellTime answers msg.AgentClock.
-func tellTime(context.Context, *msg.ProbeRequest) (*msg.ProbeReport, error) {
-	return &msg.ProbeReport{Time: wallClock()().UnixNano()}, nil
+// TellTime answers msg.AgentClock.
+func (a *Agent) TellTime(context.Context, *msg.ProbeRequest) (*msg.ProbeReport, error) {
+	return &msg.ProbeReport{Time: a.Now().UnixNano()}, nil
 }
 
 // peerPort is a port of another agent.
@@ -295,13 +292,13 @@ func (a *Agent) tryPorts(ctx context.Context, m gossip.Member, ports []peerPort)
 		if errs[i] == nil {
 			continue
 		}
-		remedy := p.remedy(a.name, m.Meta.Name)
+		remedy := p.remedy(a.Name, m.Meta.Name)
 		if m.Status == gossip.StatusFailed {
 			remedy = "start its agent, or " + remedy
 		}
 		faults = append(faults, msg.ProbeFault{
 			Check: p.check, Minor: p.minor,
-			Message: fmt.Sprintf("%s does not reach %s at %s/%s (%v)%s: %s", a.name, m.Meta.Name, p.addr, p.protocol, errs[i], p.effect, remedy),
+			Message: fmt.Sprintf("%s does not reach %s at %s/%s (%v)%s: %s", a.Name, m.Meta.Name, p.addr, p.protocol, errs[i], p.effect, remedy),
 		})
 	}
 	return faults
@@ -312,7 +309,7 @@ var errSilent = errors.New("no answer")
 func (a *Agent) tryPort(ctx context.Context, m gossip.Member, p peerPort) error {
 	if p.protocol == "udp" {
 		for range pingTries {
-			if a.gossip.Ping(m) == nil {
+			if a.Gossip.Ping(m) == nil {
 				return nil
 			}
 		}
@@ -320,7 +317,7 @@ func (a *Agent) tryPort(ctx context.Context, m gossip.Member, p peerPort) error 
 	}
 	conn, err := (&net.Dialer{Timeout: dialPatience}).DialContext(ctx, "tcp", p.addr)
 	if err == nil && p.check == checkGossip {
-		return errors.Join(a.gossip.WriteLabel(conn), conn.Close())
+		return errors.Join(a.Gossip.WriteLabel(conn), conn.Close())
 	}
 	if err == nil {
 		return conn.Close()

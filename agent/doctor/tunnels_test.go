@@ -1,4 +1,6 @@
-package agent
+//go:build linux
+
+package doctor
 
 import (
 	"context"

@@ -1,4 +1,6 @@
-package agent
+// Package repair works on an agent from outside, whatever state it is in: its files and processes, and its seat among
+// the servers. The commands reset, uninstall and join use it.
+package repair
 
 import (
 	"cmp"
@@ -18,6 +20,7 @@ import (
 	"github.com/moby/sys/mountinfo"
 
 	"github.com/steppe-project/steppe/agent/admin"
+	"github.com/steppe-project/steppe/agent/certs"
 	"github.com/steppe-project/steppe/agent/client/csi"
 	"github.com/steppe-project/steppe/agent/client/leftover"
 	"github.com/steppe-project/steppe/agent/config"
@@ -28,6 +31,18 @@ import (
 	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model/join"
+)
+
+// The files that a running agent writes, and that a repair removes.
+const (
+	// CopyFile marks a data directory that is a copy of a living agent's.
+	CopyFile = "copy-of"
+	// GuardedFile marks the data directory of an agent that has seen access control enabled.
+	GuardedFile = "acl-enabled"
+	// RetiredFile lists the clusters that a recovery has replaced.
+	RetiredFile = "retired-clusters"
+	// PeersFile has the gossip addresses of some other agents.
+	PeersFile = "peers"
 )
 
 const (
@@ -49,11 +64,13 @@ type Machine struct {
 
 func (m Machine) path(name string) string { return filepath.Join(m.Config.DataDir, name) }
 
-func (m Machine) csiDir() string { return withoutLinks(m.path("csi")) }
+// CSIDir is where CSI plugins have their sockets and mounts.
+func (m Machine) CSIDir() string { return withoutLinks(m.path("csi")) }
 
 func (m Machine) stateDir() string { return cmp.Or(m.Config.Client.StateDir, m.path("client")) }
 
-func (m Machine) allocDir() string {
+// AllocDir is where allocations have their directories.
+func (m Machine) AllocDir() string {
 	return withoutLinks(cmp.Or(m.Config.Client.AllocDir, m.path("alloc")))
 }
 
@@ -84,7 +101,7 @@ func (m Machine) volumeHomes() []string {
 }
 
 // CSIVolumes returns how many CSI and NFS volumes may be mounted on the machine.
-func (m Machine) CSIVolumes() int { return csi.CountVolumes(m.csiDir()) }
+func (m Machine) CSIVolumes() int { return csi.CountVolumes(m.CSIDir()) }
 
 // uuidsIn returns the UUIDs in a file. The file may be missing or damaged.
 func uuidsIn(path string) []string {
@@ -96,7 +113,7 @@ func uuidsIn(path string) []string {
 // continue as that node.
 func (m Machine) Past() (past join.Return, intact bool) {
 	past.VolumesDir = m.VolumesDir()
-	if _, err := os.Stat(m.path(copyFile)); err == nil {
+	if _, err := os.Stat(m.path(CopyFile)); err == nil {
 		return past, false // the directory is a copy, so all of this belongs to the original
 	}
 	past.Volumes = m.Volumes()
@@ -134,7 +151,7 @@ func (m Machine) StopAgent(ctx context.Context, leaving bool) error {
 // ForgetMembership removes the certificate, the keys and a server's state. The node stays as it is.
 func (m Machine) ForgetMembership() error {
 	// Remove the certificate first: without it, an agent set up by init or join refuses to start.
-	return m.remove(trust.AgentFile, trust.CAFile, trust.StageFile, "server", keyring.File, peersFile, admin.File, retiredFile)
+	return m.remove(trust.AgentFile, trust.CAFile, trust.StageFile, "server", keyring.File, PeersFile, admin.File, RetiredFile)
 }
 
 // variableKeys matches the files of the keys that encrypt variables.
@@ -164,7 +181,7 @@ func (m Machine) KeptVariableKeys() []string {
 // ForgetNode stops the tasks and removes all of the node's data from the machine, except volumes and images.
 func (m Machine) ForgetNode(ctx context.Context) error {
 	past, _ := m.Past()
-	err := m.forgetTasks(ctx)
+	err := m.ForgetTasks(ctx)
 	if err != nil {
 		return err
 	}
@@ -176,13 +193,13 @@ func (m Machine) ForgetNode(ctx context.Context) error {
 		_ = durable.WriteFile(m.path(formerFile), []byte(past.NodeID+" "+past.Secret+"\n"), 0o600)
 	}
 	err = m.removeState("client-id", "secret-id", "volumes-seen")
-	return errors.Join(err, m.remove("client", "alloc", idFile, lockFile, formatFile, copyFile, guardedFile, stampFile, admin.RemovedFile))
+	return errors.Join(err, m.remove("client", "alloc", idFile, lockFile, formatFile, CopyFile, GuardedFile, certs.StampFile, admin.RemovedFile))
 }
 
-// forgetTasks stops the tasks of a client that does not run, and keeps it from starting them again.
-func (m Machine) forgetTasks(ctx context.Context) error {
+// ForgetTasks stops the tasks of a client that does not run, and keeps it from starting them again.
+func (m Machine) ForgetTasks(ctx context.Context) error {
 	c := m.Config.Client
-	err := leftover.Remove(ctx, leftover.Client{StateDir: m.stateDir(), AllocDir: m.allocDir(), CSIDir: m.csiDir(),
+	err := leftover.Remove(ctx, leftover.Client{StateDir: m.stateDir(), AllocDir: m.AllocDir(), CSIDir: m.CSIDir(),
 		Bridge: c.BridgeNetworkName, Subnet: c.BridgeNetworkSubnet, CNIPath: c.CNIDirs()})
 	if err != nil {
 		return err
@@ -212,6 +229,9 @@ func (m Machine) Become(id string) error {
 	}
 	return durable.WriteFile(m.path(idFile), []byte(id+"\n"), 0o600)
 }
+
+// Reinstate lets a server run again after the cluster was recovered without it.
+func (m Machine) Reinstate() error { return m.remove(admin.SupersededFile) }
 
 // Settled deletes the record of the earlier node. Call it once the cluster has transferred that node's volumes.
 func (m Machine) Settled() error { return m.remove(formerFile) }
@@ -295,4 +315,16 @@ func emptyExcept(dir string, keep []string) error {
 		}
 	}
 	return err
+}
+
+// withoutLinks resolves the symbolic links in as much of a path as exists. Operators link the data
+// directory to a larger disk, and the path of a container's root must have no link in it.
+func withoutLinks(path string) string {
+	if resolved, err := filepath.EvalSymlinks(path); err == nil {
+		return resolved
+	}
+	if parent := filepath.Dir(path); parent != path {
+		return filepath.Join(withoutLinks(parent), filepath.Base(path))
+	}
+	return path
 }

@@ -1,15 +1,18 @@
-package agent
+package repair
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
 )
 
 func TestWithoutLinks(t *testing.T) {
-	disk := must(filepath.EvalSymlinks(t.TempDir()))
+	disk, err := filepath.EvalSymlinks(t.TempDir())
 	link := filepath.Join(t.TempDir(), "steppe")
-	must(0, os.Symlink(disk, link))
+	if err := errors.Join(err, os.Symlink(disk, link)); err != nil {
+		t.Fatal(err)
+	}
 	for _, below := range []string{"", "alloc", "not/made/yet"} {
 		if got, want := withoutLinks(filepath.Join(link, below)), filepath.Join(disk, below); got != want {
 			t.Errorf("got %s, want %s", got, want)

@@ -1,0 +1,438 @@
+// Package certs keeps the certificates of a running agent: it loads and renews them, and on a server issues those of
+// machines that join. The files and the protocol are in agent/trust, which steppe join uses too.
+package certs
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/client"
+	"github.com/steppe-project/steppe/agent/config"
+	"github.com/steppe-project/steppe/agent/consensus/datadir"
+	"github.com/steppe-project/steppe/agent/gossip"
+	"github.com/steppe-project/steppe/agent/keyring"
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/authority"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/rpc/port"
+	"github.com/steppe-project/steppe/agent/trust"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/join"
+)
+
+const (
+	// renewEvery is the interval between certificate renewals. It is far below a certificate's lifetime, and a fixed
+	// interval works even if the machine's date is wrong.
+	renewEvery = time.Hour
+	lookEvery  = 2 * time.Second // how often to check the files, and to retry a failed renewal
+	// renewCutOff is the renewal interval of a client that has no session with a server.
+	renewCutOff = 10 * time.Second
+	// firstLook is the first wait after the start. It doubles up to lookEvery.
+	firstLook = 50 * time.Millisecond
+	// StampFile holds the last stamp with which this server signed its gossip.
+	StampFile = "gossip-stamp"
+)
+
+// Keeper holds an agent's certificates: the operator's, its own from the cluster's CA and, on a server, the CA itself.
+type Keeper struct {
+	Config            *config.Config
+	ID, Name          string
+	HTTPAddr, RPCAddr string // as advertised
+	DataDir           *datadir.Dir
+	Ring              *keyring.Ring
+	Now               func() time.Time
+	Log               *slog.Logger
+	// Servers returns the RPC addresses of the region's servers.
+	Servers func() []string
+	// Removed is true while the cluster has removed this agent. OnRemoval sets it, and OnRenewal clears it.
+	Removed   *atomic.Bool
+	OnRemoval func()
+	OnRenewal func() error
+
+	// Open sets these.
+	Dir      trust.Dir
+	Security *port.Security
+
+	// These parts of the agent need the certificates, so they are set later, but before Run.
+	Pool        *rpc.Pool
+	Gossip, WAN *gossip.Pool
+	Store       *state.Store   // nil unless the agent is a server
+	Client      *client.Client // nil unless the agent is a client
+
+	// Others only read these.
+	Own     atomic.Pointer[port.Own]      // nil if the agent has no certificate from the cluster's CA
+	CA      atomic.Pointer[authority.Own] // nil on a client
+	Seal    *gossip.Seal
+	Refusal atomic.Pointer[string] // why the servers refuse to renew the certificate
+
+	mu        sync.Mutex // one change at a time
+	httpCerts atomic.Pointer[tls.Config]
+	// theirs and ours are the fileMarks of the tls block's files and of the agent's own certificate. They are taken
+	// before the files are first read, so that a change during the agent's start is noticed.
+	theirs, ours string
+}
+
+// Stage returns how far the agent has moved from the shared key to the cluster's own CA.
+func (k *Keeper) Stage() port.Stage {
+	if own := k.Own.Load(); own != nil {
+		return own.Stage
+	}
+	return port.StageShared
+}
+
+// Identity returns what the agent's certificate says of it.
+func (k *Keeper) Identity() authority.Identity {
+	if k.Config.Server.Enabled {
+		return authority.Identity{ID: k.ID, Role: join.Server, Region: k.Config.Region}
+	}
+	return authority.Identity{ID: k.ID, Role: join.Client, Region: k.Config.Region}
+}
+
+// Load loads the certificate files and puts them to use. A server re-signs its certificate and keeps it
+// in memory, so that a full disk cannot make it expire. Once the agent is running, the caller holds mu.
+func (k *Keeper) Load() error {
+	if k.Config.TLS.RPC {
+		return nil
+	}
+	own, err := k.Dir.Load()
+	if own == nil || err != nil {
+		return err
+	}
+	ca, err := k.Dir.Authority()
+	switch is := authority.IdentityOf(own.Leaf.Leaf); {
+	case err != nil:
+		return err
+	case len(k.Ring.Keys()) == 0:
+		return model.Errorf(model.CodeInvalid, "the agent has a certificate of its cluster, but no encrypt key: set encrypt as on the other agents")
+	case is.ID != k.ID || is.Region != k.Config.Region:
+		return model.Errorf(model.CodeInvalid,
+			"%s is the certificate of agent %s in region %q, and this is agent %s in region %q: run steppe join on this machine",
+			k.Dir.Path(trust.AgentFile), is.ID, is.Region, k.ID, k.Config.Region)
+	case ca == nil && k.Config.Server.Enabled:
+		cause := "it does not hold the authority's key, as no client does"
+		if is.Role == join.Server {
+			cause = "the authority's key " + k.Dir.Path(filepath.Join(trust.KeysDir, trust.AuthorityKey)) + " is missing"
+		}
+		return model.Errorf(model.CodeDenied, "this agent cannot be a server: %s. "+
+			"To make it one, run steppe join with a token of steppe join-token create -role server. If you wrote its configuration yourself, add -agent %s",
+			cause, k.ID)
+	case ca != nil:
+		chain, err := ca.Issue(k.Identity(), own.Leaf.Leaf.PublicKey, k.hosts(), time.Now())
+		if err != nil {
+			return err
+		}
+		own.Leaf = tls.Certificate{Certificate: chain, PrivateKey: own.Leaf.PrivateKey}
+	}
+	k.CA.Store(ca)
+	if own.Stage != k.Stage() {
+		if err := k.sealGossip(own, ca); err != nil {
+			return err
+		}
+	}
+	k.useCertificate(*own)
+	return nil
+}
+
+func (k *Keeper) useCertificate(own port.Own) {
+	own.Barred = k.barred
+	k.Own.Store(&own)
+	k.Security.SetOwn(own)
+	if k.Client != nil {
+		k.Client.ServesTLS()
+	}
+}
+
+// hosts are the names and addresses by which callers may reach this server.
+func (k *Keeper) hosts() []string {
+	name, _ := os.Hostname()
+	out := []string{name, k.Name, HostOf(k.HTTPAddr), HostOf(k.RPCAddr), "client." + k.Config.Region + ".nomad"}
+	addrs, _ := net.InterfaceAddrs()
+	for _, addr := range addrs {
+		if n, ok := addr.(*net.IPNet); ok && n.IP.IsGlobalUnicast() {
+			out = append(out, n.IP.String())
+		}
+	}
+	return out
+}
+
+// HostOf returns the host of host:port.
+func HostOf(addr string) string {
+	host, _, _ := net.SplitHostPort(addr)
+	return host
+}
+
+func (k *Keeper) sealGossip(own *port.Own, ca *authority.Own) error {
+	seal := new(gossip.Seal)
+	if own.Stage == port.StageOwn {
+		seal.Check = func(statement []byte, signature [64]byte) bool { return authority.Signed(own.CA, statement, signature) }
+		seal.Demoted = k.demoted
+	}
+	if ca != nil {
+		// The file matters only if the clock was set back, so ignore errors: a full disk must not prevent a start.
+		text, _ := k.DataDir.Read(StampFile)
+		last, _ := strconv.ParseUint(text, 10, 64)
+		seal.Sign, seal.Stamp = ca.Sign, max(last+1, uint64(time.Now().Unix()))
+		_ = k.DataDir.Write(StampFile, strconv.FormatUint(seal.Stamp, 10))
+	}
+	k.Seal = seal
+	for _, p := range []*gossip.Pool{k.Gossip, k.WAN} {
+		if p == nil {
+			continue
+		}
+		if err := p.SetSeal(seal); err != nil && model.CodeOf(err) != model.CodeUnavailable { // after a timeout, the update still spreads
+			return err
+		}
+	}
+	return nil
+}
+
+// demoted implements gossip.Seal.Demoted: it reports whether a former server has rejoined as a client. A client has
+// no cluster state to check, so it always returns true. That is safe, because a forged demotion misleads a client no
+// more than a forged failure report does.
+func (k *Keeper) demoted(id string) bool {
+	if k.Store == nil {
+		return true
+	}
+	row := k.Store.Snapshot().Joined(id)
+	return row != nil && row.Role == join.Client
+}
+
+// barred returns an error if a client's certificate is revoked or belongs to another region.
+func (k *Keeper) barred(cert *x509.Certificate) error {
+	who := authority.IdentityOf(cert)
+	if who.Region != k.Config.Region {
+		return model.Errorf(model.CodeDenied, "the certificate is of a client of region %q, and this is region %q", who.Region, k.Config.Region)
+	}
+	if row := k.Store.Snapshot().Joined(who.ID); row != nil && !row.Holds(authority.KeyOf(cert)) {
+		return model.Errorf(model.CodeDenied, "the certificate of agent %s was revoked, or its node purged: "+
+			"to readmit it, run steppe join with a token of steppe join-token create -agent %[1]s", who.ID)
+	}
+	return nil
+}
+
+// MoveTrust answers msg.AgentTrust, which advances this agent one port.Stage in the move from the shared key to the
+// cluster's own CA. An agent never returns to an earlier stage, and never accepts a second CA.
+func (k *Keeper) MoveTrust(ctx context.Context, r *msg.TrustRequest) (*msg.TrustResponse, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	out := &msg.TrustResponse{Files: k.Config.TLS.RPC, Plain: !k.Security.Encrypted()}
+	if stage := port.Stage(r.Stage); stage > k.Stage() {
+		if out.Files || out.Plain || stage > port.StageOwn || stage > k.Stage()+1 {
+			return nil, model.Errorf(model.CodeConflict, "this agent cannot move to stage %d of securing", stage)
+		}
+		if err := errors.Join(k.saveStage(ctx, r), k.Load()); err != nil {
+			return nil, err
+		}
+		k.Log.Info("moving to the cluster's own authority", "step", int(stage), "of", int(port.StageOwn))
+	}
+	if r.Redial {
+		k.Pool.Redial()
+	}
+	if own := k.Own.Load(); own != nil {
+		out.Stage, out.Authority = int(own.Stage), own.CA.Raw
+	}
+	return out, nil
+}
+
+func (k *Keeper) saveStage(ctx context.Context, r *msg.TrustRequest) error {
+	dir := k.Dir
+	stage := port.Stage(r.Stage)
+	if own := k.Own.Load(); own != nil {
+		return dir.Save(own.Leaf, stage)
+	}
+	if r.Token == "" && k.Store != nil {
+		return dir.Found(k.Identity(), stage)
+	}
+	ticket, err := join.Parse(r.Token)
+	if err != nil {
+		return err
+	}
+	grant, err := dir.Join(ctx, r.Server, ticket, k.ID, k.Name)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Accept(grant, stage), dir.Joined())
+}
+
+// fileMarks returns a fingerprint of the files' sizes and modification times, to detect changes.
+func fileMarks(paths ...string) (marks string) {
+	for _, path := range paths {
+		if info, err := os.Stat(path); err == nil {
+			marks += fmt.Sprintln(path, info.ModTime().UnixNano(), info.Size())
+		}
+	}
+	return marks
+}
+
+func (k *Keeper) certificateMarks() (theirs, ours string) {
+	t := k.Config.TLS
+	return fileMarks(t.CAFile, t.CertFile, t.KeyFile), fileMarks(k.Dir.Path(trust.AgentFile))
+}
+
+// Run renews the agent's certificate, and reads files that have changed.
+func (k *Keeper) Run(ctx context.Context) error {
+	var renewed time.Time
+	var fault string
+	for rest := firstLook; ; rest = min(2*rest, lookEvery) {
+		if !wake.Sleep(ctx, rest) {
+			return nil
+		}
+		theirs, ours := k.certificateMarks()
+		if theirs != k.theirs {
+			k.theirs = theirs
+			_ = k.Reload() // it logs the outcome
+		}
+		var err error
+		if ours != k.ours { // steppe join has readmitted this agent
+			k.ours = ours
+			k.mu.Lock()
+			err = k.Load()
+			k.Refusal.Store(nil)
+			k.mu.Unlock()
+		} else if k.Own.Load() != nil && k.Now().Round(0).Sub(renewed).Abs() > k.renewAfter() { // use the wall clock, which also advances during a suspend
+			if err = k.renew(ctx); err == nil {
+				renewed = k.Now().Round(0)
+				fault = ""
+			}
+		}
+		if err != nil && err != errNoServer && err.Error() != fault && ctx.Err() == nil && !k.Removed.Load() {
+			fault = err.Error()
+			k.Log.Warn("the agent's certificate was not renewed", "error", err)
+		}
+	}
+}
+
+// renewAfter returns the time between certificate renewals. A client that is not connected to a server renews more
+// often. The servers may be refusing it because it missed a step of `operator secure` or was removed from the
+// cluster, and a renewal is how it finds out.
+func (k *Keeper) renewAfter() time.Duration {
+	if k.CA.Load() != nil || k.Client == nil {
+		return renewEvery
+	}
+	_, current := k.Client.Servers()
+	switch secured := k.Stage() == port.StageOwn; {
+	case secured && current != "":
+		return renewEvery
+	case secured:
+		return renewCutOff
+	case current == "":
+		return lookEvery
+	}
+	return time.Minute
+}
+
+var errNoServer = errors.New("no server is known")
+
+// renew gets a new certificate. A server also fetches the server keys that it lacks.
+func (k *Keeper) renew(ctx context.Context) error {
+	own, servers := k.Own.Load(), k.Servers()
+	if k.CA.Load() != nil {
+		for _, addr := range servers {
+			if own.Stage != port.StageOwn {
+				break // the others may have no authority yet
+			}
+			if _, _, err := k.Dir.Renew(ctx, addr, "", own); err != nil && model.CodeOf(err) != model.CodeUnavailable {
+				k.Log.Warn("server keys were not fetched", "from", addr, "error", err)
+			}
+		}
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		return k.Load()
+	}
+	if len(servers) == 0 {
+		return errNoServer
+	}
+	chain, stage, err := k.askRenewal(ctx, servers, own)
+	if err != nil {
+		return err
+	}
+	k.Refusal.Store(nil)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	// A client that was down during `operator secure` catches up with the server's stage here.
+	next := port.Own{CA: own.CA, Stage: max(stage, k.Stage()), Leaf: tls.Certificate{Certificate: chain, PrivateKey: own.Leaf.PrivateKey}}
+	err = k.sealGossip(&next, nil)
+	k.useCertificate(next)
+	return cmp.Or(err, k.Dir.Save(next.Leaf, next.Stage), k.OnRenewal())
+}
+
+// askRenewal asks one server, and after a refusal the others: only the leader knows for certain
+// that this client was removed.
+func (k *Keeper) askRenewal(ctx context.Context, servers []string, own *port.Own) (chain [][]byte, stage port.Stage, err error) {
+	for _, i := range rand.Perm(len(servers)) {
+		chain, stage, err = k.Dir.Renew(ctx, servers[i], HostOf(k.HTTPAddr), own)
+		if model.CodeOf(err) != model.CodeDenied {
+			break
+		}
+		k.Refusal.Store(new(err.Error()))
+		if errors.As(err, new(trust.Removed)) {
+			k.OnRemoval()
+		}
+		if k.Removed.Load() {
+			break
+		}
+	}
+	return chain, stage, err
+}
+
+var errNoCertificate = model.Errorf(model.CodeConflict, "a node's identity is its certificate of the cluster's own authority, and this node has none: "+
+	"steppe operator secure gives it one, unless the tls block names yours")
+
+// Show answers msg.ClientCertificate.
+func (k *Keeper) Show(context.Context, *msg.NodeStatsRequest) (*msg.CertificateResponse, error) {
+	own := k.Own.Load()
+	if own == nil {
+		return nil, errNoCertificate
+	}
+	cert, err := x509.ParseCertificate(own.Leaf.Certificate[0])
+	if err != nil {
+		return nil, err
+	}
+	who, hosts := authority.IdentityOf(cert), cert.DNSNames
+	for _, ip := range cert.IPAddresses {
+		hosts = append(hosts, ip.String())
+	}
+	return &msg.CertificateResponse{
+		Issuer: cert.Issuer.CommonName, Subject: cert.Subject.String(), Serial: cert.SerialNumber.Text(16),
+		NotBefore: cert.NotBefore.Unix(), NotAfter: cert.NotAfter.Unix(), NodeID: who.ID, Region: who.Region, Role: who.Role, Hosts: hosts,
+	}, nil
+}
+
+// RenewNow answers msg.ClientRenew. It renews the certificate, and returns once the new one is in use.
+func (k *Keeper) RenewNow(ctx context.Context, _ *msg.NodeStatsRequest) (*msg.Empty, error) {
+	if k.Own.Load() == nil {
+		return nil, errNoCertificate
+	}
+	return &msg.Empty{}, k.renew(ctx)
+}
+
+// sweepRest is the minimum time between rechecks of all connections, which matters while many nodes join.
+const sweepRest = 200 * time.Millisecond
+
+// WatchRevocations ends the connections of clients whose certificates are revoked.
+func (k *Keeper) WatchRevocations(ctx context.Context) error {
+	w := k.Store.Watch(state.TopicTable(state.TableJoined))
+	defer w.Close()
+	for {
+		k.Security.Sweep()
+		wake.Sleep(ctx, sweepRest)
+		if w.Wait(ctx) != nil {
+			return nil
+		}
+	}
+}
