@@ -2,13 +2,14 @@ package command
 
 import (
 	"fmt"
+	"io"
+
 	"github.com/steppe-project/steppe/command/agent"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/cluster"
 	"github.com/steppe-project/steppe/command/doctor"
-	"github.com/steppe-project/steppe/command/job"
+	"github.com/steppe-project/steppe/internal/apply"
 	"github.com/steppe-project/steppe/internal/upload"
-	"io"
 )
 
 // machineCommands work on the machine itself, not through the HTTP API.
@@ -22,7 +23,7 @@ func runHelper(arg string, in io.Reader, out, errOut io.Writer) (code int, ok bo
 	if arg != upload.Program {
 		return 0, false
 	}
-	if err := job.ServeUpload(in, out); err != nil {
+	if err := apply.ServeUpload(in, out); err != nil {
 		fmt.Fprintln(errOut, err)
 		return base.ExitError, true
 	}

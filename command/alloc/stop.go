@@ -5,7 +5,7 @@ import (
 	"flag"
 
 	"github.com/steppe-project/steppe/command/base"
-	"github.com/steppe-project/steppe/command/job"
+	"github.com/steppe-project/steppe/command/follow"
 )
 
 // Stop is "alloc stop".
@@ -38,5 +38,5 @@ func (s *stop) Run(ctx context.Context, o *base.IO, args []string) error {
 		o.Print("Evaluation ID: %s", eval)
 		return nil
 	}
-	return job.Follow(ctx, o, a.JobID, a.Namespace, eval, s.verbose)
+	return follow.Job(ctx, o, a.JobID, a.Namespace, eval, s.verbose)
 }

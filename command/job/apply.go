@@ -7,15 +7,13 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/apply"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
@@ -36,160 +34,126 @@ Several Compose projects can run side by side. If a job with a service's name al
 The exit codes are those of job run.`,
 	Example: "steppe apply shop/\nsteppe apply -dry-run -prune shop/\nsteppe apply compose.yaml compose.prod.yaml\n" +
 		"helm template shop | steppe apply -set shop -",
-	New: func() base.Runner { return &apply{} },
+	New: func() base.Runner { return &applier{} },
 }
 
-type apply struct {
+type applier struct {
 	following
-	bundleOptions
-	file               File
-	keep               keepOptions
-	set                string
-	prune, dryRun, yes bool
-	setGiven           bool // the set was named with -set
-	whole              bool // the arguments name all files of the set
-	changed            bool // set by Run
+	options   apply.Options
+	file      File
+	keep      keepOptions
+	yes, json bool
+	changed   bool // set by Run
 }
 
-func (a *apply) Flags(fs *flag.FlagSet) {
+func (a *applier) Flags(fs *flag.FlagSet) {
 	a.following.Flags(fs)
 	fs.Lookup("detach").Usage = "Return once everything is registered."
-	a.bundleOptions.register(fs)
+	conversionFlags(fs, &a.options)
 	fs.Lookup("force").
 		Usage += " It also allows three things: taking over jobs and network policies of another set (except when applying a Compose project), " +
 		"replacing or removing containers whose data is not in a volume, and, with -prune, removing jobs that may belong to another project."
 	a.file.Register(fs)
 	a.keep.register(fs)
-	fs.StringVar(&a.set, "set", "", "The set's `name`. Default: that of the Compose project, or of the first argument's directory.")
-	fs.BoolVar(&a.prune, "prune", false, "Remove the set's jobs, variables and network policies that the files do not have.")
-	fs.BoolVar(&a.dryRun, "dry-run", false, "Show the difference, and change nothing.")
+	fs.StringVar(&a.options.Set, "set", "", "The set's `name`. Default: that of the Compose project, or of the first argument's directory.")
+	fs.BoolVar(&a.options.Prune, "prune", false, "Remove the set's jobs, variables and network policies that the files do not have.")
+	fs.BoolVar(&a.options.DryRun, "dry-run", false, "Show the difference, and change nothing.")
+	fs.BoolVar(&a.json, "json", false, "Print the report, the steps and any problems as JSON.")
 	fs.BoolVar(&a.yes, "yes", false, "Prune without asking at a terminal.")
 }
 
-// prunesAll reports whether -prune also removes the jobs of the set that may belong to another Compose project.
-func (a *apply) prunesAll() bool { return a.prune && a.force }
-
-var notInSetName = regexp.MustCompile(`[^a-zA-Z0-9_-]`)
-
-// maxSetName is short enough for a set's name to fit in a variable's path.
-const maxSetName = 100
-
-const nothingChanged = "Nothing was changed."
-
-func setOfDir(dir string) string {
-	return notInSetName.ReplaceAllStringFunc(filepath.Base(dir), func(c string) string { return fmt.Sprintf("_%x", []rune(c)[0]) })
-}
-
-// nameSet names the set after the directory of path, unless -set was given.
-func (a *apply) nameSet(path string) error {
-	a.whole, a.setGiven = true, a.set != ""
-	if !a.setGiven {
-		dir, err := filepath.Abs(path)
-		if err != nil {
-			return err
-		}
-		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-			dir = filepath.Dir(dir)
-			a.whole = false
-			if a.prune {
-				return model.Errorf(model.CodeInvalid, "-prune needs a directory, or -set: otherwise it would remove the jobs of the other files next to %s",
-					path)
-			}
-		}
-		a.set = setOfDir(dir)
-	}
-	return checkSetName(a.set)
-}
-
-func checkSetName(name string) error {
-	if notInSetName.MatchString(name) || len(name) > maxSetName {
-		return model.Errorf(model.CodeInvalid, "%q cannot name a set: give -set up to %d letters, digits, - and _", name, maxSetName)
-	}
-	return nil
-}
-
-func (a *apply) Run(ctx context.Context, o *base.IO, args []string) error {
-	if err := a.nameSet(args[0]); err != nil {
-		return err
-	}
-	o.AwaitAgent(ctx)
-	set := a.openSet(ctx, o)
-	a.pull, a.into = !a.dryRun, set
-	b, err := a.read(ctx, o, a.file.options, args)
+func (a *applier) Run(ctx context.Context, o *base.IO, args []string) error {
+	register, err := a.keep.request()
 	if err != nil {
 		return err
 	}
-	if err := b.check(o, a.force); err != nil {
-		return err
+	a.options.Files, a.options.Register = a.file.options, *register
+	o.AwaitAgent(ctx)
+	set := apply.NewSet(session(o), a.options)
+	if !a.json {
+		return a.run(ctx, o, set, args)
 	}
-	if err := set.compare(ctx, b); err != nil {
-		return err
-	}
-	if err := set.checkData(); err != nil {
-		return err
-	}
-	if err := set.checkAdmission(ctx, b); err != nil {
-		return err
-	}
-	a.show(o, set.steps)
-	if a.dryRun {
-		return nil
-	}
-	if !a.agreed(ctx, o, set.steps) {
-		return &base.Exit{Code: base.ExitError, Text: nothingChanged}
-	}
-	if err := set.carryOut(ctx); err != nil || a.detach {
-		return err
-	}
-	return a.follow(ctx, o, set.steps)
+	text := *o
+	text.Out = o.Err // standard output has only the result
+	err = a.run(ctx, &text, set, args)
+	return cmp.Or(err, o.PrintJSON(set.Result(err)))
 }
 
-var stepColors = map[verb]string{verbCreate: base.Green, verbStart: base.Green, verbUpdate: base.Yellow, verbRemove: base.Red}
+func (a *applier) run(ctx context.Context, o *base.IO, set *apply.Set, paths []string) error {
+	b, err := set.Read(ctx, paths)
+	if err != nil {
+		return err
+	}
+	if err := report(o, b, a.options.Force); err != nil {
+		return err
+	}
+	steps, err := set.Plan(ctx)
+	if err != nil {
+		return err
+	}
+	a.show(o, set.Name(), steps)
+	if a.options.DryRun {
+		return nil
+	}
+	if !a.agreed(ctx, o, steps) {
+		return &base.Exit{Code: base.ExitError, Text: apply.NothingChanged}
+	}
+	if err := set.CarryOut(ctx); err != nil || a.detach {
+		return err
+	}
+	return a.follow(ctx, o, steps)
+}
 
-func (a *apply) show(o *base.IO, steps []*step) {
+var stepColors = map[apply.Verb]string{apply.VerbCreate: base.Green, apply.VerbStart: base.Green, apply.VerbUpdate: base.Yellow, apply.VerbRemove: base.Red}
+
+func (a *applier) show(o *base.IO, set string, steps []*apply.Step) {
 	for _, s := range steps {
-		if s.hidden {
-			continue
-		}
-		word := fmt.Sprintf("%-10s", s.verb)
-		if color, changes := stepColors[s.verb]; changes {
+		word := fmt.Sprintf("%-10s", s.Verb)
+		if color, changes := stepColors[s.Verb]; changes {
 			word = o.Paint(color, word)
 			a.changed = true
 		}
-		o.Print("%s %s", word, base.Clean(s.what))
-		if a.dryRun && s.diff != "" {
-			o.Print("    %s", strings.ReplaceAll(strings.TrimSpace(s.diff), "\n", "\n    "))
+		o.Print("%s %s", word, base.Clean(s.What))
+		if !a.options.DryRun {
+			continue
+		}
+		for line := range strings.Lines(s.Diff) {
+			o.Print("    %s", base.Clean(strings.TrimSpace(line)))
+		}
+		if s.Plan != nil {
+			o.Print("    %s", strings.ReplaceAll(strings.TrimSpace(diffText(o, s.Plan.Diff, false)), "\n", "\n    "))
 		}
 	}
 	if !a.changed {
-		o.Say("Nothing to change in the set %q.", a.set)
-	} else if a.dryRun {
+		o.Say("Nothing to change in the set %q.", set)
+	} else if a.options.DryRun {
 		o.Say("Nothing was changed: this is a dry run.")
 	}
 }
 
 // agreed asks for confirmation before anything is removed, if stdin is a terminal.
-func (a *apply) agreed(ctx context.Context, o *base.IO, steps []*step) bool {
+func (a *applier) agreed(ctx context.Context, o *base.IO, steps []*apply.Step) bool {
 	in := base.Terminal(o.In)
-	if a.yes || in == nil || !slices.ContainsFunc(steps, func(s *step) bool { return s.verb == verbRemove && !s.hidden }) {
+	if a.yes || in == nil || !slices.ContainsFunc(steps, func(s *apply.Step) bool { return s.Verb == apply.VerbRemove }) {
 		return true
 	}
 	return confirm(ctx, o, bufio.NewReader(in), "Go on, and remove these?")
 }
 
 // follow follows the jobs that changed, and returns the first failure.
-func (a *apply) follow(ctx context.Context, o *base.IO, steps []*step) error {
+func (a *applier) follow(ctx context.Context, o *base.IO, steps []*apply.Step) error {
 	var first error
 	for _, s := range steps {
 		switch {
-		case s.registered == nil || ctx.Err() != nil:
-		case s.job.IsTemplate():
-			registered(o, s.job)
+		case s.Registered == nil || ctx.Err() != nil:
+		case s.Job.IsTemplate():
+			registered(o, s.Job)
 		default:
-			if first == nil && len(needs(s.job)) > 0 {
-				awaitPlacement(ctx, s.io, s.job)
+			o.Client = s.Client
+			if first == nil && len(apply.Needs(s.Job)) > 0 {
+				awaitPlacement(ctx, o, s.Job)
 			}
-			err := a.end(ctx, s.io, s.registered, s.job.ID, s.job.Namespace)
+			err := a.end(ctx, o, s.Registered, s.Job.ID, s.Job.Namespace)
 			if exit := new(base.Exit); err != nil && first != nil && (!errors.As(err, &exit) || exit.Text != "") {
 				o.Say("%v", err)
 			}
@@ -201,7 +165,7 @@ func (a *apply) follow(ctx context.Context, o *base.IO, steps []*step) error {
 
 // awaitPlacement gives the servers a moment to see that a job's dependencies are met.
 func awaitPlacement(ctx context.Context, o *base.IO, job *model.Job) {
-	ctx, cancel := context.WithTimeout(ctx, nodesPatience)
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	for ; ctx.Err() == nil; wake.Sleep(ctx, 50*time.Millisecond) {
 		if allocs, _, err := o.Client.Jobs().Allocations(ctx, job.ID, false, &api.Query{Namespace: job.Namespace}); err != nil ||

@@ -160,7 +160,7 @@ func checkDeployment(ctx context.Context, o *base.IO, job *model.Job) error {
 	q := &api.Query{Namespace: job.Namespace}
 	d, _, err := o.Client.Jobs().Deployment(ctx, job.ID, q)
 	switch {
-	case err != nil && !notFound(err):
+	case err != nil && model.CodeOf(err) != model.CodeNotFound:
 		return err
 	case !d.IsOf(job):
 		return nil

@@ -5,11 +5,15 @@ import (
 	"encoding/json"
 	"errors"
 	"flag"
+	"fmt"
 	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 
+	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/apply"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -26,21 +30,21 @@ Exit codes: 0 nothing was refused, or -force was given; 1 something was refused,
 }
 
 type converter struct {
-	bundleOptions
-	dir string
+	options apply.Options
+	dir     string
 }
 
 func (c *converter) Flags(fs *flag.FlagSet) {
-	c.register(fs)
+	conversionFlags(fs, &c.options)
 	fs.StringVar(&c.dir, "o", "", "Write a file for each job, variable and network policy into this `directory`. No file is overwritten.")
 }
 
 func (c *converter) Run(ctx context.Context, o *base.IO, args []string) error {
-	b, err := c.read(ctx, o, fileOptions{}, args)
+	b, err := apply.ConvertFiles(ctx, session(o), c.options, args)
 	if err != nil {
 		return err
 	}
-	if len(b.sources) == 0 {
+	if len(b.Sources) == 0 {
 		return model.Errorf(model.CodeInvalid, "there is nothing to convert: job files run as they are")
 	}
 	for _, name := range base.Keys(b.NamespaceLabels) {
@@ -48,7 +52,7 @@ func (c *converter) Run(ctx context.Context, o *base.IO, args []string) error {
 			base.Clean(name))
 	}
 	if c.dir != "" {
-		if err := b.check(o, c.force); err != nil {
+		if err := report(o, b, c.options.Force); err != nil {
 			return err
 		}
 		return c.write(o, b)
@@ -56,7 +60,7 @@ func (c *converter) Run(ctx context.Context, o *base.IO, args []string) error {
 	for _, j := range b.Jobs {
 		o.Print("# %s\n%s", base.Clean(j.From.String()), j.HCL)
 	}
-	err = b.check(o, c.force)
+	err = report(o, b, c.options.Force)
 	if len(b.Jobs) > 1 || len(b.Variables) > 0 {
 		o.Say("A job file holds one job, and no values of variables. -o DIR writes all of them for steppe apply.")
 	}
@@ -66,7 +70,7 @@ func (c *converter) Run(ctx context.Context, o *base.IO, args []string) error {
 	return err
 }
 
-func (c *converter) write(o *base.IO, b *bundle) error {
+func (c *converter) write(o *base.IO, b *apply.Bundle) error {
 	files := map[string][]byte{}
 	put := func(namespace, name string, data []byte) {
 		if namespace != "" && namespace != model.DefaultNamespace {
@@ -89,11 +93,11 @@ func (c *converter) write(o *base.IO, b *bundle) error {
 		put(v.Namespace, v.Path+".nv.json", append(data, '\n'))
 	}
 	for _, p := range b.Policies {
-		data, err := policyFile(p)
+		data, err := apply.PolicyFile(p)
 		if err != nil {
 			return err
 		}
-		put(p.Namespace, p.Name+policyEnding, data)
+		put(p.Namespace, p.Name+apply.PolicyEnding, data)
 	}
 	if err := os.MkdirAll(c.dir, 0o755); err != nil {
 		return err
@@ -110,7 +114,7 @@ func (c *converter) write(o *base.IO, b *bundle) error {
 	}
 	for _, name := range base.Keys(files) {
 		mode := os.FileMode(0o644)
-		if hasEnding(name, ".nv.json") {
+		if strings.HasSuffix(name, ".nv.json") {
 			mode = 0o600
 		}
 		if err := errors.Join(root.MkdirAll(filepath.Dir(name), 0o755), root.WriteFile(name, files[name], mode)); err != nil {
@@ -119,4 +123,30 @@ func (c *converter) write(o *base.IO, b *bundle) error {
 		o.Print("%s", filepath.Join(c.dir, name))
 	}
 	return nil
+}
+
+func forceFlag(fs *flag.FlagSet, b *apply.Options) {
+	fs.BoolVar(&b.Force, "force", false, "Continue without the parts of a Kubernetes or Compose file that the report refuses.")
+}
+
+func conversionFlags(fs *flag.FlagSet, b *apply.Options) {
+	forceFlag(fs, b)
+	fs.Var((*base.Strings)(&b.Profiles), "profile", "A Compose `profile` to turn on; may be given many times. Default COMPOSE_PROFILES.")
+	fs.Var((*base.Strings)(&b.EnvFiles), "env-file", "A `file` with values for Compose files, instead of .env.")
+	fs.StringVar(&b.Project, "project-name", "", "The Compose project's `name`. Default: the file's, else its directory's.")
+}
+
+var verdictColors = map[convert.Verdict]string{convert.Mapped: base.Green, convert.Differs: base.Yellow,
+	convert.Dropped: base.Yellow, convert.Refused: base.Red}
+
+// report prints the conversion report, and fails if anything was refused, unless force is set.
+func report(o *base.IO, b *apply.Bundle, force bool) error {
+	for _, n := range b.Notes {
+		o.Say("%s %s: %s", o.Paint(verdictColors[n.Verdict], fmt.Sprintf("%-10s", n.Verdict)), base.Clean(n.Place.String()), base.Clean(n.Text))
+	}
+	if n := b.Count(convert.Refused); n > 0 && !force {
+		return &base.Exit{Code: base.ExitError,
+			Text: fmt.Sprintf("%d refused, because the application would behave differently. Change those lines, or go on without them: -force", n)}
+	}
+	return bare(b.CheckJobFiles())
 }

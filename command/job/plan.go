@@ -11,7 +11,9 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/command/follow"
 	"github.com/steppe-project/steppe/command/why"
+	"github.com/steppe-project/steppe/internal/apply"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/jobdiff"
 	"github.com/steppe-project/steppe/model/rollout"
@@ -41,7 +43,7 @@ Exit codes: 0 no instance would be stopped or placed; 1 some would, ` +
 }
 
 type plan struct {
-	file    fileOptions
+	file    apply.FileOptions
 	diff    bool
 	verbose bool
 	keep    keepOptions
@@ -49,7 +51,7 @@ type plan struct {
 }
 
 func (p *plan) Flags(fs *flag.FlagSet) {
-	p.file.register(fs)
+	fileFlags(fs, &p.file)
 	p.keep.register(fs)
 	fs.Lookup("json").Usage = "Print the plan as JSON. If the job file is the API's JSON, this option only says so, as with job run; use -json-output then."
 	fs.BoolVar(&p.data.JSON, "json-output", false, "Print the plan as JSON, whatever form the file has.")
@@ -59,18 +61,18 @@ func (p *plan) Flags(fs *flag.FlagSet) {
 }
 
 func (p *plan) Run(ctx context.Context, o *base.IO, args []string) error {
-	if isBundle(o, args[0]) {
+	if apply.IsBundle(&o.In, args[0]) {
 		return p.bundle(ctx, o, args)
 	}
 	req, err := p.keep.request()
 	if err != nil {
 		return err
 	}
-	asJSON := p.file.json
-	p.file.json = false // -json selects the output here; the input format is detected
-	l, err := p.file.load(o, args[0])
+	asJSON := p.file.JSON
+	p.file.JSON = false // -json selects the output here; the input format is detected
+	l, err := p.file.Load(session(o), args[0])
 	if err != nil && asJSON && args[0] != "-" { // API JSON with keys in lower case is not recognised
-		if forced, failed := (&fileOptions{json: true}).load(o, args[0]); failed == nil && forced.job.ID != "" {
+		if forced, failed := (&apply.FileOptions{JSON: true}).Load(session(o), args[0]); failed == nil && forced.Job.ID != "" {
 			l = forced
 			err = nil
 		}
@@ -78,28 +80,28 @@ func (p *plan) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
-	if err := l.check(o); err != nil {
+	if err := bare(l.Check(session(o))); err != nil {
 		return &base.Exit{Code: planError, Text: err.Error()}
 	}
-	if l.region != "" {
-		o.Client = o.Client.WithRegion(l.region)
+	if l.Region != "" {
+		o.Client = o.Client.WithRegion(l.Region)
 	}
-	if asJSON && l.file != nil {
+	if asJSON && l.Parsed != nil {
 		p.data.JSON = true
 	} else if asJSON && p.data == (base.DataOptions{}) {
 		o.Say("-json only says that this file is JSON. For the plan as JSON: -json-output")
 	}
-	out, err := o.Client.Jobs().PlanWith(ctx, l.job, req, p.diff, &api.Query{Params: map[string]string{"context": strconv.FormatBool(p.verbose)}})
+	out, err := o.Client.Jobs().PlanWith(ctx, l.Job, req, p.diff, &api.Query{Params: map[string]string{"context": strconv.FormatBool(p.verbose)}})
 	if err != nil {
 		return err
 	}
 	warn(o, out.Warnings)
 	if len(out.DataLoss) == 0 {
-		noteAnonymous(ctx, o, l.job)
+		apply.NoteAnonymous(ctx, session(o), l.Job)
 	}
 	done, err := o.Data(p.data, out)
 	if !done {
-		p.print(o, l.job, out, args[0])
+		p.print(o, l.Job, out, args[0])
 	}
 	if err == nil && changes(out) {
 		return &base.Exit{Code: planChanges}
@@ -109,10 +111,11 @@ func (p *plan) Run(ctx context.Context, o *base.IO, args []string) error {
 
 // bundle is apply -dry-run with the exit codes of plan.
 func (p *plan) bundle(ctx context.Context, o *base.IO, args []string) error {
-	if p.file.json || p.data != (base.DataOptions{}) {
-		return model.Errorf(model.CodeInvalid, "-json and -t work only with a single job file: steppe convert writes job files")
+	if p.data.Template != "" {
+		return model.Errorf(model.CodeInvalid, "-t works only with a single job file: steppe convert writes job files")
 	}
-	a := &apply{file: File{p.file}, keep: p.keep, dryRun: true}
+	a := &applier{file: File{p.file}, keep: p.keep, options: apply.Options{DryRun: true}, json: p.file.JSON || p.data.JSON}
+	a.file.options.JSON = false
 	if err := a.Run(ctx, o, args); err != nil {
 		return &base.Exit{Code: planError, Text: err.Error()}
 	}
@@ -136,7 +139,7 @@ func (p *plan) print(o *base.IO, job *model.Job, out *api.JobPlan, path string) 
 	options := map[string]bool{"-preserve-counts": p.keep.counts, "-preserve-resources": p.keep.resources, "-reset-counts": p.keep.reset}
 	args := append(slices.DeleteFunc(base.Keys(options), func(name string) bool { return !options[name] }), path)
 	same := ""
-	if len(p.file.vars)+len(p.file.varFiles) > 0 { // values may be secret, so they are not repeated
+	if len(p.file.Vars)+len(p.file.VarFiles) > 0 { // values may be secret, so they are not repeated
 		same = ", with the same -var and -var-file options"
 	}
 	o.Print("\nJob Modify Index: %d\nTo run just what is shown here%s:\n\n    steppe job run -check-index %[1]d %[3]s",
@@ -249,7 +252,7 @@ func (p *plan) dryRun(o *base.IO, job *model.Job, out *api.JobPlan) {
 	}
 	for _, g := range base.Keys(out.FailedTGAllocs) {
 		m := out.FailedTGAllocs[g]
-		o.Print("%s", o.Paint(base.Yellow, fmt.Sprintf("- Group %q: %d %s.", base.Clean(g), 1+m.CoalescedFailures, shortfall(m))))
+		o.Print("%s", o.Paint(base.Yellow, fmt.Sprintf("- Group %q: %d %s.", base.Clean(g), 1+m.CoalescedFailures, follow.Shortfall(m))))
 		for _, l := range why.Lines(m) {
 			o.Print("    %s", base.Clean(l))
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/command/follow"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/rollout"
@@ -153,9 +154,9 @@ func (r *restart) chosen(a *model.AllocListStub) []string {
 }
 
 func (r *restart) batches(ctx context.Context, o *base.IO, job *model.Job, allocs, absent []*model.AllocListStub, wait time.Duration) error {
-	d, answers := newDisplay(o, r.verbose), bufio.NewReader(o.In)
+	d, answers := follow.NewDisplay(o, r.verbose), bufio.NewReader(o.In)
 	for _, a := range absent {
-		d.say("%s  not restarted: %s", r.name(a), base.Clean(standing.OfAlloc(a).String()))
+		d.Say("%s  not restarted: %s", r.name(a), base.Clean(standing.OfAlloc(a).String()))
 	}
 	total := len(allocs) + len(absent)
 	tried, back := 0, 0
@@ -173,15 +174,15 @@ func (r *restart) batches(ctx context.Context, o *base.IO, job *model.Job, alloc
 		}
 	}
 	if back == total {
-		d.final(base.Green, "Job %q is restarted: %d of %d", base.Clean(job.ID), back, len(allocs))
+		d.Final(base.Green, "Job %q is restarted: %d of %d", base.Clean(job.ID), back, len(allocs))
 		return nil
 	}
 	if back == len(allocs) {
-		d.final(base.Yellow, "Job %q: %d of %d are restarted, %d did not run. To replace failed instances: steppe job eval -force-reschedule %s",
+		d.Final(base.Yellow, "Job %q: %d of %d are restarted, %d did not run. To replace failed instances: steppe job eval -force-reschedule %s",
 			base.Clean(job.ID), back, total, len(absent), base.Clean(job.ID))
 		return nil
 	}
-	d.final(base.Red, "Job %q: %d of %d are restarted, %d were left alone", base.Clean(job.ID), back, total, total-tried)
+	d.Final(base.Red, "Job %q: %d of %d are restarted, %d were left alone", base.Clean(job.ID), back, total, total-tried)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -206,7 +207,7 @@ func confirm(ctx context.Context, o *base.IO, answers *bufio.Reader, question st
 }
 
 // batch restarts allocations concurrently, and returns how many came back.
-func (r *restart) batch(ctx context.Context, d *display, job *model.Job, allocs []*model.AllocListStub) (back int) {
+func (r *restart) batch(ctx context.Context, d *follow.Display, job *model.Job, allocs []*model.AllocListStub) (back int) {
 	errs := make([]error, len(allocs))
 	do := r.inPlace
 	doing := "restarting"
@@ -220,16 +221,16 @@ func (r *restart) batch(ctx context.Context, d *display, job *model.Job, allocs 
 	slots := make(chan struct{}, parallelRestarts)
 	for i, a := range allocs {
 		slots <- struct{}{}
-		d.say("%s  %s", r.name(a), doing)
-		group.Go(func() { errs[i] = do(ctx, d.o, job, a); <-slots })
+		d.Say("%s  %s", r.name(a), doing)
+		group.Go(func() { errs[i] = do(ctx, d.O, job, a); <-slots })
 	}
 	group.Wait()
 	for i, a := range allocs {
 		if errs[i] == nil {
 			back++
-			d.say("%s  %s", r.name(a), done)
+			d.Say("%s  %s", r.name(a), done)
 		} else if ctx.Err() == nil {
-			d.say("%s  %s", r.name(a), d.o.Paint(base.Red, base.Clean(errs[i].Error())))
+			d.Say("%s  %s", r.name(a), d.O.Paint(base.Red, base.Clean(errs[i].Error())))
 		}
 	}
 	return back
@@ -263,9 +264,9 @@ func (r *restart) replace(ctx context.Context, o *base.IO, job *model.Job, old *
 	if err != nil {
 		return err
 	}
-	f := &follower{o: o, evalID: evalID, jobID: job.ID, namespace: job.Namespace}
-	for ; ; wake.Sleep(ctx, settle/4) {
-		v, err := base.Patiently(ctx, o, func(string, ...any) {}, f.read)
+	f := follow.New(o, job.ID, job.Namespace, evalID, r.verbose)
+	for ; ; wake.Sleep(ctx, follow.Settle/4) {
+		v, err := base.Patiently(ctx, o, func(string, ...any) {}, f.Read)
 		if err != nil {
 			return err
 		}
@@ -286,7 +287,7 @@ func (r *restart) replace(ctx context.Context, o *base.IO, job *model.Job, old *
 // Any further restart counts as a crash.
 func comesBack(ctx context.Context, o *base.IO, job *model.Job, id string, restarts map[string]uint64) error {
 	var since time.Time
-	for q := (&api.Query{Wait: settle / 4}); ; {
+	for q := (&api.Query{Wait: follow.Settle / 4}); ; {
 		a, err := base.Patiently(ctx, o, func(string, ...any) {}, func(ctx context.Context) (*model.AllocListStub, error) {
 			a, meta, err := o.Client.Allocations().Get(ctx, id, q)
 			q.Index = meta.Index
@@ -315,7 +316,7 @@ func comesBack(ctx context.Context, o *base.IO, job *model.Job, id string, resta
 			since = time.Time{}
 		case since.IsZero():
 			since = time.Now()
-		case time.Since(since) >= settle:
+		case time.Since(since) >= follow.Settle:
 			return nil
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/apply"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -27,8 +28,8 @@ Exit codes: 0 the tasks are running, or have completed in a batch job; ` +
 
 type run struct {
 	following
-	file         fileOptions
-	bundle       bundleOptions
+	file         apply.FileOptions
+	bundle       apply.Options
 	output       bool
 	keep         keepOptions
 	checkIndex   string
@@ -37,21 +38,21 @@ type run struct {
 
 func (r *run) Flags(fs *flag.FlagSet) {
 	r.following.Flags(fs)
-	r.file.register(fs)
+	fileFlags(fs, &r.file)
 	fs.BoolVar(&r.output, "output", false, "Print the job as the API's JSON and register nothing.")
 	r.keep.register(fs)
-	r.bundle.forceFlag(fs)
+	forceFlag(fs, &r.bundle)
 	fs.StringVar(&r.checkIndex, "check-index", "", "Register only if the job's modify `index` is still this; 0: only if there is no such job.")
 	fs.IntVar(&r.evalPriority, "eval-priority", 0, "The evaluation's `priority`, 1 to 100. Default: the job's.")
 }
 
 func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
-	if isBundle(o, args[0]) {
+	if apply.IsBundle(&o.In, args[0]) {
 		if r.output || r.checkIndex != "" || r.evalPriority != 0 {
 			return model.Errorf(model.CodeInvalid,
 				"-output, -check-index and -eval-priority are for one job file: see steppe convert and steppe apply -dry-run")
 		}
-		return (&apply{following: r.following, bundleOptions: r.bundle, file: File{r.file}, keep: r.keep}).Run(ctx, o, args)
+		return (&applier{following: r.following, options: r.bundle, file: File{r.file}, keep: r.keep}).Run(ctx, o, args)
 	}
 	req, err := r.keep.request()
 	if err != nil {
@@ -65,23 +66,23 @@ func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
 		}
 		req.EnforceIndex, req.JobModifyIndex = true, index
 	}
-	l, err := r.file.load(o, args[0])
+	l, err := r.file.Load(session(o), args[0])
 	if err != nil {
 		return err
 	}
 	if r.output {
-		return o.PrintJSON(map[string]any{"Job": l.job})
+		return o.PrintJSON(map[string]any{"Job": l.Job})
 	}
-	if err := l.check(o); err != nil {
+	if err := bare(l.Check(session(o))); err != nil {
 		return err
 	}
 	o.AwaitAgent(ctx)
-	if l.region != "" {
-		o.Client = o.Client.WithRegion(l.region)
+	if l.Region != "" {
+		o.Client = o.Client.WithRegion(l.Region)
 	}
-	req.Submission = l.submission
-	out, err := o.Client.Jobs().Register(ctx, l.job, req)
-	if req.JobModifyIndex != 0 && overtaken(ctx, o, l.job, req, err) {
+	req.Submission = l.Submission
+	out, err := o.Client.Jobs().Register(ctx, l.Job, req)
+	if req.JobModifyIndex != 0 && overtaken(ctx, o, l.Job, req, err) {
 		return model.Errorf(model.CodeConflict, "%w. The job has changed since: see what would happen now with steppe job plan", err)
 	}
 	if err != nil {
@@ -89,9 +90,9 @@ func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	warn(o, out.Warnings)
 	note(o.Say, out.Note)
-	if l.job.IsTemplate() {
-		registered(o, l.job)
+	if l.Job.IsTemplate() {
+		registered(o, l.Job)
 		return nil
 	}
-	return r.end(ctx, o, out, l.job.ID, l.job.Namespace)
+	return r.end(ctx, o, out, l.Job.ID, l.Job.Namespace)
 }

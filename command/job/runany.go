@@ -6,7 +6,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"iter"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/apply"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -32,46 +32,43 @@ If the argument is a file, or - for standard input, it is read as a job file. Th
 	New: func() base.Runner { return &runAny{} },
 }
 
-// maxNumbers is the highest suffix tried when naming a job after its image, as in web-2.
-const maxNumbers = 1000
-
 type runAny struct {
 	run
-	container
+	apply.Container
 	write string
 }
 
 func (r *runAny) Flags(fs *flag.FlagSet) {
 	r.run.Flags(fs)
-	c := &r.container
-	fs.Var(&c.ports, "p", "Publish a `port`: HOST:CONTAINER, 127.0.0.1:HOST:CONTAINER for the machine alone, "+
+	c := &r.Container
+	fs.Var((*base.Strings)(&c.Ports), "p", "Publish a `port`: HOST:CONTAINER, 127.0.0.1:HOST:CONTAINER for the machine alone, "+
 		"or the container's for any free one of the machine. Ports may be ranges, as in 8000-8002:80-82. May be given many times.")
-	fs.Var(&c.domains, "domain",
+	fs.Var((*base.Strings)(&c.Domains), "domain",
 		"Serve the container under this `host` name on every node, with HTTPS. auto takes a name below the cluster's domain. May be given many times.")
-	fs.IntVar(&c.domainPort, "domain-port", 0,
+	fs.IntVar(&c.DomainPort, "domain-port", 0,
 		"The container's `port` that serves HTTP for -domain. The default is the one that -p or the image names, else 80.")
-	fs.Var(&c.env, "e", "A `variable` KEY=value, or KEY for the value it has here. May be given many times.")
-	fs.Var(&c.envFiles, "env-file", "A `file` of KEY=value lines.")
-	fs.Var(&c.volumes, "v",
+	fs.Var((*base.Strings)(&c.Env), "e", "A `variable` KEY=value, or KEY for the value it has here. May be given many times.")
+	fs.Var((*base.Strings)(&c.EnvFiles), "env-file", "A `file` of KEY=value lines.")
+	fs.Var((*base.Strings)(&c.Volumes), "v",
 		"A `volume` NAME:/path/inside, which is made on first use and outlives the job, or /path/of/the/machine:/path/inside where the agent allows it.")
-	fs.StringVar(&c.name, "name", "", "The job's `name`.")
-	fs.StringVar(&c.memory, "m", "", "The `memory` that it may use, such as 512m.")
-	fs.IntVar(&c.cpu, "cpu", 0, "The CPU to reserve for it, in `MHz`.")
-	fs.StringVar(&c.gpus, "gpus", "", "The `number` of GPUs to reserve for it. all means 1.")
-	fs.IntVar(&c.count, "count", 1, "The number of `instances`.")
-	fs.StringVar(&c.user, "u", "", "The `user` in the container.")
-	fs.StringVar(&c.workDir, "w", "", "The working `directory` in the container.")
+	fs.StringVar(&c.Name, "name", "", "The job's `name`.")
+	fs.StringVar(&c.Memory, "m", "", "The `memory` that it may use, such as 512m.")
+	fs.IntVar(&c.CPU, "cpu", 0, "The CPU to reserve for it, in `MHz`.")
+	fs.StringVar(&c.GPUs, "gpus", "", "The `number` of GPUs to reserve for it. all means 1.")
+	fs.IntVar(&c.Count, "count", 1, "The number of `instances`.")
+	fs.StringVar(&c.User, "u", "", "The `user` in the container.")
+	fs.StringVar(&c.WorkDir, "w", "", "The working `directory` in the container.")
 	fs.Func("entrypoint", "A `command` instead of the image's entrypoint; \"\" for none.", func(text string) error {
-		c.entrypoint = &text
+		c.Entrypoint = &text
 		return nil
 	})
-	fs.BoolVar(&c.init, "init", false, "Run an init process as process 1, which forwards signals and reaps zombies.")
-	fs.StringVar(&c.network, "network", "", "The `network`: host is the machine's, none has none.")
-	fs.StringVar(&c.hostname, "hostname", "", "The container's host `name`.")
-	fs.BoolVar(&c.privileged, "privileged", false, "Give the container nearly all privileges of the machine, if the agent allows it.")
-	fs.BoolVar(&c.once, "once", false,
+	fs.BoolVar(&c.Init, "init", false, "Run an init process as process 1, which forwards signals and reaps zombies.")
+	fs.StringVar(&c.Network, "network", "", "The `network`: host is the machine's, none has none.")
+	fs.StringVar(&c.Hostname, "hostname", "", "The container's host `name`.")
+	fs.BoolVar(&c.Privileged, "privileged", false, "Give the container nearly all privileges of the machine, if the agent allows it.")
+	fs.BoolVar(&c.Once, "once", false,
 		"Run the container once, wait for it to exit, and print its output. Without this option, it is restarted whenever it exits.")
-	fs.BoolVar(&c.once, "rm", false, "The same as -once.")
+	fs.BoolVar(&c.Once, "rm", false, "The same as -once.")
 	fs.BoolVar(&r.detach, "d", false, "The same as -detach.")
 	fs.StringVar(&r.write, "o", "", "Write the job `file` instead of running it; - is standard output.")
 }
@@ -90,31 +87,32 @@ func (r *runAny) Run(ctx context.Context, o *base.IO, args []string) error {
 		if len(args) > 1 {
 			return model.Errorf(model.CodeInvalid, "%s is a job file, which takes no arguments: set variables with -var", args[0])
 		}
-		if len(r.domains) > 0 {
+		if len(r.Domains) > 0 {
 			return model.Errorf(model.CodeInvalid, "-domain is for an image. In %s, give the service a route block", args[0])
 		}
-		if r.gpus != "" {
+		if r.GPUs != "" {
 			return model.Errorf(model.CodeInvalid, "-gpus is for an image. In %s, give the task's resources a device block", args[0])
 		}
-		r.bundle.envFiles = r.envFiles
+		r.bundle.EnvFiles = r.EnvFiles
 		return r.run.Run(ctx, o, args)
 	}
-	r.image, r.command = args[0], args[1:]
-	if r.count < 1 {
-		return model.Errorf(model.CodeInvalid, "-count must be at least 1, not %d", r.count)
+	r.Image, r.Command = args[0], args[1:]
+	r.Parsing = r.file
+	if r.Count < 1 {
+		return model.Errorf(model.CodeInvalid, "-count must be at least 1, not %d", r.Count)
 	}
-	if r.gpus == allGPUs {
+	if r.GPUs == apply.AllGPUs {
 		o.Say("-gpus all reserves one GPU. Write a number for more.")
 	}
 	if r.write == "" {
 		o.AwaitAgent(ctx)
 	}
-	images := &imageIndex{ctx: ctx, o: o, pull: r.write == ""}
-	if err := r.chooseDomainPort(images.ports); err != nil {
+	images := session(o).Images(ctx, r.write == "")
+	if err := r.ChooseDomainPort(images.Ports); err != nil {
 		return err
 	}
 	if r.write != "" {
-		r.findVolumes(images, nil)
+		r.FindVolumes(images, nil)
 		return r.save(o)
 	}
 	return r.start(ctx, o, images)
@@ -122,7 +120,7 @@ func (r *runAny) Run(ctx context.Context, o *base.IO, args []string) error {
 
 // save writes the job file.
 func (r *runAny) save(o *base.IO) error {
-	text, err := r.hcl(r.jobName())
+	text, err := r.HCL(r.JobName())
 	if err != nil {
 		return err
 	}
@@ -138,12 +136,12 @@ func (r *runAny) save(o *base.IO) error {
 }
 
 // start registers the job, under the next free name if none was given.
-func (r *runAny) start(ctx context.Context, o *base.IO, images *imageIndex) error {
-	for name := range r.jobNames() {
-		if _, err := r.parse(o, name); err != nil { // before the pull, which may take long
+func (r *runAny) start(ctx context.Context, o *base.IO, images *apply.ImageIndex) error {
+	for name := range r.JobNames() {
+		if _, err := r.Parse(session(o), name); err != nil { // before the pull, which may take long
 			return err
 		}
-		losses, err := r.keepVolumes(ctx, o, images, name)
+		losses, err := r.KeepVolumes(ctx, session(o), images, name)
 		if err := cmp.Or(err, acceptLosses(ctx, o, losses)); err != nil {
 			return err
 		}
@@ -159,90 +157,54 @@ func (r *runAny) start(ctx context.Context, o *base.IO, images *imageIndex) erro
 			continue
 		}
 		warn(o, out.Warnings)
-		err = r.end(ctx, o, out, l.job.ID, l.job.Namespace)
+		err = r.end(ctx, o, out, l.Job.ID, l.Job.Namespace)
 		switch {
 		case r.detach:
 			return err
-		case r.once:
-			return errors.Join(err, r.output(ctx, o, l.job))
+		case r.Once:
+			return errors.Join(err, r.output(ctx, o, l.Job))
 		case err != nil:
 			return err
 		}
-		return r.addresses(ctx, o, l.job)
+		return r.addresses(ctx, o, l.Job)
 	}
-	return errNoNumber
-}
-
-var errNoNumber = model.Errorf(model.CodeConflict, "there are %d jobs of this image: give it a -name", maxNumbers)
-
-// jobNames yields the names to try for the job, such as web and web-2.
-func (c *container) jobNames() iter.Seq[string] {
-	return func(yield func(string) bool) {
-		first := c.jobName()
-		more := yield(first)
-		for n := 2; more && n <= maxNumbers; n++ {
-			more = yield(fmt.Sprintf("%s-%d", first, n))
-		}
-	}
-}
-
-// hasEnded reports whether a job's name is free for another container.
-func hasEnded(job *model.Job) bool { return job.Stop || job.Status == model.JobStatusDead }
-
-// repeats reports whether the job that has the container's name must be purged first. Registering the same batch job
-// again would leave it complete, and run nothing.
-func (c *container) repeats(have *model.Job) bool {
-	return c.once && have.Type == model.JobTypeBatch && have.Status == model.JobStatusDead
+	return apply.ErrNoNumber
 }
 
 // load builds and validates the container's job under the given name.
-func (r *runAny) load(o *base.IO, name string) (*loaded, error) {
-	l, err := r.parse(o, name)
+func (r *runAny) load(o *base.IO, name string) (*apply.JobFile, error) {
+	l, err := r.Parse(session(o), name)
 	if err != nil {
 		return nil, err
 	}
-	return l, l.check(o)
-}
-
-func (r *runAny) parse(o *base.IO, name string) (*loaded, error) {
-	text, err := r.hcl(name)
-	if err != nil {
-		return nil, err
-	}
-	l, err := r.run.file.parse(name+".hcl", text)
-	if err != nil {
-		return nil, err
-	}
-	l.inNamespace(o)
-	l.from = "job " + name
-	return l, nil
+	return l, bare(l.Check(session(o)))
 }
 
 // register registers the job. It returns nil if a running job already has the name, unless -name was given, in
 // which case it updates that job.
-func (r *runAny) register(ctx context.Context, o *base.IO, l *loaded) (*api.Registered, error) {
-	q := &api.Query{Namespace: l.job.Namespace}
-	have, _, err := o.Client.Jobs().Get(ctx, l.job.ID, q)
+func (r *runAny) register(ctx context.Context, o *base.IO, l *apply.JobFile) (*api.Registered, error) {
+	q := &api.Query{Namespace: l.Job.Namespace}
+	have, _, err := o.Client.Jobs().Get(ctx, l.Job.ID, q)
 	known := err == nil
 	// With -d, a token that may submit but not read jobs is enough.
-	if err != nil && !notFound(err) && !(r.detach && model.CodeOf(err) == model.CodeDenied) {
+	if err != nil && model.CodeOf(err) != model.CodeNotFound && !(r.detach && model.CodeOf(err) == model.CodeDenied) {
 		return nil, err
 	}
-	if known && r.repeats(have) {
-		if _, err := o.Client.Jobs().Deregister(ctx, l.job.ID, true, false, q); err != nil {
+	if known && r.Repeats(have) {
+		if _, err := o.Client.Jobs().Deregister(ctx, l.Job.ID, true, false, q); err != nil {
 			return nil, err
 		}
 		known = false
 	}
-	req := &api.Register{Submission: l.submission, EnforceIndex: r.name == ""}
+	req := &api.Register{Submission: l.Submission, EnforceIndex: r.Name == ""}
 	if known && req.EnforceIndex {
-		if !hasEnded(have) {
+		if !apply.HasEnded(have) {
 			return nil, nil
 		}
 		req.JobModifyIndex = have.JobModifyIndex
 	}
-	out, err := o.Client.Jobs().Register(ctx, l.job, req)
-	if overtaken(ctx, o, l.job, req, err) {
+	out, err := o.Client.Jobs().Register(ctx, l.Job, req)
+	if overtaken(ctx, o, l.Job, req, err) {
 		return nil, nil // somebody else took the name first
 	}
 	return out, err
@@ -304,7 +266,7 @@ func (r *runAny) instances(ctx context.Context, o *base.IO, job *model.Job) ([]*
 
 // addresses prints where the published ports are.
 func (r *runAny) addresses(ctx context.Context, o *base.IO, job *model.Job) error {
-	if len(r.ports) == 0 {
+	if len(r.Ports) == 0 {
 		return nil
 	}
 	allocs, err := r.instances(ctx, o, job)
@@ -318,6 +280,15 @@ func (r *runAny) addresses(ctx context.Context, o *base.IO, job *model.Job) erro
 		for _, p := range a.AllocatedResources.Shared.Ports {
 			o.Print("%s -> %d", address(a, p), p.To)
 		}
+	}
+	return nil
+}
+
+// acceptLosses warns of data that an update loses, and asks if somebody is there to answer.
+func acceptLosses(ctx context.Context, o *base.IO, losses []string) error {
+	warn(o, strings.Join(losses, "\n"))
+	if len(losses) > 0 && o.Live && base.Terminal(o.In) != nil && o.Confirm(ctx) != nil {
+		return &base.Exit{Code: base.ExitError, Text: "Nothing was changed. To save the data: " + apply.HowToSave}
 	}
 	return nil
 }

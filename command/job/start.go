@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/apply"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/jobdiff"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -98,11 +97,8 @@ func (f *following) each(ctx context.Context, o *base.IO, jobs []*model.Job, do 
 	return exit
 }
 
-// startJob starts a stopped or finished job. A finished job is stopped first, so that the scheduler disregards its
-// earlier allocations.
+// startJob starts a stopped or finished job.
 func startJob(ctx context.Context, o *base.IO, job *model.Job) (*api.Registered, error) {
-	jobs := o.Client.Jobs()
-	q := &api.Query{Namespace: job.Namespace}
 	id := base.Clean(job.ID)
 	if job.ParentID != "" {
 		return nil, model.Errorf(model.CodeInvalid, "it is one launch of job %q: launch another with steppe job dispatch or steppe job periodic force",
@@ -120,15 +116,7 @@ func startJob(ctx context.Context, o *base.IO, job *model.Job) (*api.Registered,
 		o.Say("Job %q is not stopped, and is left alone. It is %s", id, base.Clean(current.String()))
 		return nil, nil
 	}
-	// Do this for a stopped job too: the scheduler may not have processed its stop yet.
-	stopped, err := jobs.Deregister(ctx, job.ID, false, false, q)
-	if err == nil {
-		err = decided(ctx, o, stopped.EvalID)
-	}
-	if err != nil {
-		return nil, err
-	}
-	out, err := unstop(ctx, o, job)
+	out, err := apply.StartAgain(ctx, o.Client, job)
 	if err != nil {
 		return nil, err
 	}
@@ -139,43 +127,4 @@ func startJob(ctx context.Context, o *base.IO, job *model.Job) (*api.Registered,
 		return nil, nil
 	}
 	return out, nil
-}
-
-// unstop registers a stopped job again, with the text of the version that ran.
-func unstop(ctx context.Context, o *base.IO, job *model.Job) (*api.Registered, error) {
-	jobs := o.Client.Jobs()
-	q := &api.Query{Namespace: job.Namespace}
-	versions, diffs, _, err := jobs.VersionDiffs(ctx, job.ID, q)
-	if err != nil {
-		return nil, err
-	}
-	if len(versions) == 0 {
-		return nil, model.Errorf(model.CodeNotFound, "it was purged meanwhile")
-	}
-	now := versions[0]
-	if now.Stop && len(diffs) > 0 && !versions[1].Stop && onlyStopped(diffs[0]) {
-		return jobs.Revert(ctx, &api.Revert{JobID: job.ID, JobVersion: versions[1].Version, EnforcePriorVersion: &now.Version}, q)
-	}
-	now.Stop = false
-	return jobs.Register(ctx, now, &api.Register{EnforceIndex: true, JobModifyIndex: now.JobModifyIndex})
-}
-
-// onlyStopped reports whether a version differs from the one before by its stop alone.
-func onlyStopped(d *jobdiff.Job) bool {
-	return d != nil &&
-		!slices.ContainsFunc(d.Fields, func(f *jobdiff.Field) bool { return f.Type != jobdiff.None && f.Name != "Stop" }) &&
-		!slices.ContainsFunc(d.Objects, func(o *jobdiff.Object) bool { return o.Type != jobdiff.None }) &&
-		!slices.ContainsFunc(d.TaskGroups, func(g *jobdiff.TaskGroup) bool { return g.Type != jobdiff.None })
-}
-
-// decided waits until the scheduler has dealt with an evaluation.
-func decided(ctx context.Context, o *base.IO, evalID string) error {
-	for q := (&api.Query{Wait: followWait}); evalID != ""; {
-		e, meta, err := o.Client.Evaluations().Get(ctx, evalID, q)
-		if err != nil || e.Terminal() {
-			return err
-		}
-		q.Index = meta.Index
-	}
-	return nil
 }

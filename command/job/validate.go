@@ -5,6 +5,7 @@ import (
 	"flag"
 
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/apply"
 	"github.com/steppe-project/steppe/model/rules"
 )
 
@@ -17,29 +18,29 @@ var Validate = &base.Command{
 	New: func() base.Runner { return &validate{} },
 }
 
-type validate struct{ file fileOptions }
+type validate struct{ file apply.FileOptions }
 
-func (v *validate) Flags(fs *flag.FlagSet) { v.file.register(fs) }
+func (v *validate) Flags(fs *flag.FlagSet) { fileFlags(fs, &v.file) }
 
 func (v *validate) Run(ctx context.Context, o *base.IO, args []string) error {
-	if isBundle(o, args[0]) {
-		b, err := new(bundleOptions).read(ctx, o, v.file, args)
+	if apply.IsBundle(&o.In, args[0]) {
+		b, err := apply.ConvertFiles(ctx, session(o), apply.Options{Files: v.file}, args)
 		if err == nil {
-			err = b.check(o, false)
+			err = report(o, b, false)
 		}
 		if err == nil {
 			o.Print("Job validation successful")
 		}
 		return err
 	}
-	l, err := v.file.load(o, args[0])
+	l, err := v.file.Load(session(o), args[0])
 	if err != nil {
 		return err
 	}
-	if err := l.check(o); err != nil {
+	if err := bare(l.Check(session(o))); err != nil {
 		return err
 	}
-	l.caution(o, rules.Cautions(l.job))
+	l.Caution(session(o), rules.Cautions(l.Job))
 	o.Print("Job validation successful")
 	return nil
 }

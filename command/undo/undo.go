@@ -12,7 +12,7 @@ import (
 
 	"github.com/steppe-project/steppe/command/backup/source"
 	"github.com/steppe-project/steppe/command/base"
-	"github.com/steppe-project/steppe/command/job"
+	"github.com/steppe-project/steppe/command/follow"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/trash"
 )
@@ -128,7 +128,7 @@ func (u *undo) Run(ctx context.Context, o *base.IO, args []string) error {
 	if out.EvalID == "" || u.detach || out.Incomplete {
 		return nil
 	}
-	return job.Follow(ctx, o, out.Entry.Name, out.Entry.Namespace, out.EvalID, u.data.Verbose)
+	return follow.Job(ctx, o, out.Entry.Name, out.Entry.Namespace, out.EvalID, u.data.Verbose)
 }
 
 func (u *undo) bringBack(ctx context.Context, o *base.IO, ref trash.Ref) (*trash.Restored, error) {

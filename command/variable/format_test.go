@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/text/encoding/unicode"
 
+	"github.com/steppe-project/steppe/internal/varfile"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -16,7 +17,7 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 	for _, text := range examples {
 		wide, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(text)
 		for _, src := range []string{text, "\ufeff" + text, strings.ReplaceAll(text, "\n", "\r\n"), strings.TrimSpace(text), wide} {
-			if v, err := ParseSpec("f", []byte(src), ""); err != nil || v.Path != "nomad/jobs/example" || v.Items["password"] != "change me" {
+			if v, err := varfile.Parse("f", []byte(src), ""); err != nil || v.Path != "nomad/jobs/example" || v.Items["password"] != "change me" {
 				t.Errorf("%q: %v, %v", src, v, err)
 			}
 		}
@@ -40,7 +41,7 @@ func TestSpecs(t *testing.T) {
 		"{\n\"Items\": {}} x":                       "f:2",
 		`{"CreateTime":1.7e+18,"Items":{"a": "b"}}`: "a:b",
 	} {
-		if got := fmt.Sprint(ParseSpec("f", []byte(src), "")); !strings.Contains(got, want) {
+		if got := fmt.Sprint(varfile.Parse("f", []byte(src), "")); !strings.Contains(got, want) {
 			t.Errorf("%s: %s, want %s", src, got, want)
 		}
 	}
@@ -49,10 +50,10 @@ func TestSpecs(t *testing.T) {
 func TestHCLRoundTrip(t *testing.T) {
 	in := &model.Variable{Path: "p", ModifyIndex: 7, Items: map[string]string{"for": "${a} $${b} $$${c} %{d} %%{e}", "x.conf": "\"a\"\r\n\x00\\", "null": ""}}
 	var text bytes.Buffer
-	if err := writeHCL(&text, in); err != nil {
+	if err := varfile.WriteHCL(&text, in); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := ParseSpec("f", text.Bytes(), ""); err != nil || out.ModifyIndex != 7 || !maps.Equal(in.Items, out.Items) {
+	if out, err := varfile.Parse("f", text.Bytes(), ""); err != nil || out.ModifyIndex != 7 || !maps.Equal(in.Items, out.Items) {
 		t.Errorf("%s\n%v, %v", &text, out, err)
 	}
 }

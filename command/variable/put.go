@@ -10,6 +10,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/varfile"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -127,7 +128,7 @@ func (p *put) variable(o *base.IO, args []string) (*model.Variable, error) {
 		if err != nil {
 			return nil, err
 		}
-		if v, err = ParseSpec(strings.TrimPrefix(args[0], "@"), src, p.in); err != nil {
+		if v, err = varfile.Parse(strings.TrimPrefix(args[0], "@"), src, p.in); err != nil {
 			return nil, err
 		}
 		args = args[1:]

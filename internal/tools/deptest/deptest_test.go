@@ -69,6 +69,8 @@ var rules = []rule{
 	{pkgs: "internal/subpath", only: []string{"-"}, ban: []string{"os", "io", "path/filepath"}, why: "the pure core imports it"},
 	{pkgs: "internal/seq", only: []string{"-"}, ban: []string{"os", "io", "time", "sync"}, why: "the pure core imports it"},
 	{pkgs: "internal/hclmeter", only: []string{"-"}, why: "the SDK and the plugin host evaluate HCL through it"},
+	{pkgs: "internal/apply/...", only: []string{"model", "api", "agent/jobcheck", "internal"},
+		ban: []string{"flag", "log", "golang.org/x/term", "github.com/mattn/go-isatty"}, why: "the engine of apply knows no terminal"},
 	{pkgs: "internal/upload", only: []string{"model", "api"}, why: "the HTTP API and the command line share it"},
 	{pkgs: "internal/textfile", only: []string{"-"}, why: "the SDK and the configuration read files through it"},
 	{pkgs: "agent/render", only: []string{"model"}, ban: []string{"os", "net"}, why: "a template sees only its input"},
@@ -118,7 +120,7 @@ var onlyAllowed = map[string][]string{
 	"sim":   {""},
 
 	// internal/skipinit leaves them unusable in other processes
-	"api/convert/compose": {"command/job"}, "api/convert/kubernetes": {"command/job", "agent/kubeapi/translate"},
+	"api/convert/compose": {"internal/apply"}, "api/convert/kubernetes": {"internal/apply", "agent/kubeapi/translate"},
 
 	"model/budget": nil, "model/depends": nil, "model/scaling": nil, // aliases for released programs
 }

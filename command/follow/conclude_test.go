@@ -1,0 +1,40 @@
+package follow
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/steppe-project/steppe/command/why"
+	"github.com/steppe-project/steppe/model"
+)
+
+func TestExplanations(t *testing.T) {
+	got := strings.Join(why.Lines(&model.AllocationMetric{
+		NodesEvaluated: 3, NodesInPool: 3, NodesAvailable: map[string]int{"dc1": 3, "dc2": 0},
+		ConstraintFiltered: map[string]int{"${attr.kernel.name} = windows": 2}, DimensionExhausted: map[string]int{"memory": 1, "cpu": 1},
+		QuotaExhausted: []string{"q"}, Remedies: []string{"lower memory from 2 MB to 1 MB"},
+	}), "\n")
+	want := `* No node is available in datacenter "dc2".
+* Constraint "${attr.kernel.name} = windows": excluded 2 nodes.
+* Resource "cpu": exhausted on 1 node.
+* Resource "memory": exhausted on 1 node.
+* Quota "q" is reached.
+What would help:
+- lower memory from 2 MB to 1 MB`
+	if got != want {
+		t.Errorf("got:\n%s", got)
+	}
+	if got := why.Lines(&model.AllocationMetric{NodePool: "gpu"}); len(got) != 1 || got[0] != `* No node is in pool "gpu".` {
+		t.Errorf("got %q", got)
+	}
+	if got := why.Lines(&model.AllocationMetric{NodesInPool: 2}); len(got) != 1 || got[0] != "* No node was eligible." {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestWaitingIsNoFailure(t *testing.T) {
+	m := &model.AllocationMetric{Waits: []string{"waits until db is healthy"}, Kept: []model.NamespacedID{{ID: "web"}}}
+	if got := why.Lines(m); len(got) != 1 || got[0] != "* It waits until db is healthy." || Shortfall(m) != "not begun yet" {
+		t.Errorf("%s: %q", Shortfall(m), got)
+	}
+}

@@ -1,0 +1,247 @@
+// Package follow shows the progress of a job that a command has changed, in these stages:
+//
+//	read   watchers wake, then a consistent snapshot of evaluations, job and allocations is read
+//	 │
+//	measure   pure: how far each instance has come, and whether to keep following
+//	 │
+//	display   in place on a terminal, else a line for every change
+//	 │
+//	conclude  why it ended, what would help, the exit code
+//
+// Invariants: the display is never older than the conclusion drawn from it; a temporary server outage does
+// not end the command; following never changes the job.
+package follow
+
+import (
+	"context"
+	"errors"
+	"net/url"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/rollout"
+)
+
+const (
+	// followWait is the timeout of a blocking query. It can be long, because any change ends the wait.
+	followWait = 60 * time.Second
+	// Settle is how long new instances must keep running to count as a success. It catches tasks that crash right
+	// after starting.
+	Settle = time.Second
+	// quietAfter is how long the follower stays silent, without a terminal, before it says what it is waiting for.
+	quietAfter = 15 * time.Second
+	// redraw is how often the elapsed time is redrawn on a terminal.
+	redraw = time.Second
+	// pace is the least time between two blocking queries of the same list, so
+	// that a job of a thousand instances is not read for every one of them.
+	pace = 30 * time.Millisecond
+	// silence is the delay before a blocking query is retried after an error.
+	silence = 2 * time.Second
+	// maxReads limits the attempts to get a consistent snapshot of the job.
+	maxReads = 5
+)
+
+// Job follows a job, starting at an evaluation, until its tasks are running (or, for batch jobs, complete) or
+// have failed. It returns an Exit on failure.
+func Job(ctx context.Context, o *base.IO, jobID, namespace, evalID string, verbose bool) error {
+	return New(o, jobID, namespace, evalID, verbose).run(ctx)
+}
+
+// New returns a follower that starts at an evaluation.
+func New(o *base.IO, jobID, namespace, evalID string, verbose bool) *Follower {
+	return &Follower{o: o, evalID: evalID, jobID: jobID, namespace: namespace, display: NewDisplay(o, verbose)}
+}
+
+// Follower follows one evaluation's job.
+type Follower struct {
+	o                        *base.IO
+	evalID, jobID, namespace string
+	display                  *Display
+
+	restarts map[string]uint64 // restart counts of tasks that were already running
+	since    time.Time         // when all were first seen to run
+	total    uint64            // restarts at that time
+}
+
+func (f *Follower) run(ctx context.Context) error {
+	watched, stop := context.WithCancel(ctx)
+	var group sync.WaitGroup
+	defer group.Wait()
+	defer stop()
+	changed := make(chan struct{}, 1)
+	for _, list := range []string{"allocations", "evaluations", "deployments"} {
+		group.Go(func() { f.watch(watched, changed, list) })
+	}
+	err := f.loop(ctx, changed)
+	if errors.Is(err, context.Canceled) {
+		f.o.Say("No longer following; the job continues. See: steppe job status %s", f.jobID)
+	}
+	return err
+}
+
+// loop looks at the job whenever something has changed, until following ends.
+func (f *Follower) loop(ctx context.Context, changed <-chan struct{}) error {
+	f.display.begin(f.jobID, f.evalID)
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	var v *rollout.View
+	for look := true; ; {
+		if look {
+			next, err := base.Patiently(ctx, f.o, f.display.Say, f.Read)
+			if err != nil {
+				return err
+			}
+			v = next
+		}
+		p := rollout.Measure(v)
+		rest := f.settling(p, v)
+		if rest > 0 {
+			p.Outcome = rollout.Waiting
+		}
+		f.display.show(p)
+		if p.Outcome != rollout.Waiting {
+			return f.conclude(ctx, v, p)
+		}
+		timer.Reset(f.pause(rest))
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-changed:
+			look = true
+		case <-timer.C:
+			look = rest > 0 || v.Waits != nil
+		}
+	}
+}
+
+// settling returns how much longer the new instances must keep running to count as a success.
+func (f *Follower) settling(p *rollout.Progress, v *rollout.View) time.Duration {
+	n := rollout.TotalRestarts(v.Allocs)
+	if p.Outcome != rollout.Reached || rollout.IsBatch(v.Job) || !p.Fresh {
+		f.since = time.Time{}
+		return 0
+	}
+	if f.since.IsZero() || n != f.total {
+		f.since, f.total = time.Now(), n
+	}
+	return max(Settle-time.Since(f.since), 0)
+}
+
+// pause returns how long to wait before the next poll or redraw if nothing changes.
+func (f *Follower) pause(rest time.Duration) time.Duration {
+	d := quietAfter
+	if f.o.Live {
+		d = redraw
+	}
+	if rest > 0 {
+		d = min(d, rest)
+	}
+	return d
+}
+
+func (f *Follower) query() *api.Query { return &api.Query{Namespace: f.namespace} }
+
+// deployment finds the deployment of the job version that an evaluation belongs to.
+func (f *Follower) deployment(ctx context.Context, e *model.Evaluation) (*model.Deployment, error) {
+	list, _, err := f.o.Client.Jobs().Deployments(ctx, f.jobID, false, f.query())
+	if err != nil && model.CodeOf(err) != model.CodeNotFound {
+		return nil, err
+	}
+	for _, d := range list {
+		if d != nil && d.JobSpecModifyIndex == e.JobModifyIndex {
+			return d, nil
+		}
+	}
+	return nil, nil
+}
+
+// watch follows one of the job's lists, and wakes the loop when it changes. It also wakes it on an error, which the
+// loop's own read then encounters.
+func (f *Follower) watch(ctx context.Context, changed chan<- struct{}, list string) {
+	var index uint64
+	for ctx.Err() == nil {
+		q := f.query()
+		q.Index, q.Wait = index, followWait
+		meta, err := f.o.Client.Get(ctx, "/v1/job/"+url.PathEscape(f.jobID)+"/"+list, q, nil)
+		wait := pace
+		if err != nil {
+			meta.Index = 0
+			wait = silence
+		}
+		if err != nil || meta.Index != index {
+			wake.Signal(changed)
+		}
+		index = meta.Index
+		wake.Sleep(ctx, wait)
+	}
+}
+
+// Read takes a consistent snapshot of the job. It reads the evaluations before and after the allocations and
+// retries if they differ, since the two lists could otherwise disagree.
+func (f *Follower) Read(ctx context.Context) (*rollout.View, error) {
+	jobs := f.o.Client.Jobs()
+	evals, before, err := jobs.Evaluations(ctx, f.jobID, f.query())
+	if err != nil {
+		return nil, err
+	}
+	v := &rollout.View{}
+	for range maxReads {
+		v.Job, _, err = jobs.Get(ctx, f.jobID, f.query())
+		if model.CodeOf(err) == model.CodeNotFound {
+			v.Job, err = nil, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		if v.Allocs, _, err = jobs.Allocations(ctx, f.jobID, v.Job == nil, f.query()); err != nil {
+			return nil, err
+		}
+		var after api.Meta
+		if evals, after, err = jobs.Evaluations(ctx, f.jobID, f.query()); err != nil {
+			return nil, err
+		}
+		if before.Index == after.Index {
+			break
+		}
+		before = after
+	}
+	v.Evals = evals
+	for _, e := range evals {
+		if e.ID == f.evalID {
+			v.Eval = e
+		}
+	}
+	if v.Eval == nil {
+		if v.Eval, _, err = f.o.Client.Evaluations().Get(ctx, f.evalID, f.query()); err != nil {
+			return nil, err
+		}
+	}
+	if v.Deployment, err = f.deployment(ctx, v.Eval); err != nil {
+		return nil, err
+	}
+	if f.restarts == nil {
+		f.restarts = rollout.RestartCounts(v.Allocs, v.Eval.CreateIndex)
+	}
+	v.Restarts, v.Waits = f.restarts, f.waits(ctx, v)
+	return v, nil
+}
+
+// waits asks what the groups of a blocked job wait for now. Without an answer it returns nil.
+func (f *Follower) waits(ctx context.Context, v *rollout.View) map[string][]string {
+	if _, blocked := rollout.Missing(v); blocked == "" || v.Job == nil || !v.Job.HasDependencies() {
+		return nil
+	}
+	e, _, err := f.o.Client.Forecasts().ExplainJob(ctx, f.jobID, f.query())
+	if err != nil {
+		return nil
+	}
+	waits := map[string][]string{}
+	for _, g := range e.Groups {
+		waits[g.Name] = g.Waits
+	}
+	return waits
+}

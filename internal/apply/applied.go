@@ -1,0 +1,178 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"slices"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/api/convert/kubernetes"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/rollout"
+)
+
+// cluster implements kubernetes.Cluster with the API, for one conversion.
+type cluster struct {
+	ctx     context.Context
+	client  *api.Client
+	objects *objectIndex
+	pruned  map[string]string
+	items   map[string]map[string]string // of variables and records
+	err     error                        // the first error from reading variables or jobs
+}
+
+// Records implements kubernetes.Cluster. It omits workloads whose jobs have been stopped or purged.
+func (c *cluster) Records(namespace string) ([]*model.Variable, error) {
+	records, err := c.storedRecords(namespace)
+	if err != nil || len(records) == 0 {
+		return nil, err
+	}
+	jobs, _, err := c.client.Jobs().List(c.ctx, &api.Query{Namespace: namespace})
+	runs := map[string]bool{}
+	for _, j := range jobs {
+		runs[j.ID] = !j.Stop
+	}
+	return slices.DeleteFunc(records, func(v *model.Variable) bool {
+		id := v.Items[kubernetes.RecordJob]
+		return v.Items == nil || id != "" && !runs[id] && v.Items[kubernetes.RecordWaiting] == ""
+	}), cmp.Or(err, c.err)
+}
+
+// storedRecords returns all records of a namespace, oldest first.
+func (c *cluster) storedRecords(namespace string) ([]*model.Variable, error) {
+	if list, err := c.objects.list(c.ctx, namespace); err != nil {
+		return nil, err
+	} else if list != nil {
+		records := c.objects.records(namespace)
+		for _, v := range records {
+			c.items[keyOf(namespace, v.Path)] = v.Items
+		}
+		return records, nil
+	}
+	records, _, err := c.client.Variables().List(c.ctx, &api.Query{Namespace: namespace, Prefix: kubernetes.Records})
+	slices.SortFunc(records, func(a, b *model.Variable) int { return cmp.Compare(a.CreateIndex, b.CreateIndex) })
+	for _, v := range records {
+		v.Items = c.Items(namespace, v.Path)
+	}
+	return records, unlessAbsent(err)
+}
+
+// unlessAbsent returns nil for "not found" and "permission denied", and any other error unchanged.
+func unlessAbsent(err error) error {
+	if notFound(err) || model.CodeOf(err) == model.CodeDenied {
+		return nil
+	}
+	return err
+}
+
+// Items implements kubernetes.Cluster. It caches each variable.
+func (c *cluster) Items(namespace, path string) map[string]string {
+	key := keyOf(namespace, path)
+	if _, read := c.items[key]; !read {
+		v, _, err := c.client.Variables().Get(c.ctx, path, &api.Query{Namespace: namespace})
+		c.items[key] = nil
+		c.err = cmp.Or(c.err, unlessAbsent(err))
+		if err == nil {
+			c.items[key] = v.Items
+		}
+	}
+	return c.items[key]
+}
+
+// Pruned implements kubernetes.Cluster.
+func (c *cluster) Pruned(namespace, path string) bool { return c.pruned[keyOf(namespace, path)] != "" }
+
+// conversion is that of a command's manifests together with the cluster's objects.
+type conversion struct {
+	sources []convert.Source
+	options convert.Options
+	pruned  map[string]string
+	outcome [sha256.Size]byte
+}
+
+// run converts the manifests, and returns a digest of what is to be written.
+func (v *conversion) run(ctx context.Context, objects *objectIndex) (r *kubernetes.Applied, c *cluster, digest [sha256.Size]byte, err error) {
+	c = &cluster{ctx: ctx, client: objects.o.Client, objects: objects, pruned: v.pruned, items: map[string]map[string]string{}}
+	if r, err = kubernetes.Apply(v.sources, v.options, c); err != nil {
+		return nil, nil, digest, err
+	}
+	files := seq.Map(r.Jobs, func(j *convert.Job) []byte { return j.HCL })
+	text, err := json.Marshal([]any{files, r.Policies, r.Records, r.Count(convert.Refused)})
+	return r, c, sha256.Sum256(text), cmp.Or(err, c.err)
+}
+
+// holds reports whether the conversion, which is nil without manifests, has the same outcome with newer objects.
+func (v *conversion) holds(ctx context.Context, objects *objectIndex) bool {
+	if v == nil {
+		return true
+	}
+	_, _, digest, err := v.run(ctx, objects)
+	return err == nil && digest == v.outcome
+}
+
+// manifests converts Kubernetes sources together with the objects already applied to the cluster.
+func (s *Set) manifests(ctx context.Context, sources []convert.Source, o convert.Options) (_ *convert.Result, err error) {
+	if _, err := s.objects.list(ctx, namespaceOf(s.o)); err != nil {
+		return nil, err
+	}
+	o.NoKubernetesAPI = s.objects.inVariables
+	if err := unlessAbsent(s.unlisted); err != nil {
+		return nil, err
+	}
+	if s.unlisted != nil && s.objects.inVariables {
+		r, err := convertKubernetes(sources, o)
+		if err == nil {
+			s.o.note("Only these files count, because the manifests of earlier commands cannot be read: %v", s.unlisted)
+		}
+		return r, err
+	}
+	s.conversion = &conversion{sources: sources, options: o}
+	if s.options.Prune {
+		if s.conversion.pruned, err = s.unwanted(ctx); err != nil {
+			return nil, err
+		}
+	}
+	r, c, digest, err := s.conversion.run(ctx, s.objects)
+	if err != nil {
+		return nil, err
+	}
+	s.conversion.outcome = digest
+	r.Jobs = slices.DeleteFunc(r.Jobs, func(j *convert.Job) bool {
+		s.reached[keyOf(j.Namespace, j.ID)] = r.Before[j] != nil || r.Released[j] != nil
+		if v := r.Released[j]; v != nil {
+			s.released = append(s.released, v)
+		}
+		return r.Before[j] != nil && !c.mayUpdate(r, j)
+	})
+	s.records, s.recorded, s.earlierPolicies = r.Records, c.items, r.EarlierPolicies
+	return &r.Result, c.err
+}
+
+// mayUpdate reports whether apply may update a job that the manifests affect but do not define. The job must be
+// unchanged since its own manifest was applied, or the update would undo a revert or an edit. Finished batch jobs are
+// not run again.
+func (c *cluster) mayUpdate(r *kubernetes.Applied, j *convert.Job) bool {
+	q := &api.Query{Namespace: j.Namespace}
+	have, _, err := c.client.Jobs().Get(c.ctx, j.ID, q)
+	c.err = cmp.Or(c.err, err)
+	if err != nil || rollout.IsBatch(have) && have.Status == model.JobStatusDead {
+		return false
+	}
+	text, _, err := c.client.Jobs().Submission(c.ctx, j.ID, have.Version, q)
+	c.err = cmp.Or(c.err, unlessAbsent(err))
+	for _, known := range [][]byte{r.Before[j], r.BeforeEarlier[j], j.HCL, j.Earlier()} {
+		if err == nil && text != nil && kubernetes.SameJobFile([]byte(text.Source), known) {
+			return true
+		}
+	}
+	if err == nil && text != nil && kubernetes.SameJobFile([]byte(text.Source), kubernetes.WithoutRootCheck(r.Before[j])) {
+		j.HCL = kubernetes.WithoutRootCheck(j.HCL)
+		return true
+	}
+	r.Note(j.From, convert.Refused, "the job %q has changed since its manifest was run: first run that manifest again, with steppe job run FILE", j.ID)
+	return false
+}

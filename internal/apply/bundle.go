@@ -1,0 +1,353 @@
+package apply
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/textfile"
+	"github.com/steppe-project/steppe/internal/varfile"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+)
+
+// Bundle holds the jobs, variables and network policies read from a set of files, in any format.
+type Bundle struct {
+	convert.Result
+	o       *Session
+	jobs    []*JobFile
+	Sources map[convert.Format][]convert.Source
+	images  *ImageIndex
+	network *networkIndex
+}
+
+func hasEnding(path string, endings ...string) bool {
+	return slices.ContainsFunc(endings, func(e string) bool { return strings.HasSuffix(strings.ToLower(path), e) })
+}
+
+// IsBundle reports whether path is a directory, a Kubernetes file or a Compose file rather than a job file. If it
+// reads standard input, it puts the data back.
+func IsBundle(input *io.Reader, path string) bool {
+	if info, err := os.Stat(path); path != "-" && (err != nil || !info.Mode().IsRegular()) {
+		return err == nil && info.IsDir()
+	}
+	var data []byte
+	if path == "-" {
+		data, _ = io.ReadAll(io.LimitReader(*input, convert.MaxSourceBytes)) // the next reader gets the error
+		*input = io.MultiReader(bytes.NewReader(data), *input)
+	} else if !hasEnding(path, ".hcl", ".nomad") {
+		data, _ = readSource(nil, path, convert.MaxSourceBytes)
+	}
+	return convert.Recognize(data) != "" || hasEnding(path, ".yaml", ".yml") && !isJobFile(data)
+}
+
+var jobKey = regexp.MustCompile(`(?m)^\s*job[ "][^:]*\{|"(job|Job|TaskGroups)"\s*:\s*[{\[]`)
+
+func isJobFile(data []byte) bool { return jobKey.Match(textfile.Decode(data)) }
+
+// composeFiles returns the files that Compose reads in a directory, in its order.
+func composeFiles(dir string) []string {
+	var files []string
+	for _, part := range []string{"", ".override"} {
+		for _, name := range []string{"compose*.yaml", "compose*.yml", "docker-compose*.yml", "docker-compose*.yaml"} {
+			path := filepath.Join(dir, strings.Replace(name, "*", part, 1))
+			if _, err := os.Stat(path); err == nil && (part == "" || len(files) > 0) {
+				files = append(files, path)
+				break
+			}
+		}
+	}
+	return files
+}
+
+// filesIn lists the files to read from a directory. A Compose project's directory also contains its source code
+// and settings, so only job files and variable files are read along with it.
+func filesIn(o *Session, dir string, chosen []string) ([]string, error) {
+	files := chosen
+	if len(files) == 0 {
+		files = composeFiles(dir)
+	}
+	project, ofProject := len(files) > 0, slices.Clone(files)
+	dir += string(filepath.Separator) // so that WalkDir follows a symlink
+	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil || path == dir || slices.Contains(ofProject, path):
+			return err
+		case d.IsDir() && (project || d.Name()[0] == '.'):
+			return fs.SkipDir
+		case d.IsDir() && len(composeFiles(path)) > 0:
+			return model.Errorf(model.CodeInvalid, "%s is a Compose project: apply it by itself", path)
+		case d.IsDir() || d.Name()[0] == '.':
+		case hasEnding(path, ".hcl", ".nomad", ".nv.json", PolicyEnding), !project && hasEnding(path, ".yaml", ".yml", ".json"):
+			files = append(files, path)
+		case hasEnding(path, ".yaml", ".yml") && len(chosen) > 0:
+			o.note("%s: skipped, because COMPOSE_FILE does not name it", path)
+		case hasEnding(path, ".yaml", ".yml"):
+			o.note("%s: not applied by itself, because it is beside a Compose file; if it is a manifest, name it", path)
+		}
+		return nil
+	})
+	return files, err
+}
+
+// addDir reads a directory.
+func (b *Bundle) addDir(o *Session, files *FileOptions, dir string, options *convert.Options) error {
+	chosen, err := chosenComposeFiles(dir, *options)
+	if err != nil && len(composeFiles(dir)) > 0 { // without a Compose file, the .env may belong to another program
+		return err
+	}
+	if names := os.Getenv("COMPOSE_FILE"); names != "" && len(chosen) > 0 {
+		o.note("COMPOSE_FILE=%s is set in the shell, so that is read instead of the Compose file in %s", names, dir)
+	}
+	for _, file := range chosen {
+		data, err := readSource(o.Input, file, convert.MaxSourceBytes)
+		if err != nil {
+			return model.Errorf(model.CodeInvalid, "COMPOSE_FILE: %w; correct it in the shell or in %s", err, filepath.Join(dir, ".env"))
+		}
+		b.Sources[convert.Compose] = append(b.Sources[convert.Compose], convert.Source{Name: file, Data: data})
+		options.EnvDir = dir
+	}
+	found, err := filesIn(o, dir, chosen)
+	if err != nil {
+		return err
+	}
+	for _, file := range found[len(chosen):] {
+		if err := b.add(o, files, file, false); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// read reads files and directories, converting any Compose and Kubernetes files.
+func (s *Set) read(ctx context.Context, paths []string) (*Bundle, error) {
+	o, b, files := s.o, s.options, s.options.Files
+	all := &Bundle{Sources: map[convert.Format][]convert.Source{}, images: o.Images(ctx, !b.DryRun), o: o}
+	all.network = newNetworkIndex(ctx, o)
+	options := convert.Options{
+		Namespace: namespaceOf(o), Exposed: all.images.Ports, Volumes: all.images.volumes, Network: all.network.state,
+		Env: os.Environ(), EnvFiles: b.EnvFiles, Profiles: b.Profiles, Project: b.Project,
+	}
+	if o.Client != nil {
+		options.OlderRoutes = sync.OnceValue(func() bool {
+			features, err := o.Client.Cluster().Features(ctx) // if the token may not ask, the servers say what they lack
+			return err == nil && feature.Level(features.Active) < feature.Sharing
+		})
+	}
+	if b.upload != nil { // its values replace the environment of this process
+		options.Env = files.Vars
+	}
+	storage := &storageIndex{ctx: ctx, o: o}
+	storage.offer(&options)
+	files.Strict = false // a -var may apply to only some of the files
+	for _, path := range paths {
+		info, err := os.Stat(path)
+		if err == nil && info.IsDir() {
+			err = all.addDir(o, &files, path, &options)
+		} else {
+			err = all.add(o, &files, path, true)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	defer debug.SetGCPercent(debug.SetGCPercent(400)) // parsing YAML and HCL makes mostly garbage
+	project, manifests := convertCompose, convertKubernetes
+	if !b.converts {
+		project = func(sources []convert.Source, o convert.Options) (*convert.Result, error) {
+			return s.project(ctx, sources, o, all.jobs)
+		}
+		manifests = func(sources []convert.Source, o convert.Options) (*convert.Result, error) {
+			return s.manifests(ctx, sources, o)
+		}
+	}
+	if err := all.convert(convert.Compose, project, options); err != nil { // Compose first, because the project's name determines the set's
+		return nil, err
+	}
+	if err := cmp.Or(all.convert(convert.Kubernetes, manifests, options), storage.failure(!b.converts), all.parse(o)); err != nil {
+		return nil, err
+	}
+	if len(all.jobs)+len(all.Variables)+len(all.Policies)+len(all.Notes) == 0 {
+		return nil, model.Errorf(model.CodeInvalid, "%s holds no job file, Kubernetes manifest or Compose file", strings.Join(paths, ", "))
+	}
+	slices.SortStableFunc(all.Notes, func(x, y convert.Note) int { return cmp.Or(cmp.Compare(x.File, y.File), cmp.Compare(x.Line, y.Line)) })
+	s.bundle = all
+	return all, all.order()
+}
+
+// add reads one file. A file that was found in a directory, rather than named, may be of an unrelated kind.
+func (b *Bundle) add(o *Session, files *FileOptions, path string, named bool) error {
+	data, err := readSource(o.Input, path, convert.MaxSourceBytes)
+	if err != nil {
+		return err
+	}
+	if path == "-" {
+		path = "stdin"
+	}
+	source := convert.Source{Name: path, Data: data}
+	switch format := convert.Recognize(data); {
+	case hasEnding(path, ".nv.hcl", ".nv.json"):
+		v, err := varfile.Parse(path, data, "")
+		if err == nil {
+			v.Namespace = cmp.Or(v.Namespace, namespaceOf(o))
+			b.Variables = append(b.Variables, v)
+		}
+		return err
+	case hasEnding(path, PolicyEnding):
+		return b.addPolicy(o, source)
+	case format != "":
+		b.Sources[format] = append(b.Sources[format], source)
+		return nil
+	case isJobFile(data) || hasEnding(path, ".nomad", ".nomad.hcl", ".steppe.hcl") || named && hasEnding(path, ".hcl"):
+		l, err := files.decode(path, source.Data)
+		if err == nil {
+			l.inNamespace(o)
+			l.from = path
+			b.jobs = append(b.jobs, l)
+		}
+		return err
+	}
+	if _, err := convert.Documents(source); err != nil && !hasEnding(path, ".hcl") {
+		return err
+	}
+	const other = "it has no job block, no kind as a Kubernetes manifest has, and no services as a Compose file has"
+	if named {
+		return model.Errorf(model.CodeInvalid, "%s: %s", path, other)
+	}
+	o.note("%s: skipped: %s", path, other)
+	return nil
+}
+
+func (b *Bundle) convert(format convert.Format, by func([]convert.Source, convert.Options) (*convert.Result, error), o convert.Options) error {
+	if len(b.Sources[format]) == 0 {
+		return nil
+	}
+	r, err := by(b.Sources[format], o)
+	if err == nil {
+		b.Namespaces, b.Variables = append(b.Namespaces, r.Namespaces...), append(b.Variables, r.Variables...)
+		b.Jobs, b.Notes = append(b.Jobs, r.Jobs...), append(b.Notes, r.Notes...)
+		b.Policies = append(b.Policies, r.Policies...)
+		if r.NamespaceLabels != nil { // only manifests have them
+			b.NamespaceLabels = r.NamespaceLabels
+		}
+		for port, advice := range r.NodePortAdvice {
+			b.AdviseOnNodePort(port, advice)
+		}
+	}
+	return err
+}
+
+// parse parses the converted job files. A job that the servers would reject becomes a note at its source location.
+func (b *Bundle) parse(o *Session) error {
+	parsed, problems := make([]*JobFile, len(b.Jobs)), make([][]model.Problem, len(b.Jobs))
+	var group errgroup.Group
+	group.SetLimit(runtime.GOMAXPROCS(0))
+	for i, j := range b.Jobs {
+		group.Go(func() error {
+			l, err := new(FileOptions).parse(j.ID+".hcl", j.HCL)
+			if err != nil {
+				return model.Errorf(model.CodeInvalid, "%s: its job file is not valid: %w", j.From, err)
+			}
+			l.inNamespace(o)
+			l.from = j.From.String()
+			l.converted = true
+			l.earlier = j.Earlier
+			parsed[i] = l
+			problems[i], _ = l.problems(nil)
+			return nil
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return err
+	}
+	for i, l := range parsed {
+		for _, p := range problems[i] {
+			b.Note(b.Jobs[i].From, convert.Refused, "the job cannot run: %s", p)
+		}
+		if len(problems[i]) == 0 {
+			b.jobs = append(b.jobs, l)
+		}
+	}
+	return nil
+}
+
+func keyOf(namespace, name string) string { return namespace + "/" + name }
+
+// Needs returns the keys of the other jobs that a job depends on.
+func Needs(job *model.Job) []string {
+	all := slices.Clone(job.DependsOn)
+	for _, g := range job.TaskGroups {
+		all = append(all, g.DependsOn...)
+	}
+	var keys []string
+	for _, d := range all {
+		if d.Job != "" {
+			keys = append(keys, keyOf(cmp.Or(d.Namespace, job.Namespace), d.Job))
+		}
+	}
+	return keys
+}
+
+// order puts jobs after those that they depend on, and refuses two objects of one name.
+func (b *Bundle) order() error {
+	left := map[string]*JobFile{}
+	paths := map[string]bool{}
+	for _, v := range b.Variables {
+		if err := v.Validate(); err != nil {
+			return err
+		}
+		if paths[keyOf(v.Namespace, v.Path)] {
+			return model.Errorf(model.CodeInvalid, "two files have the variable %q: rename one", v.Path)
+		}
+		paths[keyOf(v.Namespace, v.Path)] = true
+	}
+	for _, l := range b.jobs {
+		key := keyOf(l.Job.Namespace, l.Job.ID)
+		if other := left[key]; other != nil {
+			return model.Errorf(model.CodeInvalid, "%s: the job %q comes from %s already: rename one", l.from, l.Job.ID, other.from)
+		}
+		left[key] = l
+	}
+	var ordered []*JobFile
+	var visit func(key string)
+	visit = func(key string) {
+		if l := left[key]; l != nil {
+			delete(left, key) // the servers refuse a cycle
+			for _, need := range Needs(l.Job) {
+				visit(need)
+			}
+			ordered = append(ordered, l)
+		}
+	}
+	for _, l := range b.jobs {
+		visit(keyOf(l.Job.Namespace, l.Job.ID))
+	}
+	b.jobs = ordered
+	return nil
+}
+
+// CheckJobFiles validates the jobs that were not converted.
+func (b *Bundle) CheckJobFiles() error {
+	for _, l := range b.jobs {
+		if l.converted {
+			continue
+		}
+		if err := l.Check(b.o); err != nil {
+			return err
+		}
+	}
+	return nil
+}

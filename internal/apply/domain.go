@@ -1,0 +1,94 @@
+package apply
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/hashicorp/hcl/v2/hclwrite"
+	"github.com/zclconf/go-cty/cty"
+
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/routing"
+)
+
+// autoDomain is the value of -domain that asks for a name below the cluster's domain.
+const autoDomain = "auto"
+
+// hosts returns the names of -domain. There are none for autoDomain.
+func (c *Container) hosts() ([]string, error) {
+	hosts := seq.Map(strings.Fields(strings.ReplaceAll(strings.Join(c.Domains, ","), ",", " ")), model.CanonicalHost)
+	if slices.Equal(hosts, []string{autoDomain}) {
+		return nil, nil
+	}
+	if len(hosts) == 0 || slices.Contains(hosts, autoDomain) {
+		return nil, model.Errorf(model.CodeInvalid, "-domain takes either host names, such as shop.example.com, or %s", autoDomain)
+	}
+	for _, host := range hosts {
+		if err := model.CheckHost(host); err != nil {
+			return nil, model.Errorf(model.CodeInvalid, "-domain: %v", err)
+		}
+	}
+	return hosts, nil
+}
+
+// ChooseDomainPort checks -domain, and sets the port that it leads to unless -domain-port does. exposed returns the
+// ports that an image declares.
+func (c *Container) ChooseDomainPort(exposed func(image string) (ports []int, known bool)) error {
+	if len(c.Domains) == 0 {
+		if c.DomainPort != 0 {
+			return model.Errorf(model.CodeInvalid, "-domain-port has no effect without -domain")
+		}
+		return nil
+	}
+	if c.Once || c.Network == model.NetworkNone {
+		return model.Errorf(model.CodeInvalid, "-domain needs a container that keeps running and has a network: leave out -once and -network none")
+	}
+	if _, err := c.hosts(); err != nil || c.DomainPort != 0 {
+		return err
+	}
+	published, err := c.readPorts()
+	if err != nil {
+		return err
+	}
+	candidates := slices.Compact(seq.Map(published, func(p port) int { return p.inside }))
+	known := true
+	if len(candidates) == 0 {
+		candidates, known = exposed(c.Image)
+	}
+	switch {
+	case len(candidates) == 1:
+		c.DomainPort = candidates[0]
+	case !known || slices.Contains(candidates, routing.DefaultHTTPPort):
+		c.DomainPort = routing.DefaultHTTPPort
+	case len(candidates) == 0:
+		return model.Errorf(model.CodeInvalid, "the image declares no port: say where it serves HTTP, as in -domain-port 8080")
+	default:
+		return model.Errorf(model.CodeInvalid, "the container has the ports %s: say which serves HTTP, as in -domain-port %d",
+			strings.Join(seq.Map(candidates, strconv.Itoa), ", "), candidates[0])
+	}
+	return nil
+}
+
+// service writes the service with the route of -domain. Its port is a number, which only the cluster's nodes reach.
+func (c *Container) service(task *hclwrite.Body, name string) error {
+	if len(c.Domains) == 0 {
+		return nil
+	}
+	hosts, err := c.hosts()
+	if err != nil {
+		return err
+	}
+	task.AppendNewline()
+	service := task.AppendNewBlock("service", nil).Body()
+	service.SetAttributeValue("name", cty.StringVal(name))
+	service.SetAttributeValue("port", cty.StringVal(strconv.Itoa(c.DomainPort)))
+	route := service.AppendNewBlock("route", nil).Body()
+	if len(hosts) == 1 {
+		route.SetAttributeValue("host", cty.StringVal(hosts[0]))
+	} else if len(hosts) > 1 {
+		route.SetAttributeValue("host", texts(hosts))
+	}
+	return nil
+}

@@ -1,0 +1,30 @@
+package apply
+
+import (
+	"slices"
+
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/routing"
+)
+
+// unguards reports whether the next version of a job lacks a guarded route of the present one. Only routes with a
+// weight count, because no other job could take over one without while it is there.
+func unguards(now, next *model.Job) bool {
+	kept := map[[2]string]bool{}
+	for _, e := range routing.Blocks(next) {
+		if e.Route.Guarded() {
+			kept[[2]string{e.Host, e.Route.Path}] = true
+		}
+	}
+	return slices.ContainsFunc(routing.Blocks(now), func(e *routing.Entry) bool {
+		return e.Route.Guarded() && e.Route.Weight > 0 && !kept[[2]string{e.Host, e.Route.Path}]
+	})
+}
+
+// unguardingLast moves the steps that remove a guarded route to the end. If the route only moves to another job, a
+// broader route would otherwise serve its path in between.
+func unguardingLast(steps []*Step) []*Step {
+	late := seq.Select(steps, func(st *Step) bool { return st.unguards })
+	return append(seq.Select(steps, func(st *Step) bool { return !st.unguards }), late...)
+}

@@ -1,0 +1,116 @@
+package apply
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
+)
+
+// objectServer has only the routes of objects.
+type objectServer struct {
+	limit   int // for a request's bytes
+	index   uint64
+	objects []api.StoredObject
+	writes  []int // the numbers of objects
+}
+
+func (f *objectServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var write api.ObjectsWrite
+	body, _ := io.ReadAll(r.Body)
+	basis := kube.Basis{Namespace: "default", Index: f.index}
+	switch {
+	case r.URL.Path == "/v1/jobs":
+		fmt.Fprint(w, "[]")
+	case r.URL.Path != "/v1/objects":
+		http.NotFound(w, r)
+	case r.Method == http.MethodGet:
+		_ = json.NewEncoder(w).Encode(api.ObjectList{Basis: &basis, Objects: f.objects})
+	case len(body) > f.limit:
+		http.Error(w, "request body is larger than the limit", http.StatusRequestEntityTooLarge)
+	case json.Unmarshal(body, &write) != nil || write.Bases[0] != basis:
+		fmt.Fprint(w, `{"Stale":true}`)
+	default:
+		f.index++
+		f.writes = append(f.writes, len(write.Put))
+		_ = json.NewEncoder(w).Encode(api.ObjectsWritten{Bases: []kube.Basis{{Namespace: "default", Index: f.index}}})
+	}
+}
+
+// planned returns a set with the steps for the objects of some manifests.
+func planned(t *testing.T, agent http.Handler, manifests string) *Set {
+	t.Helper()
+	server := httptest.NewServer(agent)
+	t.Cleanup(server.Close)
+	client, err := api.New(api.Config{Address: server.URL})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := NewSet(&Session{Client: client}, Options{})
+	s.readList(t.Context())
+	if _, err = s.manifests(t.Context(), []convert.Source{{Name: "f", Data: []byte(manifests)}}, convert.Options{}); err == nil {
+		err = s.addRecords()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+func TestWritesAreSplitOnlyAtALimit(t *testing.T) {
+	for _, c := range []struct {
+		each, limit int
+		want        []int
+	}{{10, 1 << 20, []int{4}}, {1000, 3000, []int{2, 2}}, {maxJointBytes/3 - 1000, 10 << 20, []int{3, 1}}} {
+		manifests := ""
+		for i := range 4 {
+			manifests += fmt.Sprintf("{kind: ServiceAccount, metadata: {name: a%d, annotations: {a: %s}}}\n---\n", i, strings.Repeat("x", c.each))
+		}
+		f := &objectServer{limit: c.limit}
+		if err := planned(t, f, manifests).CarryOut(t.Context()); err != nil || !slices.Equal(f.writes, c.want) {
+			t.Errorf("%+v: got %v, %v", c, f.writes, err)
+		}
+	}
+}
+
+func TestAStaleWriteIsRepeatedIfItsConversionHolds(t *testing.T) {
+	const waiting = `{"kind":"Pod","metadata":{"name":"p"},"spec":{"containers":[{"name":"c","image":"redis"}]}}`
+	for want, other := range map[model.Code]api.StoredObject{
+		"":                 {Object: api.Object{Kind: "ServiceAccount", Name: "b", Manifest: `{"kind":"ServiceAccount","metadata":{"name":"b"}}`}},
+		model.CodeConflict: {Object: api.Object{Kind: "Pod", Name: "p", Manifest: waiting, Job: "p"}, Waiting: "it waits"},
+	} {
+		f := &objectServer{limit: 1 << 20}
+		s := planned(t, f, "{kind: ServiceAccount, metadata: {name: a}}")
+		other.Namespace = "default"
+		f.index, f.objects = 7, []api.StoredObject{other}
+		if err := s.CarryOut(t.Context()); model.CodeOf(err) != want || (len(f.writes) == 1) != (err == nil) {
+			t.Errorf("after a %s: %v, with the writes %v", other.Kind, err, f.writes)
+		}
+	}
+}
+
+func TestOlderServersGetRecordsAsVariables(t *testing.T) {
+	var written []string
+	older := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodGet {
+			http.NotFound(w, r)
+			return
+		}
+		written = append(written, r.URL.Path)
+		fmt.Fprint(w, "{}")
+	})
+	s := planned(t, older,
+		"{kind: ServiceAccount, metadata: {name: a}}\n---\n{kind: Service, metadata: {name: s}, spec: {selector: {a: b}, ports: [{port: 80}]}}")
+	if err := s.CarryOut(t.Context()); err != nil || !slices.Equal(written, []string{"/v1/var/steppe/kubernetes/Service/s"}) {
+		t.Errorf("got %q, %v", written, err)
+	}
+}

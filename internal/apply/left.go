@@ -1,0 +1,103 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/model"
+)
+
+// leftJobs adds the steps for jobs that an earlier apply of this set created, and that are no longer in the files.
+func (s *Set) leftJobs(ctx context.Context, b *Bundle, gone map[string]string) error {
+	unmarked, err := s.leftWorkloads(ctx, gone)
+	if err != nil {
+		return err
+	}
+	wanted := map[string]bool{}
+	for _, l := range b.jobs {
+		wanted[keyOf(l.Job.Namespace, l.Job.ID)] = true
+	}
+	all, _, err := s.o.Client.Jobs().List(ctx, &api.Query{Namespace: model.AllNamespaces, Params: map[string]string{"meta": "true"}})
+	if err != nil {
+		return err
+	}
+	for _, j := range all {
+		member := j.Meta[setMeta] == s.name() || j.Meta[setMeta] == "" && unmarked[keyOf(j.Namespace, j.ID)]
+		if !member || j.ParentID != "" || wanted[keyOf(j.Namespace, j.ID)] {
+			continue
+		}
+		if s.place == nil || slices.Contains(s.place.files, keyOf(j.Namespace, j.ID)) {
+			s.leftJob(j)
+		} else if err := s.leftOfProject(ctx, b, j); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// leftJob adds the step for one job that is no longer in the files.
+func (s *Set) leftJob(j *model.JobListStub) {
+	if s.options.Prune {
+		s.purge(j)
+	} else {
+		s.left("job", j.Namespace, j.ID, true, nil)
+	}
+}
+
+// purge adds the step that removes a job.
+func (s *Set) purge(j *model.JobListStub) *Step {
+	st := s.add(VerbRemove, "job", j.Namespace, j.ID, func(ctx context.Context) error {
+		_, err := s.o.Client.Jobs().Deregister(ctx, j.ID, true, false, &api.Query{Namespace: j.Namespace})
+		return err
+	})
+	st.index = j.JobModifyIndex
+	st.purges = model.NamespacedID{Namespace: j.Namespace, ID: j.ID}
+	st.part = &api.ObjectsWrite{Purge: []model.NamespacedID{st.purges}}
+	return st
+}
+
+// leftOfProject handles a job in a Compose project's set that is not in the files. It may belong to another
+// project.
+func (s *Set) leftOfProject(ctx context.Context, b *Bundle, j *model.JobListStub) error {
+	job, _, err := s.o.Client.Jobs().Get(ctx, j.ID, &api.Query{Namespace: j.Namespace})
+	if err != nil {
+		return unlessAbsent(err)
+	}
+	own := hasJob(s.place.own, job) || job.Namespace != namespaceOf(s.o) && s.options.prunesAll()
+	switch host := b.hostOf(job); {
+	case own && host != nil: // the old job would run the service twice, and hold its volumes
+		s.purge(j).What += ": its service becomes a task of job " + host.ID
+		s.noteDetached(job, host)
+		return s.noteEnding(ctx, job, host)
+	case own:
+		s.leftJob(j)
+	case s.options.whole && !hasJob(s.place.foreign, job):
+		st := s.add(VerbKeep, "job", j.Namespace, j.ID, nil)
+		st.What += ": no file has it, but it may belong to another project that was applied to this set"
+		if s.options.Prune {
+			st.What += "; if it is this one's, -force removes it"
+		}
+	}
+	if own && s.options.Prune || !isProjectJob(job) && s.restartsForVariable(job) {
+		return s.noteEnding(ctx, job, nil)
+	}
+	return nil
+}
+
+func hasJob(jobs []*model.Job, job *model.Job) bool {
+	return slices.ContainsFunc(jobs, func(j *model.Job) bool { return j.ID == job.ID && j.Namespace == job.Namespace })
+}
+
+// hostOf returns the bundle's job that now runs the given job's Compose service as one of its tasks, or nil.
+func (b *Bundle) hostOf(job *model.Job) *model.Job {
+	service, _, _ := strings.Cut(cmp.Or(job.Meta[model.MetaServices], job.ID), ",")
+	for _, l := range b.jobs {
+		if l.Job.Namespace == job.Namespace && slices.Contains(strings.Split(l.Job.Meta[model.MetaServices], ","), service) {
+			return l.Job
+		}
+	}
+	return nil
+}

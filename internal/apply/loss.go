@@ -1,0 +1,150 @@
+package apply
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/api/convert/compose"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/model/standing"
+)
+
+// HowToSave tells users how to copy data out of a container.
+const HowToSave = `steppe exec JOB tar -C PATH -c . >backup.tar ("From Compose" in the manual shows how to restore it)`
+
+// configTexts reads a list of a driver's config.
+func configTexts(t *model.Task, key string) []string {
+	list, _ := t.Config[key].([]any)
+	var texts []string
+	for _, item := range list {
+		texts = append(texts, fmt.Sprint(item))
+	}
+	return texts
+}
+
+// ephemeralPaths returns the paths at which a task's data is lost when its allocation ends. If its image cannot be
+// inspected, the image is assumed to declare the volumes in assumed.
+func (s *Set) ephemeralPaths(t *model.Task, assumed []string) []string {
+	image, ok := t.Config["image"].(string)
+	if !ok {
+		return nil
+	}
+	declared, known := s.bundle.images.volumes(image)
+	if !known {
+		declared = assumed
+	}
+	return images.AnonymousPaths(t, declared)
+}
+
+// taskNamed is nil if there is no job, or its first group has no such task.
+func taskNamed(job *model.Job, name string) *model.Task {
+	if job == nil {
+		return nil
+	}
+	for _, t := range job.TaskGroups[0].Tasks {
+		if t.Name == name {
+			return t
+		}
+	}
+	return nil
+}
+
+func pathOfJob(dir string, job *model.Job) string {
+	return fmt.Sprintf("%s of job %s", strings.Trim(strconv.Quote(dir), `"`), job.ID)
+}
+
+// unkept lists the paths whose data is lost when the containers of the running job (have) are replaced. next is the
+// replacing job, or nil. If this version of Steppe converted the running job, only paths that next would persist
+// count; the others are known to be ephemeral.
+func (s *Set) unkept(have, next *model.Job) []string {
+	var found []string
+	for _, t := range have.TaskGroups[0].Tasks {
+		var kept []string
+		if successor := taskNamed(next, t.Name); successor != nil {
+			kept = compose.AnonymousPaths(successor)
+		}
+		for _, dir := range s.ephemeralPaths(t, kept) {
+			if !isProjectJob(have) || slices.Contains(kept, dir) {
+				found = append(found, pathOfJob(dir, have))
+			}
+		}
+	}
+	return found
+}
+
+// noteDetached records the anonymous volumes of the running job (have) that its replacement (next) still needs, but
+// would not mount.
+func (s *Set) noteDetached(have, next *model.Job) {
+	for _, t := range have.TaskGroups[0].Tasks {
+		successor, kept := taskNamed(next, t.Name), compose.AnonymousPaths(t)
+		if successor == nil || len(kept) == 0 {
+			continue
+		}
+		for _, dir := range s.ephemeralPaths(successor, kept) {
+			if slices.Contains(kept, dir) {
+				s.detached = append(s.detached, pathOfJob(dir, have))
+			}
+		}
+	}
+}
+
+// reads reports whether a template of the job names a variable.
+func reads(job *model.Job, variable string) bool {
+	for _, t := range job.TaskGroups[0].Tasks {
+		for _, template := range t.Templates {
+			if strings.Contains(template.EmbeddedTmpl, strconv.Quote(variable)) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// restartsForVariable reports whether the job reads a variable that gets a new value.
+func (s *Set) restartsForVariable(job *model.Job) bool {
+	return slices.ContainsFunc(s.rewritten, func(v *model.Variable) bool { return v.Namespace == job.Namespace && reads(job, v.Path) })
+}
+
+// noteEnding records the data that would be lost by stopping a job that is no longer in the files.
+func (s *Set) noteEnding(ctx context.Context, have, next *model.Job) error {
+	found := s.unkept(have, next)
+	if len(found) == 0 {
+		return nil
+	}
+	allocs, _, err := s.o.Client.Jobs().Allocations(ctx, have.ID, false, &api.Query{Namespace: have.Namespace})
+	if slices.ContainsFunc(allocs, func(a *model.AllocListStub) bool { return standing.Live(a) && a.ClientStatus == model.ClientRunning }) {
+		s.endangered = append(s.endangered, found...)
+	}
+	return err
+}
+
+// checkData refuses updates that would lose data, or leave it behind.
+func (s *Set) checkData() error {
+	var losses, remedies []string
+	if len(s.endangered) > 0 {
+		losses = append(losses, "loses the data in "+strings.Join(s.endangered, ", ")+", because the running container has no lasting volume there")
+		remedies = append(remedies, "Save what you need, as with "+HowToSave+", and apply with -force")
+	}
+	if len(s.detached) > 0 {
+		losses = append(losses, "detaches the data in "+strings.Join(s.detached, ", ")+", because with order: start-first a volume without a name starts empty")
+		remedies = append(remedies, "Leave out start-first, or apply with -force: the data then stays in a volume that nothing mounts")
+	}
+	if len(losses) == 0 {
+		return nil
+	}
+	text := "the update " + strings.Join(losses, ", and ")
+	if s.options.Force || s.options.DryRun {
+		s.o.warn("%s", text)
+		return nil
+	}
+	if s.options.Prune && s.place != nil && len(s.place.doubtful) > 0 {
+		remedies = append(remedies, fmt.Sprintf("Leave out -prune then: with -force it also removes jobs that may be another project's, such as %q",
+			s.place.doubtful[0].ID))
+	}
+	return model.Errorf(model.CodeConflict, "%s. Nothing was changed. %s", text, strings.Join(remedies, ". "))
+}

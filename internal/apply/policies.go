@@ -1,0 +1,315 @@
+package apply
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/api/convert/compose"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/tenancy"
+)
+
+const (
+	policyKind = "network policy"
+	// PolicyEnding marks the files in which steppe convert writes policies for steppe apply.
+	PolicyEnding = ".network-policy.json"
+)
+
+// networkIndex asks the cluster about its network, at most once and only if that is needed.
+type networkIndex struct {
+	policies func() ([]*policy.Policy, error)
+	state    func() convert.Network
+}
+
+func newNetworkIndex(ctx context.Context, o *Session) *networkIndex {
+	x := &networkIndex{}
+	x.policies = sync.OnceValues(func() ([]*policy.Policy, error) {
+		return o.Client.Network().Policies(ctx, &api.Query{Namespace: model.AllNamespaces})
+	})
+	x.state = sync.OnceValue(func() convert.Network {
+		if o.Client == nil {
+			return convert.NetworkUnknown
+		}
+		status, err := o.Client.Network().Status(ctx)
+		if err == nil && !status.Config.InUse() || notFound(err) { // older servers lack the calls
+			return convert.NetworkOff
+		}
+		if _, err := x.policies(); notFound(err) {
+			return convert.NetworkOff
+		}
+		if err != nil { // there is no agent, or the token may not read nodes
+			return convert.NetworkUnknown
+		}
+		return convert.NetworkOn
+	})
+	return x
+}
+
+// addPolicy reads a policy's file.
+func (b *Bundle) addPolicy(o *Session, source convert.Source) error {
+	p := &convert.Policy{From: convert.Place{File: source.Name, Line: 1}}
+	decoder := json.NewDecoder(bytes.NewReader(source.Data))
+	decoder.DisallowUnknownFields()
+	err := decoder.Decode(&p.Policy)
+	if err == nil && decoder.More() {
+		err = fmt.Errorf("more follows the first object")
+	}
+	if err != nil {
+		return model.Errorf(model.CodeInvalid, "%s: %w; it must be the JSON of a network policy, as steppe convert -o writes it", source.Name, err)
+	}
+	if err := p.Validate(); err != nil {
+		return model.Errorf(model.CodeInvalid, "%s: %w", source.Name, err)
+	}
+	p.Namespace = cmp.Or(p.Namespace, namespaceOf(o))
+	b.Policies = append(b.Policies, p)
+	return nil
+}
+
+// PolicyFile returns the text that addPolicy reads.
+func PolicyFile(p *convert.Policy) ([]byte, error) {
+	spec := map[string]any{"Name": p.Name, "Subject": p.Subject, "Rules": p.Rules}
+	if p.Namespace != model.DefaultNamespace {
+		spec["Namespace"] = p.Namespace
+	}
+	data, err := json.MarshalIndent(spec, "", "  ")
+	return append(data, '\n'), err
+}
+
+// policies adds the steps that write the policies of the files.
+func (s *Set) policies(b *Bundle) error {
+	if len(b.Policies) == 0 {
+		return nil
+	}
+	if b.network.state() == convert.NetworkOff {
+		return model.Errorf(model.CodeConflict, "%s: a network policy needs the cluster's network, which is not on: %s, or delete the file",
+			b.Policies[0].From, convert.EnableNetwork)
+	}
+	stored, err := b.network.policies()
+	if unlessAbsent(err) != nil {
+		return fmt.Errorf("reading the network policies: %w", err)
+	}
+	have := map[string]*policy.Policy{}
+	for _, p := range stored {
+		have[p.Key()] = p
+	}
+	seen := map[string]*convert.Policy{}
+	for _, p := range b.Policies {
+		if other := seen[p.Key()]; other != nil {
+			return model.Errorf(model.CodeInvalid, "%s: the network policy %q comes from %s already: rename one", p.From, p.Name, other.From)
+		}
+		seen[p.Key()] = p
+		if err := s.policy(b, p, have[p.Key()]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// policy adds the step for one policy. have is the stored one, or nil.
+func (s *Set) policy(b *Bundle, p *convert.Policy, have *policy.Policy) error {
+	p.Owner = s.name()
+	if s.earlierPolicies[p] && have == nil { // it was left out while the network was off
+		return nil
+	} else if s.earlierPolicies[p] {
+		p.Owner = have.Owner
+	}
+	diff := policyDiff(have, &p.Policy)
+	// The policy of a Compose service goes with its job, whose set is checked by itself.
+	foreign := have != nil && have.Owner != p.Owner && !isOfService(&p.Policy)
+	if foreign && have.Owner == "" && s.hasObject(p) { // kubectl has made it
+		foreign = false
+	}
+	switch {
+	case diff == "" && (foreign && !s.options.Force || have.Owner == p.Owner):
+		s.add(VerbUnchanged, policyKind, p.Namespace, p.Name, nil)
+		return nil
+	case foreign && !s.options.Force && have.Owner == "":
+		return model.Errorf(model.CodeConflict, "%s: another network policy is called %q: rename this one, or replace the other with -force", p.From, p.Name)
+	case foreign && !s.options.Force:
+		return model.Errorf(model.CodeConflict, "%s: the network policy %q belongs to the set %q, not %q: rename it, or take it over with -force",
+			p.From, p.Name, path.Base(have.Owner), s.options.Set)
+	}
+	st := s.add(VerbCreate, policyKind, p.Namespace, p.Name, func(ctx context.Context) error {
+		warnings, err := s.o.Client.Network().PutPolicy(ctx, &p.Policy)
+		if model.CodeOf(err) == model.CodeConflict && p.Optional && b.network.state() == convert.NetworkUnknown {
+			// The network is off, which the token could not see before.
+			s.o.warn("%s: the network policy is left out: %v", p.From, err)
+			return nil
+		}
+		if len(warnings) > 0 {
+			s.doubted = append(s.doubted, &p.Policy)
+		}
+		return err
+	})
+	st.Diff = diff
+	if have != nil {
+		st.Verb, st.index = VerbUpdate, have.ModifyIndex
+	}
+	// One that may have to be left out must not make the others fail.
+	if !isOfService(&p.Policy) && (!p.Optional || b.network.state() == convert.NetworkOn) {
+		st.part = &api.ObjectsWrite{Policies: []policy.Policy{p.Policy}}
+	}
+	return nil
+}
+
+// hasObject reports whether a policy is that of a NetworkPolicy which is both in the cluster and in the files.
+func (s *Set) hasObject(p *convert.Policy) bool {
+	path := kube.RecordPath("NetworkPolicy", p.Name)
+	inFiles := func(v *model.Variable) bool { return v.Namespace == p.Namespace && v.Path == path }
+	return s.objects.find(p.Namespace, path) != nil && slices.ContainsFunc(s.records, inFiles)
+}
+
+// warnOfPolicies prints the servers' warnings. It asks again, because a policy is first written before the jobs that it
+// names. Writing the same policy changes nothing.
+func (s *Set) warnOfPolicies(ctx context.Context) {
+	for _, p := range s.doubted {
+		warnings, err := s.o.Client.Network().PutPolicy(ctx, p)
+		if err != nil {
+			warnings = []string{fmt.Sprintf("its rules could not be checked: %v", err)}
+		}
+		for _, text := range warnings {
+			s.o.warn("%s %s: %s", policyKind, p.Name, text)
+		}
+	}
+}
+
+// policyDiff lists the lines that only one of two policies has, each after - or +. before may be nil.
+func policyDiff(before, after *policy.Policy) string {
+	var lines []string
+	only := func(mark string, own, other map[string]bool) {
+		for _, line := range sortedKeys(own) {
+			if !other[line] {
+				lines = append(lines, mark+line)
+			}
+		}
+	}
+	old, now := policyLines(before), policyLines(after)
+	only("- ", old, now)
+	only("+ ", now, old)
+	return strings.Join(lines, "\n")
+}
+
+func policyLines(p *policy.Policy) map[string]bool {
+	if p == nil {
+		return nil
+	}
+	lines := map[string]bool{"for " + p.Subject.String(): true}
+	for _, d := range []policy.Direction{policy.Inbound, policy.Outbound} {
+		if d.Of(&p.Rules) != nil {
+			lines[d.String()+" is restricted"] = true
+		}
+	}
+	for place, r := range p.EachRule {
+		lines[place.Direction.String()+": "+policy.Text(r)] = true
+	}
+	return lines
+}
+
+// isOfService reports whether a policy stands for the networks of a Compose service.
+func isOfService(p *policy.Policy) bool {
+	return p.Subject.Job != "" && p.Name == compose.PolicyName(p.Subject.Job)
+}
+
+// leftPolicies adds the steps for the set's policies that are no longer in the files. It follows the jobs' steps.
+func (s *Set) leftPolicies(b *Bundle) error {
+	stored, err := b.network.policies()
+	if unlessAbsent(err) != nil && b.network.state() == convert.NetworkOn {
+		return fmt.Errorf("reading the network policies: %w", err)
+	}
+	wanted := map[string]bool{}
+	for _, p := range b.Policies {
+		wanted[p.Key()] = true
+	}
+	for _, p := range stored {
+		own := p.Owner == s.name()
+		if wanted[p.Key()] || !own && !isOfService(p) || b.network.state() == convert.NetworkOff {
+			continue
+		}
+		remove := func(ctx context.Context) error { return deletePolicy(ctx, s.o, p.Namespace, p.Name) }
+		var st *Step
+		if isOfService(p) && s.outlives(p) {
+			s.add(VerbRemove, policyKind, p.Namespace, p.Name, remove).index = p.ModifyIndex
+		} else if own && (!isOfService(p) || s.place == nil) {
+			st = s.left(policyKind, p.Namespace, p.Name, true, remove)
+		}
+		if st != nil {
+			st.part = &api.ObjectsWrite{DeletePolicies: []model.NamespacedID{{Namespace: p.Namespace, ID: p.Name}}}
+		}
+	}
+	return nil
+}
+
+// outlives reports whether the policy of a Compose service would guard a job that it was not written for. No file
+// names such a policy, so removing it needs no -prune.
+func (s *Set) outlives(p *policy.Policy) bool {
+	return slices.ContainsFunc(s.steps, func(st *Step) bool {
+		if st.kind != "job" || st.namespace != p.Namespace || st.name != p.Subject.Job {
+			return false
+		}
+		ofProject := st.source != nil && st.source.converted && isProjectJob(st.source.Job)
+		return ofProject || st.Verb == VerbRemove || st.Verb == VerbCreate && p.Owner != s.name()
+	})
+}
+
+func deletePolicy(ctx context.Context, o *Session, namespace, name string) error {
+	if err := o.Client.Network().DeletePolicy(ctx, namespace, name); !notFound(err) {
+		return err
+	}
+	return nil
+}
+
+// PurgeServicePolicy removes the policy of a purged job's Compose service, which would otherwise guard the next job of
+// that name.
+func PurgeServicePolicy(ctx context.Context, o *Session, job *model.Job) {
+	if job.Meta[setMeta] == "" {
+		return
+	}
+	p, err := o.Client.Network().Policy(ctx, job.Namespace, compose.PolicyName(job.ID))
+	if err != nil || !isOfService(p) { // most jobs have none, and older servers lack the call
+		return
+	}
+	if err := deletePolicy(ctx, o, p.Namespace, p.Name); err != nil {
+		o.warn("the network policy %q stays: %v", p.Name, err)
+	}
+}
+
+// label adds the step that gives an existing namespace the labels of its manifest. Its other meta stays.
+func (s *Set) label(have *tenancy.Namespace, labels map[string]string) {
+	meta := map[string]string{}
+	maps.Copy(meta, have.Meta)
+	var lines []string
+	for _, key := range sortedKeys(labels) {
+		if old, was := meta[key]; !was || old != labels[key] {
+			lines = append(lines, "+ "+key+"="+labels[key])
+		}
+		meta[key] = labels[key]
+	}
+	if lines == nil {
+		return
+	}
+	st := s.add(VerbUpdate, "namespace", "", have.Name, func(ctx context.Context) error {
+		now, _, err := s.o.Client.Namespaces().Get(ctx, have.Name, nil) // its settings may have changed since the plan
+		if err == nil {
+			now.Meta = meta
+			err = s.o.Client.Namespaces().Apply(ctx, now)
+		}
+		if model.CodeOf(err) == model.CodeDenied { // a token for jobs can still apply the rest
+			s.o.warn("namespace %q does not get its labels, so no network policy selects it by them: %v", have.Name, err)
+			return nil
+		}
+		return err
+	})
+	st.Diff = strings.Join(lines, "\n")
+}

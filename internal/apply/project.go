@@ -1,0 +1,236 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/api/convert/compose"
+	"github.com/steppe-project/steppe/model"
+)
+
+const (
+	// projectRecords is the path prefix of the variables that record a namespace's Compose projects. Each is named
+	// after its project's prefix.
+	projectRecords = "steppe/projects/"
+	// parallelReads bounds the jobs that are read at once.
+	parallelReads = 8
+)
+
+// projectRecord is the stored description of a Compose project. It is kept in a variable rather than in the jobs'
+// meta, because changing that would restart them.
+type projectRecord struct {
+	prefix   string // unique in the namespace; see compose.Site.Prefix
+	set      string
+	name     string // the name used in its volumes' names
+	declared string // the name by Compose's rules, which other projects may have too
+	host     string // host and dir are where it was last applied from
+	dir      string
+	// jobs maps each of the project's jobs to its DNS search domains. They are kept here because a job that is
+	// unchanged since version 0.1 applied it does not have them in its meta.
+	jobs map[string]string
+	// files are the keys of the jobs from job files that were applied together with the project.
+	files []string
+}
+
+// jobItem is the prefix of a record's item keys for jobs; the job's id follows it.
+const jobItem = "job."
+
+func (r *projectRecord) items() map[string]string {
+	items := map[string]string{"set": r.set, "name": r.name, "declared": r.declared, "host": r.host, "directory": r.dir}
+	for id, domains := range r.jobs {
+		items[jobItem+id] = domains
+	}
+	if len(r.files) > 0 {
+		items["files"] = strings.Join(r.files, "\n")
+	}
+	return items
+}
+
+func readProjectRecord(v *model.Variable) *projectRecord {
+	r := &projectRecord{
+		prefix: path.Base(v.Path), set: v.Items["set"], name: v.Items["name"], declared: v.Items["declared"],
+		host: v.Items["host"], dir: v.Items["directory"], jobs: map[string]string{},
+		files: strings.FieldsFunc(v.Items["files"], func(r rune) bool { return r == '\n' }),
+	}
+	for key, domains := range v.Items {
+		if id, ok := strings.CutPrefix(key, jobItem); ok {
+			r.jobs[id] = domains
+		}
+	}
+	return r
+}
+
+// projectPlace is the files' Compose project as located in the cluster: its record and its jobs.
+type projectPlace struct {
+	projectRecord
+	before map[string]string // the items of its record in the cluster
+	own    []*model.Job
+	// foreign are the jobs of other projects in the same set, and doubtful those that may belong to other projects.
+	// Such jobs exist because version 0.1 put all directories with the same name into one set.
+	foreign, doubtful []*model.Job
+	remark            string
+}
+
+// isNeighbours reports whether a variable's key may belong to another project in the same set.
+func (p *projectPlace) isNeighbours(key string) bool {
+	if p == nil {
+		return false
+	}
+	_, variable, _ := strings.Cut(key, "/")
+	parts := strings.Split(variable, "/")
+	return slices.ContainsFunc(slices.Concat(p.foreign, p.doubtful), func(job *model.Job) bool {
+		return reads(job, variable) || len(parts) > 2 && (parts[0] == "compose" && parts[1] != p.name || parts[0] == "nomad" && parts[2] == job.ID)
+	})
+}
+
+// project converts a Compose project, taking the namespace's existing jobs into account, and names the set after
+// it. others are the job files applied along with it.
+func (s *Set) project(ctx context.Context, sources []convert.Source, o convert.Options, others []*JobFile) (*convert.Result, error) {
+	c := &projectFinder{namespace: namespaceOf(s.o), files: map[string]bool{}, takesAll: s.options.prunesAll()}
+	for _, l := range others {
+		c.files[l.Job.ID] = true
+	}
+	if s.options.setGiven {
+		c.set = s.options.Set
+	}
+	c.host, _ = os.Hostname() // on an error, the directory alone identifies the files' location
+	if s.options.upload != nil {
+		c.host = uploadHost
+	}
+	r, err := compose.Apply(sources, o, func(outline compose.Outline) (site compose.Site, err error) {
+		c.outline = outline
+		if err := cmp.Or(c.readRecords(ctx, s.o.Client), c.readJobs(ctx, s.o.Client)); err != nil {
+			return site, err
+		}
+		if s.place, err = c.locate(); err != nil {
+			return site, err
+		}
+		return c.site(s.place), nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	if s.place.remark != "" {
+		s.o.note("%s", s.place.remark)
+	}
+	s.options.Set = s.place.set
+	s.readList(ctx)
+	return r, nil
+}
+
+// site tells the Compose converter the project's name and prefix, and the jobs that already exist in the namespace.
+func (c *projectFinder) site(p *projectPlace) compose.Site {
+	site := compose.Site{Name: p.name, Prefix: p.prefix, Own: p.own}
+	for _, job := range c.jobs {
+		if slices.Contains(p.own, job) {
+			continue
+		}
+		if r := c.owner(job); r != nil && !isProjectJob(job) {
+			job.Meta[model.MetaSearch] = r.jobs[job.ID]
+		}
+		site.Others = append(site.Others, job)
+	}
+	return site
+}
+
+// reserveNames adds a step, ahead of all job steps, that registers a new job early so that its services get their
+// addresses. Otherwise a container that starts first could resolve one of these names to another project's
+// service.
+func (s *Set) reserveNames(st *Step, req *api.Register) {
+	first := slices.IndexFunc(s.steps, func(other *Step) bool { return other.Client != nil })
+	if s.place == nil || !compose.Searches(st.Job) || s.steps[first] == st {
+		return
+	}
+	domain := "." + compose.Domain(s.place.prefix)
+	if !slices.ContainsFunc(st.Job.ServiceNames(), func(name string) bool { return strings.HasSuffix(name, domain) }) {
+		return
+	}
+	reserve := func(ctx context.Context) error {
+		out, err := st.Client.Jobs().Register(ctx, st.Job, &api.Register{EnforceIndex: true})
+		if err == nil {
+			req.JobModifyIndex = out.JobModifyIndex
+		}
+		return err
+	}
+	s.steps = slices.Insert(s.steps, first, &Step{Verb: VerbCreate, What: st.What, hidden: true, do: reserve})
+}
+
+// recordProject adds the step that writes the project's record. It comes before the jobs, so that
+// a second try finds the project where the first one put it.
+func (s *Set) recordProject(b *Bundle) {
+	if s.place == nil {
+		return
+	}
+	jobs := map[string]string{}
+	files := slices.Clone(s.place.files)
+	for _, job := range s.place.own { // including jobs that are no longer in the files
+		if domains, listed := s.place.jobs[job.ID]; listed {
+			jobs[job.ID] = domains
+		}
+	}
+	for _, l := range b.jobs {
+		if l.converted && isProjectJob(l.Job) {
+			jobs[l.Job.ID] = l.Job.Meta[model.MetaSearch]
+		} else {
+			files = append(files, keyOf(l.Job.Namespace, l.Job.ID))
+		}
+	}
+	slices.Sort(files)
+	s.place.jobs, s.place.files = jobs, slices.Compact(files)
+	if maps.Equal(s.place.before, s.place.items()) {
+		return
+	}
+	v := &model.Variable{Path: projectRecords + s.place.prefix, Items: s.place.items()}
+	st := s.add(VerbUpdate, "project", "", s.place.name, func(ctx context.Context) error {
+		_, _, err := s.o.Client.Variables().Put(ctx, v, nil, &api.Query{Namespace: namespaceOf(s.o)})
+		return unlessAbsent(err) // a token without rights to variables can still apply jobs
+	})
+	st.hidden = true
+}
+
+func (c *projectFinder) readRecords(ctx context.Context, client *api.Client) error {
+	q := &api.Query{Namespace: c.namespace}
+	list, _, err := client.Variables().List(ctx, &api.Query{Namespace: c.namespace, Prefix: projectRecords})
+	for _, stub := range list {
+		v, _, err := client.Variables().Get(ctx, stub.Path, q)
+		if err == nil {
+			c.records = append(c.records, readProjectRecord(v))
+		} else if unlessAbsent(err) != nil {
+			return err
+		}
+	}
+	return unlessAbsent(err)
+}
+
+func (c *projectFinder) readJobs(ctx context.Context, client *api.Client) error {
+	q := &api.Query{Namespace: c.namespace}
+	stubs, _, err := client.Jobs().List(ctx, q)
+	if err != nil {
+		return err
+	}
+	stubs = slices.DeleteFunc(stubs, func(j *model.JobListStub) bool { return j.ParentID != "" })
+	c.jobs = make([]*model.Job, len(stubs))
+	var group errgroup.Group
+	group.SetLimit(parallelReads)
+	for i, stub := range stubs {
+		group.Go(func() (err error) {
+			c.jobs[i], _, err = client.Jobs().Get(ctx, stub.ID, q)
+			if notFound(err) {
+				c.jobs[i], err = nil, nil
+			}
+			return err
+		})
+	}
+	err = group.Wait()
+	c.jobs = slices.DeleteFunc(c.jobs, func(j *model.Job) bool { return j == nil })
+	return err
+}

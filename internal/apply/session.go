@@ -1,0 +1,50 @@
+package apply
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/model"
+)
+
+// Session is the engine's access to a cluster, and to whoever asked for the work.
+type Session struct {
+	// Client has the rights of the author. It is nil if files are only validated.
+	Client *api.Client
+	// Input is the content of the file "-".
+	Input io.Reader
+	// Note and Warn, if set, get each message at once. Its text is not safe for a terminal.
+	Note, Warn func(text string)
+
+	mu   sync.Mutex // a conversion that the watchdog has given up may still add to said
+	said []string
+}
+
+func (o *Session) note(format string, args ...any) { o.tell(o.Note, fmt.Sprintf(format, args...)) }
+func (o *Session) warn(format string, args ...any) { o.tell(o.Warn, fmt.Sprintf(format, args...)) }
+
+func (o *Session) tell(listener func(string), text string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.said = append(o.said, text)
+	if listener != nil {
+		listener(text)
+	}
+}
+
+func (o *Session) transcript() string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return strings.Join(o.said, "\n")
+}
+
+func namespaceOf(o *Session) string {
+	if o.Client == nil || o.Client.Config().Namespace == model.AllNamespaces {
+		return model.DefaultNamespace
+	}
+	return cmp.Or(o.Client.Config().Namespace, model.DefaultNamespace)
+}

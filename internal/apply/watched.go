@@ -1,0 +1,96 @@
+package apply
+
+import (
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/api/convert/compose"
+	"github.com/steppe-project/steppe/api/convert/kubernetes"
+	"github.com/steppe-project/steppe/api/jobspec"
+	"github.com/steppe-project/steppe/internal/watchdog"
+	"github.com/steppe-project/steppe/model"
+)
+
+// The parsers enforce the limits that they can. These wrappers add a watchdog for time and memory spent inside
+// their libraries.
+
+func parseJobFile(name string, src []byte, opts jobspec.Options) (*jobspec.File, error) {
+	return watchdog.Run(name, watchdog.JobFileTime(len(src)), func(clock *watchdog.Clock) (*jobspec.File, error) {
+		opts.Calling = clock.At
+		return jobspec.Parse(name, src, opts)
+	})
+}
+
+func convertCompose(sources []convert.Source, o convert.Options) (*convert.Result, error) {
+	return convertWatched(compose.Convert, sources, o)
+}
+
+func convertKubernetes(sources []convert.Source, o convert.Options) (*convert.Result, error) {
+	return convertWatched(kubernetes.Convert, sources, o)
+}
+
+func convertWatched(run func([]convert.Source, convert.Options) (*convert.Result, error),
+	sources []convert.Source, o convert.Options) (*convert.Result, error) {
+	size := 0
+	for _, source := range sources {
+		size += len(source.Data)
+	}
+	name := "the files"
+	if len(sources) == 1 {
+		name = sources[0].Name
+	}
+	return watchdog.Run(name, watchdog.ConversionTime(size), func(clock *watchdog.Clock) (*convert.Result, error) {
+		for _, source := range sources {
+			clock.AllowExpansion(convert.AliasBytes(source))
+		}
+		o.Exposed = offTheClock(clock, o.Exposed)
+		o.Volumes = offTheClock(clock, o.Volumes)
+		o.Network = askOffTheClock(clock, o.Network)
+		o.OlderRoutes = askOffTheClock(clock, o.OlderRoutes)
+		return run(sources, storageOffTheClock(clock, o))
+	})
+}
+
+// askOffTheClock pauses the watchdog's clock during a question to the agent.
+func askOffTheClock[T any](clock *watchdog.Clock, ask func() T) func() T {
+	if ask == nil {
+		return nil
+	}
+	return func() T {
+		defer clock.Pause()()
+		return ask()
+	}
+}
+
+// offTheClock pauses the watchdog's clock during an image lookup, which may wait for a pull.
+func offTheClock[T any](clock *watchdog.Clock, ask func(image string) (T, bool)) func(string) (T, bool) {
+	if ask == nil {
+		return nil
+	}
+	return func(image string) (T, bool) {
+		defer clock.Pause()()
+		return ask(image)
+	}
+}
+
+// storageOffTheClock pauses the watchdog's clock while the agent is asked for volumes and plugins.
+func storageOffTheClock(clock *watchdog.Clock, o convert.Options) convert.Options {
+	stored, plugins := o.Stored, o.Plugins
+	if stored == nil {
+		return o
+	}
+	o.Stored = func(q convert.VolumeQuery) convert.Stored {
+		defer clock.Pause()()
+		return stored(q)
+	}
+	o.Plugins = func() []*model.CSIPlugin {
+		defer clock.Pause()()
+		return plugins()
+	}
+	return o
+}
+
+// chosenComposeFiles returns the files that COMPOSE_FILE names.
+func chosenComposeFiles(dir string, o convert.Options) ([]string, error) {
+	return watchdog.Run("the env files of "+dir, watchdog.BaseTime, func(*watchdog.Clock) ([]string, error) {
+		return compose.Files(dir, o)
+	})
+}
