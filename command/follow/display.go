@@ -33,7 +33,7 @@ type Display struct {
 
 // NewDisplay returns a display whose clock starts now.
 func NewDisplay(o *base.IO, verbose bool) *Display {
-	d := &Display{O: o, verbose: verbose, started: time.Now(), seen: map[string]string{}, said: time.Now()}
+	d := &Display{o: o, verbose: verbose, started: time.Now(), seen: map[string]string{}, said: time.Now()}
 	if o.Live {
 		d.screen = o.Screen()
 	}
@@ -51,7 +51,7 @@ func (d *Display) Say(format string, args ...any) {
 	if d.screen != nil {
 		d.screen.Draw(nil)
 	}
-	d.O.Say("%s  %s", d.stamp(), fmt.Sprintf(format, args...))
+	d.o.Say("%s  %s", d.stamp(), fmt.Sprintf(format, args...))
 	d.said = time.Now()
 	if d.screen != nil && d.last != nil {
 		d.screen.Draw(d.lines(d.last))
@@ -61,7 +61,7 @@ func (d *Display) Say(format string, args ...any) {
 // Final prints the closing line, and stops redrawing the screen.
 func (d *Display) Final(color, format string, args ...any) {
 	d.screen = nil
-	d.O.Say("%s  %s", d.stamp(), d.O.Paint(color, fmt.Sprintf(format, args...)))
+	d.o.Say("%s  %s", d.stamp(), d.o.Paint(color, fmt.Sprintf(format, args...)))
 }
 
 // show shows progress.
@@ -113,7 +113,7 @@ func (d *Display) crashes(p *rollout.Progress) {
 			d.seen[cause] = cause
 			d.causes++
 			if d.screen != nil || len(p.Instances) > maxRows || !strings.Contains(base.Clean(i.State), cause) {
-				d.Say("%s on %s, task %q: %s", base.Clean(i.Name), base.Clean(i.NodeName), task, d.O.Paint(base.Red, cause))
+				d.Say("%s on %s, task %q: %s", base.Clean(i.Name), base.Clean(i.NodeName), task, d.o.Paint(base.Red, cause))
 			}
 		}
 	}

@@ -161,7 +161,7 @@ func (r *restart) batches(ctx context.Context, o *base.IO, job *model.Job, alloc
 	total := len(allocs) + len(absent)
 	tried, back := 0, 0
 	for batch := range slices.Chunk(allocs, r.size(len(allocs))) {
-		ok := r.batch(ctx, d, job, batch)
+		ok := r.batch(ctx, o, d, job, batch)
 		tried += len(batch)
 		back += ok
 		failed := ok < len(batch)
@@ -207,7 +207,7 @@ func confirm(ctx context.Context, o *base.IO, answers *bufio.Reader, question st
 }
 
 // batch restarts allocations concurrently, and returns how many came back.
-func (r *restart) batch(ctx context.Context, d *follow.Display, job *model.Job, allocs []*model.AllocListStub) (back int) {
+func (r *restart) batch(ctx context.Context, o *base.IO, d *follow.Display, job *model.Job, allocs []*model.AllocListStub) (back int) {
 	errs := make([]error, len(allocs))
 	do := r.inPlace
 	doing := "restarting"
@@ -222,7 +222,7 @@ func (r *restart) batch(ctx context.Context, d *follow.Display, job *model.Job, 
 	for i, a := range allocs {
 		slots <- struct{}{}
 		d.Say("%s  %s", r.name(a), doing)
-		group.Go(func() { errs[i] = do(ctx, d.O, job, a); <-slots })
+		group.Go(func() { errs[i] = do(ctx, o, job, a); <-slots })
 	}
 	group.Wait()
 	for i, a := range allocs {
@@ -230,7 +230,7 @@ func (r *restart) batch(ctx context.Context, d *follow.Display, job *model.Job, 
 			back++
 			d.Say("%s  %s", r.name(a), done)
 		} else if ctx.Err() == nil {
-			d.Say("%s  %s", r.name(a), d.O.Paint(base.Red, base.Clean(errs[i].Error())))
+			d.Say("%s  %s", r.name(a), o.Paint(base.Red, base.Clean(errs[i].Error())))
 		}
 	}
 	return back
