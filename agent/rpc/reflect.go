@@ -31,7 +31,11 @@ type layout struct {
 type field struct {
 	name  string
 	index int
+	// These are the options omitempty and allownil of the field's tag.
+	omitEmpty, allowNil bool
 }
+
+func (f field) omitted(of reflect.Value) bool { return f.omitEmpty && of.Field(f.index).IsZero() }
 
 var layouts sync.Map // reflect.Type → *layout
 
@@ -40,15 +44,21 @@ func layoutOf(t reflect.Type) *layout {
 		return l.(*layout)
 	}
 	l := &layout{coded: hasOwnCodec(t)}
-	for i := 0; !l.coded && t.Kind() == reflect.Struct && i < t.NumField(); i++ {
-		f := t.Field(i)
-		name, _, _ := strings.Cut(f.Tag.Get("msg"), ",")
-		if (f.IsExported() || f.Anonymous) && name != "-" {
-			l.fields = append(l.fields, field{cmp.Or(name, f.Name), i})
-		}
+	if !l.coded && t.Kind() == reflect.Struct {
+		l.fields = fieldsOf(t)
 	}
 	layouts.Store(t, l)
 	return l
+}
+
+func fieldsOf(t reflect.Type) (fields []field) {
+	for f := range t.Fields() {
+		name, option, _ := strings.Cut(f.Tag.Get("msg"), ",")
+		if (f.IsExported() || f.Anonymous) && name != "-" {
+			fields = append(fields, field{cmp.Or(name, f.Name), f.Index[0], option == "omitempty", option == "allownil"})
+		}
+	}
+	return fields
 }
 
 // hasOwnCodec is false for a struct that only inherits the methods of an embedded field, such as
@@ -97,13 +107,12 @@ func appendValue(b []byte, v reflect.Value) (_ []byte, err error) {
 		return msgp.AppendTime(b, *x), nil
 	case *[]byte:
 		return msgp.AppendBytes(b, *x), nil
+	case *map[string]any:
+		return msgp.AppendMapStrIntf(b, *x)
 	}
 	switch kind := v.Kind(); {
 	case kind == reflect.Struct:
-		b = msgp.AppendMapHeader(b, uint32(len(l.fields)))
-		for i := 0; i < len(l.fields) && err == nil; i++ {
-			b, err = appendValue(msgp.AppendString(b, l.fields[i].name), v.Field(l.fields[i].index))
-		}
+		return appendFields(b, v, l.fields)
 	case kind == reflect.Slice:
 		b = msgp.AppendArrayHeader(b, uint32(v.Len()))
 		for i := 0; i < v.Len() && err == nil; i++ {
@@ -132,6 +141,40 @@ func appendValue(b []byte, v reflect.Value) (_ []byte, err error) {
 	return b, err
 }
 
+// appendFields encodes a struct as a map.
+func appendFields(b []byte, v reflect.Value, fields []field) (_ []byte, err error) {
+	var count uint32
+	for _, f := range fields {
+		if !f.omitted(v) {
+			count++
+		}
+	}
+	b = msgp.AppendMapHeader(b, count)
+	for _, f := range fields {
+		if f.omitted(v) {
+			continue
+		}
+		b = msgp.AppendString(b, f.name)
+		if value := v.Field(f.index); f.allowNil && value.IsNil() {
+			b = msgp.AppendNil(b)
+		} else if b, err = appendValue(b, value); err != nil {
+			return nil, err
+		}
+	}
+	return b, nil
+}
+
+// read decodes the value of the field into v.
+func (f field) read(b []byte, v reflect.Value) ([]byte, error) {
+	if f.allowNil && msgp.IsNil(b) {
+		return msgp.ReadNilBytes(b)
+	}
+	if f.allowNil && v.Kind() == reflect.Slice {
+		v.Set(reflect.MakeSlice(v.Type(), 0, 0))
+	}
+	return readValue(b, v)
+}
+
 // readValue decodes into v, which must be a settable zero value.
 func readValue(b []byte, v reflect.Value) (_ []byte, err error) {
 	if !v.CanInterface() { // an embedded field of an unexported type
@@ -154,6 +197,9 @@ func readValue(b []byte, v reflect.Value) (_ []byte, err error) {
 		return b, err
 	case *[]byte:
 		*x, b, err = msgp.ReadBytesBytes(b, nil)
+		return b, err
+	case *map[string]any:
+		*x, b, err = msgp.ReadMapStrIntfBytes(b, nil)
 		return b, err
 	}
 	switch kind := v.Kind(); {
@@ -206,7 +252,7 @@ func readEntries(b []byte, v reflect.Value, l *layout) ([]byte, error) {
 			b, err = readValue(b, elem)
 			v.SetMapIndex(reflect.ValueOf(key).Convert(v.Type().Key()), elem)
 		} else if i := slices.IndexFunc(l.fields, func(f field) bool { return f.name == key }); i >= 0 {
-			b, err = readValue(b, v.Field(l.fields[i].index))
+			b, err = l.fields[i].read(b, v.Field(l.fields[i].index))
 		} else {
 			b, err = msgp.Skip(b)
 		}

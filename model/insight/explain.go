@@ -10,8 +10,6 @@
 //	}
 package insight
 
-//go:generate go tool msgp -file . -o codec_gen.go -tests=false -io=false
-
 import (
 	"time"
 

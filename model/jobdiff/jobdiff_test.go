@@ -230,27 +230,6 @@ func TestAnnotate(t *testing.T) {
 	}
 }
 
-// The codec keeps everything.
-func TestCodec(t *testing.T) {
-	after := job()
-	after.TaskGroups[0].Services[0].PortLabel = "z"
-	d := Of(job(), after, true)
-	d.Annotate(map[string]*model.DesiredUpdates{"g": {Place: 1}})
-	b, err := d.MarshalMsg(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var back Job
-	if _, err := back.UnmarshalMsg(b); err != nil {
-		t.Fatal(err)
-	}
-	x, _ := json.Marshal(d)
-	y, _ := json.Marshal(&back)
-	if string(x) != string(y) {
-		t.Errorf("%d bytes of JSON, %d after the codec", len(x), len(y))
-	}
-}
-
 func TestUnsetTargetsAreNotShown(t *testing.T) {
 	scaled := job()
 	scaled.TaskGroups[0].Scaling = &model.ScalingPolicy{Max: 5, CPU: 70}

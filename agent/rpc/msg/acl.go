@@ -5,8 +5,6 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-//go:generate go tool msgp -file acl.go -tests=false -io=false
-
 // The methods of access control. Public ones do not deduplicate requests (Keyed), because anybody who guessed a
 // request id would get the remembered answer, with its secret.
 var (

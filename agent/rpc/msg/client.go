@@ -2,8 +2,6 @@ package msg
 
 import "time"
 
-//go:generate go tool msgp -file client.go -tests=false -io=false
-
 // AllocFileRequest reads the file system of an allocation. Path is relative to
 // the allocation directory and cannot leave it.
 type AllocFileRequest struct {

@@ -7,8 +7,6 @@ import (
 	"github.com/steppe-project/steppe/model/trash"
 )
 
-//go:generate go tool msgp -file cluster.go -tests=false -io=false
-
 // AllocListRequest lists allocations of a namespace, a job, a node or an evaluation
 // (the first of JobID, NodeID, EvalID that is set).
 type AllocListRequest struct {

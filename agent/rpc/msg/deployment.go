@@ -2,8 +2,6 @@ package msg
 
 import "github.com/steppe-project/steppe/model"
 
-//go:generate go tool msgp -file deployment.go -tests=false -io=false
-
 // DeploymentListRequest lists deployments: all, or those of a job.
 type DeploymentListRequest struct {
 	QueryOptions

@@ -2,8 +2,6 @@ package msg
 
 import "github.com/steppe-project/steppe/model/insight"
 
-//go:generate go tool msgp -file forecast.go -tests=false -io=false
-
 // The values of ExplainRequest.Kind.
 const (
 	ExplainJob   = "job"

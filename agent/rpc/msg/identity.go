@@ -6,8 +6,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 )
 
-//go:generate go tool msgp -file identity.go -tests=false -io=false
-
 // IdentitySign is answered by any server, from its own state.
 var IdentitySign = rpc.Method[IdentityRequest, IdentityResponse]{Name: "Identity.Sign", Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
 

@@ -7,8 +7,6 @@ import (
 	"github.com/steppe-project/steppe/model/jobdiff"
 )
 
-//go:generate go tool msgp -file job.go -tests=false -io=false
-
 // JobRegisterRequest creates or updates a job.
 type JobRegisterRequest struct {
 	WriteOptions
@@ -96,8 +94,6 @@ type JobPlanResponse struct {
 	// DataLoss repeats those of the warnings that are about data which ends with the stopped and replaced instances.
 	DataLoss []string `msg:",omitempty"`
 }
-
-//msgp:ignore JobCheckRequest JobCheckResponse RefusedJob
 
 // JobCheckRequest asks whether jobs would be admitted in this order, after the Namespaces
 // were created and the jobs in Purge removed. Nothing is changed.

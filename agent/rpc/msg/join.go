@@ -5,8 +5,6 @@ import (
 	"github.com/steppe-project/steppe/model/join"
 )
 
-//go:generate go tool msgp -file join.go -tests=false -io=false
-
 // Joining, and the cluster's own authority.
 var (
 	JoinTokenCreate   = rpc.Method[JoinTokenRequest, join.Created]{Name: "Join.CreateToken", Needs: rpc.Management, Forward: rpc.Leader}
@@ -63,8 +61,6 @@ type JoinAdmitRequest struct {
 	Agent  join.Agent
 	Return *join.Return
 }
-
-//msgp:ignore NodeReplaceRequest
 
 // NodeReplaceRequest transfers the volumes of a machine's earlier nodes to the agent that the machine has rejoined
 // as.

@@ -2,8 +2,6 @@ package msg
 
 import "github.com/steppe-project/steppe/agent/rpc"
 
-//go:generate go tool msgp -file keyring.go -tests=false -io=false
-
 // KeyringRequest reads the cluster keys of agents, or changes them.
 type KeyringRequest struct {
 	WriteOptions

@@ -1,7 +1,5 @@
 package msg
 
-//go:generate go tool msgp -file launch.go -tests=false -io=false
-
 // JobDispatchRequest launches a parameterized job.
 type JobDispatchRequest struct {
 	WriteOptions

@@ -6,8 +6,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 )
 
-//go:generate go tool msgp -file raft.go -tests=false -io=false
-
 // RaftStats returns a server's position in the Raft log. The leader's autopilot calls it.
 var RaftStats = rpc.Method[Empty, RaftStatsResponse]{Name: "Status.Raft", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
 

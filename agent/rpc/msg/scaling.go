@@ -2,8 +2,6 @@ package msg
 
 import "github.com/steppe-project/steppe/model"
 
-//go:generate go tool msgp -file scaling.go -tests=false -io=false
-
 // ScalingListRequest lists scaling policies: all, or those of a job, or of a type.
 type ScalingListRequest struct {
 	QueryOptions

@@ -5,8 +5,6 @@ import (
 	"github.com/steppe-project/steppe/model/insight"
 )
 
-//go:generate go tool msgp -file service.go -tests=false -io=false
-
 // ServiceQuery asks about one service, those of a job or an allocation, or all.
 type ServiceQuery struct {
 	QueryOptions

@@ -5,8 +5,6 @@ import (
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
-//go:generate go tool msgp -file tenancy.go -tests=false -io=false
-
 // NodePoolsResponse lists node pools.
 type NodePoolsResponse struct {
 	QueryMeta

@@ -2,8 +2,6 @@ package msg
 
 import "time"
 
-//go:generate go tool msgp -file visit.go -tests=false -io=false
-
 // ExecStart names a command to run beside a task that runs.
 type ExecStart struct {
 	QueryOptions

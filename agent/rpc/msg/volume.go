@@ -6,8 +6,6 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-//go:generate go tool msgp -file volume.go -tests=false -io=false
-
 // The methods of users.
 var (
 	VolumeList     = rpc.Method[VolumeQuery, VolumesResponse]{Name: "HostVolume.List", Forward: rpc.LeaderOrStale, Needs: list(acl.HostVolumeRead)}
