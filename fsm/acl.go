@@ -15,8 +15,6 @@ const (
 	KindDeleteACL Kind = 102
 )
 
-func aclRow() result { return new(acl.Row) }
-
 // ErrNoACL is returned for requests about tokens and policies while access control is off.
 var ErrNoACL error = model.Errorf(model.CodeInvalid, acl.Disabled)
 

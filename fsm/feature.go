@@ -7,99 +7,6 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 )
 
-// levels maps command kinds to the feature level that introduced them. Other kinds belong to the base level. An
-// older server would stop at such a command, so it is refused until the cluster has reached the level. All servers
-// decide alike, because the level is part of the state.
-var levels = map[Kind]feature.Level{
-	KindFeatureLevel: feature.Seats,
-	KindNodeDrain:    feature.Drains,
-	KindDispatchJob:  feature.Launches,
-	KindLaunchJob:    feature.Launches,
-	KindSetIdle:      feature.Autoscaling,
-	KindUpsertQuota:  feature.Tenancy,
-	KindDeleteQuota:  feature.Tenancy,
-	KindRewindClock:  feature.Keeping,
-
-	KindEraseTrash: feature.Keeping,
-	KindUndelete:   feature.Keeping,
-
-	KindEnableACL: feature.Access,
-	KindPutACL:    feature.Access,
-	KindDeleteACL: feature.Access,
-
-	KindCreateJoinTokens:  feature.Access,
-	KindWithdrawJoinToken: feature.Access,
-	KindJoinAgent:         feature.Access,
-	KindRevokeAgent:       feature.Access,
-
-	KindPutVariable:    feature.Variables,
-	KindDeleteVariable: feature.Variables,
-	KindUseVariableKey: feature.Access, // the key also seals token secrets
-
-	KindAcquireLock: feature.Extensions,
-	KindRenewLock:   feature.Extensions,
-	KindReleaseLock: feature.Extensions,
-	KindExpireLock:  feature.Extensions,
-
-	KindPutCertificates:     feature.Ingress,
-	KindPutIngressAuthority: feature.Ingress,
-	KindPutACMEAccount:      feature.Ingress,
-
-	KindUpdateAlerts:   feature.Alerts,
-	KindAlertDelivery:  feature.Alerts,
-	KindPutReceiver:    feature.Alerts,
-	KindDeleteReceiver: feature.Alerts,
-	KindPutSilence:     feature.Alerts,
-	KindDeleteSilences: feature.Alerts,
-
-	KindPutVolume:    feature.Volumes,
-	KindDeleteVolume: feature.Volumes,
-
-	KindPutImage:    feature.Keeping,
-	KindTrackImage:  feature.Keeping,
-	KindRemoveImage: feature.Keeping,
-
-	KindBeginMove:      feature.Copies,
-	KindAdvanceMove:    feature.Copies,
-	KindSwitchVolumes:  feature.Copies,
-	KindRecordStandby:  feature.Copies,
-	KindForgetLeftover: feature.Copies,
-
-	KindPutBackupConfig: feature.Copies,
-	KindRecordBackups:   feature.Copies,
-	KindBeginRestore:    feature.Copies,
-	KindBeginRestores:   feature.Keeping,
-	KindAdvanceRestore:  feature.Copies,
-	KindBeginRecovery:   feature.Copies,
-	KindEndRecovery:     feature.Copies,
-
-	KindPutCSIVolume:    feature.CSI,
-	KindDeleteCSIVolume: feature.CSI,
-	KindPutAttachment:   feature.CSI,
-
-	KindRevertJob:         feature.Deployments,
-	KindTagVersion:        feature.Deployments,
-	KindDeploymentStatus:  feature.Deployments,
-	KindPromoteDeployment: feature.Deployments,
-	KindAllocHealth:       feature.Deployments,
-	KindDeploymentPull:    feature.Rollouts,
-
-	KindSettleAddresses:    feature.Services,
-	KindDeleteRegistration: feature.Services,
-
-	KindIngressSettings: feature.Ingress,
-	KindTagRoutes:       feature.Ingress,
-
-	KindSetMesh:  feature.Mesh,
-	KindJoinMesh: feature.Mesh,
-
-	KindPutNetworkPolicy:    feature.Policies,
-	KindDeleteNetworkPolicy: feature.Policies,
-
-	KindWriteObjects:  feature.Objects,
-	KindDeleteObjects: feature.Objects,
-}
-
 // levelRequirer is implemented by commands whose required feature level depends on their content.
 type levelRequirer interface{ needs() feature.Level }
 
@@ -161,7 +68,7 @@ func (c *ApplyPlan) needs() feature.Level { return c.Plan.FeatureLevel() }
 
 // Needs returns the feature level that a command requires. Callers check it before they propose the command.
 func Needs(b Body) feature.Level {
-	need := max(levels[b.Kind()], feature.Base)
+	need := kinds[b.Kind()].level
 	if n, ok := b.(levelRequirer); ok {
 		need = max(need, n.needs())
 	}
@@ -171,7 +78,7 @@ func Needs(b Body) feature.Level {
 // gate refuses a command that needs a higher feature level than the cluster's. A FeatureLevel command is checked
 // against the level that it activates, or the first level could never be reached.
 func (x *tx) gate(kind Kind, cmd command) error {
-	need := levels[kind]
+	need := kinds[kind].level
 	have := x.FeatureLevel()
 	if n, ok := cmd.(levelRequirer); ok {
 		need = max(need, n.needs())

@@ -40,8 +40,6 @@ type ObjectsResult struct {
 	Jobs []JobResult
 }
 
-func objectsResult() result { return new(ObjectsResult) }
-
 // stepKinds are the commands that can be a Step.
 var stepKinds = map[Kind]func() command{
 	KindRegisterJob:         func() command { return new(RegisterJob) },

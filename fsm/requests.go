@@ -58,11 +58,11 @@ func outcomeOf(r *state.Request) Outcome {
 		out.Err = model.Errorf(r.Code, "%s", r.Message)
 		return out
 	}
-	make := kinds[Kind(r.Kind)].result
-	if make == nil || len(r.Value) == 0 {
+	sample := kinds[Kind(r.Kind)].result
+	if sample == nil || len(r.Value) == 0 {
 		return out
 	}
-	value := make()
+	value := blank(sample)
 	if _, err := value.UnmarshalMsg(r.Value); err != nil {
 		out.Err = model.Errorf(model.CodeInternal, "remembered outcome cannot be decoded: %w", err)
 		return out

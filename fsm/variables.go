@@ -24,8 +24,6 @@ type VariableResult struct {
 	Locking string `msg:",omitempty"`
 }
 
-func variableResult() result { return new(VariableResult) }
-
 // checkVariable compares a variable's ModifyIndex, 0 for a missing one, with cas, and its lock with lockID.
 func (x *tx) checkVariable(namespace, path string, cas *uint64, lockID string) (*model.SealedVariable, *VariableResult) {
 	now, out := x.Variable(namespace, path), &VariableResult{Variable: model.Variable{Namespace: namespace, Path: path}}

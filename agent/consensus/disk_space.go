@@ -5,26 +5,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 )
 
-// bringsWork lists the commands with which users add work or data. They are rejected while the disk is nearly
-// full. Commands that track or stop existing work are still accepted.
-var bringsWork = map[fsm.Kind]bool{
-	fsm.KindPutVariable: true, fsm.KindPutVolume: true, fsm.KindPutCSIVolume: true, fsm.KindPutNetworkPolicy: true, fsm.KindWriteObjects: true,
-	fsm.KindRegisterJob: true, fsm.KindScaleJob: true, fsm.KindUpsertNodePool: true, fsm.KindUpsertNamespace: true, fsm.KindUpsertQuota: true,
-	fsm.KindUndelete: true,
-}
-
-// removes lists the commands that are accepted even when disk space is scarce, for as long as writes succeed.
-var removes = map[fsm.Kind]bool{
-	fsm.KindDeleteACL: true, fsm.KindEnableACL: true, // an operator needs a token to free space
-	fsm.KindDeregisterJob: true, fsm.KindDeregisterNodes: true, fsm.KindDeleteEvals: true, fsm.KindCollect: true, fsm.KindDeleteRegistration: true,
-	fsm.KindWithdrawJoinToken: true, fsm.KindRevokeAgent: true, fsm.KindDeleteVariable: true, fsm.KindDeleteVolume: true, fsm.KindDeleteCSIVolume: true,
-	fsm.KindDeleteNodePool: true, fsm.KindDeleteNamespace: true, fsm.KindDeleteQuota: true, fsm.KindDeleteSigningKey: true, fsm.KindAutopilotConfig: true,
-	fsm.KindDeleteNetworkPolicy: true, fsm.KindDeleteObjects: true, fsm.KindEraseTrash: true, fsm.KindRemoveImage: true,
-	fsm.KindRenewLock: true, fsm.KindReleaseLock: true, fsm.KindExpireLock: true, // a holder keeps its lock
-	// the alert about this disk must go out
-	fsm.KindUpdateAlerts: true, fsm.KindAlertDelivery: true, fsm.KindDeleteReceiver: true, fsm.KindDeleteSilences: true,
-}
-
 // Space returns the status of the log's disk. A log in memory always has ample space.
 func (h *Host) Space() diskspace.Status {
 	if h.store.space == nil {
@@ -41,7 +21,7 @@ func (h *Host) refuse(cmds []fsm.Command) error {
 		return nil
 	}
 	for i := range cmds {
-		if kind := cmds[i].Kind; bringsWork[kind] || level == diskspace.Scarce && !removes[kind] {
+		if use := cmds[i].Kind.DiskUse(); use == fsm.Adds || use == fsm.Tracks && level == diskspace.Scarce {
 			return h.store.space.Refuse()
 		}
 	}
