@@ -16,21 +16,6 @@ import (
 	"github.com/steppe-project/steppe/model/trash"
 )
 
-// plannedTables are the tables that users write, with the name of their rows. The others are derived or observed.
-var plannedTables = []struct {
-	table state.Table
-	kind  string
-}{
-	{state.TableNamespaces, trash.Namespace}, {state.TableJobs, trash.Job}, {state.TableVariables, trash.Variable},
-	{state.TableObjects, "object"}, {state.TableNetworkPolicies, "network policy"}, {state.TableQuotas, "quota"},
-	{state.TableNodePools, "node pool"}, {state.TableNodes, "node"}, {state.TableCertificates, "certificate"},
-	{state.TableReceivers, "alert receiver"}, {state.TableSilences, "silence"}, {state.TableConfig, "settings"},
-	{state.TableIngressSettings, "ingress"}, {state.TableMeshConfig, "network"}, {state.TableServiceNetwork, "services"},
-	{state.TableBackupConfig, "backups"}, {state.TableVolumes, "volume"}, {state.TableCSIVolumes, "volume"},
-	{state.TableACLTokens, "token"}, {state.TableACLPolicies, "ACL policy"}, {state.TableACLRoles, "ACL role"},
-	{state.TableACLMethods, "auth method"}, {state.TableACLBindings, "binding rule"}, {state.TableImages, "image"},
-}
-
 // PlanRewind describes a restore: live is the running cluster's state, saved the snapshot's, and merged replaces both.
 func PlanRewind(live, saved, merged *state.Snapshot) *rewind.Plan {
 	plan := &rewind.Plan{Foreign: !SameCluster(live, saved), Unlisted: map[string]int{}}
@@ -44,17 +29,17 @@ func PlanRewind(live, saved, merged *state.Snapshot) *rewind.Plan {
 		}
 		plan.Changes = append(plan.Changes, rewind.Change{Effect: effect, Kind: kind, Name: rowName(c), Note: note})
 	}
-	for _, t := range plannedTables {
+	for table, noun := range state.UserTables {
 		changed := map[string]bool{}
-		for _, c := range state.Diff(live, merged, t.table) {
+		for _, c := range state.Diff(live, merged, table) {
 			if matters(&c) {
 				changed[c.Key] = true
-				add(effectOf(&c), t.kind, &c, changeNote(live, saved, merged, &c))
+				add(effectOf(&c), noun, &c, changeNote(live, saved, merged, &c))
 			}
 		}
-		for _, c := range state.Diff(saved, merged, t.table) {
+		for _, c := range state.Diff(saved, merged, table) {
 			if matters(&c) && !changed[c.Key] {
-				add(rewind.Keep, t.kind, &c, keptNote(&c))
+				add(rewind.Keep, noun, &c, keptNote(&c))
 			}
 		}
 	}

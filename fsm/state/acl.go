@@ -43,11 +43,12 @@ func (sc *schema[T]) all(s *Snapshot) iter.Seq[*T] { return sc.tree(s, byKey).Sc
 
 var (
 	aclSettingsSchema = declare(keyed(TableACLSettings, 36, func(*acl.Settings) string { return "acl" }))
-	aclPolicySchema   = declare(keyed(TableACLPolicies, 37, func(p *acl.Policy) string { return p.Name }))
-	aclRoleSchema     = declare(keyed(TableACLRoles, 38, func(r *acl.Role) string { return r.ID }, byText(func(r *acl.Role) string { return r.Name })))
-	aclTokenSchema    = declare(keyed(TableACLTokens, 39, func(t *acl.Token) string {
+	aclPolicySchema   = declare(keyed(TableACLPolicies, 37, func(p *acl.Policy) string { return p.Name }).called("ACL policy"))
+	aclRoleSchema     = declare(
+		keyed(TableACLRoles, 38, func(r *acl.Role) string { return r.ID }, byText(func(r *acl.Role) string { return r.Name })).called("ACL role"))
+	aclTokenSchema = declare(keyed(TableACLTokens, 39, func(t *acl.Token) string {
 		return t.AccessorID
-	}, byText(func(t *acl.Token) string { return t.Digest })))
+	}, byText(func(t *acl.Token) string { return t.Digest })).called("token"))
 )
 
 // ACLSettings returns nil while access control is off.
@@ -101,8 +102,8 @@ var aclTables = map[acl.Noun]aclTable{
 	acl.Policies:      aclTableOf(aclPolicySchema),
 	acl.Roles:         aclTableOf(aclRoleSchema),
 	acl.Tokens:        aclTableOf(aclTokenSchema),
-	acl.AuthMethods:   aclTableOf(declare(keyed(TableACLMethods, 40, func(m *acl.AuthMethod) string { return m.Name }))),
-	acl.BindingRules:  aclTableOf(declare(keyed(TableACLBindings, 41, func(b *acl.BindingRule) string { return b.ID }))),
+	acl.AuthMethods:   aclTableOf(declare(keyed(TableACLMethods, 40, func(m *acl.AuthMethod) string { return m.Name }).called("auth method"))),
+	acl.BindingRules:  aclTableOf(declare(keyed(TableACLBindings, 41, func(b *acl.BindingRule) string { return b.ID }).called("binding rule"))),
 	acl.OneTimeTokens: aclTableOf(declare(keyed(TableACLOneTime, 42, func(t *acl.OneTimeToken) string { return t.Digest }))),
 }
 

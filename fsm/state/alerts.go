@@ -20,8 +20,8 @@ var (
 	alertSchema = declare(keyed(TableAlerts, 63, func(a *alert.Alert) string { return a.ID },
 		index[alert.Alert]{order: func(a, b *alert.Alert) int { return comparePair(a.Key, a.ID, b.Key, b.ID) }},
 	))
-	receiverSchema = declare(keyed(TableReceivers, 64, func(r *alert.Receiver) string { return r.Name }))
-	silenceSchema  = declare(keyed(TableSilences, 65, func(s *alert.Silence) string { return s.ID }))
+	receiverSchema = declare(keyed(TableReceivers, 64, func(r *alert.Receiver) string { return r.Name }).called("alert receiver"))
+	silenceSchema  = declare(keyed(TableSilences, 65, func(s *alert.Silence) string { return s.ID }).called("silence"))
 )
 
 // Alert returns an alert, or nil.

@@ -16,7 +16,7 @@ const (
 const backupConfigKey = "config"
 
 var (
-	backupConfigSchema = declare(keyed(TableBackupConfig, 67, func(*backup.Config) string { return backupConfigKey }))
+	backupConfigSchema = declare(keyed(TableBackupConfig, 67, func(*backup.Config) string { return backupConfigKey }).called("backups"))
 	backupRunSchema    = declare(keyed(TableBackupRuns, 68, func(r *backup.Run) string { return r.ID }))
 	backupVolumeSchema = declare(keyed(TableBackupVolumes, 69, func(v *backup.Volume) string { return v.ID }))
 )

@@ -14,7 +14,7 @@ const (
 )
 
 var (
-	certificateSchema      = declare(keyed(TableCertificates, 53, func(c *routing.Certificate) string { return c.Host }))
+	certificateSchema      = declare(keyed(TableCertificates, 53, func(c *routing.Certificate) string { return c.Host }).called("certificate"))
 	ingressAuthoritySchema = declare(keyed(TableIngressAuthority, 54, func(*routing.Authority) string { return "authority" }))
 	acmeAccountSchema      = declare(keyed(TableACMEAccounts, 55, func(a *routing.Account) string { return a.Directory }))
 )

@@ -18,7 +18,7 @@ const attachmentsByNode = 1
 
 var (
 	csiVolumeSchema = declare(schema[model.CSIVolume]{
-		name: TableCSIVolumes, section: 57, after: countStored[model.CSIVolume],
+		name: TableCSIVolumes, section: 57, noun: "volume", after: countStored[model.CSIVolume],
 		key: func(v *model.CSIVolume) string { return v.Namespace + "/" + v.ID },
 		indexes: []index[model.CSIVolume]{
 			{order: func(a, b *model.CSIVolume) int { return comparePair(a.Namespace, a.ID, b.Namespace, b.ID) }},

@@ -20,7 +20,7 @@ const (
 )
 
 var (
-	meshConfigSchema = declare(keyed(TableMeshConfig, 70, func(*mesh.Config) string { return meshConfigKey }))
+	meshConfigSchema = declare(keyed(TableMeshConfig, 70, func(*mesh.Config) string { return meshConfigKey }).called("network"))
 	meshPeerSchema   = declare(keyed(TableMeshPeers, 71, func(p *mesh.Peer) string { return p.NodeID },
 		byText(func(p *mesh.Peer) string { return p.PublicKey }),
 	))

@@ -21,7 +21,7 @@ const (
 )
 
 var objectSchema = declare(schema[kube.Object]{
-	name: TableObjects, section: 73, after: countStored[kube.Object],
+	name: TableObjects, section: 73, noun: "object", after: countStored[kube.Object],
 	key: func(o *kube.Object) string { return o.Key.String() },
 	indexes: []index[kube.Object]{
 		{order: compareObjects},

@@ -10,7 +10,7 @@ import (
 const TableNetworkPolicies Table = "network_policies"
 
 var networkPolicySchema = declare(schema[policy.Policy]{
-	name: TableNetworkPolicies, section: 72, after: countStored[policy.Policy],
+	name: TableNetworkPolicies, section: 72, noun: "network policy", after: countStored[policy.Policy],
 	key:     (*policy.Policy).Key,
 	indexes: []index[policy.Policy]{{order: func(a, b *policy.Policy) int { return comparePair(a.Namespace, a.Name, b.Namespace, b.Name) }}},
 })

@@ -40,7 +40,7 @@ var routeSchema = declare(schema[routing.Entry]{
 	},
 })
 
-var ingressSettingsSchema = declare(keyed(TableIngressSettings, 52, func(*routing.Settings) string { return "settings" }))
+var ingressSettingsSchema = declare(keyed(TableIngressSettings, 52, func(*routing.Settings) string { return "settings" }).called("ingress"))
 
 func compareRoutes(a, b *routing.Entry) int {
 	return cmp.Or(comparePair(a.Namespace, a.JobID, b.Namespace, b.JobID), cmp.Compare(a.Number, b.Number))

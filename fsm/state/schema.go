@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
+	"github.com/steppe-project/steppe/model/trash"
 )
 
 // This file declares the tables. See the function declare for the behaviour that every declared table gets.
@@ -101,12 +102,12 @@ func versionKey(namespace, id string, version uint64) string {
 // TableNamespaces holds the namespaces.
 const TableNamespaces Table = "namespaces"
 
-var namespaceSchema = declare(keyed(TableNamespaces, 10, func(n *tenancy.Namespace) string { return n.Name }))
+var namespaceSchema = declare(keyed(TableNamespaces, 10, func(n *tenancy.Namespace) string { return n.Name }).called(trash.Namespace))
 
 // TableNodePools holds the node pools.
 const TableNodePools Table = "node_pools"
 
-var poolSchema = declare(keyed(TableNodePools, 11, func(p *model.NodePool) string { return p.Name }))
+var poolSchema = declare(keyed(TableNodePools, 11, func(p *model.NodePool) string { return p.Name }).called("node pool"))
 
 // setting describes a part of TableConfig that has a single, permanent row.
 func setting[T any](section byte, key string) schema[T] {
@@ -119,7 +120,7 @@ func setting[T any](section byte, key string) schema[T] {
 const TableConfig Table = "config"
 
 var (
-	schedulerSchema = declare(setting[model.SchedulerConfiguration](12, KeyScheduler))
+	schedulerSchema = declare(setting[model.SchedulerConfiguration](12, KeyScheduler).called("settings"))
 	autopilotSchema = declare(setting[model.AutopilotConfiguration](13, KeyAutopilot))
 	clusterSchema   = declare(setting[model.ClusterMetadata](14, KeyCluster))
 	signingSchema   = declare(schema[model.SigningKey]{
@@ -134,7 +135,7 @@ var (
 const TableNodes Table = "nodes"
 
 var nodeSchema = declare(schema[model.Node]{
-	name: TableNodes, section: 16,
+	name: TableNodes, section: 16, noun: "node",
 	key: func(n *model.Node) string { return n.ID },
 	indexes: []index[model.Node]{
 		byID(func(n *model.Node) string { return n.ID }),
@@ -148,7 +149,7 @@ var nodeSchema = declare(schema[model.Node]{
 const TableJobs Table = "jobs"
 
 var jobSchema = declare(schema[model.Job]{
-	name: TableJobs, section: 17,
+	name: TableJobs, section: 17, noun: trash.Job,
 	key: func(j *model.Job) string { return JobKey(j.Namespace, j.ID) },
 	indexes: []index[model.Job]{
 		{order: func(a, b *model.Job) int { return comparePair(a.Namespace, a.ID, b.Namespace, b.ID) }},
@@ -300,7 +301,7 @@ var launchSchema = declare(schema[Launches]{
 // TableQuotas holds the quotas.
 const TableQuotas Table = "quotas"
 
-var quotaSchema = declare(keyed(TableQuotas, 29, func(q *tenancy.Quota) string { return q.Name }))
+var quotaSchema = declare(keyed(TableQuotas, 29, func(q *tenancy.Quota) string { return q.Name }).called("quota"))
 
 // TableRequests holds the outcomes of commands with a request id.
 const TableRequests Table = "requests"

@@ -55,7 +55,7 @@ func addressOf(a *model.ServiceAddress) netip.Addr {
 
 var cursorSchema = declare(keyed(TableAddressCursor, 33, func(*AddressCursor) string { return "last" }))
 
-var serviceNetworkSchema = declare(keyed(TableServiceNetwork, 32, func(*model.ServiceNetwork) string { return "range" }))
+var serviceNetworkSchema = declare(keyed(TableServiceNetwork, 32, func(*model.ServiceNetwork) string { return "range" }).called("services"))
 
 // AllRegistrations yields the whole catalogue by namespace, service and id.
 func (s *Snapshot) AllRegistrations() iter.Seq[*model.ServiceRegistration] {

@@ -55,6 +55,10 @@ type schema[T any] struct {
 	key     func(row *T) string
 	indexes []index[T] // the first orders by key and is unique
 
+	// noun is what users call a row that they write, and puts the table into the plan of a restore. Derived and observed
+	// rows have none. Only one schema of a table sets it.
+	noun string
+
 	after     func(x *Txn, before, after *T) // runs after each change of a row; may be nil
 	part      string                         // distinguishes several schemas of one table
 	permanent bool                           // rows cannot be deleted
@@ -63,6 +67,21 @@ type schema[T any] struct {
 	// Set by declare.
 	ordinal int
 	codec   func(row *T) rowCodec
+}
+
+// called returns the schema with its noun set.
+func (sc schema[T]) called(noun string) schema[T] {
+	sc.noun = noun
+	return sc
+}
+
+// UserTables yields the tables that users write, each with the noun for its rows.
+func UserTables(yield func(Table, string) bool) {
+	for _, sec := range sections {
+		if sec.noun != "" && !yield(sec.table, sec.noun) {
+			return
+		}
+	}
 }
 
 // rowCodec is the generated msgpack code of a row.
@@ -87,6 +106,7 @@ type section struct {
 	anySchema
 	table  Table
 	name   string
+	noun   string
 	number byte
 }
 
@@ -97,31 +117,38 @@ func declare[T any, P interface {
 	rowCodec
 }](sc schema[T]) *schema[T] {
 	rowType := reflect.TypeFor[*T]()
-	if sc.section <= blockEnd || sc.section >= maxSections || sectionOf(sc.section) != nil || !sc.secondary && byRowType[rowType] != nil {
-		panic(fmt.Sprintf("state: table %s needs a row type and a section number below %d of its own", sc.name, maxSections))
+	if !sc.secondary && byRowType[rowType] != nil {
+		panic(fmt.Sprintf("state: table %s needs a row type of its own", sc.name))
 	}
-	if _, known := ordinals[sc.name]; !known {
-		tableNames[sc.section], ordinals[sc.name] = sc.name, int(sc.section)
-	}
-	if tableBits[sc.name] == 0 {
-		bit := tableSet(1) << len(tableBits)
-		if bit == 0 {
-			panic(fmt.Sprintf("state: tableSet has no bit left for table %s", sc.name))
-		}
-		tableBits[sc.name] = bit
-	}
-	sc.ordinal, sc.codec = ordinals[sc.name], func(row *T) rowCodec { return P(row) }
+	addSection(&section{anySchema: &sc, table: sc.name, name: string(sc.name), noun: sc.noun, number: sc.section}, sc.part)
 	if !sc.secondary {
 		byRowType[rowType] = &sc
 	}
+	sc.ordinal, sc.codec = ordinals[sc.name], func(row *T) rowCodec { return P(row) }
 	emptyTables[sc.section] = new(table[T])
-	sec := &section{anySchema: &sc, table: sc.name, name: string(sc.name), number: sc.section}
-	if sc.part != "" {
-		sec.name += "_" + sc.part
-	}
-	sections = append(sections, sec)
-	slices.SortFunc(sections, func(a, b *section) int { return cmp.Or(a.rank()-b.rank(), cmp.Compare(a.number, b.number)) })
 	return &sc
+}
+
+// addSection does the part of declare that is the same for all types of rows.
+func addSection(sec *section, part string) {
+	if sec.number <= blockEnd || sec.number >= maxSections || emptyTables[sec.number] != nil {
+		panic(fmt.Sprintf("state: table %s needs a section number below %d of its own", sec.table, maxSections))
+	}
+	if _, known := ordinals[sec.table]; !known {
+		tableNames[sec.number], ordinals[sec.table] = sec.table, int(sec.number)
+	}
+	if tableBits[sec.table] == 0 {
+		bit := tableSet(1) << len(tableBits)
+		if bit == 0 {
+			panic(fmt.Sprintf("state: tableSet has no bit left for table %s", sec.table))
+		}
+		tableBits[sec.table] = bit
+	}
+	if part != "" {
+		sec.name += "_" + part
+	}
+	at, _ := slices.BinarySearchFunc(sections, sec, func(a, b *section) int { return cmp.Or(a.rank()-b.rank(), cmp.Compare(a.number, b.number)) })
+	sections = slices.Insert(sections, at, sec)
 }
 
 // rank orders sections by table. Allocations come last, because their records refer to other rows.

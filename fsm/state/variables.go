@@ -4,6 +4,7 @@ import (
 	"iter"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/trash"
 )
 
 // The tables of variables.
@@ -15,7 +16,7 @@ const (
 
 var (
 	variableSchema = declare(schema[model.SealedVariable]{
-		name: TableVariables, section: 47, after: countStored[model.SealedVariable],
+		name: TableVariables, section: 47, noun: trash.Variable, after: countStored[model.SealedVariable],
 		key:     func(v *model.SealedVariable) string { return v.Namespace + "/" + v.Path },
 		indexes: []index[model.SealedVariable]{{order: func(a, b *model.SealedVariable) int { return comparePair(a.Namespace, a.Path, b.Namespace, b.Path) }}},
 	})

@@ -16,7 +16,7 @@ const TableVolumes Table = "volumes"
 const volumesByName = 1
 
 var volumeSchema = declare(schema[model.HostVolume]{
-	name: TableVolumes, section: 50, after: countStored[model.HostVolume],
+	name: TableVolumes, section: 50, noun: "volume", after: countStored[model.HostVolume],
 	key: func(v *model.HostVolume) string { return v.ID },
 	indexes: []index[model.HostVolume]{
 		{order: func(a, b *model.HostVolume) int { return strings.Compare(a.ID, b.ID) }},
