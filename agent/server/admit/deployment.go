@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // maxHealth bounds the allocations whose health an operator sets in one request.
@@ -19,9 +18,6 @@ const maxHealth = 4096
 // deployment looks up the deployment that a request changes.
 func (h *Handlers) deployment(id string) (*state.Snapshot, *model.Deployment, error) {
 	snap := h.cfg.Store.Snapshot()
-	if err := fsm.Gate(feature.Deployments, snap.FeatureLevel()); err != nil {
-		return nil, nil, err
-	}
 	row := snap.Deployment(id)
 	if row == nil {
 		return nil, nil, model.Errorf(model.CodeNotFound, "deployment not found")
@@ -139,9 +135,6 @@ func (h *Handlers) jobRevert(ctx context.Context, r *msg.JobRevertRequest) (*msg
 // versioned looks up a job for a request that changes its versions.
 func (h *Handlers) versioned(namespace, id string) (*state.Snapshot, *model.Job, error) {
 	snap := h.cfg.Store.Snapshot()
-	if err := fsm.Gate(feature.Deployments, snap.FeatureLevel()); err != nil {
-		return nil, nil, err
-	}
 	job := snap.Job(namespace, id)
 	if job == nil {
 		return nil, nil, model.Errorf(model.CodeNotFound, "job not found")

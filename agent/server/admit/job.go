@@ -101,7 +101,7 @@ func (h *Handlers) checkJob(ctx context.Context, snap *state.Snapshot, job *mode
 	if err := model.ProblemsError(rules.Problems(job)); err != nil {
 		return err
 	}
-	if err := h.checkLaunches(job, snap.FeatureLevel()); err != nil {
+	if err := h.checkLaunches(job); err != nil {
 		return err
 	}
 	if err := fsm.Gate(fsm.Needs(&fsm.RegisterJob{Job: job}), snap.FeatureLevel()); err != nil {

@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/cron"
-	"github.com/steppe-project/steppe/model/feature"
 )
 
 // idLength is the length of the random suffix that distinguishes jobs dispatched in the same second.
@@ -56,7 +55,7 @@ func (h *Handlers) mayLaunch() error {
 	if snap.SchedulerConfig().RejectJobRegistration {
 		return errRegistration
 	}
-	return fsm.Gate(feature.Launches, snap.FeatureLevel())
+	return nil
 }
 
 // launchEval returns the evaluation for a child job that is about to be created. The state machine fills in the
@@ -83,16 +82,10 @@ func (h *Handlers) launched(out fsm.Outcome, err error) (*msg.JobLaunchResponse,
 }
 
 // checkLaunches refuses to register a child job, or a periodic or parameterized job that could never launch.
-func (h *Handlers) checkLaunches(job *model.Job, level feature.Level) error {
+func (h *Handlers) checkLaunches(job *model.Job) error {
 	if job.ParentID != "" || job.Dispatched || len(job.Payload) > 0 || job.DispatchIdempotencyToken != "" {
 		return model.Errorf(model.CodeInvalid, "job %q is a child of %q: children come from dispatches and launches, and cannot be registered",
 			job.ID, job.ParentID)
-	}
-	if !job.IsTemplate() {
-		return nil
-	}
-	if err := fsm.Gate(feature.Launches, level); err != nil {
-		return err
 	}
 	if job.Periodic == nil {
 		return nil

@@ -59,9 +59,6 @@ func (h *Handlers) nodeRegister(ctx context.Context, r *msg.NodeRegisterRequest)
 	if node.SchedulingEligibility == model.NodeIneligible { // set by the node itself, not by an operator
 		node.Status, node.StatusDescription = model.NodeStatusInit, "the node leaves the cluster"
 	}
-	if snap.FeatureLevel() < feature.Order {
-		node.ReportsFrom = 0
-	}
 	if snap.FeatureLevel() < feature.CSI {
 		node.CSIControllerPlugins = nil
 		node.CSINodePlugins = nil

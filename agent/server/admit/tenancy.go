@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -22,11 +21,11 @@ func (h *Handlers) nodePoolUpsert(ctx context.Context, r *msg.NodePoolUpsertRequ
 	if err := tenancy.ValidatePool(r.Pool); err != nil {
 		return nil, err
 	}
-	return h.tenancy(ctx, r.RequestID, &fsm.UpsertNodePool{Pool: r.Pool})
+	return h.write(ctx, r.RequestID, &fsm.UpsertNodePool{Pool: r.Pool})
 }
 
 func (h *Handlers) nodePoolDelete(ctx context.Context, r *msg.NameRequest) (*msg.WriteMeta, error) {
-	return h.tenancy(ctx, r.RequestID, &fsm.DeleteNodePool{Name: r.Name})
+	return h.write(ctx, r.RequestID, &fsm.DeleteNodePool{Name: r.Name})
 }
 
 // namespaceApply is namespaceUpsert for a file, which keeps the labels of Pod Security that it does not mention. They are
@@ -55,11 +54,11 @@ func (h *Handlers) namespaceUpsert(ctx context.Context, r *msg.NamespaceUpsertRe
 	if err := r.Tenant.Validate(); err != nil {
 		return nil, err
 	}
-	return h.tenancy(ctx, r.RequestID, &fsm.UpsertNamespace{Namespace: r.Tenant})
+	return h.write(ctx, r.RequestID, &fsm.UpsertNamespace{Namespace: r.Tenant})
 }
 
 func (h *Handlers) namespaceDelete(ctx context.Context, r *msg.NameRequest) (*msg.WriteMeta, error) {
-	return h.tenancy(ctx, r.RequestID, &fsm.DeleteNamespace{Name: r.Name, Forever: r.Forever})
+	return h.write(ctx, r.RequestID, &fsm.DeleteNamespace{Name: r.Name, Forever: r.Forever})
 }
 
 // quotaUpsert creates or changes a quota. A limit that names no region is for this one.
@@ -78,19 +77,11 @@ func (h *Handlers) quotaUpsert(ctx context.Context, r *msg.QuotaUpsertRequest) (
 	if err := quota.Validate(h.cfg.Region); err != nil {
 		return nil, err
 	}
-	return h.tenancy(ctx, r.RequestID, &fsm.UpsertQuota{Quota: &quota})
+	return h.write(ctx, r.RequestID, &fsm.UpsertQuota{Quota: &quota})
 }
 
 func (h *Handlers) quotaDelete(ctx context.Context, r *msg.NameRequest) (*msg.WriteMeta, error) {
-	return h.tenancy(ctx, r.RequestID, &fsm.DeleteQuota{Name: r.Name})
-}
-
-// tenancy proposes a change of namespaces, node pools or quotas.
-func (h *Handlers) tenancy(ctx context.Context, requestID string, body fsm.Body) (*msg.WriteMeta, error) {
-	if err := fsm.Gate(max(feature.Tenancy, fsm.Needs(body)), h.cfg.Store.Snapshot().FeatureLevel()); err != nil {
-		return nil, err
-	}
-	return h.write(ctx, requestID, body)
+	return h.write(ctx, r.RequestID, &fsm.DeleteQuota{Name: r.Name})
 }
 
 // checkPlace refuses a job whose namespace or node pool does not exist. The state machine enforces their rules

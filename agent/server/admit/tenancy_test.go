@@ -18,18 +18,10 @@ func shared() *stage {
 	return s
 }
 
-func TestTenancyNeedsItsLevel(t *testing.T) {
-	s := newStage()
-	for _, err := range []error{
-		second(msg.NamespaceUpsert.Call(t.Context(), s.call, &msg.NamespaceUpsertRequest{Tenant: &tenancy.Namespace{Name: "n"}})),
-		second(msg.NamespaceDelete.Call(t.Context(), s.call, &msg.NameRequest{Name: "n"})),
-		second(msg.NodePoolUpsert.Call(t.Context(), s.call, &msg.NodePoolUpsertRequest{Pool: &model.NodePool{Name: "p"}})),
-		second(msg.NodePoolDelete.Call(t.Context(), s.call, &msg.NameRequest{Name: "p"})),
-		second(msg.QuotaDelete.Call(t.Context(), s.call, &msg.NameRequest{Name: "q"})),
-	} {
-		if model.CodeOf(err) != model.CodeConflict || !strings.Contains(err.Error(), "feature level 7") {
-			t.Errorf("%v", err)
-		}
+func TestQuotasNeedTheirLevel(t *testing.T) {
+	_, err := msg.QuotaDelete.Call(t.Context(), newStage().call, &msg.NameRequest{Name: "q"})
+	if model.CodeOf(err) != model.CodeConflict || !strings.Contains(err.Error(), "feature level 7") {
+		t.Errorf("got %v, want a refusal that names level 7", err)
 	}
 }
 

@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/disruption"
 	"github.com/steppe-project/steppe/sched/place"
@@ -105,7 +104,7 @@ func (r *Rebalancer) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, t
 	if !set.Enabled {
 		r.fleet = nil
 	}
-	if snap.FeatureLevel() < feature.Rebalancing || !set.Enabled && len(r.asked) == 0 {
+	if !set.Enabled && len(r.asked) == 0 {
 		return nil, time.Time{}
 	}
 	if now.Before(r.next) && !r.next.After(now.Add(rebalanceInterval)) {

@@ -49,8 +49,7 @@ type Broker struct {
 	idle       map[*entry]struct{} // blocked evaluations whose job has a newer blocked one
 	blocked    blockedTable
 	paused     bool
-	held       bool // see model.SchedulerConfiguration.RestoreHold
-	level      feature.Level
+	held       bool                      // see model.SchedulerConfiguration.RestoreHold
 	enabled    func(jobType string) bool // see Enable
 }
 
@@ -105,7 +104,6 @@ func (b *Broker) Reset(snap *state.Snapshot) {
 	config := snap.SchedulerConfig()
 	b.observeConfig(config)
 	b.blocked.allAt = max(config.ModifyIndex, snap.TableIndex(state.TableVolumes), snap.TableIndex(state.TableCSIVolumes))
-	b.level = snap.FeatureLevel()
 	for n := range snap.Nodes(state.Range{}) {
 		b.blocked.observeNode(n.ID, n, n.ModifyIndex)
 	}
@@ -158,7 +156,6 @@ func (b *Broker) Observe(changes []state.Change) {
 				b.observeConfig(after)
 				b.blocked.observeAll(c.Index)
 			case *feature.Active: // a new feature level may enable preemption
-				b.level = after.Level
 				b.blocked.observeAll(c.Index)
 			}
 		}
@@ -169,7 +166,7 @@ func (b *Broker) observeConfig(config *model.SchedulerConfiguration) {
 	b.held = config != nil && config.RestoreHold
 	b.paused = config != nil && config.PauseEvalBroker
 	b.blocked.preempts = func(jobType string) bool {
-		return b.level >= feature.Preemption && sched.Preempts(config, jobType)
+		return sched.Preempts(config, jobType)
 	}
 }
 
