@@ -50,7 +50,7 @@ func (c *EnableACL) apply(x *tx) (result, error) {
 	}
 	if c.Token == nil {
 		x.Put(&next)
-		return aclRow(), nil
+		return new(acl.Row), nil
 	}
 	next.BootstrapIndex = x.index
 	x.Put(&next)

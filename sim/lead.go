@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/loop"
+	"github.com/steppe-project/steppe/agent/server/components"
 	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/schedule/broker"
 	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
@@ -50,7 +51,6 @@ func newLead(s *server) *lead {
 	l.plans = planner.New(planner.Config{View: l.view, Proposer: proposer{s}, Logger: quiet})
 	l.workers = worker.New(worker.Config{Count: 1, Evals: l.evals, View: l.view, Planner: l,
 		Proposer: proposer{s}, Now: s.clock, Steady: s.time.Steady, Logger: quiet})
-	cluster, _ := w.ID(), w.ID() // the unused second draw keeps known seeds reproducing the same runs
 	cfg := control.DefaultGC()
 	cfg.Interval = time.Minute
 	cfg.Eval = 2 * time.Minute
@@ -58,17 +58,22 @@ func newLead(s *server) *lead {
 	cfg.Job = 2 * time.Minute
 	cfg.Node = 4 * time.Minute
 	moves := workload.Rebalancing(w.cfg.Seed)
-	for _, c := range []loop.Component{workload.Levels{Preempt: w.cfg.Seed%2 == 0, Rebalance: moves}, broker.NewQueue(l.evals),
-		s.leases, control.NewNodeEvals(), control.NewDrainer(), control.NewDependencies(), control.NewDeployments(), control.NewOrdinals(),
-		control.NewCollector(cfg), control.NewHistory(control.HistoryConfig{Interval: time.Minute, Limits: watch.Versions}),
-		control.NewClusterID(cluster), control.NewLauncher()} {
+	without := []string{
+		"autoscaler", "alerts", // simulated nodes report no usage
+		"initial", "locks", // there are neither agent files nor variables
+	}
+	if moves == nil {
+		without = append(without, "rebalance") // this seed never turns it on
+	}
+	if !workload.WithVolumesAndServices(w.cfg.Seed) {
+		without = append(without, "addresses") // this seed has no services
+	}
+	all := components.List(components.Config{
+		Broker: broker.NewQueue(l.evals), Liveness: s.leases, GC: cfg, ClusterID: w.ID(), ServiceRange: workload.ServiceRange(w.cfg.Seed),
+		History: control.HistoryConfig{Interval: time.Minute, Limits: watch.Versions},
+	}, without...)
+	for _, c := range append(all, workload.Levels{Preempt: w.cfg.Seed%2 == 0, Rebalance: moves}) {
 		l.loops = append(l.loops, newLooper(l, c))
-	}
-	if moves != nil { // otherwise it would only consume random numbers
-		l.loops = append(l.loops, newLooper(l, control.NewRebalancer(nil)))
-	}
-	if workload.WithVolumesAndServices(w.cfg.Seed) {
-		l.loops = append(l.loops, newLooper(l, control.NewAddresses(workload.ServiceRange(w.cfg.Seed))))
 	}
 	return l
 }

@@ -31,6 +31,10 @@ type Task struct {
 	Tables   []state.Table
 	Interval time.Duration
 	Wake     <-chan struct{}
+	// Due, if set, is asked after each call of Run for a time at which to call it again; zero means none.
+	Due func() time.Time
+	// Close, if set, is called after the last call of Run. It waits for the goroutines that Run has started.
+	Close func()
 
 	// MaxBackoff is the longest pause before Run is called again after an error; zero means a minute.
 	// Tables and Wake end such a pause early.
@@ -40,6 +44,15 @@ type Task struct {
 	Failure string
 	// Level is the level of that message; zero means a warning.
 	Level slog.Level
+}
+
+// Continuous returns a task for work that paces itself: run returns when ctx ends, or when there is nothing to do.
+// In the second case it is called again after one of the tables has changed.
+func Continuous(run func(ctx context.Context), tables ...state.Table) Task {
+	return Task{Tables: tables, Run: func(ctx context.Context) error {
+		run(ctx)
+		return nil
+	}}
 }
 
 // RunTasks runs each task in its own goroutine until ctx ends, and waits for them.
@@ -56,6 +69,9 @@ func (t Task) loop(ctx context.Context, store *state.Store, logger *slog.Logger)
 	topics := seq.Map(t.Tables, state.TopicTable)
 	changes := store.Watch(topics...) // before the first run, so that no change is missed
 	defer changes.Close()
+	if t.Close != nil {
+		defer t.Close()
+	}
 	var failed failures
 	for ctx.Err() == nil {
 		pause := t.Interval
@@ -67,11 +83,15 @@ func (t Task) loop(ctx context.Context, store *state.Store, logger *slog.Logger)
 			}
 			pause = failed.backoff
 		}
-		var due <-chan time.Time
+		var paused, due <-chan time.Time
 		if pause > 0 {
-			due = time.After(pause)
+			paused = time.After(pause)
+		}
+		if t.Due != nil && !t.Due().IsZero() {
+			due = time.After(time.Until(t.Due()))
 		}
 		select {
+		case <-paused:
 		case <-due:
 		case <-changes.C():
 		case <-t.Wake:

@@ -99,3 +99,20 @@ func TestTaskEndsWithTheTerm(t *testing.T) {
 		}
 	})
 }
+
+func TestTaskRunsWhenDueAndIsClosed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		start := time.Now()
+		due := map[int]time.Time{1: start.Add(time.Second), 2: start.Add(4 * time.Second)} // by the number of runs so far
+		var calls []string
+		task := Continuous(func(context.Context) { calls = append(calls, "run "+time.Since(start).String()) })
+		task.Due = func() time.Time { return due[len(calls)] }
+		task.Close = func() { calls = append(calls, "close "+time.Since(start).String()) }
+		RunTasks(ctx, state.New(), slog.New(slog.DiscardHandler), task)
+		if got, want := strings.Join(calls, ", "), "run 0s, run 1s, run 4s, close 10s"; got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	})
+}

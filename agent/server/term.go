@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/loop"
+	"github.com/steppe-project/steppe/agent/server/components"
 	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/observe/alerts"
 	"github.com/steppe-project/steppe/agent/server/proposal"
@@ -44,6 +46,7 @@ func (s *Server) term(ctx context.Context, lead consensus.Leadership) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer s.schedulers.attach(nil, nil)
+	defer s.scaler.Forget()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		select {
@@ -55,18 +58,7 @@ func (s *Server) term(ctx context.Context, lead consensus.Leadership) error {
 		}
 		return nil
 	})
-	g.Go(func() error { s.autopilot.Run(ctx); return nil })
 	g.Go(func() error { loop.RunTasks(ctx, s.deps.Store, s.deps.Logger, s.leaderTasks()...); return nil })
-	g.Go(func() error { s.certs.Lead(ctx); return nil })
-	g.Go(func() error { s.volumes.Lead(ctx); return nil })
-	g.Go(func() error { s.alerts.Lead(ctx); return nil })
-	g.Go(func() error { s.images.Lead(ctx); return nil })
-	g.Go(func() error { s.mover.Lead(ctx); return nil })
-	g.Go(func() error { s.newPuller().Run(ctx); return nil })
-	g.Go(func() error { s.backups.Lead(ctx); return nil })
-	// The cluster's time follows jumps of the machine's clock, which would end locks early. time.Now is monotonic.
-	locks := loop.New(loop.Config{Source: s.deps.Store, Proposer: s.deps.Host, Clock: clock(time.Now), Logger: s.deps.Logger, OnStep: s.metrics.step})
-	g.Go(func() error { return locks.Run(ctx, control.NewLocks()) })
 	s.pipeline(ctx, g)
 	err := g.Wait()
 	if errors.Is(err, context.Canceled) {
@@ -95,7 +87,18 @@ func (s *Server) newImageStore() *imagestore.Store {
 
 // leaderTasks is the leader's recurring work that does I/O.
 func (s *Server) leaderTasks() []loop.Task {
-	tasks := append(s.access.LeaderTasks(), s.secrets.LeaderTask(), s.idle.LeaderTask(), s.objects.MigrationTask())
+	tasks := slices.Concat(s.access.LeaderTasks(), s.backups.LeaderTasks(), s.images.LeaderTasks(), []loop.Task{
+		s.secrets.LeaderTask(),
+		s.idle.LeaderTask(),
+		s.certs.LeaderTask(),
+		s.volumes.LeaderTask(),
+		s.alerts.LeaderTask(),
+		s.mover.LeaderTask(),
+		s.objects.MigrationTask(),
+		loop.Continuous(s.autopilot.Run),
+		loop.Continuous(s.newPuller().Run),
+		loop.Continuous(s.queries.Run),
+	})
 	if s.deps.LeaderTasks != nil {
 		tasks = append(tasks, s.deps.LeaderTasks()...)
 	}
@@ -120,22 +123,21 @@ func (s *Server) pipeline(ctx context.Context, g *errgroup.Group) {
 		Now: s.deps.Now, Steady: s.deps.Host.Steady, Restored: s.deps.Host.Restored, Logger: s.deps.Logger, OnDecision: s.metrics.decision,
 	})
 	s.schedulers.attach(queue, workers)
-	runner := loop.New(loop.Config{
-		Source: s.deps.Store, Proposer: s.deps.Host, Clock: clock(s.deps.Now), Logger: s.deps.Logger,
-		OnStep: s.metrics.step,
-	})
-	g.Go(func() error {
-		return runner.Run(ctx, alerts.NewRules(s.serversForAlerts, s.usage.RouteRates, s.deps.Logger))
-	})
 	g.Go(func() error { return view.Run(ctx) })
 	g.Go(func() error { return plans.Run(ctx) })
 	g.Go(func() error { return workers.Run(ctx) })
-	g.Go(func() error { s.queries.Run(ctx); return nil })
-	g.Go(func() error { defer s.scaler.Forget(); return runner.Run(ctx, s.scaler) })
-	g.Go(func() error {
-		return runner.Run(ctx, queue, s.lease, control.NewNodeEvals(), control.NewDrainer(), control.NewDependencies(),
-			control.NewDeployments(), control.NewOrdinals(), control.NewCorrections(), control.NewRebalancer(s.metrics.moved.Inc),
-			control.NewLauncher(), control.NewCollector(s.cfg.GC), control.NewHistory(s.cfg.History), control.NewAddresses(s.cfg.ServiceRange),
-			control.NewTagRoutes(), control.NewClusterID(proposal.RandomID()), control.NewDefaults(s.cfg.Initial))
+	all := components.List(components.Config{
+		Broker: queue, Liveness: s.lease, Autoscaler: s.scaler, Alerts: alerts.NewRules(s.serversForAlerts, s.usage.RouteRates, s.deps.Logger),
+		GC: s.cfg.GC, History: s.cfg.History, Initial: s.cfg.Initial, ServiceRange: s.cfg.ServiceRange,
+		ClusterID: proposal.RandomID(), Moved: s.metrics.moved.Inc,
 	})
+	for _, c := range all {
+		now := s.deps.Now
+		if _, isLocks := c.(*control.Locks); isLocks {
+			// The cluster's time follows jumps of the machine's clock, which would end locks early. time.Now is monotonic.
+			now = time.Now
+		}
+		runner := loop.New(loop.Config{Source: s.deps.Store, Proposer: s.deps.Host, Clock: clock(now), Logger: s.deps.Logger, OnStep: s.metrics.step})
+		g.Go(func() error { return runner.Run(ctx, c) })
+	}
 }

@@ -16,7 +16,7 @@
 //
 //	handlers := alerts.New(cfg)
 //	handlers.Register(srv)
-//	go handlers.Lead(ctx)                                      // while this server leads
+//	loop.RunTasks(term, state, log, handlers.LeaderTask())
 //	runner.Run(ctx, alerts.NewRules(servers, traffic, logger)) // likewise
 package alerts
 

@@ -10,6 +10,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/server/observe/alerts/notify"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
@@ -32,19 +33,16 @@ const (
 	longestRetry = time.Hour
 )
 
-// Lead sends notifications and heartbeats until ctx ends. Each receiver has a goroutine of its own, so that one which
-// hangs delays no other.
-func (h *Handlers) Lead(ctx context.Context) {
+// LeaderTask sends notifications and heartbeats for one term. Each receiver has a goroutine of its own, so that one
+// which hangs delays no other.
+func (h *Handlers) LeaderTask() loop.Task {
 	type running struct {
 		index uint64
 		stop  context.CancelFunc
 	}
 	var wg sync.WaitGroup
-	defer wg.Wait()
-	changes := h.cfg.Store.Watch(state.TopicTable(state.TableReceivers), state.TopicKey(state.TableConfig, state.KeyScheduler))
-	defer changes.Close()
 	couriers := map[string]running{}
-	for {
+	run := func(ctx context.Context) error {
 		snap := h.cfg.Store.Snapshot()
 		// A copy of another cluster must not speak for the original, least of all with its heartbeat.
 		held := snap.SchedulerConfig().RestoreHold
@@ -61,10 +59,9 @@ func (h *Handlers) Lead(ctx context.Context) {
 				wg.Go(func() { h.serve(own, r) })
 			}
 		}
-		if changes.Wait(ctx) != nil {
-			return
-		}
+		return nil
 	}
+	return loop.Task{Run: run, Tables: []state.Table{state.TableReceivers, state.TableConfig}, Close: wg.Wait}
 }
 
 // serve works for one receiver until ctx ends.

@@ -69,7 +69,7 @@ func (w *world) elect() {
 	}, w.traffic, w.handlers.cfg.Logger)
 	runner := loop.New(loop.Config{Source: w.store, Proposer: w, Clock: loop.SystemClock{}, Logger: w.handlers.cfg.Logger})
 	wg.Go(func() { _ = runner.Run(ctx, rules) })
-	wg.Go(func() { w.handlers.Lead(ctx) })
+	wg.Go(func() { loop.RunTasks(ctx, w.handlers.cfg.Store, w.handlers.cfg.Logger, w.handlers.LeaderTask()) })
 	w.resign = func() { cancel(); wg.Wait() }
 }
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/loop"
-	"github.com/steppe-project/steppe/agent/server/control"
+	"github.com/steppe-project/steppe/agent/server/components"
 	"github.com/steppe-project/steppe/agent/server/nodes/liveness"
 	"github.com/steppe-project/steppe/agent/server/schedule/broker"
 	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
@@ -97,11 +97,17 @@ func (c *renewedLiveness) Step(now time.Time, snap *state.Snapshot) ([]fsm.Comma
 // open starts the components.
 func (s *simulation) open() {
 	s.queue = broker.New()
-	list := []loop.Component{s.queue, control.NewNodeEvals(), control.NewDrainer(), control.NewDependencies(), control.NewDeployments(), control.NewOrdinals()}
-	if len(s.dead) > 0 {
-		list = append(list, &renewedLiveness{Liveness: liveness.New(s.LeaseTTL, lostMembers(s.dead)), dead: s.dead})
+	without := []string{
+		"periodic", "rebalance", "corrections", // their work would be mistaken for an effect of the change
+		"gc", "history", // the answer needs the rows that they delete
+		"autoscaler", "alerts", // future load is not known
+		"addresses", "tagroutes", "cluster-id", "initial", "locks", // they do not affect placements
 	}
-	for _, c := range list {
+	if len(s.dead) == 0 {
+		without = append(without, "liveness") // no lease would end
+	}
+	leases := &renewedLiveness{Liveness: liveness.New(s.LeaseTTL, lostMembers(s.dead)), dead: s.dead}
+	for _, c := range components.List(components.Config{Broker: s.queue, Liveness: leases}, without...) {
 		snap, sub := s.w.Store.Subscribe(c.Reads()...)
 		c.Reset(snap)
 		s.loops = append(s.loops, &looper{c: c, sub: sub, fresh: true})

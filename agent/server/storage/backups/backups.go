@@ -20,7 +20,7 @@
 //
 //	handlers := backups.New(cfg)
 //	handlers.Register(srv)
-//	go handlers.Lead(ctx) // while this server leads
+//	loop.RunTasks(term, state, log, handlers.LeaderTasks()...)
 package backups
 
 import (

@@ -15,7 +15,7 @@
 //
 //	volumes := csi.New(csi.Config{Store: store, Host: host, Secrets: secrets, Node: srv.ReadyNode, ...})
 //	volumes.Register(srv)
-//	go volumes.Lead(term)
+//	loop.RunTasks(term, state, log, volumes.LeaderTask())
 package csi
 
 import (

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 )
@@ -18,19 +19,14 @@ const (
 	maxRetry   = 20 * time.Second
 )
 
-// Lead attaches and detaches volumes until ctx ends. Only the leader runs it.
-func (h *Handlers) Lead(ctx context.Context) {
-	// Following every allocation and node is only worth it in a cluster that has a volume.
-	created := h.cfg.Store.Watch(state.TopicTable(state.TableCSIVolumes))
-	for h.cfg.Store.Snapshot().Count(state.TableCSIVolumes) == 0 {
-		if created.Wait(ctx) != nil {
-			break
+// LeaderTask attaches and detaches volumes.
+func (h *Handlers) LeaderTask() loop.Task {
+	return loop.Continuous(func(ctx context.Context) {
+		// Following every allocation and node is only worth it in a cluster that has a volume.
+		for ctx.Err() == nil && h.cfg.Store.Snapshot().Count(state.TableCSIVolumes) > 0 {
+			h.follow(ctx)
 		}
-	}
-	created.Close()
-	for ctx.Err() == nil {
-		h.follow(ctx)
-	}
+	}, state.TableCSIVolumes)
 }
 
 // slot is where one step runs at a time: an attachment, or with an empty nodeID the volume itself.

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/memlog"
@@ -98,7 +99,7 @@ func play(t *testing.T, scene func(s *stage)) {
 func (s *stage) elect() {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var wg sync.WaitGroup
-	wg.Go(func() { s.h.Lead(ctx) })
+	wg.Go(func() { loop.RunTasks(ctx, s.h.cfg.Store, s.h.cfg.Logger, s.h.LeaderTask()) })
 	s.resign = func() {
 		cancel()
 		wg.Wait()

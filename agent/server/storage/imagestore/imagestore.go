@@ -16,7 +16,7 @@
 //
 //	store := imagestore.New(cfg)
 //	store.Register(srv)
-//	go store.Lead(ctx) // while this server leads
+//	loop.RunTasks(term, state, log, store.LeaderTasks()...)
 package imagestore
 
 import (
@@ -99,25 +99,24 @@ func (s *Store) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.ImageRecorded, s.recorded)
 }
 
-// Lead repairs and collects images, and prepares the nodes of standbys, until ctx ends with the leader's term.
-func (s *Store) Lead(ctx context.Context) {
-	defer s.surveys.Clear()
-	defer s.unprepared.Store(nil)
+// LeaderTasks repair and collect images, and prepare the nodes of standbys, for one term.
+func (s *Store) LeaderTasks() []loop.Task {
 	standbys := &standbys{Store: s, nodes: map[string]*standbyNode{}}
 	older := &adoption{Store: s, asked: map[string]bool{}}
-	loop.RunTasks(ctx, s.cfg.State, s.cfg.Logger,
-		loop.Task{
+	return []loop.Task{
+		{
 			Run: paced(older.adopt), Tables: []state.Table{state.TableNodes, state.TableConfig},
 			Interval: time.Minute, Failure: "cannot take over an image that was loaded before the upgrade",
 		},
-		loop.Task{
+		{
 			Run: paced(s.keep), Tables: []state.Table{state.TableImages, state.TableNodes, state.TableBackupConfig},
-			Interval: time.Minute, Wake: s.wake, Failure: "cannot keep the copies of loaded images: see steppe image list",
+			Interval: time.Minute, Wake: s.wake, Close: s.surveys.Clear, Failure: "cannot keep the copies of loaded images: see steppe image list",
 		},
-		loop.Task{
+		{
 			Run: paced(standbys.prepare), Tables: []state.Table{state.TableVolumeCopies, state.TableDeployments},
-			Interval: time.Minute, Failure: "the node of a standby lacks an image",
-		})
+			Interval: time.Minute, Close: func() { s.unprepared.Store(nil) }, Failure: "the node of a standby lacks an image",
+		},
+	}
 }
 
 func paced(run func(context.Context) error) func(context.Context) error {

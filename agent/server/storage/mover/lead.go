@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
@@ -20,7 +21,7 @@ const (
 	maxBackoff = 5 * time.Minute
 )
 
-// leader starts the tasks that the state calls for. Only the goroutine of Lead uses it.
+// leader starts the tasks that the state calls for. Only the goroutine of LeaderTask uses it.
 type leader struct {
 	*Mover
 	wg   sync.WaitGroup
@@ -28,34 +29,20 @@ type leader struct {
 	next time.Time // when a paused task is due; zero for never
 }
 
-// Lead moves volumes and renews standbys until ctx ends.
-func (m *Mover) Lead(ctx context.Context) {
-	created := m.cfg.Store.Watch(state.TopicTable(state.TableVolumes))
-	for snap := m.cfg.Store.Snapshot(); snap.Count(state.TableVolumes)+snap.Count(state.TableVolumeCopies) == 0; snap = m.cfg.Store.Snapshot() {
-		if created.Wait(ctx) != nil {
-			break
-		}
-	}
-	created.Close()
-	changed := m.cfg.Store.Watch(state.TopicTable(state.TableVolumes), state.TopicTable(state.TableVolumeCopies),
-		state.TopicTable(state.TableNodes), state.TopicTable(state.TableConfig))
-	defer changed.Close()
+// LeaderTask moves volumes and renews standbys for one term.
+func (m *Mover) LeaderTask() loop.Task {
 	l := &leader{Mover: m}
-	defer l.wg.Wait()
 	m.tasks.forget(func(string) bool { return true })
-	for ctx.Err() == nil {
-		l.look(ctx)
-		var due <-chan time.Time
-		if !l.next.IsZero() {
-			due = time.After(time.Until(l.next))
-		}
-		wake.Sleep(ctx, lookPause)
-		select {
-		case <-changed.C():
-		case <-m.tasks.ended:
-		case <-due:
-		case <-ctx.Done():
-		}
+	return loop.Task{
+		Run: func(ctx context.Context) error {
+			l.look(ctx)
+			wake.Sleep(ctx, lookPause)
+			return nil
+		},
+		Tables: []state.Table{state.TableVolumes, state.TableVolumeCopies, state.TableNodes, state.TableConfig},
+		Wake:   m.tasks.ended,
+		Due:    func() time.Time { return l.next },
+		Close:  l.wg.Wait,
 	}
 }
 

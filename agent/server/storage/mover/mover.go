@@ -19,7 +19,7 @@
 //
 //	m := mover.New(mover.Config{Store: store, Proposer: host, Node: srv.ReadyNode, ...})
 //	m.Register(srv)
-//	go m.Lead(ctx)
+//	loop.RunTasks(term, state, log, m.LeaderTask())
 package mover
 
 import (

@@ -15,7 +15,7 @@
 //
 //	handlers := certificates.New(cfg)
 //	handlers.Register(srv)
-//	go handlers.Lead(termCtx)
+//	loop.RunTasks(term, state, log, handlers.LeaderTask())
 package certificates
 
 import (

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/consensus"
+	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/memlog"
@@ -96,7 +97,7 @@ func (c *cluster) lead() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	handlers := c.handlers
-	running.Go(func() { handlers.Lead(ctx) })
+	running.Go(func() { loop.RunTasks(ctx, handlers.cfg.Store, handlers.cfg.Logger, handlers.LeaderTask()) })
 	c.stop = func() {
 		cancel()
 		running.Wait()

@@ -61,18 +61,18 @@ func (l *leader) close() {
 	l.directory.close()
 }
 
-// Lead keeps the certificates until ctx ends, which it must do with the leader's term.
-func (h *Handlers) Lead(ctx context.Context) {
+// LeaderTask keeps the certificates for one term.
+func (h *Handlers) LeaderTask() loop.Task {
 	l := h.newLeader()
-	defer l.close()
-	loop.RunTasks(ctx, h.cfg.Store, h.cfg.Logger, loop.Task{
+	return loop.Task{
 		Run: l.tend,
 		Tables: []state.Table{state.TableRoutes, state.TableIngressSettings, state.TableCertificates,
 			state.TableVariables, state.TableVariableKey, state.TableConfig},
 		Wake:       l.wake,
 		MaxBackoff: keyPatience / 2,
 		Failure:    "cannot update the certificates of the ingress; retrying",
-	})
+		Close:      l.close,
+	}
 }
 
 // pass is one comparison of the certificates with the routes. For a row that needs no change, it does no
