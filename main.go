@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/reexec"
 	"github.com/steppe-project/steppe/command"
+	_ "github.com/steppe-project/steppe/internal/startup" // tunes the garbage collector for short commands
 )
 
 func main() {

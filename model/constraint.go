@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/steppe-project/steppe/internal/lazy"
 )
 
 // Operators of constraints and affinities, besides =, ==, is, !=, not, <, <=, >, >=.
@@ -22,8 +24,8 @@ const (
 )
 
 var (
-	versionPattern = regexp.MustCompile(`^\s*(?:=|!=|>=|<=|>|<|~>)?\s*v?\d+(?:\.\d+)*(?:-[0-9A-Za-z.~-]+)?(?:\+[0-9A-Za-z.~-]+)?\s*$`)
-	semverPattern  = regexp.MustCompile(`^\s*(?:=|!=|>=|<=|>|<)?\s*v?\d+(?:\.\d+){0,2}(?:-[0-9A-Za-z.-]+)?(?:\+[0-9A-Za-z.-]+)?\s*$`)
+	versionPattern = lazy.Regexp(`^\s*(?:=|!=|>=|<=|>|<|~>)?\s*v?\d+(?:\.\d+)*(?:-[0-9A-Za-z.~-]+)?(?:\+[0-9A-Za-z.~-]+)?\s*$`)
+	semverPattern  = lazy.Regexp(`^\s*(?:=|!=|>=|<=|>|<)?\s*v?\d+(?:\.\d+){0,2}(?:-[0-9A-Za-z.-]+)?(?:\+[0-9A-Za-z.-]+)?\s*$`)
 )
 
 // IsDistinctOperator reports whether an operator compares instances with one another instead
@@ -51,9 +53,9 @@ func ConstraintProblem(left, operator, right string) (fault, hint string) {
 			return fmt.Sprintf("%.40q is not a regular expression: %v", right, err), ""
 		}
 	case OperatorVersion:
-		fault, hint = versionProblem(versionPattern, right)
+		fault, hint = versionProblem(versionPattern(), right)
 	case OperatorSemver:
-		fault, hint = versionProblem(semverPattern, right)
+		fault, hint = versionProblem(semverPattern(), right)
 	case OperatorSetContains, OperatorSetContainsAll, OperatorSetContainsAny:
 		if right == "" {
 			return operator + " needs a value", ""

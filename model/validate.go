@@ -4,10 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"path"
-	"regexp"
 	"strings"
 	"time"
 	"unicode"
+
+	"github.com/steppe-project/steppe/internal/lazy"
 )
 
 // Limits of a job's parts.
@@ -36,7 +37,7 @@ const (
 	maxPlainName = 128 // of the names of pools, namespaces and services
 )
 
-var interpolation = regexp.MustCompile(`\$\{[^}]*\}`)
+var interpolation = lazy.Regexp(`\$\{[^}]*\}`)
 
 // PlainName reports whether s is not empty, is no longer than the limit most, and consists only of letters, digits
 // and the extra characters in the string also. It avoids a regular expression, which every process of this binary,

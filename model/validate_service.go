@@ -32,7 +32,7 @@ func (v *validator) frontPort(p Path, port int, s *Service) {
 }
 
 func (v *validator) service(p Path, g *TaskGroup, t *Task, s *Service, labels map[string]bool) {
-	if !PlainName(interpolation.ReplaceAllString(s.Name, "x"), maxPlainName, "._-") {
+	if !PlainName(interpolation().ReplaceAllString(s.Name, "x"), maxPlainName, "._-") {
 		v.add(p.Attr("name"), "letters, digits, -, _ and ., at most 128", "%q is not a service name", shorten(s.Name))
 	}
 	v.oneOf(p.Attr("provider"), s.Provider, "", ServiceProviderConsul, ServiceProviderNomad, ServiceProviderSteppe)

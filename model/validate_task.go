@@ -2,11 +2,11 @@ package model
 
 import (
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/subpath"
 )
 
@@ -19,9 +19,9 @@ const UnlimitedMemory = -1
 // maxPortLabel limits a port's label, in bytes.
 const maxPortLabel = 64
 
-var foreignSource = regexp.MustCompile(`^(s3|gcs|gs|hg|smb|s?ftp):[:/]`)
+var foreignSource = lazy.Regexp(`^(s3|gcs|gs|hg|smb|s?ftp):[:/]`)
 
-var filePerms = regexp.MustCompile(`^[0-7]{3,4}$`)
+var filePerms = lazy.Regexp(`^[0-7]{3,4}$`)
 
 // networks checks the networks of a group and of its tasks, and returns the labels of the
 // group's ports.
@@ -213,7 +213,7 @@ func (v *validator) files(p Path, t *Task) {
 		if a.GetterSource == "" {
 			v.add(ap, "", "an artifact needs a source")
 		}
-		if kind := foreignSource.FindStringSubmatch(a.GetterSource); kind != nil {
+		if kind := foreignSource().FindStringSubmatch(a.GetterSource); kind != nil {
 			v.add(ap.Attr("source"), "use an https address, signed in advance if it is private", "artifacts do not come by %s", kind[1])
 		}
 		v.oneOf(ap.Attr("mode"), a.GetterMode, "any", "file", "dir")
@@ -254,7 +254,7 @@ func (v *validator) template(p Path, t *Template) {
 	if t.ChangeMode == "script" && (t.ChangeScript == nil || t.ChangeScript.Command == "") {
 		v.add(p.Attr("change_script"), "", "change_mode script needs a change_script with a command")
 	}
-	if t.Perms != "" && !filePerms.MatchString(t.Perms) {
+	if t.Perms != "" && !filePerms().MatchString(t.Perms) {
 		v.add(p.Attr("perms"), `such as "0644"`, "%q is not a file mode", shorten(t.Perms))
 	}
 	v.notNegative(p.Attr("splay"), t.Splay)
@@ -276,11 +276,11 @@ var signals = strings.Fields(`HUP INT QUIT ILL TRAP ABRT IOT BUS FPE KILL USR1 S
 	CONT STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO POLL PWR SYS`)
 
 // realTimeSignal matches the 31 real-time signals, counted from either end.
-var realTimeSignal = regexp.MustCompile(`^RT(MIN(\+([12]?\d|30))?|MAX(-([12]?\d|30))?)$`)
+var realTimeSignal = lazy.Regexp(`^RT(MIN(\+([12]?\d|30))?|MAX(-([12]?\d|30))?)$`)
 
 func validSignal(name string) bool {
 	name = strings.TrimPrefix(strings.ToUpper(name), "SIG")
-	if realTimeSignal.MatchString(name) {
+	if realTimeSignal().MatchString(name) {
 		return true
 	}
 	return slices.Contains(signals, name)

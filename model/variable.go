@@ -2,10 +2,11 @@ package model
 
 import (
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/steppe-project/steppe/internal/lazy"
 )
 
 // Limits of a variable. The size is that of all keys and values together.
@@ -83,7 +84,7 @@ func (v *SealedVariable) ValuesToKeep() []SealedValue {
 // VariableKey names the key that encrypts all variables. The key itself is never in the state.
 type VariableKey struct{ ID string }
 
-var variablePath = regexp.MustCompile(`^[a-zA-Z0-9_~./-]+$`)
+var variablePath = lazy.Regexp(`^[a-zA-Z0-9_~./-]+$`)
 
 // ValidateVariablePath refuses a path that no variable can have.
 func ValidateVariablePath(path string) error {
@@ -93,7 +94,7 @@ func ValidateVariablePath(path string) error {
 		return Errorf(CodeInvalid, "missing variable path")
 	case len(path) > MaxVariablePath:
 		return Errorf(CodeInvalid, "invalid path: it has %d bytes, and the limit is %d", len(path), MaxVariablePath)
-	case !variablePath.MatchString(path):
+	case !variablePath().MatchString(path):
 		return Errorf(CodeInvalid, "invalid path %q: use letters, digits and - _ ~ . /", path)
 	case slices.ContainsFunc(parts, func(p string) bool { return p == "" || p == "." || p == ".." }):
 		return Errorf(CodeInvalid, `invalid path %q: no part between slashes may be empty, "." or ".."`, path)

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/subpath"
 )
 
@@ -156,13 +156,13 @@ func (r *VolumeRequest) SourceFor(index int) string {
 	return r.Source
 }
 
-var volumeName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]*(\[[0-9]+\])?$`)
+var volumeName = lazy.Regexp(`^[a-zA-Z0-9][a-zA-Z0-9_.-]*(\[[0-9]+\])?$`)
 
 // VolumeNameRule says in words what IsVolumeName checks.
 const VolumeNameRule = "up to 128 letters, digits and _ . -, beginning with a letter or digit"
 
 // IsVolumeName reports whether a volume can be made under a name.
-func IsVolumeName(name string) bool { return len(name) <= 128 && volumeName.MatchString(name) }
+func IsVolumeName(name string) bool { return len(name) <= 128 && volumeName().MatchString(name) }
 
 // VolumeRequests returns the group's volume blocks, sorted by label, followed by the named volumes of its
 // containers, whose Name is empty.

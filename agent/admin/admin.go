@@ -21,12 +21,12 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/peercred"
 )
 
@@ -129,7 +129,7 @@ func admits(conn *net.UnixConn) bool {
 }
 
 // taskGroup matches the control group of a task: ALLOC.TASK below a folder of the agents.
-var taskGroup = regexp.MustCompile(`/nomad(\.slice)?/.*[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\.[^/\n]*`)
+var taskGroup = lazy.Regexp(`/nomad(\.slice)?/.*[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\.[^/\n]*`)
 
 // outsideTasks reports whether a process belongs to no task. If the agent itself runs in a task, that task is
 // ignored. The arguments are the /proc directories of the process and of the agent. It returns false if the process
@@ -140,8 +140,8 @@ func outsideTasks(process, agent string) bool {
 		return false
 	}
 	ours, _ := os.ReadFile(agent + "/cgroup") // if unreadable, no task counts as the agent's own
-	own := taskGroup.FindAllString(string(ours), -1)
-	for _, group := range taskGroup.FindAllString(string(theirs), -1) {
+	own := taskGroup().FindAllString(string(ours), -1)
+	for _, group := range taskGroup().FindAllString(string(theirs), -1) {
 		if !slices.Contains(own, group) {
 			return false
 		}

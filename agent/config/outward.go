@@ -4,20 +4,21 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"regexp"
 	"strings"
+
+	"github.com/steppe-project/steppe/internal/lazy"
 )
 
 // innerLinks matches the links that lead only to this machine's own containers and virtual
 // machines: Steppe's, Docker's, and those of similar programs.
-var innerLinks = regexp.MustCompile(
+var innerLinks = lazy.Regexp(
 	`^(steppe\d+|stsvc-.*|docker\d+|docker_gwbridge|br-[0-9a-f]{12}|podman\d+|cni\d+|cni-podman\d+|nomad|virbr\d+|lx[cd]br\d+|incusbr\d+)$`)
 
 // IsInnerLink tells whether other machines cannot be reached over a link.
 func IsInnerLink(name string) bool {
 	// Steppe's bridge may have any name, so its alias identifies it.
 	alias, _ := os.ReadFile("/sys/class/net/" + name + "/ifalias")
-	return innerLinks.MatchString(name) || strings.HasPrefix(string(alias), "steppe bridge")
+	return innerLinks().MatchString(name) || strings.HasPrefix(string(alias), "steppe bridge")
 }
 
 // link is a network interface with its addresses.

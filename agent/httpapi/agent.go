@@ -4,13 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
-	"regexp"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -238,7 +238,7 @@ func (s *Server) setSchedulers(q *request) (any, error) {
 }
 
 // levelOfLine finds the level in a line of the text log.
-var levelOfLine = regexp.MustCompile(`^time=(\S+) level=(\w+)`)
+var levelOfLine = lazy.Regexp(`^time=(\S+) level=(\w+)`)
 
 func (s *Server) monitor(q *request) (any, error) {
 	level := q.param("log_level")
@@ -261,7 +261,7 @@ func (s *Server) monitor(q *request) (any, error) {
 	for l := range lines {
 		data := l
 		if !plain {
-			l = levelOfLine.ReplaceAll(l, []byte("$1 [$2]")) // the form that existing clients read
+			l = levelOfLine().ReplaceAll(l, []byte("$1 [$2]")) // the form that existing clients read
 			if data, err = json.Marshal(struct{ Data []byte }{l}); err != nil {
 				return nil, errDone
 			}

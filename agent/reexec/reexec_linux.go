@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/agent/httpapi"
 	"github.com/steppe-project/steppe/agent/ingress"
 	"github.com/steppe-project/steppe/agent/reexec/welcome"
-	_ "github.com/steppe-project/steppe/internal/skipinit" // shortens the start of these programs
 )
 
 // Main runs the program that the arguments name, and reports whether they name one.

@@ -9,12 +9,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"github.com/zclconf/go-cty/cty"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/steppe-project/steppe/internal/hclmeter"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -82,9 +82,7 @@ func printedSize(v cty.Value) float64 {
 
 // formatVerb matches a format verb, capturing its width, precision, argument index and letter. Like the other
 // patterns here it is compiled lazily, because most processes parse no jobs.
-var formatVerb = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`%[-+# 0]*([0-9]*)(?:\.([0-9]*))?(?:\[([0-9]+)\])?([a-zA-Z%])`)
-})
+var formatVerb = lazy.Regexp(`%[-+# 0]*([0-9]*)(?:\.([0-9]*))?(?:\[([0-9]+)\])?([a-zA-Z%])`)
 
 // formattedSize returns the length of a formatted text whose arguments have these sizes.
 // values are those that each argument can have.
@@ -244,10 +242,8 @@ func checkJSON(args []cty.Value) error {
 }
 
 var (
-	yamlAlias    = regexp.MustCompile(`(?:^|[\s,\[{:])\*[^\s,\]}]`)
-	yamlCompound = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(fmt.Sprintf(`(?:[-?:][ \t]+){%d}`, model.MaxNesting))
-	})
+	yamlAlias    = lazy.Regexp(`(?:^|[\s,\[{:])\*[^\s,\]}]`)
+	yamlCompound = lazy.Regexp(fmt.Sprintf(`(?:[-?:][ \t]+){%d}`, model.MaxNesting))
 )
 
 func checkYAML(args []cty.Value) error {
@@ -273,7 +269,7 @@ func checkYAML(args []cty.Value) error {
 
 // checkAliases measures a YAML text with its aliases written out.
 func checkAliases(text string) error {
-	aliases := len(yamlAlias.FindAllStringIndex(text, maxAliases+1))
+	aliases := len(yamlAlias().FindAllStringIndex(text, maxAliases+1))
 	if aliases == 0 {
 		return nil
 	}

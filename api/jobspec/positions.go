@@ -2,14 +2,13 @@ package jobspec
 
 import (
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -78,9 +77,7 @@ func literalKey(expr hclsyntax.Expression) string {
 
 // inherited matches the path of a block that a task or group may have inherited, and captures the parts before and
 // after that task or group.
-var inherited = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^(.*)\.(?:task|group)\["(?:[^"\\]|\\.)*"\](\.(?:vault|secret|restart|update|migrate|reschedule)\b.*)$`)
-})
+var inherited = lazy.Regexp(`^(.*)\.(?:task|group)\["(?:[^"\\]|\\.)*"\](\.(?:vault|secret|restart|update|migrate|reschedule)\b.*)$`)
 
 // written returns the location at which the file sets a path, directly or in a block that it is inherited from.
 func (p Positions) written(path string) (hcl.Range, bool) {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -16,19 +15,20 @@ import (
 	"github.com/zclconf/go-cty/cty/convert"
 
 	"github.com/steppe-project/steppe/internal/hcltree"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 )
 
 // csiType finds the setting type = "csi" in a file that cannot be parsed.
-var csiType = regexp.MustCompile(`(?i)\btype\W{1,40}csi\b`)
+var csiType = lazy.Regexp(`(?i)\btype\W{1,40}csi\b`)
 
 // IsCSIVolume reports whether a volume file has type = "csi".
 func IsCSIVolume(name string, src []byte) bool {
 	src = textfile.Decode(src)
 	items, err := readTree(name, src)
 	if err != nil {
-		return csiType.Match(src)
+		return csiType().Match(src)
 	}
 	return slices.ContainsFunc(items, func(it *hcltree.Item) bool {
 		kind, _ := asText(it.Value)

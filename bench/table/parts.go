@@ -66,6 +66,16 @@ var parts = []part{
 		{name: "of that, anonymous", unit: " MB", most: 25, find: cell(`idle node, anonymous`, "MB")},
 		{name: "first container after an idle time, later than the next by", unit: " ms", most: 100, find: cell(`first container`, "ms")},
 	}},
+	{name: "command", commands: []string{
+		"bench/released.sh",
+		"go run ./bench/commandbench -rounds {300,30}",
+	}, rows: []row{
+		{name: "steppe version", unit: " ms", find: cell("version, elapsed, Steppe", "ms")},
+		{name: "the same, against the last release", unit: "×", most: 0.6,
+			find: cell("version, elapsed, Steppe", "ms"), per: cell("version, elapsed, last release", "ms"), without: "not built"},
+		{name: "its processor time, against the last release", unit: "×", most: 0.6,
+			find: cell("version, processor, Steppe", "ms"), per: cell("version, processor, last release", "ms"), without: "not built"},
+	}},
 	{name: "containers", root: true, commands: []string{
 		buildAgentbench,
 		agentbench + "containers",

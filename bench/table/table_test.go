@@ -23,6 +23,7 @@ func TestSampleOutput(t *testing.T) {
 	want := map[string]string{
 		"agent":      "61 MB; 0.4 %; 0.3 MB; -0.1 MB; 11 ms; 22 ms; 33 ms; 0.7 s; 12 s",
 		"node":       "35 MB; 18 MB; 60 ms",
+		"command":    "15 ms; 0.5×; 0.4×",
 		"containers": "80 ms; 4 s; 0.5 MB; 0.6 s",
 		"services":   "9 µs; 40,000/s; 120 ms; 3,000 ms; 700 ms",
 		"ingress":    "50 µs; 2.5×; 0.5×; 1×; 60 µs; 2×; 0.4×; 1×; 90 µs; 3×; 0.6×; 1×; 1.1×; 12 MB",

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"regexp"
 	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/shim/settings"
+	"github.com/steppe-project/steppe/internal/lazy"
 )
 
 // kind is the type of a mount.
@@ -153,7 +153,7 @@ func (m *mount) option(name string) error {
 }
 
 // tmpfsValue matches the options of a tmpfs that go to the kernel as they are.
-var tmpfsValue = regexp.MustCompile(`^(mode=0*[0-7]{1,4}|[ug]id=\d+|nr_(inodes|blocks)=\d+[kmgKMG]?|size=\d+%)$`)
+var tmpfsValue = lazy.Regexp(`^(mode=0*[0-7]{1,4}|[ug]id=\d+|nr_(inodes|blocks)=\d+[kmgKMG]?|size=\d+%)$`)
 
 // tmpfsOption applies one tmpfs option, which is either name=value or a flag.
 func (m *mount) tmpfsOption(option string) error {
@@ -161,7 +161,7 @@ func (m *mount) tmpfsOption(option string) error {
 	switch {
 	case !has:
 		return m.option(option)
-	case tmpfsValue.MatchString(option):
+	case tmpfsValue().MatchString(option):
 		m.data += "," + option
 	case name == "size":
 		size, err := parseSize(value)

@@ -6,11 +6,11 @@ import (
 	"html"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"unicode"
+
+	"github.com/steppe-project/steppe/internal/lazy"
 )
 
 const (
@@ -24,10 +24,8 @@ const (
 )
 
 var (
-	markup = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`(?is)<style.*?(</style>|$)|<script.*?(</script>|$)|<[^>]*(>|$)`)
-	})
-	words = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`[\pL\pN]+`) })
+	markup = lazy.Regexp(`(?is)<style.*?(</style>|$)|<script.*?(</script>|$)|<[^>]*(>|$)`)
+	words  = lazy.Regexp(`[\pL\pN]+`)
 )
 
 // OfRequest returns the parts of a request that may be secret: its path, query and credentials.

@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// Program is the argument that starts the process. Package skipinit knows it too.
+	// Program is the argument that starts the process.
 	Program = "__apply"
 	// Socket is the API's socket in the process's first working directory.
 	Socket = "api.sock"

@@ -2,7 +2,6 @@ package alloc
 
 import (
 	"context"
-	"regexp"
 	"strings"
 	"time"
 
@@ -10,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/fs"
 	"github.com/steppe-project/steppe/agent/client/logpump"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -100,12 +100,12 @@ func (r *Runner) stderrTail(ctx context.Context, task string, since time.Time) s
 }
 
 // colorCodes matches terminal escape sequences, which some programs write even into pipes.
-var colorCodes = regexp.MustCompile(`\x1b\[[0-9;?]*[A-Za-z]`)
+var colorCodes = lazy.Regexp(`\x1b\[[0-9;?]*[A-Za-z]`)
 
 // lastLines returns the last non-empty lines of a text, each shortened.
 func lastLines(text string) string {
 	var lines []string
-	for line := range strings.FieldsFuncSeq(colorCodes.ReplaceAllString(text, ""), func(r rune) bool { return r == '\n' || r == '\r' }) {
+	for line := range strings.FieldsFuncSeq(colorCodes().ReplaceAllString(text, ""), func(r rune) bool { return r == '\n' || r == '\r' }) {
 		if line = strings.Join(strings.Fields(line), " "); len(line) > tailLineBytes {
 			line = line[:tailLineBytes/2] + "..." + line[len(line)-tailLineBytes/2:]
 		}

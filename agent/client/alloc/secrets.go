@@ -2,16 +2,15 @@ package alloc
 
 import (
 	"context"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/allocdir"
 	"github.com/steppe-project/steppe/agent/client/check"
 	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/agent/client/template"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -69,7 +68,7 @@ func (s *secretsDir) Undo() {
 	}
 }
 
-var signedToken = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`eyJ[\w-]+\.[\w-]+\.[\w-]+`) })
+var signedToken = lazy.Regexp(`eyJ[\w-]+\.[\w-]+\.[\w-]+`)
 
 // mask hides tokens and the values of variables in a text that goes to the servers.
 func (r *Runner) mask(text string) string {

@@ -7,14 +7,15 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/lazy"
 )
 
-var commitID = regexp.MustCompile(`^[0-9a-f]{7,64}$`)
+var commitID = lazy.Regexp(`^[0-9a-f]{7,64}$`)
 
 // clone clones the repository into the tree directory, with the machine's git.
 func (s *source) clone() error {
@@ -29,7 +30,7 @@ func (s *source) clone() error {
 	clone := []string{"clone", "--quiet"}
 	if n, err := strconv.Atoi(depth); depth != "" && (err != nil || n < 0) || strings.HasPrefix(ref, "-") {
 		return errors.New("depth must be a number, and ref a branch, tag or commit")
-	} else if n > 0 && !commitID.MatchString(ref) { // a commit may lie at any depth
+	} else if n > 0 && !commitID().MatchString(ref) { // a commit may lie at any depth
 		clone = append(clone, "--depth="+depth)
 		if ref != "" {
 			clone = append(clone, "--branch="+ref)

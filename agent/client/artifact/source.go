@@ -9,11 +9,11 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
 
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/watchdog"
 )
 
@@ -28,28 +28,28 @@ type source struct {
 }
 
 var (
-	forcedKind = regexp.MustCompile(`^([a-z0-9]+)::(.*)$`)
-	scpAddress = regexp.MustCompile(`^(\w[\w.-]*@[\w.-]+):(.*)$`)
-	gitHosting = regexp.MustCompile(`^((?:github\.com|gitlab\.com|bitbucket\.org)/[^/?]+/[^/?]+)/*([^?]*)(.*)$`)
-	userInfo   = regexp.MustCompile(`://.*@`)
+	forcedKind = lazy.Regexp(`^([a-z0-9]+)::(.*)$`)
+	scpAddress = lazy.Regexp(`^(\w[\w.-]*@[\w.-]+):(.*)$`)
+	gitHosting = lazy.Regexp(`^((?:github\.com|gitlab\.com|bitbucket\.org)/[^/?]+/[^/?]+)/*([^?]*)(.*)$`)
+	userInfo   = lazy.Regexp(`://.*@`)
 )
 
 // Shown returns a source URL without its credentials and query, for use in messages.
 func Shown(source string) string {
 	source, _, _ = strings.Cut(source, "?")
-	return userInfo.ReplaceAllString(source, "://")
+	return userInfo().ReplaceAllString(source, "://")
 }
 
 func parse(o request) (*source, error) {
 	s, text := &source{request: o, options: map[string]string{}}, strings.TrimSpace(o.Artifact.GetterSource)
-	if m := forcedKind.FindStringSubmatch(text); m != nil {
+	if m := forcedKind().FindStringSubmatch(text); m != nil {
 		s.kind, text = m[1], m[2]
 	}
-	if m := scpAddress.FindStringSubmatch(text); m != nil {
+	if m := scpAddress().FindStringSubmatch(text); m != nil {
 		s.kind = "git"
 		s.scp = !strings.HasPrefix(m[2], "/")
 		text = "ssh://" + m[1] + "/" + strings.TrimPrefix(m[2], "/")
-	} else if m := gitHosting.FindStringSubmatch(text); m != nil {
+	} else if m := gitHosting().FindStringSubmatch(text); m != nil {
 		s.kind = "git"
 		text = "https://" + m[1] + "//" + m[2] + m[3]
 	} else if strings.HasPrefix(text, "/") {

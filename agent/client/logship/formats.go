@@ -7,9 +7,10 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"sync"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/steppe-project/steppe/internal/lazy"
 )
 
 const (
@@ -63,12 +64,10 @@ type lokiMetadata struct {
 // Loki says only in words which lines it has dropped while it kept the others, also at its endpoint for OTLP.
 var (
 	// lokiInvalid matches lines that are too old, too new or too long.
-	lokiInvalid = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`(?:(\d+) errors like: )?(?:entry for stream '.*?' has timestamp too (?:old|new)|[Mm]ax entry size '\d+' bytes exceeded)`)
-	})
-	lokiLabels = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`\{(?:\w+="(?:[^"\\]|\\.)*"(?:, )?)+\}`) })
+	lokiInvalid = lazy.Regexp(`(?:(\d+) errors like: )?(?:entry for stream '.*?' has timestamp too (?:old|new)|[Mm]ax entry size '\d+' bytes exceeded)`)
+	lokiLabels  = lazy.Regexp(`\{(?:\w+="(?:[^"\\]|\\.)*"(?:, )?)+\}`)
 	// lokiBehind matches lines that are too far behind the newest of their stream.
-	lokiBehind = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`total ignored: (\d+) out of`) })
+	lokiBehind = lazy.Regexp(`total ignored: (\d+) out of`)
 )
 
 // lokiNoMetadata is in an answer that has kept no line, even if it blames only some for their time or length.

@@ -12,7 +12,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,6 +20,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 	"github.com/steppe-project/steppe/drivers/container/image/registry"
 	"github.com/steppe-project/steppe/drivers/container/image/unpack"
+	"github.com/steppe-project/steppe/internal/lazy"
 )
 
 const (
@@ -257,12 +257,12 @@ func (a *archive) entries() ([]entry, error) {
 }
 
 // bareTag matches a tag without a repository, which a layout may give as the name: "latest", "7.2", "v1".
-var bareTag = regexp.MustCompile(`^(latest|v?[0-9][\w.-]*)$`)
+var bareTag = lazy.Regexp(`^(latest|v?[0-9][\w.-]*)$`)
 
 // namesOf returns the image name from a layout's annotations. A bare tag does not count as a name.
 func namesOf(annotations map[string]string) []string {
 	for _, name := range []string{annotations[annotationName], annotations[annotationRef]} {
-		if n, err := ParseName(name); err == nil && n.Host != "" && !bareTag.MatchString(name) {
+		if n, err := ParseName(name); err == nil && n.Host != "" && !bareTag().MatchString(name) {
 			return []string{n.String()}
 		}
 	}

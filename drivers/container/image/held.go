@@ -42,7 +42,7 @@ func OpenHolder(dir string) (*Holder, error) {
 
 func checkDigests(digests ...string) error {
 	for _, d := range digests {
-		if !digestForm.MatchString(d) {
+		if !digestForm().MatchString(d) {
 			return fmt.Errorf("%.80q is not a SHA-256 digest", d)
 		}
 	}

@@ -3,10 +3,10 @@ package image
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"strings"
 
 	"github.com/steppe-project/steppe/drivers/container/image/registry"
+	"github.com/steppe-project/steppe/internal/lazy"
 )
 
 // Name is a parsed image reference. A bare digest has no Host and can refer only to a local image.
@@ -21,10 +21,10 @@ type Name struct {
 const maxName = 255
 
 var (
-	repositoryPart = regexp.MustCompile(`^[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*$`)
-	tagForm        = regexp.MustCompile(`^\w[\w.-]{0,127}$`)
-	hostForm       = regexp.MustCompile(`^(?:[A-Za-z0-9](?:[A-Za-z0-9.-]*[A-Za-z0-9])?|\[[0-9a-fA-F:.]+\])(?::[0-9]{1,5})?$`)
-	digestForm     = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
+	repositoryPart = lazy.Regexp(`^[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*$`)
+	tagForm        = lazy.Regexp(`^\w[\w.-]{0,127}$`)
+	hostForm       = lazy.Regexp(`^(?:[A-Za-z0-9](?:[A-Za-z0-9.-]*[A-Za-z0-9])?|\[[0-9a-fA-F:.]+\])(?::[0-9]{1,5})?$`)
+	digestForm     = lazy.Regexp(`^sha256:[0-9a-f]{64}$`)
 )
 
 // ParseName reads a name as Docker's users write it: "redis", "redis:7",
@@ -40,17 +40,17 @@ func ParseName(ref string) (Name, error) {
 	if s == "" {
 		return Name{}, fmt.Errorf("no image is named")
 	}
-	if digestForm.MatchString(s) {
+	if digestForm().MatchString(s) {
 		return Name{Digest: s}, nil
 	}
 	var n Name
 	s, digest, hasDigest := strings.Cut(s, "@")
-	if hasDigest && !digestForm.MatchString(digest) {
+	if hasDigest && !digestForm().MatchString(digest) {
 		return bad("a digest is sha256: and 64 hexadecimal digits, not %q", digest)
 	}
 	n.Digest = digest
 	if i := strings.LastIndexByte(s, ':'); i > strings.LastIndexByte(s, '/') {
-		if s, n.Tag = s[:i], s[i+1:]; !tagForm.MatchString(n.Tag) {
+		if s, n.Tag = s[:i], s[i+1:]; !tagForm().MatchString(n.Tag) {
 			return bad("%q is not a valid tag: a tag has up to 128 letters, digits, dots, dashes and underscores", n.Tag)
 		}
 	} else if !hasDigest {
@@ -59,7 +59,7 @@ func ParseName(ref string) (Name, error) {
 	n.Host, n.Repository = registry.DockerHub, s
 	if first, rest, ok := strings.Cut(s, "/"); ok && (strings.ContainsAny(first, ".:") || first == "localhost" || first != strings.ToLower(first)) {
 		n.Host, n.Repository = first, rest
-		if !hostForm.MatchString(first) {
+		if !hostForm().MatchString(first) {
 			return bad("%q is not a valid registry address", first)
 		}
 	}
@@ -73,7 +73,7 @@ func ParseName(ref string) (Name, error) {
 		return bad("names of images are in lower case: %s", strings.ToLower(n.Repository))
 	}
 	for _, part := range strings.Split(n.Repository, "/") {
-		if !repositoryPart.MatchString(part) {
+		if !repositoryPart().MatchString(part) {
 			return bad("%q cannot be part of a name: a name has letters and digits, with single dots, dashes or underscores between them", part)
 		}
 	}

@@ -46,7 +46,7 @@ func (s *Store) Pull(ctx context.Context, r Request, report func(Progress)) (*Im
 		return nil, err
 	}
 	if r.Digest != "" {
-		if !digestForm.MatchString(r.Digest) {
+		if !digestForm().MatchString(r.Digest) {
 			return nil, fmt.Errorf("image %s: %q is not a digest", r.Ref, r.Digest)
 		}
 		n.Digest = r.Digest

@@ -44,7 +44,7 @@ func (s *Store) mirror(ctx context.Context, address string, n Name, impatient bo
 		rest = address
 	}
 	host, path, _ := strings.Cut(strings.Trim(rest, "/"), "/")
-	if !hostForm.MatchString(host) {
+	if !hostForm().MatchString(host) {
 		return nil, fmt.Errorf("%q is not a valid mirror address", address)
 	}
 	return s.client(ctx, registry.Options{

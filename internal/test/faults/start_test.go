@@ -64,19 +64,12 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TestOnlyCommandsInitializeJSONSchema guards internal/skipinit, which depends on the order in which Go
-// initializes packages.
-func TestOnlyCommandsInitializeJSONSchema(t *testing.T) {
+// This guards internal/startup, which depends on the order in which Go initializes packages.
+func TestShortCommandCollectsNoGarbage(t *testing.T) {
 	t.Parallel()
-	for command, want := range map[string]bool{"version": true, "agent": false, "top": false, "__driver": false} {
-		cmd := exec.Command(Binary, command, "-help")
-		cmd.Env = []string{"GODEBUG=inittrace=1"}
-		trace, _ := cmd.CombinedOutput() // the trace is complete even if the arguments are refused
-		if !strings.Contains(string(trace), "init runtime ") {
-			t.Fatalf("%s printed no trace:\n%s", command, trace)
-		}
-		if got := strings.Contains(string(trace), "/jsonschema/v6 @"); got != want {
-			t.Errorf("%s initializes jsonschema: %v, want %v", command, got, want)
-		}
+	cmd := exec.Command(Binary, "version")
+	cmd.Env = []string{"GODEBUG=gctrace=1,gcstoptheworld=1"} // a concurrent collection might not end before the process
+	if out, err := cmd.CombinedOutput(); err != nil || strings.Contains(string(out), "gc 1 @") {
+		t.Errorf("got %s (%v), want the version and no collection", out, err)
 	}
 }

@@ -68,6 +68,9 @@ var rules = []rule{
 		ban: []string{"github.com/hashicorp/go-memdb", "google.golang.org/grpc"}, why: "the public SDK speaks model over HTTP"},
 	{pkgs: "internal/subpath", only: []string{"-"}, ban: []string{"os", "io", "path/filepath"}, why: "the pure core imports it"},
 	{pkgs: "internal/seq", only: []string{"-"}, ban: []string{"os", "io", "time", "sync"}, why: "the pure core imports it"},
+	{pkgs: "internal/lazy", only: []string{"-"}, ban: []string{"os", "io", "time"}, why: "the pure core imports it"},
+	{pkgs: "internal/errtext", only: []string{"-"}, ban: []string{"os", "io", "time"}, why: "the pure core imports it"},
+	{pkgs: "internal/startup", only: []string{"-"}, ban: []string{"github.com"}, why: "it must be initialized early"},
 	{pkgs: "internal/hclmeter", only: []string{"-"}, why: "the SDK and the plugin host evaluate HCL through it"},
 	{pkgs: "internal/apply/...", only: []string{"model", "api", "agent/jobcheck", "internal"},
 		ban: []string{"flag", "log", "golang.org/x/term", "github.com/mattn/go-isatty"}, why: "the engine of apply knows no terminal"},
@@ -114,12 +117,15 @@ var rules = []rule{
 		"api", "command", "internal", "agent", "agent/admin", "agent/config", "agent/doctor", "agent/jobcheck"}, why: "the CLI talks to the HTTP API only"},
 }
 
+// pure lists the packages without side effects that every floor may use.
+var pure = []string{"internal/subpath", "internal/seq", "internal/lazy", "internal/errtext"}
+
 // onlyAllowed lists who may import something at all.
 var onlyAllowed = map[string][]string{
 	"agent": {"command/agent", "command/cluster", "sim", ""},
 	"sim":   {""},
 
-	// internal/skipinit leaves them unusable in other processes
+	// users' files are converted outside the agent
 	"api/convert/compose": {"internal/apply"}, "api/convert/kubernetes": {"internal/apply", "agent/kubeapi/translate"},
 
 	"model/budget": nil, "model/depends": nil, "model/scaling": nil, // aliases for released programs
@@ -160,7 +166,7 @@ func (r rule) covers(rel string) bool {
 
 func (r rule) allows(imp string) bool {
 	if ours, ok := strings.CutPrefix(imp, module); ok {
-		if ours == "internal/subpath" || ours == "internal/seq" { // they are pure, so every floor may use them
+		if contains(pure, ours) {
 			return true
 		}
 		for _, b := range r.ban {

@@ -2,21 +2,21 @@ package footprint
 
 import (
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/subpath"
 )
 
-var systemPath = regexp.MustCompile(
+var systemPath = lazy.Regexp(
 	`^/(proc|sys|dev|boot|s?bin|lib(32|64)?|usr/(s?bin|lib(32|64|exec)?|src|share)|var/run|var/lib/(docker|containerd|dbus))(/|$)|` +
 		`^/(|etc|usr|var|tmp|var/tmp|var/log|var/log/journal|tmp/\.X11-unix)$|\.sock(et)?$|` +
 		`^/etc/(localtime|timezone|hosts|hostname|resolv\.conf|passwd|group|shadow|machine-id|os-release|ssl/certs(/.*)?)$`)
 
 // IsSystemPath reports whether a clean, absolute path exists on every node and contains no application data.
 func IsSystemPath(name string) bool {
-	return systemPath.MatchString(name) || subpath.Within(name, "/run") && !subpath.Within(name, "/run/media")
+	return systemPath().MatchString(name) || subpath.Within(name, "/run") && !subpath.Within(name, "/run/media")
 }
 
 // DataPaths returns the paths of its node that a container mounts for writing, apart from system paths. They may

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model/acl"
 )
 
@@ -197,7 +197,7 @@ func (u user) checkNames(node any) error {
 	return nil
 }
 
-var placeholder = regexp.MustCompile(`\$\{[^}]*\}`)
+var placeholder = lazy.Regexp(`\$\{[^}]*\}`)
 
 // fill replaces the placeholders of a template. missing is one that has no value.
 func (u user) fill(template string) (text, missing string) {
@@ -205,7 +205,7 @@ func (u user) fill(template string) (text, missing string) {
 	for name, v := range u.values {
 		vars["value."+name] = v
 	}
-	text = placeholder.ReplaceAllStringFunc(template, func(p string) string {
+	text = placeholder().ReplaceAllStringFunc(template, func(p string) string {
 		v := vars[strings.TrimSpace(p[2:len(p)-1])]
 		if v == "" {
 			missing = p

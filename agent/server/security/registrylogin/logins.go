@@ -5,13 +5,13 @@ package registrylogin
 
 import (
 	"context"
-	"regexp"
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/security/identity"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
@@ -66,11 +66,11 @@ func (h *Handlers) taskLogin(ctx context.Context, r *msg.RegistryLoginRequest) (
 	return h.Login(ctx, r.Image)
 }
 
-var scheme = regexp.MustCompile(`^[\s\x{feff}]*(docker://)?(https?://)?`)
+var scheme = lazy.Regexp(`^[\s\x{feff}]*(docker://)?(https?://)?`)
 
 // registryOf is the host in an image's name, by the rules of the container driver.
 func registryOf(image string) string {
-	first, _, more := strings.Cut(scheme.ReplaceAllString(image, ""), "/")
+	first, _, more := strings.Cut(scheme().ReplaceAllString(image, ""), "/")
 	host := strings.ToLower(first)
 	if more && host != "index.docker.io" && (strings.ContainsAny(host, ".:") || host == "localhost" || host != first) {
 		return host
@@ -82,7 +82,7 @@ func registryOf(image string) string {
 // meta in the image's name. Any other ${...} reference matches any text, because only the node knows their values.
 func namesRegistry(a *model.Allocation, t *model.Task, host string) bool {
 	image := images.Written(a.Job, a.Job.Group(a.TaskGroup), t)
-	fixed, _, open := strings.Cut(scheme.ReplaceAllString(image, ""), "${")
+	fixed, _, open := strings.Cut(scheme().ReplaceAllString(image, ""), "${")
 	if !open || strings.Contains(fixed, "/") {
 		return image != "" && registryOf(fixed) == host
 	}

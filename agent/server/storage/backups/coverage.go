@@ -7,7 +7,6 @@ import (
 	"hash/crc32"
 	"iter"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model"
@@ -314,12 +314,12 @@ func (h *Handlers) pathToInclude(ctx context.Context, snap *state.Snapshot, name
 	return []model.HostVolume{v}, nil
 }
 
-var notInNames = regexp.MustCompile(`[^a-zA-Z0-9_/-]`)
+var notInNames = lazy.Regexp(`[^a-zA-Z0-9_/-]`)
 
 // pathName returns the name of the volume for a path, such as path.srv.data. Different paths get different names.
 func pathName(dir string) string {
 	const most = 110
-	plain := notInNames.ReplaceAllString(dir, "_")
+	plain := notInNames().ReplaceAllString(dir, "_")
 	name := "path" + strings.ReplaceAll(plain, "/", ".")
 	if plain == dir && len(name) <= most {
 		return name

@@ -1,0 +1,74 @@
+// Package errtext is the one place that recognizes errors by their text. Everywhere else, use model.CodeOf or errors.Is.
+//
+// Only a code and a text cross the borders between processes, and the other side may be any released version. So a
+// phrase of Steppe's that is listed here is part of a protocol: the error is built from it, and it is never reworded.
+package errtext
+
+import (
+	"strings"
+
+	"github.com/steppe-project/steppe/internal/lazy"
+)
+
+// Phrase is the part of an error's text that identifies it.
+type Phrase string
+
+// Agents send these.
+const (
+	UnknownCall      Phrase = "unknown call"
+	UnknownToAgent   Phrase = "the agent does not know this call"
+	ConnectionFailed Phrase = "connection failed"
+	NoCommand        Phrase = "no command is named"
+	CommandList      Phrase = "command is a JSON list"
+	BodyTooLarge     Phrase = "request body is"
+	Token            Phrase = "ACL token"
+)
+
+// The state machine stores these with the outcomes of requests, on which all versions must agree.
+const (
+	ACLDisabled Phrase = "ACL support disabled"
+	ResetIndex  Phrase = "reset index:"
+	JobChanged  Phrase = "Enforcing job modify index"
+	NoAddress   Phrase = "gets no virtual address"
+)
+
+// These match the state machine's refusals that name a job of any namespace. The first group is what the caller
+// asked for, and the second is that job's namespace.
+var (
+	PortOfJob = lazy.Regexp(`^(.*? port \d+) (?:belongs to|is the node port of|is a static port of) .* in namespace "([^"]*)": ` +
+		`choose another port, or stop that job$`)
+	PoolWithJob = lazy.Regexp(`^(node pool ".*" has non-terminal jobs), such as .* in namespace "([^"]*)"$`)
+)
+
+// Plugins send these, whether they are built in or come from others.
+const (
+	CommandNotFound Phrase = "command not found"
+	NotSupported    Phrase = "not support"
+	NodePortsClosed Phrase = "closed node ports: "
+	NoImage         Phrase = "the image is not on this machine"
+	LastMirror      Phrase = "its last mirror:"
+)
+
+// These are the system's errors, where a library or another agent passes on only their text.
+const (
+	AddressInUse Phrase = "address already in use"
+	NoSuchFile   Phrase = "no such file or directory"
+)
+
+// In reports whether the text of err contains the phrase. Like the other methods, it accepts nil.
+func (p Phrase) In(err error) bool { return err != nil && strings.Contains(err.Error(), string(p)) }
+
+// Begins reports whether the text of err begins with the phrase.
+func (p Phrase) Begins(err error) bool {
+	return err != nil && strings.HasPrefix(err.Error(), string(p))
+}
+
+// Ends reports whether the text of err ends with the phrase.
+func (p Phrase) Ends(err error) bool { return err != nil && strings.HasSuffix(err.Error(), string(p)) }
+
+// UnknownToMirror reports whether a registry mirror answered that the image does not exist. On a node that can reach
+// only the mirror, retrying will not help.
+func UnknownToMirror(err error) bool {
+	_, answer, _ := strings.Cut(err.Error(), string(LastMirror))
+	return strings.Contains(answer, "unknown") || strings.Contains(answer, "not found")
+}
