@@ -5,12 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/gorilla/websocket"
 
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -101,7 +101,7 @@ func (a Allocations) execSocket(ctx context.Context, id string, e *Exec) (*webso
 		return a.c.Socket(ctx, path, params("task", e.Task, "command", string(command), "tty", boolText(e.TTY)))
 	}
 	conn, err := a.c.Socket(ctx, path, params("task", e.Task, "setup", "true", "tty", boolText(e.TTY)))
-	if err != nil && strings.Contains(err.Error(), "command is a JSON list") {
+	if errtext.CommandList.In(err) {
 		return nil, model.Errorf(model.CodeInvalid, "the agent is too old to run a command with another user, directory or environment: upgrade it")
 	}
 	if err != nil {

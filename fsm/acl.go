@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 )
@@ -35,9 +36,9 @@ func (c *EnableACL) Check(snap *state.Snapshot) error {
 	case c.Token == nil || now == nil || now.BootstrapIndex == 0 || now.BootstrapIndex == c.Reset:
 		return nil
 	case c.Reset == 0:
-		return model.Errorf(model.CodeInvalid, "ACL bootstrap already done (reset index: %d)", now.BootstrapIndex)
+		return model.Errorf(model.CodeInvalid, "ACL bootstrap already done (%s %d)", errtext.ResetIndex, now.BootstrapIndex)
 	}
-	return model.Errorf(model.CodeInvalid, "Invalid bootstrap reset index (specified %d, reset index: %d)", c.Reset, now.BootstrapIndex)
+	return model.Errorf(model.CodeInvalid, "Invalid bootstrap reset index (specified %d, %s %d)", c.Reset, errtext.ResetIndex, now.BootstrapIndex)
 }
 
 func (c *EnableACL) apply(x *tx) (result, error) {

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
@@ -155,7 +156,7 @@ func (x *tx) requireAddresses(next, before *model.Job) error {
 	had := before.ServiceNames()
 	for _, name := range next.ServiceNames() {
 		if x.ServiceAddress(next.Namespace, name, "") == nil && !slices.Contains(had, name) {
-			return model.Errorf(model.CodeConflict, "service %q gets no virtual address: the range %s is used up; "+
+			return model.Errorf(model.CodeConflict, "service %q "+string(errtext.NoAddress)+": the range %s is used up; "+
 				"widen service_range on the servers, or purge jobs whose services are not needed (steppe job stop -purge)", name, network.Range)
 		}
 	}

@@ -2,6 +2,8 @@ package model
 
 import (
 	"time"
+
+	"github.com/steppe-project/steppe/internal/errtext"
 )
 
 // Job types.
@@ -401,11 +403,11 @@ func (j *Job) Group(name string) *TaskGroup {
 func (j *Job) CheckModifyIndex(index uint64) error {
 	switch {
 	case index == 0 && j != nil:
-		return Errorf(CodeConflict, "Enforcing job modify index 0: job already exists")
+		return Errorf(CodeConflict, "%s 0: job already exists", errtext.JobChanged)
 	case index != 0 && j == nil:
-		return Errorf(CodeConflict, "Enforcing job modify index %d: job does not exist", index)
+		return Errorf(CodeConflict, "%s %d: job does not exist", errtext.JobChanged, index)
 	case j != nil && j.JobModifyIndex != index:
-		return Errorf(CodeConflict, "Enforcing job modify index %d: job exists with conflicting job modify index: %d", index, j.JobModifyIndex)
+		return Errorf(CodeConflict, "%s %d: job exists with conflicting job modify index: %d", errtext.JobChanged, index, j.JobModifyIndex)
 	}
 	return nil
 }

@@ -3,12 +3,12 @@ package sim
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sim/engine"
@@ -119,7 +119,7 @@ func (u *author) register(id string, next func()) {
 		case err == nil:
 			u.marks[id] = append(u.marks[id], mark)
 			u.stopped[id] = false
-		case strings.Contains(err.Error(), "gets no virtual address"): // the range is small on purpose
+		case errtext.NoAddress.In(err): // the range is small on purpose
 		default:
 			u.Fail("%s cannot register %s: %v", u.cfg.name, id, err)
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/drivers/container"
-	"github.com/steppe-project/steppe/drivers/container/image"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -92,7 +92,7 @@ func (c *Client) pruneImages(ctx context.Context, req *msg.ImagePruneRequest) (*
 	}
 	defer release()
 	p, err := k.PruneImages(ctx, &plugins.ImagePrune{Names: req.Names, UnusedFor: req.UnusedFor})
-	if err != nil && strings.Contains(err.Error(), image.ErrNotFound.Error()) { // errors from the driver's process arrive as text
+	if errtext.NoImage.In(err) {
 		return nil, model.Errorf(model.CodeNotFound, "%w", err)
 	}
 	if err != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/errtext"
 )
 
 const (
@@ -169,7 +170,7 @@ func (a *Agent) checkPeer(ctx context.Context, m gossip.Member, request msg.Prob
 	if m.Meta.Client {
 		request.NodeID = m.ID
 		faults, err = a.exchangeProbes(ctx, m, &request, &clock)
-		if err != nil && strings.Contains(err.Error(), "unknown call") {
+		if errtext.UnknownCall.In(err) {
 			err = errors.New("it, or a server, runs an older version")
 		}
 		faults = append(faults, untried(m.Meta.Name, err)...)

@@ -6,11 +6,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model/mesh"
 )
 
@@ -24,7 +24,7 @@ func tryTunnels(ctx context.Context, servers rpc.Caller, self, token string) []a
 	defer cancel()
 	out, err := msg.MeshStatus.Call(soon, servers, &msg.StatusRequest{QueryOptions: options})
 	switch {
-	case err != nil && strings.Contains(err.Error(), "unknown call"): // an older server, so there is no network
+	case errtext.UnknownCall.In(err): // an older server, so there is no network
 		return nil
 	case err != nil:
 		return tunnelFinding(api.FindingWarning, "not tried: %v", err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/ratelog"
 	"github.com/steppe-project/steppe/model"
 )
@@ -107,7 +108,7 @@ func explainBind(c *Config, err error) error {
 	if c.WAN {
 		attr = "ports.wan"
 	}
-	if portTaken(err) {
+	if errtext.AddressInUse.In(err) {
 		return model.Errorf(model.CodeConflict, "gossip address %s is used by another process: change %s or stop it", c.Bind, attr)
 	}
 	return model.Errorf(model.CodeInvalid, "gossip on %s: %w", c.Bind, err)

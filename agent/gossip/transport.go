@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/ratelog"
 )
 
@@ -59,15 +60,11 @@ func bind(p *Pool, host string, port int, l *log.Logger) (*transport, int, error
 			t.listen()
 			return t, nt.GetAutoBindPort(), nil
 		}
-		if tries == 0 || !portTaken(err) {
+		if tries == 0 || !errtext.AddressInUse.In(err) {
 			return nil, 0, err
 		}
 	}
 }
-
-// portTaken reports whether err means that the address is in use. It matches the text, because memberlist does not
-// preserve error types.
-func portTaken(err error) bool { return strings.Contains(err.Error(), "address already in use") }
 
 // listen routes what arrives at the port. It goes on while the port shuts down, because
 // the listeners block until their last stream and packet are taken.

@@ -2,10 +2,10 @@ package httpapi
 
 import (
 	"net/http"
-	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -92,7 +92,7 @@ func (q *request) getACL(r msg.ACLQuery) (any, error) {
 // ownToken returns the caller's own token. While access control is off, it returns a token that may do everything.
 func ownToken(q *request) (any, error) {
 	token, err := q.getACL(msg.ACLQuery{Noun: acl.Tokens, Self: true})
-	if err != nil && err.Error() == acl.Disabled {
+	if errtext.ACLDisabled.Begins(err) {
 		q.meta(msg.QueryMeta{KnownLeader: true})
 		return &acl.Token{Name: "Bootstrap Token", Type: acl.TokenManagement, Global: true}, nil
 	}
@@ -139,7 +139,7 @@ func (q *request) writtenACL(out *msg.ACLRowResponse, err error) (any, error) {
 // ofOldServers turns the "unknown call" error of servers that predate access control into the "ACL disabled"
 // error.
 func ofOldServers(err error) error {
-	if err != nil && strings.HasPrefix(err.Error(), "unknown call ") {
+	if errtext.UnknownCall.Begins(err) {
 		return bad(acl.Disabled)
 	}
 	return err

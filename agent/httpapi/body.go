@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -45,7 +46,7 @@ func (q *request) rawBody(limit int64) ([]byte, error) {
 	}
 	raw = append(raw, rest...)
 	if err := model.CountJSON(raw).Check(); err != nil {
-		return nil, &statusError{http.StatusRequestEntityTooLarge, "request body is too large: " + err.Error()}
+		return nil, &statusError{http.StatusRequestEntityTooLarge, fmt.Sprintf("%s too large: %v", errtext.BodyTooLarge, err)}
 	}
 	return raw, nil
 }
@@ -85,7 +86,7 @@ func bodyError(err error, limit int64) error {
 		return bad("the request body ended early: %v", err)
 	case tooLarge.Limit < limit:
 		return &statusError{http.StatusRequestEntityTooLarge,
-			fmt.Sprintf("request body is larger than the limit of %d KB (limits.http_max_request_kb)", tooLarge.Limit>>10)}
+			fmt.Sprintf("%s larger than the limit of %d KB (limits.http_max_request_kb)", errtext.BodyTooLarge, tooLarge.Limit>>10)}
 	}
-	return &statusError{http.StatusRequestEntityTooLarge, fmt.Sprintf("request body is larger than the limit of %d MB", limit>>20)}
+	return &statusError{http.StatusRequestEntityTooLarge, fmt.Sprintf("%s larger than the limit of %d MB", errtext.BodyTooLarge, limit>>20)}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -55,7 +56,7 @@ func (q *request) execStart(id string) (start *msg.ExecStart, handshake bool, er
 		start.Setup = &msg.ExecSetup{} // it comes as a message, because proxies log URLs and variables may be secrets
 	default:
 		if err := json.Unmarshal([]byte(q.param("command")), &start.Command); err != nil {
-			return nil, false, bad("command is a JSON list of texts: %v", err)
+			return nil, false, bad("%s of texts: %v", errtext.CommandList, err)
 		}
 		if err := checkSetup(&msg.ExecSetup{Command: start.Command}); err != nil {
 			return nil, false, err
@@ -159,10 +160,10 @@ func (k *socket) exec(q *request, start *msg.ExecStart, handshake bool) error {
 		return nil
 	})
 	err = k.execOutput(st, start.TTY)
-	if err != nil && start.Setup != nil && strings.Contains(err.Error(), msg.NoCommand) {
+	if start.Setup != nil && errtext.NoCommand.In(err) {
 		return bad("the allocation's node, or a server, is too old for -u, -w and -env: upgrade it, or leave them out")
 	}
-	if err != nil && start.Action != "" && strings.Contains(err.Error(), msg.NoCommand) {
+	if start.Action != "" && errtext.NoCommand.In(err) {
 		return bad("the allocation's node is too old to run actions: upgrade it")
 	}
 	return err

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -127,13 +128,10 @@ func fromStatus(ctx context.Context, err error, trailer metadata.MD) error {
 	case codes.ResourceExhausted:
 		return model.Errorf(model.CodeInvalid, "message too large or too many calls at once: %s", st.Message())
 	case codes.Unimplemented:
-		return model.Errorf(model.CodeNotFound, unknownThere+"; it may run another version: %s", st.Message())
+		return model.Errorf(model.CodeNotFound, "%s; it may run another version: %s", errtext.UnknownToAgent, st.Message())
 	}
-	return model.Errorf(model.CodeUnavailable, connectionFailed+"%s", strings.TrimPrefix(st.Message(), "connection error: "))
+	return model.Errorf(model.CodeUnavailable, "%s: %s", errtext.ConnectionFailed, strings.TrimPrefix(st.Message(), "connection error: "))
 }
-
-// connectionFailed begins the error of a connection that has broken.
-const connectionFailed = "connection failed: "
 
 // NodeFailure says in an operator's words that a call did not reach the node with a name, or was cut off. It returns
 // nil for any other outcome, such as an error that the node has sent.
@@ -143,7 +141,7 @@ func NodeFailure(name string, err error) error {
 		return nil
 	case errors.Is(err, ErrNotSent):
 		return model.Errorf(model.CodeUnavailable, "node %s does not answer: its agent is stopped or cut off", name)
-	case errors.Is(err, io.ErrUnexpectedEOF), strings.HasPrefix(err.Error(), connectionFailed):
+	case errors.Is(err, io.ErrUnexpectedEOF), errtext.ConnectionFailed.Begins(err):
 		return model.Errorf(model.CodeUnavailable, "the connection to node %s broke: its agent has stopped, or the network has failed", name)
 	}
 	return nil
@@ -161,7 +159,7 @@ func asModel(err error) error {
 }
 
 func unknownMethod(name string) error {
-	return model.Errorf(model.CodeNotFound, unknownHere+"%s", name)
+	return model.Errorf(model.CodeNotFound, "%s %s", errtext.UnknownCall, name)
 }
 
 func notLeader(name string) error {
@@ -178,16 +176,7 @@ func protocolErrorf(format string, args ...any) error {
 	return model.Errorf(model.CodeInvalid, "protocol error: %s", fmt.Sprintf(format, args...))
 }
 
-// The beginnings of the errors for a method without a handler. Only an error's code and text cross the network.
-const (
-	unknownHere  = "unknown call "
-	unknownThere = "the agent does not know this call"
-)
-
 // IsUnknownMethod reports whether err says that the agent which was called does not have the method.
 func IsUnknownMethod(err error) bool {
-	if err == nil || model.CodeOf(err) != model.CodeNotFound {
-		return false
-	}
-	return strings.HasPrefix(err.Error(), unknownHere) || strings.HasPrefix(err.Error(), unknownThere)
+	return model.CodeOf(err) == model.CodeNotFound && (errtext.UnknownCall.Begins(err) || errtext.UnknownToAgent.Begins(err))
 }

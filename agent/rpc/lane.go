@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/steppe-project/steppe/agent/rpc/lane"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -65,7 +66,7 @@ func (c *conn) byLane(ctx context.Context, spec Spec, hopped bool, req, resp any
 	case errors.Is(err, lane.ErrNone):
 		return err
 	case errors.Is(err, io.EOF):
-		return model.Errorf(model.CodeUnavailable, connectionFailed+"the other side closed it")
+		return model.Errorf(model.CodeUnavailable, "%s: the other side closed it", errtext.ConnectionFailed)
 	case err != nil && ctx.Err() != nil:
 		return fromStatus(ctx, err, nil)
 	case err != nil:

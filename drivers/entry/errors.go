@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"github.com/steppe-project/steppe/internal/errtext"
 )
 
 // refused is the error text for a program that passed all checks but that execve rejected.
@@ -22,7 +24,7 @@ var knownErrors = []struct {
 	text   func(s *Spec) string
 }{
 	{"executable file not found in $PATH", false, func(s *Spec) string {
-		return fmt.Sprintf("command not found: %s is in no directory of PATH inside the task's file system", s.Args[0])
+		return fmt.Sprintf("%s: %s is in no directory of PATH inside the task's file system", errtext.CommandNotFound, s.Args[0])
 	}},
 	{"chdir to cwd", false, func(s *Spec) string {
 		return fmt.Sprintf("the working directory %s does not exist inside the task's file system or may not be entered by user id %d", s.Cwd, s.UID)
@@ -37,7 +39,7 @@ var knownErrors = []struct {
 			"inside the task's file system (the task's stderr has the kernel's word)", s.Args[0])
 	}},
 	{"no such file or directory", true, func(s *Spec) string {
-		return fmt.Sprintf("command not found: %s does not exist inside the task's file system", s.Args[0])
+		return fmt.Sprintf("%s: %s does not exist inside the task's file system", errtext.CommandNotFound, s.Args[0])
 	}},
 	{"is a directory", true, func(s *Spec) string {
 		return fmt.Sprintf("%s is a directory and not a program", s.Args[0])

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/shim/session"
 	"github.com/steppe-project/steppe/drivers/shim/settings"
 	"github.com/steppe-project/steppe/drivers/shim/tasks"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -138,7 +139,7 @@ func findCommand(command string, v *view) (string, error) {
 		}
 	}
 	if strings.ContainsRune(command, '/') {
-		return "", fmt.Errorf("command not found: no %s below /local or / inside the task's file system", command)
+		return "", fmt.Errorf("%s: no %s below /local or / inside the task's file system", errtext.CommandNotFound, command)
 	}
 	return command, nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/drivers/shim/settings"
 	"github.com/steppe-project/steppe/drivers/shim/tasks"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -176,7 +177,7 @@ func findCommand(command, taskDir string, env []string) (string, error) {
 		}
 	}
 	if strings.ContainsRune(command, '/') {
-		return "", fmt.Errorf("command not found: no %s below %s", command, strings.Join(places, " or "))
+		return "", fmt.Errorf("%s: no %s below %s", errtext.CommandNotFound, command, strings.Join(places, " or "))
 	}
 	search, set := tasks.Getenv(env, "PATH")
 	if !set {
@@ -199,13 +200,15 @@ func findCommand(command, taskDir string, env []string) (string, error) {
 	if denied != nil {
 		return "", denied
 	}
-	return "", fmt.Errorf("command not found: %s is neither in the task's directory nor in PATH (%s)", command, search)
+	return "", fmt.Errorf("%s: %s is neither in the task's directory nor in PATH (%s)", errtext.CommandNotFound, command, search)
 }
 
 // notFound is the error for a command that does not exist. Its value is the path.
 type notFound string
 
-func (p notFound) Error() string { return "command not found: " + string(p) + " does not exist" }
+func (p notFound) Error() string {
+	return fmt.Sprintf("%s: %s does not exist", errtext.CommandNotFound, string(p))
+}
 
 // check returns an error that explains why the file at path cannot be executed, or nil if it can.
 func check(path string) error {

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/steppe-project/steppe/internal/errtext"
 )
 
 // Stage is the step of a start that failed; shim.h has the same numbers.
@@ -129,7 +131,7 @@ func (e *StartError) who() string {
 func (e *StartError) execText() string {
 	switch e.Errno {
 	case syscall.ENOENT:
-		return fmt.Sprintf("command not found: %s, or the interpreter it names, does not exist", e.cfg.Path)
+		return fmt.Sprintf("%s: %s, or the interpreter it names, does not exist", errtext.CommandNotFound, e.cfg.Path)
 	case syscall.EACCES:
 		return fmt.Sprintf("permission denied: %s is not executable by %s", e.cfg.Path, e.who())
 	case syscall.ENOEXEC:

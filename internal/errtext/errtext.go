@@ -5,6 +5,7 @@
 package errtext
 
 import (
+	"regexp"
 	"strings"
 
 	"github.com/steppe-project/steppe/internal/lazy"
@@ -12,6 +13,9 @@ import (
 
 // Phrase is the part of an error's text that identifies it.
 type Phrase string
+
+// Pattern matches an error whose text has parts that the caller needs.
+type Pattern func() *regexp.Regexp
 
 // Agents send these.
 const (
@@ -35,10 +39,13 @@ const (
 // These match the state machine's refusals that name a job of any namespace. The first group is what the caller
 // asked for, and the second is that job's namespace.
 var (
-	PortOfJob = lazy.Regexp(`^(.*? port \d+) (?:belongs to|is the node port of|is a static port of) .* in namespace "([^"]*)": ` +
+	PortOfJob Pattern = lazy.Regexp(`^(.*? port \d+) (?:belongs to|is the node port of|is a static port of) .* in namespace "([^"]*)": ` +
 		`choose another port, or stop that job$`)
-	PoolWithJob = lazy.Regexp(`^(node pool ".*" has non-terminal jobs), such as .* in namespace "([^"]*)"$`)
+	PoolWithJob Pattern = lazy.Regexp(`^(node pool ".*" has non-terminal jobs), such as .* in namespace "([^"]*)"$`)
 )
+
+// NodePort matches the state machine's refusal of a node port. Its group is the port.
+var NodePort Pattern = lazy.Regexp(`node port (\d+)`)
 
 // Plugins send these, whether they are built in or come from others.
 const (
@@ -55,7 +62,7 @@ const (
 	NoSuchFile   Phrase = "no such file or directory"
 )
 
-// In reports whether the text of err contains the phrase. Like the other methods, it accepts nil.
+// In reports whether the text of err contains the phrase. Like Begins and Ends, it accepts nil.
 func (p Phrase) In(err error) bool { return err != nil && strings.Contains(err.Error(), string(p)) }
 
 // Begins reports whether the text of err begins with the phrase.
@@ -65,6 +72,9 @@ func (p Phrase) Begins(err error) bool {
 
 // Ends reports whether the text of err ends with the phrase.
 func (p Phrase) Ends(err error) bool { return err != nil && strings.HasSuffix(err.Error(), string(p)) }
+
+// Groups returns the match in the text of err and then its groups, or nil.
+func (p Pattern) Groups(err error) []string { return p().FindStringSubmatch(err.Error()) }
 
 // UnknownToMirror reports whether a registry mirror answered that the image does not exist. On a node that can reach
 // only the mirror, retrying will not help.

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/attach"
 	"github.com/steppe-project/steppe/agent/client/hook"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -50,19 +51,11 @@ func (s *Set) PullAhead(ctx context.Context, r *msg.PullAheadRequest) (*msg.Pull
 	switch {
 	case err != nil:
 		temporary := plugins.IsRecoverable(err) || errors.Is(err, plugins.ErrUnavailable) || ctx.Err() != nil
-		return &msg.PullAheadResponse{Error: err.Error(), Temporary: temporary && !unknownToMirror(err)}, nil
+		return &msg.PullAheadResponse{Error: err.Error(), Temporary: temporary && !errtext.UnknownToMirror(err)}, nil
 	case want.AskLogin && image.Digest == "" && len(image.Names) == 1:
 		return &msg.PullAheadResponse{NeedsLogin: image.Names[0]}, nil
 	}
 	return &msg.PullAheadResponse{Digest: image.Digest}, nil
-}
-
-// unknownToMirror reports whether a registry mirror answered that the image does not exist. On a node that can
-// reach only the mirror, retrying will not help. The error comes from another process, so its text is all there is
-// to go by.
-func unknownToMirror(err error) bool {
-	_, answer, _ := strings.Cut(err.Error(), "its last mirror: ")
-	return strings.Contains(answer, "unknown") || strings.Contains(answer, "not found")
 }
 
 // buildAhead describes a task that has not been placed yet, so it has no ports, network or volumes.

@@ -25,7 +25,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -34,6 +33,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/peering"
 	"github.com/steppe-project/steppe/agent/client/routes"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -302,7 +302,7 @@ func (c *Catalog) updatePlugin(ctx context.Context, plugin plugins.Network, u *p
 		return errors.New("the network plugin has no virtual addresses")
 	}
 	problem := balancer.SyncServices(ctx, u)
-	if problem != nil && !strings.Contains(problem.Error(), plugins.NodePortsClosed) {
+	if problem != nil && !errtext.NodePortsClosed.In(problem) {
 		return problem
 	}
 	var err error

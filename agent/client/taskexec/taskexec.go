@@ -20,17 +20,14 @@ import (
 	"context"
 	"errors"
 	"io"
-	"strings"
 	"sync"
 
 	"github.com/steppe-project/steppe/agent/client/driverset"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
-
-// notFound is the start of the drivers' error message for a missing command.
-const notFound = "command not found"
 
 // Run executes start.Command in the task that the driver knows as id. recv and send are the stream to the caller;
 // recv must return an error soon after Run has returned.
@@ -93,7 +90,7 @@ func ResolveAction(start *msg.ExecStart, a *msg.AssignedAlloc, task string) (*ms
 // unsupported reports whether err means that a third-party plugin has no streaming exec. The error may come from
 // the plugin library or be worded by the plugin's author.
 func unsupported(err error) bool {
-	return errors.Is(err, errors.ErrUnsupported) || strings.Contains(err.Error(), "not support")
+	return errors.Is(err, errors.ErrUnsupported) || errtext.NotSupported.In(err)
 }
 
 // execBuffered runs a command without stdin or a terminal, and sends its output once it has exited.
@@ -118,7 +115,7 @@ func execBuffered(ctx context.Context, x plugins.ExecTasker, id string, start *m
 
 // explain adds a hint to a "command not found" error.
 func explain(err error) error {
-	if strings.Contains(err.Error(), notFound) {
+	if errtext.CommandNotFound.In(err) {
 		return model.Errorf(model.CodeNotFound, "%w; most images have /bin/sh", err)
 	}
 	return err

@@ -1,6 +1,10 @@
 package msg
 
-import "time"
+import (
+	"time"
+
+	"github.com/steppe-project/steppe/internal/errtext"
+)
 
 // ExecStart names a command to run beside a task that runs.
 type ExecStart struct {
@@ -28,7 +32,7 @@ type ExecSetup struct {
 }
 
 // NoCommand is the error text with which agents of every version refuse an ExecStart without a command.
-const NoCommand = "no command is named"
+const NoCommand = string(errtext.NoCommand)
 
 // TerminalSize in character cells.
 type TerminalSize struct{ Height, Width int }

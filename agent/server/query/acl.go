@@ -8,6 +8,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 )
@@ -29,7 +30,7 @@ func (q *Queries) aclRead(ctx context.Context, r *msg.ACLQuery) (*msg.ACLRowsRes
 			v := aclView{snap: snap, who: rpc.PrincipalOf(ctx), token: anonymousToken}
 			if v.who.Kind == acl.KindToken {
 				if v.token = snap.ACLToken(v.who.ID); v.token == nil { // deleted while the query waited
-					return res, model.Errorf(model.CodeDenied, "ACL token not found")
+					return res, model.Errorf(model.CodeDenied, "%s not found", errtext.Token)
 				}
 			}
 			res.resp, res.index = &msg.ACLRowsResponse{}, snap.TableIndex(name)

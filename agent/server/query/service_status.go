@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/insight"
@@ -48,7 +49,7 @@ func Services(snap *state.Snapshot, namespace, jobID, name string) []*insight.Se
 }
 
 // nodePortsClosed is plugins.NodePortsClosed.
-const nodePortsClosed = "closed node ports: "
+const nodePortsClosed = string(errtext.NodePortsClosed)
 
 // concerns reports whether a node's "closed node ports" problem affects the service. If the problem names no port,
 // all ports are closed.

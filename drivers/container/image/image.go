@@ -3,10 +3,12 @@ package image
 import (
 	"errors"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/errtext"
 )
 
 // ErrNotFound is wrapped by the errors about an image that is not on this machine.
-var ErrNotFound = errors.New("the image is not on this machine")
+var ErrNotFound = errors.New(string(errtext.NoImage))
 
 // Image is an image on this machine, for its platform, unpacked.
 type Image struct {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/agext/levenshtein"
 	"github.com/steppe-project/steppe/drivers/container/image/registry"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -107,7 +108,7 @@ func explain(ctx context.Context, n Name, src *registry.Client, err, mirror erro
 	}
 	err = fmt.Errorf("image %s: %w", n, err)
 	if mirror != nil {
-		err = fmt.Errorf("%w; its last mirror: %w", err, mirror)
+		err = fmt.Errorf("%w; %s %w", err, errtext.LastMirror, mirror)
 	}
 	if n.Host == "localhost" && !errors.Is(err, errFull) || n.Host == registry.DockerHub && !temporary { // as local builds are named
 		err = fmt.Errorf("%w. If no registry has this image, load it with steppe image load", err)

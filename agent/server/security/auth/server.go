@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/security/identity"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 )
@@ -177,7 +178,7 @@ func (s *Server) Peek(secret string) *acl.Principal {
 	return who
 }
 
-var errExpired = model.Errorf(model.CodeDenied, "ACL token expired")
+var errExpired = model.Errorf(model.CodeDenied, "%s expired", errtext.Token)
 
 func expired(who *acl.Principal, now time.Time) bool {
 	return who.Expires != 0 && now.UnixNano() >= who.Expires
@@ -194,7 +195,7 @@ func (s *Server) lookup(snap *state.Snapshot, secret string) (*acl.Principal, er
 	t := snap.ACLTokenOf(secret)
 	if t == nil {
 		return nil, model.Errorf(model.CodeDenied,
-			"ACL token not found in region %q: it is mistyped or deleted, or of another region, whose tokens do not count here", s.Region)
+			"%s not found in region %q: it is mistyped or deleted, or of another region, whose tokens do not count here", errtext.Token, s.Region)
 	}
 	who := &acl.Principal{Kind: acl.KindToken, ID: t.AccessorID, Name: t.Name, Management: t.Type == acl.TokenManagement}
 	if t.ExpirationTime != nil {

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/backup"
@@ -163,12 +163,9 @@ func (r *restorer) placeVolume(ctx context.Context, v *model.HostVolume, heir *m
 		look := withPresentPath(snap, *v)
 		if err := r.checkPath(ctx, look); err == nil {
 			next.Phase, next.HostPath = backup.Skipped, look.HostPath
-		} else if !isMissing(err) {
+		} else if !errtext.NoSuchFile.Ends(err) {
 			next.NodeID, next.Problem = "", problem(err)
 		}
 	}
 	return r.advance(ctx, row, v, next)
 }
-
-// isMissing reports whether a node has said that a volume's path does not exist. Errors arrive as text.
-func isMissing(err error) bool { return strings.HasSuffix(err.Error(), "no such file or directory") }

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -114,7 +115,7 @@ func (h *Handlers) occupied(ctx context.Context, q *restoreRequest, v *model.Hos
 	ctx, cancel := context.WithTimeout(ctx, lookTime)
 	defer cancel()
 	err := h.checkPath(ctx, withPresentPath(q.snap, *v))
-	return err == nil || !isMissing(err)
+	return err == nil || !errtext.NoSuchFile.Ends(err)
 }
 
 // find resolves the request's volume. A volume inherits the backups of deleted ones with its name, because a job makes

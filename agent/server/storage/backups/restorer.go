@@ -14,6 +14,7 @@ import (
 	engine "github.com/steppe-project/steppe/drivers/storage/backup"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
@@ -291,7 +292,7 @@ func (r *restorer) checkUnused(ctx context.Context, v model.HostVolume) error {
 	}
 	out, err := r.callNode(ctx, &msg.ClientVolumeRequest{Volume: v, Survey: true})
 	switch {
-	case model.CodeOf(err) == model.CodeInvalid && isMissing(err):
+	case model.CodeOf(err) == model.CodeInvalid && errtext.NoSuchFile.Ends(err):
 		return nil
 	case err == nil && (out.Copy == nil || out.Copy.Files > 0):
 		return errAwaitsRelease
