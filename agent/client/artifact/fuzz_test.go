@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/steppe-project/steppe/drivers/storage/untar"
 )
 
 // unpackConfined unpacks data with small limits, and checks that these hold and that nothing lands beside the tree.
@@ -21,7 +23,7 @@ func unpackConfined(t *testing.T, data []byte, format string) {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	root, err := os.OpenRoot(dir)
+	root, err := untar.New(dir)
 	if err != nil {
 		t.Fatal(err)
 	}

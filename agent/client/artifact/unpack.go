@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"cmp"
 	"compress/bzip2"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -16,10 +17,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
 	"github.com/ulikunitz/xz"
+
+	"github.com/steppe-project/steppe/drivers/storage/untar"
 )
 
 // formats are the archive file extensions, longer ones first. Those that start with t are tar archives.
@@ -71,7 +75,7 @@ func (s *source) format() (string, error) {
 
 // unpacker writes entries into the tree.
 type unpacker struct {
-	root         *os.Root
+	root         *untar.Writer
 	bytes, files *budget
 }
 
@@ -84,7 +88,7 @@ func (s *source) unpack(in *io.SectionReader, mode fs.FileMode) error {
 	if format == "" && os.Rename(download, path.Join(tree, s.name())) == nil {
 		return nil // otherwise copy it: Landlock ABI 1 forbids renames across directories
 	}
-	root, err := os.OpenRoot(tree)
+	root, err := untar.New(tree)
 	if err != nil {
 		return err
 	}
@@ -95,7 +99,7 @@ func (s *source) unpack(in *io.SectionReader, mode fs.FileMode) error {
 	if err := u.archive(in, format, single); err != nil {
 		return fmt.Errorf("cannot unpack it as %s: %w", format, err)
 	}
-	return nil
+	return errors.Join(root.Finish(), os.Chmod(tree, 0o755))
 }
 
 // archive unpacks the archive that in reads. For a format that holds one unnamed file, such as gz, single gives that
@@ -129,19 +133,11 @@ func decompress(r io.Reader, format string) (io.Reader, error) {
 }
 
 func (u unpacker) tar(r io.Reader) error {
-	for entries := tar.NewReader(r); ; {
-		h, err := entries.Next()
-		if err == io.EOF {
-			_, err = io.Copy(u.bytes, r) // the compression's checksum comes last
-			return err
-		}
-		if err == nil && h.Typeflag != tar.TypeXGlobalHeader {
-			err = u.put(h, entries)
-		}
-		if err != nil {
-			return err
-		}
+	err := untar.Each(context.Background(), r, u.put)
+	if err == nil {
+		_, err = io.Copy(u.bytes, r) // the compression's checksum comes last
 	}
+	return err
 }
 
 func (u unpacker) zip(in *io.SectionReader) error {
@@ -172,6 +168,9 @@ func (u unpacker) zip(in *io.SectionReader) error {
 
 // put writes one entry, without owner and set-id bits.
 func (u unpacker) put(h *tar.Header, content io.Reader) error {
+	if h.Typeflag == tar.TypeXGlobalHeader {
+		return nil
+	}
 	if len(h.Name) > maxPath {
 		return fmt.Errorf("the name of an entry has %d bytes, and the limit is %d", len(h.Name), maxPath)
 	}
@@ -179,25 +178,21 @@ func (u unpacker) put(h *tar.Header, content io.Reader) error {
 	if !filepath.IsLocal(name) || h.Typeflag == tar.TypeSymlink && (path.IsAbs(h.Linkname) || !filepath.IsLocal(path.Join(path.Dir(name), h.Linkname))) {
 		return fmt.Errorf("the entry %q leads out of the destination", h.Name)
 	}
-	if err := errors.Join(u.files.spend(1), u.root.MkdirAll(path.Dir(name), 0o755)); err != nil {
+	h.Uid, h.Gid = os.Geteuid(), os.Getegid()
+	h.ModTime = cmp.Or(h.ModTime, time.Now())
+	h.Mode &= 0o755
+	if h.Typeflag == tar.TypeDir {
+		h.Mode = 0o755
+	}
+	e, err := untar.Ordinary(h)
+	if err == nil {
+		e.Path, err = u.root.Resolve(name)
+	}
+	if err == nil && e.LinkTo != "" {
+		e.LinkTo, err = u.root.Resolve(e.LinkTo)
+	}
+	if err := errors.Join(err, u.files.spend(1)); err != nil {
 		return err
 	}
-	if h.Typeflag == tar.TypeDir {
-		return u.root.MkdirAll(name, 0o755)
-	}
-	_ = u.root.Remove(name) // a later entry replaces an earlier one
-	switch h.Typeflag {
-	case tar.TypeSymlink:
-		return u.root.Symlink(h.Linkname, name)
-	case tar.TypeLink:
-		return u.root.Link(h.Linkname, name)
-	case tar.TypeReg, tar.TypeGNUSparse:
-		f, err := u.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, fs.FileMode(h.Mode).Perm())
-		if err != nil {
-			return err
-		}
-		_, err = io.Copy(f, u.bytes.of(content))
-		return errors.Join(err, f.Close(), u.root.Chtimes(name, h.ModTime, h.ModTime))
-	}
-	return fmt.Errorf("the entry %q is not a file, directory or link", h.Name)
+	return u.root.Add(context.Background(), e, u.bytes.of(content))
 }

@@ -3,9 +3,9 @@ package volume
 import (
 	"archive/tar"
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -13,9 +13,8 @@ import (
 	"slices"
 	"syscall"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/steppe-project/steppe/agent/client/allocdir"
+	"github.com/steppe-project/steppe/drivers/storage/untar"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -142,13 +141,22 @@ func ReadDisk(r io.Reader, dir string, g *model.TaskGroup) error {
 		return err
 	}
 	defer os.RemoveAll(stage)
-	root, err := os.OpenRoot(stage)
+	w, err := untar.New(stage)
 	if err != nil {
 		return err
 	}
-	defer root.Close()
+	defer w.Close()
+	w.Strict = os.Geteuid() == 0
+	ctx := context.Background() // closing r ends the copy
 	sum := sha256.New()
-	if err := unpack(root, tar.NewReader(io.TeeReader(r, sum))); err != nil {
+	err = untar.Each(ctx, io.TeeReader(r, sum), func(h *tar.Header, data io.Reader) error {
+		e, err := untar.Ordinary(h)
+		if err != nil {
+			return err
+		}
+		return w.Add(ctx, e, data)
+	})
+	if err != nil {
 		return err
 	}
 	want, err := io.ReadAll(io.LimitReader(r, sha256.Size+1))
@@ -158,66 +166,8 @@ func ReadDisk(r io.Reader, dir string, g *model.TaskGroup) error {
 	if !bytes.Equal(want, sum.Sum(nil)) {
 		return errors.New("the copy does not match its checksum")
 	}
-	f, err := root.Open(".")
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(unix.Syncfs(int(f.Fd())), f.Close()); err != nil {
+	if err := w.Commit(); err != nil {
 		return err
 	}
 	return MoveDisk(stage, dir, g)
-}
-
-func unpack(root *os.Root, in *tar.Reader) error {
-	var dirs []*tar.Header // their modes and times are set last
-	for {
-		h, err := in.Next()
-		if err == io.EOF {
-			break
-		}
-		if err != nil {
-			return err
-		}
-		if h.Typeflag == tar.TypeDir {
-			dirs, err = append(dirs, h), root.MkdirAll(h.Name, 0o700)
-		} else if err = create(root, h, in); err == nil {
-			err = setAttributes(root, h)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	for _, h := range slices.Backward(dirs) {
-		if err := setAttributes(root, h); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func create(root *os.Root, h *tar.Header, content io.Reader) error {
-	switch h.Typeflag {
-	case tar.TypeSymlink:
-		return root.Symlink(h.Linkname, h.Name)
-	case tar.TypeLink:
-		return root.Link(h.Linkname, h.Name)
-	case tar.TypeReg:
-		f, err := root.OpenFile(h.Name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-		if err != nil {
-			return err
-		}
-		_, err = io.Copy(f, content)
-		return errors.Join(err, f.Close())
-	}
-	return fmt.Errorf("%s is not a file, directory or link", h.Name)
-}
-
-func setAttributes(root *os.Root, h *tar.Header) error {
-	if err := root.Lchown(h.Name, h.Uid, h.Gid); err != nil && os.Geteuid() == 0 {
-		return err
-	}
-	if h.Typeflag == tar.TypeSymlink {
-		return nil
-	}
-	return errors.Join(root.Chmod(h.Name, h.FileInfo().Mode()), root.Chtimes(h.Name, h.ModTime, h.ModTime))
 }

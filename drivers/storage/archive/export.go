@@ -15,12 +15,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/storage/tree"
+	"github.com/steppe-project/steppe/drivers/storage/untar"
 )
 
 const (
 	bufferBytes = 256 << 10
 	// xattrPrefix begins the PAX record of an extended attribute.
-	xattrPrefix = "SCHILY.xattr."
+	xattrPrefix = untar.XattrPrefix
 )
 
 // Summary describes the content of an archive. Files counts all entries but directories.

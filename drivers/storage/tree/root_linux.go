@@ -16,7 +16,12 @@ import (
 // and stays inside. Unlike os.Root it does not follow links that stay inside either. It is for one goroutine.
 type Root struct {
 	warnings
-	path string
+	// Fresh says that nobody uses the tree yet, and that its files have no extended attributes that must go. That
+	// halves the system calls for a small file.
+	Fresh bool
+	// Strict makes it an error, and not a warning, that an owner or a capability cannot be set.
+	Strict bool
+	path   string
 	// open holds the directories from the root to the last path's parent, because the next path is usually near.
 	open []openDir
 }
@@ -129,11 +134,18 @@ func (r *Root) Create(e *Entry) (f *os.File, err error) {
 		case TypeFIFO, TypeChar, TypeBlock:
 			return unix.Mknodat(dir, name, e.Type()|0o600, int(e.Rdev))
 		case TypeRegular:
-			fd, err := unix.Openat(dir, name, unix.O_RDWR|unix.O_CREAT|unix.O_EXCL|unix.O_CLOEXEC, 0o600)
+			mode := uint32(0o600)
+			if r.Fresh {
+				mode |= e.Mode & 0o755
+			}
+			fd, err := unix.Openat(dir, name, unix.O_RDWR|unix.O_CREAT|unix.O_EXCL|unix.O_CLOEXEC, mode)
 			if err != nil {
 				return err
 			}
-			if err := unix.Ftruncate(fd, e.Size); err != nil {
+			if e.Size != 0 {
+				err = unix.Ftruncate(fd, e.Size)
+			}
+			if err != nil {
 				return errors.Join(err, unix.Close(fd))
 			}
 			f = os.NewFile(uintptr(fd), filepath.Join(r.path, e.Path))
@@ -158,6 +170,12 @@ func (r *Root) Type(path string) uint32 {
 		return 0
 	}
 	return typeAt(dir, name)
+}
+
+// Reaches reports whether everything above path is a directory.
+func (r *Root) Reaches(path string) bool {
+	_, _, err := r.locate(path)
+	return err == nil
 }
 
 func (r *Root) link(e *Entry) error {
@@ -189,12 +207,17 @@ func (r *Root) Rename(path, newName string) error {
 // undo some of them. What this user or this file system cannot set becomes a warning.
 func (r *Root) SetMetadata(e *Entry) error {
 	return r.at("set the owner, mode and attributes of", e.Path, func(dir int, name string) error {
-		if typeAt(dir, name) != e.Type() { // chmod would follow a link
+		var st unix.Stat_t
+		err := unix.Fstatat(dir, name, &st, unix.AT_SYMLINK_NOFOLLOW)
+		if err != nil || st.Mode&TypeMask != e.Type() { // chmod would follow a link
 			return errors.New("it is missing, or of another type")
 		}
 		mode := e.Mode &^ TypeMask
-		err := unix.Fchownat(dir, name, int(e.UID), int(e.GID), unix.AT_SYMLINK_NOFOLLOW)
-		if refused(err) {
+		settled := r.Fresh && st.Uid == e.UID && st.Gid == e.GID && st.Mode == e.Mode && len(e.Xattrs) == 0
+		if !settled {
+			err = unix.Fchownat(dir, name, int(e.UID), int(e.GID), unix.AT_SYMLINK_NOFOLLOW)
+		}
+		if refused(err) && !r.Strict {
 			r.warn("files cannot be given to their owners here: %v", err)
 			mode &^= unix.S_ISUID | unix.S_ISGID
 		} else if err != nil {
@@ -203,7 +226,7 @@ func (r *Root) SetMetadata(e *Entry) error {
 		if err := r.writeXattrs(pathAt(dir, name), e); err != nil {
 			return err
 		}
-		if e.Type() != TypeSymlink {
+		if !settled && e.Type() != TypeSymlink {
 			if err := unix.Fchmodat(dir, name, mode, 0); err != nil {
 				return err
 			}

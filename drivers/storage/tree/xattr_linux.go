@@ -69,8 +69,11 @@ func readXattrs(path string) ([]Xattr, error) {
 }
 
 // writeXattrs gives a file the attributes of e, and no others.
-func (r *Root) writeXattrs(path string, e *Entry) error {
-	present, err := xattrNames(path)
+func (r *Root) writeXattrs(path string, e *Entry) (err error) {
+	var present []string
+	if !r.Fresh {
+		present, err = xattrNames(path)
+	}
 	if err != nil {
 		return err
 	}
@@ -84,7 +87,8 @@ func (r *Root) writeXattrs(path string, e *Entry) error {
 	}
 	for _, x := range e.Xattrs {
 		err := unix.Lsetxattr(path, x.Name, x.Value, 0)
-		if refused(err) {
+		required := r.Strict && x.Name == "security.capability" && !errors.Is(err, unix.ENOTSUP)
+		if refused(err) && !required {
 			r.warn("the extended attribute %q cannot be set here: %v", x.Name, err)
 		} else if err != nil {
 			return err

@@ -3,84 +3,62 @@ package unpack
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
+	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/drivers/storage/tree"
 )
 
 // Finish completes the layer that Layer unpacked into dir. lowers are the directories of the layers below, the
 // topmost first.
 func (r *Rest) Finish(dir string, lowers []string) error {
-	w, err := newWriter(dir)
-	if err != nil {
-		return err
-	}
-	defer w.close()
+	root := tree.NewRoot(dir)
+	defer root.Close()
+	root.Fresh = true // opaque directories keep their marks
+	root.Strict = os.Geteuid() == 0
 	for _, l := range r.links {
-		if err := w.linkBelow(l, lowers); err != nil {
+		if !root.Reaches(l.name) {
+			return fmt.Errorf("%s: the layer replaces the directory of this hard link", l.name)
+		}
+		if root.Type(l.name) != 0 { // a later entry has replaced the link
+			continue
+		}
+		if err := l.create(dir, lowers); err != nil {
 			return err
 		}
-		w.trim()
 	}
-	slices.Sort(r.implied)
-	slices.Reverse(r.implied)
-	for _, name := range r.implied {
-		if err := w.inherit(name, lowers); err != nil {
+	// A directory without a tar entry inherits from the lower layers. Otherwise a layer that contains only /tmp/x would
+	// make /tmp unwritable for users.
+	for _, name := range slices.Backward(slices.Sorted(maps.Keys(r.implied))) {
+		var st unix.Stat_t
+		if root.Type(name) != tree.TypeDir || unix.Lstat(find(lowers, name), &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFDIR {
+			continue
+		}
+		if err := root.SetMetadata(&tree.Entry{Path: name, Mode: st.Mode, UID: st.Uid, GID: st.Gid, ModTime: st.Mtim.Nano()}); err != nil {
 			return err
 		}
-		w.trim()
 	}
 	return nil
 }
 
-// linkBelow links a file of a lower layer. All layers are on one file system.
-func (w *writer) linkBelow(l link, lowers []string) error {
+// create links a file of a lower layer, and keeps the time of the link's directory. All layers are on one file system.
+func (l link) create(dir string, lowers []string) error {
 	from := find(lowers, l.target)
 	if from == "" {
 		return fmt.Errorf("%s is a link to %s, which neither the layer nor one below it has", l.name, l.target)
 	}
-	d, err := w.dir(parentOf(l.name), true)
+	to := path.Join(dir, l.name)
+	parent, err := os.Stat(path.Dir(to))
 	if err != nil {
 		return err
 	}
-	var was unix.Stat_t
-	if err := unix.Fstat(d.fd, &was); err != nil {
-		return err
-	}
-	err = unix.Linkat(unix.AT_FDCWD, from, d.fd, l.name[strings.LastIndexByte(l.name, '/')+1:], 0)
-	if errors.Is(err, unix.EEXIST) { // a later entry of this layer replaced the link
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("link %s to %s of a layer below: %w", l.name, l.target, err)
-	}
-	return unix.UtimesNanoAt(d.fd, ".", []unix.Timespec{was.Atim, was.Mtim}, 0)
-}
-
-// inherit copies owner, mode and times from the lower layers to a directory that has no tar entry of its own.
-// Otherwise a layer that contains only /tmp/x would make /tmp unwritable for users.
-func (w *writer) inherit(name string, lowers []string) error {
-	from := find(lowers, name)
-	if from == "" {
-		return nil
-	}
-	d, err := w.dir(name, false)
-	if err != nil || d.path != name {
-		return err
-	}
-	var st unix.Stat_t
-	if err := unix.Lstat(from, &st); err != nil || st.Mode&unix.S_IFMT != unix.S_IFDIR {
-		return err
-	}
-	if err := w.ignoreEPERM(unix.Fchown(d.fd, int(st.Uid), int(st.Gid))); err != nil {
-		return err
-	}
-	if err := unix.Fchmod(d.fd, st.Mode&0o7777); err != nil {
-		return err
-	}
-	return unix.UtimesNanoAt(d.fd, ".", []unix.Timespec{st.Atim, st.Mtim}, 0)
+	return errors.Join(os.Link(from, to), os.Chtimes(path.Dir(to), time.Time{}, parent.ModTime()))
 }
 
 // find returns the path of the file that overlayfs would show at name, or "". It does not follow symbolic links.
@@ -98,14 +76,13 @@ func find(lowers []string, name string) string {
 				}
 				break
 			}
-			kind := st.Mode & unix.S_IFMT
-			if kind == unix.S_IFCHR && st.Rdev == 0 {
-				return "" // a whiteout
+			if isWhiteout(&st) {
+				return ""
 			}
 			if i == len(steps)-1 {
 				return at
 			}
-			if kind != unix.S_IFDIR {
+			if st.Mode&unix.S_IFMT != unix.S_IFDIR {
 				return ""
 			}
 			only = only || isOpaque(at)

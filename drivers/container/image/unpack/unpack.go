@@ -8,16 +8,21 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path"
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/drivers/storage/tree"
+	"github.com/steppe-project/steppe/drivers/storage/untar"
 )
 
 const (
 	bufferBytes   = 1 << 20
 	maxNameBytes  = 4096
 	maxSparse     = 256 << 30 // total apparent size of sparse files, since reading holes takes time too
+	sparseBlock   = 64 << 10  // the unit in which a sparse file is charged
 	maxEntries    = 10_000_000
 	whiteout      = ".wh."
 	whiteoutOther = ".wh..wh." // prefix of aufs metadata; only the opaque marker is used
@@ -36,10 +41,10 @@ type Limits struct {
 type Rest struct {
 	// Bytes is the size of all files.
 	Bytes int64
-	// Skipped counts the devices and extended attributes that this user or file system could not create.
+	// Skipped counts the devices, and the kinds of metadata, that this user or file system could not create.
 	Skipped int
 	links   []link
-	implied []string
+	implied map[string]bool // directories without a tar entry of their own
 }
 
 // link is a hard link to a file of a layer below.
@@ -48,154 +53,221 @@ type link struct{ name, target string }
 // Open reports whether Finish has something to do.
 func (r *Rest) Open() bool { return len(r.links)+len(r.implied) > 0 }
 
+// writer turns the entries of one layer into the files that overlayfs expects.
+type writer struct {
+	*untar.Writer
+	Limits
+	ctx     context.Context
+	rest    *Rest
+	entries int
+	sparse  int64 // total apparent size of sparse files
+}
+
 // Layer extracts the tar read from in into dir, which must exist and be empty.
 func Layer(ctx context.Context, dir string, in io.Reader, l Limits) (*Rest, error) {
-	w, err := newWriter(dir)
+	files, err := untar.New(dir)
 	if err != nil {
 		return nil, err
 	}
-	defer w.close()
-	l.Entries = cmp.Or(l.Entries, maxEntries)
-	if err := unix.Fchmod(w.top.fd, newDirMode); err != nil { // also clears an inherited setgid bit
-		return nil, err
+	defer files.Close()
+	files.Strict = os.Geteuid() == 0
+	w := &writer{Writer: files, Limits: l, ctx: ctx, rest: &Rest{implied: map[string]bool{}}}
+	err = w.put(untar.Own(".", tree.TypeDir|0o755), nil)
+	if err == nil {
+		err = untar.Each(ctx, bufio.NewReaderSize(in, bufferBytes), w.entry)
 	}
-	w.ctx, w.take = ctx, l.Take
-	w.tar = tar.NewReader(bufio.NewReaderSize(in, bufferBytes))
-	for n := 0; ; n++ {
-		h, err := w.tar.Next()
-		if err == io.EOF {
-			break
-		}
-		if err != nil && !errors.Is(err, tar.ErrInsecurePath) { // this package confines such names to dir
-			return nil, damaged(err)
-		}
-		if n >= l.Entries {
-			return nil, fmt.Errorf("the layer has more than %d files", l.Entries)
-		}
-		if err := w.entry(h); err != nil {
-			return nil, err
-		}
-		w.trim()
+	if errors.Is(err, tar.ErrHeader) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return nil, fmt.Errorf("the layer is not a complete tar archive: %w", err)
 	}
-	if err := w.stampDirs(); err != nil {
-		return nil, err
+	if err == nil {
+		err = w.Finish()
 	}
-	for name := range w.implied {
-		w.rest.implied = append(w.rest.implied, name)
-	}
-	return &w.rest, nil
+	w.rest.Skipped += len(w.Warnings())
+	return w.rest, err
 }
 
-// damaged adds context to tar format errors, which would not mention the layer otherwise.
-func damaged(err error) error {
-	if errors.Is(err, tar.ErrHeader) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("the layer is not a complete tar archive: %w", err)
+// inside returns the path that a name has if the layer is the root.
+func inside(name string) string { return cmp.Or(path.Clean("/" + name)[1:], ".") }
+
+// entry checks one entry of the tar against the limits, and writes it.
+func (w *writer) entry(h *tar.Header, data io.Reader) error {
+	w.entries++
+	if most := cmp.Or(w.Entries, maxEntries); w.entries > most {
+		return fmt.Errorf("the layer has more than %d files", most)
+	}
+	if longest := max(len(h.Name), len(h.Linkname)); longest > maxNameBytes {
+		return fmt.Errorf("the layer has a name of %d bytes, more than the %d of Linux: %.60q", longest, maxNameBytes, h.Name)
+	}
+	h.Name = inside(h.Name)
+	if h.Typeflag == tar.TypeXGlobalHeader || h.Name == "." && h.Typeflag != tar.TypeDir {
+		return nil
+	}
+	err := w.write(h, data)
+	if errors.Is(err, unix.ENAMETOOLONG) {
+		return fmt.Errorf("the layer has a name that is longer than the file system takes: %.60q", h.Name)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", h.Name, err)
+	}
+	return nil
+}
+
+func (w *writer) write(h *tar.Header, data io.Reader) error {
+	e, err := untar.Entry(h)
+	if err == nil {
+		e.Path, err = w.Resolve(e.Path)
+	}
+	if err == nil {
+		err = w.makeParents(e.Path)
+	}
+	if err != nil {
+		return err
+	}
+	switch parent, base := path.Split(e.Path); {
+	case base == whiteoutAll:
+		return w.markOpaque(parent)
+	case strings.HasPrefix(base, whiteoutOther):
+		return nil
+	case strings.HasPrefix(base, whiteout):
+		return w.hide(parent, base[len(whiteout):])
+	case e.LinkTo != "":
+		return w.link(e)
+	case e.HasData() && isSparse(h):
+		if h.Size > maxSparse-w.sparse {
+			return fmt.Errorf("the layer has sparse files of more than %d GB", maxSparse>>30)
+		}
+		w.sparse += h.Size
+		e.Size = h.Size
+		data = sparseReader{data, w}
+	case e.HasData() && h.Size > 0:
+		if err := w.charge(h.Size); err != nil {
+			return err
+		}
+	}
+	for key, value := range h.PAXRecords {
+		// With overlayfs's own attributes, an image could redirect its paths to files of other layers.
+		name, ok := strings.CutPrefix(key, untar.XattrPrefix)
+		if ok && !strings.HasPrefix(name, "trusted.overlay.") && !strings.HasPrefix(name, "user.overlay.") {
+			e.Xattrs = append(e.Xattrs, tree.Xattr{Name: name, Value: []byte(value)})
+		}
+	}
+	delete(w.rest.implied, e.Path)
+	return w.put(e, data)
+}
+
+// put writes an entry in the place of whatever has its name.
+func (w *writer) put(e *tree.Entry, data io.Reader) error {
+	// What a directory replaces has hidden the lower layers, so the directory must do that too.
+	opaque := e.IsDir() && w.Type(e.Path) != 0 && w.Type(e.Path) != tree.TypeDir
+	err := w.Add(w.ctx, e, data)
+	if errors.Is(err, untar.ErrDirectory) {
+		if err = w.Remove(e.Path); err == nil {
+			err = w.Add(w.ctx, e, data)
+		}
+	}
+	if errors.Is(err, unix.EPERM) && (e.Type() == tree.TypeChar || e.Type() == tree.TypeBlock) {
+		w.rest.Skipped++ // a container's /dev is populated at its start
+		return nil
+	}
+	if err == nil && opaque {
+		return w.markOpaque(e.Path)
 	}
 	return err
 }
 
-// entry writes one entry of the tar.
-func (w *writer) entry(h *tar.Header) error {
-	if len(h.Name) > maxNameBytes || len(h.Linkname) > maxNameBytes {
-		return fmt.Errorf("the layer has a name of %d bytes, more than the %d of Linux: %.60q", max(len(h.Name), len(h.Linkname)), maxNameBytes, h.Name)
-	}
-	if h.Typeflag == tar.TypeXGlobalHeader {
+// makeParents creates the missing directories above a resolved path.
+func (w *writer) makeParents(name string) error {
+	if name == "." || w.Reaches(name) {
 		return nil
 	}
-	name := path.Clean("/" + h.Name)[1:]
-	if name == "" {
-		if h.Typeflag == tar.TypeDir {
-			w.stamps[""] = stampOf(h)
-		}
-		return nil
-	}
-	parent, base := path.Split(name)
-	d, err := w.dir(strings.TrimSuffix(parent, "/"), true)
-	if err == nil {
-		switch {
-		case base == whiteoutAll:
-			err = w.opaque(d)
-		case strings.HasPrefix(base, whiteoutOther):
-		case strings.HasPrefix(base, whiteout):
-			err = w.writeWhiteout(d, base[len(whiteout):])
-		default:
-			err = w.write(d, base, h)
-		}
-	}
-	if errors.Is(err, unix.ENAMETOOLONG) {
-		return fmt.Errorf("the layer has a name that is longer than the file system takes: %.60q", name)
-	}
-	if err != nil {
-		return fmt.Errorf("%s: %w", name, err)
-	}
-	return nil
-}
-
-func (w *writer) write(d *openDirectory, base string, h *tar.Header) error {
-	switch h.Typeflag {
-	case tar.TypeDir:
-		return w.mkdir(d, base, h)
-	case tar.TypeReg, tar.TypeCont, tar.TypeGNUSparse:
-		return w.file(d, base, h)
-	case tar.TypeSymlink:
-		err := w.put(d, base, func() error { return unix.Symlinkat(h.Linkname, d.fd, base) })
-		if err != nil {
-			return err
-		}
-		return w.setMetadata(d, base, h)
-	case tar.TypeLink:
-		return w.link(d, base, h)
-	case tar.TypeChar, tar.TypeBlock, tar.TypeFifo:
-		return w.device(d, base, h)
-	}
-	return fmt.Errorf("the layer has an entry of the unknown type %q", h.Typeflag)
-}
-
-// device creates a device node or a named pipe. Without permission it skips the device, which is harmless because
-// a container's /dev is populated at its start.
-func (w *writer) device(d *openDirectory, base string, h *tar.Header) error {
-	mode := uint32(h.Mode & 0o777)
-	switch h.Typeflag {
-	case tar.TypeChar:
-		mode |= unix.S_IFCHR
-	case tar.TypeBlock:
-		mode |= unix.S_IFBLK
-	default:
-		mode |= unix.S_IFIFO
-	}
-	number := int(unix.Mkdev(uint32(h.Devmajor), uint32(h.Devminor)))
-	err := w.put(d, base, func() error { return unix.Mknodat(d.fd, base, mode, number) })
-	if errors.Is(err, unix.EPERM) {
-		w.rest.Skipped++
-		return nil
-	}
-	if err != nil {
+	parent := path.Dir(name)
+	if err := cmp.Or(tree.CheckPath(name), w.makeParents(parent)); err != nil {
 		return err
 	}
-	return w.setMetadata(d, base, h)
+	var st unix.Stat_t
+	if w.Type(parent) != 0 && (unix.Lstat(path.Join(w.Dir, parent), &st) != nil || !isWhiteout(&st)) {
+		return fmt.Errorf("%s is a file, and a directory elsewhere in the layer", parent)
+	}
+	w.rest.implied[parent] = true
+	return w.put(untar.Own(parent, tree.TypeDir|0o755), nil)
 }
 
 // link creates a hard link. If the target is not in this layer, the link is left for Finish.
-func (w *writer) link(d *openDirectory, base string, h *tar.Header) error {
-	target := path.Clean("/" + h.Linkname)[1:]
-	parent, targetBase := path.Split(target)
-	parent = strings.TrimSuffix(parent, "/")
-	if parent == d.path && targetBase == base {
-		return nil // a link to itself
+func (w *writer) link(e *tree.Entry) (err error) {
+	target := inside(e.LinkTo)
+	e.LinkTo, err = w.Resolve(target)
+	if err != nil || e.LinkTo == e.Path {
+		return err
 	}
-	err := w.put(d, base, func() error {
-		from, err := w.dir(parent, false)
-		if err != nil {
-			return err
+	if w.Type(e.LinkTo) != 0 {
+		return w.put(e, nil)
+	}
+	w.rest.links = append(w.rest.links, link{e.Path, target})
+	return w.Remove(e.Path)
+}
+
+// hide hides a file of the lower layers. A file of this layer with that name stays.
+func (w *writer) hide(parent, base string) (err error) {
+	if base == "" || base == "." || base == ".." {
+		return errors.New("the layer hides a file without a name")
+	}
+	switch name := parent + base; w.Type(name) {
+	case 0:
+		_, err = w.Create(&tree.Entry{Path: name, Mode: tree.TypeChar})
+	case tree.TypeDir:
+		err = w.markOpaque(name)
+	}
+	return err
+}
+
+func isWhiteout(st *unix.Stat_t) bool { return st.Mode&unix.S_IFMT == unix.S_IFCHR && st.Rdev == 0 }
+
+// The extended attributes that mark an opaque directory. The second is for unprivileged mounts with userxattr.
+const (
+	opaqueRoot = "trusted.overlay.opaque"
+	opaqueUser = "user.overlay.opaque"
+)
+
+// markOpaque hides what the lower layers have in a directory, whose path must have no link in it.
+func (w *writer) markOpaque(name string) error {
+	dir := path.Join(w.Dir, name)
+	err := unix.Lsetxattr(dir, opaqueRoot, []byte("y"), 0)
+	if errors.Is(err, unix.EPERM) {
+		err = unix.Lsetxattr(dir, opaqueUser, []byte("y"), 0)
+	}
+	return os.NewSyscallError("mark a directory as opaque", err)
+}
+
+func (w *writer) charge(bytes int64) error {
+	w.rest.Bytes += bytes
+	if w.Take == nil {
+		return nil
+	}
+	return w.Take(bytes)
+}
+
+// sparseReader charges the blocks of a sparse file that are no holes.
+type sparseReader struct {
+	data io.Reader
+	w    *writer
+}
+
+func (r sparseReader) Read(p []byte) (int, error) {
+	n, err := r.data.Read(p[:min(len(p), sparseBlock)])
+	if !tree.AllZero(p[:n]) {
+		err = cmp.Or(r.w.charge(int64(n)), err)
+	}
+	return n, err
+}
+
+func isSparse(h *tar.Header) bool {
+	if h.Typeflag == tar.TypeGNUSparse {
+		return true
+	}
+	for k := range h.PAXRecords {
+		if strings.HasPrefix(k, "GNU.sparse.") {
+			return true
 		}
-		return unix.Linkat(from.fd, targetBase, d.fd, base, 0)
-	})
-	if !errors.Is(err, unix.ENOENT) {
-		return err
 	}
-	if err := w.clear(d, base); err != nil {
-		return err
-	}
-	w.rest.links = append(w.rest.links, link{join(d.path, base), target})
-	return nil
+	return false
 }
