@@ -26,9 +26,6 @@ type EnableACL struct {
 	Reset uint64
 }
 
-// Kind is KindEnableACL.
-func (*EnableACL) Kind() Kind { return KindEnableACL }
-
 // Check returns the error that applying the command to snap would give, or nil.
 func (c *EnableACL) Check(snap *state.Snapshot) error {
 	now := snap.ACLSettings()
@@ -67,9 +64,6 @@ type PutACL struct {
 	// CAS, if set, is the ModifyIndex that the row must have. A mismatch fails with conflict.
 	CAS uint64
 }
-
-// Kind is KindPutACL.
-func (*PutACL) Kind() Kind { return KindPutACL }
 
 func (c *PutACL) apply(x *tx) (result, error) {
 	next := c.Row.Head()
@@ -135,9 +129,6 @@ type DeleteACL struct {
 	Noun acl.Noun
 	Keys []string
 }
-
-// Kind is KindDeleteACL.
-func (*DeleteACL) Kind() Kind { return KindDeleteACL }
 
 func (c *DeleteACL) apply(x *tx) (result, error) {
 	if state.ACLTable(c.Noun) == "" {

@@ -20,9 +20,6 @@ type SettleAddresses struct {
 	Renumber bool
 }
 
-// Kind is KindSettleAddresses.
-func (*SettleAddresses) Kind() Kind { return KindSettleAddresses }
-
 func (c *SettleAddresses) apply(x *tx) (result, error) {
 	if now := x.ServiceNetwork(); c.Range != "" && (now == nil || now.Range != c.Range) {
 		if err := c.move(x); err != nil {

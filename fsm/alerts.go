@@ -31,9 +31,6 @@ type UpdateAlerts struct {
 // AlertEnd names an alert that ends, with its EndReason.
 type AlertEnd struct{ ID, Reason string }
 
-// Kind is KindUpdateAlerts.
-func (*UpdateAlerts) Kind() Kind { return KindUpdateAlerts }
-
 func (c *UpdateAlerts) apply(x *tx) (result, error) {
 	for _, end := range c.End {
 		if now := x.Alert(end.ID); now != nil && now.Fires() {
@@ -73,9 +70,6 @@ type AlertDelivery struct {
 	Alerts      []string `msg:",omitempty"`
 	Problem     string   `msg:",omitempty"`
 }
-
-// Kind is KindAlertDelivery.
-func (*AlertDelivery) Kind() Kind { return KindAlertDelivery }
 
 func (c *AlertDelivery) apply(x *tx) (result, error) {
 	r := x.Receiver(c.Receiver)
@@ -117,9 +111,6 @@ type PutReceiver struct {
 	Reseal   string `msg:",omitempty"`
 }
 
-// Kind is KindPutReceiver.
-func (*PutReceiver) Kind() Kind { return KindPutReceiver }
-
 func (c *PutReceiver) apart() string { return "receiver " + c.Receiver.Name }
 
 func (c *PutReceiver) apply(x *tx) (result, error) {
@@ -150,9 +141,6 @@ func (c *PutReceiver) apply(x *tx) (result, error) {
 // DeleteReceiver removes a receiver, and the record of what it was told. No value.
 type DeleteReceiver struct{ Name string }
 
-// Kind is KindDeleteReceiver.
-func (*DeleteReceiver) Kind() Kind { return KindDeleteReceiver }
-
 func (c *DeleteReceiver) apart() string { return "receiver " + c.Name }
 
 func (c *DeleteReceiver) apply(x *tx) (result, error) {
@@ -176,9 +164,6 @@ func (c *DeleteReceiver) apply(x *tx) (result, error) {
 // PutSilence adds a silence. Its value is the *alert.Silence.
 type PutSilence struct{ Silence alert.Silence }
 
-// Kind is KindPutSilence.
-func (*PutSilence) Kind() Kind { return KindPutSilence }
-
 func (c *PutSilence) apply(x *tx) (result, error) {
 	next := c.Silence
 	if next.ID == "" || next.Namespace != model.AllNamespaces && x.Namespace(next.Namespace) == nil {
@@ -201,9 +186,6 @@ func (c *PutSilence) apply(x *tx) (result, error) {
 
 // DeleteSilences removes those of the silences that exist. No value.
 type DeleteSilences struct{ IDs []string }
-
-// Kind is KindDeleteSilences.
-func (*DeleteSilences) Kind() Kind { return KindDeleteSilences }
 
 func (c *DeleteSilences) apply(x *tx) (result, error) {
 	for _, id := range c.IDs {

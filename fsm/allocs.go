@@ -17,9 +17,6 @@ type UpdateAllocs struct {
 	Evals   []*model.Evaluation
 }
 
-// Kind is KindUpdateAllocs.
-func (*UpdateAllocs) Kind() Kind { return KindUpdateAllocs }
-
 func (c *UpdateAllocs) apply(x *tx) (result, error) {
 	out := &Skipped{}
 	level := x.FeatureLevel()
@@ -79,9 +76,6 @@ type AllocTransition struct {
 	ID         string
 	Transition model.DesiredTransition
 }
-
-// Kind is KindTransitionAllocs.
-func (*TransitionAllocs) Kind() Kind { return KindTransitionAllocs }
 
 func (c *TransitionAllocs) apply(x *tx) (result, error) {
 	out := &Skipped{}

@@ -23,9 +23,6 @@ const (
 // of 0 says that the address is new, so the records of the old one are removed. No value.
 type PutBackupConfig struct{ Config backup.Config }
 
-// Kind is KindPutBackupConfig.
-func (*PutBackupConfig) Kind() Kind { return KindPutBackupConfig }
-
 func (c *PutBackupConfig) apart() string { return "backup config" }
 
 func (c *PutBackupConfig) apply(x *tx) (result, error) {
@@ -60,9 +57,6 @@ type RecordBackups struct {
 	RemoveRuns, RemoveVolumes []string        `msg:",omitempty"`
 }
 
-// Kind is KindRecordBackups.
-func (*RecordBackups) Kind() Kind { return KindRecordBackups }
-
 func (c *RecordBackups) apply(x *tx) (result, error) {
 	if now := x.BackupConfig(); now == nil || now.CreateIndex != c.ConfigIndex {
 		return nil, changedMeanwhile("the address of backups")
@@ -96,9 +90,6 @@ type BeginRestore struct {
 	NodeID  string
 	Restore backup.Restore
 }
-
-// Kind is KindBeginRestore.
-func (*BeginRestore) Kind() Kind { return KindBeginRestore }
 
 func (c *BeginRestore) apply(x *tx) (result, error) {
 	v, n := c.Volume, x.Node(c.NodeID)
@@ -136,9 +127,6 @@ func (c *BeginRestore) apply(x *tx) (result, error) {
 
 // BeginRestores begins the restores of several volumes, or fails as one of them does and begins none. No value.
 type BeginRestores struct{ Restores []BeginRestore }
-
-// Kind is KindBeginRestores.
-func (*BeginRestores) Kind() Kind { return KindBeginRestores }
 
 func (c *BeginRestores) apply(x *tx) (result, error) {
 	for i := range c.Restores {
@@ -178,9 +166,6 @@ type AdvanceRestore struct {
 	// Evals are for the jobs that have waited for the volume.
 	Evals []*model.Evaluation `msg:",omitempty"`
 }
-
-// Kind is KindAdvanceRestore.
-func (*AdvanceRestore) Kind() Kind { return KindAdvanceRestore }
 
 func (c *AdvanceRestore) apply(x *tx) (result, error) {
 	saved := x.BackupVolume(c.Volume.ID)
@@ -243,9 +228,6 @@ type BeginRecovery struct {
 	Static []model.HostVolume `msg:",omitempty"`
 }
 
-// Kind is KindBeginRecovery.
-func (*BeginRecovery) Kind() Kind { return KindBeginRecovery }
-
 func (c *BeginRecovery) apart() string { return "backup config" }
 
 func (c *BeginRecovery) apply(x *tx) (result, error) {
@@ -289,9 +271,6 @@ type EndRecovery struct {
 	NodeIDs []string
 	Evals   []*model.Evaluation
 }
-
-// Kind is KindEndRecovery.
-func (*EndRecovery) Kind() Kind { return KindEndRecovery }
 
 func (c *EndRecovery) apart() string { return "backup config" }
 

@@ -27,9 +27,6 @@ type CertificateVersion struct {
 	ModifyIndex uint64
 }
 
-// Kind is KindPutCertificates.
-func (*PutCertificates) Kind() Kind { return KindPutCertificates }
-
 func (c *PutCertificates) apply(x *tx) (result, error) {
 	for _, next := range c.Put {
 		if next == nil || next.Host == "" {
@@ -66,9 +63,6 @@ func changedMeanwhile(what string) error {
 // PutIngressAuthority creates or replaces the ingress's own authority. No value.
 type PutIngressAuthority struct{ Authority routing.Authority }
 
-// Kind is KindPutIngressAuthority.
-func (*PutIngressAuthority) Kind() Kind { return KindPutIngressAuthority }
-
 func (c *PutIngressAuthority) apply(x *tx) (result, error) {
 	var index uint64
 	if now := x.IngressAuthority(); now != nil {
@@ -85,9 +79,6 @@ func (c *PutIngressAuthority) apply(x *tx) (result, error) {
 
 // PutACMEAccount creates or replaces the account with a directory. No value.
 type PutACMEAccount struct{ Account routing.Account }
-
-// Kind is KindPutACMEAccount.
-func (*PutACMEAccount) Kind() Kind { return KindPutACMEAccount }
 
 func (c *PutACMEAccount) apply(x *tx) (result, error) {
 	var index uint64

@@ -21,9 +21,6 @@ const KindRewindClock Kind = 230
 // corrects the times that something waits for, and leaves those that only record history. No value.
 type RewindClock struct{ From int64 }
 
-// Kind is KindRewindClock.
-func (*RewindClock) Kind() Kind { return KindRewindClock }
-
 func (c *RewindClock) apply(x *tx) (result, error) {
 	if c.From > x.time {
 		r := &redating{tx: x, by: c.From - x.time}

@@ -32,9 +32,6 @@ type Collected struct {
 	Kept        []string // IDs of the rows kept; for a version, its job's ID
 }
 
-// Kind is KindCollect.
-func (*Collect) Kind() Kind { return KindCollect }
-
 func (c *Collect) apply(x *tx) (result, error) {
 	out := &Collected{}
 	for _, id := range c.Evals {

@@ -19,9 +19,6 @@ type SchedulerConfig struct {
 // ConfigResult reports whether a configuration was replaced. Updated is false if the check-and-set failed.
 type ConfigResult struct{ Updated bool }
 
-// Kind is KindSchedulerConfig.
-func (*SchedulerConfig) Kind() Kind { return KindSchedulerConfig }
-
 func (c *SchedulerConfig) apply(x *tx) (result, error) {
 	if c.Config == nil {
 		return nil, model.Errorf(model.CodeInvalid, "the scheduler configuration is missing")
@@ -56,9 +53,6 @@ type AutopilotConfig struct {
 	Index  uint64
 }
 
-// Kind is KindAutopilotConfig.
-func (*AutopilotConfig) Kind() Kind { return KindAutopilotConfig }
-
 func (c *AutopilotConfig) apply(x *tx) (result, error) {
 	if c.Config == nil {
 		return nil, model.Errorf(model.CodeInvalid, "the autopilot configuration is missing")
@@ -76,9 +70,6 @@ func (c *AutopilotConfig) apply(x *tx) (result, error) {
 // ClusterMetadata sets the cluster's identity. Only the first such command has an effect. A CreateTime of 0
 // becomes the entry's time. Value: *model.ClusterMetadata, the stored metadata.
 type ClusterMetadata struct{ Metadata *model.ClusterMetadata }
-
-// Kind is KindClusterMetadata.
-func (*ClusterMetadata) Kind() Kind { return KindClusterMetadata }
 
 func (c *ClusterMetadata) apply(x *tx) (result, error) {
 	if now := x.Txn.ClusterMetadata(); now != nil {
@@ -102,9 +93,6 @@ const (
 // SigningKey adds a key for workload identities or changes its state. Activating a key deactivates the previous
 // one. No value.
 type SigningKey struct{ Key *model.SigningKey }
-
-// Kind is KindSigningKey.
-func (*SigningKey) Kind() Kind { return KindSigningKey }
 
 func (c *SigningKey) apply(x *tx) (result, error) {
 	if c.Key == nil || c.Key.KeyID == "" || c.Key.State != signingActive && c.Key.State != signingInactive {
@@ -138,9 +126,6 @@ func (x *tx) retireSigningKeys(but string) {
 // DeleteSigningKey removes an inactive key. Fails with not_found, or conflict
 // for the active one. No value.
 type DeleteSigningKey struct{ KeyID string }
-
-// Kind is KindDeleteSigningKey.
-func (*DeleteSigningKey) Kind() Kind { return KindDeleteSigningKey }
 
 func (c *DeleteSigningKey) apply(x *tx) (result, error) {
 	now := x.Txn.SigningKey(c.KeyID)

@@ -21,9 +21,6 @@ const (
 // value.
 type PutCSIVolume struct{ Volume model.CSIVolume }
 
-// Kind is KindPutCSIVolume.
-func (*PutCSIVolume) Kind() Kind { return KindPutCSIVolume }
-
 func (c *PutCSIVolume) apply(x *tx) (result, error) {
 	v := c.Volume
 	if v.ID == "" || len(v.Secrets) > 0 || x.Txn.Namespace(v.Namespace) == nil {
@@ -99,9 +96,6 @@ type DeleteCSIVolume struct {
 	Begin, Force  bool
 }
 
-// Kind is KindDeleteCSIVolume.
-func (*DeleteCSIVolume) Kind() Kind { return KindDeleteCSIVolume }
-
 func (c *DeleteCSIVolume) apply(x *tx) (result, error) {
 	v := x.CSIVolume(c.Namespace, c.ID)
 	if v == nil {
@@ -137,9 +131,6 @@ type PutAttachment struct {
 	Attachment model.CSIAttachment
 	Delete     bool
 }
-
-// Kind is KindPutAttachment.
-func (*PutAttachment) Kind() Kind { return KindPutAttachment }
 
 func (c *PutAttachment) apply(x *tx) (result, error) {
 	a := c.Attachment

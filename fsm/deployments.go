@@ -36,9 +36,6 @@ type DeploymentStatus struct {
 	Eval        *model.Evaluation // nil: none
 }
 
-// Kind is KindDeploymentStatus.
-func (*DeploymentStatus) Kind() Kind { return KindDeploymentStatus }
-
 func (c *DeploymentStatus) apply(x *tx) (result, error) {
 	now, err := x.activeDeployment(c.ID)
 	if err != nil {
@@ -178,9 +175,6 @@ type PromoteDeployment struct {
 	Eval   *model.Evaluation // nil: none
 }
 
-// Kind is KindPromoteDeployment.
-func (*PromoteDeployment) Kind() Kind { return KindPromoteDeployment }
-
 func (c *PromoteDeployment) apply(x *tx) (result, error) {
 	now, err := x.activeDeployment(c.ID)
 	if err != nil {
@@ -250,9 +244,6 @@ type AllocHealth struct {
 	Unhealthy []string
 	Eval      *model.Evaluation // nil: none
 }
-
-// Kind is KindAllocHealth.
-func (*AllocHealth) Kind() Kind { return KindAllocHealth }
 
 func (c *AllocHealth) apply(x *tx) (result, error) {
 	d, err := x.activeDeployment(c.ID)

@@ -21,9 +21,6 @@ type NodeDrain struct {
 	Evals        []*model.Evaluation
 }
 
-// Kind is KindNodeDrain.
-func (*NodeDrain) Kind() Kind { return KindNodeDrain }
-
 // Messages of the node events for drains.
 const (
 	eventDrainBegins   = "Node drain strategy set"

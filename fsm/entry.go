@@ -102,16 +102,19 @@ func (c *FeatureLevel) apart() string    { return "feature" }
 // Body is a command's content: one of this package's command structs.
 type Body interface {
 	msgp.Marshaler
-	Kind() Kind
+	command
 }
 
 // NewCommand encodes a command. It fails when a value in it has no msgpack form.
 func NewCommand(body Body) (Command, error) {
+	if KindOf(body) == 0 { // every server would stop at it
+		return Command{}, model.Errorf(model.CodeInternal, "command %T is missing from the table of kinds", body)
+	}
 	b, err := body.MarshalMsg(nil)
 	if err != nil {
-		return Command{}, model.Errorf(model.CodeInvalid, "command %d cannot be encoded: %w", body.Kind(), err)
+		return Command{}, model.Errorf(model.CodeInvalid, "command %d cannot be encoded: %w", KindOf(body), err)
 	}
-	c := Command{Kind: body.Kind(), Body: b}
+	c := Command{Kind: KindOf(body), Body: b}
 	if a, ok := body.(exclusive); ok {
 		c.Apart = a.apart()
 	}

@@ -12,9 +12,6 @@ import (
 // redundant. Value: *Skipped, the evaluations that were already final.
 type UpsertEvals struct{ Evals []*model.Evaluation }
 
-// Kind is KindUpsertEvals.
-func (*UpsertEvals) Kind() Kind { return KindUpsertEvals }
-
 func (c *UpsertEvals) apply(x *tx) (result, error) {
 	out := &Skipped{}
 	return out, x.putEvals(c.Evals, out)
@@ -23,9 +20,6 @@ func (c *UpsertEvals) apply(x *tx) (result, error) {
 // DeleteEvals removes evaluations whatever their status. Value: *Skipped, the
 // unknown ones.
 type DeleteEvals struct{ IDs []string }
-
-// Kind is KindDeleteEvals.
-func (*DeleteEvals) Kind() Kind { return KindDeleteEvals }
 
 func (c *DeleteEvals) apply(x *tx) (result, error) {
 	out := &Skipped{}

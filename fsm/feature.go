@@ -68,7 +68,7 @@ func (c *ApplyPlan) needs() feature.Level { return c.Plan.FeatureLevel() }
 
 // Needs returns the feature level that a command requires. Callers check it before they propose the command.
 func Needs(b Body) feature.Level {
-	need := kinds[b.Kind()].level
+	need := kinds[KindOf(b)].level
 	if n, ok := b.(levelRequirer); ok {
 		need = max(need, n.needs())
 	}
@@ -117,9 +117,6 @@ func (f *FSM) checkSupported(index uint64, c *Command) error {
 // FeatureLevel activates a feature level, and with it all lower ones. It fails with conflict if the cluster has
 // already reached it. No value.
 type FeatureLevel struct{ Level feature.Level }
-
-// Kind is KindFeatureLevel.
-func (*FeatureLevel) Kind() Kind { return KindFeatureLevel }
 
 func (c *FeatureLevel) apply(x *tx) (result, error) {
 	now := x.FeatureLevel()

@@ -22,9 +22,6 @@ type SetIdle struct {
 	Eval *model.Evaluation
 }
 
-// Kind is KindSetIdle.
-func (*SetIdle) Kind() Kind { return KindSetIdle }
-
 func (c *SetIdle) apply(x *tx) (result, error) {
 	if c.Eval == nil {
 		return nil, model.Errorf(model.CodeInvalid, "stopping or starting an idle group needs an evaluation")

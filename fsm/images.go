@@ -26,9 +26,6 @@ type PutImage struct {
 	NodeID, Arch   string
 }
 
-// Kind is KindPutImage.
-func (*PutImage) Kind() Kind { return KindPutImage }
-
 func (*PutImage) apart() string { return "images" }
 
 func (c *PutImage) apply(x *tx) (result, error) {
@@ -140,9 +137,6 @@ type TrackImage struct {
 	SavedTo, Problem      *string `msg:",omitempty"`
 }
 
-// Kind is KindTrackImage.
-func (*TrackImage) Kind() Kind { return KindTrackImage }
-
 func (c *TrackImage) apply(x *tx) (result, error) {
 	now := x.Image(c.Digest)
 	if now == nil {
@@ -174,9 +168,6 @@ type RemoveImage struct {
 	Erase   bool     `msg:",omitempty"`
 	IfIndex uint64   `msg:",omitempty"`
 }
-
-// Kind is KindRemoveImage.
-func (*RemoveImage) Kind() Kind { return KindRemoveImage }
 
 func (*RemoveImage) apart() string { return "images" }
 

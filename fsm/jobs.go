@@ -41,9 +41,6 @@ type JobResult struct {
 	EvalCreateIndex uint64
 }
 
-// Kind is KindRegisterJob.
-func (*RegisterJob) Kind() Kind { return KindRegisterJob }
-
 func (c *RegisterJob) apply(x *tx) (result, error) {
 	if c.Job == nil || c.Job.ID == "" {
 		return nil, model.Errorf(model.CodeInvalid, "a job needs an id")
@@ -186,9 +183,6 @@ type DeregisterJob struct {
 	Forever bool `msg:",omitempty"`
 }
 
-// Kind is KindDeregisterJob.
-func (*DeregisterJob) Kind() Kind { return KindDeregisterJob }
-
 func (c *DeregisterJob) apply(x *tx) (result, error) {
 	now := x.Job(c.Namespace, c.ID)
 	if now == nil {
@@ -262,9 +256,6 @@ type JobStability struct {
 	Version   uint64
 	Stable    bool
 }
-
-// Kind is KindJobStability.
-func (*JobStability) Kind() Kind { return KindJobStability }
 
 func (c *JobStability) apply(x *tx) (result, error) {
 	version := x.JobVersion(c.Namespace, c.ID, c.Version)

@@ -17,9 +17,6 @@ const joinTokenRetention = int64(7 * 24 * time.Hour)
 // CreateJoinTokens adds tokens and forgets those that expired long ago. No value.
 type CreateJoinTokens struct{ Tokens []join.Token }
 
-// Kind is KindCreateJoinTokens.
-func (*CreateJoinTokens) Kind() Kind { return KindCreateJoinTokens }
-
 func (c *CreateJoinTokens) apply(x *tx) (result, error) {
 	for _, t := range slices.Collect(x.JoinTokens()) {
 		if x.time-t.ExpireTime > joinTokenRetention {
@@ -34,9 +31,6 @@ func (c *CreateJoinTokens) apply(x *tx) (result, error) {
 
 // WithdrawJoinToken revokes a join token. It fails with not_found. No value.
 type WithdrawJoinToken struct{ Digest string }
-
-// Kind is KindWithdrawJoinToken.
-func (*WithdrawJoinToken) Kind() Kind { return KindWithdrawJoinToken }
 
 func (c *WithdrawJoinToken) apply(x *tx) (result, error) {
 	t := x.JoinToken(c.Digest)
@@ -65,9 +59,6 @@ func (c *JoinAgent) needs() feature.Level {
 	}
 	return feature.Access
 }
-
-// Kind is KindJoinAgent.
-func (*JoinAgent) Kind() Kind { return KindJoinAgent }
 
 func (c *JoinAgent) apply(x *tx) (result, error) {
 	t := x.JoinToken(c.Digest)
@@ -102,9 +93,6 @@ func (c *JoinAgent) apply(x *tx) (result, error) {
 
 // RevokeAgent revokes the certificates of a client, and takes it out of the network. No value.
 type RevokeAgent struct{ ID string }
-
-// Kind is KindRevokeAgent.
-func (*RevokeAgent) Kind() Kind { return KindRevokeAgent }
 
 func (c *RevokeAgent) apply(x *tx) (result, error) {
 	x.revoke(c.ID)

@@ -40,6 +40,26 @@ type kind struct {
 // blank returns a pointer to a new zero value of the type that sample points to.
 func blank[T any](sample T) T { return reflect.New(reflect.TypeOf(sample).Elem()).Interface().(T) }
 
+// KindOf returns the kind of a command.
+func KindOf(body Body) Kind {
+	write, isWrite := body.(*WriteObjects)
+	switch {
+	case !isWrite:
+		return kindByType[reflect.TypeOf(body)]
+	case len(write.Put) == 0:
+		return KindDeleteObjects // a full disk accepts it
+	}
+	return KindWriteObjects
+}
+
+var kindByType = map[reflect.Type]Kind{}
+
+func init() {
+	for number, k := range kinds {
+		kindByType[reflect.TypeOf(k.command)] = number
+	}
+}
+
 // kinds lists all commands.
 var kinds = map[Kind]kind{
 	KindRegisterNode:     {new(RegisterNode), nil, feature.Base, Tracks},

@@ -5,8 +5,8 @@ import "testing"
 func TestKindsMatchTheirCommands(t *testing.T) {
 	for number, k := range kinds {
 		body := blank(k.command).(Body)
-		if body.Kind() != number && number != KindWriteObjects { // an empty write counts as a deletion
-			t.Errorf("%T is listed as kind %d, want %d", body, number, body.Kind())
+		if KindOf(body) != number && number != KindWriteObjects { // an empty write counts as a deletion
+			t.Errorf("%T is listed as kind %d, want %d", body, number, KindOf(body))
 		}
 	}
 }

@@ -35,9 +35,6 @@ type Launched struct {
 	Skipped bool
 }
 
-// Kind is KindDispatchJob.
-func (*DispatchJob) Kind() Kind { return KindDispatchJob }
-
 func (c *DispatchJob) apply(x *tx) (result, error) {
 	parent, err := x.parentJob(c.Namespace, c.ParentID)
 	if err != nil {
@@ -78,9 +75,6 @@ type LaunchJob struct {
 	Slot      int64             // unix s
 	Eval      *model.Evaluation // apply fills in the child
 }
-
-// Kind is KindLaunchJob.
-func (*LaunchJob) Kind() Kind { return KindLaunchJob }
 
 func (c *LaunchJob) apply(x *tx) (result, error) {
 	parent, err := x.parentJob(c.Namespace, c.ParentID)

@@ -36,9 +36,6 @@ type AcquireLock struct {
 	TTL, Delay time.Duration
 }
 
-// Kind is KindAcquireLock.
-func (*AcquireLock) Kind() Kind { return KindAcquireLock }
-
 func (c *AcquireLock) apart() string { return c.Put.apart() }
 
 func (c *AcquireLock) apply(x *tx) (result, error) {
@@ -78,9 +75,6 @@ func (x *tx) touchVariable(namespace, path string) model.Variable {
 // cannot cross with an expiry. The variable's ModifyIndex stays. Value: *VariableResult, with the lock.
 type RenewLock struct{ Namespace, Path, ID string }
 
-// Kind is KindRenewLock.
-func (*RenewLock) Kind() Kind { return KindRenewLock }
-
 func (c *RenewLock) apart() string { return "variable " + c.Namespace + " " + c.Path }
 
 func (c *RenewLock) apply(x *tx) (result, error) {
@@ -97,9 +91,6 @@ func (c *RenewLock) apply(x *tx) (result, error) {
 // ReleaseLock frees a variable at once. During the delay it still works: the holder says that it has stopped.
 // Value: *VariableResult.
 type ReleaseLock struct{ Namespace, Path, ID string }
-
-// Kind is KindReleaseLock.
-func (*ReleaseLock) Kind() Kind { return KindReleaseLock }
 
 func (c *ReleaseLock) apart() string { return "variable " + c.Namespace + " " + c.Path }
 
@@ -119,9 +110,6 @@ type ExpireLock struct {
 	Namespace, Path string
 	ModifyIndex     uint64
 }
-
-// Kind is KindExpireLock.
-func (*ExpireLock) Kind() Kind { return KindExpireLock }
 
 func (c *ExpireLock) apart() string { return "variable " + c.Namespace + " " + c.Path }
 

@@ -22,9 +22,6 @@ type SetMesh struct {
 	CAS    bool
 }
 
-// Kind is KindSetMesh.
-func (*SetMesh) Kind() Kind { return KindSetMesh }
-
 func (c *SetMesh) apart() string { return "mesh" }
 
 func (c *SetMesh) apply(x *tx) (result, error) {
@@ -67,9 +64,6 @@ type JoinMesh struct {
 	Peer   mesh.Peer
 	Blocks int
 }
-
-// Kind is KindJoinMesh.
-func (*JoinMesh) Kind() Kind { return KindJoinMesh }
 
 // Row returns the row that the command would write into a state, or nil if it would change nothing. Only a lease
 // reads all peers.

@@ -28,9 +28,6 @@ type RegisterNode struct {
 	Evals []*model.Evaluation
 }
 
-// Kind is KindRegisterNode.
-func (*RegisterNode) Kind() Kind { return KindRegisterNode }
-
 func (c *RegisterNode) apply(x *tx) (result, error) {
 	if c.Node == nil || c.Node.ID == "" {
 		return nil, model.Errorf(model.CodeInvalid, "a node needs an id")
@@ -130,9 +127,6 @@ type NodeStatusUpdate struct {
 	Reason string
 }
 
-// Kind is KindNodeStatus.
-func (*NodeStatus) Kind() Kind { return KindNodeStatus }
-
 func (c *NodeStatus) apply(x *tx) (result, error) {
 	out := &Skipped{}
 	for i := range c.Updates {
@@ -172,9 +166,6 @@ type NodeEligibility struct {
 	Evals       []*model.Evaluation
 }
 
-// Kind is KindNodeEligibility.
-func (*NodeEligibility) Kind() Kind { return KindNodeEligibility }
-
 func (c *NodeEligibility) apply(x *tx) (result, error) {
 	now := x.Node(c.NodeID)
 	if now == nil {
@@ -206,9 +197,6 @@ type DeregisterNodes struct {
 	Evals   []*model.Evaluation
 }
 
-// Kind is KindDeregisterNodes.
-func (*DeregisterNodes) Kind() Kind { return KindDeregisterNodes }
-
 func (c *DeregisterNodes) apply(x *tx) (result, error) {
 	out := &Skipped{}
 	for _, id := range c.NodeIDs {
@@ -233,9 +221,6 @@ type NodeEventOf struct {
 	NodeID string
 	Event  *model.NodeEvent
 }
-
-// Kind is KindNodeEvents.
-func (*NodeEvents) Kind() Kind { return KindNodeEvents }
 
 func (c *NodeEvents) apply(x *tx) (result, error) {
 	out := &Skipped{}

@@ -51,14 +51,6 @@ var stepKinds = map[Kind]func() command{
 	KindUpsertNamespace:     func() command { return new(UpsertNamespace) },
 }
 
-// Kind is KindWriteObjects or KindDeleteObjects.
-func (c *WriteObjects) Kind() Kind {
-	if len(c.Put) == 0 {
-		return KindDeleteObjects
-	}
-	return KindWriteObjects
-}
-
 // apart gives each write an index of its own, which clients of the Kubernetes API take for its version.
 func (*WriteObjects) apart() string { return "objects" }
 

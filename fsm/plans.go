@@ -26,9 +26,6 @@ const (
 // exists is skipped. Value: *model.PlanResult.
 type ApplyPlan struct{ Plan *model.Plan }
 
-// Kind is KindApplyPlan.
-func (*ApplyPlan) Kind() Kind { return KindApplyPlan }
-
 // planApply holds the state of applying one plan.
 type planApply struct {
 	*tx

@@ -22,9 +22,6 @@ const (
 // not_found for an unknown namespace, and with conflict unless the network is on. No value.
 type PutNetworkPolicy struct{ Policy policy.Policy }
 
-// Kind is KindPutNetworkPolicy.
-func (*PutNetworkPolicy) Kind() Kind { return KindPutNetworkPolicy }
-
 func (c *PutNetworkPolicy) apply(x *tx) (result, error) {
 	next := c.Policy
 	if next.Derived() {
@@ -46,9 +43,6 @@ func (c *PutNetworkPolicy) apply(x *tx) (result, error) {
 // DeleteNetworkPolicy removes a network policy. It fails with not_found, and with invalid for a derived one, unless that
 // only waits for instances to end, which those on a lost machine may never report. No value.
 type DeleteNetworkPolicy struct{ Namespace, Name string }
-
-// Kind is KindDeleteNetworkPolicy.
-func (*DeleteNetworkPolicy) Kind() Kind { return KindDeleteNetworkPolicy }
 
 func (c *DeleteNetworkPolicy) apply(x *tx) (result, error) {
 	now := x.NetworkPolicy(c.Namespace, c.Name)

@@ -9,9 +9,6 @@ import (
 // value.
 type UpsertNodePool struct{ Pool *model.NodePool }
 
-// Kind is KindUpsertNodePool.
-func (*UpsertNodePool) Kind() Kind { return KindUpsertNodePool }
-
 func (c *UpsertNodePool) apply(x *tx) (result, error) {
 	if c.Pool == nil || c.Pool.Name == "" {
 		return nil, model.Errorf(model.CodeInvalid, "a node pool needs a name")
@@ -34,9 +31,6 @@ func builtinPool(name string) bool { return name == model.DefaultNodePool || nam
 // a built-in one, and conflict while nodes or live jobs are in it, or
 // namespaces have it as default. No value.
 type DeleteNodePool struct{ Name string }
-
-// Kind is KindDeleteNodePool.
-func (*DeleteNodePool) Kind() Kind { return KindDeleteNodePool }
 
 func (c *DeleteNodePool) apply(x *tx) (result, error) {
 	if builtinPool(c.Name) {

@@ -12,9 +12,6 @@ type DeploymentPull struct {
 	Eval  *model.Evaluation
 }
 
-// Kind is KindDeploymentPull.
-func (*DeploymentPull) Kind() Kind { return KindDeploymentPull }
-
 func (c *DeploymentPull) apply(x *tx) (result, error) {
 	now, err := x.activeDeployment(c.ID)
 	if err != nil {

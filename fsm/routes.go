@@ -24,9 +24,6 @@ type IngressSettings struct {
 	CAS      bool
 }
 
-// Kind is KindIngressSettings.
-func (*IngressSettings) Kind() Kind { return KindIngressSettings }
-
 func (c *IngressSettings) apart() string { return "ingress" }
 
 func (c *IngressSettings) apply(x *tx) (result, error) {
@@ -55,9 +52,6 @@ type TagRoutes struct {
 	JobModifyIndex uint64
 	Entries        []*routing.Entry
 }
-
-// Kind is KindTagRoutes.
-func (*TagRoutes) Kind() Kind { return KindTagRoutes }
 
 func (c *TagRoutes) apply(x *tx) (result, error) {
 	if slices.ContainsFunc(c.Entries, func(e *routing.Entry) bool { return e == nil || e.Route == nil || e.Origin == "" }) {

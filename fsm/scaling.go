@@ -34,9 +34,6 @@ type ScaleJob struct {
 	IfCount *int `msg:",omitempty"`
 }
 
-// Kind is KindScaleJob.
-func (*ScaleJob) Kind() Kind { return KindScaleJob }
-
 func (c *ScaleJob) apply(x *tx) (result, error) {
 	now := x.Job(c.Namespace, c.ID)
 	if now == nil {

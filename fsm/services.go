@@ -124,9 +124,6 @@ func sameRegistration(a, b *model.ServiceRegistration) bool {
 // it. It fails with not_found. No value.
 type DeleteRegistration struct{ Namespace, Name, ID string }
 
-// Kind is KindDeleteRegistration.
-func (*DeleteRegistration) Kind() Kind { return KindDeleteRegistration }
-
 func (c *DeleteRegistration) apply(x *tx) (result, error) {
 	r := x.Registration(c.Namespace, c.Name, c.ID)
 	if r == nil {

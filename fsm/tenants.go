@@ -16,9 +16,6 @@ import (
 // jobs do not fit a newly assigned quota, or it is closed while the network is not on. No value.
 type UpsertNamespace struct{ Namespace *tenancy.Namespace }
 
-// Kind is KindUpsertNamespace.
-func (*UpsertNamespace) Kind() Kind { return KindUpsertNamespace }
-
 // needs returns the feature level for the fields that older servers would drop.
 func (c *UpsertNamespace) needs() feature.Level {
 	n := c.Namespace
@@ -84,9 +81,6 @@ type DeleteNamespace struct {
 	// Forever erases the namespace with its jobs and its trash.
 	Forever bool `msg:",omitempty"`
 }
-
-// Kind is KindDeleteNamespace.
-func (*DeleteNamespace) Kind() Kind { return KindDeleteNamespace }
 
 func (c *DeleteNamespace) apply(x *tx) (result, error) {
 	if c.Name == model.DefaultNamespace {
@@ -159,9 +153,6 @@ func (x *tx) emptyNamespace(name string, forever bool) error {
 // value.
 type UpsertQuota struct{ Quota *tenancy.Quota }
 
-// Kind is KindUpsertQuota.
-func (*UpsertQuota) Kind() Kind { return KindUpsertQuota }
-
 // needs returns the feature level for the limits that older servers would drop.
 func (c *UpsertQuota) needs() feature.Level {
 	if c.Quota != nil && slices.ContainsFunc(c.Quota.Limits, func(l *tenancy.Limit) bool { return l != nil && l.RegionLimit.LimitsStored() }) {
@@ -192,9 +183,6 @@ func (c *UpsertQuota) apply(x *tx) (result, error) {
 // DeleteQuota removes a quota. Fails with not_found, and conflict while namespaces
 // name it. No value.
 type DeleteQuota struct{ Name string }
-
-// Kind is KindDeleteQuota.
-func (*DeleteQuota) Kind() Kind { return KindDeleteQuota }
 
 func (c *DeleteQuota) apply(x *tx) (result, error) {
 	now := x.Quota(c.Name)

@@ -108,9 +108,6 @@ func (x *tx) makeRoom(namespace string, added []*trash.Item) error {
 // EraseTrash removes items from the trash for good. Those that are gone already are ignored. No value.
 type EraseTrash struct{ Items []trash.Ref }
 
-// Kind is KindEraseTrash.
-func (*EraseTrash) Kind() Kind { return KindEraseTrash }
-
 func (c *EraseTrash) apply(x *tx) (result, error) {
 	for _, ref := range c.Items {
 		if item := x.Trashed(ref); item != nil {
@@ -132,9 +129,6 @@ type Undelete struct {
 	// Images are the loaded images that the job of an item from a snapshot had there.
 	Images []*images.Image `msg:",omitempty"`
 }
-
-// Kind is KindUndelete.
-func (*Undelete) Kind() Kind { return KindUndelete }
 
 func (c *Undelete) apart() string {
 	if c.Item.ObjectKey != nil {

@@ -49,9 +49,6 @@ type PutVariable struct {
 	LockID string `msg:",omitempty"`
 }
 
-// Kind is KindPutVariable.
-func (*PutVariable) Kind() Kind { return KindPutVariable }
-
 func (c *PutVariable) apart() string { return "variable " + c.Namespace + " " + c.Path }
 
 func (c *PutVariable) apply(x *tx) (result, error) {
@@ -89,9 +86,6 @@ type DeleteVariable struct {
 	Forever bool `msg:",omitempty"`
 }
 
-// Kind is KindDeleteVariable.
-func (*DeleteVariable) Kind() Kind { return KindDeleteVariable }
-
 func (c *DeleteVariable) apart() string { return "variable " + c.Namespace + " " + c.Path }
 
 func (c *DeleteVariable) apply(x *tx) (result, error) {
@@ -120,9 +114,6 @@ func (c *DeleteVariable) apply(x *tx) (result, error) {
 // UseVariableKey sets the ID of the key that encrypts variables. It fails with unavailable while variables exist,
 // or if the ID of the current key differs from the field Replaces. No value.
 type UseVariableKey struct{ ID, Replaces string }
-
-// Kind is KindUseVariableKey.
-func (*UseVariableKey) Kind() Kind { return KindUseVariableKey }
 
 func (c *UseVariableKey) apply(x *tx) (result, error) {
 	if x.VariableKeyID() != c.Replaces || x.Count(state.TableVariables) > 0 {

@@ -25,9 +25,6 @@ type RevertJob struct {
 	Eval         *model.Evaluation
 }
 
-// Kind is KindRevertJob.
-func (*RevertJob) Kind() Kind { return KindRevertJob }
-
 func (c *RevertJob) apply(x *tx) (result, error) {
 	now := x.Job(c.Namespace, c.ID)
 	if now == nil {
@@ -109,9 +106,6 @@ type TagVersion struct {
 	Description string
 	Remove      bool // Version is ignored
 }
-
-// Kind is KindTagVersion.
-func (*TagVersion) Kind() Kind { return KindTagVersion }
 
 func (c *TagVersion) apply(x *tx) (result, error) {
 	job := x.Job(c.Namespace, c.ID)

@@ -35,9 +35,6 @@ type BeginMove struct {
 	AsOf int64
 }
 
-// Kind is KindBeginMove.
-func (*BeginMove) Kind() Kind { return KindBeginMove }
-
 func (c *BeginMove) apply(x *tx) (result, error) {
 	target := x.Node(c.NodeID)
 	if target == nil && c.Problem == "" {
@@ -79,9 +76,6 @@ type AdvanceMove struct {
 	// Copied and Size are the progress of the current pass.
 	Copied, Size int64
 }
-
-// Kind is KindAdvanceMove.
-func (*AdvanceMove) Kind() Kind { return KindAdvanceMove }
 
 func (c *AdvanceMove) apply(x *tx) (result, error) {
 	if !slices.Contains([]string{model.MoveCopying, model.MoveStopping, model.MoveFailed}, c.Phase) {
@@ -178,9 +172,6 @@ func (x *tx) unmoved(expected VolumeEpoch) (*model.HostVolume, error) {
 	return v, nil
 }
 
-// Kind is KindSwitchVolumes.
-func (*SwitchVolumes) Kind() Kind { return KindSwitchVolumes }
-
 func (c *SwitchVolumes) apply(x *tx) (result, error) {
 	target := x.Node(c.NodeID)
 	if target == nil {
@@ -274,9 +265,6 @@ type RecordStandby struct {
 	Standby *model.VolumeStandby
 }
 
-// Kind is KindRecordStandby.
-func (*RecordStandby) Kind() Kind { return KindRecordStandby }
-
 func (c *RecordStandby) apply(x *tx) (result, error) {
 	v, err := x.unmoved(c.Volume)
 	if err != nil {
@@ -339,9 +327,6 @@ type ForgetLeftover struct {
 	VolumeID, NodeID string
 	ModifyIndex      uint64
 }
-
-// Kind is KindForgetLeftover.
-func (*ForgetLeftover) Kind() Kind { return KindForgetLeftover }
 
 func (c *ForgetLeftover) apply(x *tx) (result, error) {
 	if row := x.VolumeCopies(c.VolumeID); row.ModifyIndex == c.ModifyIndex {

@@ -16,9 +16,6 @@ const (
 // node already has a volume with that name or ModifyIndex is stale. No value.
 type PutVolume struct{ Volume model.HostVolume }
 
-// Kind is KindPutVolume.
-func (*PutVolume) Kind() Kind { return KindPutVolume }
-
 func (c *PutVolume) apply(x *tx) (result, error) {
 	v := c.Volume
 	if v.ID == "" || x.Txn.Namespace(v.Namespace) == nil {
@@ -53,9 +50,6 @@ type DeleteVolume struct {
 	ID    string
 	Begin bool
 }
-
-// Kind is KindDeleteVolume.
-func (*DeleteVolume) Kind() Kind { return KindDeleteVolume }
 
 func (c *DeleteVolume) apply(x *tx) (result, error) {
 	v := x.Volume(c.ID)

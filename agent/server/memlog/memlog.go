@@ -73,7 +73,7 @@ func (l *Log) Must(body fsm.Body) fsm.Outcome {
 		err = outcomes[0].Err
 	}
 	if err != nil {
-		panic(fmt.Sprintf("memlog: command %d: %v", body.Kind(), err))
+		panic(fmt.Sprintf("memlog: command %T: %v", body, err))
 	}
 	return outcomes[0]
 }
