@@ -5,11 +5,12 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/steppe-project/steppe/internal/errtext"
 )
 
 // Alerts of a server that refuses the caller's certificate (RFC 8446, 6).
@@ -22,7 +23,6 @@ const (
 // explainTLS rewords common certificate errors so that they say what to do. It returns other errors unchanged.
 func explainTLS(err error) error {
 	var host x509.HostnameError
-	var remote *net.OpError
 	switch {
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return fmt.Errorf("%w (name the file with its authority's certificate: -ca-cert, STEPPE_CACERT)", err)
@@ -30,13 +30,10 @@ func explainTLS(err error) error {
 		return fmt.Errorf("%w (to expect another name, set -tls-server-name, STEPPE_TLS_SERVER_NAME)", err)
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return errors.New("it speaks HTTP without TLS: use an address that begins with http://")
-	case errors.As(err, &remote) && remote.Op == "remote error":
-		switch remote.Err.Error() {
-		case alertCertificateRequired.Error():
-			return errors.New("it requires a client certificate: give -client-cert and -client-key, STEPPE_CLIENT_CERT and STEPPE_CLIENT_KEY")
-		case alertBadCertificate.Error(), alertUnknownAuthority.Error():
-			return fmt.Errorf("it does not trust the caller's certificate (-client-cert, STEPPE_CLIENT_CERT): %w", err)
-		}
+	case errtext.IsTLSAlert(err, alertCertificateRequired):
+		return errors.New("it requires a client certificate: give -client-cert and -client-key, STEPPE_CLIENT_CERT and STEPPE_CLIENT_KEY")
+	case errtext.IsTLSAlert(err, alertBadCertificate), errtext.IsTLSAlert(err, alertUnknownAuthority):
+		return fmt.Errorf("it does not trust the caller's certificate (-client-cert, STEPPE_CLIENT_CERT): %w", err)
 	}
 	return err
 }

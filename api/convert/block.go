@@ -4,11 +4,12 @@ import (
 	"bytes"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/lazy"
 )
 
 // Block is a block of a job file that is being written. Its attributes come before its blocks.
@@ -110,7 +111,7 @@ func (b *Block) set(a attribute) *Block {
 
 // Literal escapes ${...} in an env, meta or service value, so that nodes do not interpolate it.
 func Literal(text string) string {
-	return placeholder.ReplaceAllString(text, "$$$0")
+	return placeholder().ReplaceAllString(text, "$$$0")
 }
 
 // Setting escapes ${...} and %{...} in a driver config value, so that nodes do not interpolate it.
@@ -119,12 +120,12 @@ func Setting(text string) string {
 }
 
 var (
-	placeholder = regexp.MustCompile(`\$\{[^}]*\}`)
+	placeholder = lazy.Regexp(`\$\{[^}]*\}`)
 	// opening matches the start of an HCL template sequence. It matches references to node values whole, because
 	// the job parser passes those through.
-	opening    = regexp.MustCompile(`\$+\{(?:(?:NOMAD_\w+|(?:attr|node|meta)(?:\.[a-zA-Z]\w*)+)\})?|%\{`)
-	identifier = regexp.MustCompile(`^[a-zA-Z_]\w*$`)
-	control    = regexp.MustCompile(`[\x00-\x08\x0b-\x1f\x7f\x{feff}]`)
+	opening    = lazy.Regexp(`\$+\{(?:(?:NOMAD_\w+|(?:attr|node|meta)(?:\.[a-zA-Z]\w*)+)\})?|%\{`)
+	identifier = lazy.Regexp(`^[a-zA-Z_]\w*$`)
+	control    = lazy.Regexp(`[\x00-\x08\x0b-\x1f\x7f\x{feff}]`)
 	escapes    = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`, "\t", `\t`)
 )
 
@@ -132,7 +133,7 @@ func escapeTemplates(text string) string {
 	if !strings.Contains(text, "{") {
 		return text
 	}
-	return opening.ReplaceAllStringFunc(text, func(found string) string {
+	return opening().ReplaceAllStringFunc(text, func(found string) string {
 		if found[1] == '{' && strings.HasSuffix(found, "}") {
 			return found
 		}
@@ -141,7 +142,7 @@ func escapeTemplates(text string) string {
 }
 
 func quote(text string) string {
-	return `"` + control.ReplaceAllStringFunc(escapeTemplates(escapes.Replace(text)), func(c string) string { return fmt.Sprintf(`\u%04x`, []rune(c)[0]) }) +
+	return `"` + control().ReplaceAllStringFunc(escapeTemplates(escapes.Replace(text)), func(c string) string { return fmt.Sprintf(`\u%04x`, []rune(c)[0]) }) +
 		`"`
 }
 
@@ -154,7 +155,8 @@ func expression(value any) string {
 		if v == "" {
 			return ""
 		}
-		if strings.HasSuffix(v, "\n") && !strings.Contains(v, "EOT") && !strings.ContainsAny(v, "%") && !strings.Contains(v, "${") && !control.MatchString(v) {
+		if strings.HasSuffix(v, "\n") && !strings.Contains(v, "EOT") && !strings.ContainsAny(v, "%") &&
+			!strings.Contains(v, "${") && !control().MatchString(v) {
 			return "<<EOT\n" + v + "EOT"
 		}
 		return quote(v)
@@ -176,7 +178,7 @@ func expression(value any) string {
 		var out strings.Builder
 		for _, key := range slices.Sorted(maps.Keys(v)) {
 			name := key
-			if !identifier.MatchString(key) || key == "for" {
+			if !identifier().MatchString(key) || key == "for" {
 				name = quote(key)
 			}
 			out.WriteString(newLine + "  " + name + " = " + quote(v[key]))

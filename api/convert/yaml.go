@@ -7,13 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"strconv"
 	"strings"
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 )
@@ -40,19 +40,19 @@ const (
 )
 
 var (
-	jobStart      = regexp.MustCompile(`\A(\s*(#|//).*\n)*\s*(/\*|(job|variables?|locals)[\s"{])`)
-	kubernetesKey = regexp.MustCompile(`(?m)^(- )?["']?(apiVersion|kind)["']? *:`)
-	composeKey    = regexp.MustCompile(`(?m)^["']?(services|include)["']? *:`)
+	jobStart      = lazy.Regexp(`\A(\s*(#|//).*\n)*\s*(/\*|(job|variables?|locals)[\s"{])`)
+	kubernetesKey = lazy.Regexp(`(?m)^(- )?["']?(apiVersion|kind)["']? *:`)
+	composeKey    = lazy.Regexp(`(?m)^["']?(services|include)["']? *:`)
 )
 
 // Recognize detects the format of a file's content. It returns "" for a job file or anything else.
 func Recognize(data []byte) Format {
 	switch data = textfile.Decode(data); {
-	case jobStart.Match(data): // it may hold YAML in a template
+	case jobStart().Match(data): // it may hold YAML in a template
 		return ""
-	case kubernetesKey.Match(data):
+	case kubernetesKey().Match(data):
 		return Kubernetes
-	case composeKey.Match(data):
+	case composeKey().Match(data):
 		return Compose
 	}
 	docs, _ := Documents(Source{Data: data}) // JSON, or YAML that is indented as a whole
@@ -99,7 +99,7 @@ func (s Source) documents(added *expansion) ([]*yaml.Node, error) {
 	s.Data = textfile.Decode(s.Data)
 	text := s.Data
 	if textfile.IsJSON(text) {
-		text = jsonEscape.ReplaceAllFunc(text, yamlEscape)
+		text = jsonEscape().ReplaceAllFunc(text, yamlEscape)
 	}
 	if valuesAtMost(text) > maxValues {
 		return nil, model.Errorf(model.CodeInvalid, "%s is too large: a file has at most %d lines and values; split it", s.Name, maxValues)
@@ -132,7 +132,7 @@ func valuesAtMost(text []byte) int {
 }
 
 // jsonEscape finds the escapes of JSON; the YAML parser lacks the slash and surrogate pairs.
-var jsonEscape = regexp.MustCompile(`(?i)\\ud[89ab][0-9a-f]{2}\\ud[c-f][0-9a-f]{2}|\\.`)
+var jsonEscape = lazy.Regexp(`(?i)\\ud[89ab][0-9a-f]{2}\\ud[c-f][0-9a-f]{2}|\\.`)
 
 func yamlEscape(escape []byte) []byte {
 	var text string
@@ -201,11 +201,11 @@ func (s Source) inspect(n *yaml.Node, depth int, added *expansion) error {
 	return nil
 }
 
-var yamlError = regexp.MustCompile(`(?s)^(?:yaml: )?(?:line (\d+): )?(.*)`)
+var yamlError = lazy.Regexp(`(?s)^(?:yaml: )?(?:line (\d+): )?(.*)`)
 
 // explain names the likely cause of a syntax error. It quotes no line, which may be a secret.
 func (s Source) explain(err error) error {
-	m := yamlError.FindStringSubmatch(err.Error())
+	m := yamlError().FindStringSubmatch(err.Error())
 	at, _ := strconv.Atoi(cmp.Or(m[1], "1"))
 	number := 0
 	for line := range strings.Lines(string(s.Data)) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -43,7 +44,7 @@ func (r *runner) Flags(fs *flag.FlagSet) { r.run = r.setup(fs) }
 // Run implements base.Runner.
 func (r *runner) Run(ctx context.Context, o *base.IO, args []string) error {
 	err := r.run(ctx, o, args)
-	if err != nil && err.Error() == acl.Disabled {
+	if errtext.ACLDisabled.Begins(err) {
 		return fmt.Errorf("%w: access control is off; steppe acl bootstrap -enable turns it on for good", err)
 	}
 	return err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 )
@@ -124,9 +125,9 @@ func bootstrap(fs *flag.FlagSet) action {
 			}
 		}
 		t, err := o.Client.ACL().Bootstrap(ctx, secret, *enable)
-		if err != nil && *enable && err.Error() == acl.Disabled {
+		if *enable && errtext.ACLDisabled.Begins(err) {
 			return errors.New("this agent or a server is too old for access control: upgrade all agents first; steppe operator feature list shows the servers")
-		} else if err != nil && strings.Contains(err.Error(), "reset index: ") {
+		} else if errtext.ResetIndex.In(err) {
 			return fmt.Errorf(
 				"%w; if all management tokens are lost, write that index to DATA_DIR/server/acl-bootstrap-reset on the leader and bootstrap again", err)
 		} else if err != nil {

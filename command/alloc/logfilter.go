@@ -2,17 +2,18 @@ package alloc
 
 import (
 	"fmt"
-	"regexp"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/steppe-project/steppe/internal/lazy"
 )
 
 // noteMark is the prefix of the lines that Steppe itself prints between the output of tasks.
 const noteMark = "==>"
 
 var (
-	colour      = regexp.MustCompile(`^\x1b\[[0-9;:]{0,60}m`)
-	colourBegun = regexp.MustCompile(`^\x1b(\[[0-9;:]{0,60})?$`)
+	colour      = lazy.Regexp(`^\x1b\[[0-9;:]{0,60}m`)
+	colourBegun = lazy.Regexp(`^\x1b(\[[0-9;:]{0,60})?$`)
 )
 
 const resetColour = "\x1b[0m"
@@ -33,12 +34,12 @@ func (f *logFilter) filter(data []byte, last bool) []byte {
 	out := make([]byte, 0, len(data))
 	for len(data) > 0 {
 		escape := data[0] == '\x1b'
-		if !last && (!utf8.FullRune(data) || escape && colourBegun.Match(data)) {
+		if !last && (!utf8.FullRune(data) || escape && colourBegun().Match(data)) {
 			f.held = data
 			break
 		}
-		if escape && colour.Match(data) {
-			sequence := colour.Find(data)
+		if escape && colour().Match(data) {
+			sequence := colour().Find(data)
 			f.coloured = string(sequence) != resetColour
 			out = append(out, sequence...)
 			data = data[len(sequence):]

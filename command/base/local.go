@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -114,7 +115,7 @@ func SaveDataDir(address, dir string) error {
 
 // explainSavedToken tells the user which file a token came from, if the cluster rejected a saved one.
 func (o *IO) explainSavedToken(err error) {
-	if o.Client == nil || o.client.Token != "" || o.Client.Config().Token == "" || !strings.Contains(err.Error(), "ACL token") {
+	if o.Client == nil || o.client.Token != "" || o.Client.Config().Token == "" || !errtext.Token.In(err) {
 		return
 	}
 	if dir, err := UserDir(); err == nil {

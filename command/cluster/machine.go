@@ -25,6 +25,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/packaging"
 )
@@ -95,13 +96,13 @@ func (m *machine) locate() (err error) {
 	return err
 }
 
-var comments = regexp.MustCompile(`(?m)^#.*$`)
+var comments = lazy.Regexp(`(?m)^#.*$`)
 
 // isPackaged reports whether path is the OS package's default configuration. It ignores comments, which differ
 // between versions.
 func isPackaged(path string) bool {
 	text, _ := os.ReadFile(path)
-	words := func(s string) []string { return strings.Fields(comments.ReplaceAllString(s, "")) }
+	words := func(s string) []string { return strings.Fields(comments().ReplaceAllString(s, "")) }
 	return filepath.Base(path) == configFile && slices.Equal(words(string(text)), words(packaging.Config))
 }
 

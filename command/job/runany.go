@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/apply"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -220,10 +221,10 @@ func overtaken(ctx context.Context, o *base.IO, job *model.Job, req *api.Registe
 	if job.Namespace != model.DefaultNamespace {
 		q.Namespace = job.Namespace
 	}
-	refusal := err.Error()
+	changed := errtext.JobChanged.In(err)
 	now, _, err := o.Client.Jobs().Get(ctx, job.ID, q)
 	if model.CodeOf(err) == model.CodeDenied {
-		return strings.Contains(refusal, "modify index")
+		return changed
 	}
 	return model.CodeOf(err) == model.CodeNotFound && req.JobModifyIndex != 0 || err == nil && now.JobModifyIndex != req.JobModifyIndex
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/steppe-project/steppe/command/explain"
 	"github.com/steppe-project/steppe/command/job"
 	"github.com/steppe-project/steppe/command/node"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/standing"
@@ -234,7 +235,7 @@ type checkedScale struct{ base.Runner }
 
 func (c checkedScale) Run(ctx context.Context, o *base.IO, args []string) error {
 	err := c.Runner.Run(ctx, o, args)
-	if err != nil && strings.Contains(err.Error(), "Enforcing job modify index") { // other conflicts have the same code
+	if errtext.JobChanged.In(err) { // other conflicts have the same code
 		return model.Errorf(model.CodeConflict, "the job has changed meanwhile, and was not scaled: try again")
 	}
 	return err

@@ -3,7 +3,6 @@ package top
 import (
 	"bytes"
 	"context"
-	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"github.com/charmbracelet/x/ansi"
 
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/lazy"
 )
 
 const (
@@ -23,7 +23,7 @@ const (
 )
 
 // colours matches the sequences that set colours and other attributes (SGR).
-var colours = regexp.MustCompile(`\x1b\[[0-9;:]*m`)
+var colours = lazy.Regexp(`\x1b\[[0-9;:]*m`)
 
 // A pane shows the output of a command in place of the list.
 type pane struct {
@@ -114,7 +114,7 @@ func (p *pane) Write(data []byte) (int, error) {
 
 // wrapped returns a line as the screen shows it.
 func (p *pane) wrapped(i, columns int) []string {
-	line := strings.TrimSuffix(colours.ReplaceAllString(string(p.lines[i]), ""), "\r")
+	line := strings.TrimSuffix(colours().ReplaceAllString(string(p.lines[i]), ""), "\r")
 	if line == "" && i == len(p.lines)-1 {
 		return nil
 	}

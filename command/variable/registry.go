@@ -6,7 +6,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"regexp"
 	"strings"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 )
@@ -41,7 +41,7 @@ var loginsCommand = &base.Command{
 	New:     base.WithData(listLogins),
 }
 
-var registryAddress = regexp.MustCompile(`^(?:https?://)?((?:[a-z0-9][a-z0-9.-]*|\[[0-9a-f:.]+\])(?::[0-9]{1,5})?)(?:/v[12])?/?$`)
+var registryAddress = lazy.Regexp(`^(?:https?://)?((?:[a-z0-9][a-z0-9.-]*|\[[0-9a-f:.]+\])(?::[0-9]{1,5})?)(?:/v[12])?/?$`)
 
 // registryHost reads a registry as docker login takes it.
 func registryHost(args []string) (string, error) {
@@ -49,7 +49,7 @@ func registryHost(args []string) (string, error) {
 	if len(args) == 0 {
 		return hub, nil
 	}
-	m := registryAddress.FindStringSubmatch(strings.ToLower(strings.TrimSpace(args[0])))
+	m := registryAddress().FindStringSubmatch(strings.ToLower(strings.TrimSpace(args[0])))
 	switch {
 	case m == nil || !strings.ContainsAny(m[1], ".:") && m[1] != "localhost":
 		return "", invalid("give the registry's host, which is the part of an image's name before the first slash, such as registry.example.com:5000")

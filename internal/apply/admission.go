@@ -5,11 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -107,12 +107,10 @@ func (s *Set) purged() []model.NamespacedID {
 	return ids
 }
 
-var refusedNodePort = regexp.MustCompile(`node port (\d+)`)
-
 // portAdvice returns advice for a node port that the servers refused, where the user's file does not call it a node
 // port. It returns "" if there is none.
 func (b *Bundle) portAdvice(refusal string) string {
-	match := refusedNodePort.FindStringSubmatch(refusal)
+	match := errtext.NodePort().FindStringSubmatch(refusal)
 	if match == nil {
 		return ""
 	}

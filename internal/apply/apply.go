@@ -22,10 +22,10 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
@@ -91,7 +91,7 @@ func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys
 // prunesAll reports whether -prune also removes the jobs of the set that may belong to another Compose project.
 func (a *Options) prunesAll() bool { return a.Prune && a.Force }
 
-var notInSetName = regexp.MustCompile(`[^a-zA-Z0-9_-]`)
+var notInSetName = lazy.Regexp(`[^a-zA-Z0-9_-]`)
 
 // maxSetName is short enough for a set's name to fit in a variable's path.
 const maxSetName = 100
@@ -100,7 +100,7 @@ const maxSetName = 100
 const NothingChanged = "Nothing was changed."
 
 func setOfDir(dir string) string {
-	return notInSetName.ReplaceAllStringFunc(filepath.Base(dir), func(c string) string { return fmt.Sprintf("_%x", []rune(c)[0]) })
+	return notInSetName().ReplaceAllStringFunc(filepath.Base(dir), func(c string) string { return fmt.Sprintf("_%x", []rune(c)[0]) })
 }
 
 // nameSet names the set after the directory of path, unless -set was given.
@@ -125,7 +125,7 @@ func (a *Options) nameSet(path string) error {
 }
 
 func checkSetName(name string) error {
-	if notInSetName.MatchString(name) || len(name) > maxSetName {
+	if notInSetName().MatchString(name) || len(name) > maxSetName {
 		return model.Errorf(model.CodeInvalid, "%q cannot name a set: give -set up to %d letters, digits, - and _", name, maxSetName)
 	}
 	return nil

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -18,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/internal/varfile"
 	"github.com/steppe-project/steppe/model"
@@ -54,9 +54,9 @@ func IsBundle(input *io.Reader, path string) bool {
 	return convert.Recognize(data) != "" || hasEnding(path, ".yaml", ".yml") && !isJobFile(data)
 }
 
-var jobKey = regexp.MustCompile(`(?m)^\s*job[ "][^:]*\{|"(job|Job|TaskGroups)"\s*:\s*[{\[]`)
+var jobKey = lazy.Regexp(`(?m)^\s*job[ "][^:]*\{|"(job|Job|TaskGroups)"\s*:\s*[{\[]`)
 
-func isJobFile(data []byte) bool { return jobKey.Match(textfile.Decode(data)) }
+func isJobFile(data []byte) bool { return jobKey().Match(textfile.Decode(data)) }
 
 // composeFiles returns the files that Compose reads in a directory, in its order.
 func composeFiles(dir string) []string {

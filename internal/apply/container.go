@@ -6,7 +6,6 @@ import (
 	"iter"
 	"os"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/hashicorp/hcl/v2/hclwrite"
 	"github.com/zclconf/go-cty/cty"
 
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
@@ -45,9 +45,9 @@ type port struct {
 const AllGPUs = "all"
 
 // notName matches the characters that are not allowed in a generated job name.
-var notName = regexp.MustCompile(`[^a-zA-Z0-9_.-]+`)
+var notName = lazy.Regexp(`[^a-zA-Z0-9_.-]+`)
 
-var variableName = regexp.MustCompile(`^[a-zA-Z_][a-zA-Z0-9_.-]*$`)
+var variableName = lazy.Regexp(`^[a-zA-Z_][a-zA-Z0-9_.-]*$`)
 
 // JobName returns the job's name if -name does not say it: the image's, without registry and tag.
 func (c *Container) JobName() string {
@@ -56,7 +56,7 @@ func (c *Container) JobName() string {
 	}
 	ref, _, _ := strings.Cut(c.Image, "@")
 	name, _, _ := strings.Cut(path.Base(ref), ":")
-	return cmp.Or(strings.Trim(notName.ReplaceAllString(name, "-"), "-."), "container")
+	return cmp.Or(strings.Trim(notName().ReplaceAllString(name, "-"), "-."), "container")
 }
 
 // HCL writes the job file of the container.
@@ -239,7 +239,7 @@ func texts(list []string) cty.Value {
 }
 
 // publishForm is [[ADDRESS:]HOST:]CONTAINER[/PROTOCOL], where both ports may be ranges.
-var publishForm = regexp.MustCompile(`^(?:(?:(\[[^]]*\]|[^:]*):)?([\d-]*):)?([\d-]+)(?i:/tcp|/udp)?$`)
+var publishForm = lazy.Regexp(`^(?:(?:(\[[^]]*\]|[^:]*):)?([\d-]*):)?([\d-]+)(?i:/tcp|/udp)?$`)
 
 // hostNetworks maps each supported host IP of a published port to its host network.
 var hostNetworks = map[string]string{"": "", "0.0.0.0": "", "[::]": "", "127.0.0.1": "loopback", "localhost": "loopback"}
@@ -261,7 +261,7 @@ func portRange(text string) (first, n int) {
 // readPort reads one -p.
 func readPort(text string) ([]port, error) {
 	malformed := model.Errorf(model.CodeInvalid, "-p %q: write HOST:CONTAINER, such as 8080:80 or 8000-8002:80-82, or the container's port alone", text)
-	m := publishForm.FindStringSubmatch(text)
+	m := publishForm().FindStringSubmatch(text)
 	if m == nil {
 		return nil, malformed
 	}
@@ -335,7 +335,7 @@ func (c *Container) readEnv() ([][2]string, error) {
 				continue
 			}
 		}
-		if !variableName.MatchString(key) {
+		if !variableName().MatchString(key) {
 			return nil, model.Errorf(model.CodeInvalid, "-e: %q is not a valid variable name: write KEY=value", key)
 		}
 		out = slices.DeleteFunc(out, func(o [2]string) bool { return o[0] == key })

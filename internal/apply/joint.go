@@ -5,9 +5,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
@@ -77,7 +77,7 @@ func requestOf(steps []*Step) *api.ObjectsWrite {
 // write sends one request, or several if the agent's limit for their size is lower than usual.
 func (j *joint) write(ctx context.Context, steps []*Step) error {
 	out, err := j.send(ctx, requestOf(steps))
-	if half := len(steps) / 2; half > 0 && model.CodeOf(err) == model.CodeInvalid && strings.HasPrefix(err.Error(), "request body is") {
+	if half := len(steps) / 2; half > 0 && model.CodeOf(err) == model.CodeInvalid && errtext.BodyTooLarge.Begins(err) {
 		if err := j.write(ctx, steps[:half]); err != nil {
 			return err
 		}

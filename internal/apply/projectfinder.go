@@ -6,12 +6,12 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/api/convert/compose"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -269,10 +269,10 @@ func (c *projectFinder) fresh() *projectPlace {
 	return p
 }
 
-var notInProjectName = regexp.MustCompile(`^[^a-z0-9]+|[^a-z0-9_-]`)
+var notInProjectName = lazy.Regexp(`^[^a-z0-9]+|[^a-z0-9_-]`)
 
 func projectName(text string) string {
-	name := notInProjectName.ReplaceAllString(strings.ToLower(text), "")
+	name := notInProjectName().ReplaceAllString(strings.ToLower(text), "")
 	return name[:min(len(name), maxSetName/2)]
 }
 

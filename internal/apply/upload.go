@@ -115,7 +115,7 @@ func defaultSet(b *Bundle) string {
 		return "uploads"
 	}
 	first := slices.MinFunc(b.jobs, func(x, y *JobFile) int { return strings.Compare(x.Job.ID, y.Job.ID) })
-	name := notInSetName.ReplaceAllString(first.Job.ID, "_")
+	name := notInSetName().ReplaceAllString(first.Job.ID, "_")
 	return name[:min(len(name), maxSetName)]
 }
 

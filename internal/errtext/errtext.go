@@ -82,3 +82,7 @@ func UnknownToMirror(err error) bool {
 	_, answer, _ := strings.Cut(err.Error(), string(LastMirror))
 	return strings.Contains(answer, "unknown") || strings.Contains(answer, "not found")
 }
+
+// IsTLSAlert reports whether the peer ended a handshake with an alert, which is given as a tls.AlertError.
+// Package tls does not export the type of the alerts that it receives.
+func IsTLSAlert(err, alert error) bool { return Phrase("remote error: " + alert.Error()).Ends(err) }

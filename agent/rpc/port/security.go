@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/agent/rpc/authority"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -266,13 +267,10 @@ func (s *Security) greet(ctx context.Context, nc net.Conn, region string, kind b
 // explainHandshake turns common handshake failures into readable errors.
 func explainHandshake(addr string, err error) error {
 	var stranger *strangerError
-	var remote *net.OpError
 	switch {
 	case errors.As(err, &stranger):
 		return fmt.Errorf("the agent at %s %s", addr, stranger.text)
-	case errors.As(err, new(tls.RecordHeaderError)):
-		return fmt.Errorf("the agent at %s does not encrypt: it has no encrypt key or tls certificates, this one has", addr)
-	case errors.As(err, &remote) && remote.Op == "remote error" && remote.Err.Error() == tls.AlertError(alertNoEncryption).Error():
+	case errors.As(err, new(tls.RecordHeaderError)), errtext.IsTLSAlert(err, tls.AlertError(alertNoEncryption)):
 		return fmt.Errorf("the agent at %s does not encrypt: it has no encrypt key or tls certificates, this one has", addr)
 	case errors.Is(err, io.EOF), errors.Is(err, unix.ECONNRESET):
 		return fmt.Errorf("the agent at %s closed the connection during the handshake: it may belong to another cluster, or be out of connections", addr)

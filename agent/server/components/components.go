@@ -52,12 +52,16 @@ func List(cfg Config, without ...string) []loop.Component {
 	}
 	var list []loop.Component
 	for _, c := range all {
-		if c.component != nil && !slices.Contains(without, c.name) {
-			list = append(list, c.component)
+		if slices.Contains(without, c.name) {
+			continue
 		}
+		if c.component == nil {
+			panic("components: the Config lacks " + c.name)
+		}
+		list = append(list, c.component)
 	}
 	if len(list)+len(without) != len(all) {
-		panic(fmt.Sprintf("components: one is missing from the Config, or one of %q is unknown", without))
+		panic(fmt.Sprintf("components: one of %q is unknown", without))
 	}
 	return list
 }

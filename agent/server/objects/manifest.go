@@ -5,16 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
 
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
 // plainName matches the names that the converter takes.
-var plainName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[a-zA-Z0-9][\w.-]*$`) })
+var plainName = lazy.Regexp(`^[a-zA-Z0-9][\w.-]*$`)
 
 // checkManifest refuses an object from a command line whose manifest is not its own, or has metadata that only the
 // Kubernetes API may set.

@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"hash/crc32"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -21,14 +21,14 @@ const (
 )
 
 var (
-	plainPath = regexp.MustCompile(`^[a-zA-Z0-9/.-]*$`)
-	notInName = regexp.MustCompile(`[^a-zA-Z0-9.-]`)
+	plainPath = lazy.Regexp(`^[a-zA-Z0-9/.-]*$`)
+	notInName = lazy.Regexp(`[^a-zA-Z0-9.-]`)
 )
 
 // pathName encodes a path for use in a volume's name. A checksum distinguishes paths that would otherwise collide.
 func pathName(dir string) string {
-	name := notInName.ReplaceAllString(dir, "_")
-	if plainPath.MatchString(dir) && len(name) <= maxPathName {
+	name := notInName().ReplaceAllString(dir, "_")
+	if plainPath().MatchString(dir) && len(name) <= maxPathName {
 		return name
 	}
 	return fmt.Sprintf("%.*s_%08x", maxPathName, name, crc32.ChecksumIEEE([]byte(dir)))

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -17,6 +16,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/subpath"
 )
 
@@ -31,11 +31,11 @@ const (
 
 var (
 	// configPath matches mount targets that containers only read, even without :ro.
-	configPath = regexp.MustCompile(`(\.d|/provisioning|/etc/(nginx|prometheus|caddy|haproxy|mysql|postgresql))(/|$)|^/usr/share/nginx/|` +
+	configPath = lazy.Regexp(`(\.d|/provisioning|/etc/(nginx|prometheus|caddy|haproxy|mysql|postgresql))(/|$)|^/usr/share/nginx/|` +
 		`(\.(cnf|sh|sql|py|js|ts|rb|html|template|pem|crt)|/(nginx|redis|httpd)\.conf|/php\.ini)$`)
 	// fileName matches paths that look like files rather than directories. It is used for sources that do not
 	// exist.
-	fileName = regexp.MustCompile(
+	fileName = lazy.Regexp(
 		`[^/]\.(conf|cnf|cfg|config|ini|ya?ml|toml|json|xml|properties|hcl|txt|sh|sql|py|js|` +
 			`ts|rb|php|html|template|pem|crt|key|db|sqlite3?|log|gz|jar|lock)$|` +
 			`/[A-Z]\w*file$|\.env(\.\w+)?$|htpasswd$|/\.\w+rc$`)
@@ -97,7 +97,7 @@ func (s *service) readBind(v types.ServiceVolumeConfig) *bindMount {
 
 // persistent reports whether the mount's data must be kept in the project's volume.
 func (b *bindMount) persistent() bool {
-	return b.built || b.err == nil && !b.ReadOnly && (len(b.files) == 0 || !configPath.MatchString(path.Clean(b.Target)))
+	return b.built || b.err == nil && !b.ReadOnly && (len(b.files) == 0 || !configPath().MatchString(path.Clean(b.Target)))
 }
 
 // inVolume reports whether a mount overlaps one that needs the project's volume.
@@ -132,7 +132,7 @@ func (s *service) bind(b *bindMount) {
 	case b.err != nil:
 		note(refused, "%s cannot be copied to the nodes: %v. To use it in place, write %q and give this machine's agent %s; or put it into the image",
 			shown, b.err, strings.TrimSuffix(b.Source+":"+b.Target+":"+access(b.ReadOnly), ":rw"), allowsPaths)
-	case b.missing && (!lasts || fileName.MatchString(b.Source) || b.Bind != nil && !bool(b.Bind.CreateHostPath)):
+	case b.missing && (!lasts || fileName().MatchString(b.Source) || b.Bind != nil && !bool(b.Bind.CreateHostPath)):
 		note(refused, "%s does not exist: put it there, or delete this entry", shown)
 	case !lasts:
 		s.carry(b, s.mountCopy(b.Target, access(b.ReadOnly)), false)

@@ -6,7 +6,6 @@ import (
 	"math"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -14,12 +13,13 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/lazy"
 )
 
 var (
-	notInImage = regexp.MustCompile(`[^a-z0-9]{2,}`)
-	shellWord  = regexp.MustCompile(`^[\w./:=@,+-]+$`)
-	security   = regexp.MustCompile(
+	notInImage = lazy.Regexp(`[^a-z0-9]{2,}`)
+	shellWord  = lazy.Regexp(`^[\w./:=@,+-]+$`)
+	security   = lazy.Regexp(
 		`^(no-new-privileges([:=].*)?|seccomp[:=](unconfined|builtin)|apparmor[:=].+|label[:=]disable|systempaths[:=]unconfined|writable-cgroups[:=]true)$`)
 )
 
@@ -30,11 +30,11 @@ func (s *service) image() string {
 		return cmp.Or(s.p.built[strings.TrimSuffix(s.Image, ":latest")], s.Image)
 	}
 	_, tag, _ := strings.Cut(path.Base(strings.Split(s.Image, "@")[0]), ":")
-	return "localhost/" + strings.Trim(notInImage.ReplaceAllString(strings.ToLower(s.p.Name+"-"+s.Name), "-"), "-_.") + ":" + cmp.Or(tag, "latest")
+	return "localhost/" + strings.Trim(notInImage().ReplaceAllString(strings.ToLower(s.p.Name+"-"+s.Name), "-"), "-_.") + ":" + cmp.Or(tag, "latest")
 }
 
 func shellQuote(word string) string {
-	if shellWord.MatchString(word) {
+	if shellWord().MatchString(word) {
 		return word
 	}
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
@@ -66,7 +66,7 @@ func (s *service) build() {
 		}
 		words = append(words, "--build-arg", name)
 	}
-	words = append(words, credentials.ReplaceAllString(s.p.shown(b.Context), "://"))
+	words = append(words, credentials().ReplaceAllString(s.p.shown(b.Context), "://"))
 	s.note("build", differs, "Steppe builds no images. Run first: %s && docker save %s | steppe image load -",
 		strings.Join(each(words, shellQuote), " "), s.image())
 }
@@ -186,7 +186,7 @@ func (s *service) privileges() {
 	}
 	var options, devices []string
 	for _, option := range s.SecurityOpt {
-		if security.MatchString(option) {
+		if security().MatchString(option) {
 			options = append(options, option)
 			if strings.HasPrefix(option, "systempaths") || strings.HasPrefix(option, "writable-cgroups") {
 				s.note("security_opt", differs, needs, "allow_privileged = true")

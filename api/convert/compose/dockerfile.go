@@ -7,7 +7,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/textfile"
 )
 
@@ -27,9 +27,9 @@ type stage struct {
 }
 
 var (
-	commentLine  = regexp.MustCompile(`(?m)^\s*#.*\n`)
-	continuation = regexp.MustCompile(`\\[ \t\r]*\n`)
-	instruction  = regexp.MustCompile(`(?m)^\s*(\w+)[ \t]+((?:--\S+\s+)*)(.*\S)`)
+	commentLine  = lazy.Regexp(`(?m)^\s*#.*\n`)
+	continuation = lazy.Regexp(`\\[ \t\r]*\n`)
+	instruction  = lazy.Regexp(`(?m)^\s*(\w+)[ \t]+((?:--\S+\s+)*)(.*\S)`)
 )
 
 // readDockerfile parses a Dockerfile up to the build's target stage. An unreadable file yields an empty stage.
@@ -43,8 +43,8 @@ func readDockerfile(b *types.BuildConfig) *stage {
 		file = filepath.Join(b.Context, file)
 	}
 	data, _ := readFile(file, maxCarried)
-	text := commentLine.ReplaceAllString(cmp.Or(b.DockerfileInline, string(textfile.Decode(data))), "")
-	for _, m := range instruction.FindAllStringSubmatch(continuation.ReplaceAllString(text, " "), -1) {
+	text := commentLine().ReplaceAllString(cmp.Or(b.DockerfileInline, string(textfile.Decode(data))), "")
+	for _, m := range instruction().FindAllStringSubmatch(continuation().ReplaceAllString(text, " "), -1) {
 		words := strings.FieldsFunc(os.Expand(m[3], func(name string) string { return now.env[name] }),
 			func(r rune) bool { return strings.ContainsRune(" \t[],\"'", r) })
 		switch verb := strings.ToUpper(m[1]); {
@@ -121,7 +121,7 @@ func (s *service) imageHas(v types.ServiceVolumeConfig) bool {
 // ignores reports whether .dockerignore may keep a directory out of the image.
 func (s *service) ignores(dir string) bool {
 	data, _ := readFile(filepath.Join(s.Build.Context, ".dockerignore"), maxCarried)
-	for pattern := range strings.FieldsSeq(commentLine.ReplaceAllString(string(data), "")) {
+	for pattern := range strings.FieldsSeq(commentLine().ReplaceAllString(string(data), "")) {
 		pattern = path.Base(strings.TrimSuffix(strings.TrimSuffix(pattern, "/**"), "/*"))
 		for name := range strings.SplitSeq(strings.TrimPrefix(dir, s.Build.Context), "/") {
 			if ok, _ := path.Match(pattern, name); ok {

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,18 +17,19 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/textfile"
 )
 
 var (
-	secretName  = regexp.MustCompile(`(?i)pass|secret|token|credential|private|salt|(key|_pwd?|auth|dsn)(_|$)`)
-	credentials = regexp.MustCompile(`://[^/@\s]+@`)
-	secretValue = regexp.MustCompile(`(?i):\S+@|(password|pwd|secret|token)["']?\s*[=:]|PRIVATE KEY`)
-	plainName   = regexp.MustCompile(`^[A-Z_][A-Z0-9_]*$`)
+	secretName  = lazy.Regexp(`(?i)pass|secret|token|credential|private|salt|(key|_pwd?|auth|dsn)(_|$)`)
+	credentials = lazy.Regexp(`://[^/@\s]+@`)
+	secretValue = lazy.Regexp(`(?i):\S+@|(password|pwd|secret|token)["']?\s*[=:]|PRIVATE KEY`)
+	plainName   = lazy.Regexp(`^[A-Z_][A-Z0-9_]*$`)
 )
 
 func looksSecret(name, value string) bool {
-	return value != "" && (secretName.MatchString(name) && !strings.HasSuffix(name, "_FILE") || secretValue.MatchString(value))
+	return value != "" && (secretName().MatchString(name) && !strings.HasSuffix(name, "_FILE") || secretValue().MatchString(value))
 }
 
 func (p *project) hasPassword(text string) bool {
@@ -182,7 +182,7 @@ func (s *service) writeHidden() {
 		path += "/" + s.host.Name + "/" + s.Name
 	}
 	lines := each(keys(s.hidden), func(name string) string {
-		if plainName.MatchString(name) {
+		if plainName().MatchString(name) {
 			return name + "={{ ." + name + " | toJSON }}\n"
 		}
 		return name + "={{ index . " + strconv.Quote(name) + " | toJSON }}\n"

@@ -2,12 +2,12 @@ package compose
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/lazy"
 )
 
 // maxGrowth bounds what ${NAME} adds to one env file, and to the Compose files together.
@@ -16,7 +16,7 @@ const maxGrowth = 16 << 20
 
 var errGrowth = fmt.Errorf("${...} adds more than %d MiB of text: look for values that are built from one another", maxGrowth>>20)
 
-var envReference = regexp.MustCompile(`\$\{?(\w+)`)
+var envReference = lazy.Regexp(`\$\{?(\w+)`)
 
 // checkEnvGrowth works out the lengths of an env file's values before the library builds them.
 func checkEnvGrowth(name string, lines []string, known types.Mapping) error {
@@ -31,7 +31,7 @@ func checkEnvGrowth(name string, lines []string, known types.Mapping) error {
 			length = 0
 		}
 		length += len(line)
-		for _, reference := range envReference.FindAllStringSubmatch(line, -1) {
+		for _, reference := range envReference().FindAllStringSubmatch(line, -1) {
 			added := max(lengths[reference[1]], len(known[reference[1]]))
 			length += added
 			growth += added

@@ -21,6 +21,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 )
@@ -53,7 +54,7 @@ func (p *project) load(sources []convert.Source) error {
 			}
 			text := textfile.Decode(source.Data)
 			err := error(nil)
-			if len(docs) > 1 || textfile.IsJSON(text) || separator.Match(text) {
+			if len(docs) > 1 || textfile.IsJSON(text) || separator().Match(text) {
 				text, err = yaml.Marshal(doc)
 			}
 			if err != nil {
@@ -129,8 +130,8 @@ func (p *project) substitute(text string, lookup template.Mapping) (string, erro
 }
 
 var (
-	remote    = regexp.MustCompile(`^(\w+://|git@)`)
-	separator = regexp.MustCompile(`\n---`)
+	remote    = lazy.Regexp(`^(\w+://|git@)`)
+	separator = lazy.Regexp(`\n---`)
 )
 
 // inspect parses a file and those that it includes, with size limits, before compose-go parses them without any.
@@ -140,7 +141,7 @@ func (p *project) inspect(source convert.Source, dir string, seen map[string]boo
 		for _, n := range references(root) {
 			at := convert.Place{File: source.Name, Line: n.Line}
 			name, err := template.SubstituteWithOptions(n.Value, p.env.Resolve, template.WithoutLogging)
-			if remote.MatchString(name) {
+			if remote().MatchString(name) {
 				return nil, fault(at, "remote files are not fetched: download this one, and write its path")
 			}
 			if !filepath.IsAbs(name) {
@@ -212,7 +213,7 @@ func (p *project) shown(path string) string {
 
 var (
 	loggerInUse sync.Mutex
-	unset       = regexp.MustCompile(`^The "(\w+)" variable is not set`)
+	unset       = lazy.Regexp(`^The "(\w+)" variable is not set`)
 )
 
 // warnings turns the library's log into notes.
@@ -223,7 +224,7 @@ func (warnings) Levels() []logrus.Level { return []logrus.Level{logrus.WarnLevel
 
 // Fire implements logrus.Hook. The other warnings are about old spellings, which still work.
 func (w warnings) Fire(e *logrus.Entry) error {
-	m := unset.FindStringSubmatch(e.Message)
+	m := unset().FindStringSubmatch(e.Message)
 	if m == nil {
 		return nil
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/lazy"
 )
 
 const (
@@ -28,29 +29,29 @@ const (
 )
 
 var (
-	dnsLabel    = regexp.MustCompile(`^[a-z][a-z0-9-]{0,62}$`)
-	ownAddress  = regexp.MustCompile(`ipv[46]_address:\s*\S+`)
-	hostAndPort = regexp.MustCompile(`([\w.-]+):(\d+)\b`)
-	tasksName   = regexp.MustCompile(`\btasks\.[\w-]+`)
-	webAddress  = regexp.MustCompile(`\b(https?)://([\w.-]+)(?:[^\w.:@-]|$)`)
+	dnsLabel    = lazy.Regexp(`^[a-z][a-z0-9-]{0,62}$`)
+	ownAddress  = lazy.Regexp(`ipv[46]_address:\s*\S+`)
+	hostAndPort = lazy.Regexp(`([\w.-]+):(\d+)\b`)
+	tasksName   = lazy.Regexp(`\btasks\.[\w-]+`)
+	webAddress  = lazy.Regexp(`\b(https?)://([\w.-]+)(?:[^\w.:@-]|$)`)
 )
 
 // scanAddresses records the host:port addresses mentioned in a text. From other nodes, a service name reaches only
 // the ports known to be in use.
 func (p *project) scanAddresses(text string) {
-	p.texts = append(p.texts, ownAddress.ReplaceAllString(text, "")) // a mount may hold the Compose file
-	for _, m := range hostAndPort.FindAllStringSubmatchIndex(text, -1) {
+	p.texts = append(p.texts, ownAddress().ReplaceAllString(text, "")) // a mount may hold the Compose file
+	for _, m := range hostAndPort().FindAllStringSubmatchIndex(text, -1) {
 		name := strings.ToLower(text[m[2]:m[3]])
 		if !strings.HasPrefix(text[m[1]:], "@") { // else it is user:password
 			p.called[name] = append(p.called[name], portRange(text[m[4]:m[5]])...)
 		}
 	}
 	if strings.Contains(text, "tasks.") {
-		for _, name := range tasksName.FindAllString(text, -1) {
+		for _, name := range tasksName().FindAllString(text, -1) {
 			p.listed[strings.ToLower(name)] = true
 		}
 	}
-	for _, m := range webAddress.FindAllStringSubmatch(text, -1) {
+	for _, m := range webAddress().FindAllStringSubmatch(text, -1) {
 		name := strings.ToLower(m[2])
 		p.called[name] = append(p.called[name], map[string]int{"http": 80, "https": 443}[m[1]])
 	}
@@ -238,7 +239,7 @@ func (s *service) names() []string {
 // hostname defaults a single container's hostname to its service name, so that it can bind to that name. It could
 // not bind to the service's virtual address.
 func (s *service) hostname() string {
-	if s.Hostname == "" && s.NetworkMode == "" && s.Uts == "" && s.GetScale() == 1 && !s.everywhere() && dnsLabel.MatchString(s.Name) {
+	if s.Hostname == "" && s.NetworkMode == "" && s.Uts == "" && s.GetScale() == 1 && !s.everywhere() && dnsLabel().MatchString(s.Name) {
 		return s.Name
 	}
 	return s.Hostname

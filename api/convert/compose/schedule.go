@@ -2,7 +2,6 @@ package compose
 
 import (
 	"cmp"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -10,6 +9,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -197,7 +197,7 @@ func (s *service) update() {
 }
 
 var (
-	comparison = regexp.MustCompile(`^\s*(\S+?)\s*(==|!=)\s*(.+?)\s*$`)
+	comparison = lazy.Regexp(`^\s*(\S+?)\s*(==|!=)\s*(.+?)\s*$`)
 	archNames  = strings.NewReplacer("x86_64", "amd64", "aarch64", "arm64")
 )
 
@@ -215,7 +215,7 @@ func attribute(name string) string {
 func (s *service) placement() {
 	const field, unknown = "deploy.placement.", "nodes cannot be chosen by %q: write node.labels.NAME, which is a node's meta"
 	for _, text := range s.Deploy.Placement.Constraints {
-		m := comparison.FindStringSubmatch(text)
+		m := comparison().FindStringSubmatch(text)
 		if m == nil || attribute(m[1]) == "" {
 			s.note(field+"constraints", refused, unknown, text)
 			continue

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path"
-	"regexp"
 	"runtime"
 	"slices"
 	"strconv"
@@ -16,6 +15,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/lazy"
 )
 
 const (
@@ -25,8 +25,8 @@ const (
 )
 
 var (
-	notInPath   = regexp.MustCompile(`[^\w.-]+`)
-	tmpfsOption = regexp.MustCompile(`^(size=\d+[\w%]*|nr_inodes=\d+\w*|(mode|uid|gid)=\d+|r[ow]|(no)?(exec|suid|dev)|(no|nodir|rel|strict)atime|sync)$`)
+	notInPath   = lazy.Regexp(`[^\w.-]+`)
+	tmpfsOption = lazy.Regexp(`^(size=\d+[\w%]*|nr_inodes=\d+\w*|(mode|uid|gid)=\d+|r[ow]|(no)?(exec|suid|dev)|(no|nodir|rel|strict)atime|sync)$`)
 )
 
 // gatherMounts reads the bind mounts, and adds those of volumes_from. The library has refused cycles.
@@ -71,7 +71,7 @@ func (s *service) takeMounts(from *service, readOnly bool) {
 			if s.p.Volumes == nil {
 				s.p.Volumes = types.Volumes{}
 			}
-			v.Source = from.Name + notInPath.ReplaceAllString(v.Target, "_")
+			v.Source = from.Name + notInPath().ReplaceAllString(v.Target, "_")
 			from.Volumes[i], s.p.Volumes[v.Source] = v, types.VolumeConfig{Name: s.p.Name + "_" + v.Source}
 		}
 		v.ReadOnly = v.ReadOnly || readOnly
@@ -163,7 +163,7 @@ func (s *service) storage() {
 func (s *service) tmpfs(text string) string {
 	target, options, ok := strings.Cut(text, ":")
 	for option := range strings.SplitSeq(options, ",") {
-		if ok && !tmpfsOption.MatchString(option) {
+		if ok && !tmpfsOption().MatchString(option) {
 			s.oneOf("tmpfs", option, "size=BYTES", "mode=1777", "uid=NUMBER", "gid=NUMBER", "noexec", "ro")
 			return target
 		}
@@ -193,7 +193,7 @@ func (p *project) encode(content string) (item, decode string) {
 
 // copyPath chooses a path of the task's secrets directory, since any file may hold a password.
 func (s *service) copyPath(target string) string {
-	source := "secrets/files/" + notInPath.ReplaceAllString(path.Base(target), "_")
+	source := "secrets/files/" + notInPath().ReplaceAllString(path.Base(target), "_")
 	for slices.Contains(s.copies, source) {
 		source += "_"
 	}

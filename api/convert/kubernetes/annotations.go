@@ -228,7 +228,7 @@ func (o *annotations) basicAuth() {
 	case kind == "" && secret == "":
 	case kind != "basic":
 		o.refuse("auth-type", "only basic is supported: write that")
-	case !plainName.MatchString(secret):
+	case !plainName().MatchString(secret):
 		o.refuse("auth-secret", "it must name a Secret of the Ingress's namespace: copy the Secret there")
 	case format != "" && format != "auth-file":
 		o.refuse("auth-secret-type", "only auth-file is supported: put the lines of htpasswd under the Secret's key auth")

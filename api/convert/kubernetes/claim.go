@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"hash/crc32"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -283,13 +283,13 @@ func (w *workload) onlyWriter(c *claim) bool {
 	})
 }
 
-var notInVolumeName = regexp.MustCompile(`[^a-zA-Z0-9.]+`)
+var notInVolumeName = lazy.Regexp(`[^a-zA-Z0-9.]+`)
 
 // declareNFS writes the volume block of a pod's nfs volume. The volume is named after its export, so that all pods
 // which mount the export share it.
 func (w *workload) declareNFS(g *convert.Block, v volume) {
 	export := w.export(v.NFS)
-	name := fmt.Sprintf("nfs-%.80s-%08x", strings.Trim(notInVolumeName.ReplaceAllString(export, "-"), "-"), crc32.ChecksumIEEE([]byte(export)))
+	name := fmt.Sprintf("nfs-%.80s-%08x", strings.Trim(notInVolumeName().ReplaceAllString(export, "-"), "-"), crc32.ChecksumIEEE([]byte(export)))
 	g.Add("volume", v.Name).Set("type", model.VolumeTypeCSI).Set("source", name).SetNFS(export, nil)
 	w.note(v.line("nfs"), mapped, "NFS volume %q, which is %s", name, export)
 }

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 )
@@ -65,15 +66,15 @@ func (w *Workload) Changed() bool { return w.Before != nil && !bytes.Equal(w.Bef
 
 // incidentalLines are the lines in which two files of one job may differ. A job keeps its file when it is scaled, and when
 // a new file changes nothing.
-var incidentalLines = regexp.MustCompile(`(?m)^(    count|  namespace) += .*\n|^\n`)
+var incidentalLines = lazy.Regexp(`(?m)^(    count|  namespace) += .*\n|^\n`)
 
 // attributePadding aligns the equals signs of neighbouring attributes.
-var attributePadding = regexp.MustCompile(`(?m)^( +\w+) += `)
+var attributePadding = lazy.Regexp(`(?m)^( +\w+) += `)
 
 // SameJobFile reports whether two converted job files stand for the same job, apart from its count.
 func SameJobFile(a, b []byte) bool {
 	essence := func(file []byte) []byte {
-		return attributePadding.ReplaceAll(incidentalLines.ReplaceAll(file, nil), []byte("$1="))
+		return attributePadding().ReplaceAll(incidentalLines().ReplaceAll(file, nil), []byte("$1="))
 	}
 	return bytes.Equal(a, b) || bytes.Equal(essence(a), essence(b))
 }
@@ -179,7 +180,7 @@ func keptByAPI(field string) bool {
 	return strings.Contains(field, ".metadata") || hasWord("revisionHistoryLimit serviceAccountName serviceAccount clusterIPs stdinOnce", name)
 }
 
-var lineReference = regexp.MustCompile(`\bline (\d+)`)
+var lineReference = lazy.Regexp(`\bline (\d+)`)
 
 // fieldNote rewords a note for a user who has sent one object, not files.
 func (e *Edit) fieldNote(source *jsonDocument, n convert.Note) FieldNote {
@@ -190,7 +191,7 @@ func (e *Edit) fieldNote(source *jsonDocument, n convert.Note) FieldNote {
 	if n.File != kube.RecordPath(e.Kind, e.Name) {
 		return FieldNote{Text: n.Object + ": " + text}
 	}
-	text = lineReference.ReplaceAllStringFunc(text, func(reference string) string {
+	text = lineReference().ReplaceAllStringFunc(text, func(reference string) string {
 		line, _ := strconv.Atoi(strings.TrimPrefix(reference, "line ")) // only digits match
 		return cmp.Or(source.field(line), reference)
 	})

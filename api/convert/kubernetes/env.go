@@ -3,12 +3,12 @@ package kubernetes
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/lazy"
 )
 
 // value is a string made of literal parts and of parts that the node resolves at run time.
@@ -62,18 +62,18 @@ func (v value) pipeline() string {
 }
 
 var (
-	expansion   = regexp.MustCompile(`\$\$|\$\([^)]*\)`)
-	identifier  = regexp.MustCompile(`^[a-zA-Z_]\w*$`)
-	notInName   = regexp.MustCompile(`\W`)
-	serviceLink = regexp.MustCompile(`\b([A-Z][A-Z0-9_]*)_SERVICE_(HOST|PORT)\b`)
-	indexed     = regexp.MustCompile(`^metadata\.(labels|annotations)(?:\['(.+)'\])?$`)
+	expansion   = lazy.Regexp(`\$\$|\$\([^)]*\)`)
+	identifier  = lazy.Regexp(`^[a-zA-Z_]\w*$`)
+	notInName   = lazy.Regexp(`\W`)
+	serviceLink = lazy.Regexp(`\b([A-Z][A-Z0-9_]*)_SERVICE_(HOST|PORT)\b`)
+	indexed     = lazy.Regexp(`^metadata\.(labels|annotations)(?:\['(.+)'\])?$`)
 )
 
 // expand replaces $(NAME) where lookup knows the name, and $$ by $.
 func expand(text string, lookup func(name string) value) value {
 	var out value
 	done := 0
-	for _, at := range expansion.FindAllStringIndex(text, -1) {
+	for _, at := range expansion().FindAllStringIndex(text, -1) {
 		v := plain("$")
 		if text[at[0]+1] == '(' {
 			v = lookup(text[at[0]+2 : at[1]-1])
@@ -103,7 +103,7 @@ const maxExpansion = 128 << 10
 func (t *task) lookup(line int) func(string) value {
 	size := 0
 	return func(name string) value {
-		if t.env[name] == nil && t.unlisted != nil && identifier.MatchString(name) && name == strings.ToUpper(name) &&
+		if t.env[name] == nil && t.unlisted != nil && identifier().MatchString(name) && name == strings.ToUpper(name) &&
 			!t.awaits(line, "the object of an envFrom, which may define $(%s)", name) {
 			t.note(line, refused, "$(%s) may come from an envFrom that is not in these files: add that object, or name the key in env with valueFrom", name)
 		}
@@ -126,7 +126,7 @@ func (t *task) arguments(key string, texts []string) (out []string) {
 			if v := lookup(name); !v.rendered() {
 				return v
 			}
-			if name = notInName.ReplaceAllString(name, "_"); !identifier.MatchString(name) { // the node sanitizes names the same way
+			if name = notInName().ReplaceAllString(name, "_"); !identifier().MatchString(name) { // the node sanitizes names the same way
 				name = fmt.Sprintf("env[%q]", name)
 			}
 			return value{{node: name}}
@@ -190,7 +190,7 @@ func (t *task) envFrom(from envSource) {
 		kind = "Secret"
 		ref = from.SecretRef
 	}
-	if !storeKey.MatchString(from.Prefix + "x") {
+	if !storeKey().MatchString(from.Prefix + "x") {
 		t.fail(from.line("prefix"), "a prefix may have only letters, digits, -, _ and .")
 	}
 	s := t.store(kind, *ref)
@@ -217,7 +217,7 @@ func (t *task) serviceLinks() {
 	for _, e := range t.c.Env {
 		texts = append(texts, e.Value)
 	}
-	for _, m := range serviceLink.FindAllStringSubmatch(strings.Join(texts, " "), -1) {
+	for _, m := range serviceLink().FindAllStringSubmatch(strings.Join(texts, " "), -1) {
 		if s := t.all.services[t.sibling("", strings.ToLower(strings.ReplaceAll(m[1], "_", "-")))]; s != nil && len(s.Ports) > 0 {
 			t.env[m[1]+"_SERVICE_HOST"], t.env[m[1]+"_SERVICE_PORT"] = plain(s.name), plain(strconv.Itoa(s.Ports[0].Port))
 		}
@@ -294,7 +294,7 @@ func (t *task) downward(from downward) value {
 		}
 		return value{{node: "NOMAD_ALLOC_IP"}}
 	}
-	m := indexed.FindStringSubmatch(ref.FieldPath)
+	m := indexed().FindStringSubmatch(ref.FieldPath)
 	if m == nil {
 		t.note(ref.line("fieldPath"), refused, "unknown fieldPath %q: write one such as metadata.name, spec.nodeName or status.podIP", ref.FieldPath)
 		return nil

@@ -16,13 +16,13 @@ import (
 	"cmp"
 	"path/filepath"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -207,13 +207,13 @@ func (c *converter) collect(file string, n *yaml.Node, kind string) {
 	}
 }
 
-var plainName = regexp.MustCompile(`^[a-zA-Z0-9][\w.-]*$`)
+var plainName = lazy.Regexp(`^[a-zA-Z0-9][\w.-]*$`)
 
 // checkName rejects a name that is unsafe in paths, labels or templates.
 func (d *document) checkName(line int, what, name string) {
 	if name == "" {
 		d.fail(line, "%s is missing", what)
-	} else if !plainName.MatchString(name) {
+	} else if !plainName().MatchString(name) {
 		d.fail(line, "%s is %q: use only a-z, 0-9, dashes and dots", what, name)
 	}
 }

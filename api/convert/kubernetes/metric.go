@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -51,10 +52,10 @@ func (s *metricSource) selector() *selector {
 }
 
 var (
-	prometheusName = regexp.MustCompile(`^[a-zA-Z_:][a-zA-Z0-9_:]*$`)
-	notInLabelName = regexp.MustCompile(`[^a-zA-Z0-9_]`)
+	prometheusName = lazy.Regexp(`^[a-zA-Z_:][a-zA-Z0-9_:]*$`)
+	notInLabelName = lazy.Regexp(`[^a-zA-Z0-9_]`)
 	// requestRate matches the usual names of requests a second.
-	requestRate = regexp.MustCompile(`(?i)(requests?|hits)([-_]per[-_]second|[-_]rate)?$|(^|[-_])[qr]ps$`)
+	requestRate = lazy.Regexp(`(?i)(requests?|hits)([-_]per[-_]second|[-_]rate)?$|(^|[-_])[qr]ps$`)
 )
 
 // metrics returns the autoscaler's metrics that can be measured.
@@ -171,7 +172,7 @@ func (a *autoscaler) podMetric(s *metricSource, m *model.ScalingMetric) *model.S
 	switch {
 	case m.Average == 0:
 		a.fail(s.line("target"), "the target of a Pods metric is averageValue")
-	case !prometheusName.MatchString(m.Name):
+	case !prometheusName().MatchString(m.Name):
 		a.note(line, refused, "%q is no name of a metric in Prometheus' format: write the name that the pods serve", s.metricName())
 	case m.Port == "":
 		a.note(line, refused, "it is unknown where the pods serve %s: give them the annotation prometheus.io/port", m.Name)
@@ -206,7 +207,7 @@ func (w *workload) metricsPort() string {
 func (a *autoscaler) outsideMetric(s *metricSource, m *model.ScalingMetric) *model.ScalingMetric {
 	line := s.line("metric")
 	kind := cmp.Or(s.DescribedObject.Kind, s.Target.Kind)
-	if hasWord("Ingress HTTPRoute", kind) && requestRate.MatchString(s.metricName()) {
+	if hasWord("Ingress HTTPRoute", kind) && requestRate().MatchString(s.metricName()) {
 		if len(a.of.routes) == 0 {
 			a.note(line, refused, "no route leads to %s, so it has no requests to count: apply its %s together with this object", a.of.place.Object, kind)
 			return nil
@@ -216,7 +217,7 @@ func (a *autoscaler) outsideMetric(s *metricSource, m *model.ScalingMetric) *mod
 		return m
 	}
 	m.Name = strings.ReplaceAll(s.metricName(), "-", "_")
-	if !prometheusName.MatchString(m.Name) {
+	if !prometheusName().MatchString(m.Name) {
 		a.note(line, refused, "only Prometheus is asked for outside metrics, and %q is no name of one of its metrics: write the name that it has there",
 			s.metricName())
 		return nil
@@ -231,7 +232,7 @@ func (a *autoscaler) outsideMetric(s *metricSource, m *model.ScalingMetric) *mod
 }
 
 func matcher(key, operator, value string) string {
-	return notInLabelName.ReplaceAllString(key, "_") + operator + strconv.Quote(value)
+	return notInLabelName().ReplaceAllString(key, "_") + operator + strconv.Quote(value)
 }
 
 // matchers returns a selector in PromQL.

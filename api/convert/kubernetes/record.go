@@ -140,7 +140,7 @@ func gistOfText(text string) any {
 	if n, err := strconv.ParseUint(text, 0, 31); err == nil {
 		return strconv.FormatFloat(float64(n), 'g', 12, 64)
 	}
-	if m := quantityForm.FindStringSubmatch(text); m != nil && suffixes[m[2]] > 0 {
+	if m := quantityForm().FindStringSubmatch(text); m != nil && suffixes[m[2]] > 0 {
 		if n, err := strconv.ParseFloat(m[1], 64); err == nil {
 			return strconv.FormatFloat(n*suffixes[m[2]], 'g', 12, 64)
 		}

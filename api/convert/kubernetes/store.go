@@ -4,10 +4,10 @@ import (
 	"encoding/base64"
 	"fmt"
 	"maps"
-	"regexp"
 	"strings"
 	"unicode/utf8"
 
+	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -21,7 +21,7 @@ type store struct {
 
 func (s *store) path() string { return strings.ToLower(s.kind) + "s/" + s.name }
 
-var storeKey = regexp.MustCompile(`^\.?[\w-][\w.-]*$`)
+var storeKey = lazy.Regexp(`^\.?[\w-][\w.-]*$`)
 
 func (d *document) readStore() {
 	s := &store{d.Kind, d.name, map[string]string{}, map[string]bool{}, d.earlier}
@@ -44,7 +44,7 @@ func (d *document) readStore() {
 	}
 	maps.Copy(s.items, text)
 	for key := range s.items {
-		if !storeKey.MatchString(key) {
+		if !storeKey().MatchString(key) {
 			d.fail(d.line("data"), "a key may have only letters, digits, -, _ and .")
 		}
 		if !utf8.ValidString(s.items[key]) {
@@ -115,7 +115,7 @@ func (d *document) item(s *store, ref reference, key string) value {
 	d.spend(len(path))
 	p := part{call: fmt.Sprintf("key %q", path)}
 	switch _, has := s.items[key]; {
-	case !storeKey.MatchString(key):
+	case !storeKey().MatchString(key):
 		d.fail(ref.line("key"), "%q is not a key of a %s", key, s.kind)
 	case s.items == nil:
 		d.lacks(s, ref, key)

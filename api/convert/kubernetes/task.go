@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"math"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/lazy"
 )
 
 const (
@@ -82,7 +82,7 @@ func (t *task) write(index int, mounts []mount) {
 	t.resources()
 }
 
-var sleeps = regexp.MustCompile(`^(?:\S*sh -c )?(?:\S*/)?sleep (\d{1,6})s?;?\s*$`)
+var sleeps = lazy.Regexp(`^(?:\S*sh -c )?(?:\S*/)?sleep (\d{1,6})s?;?\s*$`)
 
 func (t *task) lifecycle(index int) {
 	c := t.c
@@ -93,7 +93,7 @@ func (t *task) lifecycle(index int) {
 	}
 	if h := c.Lifecycle.PreStop; h != nil {
 		delay := h.Sleep.Seconds
-		if m := sleeps.FindStringSubmatch(strings.Join(h.Exec.Command, " ")); m != nil {
+		if m := sleeps().FindStringSubmatch(strings.Join(h.Exec.Command, " ")); m != nil {
 			delay, _ = strconv.Atoi(m[1])
 		} else if h.Exec.Command != nil {
 			t.note(c.Lifecycle.line("preStop"), refused, onlySleep)
@@ -242,7 +242,7 @@ func (t *task) privileges() {
 }
 
 var (
-	quantityForm = regexp.MustCompile(`^(\+?[\d.]+(?:[eE][+-]?\d+)?)([a-zA-Z]*)$`)
+	quantityForm = lazy.Regexp(`^(\+?[\d.]+(?:[eE][+-]?\d+)?)([a-zA-Z]*)$`)
 	suffixes     = map[string]float64{
 		"n": 1e-9, "u": 1e-6, "m": 1e-3, "": 1, "k": 1e3, "M": 1e6, "G": 1e9, "T": 1e12, "P": 1e15,
 		"Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30, "Ti": 1 << 40, "Pi": 1 << 50,
@@ -251,7 +251,7 @@ var (
 
 // quantity reads a text such as 250m or 1.5Gi; "" is 0.
 func (d *document) quantity(line int, key, text string) float64 {
-	if m := quantityForm.FindStringSubmatch(cmp.Or(text, "0")); m != nil && suffixes[m[2]] > 0 {
+	if m := quantityForm().FindStringSubmatch(cmp.Or(text, "0")); m != nil && suffixes[m[2]] > 0 {
 		if n, err := strconv.ParseFloat(m[1], 64); err == nil && n*suffixes[m[2]] <= 1<<50 {
 			return n * suffixes[m[2]]
 		}
