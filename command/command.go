@@ -49,7 +49,7 @@ import (
 // Tree lists every command by name.
 func Tree() []*base.Command {
 	list := []*base.Command{
-		completion,
+		completion, job.List, job.Delete, alloc.List, node.List, plugin.List,
 		job.Run, job.Plan, job.Validate, job.Status, job.Stop, job.Start, job.Restart, job.Inspect, job.History, job.Scale,
 		job.Autoscale, job.ScalingEvents, job.Eval, job.Allocs, job.Init, job.Dispatch, job.PeriodicForce,
 		job.Deployments, deployment.JobPromote, deployment.JobFail, deployment.JobPause, deployment.JobResume, job.Revert, job.TagApply, job.TagUnset,
@@ -110,6 +110,9 @@ func Run(args []string, in io.Reader, out, errOut io.Writer) int {
 		return code
 	}
 	switch args[0] {
+	case "__complete":
+		completeNames(tree, in, out)
+		return base.ExitOK
 	case "-version", "--version", "-v":
 		args = []string{"version"}
 	case "-h", "-help", "--help":
@@ -149,11 +152,8 @@ const maxWords = 4
 // find matches the longest command name at the beginning of args.
 func find(tree []*base.Command, args []string) (*base.Command, []string) {
 	for n := min(len(args), maxWords); n > 0; n-- {
-		name := strings.Join(args[:n], " ")
-		for _, c := range tree {
-			if c.Name == name {
-				return c, args[n:]
-			}
+		if c := lookUp(tree, args[:n]); c != nil {
+			return c, args[n:]
 		}
 	}
 	return nil, args
@@ -212,21 +212,6 @@ Two commands differ. job plan exits with 1 if instances would start or stop, and
 after an error. exec exits with the code of the command that it ran.
 `
 
-// suggest returns the command that was probably meant: the only one that ends in the typed words, as "node drain"
-// does in "drain", or else the closest by spelling.
-func suggest(typed string, names []string) string {
-	var endings []string
-	for _, name := range names {
-		if strings.HasSuffix(name, " "+typed) && !slices.Contains(endings, name) {
-			endings = append(endings, name)
-		}
-	}
-	if len(endings) == 1 {
-		return endings[0]
-	}
-	return base.Closest(typed, names)
-}
-
 // unknown reports that there is no such command, and suggests the closest one.
 func unknown(tree []*base.Command, args []string, prefix string, errOut io.Writer) int {
 	var names []string
@@ -243,7 +228,7 @@ func unknown(tree []*base.Command, args []string, prefix string, errOut io.Write
 	// What follows the command's name may be its arguments.
 	words = words[:min(len(words), len(strings.Fields(prefix))+1)]
 	fmt.Fprintf(errOut, "No such command: steppe %s", base.Clean(strings.Join(words, " ")))
-	if c := suggest(strings.Join(words, " "), names); c != "" {
+	if c := suggest(prefix, args[len(strings.Fields(prefix)):], names); c != "" {
 		fmt.Fprintf(errOut, " (did you mean steppe %s?)", c)
 	}
 	fmt.Fprintf(errOut, "\nFor a list: steppe %s\n", strings.TrimSpace("help "+prefix))

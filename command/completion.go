@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
@@ -13,9 +14,10 @@ import (
 
 // completion is "completion".
 var completion = &base.Command{
-	Name: "completion", Synopsis: "Print a script that completes commands and options in a shell", Args: "bash|zsh|fish", MinArgs: 1, MaxArgs: 1,
+	Name: "completion", Synopsis: "Print a script that completes commands, options and names in a shell", Args: "bash|zsh|fish", MinArgs: 1, MaxArgs: 1,
 	Offline: true,
-	Long:    "Source the script, or add it to your shell's start-up file. Where no command or option fits, it completes file names.",
+	Long: "Source the script, or add it to your shell's start-up file. It asks the cluster for the names of jobs, nodes and the like. " +
+		"Where nothing fits, it completes file names.",
 	Example: "source <(steppe completion bash)\nsource <(steppe completion zsh)\nsteppe completion fish | source",
 	New:     func() base.Runner { return &completionCmd{} },
 }
@@ -32,7 +34,7 @@ func (*completionCmd) Run(_ context.Context, o *base.IO, args []string) error {
 	case "bash":
 		fmt.Fprint(o.Out, bashScript(next))
 	case "zsh":
-		fmt.Fprint(o.Out, "autoload -U +X bashcompinit && bashcompinit\n"+bashScript(next))
+		fmt.Fprint(o.Out, "(( $+functions[compdef] )) || { autoload -U compinit && compinit; }\nautoload -U +X bashcompinit && bashcompinit\n"+bashScript(next))
 	case "fish":
 		fmt.Fprint(o.Out, fishScript(next))
 	default:
@@ -54,6 +56,9 @@ func following(tree []*base.Command) map[string][]string {
 		}
 		next[c.Name] = append(next[c.Name], c.FlagNames()...)
 	}
+	for other, name := range OtherNames {
+		next[other] = next[name]
+	}
 	return next
 }
 
@@ -73,6 +78,8 @@ _steppe_words() {
 }
 _steppe() {
   local cur="${COMP_WORDS[COMP_CWORD]}" line="${COMP_WORDS[*]:1:COMP_CWORD-1}" words=""
+  COMPREPLY=($(printf '%s' "${COMP_LINE:0:$COMP_POINT}" | "${COMP_WORDS[0]}" __complete 2>/dev/null))
+  [ ${#COMPREPLY[@]} -eq 0 ] || return 0
   until words="$(_steppe_words "$line")"; do
     case "$line" in
       *" "*) line="${line% *}" ;;
@@ -95,9 +102,31 @@ function __steppe_after
   set line (string replace -r ' -.*' '' -- "$line")
   test "$line" = "$argv[1]"
 end
+function __steppe_has_names
+  set -g __steppe_names (commandline -cp | steppe __complete 2>/dev/null)
+  set -q __steppe_names[1]
+end
+complete -c steppe -f -n __steppe_has_names -a '$__steppe_names'
 `)
 	for _, k := range base.Keys(next) {
 		fmt.Fprintf(&b, "complete -c steppe -n \"__steppe_after '%s'\" -a '%s'\n", k, strings.Join(next[k], " "))
 	}
 	return b.String()
+}
+
+// completeNames prints the names that complete a command line. The scripts pass that on standard input, because it may
+// contain a token.
+func completeNames(tree []*base.Command, in io.Reader, out io.Writer) {
+	text, _ := io.ReadAll(in)
+	line := strings.NewReplacer(`"`, "", "'", "", "\\\n", "", "\n", "").Replace(string(text))
+	end := strings.LastIndex(line, " ") + 1
+	words, prefix := strings.Fields(line[:end]), line[end:]
+	if len(words) < 2 || strings.HasPrefix(prefix, "-") {
+		return
+	}
+	if c, args := find(tree, words[1:]); c != nil {
+		for _, name := range c.Complete(args, prefix) {
+			fmt.Fprintln(out, name)
+		}
+	}
 }

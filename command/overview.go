@@ -49,7 +49,7 @@ var firstScreen = []helpSection{
 		{"doctor", "Check this machine and its connections"},
 		{"node, server", "List, drain and remove machines"},
 		{"acl, login", "Tokens, policies and single sign-on"},
-		{"kubeconfig", "Configure kubectl, Helm and k9s for this cluster"},
+		{"context, kubeconfig", "Switch between clusters; configure kubectl and Helm"},
 		{"namespace, quota", "Share a cluster between teams"},
 		{"backup, operator", "Back up and restore; keys, Raft and scheduler settings"},
 	}},
@@ -63,7 +63,7 @@ func overview() string {
 	for _, section := range firstScreen {
 		fmt.Fprintf(&b, "\n%s:\n", section.title)
 		for _, row := range section.rows {
-			fmt.Fprintf(&b, "  %-19s%s\n", row.names, row.summary)
+			fmt.Fprintf(&b, "  %-21s%s\n", row.names, row.summary)
 		}
 	}
 	b.WriteString("\n" + moreHelp + "To list all commands: steppe help all\n")

@@ -1,4 +1,4 @@
-// Package access has the commands of access control: acl and login.
+// Package access has the commands of access control: acl, login, logout and context.
 package access
 
 import (
@@ -22,7 +22,8 @@ const maxFile = 1 << 20
 
 // Commands returns the commands of this package.
 func Commands() []*base.Command {
-	return slices.Concat(policyCommands(), roleCommands(), tokenCommands(), methodCommands(), bindingCommands(), []*base.Command{login})
+	return slices.Concat(policyCommands(), roleCommands(), tokenCommands(), methodCommands(),
+		bindingCommands(), contextCommands(), []*base.Command{login, logout})
 }
 
 // action is the work of a command, whose options it has captured.
@@ -123,13 +124,13 @@ func (n noun[T]) command(verb, args, synopsis, example string, setup func(*flag.
 	}
 }
 
-// common returns the list, info and delete commands.
+// common returns the list, status and delete commands.
 func (n noun[T]) common() []*base.Command {
 	return []*base.Command{
 		n.command("list", "", "List ACL "+n.name.Plural(), "", n.list(func(a api.ACL, ctx context.Context, q *api.Query) ([]*T, api.Meta, error) {
 			return n.rows(a).List(ctx, q)
 		})),
-		n.command("info", n.key, "Show an ACL "+string(n.name), n.sample, n.info),
+		n.command("status", n.key, "Show an ACL "+string(n.name), n.sample, n.info),
 		n.command("delete", n.key, "Delete an ACL "+string(n.name), n.sample, n.delete),
 	}
 }

@@ -22,10 +22,11 @@ import (
 const browserTime = 10 * time.Minute
 
 var login = &base.Command{
-	Name: "login", Synopsis: "Get a token from an auth method",
-	Long: "For an OIDC auth method, the command opens a browser, which you can choose with $BROWSER. For a JWT method, give the JWT with -login-token. " +
-		"The token is printed, and saved for your later commands to this address.",
-	Example: "steppe login\nsteppe login -method ci -login-token @job.jwt",
+	Name: "login", Synopsis: "Log in with a token, or through an auth method",
+	Long: "With -with-token or -token, the command checks a token that you have, and saves it.\n" +
+		"For an OIDC auth method, the command opens a browser, which you can choose with $BROWSER. For a JWT method, give the JWT with -login-token. " +
+		"The token is printed, and saved too.\nA token is saved in the context that is in use, or else for the address, and is sent to no other address.",
+	Example: "steppe login\nsteppe login -with-token\nsteppe login -method ci -login-token @job.jwt",
 	New:     newRunner(logIn),
 }
 
@@ -34,39 +35,27 @@ type loginOptions struct{ method, jwt, callback string }
 func logIn(fs *flag.FlagSet) action {
 	var l loginOptions
 	data := dataFlags(fs)
+	withToken := fs.Bool("with-token", false, "Read a token's secret from standard input, or ask for it on a terminal.")
 	fs.StringVar(&l.method, "method", "", "The auth method's `name`. Default: the default method, or the only one.")
 	fs.StringVar(&l.jwt, "login-token", "", "The `JWT`; better @FILE or - for standard input, because other users can read arguments.")
 	fs.StringVar(&l.callback, "oidc-callback-addr", "localhost:4649", "The `address` that the browser comes back to.")
 	return func(ctx context.Context, o *base.IO, _ []string) error {
+		switch byMethod := l.method != "" || l.jwt != ""; {
+		case *withToken && (byMethod || base.Given(fs, "token")):
+			return errors.New("-with-token excludes -token, -method and -login-token")
+		case *withToken:
+			return logInWith(ctx, o, "-", data)
+		case base.Given(fs, "token") && !byMethod:
+			return logInWith(ctx, o, fs.Lookup("token").Value.String(), data)
+		}
 		t, err := l.token(ctx, o)
 		if err != nil {
 			return err
 		}
-		keep(ctx, o, t)
-		return tokens.show(o, data, t)
-	}
-}
-
-// keep saves a token in the user's credentials, unless it would overwrite a management token that may be the only
-// one.
-func keep(ctx context.Context, o *base.IO, t *acl.Token) {
-	cfg := o.Client.Config()
-	cfg.Token = ""
-	if saved, err := api.New(o.WithSaved(cfg)); err == nil && saved.Config().Token != "" {
-		if old, _, err := saved.WithRegion("").ACL().Self(ctx, nil); err == nil && old.AccessorID != "" &&
-			old.Type == acl.TokenManagement && old.ExpirationTime == nil {
-			o.Say("Logged in. Your saved management token stays; to use the new token, set STEPPE_TOKEN to its secret")
-			return
+		if err := keep(ctx, o, t.SecretID); err != nil {
+			o.Say("Logged in. %v; to use the new token, set STEPPE_TOKEN to its secret", err)
 		}
-	}
-	path, err := base.SaveToken(cfg.Address, t.SecretID)
-	if err != nil {
-		o.Say("Warning: the token is not saved: %v; set STEPPE_TOKEN to its secret", err)
-		return
-	}
-	o.Say("Logged in. The token is saved in %s", path)
-	if api.FromEnv().Token != "" {
-		o.Say("Warning: STEPPE_TOKEN or NOMAD_TOKEN is set, and overrides the saved token: unset it")
+		return tokens.show(o, data, t)
 	}
 }
 
@@ -103,7 +92,7 @@ func (l *loginOptions) choose(ctx context.Context, a api.ACL) (*acl.AuthMethod, 
 		names = append(names, m.Name)
 	}
 	if len(all) == 0 {
-		return nil, errors.New("the cluster has no auth method: an operator adds one with steppe acl auth-method create")
+		return nil, errors.New("the cluster has no auth method: log in with -with-token, or have an operator add one with steppe acl auth-method create")
 	}
 	return nil, fmt.Errorf("-method must be one of: %s", strings.Join(names, ", "))
 }

@@ -175,9 +175,9 @@ func health(r *alert.Receiver) string {
 }
 
 var receiverRemove = &base.Command{
-	Name: "alert receiver remove", Synopsis: "Remove a receiver of alerts, or a heartbeat", Args: "NAME", MinArgs: 1, MaxArgs: 1,
+	Name: "alert receiver delete", Synopsis: "Remove a receiver of alerts, or a heartbeat", Args: "NAME", MinArgs: 1, MaxArgs: 1,
 	Long:    "Notifications that the receiver has not got yet are dropped.",
-	Example: "steppe alert receiver remove slack",
+	Example: "steppe alert receiver delete slack",
 	New: base.Plain(func(ctx context.Context, o *base.IO, args []string) error {
 		if err := o.Client.Alerts().RemoveReceiver(ctx, args[0]); err != nil {
 			return err

@@ -60,7 +60,7 @@ func (s *silence) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
-	o.Say("Silenced %s until %s. To undo: steppe alert silence remove %s",
+	o.Say("Silenced %s until %s. To undo: steppe alert silence delete %s",
 		base.Clean(covers(made)), base.Time(time.Unix(0, made.Until)), base.ShortID(made.ID, false))
 	return nil
 }
@@ -106,9 +106,9 @@ var silenceList = &base.Command{
 }
 
 var silenceRemove = &base.Command{
-	Name: "alert silence remove", Synopsis: "End a silence", Args: "SILENCE", MinArgs: 1, MaxArgs: 1,
+	Name: "alert silence delete", Synopsis: "End a silence", Args: "SILENCE", MinArgs: 1, MaxArgs: 1,
 	Long:    "SILENCE is the id of a silence, or a prefix of it. The alerts that it has held back are sent if they still fire.",
-	Example: "steppe alert silence remove 5c1e",
+	Example: "steppe alert silence delete 5c1e",
 	New: base.Plain(func(ctx context.Context, o *base.IO, args []string) error {
 		if err := o.Client.Alerts().RemoveSilence(ctx, args[0]); err != nil {
 			return err

@@ -22,12 +22,13 @@ var FS = &base.Command{
 
 type fsCmd struct {
 	tail
-	stat, machine, job bool
-	group              string
+	stat, machine, job, json bool
+	group                    string
 }
 
 func (f *fsCmd) Flags(fs *flag.FlagSet) {
 	f.tail.Flags(fs)
+	fs.BoolVar(&f.json, "json", false, "Print a directory, or what -stat finds, as JSON.")
 	fs.BoolVar(&f.stat, "stat", false, "Describe the file instead of printing it.")
 	fs.BoolVar(&f.machine, "H", false, "Print sizes in bytes instead of in units.")
 	fs.StringVar(&f.group, "group", "", "If the argument is a job, choose an allocation of this `group`.")
@@ -53,8 +54,7 @@ func (f *fsCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	switch {
 	case f.stat:
-		f.table(o, []api.FileInfo{info})
-		return nil
+		return f.table(o, []api.FileInfo{info})
 	case info.IsDir && (f.follow || f.lines > 0 || f.bytes > 0):
 		return model.Errorf(model.CodeInvalid, "%s is a directory: -f, -tail, -n and -c are for files", path)
 	case info.IsDir:
@@ -62,8 +62,9 @@ func (f *fsCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 		if err != nil {
 			return err
 		}
-		f.table(o, files)
-		return nil
+		return f.table(o, files)
+	case f.json:
+		return model.Errorf(model.CodeInvalid, "%s is a file, which is printed as it is: leave out -json, or add -stat", path)
 	}
 	return f.print(ctx, o, func(ctx context.Context, follow bool, fromEnd int64) (io.ReadCloser, error) {
 		switch {
@@ -78,7 +79,10 @@ func (f *fsCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 	})
 }
 
-func (f *fsCmd) table(o *base.IO, files []api.FileInfo) {
+func (f *fsCmd) table(o *base.IO, files []api.FileInfo) error {
+	if f.json {
+		return o.PrintJSON(files)
+	}
 	var rows [][]string
 	for _, i := range files {
 		name, size := i.Name, base.Bytes(i.Size)
@@ -91,4 +95,5 @@ func (f *fsCmd) table(o *base.IO, files []api.FileInfo) {
 		rows = append(rows, []string{i.FileMode, size, base.Time(i.ModTime), name})
 	}
 	o.Table([]string{"Mode", "Size", "Modified", "Name"}, rows)
+	return nil
 }

@@ -2,6 +2,7 @@ package alloc
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"strings"
 	"sync"
@@ -81,7 +82,7 @@ func (p *printer) print(src *source, c api.OutputChunk) {
 
 // filters reports whether a stream needs filtering, because it goes to a terminal or is mixed with Steppe's notes.
 func (p *printer) filters(stderr bool) bool {
-	if p.logs.raw {
+	if p.logs.raw || p.logs.json {
 		return false
 	}
 	return p.prefix || p.logs.timestamps || stderr && !p.logs.stderr || base.Terminal(p.o.Out) != nil
@@ -96,7 +97,7 @@ func (p *printer) show(src *source, c api.OutputChunk, last bool) {
 	if p.filters(c.Stderr) {
 		c.Data = src.filters[stream].filter(c.Data, last)
 	}
-	if !p.prefix && !p.logs.timestamps {
+	if !p.prefix && !p.logs.timestamps && !p.logs.json {
 		p.write(c.Stderr, c.Data)
 		return
 	}
@@ -109,7 +110,7 @@ func (p *printer) show(src *source, c api.OutputChunk, last bool) {
 		}
 		held.Data = append(held.Data, piece...)
 		if piece[len(piece)-1] == '\n' || len(held.Data) >= maxLine {
-			text = p.appendLine(text, label, held)
+			text = p.appendLine(text, src, label, held)
 		}
 	}
 	p.write(c.Stderr, text)
@@ -122,13 +123,16 @@ func (p *printer) flush(src *source) {
 	for i := range src.partial {
 		p.show(src, api.OutputChunk{Stderr: i == 1}, true)
 		if held := &src.partial[i]; len(held.Data) > 0 {
-			p.write(held.Stderr, p.appendLine(nil, p.label(src), held))
+			p.write(held.Stderr, p.appendLine(nil, src, p.label(src), held))
 		}
 	}
 }
 
 // appendLine appends a line with its prefix and time, and empties it.
-func (p *printer) appendLine(text []byte, label string, line *api.OutputChunk) []byte {
+func (p *printer) appendLine(text []byte, src *source, label string, line *api.OutputChunk) []byte {
+	if p.logs.json {
+		return appendJSON(text, src, line)
+	}
 	if p.prefix {
 		text = fmt.Appendf(text, "%-*s | ", p.width, label)
 	}
@@ -144,10 +148,24 @@ func (p *printer) appendLine(text []byte, label string, line *api.OutputChunk) [
 
 func (p *printer) write(stderr bool, data []byte) {
 	to := p.o.Out
-	if stderr && !p.logs.stderr {
+	if stderr && !p.logs.stderr && !p.logs.json {
 		to = p.o.Err
 	}
 	if p.err == nil && len(data) > 0 {
 		_, p.err = to.Write(data)
 	}
+}
+
+// appendJSON appends a line as an object, and empties it.
+func appendJSON(text []byte, src *source, line *api.OutputChunk) []byte {
+	object := map[string]string{"AllocID": src.alloc.ID, "Task": src.task, "Stream": "stdout", "Line": strings.TrimSuffix(string(line.Data), "\n")}
+	if line.Stderr {
+		object["Stream"] = "stderr"
+	}
+	if line.Time != 0 {
+		object["Time"] = time.Unix(0, line.Time).UTC().Format(stampLayout)
+	}
+	line.Data = line.Data[:0]
+	encoded, _ := json.Marshal(object) // strings always encode
+	return append(append(text, encoded...), '\n')
 }

@@ -1,6 +1,7 @@
 package alloc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -17,7 +18,7 @@ import (
 
 // Logs is "alloc logs".
 var Logs = &base.Command{
-	Name: "alloc logs", Synopsis: "Print or follow what tasks wrote", Args: "JOB|ALLOC [TASK]", MinArgs: 1, MaxArgs: 2,
+	Name: "alloc logs", Synopsis: "Print or follow what tasks wrote", Args: "JOB|ALLOC [TASK]", MinArgs: 1, MaxArgs: 3, // with the number after -tail
 	Local: base.LocalTasks,
 	Long: `Prints the standard output and error of an allocation's tasks, or of all instances of a job, ` +
 		`in the order in which they were written. A task's standard error is printed to standard error, unless -stderr is given. ` +
@@ -30,12 +31,15 @@ With -f, the command keeps following across restarts of tasks and agents, and co
 
 type logs struct {
 	tail
-	stderr, stdout, job, timestamps, noPrefix, raw, verbose bool
-	task, group, since                                      string
+	stderr, stdout, job, timestamps, noPrefix, raw, verbose, json bool
+	count                                                         tailCount
+	task, group, since                                            string
 }
 
 func (l *logs) Flags(fs *flag.FlagSet) {
 	l.tail.Flags(fs)
+	fs.Lookup("tail").Usage = "Begin 10 lines before the end, or as many as a number after it says."
+	fs.BoolVar(&l.json, "json", false, "Print each line as a JSON object, with its time, allocation, task and stream.")
 	fs.BoolVar(&l.stderr, "stderr", false, "Print standard error only; with -stdout, both as one text.")
 	fs.BoolVar(&l.stdout, "stdout", false, "Print standard output only.")
 	fs.BoolVar(&l.timestamps, "timestamps", false, "Begin each line with its time, in UTC.")
@@ -49,7 +53,8 @@ func (l *logs) Flags(fs *flag.FlagSet) {
 }
 
 func (l *logs) Run(ctx context.Context, o *base.IO, args []string) error {
-	if err := l.check(); err != nil {
+	args, err := l.takeCount(ctx, o, args)
+	if err := cmp.Or(err, l.check()); err != nil {
 		return err
 	}
 	since, err := parseSince(l.since, time.Now())

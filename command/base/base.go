@@ -100,6 +100,9 @@ func (c *Command) Run(args []string, in io.Reader, out, errOut io.Writer) int {
 	fs.SetOutput(io.Discard)
 	c.flags(fs, o, r)
 	checkForeign := c.foreignFlags(fs)
+	if rewriter, ok := r.(Rewriter); ok {
+		args = rewriter.Rewrite(args)
+	}
 	rest, err := parseAnywhere(fs, args, c.Verbatim)
 	switch {
 	case errors.Is(err, flag.ErrHelp):
@@ -118,16 +121,35 @@ func (c *Command) Run(args []string, in io.Reader, out, errOut io.Writer) int {
 	if err := checkForeign(o); err != nil {
 		return c.report(o, err)
 	}
+	if c.runsFile() {
+		o.chooseJSON(fs, rest[0])
+	}
+	if o.wantsOutcome {
+		return c.withOutcome(o, func() error { return c.execute(fs, r, o, rest) })
+	}
+	return c.report(o, c.execute(fs, r, o, rest))
+}
+
+// connect makes the client, from the options, the environment, the context and the saved credentials, in that order.
+func (o *IO) connect(fs *flag.FlagSet) (err error) {
+	if err := o.useContext(fs); err != nil {
+		return err
+	}
+	o.Client, err = api.New(o.WithSaved(o.client))
+	return err
+}
+
+func (c *Command) execute(fs *flag.FlagSet, r Runner, o *IO, args []string) error {
 	if !c.Offline {
-		if o.Client, err = api.New(o.WithSaved(o.client)); err != nil {
-			return c.report(o, err)
+		if err := o.connect(fs); err != nil {
+			return err
 		}
 	}
 	o.useLocal(c.Local)
 	if o.client.Stale && !c.Offline && !o.OnlyLocal && o.LacksLeader() {
 		o.Say("The cluster has no leader: this is one server's last copy, and may be out of date.")
 	}
-	return c.report(o, o.explainLocal(c.runInterruptibly(r, o, rest)))
+	return o.explainLocal(c.runInterruptibly(r, o, args))
 }
 
 // report prints what went wrong and maps it to an exit code.
@@ -168,7 +190,7 @@ func (o *IO) diagnose() {
 		}
 	}
 	if !o.client.Stale && o.LacksLeader() {
-		o.Say("The cluster has no leader at the moment; steppe server members shows which servers are alive.")
+		o.Say("The cluster has no leader at the moment; steppe server list shows which servers are alive.")
 		o.Say("Commands that only read can do without a leader: add -stale. What they show may be a little behind.")
 	}
 }

@@ -95,7 +95,7 @@ func (o *IO) WithSaved(cfg api.Config) api.Config {
 			}
 		}
 	}
-	cfg.Token = cmp.Or(cfg.Token, c.Tokens[key])
+	cfg.Token = cmp.Or(cfg.Token, o.contextToken(cfg.Address), c.Tokens[key])
 	return cfg
 }
 
@@ -176,6 +176,18 @@ func AlsoForSudoCaller(path, inHome string, named bool, write func(path string) 
 }
 
 func saveIn(dir string, change func(dir string, c *credentials) error) error {
+	return rewrite(filepath.Join(dir, credentialsFile), func() (any, error) {
+		c, err := readCredentials(dir)
+		if err != nil {
+			return nil, err
+		}
+		return c, change(dir, c)
+	})
+}
+
+// rewrite replaces a JSON file that only its owner may read. It calls content while no other command can write.
+func rewrite(path string, content func() (any, error)) error {
+	dir := filepath.Dir(path)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
@@ -184,18 +196,15 @@ func saveIn(dir string, change func(dir string, c *credentials) error) error {
 		return err
 	}
 	defer unlock()
-	c, err := readCredentials(dir)
+	c, err := content()
 	if err != nil {
-		return err
-	}
-	if err := change(dir, c); err != nil {
 		return err
 	}
 	text, err := json.MarshalIndent(c, "", "  ")
 	if err != nil {
 		return err
 	}
-	return durable.WriteFile(filepath.Join(dir, credentialsFile), append(text, '\n'), 0o600)
+	return durable.WriteFile(path, append(text, '\n'), 0o600)
 }
 
 // WithoutSecrets removes the variables that may contain tokens from an agent's environment, because its tasks may

@@ -3,6 +3,7 @@ package base
 import (
 	"flag"
 	"fmt"
+	"slices"
 	"sort"
 	"strings"
 	"time"
@@ -15,6 +16,7 @@ func (c *Command) flags(fs *flag.FlagSet, o *IO, r Runner) {
 	fs.BoolVar(&o.forceColor, "force-color", false, "Print with colour even if the output is not a terminal.")
 	if !c.Offline {
 		cl := &o.client
+		fs.StringVar(&o.ContextName, "context", "", "`name` of the context to use. Default STEPPE_CONTEXT, else the one from steppe context use.")
 		fs.StringVar(&cl.Address, "address", cl.Address,
 			"`url` of an agent: http(s)://host:port or unix:///path. Default STEPPE_ADDR, else NOMAD_ADDR, else http://127.0.0.1:4646.")
 		fs.StringVar(&cl.Region, "region", cl.Region, "`name` of the region to ask. Default STEPPE_REGION, else the agent's.")
@@ -31,12 +33,14 @@ func (c *Command) flags(fs *flag.FlagSet, o *IO, r Runner) {
 		fs.BoolVar(&cl.TLS.SkipVerify, "tls-skip-verify", cl.TLS.SkipVerify, "Do not check the agent's certificate. Unsafe. Default STEPPE_SKIP_VERIFY.")
 	}
 	r.Flags(fs)
+	c.outcomeFlag(fs, o)
+	c.synonymFlags(fs)
 }
 
 // shared are the options common to all commands, which help lists separately from a command's own.
 var shared = map[string]bool{
 	"address": true, "region": true, "namespace": true, "stale": true, "token": true, "ca-cert": true, "client-cert": true,
-	"client-key": true, "tls-server-name": true, "tls-skip-verify": true, "no-color": true, "force-color": true, "ca-path": true,
+	"client-key": true, "tls-server-name": true, "tls-skip-verify": true, "no-color": true, "force-color": true, "ca-path": true, "context": true,
 }
 
 // DataOptions are embedded in commands that print data.
@@ -144,7 +148,7 @@ func (c *Command) lists() (own, common []*flag.Flag) {
 	fs := flag.NewFlagSet("", flag.ContinueOnError)
 	c.flags(fs, &IO{}, c.New())
 	fs.VisitAll(func(f *flag.Flag) {
-		if shared[f.Name] {
+		if shared[f.Name] && (!c.Offline || strings.HasSuffix(f.Name, "-color")) {
 			common = append(common, f)
 		} else if f.Usage != Unlisted {
 			own = append(own, f)
@@ -157,7 +161,7 @@ func (c *Command) lists() (own, common []*flag.Flag) {
 func (c *Command) FlagNames() []string {
 	own, common := c.lists()
 	var names []string
-	for _, f := range append(own, common...) {
+	for _, f := range append(slices.DeleteFunc(own, isSynonym), common...) {
 		names = append(names, "-"+f.Name)
 	}
 	sort.Strings(names)

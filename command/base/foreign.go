@@ -9,7 +9,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// foreign is a set of options that scripts written for Nomad pass, and that Steppe does not implement.
+// foreign is a set of options that people know from Nomad, Docker or other commands, and that Steppe does not implement.
 type foreign struct {
 	options  string // separated by blanks; one that takes a value ends with "="
 	commands string // separated by commas
@@ -33,12 +33,12 @@ var foreigners = []foreign{
 	{"wait=", "deployment status", idle, "-monitor shows each change when it happens"},
 	{"wait", "job dispatch", idle, "the command follows the job to its end unless -detach is given"},
 	{"policy-override", "job run,run,job plan,job scale,volume create,volume register", idle, "there are no Sentinel policies"},
-	{"json", "namespace inspect,quota inspect", idle, "the output is JSON"},
+	{"json", "namespace inspect,quota inspect,event stream,operator api", idle, "the output is JSON"},
 	{"verbose", "alloc fs,volume create,volume register", idle, "nothing is left out"},
 	{"address= region= namespace= token= ca-cert= ca-path= client-cert= client-key= tls-server-name= tls-skip-verify", "job validate", idle,
 		"the file is checked without an agent"},
 	{"ui",
-		"job run,run,job status,job dispatch,alloc status,node status,deployment status,eval status,eval list,server members,status,var get,var list,var put",
+		"job run,run,job status,job dispatch,alloc status,node status,deployment status,eval status,eval list,server list,status,var get,var list,var put",
 		warned,
 		"steppe ui opens the web console"},
 	{"consul-token= consul-namespace= vault-token= vault-namespace=", "job run,run,job plan,job validate,job revert", warned,
@@ -49,20 +49,29 @@ var foreigners = []foreign{
 	{"template= list-templates", "job init,init", refused, "use var list nomad/job-templates, and var get -item template"},
 	{"json", "node pool init,quota init", refused, "the example is HCL, which apply reads as well"},
 	{"json", "volume init", refused, "the example is HCL, which volume create reads as well"},
+	{"json", "alloc exec,job action,var lock", refused, "the output is that of the program that it runs"},
+	{"json", "top,ui,alloc port-forward", refused, "the command is interactive; ps, status and stats have -json"},
+	{"json", "completion,kubeconfig,volume export,var key export", refused, "the command writes a file that has a format of its own"},
+	{"json", "agent", refused, "for a log in JSON, give -log-json"},
+	{"i t it ti dit itd interactive tty", "run", refused,
+		"a job has no terminal. Start it with steppe run -name NAME IMAGE sleep infinity, and open a shell with steppe exec NAME sh"},
+	{"restart=", "run", refused, "a container is always restarted, unless you give -once. Leave the option out"},
+	{"cpus=", "run", refused, "reserve CPU in MHz, as with -cpu 500"},
+	{"mount=", "run", refused, "write -v NAME:/path"},
 	{"node-id= server-id=", "monitor", refused, "an agent shows its own log only; name the other agent with -address"},
 	{"dryrun", "operator api", refused, "no curl command is written; leave it out to send the request"},
 	{"redact", "operator snapshot save", refused, "a snapshot always has the signing keys; keep the file secret"},
 	{"node-limit-for-feasibility-checks=", "operator scheduler set-config", warned, "the scheduler rates every node"},
 }
 
-// foreigners returns the Nomad-only options that apply to this command.
+// foreigners returns the foreign options that apply to this command.
 func (c *Command) foreigners() []foreign {
 	return slices.DeleteFunc(slices.Clone(foreigners), func(f foreign) bool {
 		return !slices.Contains(strings.Split(f.commands, ","), cmp.Or(c.Alias, c.Name))
 	})
 }
 
-// foreignFlags registers the Nomad-only options. Call the returned function after parsing, to warn about or reject
+// foreignFlags registers the foreign options. Call the returned function after parsing, to warn about or reject
 // those that were used.
 func (c *Command) foreignFlags(fs *flag.FlagSet) func(*IO) error {
 	byName := map[string]foreign{}

@@ -3,6 +3,7 @@ package base
 import (
 	"flag"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -20,7 +21,7 @@ func (c *Command) Help() string {
 		fmt.Fprintf(&b, "\n%s\n", indent("  ", c.Long))
 	}
 	fmt.Fprintf(&b, "\nExample:\n\n%s\n", indent("  ", "  "+strings.ReplaceAll(c.Example, "\n", "\n  ")))
-	writeFlags(&b, "Options:", own)
+	writeFlags(&b, "Options:", slices.DeleteFunc(own, isSynonym))
 	if text := c.foreignHelp(); text != "" {
 		fmt.Fprintf(&b, "\n%s\n", indent("  ", text))
 	}
@@ -98,6 +99,12 @@ func (c *Command) Markdown() string {
 		fmt.Fprintf(&b, "\n%s\n", text)
 	}
 	return b.String()
+}
+
+// OwnMarkdown returns the table of the command's own options.
+func (c *Command) OwnMarkdown() string {
+	own, _ := c.lists()
+	return optionTable(own)
 }
 
 // SharedMarkdown returns the table of the options that all commands of c's kind have.

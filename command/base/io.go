@@ -25,7 +25,11 @@ type IO struct {
 	Live bool
 	// OnlyLocal is true if Client uses the local agent's socket, which knows only about this machine.
 	OnlyLocal bool
+	// ContextName is the context that the command uses, or "".
+	ContextName string
 
+	wantsOutcome        bool
+	outcome             *outcome // nil without -json
 	noColor, forceColor bool
 	outColor, errColor  bool
 	client              api.Config

@@ -118,7 +118,9 @@ func (o *IO) explainSavedToken(err error) {
 	if o.Client == nil || o.client.Token != "" || o.Client.Config().Token == "" || !errtext.Token.In(err) {
 		return
 	}
-	if dir, err := UserDir(); err == nil {
+	if o.ContextName != "" {
+		o.Say("To give the context a valid token: steppe login -context %s", Clean(o.ContextName))
+	} else if dir, err := UserDir(); err == nil {
 		o.Say("That token is saved in %s. Put a valid one there, or set STEPPE_TOKEN, which takes precedence.", filepath.Join(dir, credentialsFile))
 	}
 }

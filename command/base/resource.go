@@ -37,10 +37,7 @@ type Resource[T any] struct {
 
 // Apply returns the command that creates or changes a resource from a file.
 func (r Resource[T]) Apply() Runner {
-	flags := func(fs *flag.FlagSet) {
-		fs.Bool("json", false, "Has no effect, because JSON files are recognised automatically.")
-	}
-	return verb{flags, func(ctx context.Context, o *IO, args []string) error {
+	return verb{run: func(ctx context.Context, o *IO, args []string) error {
 		src, err := o.ReadFile(args[0], tenantspec.MaxFileBytes)
 		if err != nil {
 			return err
@@ -58,6 +55,7 @@ func (r Resource[T]) Store(ctx context.Context, o *IO, item *T) error {
 	if err := r.API(o.Client).Apply(ctx, item); err != nil {
 		return err
 	}
+	o.Result("Applied", item)
 	o.Say("%s %s is applied", r.title(), Clean(r.Name(item)))
 	if r.Stored != nil {
 		r.Stored(ctx, o, item)

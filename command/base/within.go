@@ -29,6 +29,6 @@ func (o *IO) Colored() bool { return o.outColor }
 
 // CurrentToken returns the token that a command would use if it started now. A login since then may have saved another.
 func (o *IO) CurrentToken() string {
-	quiet := &IO{Err: io.Discard} // the start of the command has warned of unreadable credentials
+	quiet := &IO{Err: io.Discard, ContextName: o.ContextName} // the start of the command has warned of unreadable credentials
 	return quiet.WithSaved(o.client).Token
 }

@@ -367,4 +367,7 @@ func (m *machine) remember(o *base.IO, addresses ...string) {
 	if err = cmp.Or(err, base.SaveDefault(m.localURL(), m.token != ""), base.SaveDataDir(m.localURL(), m.dataDir)); err != nil {
 		o.Say("Warning: your commands need NOMAD_ADDR, NOMAD_CACERT and NOMAD_TOKEN, which were not saved: %v", err)
 	}
+	if all, _ := base.ReadContexts(); all.InUse() != base.NoContext {
+		o.Say("Your commands still use context %s. For this machine's cluster: steppe context use %s", base.Clean(all.InUse()), base.NoContext)
+	}
 }

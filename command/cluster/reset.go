@@ -104,7 +104,7 @@ func (r *reset) Run(ctx context.Context, o *base.IO, _ []string) error {
 		o.Print("Steppe is removed from this machine, except for the program itself.")
 		if wasNode {
 			host, _ := os.Hostname() // only shown
-			o.Say("If the cluster goes on, it lists this node as down. To forget it, run there: steppe node purge %s", quoted(cmp.Or(r.cfg.Name, host)))
+			o.Say("If the cluster goes on, it lists this node as down. To forget it, run there: steppe node delete %s", quoted(cmp.Or(r.cfg.Name, host)))
 		}
 	case r.cfg.Managed() || r.packaged || len(r.cfg.Files) == 0 || r.settingsLost():
 		o.Print("This machine belongs to no cluster now. Next: steppe join ADDRESS TOKEN, or steppe init")

@@ -26,9 +26,9 @@ var (
 		New:  base.ShowCluster(api.Cluster.JoinTokens, listTokens),
 	}
 	TokenRevoke = &base.Command{
-		Name: "join-token revoke", Synopsis: "Withdraw a join token", Args: "ID", MinArgs: 1, MaxArgs: 1,
+		Name: "join-token delete", Synopsis: "Withdraw a join token", Args: "ID", MinArgs: 1, MaxArgs: 1,
 		Long:    "ID is a prefix of a token's id, or the token itself. Machines that have already joined with the token stay in the cluster.",
-		Example: "steppe join-token revoke 8f3a",
+		Example: "steppe join-token delete 8f3a",
 		New:     revoke(api.Cluster.RevokeJoinToken, "The join token is withdrawn."),
 	}
 	CertificateList = &base.Command{
@@ -38,7 +38,7 @@ var (
 	}
 	CertificateRevoke = &base.Command{
 		Name: "operator certificate revoke", Synopsis: "Lock a client out", Args: "ID", MinArgs: 1, MaxArgs: 1,
-		Long: "The servers close the client's connections and refuse new ones. steppe node purge does this too. " +
+		Long: "The servers close the client's connections and refuse new ones. steppe node delete does this too. " +
 			"To let the client back in, use steppe join-token create -agent.",
 		Example: "steppe operator certificate revoke 8f3a",
 		New:     revoke(api.Cluster.RevokeCertificate, "The certificate is revoked."),

@@ -17,7 +17,7 @@ import (
 var Prune = &base.Command{
 	Name: "image prune", Synopsis: "Remove images that no task uses", Args: "[NAME...]", MaxArgs: -1,
 	Long: "Removes the named images from the nodes, or all that no task uses. Nodes remove old ones by themselves, and sooner when their disk fills up.\n" +
-		"The cluster keeps its loaded images all the same: steppe image remove deletes those.",
+		"The cluster keeps its loaded images all the same: steppe image delete deletes those.",
 	Example: "steppe image prune\nsteppe image prune -unused-for 24h\nsteppe image prune -node worker-3 redis:6",
 	New:     func() base.Runner { return &prune{} },
 }
@@ -73,7 +73,7 @@ func (p *prune) Run(ctx context.Context, o *base.IO, args []string) error {
 	held := sync.OnceValue(func() []*images.Status { return loaded(ctx, o) })
 	for _, name := range args {
 		if called(held(), name) != nil {
-			o.Say("The cluster still holds %s. To delete it, run: steppe image remove %[1]s", base.Clean(name))
+			o.Say("The cluster still holds %s. To delete it, run: steppe image delete %[1]s", base.Clean(name))
 		}
 		if !found[name] && failed == nil {
 			failed = model.Errorf(model.CodeNotFound, "no node has an image %q", name)

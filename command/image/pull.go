@@ -33,7 +33,7 @@ func (p *pull) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	if called(loaded(ctx, o), args[0]) != nil {
-		o.Say("Note: jobs get the image that was loaded as %s, until you run: steppe image remove %[1]s", base.Clean(args[0]))
+		o.Say("Note: jobs get the image that was loaded as %s, until you run: steppe image delete %[1]s", base.Clean(args[0]))
 	}
 	b := newBoard(o, nodes)
 	return each(ctx, nodes, pulledAtOnce, func(n *node) error {

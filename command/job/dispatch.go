@@ -73,6 +73,7 @@ func (f *following) launched(ctx context.Context, o *base.IO, out *api.Launched,
 		o.Say("Job %q", base.Clean(out.JobID))
 	}
 	if out.EvalID == "" {
+		o.JobResult(out.JobID, namespace, "")
 		o.Say("It was launched with this token before. See: steppe job status %s", base.Clean(out.JobID))
 		return nil
 	}

@@ -21,6 +21,7 @@ func (f *following) Flags(fs *flag.FlagSet) {
 
 // end follows the registered job or, with -detach, prints its evaluation's id.
 func (f *following) end(ctx context.Context, o *base.IO, out *api.Registered, jobID, namespace string) error {
+	o.JobResult(jobID, namespace, out.EvalID)
 	if out.EvalID == "" {
 		o.Say("Job %q is registered; there is nothing to place now.", base.Clean(jobID))
 		return nil

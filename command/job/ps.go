@@ -31,12 +31,16 @@ var PS = &base.Command{
 
 type ps struct {
 	base.DataOptions
-	all bool
+	all, quiet bool
 }
 
 func (p *ps) Flags(fs *flag.FlagSet) {
 	p.DataFlags(fs)
 	fs.BoolVar(&p.all, "a", false, "Include tasks that have ended.")
+	fs.BoolVar(&p.quiet, "q", false, "Print only the ids of the allocations.")
+	for _, name := range []string{"aq", "qa"} {
+		fs.BoolFunc(name, base.Unlisted, func(value string) error { return cmp.Or(fs.Set("a", value), fs.Set("q", value)) })
+	}
 }
 
 // psRow is a line of the list.
@@ -47,6 +51,9 @@ type psRow struct {
 }
 
 func (p *ps) Run(ctx context.Context, o *base.IO, args []string) error {
+	if p.quiet && (p.JSON || p.Template != "") {
+		return model.Errorf(model.CodeInvalid, "-q excludes -json and -t")
+	}
 	q := &api.Query{Params: map[string]string{"resources": "true", "task_states": "true"}}
 	if len(args) == 1 {
 		job, err := o.Job(ctx, args[0])
@@ -66,6 +73,16 @@ func (p *ps) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	if done, err := o.Data(p.DataOptions, rows); done || err != nil {
 		return err
+	}
+	if p.quiet {
+		seen := map[string]bool{}
+		for _, r := range rows {
+			if !seen[r.ID] {
+				o.Print("%s", r.ID)
+			}
+			seen[r.ID] = true
+		}
+		return nil
 	}
 	table := make([][]string, len(rows))
 	for i, r := range rows {

@@ -91,6 +91,7 @@ func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
 	warn(o, out.Warnings)
 	note(o.Say, out.Note)
 	if l.Job.IsTemplate() {
+		o.JobResult(l.Job.ID, l.Job.Namespace, "")
 		registered(o, l.Job)
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -74,6 +75,14 @@ func (r *runAny) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&r.write, "o", "", "Write the job `file` instead of running it; - is standard output.")
 }
 
+// isURL reports whether arg is a web address, or that of a git repository.
+func isURL(arg string) bool {
+	if _, err := os.Stat(arg); err == nil || strings.Contains(arg, "@sha256:") && !strings.Contains(arg, "://") {
+		return false
+	}
+	return strings.Contains(arg, "://") || strings.HasPrefix(arg, "git@") || strings.HasSuffix(arg, ".git") && !strings.Contains(path.Base(arg), ":")
+}
+
 // isFile reports whether arg is a job file rather than an image. A missing file with a job file's extension counts
 // as a file, so that job run reports it as missing.
 func isFile(arg string) bool {
@@ -84,6 +93,11 @@ func isFile(arg string) bool {
 }
 
 func (r *runAny) Run(ctx context.Context, o *base.IO, args []string) error {
+	if isURL(args[0]) {
+		// The address may contain a password, so it is not repeated.
+		return model.Errorf(model.CodeInvalid, "a URL or a git repository is no image. Name an image without a scheme, as in registry.example.com/shop:1. "+
+			"To run source code, build an image, and push it or use steppe image load. For job or Compose files, download them and use steppe apply")
+	}
 	if isFile(args[0]) {
 		if len(args) > 1 {
 			return model.Errorf(model.CodeInvalid, "%s is a job file, which takes no arguments: set variables with -var", args[0])

@@ -24,12 +24,28 @@ import (
 
 // Status is "job status".
 var Status = &base.Command{
-	Name: "job status", Synopsis: "List jobs, or show one", Args: "[JOB]", MaxArgs: 1,
+	Name: "job status", Synopsis: "Show a job", Args: "[JOB]", MaxArgs: 1,
 	Long: "For one job, shows the counts of its groups, its addresses and services, its allocations, and why any have failed or could not be placed. " +
 		"For a periodic or parameterized job, it shows the children. Work that has ended is complete (it finished successfully), " +
 		"failed, stopped (it was told to stop) or lost (its node is down).",
-	Example: "steppe job status\nsteppe job status -evals web",
+	Example: "steppe job status web\nsteppe job status -evals web",
 	New:     func() base.Runner { return &status{} },
+}
+
+// List is "job list".
+var List = &base.Command{
+	Name: "job list", Synopsis: "List jobs",
+	Long:    "Lists the jobs of a namespace, including stopped ones.",
+	Example: "steppe job list",
+	New:     Status.Without("all-allocs", "evals", "short"),
+}
+
+// Delete is "job delete".
+var Delete = &base.Command{
+	Name: "job delete", Synopsis: "Stop jobs, and move them to the trash", Args: "JOB...", MinArgs: 1, MaxArgs: -1,
+	Long:    "Stops the jobs, and deletes them with their history. Their volumes stay. For seven days, steppe undo brings a job back.",
+	Example: "steppe job delete web",
+	New:     Stop.Without("purge=true", "global"),
 }
 
 type status struct {

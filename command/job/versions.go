@@ -141,11 +141,11 @@ func insteadOf(all []*model.Job, version uint64, name string) string {
 	return ""
 }
 
-// TagUnset is "job tag unset".
+// TagUnset is "job tag delete".
 var TagUnset = &base.Command{
-	Name: "job tag unset", Synopsis: "Remove a tag from a job's version", Args: "JOB", MinArgs: 1, MaxArgs: 1,
+	Name: "job tag delete", Synopsis: "Remove a tag from a job's version", Args: "JOB", MinArgs: 1, MaxArgs: 1,
 	Long:    "Without its tag, the version is deleted in time like any other old version.",
-	Example: "steppe job tag unset -name golden web",
+	Example: "steppe job tag delete -name golden web",
 	New:     func() base.Runner { return &tagUnset{} },
 }
 

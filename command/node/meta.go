@@ -10,12 +10,12 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// MetaRead is "node meta read".
+// MetaRead is "node meta list".
 var MetaRead = &base.Command{
-	Name: "node meta read", Synopsis: "Show a node's metadata",
+	Name: "node meta list", Synopsis: "Show a node's metadata",
 	Long: "Shows the metadata from the agent's configuration, and that set with node meta apply, which takes precedence. " +
 		"Jobs can refer to it as ${meta.KEY}, for example in constraints.",
-	Example: "steppe node meta read\nsteppe node meta read -node-id node-3",
+	Example: "steppe node meta list\nsteppe node meta list -node-id node-3",
 	New:     func() base.Runner { return &metaRead{} },
 }
 

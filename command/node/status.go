@@ -20,10 +20,18 @@ import (
 
 // Status is "node status".
 var Status = &base.Command{
-	Name: "node status", Synopsis: "List nodes, or show one", Args: "[NODE]", MaxArgs: 1,
+	Name: "node status", Synopsis: "Show a node", Args: "[NODE]", MaxArgs: 1,
 	Long:    "NODE is a node's name, its id or a prefix of the id. -verbose adds the node's attributes, which you can use in constraints.",
-	Example: "steppe node status -allocs\nsteppe node status -stats node-3",
+	Example: "steppe node status -self\nsteppe node status -stats node-3",
 	New:     func() base.Runner { return &status{} },
+}
+
+// List is "node list".
+var List = &base.Command{
+	Name: "node list", Synopsis: "List nodes",
+	Long:    "Lists the machines that run tasks. For the servers, see steppe server list.",
+	Example: "steppe node list",
+	New:     Status.Without("self", "stats", "short"),
 }
 
 type status struct {

@@ -69,11 +69,11 @@ var List = &base.Command{
 	New:     resource.List,
 }
 
-// Info is "node pool info".
+// Info is "node pool status".
 var Info = &base.Command{
-	Name: "node pool info", Synopsis: "Show a node pool", Args: "POOL", MinArgs: 1, MaxArgs: 1,
+	Name: "node pool status", Synopsis: "Show a node pool", Args: "POOL", MinArgs: 1, MaxArgs: 1,
 	Long:    "Shows which of the cluster's scheduler settings the pool overrides.",
-	Example: "steppe node pool info gpu",
+	Example: "steppe node pool status gpu",
 	New:     resource.Status(show, nil),
 }
 

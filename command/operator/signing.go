@@ -24,9 +24,9 @@ var (
 		New:     func() base.Runner { return &signingKeyRotate{} },
 	}
 	SigningKeyRemove = &base.Command{
-		Name: "operator signing-key remove", Synopsis: "Remove a signing key that is no longer active", Args: "ID", MinArgs: 1, MaxArgs: 1,
+		Name: "operator signing-key delete", Synopsis: "Remove a signing key that is no longer active", Args: "ID", MinArgs: 1, MaxArgs: 1,
 		Long:    "The tokens that the key has signed stop working. A task gets a new token when it restarts, or at half of the token's ttl.",
-		Example: "steppe operator signing-key remove 8f2c1a9e-7b1d-4c55-9e0a-3d6f5b7c2e41",
+		Example: "steppe operator signing-key delete 8f2c1a9e-7b1d-4c55-9e0a-3d6f5b7c2e41",
 		New:     base.Plain(removeSigningKey),
 	}
 )

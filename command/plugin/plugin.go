@@ -23,6 +23,14 @@ var Status = &base.Command{
 	New:     func() base.Runner { return &status{} },
 }
 
+// List is "plugin list".
+var List = &base.Command{
+	Name: "plugin list", Synopsis: "List the plugins for CSI volumes",
+	Long:    "Lists the plugins, and how many of their instances are healthy.",
+	Example: "steppe plugin list",
+	New:     Status.Without("short"),
+}
+
 type status struct {
 	base.DataOptions
 	short bool

@@ -147,19 +147,19 @@ func problems(all *routing.List) []string {
 			add("Service %q has an address that belongs to another namespace, where a route cannot lead: change the service's address or port", s.Service)
 		} else if s.Ready == 0 && s.IdleGroup != "" {
 			if !s.Idle {
-				add("Service %q has no ready instance on port %s, so its requests wait. See: steppe service info %s", s.Service, s.Port, s.Service)
+				add("Service %q has no ready instance on port %s, so its requests wait. See: steppe service status %s", s.Service, s.Port, s.Service)
 			}
 		} else if s.Ready == 0 && s.Route.Redirect == nil {
-			add("Service %q has no ready instance on port %s, so its routes answer 503. See: steppe service info %s", s.Service, s.Port, s.Service)
+			add("Service %q has no ready instance on port %s, so its routes answer 503. See: steppe service status %s", s.Service, s.Port, s.Service)
 		} else if s.Ready > 0 && s.Local == s.Ready && all.Nodes.Count > 1 {
-			add("Only the nodes that run service %q reach port %s, and the others answer 503. See: steppe service info %s", s.Service, s.Port, s.Service)
+			add("Only the nodes that run service %q reach port %s, and the others answer 503. See: steppe service status %s", s.Service, s.Port, s.Service)
 		}
 		if s.UsersProblem != "" {
 			add("The variable %q with the users of %s: %s", s.UsersVariable(), s.Host, s.UsersProblem)
 		}
 		if s.AuthDown {
 			name, _ := s.Route.ForwardAuth.Service()
-			add("Service %q, which authenticates requests, has no ready instance, so its routes answer 503. See: steppe service info %s", name, name)
+			add("Service %q, which authenticates requests, has no ready instance, so its routes answer 503. See: steppe service status %s", name, name)
 		}
 		if path := s.UsersVariable(); path != "" && s.UsersIndex == 0 {
 			add("The variable %q with the users of %s does not exist. Store htpasswd lines with: steppe var put %s users=@FILE", path, s.Host, path)

@@ -48,11 +48,11 @@ func (l *policyList) Run(ctx context.Context, o *base.IO, _ []string) error {
 	return nil
 }
 
-// PolicyInfo is "scaling policy info".
+// PolicyInfo is "scaling policy status".
 var PolicyInfo = &base.Command{
-	Name: "scaling policy info", Synopsis: "Show a scaling policy", Args: "POLICY", MinArgs: 1, MaxArgs: 1,
+	Name: "scaling policy status", Synopsis: "Show a scaling policy", Args: "POLICY", MinArgs: 1, MaxArgs: 1,
 	Long:    "Shows the bounds of a group's count, and its policy block, which only autoscalers read.",
-	Example: "steppe scaling policy info 3f1c",
+	Example: "steppe scaling policy status 3f1c",
 	New:     base.WithData(showPolicy),
 }
 

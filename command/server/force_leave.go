@@ -10,7 +10,7 @@ import (
 // ForceLeave is "server force-leave".
 var ForceLeave = &base.Command{
 	Name: "server force-leave", Synopsis: "Mark a failed agent as having left the cluster", Args: "NAME", MinArgs: 1, MaxArgs: 1,
-	Long:    "Use this for an agent that will not come back, so that the others stop trying to reach it. NAME is the name that server members -all prints.",
+	Long:    "Use this for an agent that will not come back, so that the others stop trying to reach it. NAME is the name that server list -all prints.",
 	Example: "steppe server force-leave s3.global", New: func() base.Runner { return &forceLeave{} },
 }
 

@@ -15,13 +15,13 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Members is "server members".
+// Members is "server list".
 var Members = &base.Command{
-	Name: "server members", Synopsis: "List the servers of all regions",
+	Name: "server list", Synopsis: "List the servers of all regions",
 	Local: base.LocalAgent,
 	Long: "Lists the servers of the agent's region and of all federated regions. With -all, it lists all agents of one region instead, including clients. " +
 		"That is the agent's region, or the one that you give with -region.",
-	Example: "steppe server members\nsteppe server members -all",
+	Example: "steppe server list\nsteppe server list -all",
 	New:     func() base.Runner { return &members{} },
 }
 

@@ -56,12 +56,12 @@ func (l *list) Run(ctx context.Context, o *base.IO, _ []string) error {
 	return nil
 }
 
-// Info is "service info".
+// Info is "service status".
 var Info = &base.Command{
-	Name: "service info", Synopsis: "Show a service with its instances", Args: "SERVICE", MinArgs: 1, MaxArgs: 1,
+	Name: "service status", Synopsis: "Show a service with its instances", Args: "SERVICE", MinArgs: 1, MaxArgs: 1,
 	Long: "Shows the address and names of a service, each instance with its health and node, and why instances get no connections. " +
 		"-verbose adds registration ids, meta and checks. -json, -t, -filter and pages give the ready instances only, as /v1/service does.",
-	Example: "steppe service info web\nsteppe service info -verbose web",
+	Example: "steppe service status web\nsteppe service status -verbose web",
 	New:     base.WithPages(info),
 }
 
@@ -135,7 +135,7 @@ func remove(ctx context.Context, o *base.IO, args []string) error {
 		}
 	}
 	if len(found) == 0 {
-		return model.Errorf(model.CodeNotFound, "service %q has no registration %q. See: steppe service info -verbose %s", name, id, base.Clean(name))
+		return model.Errorf(model.CodeNotFound, "service %q has no registration %q. See: steppe service status -verbose %s", name, id, base.Clean(name))
 	}
 	if len(found) > 1 {
 		return base.Ambiguous("registration", id, found)

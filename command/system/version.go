@@ -10,7 +10,7 @@ import (
 // Version is "version".
 var Version = &base.Command{
 	Name: "version", Synopsis: "Print the version", Offline: true,
-	Long:    "Prints the version of this binary, not of the agent that -address names; that one is in server members and node status.",
+	Long:    "Prints the version of this binary, not of the agent that -address names; that one is in server list and node status.",
 	Example: "steppe version\nsteppe version -json",
 	New:     base.WithData(printVersion),
 }

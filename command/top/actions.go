@@ -293,7 +293,7 @@ func shellCommand(self string, cfg api.Config, r *row, task string) *exec.Cmd {
 	cmd := exec.Command(self, "alloc", "exec", "-address="+cfg.Address, "-region="+cfg.Region, "-namespace="+r.namespace,
 		"-ca-cert="+cfg.TLS.CACert, "-ca-path="+cfg.TLS.CAPath, "-client-cert="+cfg.TLS.ClientCert, "-client-key="+cfg.TLS.ClientKey,
 		"-tls-server-name="+cfg.TLS.ServerName, "-tls-skip-verify="+strconv.FormatBool(cfg.TLS.SkipVerify),
-		"-task="+task, r.id, "/bin/sh")
+		"-context="+base.NoContext, "-task="+task, r.id, "/bin/sh")
 	cmd.Env = append(os.Environ(), "STEPPE_TOKEN="+cfg.Token)
 	return cmd
 }

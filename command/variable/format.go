@@ -26,7 +26,7 @@ func (p *output) flags(fs *flag.FlagSet, formats ...string) {
 	fs.StringVar(&p.format, "out", "", fmt.Sprintf("The `format`: %s. Default: %s on a terminal, else json.", strings.Join(formats, ", "), formats[0]))
 	fs.StringVar(&p.template, "template", "", "Print through a Go `template`.")
 	fs.StringVar(&p.template, "t", "", base.Unlisted)
-	fs.BoolVar(&p.json, "json", false, "The same as -out json.")
+	fs.BoolVar(&p.json, "json", false, "Print as JSON, as -out json does.")
 }
 
 func (p *output) choose(o *base.IO) error {

@@ -139,10 +139,10 @@ func (l *list) Run(ctx context.Context, o *base.IO, args []string) error {
 }
 
 var purgeCommand = &base.Command{
-	Name: "var purge", Synopsis: "Delete a variable and its previous values", Args: "PATH", MinArgs: 1, MaxArgs: 1,
+	Name: "var delete", Synopsis: "Delete a variable and its previous values", Args: "PATH", MinArgs: 1, MaxArgs: 1,
 	Long: "The variable stays in the trash for seven days, still encrypted, and steppe undo var PATH brings it back.\n" +
 		"It is not an error if it does not exist.",
-	Example: "steppe var purge db/main",
+	Example: "steppe var delete db/main",
 	New:     func() base.Runner { return &purge{} },
 }
 

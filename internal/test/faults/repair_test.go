@@ -173,7 +173,7 @@ func (r *repairs) losesTheServer(t *testing.T) {
 	r.says(oldMachine, false, "only shows this machine's tasks", "var", "list", socket)
 	r.says(oldMachine, true, "row", "exec", socket, "db", "cat", "data/rows")
 	r.kill(oldMachine)
-	r.says(oldMachine, true, "steppe node purge machine", "uninstall", "-yes", "-config-dir", oldMachine.conf)
+	r.says(oldMachine, true, "steppe node delete machine", "uninstall", "-yes", "-config-dir", oldMachine.conf)
 
 	r.says(old, true, "belongs to no cluster", "reset", "-yes", "-config-dir", old.conf)
 	r.init(old, "-client=false")

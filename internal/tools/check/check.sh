@@ -17,6 +17,7 @@ go test -count=1 ./internal/tools/deptest/... ./internal/tools/tidy/... || say "
 # shellcheck disable=SC2086 # a list of commits
 go run ./internal/tools/promises ${RELEASES:?run make check} || say "the promise to released programs"
 internal/tools/check/budget.sh bin/steppe || say "budgets"
+go test -run TestConvention ./command || say "conventions of the command line"
 generated=('*_gen.go' '*_gen.json' '*.pb.go' website/docs)
 before=$(git status --porcelain -- "${generated[@]}" ; git diff -- "${generated[@]}" | sha256sum)
 go generate ./... || say "go generate"

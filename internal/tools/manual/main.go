@@ -71,7 +71,7 @@ const generated = "<!-- Written by internal/tools/manual from the code: change t
 
 // pages are all reference pages by their path below website/docs.
 func pages() map[string]string {
-	all := map[string]string{"api.md": routes(), "cli/index.md": index()}
+	all := map[string]string{"api.md": routes(), "cli/index.md": index(), "cli/spellings.md": spellings()}
 	for _, c := range command.Tree() {
 		if c.Alias != "" {
 			continue
@@ -111,6 +111,18 @@ func index() string {
 		"Results go to standard output, and all other messages to standard error.\n")
 	b.WriteString("\n## Options of all commands that talk to an agent\n\n" + shared.SharedMarkdown())
 	b.WriteString("\n## Exit codes\n\n```\n" + strings.TrimPrefix(command.ExitCodes, "Exit codes:\n\n") + "```\n")
+	return b.String()
+}
+
+// spellings lists the names of commands that help does not show.
+func spellings() string {
+	var b strings.Builder
+	b.WriteString(generated + "# Other spellings\n\nThese work, but help does not show them. See also [the common verbs](../command-line.md#verbs).\n")
+	tree := command.Tree()
+	for _, name := range base.Keys(command.OtherNames) {
+		c := tree[slices.IndexFunc(tree, func(c *base.Command) bool { return c.Name == command.OtherNames[name] })]
+		fmt.Fprintf(&b, "\n## steppe %s\n\nThe same as [`steppe %s`](%s).\n\n%s", name, c.Name, filepath.Base(page(c)), c.OwnMarkdown())
+	}
 	return b.String()
 }
 

@@ -1,0 +1,201 @@
+package access
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/base"
+)
+
+func contextCommands() []*base.Command {
+	list := []*base.Command{
+		{Name: "context create", Synopsis: "Give a cluster's address a name", Args: "NAME", MinArgs: 1, MaxArgs: 1, New: newRunner(editContext(true)),
+			Example: "steppe context create prod -address https://prod.example.com:4646 -ca-cert ca.pem"},
+		{Name: "context set", Synopsis: "Change a context", Args: "NAME", MinArgs: 1, MaxArgs: 1, New: newRunner(editContext(false)),
+			Example: "steppe context set prod -namespace shop"},
+		{Name: "context use", Synopsis: "Choose the context of later commands", Args: "NAME", MinArgs: 1, MaxArgs: 1, New: base.Plain(useContext),
+			Example: "steppe context use prod\nsteppe context use default"},
+		{Name: "context list", Synopsis: "List the contexts", New: base.WithData(listContexts), Example: "steppe context list"},
+		{Name: "context status", Synopsis: "Show a context, or the one in use", Args: "[NAME]", MaxArgs: 1, New: base.WithData(showContext),
+			Example: "steppe context status"},
+		{Name: "context delete", Synopsis: "Forget a context and its token", Args: "NAME", MinArgs: 1, MaxArgs: 1, New: base.Plain(deleteContext),
+			Example: "steppe context delete prod"},
+	}
+	for _, c := range list {
+		c.Offline = true
+		c.Long = "A context is the address of a cluster, with a namespace, certificates, and the token from steppe login. " +
+			"Options and the environment override it. The name default stands for no context."
+	}
+	return list
+}
+
+var errDefaultContext = errors.New("default stands for no context, and cannot be changed: choose another name")
+
+func editContext(create bool) func(*flag.FlagSet) action {
+	return func(fs *flag.FlagSet) action {
+		e := &editor[base.Context]{fs: fs}
+		e.text("address", "The `url` of an agent. Changing it removes the context's token.", func(c *base.Context) *string { return &c.Address })
+		e.text("namespace", "The `name` of the namespace.", func(c *base.Context) *string { return &c.Namespace })
+		e.text("region", "The `name` of the region.", func(c *base.Context) *string { return &c.Region })
+		e.text("ca-cert", "The `file` with the CA's certificate.", func(c *base.Context) *string { return &c.CACert })
+		e.text("client-cert", "The `file` with your certificate.", func(c *base.Context) *string { return &c.ClientCert })
+		e.text("client-key", "The `file` with the key of -client-cert.", func(c *base.Context) *string { return &c.ClientKey })
+		e.text("tls-server-name", "The `name` that the agent's certificate must carry.", func(c *base.Context) *string { return &c.ServerName })
+		e.then(checkContext)
+		return func(ctx context.Context, o *base.IO, args []string) error {
+			name := args[0]
+			path, err := base.ChangeContexts(func(all *base.Contexts) error {
+				before, missing := all.Get(name)
+				switch {
+				case name == base.NoContext:
+					return errDefaultContext
+				case !base.IsPlainName(name):
+					return fmt.Errorf("%q cannot name a context: use letters, digits, dots and dashes", name)
+				case create && missing == nil:
+					return fmt.Errorf("context %s exists: change it with steppe context set", name)
+				case !create && missing != nil:
+					return missing
+				}
+				c := before
+				for _, change := range e.changes {
+					if err := change(ctx, o, &c); err != nil {
+						return err
+					}
+				}
+				if c.Token != "" && !before.IsAt(c.Address) {
+					o.Say("The token was for the earlier address, and is removed. Log in again: steppe login -context %s", name)
+					c.Token = ""
+				}
+				all.Named[name] = c
+				return nil
+			})
+			if err == nil {
+				o.Say("Context %s is saved in %s. To use it: steppe context use %[1]s", name, path)
+			}
+			return err
+		}
+	}
+}
+
+// checkContext makes the paths of a context absolute, and checks that a client can be made of it.
+func checkContext(_ context.Context, _ *base.IO, c *base.Context) (err error) {
+	if c.Address == "" {
+		return errors.New("a context needs -address, such as https://prod.example.com:4646")
+	}
+	for _, file := range []*string{&c.CACert, &c.ClientCert, &c.ClientKey} {
+		if *file == "" {
+			continue
+		}
+		if !strings.HasPrefix(c.Address, "https://") {
+			return errors.New("certificates need an address that begins with https://")
+		}
+		if *file, err = filepath.Abs(*file); err != nil {
+			return err
+		}
+	}
+	_, err = api.New(api.Config{Address: c.Address, TLS: api.TLSConfig{CACert: c.CACert, ClientCert: c.ClientCert, ClientKey: c.ClientKey}})
+	return err
+}
+
+func useContext(_ context.Context, o *base.IO, args []string) error {
+	_, err := base.ChangeContexts(func(all *base.Contexts) error {
+		all.Current = args[0]
+		_, err := all.Get(args[0])
+		return err
+	})
+	if err == nil {
+		o.Say("Your commands now use context %s.", args[0])
+		warnOfEnvironment(o)
+	}
+	return err
+}
+
+func warnOfEnvironment(o *base.IO) {
+	for _, name := range []string{"STEPPE_CONTEXT", "STEPPE_ADDR", "NOMAD_ADDR", "STEPPE_TOKEN", "NOMAD_TOKEN"} {
+		if os.Getenv(name) != "" {
+			o.Say("Warning: %s is set, and overrides what steppe context use has chosen.", name)
+		}
+	}
+}
+
+func deleteContext(_ context.Context, o *base.IO, args []string) error {
+	name := args[0]
+	if name == base.NoContext {
+		return errDefaultContext
+	}
+	_, err := base.ChangeContexts(func(all *base.Contexts) error {
+		_, err := all.Get(name)
+		delete(all.Named, name)
+		if all.Current == name {
+			all.Current = ""
+			o.Say("Your commands now use context %s.", base.NoContext)
+		}
+		return err
+	})
+	if err == nil {
+		o.Say("Context %s is deleted", name)
+	}
+	return err
+}
+
+// shownContext is a context without its token.
+type shownContext struct {
+	Name              string
+	Current, LoggedIn bool
+	base.Context
+}
+
+func describeContext(o *base.IO, all *base.Contexts, name string) shownContext {
+	c := all.Named[name]
+	cfg := o.WithSaved(api.Config{Address: c.Address, Token: c.Token})
+	c.Address, c.Token = cmp.Or(cfg.Address, api.DefaultAddress), ""
+	return shownContext{Name: name, Current: name == all.InUse(), LoggedIn: cfg.Token != "", Context: c}
+}
+
+func listContexts(_ context.Context, o *base.IO, _ []string, data base.DataOptions) error {
+	all, err := base.ReadContexts()
+	if err != nil {
+		return err
+	}
+	warnOfEnvironment(o)
+	list := []shownContext{describeContext(o, all, base.NoContext)}
+	for _, name := range base.Keys(all.Named) {
+		list = append(list, describeContext(o, all, name))
+	}
+	if done, err := o.Data(data, list); done {
+		return err
+	}
+	o.Table([]string{"Name", "Current", "Address", "Namespace", "Logged In"}, base.Rows(list, func(c shownContext) []string {
+		return []string{c.Name, base.YesNo(c.Current), c.Address, base.Dash(c.Namespace), base.YesNo(c.LoggedIn)}
+	}))
+	return nil
+}
+
+func showContext(_ context.Context, o *base.IO, args []string, data base.DataOptions) error {
+	all, err := base.ReadContexts()
+	if err != nil {
+		return err
+	}
+	name := all.InUse()
+	if len(args) == 1 {
+		name = args[0]
+	}
+	if _, err := all.Get(name); err != nil {
+		return err
+	}
+	warnOfEnvironment(o)
+	c := describeContext(o, all, name)
+	if done, err := o.Data(data, c); done {
+		return err
+	}
+	o.Fields("Name", c.Name, "Current", base.YesNo(c.Current), "Address", c.Address, "Namespace", base.Dash(c.Namespace), "Region", base.Dash(c.Region),
+		"CA Certificate", base.Dash(c.CACert), "Client Certificate", base.Dash(c.ClientCert), "Logged In", base.YesNo(c.LoggedIn))
+	return nil
+}

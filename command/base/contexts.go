@@ -1,0 +1,169 @@
+package base
+
+import (
+	"cmp"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// NoContext is the name that stands for the settings without any context.
+const NoContext = "default"
+
+const contextsFile = "contexts.json"
+
+// A Context is a cluster's address, with the settings and the token for that address alone.
+type Context struct {
+	Address                                   string
+	Namespace, Region                         string `json:",omitempty"`
+	CACert, ClientCert, ClientKey, ServerName string `json:",omitempty"`
+	Token                                     string `json:",omitempty"`
+}
+
+// IsAt reports whether address is that of the context.
+func (c Context) IsAt(address string) bool {
+	return c.Address != "" && addressKey(c.Address) == addressKey(address)
+}
+
+// Contexts are a user's contexts.
+type Contexts struct {
+	Current string `json:",omitempty"`
+	Named   map[string]Context
+}
+
+// Get returns a context. NoContext is the empty one.
+func (all *Contexts) Get(name string) (Context, error) {
+	c, ok := all.Named[name]
+	if !ok && name != NoContext {
+		return c, model.Errorf(model.CodeNotFound, "no context %q: see steppe context list", name)
+	}
+	return c, nil
+}
+
+// InUse returns the name of the context that commands use unless they are told otherwise.
+func (all *Contexts) InUse() string {
+	return cmp.Or(os.Getenv("STEPPE_CONTEXT"), all.Current, NoContext)
+}
+
+// ReadContexts returns the user's contexts. There are none if the home directory is missing or somebody else's.
+func ReadContexts() (*Contexts, error) {
+	all := &Contexts{Named: map[string]Context{}}
+	dir, err := UserDir()
+	path := filepath.Join(dir, contextsFile)
+	if _, missing := os.Stat(path); err != nil || missing != nil {
+		return all, nil
+	}
+	text, err := os.ReadFile(path)
+	if err == nil && (json.Unmarshal(text, all) != nil || all.Named == nil) {
+		err = fmt.Errorf("%s is damaged: repair or remove it", path)
+	}
+	return all, err
+}
+
+// ChangeContexts changes the user's contexts, and returns their file.
+func ChangeContexts(change func(*Contexts) error) (path string, err error) {
+	dir, err := UserDir()
+	if err != nil {
+		return "", err
+	}
+	return AlsoForSudoCaller(filepath.Join(dir, contextsFile), "", true, func(path string) error {
+		return rewrite(path, func() (any, error) {
+			all, err := ReadContexts()
+			if err != nil {
+				return nil, err
+			}
+			return all, change(all)
+		})
+	})
+}
+
+// useContext fills in the settings that neither options nor the environment have set. A context is used only for its own
+// address.
+func (o *IO) useContext(fs *flag.FlagSet) error {
+	cfg := &o.client
+	named := cmp.Or(o.ContextName, os.Getenv("STEPPE_CONTEXT"))
+	o.ContextName = ""
+	all, err := ReadContexts()
+	name := cmp.Or(named, all.InUse())
+	c, missing := all.Get(name)
+	err = cmp.Or(err, missing)
+	elsewhere := cfg.Address != "" && !c.IsAt(cfg.Address)
+	switch {
+	case named == NoContext, named == "" && elsewhere:
+		return nil
+	case err != nil || name == NoContext:
+		return err
+	case elsewhere && Given(fs, "context") && !Given(fs, "address"):
+		forgetEnvironment(fs)
+	case elsewhere:
+		o.Say("Warning: context %s is not used, because -address, STEPPE_ADDR or NOMAD_ADDR names another address.", Clean(name))
+		return nil
+	}
+	o.ContextName = name
+	cfg.Address = c.Address
+	cfg.Namespace = cmp.Or(cfg.Namespace, c.Namespace)
+	cfg.Region = cmp.Or(cfg.Region, c.Region)
+	cfg.TLS.ServerName = cmp.Or(cfg.TLS.ServerName, c.ServerName)
+	if cfg.TLS.CACert == "" && cfg.TLS.CAPath == "" {
+		cfg.TLS.CACert = c.CACert
+	}
+	if cfg.TLS.ClientCert == "" {
+		cfg.TLS.ClientCert, cfg.TLS.ClientKey = c.ClientCert, c.ClientKey
+	}
+	return nil
+}
+
+// forgetEnvironment drops the connection settings that no option has set, because they describe another cluster.
+func forgetEnvironment(fs *flag.FlagSet) {
+	for name := range shared {
+		switch f := fs.Lookup(name); {
+		case Given(fs, name):
+		case isBool(f):
+			_ = f.Value.Set("false") // neither of these can fail
+		default:
+			_ = f.Value.Set("")
+		}
+	}
+}
+
+// contextToken returns the token of the command's context, if that is for this address.
+func (o *IO) contextToken(address string) string {
+	if o.ContextName == "" {
+		return ""
+	}
+	all, _ := ReadContexts() // useContext has reported a damaged file
+	if c := all.Named[o.ContextName]; c.IsAt(address) {
+		return c.Token
+	}
+	return ""
+}
+
+// Login returns the token that SaveLogin would replace.
+func (o *IO) Login() string {
+	address := o.Client.Config().Address
+	if o.ContextName != "" {
+		return o.contextToken(address)
+	}
+	return saved().Tokens[addressKey(address)]
+}
+
+// SaveLogin saves a token in the command's context, or else for its address, and returns the file. "" forgets the token.
+func (o *IO) SaveLogin(token string) (path string, err error) {
+	address := o.Client.Config().Address
+	if o.ContextName == "" {
+		return SaveToken(address, token)
+	}
+	return ChangeContexts(func(all *Contexts) error {
+		c := all.Named[o.ContextName]
+		if !c.IsAt(address) {
+			return fmt.Errorf("context %s has changed meanwhile: run the command again", o.ContextName)
+		}
+		c.Token = token
+		all.Named[o.ContextName] = c
+		return nil
+	})
+}

@@ -1,0 +1,107 @@
+package base
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"strings"
+)
+
+// sameAs begins the usage string of a second spelling of an option. Help leaves those out, and the manual lists them.
+const sameAs = "The same as -"
+
+// synonyms has, for each command, the option names of Docker and kubectl, each with its name here.
+var synonyms = map[string]map[string]string{
+	"run":           {"env": "e", "volume": "v", "memory": "m", "publish": "p", "user": "u", "workdir": "w", "net": "network", "replicas": "count"},
+	"ps":            {"all": "a", "quiet": "q", "no-trunc": "verbose"},
+	"alloc logs":    {"follow": "f", "t": "timestamps", "container": "task"},
+	"alloc fs":      {"follow": "f"},
+	"alloc exec":    {"interactive": "i", "tty": "t", "container": "task"},
+	"alloc signal":  {"signal": "s"},
+	"node list":     {"q": "quiet"},
+	"image delete":  {"f": "force"},
+	"volume delete": {"f": "force"},
+}
+
+func (c *Command) synonymFlags(fs *flag.FlagSet) {
+	for other, name := range synonyms[cmp.Or(c.Alias, c.Name)] {
+		fs.Var(fs.Lookup(name).Value, other, sameAs+name+".")
+	}
+	// Every command has these, unless it uses the name for something else.
+	for other, name := range map[string]string{"d": "detach", "y": "yes", "n": "namespace"} {
+		if fs.Lookup(name) != nil && fs.Lookup(other) == nil {
+			fs.Var(synonym{fs, name}, other, Unlisted)
+		}
+	}
+	for _, other := range []string{"o", "format"} {
+		if fs.Lookup("json") != nil && fs.Lookup(other) == nil {
+			fs.Func(other, Unlisted, func(format string) error { return setFormat(fs, format) })
+		}
+	}
+}
+
+// synonym sets another option, so that Given finds that one.
+type synonym struct {
+	fs   *flag.FlagSet
+	name string
+}
+
+func (s synonym) String() string         { return "" }
+func (s synonym) Set(value string) error { return s.fs.Set(s.name, value) }
+func (s synonym) IsBoolFlag() bool       { return isBool(s.fs.Lookup(s.name)) }
+
+func isBool(f *flag.Flag) bool {
+	b, ok := f.Value.(interface{ IsBoolFlag() bool })
+	return ok && b.IsBoolFlag()
+}
+
+func setFormat(fs *flag.FlagSet, format string) error {
+	switch {
+	case format != "json":
+		return errors.New("the only format is json; lists also take a Go template with -t")
+	case fs.Lookup("json-output") != nil:
+		return fs.Set("json-output", "true")
+	}
+	return fs.Set("json", "true")
+}
+
+// A Rewriter is a Runner that accepts a form of an option which package flag cannot parse.
+type Rewriter interface {
+	// Rewrite returns the command line to parse in place of args.
+	Rewrite(args []string) []string
+}
+
+// Without returns the Command.New of a narrower form of c, which lacks some options. One that is written as name=value
+// has that value.
+func (c *Command) Without(options ...string) func() Runner {
+	return func() Runner {
+		r := c.New()
+		all := flag.NewFlagSet(c.Name, flag.ContinueOnError)
+		r.Flags(all)
+		lacks := map[string]bool{}
+		var err error
+		for _, option := range options {
+			name, value, fixed := strings.Cut(option, "=")
+			lacks[name] = true
+			if fixed {
+				err = errors.Join(err, all.Set(name, value))
+			}
+		}
+		flags := func(fs *flag.FlagSet) {
+			all.VisitAll(func(f *flag.Flag) {
+				if !lacks[f.Name] {
+					fs.Var(f.Value, f.Name, f.Usage)
+				}
+			})
+		}
+		return verb{flags, func(ctx context.Context, o *IO, args []string) error {
+			if err != nil {
+				return err
+			}
+			return r.Run(ctx, o, args)
+		}}
+	}
+}
+
+func isSynonym(f *flag.Flag) bool { return strings.HasPrefix(f.Usage, sameAs) }

@@ -1,0 +1,129 @@
+package command
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/command/base"
+)
+
+// OtherNames maps the spellings that work, but that help does not show, to their commands.
+var OtherNames = map[string]string{
+	"acl auth-method info":           "acl auth-method status",
+	"acl binding-rule info":          "acl binding-rule status",
+	"acl policy info":                "acl policy status",
+	"acl role info":                  "acl role status",
+	"acl token info":                 "acl token status",
+	"alert receiver remove":          "alert receiver delete",
+	"alert silence remove":           "alert silence delete",
+	"image remove":                   "image delete",
+	"images":                         "image list",
+	"job tag list":                   "job history",
+	"job tag unset":                  "job tag delete",
+	"join-token revoke":              "join-token delete",
+	"node meta read":                 "node meta list",
+	"node pool info":                 "node pool status",
+	"node purge":                     "node delete",
+	"operator gossip keyring remove": "operator gossip keyring delete",
+	"operator raft delete":           "operator raft remove-peer",
+	"operator raft list":             "operator raft list-peers",
+	"operator signing-key remove":    "operator signing-key delete",
+	"scaling policy info":            "scaling policy status",
+	"server members":                 "server list",
+	"service info":                   "service status",
+	"var purge":                      "var delete",
+	"var status":                     "var get",
+}
+
+// otherVerbs work after every noun that has the verb which they stand for.
+var otherVerbs = map[string]string{
+	"ls":   "list",
+	"show": "status", "info": "status", "get": "status", "describe": "status", "inspect": "status",
+	"rm": "delete", "remove": "delete",
+}
+
+// lookUp returns the command that these words spell, or nil.
+func lookUp(tree []*base.Command, words []string) *base.Command {
+	names := []string{strings.Join(words, " ")}
+	if last := len(words) - 1; last > 0 && otherVerbs[words[last]] != "" {
+		names = append(names, strings.Join(words[:last], " ")+" "+otherVerbs[words[last]])
+	}
+	for _, name := range names {
+		name = cmp.Or(OtherNames[name], name)
+		if i := slices.IndexFunc(tree, func(c *base.Command) bool { return c.Name == name }); i >= 0 {
+			return tree[i]
+		}
+	}
+	return nil
+}
+
+// meanings has the words of other tools, with what does the same here. The first that exists is suggested: after a noun
+// as its verb, and otherwise as a command.
+var meanings = map[string][]string{
+	"rm delete del remove destroy purge":     {"delete", "job delete", "logout", "stop", "force-leave"},
+	"ls list get jobs apps":                  {"list", "job list", "status"},
+	"show info inspect describe read status": {"status", "list", "get-config"},
+	"set edit update":                        {"put", "set", "update", "apply", "set-config", "run"},
+	"add create new":                         {"create", "put", "apply", "run", "login"},
+	"unset":                                  {"delete", "var delete"},
+	"restart":                                {"job restart"},
+	"rollback revert":                        {"revert", "job revert"},
+	"kill down":                              {"stop"},
+	"up deploy compose stack":                {"apply", "run"},
+	"secret secrets env configmap":           {"var"},
+	"pod pods container containers":          {"ps"},
+	"shell sh ssh attach":                    {"exec"},
+	"rmi":                                    {"image delete"},
+	"push build":                             {"image load"},
+	"cp":                                     {"alloc fs"},
+	"rollout":                                {"deployment"},
+	"releases history":                       {"history", "job history"},
+	"cordon uncordon":                        {"eligibility", "node eligibility"},
+	"domain domains":                         {"route"},
+	"config use-context switch":              {"use", "context"},
+	"auth":                                   {"login"},
+	"whoami":                                 {"acl token self"},
+	"ns":                                     {"namespace"},
+	"svc":                                    {"service"},
+}
+
+// byMeaning returns the command that does what a word does elsewhere, if it follows noun, which may be "". If the word
+// is known, a command that is merely spelled like it would mislead.
+func byMeaning(noun, word string, names []string) (name string, known bool) {
+	for words, candidates := range meanings {
+		if !slices.Contains(strings.Fields(words), word) {
+			continue
+		}
+		for _, candidate := range candidates {
+			if name := strings.TrimSpace(noun + " " + candidate); slices.Contains(names, name) {
+				return name, true
+			}
+		}
+		return "", true
+	}
+	return "", false
+}
+
+// suggest returns the command that was probably meant by the words that follow noun, which may be "".
+func suggest(noun string, words, names []string) string {
+	if len(words) == 0 {
+		return ""
+	}
+	if noun == "" && len(words) > 1 { // the verb comes first, as in "get nodes"
+		for _, other := range []string{words[1], strings.TrimSuffix(words[1], "s")} {
+			if name, _ := byMeaning(other, words[0], names); name != "" {
+				return name
+			}
+		}
+	}
+	if name, known := byMeaning(noun, words[0], names); known {
+		return name
+	}
+	typed := strings.TrimSpace(noun + " " + words[0])
+	endings := slices.Compact(slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !strings.HasSuffix(name, " "+typed) }))
+	if len(endings) == 1 { // as "node drain" for "drain"
+		return endings[0]
+	}
+	return base.Closest(typed, names)
+}
