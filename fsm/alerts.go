@@ -176,7 +176,7 @@ func (c *PutSilence) apply(x *tx) (result, error) {
 		}
 	}
 	if count >= alert.MaxSilences {
-		return nil, model.Errorf(model.CodeInvalid, "namespace %q has %d silences, which is the limit: remove one with steppe alert silence remove",
+		return nil, model.Errorf(model.CodeInvalid, "namespace %q has %d silences, which is the limit: remove one with steppe alert silence delete",
 			next.Namespace, count)
 	}
 	next.CreateIndex = x.index

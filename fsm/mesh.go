@@ -105,7 +105,7 @@ func (c *JoinMesh) check(snap *state.Snapshot) error {
 	case joined != nil && joined.Revoked:
 		return model.Errorf(model.CodeDenied, "the certificate of node %s is revoked: run steppe join on its machine, with a new token", id)
 	case owner != nil && owner.NodeID != id:
-		return model.Errorf(model.CodeConflict, "node %s has the same key: if that node is gone, run steppe node purge %[1]s; "+
+		return model.Errorf(model.CodeConflict, "node %s has the same key: if that node is gone, run steppe node delete %[1]s; "+
 			"if this machine is a copy of it, run steppe reset here and join again", owner.NodeID)
 	case c.Blocks > mesh.MaxBlocks:
 		return model.Errorf(model.CodeInvalid, "a node has at most %d blocks of the network, for %d allocations: run some of them on other nodes",

@@ -76,7 +76,7 @@ func foreignContent(snap *state.Snapshot, namespace string) string {
 	}
 	for v := range snap.Variables(all) {
 		if _, shown := kube.KeyOfVariable(namespace, v.Path); !shown && !strings.HasPrefix(v.Path, setLists) {
-			return fmt.Sprintf("variables that are no ConfigMaps or Secrets, such as %q: remove them with steppe var purge -namespace %s", v.Path, namespace)
+			return fmt.Sprintf("variables that are no ConfigMaps or Secrets, such as %q: remove them with steppe var delete -namespace %s", v.Path, namespace)
 		}
 	}
 	for p := range snap.NetworkPolicies(all) {

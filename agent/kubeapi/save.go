@@ -196,7 +196,7 @@ func (q *request) viewOnly(current kinds.Object) error {
 	} else if current != nil && len(current.GetOwnerReferences()) > 0 {
 		text = "it is only a view of its workload: change the Deployment, StatefulSet or other object that it belongs to"
 	} else if q.is("Node") {
-		text = "machines join with steppe join, and steppe node purge removes one"
+		text = "machines join with steppe join, and steppe node delete removes one"
 	} else if current != nil {
 		text = "it is only a view of Steppe's own state, and cannot be changed here"
 	}

@@ -29,7 +29,7 @@ func (c *Config) FreeBlocks(peers iter.Seq[*Peer], n int) ([]string, error) {
 		}
 	}
 	if len(free) < n {
-		return nil, model.Errorf(model.CodeConflict, "the network's range %s is used up, with %d blocks: remove nodes that are gone (steppe node purge), "+
+		return nil, model.Errorf(model.CodeConflict, "the network's range %s is used up, with %d blocks: remove nodes that are gone (steppe node delete), "+
 			"or run steppe network disable and then steppe network enable with a wider -range", c.Range, len(taken))
 	}
 	return free, nil

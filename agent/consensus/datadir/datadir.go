@@ -163,7 +163,7 @@ func (d *Dir) identify(last string) (string, error) {
 			id = uuid.NewString()
 		} else if id == "" {
 			return "", model.Errorf(model.CodeInvalid, "%s is lost, and the data beside it is of the agent whose id it held: write the id back, "+
-				"which steppe server members and steppe node status -verbose of others show; or run steppe reset and join again, which keeps the volumes", path)
+				"which steppe server list and steppe node status -verbose of others show; or run steppe reset and join again, which keeps the volumes", path)
 		}
 		if err := d.Write(idFile, id); err != nil {
 			return "", err

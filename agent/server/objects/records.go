@@ -87,7 +87,7 @@ func (h *Handlers) migrateRecord(ctx context.Context, sealed *model.SealedVariab
 	}
 	o, err := kube.FromRecord(v)
 	if err != nil {
-		return fmt.Errorf("%w: remove it with steppe var purge", err)
+		return fmt.Errorf("%w: remove it with steppe var delete", err)
 	}
 	snap, err := h.begin(ctx)
 	if err != nil {

@@ -109,7 +109,7 @@ func (m *Mover) describe(ctx context.Context, set *copies.Set) (*copies.Promotio
 		}
 	default:
 		p.Wait = fmt.Sprintf("node %s does not answer, but does not count as down yet, and its tasks may be running. "+
-			"If it is gone for good, run steppe node purge %[1]s", from.Name)
+			"If it is gone for good, run steppe node delete %[1]s", from.Name)
 	}
 	return p, nil
 }
