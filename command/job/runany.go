@@ -75,12 +75,17 @@ func (r *runAny) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&r.write, "o", "", "Write the job `file` instead of running it; - is standard output.")
 }
 
-// isURL reports whether arg is a web address, or that of a git repository.
-func isURL(arg string) bool {
-	if _, err := os.Stat(arg); err == nil || strings.Contains(arg, "@sha256:") && !strings.Contains(arg, "://") {
-		return false
+// isRepository reports whether arg is the address of a git repository. The name of an image may begin with https:// too.
+func isRepository(arg string) bool {
+	arg, _, _ = strings.Cut(arg, "#")
+	rest := strings.TrimPrefix(strings.TrimPrefix(arg, "https://"), "http://")
+	for _, prefix := range []string{"git@", "git://", "git::", "git+", "ssh://", "github.com/", "gitlab.com/", "bitbucket.org/"} {
+		if strings.HasPrefix(rest, prefix) {
+			return !strings.HasPrefix(rest, "git@sha256:")
+		}
 	}
-	return strings.Contains(arg, "://") || strings.HasPrefix(arg, "git@") || strings.HasSuffix(arg, ".git") && !strings.Contains(path.Base(arg), ":")
+	last := path.Base(rest)
+	return strings.HasSuffix(last, ".git") && !strings.Contains(last, ":") // after a colon it is a tag
 }
 
 // isFile reports whether arg is a job file rather than an image. A missing file with a job file's extension counts
@@ -93,10 +98,10 @@ func isFile(arg string) bool {
 }
 
 func (r *runAny) Run(ctx context.Context, o *base.IO, args []string) error {
-	if isURL(args[0]) {
+	if !isFile(args[0]) && isRepository(args[0]) {
 		// The address may contain a password, so it is not repeated.
-		return model.Errorf(model.CodeInvalid, "a URL or a git repository is no image. Name an image without a scheme, as in registry.example.com/shop:1. "+
-			"To run source code, build an image, and push it or use steppe image load. For job or Compose files, download them and use steppe apply")
+		return model.Errorf(model.CodeInvalid, "a git repository is no image. Build an image from it, and push that or use steppe image load. "+
+			"If it has job or Compose files, clone it and use steppe apply")
 	}
 	if isFile(args[0]) {
 		if len(args) > 1 {

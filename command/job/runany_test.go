@@ -38,3 +38,14 @@ func TestDetachedRunOnlySubmits(t *testing.T) {
 		t.Errorf("exit code %d after registering %v: %s", code, ids, &out)
 	}
 }
+
+func TestRepositoriesAreToldFromImages(t *testing.T) {
+	for arg, want := range map[string]bool{
+		"https://git.example.com/a/b.git#main": true, "git@example.com:b": true, "https://github.com/a/b": true, "ssh://example.com/b": true,
+		"https://registry.example.com/b:1": false, "docker://alpine/git": false, "app:1.git": false, "git@sha256:00": false,
+	} {
+		if got := isRepository(arg); got != want {
+			t.Errorf("%s: got %t, want %t", arg, got, want)
+		}
+	}
+}
