@@ -237,7 +237,23 @@ func diagError(path string, src []byte, diags hcl.Diagnostics) error {
 	if err := w.WriteDiagnostics(diags); err != nil {
 		return diags
 	}
-	return errors.New("configuration: " + strings.TrimSpace(b.String()))
+	return &sourceError{"configuration: " + strings.TrimSpace(b.String()), diags}
+}
+
+// sourceError quotes the lines of a file that its diagnostics are about.
+type sourceError struct {
+	text  string
+	diags hcl.Diagnostics
+}
+
+func (e *sourceError) Error() string { return e.text }
+
+// WithoutSource returns an error that is fit for the log: it quotes no line of a file, which may contain a key.
+func WithoutSource(err error) error {
+	if e, ok := errors.AsType[*sourceError](err); ok {
+		return fmt.Errorf("configuration: %v: %s", e.diags[0].Subject, e.diags[0].Summary)
+	}
+	return err
 }
 
 // Map is the block's content as plain values: attributes, and nested blocks as

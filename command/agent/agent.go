@@ -96,9 +96,7 @@ func (r *run) reloadLog(out *logOutput, logs *agent.Logs) {
 		err = logs.SetLevel(cfg.LogLevel)
 	}
 	if err != nil {
-		// Drop the quoted source line from the error, because it may contain a key.
-		fault, _, _ := strings.Cut(err.Error(), ":\n")
-		logs.Logger().Error("log_level is unchanged: the configuration cannot be read", "error", strings.Join(strings.Fields(fault), " "))
+		logs.Logger().Error("log_level is unchanged: the configuration cannot be read", "error", config.WithoutSource(err))
 	}
 }
 
