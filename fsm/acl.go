@@ -9,13 +9,6 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// Command kinds for access control.
-const (
-	KindEnableACL Kind = 100
-	KindPutACL    Kind = 101
-	KindDeleteACL Kind = 102
-)
-
 // ErrNoACL is returned for requests about tokens and policies while access control is off.
 var ErrNoACL error = model.Errorf(model.CodeInvalid, acl.Disabled)
 

@@ -10,16 +10,6 @@ import (
 	"github.com/steppe-project/steppe/model/alert"
 )
 
-// Command kinds for alerts.
-const (
-	KindUpdateAlerts   Kind = 180
-	KindAlertDelivery  Kind = 181
-	KindPutReceiver    Kind = 182
-	KindDeleteReceiver Kind = 183
-	KindPutSilence     Kind = 184
-	KindDeleteSilences Kind = 185
-)
-
 // UpdateAlerts ends alerts, begins others, and removes ended ones. It skips what has been done already, so that it
 // can be proposed twice. No value.
 type UpdateAlerts struct {

@@ -8,17 +8,6 @@ import (
 	"github.com/steppe-project/steppe/model/backup"
 )
 
-// Command kinds for backups and restores.
-const (
-	KindPutBackupConfig Kind = 200
-	KindRecordBackups   Kind = 201
-	KindBeginRestore    Kind = 202
-	KindAdvanceRestore  Kind = 203
-	KindBeginRecovery   Kind = 204
-	KindEndRecovery     Kind = 205
-	KindBeginRestores   Kind = 340
-)
-
 // PutBackupConfig stores the configuration of backups. It fails with conflict if ModifyIndex is stale. A CreateIndex
 // of 0 says that the address is new, so the records of the old one are removed. No value.
 type PutBackupConfig struct{ Config backup.Config }

@@ -7,14 +7,6 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 )
 
-// Command kinds for the ingress's certificates. Each row carries the ModifyIndex at which the leader read it, or 0
-// if it is new. The command fails with conflict if the row has changed since.
-const (
-	KindPutCertificates     Kind = 150
-	KindPutIngressAuthority Kind = 151
-	KindPutACMEAccount      Kind = 152
-)
-
 // PutCertificates writes and removes certificates, all or none. It sets their KeyIndex. No value.
 type PutCertificates struct {
 	Put    []*routing.Certificate

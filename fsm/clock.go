@@ -14,9 +14,6 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 )
 
-// KindRewindClock is the only kind of command whose entry may be dated before the previous one.
-const KindRewindClock Kind = 230
-
 // RewindClock takes the cluster's time back to that of its entry, after a wrong clock has moved it ahead to From. It
 // corrects the times that something waits for, and leaves those that only record history. No value.
 type RewindClock struct{ From int64 }

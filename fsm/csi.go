@@ -9,13 +9,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Command kinds for CSI volumes.
-const (
-	KindPutCSIVolume    Kind = 142
-	KindDeleteCSIVolume Kind = 143
-	KindPutAttachment   Kind = 144
-)
-
 // PutCSIVolume creates or updates a CSI volume, whose secrets the leader has sealed. It fails with invalid for a
 // missing namespace, and with conflict if ModifyIndex is stale or another volume stands for the same storage. No
 // value.

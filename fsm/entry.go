@@ -13,62 +13,6 @@ import (
 // Kind identifies a command type. The numbers are part of the log format and are never reused.
 type Kind uint16
 
-// The command kinds. Each family of commands has a block of ten numbers.
-const (
-	KindRegisterNode    Kind = 1
-	KindNodeStatus      Kind = 2
-	KindNodeEligibility Kind = 3
-	KindDeregisterNodes Kind = 4
-	KindNodeEvents      Kind = 5
-	KindNodeDrain       Kind = 6
-
-	KindRegisterJob   Kind = 10
-	KindDeregisterJob Kind = 11
-	KindScaleJob      Kind = 12
-	KindJobStability  Kind = 13
-	KindDispatchJob   Kind = 14
-	KindLaunchJob     Kind = 15
-	KindRevertJob     Kind = 16
-	KindTagVersion    Kind = 17
-
-	KindUpsertEvals Kind = 20
-	KindDeleteEvals Kind = 21
-
-	KindApplyPlan Kind = 30
-
-	KindUpdateAllocs     Kind = 40
-	KindTransitionAllocs Kind = 41
-
-	KindSchedulerConfig  Kind = 50
-	KindAutopilotConfig  Kind = 51
-	KindClusterMetadata  Kind = 52
-	KindSigningKey       Kind = 53
-	KindDeleteSigningKey Kind = 54
-	KindFeatureLevel     Kind = 55
-
-	KindUpsertNodePool  Kind = 60
-	KindDeleteNodePool  Kind = 61
-	KindUpsertNamespace Kind = 62
-	KindDeleteNamespace Kind = 63
-	KindUpsertQuota     Kind = 64
-	KindDeleteQuota     Kind = 65
-
-	KindCreateJoinTokens  Kind = 120
-	KindWithdrawJoinToken Kind = 121
-	KindJoinAgent         Kind = 122
-	KindRevokeAgent       Kind = 123
-
-	KindCollect Kind = 70
-
-	KindDeploymentStatus  Kind = 80
-	KindPromoteDeployment Kind = 81
-	KindAllocHealth       Kind = 82
-	KindDeploymentPull    Kind = 83
-
-	KindSettleAddresses    Kind = 90
-	KindDeleteRegistration Kind = 91
-)
-
 // Command is an encoded command. Body is the msgpack form of the struct that Kind names. RequestID, if set, makes
 // the command idempotent: a second one with the same ID gets the first one's outcome.
 type Command struct {

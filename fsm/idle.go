@@ -7,9 +7,6 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 )
 
-// KindSetIdle is the command kind of SetIdle.
-const KindSetIdle Kind = 175
-
 // SetIdle stops a group until its next request, or starts it again, and records that as a scaling event. The group
 // keeps its count and its share of the quota, and the job its version. An autoscaled group goes back to its minimum.
 // The command does nothing if the group is

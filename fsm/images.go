@@ -7,13 +7,6 @@ import (
 	"github.com/steppe-project/steppe/model/images"
 )
 
-// Command kinds for loaded images.
-const (
-	KindPutImage    Kind = 320
-	KindTrackImage  Kind = 321
-	KindRemoveImage Kind = 322
-)
-
 // maxFormerNames bounds the history of names in one image's record.
 const maxFormerNames = 256
 

@@ -60,118 +60,144 @@ func init() {
 	}
 }
 
-// kinds lists all commands.
+// The kinds that other packages look for in the log.
+const (
+	KindRegisterJob      Kind = 10
+	KindDeregisterJob    Kind = 11
+	KindLaunchJob        Kind = 15
+	KindRevertJob        Kind = 16
+	KindUpsertEvals      Kind = 20
+	KindDeleteEvals      Kind = 21
+	KindApplyPlan        Kind = 30
+	KindUpdateAllocs     Kind = 40
+	KindSchedulerConfig  Kind = 50
+	KindCollect          Kind = 70
+	KindDeploymentStatus Kind = 80
+	KindPutVolume        Kind = 140
+	KindPutCSIVolume     Kind = 142
+	KindWriteObjects     Kind = 220
+	KindDeleteObjects    Kind = 221
+	KindRewindClock      Kind = 230 // only its entry may be dated before the previous one
+)
+
+// kinds lists all commands by their numbers in the log. Each family has a block of ten.
 var kinds = map[Kind]kind{
-	KindRegisterNode:     {new(RegisterNode), nil, feature.Base, Tracks},
-	KindNodeStatus:       {new(NodeStatus), new(Skipped), feature.Base, Tracks},
-	KindNodeEligibility:  {new(NodeEligibility), nil, feature.Base, Tracks},
-	KindNodeDrain:        {new(NodeDrain), nil, feature.Drains, Tracks},
-	KindDeregisterNodes:  {new(DeregisterNodes), new(Skipped), feature.Base, Frees},
-	KindNodeEvents:       {new(NodeEvents), new(Skipped), feature.Base, Tracks},
-	KindRegisterJob:      {new(RegisterJob), new(JobResult), feature.Base, Adds},
-	KindDeregisterJob:    {new(DeregisterJob), new(JobResult), feature.Base, Frees},
-	KindScaleJob:         {new(ScaleJob), new(JobResult), feature.Base, Adds},
-	KindSetIdle:          {new(SetIdle), nil, feature.Autoscaling, Tracks},
-	KindJobStability:     {new(JobStability), nil, feature.Base, Tracks},
-	KindDispatchJob:      {new(DispatchJob), new(Launched), feature.Launches, Tracks},
-	KindLaunchJob:        {new(LaunchJob), new(Launched), feature.Launches, Tracks},
-	KindUpsertEvals:      {new(UpsertEvals), new(Skipped), feature.Base, Tracks},
-	KindDeleteEvals:      {new(DeleteEvals), new(Skipped), feature.Base, Frees},
-	KindApplyPlan:        {new(ApplyPlan), new(model.PlanResult), feature.Base, Tracks},
-	KindUpdateAllocs:     {new(UpdateAllocs), new(Skipped), feature.Base, Tracks},
-	KindTransitionAllocs: {new(TransitionAllocs), new(Skipped), feature.Base, Tracks},
-	KindSchedulerConfig:  {new(SchedulerConfig), new(ConfigResult), feature.Base, Tracks},
-	KindAutopilotConfig:  {new(AutopilotConfig), new(ConfigResult), feature.Base, Frees},
-	KindClusterMetadata:  {new(ClusterMetadata), new(model.ClusterMetadata), feature.Base, Tracks},
-	KindSigningKey:       {new(SigningKey), nil, feature.Base, Tracks},
-	KindDeleteSigningKey: {new(DeleteSigningKey), nil, feature.Base, Frees},
-	KindFeatureLevel:     {new(FeatureLevel), nil, feature.Seats, Tracks},
-	KindUpsertNodePool:   {new(UpsertNodePool), nil, feature.Base, Adds},
-	KindDeleteNodePool:   {new(DeleteNodePool), nil, feature.Base, Frees},
-	KindUpsertNamespace:  {new(UpsertNamespace), nil, feature.Base, Adds},
-	KindDeleteNamespace:  {new(DeleteNamespace), nil, feature.Base, Frees},
-	KindUpsertQuota:      {new(UpsertQuota), nil, feature.Tenancy, Adds},
-	KindDeleteQuota:      {new(DeleteQuota), nil, feature.Tenancy, Frees},
+	1: {new(RegisterNode), nil, feature.Base, Tracks},
+	2: {new(NodeStatus), new(Skipped), feature.Base, Tracks},
+	3: {new(NodeEligibility), nil, feature.Base, Tracks},
+	4: {new(DeregisterNodes), new(Skipped), feature.Base, Frees},
+	5: {new(NodeEvents), new(Skipped), feature.Base, Tracks},
+	6: {new(NodeDrain), nil, feature.Drains, Tracks},
 
-	KindCreateJoinTokens:  {new(CreateJoinTokens), nil, feature.Access, Tracks},
-	KindWithdrawJoinToken: {new(WithdrawJoinToken), nil, feature.Access, Frees},
-	KindJoinAgent:         {new(JoinAgent), nil, feature.Access, Tracks},
-	KindRevokeAgent:       {new(RevokeAgent), nil, feature.Access, Frees},
+	10: {new(RegisterJob), new(JobResult), feature.Base, Adds},
+	11: {new(DeregisterJob), new(JobResult), feature.Base, Frees},
+	12: {new(ScaleJob), new(JobResult), feature.Base, Adds},
+	13: {new(JobStability), nil, feature.Base, Tracks},
+	14: {new(DispatchJob), new(Launched), feature.Launches, Tracks},
+	15: {new(LaunchJob), new(Launched), feature.Launches, Tracks},
+	16: {new(RevertJob), new(JobResult), feature.Deployments, Tracks},
+	17: {new(TagVersion), nil, feature.Deployments, Tracks},
 
-	KindPutVariable:    {new(PutVariable), new(VariableResult), feature.Variables, Adds},
-	KindDeleteVariable: {new(DeleteVariable), new(VariableResult), feature.Variables, Frees},
-	KindUseVariableKey: {new(UseVariableKey), nil, feature.Access, Tracks}, // the key also seals token secrets
-	KindAcquireLock:    {new(AcquireLock), new(VariableResult), feature.Extensions, Tracks},
-	KindRenewLock:      {new(RenewLock), new(VariableResult), feature.Extensions, Frees}, // a holder keeps its lock
-	KindReleaseLock:    {new(ReleaseLock), new(VariableResult), feature.Extensions, Frees},
-	KindExpireLock:     {new(ExpireLock), nil, feature.Extensions, Frees},
+	20: {new(UpsertEvals), new(Skipped), feature.Base, Tracks},
+	21: {new(DeleteEvals), new(Skipped), feature.Base, Frees},
 
-	KindRewindClock: {new(RewindClock), nil, feature.Keeping, Tracks},
+	30: {new(ApplyPlan), new(model.PlanResult), feature.Base, Tracks},
 
-	KindPutCertificates:     {new(PutCertificates), nil, feature.Ingress, Tracks},
-	KindPutIngressAuthority: {new(PutIngressAuthority), nil, feature.Ingress, Tracks},
-	KindPutACMEAccount:      {new(PutACMEAccount), nil, feature.Ingress, Tracks},
+	40: {new(UpdateAllocs), new(Skipped), feature.Base, Tracks},
+	41: {new(TransitionAllocs), new(Skipped), feature.Base, Tracks},
 
-	KindUpdateAlerts:   {new(UpdateAlerts), nil, feature.Alerts, Frees}, // the alert about the disk must go out
-	KindAlertDelivery:  {new(AlertDelivery), nil, feature.Alerts, Frees},
-	KindPutReceiver:    {new(PutReceiver), nil, feature.Alerts, Tracks},
-	KindDeleteReceiver: {new(DeleteReceiver), nil, feature.Alerts, Frees},
-	KindPutSilence:     {new(PutSilence), new(alert.Silence), feature.Alerts, Tracks},
-	KindDeleteSilences: {new(DeleteSilences), nil, feature.Alerts, Frees},
+	50: {new(SchedulerConfig), new(ConfigResult), feature.Base, Tracks},
+	51: {new(AutopilotConfig), new(ConfigResult), feature.Base, Frees},
+	52: {new(ClusterMetadata), new(model.ClusterMetadata), feature.Base, Tracks},
+	53: {new(SigningKey), nil, feature.Base, Tracks},
+	54: {new(DeleteSigningKey), nil, feature.Base, Frees},
+	55: {new(FeatureLevel), nil, feature.Seats, Tracks},
 
-	KindPutVolume:    {new(PutVolume), nil, feature.Volumes, Adds},
-	KindDeleteVolume: {new(DeleteVolume), nil, feature.Volumes, Frees},
+	60: {new(UpsertNodePool), nil, feature.Base, Adds},
+	61: {new(DeleteNodePool), nil, feature.Base, Frees},
+	62: {new(UpsertNamespace), nil, feature.Base, Adds},
+	63: {new(DeleteNamespace), nil, feature.Base, Frees},
+	64: {new(UpsertQuota), nil, feature.Tenancy, Adds},
+	65: {new(DeleteQuota), nil, feature.Tenancy, Frees},
 
-	KindPutImage:    {new(PutImage), nil, feature.Keeping, Tracks},
-	KindTrackImage:  {new(TrackImage), nil, feature.Keeping, Tracks},
-	KindRemoveImage: {new(RemoveImage), nil, feature.Keeping, Frees},
+	70: {new(Collect), new(Collected), feature.Base, Frees},
 
-	KindBeginMove:      {new(BeginMove), nil, feature.Copies, Tracks},
-	KindAdvanceMove:    {new(AdvanceMove), nil, feature.Copies, Tracks},
-	KindSwitchVolumes:  {new(SwitchVolumes), nil, feature.Copies, Tracks},
-	KindRecordStandby:  {new(RecordStandby), nil, feature.Copies, Tracks},
-	KindForgetLeftover: {new(ForgetLeftover), nil, feature.Copies, Tracks},
+	80: {new(DeploymentStatus), new(DeploymentResult), feature.Deployments, Tracks},
+	81: {new(PromoteDeployment), new(DeploymentResult), feature.Deployments, Tracks},
+	82: {new(AllocHealth), new(DeploymentResult), feature.Deployments, Tracks},
+	83: {new(DeploymentPull), new(DeploymentResult), feature.Rollouts, Tracks},
 
-	KindPutBackupConfig: {new(PutBackupConfig), nil, feature.Copies, Tracks},
-	KindRecordBackups:   {new(RecordBackups), nil, feature.Copies, Tracks},
-	KindBeginRestore:    {new(BeginRestore), nil, feature.Copies, Tracks},
-	KindBeginRestores:   {new(BeginRestores), nil, feature.Keeping, Tracks},
-	KindAdvanceRestore:  {new(AdvanceRestore), nil, feature.Copies, Tracks},
-	KindBeginRecovery:   {new(BeginRecovery), nil, feature.Copies, Tracks},
-	KindEndRecovery:     {new(EndRecovery), nil, feature.Copies, Tracks},
+	90: {new(SettleAddresses), nil, feature.Services, Tracks},
+	91: {new(DeleteRegistration), nil, feature.Services, Frees},
 
-	KindPutCSIVolume:    {new(PutCSIVolume), nil, feature.CSI, Adds},
-	KindDeleteCSIVolume: {new(DeleteCSIVolume), nil, feature.CSI, Frees},
-	KindPutAttachment:   {new(PutAttachment), nil, feature.CSI, Tracks},
+	100: {new(EnableACL), new(acl.Row), feature.Access, Frees}, // an operator needs a token to free space
+	101: {new(PutACL), new(acl.Row), feature.Access, Tracks},
+	102: {new(DeleteACL), nil, feature.Access, Frees},
 
-	KindCollect: {new(Collect), new(Collected), feature.Base, Frees},
+	120: {new(CreateJoinTokens), nil, feature.Access, Tracks},
+	121: {new(WithdrawJoinToken), nil, feature.Access, Frees},
+	122: {new(JoinAgent), nil, feature.Access, Tracks},
+	123: {new(RevokeAgent), nil, feature.Access, Frees},
 
-	KindEraseTrash: {new(EraseTrash), nil, feature.Keeping, Frees},
-	KindUndelete:   {new(Undelete), new(trash.Entry), feature.Keeping, Adds},
+	130: {new(PutVariable), new(VariableResult), feature.Variables, Adds},
+	131: {new(DeleteVariable), new(VariableResult), feature.Variables, Frees},
+	132: {new(UseVariableKey), nil, feature.Access, Tracks}, // the key also seals token secrets
+	133: {new(AcquireLock), new(VariableResult), feature.Extensions, Tracks},
+	134: {new(RenewLock), new(VariableResult), feature.Extensions, Frees}, // a holder keeps its lock
+	135: {new(ReleaseLock), new(VariableResult), feature.Extensions, Frees},
+	136: {new(ExpireLock), nil, feature.Extensions, Frees},
 
-	KindEnableACL: {new(EnableACL), new(acl.Row), feature.Access, Frees}, // an operator needs a token to free space
-	KindPutACL:    {new(PutACL), new(acl.Row), feature.Access, Tracks},
-	KindDeleteACL: {new(DeleteACL), nil, feature.Access, Frees},
+	140: {new(PutVolume), nil, feature.Volumes, Adds},
+	141: {new(DeleteVolume), nil, feature.Volumes, Frees},
+	142: {new(PutCSIVolume), nil, feature.CSI, Adds},
+	143: {new(DeleteCSIVolume), nil, feature.CSI, Frees},
+	144: {new(PutAttachment), nil, feature.CSI, Tracks},
 
-	KindRevertJob:         {new(RevertJob), new(JobResult), feature.Deployments, Tracks},
-	KindTagVersion:        {new(TagVersion), nil, feature.Deployments, Tracks},
-	KindDeploymentStatus:  {new(DeploymentStatus), new(DeploymentResult), feature.Deployments, Tracks},
-	KindPromoteDeployment: {new(PromoteDeployment), new(DeploymentResult), feature.Deployments, Tracks},
-	KindDeploymentPull:    {new(DeploymentPull), new(DeploymentResult), feature.Rollouts, Tracks},
-	KindAllocHealth:       {new(AllocHealth), new(DeploymentResult), feature.Deployments, Tracks},
+	150: {new(PutCertificates), nil, feature.Ingress, Tracks},
+	151: {new(PutIngressAuthority), nil, feature.Ingress, Tracks},
+	152: {new(PutACMEAccount), nil, feature.Ingress, Tracks},
 
-	KindSettleAddresses:    {new(SettleAddresses), nil, feature.Services, Tracks},
-	KindDeleteRegistration: {new(DeleteRegistration), nil, feature.Services, Frees},
+	160: {new(IngressSettings), new(ConfigResult), feature.Ingress, Tracks},
+	161: {new(TagRoutes), nil, feature.Ingress, Tracks},
 
-	KindIngressSettings: {new(IngressSettings), new(ConfigResult), feature.Ingress, Tracks},
-	KindTagRoutes:       {new(TagRoutes), nil, feature.Ingress, Tracks},
+	175: {new(SetIdle), nil, feature.Autoscaling, Tracks},
 
-	KindSetMesh:  {new(SetMesh), new(mesh.Config), feature.Mesh, Tracks},
-	KindJoinMesh: {new(JoinMesh), nil, feature.Mesh, Tracks},
+	180: {new(UpdateAlerts), nil, feature.Alerts, Frees}, // the alert about the disk must go out
+	181: {new(AlertDelivery), nil, feature.Alerts, Frees},
+	182: {new(PutReceiver), nil, feature.Alerts, Tracks},
+	183: {new(DeleteReceiver), nil, feature.Alerts, Frees},
+	184: {new(PutSilence), new(alert.Silence), feature.Alerts, Tracks},
+	185: {new(DeleteSilences), nil, feature.Alerts, Frees},
 
-	KindPutNetworkPolicy:    {new(PutNetworkPolicy), nil, feature.Policies, Adds},
-	KindDeleteNetworkPolicy: {new(DeleteNetworkPolicy), nil, feature.Policies, Frees},
+	190: {new(BeginMove), nil, feature.Copies, Tracks},
+	191: {new(AdvanceMove), nil, feature.Copies, Tracks},
+	192: {new(SwitchVolumes), nil, feature.Copies, Tracks},
+	193: {new(RecordStandby), nil, feature.Copies, Tracks},
+	194: {new(ForgetLeftover), nil, feature.Copies, Tracks},
 
-	KindWriteObjects:  {new(WriteObjects), new(ObjectsResult), feature.Objects, Adds},
-	KindDeleteObjects: {new(WriteObjects), new(ObjectsResult), feature.Objects, Frees},
+	200: {new(PutBackupConfig), nil, feature.Copies, Tracks},
+	201: {new(RecordBackups), nil, feature.Copies, Tracks},
+	202: {new(BeginRestore), nil, feature.Copies, Tracks},
+	203: {new(AdvanceRestore), nil, feature.Copies, Tracks},
+	204: {new(BeginRecovery), nil, feature.Copies, Tracks},
+	205: {new(EndRecovery), nil, feature.Copies, Tracks},
+
+	210: {new(SetMesh), new(mesh.Config), feature.Mesh, Tracks},
+	211: {new(JoinMesh), nil, feature.Mesh, Tracks},
+	212: {new(PutNetworkPolicy), nil, feature.Policies, Adds},
+	213: {new(DeleteNetworkPolicy), nil, feature.Policies, Frees},
+
+	220: {new(WriteObjects), new(ObjectsResult), feature.Objects, Adds},
+	221: {new(WriteObjects), new(ObjectsResult), feature.Objects, Frees},
+
+	230: {new(RewindClock), nil, feature.Keeping, Tracks},
+
+	300: {new(EraseTrash), nil, feature.Keeping, Frees},
+	301: {new(Undelete), new(trash.Entry), feature.Keeping, Adds},
+
+	320: {new(PutImage), nil, feature.Keeping, Tracks},
+	321: {new(TrackImage), nil, feature.Keeping, Tracks},
+	322: {new(RemoveImage), nil, feature.Keeping, Frees},
+
+	340: {new(BeginRestores), nil, feature.Keeping, Tracks},
 }

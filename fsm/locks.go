@@ -7,14 +7,6 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 )
 
-// Command kinds for locks on variables.
-const (
-	KindAcquireLock Kind = 133
-	KindRenewLock   Kind = 134
-	KindReleaseLock Kind = 135
-	KindExpireLock  Kind = 136
-)
-
 func (c *PutVariable) needs() feature.Level    { return lockLevel(c.LockID) }
 func (c *DeleteVariable) needs() feature.Level { return lockLevel(c.LockID) }
 

@@ -8,12 +8,6 @@ import (
 	"github.com/steppe-project/steppe/model/mesh"
 )
 
-// The commands of the cluster's network.
-const (
-	KindSetMesh  Kind = 210
-	KindJoinMesh Kind = 211
-)
-
 // SetMesh replaces the settings of the network. With CAS, Config.ModifyIndex must be the current one. A new range
 // ends all leases, so it fails with conflict unless the network is off. So does any mode but On while there is a
 // network policy. Value: *mesh.Config, the stored settings.

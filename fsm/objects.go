@@ -9,12 +9,6 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// Both kinds are WriteObjects. The second stores no object, so a server with a full disk still takes it.
-const (
-	KindWriteObjects  Kind = 220
-	KindDeleteObjects Kind = 221
-)
-
 // WriteObjects changes Kubernetes objects together with the jobs, variables, policies and namespaces that stand for
 // them: all of it, or nothing. It fails as any of its steps does. Value: *ObjectsResult.
 type WriteObjects struct {
@@ -38,17 +32,6 @@ type ObjectsResult struct {
 	Stale bool
 	// Jobs has the results of the steps that change a job, in their order.
 	Jobs []JobResult
-}
-
-// stepKinds are the commands that can be a Step.
-var stepKinds = map[Kind]func() command{
-	KindRegisterJob:         func() command { return new(RegisterJob) },
-	KindDeregisterJob:       func() command { return new(DeregisterJob) },
-	KindPutVariable:         func() command { return new(PutVariable) },
-	KindDeleteVariable:      func() command { return new(DeleteVariable) },
-	KindPutNetworkPolicy:    func() command { return new(PutNetworkPolicy) },
-	KindDeleteNetworkPolicy: func() command { return new(DeleteNetworkPolicy) },
-	KindUpsertNamespace:     func() command { return new(UpsertNamespace) },
 }
 
 // apart gives each write an index of its own, which clients of the Kubernetes API take for its version.
@@ -94,11 +77,13 @@ func (c *WriteObjects) Stale(snap *state.Snapshot) bool {
 }
 
 func (x *tx) step(s Step) (result, error) {
-	newCommand := stepKinds[Kind(s.Kind)]
-	if newCommand == nil {
+	sample := kinds[Kind(s.Kind)].command
+	switch sample.(type) {
+	case *RegisterJob, *DeregisterJob, *PutVariable, *DeleteVariable, *PutNetworkPolicy, *DeleteNetworkPolicy, *UpsertNamespace:
+	default:
 		return nil, model.Errorf(model.CodeInternal, "a command of kind %d cannot be written with objects", s.Kind)
 	}
-	cmd := newCommand()
+	cmd := blank(sample)
 	if err := decodeBody(cmd, s.Body); err != nil {
 		return nil, err
 	}

@@ -12,12 +12,6 @@ import (
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
-// The commands of network policies.
-const (
-	KindPutNetworkPolicy    Kind = 212
-	KindDeleteNetworkPolicy Kind = 213
-)
-
 // PutNetworkPolicy creates or changes a network policy. It fails with invalid, also for a derived policy, with
 // not_found for an unknown namespace, and with conflict unless the network is on. No value.
 type PutNetworkPolicy struct{ Policy policy.Policy }

@@ -11,12 +11,6 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 )
 
-// Command kinds for routes.
-const (
-	KindIngressSettings Kind = 160
-	KindTagRoutes       Kind = 161
-)
-
 // IngressSettings replaces the settings of the ingress, and derives all routes again. With CAS, it does so only if
 // the current ModifyIndex equals that of Settings. Value: *ConfigResult.
 type IngressSettings struct {

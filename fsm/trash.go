@@ -12,12 +12,6 @@ import (
 	"github.com/steppe-project/steppe/model/trash"
 )
 
-// The commands of the trash.
-const (
-	KindEraseTrash Kind = 300
-	KindUndelete   Kind = 301
-)
-
 // discard puts an item, which may be nil, into the trash. The caller deletes its rows.
 func (x *tx) discard(item *trash.Item) {
 	if item != nil && x.FeatureLevel() >= feature.Keeping {

@@ -8,13 +8,6 @@ import (
 	"github.com/steppe-project/steppe/model/trash"
 )
 
-// Command kinds for variables.
-const (
-	KindPutVariable    Kind = 130
-	KindDeleteVariable Kind = 131
-	KindUseVariableKey Kind = 132
-)
-
 // VariableResult holds a variable's metadata, without its items. Conflict is true if the check-and-set failed or
 // a lock was in the way, and nothing was changed.
 type VariableResult struct {

@@ -10,15 +10,6 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 )
 
-// Command kinds for the moves and standbys of volumes.
-const (
-	KindBeginMove      Kind = 190
-	KindAdvanceMove    Kind = 191
-	KindSwitchVolumes  Kind = 192
-	KindRecordStandby  Kind = 193
-	KindForgetLeftover Kind = 194
-)
-
 // DescVolumeMoved is why an allocation is stopped whose volume has gone to another node. The scheduler knows the
 // text, and replaces such an allocation.
 const DescVolumeMoved = "alloc is being migrated"

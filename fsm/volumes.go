@@ -6,12 +6,6 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 )
 
-// Command kinds for volumes.
-const (
-	KindPutVolume    Kind = 140
-	KindDeleteVolume Kind = 141
-)
-
 // PutVolume creates or updates a volume. It fails with invalid for a missing namespace, and with conflict if the
 // node already has a volume with that name or ModifyIndex is stale. No value.
 type PutVolume struct{ Volume model.HostVolume }

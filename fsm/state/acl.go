@@ -33,6 +33,16 @@ func keyed[T any](name Table, section byte, key func(*T) string, more ...index[T
 	return schema[T]{name: name, section: section, key: key, indexes: append([]index[T]{byText(key)}, more...)}
 }
 
+// namespaced is the schema of a table that is ordered by namespace, and then by a name.
+func namespaced[T any](table Table, section byte, key func(*T) (namespace, name string)) schema[T] {
+	order := func(a, b *T) int {
+		a1, a2 := key(a)
+		b1, b2 := key(b)
+		return comparePair(a1, a2, b1, b2)
+	}
+	return schema[T]{name: table, section: section, key: func(row *T) string { return JobKey(key(row)) }, indexes: []index[T]{{order: order}}}
+}
+
 // get finds a row of a keyed table.
 func (sc *schema[T]) get(s *Snapshot, key string) *T {
 	return sc.tree(s, byKey).Get(func(row *T) int { return strings.Compare(sc.key(row), key) })

@@ -199,11 +199,7 @@ var submissionSchema = declare(schema[Submission]{
 // TableJobSummary holds the allocation counts of each job.
 const TableJobSummary Table = "job_summary"
 
-var summarySchema = declare(schema[model.JobSummary]{
-	name: TableJobSummary, section: 20,
-	key:     func(s *model.JobSummary) string { return JobKey(s.Namespace, s.JobID) },
-	indexes: []index[model.JobSummary]{{order: func(a, b *model.JobSummary) int { return comparePair(a.Namespace, a.JobID, b.Namespace, b.JobID) }}},
-})
+var summarySchema = declare(namespaced(TableJobSummary, 20, func(s *model.JobSummary) (string, string) { return s.Namespace, s.JobID }))
 
 // TableEvals holds the evaluations.
 const TableEvals Table = "evals"
@@ -283,20 +279,12 @@ var allocSchema = declare(schema[model.Allocation]{
 // TableScaling holds the scaling events of each job.
 const TableScaling Table = "scaling_events"
 
-var scalingSchema = declare(schema[ScalingEvents]{
-	name: TableScaling, section: 25,
-	key:     func(s *ScalingEvents) string { return JobKey(s.Namespace, s.JobID) },
-	indexes: []index[ScalingEvents]{{order: func(a, b *ScalingEvents) int { return comparePair(a.Namespace, a.JobID, b.Namespace, b.JobID) }}},
-})
+var scalingSchema = declare(namespaced(TableScaling, 25, func(s *ScalingEvents) (string, string) { return s.Namespace, s.JobID }))
 
 // TableLaunches holds the launches of periodic jobs.
 const TableLaunches Table = "launches"
 
-var launchSchema = declare(schema[Launches]{
-	name: TableLaunches, section: 27,
-	key:     func(l *Launches) string { return JobKey(l.Namespace, l.JobID) },
-	indexes: []index[Launches]{{order: func(a, b *Launches) int { return comparePair(a.Namespace, a.JobID, b.Namespace, b.JobID) }}},
-})
+var launchSchema = declare(namespaced(TableLaunches, 27, func(l *Launches) (string, string) { return l.Namespace, l.JobID }))
 
 // TableQuotas holds the quotas.
 const TableQuotas Table = "quotas"
