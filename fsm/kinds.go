@@ -60,7 +60,7 @@ func init() {
 	}
 }
 
-// The kinds that other packages look for in the log.
+// These are the kinds that code looks for among encoded commands.
 const (
 	KindRegisterJob      Kind = 10
 	KindDeregisterJob    Kind = 11
@@ -71,6 +71,7 @@ const (
 	KindApplyPlan        Kind = 30
 	KindUpdateAllocs     Kind = 40
 	KindSchedulerConfig  Kind = 50
+	KindFeatureLevel     Kind = 55
 	KindCollect          Kind = 70
 	KindDeploymentStatus Kind = 80
 	KindPutVolume        Kind = 140

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/steppe-project/steppe/fsm/state"
@@ -62,7 +61,7 @@ func (x *tx) boundTrash(changes []state.Change) error {
 	if added == nil {
 		return nil
 	}
-	for _, namespace := range slices.Sorted(maps.Keys(added)) {
+	for _, namespace := range seq.SortedKeys(added) {
 		if err := x.makeRoom(namespace, added[namespace]); err != nil {
 			return err
 		}

@@ -8,10 +8,11 @@ import (
 	"math"
 	"path"
 	"reflect"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // A job arrives either as JSON, full or sparse depending on the client, or as a job file. Both are parsed into a
@@ -127,7 +128,7 @@ func (d *decoder) object(dst reflect.Value, obj map[string]any, path string) {
 	t := dst.Type()
 	obj = withAliases(t, obj)
 	d.enter(dst)
-	keys := slices.Sorted(maps.Keys(obj))
+	keys := seq.SortedKeys(obj)
 	for _, lists := range []bool{false, true} {
 		for _, k := range keys {
 			f, ok := fieldOf(t, k, obj)
@@ -370,7 +371,7 @@ func (d *decoder) dict(dst reflect.Value, src any, path string) {
 		return
 	}
 	out := reflect.MakeMapWithSize(dst.Type(), len(obj))
-	for _, k := range slices.Sorted(maps.Keys(obj)) {
+	for _, k := range seq.SortedKeys(obj) {
 		elem := reflect.New(dst.Type().Elem()).Elem()
 		d.value(elem, obj[k], join(path, k))
 		if elem.Kind() == reflect.Pointer && elem.IsNil() {

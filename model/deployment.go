@@ -2,10 +2,10 @@ package model
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/feature"
 )
 
@@ -198,7 +198,7 @@ func (d *Deployment) IsOf(job *Job) bool {
 func (s *DeploymentState) NeedsPromotion() bool { return s.DesiredCanaries > 0 && !s.Promoted }
 
 // GroupNames returns the sorted names of the deployment's groups.
-func (d *Deployment) GroupNames() []string { return slices.Sorted(maps.Keys(d.TaskGroups)) }
+func (d *Deployment) GroupNames() []string { return seq.SortedKeys(d.TaskGroups) }
 
 // UnpromotedGroups returns the groups that wait for a promotion.
 func (d *Deployment) UnpromotedGroups() []string {

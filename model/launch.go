@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Limits of a dispatch.
@@ -88,7 +90,7 @@ func checkDispatchMeta(parent *Job, meta map[string]string) error {
 		}
 	}
 	size := 0
-	for _, k := range slices.Sorted(maps.Keys(meta)) {
+	for _, k := range seq.SortedKeys(meta) {
 		size += len(k) + len(meta[k])
 		if !slices.Contains(c.MetaRequired, k) && !slices.Contains(c.MetaOptional, k) {
 			unknown = append(unknown, strconv.Quote(k))

@@ -2,9 +2,9 @@ package model
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Kinds of networks that only some nodes provide. The mode of such a network is "KIND/NAME".
@@ -85,7 +85,7 @@ func (v *validator) namedNetwork(p Path, n *NetworkResource) {
 	if kind == "" {
 		v.add(at, `write mode = "cni/NAME", or delete the block`, "the network's mode takes no arguments")
 	}
-	for _, key := range slices.Sorted(maps.Keys(n.CNI.Args)) {
+	for _, key := range seq.SortedKeys(n.CNI.Args) {
 		switch {
 		case key == "" || strings.ContainsAny(key, ";=") || strings.Contains(n.CNI.Args[key], ";"):
 			v.add(at.Attr("args"), "a name has no ; or =, and a value no ;", "the argument %q cannot be passed", shorten(key))

@@ -3,6 +3,8 @@ package model
 import (
 	"cmp"
 	"slices"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Public returns the allocation as the HTTP API sends it. It adds the older forms of the resources,
@@ -16,7 +18,7 @@ func (a *Allocation) Public() any {
 	shared := Resources{DiskMB: int(grant.Shared.DiskMB), Networks: grant.Shared.Networks}
 	total := shared
 	tasks := make(map[string]Resources, len(grant.Tasks))
-	for _, name := range sortedKeys(grant.Tasks) {
+	for _, name := range seq.SortedKeys(grant.Tasks) {
 		t := grant.Tasks[name]
 		r := Resources{
 			CPU: int(t.Cpu.CpuShares), Cores: len(t.Cpu.ReservedCores),

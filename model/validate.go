@@ -9,6 +9,7 @@ import (
 	"unicode"
 
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Limits of a job's parts.
@@ -260,7 +261,7 @@ func (v *validator) text(p Path, what, s string) {
 
 // keyValues checks a map of env or meta.
 func (v *validator) keyValues(p Path, m map[string]string) {
-	for _, k := range sortedKeys(m) {
+	for _, k := range seq.SortedKeys(m) {
 		if k == "" || strings.ContainsAny(k, "=\x00") {
 			v.add(p, "", "%q cannot be a key: it is empty or contains = or NUL", shorten(k))
 		}

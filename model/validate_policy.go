@@ -1,9 +1,6 @@
 package model
 
-import (
-	"maps"
-	"slices"
-)
+import ()
 
 func (v *validator) update(p Path, u *UpdateStrategy) {
 	if u == nil {
@@ -67,5 +64,3 @@ func (v *validator) reschedule(p Path, r *ReschedulePolicy) {
 		v.add(p.Attr("max_delay"), "", "must be at least the delay (%s), but is %s", r.Delay, r.MaxDelay)
 	}
 }
-
-func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

@@ -4,12 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Limits of routes, which every node holds in memory.
@@ -198,7 +199,7 @@ func (v *validator) routePath(p Path, path string) {
 
 func (v *validator) routeHeaders(p Path, headers map[string]string) {
 	seen := map[string]bool{}
-	for _, name := range slices.Sorted(maps.Keys(headers)) {
+	for _, name := range seq.SortedKeys(headers) {
 		v.headerName(p, name)
 		v.headerValue(p.Key(name), headers[name])
 		if seen[strings.ToLower(name)] {

@@ -1,10 +1,11 @@
 package model
 
 import (
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // services checks a group's services, or a task's when t is given. labels are
@@ -65,7 +66,7 @@ func (v *validator) portOf(p Path, port string, t *Task, labels map[string]bool)
 		}
 		return
 	}
-	known := slices.Sorted(maps.Keys(labels))
+	known := seq.SortedKeys(labels)
 	if t != nil && t.Resources != nil {
 		for _, n := range t.Resources.Networks {
 			for _, q := range slices.Concat(n.ReservedPorts, n.DynamicPorts) {

@@ -1,12 +1,12 @@
 package model
 
 import (
-	"maps"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Limits of a variable. The size is that of all keys and values together.
@@ -110,7 +110,7 @@ func (v *Variable) Validate() error {
 		return err
 	}
 	size := 0
-	for _, key := range slices.Sorted(maps.Keys(v.Items)) {
+	for _, key := range seq.SortedKeys(v.Items) {
 		if key == "" {
 			return Errorf(CodeInvalid, "variable %q has an item without a key", v.Path)
 		}

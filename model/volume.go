@@ -2,13 +2,13 @@ package model
 
 import (
 	"cmp"
-	"maps"
 	"path"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/subpath"
 )
 
@@ -172,7 +172,7 @@ func (g *TaskGroup) VolumeRequests() []*VolumeRequest {
 	}
 	var out []*VolumeRequest
 	if len(g.Volumes) > 0 {
-		for _, label := range slices.Sorted(maps.Keys(g.Volumes)) {
+		for _, label := range seq.SortedKeys(g.Volumes) {
 			if v := g.Volumes[label]; v != nil {
 				r := *v
 				r.Name = label

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/sched/disruption"
 	"github.com/steppe-project/steppe/sched/place"
@@ -28,7 +29,7 @@ func (p *process) applyStops(out *reconcile.Output) {
 			p.applyStop(s)
 		}
 	}
-	for _, group := range slices.Sorted(maps.Keys(chosen)) {
+	for _, group := range seq.SortedKeys(chosen) {
 		kept := 0
 		for _, s := range chosen[group] {
 			switch {

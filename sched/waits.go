@@ -2,7 +2,6 @@ package sched
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -125,7 +124,7 @@ func (p *process) followFailed(list []reconcile.Followup) {
 
 // cancel cancels follow-up evaluations that would run too late for all of their allocations.
 func (p *process) cancel(late map[string]*model.Evaluation) {
-	for _, id := range slices.Sorted(maps.Keys(late)) {
+	for _, id := range seq.SortedKeys(late) {
 		over := *late[id]
 		over.Status, over.StatusDescription = model.EvalCancelled, "what it was to look at is due earlier"
 		over.ModifyTime = p.env.Now.UnixNano()

@@ -130,15 +130,6 @@ var faults = []fault{
 	}},
 }
 
-// FaultNames lists the kinds of faults.
-func FaultNames() []string {
-	var out []string
-	for _, f := range faults {
-		out = append(out, f.name)
-	}
-	return out
-}
-
 func (w *world) pickServer() *server { return w.servers[w.Rand.IntN(len(w.servers))] }
 func (w *world) pickNode() *node     { return w.nodes[w.Rand.IntN(len(w.nodes))] }
 

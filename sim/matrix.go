@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -111,46 +110,4 @@ func (m Matrix) add(features, faults []string) {
 			m[[2]string{feature, fault}]++
 		}
 	}
-}
-
-// join adds the counts of o.
-func (m Matrix) join(o Matrix) {
-	for k, n := range o {
-		m[k] += n
-	}
-}
-
-// empty lists the pairs that never occurred together.
-func (m Matrix) empty(faults []string) []string {
-	var out []string
-	for _, f := range matrixFeatures {
-		for _, fault := range faults {
-			if m[[2]string{f[0], fault}] == 0 {
-				out = append(out, f[0]+" x "+fault)
-			}
-		}
-	}
-	return out
-}
-
-// markdown is the matrix as a document: a row for each fault, a column for each feature.
-func (m Matrix) markdown(faults []string) string {
-	var b strings.Builder
-	b.WriteString("| |")
-	for _, f := range matrixFeatures {
-		b.WriteString(" " + f[0] + " |")
-	}
-	b.WriteString("\n|---|" + strings.Repeat("---|", len(matrixFeatures)) + "\n")
-	for _, fault := range faults {
-		b.WriteString("| " + fault + " |")
-		for _, f := range matrixFeatures {
-			fmt.Fprintf(&b, " %d |", m[[2]string{f[0], fault}])
-		}
-		b.WriteString("\n")
-	}
-	b.WriteString("\n")
-	for _, f := range matrixFeatures {
-		fmt.Fprintf(&b, "- **%s**: %s\n", f[0], f[1])
-	}
-	return b.String()
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/storage/archive"
 	"github.com/steppe-project/steppe/drivers/storage/tree"
 	"github.com/steppe-project/steppe/internal/keylock"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/plugins"
@@ -57,7 +57,7 @@ func (c *Client) importImages(ctx context.Context, st *rpc.Stream[msg.ImagesImpo
 
 func imported(i msg.Image, s *image.Staged) msg.ImportedImage {
 	out := msg.ImportedImage{Image: i, Names: s.Names}
-	for _, digest := range slices.Sorted(maps.Keys(s.Blobs)) {
+	for _, digest := range seq.SortedKeys(s.Blobs) {
 		out.Blobs = append(out.Blobs, images.Blob{Digest: digest, Size: s.Blobs[digest]})
 	}
 	return out

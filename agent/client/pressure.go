@@ -7,6 +7,8 @@ import (
 
 	"github.com/dustin/go-humanize"
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/wake"
 )
 
 const (
@@ -107,9 +109,7 @@ func (c *Client) checkDisks() bool {
 // watchPressure reports a full disk to the servers, and frees space, until ctx ends.
 func (c *Client) watchPressure(ctx context.Context) error {
 	for pause := pressureInterval; ; {
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, pause) {
 			return nil
 		}
 		if c.checkDisks() {

@@ -2,12 +2,13 @@ package config
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/zclconf/go-cty/cty"
 	"github.com/zclconf/go-cty/cty/convert"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Foreign is a Nomad configuration block, such as vault or consul, that Steppe does not use. It gives a warning if
@@ -39,7 +40,7 @@ func (c *Config) foreign() map[string][]*Foreign {
 // and a problem for each that enables something.
 func (c *Config) checkForeign() (warnings []string, problems []Problem) {
 	blocks := c.foreign()
-	for _, name := range slices.Sorted(maps.Keys(blocks)) {
+	for _, name := range seq.SortedKeys(blocks) {
 		for _, b := range blocks[name] {
 			place := b.Body.MissingItemRange()
 			if why := wants(name, b.Body); why != "" {
@@ -68,7 +69,7 @@ func wants(block string, body hcl.Body) string {
 	if set("enabled") {
 		names = []string{"enabled"}
 	} else if !known || block == "consul" && !slices.ContainsFunc(names, set) { // Consul is on unless it is switched off
-		names = slices.Sorted(maps.Keys(attrs))
+		names = seq.SortedKeys(attrs)
 	}
 	for _, name := range names {
 		if set(name) {

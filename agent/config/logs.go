@@ -3,13 +3,14 @@ package config
 import (
 	"cmp"
 	"errors"
-	"maps"
 	"net"
 	"net/url"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Logs says where the node ships the output of its tasks. Ship and Headers may hold secrets, so no message quotes
@@ -58,7 +59,7 @@ func (l *Logs) Receiver() (*url.URL, error) {
 	}
 	kind, known := receivers[u.Scheme]
 	if !known {
-		return nil, errors.New("must begin with one of " + strings.Join(slices.Sorted(maps.Keys(receivers)), "://, ") + "://")
+		return nil, errors.New("must begin with one of " + strings.Join(seq.SortedKeys(receivers), "://, ") + "://")
 	}
 	if port, err := strconv.ParseUint(cmp.Or(u.Port(), "1"), 10, 16); err != nil || port == 0 {
 		return nil, errors.New("has a port that is not from 1 to 65535")

@@ -1,12 +1,12 @@
 package config
 
 import (
-	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/internal/hcltree"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // other describes Nomad agent settings that Steppe does not act on. They give a warning or, if refuse is set and
@@ -137,7 +137,7 @@ func newOptionNames(m map[string]string) map[string]string {
 
 // ignored reports every setting that has no effect. It never shows a value, which may be a secret.
 func (k *checker) ignored() {
-	for _, path := range slices.Sorted(maps.Keys(k.c.places)) {
+	for _, path := range seq.SortedKeys(k.c.places) {
 		row := rowOf(idle, path)
 		if it := k.c.others[path]; it != nil {
 			row = rowOf(others, path)
@@ -151,7 +151,7 @@ func (k *checker) ignored() {
 		}
 	}
 	s, cl := k.c.Server, k.c.Client
-	for _, name := range slices.Sorted(maps.Keys(cl.OptionsMap)) {
+	for _, name := range seq.SortedKeys(cl.OptionsMap) {
 		if !slices.Contains(options, name) {
 			k.warn("client.options", "%q has no effect: drivers take their settings from plugin blocks, and the options are %s",
 				name, strings.Join(options, ", "))

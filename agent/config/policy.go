@@ -3,7 +3,6 @@ package config
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 
 	"github.com/steppe-project/steppe/internal/hcltree"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -221,7 +221,7 @@ func (p *policyReader) rule(r acl.Rule, at hcl.Range, body *hcltree.Value) {
 		case seen[it.Key]:
 			p.bad(it.Place, "%s is set twice: keep one", it.Key)
 		case it.Key == "policy":
-			if word, ok := p.text(it.Value); ok && word != "" && oneOf(p, it.Value.Place, "policy", word, slices.Sorted(maps.Keys(words.Policies))...) {
+			if word, ok := p.text(it.Value); ok && word != "" && oneOf(p, it.Value.Place, "policy", word, seq.SortedKeys(words.Policies)...) {
 				r.Capabilities = append(r.Capabilities, words.Policies[word]...)
 			}
 		case !it.Value.IsList:

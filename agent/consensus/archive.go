@@ -138,9 +138,6 @@ func writeArchive(w io.Writer, meta ArchiveMeta, state io.Reader) error {
 	return zw.Close()
 }
 
-// VerifySnapshot reads an archive to its end and checks it.
-func VerifySnapshot(r io.Reader) (ArchiveMeta, error) { return readArchive(r, io.Discard) }
-
 // readArchive verifies an archive and copies its state to w. The data written to w is valid only if the error is
 // nil.
 func readArchive(r io.Reader, w io.Writer) (ArchiveMeta, error) {

@@ -232,3 +232,6 @@ func TestNoWriteFallsBetweenAdoptAndRestore(t *testing.T) {
 		t.Errorf("%d commands (%v), want the 3 restored and one more", len(m.all()), err)
 	}
 }
+
+// VerifySnapshot reads an archive to its end and checks it.
+func VerifySnapshot(r io.Reader) (ArchiveMeta, error) { return readArchive(r, io.Discard) }

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -115,7 +116,7 @@ func (n *numbered) renumber() {
 // apply returns the state after an update.
 func (n *numbered) apply(u *update) *numbered {
 	next := &numbered{entries: u.Entries.apply(n.entries, u.Whole)}
-	for _, number := range slices.Sorted(maps.Keys(next.entries)) {
+	for _, number := range seq.SortedKeys(next.entries) {
 		next.Entries = append(next.Entries, next.entries[number])
 	}
 	next.Services = u.Services.apply(n.Services, u.Whole)

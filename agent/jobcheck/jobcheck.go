@@ -6,7 +6,6 @@ package jobcheck
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/agext/levenshtein"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins/host"
 )
@@ -110,7 +110,7 @@ func (f *Findings) driver(p model.Path, name string) {
 func misspelt(name string) string {
 	name = strings.ToLower(strings.Trim(name, "${} "))
 	letters := func(s string) []byte { return slices.Sorted(slices.Values([]byte(s))) }
-	for _, known := range slices.Sorted(maps.Keys(decoders())) {
+	for _, known := range seq.SortedKeys(decoders()) {
 		if added, ok := strings.CutPrefix(name, known); ok && !strings.HasSuffix(known, added) {
 			continue
 		}

@@ -7,12 +7,13 @@ import (
 	"maps"
 	"math"
 	"reflect"
-	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/BurntSushi/toml"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 func dataFunctions() functions {
@@ -100,7 +101,7 @@ func toJSON(indent string, escapeHTML bool) any {
 func explode(flat map[string]any) (map[string]any, error) {
 	out := map[string]any{}
 	parts := 0
-	for _, key := range slices.Sorted(maps.Keys(flat)) {
+	for _, key := range seq.SortedKeys(flat) {
 		at := out
 		names := split("/", key)
 		parts += len(names)
@@ -180,7 +181,7 @@ func (s scratch) MapSetX(k, name string, v any) string {
 
 func (s scratch) MapValues(k string) (out []any) {
 	m, _ := s.Get(k).(map[string]any)
-	for _, name := range slices.Sorted(maps.Keys(m)) {
+	for _, name := range seq.SortedKeys(m) {
 		out = append(out, m[name])
 	}
 	return out

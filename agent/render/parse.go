@@ -17,7 +17,6 @@ package render
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,6 +24,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/agext/levenshtein"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // rootName is the outermost template's name in the errors of text/template.
@@ -73,7 +74,7 @@ func parseWith(text, left, right string, known functions) (t *Template, err erro
 	if t.trees, err = t.parse(text); err != nil {
 		return nil, t.locate(err)
 	}
-	for _, name := range slices.Sorted(maps.Keys(t.trees)) {
+	for _, name := range seq.SortedKeys(t.trees) {
 		root := t.trees[name].Root
 		if err := t.visit(root, known, 0); err != nil {
 			return nil, err
@@ -245,7 +246,7 @@ func (t *Template) unknown(n *parse.IdentifierNode, known functions) *Error {
 	if strings.HasPrefix(word, "sprig_") {
 		hint = "the manual's page on templates lists the sprig_ functions"
 	}
-	for _, name := range slices.Concat(slices.Sorted(maps.Keys(known)), builtins, []string{"range", "with", "else", "end"}) {
+	for _, name := range slices.Concat(seq.SortedKeys(known), builtins, []string{"range", "with", "else", "end"}) {
 		lower := strings.ToLower(name)
 		if d := levenshtein.Distance(word, lower, nil); d < best || lower == "sprig_"+word && best > 0 {
 			hint = fmt.Sprintf("did you mean %q?", name)

@@ -5,12 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"path"
 	"slices"
 	"strconv"
 	"strings"
 	"text/template"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // sprig are the common functions of the Sprig library. The library itself reads the agent's
@@ -44,7 +45,7 @@ func (r *run) sprig() functions {
 		"first":     func(list []any) any { return append(slices.Clip(list), nil)[0] },
 		"last":      func(list []any) any { return append([]any{nil}, list...)[len(list)] },
 		"sortAlpha": func(list []string) []string { return slices.Sorted(slices.Values(list)) },
-		"keys":      func(m map[string]any) []string { return slices.Sorted(maps.Keys(m)) },
+		"keys":      func(m map[string]any) []string { return seq.SortedKeys(m) },
 		"hasKey":    func(m map[string]any, k string) bool { _, ok := m[k]; return ok },
 		"dict": func(all ...any) map[string]any {
 			m := map[string]any{}

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"path"
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -48,7 +48,7 @@ func itemsOf(v *model.Variable) items {
 	return out
 }
 
-func (m items) Keys() []string { return slices.Sorted(maps.Keys(m)) }
+func (m items) Keys() []string { return seq.SortedKeys(m) }
 
 func (m items) Values() (out []*item) {
 	for _, k := range m.Keys() {

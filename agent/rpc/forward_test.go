@@ -395,3 +395,10 @@ func TestDeposed(t *testing.T) {
 		})
 	}
 }
+
+// Current is the server in use, "" before the first call.
+func (s *Servers) Current() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.current
+}

@@ -3,13 +3,12 @@ package rpc
 import (
 	"context"
 	"errors"
-	"maps"
-	"slices"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/metadata"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 )
@@ -266,7 +265,7 @@ func (s *Server) Methods() []Listed {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	var out []Listed
-	for _, name := range slices.Sorted(maps.Keys(s.handlers)) {
+	for _, name := range seq.SortedKeys(s.handlers) {
 		h := s.handlers[name]
 		out = append(out, Listed{h.spec, h.stream != nil, h.newReq})
 	}

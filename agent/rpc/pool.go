@@ -155,13 +155,6 @@ func (p *Pool) serversOf(region string, list func() []string) *Servers {
 	return &Servers{pool: p, region: region, list: list, bad: make(map[string]badServer)}
 }
 
-// Current is the server in use, "" before the first call.
-func (s *Servers) Current() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.current
-}
-
 // blame marks a server as bad for an exponentially growing time. The caller holds mu.
 func (s *Servers) blame(addr string) {
 	b := s.bad[addr]

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"log/slog"
-	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -14,6 +13,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -73,7 +73,7 @@ func (t *Tunnels) Get(nodeID string) (Caller, bool) {
 func (t *Tunnels) Nodes() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return slices.Sorted(maps.Keys(t.byNode))
+	return seq.SortedKeys(t.byNode)
 }
 
 func (t *Tunnels) add(nodeID string, tn *tunnel) {

@@ -6,15 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/drivers/container/image"
 	"github.com/steppe-project/steppe/drivers/oci"
 	"github.com/steppe-project/steppe/drivers/shim/settings"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -145,7 +144,7 @@ func parseConfig(msgpack []byte) (config, error) {
 		}
 		c.registries[host] = image.Registry{Mirrors: r.Strings("mirrors"), Insecure: r.Bool("insecure"), CAFile: r.String("ca_file")}
 	}
-	for _, name := range append(slices.Sorted(maps.Keys(noEffect)), "tls", "logging") {
+	for _, name := range append(seq.SortedKeys(noEffect), "tls", "logging") {
 		if b.Set(name) {
 			slog.Warn("a setting for Docker's daemon has no effect, because containers run without one", "setting", name)
 		}

@@ -2,7 +2,6 @@ package container
 
 import (
 	"fmt"
-	"maps"
 	"os"
 	"runtime"
 	"slices"
@@ -19,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/oci"
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/drivers/shim/tasks"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -112,7 +112,7 @@ var limitNames = map[string]int{
 
 // ulimits sets the task's resource limits. Each value is "soft:hard", or one number for both.
 func (p *planner) ulimits() error {
-	for _, name := range slices.Sorted(maps.Keys(p.t.ulimits)) {
+	for _, name := range seq.SortedKeys(p.t.ulimits) {
 		resource, known := limitNames[strings.TrimPrefix(strings.ToLower(name), "rlimit_")]
 		if !known {
 			return fmt.Errorf("ulimit: unknown limit %q", name)

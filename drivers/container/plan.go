@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -18,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/oci"
 	"github.com/steppe-project/steppe/drivers/shim/session"
 	"github.com/steppe-project/steppe/drivers/shim/tasks"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -99,14 +99,14 @@ func (p *planner) make(d *Driver) error {
 	if len(p.t.labels) > 0 && tasks.Secrets(tasks.TaskDir(p.c)) == tasks.NestedSecrets {
 		p.t.labels = nil // labels may contain secrets, and would only end up in libcontainer's state on disk
 	}
-	for _, k := range slices.Sorted(maps.Keys(p.t.labels)) {
+	for _, k := range seq.SortedKeys(p.t.labels) {
 		cfg.Labels = append(cfg.Labels, k+"="+p.t.labels[k])
 	}
 	p.spec = &entry.Spec{
 		Config: cfg, Args: args, Env: p.env(), Cwd: filepath.Join("/", cmp.Or(p.t.workDir, p.image.Config.WorkingDir)),
 		OpenStdin: p.t.interactive, Terminal: p.t.tty,
 		Image: &entry.Image{
-			Layers: p.image.Layers, Unrecorded: slices.Sorted(maps.Keys(p.c.Env)), Dir: filepath.Join(p.plan.State.Dir, "fs"),
+			Layers: p.image.Layers, Unrecorded: seq.SortedKeys(p.c.Env), Dir: filepath.Join(p.plan.State.Dir, "fs"),
 			User: cmp.Or(p.c.User, p.image.Config.User), Groups: p.t.groups, NonRoot: p.t.nonRoot,
 			Volumes: map[string]string{}, Anonymous: map[string]entry.Anonymous{},
 		},

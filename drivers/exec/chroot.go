@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"github.com/opencontainers/runc/libcontainer/configs"
 
 	"github.com/steppe-project/steppe/drivers/oci"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/subpath"
 )
 
@@ -55,7 +55,7 @@ func chrootMounts(root string, chroot map[string]string) (mounts []*configs.Moun
 		return nil, nil, fmt.Errorf("the task's directory: %w", err)
 	}
 	defer dir.Close()
-	for _, from := range slices.Sorted(maps.Keys(chroot)) {
+	for _, from := range seq.SortedKeys(chroot) {
 		to := filepath.Clean(chroot[from])
 		info, err := os.Lstat(from)
 		if errors.Is(err, fs.ErrNotExist) {

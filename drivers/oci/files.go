@@ -2,13 +2,13 @@ package oci
 
 import (
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"strings"
 	"unicode"
 
 	"github.com/steppe-project/steppe/drivers/network/resolvconf"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -50,7 +50,7 @@ func MachineDNS(path string, ownNetwork bool) *plugins.DNSConfig {
 // CheckNames rejects values with control characters, which could inject lines into a file. settings maps the name
 // of each setting to its values.
 func CheckNames(settings map[string][]string) error {
-	for _, name := range slices.Sorted(maps.Keys(settings)) {
+	for _, name := range seq.SortedKeys(settings) {
 		for _, value := range settings[name] {
 			if strings.ContainsFunc(value, unicode.IsControl) {
 				return fmt.Errorf("%s: %q has a line break or another control character: remove it", name, value)

@@ -41,8 +41,5 @@ func (s *Snapshot) Receiver(name string) *alert.Receiver { return receiverSchema
 // Receivers yields the receivers of alerts by name.
 func (s *Snapshot) Receivers() iter.Seq[*alert.Receiver] { return receiverSchema.all(s) }
 
-// Silence returns a silence, or nil.
-func (s *Snapshot) Silence(id string) *alert.Silence { return silenceSchema.get(s, id) }
-
 // Silences yields the silences by ID. Some may have expired.
 func (s *Snapshot) Silences() iter.Seq[*alert.Silence] { return silenceSchema.all(s) }

@@ -36,6 +36,3 @@ func (s *Snapshot) IngressAuthority() *routing.Authority {
 func (s *Snapshot) ACMEAccount(directory string) *routing.Account {
 	return acmeAccountSchema.get(s, directory)
 }
-
-// ACMEAccounts yields the accounts by directory.
-func (s *Snapshot) ACMEAccounts() iter.Seq[*routing.Account] { return acmeAccountSchema.all(s) }

@@ -1,10 +1,9 @@
 package state
 
 import (
-	"maps"
-	"slices"
-
 	"github.com/tinylib/msgp/msgp"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Diff returns the changes that would turn a table of one state into that of another, deletions first. The states may
@@ -17,12 +16,12 @@ func Diff(from, to *Snapshot, t Table) (changes []Change) {
 			sec.collect(to, after)
 		}
 	}
-	for _, key := range slices.Sorted(maps.Keys(before)) {
+	for _, key := range seq.SortedKeys(before) {
 		if after[key] == nil {
 			changes = append(changes, Change{Table: t, Key: key, Before: before[key]})
 		}
 	}
-	for _, key := range slices.Sorted(maps.Keys(after)) {
+	for _, key := range seq.SortedKeys(after) {
 		if old, row := before[key], after[key]; old == nil || old != row && digestOf(old) != digestOf(row) {
 			changes = append(changes, Change{Table: t, Key: key, Before: old, After: row})
 		}

@@ -55,3 +55,11 @@ func (s *Snapshot) Claimants(v *model.HostVolume) iter.Seq[*model.Allocation] {
 		return !a.ClientTerminal() && a.Namespace == v.Namespace && slices.ContainsFunc(a.Volumes, claims)
 	})
 }
+
+// PolicyOwner returns the job whose volume block has a volume's policy, or nil.
+func (s *Snapshot) PolicyOwner(v *model.HostVolume) *model.Job {
+	if v.Policy == nil || v.Policy.SetBy == "" {
+		return nil
+	}
+	return s.Job(v.Namespace, v.Policy.SetBy)
+}

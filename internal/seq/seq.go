@@ -2,7 +2,9 @@
 package seq
 
 import (
+	"cmp"
 	"iter"
+	"maps"
 	"slices"
 )
 
@@ -50,3 +52,6 @@ func Map[T, U any](list []T, convert func(T) U) []U {
 	}
 	return out
 }
+
+// SortedKeys returns the keys of a map in ascending order.
+func SortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }

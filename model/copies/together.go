@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -146,7 +146,7 @@ func (set *Set) Jobs() []string {
 	for _, u := range set.Users {
 		ids[u.Job.ID] = true
 	}
-	return slices.Sorted(maps.Keys(ids))
+	return seq.SortedKeys(ids)
 }
 
 // StandbyEvery returns the shortest interval that a volume of the set asks for, or 0 if none asks for a standby. All

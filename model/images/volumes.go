@@ -2,11 +2,11 @@ package images
 
 import (
 	"cmp"
-	"maps"
 	"path"
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -50,5 +50,5 @@ func AnonymousPaths(t *model.Task, declared []string) []string {
 	}
 	mount("/", false) // the driver makes no volume at these two
 	mount("/sys/fs/cgroup", false)
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(anonymous)), func(dir string) bool { return !anonymous[dir] })
+	return slices.DeleteFunc(seq.SortedKeys(anonymous), func(dir string) bool { return !anonymous[dir] })
 }

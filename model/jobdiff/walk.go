@@ -2,13 +2,13 @@ package jobdiff
 
 import (
 	"fmt"
-	"maps"
 	"reflect"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -230,7 +230,7 @@ func leaves(m reflect.Value) map[string]string {
 // labelled compares maps of blocks by their keys.
 func (c *comparison) labelled(name string, before, after reflect.Value) {
 	x, y := blocksOf(before), blocksOf(after)
-	for _, key := range slices.Sorted(maps.Keys(union(x, y))) {
+	for _, key := range seq.SortedKeys(union(x, y)) {
 		c.object(name+"["+key+"]", x[key], y[key])
 	}
 }

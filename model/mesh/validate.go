@@ -2,10 +2,10 @@ package mesh
 
 import (
 	"encoding/base64"
-	"maps"
 	"net/netip"
 	"slices"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -108,7 +108,7 @@ func isHost(text string) bool {
 // ValidateAliases checks that each alias is an address for allocations in the peer's blocks, and is used once.
 func (p *Peer) ValidateAliases() error {
 	used := map[string]bool{}
-	for _, own := range slices.Sorted(maps.Keys(p.Aliases)) { // every server must give the same error
+	for _, own := range seq.SortedKeys(p.Aliases) { // every server must give the same error
 		alias := p.Aliases[own]
 		ip, _ := netip.ParseAddr(own)
 		switch {

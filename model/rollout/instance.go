@@ -2,10 +2,9 @@ package rollout
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
 )
@@ -158,7 +157,7 @@ func TotalRestarts(allocs []*model.AllocListStub) uint64 {
 
 // serviceTrouble is a suffix for Instance.State: the node's last message about the instance's services.
 func serviceTrouble(a *model.AllocListStub) string {
-	for _, name := range slices.Sorted(maps.Keys(a.TaskStates)) {
+	for _, name := range seq.SortedKeys(a.TaskStates) {
 		if e := lastEvent(a.TaskStates[name]); e != nil && (e.Type == model.EventService || e.Type == model.EventUnhealthy) {
 			return ": " + e.DisplayMessage
 		}

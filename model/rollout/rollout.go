@@ -15,11 +15,11 @@ package rollout
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
 )
@@ -335,7 +335,7 @@ func (p *Progress) Summary() string {
 		RetriedLater: "failed and are tried again", Stopping: "are being stopped",
 	}
 	var parts []string
-	for _, phase := range slices.Sorted(maps.Keys(p.Count)) {
+	for _, phase := range seq.SortedKeys(p.Count) {
 		parts = append(parts, fmt.Sprintf("%d %s", p.Count[phase], words[phase]))
 	}
 	return cmp.Or(strings.Join(parts, ", "), "nothing runs")

@@ -3,7 +3,6 @@ package routing
 import (
 	"cmp"
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 
@@ -119,7 +118,7 @@ func (list *variants) add(e *Entry) {
 	for name, value := range e.Route.MatchHeaders {
 		wanted[strings.ToLower(name)] = value
 	}
-	names := slices.Sorted(maps.Keys(wanted))
+	names := seq.SortedKeys(wanted)
 	i, found := slices.BinarySearchFunc(*list, names, func(v *variant, names []string) int {
 		return cmp.Or(len(names)-len(v.names), slices.Compare(v.names, names))
 	})

@@ -3,11 +3,10 @@ package routing
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"net/netip"
-	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -86,7 +85,7 @@ const MaxUserHashes = 4
 // describes the first line that looks like a user but cannot be used, and does not quote it.
 func ParseUsers(v *model.Variable) (lines []string, err error) {
 	hashes := map[string]int{}
-	for _, item := range slices.Sorted(maps.Keys(v.Items)) {
+	for _, item := range seq.SortedKeys(v.Items) {
 		for i, line := range strings.Split(strings.TrimPrefix(v.Items[item], "\ufeff"), "\n") {
 			if strings.HasPrefix(strings.TrimSpace(line), "#") || !strings.Contains(line, ":") {
 				continue

@@ -3,12 +3,12 @@ package rules
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/autoscale"
 	"github.com/steppe-project/steppe/model/cron"
@@ -191,7 +191,7 @@ func (c *checker) scrape(p model.Path, m *model.ScalingMetric, g *model.TaskGrou
 	if !c.atMost(p.Attr("labels"), len(m.Labels), maxMetricLabels, "labels") {
 		return
 	}
-	for _, name := range slices.Sorted(maps.Keys(m.Labels)) {
+	for _, name := range seq.SortedKeys(m.Labels) {
 		if !prometheusName(name, "") || len(name) > maxMetricText {
 			c.add(p.Attr("labels"), fmt.Sprintf("%.64q is not the name of a Prometheus label", name), "letters, digits and _")
 			continue

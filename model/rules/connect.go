@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -207,7 +207,7 @@ func (c *checker) noMesh() {
 	}
 	text := "connect runs without a proxy: there is no mutual TLS and there are no intentions"
 	if len(idle) > 0 {
-		text += "; without effect: " + strings.Join(slices.Sorted(maps.Keys(idle)), ", ")
+		text += "; without effect: " + strings.Join(seq.SortedKeys(idle), ", ")
 	}
 	c.warn(first, "%s", text)
 }

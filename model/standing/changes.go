@@ -1,9 +1,6 @@
 package standing
 
 import (
-	"maps"
-	"slices"
-
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
@@ -25,7 +22,7 @@ func OpenChanges(job *model.Job, allocs []*model.AllocListStub) []OpenChange {
 		if job.Stop || !Wanted(job, a) || job.Type == model.JobTypeSystem && a.DesiredStatus != model.DesiredRun {
 			continue
 		}
-		for _, task := range slices.Sorted(maps.Keys(a.TaskStates)) {
+		for _, task := range seq.SortedKeys(a.TaskStates) {
 			if state := a.TaskStates[task]; state != nil && state.TemplateChange != nil {
 				out = append(out, OpenChange{state.TemplateChange, a, task})
 			}

@@ -2,10 +2,10 @@ package standing
 
 import (
 	"iter"
-	"maps"
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/routing"
@@ -73,7 +73,7 @@ func DriverProblems(drivers map[string]*model.DriverInfo) []string {
 		}
 	}
 	var lines []string
-	for _, problem := range slices.Sorted(maps.Keys(names)) {
+	for _, problem := range seq.SortedKeys(names) {
 		slices.Sort(names[problem])
 		lines = append(lines, "Driver "+strings.Join(names[problem], ", ")+": "+problem)
 	}

@@ -3,11 +3,10 @@ package standing
 import (
 	"cmp"
 	"fmt"
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/claims"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
@@ -28,7 +27,7 @@ func PlacementReasons(m *model.AllocationMetric) []string {
 	if m.NodesEvaluated == 0 && m.NodesInPool == 0 {
 		out = append(out, fmt.Sprintf("No node is in pool %q.", cmp.Or(m.NodePool, "-")))
 	}
-	for _, dc := range slices.Sorted(maps.Keys(m.NodesAvailable)) {
+	for _, dc := range seq.SortedKeys(m.NodesAvailable) {
 		if m.NodesAvailable[dc] == 0 {
 			out = append(out, fmt.Sprintf("No node is available in datacenter %q.", dc))
 		}
@@ -36,20 +35,20 @@ func PlacementReasons(m *model.AllocationMetric) []string {
 	if m.NodesEvaluated == 0 && len(out) == len(m.Waits) && len(m.ConstraintFiltered) == 0 {
 		out = append(out, "No node was eligible.")
 	}
-	for _, c := range slices.Sorted(maps.Keys(m.ClassFiltered)) {
+	for _, c := range seq.SortedKeys(m.ClassFiltered) {
 		out = append(out, fmt.Sprintf("Class %q: excluded %s.", c, Nodes(m.ClassFiltered[c])))
 	}
-	for _, c := range slices.Sorted(maps.Keys(m.ConstraintFiltered)) {
+	for _, c := range seq.SortedKeys(m.ConstraintFiltered) {
 		if claims.IsRefusal(c) || strings.Contains(c, footprint.NeedsPermission) {
 			out = append(out, fmt.Sprintf("%s: excluded %s.", c, Nodes(m.ConstraintFiltered[c])))
 			continue
 		}
 		out = append(out, fmt.Sprintf("Constraint %s: excluded %s.", quoted(c), Nodes(m.ConstraintFiltered[c])))
 	}
-	for _, c := range slices.Sorted(maps.Keys(m.ClassExhausted)) {
+	for _, c := range seq.SortedKeys(m.ClassExhausted) {
 		out = append(out, fmt.Sprintf("Class %q: exhausted on %s.", c, Nodes(m.ClassExhausted[c])))
 	}
-	for _, d := range slices.Sorted(maps.Keys(m.DimensionExhausted)) {
+	for _, d := range seq.SortedKeys(m.DimensionExhausted) {
 		out = append(out, fmt.Sprintf("Resource %q: exhausted on %s.", d, Nodes(m.DimensionExhausted[d])))
 	}
 	for _, id := range m.Kept[:min(len(m.Kept), maxKept)] {

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -150,7 +151,7 @@ func OfAlloc(a *model.AllocListStub) Standing {
 		return Standing{Word: model.ClientRunning} // the usual case, which long lists must not pay for
 	}
 	causes := map[string]string{} // by status word: the cause of the first task that has one
-	for _, task := range slices.Sorted(maps.Keys(a.TaskStates)) {
+	for _, task := range seq.SortedKeys(a.TaskStates) {
 		s := OfTask(a, task)
 		if s.Cause != "" && len(a.TaskStates) > 1 {
 			s.Cause = fmt.Sprintf("task %q: %s", task, s.Cause)
@@ -287,7 +288,7 @@ func runningStanding(job *model.Job, allocs []*model.AllocListStub, s Standing) 
 		if a.FailingCheck != "" {
 			unhealthy = append(unhealthy, a.FailingCheck)
 		}
-		for _, task := range slices.Sorted(maps.Keys(a.TaskStates)) {
+		for _, task := range seq.SortedKeys(a.TaskStates) {
 			if state := a.TaskStates[task]; state != nil && state.TemplateProblem != "" {
 				outdated = append(outdated, state.TemplateProblem)
 				break
@@ -307,7 +308,7 @@ func runningStanding(job *model.Job, allocs []*model.AllocListStub, s Standing) 
 
 // awaitedVolume says why a task of the allocation waits for a CSI volume, or returns "".
 func awaitedVolume(a *model.AllocListStub) string {
-	for _, task := range slices.Sorted(maps.Keys(a.TaskStates)) {
+	for _, task := range seq.SortedKeys(a.TaskStates) {
 		st := a.TaskStates[task]
 		if st == nil || st.State != model.TaskPending || len(st.Events) == 0 {
 			continue

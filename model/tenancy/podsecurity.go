@@ -2,12 +2,12 @@ package tenancy
 
 import (
 	"fmt"
-	"maps"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
@@ -40,7 +40,7 @@ const rootViolation = "a task that may start as root: give it a user other than 
 
 // validatePodSecurity refuses a mistyped label, which would protect nothing.
 func (n *Namespace) validatePodSecurity() error {
-	for _, key := range slices.Sorted(maps.Keys(n.Meta)) {
+	for _, key := range seq.SortedKeys(n.Meta) {
 		if !strings.HasPrefix(key, PodSecurityPrefix) {
 			continue
 		}

@@ -2,11 +2,11 @@ package advice
 
 import (
 	"cmp"
-	"maps"
 	"math"
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/sched"
@@ -301,7 +301,7 @@ func (s *search) otherLocations() {
 const maxAlternatives = 8
 
 func sorted(set map[string]bool) []string {
-	out := slices.Sorted(maps.Keys(set))
+	out := seq.SortedKeys(set)
 	return out[:min(len(out), maxAlternatives)]
 }
 

@@ -2,11 +2,11 @@ package reconcile
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -69,7 +69,7 @@ func (r *reconciler) byGroup() map[string][]*model.Allocation {
 // endGroups stops the allocations of every group for which unwanted returns true.
 func (r *reconciler) endGroups(byGroup map[string][]*model.Allocation, description string, unwanted func(group string) bool) {
 	var inOrder []string
-	for _, group := range slices.Sorted(maps.Keys(byGroup)) {
+	for _, group := range seq.SortedKeys(byGroup) {
 		if unwanted(group) && r.ordered(group, byGroup[group]) {
 			inOrder = append(inOrder, group)
 		}

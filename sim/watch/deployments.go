@@ -2,13 +2,13 @@ package watch
 
 import (
 	"maps"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/sched/place"
 	"github.com/steppe-project/steppe/sched/readiness"
@@ -231,7 +231,7 @@ func well(a *model.Allocation) bool {
 // holds each job's markers in order.
 func (c *Watch) Kept(marks map[string][]string, stopped map[string]bool) {
 	snap := c.store.Snapshot()
-	for _, id := range slices.Sorted(maps.Keys(marks)) {
+	for _, id := range seq.SortedKeys(marks) {
 		if len(marks[id]) == 0 || stopped[id] {
 			continue
 		}

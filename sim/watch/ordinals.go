@@ -17,9 +17,6 @@ type ordinals struct {
 	starts, updates int
 }
 
-// Ordinals is how many stateful instances were placed, and stopped for an update.
-func (c *Watch) Ordinals() (starts, updates int) { return c.ordinals.starts, c.ordinals.updates }
-
 // Clash reports whether it is a violation if allocation a starts while a process of the allocation with the id
 // other is running. That is so if both have the same name in a stateful group, or if a replaces other and other's
 // disconnected node had to stop it. here says that both are on the same node.

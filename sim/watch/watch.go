@@ -46,13 +46,13 @@ package watch
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/place"
@@ -199,7 +199,7 @@ func (c *Watch) changes(prior *state.Snapshot) {
 			c.deployment(before, after)
 		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(touched)) {
+	for _, id := range seq.SortedKeys(touched) {
 		c.fits(id)
 	}
 }

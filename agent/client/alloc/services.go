@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/network"
 	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
@@ -317,7 +318,7 @@ func (r *Runner) publishServices() bool {
 	all, before := &r.services, r.services.reported
 	all.reported, all.dirty = nil, false
 	var records []db.ServiceRecord
-	for _, id := range slices.Sorted(maps.Keys(all.live)) {
+	for _, id := range seq.SortedKeys(all.live) {
 		s := all.live[id]
 		if s.spec != nil {
 			s.Service = s.render()

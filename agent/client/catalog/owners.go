@@ -7,6 +7,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/client/routes"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -42,7 +43,7 @@ func (v *view) owners() (o *routing.Owners, self int) {
 		}
 		return o.AddMachine(addresses)
 	}
-	for _, id := range slices.Sorted(maps.Keys(v.members)) {
+	for _, id := range seq.SortedKeys(v.members) {
 		addMachine(id)
 	}
 	self = addMachine(v.self)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/client/netpolicy"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -80,7 +81,7 @@ func (v *view) guarded() *netpolicy.Catalog {
 	}
 	if p.parsed == nil {
 		var all []*policy.Policy
-		for _, key := range slices.Sorted(maps.Keys(p.policies)) {
+		for _, key := range seq.SortedKeys(p.policies) {
 			all = append(all, p.policies[key])
 		}
 		p.parsed = policy.NewSet(slices.Values(all))

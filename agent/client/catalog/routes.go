@@ -4,10 +4,10 @@ import (
 	"maps"
 	"net/netip"
 	"reflect"
-	"slices"
 
 	"github.com/steppe-project/steppe/agent/client/routes"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -69,7 +69,7 @@ func (v *view) routes(update *plugins.ServiceUpdate) *routes.Catalog {
 	}
 	if last == nil || v.ingress.changed {
 		next.Entries = nil
-		for _, key := range slices.Sorted(maps.Keys(v.ingress.entries)) {
+		for _, key := range seq.SortedKeys(v.ingress.entries) {
 			next.Entries = append(next.Entries, v.ingress.entries[key])
 		}
 		next.Entries = routing.InForce(next.Entries)
@@ -144,7 +144,7 @@ func (v *view) instances(name plugins.ServiceName) *routing.Service {
 		return out
 	}
 	endpoints := v.endpoints(name, s)
-	for _, id := range slices.Sorted(maps.Keys(endpoints)) {
+	for _, id := range seq.SortedKeys(endpoints) {
 		e := endpoints[id]
 		address := v.target(e)
 		if e.Ready && address.Port() != 0 {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -198,7 +199,7 @@ func (v *view) describe(name plugins.ServiceName, s *service) *plugins.Service {
 			best[e.Route.VirtualPort] = max(best[e.Route.VirtualPort], v.rank(e))
 		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(endpoints)) {
+	for _, id := range seq.SortedKeys(endpoints) {
 		e := endpoints[id]
 		to := plugins.Endpoint{
 			Port: e.Route.VirtualPort, Local: e.NodeID == v.self, Weight: e.Route.Weight, Instance: e.Route.Instance, Tags: e.Tags,

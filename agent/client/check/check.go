@@ -19,6 +19,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -120,9 +121,7 @@ func (m *Monitor) Run(ctx context.Context, changed func(State), restart func()) 
 		if early = early && r.Status != model.CheckPassing; early {
 			wait = min(wait, m.pause(time.Since(began)))
 		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, wait) {
 			return
 		}
 	}

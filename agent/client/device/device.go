@@ -23,7 +23,6 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
-	"maps"
 	"os"
 	"slices"
 	"sync"
@@ -31,6 +30,7 @@ import (
 
 	"github.com/steppe-project/steppe/drivers/device/cdi"
 	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/host"
@@ -85,7 +85,7 @@ func New(cfg Config) *Set {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		cfg.Logger.Warn("the record of the plugins' devices is damaged, and they are listed once their plugins run", "file", cfg.File, "error", err)
 	}
-	for _, name := range slices.Sorted(maps.Keys(cfg.Programs)) {
+	for _, name := range seq.SortedKeys(cfg.Programs) {
 		if len(saved[name]) > 0 || slices.Contains(cfg.Plugins, name) {
 			s.plugins = append(s.plugins, &plugin{set: s, name: name, supervisor: host.NewSupervisor(cfg.Programs[name]), groups: clean(saved[name])})
 		}

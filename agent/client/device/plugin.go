@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/host"
 )
@@ -140,7 +141,7 @@ func clean(groups []*plugins.DeviceGroup) []*plugins.DeviceGroup {
 		}
 	}
 	var out []*plugins.DeviceGroup
-	for _, name := range slices.Sorted(maps.Keys(byLabel)) {
+	for _, name := range seq.SortedKeys(byLabel) {
 		g := byLabel[name]
 		g.Devices = slices.DeleteFunc(g.Devices, func(d *plugins.DetectedDevice) bool { return d == nil })
 		slices.SortStableFunc(g.Devices, func(a, b *plugins.DetectedDevice) int { return cmp.Compare(a.ID, b.ID) })

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/host"
@@ -89,7 +90,7 @@ func New(cfg Config) *Set {
 	for _, source := range cfg.Sources {
 		s.slots[source.Name()] = newSlot(s, source)
 	}
-	s.names = slices.Sorted(maps.Keys(s.slots))
+	s.names = seq.SortedKeys(s.slots)
 	return s
 }
 

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -117,7 +118,7 @@ func withoutIPv4(networks []*model.NodeNetworkResource) []string {
 		}
 	}
 	maps.DeleteFunc(hasIPv4, func(_ string, has bool) bool { return has })
-	return slices.Sorted(maps.Keys(hasIPv4))
+	return seq.SortedKeys(hasIPv4)
 }
 
 // addLoopback offers 127.0.0.1 as a host network, unless the operator has one of that name. It is added last, because

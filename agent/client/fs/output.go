@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -37,9 +38,7 @@ func Output(ctx context.Context, root *os.Root, r *msg.OutputRequest, over func(
 		if err := m.copy(ctx, last); err != nil || last {
 			return err
 		}
-		select {
-		case <-time.After(poll):
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, poll) {
 			return ctx.Err()
 		}
 		last = over() // check before scanning, so that the final output is not missed

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -124,9 +125,7 @@ func (s *sender) copy(ctx context.Context, f *os.File, at int64) (int64, error) 
 
 // idle waits a moment, with a heartbeat if it is time for one.
 func (s *sender) idle(ctx context.Context) error {
-	select {
-	case <-time.After(poll):
-	case <-ctx.Done():
+	if !wake.Sleep(ctx, poll) {
 		return ctx.Err()
 	}
 	if time.Since(s.last) >= Heartbeat {

@@ -9,13 +9,13 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/client/allocdir"
 	"github.com/steppe-project/steppe/agent/client/attach"
 	"github.com/steppe-project/steppe/drivers/shim/tasks"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -118,7 +118,7 @@ func newEnv(b *Build, user string) *Env {
 // over A-B, which is renamed to A_B.
 func inOrder(m map[string]string) iter.Seq2[string, string] {
 	return func(yield func(string, string) bool) {
-		keys := slices.Sorted(maps.Keys(m))
+		keys := seq.SortedKeys(m)
 		for _, clean := range []bool{false, true} {
 			for _, k := range keys {
 				if (cleanName(k) == k) == clean && !yield(k, m[k]) {

@@ -5,12 +5,12 @@ import (
 	"encoding/json"
 	"maps"
 	"regexp"
-	"slices"
 	"strconv"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 const (
@@ -120,7 +120,7 @@ func otlpBody(batch []chunk) ([]byte, string, error) {
 	var export otlpExport
 	for _, c := range batch {
 		var attributes []otlpAttribute
-		for _, name := range slices.Sorted(maps.Keys(c.labels)) {
+		for _, name := range seq.SortedKeys(c.labels) {
 			value := otlpValue{c.labels[name]}
 			attributes = append(attributes, otlpAttribute{name, value})
 			if standard := otlpNames[name]; standard != "" {

@@ -8,13 +8,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 )
 
@@ -234,7 +233,7 @@ func header(labels map[string]string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, " %s %s %s.%s %s [%s", field(labels["node"], 255), field(labels["job"], 48),
 		field(labels["task"], 119), field(labels["alloc"], 8), labels["stream"], elementID)
-	for _, name := range slices.Sorted(maps.Keys(labels)) {
+	for _, name := range seq.SortedKeys(labels) {
 		value, _ := cut(labels[name], maxValue)
 		fmt.Fprintf(&b, ` %s="%s"`, name, valueEscaper.Replace(value))
 	}

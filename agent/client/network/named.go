@@ -5,14 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 
 	"github.com/steppe-project/steppe/agent/client/attach"
 	"github.com/steppe-project/steppe/drivers/network/cni"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -138,7 +137,7 @@ func (h *Attacher) pluginFor(ctx context.Context, a attach.Alloc) (plugins.Netwo
 func (h *Attacher) pluginsOf(allocID string) []getter {
 	used, known := h.providers.Load(allocID)
 	out := []getter{h.plugin}
-	for _, key := range slices.Sorted(maps.Keys(h.Named)) {
+	for _, key := range seq.SortedKeys(h.Named) {
 		if !known || used == key {
 			out = append(out, h.Named[key].Get)
 		}

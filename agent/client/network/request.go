@@ -3,9 +3,10 @@ package network
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // request holds the network settings from a container's config.
@@ -38,7 +39,7 @@ func readRequest(config map[string]any) (*request, error) {
 		if !ok {
 			return nil, fmt.Errorf("port_map: write it as a block of labels and ports, such as { http = 80 }")
 		}
-		for _, label := range slices.Sorted(maps.Keys(m)) {
+		for _, label := range seq.SortedKeys(m) {
 			port, err := number(m[label])
 			if err != nil || port < 1 || port > 65535 {
 				return nil, fmt.Errorf("port_map: %s = %v is not a port", label, m[label])

@@ -2,7 +2,6 @@ package peering
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -73,7 +72,7 @@ func (t *table) neighbours() []string {
 	if t == nil || !t.config.InUse() || t.self() == nil {
 		return nil
 	}
-	ids := slices.Sorted(maps.Keys(t.peers))
+	ids := seq.SortedKeys(t.peers)
 	own, _ := slices.BinarySearch(ids, t.id)
 	ring := slices.DeleteFunc(slices.Concat(ids[own+1:], ids[:own]), func(id string) bool { return t.down[id] })
 	return ring[:min(len(ring), watchedPeers)]

@@ -225,10 +225,3 @@ func (q *Queue) Acked(seq uint64) []*model.AllocUpdate {
 	wake.Signal(q.wake)
 	return known
 }
-
-// Unconfirmed returns how many allocations have a status that the servers may not know.
-func (q *Queue) Unconfirmed() int {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return len(q.entries)
-}

@@ -153,3 +153,10 @@ func TestNothingLost(t *testing.T) {
 		}
 	})
 }
+
+// Unconfirmed returns how many allocations have a status that the servers may not know.
+func (q *Queue) Unconfirmed() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.entries)
+}

@@ -54,13 +54,6 @@ func (l *Lease) IsForeign() bool {
 	return l.foreign
 }
 
-// Over reports whether the lease may have expired, so that the servers may have marked the node down.
-func (l *Lease) Over() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.held.Over(l.now())
-}
-
 func (l *Lease) begin(ttl time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -486,3 +486,10 @@ func TestRenewTogether(t *testing.T) {
 		}
 	})
 }
+
+// Over reports whether the lease may have expired, so that the servers may have marked the node down.
+func (l *Lease) Over() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.held.Over(l.now())
+}

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/wake"
 )
 
 const (
@@ -50,9 +51,7 @@ func (h *Host) Read(ctx context.Context) (*msg.HostStats, error) {
 		if err := h.sample(); err != nil {
 			return nil, err
 		}
-		select {
-		case <-time.After(firstInterval):
-		case <-ctx.Done():
+		if !wake.Sleep(ctx, firstInterval) {
 			return nil, ctx.Err()
 		}
 	}

@@ -39,9 +39,6 @@ type Step struct {
 	Leader          string // the server to transfer the leadership to
 }
 
-// Empty reports whether there is nothing to do.
-func (s Step) Empty() bool { return len(s.Promote)+len(s.Demote) == 0 && s.Leader == "" }
-
 // Decide returns the next step towards the desired set of voters. It is a pure function, and applying its steps
 // repeatedly always ends in an empty one.
 //

@@ -288,3 +288,6 @@ func TestDecideConverges(t *testing.T) {
 		}
 	})
 }
+
+// Empty reports whether there is nothing to do.
+func (s Step) Empty() bool { return len(s.Promote)+len(s.Demote) == 0 && s.Leader == "" }

@@ -79,7 +79,7 @@ func withSettings(ctx context.Context, snap *state.Snapshot, v model.HostVolume,
 // changedVolume returns a volume with a change made, or why that is not possible.
 func changedVolume(snap *state.Snapshot, v model.HostVolume, c copies.Change) (none model.HostVolume, err error) {
 	if c.ChangesPolicy() {
-		if job := policyOwner(snap, &v); job != nil {
+		if job := snap.PolicyOwner(&v); job != nil {
 			return none, model.Errorf(model.CodeConflict, "the volume block of job %q has the settings of volume %q: change them there", job.ID, v.Name)
 		}
 		v.Policy = c.Apply(v.Policy)
@@ -116,14 +116,6 @@ func checkVolumeSettings(v *model.HostVolume) error {
 		return model.Errorf(model.CodeInvalid, "volume %q: %s %s; %s", v.Name, p.Setting, p.Fault, p.Hint)
 	}
 	return nil
-}
-
-// policyOwner returns the job that would undo a change of a volume's policy, or nil.
-func policyOwner(snap *state.Snapshot, v *model.HostVolume) *model.Job {
-	if v.Policy == nil || v.Policy.SetBy == "" {
-		return nil
-	}
-	return snap.Job(v.Namespace, v.Policy.SetBy)
 }
 
 // sizeRefusal says why an existing volume cannot get a size; "" if it can.

@@ -2,7 +2,6 @@ package control
 
 import (
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/server/proposal"
@@ -59,7 +58,7 @@ func awaitsCorrection(a *model.Allocation) bool {
 // Step implements loop.Component.
 func (c *Corrections) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
 	var cmds []fsm.Command
-	for _, id := range slices.Sorted(maps.Keys(c.failed)) {
+	for _, id := range seq.SortedKeys(c.failed) {
 		a := snap.Alloc(id)
 		if !awaitsCorrection(a) || !corrected(snap, a) {
 			continue

@@ -221,7 +221,7 @@ func (w *Dependencies) wakeEvals(k jobKey, now time.Time, snap *state.Snapshot) 
 	basis := &fleet.Basis{Snapshot: snap}
 	waits, budgets := readiness.WaitingGroups(basis, job, now), disruption.NewLedger(basis, now)
 	var out []*model.Evaluation
-	for _, id := range slices.Sorted(maps.Keys(w.byJob[k])) {
+	for _, id := range seq.SortedKeys(w.byJob[k]) {
 		e := snap.Eval(id)
 		switch {
 		case e == nil:

@@ -1,8 +1,6 @@
 package control
 
 import (
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -141,7 +139,7 @@ func (w *Deployments) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, 
 	}
 	p := &deploymentPass{now: now, snap: snap, Deployments: w}
 	next := w.firstDeadline
-	for _, id := range slices.Sorted(maps.Keys(w.active)) {
+	for _, id := range seq.SortedKeys(w.active) {
 		d := snap.Deployment(id)
 		if !d.Active() {
 			continue

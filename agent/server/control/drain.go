@@ -74,7 +74,7 @@ func (d *Drainer) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time
 		return nil, time.Time{}
 	}
 	p := &drainPass{now: now, snap: snap, groups: make(map[groupKey][]*model.Allocation), evals: make(map[model.NamespacedID]*model.Evaluation)}
-	for _, id := range slices.Sorted(maps.Keys(d.draining)) {
+	for _, id := range seq.SortedKeys(d.draining) {
 		if n := snap.Node(id); n != nil && n.DrainStrategy != nil {
 			p.node(n)
 		}

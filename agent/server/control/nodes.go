@@ -2,9 +2,7 @@ package control
 
 import (
 	"cmp"
-	"maps"
 	"reflect"
-	"slices"
 	"strconv"
 	"time"
 
@@ -133,7 +131,7 @@ func (c *NodeEvals) forPools(now time.Time, snap *state.Snapshot) []*model.Evalu
 func (c *NodeEvals) forLate(now time.Time, snap *state.Snapshot) []*model.Evaluation {
 	var evals []*model.Evaluation
 	seen := make(map[model.NamespacedID]bool)
-	for _, id := range slices.Sorted(maps.Keys(c.late)) {
+	for _, id := range seq.SortedKeys(c.late) {
 		n := snap.Node(id)
 		open := false
 		for a := range snap.AllocsByNode(id) {

@@ -1,8 +1,6 @@
 package control
 
 import (
-	"maps"
-	"slices"
 	"strconv"
 	"time"
 
@@ -10,6 +8,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/disruption"
@@ -133,7 +132,7 @@ type rebalancePass struct {
 // declined.
 func (l *rebalancePass) underWay() int {
 	n := 0
-	for _, id := range slices.Sorted(maps.Keys(l.asked)) {
+	for _, id := range seq.SortedKeys(l.asked) {
 		a := l.snap.Alloc(id)
 		switch {
 		case a == nil || !a.Rebalancing():

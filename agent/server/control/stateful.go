@@ -3,13 +3,13 @@ package control
 import (
 	"cmp"
 	"maps"
-	"slices"
 	"strconv"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
@@ -113,7 +113,7 @@ func sameTaskState(a, b *model.TaskState) bool {
 
 // Step implements loop.Component. A job stays marked until a decision has seen its newest change.
 func (c *Ordinals) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
-	for _, id := range slices.Sorted(maps.Keys(c.nodes)) {
+	for _, id := range seq.SortedKeys(c.nodes) {
 		for a := range snap.AllocsByNode(id) {
 			if (a.IsStateful() || snap.Job(a.Namespace, a.JobID).Stateful(a.TaskGroup) != nil) && !a.ClientTerminal() {
 				c.note(a, c.nodes[id])

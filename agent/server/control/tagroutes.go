@@ -3,13 +3,13 @@ package control
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/routing"
@@ -69,7 +69,7 @@ func (k *TagRoutes) Step(_ time.Time, snap *state.Snapshot) ([]fsm.Command, time
 		}
 	}
 	var cmds []fsm.Command
-	for _, namespace := range slices.Sorted(maps.Keys(k.changed)) {
+	for _, namespace := range seq.SortedKeys(k.changed) {
 		due := tagRoutesDue(snap, namespace)
 		if len(due) == 0 { // otherwise the next step checks that the commands took effect
 			delete(k.changed, namespace)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/errtext"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/insight"
@@ -319,7 +320,7 @@ func nodeProblems(snap *state.Snapshot) []*insight.ServiceProblem {
 		}
 	}
 	var out []*insight.ServiceProblem
-	for _, cause := range slices.Sorted(maps.Keys(byCause))[:min(len(byCause), maxServiceProblems)] {
+	for _, cause := range seq.SortedKeys(byCause)[:min(len(byCause), maxServiceProblems)] {
 		nodes := byCause[cause]
 		who := nodes[0].Name
 		if len(nodes) > 1 {

@@ -18,7 +18,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -26,6 +25,7 @@ import (
 
 	library "tags.cncf.io/container-device-interface/pkg/cdi"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -129,7 +129,7 @@ func (c *Catalog) Groups() []*plugins.DeviceGroup {
 		kinds[d.GetSpec().Kind] = append(kinds[d.GetSpec().Kind], d)
 	}
 	var out []*plugins.DeviceGroup
-	for _, kind := range slices.Sorted(maps.Keys(kinds)) {
+	for _, kind := range seq.SortedKeys(kinds) {
 		vendor, class := split(kind)
 		g := &plugins.DeviceGroup{Vendor: vendor, Type: class, Name: Name, Attributes: map[string]plugins.Attribute{"kind": {String: &kind}}}
 		for _, d := range distinct(kinds[kind]) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/netip"
 	"reflect"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/steppe-project/steppe/drivers/network/tunnel"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -190,7 +190,7 @@ func (d *Driver) addressed() map[string]*record {
 func (d *Driver) assignAliases(l lease) error {
 	var errs []error
 	records := d.addressed()
-	for _, id := range slices.Sorted(maps.Keys(records)) {
+	for _, id := range seq.SortedKeys(records) {
 		if r := records[id]; !l.suits(r) {
 			errs = append(errs, d.assignAlias(id, l))
 		}

@@ -4,12 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"maps"
 	"net"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -140,7 +140,7 @@ func (d *Driver) forwardNodePorts(need bool) error {
 // closedNodePorts returns an error that lists the node ports this machine cannot serve, or nil.
 func (s *services) closedNodePorts() error {
 	var words []string
-	for _, number := range slices.Sorted(maps.Keys(s.nodePorts)) {
+	for _, number := range seq.SortedKeys(s.nodePorts) {
 		if err := s.nodePorts[number].problem; err != nil {
 			words = append(words, err.Error())
 		}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"github.com/containernetworking/cni/libcni"
 
 	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -69,7 +69,7 @@ func mapsPorts(list *libcni.NetworkConfigList) bool {
 // arguments returns CNI_ARGS. Without IgnoreUnknown, most programs refuse an argument that is meant for another.
 func arguments(args map[string]string) ([][2]string, error) {
 	out := [][2]string{{"IgnoreUnknown", "true"}}
-	for _, name := range slices.Sorted(maps.Keys(args)) {
+	for _, name := range seq.SortedKeys(args) {
 		if strings.ContainsAny(name, ";=") || strings.Contains(args[name], ";") {
 			return nil, fmt.Errorf("the argument %q cannot be passed: CNI separates arguments with ; and names from values with =", name)
 		}

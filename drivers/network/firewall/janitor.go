@@ -2,7 +2,6 @@ package firewall
 
 import (
 	"errors"
-	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -10,6 +9,8 @@ import (
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 const (
@@ -68,7 +69,7 @@ func (j *Janitor) Sweep(served func(link string) bool, probed func(netip.Addr) b
 	} else if err != nil {
 		return nil, err
 	}
-	return slices.Sorted(maps.Keys(names)), nil
+	return seq.SortedKeys(names), nil
 }
 
 // isStale is true for exactly one chain of each stale table. Checking for that chain distinguishes an agent's

@@ -15,6 +15,7 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -174,7 +175,7 @@ func (s *Services) missingPicks(slots Slots) []int {
 			missing[n] = true
 		}
 	}
-	return slices.Sorted(maps.Keys(missing))
+	return seq.SortedKeys(missing)
 }
 
 // destination loads "ip daddr . th dport".

@@ -4,12 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"net/netip"
-	"slices"
 	"sync"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -29,7 +28,7 @@ const (
 func (t *Tunnel) Probe(ctx context.Context, ids []string, beacon string) []plugins.MeshLink {
 	t.mu.Lock()
 	if len(ids) == 0 {
-		ids = slices.Sorted(maps.Keys(t.peers))
+		ids = seq.SortedKeys(t.peers)
 	}
 	t.mu.Unlock()
 	if deadline, ok := ctx.Deadline(); ok {

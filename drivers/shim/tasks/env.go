@@ -5,6 +5,7 @@ import (
 	"path"
 	"slices"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -15,7 +16,7 @@ func Env(c *plugins.TaskConfig, denied ...string) []string {
 	maps.Copy(all, c.Env)
 	maps.Copy(all, c.DeviceEnv)
 	out := make([]string, 0, len(all))
-	for _, k := range slices.Sorted(maps.Keys(all)) {
+	for _, k := range seq.SortedKeys(all) {
 		if !matches(k, denied) {
 			out = append(out, k+"="+all[k])
 		}

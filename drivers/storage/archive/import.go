@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"maps"
 	"math"
 	"path"
 	"slices"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/steppe-project/steppe/drivers/storage/tree"
 	"github.com/steppe-project/steppe/drivers/storage/untar"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // typeLabel is the entry with which GNU tar names an archive.
@@ -187,7 +187,7 @@ func (im *importer) entryOf(h *tar.Header) (e *tree.Entry, err error) {
 }
 
 func (im *importer) xattrsOf(h *tar.Header) (xattrs []tree.Xattr) {
-	for _, key := range slices.Sorted(maps.Keys(h.PAXRecords)) {
+	for _, key := range seq.SortedKeys(h.PAXRecords) {
 		if kind, ok := strings.CutPrefix(key, "SCHILY.acl."); ok && h.PAXRecords[xattrPrefix+"system.posix_acl_"+kind] == "" {
 			if strings.Contains(h.PAXRecords[key], "mask:") { // others say no more than the mode
 				im.omit("ACLs in the form of text (make the archive with --xattrs and without --acls)", im.last)
@@ -210,7 +210,7 @@ func (im *importer) finish() error {
 	im.root.Fresh = false // a later entry of a directory replaces the attributes of an earlier one
 	err := im.root.Commit()
 	im.sum.Warnings = im.root.Warnings()
-	for _, what := range slices.Sorted(maps.Keys(im.omitted)) {
+	for _, what := range seq.SortedKeys(im.omitted) {
 		o := im.omitted[what]
 		im.sum.Warnings = append(im.sum.Warnings, fmt.Sprintf("%s were left out: %d, first at %.200q", what, o.count, o.first))
 	}

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/drivers/storage/tree"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // How many names a Damage holds, and how many of them its message has.
@@ -36,7 +36,7 @@ func (d *Damage) Unwrap() error { return ErrDamaged }
 // Error names the first objects and files.
 func (d *Damage) Error() string {
 	var objects, files []string
-	for _, name := range slices.Sorted(maps.Keys(d.Objects)) {
+	for _, name := range seq.SortedKeys(d.Objects) {
 		if d.Objects[name] {
 			name += " (missing)"
 		}

@@ -250,11 +250,6 @@ func getAll[T any](ctx context.Context, store Store, s *sealer, prefix string) (
 	return values, damage
 }
 
-// RunIDs returns the ids of all runs, also of damaged ones, the oldest first.
-func (s *Site) RunIDs(ctx context.Context) ([]string, error) {
-	return listIDs(ctx, s.store, runsPrefix)
-}
-
 // DeleteRun removes the record of a run. Its backups stay until their repositories are pruned.
 func (s *Site) DeleteRun(ctx context.Context, id string) error {
 	return Sub(s.store, runsPrefix).Delete(ctx, id)

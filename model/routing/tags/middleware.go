@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/routing"
 )
@@ -48,9 +49,10 @@ func (r *reader) resolve(names []string) ([]middleware, error) {
 		}
 		kinds := options.takeNamed("")
 		if len(kinds) > 1 {
-			return nil, fmt.Errorf("middleware %.80q is of several kinds, %.120s: give each a name of its own", name, strings.Join(sortedKeys(kinds), " and "))
+			return nil, fmt.Errorf("middleware %.80q is of several kinds, %.120s: give each a name of its own",
+				name, strings.Join(seq.SortedKeys(kinds), " and "))
 		}
-		kind := sortedKeys(kinds)[0]
+		kind := seq.SortedKeys(kinds)[0]
 		options = kinds[kind]
 		if kind != "chain" {
 			resolved = append(resolved, middleware{name, kind, options})
@@ -116,7 +118,7 @@ func (r *reader) build(c *candidate, middlewares []middleware, onlyRedirects boo
 }
 
 func (b *builder) apply(kind string, s settings) error {
-	for _, key := range sortedKeys(s) {
+	for _, key := range seq.SortedKeys(s) {
 		if kind != "redirectregex" && strings.Contains(s[key].value, "${") {
 			return fmt.Errorf("%.80s has a variable that only a node knows: write the value out", key)
 		}
@@ -311,7 +313,7 @@ func (b *builder) headers(s settings) error {
 			put(&b.c.ResponseHeaders, h.header, value)
 		}
 	}
-	for _, key := range sortedKeys(s) {
+	for _, key := range seq.SortedKeys(s) {
 		switch option, name, _ := strings.Cut(key, "."); {
 		case option == "customrequestheaders" && (name == "connection" || name == "upgrade"):
 			b.note("the request header %s is not set, because websockets work without it", name)

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"strconv"
 	"strings"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 const (
@@ -121,7 +123,7 @@ func (s settings) takeNamed(prefix string) map[string]settings {
 
 // unambiguous returns an error if a key has two values.
 func (s settings) unambiguous() error {
-	for _, key := range sortedKeys(s) {
+	for _, key := range seq.SortedKeys(s) {
 		if s[key].twice {
 			return fmt.Errorf("%.120s is set twice, to different values: delete one", key)
 		}
@@ -134,7 +136,7 @@ func (s settings) understood() error {
 	if len(s) == 0 {
 		return nil
 	}
-	return fmt.Errorf("the option %.120q is not understood: delete it if the service is safe without it", sortedKeys(s)[0])
+	return fmt.Errorf("the option %.120q is not understood: delete it if the service is safe without it", seq.SortedKeys(s)[0])
 }
 
 // Definitions are Traefik's middlewares by name. The zero value and nil have none.

@@ -59,7 +59,7 @@ func (r *reader) traefik() error {
 	}
 	r.origin = traefikOrigin
 	streams := all.takeNamed("tcp.routers.")
-	for _, name := range sortedKeys(streams) {
+	for _, name := range seq.SortedKeys(streams) {
 		if s := streams[name]; routers[name] != nil && s["middlewares"].value != "" && s["rule"].value == "" {
 			return fmt.Errorf("the TCP router %.80q has middlewares but no rule, so they may be meant for the HTTP router: write http in place of tcp", name)
 		}
@@ -78,7 +78,7 @@ func (r *reader) traefik() error {
 
 func (r *reader) routers(routers map[string]settings, backends map[string]backend) error {
 	someRule := seq.Any(maps.Values(routers), func(s settings) bool { return s["rule"].value != "" })
-	for _, name := range sortedKeys(routers) {
+	for _, name := range seq.SortedKeys(routers) {
 		r.origin = fmt.Sprintf("Traefik router %.80q", name)
 		s := routers[name]
 		if _, hasRule := s["rule"]; hasRule || !r.NeedsRule {
@@ -96,7 +96,7 @@ func (r *reader) routers(routers map[string]settings, backends map[string]backen
 
 // remaining judges the keys outside routers, services and middlewares.
 func (r *reader) remaining(all settings) error {
-	for _, key := range sortedKeys(all) {
+	for _, key := range seq.SortedKeys(all) {
 		first, _, nested := strings.Cut(key, ".")
 		provider := slices.Contains([]string{"docker", "swarm", "nomad", "consulcatalog", "consul"}, first)
 		switch {
@@ -112,7 +112,7 @@ func (r *reader) remaining(all settings) error {
 
 func (r *reader) backends(named map[string]settings) (map[string]backend, error) {
 	backends := map[string]backend{}
-	for _, name := range sortedKeys(named) {
+	for _, name := range seq.SortedKeys(named) {
 		r.origin = fmt.Sprintf("Traefik service %.80q", name)
 		s := named[name]
 		b := backend{port: s.take("loadbalancer.server.port"), protocol: strings.ToLower(s.take("loadbalancer.server.scheme"))}
@@ -158,7 +158,7 @@ func (r *reader) backendOf(reference string, backends map[string]backend) (backe
 		return b, fmt.Errorf("it leads to the service %.80q, which is defined elsewhere: move the router to that service, or delete its service option",
 			reference)
 	case len(backends) > 1:
-		return b, fmt.Errorf("it could lead to %s: set its service option", strings.Join(sortedKeys(backends), " or "))
+		return b, fmt.Errorf("it could lead to %s: set its service option", strings.Join(seq.SortedKeys(backends), " or "))
 	}
 	for _, only := range backends {
 		b = only
@@ -227,7 +227,7 @@ func (r *reader) listeners(s settings, c *candidate) (middlewares []string, err 
 	}
 	all := len(names) == 0
 	if all {
-		names = sortedKeys(r.EntryPoints)
+		names = seq.SortedKeys(r.EntryPoints)
 		if defaults := seq.Select(names, func(name string) bool { return r.EntryPoints[name].Default }); len(defaults) > 0 {
 			names = defaults
 		}
@@ -288,8 +288,8 @@ func UsualPort(name string) int {
 
 // version1 rewrites the keys of Traefik 1 into those of later versions.
 func (r *reader) version1(all settings) error {
-	current := slices.ContainsFunc(sortedKeys(all), func(key string) bool { return strings.HasPrefix(key, "http.routers.") })
-	for _, key := range sortedKeys(all) {
+	current := slices.ContainsFunc(seq.SortedKeys(all), func(key string) bool { return strings.HasPrefix(key, "http.routers.") })
+	for _, key := range seq.SortedKeys(all) {
 		segment, option, found := splitVersion1(key)
 		if !found {
 			continue

@@ -7,10 +7,10 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"hash"
-	"maps"
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/sched/place/device"
 )
@@ -30,7 +30,7 @@ func Computed(n *model.Node) string {
 	w.pairs("attributes", n.Attributes)
 	w.pairs("meta", n.Meta)
 	w.section("drivers", len(n.Drivers))
-	for _, name := range sortedKeys(n.Drivers) {
+	for _, name := range seq.SortedKeys(n.Drivers) {
 		if d := n.Drivers[name]; d != nil {
 			w.text(name)
 			w.flag(d.Detected)
@@ -38,8 +38,8 @@ func Computed(n *model.Node) string {
 		}
 	}
 	w.names("host networks", networkNames(n))
-	w.names("host volumes", sortedKeys(n.HostVolumes))
-	for _, id := range sortedKeys(n.CSINodePlugins) {
+	w.names("host volumes", seq.SortedKeys(n.HostVolumes))
+	for _, id := range seq.SortedKeys(n.CSINodePlugins) {
 		w.section("CSI plugin", 1)
 		w.text(id)
 		w.flag(n.CSINodePlugins[id] != nil && n.CSINodePlugins[id].Healthy)
@@ -49,7 +49,7 @@ func Computed(n *model.Node) string {
 		for _, d := range n.NodeResources.Devices {
 			w.text(d.Vendor, d.Type, d.Name)
 			w.section("device attributes", len(d.Attributes))
-			for _, name := range sortedKeys(d.Attributes) {
+			for _, name := range seq.SortedKeys(d.Attributes) {
 				value, unit, ok := device.Text(d.Attributes[name])
 				w.text(name, value, unit)
 				w.flag(ok)
@@ -78,10 +78,8 @@ func networkNames(n *model.Node) []string {
 			}
 		}
 	}
-	return sortedKeys(names)
+	return seq.SortedKeys(names)
 }
-
-func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
 
 // classWriter writes values to a hash unambiguously, by preceding each string with its length.
 type classWriter struct {
@@ -117,7 +115,7 @@ func (w *classWriter) names(section string, list []string) {
 }
 
 func (w *classWriter) pairs(section string, m map[string]string) {
-	keys := slices.DeleteFunc(sortedKeys(m), func(k string) bool { return strings.HasPrefix(k, UniquePrefix) })
+	keys := slices.DeleteFunc(seq.SortedKeys(m), func(k string) bool { return strings.HasPrefix(k, UniquePrefix) })
 	w.section(section, len(keys))
 	for _, k := range keys {
 		w.text(k, m[k])

@@ -3,11 +3,11 @@ package alerts
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/standing"
@@ -202,7 +202,7 @@ func (l *jobLook) whyFailed(job *model.Job, d *model.Deployment) string {
 // because they still tell after a revert has stopped the allocation.
 func trouble(a *model.Allocation, since int64) string {
 	var failure, verdict string
-	for _, task := range slices.Sorted(maps.Keys(a.TaskStates)) {
+	for _, task := range seq.SortedKeys(a.TaskStates) {
 		st := cmp.Or(a.TaskStates[task], &model.TaskState{})
 		for e := range standing.Failures(st) {
 			if e.Time >= since {

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"math"
 	"net"
 	"net/http"
@@ -23,6 +22,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 )
 
@@ -78,10 +78,7 @@ func (p *Prometheus) Want(queries []string) {
 	for _, q := range queries {
 		p.results[q] = before[q]
 	}
-	select {
-	case p.news <- struct{}{}:
-	default:
-	}
+	wake.Signal(p.news)
 }
 
 // Result implements Queries.
@@ -104,7 +101,7 @@ func (p *Prometheus) Result(query string) (float64, error) {
 func (p *Prometheus) Run(ctx context.Context) {
 	for p.cfg.URL != "" && ctx.Err() == nil {
 		p.mu.Lock()
-		queries := slices.Sorted(maps.Keys(p.results))
+		queries := seq.SortedKeys(p.results)
 		p.mu.Unlock()
 		if len(queries) == 0 {
 			select {

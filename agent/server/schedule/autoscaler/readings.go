@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/autoscale"
 	"github.com/steppe-project/steppe/model/usage"
@@ -117,7 +117,7 @@ func (p *pass) sample(m *model.ScalingMetric, in instance) (autoscale.Sample, st
 func resourceSample(m *model.ScalingMetric, a *model.Allocation, latest *usage.Instance) (autoscale.Sample, bool) {
 	var sample autoscale.Sample
 	found := false
-	for _, name := range slices.Sorted(maps.Keys(a.TaskStates)) {
+	for _, name := range seq.SortedKeys(a.TaskStates) {
 		if a.TaskStates[name].State != model.TaskRunning || m.Task != "" && m.Task != name {
 			continue
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/sched/advice"
@@ -90,7 +91,7 @@ func (s *simulation) job(id model.NamespacedID, end *fleet.Basis) {
 		}
 	}
 	c.pending(end)
-	for _, name := range slices.Sorted(maps.Keys(c.groups)) {
+	for _, name := range seq.SortedKeys(c.groups) {
 		g := c.groups[name]
 		if g.Move+g.Stop+g.Start+g.Update > 0 || g.Pending != g.Waited || c.failed[id][name] != nil {
 			s.answer.Groups = append(s.answer.Groups, g)

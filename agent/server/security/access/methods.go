@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/acl"
 )
 
@@ -222,7 +223,7 @@ func checkTemplate(m *acl.AuthMethod, field, template string) error {
 	}
 	if text, missing := u.fill(template); missing != "" || strings.Contains(text, "${") {
 		return invalid("%s: %s is unknown; ${value.NAME} takes the names in the method's ClaimMappings: %q",
-			field, cmp.Or(missing, template), slices.Sorted(maps.Keys(u.values)))
+			field, cmp.Or(missing, template), seq.SortedKeys(u.values))
 	}
 	return checkText(strings.TrimPrefix(field, "the "), template)
 }

@@ -50,14 +50,6 @@ func nameOf(snap *state.Snapshot, v *model.HostVolume) string {
 	return v.Name
 }
 
-// policyOwner returns the job whose volume block has a volume's policy, or nil.
-func policyOwner(snap *state.Snapshot, v *model.HostVolume) *model.Job {
-	if v.Policy == nil || v.Policy.SetBy == "" {
-		return nil
-	}
-	return snap.Job(v.Namespace, v.Policy.SetBy)
-}
-
 // running yields the allocations that have not ended on their node, with their groups.
 func running(snap *state.Snapshot) iter.Seq2[*model.Allocation, *model.TaskGroup] {
 	return func(yield func(*model.Allocation, *model.TaskGroup) bool) {
@@ -195,7 +187,7 @@ func uncoveredVolume(snap *state.Snapshot, v *model.HostVolume) backup.Uncovered
 	default:
 		u.Kind = "registered volume"
 	}
-	if job := policyOwner(snap, v); job != nil {
+	if job := snap.PolicyOwner(v); job != nil {
 		u.Remedy = fmt.Sprintf("write backup = true in the volume block of job %q", job.ID)
 	}
 	return u
@@ -239,7 +231,7 @@ func setPolicy(who *acl.Principal, snap *state.Snapshot, v *model.HostVolume, in
 			return err
 		}
 	}
-	if job := policyOwner(snap, v); job != nil {
+	if job := snap.PolicyOwner(v); job != nil {
 		return conflict("the volume block of job %q has the settings of volume %q: write backup = %t there", job.ID, v.Name, include)
 	}
 	if c := snap.BackupConfig(); include && c != nil && c.Destination.MachineID == v.NodeID && overlap(c.Destination.Address, v.HostPath) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/steppe-project/steppe/agent/gossip"
@@ -123,7 +122,7 @@ func (r *restorer) place(ctx context.Context, c *backup.Config) error {
 	waiting := unplaced(r.cfg.Store.Snapshot())
 	// Namesakes first, so that the others go to the nodes that are then the emptiest.
 	for _, released := range slices.Compact([]bool{false, c.Recovery.ReleasedAt != 0}) {
-		for _, lostID := range slices.Sorted(maps.Keys(waiting)) {
+		for _, lostID := range seq.SortedKeys(waiting) {
 			snap, volumes := r.cfg.Store.Snapshot(), waiting[lostID]
 			heir := heirOf(snap, lostID, volumes, r.presentNodes(snap), released)
 			if heir == nil && !released && c.Recovery.ReleasedAt != 0 {

@@ -3,7 +3,6 @@ package backups
 import (
 	"cmp"
 	"context"
-	"maps"
 	"reflect"
 	"slices"
 
@@ -42,7 +41,7 @@ func (h *Handlers) recordRuns(ctx context.Context, c *backup.Config, runs []*eng
 	}
 	rows := h.volumeRecords(snap, runs, outcomes)
 	var changed []backup.Volume
-	for _, id := range slices.Sorted(maps.Keys(rows)) {
+	for _, id := range seq.SortedKeys(rows) {
 		row := rows[id]
 		switch useless := len(row.Points) == 0 && row.Problem == "" && (row.Restore == nil || snap.Volume(id) == nil); {
 		case useless && !row.Restore.Pending():

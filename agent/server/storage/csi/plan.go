@@ -2,11 +2,11 @@ package csi
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -69,7 +69,7 @@ func plan(now time.Time, snap *state.Snapshot, v *model.CSIVolume, attaches bool
 			users[a.NodeID] = append(users[a.NodeID], user{a, c})
 		}
 	}
-	nodes := slices.Sorted(maps.Keys(users))
+	nodes := seq.SortedKeys(users)
 	switch first := slices.IndexFunc(nodes, func(id string) bool { return firstLive(users[id]) != nil }); {
 	case v.State == model.VolumePending && first >= 0:
 		return []step{{action: doCreate, volume: v, nodeID: nodes[first]}}, wake

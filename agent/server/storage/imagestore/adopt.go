@@ -3,7 +3,6 @@ package imagestore
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -34,7 +33,7 @@ func (a *adoption) adopt(ctx context.Context) (failure error) {
 			continue
 		}
 		a.asked[n.ID] = true
-		for _, name := range slices.Sorted(maps.Keys(wanted())) {
+		for _, name := range seq.SortedKeys(wanted()) {
 			if err := a.take(ctx, n, name, wanted()[name]); err != nil {
 				delete(a.asked, n.ID)
 				failure = cmp.Or(failure, nodeError(n, err))

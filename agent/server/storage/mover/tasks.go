@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -74,10 +75,7 @@ func (t tasks) claim(ctx context.Context, k kind, volumes []*model.HostVolume) (
 		}
 		t.mu.Unlock()
 		close(own.done)
-		select {
-		case t.ended <- struct{}{}:
-		default:
-		}
+		wake.Signal(t.ended)
 	}, nil
 }
 

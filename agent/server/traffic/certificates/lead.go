@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
-	"slices"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/routing"
@@ -147,7 +147,7 @@ func (p *pass) settleAll(ctx context.Context, wanted map[string]wish) error {
 	if err := p.loadAuthority(ctx); err != nil {
 		return err
 	}
-	for _, host := range slices.Sorted(maps.Keys(wanted)) {
+	for _, host := range seq.SortedKeys(wanted) {
 		row := routing.Certificate{Host: host}
 		stored := p.snap.Certificate(host)
 		if stored != nil {

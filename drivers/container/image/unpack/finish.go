@@ -3,7 +3,6 @@ package unpack
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/storage/tree"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Finish completes the layer that Layer unpacked into dir. lowers are the directories of the layers below, the
@@ -35,7 +35,7 @@ func (r *Rest) Finish(dir string, lowers []string) error {
 	}
 	// A directory without a tar entry inherits from the lower layers. Otherwise a layer that contains only /tmp/x would
 	// make /tmp unwritable for users.
-	for _, name := range slices.Backward(slices.Sorted(maps.Keys(r.implied))) {
+	for _, name := range slices.Backward(seq.SortedKeys(r.implied)) {
 		var st unix.Stat_t
 		if root.Type(name) != tree.TypeDir || unix.Lstat(find(lowers, name), &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFDIR {
 			continue
