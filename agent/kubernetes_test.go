@@ -74,10 +74,10 @@ func TestObjectsComeInAnyOrder(t *testing.T) {
 		t.Fatalf("with its ConfigMap, the job is %+v", job)
 	}
 	f.want(200, rootSecret, "PUT /v1/var/configmaps/conf", `{"Items":{"a.conf":"1","b.conf":"2"}}`)
-	f.do(200, "POST "+inDefault+"configmaps/conf/refresh", "")
 	if job = f.job("web"); len(job.TaskGroups[0].Tasks[0].Templates) != 2 {
 		t.Error("the job does not follow the variable's new key")
 	}
+	f.do(200, "POST "+inDefault+"configmaps/conf/refresh", "") // as older command lines do
 	f.do(200, "DELETE "+inDefault+"configmaps/conf", "")
 	if f.job("web").Version != job.Version {
 		t.Error("deleting the ConfigMap has changed the job")

@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/agent/server"
 	"github.com/steppe-project/steppe/agent/server/control"
+	"github.com/steppe-project/steppe/agent/server/objects"
 	"github.com/steppe-project/steppe/agent/server/schedule/autoscaler"
 	"github.com/steppe-project/steppe/agent/server/security/access"
 	"github.com/steppe-project/steppe/agent/server/security/auth"
@@ -26,7 +27,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/memlimit"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/trash"
 )
 
 // serverRole holds the parts that an agent has only if it is a server.
@@ -119,9 +119,7 @@ func (a *Agent) newServer() error {
 		Store: s.store, Host: s.host, RPC: s.rpc, Tunnels: s.tunnels, Pool: a.pool, Members: a.members, Federated: a.federated, Forget: a.forget,
 		Logger: a.log, Metrics: a.registry, LeaderTasks: func() []loop.Task { return []loop.Task{front.CollectorTask(auth.AsRoot)} },
 		PlanRestore: a.planRestore, Wall: wall,
-		Revive: func(ctx context.Context, now, withValues *state.Snapshot, item *trash.Item, write *msg.ObjectsWriteRequest) ([]string, error) {
-			return front.Revive(ctx, now, withValues, item, write)
-		},
+		Front: func() objects.Front { return front },
 	})
 	if err != nil {
 		return err

@@ -202,7 +202,12 @@ type Meta struct {
 	KnownLeader bool
 	LastContact time.Duration
 	NextToken   string
+	// Warning says what a successful write of a variable could not bring about.
+	Warning string
 }
+
+// WarningHeader carries Meta.Warning.
+const WarningHeader = "X-Steppe-Warning"
 
 func (c *Client) values(q *Query) url.Values {
 	v := url.Values{}
@@ -399,6 +404,7 @@ func metaOf(h http.Header) Meta {
 	m.KnownLeader, _ = strconv.ParseBool(h.Get("X-Nomad-Knownleader"))
 	ms, _ := strconv.ParseInt(h.Get("X-Nomad-Lastcontact"), 10, 64)
 	m.LastContact = time.Duration(ms) * time.Millisecond
+	m.Warning = h.Get(WarningHeader)
 	m.NextToken = h.Get("X-Nomad-Nexttoken")
 	return m
 }

@@ -6,6 +6,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/sets"
+	"github.com/steppe-project/steppe/model/tenancy"
 )
 
 // Objects is the API for the Kubernetes objects that jobs are converted from, as steppe apply uses it. The caller does
@@ -24,6 +26,8 @@ type Object struct {
 	Job string `json:",omitempty"`
 	// Memo has what the converter found out for it.
 	Memo map[string]string `json:",omitempty"`
+	// WaitsFor, in a Commit, says what a workload lacks. Its job is written by whoever brings that.
+	WaitsFor string `json:",omitempty"`
 }
 
 // StoredObject is an object with what the servers know of it.
@@ -42,6 +46,8 @@ type ObjectList struct {
 	// Basis is missing if the caller may not read the namespace's jobs.
 	Basis   *kube.Basis `json:",omitempty"`
 	Objects []StoredObject
+	// Commits is set if the cluster is new enough for Objects.Commit.
+	Commits bool
 }
 
 // ObjectsWrite changes objects together with what they stand for: all of it, or nothing. Each part names its
@@ -55,10 +61,20 @@ type ObjectsWrite struct {
 
 	Jobs  []ObjectJob
 	Purge []model.NamespacedID
-	// Variables are those of ConfigMaps and Secrets.
+	// Variables are those of ConfigMaps and Secrets, or in a Commit any.
 	Variables      []ObjectVariable
 	Policies       []policy.Policy
 	DeletePolicies []model.NamespacedID
+
+	// The other fields are for Commit.
+
+	// Namespaces are created or replaced. One with a ModifyIndex must still have it.
+	Namespaces []*tenancy.Namespace `json:",omitempty"`
+	// Custom objects are merged as by a server-side apply. A definition must precede the objects of its kind.
+	Custom []kube.Custom `json:",omitempty"`
+	Set    *sets.Change  `json:",omitempty"`
+	// DryRun checks everything, and writes nothing.
+	DryRun bool `json:",omitempty"`
 }
 
 // ObjectRef names one version of an object.
@@ -89,7 +105,9 @@ type ObjectsWritten struct {
 	Bases []kube.Basis
 	// Jobs has the answers to the request's Jobs.
 	Jobs []*Registered
-	// Warnings are about its policies.
+	// Custom has create, update, delete or unchanged for each of its Custom objects.
+	Custom []string `json:",omitempty"`
+	// Warnings are about its other parts.
 	Warnings []string
 }
 
@@ -101,4 +119,9 @@ func (o Objects) List(ctx context.Context, q *Query) (*ObjectList, Meta, error) 
 // Write makes a change in one transaction.
 func (o Objects) Write(ctx context.Context, w *ObjectsWrite) (*ObjectsWritten, error) {
 	return put[ObjectsWritten](ctx, o.c, "/v1/objects", nil, w)
+}
+
+// Commit is Write for a whole plan of steppe apply. An agent that would ignore a part of it answers model.CodeNotFound.
+func (o Objects) Commit(ctx context.Context, w *ObjectsWrite) (*ObjectsWritten, error) {
+	return put[ObjectsWritten](ctx, o.c, "/v1/apply/commit", nil, w)
 }

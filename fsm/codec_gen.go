@@ -10627,47 +10627,65 @@ func (z WithdrawJoinToken) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *WriteObjects) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 4
-	// string "Bases"
-	o = append(o, 0x84, 0xa5, 0x42, 0x61, 0x73, 0x65, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Bases)))
-	for za0001 := range z.Bases {
-		o, err = z.Bases[za0001].MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Bases", za0001)
-			return
+	// check for omitted fields
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
+	_ = zb0001Mask
+	if z.Set == "" {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Bases"
+		o = append(o, 0xa5, 0x42, 0x61, 0x73, 0x65, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Bases)))
+		for za0001 := range z.Bases {
+			o, err = z.Bases[za0001].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Bases", za0001)
+				return
+			}
 		}
-	}
-	// string "Steps"
-	o = append(o, 0xa5, 0x53, 0x74, 0x65, 0x70, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Steps)))
-	for za0002 := range z.Steps {
-		// map header, size 2
-		// string "Kind"
-		o = append(o, 0x82, 0xa4, 0x4b, 0x69, 0x6e, 0x64)
-		o = msgp.AppendUint16(o, z.Steps[za0002].Kind)
-		// string "Body"
-		o = append(o, 0xa4, 0x42, 0x6f, 0x64, 0x79)
-		o = msgp.AppendBytes(o, z.Steps[za0002].Body)
-	}
-	// string "Put"
-	o = append(o, 0xa3, 0x50, 0x75, 0x74)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Put)))
-	for za0003 := range z.Put {
-		o, err = z.Put[za0003].MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Put", za0003)
-			return
+		// string "Steps"
+		o = append(o, 0xa5, 0x53, 0x74, 0x65, 0x70, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Steps)))
+		for za0002 := range z.Steps {
+			// map header, size 2
+			// string "Kind"
+			o = append(o, 0x82, 0xa4, 0x4b, 0x69, 0x6e, 0x64)
+			o = msgp.AppendUint16(o, z.Steps[za0002].Kind)
+			// string "Body"
+			o = append(o, 0xa4, 0x42, 0x6f, 0x64, 0x79)
+			o = msgp.AppendBytes(o, z.Steps[za0002].Body)
 		}
-	}
-	// string "Delete"
-	o = append(o, 0xa6, 0x44, 0x65, 0x6c, 0x65, 0x74, 0x65)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Delete)))
-	for za0004 := range z.Delete {
-		o, err = z.Delete[za0004].MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Delete", za0004)
-			return
+		// string "Put"
+		o = append(o, 0xa3, 0x50, 0x75, 0x74)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Put)))
+		for za0003 := range z.Put {
+			o, err = z.Put[za0003].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Put", za0003)
+				return
+			}
+		}
+		// string "Delete"
+		o = append(o, 0xa6, 0x44, 0x65, 0x6c, 0x65, 0x74, 0x65)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Delete)))
+		for za0004 := range z.Delete {
+			o, err = z.Delete[za0004].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Delete", za0004)
+				return
+			}
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Set"
+			o = append(o, 0xa3, 0x53, 0x65, 0x74)
+			o = msgp.AppendString(o, z.Set)
 		}
 	}
 	return
@@ -10796,6 +10814,12 @@ func (z *WriteObjects) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Set":
+			z.Set, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Set")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -10826,5 +10850,6 @@ func (z *WriteObjects) Msgsize() (s int) {
 	for za0004 := range z.Delete {
 		s += z.Delete[za0004].Msgsize()
 	}
+	s += 4 + msgp.StringPrefixSize + len(z.Set)
 	return
 }

@@ -36,6 +36,8 @@ type tx struct {
 	*state.Txn
 	index uint64
 	time  int64 // unix ns
+	// pruner is the Set of the WriteObjects that is being applied.
+	pruner string
 }
 
 // command is a decoded body that can be applied. apply returns a pointer to

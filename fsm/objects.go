@@ -18,6 +18,8 @@ type WriteObjects struct {
 	// Put has, in each object's ModifyIndex, that of the row that it replaces, or 0 if there must be none.
 	Put    []kube.Object
 	Delete []kube.Ref
+	// Set is recorded in the items that go to the trash. It needs feature level Sharing.
+	Set string `msg:",omitempty"`
 }
 
 // Step is a command within WriteObjects.
@@ -42,6 +44,8 @@ func (c *WriteObjects) apply(x *tx) (result, error) {
 	if out.Stale {
 		return out, nil
 	}
+	x.pruner = c.Set
+	defer func() { x.pruner = "" }()
 	for i := range c.Put {
 		x.stamp(&c.Put[i]) // first, since a step that deletes a variable takes its object along
 	}

@@ -15,6 +15,7 @@ import (
 func (x *tx) discard(item *trash.Item) {
 	if item != nil && x.FeatureLevel() >= feature.Keeping {
 		item.Index, item.DeleteTime = x.index, x.time
+		item.Set = x.pruner
 		x.Put(item)
 	}
 }

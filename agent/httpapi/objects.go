@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -11,12 +12,15 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/sets"
+	"github.com/steppe-project/steppe/model/tenancy"
 )
 
 func (s *Server) objectRoutes() []Route {
 	return []Route{
 		get("/v1/objects", "List the Kubernetes objects that a namespace's jobs are converted from, or write such objects with their jobs, variables and "+
 			"policies in one transaction. Each part needs its own permission.", s.listObjects).with(http.MethodPut, s.writeObjects),
+		put("/v1/apply/commit", "Carry out a finished plan of steppe apply in one transaction, or with `DryRun` check it.", s.writeObjects),
 	}
 }
 
@@ -26,7 +30,7 @@ func (s *Server) listObjects(q *request) (any, error) {
 		return nil, err
 	}
 	q.meta(out.QueryMeta)
-	list := api.ObjectList{Basis: out.Basis, Objects: make([]api.StoredObject, len(out.Objects))}
+	list := api.ObjectList{Basis: out.Basis, Commits: out.Commits, Objects: make([]api.StoredObject, len(out.Objects))}
 	for i, o := range out.Objects {
 		list.Objects[i] = api.StoredObject{
 			Object:  api.Object{Namespace: o.Key.Namespace, Kind: o.Key.Kind, Name: o.Key.Name, Manifest: string(o.Manifest), Job: o.Job, Memo: o.Memo},
@@ -46,6 +50,10 @@ type objectsBody struct {
 	Variables      []api.ObjectVariable
 	Policies       []policy.Policy
 	DeletePolicies []model.NamespacedID
+	Namespaces     []*tenancy.Namespace
+	Custom         []kube.Custom
+	Set            *sets.Change
+	DryRun         bool
 }
 
 func (s *Server) writeObjects(q *request) (any, error) {
@@ -53,7 +61,13 @@ func (s *Server) writeObjects(q *request) (any, error) {
 	if err := q.body(&body, false); err != nil {
 		return nil, err
 	}
-	req := &msg.ObjectsWriteRequest{Op: "apply", Bases: body.Bases}
+	if slices.Contains(body.Namespaces, nil) {
+		return nil, bad("one of Namespaces is null")
+	}
+	req := &msg.ObjectsWriteRequest{Op: "apply", Bases: body.Bases, Namespaces: body.Namespaces, Set: body.Set, DryRun: body.DryRun}
+	if body.DryRun {
+		req.Op = "check"
+	}
 	warnings, err := q.addJobs(req, body.Jobs)
 	if err = cmp.Or(err, q.addObjects(req, &body)); err != nil {
 		return nil, err
@@ -66,7 +80,7 @@ func (s *Server) writeObjects(q *request) (any, error) {
 		return nil, err
 	}
 	q.index(out.Index)
-	written := api.ObjectsWritten{Stale: out.Stale, Bases: orEmpty(out.Bases), Jobs: []*api.Registered{}, Warnings: orEmpty(out.Warnings)}
+	written := api.ObjectsWritten{Stale: out.Stale, Custom: out.Custom, Bases: orEmpty(out.Bases), Jobs: []*api.Registered{}, Warnings: orEmpty(out.Warnings)}
 	for i, job := range out.Jobs {
 		if job.Warnings != "" {
 			warnings[i] = append(warnings[i], job.Warnings)
@@ -121,7 +135,8 @@ func (q *request) addObjects(req *msg.ObjectsWriteRequest, body *objectsBody) er
 		if err != nil {
 			return err
 		}
-		req.Put = append(req.Put, msg.ObjectPut{Object: kube.Object{Key: key, Manifest: []byte(o.Manifest), Job: o.Job, Memo: o.Memo}, Overwrite: true})
+		row := kube.Object{Key: key, Manifest: []byte(o.Manifest), Job: o.Job, Memo: o.Memo, Waiting: o.WaitsFor}
+		req.Put = append(req.Put, msg.ObjectPut{Object: row, Overwrite: true})
 	}
 	for _, ref := range body.Delete {
 		key, err := q.objectKey(ref.Namespace, ref.Kind, ref.Name)
@@ -133,7 +148,7 @@ func (q *request) addObjects(req *msg.ObjectsWriteRequest, body *objectsBody) er
 	return nil
 }
 
-// addParts adds the purges, variables and policies.
+// addParts adds the purges, variables, policies and custom objects.
 func (q *request) addParts(req *msg.ObjectsWriteRequest, body *objectsBody) {
 	in := func(namespace string) msg.WriteOptions {
 		return msg.WriteOptions{Namespace: q.partNamespace(namespace)}
@@ -147,6 +162,10 @@ func (q *request) addParts(req *msg.ObjectsWriteRequest, body *objectsBody) {
 	for _, p := range body.Policies {
 		p.Namespace = q.partNamespace(p.Namespace)
 		req.Policies = append(req.Policies, p)
+	}
+	for _, o := range body.Custom {
+		o.Namespace = q.partNamespace(o.Namespace)
+		req.Custom = append(req.Custom, o)
 	}
 	for _, id := range body.DeletePolicies {
 		req.DeletePolicies = append(req.DeletePolicies, msg.NameRequest{WriteOptions: in(id.Namespace), Name: id.ID})
@@ -185,6 +204,12 @@ func nameForAudit(req *msg.ObjectsWriteRequest) {
 	for i := range req.Put {
 		key := req.Put[i].Object.Key
 		add(key.Namespace, key.Kind, key.Name)
+	}
+	for _, o := range req.Custom {
+		add(o.Namespace, o.Kind, o.Name)
+	}
+	for _, n := range req.Namespaces {
+		add(n.Name, "namespace", n.Name)
 	}
 	req.Name = strings.Join(names, ",")
 }

@@ -177,6 +177,9 @@ func (q *request) variableWritten(out *msg.VariableResponse, err error) (*model.
 		return nil, oldServers(err)
 	}
 	q.index(out.Index)
+	if out.Warning != "" {
+		q.w.Header().Set(api.WarningHeader, out.Warning)
+	}
 	if !out.Conflict {
 		return out.Variable, nil
 	}

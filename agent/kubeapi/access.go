@@ -119,6 +119,8 @@ func (q *request) checkOwners(e edit, current kinds.Object) error {
 	}
 	if err != nil {
 		err = model.Errorf(model.CodeDenied, "setting metadata.ownerReferences needs the right to delete the object: %w", err)
+	}
+	if err != nil && q.pass != nil {
 		q.pass.Finish(err)
 	}
 	return err

@@ -79,6 +79,10 @@ type request struct {
 	unattended bool   // it is the collector's
 	dryRun     bool
 	warnings   []string
+	// writer, if set, takes the writes of a call that the leader makes for one of its own handlers.
+	writer msg.ObjectsWriter
+	// replaced is the variable that the jobs of a ConfigMap or Secret were converted with, if that is no longer stored.
+	replaced *model.SealedVariable
 }
 
 // ServeHTTP implements http.Handler.

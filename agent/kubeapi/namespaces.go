@@ -14,11 +14,9 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/sets"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
-
-// setLists is the prefix of the variables in which steppe apply lists what it has made.
-const setLists = "steppe/sets/"
 
 func namespaceKey(name string) kube.Key { return kube.Key{Kind: "Namespace", Name: name} }
 
@@ -75,7 +73,7 @@ func foreignContent(snap *state.Snapshot, namespace string) string {
 		return fmt.Sprintf(volumeAdvice, v.ID, namespace)
 	}
 	for v := range snap.Variables(all) {
-		if _, shown := kube.KeyOfVariable(namespace, v.Path); !shown && !strings.HasPrefix(v.Path, setLists) {
+		if _, shown := kube.KeyOfVariable(namespace, v.Path); !shown && !strings.HasPrefix(v.Path, sets.Lists) {
 			return fmt.Sprintf("variables that are no ConfigMaps or Secrets, such as %q: remove them with steppe var delete -namespace %s", v.Path, namespace)
 		}
 	}

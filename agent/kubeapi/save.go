@@ -68,8 +68,13 @@ func (q *request) newWrite(verb string) *msg.ObjectsWriteRequest {
 }
 
 // commit sends a write to the leader, and moves the request on to a state that has it.
-func (q *request) commit(write *msg.ObjectsWriteRequest) error {
-	out, err := msg.ObjectsWrite.Call(q.ctx, q.cfg.Servers, write)
+func (q *request) commit(write *msg.ObjectsWriteRequest) (err error) {
+	var out *msg.ObjectsWriteResponse
+	if q.writer != nil {
+		out, err = q.writer(q.ctx, write)
+	} else {
+		out, err = msg.ObjectsWrite.Call(q.ctx, q.cfg.Servers, write)
+	}
 	if err != nil {
 		return err
 	}
@@ -176,7 +181,7 @@ func (q *request) checkWritable(current kinds.Object) error {
 		return translate.Refusal{{Field: "metadata.name",
 			Text: fmt.Sprintf("must be no more than %d characters, to fit the path of its variable", len(q.name)-over)}}
 	}
-	if q.res.Namespaced && q.snap.Namespace(q.namespace) == nil {
+	if q.res.Namespaced && q.snap.Namespace(q.namespace) == nil && q.writer == nil { // a plan may create it
 		return apierrors.NewNotFound(schema.GroupResource{Resource: "namespaces"}, q.namespace)
 	}
 	for _, holder := range []*kube.Object{q.snap.Object(namespaceKey(q.namespace)), definitionOf(q.snap, q.res)} {
@@ -284,7 +289,7 @@ func (q *request) variableWrite(items map[string]string) []msg.VariableRequest {
 }
 
 func (q *request) translate(change translate.Change, write *msg.ObjectsWriteRequest) error {
-	t := translate.Translator{State: q.snap, Servers: q.cfg.Servers, Open: q.cfg.Secrets.Open, Unattended: q.unattended}
+	t := translate.Translator{State: q.snap, Servers: q.cfg.Servers, Open: q.cfg.Secrets.Open, Unattended: q.unattended, Replaced: q.replaced}
 	warnings, err := t.Translate(q.ctx, change, write)
 	q.warnings = append(q.warnings, warnings...)
 	return err

@@ -75,6 +75,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/kube"
 )
 
 // maxSchedulers bounds the number of workers. More workers than cores only cause more conflicts between plans.
@@ -159,8 +160,8 @@ type Deps struct {
 	Wall *timekeeper.Wall
 	// LeaderTasks, if set, returns further work for each of this server's terms.
 	LeaderTasks func() []loop.Task
-	// Revive, if set, converts a Kubernetes object that comes back from the trash.
-	Revive objects.Reviver
+	// Front, if set, returns the Kubernetes API, which is made after the server.
+	Front func() objects.Front
 	// PlanRestore says what restoring the state of a snapshot would change.
 	PlanRestore operator.Planner
 }
@@ -221,7 +222,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 		Understands: cfg.Understands, Store: deps.Store, Host: deps.Host, Servers: s.featureServers, Healthy: s.healthy, Logger: deps.Logger,
 	})
 	s.secrets = secrets.New(secrets.Config{ID: cfg.ID, Dir: cfg.KeyDir, Store: deps.Store, Host: deps.Host,
-		Reach: s.reachPeer, WriteRecord: s.writeRecord, Logger: deps.Logger})
+		Reach: s.reachPeer, WriteRecord: s.writeRecord, Follow: s.followVariable, Logger: deps.Logger})
 	s.watches = watch.New(watch.Config{Store: deps.Store, Host: deps.Host, Open: s.secrets.OpenLocal, Logger: deps.Logger})
 	s.logins = &registrylogin.Handlers{Store: deps.Store, Refresh: s.watches.Refresh, Open: s.secrets.Open}
 	s.images = s.newImageStore()
@@ -287,7 +288,7 @@ func (s *Server) register() {
 		Queries: s.cfg.Prometheus.URL != "", AwaitNodes: s.awaitNodes,
 	}
 	admit.New(admission).Register(srv)
-	s.objects = objects.New(objects.Config{Store: d.Store, Host: d.Host, Secrets: s.secrets, Admission: admission, Now: d.Now, Revive: d.Revive})
+	s.objects = objects.New(objects.Config{Store: d.Store, Host: d.Host, Secrets: s.secrets, Admission: admission, Now: d.Now, Front: d.Front})
 	s.objects.Register(srv)
 	whatif.New(whatif.Config{
 		Source: s.worlds, Proposer: d.Host, Now: d.Now, Admit: s.admitIn, Region: s.cfg.Region, LeaseTTL: s.cfg.LeaseTTL, Contact: s.contact,
@@ -330,6 +331,13 @@ func (s *Server) register() {
 // writeRecord lets the handlers of variables, which are made first, reach those of objects.
 func (s *Server) writeRecord(ctx context.Context, r *msg.VariableRequest) (*msg.VariableResponse, error) {
 	return s.objects.WriteRecord(ctx, r)
+}
+
+func (s *Server) followVariable(ctx context.Context, key kube.Key, before *model.SealedVariable) error {
+	if s.deps.Front == nil {
+		return nil
+	}
+	return s.deps.Front().Follow(ctx, key, before, s.objects.Write)
 }
 
 // admitIn returns a caller for admission handlers that work on a forecast's copy of the state.

@@ -48,6 +48,10 @@ type Options struct {
 	Network func() Network
 	// NoKubernetesAPI says that the cluster is too old to serve that API.
 	NoKubernetesAPI bool
+	// Waits lets a workload wait for an object, key or port that is missing, instead of being refused.
+	Waits bool
+	// Defined, if set, tells whether the cluster has the definition of a kind. Definitions and their objects are then kept.
+	Defined func(apiVersion, kind string) bool
 	// OlderRoutes, if set, tells whether it is too old for compression and CORS.
 	OlderRoutes func() bool
 	// Env (as os.Environ gives it), EnvFiles, Profiles and Project are for Compose.

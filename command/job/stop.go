@@ -7,7 +7,6 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
-	"github.com/steppe-project/steppe/internal/apply"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/trash"
 )
@@ -62,7 +61,6 @@ func (s *stop) stop(ctx context.Context, o *base.IO, job *model.Job) (*api.Regis
 	}
 	warn(o, out.Warnings)
 	if s.purge {
-		apply.PurgeServicePolicy(ctx, session(o), job)
 		s.SayTrashed(ctx, o, trash.Ref{Namespace: job.Namespace, Kind: trash.Job, Name: job.ID})
 	}
 	if job.IsTemplate() {

@@ -86,11 +86,13 @@ func revert(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	present := values[0]
-	out, _, err := o.Client.Variables().Put(ctx, wanted, &present.ModifyIndex, nil)
+	out, meta, err := o.Client.Variables().Put(ctx, wanted, &present.ModifyIndex, nil)
 	if err != nil {
 		return err
 	}
-	refreshJobs(ctx, o, out)
+	if meta.Warning != "" {
+		o.Say("%s", base.Clean(meta.Warning))
+	}
 	if out.ModifyIndex == present.ModifyIndex {
 		o.Say("Variable %q already has the value of index %d", path, wanted.ModifyIndex)
 		return nil

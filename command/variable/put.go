@@ -76,7 +76,9 @@ func (p *put) Run(ctx context.Context, o *base.IO, args []string) error {
 	default:
 		o.Say("Updated variable %q with modify index %d", out.Path, out.ModifyIndex)
 	}
-	refreshJobs(ctx, o, out)
+	if meta.Warning != "" {
+		o.Say("%s", base.Clean(meta.Warning))
+	}
 	if showValues || p.format != "json" {
 		return p.print(o, out)
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -21,6 +22,42 @@ const (
 	maxRefusalsShown = 10
 )
 
+// rehearse has the leader check a write.
+func (s *Set) rehearse(ctx context.Context, w api.ObjectsWrite) (*api.ObjectsWritten, error) {
+	w.DryRun = true
+	w.Bases = nil // another write in the namespace would only keep it from being checked
+	return s.o.Client.Objects().Commit(ctx, &w)
+}
+
+// check has the leader rehearse the plan, after dropping the optional steps that it would refuse.
+func (s *Set) check(ctx context.Context) error {
+	if !s.objects.commits {
+		return s.checkAdmission(ctx, s.bundle)
+	}
+	for _, st := range s.steps {
+		if st.excuse != "" && st.part != nil {
+			_, err := s.rehearse(ctx, *st.part)
+			s.excused(st, err) // other errors come again below
+		}
+	}
+	var refusal error
+	if slices.ContainsFunc(s.steps, s.joins) {
+		_, refusal = s.rehearse(ctx, s.Writes())
+	}
+	if refusal == nil && !slices.ContainsFunc(s.steps, s.inOtherRegion) {
+		return nil
+	}
+	// This check names each refused job with its file, and needs only the right to plan.
+	if err := s.checkAdmission(ctx, s.bundle); err != nil || refusal == nil {
+		return err
+	}
+	if tooLarge(refusal) || s.options.DryRun && model.CodeOf(refusal) == model.CodeDenied {
+		s.o.note("The steps are not checked as a whole: %v", refusal)
+		return nil
+	}
+	return fmt.Errorf("%w\n%s", refusal, NothingChanged)
+}
+
 // checkAdmission asks the servers whether they would take all jobs, before anything is written.
 func (s *Set) checkAdmission(ctx context.Context, b *Bundle) error {
 	batches, err := s.checkBatches()
@@ -30,7 +67,7 @@ func (s *Set) checkAdmission(ctx context.Context, b *Bundle) error {
 	var refusals []string
 	for _, batch := range batches {
 		check := &api.JobCheck{DryRun: s.options.DryRun}
-		if batch[0].source.Region == "" || batch[0].source.Region == s.o.Client.Config().Region {
+		if !s.inOtherRegion(batch[0]) {
 			check.Namespaces = s.created
 			check.Purge = s.purged()
 		}

@@ -10,9 +10,10 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/api/convert/kubernetes"
+	"github.com/steppe-project/steppe/internal/apply/workload"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/rollout"
+	"github.com/steppe-project/steppe/model/kube"
 )
 
 // cluster implements kubernetes.Cluster with the API, for one conversion.
@@ -20,7 +21,7 @@ type cluster struct {
 	ctx     context.Context
 	client  *api.Client
 	objects *objectIndex
-	pruned  map[string]string
+	pruned  []string
 	items   map[string]map[string]string // of variables and records
 	err     error                        // the first error from reading variables or jobs
 }
@@ -84,13 +85,15 @@ func (c *cluster) Items(namespace, path string) map[string]string {
 }
 
 // Pruned implements kubernetes.Cluster.
-func (c *cluster) Pruned(namespace, path string) bool { return c.pruned[keyOf(namespace, path)] != "" }
+func (c *cluster) Pruned(namespace, path string) bool {
+	return slices.Contains(c.pruned, keyOf(namespace, path))
+}
 
 // conversion is that of a command's manifests together with the cluster's objects.
 type conversion struct {
 	sources []convert.Source
 	options convert.Options
-	pruned  map[string]string
+	pruned  []string
 	outcome [sha256.Size]byte
 }
 
@@ -120,6 +123,10 @@ func (s *Set) manifests(ctx context.Context, sources []convert.Source, o convert
 		return nil, err
 	}
 	o.NoKubernetesAPI = s.objects.inVariables
+	if s.objects.commits {
+		o.Waits = true
+		o.Defined = func(apiVersion, kind string) bool { return s.isDefined(ctx, apiVersion, kind) }
+	}
 	if err := unlessAbsent(s.unlisted); err != nil {
 		return nil, err
 	}
@@ -141,38 +148,53 @@ func (s *Set) manifests(ctx context.Context, sources []convert.Source, o convert
 		return nil, err
 	}
 	s.conversion.outcome = digest
-	r.Jobs = slices.DeleteFunc(r.Jobs, func(j *convert.Job) bool {
-		s.reached[keyOf(j.Namespace, j.ID)] = r.Before[j] != nil || r.Released[j] != nil
-		if v := r.Released[j]; v != nil {
-			s.released = append(s.released, v)
-		}
-		return r.Before[j] != nil && !c.mayUpdate(r, j)
-	})
+	for _, j := range r.Jobs {
+		s.decide(c, r, j)
+	}
+	r.Jobs = slices.DeleteFunc(r.Jobs, func(j *convert.Job) bool { return j.HCL == nil })
+	s.custom = r.Custom
 	s.records, s.recorded, s.earlierPolicies = r.Records, c.items, r.EarlierPolicies
 	return &r.Result, c.err
 }
 
-// mayUpdate reports whether apply may update a job that the manifests affect but do not define. The job must be
-// unchanged since its own manifest was applied, or the update would undo a revert or an edit. Finished batch jobs are
-// not run again.
-func (c *cluster) mayUpdate(r *kubernetes.Applied, j *convert.Job) bool {
-	q := &api.Query{Namespace: j.Namespace}
-	have, _, err := c.client.Jobs().Get(c.ctx, j.ID, q)
-	c.err = cmp.Or(c.err, err)
-	if err != nil || rollout.IsBatch(have) && have.Status == model.JobStatusDead {
-		return false
+// decide gives a converted job the file that is to be written, or none.
+func (s *Set) decide(c *cluster, r *kubernetes.Applied, j *convert.Job) {
+	w, record := r.Workloads[j], r.Affected[j]
+	now, edit := workload.State{}, &workload.Edit{Whole: true}
+	if record != nil {
+		now, edit = c.state(record), nil
 	}
-	text, _, err := c.client.Jobs().Submission(c.ctx, j.ID, have.Version, q)
-	c.err = cmp.Or(c.err, unlessAbsent(err))
-	for _, known := range [][]byte{r.Before[j], r.BeforeEarlier[j], j.HCL, j.Earlier()} {
-		if err == nil && text != nil && kubernetes.SameJobFile([]byte(text.Source), known) {
-			return true
+	d, err := workload.Decide(&w, now, edit)
+	if err != nil {
+		r.Note(j.From, convert.Refused, "%v", err)
+	}
+	j.HCL = d.File
+	s.decided[keyOf(j.Namespace, j.ID)] = decision{d, record != nil}
+	if record != nil && now.Row.Waiting != d.Waiting {
+		s.affected = append(s.affected, record)
+	}
+}
+
+// decision is that on a workload's job. affected says that the workload is not in the files.
+type decision struct {
+	workload.Decision
+	affected bool
+}
+
+// state reads what the cluster has of the workload of a record.
+func (c *cluster) state(record *model.Variable) workload.State {
+	stored, q := c.items[keyOf(record.Namespace, record.Path)], &api.Query{Namespace: record.Namespace}
+	row, _ := kube.FromRecord(record) // the converter has just written it
+	row.Memo, row.Waiting = stored, stored[kubernetes.RecordWaiting]
+	now := workload.State{Row: row}
+	job, _, err := c.client.Jobs().Get(c.ctx, row.Job, q)
+	if err == nil {
+		now.Job = job
+		var text *model.JobSubmission
+		if text, _, err = c.client.Jobs().Submission(c.ctx, job.ID, job.Version, q); text != nil {
+			now.Source = text.Source
 		}
 	}
-	if err == nil && text != nil && kubernetes.SameJobFile([]byte(text.Source), kubernetes.WithoutRootCheck(r.Before[j])) {
-		j.HCL = kubernetes.WithoutRootCheck(j.HCL)
-		return true
-	}
-	r.Note(j.From, convert.Refused, "the job %q has changed since its manifest was run: first run that manifest again, with steppe job run FILE", j.ID)
-	return false
+	c.err = cmp.Or(c.err, unlessAbsent(err))
+	return now
 }

@@ -50,7 +50,7 @@ type Options struct {
 
 // NewSet begins an apply.
 func NewSet(o *Session, options Options) *Set {
-	return &Set{options: &options, o: o, bundle: &Bundle{}, wanted: map[string]string{}, reached: map[string]bool{}, objects: newObjectIndex(o)}
+	return &Set{options: &options, o: o, bundle: &Bundle{}, wanted: map[string]string{}, decided: map[string]decision{}, objects: newObjectIndex(o)}
 }
 
 // ConvertFiles reads files and directories without regard to what has been applied before.
@@ -70,13 +70,14 @@ func (s *Set) Read(ctx context.Context, paths []string) (*Bundle, error) {
 
 // Plan finds the steps, and has the servers check them. It changes nothing.
 func (s *Set) Plan(ctx context.Context) ([]*Step, error) {
+	_, _ = s.objects.list(ctx, namespaceOf(s.o)) // if this fails, the steps are taken one by one, as with older servers
 	if err := s.compare(ctx, s.bundle); err != nil {
 		return nil, err
 	}
 	if err := s.checkData(); err != nil {
 		return nil, err
 	}
-	if err := s.checkAdmission(ctx, s.bundle); err != nil {
+	if err := s.check(ctx); err != nil {
 		return nil, err
 	}
 	s.shown = seq.Select(s.steps, func(st *Step) bool { return !st.hidden })

@@ -3,88 +3,122 @@ package apply
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/sets"
 )
 
-// CarryOut executes the steps. A variable or Kubernetes object is added to the set's list before it is written, and
-// dropped from it only after it is deleted, so that an interruption leaves none that a later prune would miss.
-func (s *Set) CarryOut(ctx context.Context) (failure error) {
-	defer func() { s.applied = failure == nil }()
-	both := maps.Clone(s.listed)
-	maps.Copy(both, s.wanted)
-	together := &joint{set: s, bases: s.objects.bases()}
+// Writes returns the finished plan as data, for api.Objects.Commit. It lacks what no transaction can have: jobs of other
+// regions, the restart of a failed service, and the markers of a project that version 0.1 applied.
+func (s *Set) Writes() api.ObjectsWrite {
+	w := requestOf(seq.Select(s.steps, s.joins))
+	if s.conversion != nil {
+		w.Bases = s.objects.bases()
+	}
+	return w
+}
+
+// CarryOut takes the steps of the plan, in one transaction if their size and the servers' version allow it.
+func (s *Set) CarryOut(ctx context.Context) (err error) {
+	together := &joint{set: s, bases: s.Writes().Bases}
 	for _, st := range s.steps {
-		var err error
-		if st.listed || together.takes(st) && len(st.part.Put) > 0 {
-			err = s.enlist(ctx, st, both)
+		if err := together.take(ctx, st); err != nil {
+			return err
 		}
-		if err == nil && together.takes(st) {
-			together.pending = append(together.pending, st)
-			continue
-		}
-		if err == nil && mustPrecede(st) {
-			if err := together.flush(ctx); err != nil {
-				return err
-			}
-		}
-		if err == nil && st.first != nil {
-			err = st.first(ctx)
-		}
-		if err == nil && st.do != nil {
-			err = st.do(ctx)
-		}
-		if st.record && model.CodeOf(err) == model.CodeDenied && slices.ContainsFunc(s.steps, func(o *Step) bool { return o.Client != nil }) {
-			s.o.warn("%s is not kept for later commands, so always give its files together: %v", st.What, err)
-		} else if err != nil {
-			return interrupted(st.What, err)
-		}
-		st.done = err == nil
 	}
 	if err := together.flush(ctx); err != nil {
 		return err
 	}
-	s.warnOfPolicies(ctx)
-	if s.options.Prune && s.unlisted == nil {
-		return s.list(ctx, s.wanted)
+	for _, st := range s.steps {
+		if st.Verb == VerbStart { // last, because it may have failed for want of a variable
+			if st.Registered, err = StartAgain(ctx, st.Client, st.Job); err != nil {
+				return interrupted(st.What, err)
+			}
+		}
+		st.done = true
 	}
+	s.applied = true
 	return nil
 }
 
 func interrupted(what string, err error) error {
-	return fmt.Errorf("%s: %w; the earlier steps are done; run the command again to continue", what, err)
+	return fmt.Errorf("%s: %w; any earlier steps are done; run the command again to continue", what, err)
 }
 
-// enlist writes the set's list before a step. Kubernetes objects in the table do without, for a token that has only jobs.
-func (s *Set) enlist(ctx context.Context, st *Step, keys map[string]string) error {
-	if st.kind == "variable" || !s.objects.inTable {
-		return s.list(ctx, keys)
+// excused leaves out an optional step if err is the refusal that it expects.
+func (s *Set) excused(st *Step, err error) bool {
+	if err == nil || model.CodeOf(err) != st.excuse {
+		return false
 	}
-	if s.unlisted == nil {
-		err := s.list(ctx, keys)
-		if model.CodeOf(err) != model.CodeDenied {
-			return err
+	st.part, st.hidden = nil, true
+	if st.without != "" {
+		s.o.warn("%s: %v", st.without, err)
+	}
+	return true
+}
+
+func (s *Set) inOtherRegion(st *Step) bool {
+	return st.Client != nil && st.Client.Config().Region != s.o.Client.Config().Region
+}
+
+// joins reports whether a step is written in a transaction. Older servers have those only for manifests.
+func (s *Set) joins(st *Step) bool {
+	if st.part == nil || s.inOtherRegion(st) {
+		return false
+	}
+	_, ofObject := kube.KeyOfVariable(st.namespace, st.name)
+	fits := st.excuse == "" && st.kind != "namespace" && (st.kind != "variable" || ofObject)
+	return s.objects.commits || len(st.part.Delete) > 0 || s.objects.inTable && s.conversion != nil && fits
+}
+
+// writeAlone takes a step with the route of its noun.
+func (s *Set) writeAlone(ctx context.Context, st *Step) (err error) {
+	client := s.o.Client
+	switch p := st.part; {
+	case p.Set != nil:
+		return s.writeList(ctx, p.Set)
+	case p.Namespaces != nil:
+		return client.Namespaces().Apply(ctx, p.Namespaces[0])
+	case p.Variables != nil:
+		return s.writeVariable(ctx, p.Variables[0])
+	case p.Policies != nil:
+		_, err = client.Network().PutPolicy(ctx, &p.Policies[0]) // its warnings would be about jobs that are yet to come
+	case p.DeletePolicies != nil:
+		err = client.Network().DeletePolicy(ctx, st.namespace, st.name)
+	case p.Purge != nil:
+		_, err = client.Jobs().Deregister(ctx, st.name, true, false, &api.Query{Namespace: st.namespace})
+	case p.Jobs != nil:
+		var out *api.Registered
+		if out, err = st.Client.Jobs().Register(ctx, st.Job, &p.Jobs[0].Register); err == nil {
+			s.registered(st, out)
 		}
-		s.unlisted = err
+	default:
+		return model.Errorf(model.CodeConflict, "the agent is too old for custom objects: upgrade it, or use kubectl")
 	}
-	if st.record && st.Verb == VerbCreate && !st.hidden {
-		s.o.warn("%s does not join the set, so -prune will not remove it: %v", st.What, s.unlisted)
-	}
-	return nil
+	return err
 }
 
-func (s *Set) list(ctx context.Context, keys map[string]string) (err error) {
-	path, q := setLists+s.options.Set, &api.Query{Namespace: namespaceOf(s.o)}
-	switch {
-	case maps.Equal(keys, s.listed):
-	case len(keys) == 0:
-		_, err = s.o.Client.Variables().Delete(ctx, path, nil, q)
-	default:
-		_, _, err = s.o.Client.Variables().Put(ctx, &model.Variable{Path: path, Items: keys}, nil, q)
+func (s *Set) writeVariable(ctx context.Context, v api.ObjectVariable) (err error) {
+	vars, q := s.o.Client.Variables(), &api.Query{Namespace: v.Namespace}
+	if len(v.Items) == 0 {
+		_, err = vars.Delete(ctx, v.Path, v.CAS, q)
+	} else {
+		_, _, err = vars.Put(ctx, &model.Variable{Path: v.Path, Items: v.Items}, v.CAS, q)
 	}
-	s.listed = keys
+	return err
+}
+
+// writeList changes the set's list with a check-and-set.
+func (s *Set) writeList(ctx context.Context, c *sets.Change) (err error) {
+	for range maxJointAttempts {
+		index := s.readList(ctx)
+		err = s.writeVariable(ctx, api.ObjectVariable{Namespace: c.Namespace, Path: sets.Lists + c.Name, Items: c.Apply(s.listed), CAS: &index})
+		if model.CodeOf(err) != model.CodeConflict {
+			break
+		}
+	}
 	return err
 }

@@ -1,10 +1,10 @@
 package apply
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/errtext"
@@ -17,7 +17,7 @@ const (
 	// maxJointBytes keeps a write within the size limits of a request.
 	maxJointBytes = 4 << 20
 	// maxJointAttempts bounds how often a write is sent again because others have written in its namespaces.
-	maxJointAttempts = 10
+	maxJointAttempts = 20
 )
 
 // joint carries out the steps that have parts, as many as possible in one transaction.
@@ -27,13 +27,30 @@ type joint struct {
 	pending []*Step
 }
 
-// takes reports whether a step is to be written with the objects.
-func (j *joint) takes(st *Step) bool { return j.set.objects.inTable && st.part != nil }
-
-// mustPrecede reports whether the pending steps have to be written before another step. New variables and policies
-// of other files only gain by coming first.
-func mustPrecede(st *Step) bool {
-	return st.do != nil && (st.Verb == VerbRemove || !slices.Contains([]string{"namespace", "variable", policyKind}, st.kind))
+// take adds a step to the pending transaction, or else writes it.
+func (j *joint) take(ctx context.Context, st *Step) error {
+	if st.first != nil {
+		if err := st.first(ctx); err != nil {
+			return interrupted(st.What, err)
+		}
+	}
+	switch {
+	case st.part == nil:
+		return nil
+	case j.set.joins(st):
+		j.pending = append(j.pending, st)
+		return nil
+	case st.Verb == VerbRemove || st.kind == "job" || st.kind == "set": // new variables and policies only gain by coming first
+		if err := j.flush(ctx); err != nil {
+			return err
+		}
+	}
+	err := j.set.writeAlone(ctx, st)
+	st.done = err == nil || st.Verb == VerbRemove && notFound(err)
+	if st.done || j.set.excused(st, err) {
+		return nil
+	}
+	return interrupted(st.What, err)
 }
 
 // flush writes the pending steps, in as few requests as their size allows.
@@ -59,8 +76,7 @@ func (j *joint) flush(ctx context.Context) error {
 	return j.write(ctx, steps[first:])
 }
 
-func requestOf(steps []*Step) *api.ObjectsWrite {
-	w := &api.ObjectsWrite{}
+func requestOf(steps []*Step) (w api.ObjectsWrite) {
 	for _, st := range steps {
 		p := st.part
 		w.Put = append(w.Put, p.Put...)
@@ -70,14 +86,20 @@ func requestOf(steps []*Step) *api.ObjectsWrite {
 		w.Variables = append(w.Variables, p.Variables...)
 		w.Policies = append(w.Policies, p.Policies...)
 		w.DeletePolicies = append(w.DeletePolicies, p.DeletePolicies...)
+		w.Namespaces = append(w.Namespaces, p.Namespaces...)
+		w.Custom = append(w.Custom, p.Custom...)
+		if p.Set != nil { // the step that adds members comes first
+			w.Set = cmp.Or(w.Set, new(*p.Set))
+			w.Set.Remove = p.Set.Remove
+		}
 	}
 	return w
 }
 
 // write sends one request, or several if the agent's limit for their size is lower than usual.
 func (j *joint) write(ctx context.Context, steps []*Step) error {
-	out, err := j.send(ctx, requestOf(steps))
-	if half := len(steps) / 2; half > 0 && model.CodeOf(err) == model.CodeInvalid && errtext.BodyTooLarge.Begins(err) {
+	out, err := j.send(ctx, new(requestOf(steps)))
+	if half := len(steps) / 2; half > 0 && tooLarge(err) {
 		if err := j.write(ctx, steps[:half]); err != nil {
 			return err
 		}
@@ -96,18 +118,22 @@ func (j *joint) write(ctx context.Context, steps []*Step) error {
 	}
 	for _, st := range steps {
 		st.done = true
-		if len(out.Warnings) > 0 && len(st.part.Policies) > 0 {
-			j.set.doubted = append(j.set.doubted, &st.part.Policies[0])
-		}
+	}
+	for _, text := range out.Warnings {
+		j.set.o.warn("%s", text)
 	}
 	return nil
 }
 
 // send makes a write. If other objects have changed meanwhile, it tries again as long as they leave the conversion as it is.
 func (j *joint) send(ctx context.Context, w *api.ObjectsWrite) (*api.ObjectsWritten, error) {
+	write := j.set.o.Client.Objects().Write
+	if j.set.objects.commits {
+		write = j.set.o.Client.Objects().Commit
+	}
 	for range maxJointAttempts {
 		w.Bases = j.bases
-		out, err := j.set.o.Client.Objects().Write(ctx, w)
+		out, err := write(ctx, w)
 		if err != nil || !out.Stale {
 			return out, err
 		}
@@ -123,4 +149,9 @@ func (j *joint) send(ctx context.Context, w *api.ObjectsWrite) (*api.ObjectsWrit
 		j.bases = now.bases()
 	}
 	return nil, model.Errorf(model.CodeConflict, "somebody else has changed these jobs, variables or Kubernetes objects meanwhile")
+}
+
+// tooLarge reports whether a request exceeded the agent's limit for their size.
+func tooLarge(err error) bool {
+	return model.CodeOf(err) == model.CodeInvalid && errtext.BodyTooLarge.Begins(err)
 }

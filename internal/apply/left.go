@@ -11,7 +11,7 @@ import (
 )
 
 // leftJobs adds the steps for jobs that an earlier apply of this set created, and that are no longer in the files.
-func (s *Set) leftJobs(ctx context.Context, b *Bundle, gone map[string]string) error {
+func (s *Set) leftJobs(ctx context.Context, b *Bundle, gone []string) error {
 	unmarked, err := s.leftWorkloads(ctx, gone)
 	if err != nil {
 		return err
@@ -49,10 +49,7 @@ func (s *Set) leftJob(j *model.JobListStub) {
 
 // purge adds the step that removes a job.
 func (s *Set) purge(j *model.JobListStub) *Step {
-	st := s.add(VerbRemove, "job", j.Namespace, j.ID, func(ctx context.Context) error {
-		_, err := s.o.Client.Jobs().Deregister(ctx, j.ID, true, false, &api.Query{Namespace: j.Namespace})
-		return err
-	})
+	st := s.add(VerbRemove, "job", j.Namespace, j.ID, nil)
 	st.index = j.JobModifyIndex
 	st.purges = model.NamespacedID{Namespace: j.Namespace, ID: j.ID}
 	st.part = &api.ObjectsWrite{Purge: []model.NamespacedID{st.purges}}

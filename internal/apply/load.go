@@ -17,6 +17,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/jobcheck"
 	"github.com/steppe-project/steppe/api/jobspec"
+	"github.com/steppe-project/steppe/internal/apply/workload"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/rules"
@@ -104,18 +105,11 @@ func (f *FileOptions) parse(name string, src []byte) (*JobFile, error) {
 	if parsed.Positions.Has(string(model.JobPath.Attr("region"))) {
 		region = parsed.Job.Region
 	}
-	canonicalize(parsed.Job)
+	workload.Canonicalize(parsed.Job)
 	return &JobFile{
 		Job: parsed.Job, Parsed: parsed, warnings: parsed.Warnings, Region: region,
 		Submission: &model.JobSubmission{Source: string(src), Format: "hcl2", VariableFlags: flags, Variables: strings.Join(texts, "\n")},
 	}, nil
-}
-
-// canonicalize canonicalizes a job but leaves an unset node pool empty, so that the namespace's default applies.
-func canonicalize(job *model.Job) {
-	pool := job.NodePool
-	job.Canonicalize()
-	job.NodePool = pool
 }
 
 // readSource reads a file, or standard input for "-", and stops at a size limit.
@@ -176,7 +170,7 @@ func fromJSON(name string, src []byte) (*JobFile, error) {
 	if region == model.DefaultRegion {
 		region = ""
 	}
-	canonicalize(job)
+	workload.Canonicalize(job)
 	return &JobFile{Job: job, warnings: warnings, Region: region, Submission: &model.JobSubmission{Source: string(src), Format: "json"}}, nil
 }
 

@@ -95,14 +95,7 @@ func (s *Set) noteDetached(have, next *model.Job) {
 
 // reads reports whether a template of the job names a variable.
 func reads(job *model.Job, variable string) bool {
-	for _, t := range job.TaskGroups[0].Tasks {
-		for _, template := range t.Templates {
-			if strings.Contains(template.EmbeddedTmpl, strconv.Quote(variable)) {
-				return true
-			}
-		}
-	}
-	return false
+	return job.TemplatesContain(strconv.Quote(variable))
 }
 
 // restartsForVariable reports whether the job reads a variable that gets a new value.

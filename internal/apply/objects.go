@@ -18,6 +18,7 @@ type objectIndex struct {
 	lists map[string]*api.ObjectList
 	// inTable is set once a list has been read, and inVariables once the servers have turned out to have no such lists.
 	inTable, inVariables bool
+	commits              bool // the leader takes whole plans
 }
 
 func newObjectIndex(o *Session) *objectIndex {
@@ -37,6 +38,7 @@ func (x *objectIndex) list(ctx context.Context, namespace string) (*api.ObjectLi
 		return nil, err
 	}
 	x.lists[namespace], x.inTable = list, true
+	x.commits = list.Commits
 	return list, nil
 }
 

@@ -14,7 +14,6 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
-	"github.com/steppe-project/steppe/api/convert/compose"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/policy"
@@ -127,7 +126,7 @@ func (s *Set) policy(b *Bundle, p *convert.Policy, have *policy.Policy) error {
 	}
 	diff := policyDiff(have, &p.Policy)
 	// The policy of a Compose service goes with its job, whose set is checked by itself.
-	foreign := have != nil && have.Owner != p.Owner && !isOfService(&p.Policy)
+	foreign := have != nil && have.Owner != p.Owner && !p.OfService()
 	if foreign && have.Owner == "" && s.hasObject(p) { // kubectl has made it
 		foreign = false
 	}
@@ -141,25 +140,13 @@ func (s *Set) policy(b *Bundle, p *convert.Policy, have *policy.Policy) error {
 		return model.Errorf(model.CodeConflict, "%s: the network policy %q belongs to the set %q, not %q: rename it, or take it over with -force",
 			p.From, p.Name, path.Base(have.Owner), s.options.Set)
 	}
-	st := s.add(VerbCreate, policyKind, p.Namespace, p.Name, func(ctx context.Context) error {
-		warnings, err := s.o.Client.Network().PutPolicy(ctx, &p.Policy)
-		if model.CodeOf(err) == model.CodeConflict && p.Optional && b.network.state() == convert.NetworkUnknown {
-			// The network is off, which the token could not see before.
-			s.o.warn("%s: the network policy is left out: %v", p.From, err)
-			return nil
-		}
-		if len(warnings) > 0 {
-			s.doubted = append(s.doubted, &p.Policy)
-		}
-		return err
-	})
+	st := s.add(VerbCreate, policyKind, p.Namespace, p.Name, &api.ObjectsWrite{Policies: []policy.Policy{p.Policy}})
 	st.Diff = diff
 	if have != nil {
 		st.Verb, st.index = VerbUpdate, have.ModifyIndex
 	}
-	// One that may have to be left out must not make the others fail.
-	if !isOfService(&p.Policy) && (!p.Optional || b.network.state() == convert.NetworkOn) {
-		st.part = &api.ObjectsWrite{Policies: []policy.Policy{p.Policy}}
+	if p.Optional && b.network.state() == convert.NetworkUnknown { // the token cannot see whether the network is off
+		st.excuse, st.without = model.CodeConflict, p.From.String()+": the network policy is left out"
 	}
 	return nil
 }
@@ -169,20 +156,6 @@ func (s *Set) hasObject(p *convert.Policy) bool {
 	path := kube.RecordPath("NetworkPolicy", p.Name)
 	inFiles := func(v *model.Variable) bool { return v.Namespace == p.Namespace && v.Path == path }
 	return s.objects.find(p.Namespace, path) != nil && slices.ContainsFunc(s.records, inFiles)
-}
-
-// warnOfPolicies prints the servers' warnings. It asks again, because a policy is first written before the jobs that it
-// names. Writing the same policy changes nothing.
-func (s *Set) warnOfPolicies(ctx context.Context) {
-	for _, p := range s.doubted {
-		warnings, err := s.o.Client.Network().PutPolicy(ctx, p)
-		if err != nil {
-			warnings = []string{fmt.Sprintf("its rules could not be checked: %v", err)}
-		}
-		for _, text := range warnings {
-			s.o.warn("%s %s: %s", policyKind, p.Name, text)
-		}
-	}
 }
 
 // policyDiff lists the lines that only one of two policies has, each after - or +. before may be nil.
@@ -217,11 +190,6 @@ func policyLines(p *policy.Policy) map[string]bool {
 	return lines
 }
 
-// isOfService reports whether a policy stands for the networks of a Compose service.
-func isOfService(p *policy.Policy) bool {
-	return p.Subject.Job != "" && p.Name == compose.PolicyName(p.Subject.Job)
-}
-
 // leftPolicies adds the steps for the set's policies that are no longer in the files. It follows the jobs' steps.
 func (s *Set) leftPolicies(b *Bundle) error {
 	stored, err := b.network.policies()
@@ -234,18 +202,14 @@ func (s *Set) leftPolicies(b *Bundle) error {
 	}
 	for _, p := range stored {
 		own := p.Owner == s.name()
-		if wanted[p.Key()] || !own && !isOfService(p) || b.network.state() == convert.NetworkOff {
+		if wanted[p.Key()] || !own && !p.OfService() || b.network.state() == convert.NetworkOff {
 			continue
 		}
-		remove := func(ctx context.Context) error { return deletePolicy(ctx, s.o, p.Namespace, p.Name) }
-		var st *Step
-		if isOfService(p) && s.outlives(p) {
+		remove := &api.ObjectsWrite{DeletePolicies: []model.NamespacedID{{Namespace: p.Namespace, ID: p.Name}}}
+		if p.OfService() && s.outlives(p) {
 			s.add(VerbRemove, policyKind, p.Namespace, p.Name, remove).index = p.ModifyIndex
-		} else if own && (!isOfService(p) || s.place == nil) {
-			st = s.left(policyKind, p.Namespace, p.Name, true, remove)
-		}
-		if st != nil {
-			st.part = &api.ObjectsWrite{DeletePolicies: []model.NamespacedID{{Namespace: p.Namespace, ID: p.Name}}}
+		} else if own && (!p.OfService() || s.place == nil) {
+			s.left(policyKind, p.Namespace, p.Name, true, remove)
 		}
 	}
 	return nil
@@ -263,28 +227,6 @@ func (s *Set) outlives(p *policy.Policy) bool {
 	})
 }
 
-func deletePolicy(ctx context.Context, o *Session, namespace, name string) error {
-	if err := o.Client.Network().DeletePolicy(ctx, namespace, name); !notFound(err) {
-		return err
-	}
-	return nil
-}
-
-// PurgeServicePolicy removes the policy of a purged job's Compose service, which would otherwise guard the next job of
-// that name.
-func PurgeServicePolicy(ctx context.Context, o *Session, job *model.Job) {
-	if job.Meta[setMeta] == "" {
-		return
-	}
-	p, err := o.Client.Network().Policy(ctx, job.Namespace, compose.PolicyName(job.ID))
-	if err != nil || !isOfService(p) { // most jobs have none, and older servers lack the call
-		return
-	}
-	if err := deletePolicy(ctx, o, p.Namespace, p.Name); err != nil {
-		o.warn("the network policy %q stays: %v", p.Name, err)
-	}
-}
-
 // label adds the step that gives an existing namespace the labels of its manifest. Its other meta stays.
 func (s *Set) label(have *tenancy.Namespace, labels map[string]string) {
 	meta := map[string]string{}
@@ -299,17 +241,9 @@ func (s *Set) label(have *tenancy.Namespace, labels map[string]string) {
 	if lines == nil {
 		return
 	}
-	st := s.add(VerbUpdate, "namespace", "", have.Name, func(ctx context.Context) error {
-		now, _, err := s.o.Client.Namespaces().Get(ctx, have.Name, nil) // its settings may have changed since the plan
-		if err == nil {
-			now.Meta = meta
-			err = s.o.Client.Namespaces().Apply(ctx, now)
-		}
-		if model.CodeOf(err) == model.CodeDenied { // a token for jobs can still apply the rest
-			s.o.warn("namespace %q does not get its labels, so no network policy selects it by them: %v", have.Name, err)
-			return nil
-		}
-		return err
-	})
+	have.Meta = meta
+	st := s.add(VerbUpdate, "namespace", "", have.Name, &api.ObjectsWrite{Namespaces: []*tenancy.Namespace{have}})
+	st.excuse = model.CodeDenied // a token for jobs can still apply the rest
+	st.without = fmt.Sprintf("namespace %q does not get its labels, so no network policy selects it by them", have.Name)
 	st.Diff = strings.Join(lines, "\n")
 }

@@ -108,7 +108,8 @@ func (s *Set) project(ctx context.Context, sources []convert.Source, o convert.O
 	}
 	r, err := compose.Apply(sources, o, func(outline compose.Outline) (site compose.Site, err error) {
 		c.outline = outline
-		if err := cmp.Or(c.readRecords(ctx, s.o.Client), c.readJobs(ctx, s.o.Client)); err != nil {
+		c.jobs, err = readJobs(ctx, s.o.Client, c.namespace)
+		if err := cmp.Or(c.readRecords(ctx, s.o.Client), err); err != nil {
 			return site, err
 		}
 		if s.place, err = c.locate(); err != nil {
@@ -145,7 +146,7 @@ func (c *projectFinder) site(p *projectPlace) compose.Site {
 // reserveNames adds a step, ahead of all job steps, that registers a new job early so that its services get their
 // addresses. Otherwise a container that starts first could resolve one of these names to another project's
 // service.
-func (s *Set) reserveNames(st *Step, req *api.Register) {
+func (s *Set) reserveNames(st *Step) {
 	first := slices.IndexFunc(s.steps, func(other *Step) bool { return other.Client != nil })
 	if s.place == nil || !compose.Searches(st.Job) || s.steps[first] == st {
 		return
@@ -157,11 +158,11 @@ func (s *Set) reserveNames(st *Step, req *api.Register) {
 	reserve := func(ctx context.Context) error {
 		out, err := st.Client.Jobs().Register(ctx, st.Job, &api.Register{EnforceIndex: true})
 		if err == nil {
-			req.JobModifyIndex = out.JobModifyIndex
+			st.part.Jobs[0].JobModifyIndex = out.JobModifyIndex
 		}
 		return err
 	}
-	s.steps = slices.Insert(s.steps, first, &Step{Verb: VerbCreate, What: st.What, hidden: true, do: reserve})
+	s.steps = slices.Insert(s.steps, first, &Step{Verb: VerbCreate, What: st.What, hidden: true, first: reserve})
 }
 
 // recordProject adds the step that writes the project's record. It comes before the jobs, so that
@@ -189,11 +190,8 @@ func (s *Set) recordProject(b *Bundle) {
 	if maps.Equal(s.place.before, s.place.items()) {
 		return
 	}
-	v := &model.Variable{Path: projectRecords + s.place.prefix, Items: s.place.items()}
-	st := s.add(VerbUpdate, "project", "", s.place.name, func(ctx context.Context) error {
-		_, _, err := s.o.Client.Variables().Put(ctx, v, nil, &api.Query{Namespace: namespaceOf(s.o)})
-		return unlessAbsent(err) // a token without rights to variables can still apply jobs
-	})
+	st := s.add(VerbUpdate, "project", "", s.place.name, variableWrite(namespaceOf(s.o), projectRecords+s.place.prefix, s.place.items(), nil))
+	st.excuse = model.CodeDenied // a token without rights to variables can still apply jobs
 	st.hidden = true
 }
 
@@ -211,26 +209,26 @@ func (c *projectFinder) readRecords(ctx context.Context, client *api.Client) err
 	return unlessAbsent(err)
 }
 
-func (c *projectFinder) readJobs(ctx context.Context, client *api.Client) error {
-	q := &api.Query{Namespace: c.namespace}
+// readJobs returns the jobs of a namespace, without their launches.
+func readJobs(ctx context.Context, client *api.Client, namespace string) ([]*model.Job, error) {
+	q := &api.Query{Namespace: namespace}
 	stubs, _, err := client.Jobs().List(ctx, q)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	stubs = slices.DeleteFunc(stubs, func(j *model.JobListStub) bool { return j.ParentID != "" })
-	c.jobs = make([]*model.Job, len(stubs))
+	jobs := make([]*model.Job, len(stubs))
 	var group errgroup.Group
 	group.SetLimit(parallelReads)
 	for i, stub := range stubs {
 		group.Go(func() (err error) {
-			c.jobs[i], _, err = client.Jobs().Get(ctx, stub.ID, q)
+			jobs[i], _, err = client.Jobs().Get(ctx, stub.ID, q)
 			if notFound(err) {
-				c.jobs[i], err = nil, nil
+				jobs[i], err = nil, nil
 			}
 			return err
 		})
 	}
 	err = group.Wait()
-	c.jobs = slices.DeleteFunc(c.jobs, func(j *model.Job) bool { return j == nil })
-	return err
+	return slices.DeleteFunc(jobs, func(j *model.Job) bool { return j == nil }), err
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert/kubernetes"
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 )
@@ -18,29 +17,27 @@ import (
 // addRecords adds the steps that store the Kubernetes objects. A workload goes with its job. The others follow the
 // jobs, so that a second try after a failure in between still sees the changes.
 func (s *Set) addRecords() error {
-	jobs := map[string]*Step{}
-	for _, st := range s.steps {
-		if st.source != nil && st.source.converted && !isProjectJob(st.source.Job) {
-			jobs[keyOf(st.namespace, st.name)] = st
-			if st.request != nil {
-				st.part = &api.ObjectsWrite{Jobs: []api.ObjectJob{{Job: st.Job, Register: *st.request}}}
-			}
+	for _, v := range slices.Concat(s.records, s.affected) {
+		d := s.decided[keyOf(v.Namespace, v.Items[kube.RecordJob])]
+		if d.Waiting != "" && !d.affected {
+			v.Items[setMeta] = s.name() // for whoever ends the wait
 		}
-	}
-	for _, v := range slices.Concat(s.records, s.released) {
 		o, err := kube.FromRecord(v)
 		if err != nil {
 			return err
 		}
-		st, job := s.record(v), jobs[keyOf(v.Namespace, o.Job)]
-		if st.do == nil || !s.objects.inTable {
-			continue
-		}
-		put := []api.Object{{Namespace: v.Namespace, Kind: o.Key.Kind, Name: o.Key.Name, Manifest: string(o.Manifest), Job: o.Job, Memo: o.Memo}}
-		st.do = nil
-		switch {
-		case o.Job != "" && job == nil: // its job is refused, and -force goes on without
-		case job != nil && job.part != nil:
+		put := []api.Object{{
+			Namespace: v.Namespace, Kind: o.Key.Kind, Name: o.Key.Name, Manifest: string(o.Manifest), Job: o.Job, Memo: o.Memo, WaitsFor: d.Waiting,
+		}}
+		switch st, job := s.record(v, d.Waiting), s.stepOf("job", v.Namespace, o.Job); {
+		case st.Verb == VerbUnchanged:
+		case !s.objects.inTable:
+			st.part = variableWrite(v.Namespace, v.Path, v.Items, nil)
+			if len(s.bundle.jobs) > 0 {
+				st.excuse, st.without = model.CodeDenied, st.What+" is not kept for later commands, so always give its files together"
+			}
+		case o.Job != "" && d.Waiting == "" && (job == nil || job.source == nil): // its job is refused, and -force goes on without
+		case job != nil && job.request != nil:
 			job.part.Put = put
 		default:
 			st.part = &api.ObjectsWrite{Put: put}
@@ -50,23 +47,21 @@ func (s *Set) addRecords() error {
 }
 
 // record adds the step that stores a Kubernetes object.
-func (s *Set) record(v *model.Variable) *Step {
+func (s *Set) record(v *model.Variable, waiting string) *Step {
 	key := keyOf(v.Namespace, v.Path)
 	kind, name, shown := recordName(v.Path)
 	st := s.add(VerbUnchanged, kind, v.Namespace, name, nil)
-	st.listed = true
-	st.record = true
-	st.hidden = !shown
+	st.hidden = !shown && waiting == ""
+	if waiting != "" {
+		st.What += ": " + waiting
+		v.Items[kubernetes.RecordWaiting] = waiting
+	}
 	if sameRecord(s.recorded[key], v.Items) {
 		return st
 	}
 	st.Verb = VerbUpdate
 	if s.recorded[key] == nil {
 		st.Verb = VerbCreate
-	}
-	st.do = func(ctx context.Context) error {
-		_, _, err := s.o.Client.Variables().Put(ctx, v, nil, &api.Query{Namespace: v.Namespace})
-		return err
 	}
 	return st
 }
@@ -92,28 +87,23 @@ func recordName(variable string) (kind, name string, shown bool) {
 	kind = path.Dir(rest)
 	ownStep := strings.Fields(
 		"Service ServiceAccount PodDisruptionBudget HorizontalPodAutoscaler PersistentVolume PersistentVolumeClaim Ingress Gateway HTTPRoute")
-	return kind, path.Base(rest), slices.Contains(ownStep, kind)
+	return kind, path.Base(rest), slices.Contains(ownStep, kind) || strings.Contains(kind, ".")
 }
 
 // leftVariables adds the steps for the set's variables and Kubernetes objects that are no longer in the files.
-func (s *Set) leftVariables(gone map[string]string) {
-	for _, key := range slices.Sorted(maps.Keys(gone)) {
+func (s *Set) leftVariables(gone []string) {
+	for _, key := range gone {
 		namespace, path, _ := strings.Cut(key, "/")
 		kind, name, shown := recordName(path)
-		st := s.left(kind, namespace, name, shown, func(ctx context.Context) error {
-			if _, err := s.o.Client.Variables().Delete(ctx, path, nil, &api.Query{Namespace: namespace}); !notFound(err) {
-				return err
-			}
-			return nil
-		})
-		if st == nil {
-			continue
-		}
-		if _, ofObject := kube.KeyOfVariable(namespace, path); ofObject {
-			st.part = &api.ObjectsWrite{Variables: []api.ObjectVariable{{Namespace: namespace, Path: path}}}
-		} else if s.objects.inTable && kind != "variable" {
-			st.do = nil
-			s.removeObject(st, s.objects.find(namespace, path))
+		stored := s.objects.find(namespace, path)
+		switch st := s.left(kind, namespace, name, shown || stored != nil && stored.Waiting != "", nil); {
+		case st == nil:
+		case kind == "variable" || !s.objects.inTable:
+			st.part = variableWrite(namespace, path, nil, nil)
+		case strings.Contains(kind, "."):
+			st.part = &api.ObjectsWrite{Custom: []kube.Custom{{Namespace: namespace, Kind: kind, Name: name}}}
+		default:
+			s.removeObject(st, stored)
 		}
 	}
 }
@@ -136,18 +126,18 @@ func (s *Set) removeObject(st *Step, o *api.StoredObject) {
 	case o.Kind == "NetworkPolicy":
 		kind, name = policyKind, o.Name
 	}
-	st = cmp.Or(seq.Find(slices.Values(s.steps), func(other *Step) bool {
-		return other.Verb == VerbRemove && other.part != nil && other.kind == kind && other.namespace == o.Namespace && other.name == name
-	}), st)
+	if other := s.stepOf(kind, o.Namespace, name); other != nil && other.Verb == VerbRemove {
+		st = other
+	}
 	st.part = cmp.Or(st.part, &api.ObjectsWrite{})
 	st.part.Delete = []api.ObjectRef{{Namespace: o.Namespace, Kind: o.Kind, Name: o.Name, ModifyIndex: o.ModifyIndex}}
 }
 
 // leftWorkloads reads the objects among the listed keys that are no longer in the files. It returns the keys of their
 // jobs where kubectl has made those, since such a job does not name its set.
-func (s *Set) leftWorkloads(ctx context.Context, gone map[string]string) (map[string]bool, error) {
+func (s *Set) leftWorkloads(ctx context.Context, gone []string) (map[string]bool, error) {
 	jobs := map[string]bool{}
-	for key := range gone {
+	for _, key := range gone {
 		namespace, path, _ := strings.Cut(key, "/")
 		if !strings.HasPrefix(path, kubernetes.Records) {
 			continue

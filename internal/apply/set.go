@@ -11,21 +11,17 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/apply/workload"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/jobdiff"
 	"github.com/steppe-project/steppe/model/kube"
-	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/sets"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
-const (
-	// setMeta names a job's set.
-	setMeta = standing.SetMeta
-	// setLists is the path prefix of the variables that list each set's variables, which have no labels of their
-	// own.
-	setLists = "steppe/sets/"
-)
+// setMeta names a job's set.
+const setMeta = standing.SetMeta
 
 // Verb says what a step does.
 type Verb string
@@ -44,15 +40,15 @@ const (
 type Step struct {
 	Verb       Verb
 	What, Diff string
-	do         func(context.Context) error
-	first      func(context.Context) error // done before do
-	listed     bool                        // the set's variable list must be written first
-	record     bool                        // it writes the record of a Kubernetes object
-	unguards   bool                        // see the function of that name
+	unguards   bool // see the function of that name
 	hidden     bool
 	done       bool
 
-	part *api.ObjectsWrite // replaces do, if the cluster keeps Kubernetes objects in a table
+	part  *api.ObjectsWrite           // what it writes, or nil
+	first func(context.Context) error // prepares the write with calls that no transaction can have
+	// excuse is the code of a refusal that only leaves the step out. without is the warning then, if it needs one.
+	excuse  model.Code
+	without string
 
 	kind, namespace, name string
 	index                 uint64 // the object's modify index, if the step changes one that exists
@@ -80,27 +76,28 @@ type Set struct {
 	// The field listed has the keys of the variables that earlier applies of this set stored. The field wanted has
 	// those in the files.
 	listed, wanted map[string]string
-	unlisted       error // why the list cannot be read
+	elsewhere      map[string]string // the other set that lists a key; nil until it is needed
+	unlisted       error             // why the list cannot be read
 
 	objects         *objectIndex
-	conversion      *conversion                  // of the manifests, or nil
-	released        []*model.Variable            // records of other files' workloads that have been waiting for these
+	conversion      *conversion       // of the manifests, or nil
+	affected        []*model.Variable // records of other files' workloads that begin or cease to wait
+	custom          []kube.Custom
 	earlierPolicies map[*convert.Policy]bool     // policies of other files that these objects change
 	records         []*model.Variable            // records of the Kubernetes objects in the files
 	recorded        map[string]map[string]string // the items of those records as stored in the cluster
-	reached         map[string]bool              // jobs of other files that these objects change
+	decided         map[string]decision          // by the keys of the jobs
 
 	place      *projectPlace     // the Compose project, if the files have one
 	endangered []string          // paths at which an update would lose data
 	detached   []string          // paths at which an update would detach an anonymous volume
 	rewritten  []*model.Variable // variables whose items change
-	doubted    []*policy.Policy  // written policies that the servers had warnings for
 }
 
 func notFound(err error) bool { return model.CodeOf(err) == model.CodeNotFound }
 
-func (s *Set) add(v Verb, kind, namespace, name string, do func(context.Context) error) *Step {
-	st := &Step{Verb: v, What: kind + " " + name, kind: kind, namespace: namespace, name: name, do: do, listed: kind == "variable"}
+func (s *Set) add(v Verb, kind, namespace, name string, part *api.ObjectsWrite) *Step {
+	st := &Step{Verb: v, What: kind + " " + name, kind: kind, namespace: namespace, name: name, part: part}
 	if namespace != "" && namespace != namespaceOf(s.o) {
 		st.What += " in " + namespace
 	}
@@ -114,18 +111,6 @@ func (st *Step) note() string {
 	return note
 }
 
-func (s *Set) readList(ctx context.Context) {
-	s.listed, s.unlisted = map[string]string{}, nil
-	if s.options.Set == "" { // an upload's set may be named after its files are read
-		return
-	}
-	if list, _, err := s.o.Client.Variables().Get(ctx, setLists+s.options.Set, &api.Query{Namespace: namespaceOf(s.o)}); err == nil {
-		s.listed = list.Items
-	} else if !notFound(err) {
-		s.unlisted = err
-	}
-}
-
 // compare finds the steps, and changes nothing.
 func (s *Set) compare(ctx context.Context, b *Bundle) error {
 	if s.options.Set == "" { // a single job that is uploaded
@@ -134,10 +119,14 @@ func (s *Set) compare(ctx context.Context, b *Bundle) error {
 	if err := s.namespaces(ctx, b); err != nil {
 		return err
 	}
-	s.recordProject(b)
-	if s.unlisted != nil && len(b.Variables) > 0 { // without variables in the bundle, a token for jobs alone is enough
-		return s.unlisted
+	if err := cmp.Or(unlessAbsent(s.unlisted), s.addCustom(ctx)); err != nil {
+		return err
 	}
+	s.recordProject(b)
+	for _, v := range slices.Concat(b.Variables, s.records) {
+		s.wanted[keyOf(v.Namespace, v.Path)] = "variable"
+	}
+	s.changeList(sets.Change{Add: keysOnlyIn(s.wanted, s.listed)}, "the new variables and objects do not join the set, so -prune will not remove them")
 	if err := s.policies(b); err != nil { // before the jobs, so that none starts unguarded
 		return err
 	}
@@ -145,9 +134,6 @@ func (s *Set) compare(ctx context.Context, b *Bundle) error {
 		if err := s.variable(ctx, v); err != nil {
 			return err
 		}
-	}
-	for _, v := range s.records {
-		s.wanted[keyOf(v.Namespace, v.Path)] = "variable"
 	}
 	gone, err := s.unwanted(ctx)
 	if err != nil {
@@ -166,7 +152,10 @@ func (s *Set) compare(ctx context.Context, b *Bundle) error {
 		return err
 	}
 	s.leftVariables(gone)
-	return nil
+	if s.options.Prune {
+		s.changeList(sets.Change{Remove: keysOnlyIn(s.listed, s.wanted)}, "the set's list keeps the names of what is removed")
+	}
+	return s.warnOfReaders(ctx)
 }
 
 func (s *Set) namespaces(ctx context.Context, b *Bundle) error {
@@ -190,9 +179,7 @@ func (s *Set) namespaces(ctx context.Context, b *Bundle) error {
 			s.created = append(s.created, name)
 			meta := map[string]string{setMeta: s.options.Set}
 			maps.Copy(meta, labels)
-			s.add(VerbCreate, "namespace", "", name, func(ctx context.Context) error {
-				return s.o.Client.Namespaces().Apply(ctx, &tenancy.Namespace{Name: name, Meta: meta})
-			})
+			s.add(VerbCreate, "namespace", "", name, &api.ObjectsWrite{Namespaces: []*tenancy.Namespace{{Name: name, Meta: meta}}})
 		case err == nil:
 			s.label(have, labels)
 		case model.CodeOf(err) != model.CodeDenied:
@@ -208,7 +195,6 @@ func (s *Set) namespaces(ctx context.Context, b *Bundle) error {
 func (s *Set) variable(ctx context.Context, v *model.Variable) error {
 	q := &api.Query{Namespace: v.Namespace}
 	action := VerbUpdate
-	s.wanted[keyOf(v.Namespace, v.Path)] = "variable"
 	have, _, err := s.o.Client.Variables().Get(ctx, v.Path, q)
 	switch {
 	case notFound(err):
@@ -219,6 +205,10 @@ func (s *Set) variable(ctx context.Context, v *model.Variable) error {
 	case maps.Equal(have.Items, v.Items):
 		s.add(VerbUnchanged, "variable", v.Namespace, v.Path, nil)
 		return nil
+	default:
+		if err := s.claimVariable(ctx, v); err != nil {
+			return err
+		}
 	}
 	s.rewritten = append(s.rewritten, v)
 	var lines []string
@@ -234,15 +224,14 @@ func (s *Set) variable(ctx context.Context, v *model.Variable) error {
 			lines = append(lines, "+/- "+key)
 		}
 	}
-	st := s.add(action, "variable", v.Namespace, v.Path, func(ctx context.Context) error {
-		_, _, err := s.o.Client.Variables().Put(ctx, v, &have.ModifyIndex, q)
-		return err
-	})
+	st := s.add(action, "variable", v.Namespace, v.Path, variableWrite(v.Namespace, v.Path, v.Items, &have.ModifyIndex))
 	st.Diff, st.index = strings.Join(lines, "\n"), have.ModifyIndex
-	if _, ofObject := kube.KeyOfVariable(v.Namespace, v.Path); ofObject {
-		st.part = &api.ObjectsWrite{Variables: []api.ObjectVariable{{Namespace: v.Namespace, Path: v.Path, Items: v.Items, CAS: &have.ModifyIndex}}}
-	}
 	return nil
+}
+
+// variableWrite returns the part that writes a variable or, without items, deletes it.
+func variableWrite(namespace, path string, items map[string]string, cas *uint64) *api.ObjectsWrite {
+	return &api.ObjectsWrite{Variables: []api.ObjectVariable{{Namespace: namespace, Path: path, Items: items, CAS: cas}}}
 }
 
 func (s *Set) job(ctx context.Context, l *JobFile) error {
@@ -260,7 +249,14 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 	if err != nil || slices.Contains(s.purged(), model.NamespacedID{Namespace: job.Namespace, ID: job.ID}) {
 		have = nil
 	}
-	if err := s.claim(l, have); err != nil {
+	var d decision
+	if l.converted {
+		d = s.decided[keyOf(job.Namespace, job.ID)]
+	}
+	if d.affected {
+		workload.JoinSet(job, d.Set)
+		req = &api.Register{PreserveCounts: d.KeepCount, KeepScaled: true}
+	} else if err := s.claim(l, have); err != nil || d.Waiting != "" {
 		return err
 	}
 	st := s.add(VerbCreate, "job", job.Namespace, job.ID, nil)
@@ -293,15 +289,9 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 	req.Submission = l.Submission
 	st.Job = job
 	st.request = req
-	if st.Verb == VerbCreate {
-		s.reserveNames(st, req)
-	}
-	st.do = func(ctx context.Context) error {
-		out, err := jobs.Register(ctx, job, req)
-		if err == nil {
-			s.registered(st, out)
-		}
-		return err
+	st.part = &api.ObjectsWrite{Jobs: []api.ObjectJob{{Job: job, Register: *req}}}
+	if st.Verb == VerbCreate && !s.joins(st) {
+		s.reserveNames(st)
 	}
 	return nil
 }
@@ -322,20 +312,16 @@ func (s *Set) claim(l *JobFile, have *model.Job) error {
 	if a.Set == "" {
 		return nil
 	}
-	reached := s.reached[keyOf(job.Namespace, job.ID)] && l.converted
 	if have == nil {
-		if !reached {
-			joinSet(job, s.name())
-		}
+		workload.JoinSet(job, s.name())
 		return nil
 	}
 	other := have.Meta[setMeta]
 	// A new meta key would replace the instances of a job that kubectl has made. The set's list has its workload.
-	if reached || other == "" && l.converted && !isProjectJob(job) && s.objects.managed(have) {
-		joinSet(job, other)
+	if other == "" && l.converted && !isProjectJob(job) && s.objects.managed(have) {
 		return nil
 	}
-	joinSet(job, s.name())
+	workload.JoinSet(job, s.name())
 	if other != "" && other != s.name() && !have.Stop && !a.Force {
 		return model.Errorf(model.CodeConflict, "the job %q belongs to the set %q, not %q: -namespace NAME runs both, "+
 			"steppe apply -set %[2]s updates it, and -force takes it over", job.ID, path.Base(other), a.Set)
@@ -347,17 +333,6 @@ func (s *Set) claim(l *JobFile, have *model.Job) error {
 	return nil
 }
 
-// joinSet gives a job the label of a set, unless that is empty.
-func joinSet(job *model.Job, label string) {
-	if label == "" {
-		return
-	}
-	if job.Meta == nil {
-		job.Meta = map[string]string{}
-	}
-	job.Meta[setMeta] = label
-}
-
 // unchanged handles a job whose file has not changed. A service that has failed permanently is started again,
 // since its image may be available by now. A batch job is not, because it may be unsafe to repeat.
 func unchanged(ctx context.Context, st *Step, job *model.Job) error {
@@ -366,10 +341,6 @@ func unchanged(ctx context.Context, st *Step, job *model.Job) error {
 	case err != nil || standing.OfJob(job, allocs).Word != standing.Failed:
 	case job.Type == model.JobTypeService:
 		st.Verb, st.Job = VerbStart, job
-		st.do = func(ctx context.Context) (err error) {
-			st.Registered, err = StartAgain(ctx, st.Client, job)
-			return err
-		}
 	default:
 		st.What += ": it has failed, and steppe job start runs it again"
 	}
@@ -377,7 +348,7 @@ func unchanged(ctx context.Context, st *Step, job *model.Job) error {
 }
 
 // left adds the step for an object that is no longer in the files, and returns it if it removes the object.
-func (s *Set) left(kind, namespace, name string, shown bool, remove func(context.Context) error) *Step {
+func (s *Set) left(kind, namespace, name string, shown bool, remove *api.ObjectsWrite) *Step {
 	if !s.options.Prune {
 		if s.options.whole && shown {
 			s.add(VerbKeep, kind, namespace, name, nil).What += ": no file has it, and -prune removes it"
@@ -398,23 +369,4 @@ func (s *Set) name() string { return setLabel(namespaceOf(s.o), s.options.Set) }
 
 func setLabel(namespace, set string) string {
 	return strings.TrimPrefix(keyOf(namespace, set), model.DefaultNamespace+"/")
-}
-
-// unwanted returns the set's listed variables that are no longer in the files and that no other set lists.
-func (s *Set) unwanted(ctx context.Context) (map[string]string, error) {
-	vars, gone := s.o.Client.Variables(), maps.Clone(s.listed)
-	maps.DeleteFunc(gone, func(key, _ string) bool { return s.wanted[key] != "" || s.place.isNeighbours(key) })
-	if len(gone) == 0 {
-		return nil, nil
-	}
-	lists, _, err := vars.List(ctx, &api.Query{Namespace: model.AllNamespaces, Prefix: setLists})
-	for _, list := range lists {
-		if list.Path != setLists+s.options.Set || list.Namespace != namespaceOf(s.o) {
-			if list, _, err = vars.Get(ctx, list.Path, &api.Query{Namespace: list.Namespace}); err != nil {
-				return nil, err
-			}
-			maps.DeleteFunc(gone, func(key, _ string) bool { return list.Items[key] != "" })
-		}
-	}
-	return gone, err
 }

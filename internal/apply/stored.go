@@ -111,19 +111,11 @@ func (x *storageIndex) listVolumes(namespace string) *namespaceVolumes {
 
 // readJobs adds the volumes that the namespace's jobs mount, and that no list has.
 func (x *storageIndex) readJobs(namespace string, all *namespaceVolumes) error {
-	q := &api.Query{Namespace: namespace}
-	stubs, _, err := x.o.Client.Jobs().List(x.ctx, q)
+	jobs, err := readJobs(x.ctx, x.o.Client, namespace)
 	if err != nil {
 		return err
 	}
-	for _, stub := range stubs {
-		if stub.ParentID != "" {
-			continue
-		}
-		job, _, err := x.o.Client.Jobs().Get(x.ctx, stub.ID, q)
-		if unlessAbsent(err) != nil {
-			return err
-		}
+	for _, job := range jobs {
 		for _, g := range job.TaskGroups {
 			for _, v := range g.VolumeRequests() {
 				all.addRequest(v)

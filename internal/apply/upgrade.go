@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert/compose"
+	"github.com/steppe-project/steppe/internal/apply/workload"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/jobdiff"
 	"github.com/steppe-project/steppe/model/rollout"
@@ -83,7 +84,7 @@ func (u *upgrade) earlier(ctx context.Context, l *JobFile, plan *api.JobPlan) (*
 		return nil, nil, err
 	}
 	old.inNamespace(u.set.o)
-	joinSet(old.Job, l.Job.Meta[setMeta])
+	workload.JoinSet(old.Job, l.Job.Meta[setMeta])
 	// Pin the job to its nodes with a constraint, which unlike a volume needs no restart.
 	if len(markers(l.Job)) > 0 && !rollout.IsBatch(u.have) {
 		here := &model.Constraint{LTarget: "${node.unique.id}", Operand: "set_contains_any", RTarget: strings.Join(u.nodes, ",")}

@@ -54,3 +54,14 @@ func KeyOfVariable(namespace, path string) (key Key, ok bool) {
 	kind := map[string]string{"configmaps": "ConfigMap", "secrets": "Secret"}[dir]
 	return Key{Namespace: namespace, Kind: kind, Name: name}, kind != "" && name != "" && !strings.Contains(name, "/")
 }
+
+// DefinitionKind is the Kind of a Custom that is a CustomResourceDefinition.
+const DefinitionKind = "CustomResourceDefinition.apiextensions.k8s.io"
+
+// Custom is a CustomResourceDefinition, or an object of a kind that one defines, as a file has it.
+type Custom struct {
+	// Kind includes the group, as in Website.example.com. Namespace is ignored for a kind of the whole cluster.
+	Namespace, Kind, Version, Name string
+	// Manifest is its JSON. Without one, the object is deleted.
+	Manifest string
+}

@@ -90,3 +90,11 @@ func Keep(keep func(key string) bool, all ...map[string]string) map[string]strin
 	}
 	return out
 }
+
+// ServicePrefix and a job's ID form the name of the policy of a Compose service.
+const ServicePrefix = "compose."
+
+// OfService reports whether the policy stands for the networks of a Compose service.
+func (p *Policy) OfService() bool {
+	return p.Subject.Job != "" && p.Name == ServicePrefix+p.Subject.Job
+}

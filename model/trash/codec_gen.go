@@ -176,8 +176,8 @@ func (z *Entry) Msgsize() (s int) {
 func (z *Item) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(7)
-	var zb0001Mask uint8 /* 7 bits */
+	zb0001Len := uint32(8)
+	var zb0001Mask uint8 /* 8 bits */
 	_ = zb0001Mask
 	if z.Jobs == nil {
 		zb0001Len--
@@ -202,6 +202,10 @@ func (z *Item) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Object == nil {
 		zb0001Len--
 		zb0001Mask |= 0x40
+	}
+	if z.Set == "" {
+		zb0001Len--
+		zb0001Mask |= 0x80
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -290,6 +294,11 @@ func (z *Item) MarshalMsg(b []byte) (o []byte, err error) {
 					return
 				}
 			}
+		}
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "Set"
+			o = append(o, 0xa3, 0x53, 0x65, 0x74)
+			o = msgp.AppendString(o, z.Set)
 		}
 	}
 	return
@@ -436,6 +445,12 @@ func (z *Item) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Set":
+			z.Set, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Set")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -483,6 +498,7 @@ func (z *Item) Msgsize() (s int) {
 	} else {
 		s += z.Object.Msgsize()
 	}
+	s += 4 + msgp.StringPrefixSize + len(z.Set)
 	return
 }
 

@@ -52,6 +52,8 @@ type Item struct {
 	Variable *model.SealedVariable        `msg:",omitempty"`
 	Tenant   *tenancy.Namespace           `msg:",omitempty"`
 	Object   *kube.Object                 `msg:",omitempty"`
+	// Set is the NAMESPACE/NAME of the set that has pruned it, and that it rejoins.
+	Set string `msg:",omitempty"`
 }
 
 // JobVersion is a version of a job with its source text, which may be nil.

@@ -46,6 +46,9 @@ func (f *facts) options() convert.Options {
 // items returns the keys of a variable. The caller may not be allowed to read its values, and no job needs them.
 func (f *facts) items(path string) map[string]string {
 	sealed := f.State.Variable(f.namespace, path)
+	if f.Replaced != nil && f.Replaced.Path == path {
+		sealed = f.Replaced
+	}
 	if sealed == nil {
 		return nil
 	}

@@ -1,11 +1,8 @@
 // Package translate turns a change of one Kubernetes object into a request that also writes the jobs and policies
-// which the change affects. It uses the converter of steppe apply.
+// which the change affects. It supplies the state to the converter and the planner of steppe apply (internal/apply/workload).
 //
 // Contract and invariants:
 //
-//   - A job is written only if its file changes, or its workload has been waiting.
-//   - A job that was changed by other means since its manifest was applied is overwritten only by a change to its own
-//     workload. A finished batch job is never run again.
 //   - A deletion is not refused for what it does to other objects, apart from ErrNewVolume.
 package translate
 
@@ -47,6 +44,8 @@ type Translator struct {
 	Open    func(context.Context, *model.SealedVariable) (*model.Variable, error)
 	// Unattended says that deletions have the rights of the server, not those of a user.
 	Unattended bool
+	// Replaced, if set, stands in for the stored variable of its path, because the jobs were converted with it.
+	Replaced *model.SealedVariable
 }
 
 // Change is a write or a deletion of an object of a converted kind.

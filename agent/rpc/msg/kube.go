@@ -1,12 +1,14 @@
 package msg
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/sets"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -28,6 +30,8 @@ type ObjectsListResponse struct {
 	// Basis is nil if the caller may not read the namespace's jobs.
 	Basis   *kube.Basis
 	Objects []kube.Object
+	// Commits is set if a write may have Custom, Set and any variables.
+	Commits bool `msg:",omitempty"`
 }
 
 // ObjectRowsQuery selects the objects of a namespace and of the whole cluster.
@@ -82,6 +86,9 @@ type ObjectsWriteRequest struct {
 	Jobs           []JobRegisterRequest
 	// Later are the jobs of workloads that wait. They are checked now, because whoever ends the wait registers them.
 	Later []JobRegisterRequest
+	// The leader turns Custom into Put and Delete, and Set into one of Variables.
+	Custom []kube.Custom `msg:",omitempty"`
+	Set    *sets.Change  `msg:",omitempty"`
 }
 
 // ObjectPut stores an object. The leader sets its generation, revisions and indexes, and a new object's UID unless it has one.
@@ -103,6 +110,8 @@ type ObjectsWriteResponse struct {
 	Bases []kube.Basis
 	// Jobs has the answers to the request's Jobs.
 	Jobs []*JobRegisterResponse
+	// Custom says what happens to each of its Custom objects.
+	Custom []string `msg:",omitempty"`
 	// Warnings are about its other parts.
 	Warnings []string
 }
@@ -154,3 +163,6 @@ func checkClusterObject(who *acl.Principal, key kube.Key, reads bool) error {
 	}
 	return rpc.Denied(who, "a management token")
 }
+
+// ObjectsWriter answers an ObjectsWriteRequest without an RPC.
+type ObjectsWriter func(context.Context, *ObjectsWriteRequest) (*ObjectsWriteResponse, error)

@@ -80,6 +80,8 @@ type VariableResponse struct {
 	Conflict bool
 	// Locking is model.LockHeld or model.LockLost if a lock caused the conflict.
 	Locking string `msg:",omitempty"`
+	// Warning says why jobs do not follow the keys of a ConfigMap or Secret that was written.
+	Warning string `msg:",omitempty"`
 }
 
 // VariableKeyRequest imports or exports the key that encrypts variables. An import carries the key as text; an export

@@ -764,12 +764,16 @@ func (z *VariableRequest) Msgsize() (s int) {
 func (z *VariableResponse) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(4)
-	var zb0001Mask uint8 /* 4 bits */
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
 	_ = zb0001Mask
 	if z.Locking == "" {
 		zb0001Len--
 		zb0001Mask |= 0x8
+	}
+	if z.Warning == "" {
+		zb0001Len--
+		zb0001Mask |= 0x10
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -801,6 +805,11 @@ func (z *VariableResponse) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Locking"
 			o = append(o, 0xa7, 0x4c, 0x6f, 0x63, 0x6b, 0x69, 0x6e, 0x67)
 			o = msgp.AppendString(o, z.Locking)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Warning"
+			o = append(o, 0xa7, 0x57, 0x61, 0x72, 0x6e, 0x69, 0x6e, 0x67)
+			o = msgp.AppendString(o, z.Warning)
 		}
 	}
 	return
@@ -859,6 +868,12 @@ func (z *VariableResponse) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Locking")
 				return
 			}
+		case "Warning":
+			z.Warning, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Warning")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -879,7 +894,7 @@ func (z *VariableResponse) Msgsize() (s int) {
 	} else {
 		s += z.Variable.Msgsize()
 	}
-	s += 9 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.Locking)
+	s += 9 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.Locking) + 8 + msgp.StringPrefixSize + len(z.Warning)
 	return
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/rules"
 )
 
@@ -257,6 +258,12 @@ func (h *Handlers) jobDeregister(ctx context.Context, r *msg.JobDeregisterReques
 	}, before...)
 	if err != nil {
 		return nil, err
+	}
+	// The policy of a Compose service would otherwise guard the next job of that name.
+	if p := snap.NetworkPolicy(ns, policy.ServicePrefix+r.JobID); p != nil && p.OfService() && h.cfg.Store.Snapshot().Job(ns, r.JobID) == nil {
+		if _, err := h.write(ctx, "", &fsm.DeleteNetworkPolicy{Namespace: ns, Name: p.Name}); err != nil {
+			return nil, err
+		}
 	}
 	resp := registered(out)
 	resp.Warnings = warningsText(append(dependentsOf(ctx, snap, job), exposureWarnings(snap, h.cfg.Store.Snapshot(), ns, r.JobID)...))

@@ -9,19 +9,21 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// WriteParts writes the namespaces, policies and jobs of a change of Kubernetes objects, one after the other, each
-// with the permission that its own method needs. It is meant for a fork of the state.
-func (h *Handlers) WriteParts(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.ObjectsWriteResponse, error) {
-	who, out := rpc.PrincipalOf(ctx), &msg.ObjectsWriteResponse{}
+// WriteNamespaces writes the namespaces of a change, which its other parts may need. The caller checks the permission.
+func (h *Handlers) WriteNamespaces(ctx context.Context, r *msg.ObjectsWriteRequest) (warnings []string, err error) {
 	for _, n := range r.Namespaces {
-		if !who.Management {
-			return nil, rpc.Denied(who, "a management token")
-		}
 		if _, err := h.namespaceUpsert(ctx, &msg.NamespaceUpsertRequest{Tenant: n}); err != nil {
 			return nil, err
 		}
-		out.Warnings = append(out.Warnings, storedViolations(h.cfg.Store.Snapshot(), n)...)
+		warnings = append(warnings, storedViolations(h.cfg.Store.Snapshot(), n)...)
 	}
+	return warnings, nil
+}
+
+// WriteParts writes the policies and jobs of a change of Kubernetes objects, one after the other, each
+// with the permission that its own method needs. It is meant for a fork of the state.
+func (h *Handlers) WriteParts(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.ObjectsWriteResponse, error) {
+	who, out := rpc.PrincipalOf(ctx), &msg.ObjectsWriteResponse{}
 	for _, purge := range r.Purge {
 		purge.RequestID = ""
 		if err := purge.Needs(msg.JobDeregister.Needs).Check(who, purge.RequestNamespace()); err != nil {
@@ -77,6 +79,9 @@ func (h *Handlers) writePolicies(ctx context.Context, r *msg.ObjectsWriteRequest
 		name.RequestID = ""
 		if err := msg.NetworkPolicyDelete.Needs.Check(who, name.RequestNamespace()); err != nil {
 			return err
+		}
+		if h.cfg.Store.Snapshot().NetworkPolicy(name.RequestNamespace(), name.Name) == nil { // a purge may have taken it along
+			continue
 		}
 		if _, err := h.policyDelete(ctx, &name); err != nil {
 			return err

@@ -1,5 +1,5 @@
 // Package objects writes Kubernetes objects on the leader, each change with its jobs, variables and policies in one
-// log entry. An undo takes the same way, since what comes back from the trash may be any of these.
+// log entry. The plans of steppe apply and undos take the same way, since they may have any of these.
 //
 // Contract and invariants:
 //
@@ -13,6 +13,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -37,8 +38,8 @@ type Config struct {
 	// Admission is that of the server. Its Store and Proposer are replaced for each rehearsal.
 	Admission admit.Config
 	Now       func() time.Time
-	// Revive may be nil on a server without the Kubernetes API.
-	Revive Reviver
+	// Front may be nil in tests that have no custom or waiting objects.
+	Front func() Front
 }
 
 // Handlers answers the calls of this package.
@@ -92,7 +93,7 @@ func (h *Handlers) Write(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.
 	if err := fsm.Gate(feature.Objects, snap.FeatureLevel()); err != nil {
 		return nil, err
 	}
-	out, err := h.write(ctx, snap, r)
+	out, err := h.write(ctx, snap, new(*r)) // a retry must not find the parts that this attempt adds
 	if err != nil || out.Stale {
 		return out, err
 	}
@@ -116,8 +117,18 @@ func (h *Handlers) write(ctx context.Context, snap *state.Snapshot, r *msg.Objec
 		}
 		return h.commit(ctx, fsm.Command{Kind: fsm.Kind(done.Kind), RequestID: r.RequestID}, out)
 	}
+	stores := slices.ContainsFunc(r.Variables, func(v msg.VariableRequest) bool { return len(v.Items) > 0 })
+	adds := len(r.Delete) == 0 && r.Op != "delete" && (stores || len(r.Jobs)+len(r.Policies)+len(r.Namespaces) > 0)
+	verbs, warnings, err := h.expand(ctx, snap, r)
+	if err != nil {
+		return nil, err
+	}
 	write, out, err := h.rehearse(ctx, snap, r)
-	if err == nil && !out.Stale {
+	if err != nil {
+		return nil, err
+	}
+	out.Custom, out.Warnings = verbs, append(out.Warnings, warnings...)
+	if !out.Stale {
 		err = h.checkRoom(r, write)
 	}
 	if err != nil || out.Stale || r.DryRun || len(write.Steps)+len(write.Put)+len(write.Delete) == 0 {
@@ -128,6 +139,9 @@ func (h *Handlers) write(ctx context.Context, snap *state.Snapshot, r *msg.Objec
 		return nil, err
 	}
 	cmd.RequestID = r.RequestID
+	if adds {
+		cmd.Kind = fsm.KindWriteObjects // which a server with a full disk refuses
+	}
 	return h.commit(ctx, cmd, out)
 }
 
@@ -166,7 +180,8 @@ func (h *Handlers) commit(ctx context.Context, cmd fsm.Command, out *msg.Objects
 
 // authorize checks the objects, and whatever a stale answer would tell about. The other parts are checked in the rehearsal.
 func authorize(who *acl.Principal, r *msg.ObjectsWriteRequest) error {
-	if len(r.Put)+len(r.Delete)+len(r.Variables)+len(r.Namespaces)+len(r.Jobs)+len(r.Purge)+len(r.Policies)+len(r.DeletePolicies) == 0 {
+	parts := len(r.Put) + len(r.Delete) + len(r.Variables) + len(r.Namespaces) + len(r.Jobs) + len(r.Purge) + len(r.Policies) + len(r.DeletePolicies)
+	if parts+len(r.Custom) == 0 && r.Set == nil {
 		return cmp.Or(msg.JobRegister.Needs.Check(who, r.RequestNamespace()), error(model.Errorf(model.CodeInvalid, "the request has nothing to write")))
 	}
 	var refusal error
@@ -185,6 +200,9 @@ func authorize(who *acl.Principal, r *msg.ObjectsWriteRequest) error {
 		if job := r.Jobs[i].Job; job != nil {
 			refusal, written[job.Namespace] = cmp.Or(refusal, msg.JobRegister.Needs.Check(who, job.Namespace)), true
 		}
+	}
+	if len(r.Namespaces) > 0 {
+		refusal = cmp.Or(refusal, msg.NamespaceUpsert.Needs.Check(who, ""))
 	}
 	for _, b := range r.Bases {
 		if !written[b.Namespace] {
@@ -208,7 +226,7 @@ func (h *Handlers) row(ctx context.Context, snap *state.Snapshot, put *msg.Objec
 	}
 	next.UID, next.CreateIndex = cmp.Or(next.UID, proposal.RandomID()), 0
 	if put.Overwrite && old != nil {
-		if kube.SameManifest(old.Manifest, next.Manifest) && old.Job == next.Job && maps.Equal(old.Memo, next.Memo) && old.Waiting == "" {
+		if kube.SameManifest(old.Manifest, next.Manifest) && old.Job == next.Job && maps.Equal(old.Memo, next.Memo) && old.Waiting == next.Waiting {
 			return nil, nil
 		}
 		if next.Job != old.Job && (len(old.Owners) > 0 || old.DeleteTime != 0) { // the collector would purge that job

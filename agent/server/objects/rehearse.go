@@ -55,6 +55,9 @@ func (h *Handlers) stage(snap *state.Snapshot) (*rehearsal, *admit.Handlers) {
 // rehearse returns the command for a request, and the response as far as it is known before the commit.
 func (h *Handlers) rehearse(ctx context.Context, snap *state.Snapshot, r *msg.ObjectsWriteRequest) (*fsm.WriteObjects, *msg.ObjectsWriteResponse, error) {
 	write := &fsm.WriteObjects{Bases: r.Bases, Delete: r.Delete}
+	if r.Set != nil { // below the feature level of this field, the set's variable is refused
+		write.Set = r.Set.Namespace + "/" + r.Set.Name
+	}
 	now := h.cfg.Now().UnixNano()
 	for i := range r.Put {
 		row, err := h.row(ctx, snap, &r.Put[i])
@@ -77,8 +80,13 @@ func (h *Handlers) rehearse(ctx context.Context, snap *state.Snapshot, r *msg.Ob
 	if write.Stale(snap) || slices.ContainsFunc(r.Jobs, func(j msg.JobRegisterRequest) bool { return jobChanged(snap, &j, r.Purge) }) {
 		return nil, stale, nil
 	}
+	for _, n := range r.Namespaces {
+		if have := snap.Namespace(n.Name); have != nil && n.ModifyIndex != 0 && have.ModifyIndex != n.ModifyIndex {
+			return nil, stale, nil
+		}
+	}
 	stage, admission := h.stage(snap)
-	out, err := admission.WriteParts(ctx, r)
+	warnings, err := admission.WriteNamespaces(ctx, r)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -93,20 +101,13 @@ func (h *Handlers) rehearse(ctx context.Context, snap *state.Snapshot, r *msg.Ob
 			return nil, stale, nil
 		}
 	}
-	write.Steps = slices.Clone(stage.steps)
-	for _, job := range r.Later {
-		if _, err := admission.RegisterPart(ctx, job); err != nil {
-			return nil, nil, err
-		}
+	out, err := admission.WriteParts(ctx, r) // after the variables, so that no warning says that a job's are missing
+	if err != nil {
+		return nil, nil, err
 	}
-	if len(r.Purge)+len(r.Delete)+len(r.Variables) > 1 { // deletions that fit the trash one by one may not fit together
-		whole, _ := h.stage(snap)
-		if _, err := whole.apply(ctx, write); err != nil {
-			return nil, nil, err
-		}
-	}
-	out.Index = snap.Index()
-	return write, out, checkNamespaces(stage.machine.Store().Snapshot(), write.Put)
+	write.Steps = stage.steps
+	out.Index, out.Warnings = snap.Index(), append(warnings, out.Warnings...)
+	return write, out, cmp.Or(checkNamespaces(stage.machine.Store().Snapshot(), write.Put), h.rehearseWhole(ctx, snap, r, write))
 }
 
 func (h *Handlers) variableCommands(ctx context.Context, list []msg.VariableRequest) (commands []fsm.Body, err error) {

@@ -21,10 +21,6 @@ import (
 	"github.com/steppe-project/steppe/model/trash"
 )
 
-// Reviver prepares the Kubernetes object of an item for its return to the state now, and adds to write what that
-// entails for jobs and policies. withValues is now with the item's variable.
-type Reviver func(ctx context.Context, now, withValues *state.Snapshot, item *trash.Item, write *msg.ObjectsWriteRequest) (notes []string, err error)
-
 // find returns the items that a request names and its caller may act on, oldest first. Whether there are others does
 // not show in its error. It returns none for a request that was done before.
 func (h *Handlers) find(ctx context.Context, r *msg.TrashRequest, c acl.Capability) ([]*trash.Item, error) {
@@ -120,6 +116,9 @@ func (h *Handlers) undelete(ctx context.Context, requestID string, stored *trash
 	if err := h.rehearseUndo(ctx, snap, command, parts); err != nil {
 		return nil, err
 	}
+	if err := h.rejoin(ctx, snap, command); err != nil {
+		notes = append(notes, fmt.Sprintf("it does not rejoin the set %s, so -prune will not remove it: %v", item.Set, err))
+	}
 	missing := missingVariables(rpc.PrincipalOf(ctx), snap, item)
 	return h.commitUndo(ctx, requestID, command, trash.Restored{
 		Notes:      slices.Concat(notes, remarks(snap, command), removedImages(snap, loaded), missing),
@@ -131,14 +130,14 @@ func (h *Handlers) undelete(ctx context.Context, requestID string, stored *trash
 func (h *Handlers) entailed(ctx context.Context, snap *state.Snapshot, command *fsm.Undelete) (parts *msg.ObjectsWriteRequest, notes []string, err error) {
 	item := &command.Item
 	parts = &msg.ObjectsWriteRequest{}
-	if item.ObjectKey != nil && h.cfg.Revive != nil {
+	if item.ObjectKey != nil && h.cfg.Front != nil {
 		stage, admission := h.stage(snap)
 		if item.Variable != nil {
 			if _, err := admission.Undelete(ctx, "", command); err != nil {
 				return nil, nil, err
 			}
 		}
-		if notes, err = h.cfg.Revive(ctx, snap, stage.machine.Store().Snapshot(), item, parts); err != nil {
+		if notes, err = h.cfg.Front().Revive(ctx, snap, stage.machine.Store().Snapshot(), item, parts); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -276,13 +275,5 @@ func missingVariables(who *acl.Principal, snap *state.Snapshot, job *trash.Item)
 
 // reads reports whether a variable is a job's own, or one that its templates name.
 func reads(job *model.Job, path string) bool {
-	names := func(t *model.Template) bool { return strings.Contains(t.EmbeddedTmpl, `"`+path+`"`) }
-	for _, g := range job.TaskGroups {
-		for _, t := range g.Tasks {
-			if slices.ContainsFunc(t.Templates, names) {
-				return true
-			}
-		}
-	}
-	return strings.HasPrefix(path+"/", "nomad/jobs/"+job.ID+"/")
+	return job.TemplatesContain(`"`+path+`"`) || strings.HasPrefix(path+"/", "nomad/jobs/"+job.ID+"/")
 }

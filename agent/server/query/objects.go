@@ -32,7 +32,7 @@ func objectsOf(who *acl.Principal, snap *state.Snapshot, namespace string) (*msg
 	if err := fsm.Gate(feature.Objects, snap.FeatureLevel()); err != nil {
 		return nil, model.Errorf(model.CodeNotFound, "%v", err) // as older servers answer, so that a client needs one way out
 	}
-	out := &msg.ObjectsListResponse{}
+	out := &msg.ObjectsListResponse{Commits: snap.FeatureLevel() >= feature.Sharing}
 	if !who.May(acl.Namespace, namespace, acl.ReadJob) {
 		return out, nil
 	}

@@ -15,7 +15,7 @@ import (
 const loopbackRange = "127.0.0.0/8"
 
 // PolicyName returns the name of the policy that stands for the networks of a job's service.
-func PolicyName(jobID string) string { return "compose." + jobID }
+func PolicyName(jobID string) string { return policy.ServicePrefix + jobID }
 
 // isolate adds a policy for each job, if the project's networks keep anything apart.
 func (p *project) isolate(hosts []*service) {

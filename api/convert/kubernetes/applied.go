@@ -1,7 +1,6 @@
 package kubernetes
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -49,6 +48,11 @@ type Applied struct {
 	convert.Result
 	// Records holds a record of each object in the sources. They are written in this order, with or after the jobs.
 	Records []*model.Variable
+	// Workloads has the workload of each job, and Affected the new records of those that the sources do not define.
+	Workloads map[*convert.Job]Workload
+	Affected  map[*convert.Job]*model.Variable
+	// Custom has the sources' definitions, followed by the objects of defined kinds. See Options.Defined.
+	Custom []kube.Custom
 	// Released has the new record for each job of a workload that has been waiting for what the sources bring.
 	Released map[*convert.Job]*model.Variable
 	// EarlierPolicies marks the policies that the sources affect but do not define.
@@ -113,6 +117,7 @@ func (c *converter) since(before *converter) (*Applied, error) {
 	out := &Applied{
 		Result: c.result, Before: map[*convert.Job][]byte{}, BeforeEarlier: map[*convert.Job][]byte{},
 		Released: map[*convert.Job]*model.Variable{}, EarlierPolicies: map[*convert.Policy]bool{},
+		Workloads: map[*convert.Job]Workload{}, Affected: map[*convert.Job]*model.Variable{}, Custom: c.custom,
 	}
 	out.Policies = changedPolicies(before, c)
 	for _, p := range out.Policies {
@@ -139,24 +144,24 @@ func (c *converter) since(before *converter) (*Applied, error) {
 
 // jobsSince gives out the jobs that are to be written, and returns the workloads of the sources whose files are as before.
 func (c *converter) jobsSince(before *converter, out *Applied) (same map[*document]bool, err error) {
-	former := map[identity]*convert.Job{}
-	for i, w := range before.workloads {
-		former[w.sibling(w.Kind, w.name)] = before.result.Jobs[i]
-	}
 	out.Jobs, same = nil, map[*document]bool{}
-	for i, w := range c.workloads {
-		job, old := c.result.Jobs[i], former[w.sibling(w.Kind, w.name)]
+	for i, both := range workloadsOf(before, c) {
+		w, job, old := c.workloads[i], both.After, both.Before
+		out.Workloads[job] = both
+		if w.earlier {
+			if out.Affected[job], err = w.recordOf(w.stored); err != nil {
+				return nil, err
+			}
+		}
 		switch {
 		case !w.earlier:
 			same[w.document] = w.samePods && old != nil && SameJobFile(old.HCL, job.HCL)
-		case w.waits && w.lacking: // its notes are for the client that has written it
+		case w.waits && (w.lacking || both.Waiting != ""): // its notes are for the client that has written it
 			out.Notes = slices.DeleteFunc(out.Notes, func(n convert.Note) bool { return n.File == w.place.File })
 			continue
 		case w.waits:
-			if out.Released[job], err = w.recordOf(w.stored); err != nil {
-				return nil, err
-			}
-		case bytes.Equal(old.HCL, job.HCL):
+			out.Released[job] = out.Affected[job]
+		case !both.Changed():
 			continue
 		default:
 			out.Before[job], out.BeforeEarlier[job] = old.HCL, old.Earlier()

@@ -19,7 +19,7 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// Edit is a change to one object of a namespace, as the Kubernetes API makes it. Unlike files, objects may come in any
+// Edit is a change to one object of a namespace, as the Kubernetes API makes it. Objects may come in any
 // order: one that lacks another waits for it.
 type Edit struct {
 	// Records are those of the namespace's objects, oldest first.
@@ -203,14 +203,14 @@ func (e *Edit) fieldNote(source *jsonDocument, n convert.Note) FieldNote {
 }
 
 func workloadsOf(before, after *converter) []Workload {
-	former := map[string]*convert.Job{}
-	for _, j := range before.result.Jobs {
-		former[j.From.File] = j
+	former := map[identity]*convert.Job{}
+	for i, w := range before.workloads {
+		former[w.sibling(w.Kind, w.name)] = before.result.Jobs[i]
 	}
 	var out []Workload
 	for i, w := range after.workloads {
 		job := after.result.Jobs[i]
-		out = append(out, Workload{Kind: w.Kind, Name: w.name, Before: former[job.From.File], After: job, Waiting: strings.Join(w.awaited, "; ")})
+		out = append(out, Workload{Kind: w.Kind, Name: w.name, Before: former[w.sibling(w.Kind, w.name)], After: job, Waiting: strings.Join(w.awaited, "; ")})
 	}
 	return out
 }
@@ -225,7 +225,7 @@ func changedPolicies(before, after *converter) []*convert.Policy {
 
 // awaits reports whether the object can wait for something that is missing, instead of being refused, and notes it if so.
 func (d *document) awaits(line int, format string, args ...any) bool {
-	if !d.all.editing {
+	if !d.all.editing && !d.all.options.Waits {
 		return false
 	}
 	text := "it waits for " + fmt.Sprintf(format, args...)

@@ -24,6 +24,7 @@ import (
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
 )
 
 // kinds are read in this order, so that an object finds those that it refers to.
@@ -38,28 +39,31 @@ type identity struct{ kind, namespace, name string }
 
 // converter is the state of one conversion.
 type converter struct {
-	options    convert.Options
-	cluster    Cluster // may be nil
-	editing    bool    // it converts an Edit
-	pruned     func(namespace, path string) bool
-	budget     *budget // nil for none
-	parsed     map[*model.Variable]*jsonDocument
-	files      []string
-	result     convert.Result
-	err        error
-	failure    convert.Note // the place and text of err
-	noted      map[convert.Note]bool
-	fields     map[reflect.Type]map[string]reflect.StructField
-	documents  []*document
-	unknown    []*document // objects of other controllers, which are refused
-	named      map[identity]*document
-	stores     map[identity]*store
-	services   map[identity]*service
-	workloads  []*workload
-	jobs       map[identity]bool
-	published  map[int]bool // the nodes' ports that Services have taken
-	classes    map[string]*storageClass
-	persistent []*persistentVolume
+	options     convert.Options
+	cluster     Cluster // may be nil
+	editing     bool    // it converts an Edit
+	pruned      func(namespace, path string) bool
+	budget      *budget // nil for none
+	parsed      map[*model.Variable]*jsonDocument
+	files       []string
+	result      convert.Result
+	err         error
+	failure     convert.Note // the place and text of err
+	noted       map[convert.Note]bool
+	fields      map[reflect.Type]map[string]reflect.StructField
+	documents   []*document
+	unknown     []*document // objects of other controllers
+	definitions []*document
+	foreign     []*document // objects that may be custom ones, until all definitions are read
+	custom      []kube.Custom
+	named       map[identity]*document
+	stores      map[identity]*store
+	services    map[identity]*service
+	workloads   []*workload
+	jobs        map[identity]bool
+	published   map[int]bool // the nodes' ports that Services have taken
+	classes     map[string]*storageClass
+	persistent  []*persistentVolume
 	routeSet
 }
 
@@ -84,7 +88,7 @@ type document struct {
 	backings map[string]*backing // the CSI and NFS volumes of its claims, by their names
 
 	keptLabels labels   // replace a workload's own labels in its job, unless nil
-	awaited    []string // what it waits for, in an Edit
+	awaited    []string // what it waits for
 	lacking    bool     // one of its notes is a refusal
 
 	// These are set for an earlier object.
@@ -132,6 +136,7 @@ func (c *converter) load(sources []convert.Source) error {
 			c.collect(s.Name, root, "")
 		}
 	}
+	c.collectCustom()
 	c.findGuards()
 	return c.err
 }
@@ -185,6 +190,10 @@ func (c *converter) collect(file string, n *yaml.Node, kind string) {
 		c.collect(file, child(n, "items"), strings.TrimSuffix(d.Kind, "List"))
 	case d.Kind == "":
 		d.fail(0, "the document has no kind: write one such as kind: Deployment, or check the indentation; a chart needs helm template first")
+	case c.options.Defined != nil && d.Kind+"."+group == kube.DefinitionKind:
+		c.definitions = append(c.definitions, d)
+	case c.options.Defined != nil && strings.Contains(group, ".") && !strings.HasSuffix(group, ".k8s.io"):
+		c.foreign = append(c.foreign, d)
 	case d.Kind == "StorageClass":
 		d.readClass()
 	case d.Kind == "PersistentVolume" && isSharedVolume(n):
@@ -196,7 +205,7 @@ func (c *converter) collect(file string, n *yaml.Node, kind string) {
 		d.note(0, r.verdict, "%s", r.text)
 	case strings.Contains(group, ".") && group != kindGroups[d.Kind]:
 		d.note(d.line("kind"), refused, "unknown kind %q of %s, which needs its controller: "+
-			"apply it and its CustomResourceDefinition with kubectl, or write what it stands for", d.Kind, group)
+			"apply it to a cluster with its CustomResourceDefinition, or write what it stands for", d.Kind, group)
 		c.unknown = append(c.unknown, d)
 	case !slices.Contains(kinds, d.Kind):
 		d.note(d.line("kind"), refused, "unknown kind %q: %s",

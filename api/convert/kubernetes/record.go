@@ -166,20 +166,25 @@ func ensure(object plainObject, key string) plainObject {
 
 // plainData converts a YAML node to maps, slices and strings, expanding aliases. Scalars stay strings, which is
 // how decode reads them.
-func plainData(n *yaml.Node) any {
+func plainData(n *yaml.Node) any { return dataOf(n, false) }
+
+// dataOf is plainData. With typed, numbers and booleans keep their types.
+func dataOf(n *yaml.Node, typed bool) (value any) {
 	switch n = resolve(n); {
 	case n.Kind == yaml.MappingNode:
 		m := plainObject{}
 		for _, p := range pairs(n) {
-			m[p.key.Value] = plainData(p.value)
+			m[p.key.Value] = dataOf(p.value, typed)
 		}
 		return m
 	case n.Kind == yaml.SequenceNode:
 		list := []any{}
 		for _, item := range n.Content {
-			list = append(list, plainData(item))
+			list = append(list, dataOf(item, typed))
 		}
 		return list
+	case typed && hasWord("!!int !!float !!bool", n.Tag) && n.Decode(&value) == nil:
+		return value
 	case n.Kind == yaml.ScalarNode && n.Tag != "!!null":
 		return n.Value
 	}

@@ -160,7 +160,7 @@ var unmappedFields = map[string][]rule{
 var unmappedKinds = []rule{
 	{"Role ClusterRole", dropped, noRoles + "; kubectl apply stores the object for programs that read it"},
 	{"RoleBinding ClusterRoleBinding", differs, noRoles + ", and the application may need one, such as for discovery; kubectl apply stores the object"},
-	{"CustomResourceDefinition", refused, "only the Kubernetes API takes it: apply it, and the objects of its kind, with kubectl (see steppe kubeconfig)"},
+	{"CustomResourceDefinition", refused, "no job file stands for it: use kubectl, or steppe apply once all servers are upgraded"},
 	{"APIService MutatingWebhookConfiguration ValidatingWebhookConfiguration", refused,
 		"the Kubernetes API has no webhooks and no aggregated APIs: run the application without them"},
 	{"StorageClass PriorityClass RuntimeClass PodSecurityPolicy PodTemplate ControllerRevision Event Node Lease",

@@ -109,6 +109,7 @@ func (d *described) fill(a *agent) {
 		{"PUT /v1/acl/policy/{id}", `{"Rules":"node { policy = \"read\" }"}`}, {"PUT /v1/acl/role", `{"Name":"web","Policies":[{"Name":"web"}]}`},
 		{"PUT /v1/acl/token/onetime"}, {"PUT /v1/alerts/silences", `{"JobID":"web"}`},
 		{"PUT /v1/apply/convert", upload}, {"PUT /v1/apply/plan", upload}, {"PUT /v1/apply", `{"Image":{"Image":"x","Memory":"900g"}}`},
+		{"PUT /v1/apply/commit", `{"DryRun":true,"Variables":[{"Path":"planned","Items":{"a":"b"}}]}`},
 		{"PUT /v1/objects", `{"Put":[{"Kind":"ServiceAccount","Name":"web","Manifest":"{\"kind\":\"ServiceAccount\",\"metadata\":{\"name\":\"web\"}}"}]}`},
 		{"PUT /v1/explain/remedy", `{"JobID":"web","Steps":[{"Do":"pool","Group":"g","What":"web"}]}`},
 		{"PUT /v1/whatif", `{"Scale":[{"JobID":"web","Group":"g","Count":2}]}`}, {"PUT /v1/search", `{"Prefix":"w","Context":"jobs"}`},

@@ -127,7 +127,7 @@ var onlyAllowed = map[string][]string{
 	"sim":   {""},
 
 	// users' files are converted outside the agent
-	"api/convert/compose": {"internal/apply"}, "api/convert/kubernetes": {"internal/apply", "agent/kubeapi/translate"},
+	"api/convert/compose": {"internal/apply"}, "api/convert/kubernetes": {"internal/apply", "internal/apply/workload", "agent/kubeapi/translate"},
 
 	"model/budget": nil, "model/depends": nil, "model/scaling": nil, // aliases for released programs
 }

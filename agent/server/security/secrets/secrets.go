@@ -55,7 +55,9 @@ type Config struct {
 	Reach func(consensus.Server) rpc.Caller
 	// WriteRecord stores or deletes the Kubernetes object that a variable stands for. It may be nil.
 	WriteRecord func(context.Context, *msg.VariableRequest) (*msg.VariableResponse, error)
-	Logger      *slog.Logger
+	// Follow, if set, updates the jobs of a ConfigMap or Secret whose variable was written. before is nil for a new one.
+	Follow func(ctx context.Context, key kube.Key, before *model.SealedVariable) error
+	Logger *slog.Logger
 }
 
 // Handlers answers the calls of this package.
@@ -146,7 +148,14 @@ func (h *Handlers) put(ctx context.Context, r *msg.VariableRequest) (*msg.Variab
 		return nil, err
 	}
 	cmd.LockID = lockID(r)
-	return h.write(ctx, r, cmd)
+	before := h.cfg.Store.Snapshot().Variable(v.Namespace, v.Path)
+	out, err := h.write(ctx, r, cmd)
+	if key, ok := kube.KeyOfVariable(v.Namespace, v.Path); ok && err == nil && !out.Conflict && h.cfg.Follow != nil {
+		if err := h.cfg.Follow(ctx, key, before); err != nil { // a token without rights to jobs may still change the values
+			out.Warning = fmt.Sprintf("The variable is written, but jobs that mount the %s %q do not follow a change of its keys: %v", key.Kind, key.Name, err)
+		}
+	}
+	return out, err
 }
 
 // isRecord reports whether a request is about a Kubernetes object in the form of a variable.
@@ -158,15 +167,22 @@ func (h *Handlers) isRecord(r *msg.VariableRequest) bool {
 // together with others. Emptying a ConfigMap deletes its variable, so that needs only the permission to write.
 func (h *Handlers) Command(ctx context.Context, r *msg.VariableRequest) (fsm.Body, error) {
 	v := &model.Variable{Namespace: r.RequestNamespace(), Path: r.Path, Items: r.Items}
-	if _, ok := kube.KeyOfVariable(v.Namespace, v.Path); !ok {
+	_, ofObject := kube.KeyOfVariable(v.Namespace, v.Path)
+	if h.isRecord(r) {
+		return nil, model.Errorf(model.CodeInvalid, "%q is reserved for a Kubernetes object: apply its manifest instead", v.Path)
+	}
+	if !ofObject && h.cfg.Store.Snapshot().FeatureLevel() < feature.Sharing {
 		return nil, model.Errorf(model.CodeInvalid, "the variable %q belongs to no ConfigMap or Secret", v.Path)
 	}
 	err := Authorize(ctx, v.Namespace, v.Path, acl.Write)
-	switch {
-	case len(v.Items) == 0 && (err == nil || Authorize(ctx, v.Namespace, v.Path, acl.Destroy) == nil):
-		return &fsm.DeleteVariable{Namespace: v.Namespace, Path: v.Path, CAS: r.CAS}, nil
-	case err != nil:
+	if len(v.Items) == 0 && (err != nil || !ofObject) {
+		err = Authorize(ctx, v.Namespace, v.Path, acl.Destroy)
+	}
+	if err != nil {
 		return nil, err
+	}
+	if len(v.Items) == 0 {
+		return &fsm.DeleteVariable{Namespace: v.Namespace, Path: v.Path, CAS: r.CAS}, nil
 	}
 	return h.putCommand(ctx, v, r.CAS)
 }

@@ -1,0 +1,90 @@
+package kubeapi
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/agent/kubeapi/translate"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/kube"
+)
+
+// PlanCustom adds to a plan of steppe apply the rows that a client of this API would write for its custom objects.
+func (f *Front) PlanCustom(ctx context.Context, snap *state.Snapshot, plan *msg.ObjectsWriteRequest) (verbs, warnings []string, err error) {
+	resources := f.resources(snap)
+	for _, o := range plan.Custom {
+		res := seq.Find(slices.Values(resources), func(r *kinds.Resource) bool {
+			return r.Kind+"."+r.Group == o.Kind && r.Role == kinds.Stored && (o.Manifest == "" || r.Version == o.Version)
+		})
+		verb := "unchanged"
+		if res != nil {
+			q := (&collector{Front: f, ctx: ctx, snap: snap}).request(res, o.Namespace, o.Name)
+			q.writer = func(_ context.Context, w *msg.ObjectsWriteRequest) (*msg.ObjectsWriteResponse, error) {
+				plan.Put, plan.Delete = append(plan.Put, w.Put...), append(plan.Delete, w.Delete...)
+				verb = w.Op
+				if o.Kind == kube.DefinitionKind && len(w.Put) > 0 {
+					defined, _ := kinds.Defined(&w.Put[0].Object) // save has checked it
+					resources = append(defined, resources...)
+				}
+				return &msg.ObjectsWriteResponse{}, nil
+			}
+			err = q.applyCustom(o.Manifest)
+			for _, text := range q.warnings {
+				warnings = append(warnings, o.Kind+" "+o.Name+": "+text)
+			}
+		} else if o.Manifest != "" {
+			err = fmt.Errorf("no CustomResourceDefinition serves its version %q: correct its apiVersion", o.Version)
+		}
+		if model.CodeOf(err) == model.CodeDenied {
+			return nil, nil, err
+		} else if err != nil {
+			return nil, nil, model.Errorf(model.CodeInvalid, "%s %q: %w", o.Kind, o.Name, err)
+		}
+		verbs = append(verbs, verb)
+	}
+	return verbs, warnings, nil
+}
+
+// applyCustom merges a manifest into the request's object or, without one, deletes that.
+func (q *request) applyCustom(manifest string) error {
+	needed := acl.Read // the leader checks the rows that are written
+	if manifest == "" {
+		needed = acl.Destroy
+	}
+	if err := msg.CheckObject(q.who(), q.key(), needed); err != nil {
+		return err
+	}
+	current, err := q.viewOf(q.snap).Get(q.res, q.viewName())
+	verb := "update"
+	switch {
+	case err != nil, current == nil && manifest == "":
+		return err
+	case manifest == "":
+		_, err = q.beginDeletion(current, "")
+		return err
+	case current == nil:
+		verb = "create"
+	}
+	next, err := q.res.Apply(current, []byte(manifest), kinds.Manager{Name: "steppe", Force: true})
+	if err == nil {
+		err = q.checkIdentity(next, current)
+	}
+	if err == nil {
+		_, err = q.save(verb, next, current)
+	}
+	return err
+}
+
+// LaterJobs returns the jobs that the end of a stored workload's wait would register.
+func (f *Front) LaterJobs(ctx context.Context, snap *state.Snapshot, row kube.Object) ([]msg.JobRegisterRequest, error) {
+	var write msg.ObjectsWriteRequest
+	q := &request{Front: f, ctx: ctx, snap: snap}
+	err := q.translate(translate.Change{Key: row.Key, Next: &row, Source: row.Manifest}, &write)
+	return append(write.Jobs, write.Later...), err
+}

@@ -1,0 +1,50 @@
+package apply
+
+import (
+	"context"
+	"slices"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
+)
+
+// isDefined reports whether the cluster serves a kind.
+func (s *Set) isDefined(ctx context.Context, apiVersion, kind string) bool {
+	type resource struct{ Kind string }
+	var served struct{ Resources []resource }
+	if _, err := s.o.Client.Get(ctx, "/apis/"+apiVersion, nil, &served); err != nil && !notFound(err) {
+		s.o.warn("the cluster's kinds of %s cannot be read: %v", apiVersion, err)
+	}
+	return slices.Contains(served.Resources, resource{kind})
+}
+
+// addCustom adds the steps for definitions and their objects. Only the leader knows their schemas, so it says what changes.
+func (s *Set) addCustom(ctx context.Context) error {
+	if len(s.custom) == 0 {
+		return nil
+	}
+	check := requestOf(seq.Select(s.steps, func(st *Step) bool { return st.Verb == VerbCreate })) // their namespaces
+	check.Custom = s.custom
+	out, err := s.rehearse(ctx, check)
+	for i, o := range s.custom {
+		key := keyOf(o.Namespace, kube.Records+o.Kind+"/"+o.Name)
+		if s.wanted[key] != "" {
+			return model.Errorf(model.CodeInvalid, "the files have the %s %q twice: rename or delete one", o.Kind, o.Name)
+		}
+		if o.Kind != kube.DefinitionKind { // pruning one would delete the objects of other sets too
+			s.wanted[key] = "variable"
+		}
+		if err == nil {
+			if st := s.add(Verb(out.Custom[i]), o.Kind, o.Namespace, o.Name, nil); st.Verb != VerbUnchanged {
+				st.part = &api.ObjectsWrite{Custom: []kube.Custom{o}}
+			}
+		}
+	}
+	if code := model.CodeOf(err); code == model.CodeDenied && (s.options.Force || s.options.DryRun) || code == model.CodeInvalid && s.options.Force {
+		s.o.warn("the CustomResourceDefinitions and their objects are left out: %v", err)
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,122 @@
+package apply
+
+import (
+	"context"
+	"path"
+	"slices"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/sets"
+)
+
+// readList reads the set's list, and returns its modify index.
+func (s *Set) readList(ctx context.Context) (index uint64) {
+	s.listed, s.unlisted = map[string]string{}, nil
+	if s.options.Set == "" { // an upload's set may be named after its files are read
+		return 0
+	}
+	if list, _, err := s.o.Client.Variables().Get(ctx, sets.Lists+s.options.Set, &api.Query{Namespace: namespaceOf(s.o)}); err == nil {
+		s.listed, index = list.Items, list.ModifyIndex
+	} else if !notFound(err) {
+		s.unlisted = err
+	}
+	return index
+}
+
+func keysOnlyIn(own, other map[string]string) []string {
+	return seq.Select(sortedKeys(own), func(key string) bool { return other[key] == "" })
+}
+
+// changeList adds the step that changes the set's list. Members join before they are written, and leave after they are
+// deleted, so that a plan of several transactions leaves none that a later prune would miss.
+func (s *Set) changeList(c sets.Change, without string) {
+	if len(c.Add)+len(c.Remove) == 0 {
+		return
+	}
+	c.Namespace, c.Name = namespaceOf(s.o), s.options.Set
+	st := s.add(VerbUpdate, "set", "", c.Name, &api.ObjectsWrite{Set: &c})
+	st.hidden = true
+	st.excuse, st.without = model.CodeDenied, without
+	s.excused(st, s.unlisted)
+}
+
+// readOtherLists sets s.elsewhere.
+func (s *Set) readOtherLists(ctx context.Context) error {
+	if s.elsewhere != nil {
+		return nil
+	}
+	vars, found := s.o.Client.Variables(), map[string]string{}
+	lists, _, err := vars.List(ctx, &api.Query{Namespace: model.AllNamespaces, Prefix: sets.Lists})
+	for _, list := range lists {
+		if label := setLabel(list.Namespace, path.Base(list.Path)); label != s.name() {
+			if list, _, err = vars.Get(ctx, list.Path, &api.Query{Namespace: list.Namespace}); err != nil {
+				return err
+			}
+			for key := range list.Items {
+				found[key] = path.Base(label)
+			}
+		}
+	}
+	if err == nil {
+		s.elsewhere = found
+	}
+	return err
+}
+
+// unwanted returns the set's listed variables that are no longer in the files and that no other set lists.
+func (s *Set) unwanted(ctx context.Context) ([]string, error) {
+	gone := slices.DeleteFunc(keysOnlyIn(s.listed, s.wanted), s.place.isNeighbours)
+	if len(gone) == 0 {
+		return nil, nil
+	}
+	err := s.readOtherLists(ctx)
+	return seq.Select(gone, func(key string) bool { return s.elsewhere[key] == "" }), err
+}
+
+// claimVariable refuses to change the ConfigMap or Secret of another set. One that both sets have gets a warning, and so
+// does any other variable, whose list may have outlived its jobs.
+func (s *Set) claimVariable(ctx context.Context, v *model.Variable) error {
+	key, err := keyOf(v.Namespace, v.Path), s.readOtherLists(ctx)
+	other := s.elsewhere[key]
+	if other == "" {
+		return unlessAbsent(err)
+	}
+	if object, is := kube.KeyOfVariable(v.Namespace, v.Path); is && s.listed[key] == "" && !s.options.Force {
+		return model.Errorf(model.CodeConflict, "the %s %q belongs to the set %q, not %q: rename it, update it with steppe apply -set %[3]s, "+
+			"or overwrite it with -force", object.Kind, object.Name, other, s.options.Set)
+	}
+	s.o.warn("the variable %s is in the set %q too, whose values this overwrites", v.Path, other)
+	return nil
+}
+
+// warnOfReaders names the jobs that will still read a variable which the steps remove.
+func (s *Set) warnOfReaders(ctx context.Context) (err error) {
+	jobs := map[string][]*model.Job{}
+	for _, st := range s.steps {
+		if st.kind != "variable" || st.Verb != VerbRemove {
+			continue
+		}
+		if jobs[st.namespace] == nil {
+			if jobs[st.namespace], err = readJobs(ctx, s.o.Client, st.namespace); unlessAbsent(err) != nil {
+				return err
+			}
+		}
+		for _, job := range jobs[st.namespace] {
+			if own := s.stepOf("job", job.Namespace, job.ID); own != nil && own.part != nil {
+				job = own.Job // nil if it is removed
+			}
+			if job != nil && !job.Stop && (reads(job, st.name) || !isProjectJob(job) && job.TemplatesContain(`"`+st.name+"/")) {
+				s.o.warn("%s is removed, but the job %q still reads it, and its tasks may not start without it", st.What, job.ID)
+			}
+		}
+	}
+	return nil
+}
+
+// stepOf returns the step for an object, or nil.
+func (s *Set) stepOf(kind, namespace, name string) *Step {
+	return seq.Find(slices.Values(s.steps), func(st *Step) bool { return st.kind == kind && st.namespace == namespace && st.name == name })
+}

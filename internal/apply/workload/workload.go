@@ -1,0 +1,147 @@
+// Package workload decides what a change of Kubernetes objects does to the job of each workload. Files, uploads, the
+// Kubernetes API, undo and writes of variables all ask it.
+//
+// Contract and invariants:
+//
+//   - A job is written only if its file changes, or its workload has been waiting.
+//   - A workload that lacks something waits, and its job stays as it is meanwhile.
+//   - A job that was changed by other means since its manifest was applied is overwritten only by a change to its own
+//     workload. A finished batch job is run again only by its own file.
+package workload
+
+import (
+	"slices"
+
+	"github.com/steppe-project/steppe/api/convert/kubernetes"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/rollout"
+	"github.com/steppe-project/steppe/model/standing"
+)
+
+// State is what the cluster has of a workload. Row and Job may be nil.
+type State struct {
+	Row *kube.Object
+	Job *model.Job
+	// Source is the file that Job was submitted with.
+	Source string
+}
+
+// Edit is a write of the workload itself.
+type Edit struct {
+	// Whole says that a file declares the workload, so its job is to match whatever has happened to it.
+	Whole bool
+	// SamePods and Rescales describe the write of a client, which changes only what it names.
+	SamePods, Rescales bool
+}
+
+// Decision is what is to be written.
+type Decision struct {
+	// File is the job's new file, or nil. While the workload waits, it is only checked.
+	File      []byte
+	KeepCount bool
+	// Set is the label of the set that the job is in, or is to join when its wait ends.
+	Set string
+	// Waiting is for the workload's row.
+	Waiting, Warning string
+}
+
+// Decide plans one workload. edit is nil if only other objects change.
+func Decide(w *kubernetes.Workload, now State, edit *Edit) (d Decision, err error) {
+	d = Decision{File: w.After.HCL, Waiting: w.Waiting}
+	if now.Job != nil {
+		d.Set = now.Job.Meta[standing.SetMeta]
+	} else if now.Row != nil {
+		d.Set = now.Row.Memo[standing.SetMeta]
+	}
+	switch {
+	case edit == nil:
+		err = d.follow(w, now)
+	case edit.Whole:
+	case now.Row == nil && now.Job != nil && !now.Job.Stop:
+		err = model.Errorf(model.CodeConflict, "a job %q exists that is no %s: choose another name, or remove it with steppe job stop -purge",
+			now.Job.ID, w.Kind)
+	case w.Waiting == "" && now.Row != nil && now.Row.Waiting == "" && now.Job != nil:
+		d.update(w, now, edit)
+	}
+	return d, err
+}
+
+// follow decides on a workload that other objects affect.
+func (d *Decision) follow(w *kubernetes.Workload, now State) error {
+	switch waits := now.Row.Waiting != ""; {
+	case !waits && (now.Job == nil || now.Job.Stop || finished(now.Job)):
+		*d = Decision{}
+	case w.Waiting != "", !waits && !w.Changed():
+		d.File = nil
+	case !waits:
+		d.File, d.KeepCount = inFormOf(w, now.Source), now.Row.Key.Scalable()
+		if d.File == nil {
+			return model.Errorf(model.CodeConflict, "the job %q has been changed by other means since its %s was applied, so it is not changed: "+
+				"first apply that again with steppe apply, or run kubectl rollout restart", now.Job.ID, w.Kind)
+		}
+	}
+	return nil
+}
+
+// update decides on a client's write of a workload that has its job.
+func (d *Decision) update(w *kubernetes.Workload, now State, edit *Edit) {
+	job, sameForm := now.Job, inFormOf(w, now.Source)
+	d.KeepCount = now.Row.Key.Scalable() && !edit.Rescales
+	if edit.SamePods && sameForm != nil {
+		d.File = sameForm
+	}
+	switch {
+	case job.Stop && edit.SamePods && !edit.Rescales:
+		*d = Decision{Warning: "its job is stopped, and stays so: kubectl rollout restart or steppe job start starts it"}
+	case !job.Stop && w.Before != nil && !w.Changed() && !edit.Rescales:
+		d.File = nil
+		if sameForm == nil {
+			d.Warning = "its job has been changed by other means, and stays so: kubectl rollout restart makes it match again"
+		}
+	case !job.Stop && finished(job):
+		*d = Decision{Warning: "it has finished, and is not run again: delete it, and create it anew"}
+	case w.Kind == "Pod" && !finished(job):
+		d.Warning = "its containers restart for this change"
+	}
+}
+
+// inFormOf returns a workload's new job file in the form that its job was submitted in, which may be that of an earlier
+// version, because a newer form would restart its tasks. It returns nil if the job has no form of its manifest.
+func inFormOf(w *kubernetes.Workload, source string) []byte {
+	is := func(file []byte) bool { return kubernetes.SameJobFile([]byte(source), file) }
+	switch {
+	case w.Before == nil:
+	case is(w.Before.HCL), is(w.After.HCL):
+		return w.After.HCL
+	case is(kubernetes.WithoutRootCheck(w.Before.HCL)):
+		return kubernetes.WithoutRootCheck(w.After.HCL)
+	case is(w.Before.Earlier()), is(w.After.Earlier()):
+		return w.After.Earlier()
+	}
+	return nil
+}
+
+// finished reports whether a batch job has run to its end. A suspended one has no instances, and has not.
+func finished(job *model.Job) bool {
+	return rollout.IsBatch(job) && job.Status == model.JobStatusDead &&
+		slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return g.Count > 0 })
+}
+
+// Canonicalize canonicalizes a job but leaves an unset node pool empty, so that the namespace's default applies.
+func Canonicalize(job *model.Job) {
+	pool := job.NodePool
+	job.Canonicalize()
+	job.NodePool = pool
+}
+
+// JoinSet gives a job the label of a set, unless that is empty.
+func JoinSet(job *model.Job, label string) {
+	if label == "" {
+		return
+	}
+	if job.Meta == nil {
+		job.Meta = map[string]string{}
+	}
+	job.Meta[standing.SetMeta] = label
+}

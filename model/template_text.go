@@ -1,0 +1,17 @@
+package model
+
+import "strings"
+
+// TemplatesContain reports whether one of the job's templates has a text, such as the quoted path of a variable.
+func (j *Job) TemplatesContain(text string) bool {
+	for _, g := range j.TaskGroups {
+		for _, t := range g.Tasks {
+			for _, template := range t.Templates {
+				if strings.Contains(template.EmbeddedTmpl, text) {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
