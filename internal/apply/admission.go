@@ -2,7 +2,6 @@ package apply
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -15,9 +14,8 @@ import (
 )
 
 const (
-	// These keep one admission check within the size limits of a request.
+	// maxCheckBytes keeps one admission check within the size limits of a request.
 	maxCheckBytes = 8 << 20
-	maxCheckJobs  = 2000
 	// maxRefusalsShown bounds the message when a rule refuses most jobs of a large set.
 	maxRefusalsShown = 10
 )
@@ -60,19 +58,17 @@ func (s *Set) check(ctx context.Context) error {
 
 // checkAdmission asks the servers whether they would take all jobs, before anything is written.
 func (s *Set) checkAdmission(ctx context.Context, b *Bundle) error {
-	batches, err := s.checkBatches()
-	if err != nil {
-		return err
-	}
 	var refusals []string
-	for _, batch := range batches {
+	for _, batch := range s.checkBatches() {
 		check := &api.JobCheck{DryRun: s.options.DryRun}
 		if !s.inOtherRegion(batch[0]) {
 			check.Namespaces = s.created
-			check.Purge = s.purged()
+			check.Purge = s.purged
 		}
 		for _, st := range batch {
-			check.Jobs = append(check.Jobs, st.checked())
+			check.Jobs = append(check.Jobs, api.CheckedJob{
+				Job: st.Job, PreserveCounts: st.request.PreserveCounts, PreserveResources: st.request.PreserveResources, KeepScaled: st.request.KeepScaled,
+			})
 		}
 		refused, err := batch[0].Client.Jobs().Check(ctx, check, nil)
 		switch {
@@ -96,52 +92,21 @@ func (s *Set) checkAdmission(ctx context.Context, b *Bundle) error {
 	return errors.New(strings.Join(refusals, "\n") + "\n" + NothingChanged)
 }
 
-// checked returns the step's registration in the form that the admission check takes.
-func (st *Step) checked() api.CheckedJob {
-	return api.CheckedJob{Job: st.Job, PreserveCounts: st.request.PreserveCounts,
-		PreserveResources: st.request.PreserveResources, KeepScaled: st.request.KeepScaled}
-}
-
 // checkBatches groups the steps that register a job by region, in parts that fit a request.
-func (s *Set) checkBatches() ([][]*Step, error) {
-	var batches [][]*Step
-	open := map[string]int{} // the last batch of each region
-	bytes := map[string]int{}
+func (s *Set) checkBatches() (batches [][]*Step) {
+	regions := map[string][]*Step{}
 	for _, st := range s.steps {
-		if st.request == nil {
-			continue
-		}
-		encoded, err := json.Marshal(st.checked())
-		if err != nil {
-			return nil, err
-		}
-		region := st.source.Region
-		i, found := open[region]
-		if !found || bytes[region]+len(encoded) > maxCheckBytes || len(batches[i]) == maxCheckJobs {
-			if found {
-				s.o.warn("the jobs are too large for one check: those from %s on are checked without counting the ones before against quotas",
-					st.What)
-			}
-			i = len(batches)
-			open[region] = i
-			bytes[region] = 0
-			batches = append(batches, nil)
-		}
-		bytes[region] += len(encoded)
-		batches[i] = append(batches[i], st)
-	}
-	return batches, nil
-}
-
-// purged returns the jobs that the steps remove.
-func (s *Set) purged() []model.NamespacedID {
-	var ids []model.NamespacedID
-	for _, st := range s.steps {
-		if st.purges.ID != "" {
-			ids = append(ids, st.purges)
+		if st.request != nil {
+			regions[st.source.Region] = append(regions[st.source.Region], st)
 		}
 	}
-	return ids
+	for _, region := range sortedKeys(regions) {
+		batches = append(batches, split(regions[region], maxCheckBytes)...)
+	}
+	if len(batches) > len(regions) {
+		s.o.warn("the jobs are too large for one check, so they are not all counted together against quotas")
+	}
+	return batches
 }
 
 // portAdvice returns advice for a node port that the servers refused, where the user's file does not call it a node

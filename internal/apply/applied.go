@@ -119,6 +119,9 @@ func (v *conversion) holds(ctx context.Context, objects *objectIndex) bool {
 
 // manifests converts Kubernetes sources together with the objects already applied to the cluster.
 func (s *Set) manifests(ctx context.Context, sources []convert.Source, o convert.Options) (_ *convert.Result, err error) {
+	if s.options.converts {
+		return convertWatched(kubernetes.Convert, sources, o)
+	}
 	if _, err := s.objects.list(ctx, namespaceOf(s.o)); err != nil {
 		return nil, err
 	}
@@ -127,11 +130,8 @@ func (s *Set) manifests(ctx context.Context, sources []convert.Source, o convert
 		o.Waits = true
 		o.Defined = func(apiVersion, kind string) bool { return s.isDefined(ctx, apiVersion, kind) }
 	}
-	if err := unlessAbsent(s.unlisted); err != nil {
-		return nil, err
-	}
 	if s.unlisted != nil && s.objects.inVariables {
-		r, err := convertKubernetes(sources, o)
+		r, err := convertWatched(kubernetes.Convert, sources, o)
 		if err == nil {
 			s.o.note("Only these files count, because the manifests of earlier commands cannot be read: %v", s.unlisted)
 		}

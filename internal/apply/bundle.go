@@ -136,6 +136,7 @@ func (b *Bundle) addDir(o *Session, files *FileOptions, dir string, options *con
 func (s *Set) read(ctx context.Context, paths []string) (*Bundle, error) {
 	o, b, files := s.o, s.options, s.options.Files
 	all := &Bundle{Sources: map[convert.Format][]convert.Source{}, images: o.Images(ctx, !b.DryRun), o: o}
+	s.bundle = all
 	all.network = newNetworkIndex(ctx, o)
 	options := convert.Options{
 		Namespace: namespaceOf(o), Exposed: all.images.Ports, Volumes: all.images.volumes, Network: all.network.state,
@@ -164,27 +165,17 @@ func (s *Set) read(ctx context.Context, paths []string) (*Bundle, error) {
 			return nil, err
 		}
 	}
-	defer debug.SetGCPercent(debug.SetGCPercent(400)) // parsing YAML and HCL makes mostly garbage
-	project, manifests := convertCompose, convertKubernetes
-	if !b.converts {
-		project = func(sources []convert.Source, o convert.Options) (*convert.Result, error) {
-			return s.project(ctx, sources, o, all.jobs)
-		}
-		manifests = func(sources []convert.Source, o convert.Options) (*convert.Result, error) {
-			return s.manifests(ctx, sources, o)
-		}
-	}
-	if err := all.convert(convert.Compose, project, options); err != nil { // Compose first, because the project's name determines the set's
+	defer debug.SetGCPercent(debug.SetGCPercent(400))                             // parsing YAML and HCL makes mostly garbage
+	if err := all.convert(ctx, convert.Compose, s.project, options); err != nil { // Compose first, because the project's name determines the set's
 		return nil, err
 	}
-	if err := cmp.Or(all.convert(convert.Kubernetes, manifests, options), storage.failure(!b.converts), all.parse(o)); err != nil {
+	if err := cmp.Or(all.convert(ctx, convert.Kubernetes, s.manifests, options), storage.failure(!b.converts), all.parse(o)); err != nil {
 		return nil, err
 	}
 	if len(all.jobs)+len(all.Variables)+len(all.Policies)+len(all.Notes) == 0 {
 		return nil, model.Errorf(model.CodeInvalid, "%s holds no job file, Kubernetes manifest or Compose file", strings.Join(paths, ", "))
 	}
 	slices.SortStableFunc(all.Notes, func(x, y convert.Note) int { return cmp.Or(cmp.Compare(x.File, y.File), cmp.Compare(x.Line, y.Line)) })
-	s.bundle = all
 	return all, all.order()
 }
 
@@ -231,11 +222,13 @@ func (b *Bundle) add(o *Session, files *FileOptions, path string, named bool) er
 	return nil
 }
 
-func (b *Bundle) convert(format convert.Format, by func([]convert.Source, convert.Options) (*convert.Result, error), o convert.Options) error {
+type converter func(context.Context, []convert.Source, convert.Options) (*convert.Result, error)
+
+func (b *Bundle) convert(ctx context.Context, format convert.Format, by converter, o convert.Options) error {
 	if len(b.Sources[format]) == 0 {
 		return nil
 	}
-	r, err := by(b.Sources[format], o)
+	r, err := by(ctx, b.Sources[format], o)
 	if err == nil {
 		b.Namespaces, b.Variables = append(b.Namespaces, r.Namespaces...), append(b.Variables, r.Variables...)
 		b.Jobs, b.Notes = append(b.Jobs, r.Jobs...), append(b.Notes, r.Notes...)

@@ -55,25 +55,28 @@ func (j *joint) take(ctx context.Context, st *Step) error {
 
 // flush writes the pending steps, in as few requests as their size allows.
 func (j *joint) flush(ctx context.Context) error {
-	steps, first, size := j.pending, 0, 0
-	j.pending = nil
-	for i, st := range steps {
-		encoded, err := json.Marshal(st.part)
-		if err != nil {
+	for _, steps := range split(j.pending, maxJointBytes) {
+		if err := j.write(ctx, steps); err != nil {
 			return err
 		}
-		size += len(encoded)
-		if size > maxJointBytes && i > first {
-			if err := j.write(ctx, steps[first:i]); err != nil {
-				return err
-			}
-			first, size = i, len(encoded)
+	}
+	j.pending = nil
+	return nil
+}
+
+// split divides steps into batches whose parts have at most limit bytes, unless a single one has more.
+func split(steps []*Step, limit int) (batches [][]*Step) {
+	room := 0
+	for _, st := range steps {
+		encoded, _ := json.Marshal(st.part) // sending the part reports the error
+		if len(encoded) > room {
+			batches = append(batches, nil)
+			room = limit
 		}
+		room -= len(encoded)
+		batches[len(batches)-1] = append(batches[len(batches)-1], st)
 	}
-	if len(steps) == 0 {
-		return nil
-	}
-	return j.write(ctx, steps[first:])
+	return batches
 }
 
 func requestOf(steps []*Step) (w api.ObjectsWrite) {

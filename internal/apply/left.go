@@ -49,10 +49,10 @@ func (s *Set) leftJob(j *model.JobListStub) {
 
 // purge adds the step that removes a job.
 func (s *Set) purge(j *model.JobListStub) *Step {
-	st := s.add(VerbRemove, "job", j.Namespace, j.ID, nil)
+	ids := []model.NamespacedID{{Namespace: j.Namespace, ID: j.ID}}
+	s.purged = append(s.purged, ids...)
+	st := s.add(VerbRemove, "job", j.Namespace, j.ID, &api.ObjectsWrite{Purge: ids})
 	st.index = j.JobModifyIndex
-	st.purges = model.NamespacedID{Namespace: j.Namespace, ID: j.ID}
-	st.part = &api.ObjectsWrite{Purge: []model.NamespacedID{st.purges}}
 	return st
 }
 

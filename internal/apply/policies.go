@@ -124,7 +124,7 @@ func (s *Set) policy(b *Bundle, p *convert.Policy, have *policy.Policy) error {
 	} else if s.earlierPolicies[p] {
 		p.Owner = have.Owner
 	}
-	diff := policyDiff(have, &p.Policy)
+	diff := keysDiff(policyLines(have), policyLines(&p.Policy))
 	// The policy of a Compose service goes with its job, whose set is checked by itself.
 	foreign := have != nil && have.Owner != p.Owner && !p.OfService()
 	if foreign && have.Owner == "" && s.hasObject(p) { // kubectl has made it
@@ -156,22 +156,6 @@ func (s *Set) hasObject(p *convert.Policy) bool {
 	path := kube.RecordPath("NetworkPolicy", p.Name)
 	inFiles := func(v *model.Variable) bool { return v.Namespace == p.Namespace && v.Path == path }
 	return s.objects.find(p.Namespace, path) != nil && slices.ContainsFunc(s.records, inFiles)
-}
-
-// policyDiff lists the lines that only one of two policies has, each after - or +. before may be nil.
-func policyDiff(before, after *policy.Policy) string {
-	var lines []string
-	only := func(mark string, own, other map[string]bool) {
-		for _, line := range sortedKeys(own) {
-			if !other[line] {
-				lines = append(lines, mark+line)
-			}
-		}
-	}
-	old, now := policyLines(before), policyLines(after)
-	only("- ", old, now)
-	only("+ ", now, old)
-	return strings.Join(lines, "\n")
 }
 
 func policyLines(p *policy.Policy) map[string]bool {
@@ -218,13 +202,12 @@ func (s *Set) leftPolicies(b *Bundle) error {
 // outlives reports whether the policy of a Compose service would guard a job that it was not written for. No file
 // names such a policy, so removing it needs no -prune.
 func (s *Set) outlives(p *policy.Policy) bool {
-	return slices.ContainsFunc(s.steps, func(st *Step) bool {
-		if st.kind != "job" || st.namespace != p.Namespace || st.name != p.Subject.Job {
-			return false
-		}
-		ofProject := st.source != nil && st.source.converted && isProjectJob(st.source.Job)
-		return ofProject || st.Verb == VerbRemove || st.Verb == VerbCreate && p.Owner != s.name()
-	})
+	st := s.stepOf("job", p.Namespace, p.Subject.Job)
+	if st == nil {
+		return false
+	}
+	ofProject := st.source != nil && st.source.converted && isProjectJob(st.source.Job)
+	return ofProject || st.Verb == VerbRemove || st.Verb == VerbCreate && p.Owner != s.name()
 }
 
 // label adds the step that gives an existing namespace the labels of its manifest. Its other meta stays.

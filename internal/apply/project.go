@@ -93,10 +93,13 @@ func (p *projectPlace) isNeighbours(key string) bool {
 }
 
 // project converts a Compose project, taking the namespace's existing jobs into account, and names the set after
-// it. others are the job files applied along with it.
-func (s *Set) project(ctx context.Context, sources []convert.Source, o convert.Options, others []*JobFile) (*convert.Result, error) {
+// it.
+func (s *Set) project(ctx context.Context, sources []convert.Source, o convert.Options) (*convert.Result, error) {
+	if s.options.converts {
+		return convertWatched(compose.Convert, sources, o)
+	}
 	c := &projectFinder{namespace: namespaceOf(s.o), files: map[string]bool{}, takesAll: s.options.prunesAll()}
-	for _, l := range others {
+	for _, l := range s.bundle.jobs { // the job files that are applied along with it
 		c.files[l.Job.ID] = true
 	}
 	if s.options.setGiven {

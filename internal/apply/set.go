@@ -60,7 +60,6 @@ type Step struct {
 
 	source  *JobFile      // the job to register, if any
 	request *api.Register // the options to register it with
-	purges  model.NamespacedID
 }
 
 // Set plans and carries out the steps of `steppe apply`, which bring the cluster's jobs and variables in line with
@@ -72,7 +71,8 @@ type Set struct {
 	applied bool
 	o       *Session
 	steps   []*Step
-	created []string // the namespaces that are missing
+	purged  []model.NamespacedID // the jobs that the steps remove
+	created []string             // the namespaces that are missing
 	// The field listed has the keys of the variables that earlier applies of this set stored. The field wanted has
 	// those in the files.
 	listed, wanted map[string]string
@@ -211,21 +211,8 @@ func (s *Set) variable(ctx context.Context, v *model.Variable) error {
 		}
 	}
 	s.rewritten = append(s.rewritten, v)
-	var lines []string
-	for _, key := range sortedKeys(have.Items) {
-		if _, stays := v.Items[key]; !stays {
-			lines = append(lines, "- "+key)
-		}
-	}
-	for _, key := range sortedKeys(v.Items) {
-		if old, was := have.Items[key]; !was {
-			lines = append(lines, "+ "+key)
-		} else if old != v.Items[key] {
-			lines = append(lines, "+/- "+key)
-		}
-	}
 	st := s.add(action, "variable", v.Namespace, v.Path, variableWrite(v.Namespace, v.Path, v.Items, &have.ModifyIndex))
-	st.Diff, st.index = strings.Join(lines, "\n"), have.ModifyIndex
+	st.Diff, st.index = keysDiff(have.Items, v.Items), have.ModifyIndex
 	return nil
 }
 
@@ -246,7 +233,7 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 	if err != nil && !notFound(err) {
 		return err
 	}
-	if err != nil || slices.Contains(s.purged(), model.NamespacedID{Namespace: job.Namespace, ID: job.ID}) {
+	if err != nil || slices.Contains(s.purged, model.NamespacedID{Namespace: job.Namespace, ID: job.ID}) {
 		have = nil
 	}
 	var d decision
@@ -369,4 +356,22 @@ func (s *Set) name() string { return setLabel(namespaceOf(s.o), s.options.Set) }
 
 func setLabel(namespace, set string) string {
 	return strings.TrimPrefix(keyOf(namespace, set), model.DefaultNamespace+"/")
+}
+
+// keysDiff lists the keys that are removed, added or changed, each after -, + or +/-. It never shows a value.
+func keysDiff[V comparable](before, after map[string]V) string {
+	var lines []string
+	for _, key := range sortedKeys(before) {
+		if _, stays := after[key]; !stays {
+			lines = append(lines, "- "+key)
+		}
+	}
+	for _, key := range sortedKeys(after) {
+		if old, was := before[key]; !was {
+			lines = append(lines, "+ "+key)
+		} else if old != after[key] {
+			lines = append(lines, "+/- "+key)
+		}
+	}
+	return strings.Join(lines, "\n")
 }

@@ -3,10 +3,8 @@ package apply
 import (
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/api/convert/compose"
-	"github.com/steppe-project/steppe/api/convert/kubernetes"
 	"github.com/steppe-project/steppe/api/jobspec"
 	"github.com/steppe-project/steppe/internal/watchdog"
-	"github.com/steppe-project/steppe/model"
 )
 
 // The parsers enforce the limits that they can. These wrappers add a watchdog for time and memory spent inside
@@ -17,14 +15,6 @@ func parseJobFile(name string, src []byte, opts jobspec.Options) (*jobspec.File,
 		opts.Calling = clock.At
 		return jobspec.Parse(name, src, opts)
 	})
-}
-
-func convertCompose(sources []convert.Source, o convert.Options) (*convert.Result, error) {
-	return convertWatched(compose.Convert, sources, o)
-}
-
-func convertKubernetes(sources []convert.Source, o convert.Options) (*convert.Result, error) {
-	return convertWatched(kubernetes.Convert, sources, o)
 }
 
 func convertWatched(run func([]convert.Source, convert.Options) (*convert.Result, error),
@@ -45,7 +35,14 @@ func convertWatched(run func([]convert.Source, convert.Options) (*convert.Result
 		o.Volumes = offTheClock(clock, o.Volumes)
 		o.Network = askOffTheClock(clock, o.Network)
 		o.OlderRoutes = askOffTheClock(clock, o.OlderRoutes)
-		return run(sources, storageOffTheClock(clock, o))
+		o.Plugins = askOffTheClock(clock, o.Plugins)
+		if stored := o.Stored; stored != nil {
+			o.Stored = func(q convert.VolumeQuery) convert.Stored {
+				defer clock.Pause()()
+				return stored(q)
+			}
+		}
+		return run(sources, o)
 	})
 }
 
@@ -62,30 +59,10 @@ func askOffTheClock[T any](clock *watchdog.Clock, ask func() T) func() T {
 
 // offTheClock pauses the watchdog's clock during an image lookup, which may wait for a pull.
 func offTheClock[T any](clock *watchdog.Clock, ask func(image string) (T, bool)) func(string) (T, bool) {
-	if ask == nil {
-		return nil
-	}
 	return func(image string) (T, bool) {
 		defer clock.Pause()()
 		return ask(image)
 	}
-}
-
-// storageOffTheClock pauses the watchdog's clock while the agent is asked for volumes and plugins.
-func storageOffTheClock(clock *watchdog.Clock, o convert.Options) convert.Options {
-	stored, plugins := o.Stored, o.Plugins
-	if stored == nil {
-		return o
-	}
-	o.Stored = func(q convert.VolumeQuery) convert.Stored {
-		defer clock.Pause()()
-		return stored(q)
-	}
-	o.Plugins = func() []*model.CSIPlugin {
-		defer clock.Pause()()
-		return plugins()
-	}
-	return o
 }
 
 // chosenComposeFiles returns the files that COMPOSE_FILE names.
