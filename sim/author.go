@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"fmt"
+	"reflect"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -89,11 +90,7 @@ func (u *author) act() {
 	case roll < 94:
 		admin.toggleNode(u.cfg.node(), next)
 	default:
-		u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
-			r := &msg.JobEvaluateRequest{WriteOptions: msg.WriteOptions{RequestID: rid}, JobID: id}
-			_, err := msg.JobEvaluate.Call(ctx, to, r)
-			return err
-		}, func(error) { next() })
+		u.write(sending(msg.JobEvaluate, msg.JobEvaluateRequest{JobID: id}), func(error) { next() })
 	}
 }
 
@@ -109,12 +106,7 @@ func (u *author) register(id string, next func()) {
 	if u.cfg.autoscaling {
 		workload.AddScaling(job)
 	}
-	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
-		r := &msg.JobRegisterRequest{Job: job}
-		r.RequestID = rid
-		_, err := msg.JobRegister.Call(ctx, to, r)
-		return err
-	}, func(err error) {
+	u.write(sending(msg.JobRegister, msg.JobRegisterRequest{Job: job}), func(err error) {
 		switch {
 		case err == nil:
 			u.marks[id] = append(u.marks[id], mark)
@@ -128,12 +120,7 @@ func (u *author) register(id string, next func()) {
 }
 
 func (u *author) deregister(id string, purge bool, next func()) {
-	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
-		r := &msg.JobDeregisterRequest{JobID: id, Purge: purge}
-		r.RequestID = rid
-		_, err := msg.JobDeregister.Call(ctx, to, r)
-		return err
-	}, func(err error) {
+	u.write(sending(msg.JobDeregister, msg.JobDeregisterRequest{JobID: id, Purge: purge}), func(err error) {
 		if err == nil {
 			u.stopped[id] = true
 		}
@@ -157,12 +144,8 @@ func (u *author) scale(id string, next func()) {
 		return
 	}
 	count := u.Rand.Int64N(workload.MaxAutoscaled + 1)
-	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
-		r := &msg.JobScaleRequest{JobID: id, Group: group.Name, Count: &count, EnforceIndex: true, JobModifyIndex: job.JobModifyIndex}
-		r.RequestID = rid
-		_, err := msg.JobScale.Call(ctx, to, r)
-		return err
-	}, func(error) { next() })
+	u.write(sending(msg.JobScale, msg.JobScaleRequest{JobID: id, Group: group.Name, Count: &count, EnforceIndex: true, JobModifyIndex: job.JobModifyIndex}),
+		func(error) { next() })
 }
 
 // stopOne stops a single allocation of a job, so that it is replaced.
@@ -177,9 +160,15 @@ func (u *author) stopOne(id string, next func()) {
 		next()
 		return
 	}
-	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
-		r := &msg.AllocStopRequest{WriteOptions: msg.WriteOptions{RequestID: rid}, AllocID: pick}
-		_, err := msg.AllocStop.Call(ctx, to, r)
+	u.write(sending(msg.AllocStop, msg.AllocStopRequest{AllocID: pick}), func(error) { next() })
+}
+
+// sending returns one attempt at a write. Each attempt sends its own copy of the request, with the given request id.
+func sending[Req, Resp any](method rpc.Method[Req, Resp], request Req) func(context.Context, rpc.Caller, string) error {
+	return func(ctx context.Context, to rpc.Caller, rid string) error {
+		r := request
+		reflect.ValueOf(&r).Elem().FieldByName("RequestID").SetString(rid)
+		_, err := method.Call(ctx, to, &r)
 		return err
-	}, func(error) { next() })
+	}
 }

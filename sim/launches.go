@@ -85,12 +85,7 @@ func (u *launchUser) act() {
 	case id == "d1":
 		u.dispatch(id, next)
 	case roll < 45:
-		u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
-			r := &msg.JobForceRequest{JobID: id}
-			r.RequestID = rid
-			_, err := msg.JobForce.Call(ctx, to, r)
-			return err
-		}, next)
+		u.write(sending(msg.JobForce, msg.JobForceRequest{JobID: id}), next)
 	default:
 		next()
 	}
@@ -99,21 +94,11 @@ func (u *launchUser) act() {
 func (u *launchUser) register(id string, next func()) {
 	u.n++
 	job := workload.Job(u.Rand, id, map[string]string{u.cfg.mark: fmt.Sprintf("launches-%d", u.n)})
-	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
-		r := &msg.JobRegisterRequest{Job: job}
-		r.RequestID = rid
-		_, err := msg.JobRegister.Call(ctx, to, r)
-		return err
-	}, next)
+	u.write(sending(msg.JobRegister, msg.JobRegisterRequest{Job: job}), next)
 }
 
 func (u *launchUser) deregister(id string, purge bool, next func()) {
-	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
-		r := &msg.JobDeregisterRequest{JobID: id, Purge: purge}
-		r.RequestID = rid
-		_, err := msg.JobDeregister.Call(ctx, to, r)
-		return err
-	}, next)
+	u.write(sending(msg.JobDeregister, msg.JobDeregisterRequest{JobID: id, Purge: purge}), next)
 }
 
 // dispatch launches a child. A request with a token has no request id: the token alone must make a

@@ -7,6 +7,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -114,12 +115,7 @@ func (l *ledger) elect() {
 	if w.Now.Before(l.electAt) {
 		return
 	}
-	var able []*server
-	for _, s := range w.servers {
-		if l.majority(s) {
-			able = append(able, s)
-		}
-	}
+	able := seq.Select(w.servers, l.majority)
 	if len(able) == 0 {
 		return
 	}

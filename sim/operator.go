@@ -1,10 +1,8 @@
 package sim
 
 import (
-	"context"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -40,21 +38,11 @@ func (o operator) openNode(node string, next func()) {
 }
 
 func (o operator) setEligibility(node, to string, next func()) {
-	o.write(func(ctx context.Context, at rpc.Caller, rid string) error {
-		r := &msg.NodeEligibilityRequest{NodeID: node, Eligibility: to}
-		r.RequestID = rid
-		_, err := msg.NodeEligibility.Call(ctx, at, r)
-		return err
-	}, func(error) { next() })
+	o.write(sending(msg.NodeEligibility, msg.NodeEligibilityRequest{NodeID: node, Eligibility: to}), func(error) { next() })
 }
 
 func (o operator) drain(node string, spec *model.DrainSpec, next func()) {
-	o.write(func(ctx context.Context, at rpc.Caller, rid string) error {
-		r := &msg.NodeDrainRequest{NodeID: node, Spec: spec, MarkEligible: spec == nil}
-		r.RequestID = rid
-		_, err := msg.NodeDrain.Call(ctx, at, r)
-		return err
-	}, func(error) { next() })
+	o.write(sending(msg.NodeDrain, msg.NodeDrainRequest{NodeID: node, Spec: spec, MarkEligible: spec == nil}), func(error) { next() })
 }
 
 // steerDeployment promotes, pauses, resumes or fails a job's deployment, or reverts the job, at random. It
@@ -104,21 +92,11 @@ func (o operator) resumeDeployments(snap *state.Snapshot, done func()) {
 }
 
 func (o operator) set(id, status string, next func()) {
-	o.write(func(ctx context.Context, at rpc.Caller, rid string) error {
-		r := &msg.DeploymentStatusRequest{DeploymentID: id, Status: status}
-		r.RequestID = rid
-		_, err := msg.DeploymentStatus.Call(ctx, at, r)
-		return err
-	}, func(error) { next() })
+	o.write(sending(msg.DeploymentStatus, msg.DeploymentStatusRequest{DeploymentID: id, Status: status}), func(error) { next() })
 }
 
 func (o operator) promote(id string, next func()) {
-	o.write(func(ctx context.Context, at rpc.Caller, rid string) error {
-		r := &msg.DeploymentPromoteRequest{DeploymentID: id, All: true}
-		r.RequestID = rid
-		_, err := msg.DeploymentPromote.Call(ctx, at, r)
-		return err
-	}, func(error) { next() })
+	o.write(sending(msg.DeploymentPromote, msg.DeploymentPromoteRequest{DeploymentID: id, All: true}), func(error) { next() })
 }
 
 func (o operator) revert(snap *state.Snapshot, job string, next func()) {
@@ -131,10 +109,5 @@ func (o operator) revert(snap *state.Snapshot, job string, next func()) {
 		return
 	}
 	version := versions[o.engine.Rand.IntN(len(versions))]
-	o.write(func(ctx context.Context, at rpc.Caller, rid string) error {
-		r := &msg.JobRevertRequest{JobID: job, Version: version}
-		r.RequestID = rid
-		_, err := msg.JobRevert.Call(ctx, at, r)
-		return err
-	}, func(error) { next() })
+	o.write(sending(msg.JobRevert, msg.JobRevertRequest{JobID: job, Version: version}), func(error) { next() })
 }

@@ -135,12 +135,7 @@ func (u *tenantUser) register() {
 	job := workload.Job(u.Rand, pickOne(u, tenantJobs), map[string]string{u.mark: fmt.Sprintf("tenant-%d", u.n)})
 	job.Namespace, job.NodePool = pickOne(u, tenantNamespaces), pickOne(u, tenantPools)
 	u.open = true
-	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
-		r := &msg.JobRegisterRequest{Job: job}
-		r.RequestID = rid
-		_, err := msg.JobRegister.Call(ctx, to, r)
-		return err
-	}, func(err error) {
+	u.write(sending(msg.JobRegister, msg.JobRegisterRequest{Job: job}), func(err error) {
 		if model.CodeOf(err) == model.CodeConflict {
 			u.refused++
 		}

@@ -2,10 +2,10 @@ package httpapi
 
 import (
 	"net/http"
-	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -17,11 +17,7 @@ func (q *request) emptyList() (any, error) {
 		if wait == 0 {
 			wait = MaxWait
 		}
-		timer := time.NewTimer(wait)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
-		case <-q.r.Context().Done():
+		if !wake.Sleep(q.r.Context(), wait) {
 			return nil, q.r.Context().Err()
 		}
 	}

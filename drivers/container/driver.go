@@ -17,8 +17,6 @@ import (
 // Name is the driver's main name. A driver with this name also serves the aliases in Names.
 const Name = "container"
 
-const version = "1.0.0"
-
 // Names lists all names by which job files can select this driver.
 var Names = []string{Name, "docker", "podman"}
 
@@ -61,11 +59,6 @@ func newOn(name string, open func(image.Options) (store, error)) *Driver {
 	d.Set = tasks.NewSet(name, cgroup.Detect(), d.release)
 	d.Execer = tasks.Execer{Set: d.Set, Prepare: d.prepareExec}
 	return d
-}
-
-// PluginInfo implements plugins.Base.
-func (d *Driver) PluginInfo(context.Context) (*plugins.Info, error) {
-	return &plugins.Info{Type: plugins.TypeDriver, Name: d.name, Version: version, APIVersions: []string{plugins.APIVersion}}, nil
 }
 
 // SetConfig implements plugins.Base.

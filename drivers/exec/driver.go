@@ -1,6 +1,7 @@
 package exec
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,11 +14,8 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// Name of the driver in job files; version of this implementation.
-const (
-	Name    = "exec"
-	version = "1.0.0"
-)
+// Name is the name of the driver in job files.
+const Name = "exec"
 
 // modePrivate and modeHost are the values of pid_mode and ipc_mode.
 const (
@@ -56,11 +54,6 @@ func New() *Driver {
 	return d
 }
 
-// PluginInfo implements plugins.Base.
-func (d *Driver) PluginInfo(context.Context) (*plugins.Info, error) {
-	return &plugins.Info{Type: plugins.TypeDriver, Name: Name, Version: version, APIVersions: []string{plugins.APIVersion}}, nil
-}
-
 // ConfigSchema implements plugins.Base.
 func (d *Driver) ConfigSchema(context.Context) (*plugins.Spec, error) {
 	return &plugins.Spec{Object: map[string]*plugins.Spec{
@@ -83,8 +76,8 @@ func (d *Driver) SetConfig(_ context.Context, c *plugins.Config) error {
 	b := settings.Parse(c.Msgpack)
 	next := config{
 		noPivotRoot: b.Bool("no_pivot_root"),
-		pidMode:     or(b.String("default_pid_mode"), modePrivate),
-		ipcMode:     or(b.String("default_ipc_mode"), modePrivate),
+		pidMode:     cmp.Or(b.String("default_pid_mode"), modePrivate),
+		ipcMode:     cmp.Or(b.String("default_ipc_mode"), modePrivate),
 		allowCaps:   b.Strings("allow_caps"),
 		chroot:      b.Map("chroot_env"),
 
@@ -111,13 +104,6 @@ func (d *Driver) SetConfig(_ context.Context, c *plugins.Config) error {
 	defer d.mu.Unlock()
 	d.config = next
 	return nil
-}
-
-func or(s, fallback string) string {
-	if s == "" {
-		return fallback
-	}
-	return s
 }
 
 func checkMode(name, value string) error {

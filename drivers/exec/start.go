@@ -1,6 +1,7 @@
 package exec
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,8 +40,8 @@ type taskConfig struct {
 func parseTask(conf config, msgpack []byte) (*taskConfig, error) {
 	b := settings.Parse(msgpack)
 	t := &taskConfig{
-		command: b.String("command"), args: b.Strings("args"), workDir: or(b.String("work_dir"), "/"),
-		pidMode: or(b.String("pid_mode"), conf.pidMode), ipcMode: or(b.String("ipc_mode"), conf.ipcMode),
+		command: b.String("command"), args: b.Strings("args"), workDir: cmp.Or(b.String("work_dir"), "/"),
+		pidMode: cmp.Or(b.String("pid_mode"), conf.pidMode), ipcMode: cmp.Or(b.String("ipc_mode"), conf.ipcMode),
 		capAdd: b.Strings("cap_add"), capDrop: b.Strings("cap_drop"), pidsLimit: b.Int("pids_limit"),
 		oomScoreAdj: b.Int("oom_score_adj"), groupsV1: b.Map("cgroup_v1_override"),
 	}
@@ -107,7 +108,7 @@ func (d *Driver) prepareExec(task *tasks.Task, v *tasks.ExecRequest) (session.Co
 	}
 	t.command = v.Command[0]
 	t.args = v.Command[1:]
-	t.workDir = or(v.WorkDir, t.workDir)
+	t.workDir = cmp.Or(v.WorkDir, t.workDir)
 	p := &planner{conf: conf, c: v.Config, t: t, tree: d.Tree(), scope: task.Scope, dir: task.State.Dir}
 	spec, err := p.spec()
 	if err != nil {
@@ -119,7 +120,7 @@ func (d *Driver) prepareExec(task *tasks.Task, v *tasks.ExecRequest) (session.Co
 // resolveUser finds the task's user on the machine, whose user database the task
 // sees too.
 func resolveUser(conf config, name string) (*tasks.User, error) {
-	u, err := tasks.LookupUser(or(name, defaultUser))
+	u, err := tasks.LookupUser(cmp.Or(name, defaultUser))
 	if err != nil {
 		return nil, err
 	}

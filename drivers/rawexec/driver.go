@@ -11,11 +11,8 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// Name of the driver in job files; version of this implementation.
-const (
-	Name    = "raw_exec"
-	version = "1.0.0"
-)
+// Name is the name of the driver in job files.
+const Name = "raw_exec"
 
 // Driver implements plugins.Driver, SignalTasker, ExecTasker, EventSource and
 // Lifecycle.
@@ -44,11 +41,6 @@ func NewOn(tree *cgroup.Tree) *Driver {
 	d := &Driver{Set: tasks.NewSet(Name, tree, nil)}
 	d.Execer = tasks.Execer{Set: d.Set, Prepare: d.prepareExec}
 	return d
-}
-
-// PluginInfo implements plugins.Base.
-func (d *Driver) PluginInfo(context.Context) (*plugins.Info, error) {
-	return &plugins.Info{Type: plugins.TypeDriver, Name: Name, Version: version, APIVersions: []string{plugins.APIVersion}}, nil
 }
 
 // ConfigSchema implements plugins.Base.

@@ -40,13 +40,24 @@ func namespaced[T any](table Table, section byte, key func(*T) (namespace, name 
 		b1, b2 := key(b)
 		return comparePair(a1, a2, b1, b2)
 	}
-	return schema[T]{name: table, section: section, key: func(row *T) string { return JobKey(key(row)) }, indexes: []index[T]{{order: order}}}
+	return schema[T]{name: table, section: section, pair: key, key: func(row *T) string { return JobKey(key(row)) }, indexes: []index[T]{{order: order}}}
 }
 
 // get finds a row of a keyed table.
 func (sc *schema[T]) get(s *Snapshot, key string) *T {
 	return sc.tree(s, byKey).Get(func(row *T) int { return strings.Compare(sc.key(row), key) })
 }
+
+// getIn finds a row of a namespaced table.
+func (sc *schema[T]) getIn(s *Snapshot, namespace, name string) *T {
+	return sc.tree(s, byKey).Get(func(row *T) int {
+		ns, n := sc.pair(row)
+		return comparePair(ns, n, namespace, name)
+	})
+}
+
+// only returns the row of a table that has at most one.
+func (sc *schema[T]) only(s *Snapshot) *T { return sc.tree(s, byKey).Get(func(*T) int { return 0 }) }
 
 // all yields the rows by key.
 func (sc *schema[T]) all(s *Snapshot) iter.Seq[*T] { return sc.tree(s, byKey).Scan(nil, nil, false) }

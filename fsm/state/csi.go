@@ -17,13 +17,9 @@ const (
 const attachmentsByNode = 1
 
 var (
-	csiVolumeSchema = declare(schema[model.CSIVolume]{
-		name: TableCSIVolumes, section: 57, noun: "volume", after: countStored[model.CSIVolume],
-		key: func(v *model.CSIVolume) string { return v.Namespace + "/" + v.ID },
-		indexes: []index[model.CSIVolume]{
-			{order: func(a, b *model.CSIVolume) int { return comparePair(a.Namespace, a.ID, b.Namespace, b.ID) }},
-		},
-	})
+	csiVolumeSchema = declare(namespaced(TableCSIVolumes, 57, func(v *model.CSIVolume) (string, string) {
+		return v.Namespace, v.ID
+	}).called("volume").counted())
 	attachmentSchema = declare(schema[model.CSIAttachment]{
 		name: TableAttachments, section: 58,
 		key: func(a *model.CSIAttachment) string { return attachmentKey(a.Namespace, a.VolumeID, a.NodeID) },
@@ -53,7 +49,7 @@ func TopicAttachment(namespace, volumeID, nodeID string) Topic {
 
 // CSIVolume returns a CSI volume, or nil.
 func (s *Snapshot) CSIVolume(namespace, id string) *model.CSIVolume {
-	return csiVolumeSchema.tree(s, byKey).Get(func(v *model.CSIVolume) int { return comparePair(v.Namespace, v.ID, namespace, id) })
+	return csiVolumeSchema.getIn(s, namespace, id)
 }
 
 // CSIVolumes yields CSI volumes by namespace and id.

@@ -9,15 +9,13 @@ import (
 // TableNetworkPolicies holds the network policies, with those that are derived from groups and namespaces.
 const TableNetworkPolicies Table = "network_policies"
 
-var networkPolicySchema = declare(schema[policy.Policy]{
-	name: TableNetworkPolicies, section: 72, noun: "network policy", after: countStored[policy.Policy],
-	key:     (*policy.Policy).Key,
-	indexes: []index[policy.Policy]{{order: func(a, b *policy.Policy) int { return comparePair(a.Namespace, a.Name, b.Namespace, b.Name) }}},
-})
+var networkPolicySchema = declare(namespaced(TableNetworkPolicies, 72, func(p *policy.Policy) (string, string) {
+	return p.Namespace, p.Name
+}).called("network policy").counted())
 
 // NetworkPolicy returns a network policy, or nil.
 func (s *Snapshot) NetworkPolicy(namespace, name string) *policy.Policy {
-	return networkPolicySchema.tree(s, byKey).Get(func(p *policy.Policy) int { return comparePair(p.Namespace, p.Name, namespace, name) })
+	return networkPolicySchema.getIn(s, namespace, name)
 }
 
 // NetworkPolicies yields network policies by namespace and name.

@@ -39,7 +39,7 @@ func (s *Snapshot) JobByToken(namespace, parent, token string) *model.Job {
 
 // Launches returns a periodic job's launch record, or nil for other jobs.
 func (s *Snapshot) Launches(namespace, id string) *Launches {
-	return launchSchema.tree(s, byKey).Get(func(l *Launches) int { return comparePair(l.Namespace, l.JobID, namespace, id) })
+	return launchSchema.getIn(s, namespace, id)
 }
 
 // JobVersion returns one kept version of a job as it was registered. Its
@@ -59,16 +59,12 @@ func (s *Snapshot) JobVersions(namespace, id string) iter.Seq[*model.Job] {
 
 // JobSummary returns a job's summary. It exists as long as the job does.
 func (s *Snapshot) JobSummary(namespace, id string) *model.JobSummary {
-	return summarySchema.tree(s, byKey).Get(func(j *model.JobSummary) int {
-		return comparePair(j.Namespace, j.JobID, namespace, id)
-	})
+	return summarySchema.getIn(s, namespace, id)
 }
 
 // ScalingEvents returns the last scaling actions on a job.
 func (s *Snapshot) ScalingEvents(namespace, id string) *ScalingEvents {
-	return scalingSchema.tree(s, byKey).Get(func(e *ScalingEvents) int {
-		return comparePair(e.Namespace, e.JobID, namespace, id)
-	})
+	return scalingSchema.getIn(s, namespace, id)
 }
 
 // Submission returns the text that a version of a job came from.
@@ -118,7 +114,7 @@ func (s *Snapshot) BlockedEvals(namespace, id string) iter.Seq[*model.Evaluation
 
 // Deployment returns the deployment with that id.
 func (s *Snapshot) Deployment(id string) *model.Deployment {
-	return deploySchema.tree(s, byKey).Get(func(d *model.Deployment) int { return strings.Compare(d.ID, id) })
+	return deploySchema.get(s, id)
 }
 
 // Deployments yields the deployments in the range by (CreateIndex, id), or by
@@ -177,23 +173,23 @@ func (s *Snapshot) AllocsByDeployment(id string) iter.Seq[*model.Allocation] {
 
 // SchedulerConfig returns the scheduler configuration. It always exists.
 func (s *Snapshot) SchedulerConfig() *model.SchedulerConfiguration {
-	return schedulerSchema.tree(s, byKey).Get(func(*model.SchedulerConfiguration) int { return 0 })
+	return schedulerSchema.only(s)
 }
 
 // AutopilotConfig returns the autopilot configuration. It always exists.
 func (s *Snapshot) AutopilotConfig() *model.AutopilotConfiguration {
-	return autopilotSchema.tree(s, byKey).Get(func(*model.AutopilotConfiguration) int { return 0 })
+	return autopilotSchema.only(s)
 }
 
 // ClusterMetadata returns the cluster's identity, nil before the first leader
 // has set it.
 func (s *Snapshot) ClusterMetadata() *model.ClusterMetadata {
-	return clusterSchema.tree(s, byKey).Get(func(*model.ClusterMetadata) int { return 0 })
+	return clusterSchema.only(s)
 }
 
 // Feature returns the row of the active feature level, or nil at the base level.
 func (s *Snapshot) Feature() *feature.Active {
-	return featureSchema.tree(s, byKey).Get(func(*feature.Active) int { return 0 })
+	return featureSchema.only(s)
 }
 
 // FeatureLevel is the cluster's level.
@@ -216,7 +212,7 @@ func (s *Snapshot) SigningKey(id string) *model.SigningKey {
 
 // Request returns the remembered outcome of the command with that request id.
 func (s *Snapshot) Request(id string) *Request {
-	return requestSchema.tree(s, byKey).Get(func(r *Request) int { return strings.Compare(r.ID, id) })
+	return requestSchema.get(s, id)
 }
 
 // Requests yields the remembered outcomes, oldest first.

@@ -76,7 +76,7 @@ func (s *Snapshot) AllServiceAddresses() iter.Seq[*model.ServiceAddress] {
 
 // ServiceNetwork returns the range of virtual addresses, nil before the first service.
 func (s *Snapshot) ServiceNetwork() *model.ServiceNetwork {
-	return serviceNetworkSchema.tree(s, byKey).Get(func(*model.ServiceNetwork) int { return 0 })
+	return serviceNetworkSchema.only(s)
 }
 
 // Registration returns one instance of a service, or nil.
@@ -124,7 +124,7 @@ func (s *Snapshot) NextAddress() netip.Addr {
 		return netip.Addr{}
 	}
 	p := s.ServiceNetwork().Prefix()
-	if c := cursorSchema.tree(s, byKey).Get(func(*AddressCursor) int { return 0 }); c != nil {
+	if c := cursorSchema.only(s); c != nil {
 		if last, _ := netip.ParseAddr(c.Last); p.Contains(last) {
 			if ip := s.freeAfter(last); p.Contains(ip.Next()) {
 				return ip

@@ -53,7 +53,8 @@ type schema[T any] struct {
 	name    Table
 	section byte // its number in snapshots; a new one must be the highest, and none is reused
 	key     func(row *T) string
-	indexes []index[T] // the first orders by key and is unique
+	pair    func(row *T) (namespace, name string) // the parts of the key; set by namespaced
+	indexes []index[T]                            // the first orders by key and is unique
 
 	// noun is what users call a row that they write, and puts the table into the plan of a restore. Derived and observed
 	// rows have none. Only one schema of a table sets it.
@@ -72,6 +73,12 @@ type schema[T any] struct {
 // called returns the schema with its noun set.
 func (sc schema[T]) called(noun string) schema[T] {
 	sc.noun = noun
+	return sc
+}
+
+// counted returns the schema with its rows counting towards what their namespace stores.
+func (sc schema[T]) counted() schema[T] {
+	sc.after = countStored[T]
 	return sc
 }
 

@@ -15,11 +15,9 @@ const (
 )
 
 var (
-	variableSchema = declare(schema[model.SealedVariable]{
-		name: TableVariables, section: 47, noun: trash.Variable, after: countStored[model.SealedVariable],
-		key:     func(v *model.SealedVariable) string { return v.Namespace + "/" + v.Path },
-		indexes: []index[model.SealedVariable]{{order: func(a, b *model.SealedVariable) int { return comparePair(a.Namespace, a.Path, b.Namespace, b.Path) }}},
-	})
+	variableSchema = declare(namespaced(TableVariables, 47, func(v *model.SealedVariable) (string, string) {
+		return v.Namespace, v.Path
+	}).called(trash.Variable).counted())
 	variableKeySchema = declare(keyed(TableVariableKey, 48, func(*model.VariableKey) string { return "key" }))
 	lockSchema        = declare(keyed(TableLocks, 56, func(l *model.HeldLock) string { return l.Namespace + "/" + l.Path }))
 )
@@ -29,7 +27,7 @@ func TopicVariable(namespace, path string) Topic { return TopicKey(TableVariable
 
 // Variable returns a variable, or nil.
 func (s *Snapshot) Variable(namespace, path string) *model.SealedVariable {
-	return variableSchema.tree(s, byKey).Get(func(v *model.SealedVariable) int { return comparePair(v.Namespace, v.Path, namespace, path) })
+	return variableSchema.getIn(s, namespace, path)
 }
 
 // Variables yields variables by namespace and path.

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/alloc"
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -59,16 +60,8 @@ func New(cfg Config, set Set, log *slog.Logger) *Collector {
 
 // Run applies the policy every Interval until ctx ends.
 func (c *Collector) Run(ctx context.Context) error {
-	tick := time.NewTicker(c.cfg.Interval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			c.Look(ctx)
-		case <-ctx.Done():
-			return nil
-		}
-	}
+	wake.Every(ctx, c.cfg.Interval, func() { c.Look(ctx) })
+	return nil
 }
 
 // Look removes ended allocations according to the policy now, without waiting for the interval.

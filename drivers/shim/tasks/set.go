@@ -59,6 +59,11 @@ func NewSet(driver string, tree *cgroup.Tree, cleanup func(*Task) error) *Set {
 	return &Set{driver: driver, tree: tree, events: newEvents(), cleanup: cleanup, tasks: map[string]*Task{}, starting: map[string]chan struct{}{}}
 }
 
+// PluginInfo implements plugins.Base.
+func (s *Set) PluginInfo(context.Context) (*plugins.Info, error) {
+	return &plugins.Info{Type: plugins.TypeDriver, Name: s.driver, Version: "1.0.0", APIVersions: []string{plugins.APIVersion}}, nil
+}
+
 // Tree is the control group tree that the driver's tasks live in.
 func (s *Set) Tree() *cgroup.Tree { return s.tree }
 
