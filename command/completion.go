@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -70,7 +71,7 @@ func bashScript(next map[string][]string) string {
 _steppe_words() {
   case "$1" in
 `)
-	for _, k := range base.Keys(next) {
+	for _, k := range seq.SortedKeys(next) {
 		fmt.Fprintf(&b, "    '%s') printf '%%s' '%s' ;;\n", k, strings.Join(next[k], " "))
 	}
 	b.WriteString(`    *) return 1 ;;
@@ -108,7 +109,7 @@ function __steppe_has_names
 end
 complete -c steppe -f -n __steppe_has_names -a '$__steppe_names'
 `)
-	for _, k := range base.Keys(next) {
+	for _, k := range seq.SortedKeys(next) {
 		fmt.Fprintf(&b, "complete -c steppe -n \"__steppe_after '%s'\" -a '%s'\n", k, strings.Join(next[k], " "))
 	}
 	return b.String()

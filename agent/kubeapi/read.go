@@ -4,9 +4,7 @@ import (
 	"bufio"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -20,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/table"
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
 	"github.com/steppe-project/steppe/internal/keylock"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 const metaVersion = "meta.k8s.io/v1"
@@ -44,7 +43,7 @@ func (q *request) selection() (s selection, err error) {
 	known := view.Fields(q.res, q.res.New())
 	for _, r := range s.fields.Requirements() {
 		if !known.Has(r.Field) {
-			names := strings.Join(slices.Sorted(maps.Keys(known)), ", ")
+			names := strings.Join(seq.SortedKeys(known), ", ")
 			return s, apierrors.NewBadRequest(fmt.Sprintf("field label not supported: %s; %s have: %s", r.Field, q.res.Plural, names))
 		}
 	}

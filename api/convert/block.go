@@ -3,13 +3,13 @@ package convert
 import (
 	"bytes"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Block is a block of a job file that is being written. Its attributes come before its blocks.
@@ -176,7 +176,7 @@ func expression(value any) string {
 			return ""
 		}
 		var out strings.Builder
-		for _, key := range slices.Sorted(maps.Keys(v)) {
+		for _, key := range seq.SortedKeys(v) {
 			name := key
 			if !identifier().MatchString(key) || key == "for" {
 				name = quote(key)

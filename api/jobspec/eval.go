@@ -2,7 +2,6 @@ package jobspec
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 
 	"github.com/steppe-project/steppe/internal/hclmeter"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // evaluator evaluates expressions within the resource limits of its meter. References to anything but var, local
@@ -158,7 +158,7 @@ func (r *rewriter) check(x *hclsyntax.ScopeTraversalExpr, root string, scope cty
 	if !ok || !scope.Type().IsObjectType() || scope.Type().HasAttribute(step.Name) {
 		return
 	}
-	names := slices.Sorted(maps.Keys(scope.Type().AttributeTypes()))
+	names := seq.SortedKeys(scope.Type().AttributeTypes())
 	what := map[string]string{"var": "variable", "local": "local value"}[root]
 	r.e.diags.add(x.SrcRange, suggestion(step.Name, names), "there is no %s %q", what, step.Name)
 }

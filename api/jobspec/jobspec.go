@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
-	"maps"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/hashicorp/hcl/v2"
@@ -14,6 +12,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 
 	"github.com/steppe-project/steppe/internal/hclmeter"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 )
@@ -252,7 +251,7 @@ func ParseJSON(data []byte) (*model.Job, []string, error) {
 		return ' '
 	}, data[:at])
 	job, warnings, err := model.DecodeJob(append(blank, inner...))
-	for _, key := range slices.Sorted(maps.Keys(outer)) {
+	for _, key := range seq.SortedKeys(outer) {
 		if key != "Job" && string(outer[key]) != "null" {
 			warnings = append(warnings, "unknown field "+key+" beside Job is ignored")
 		}

@@ -1,12 +1,13 @@
 package jobspec
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // locals evaluates local values, which may refer to one another in any order.
@@ -33,7 +34,7 @@ func (l *locals) collect(b *hclsyntax.Block) {
 
 // evaluate returns the context of the job block: var and local.
 func (l *locals) evaluate() *hcl.EvalContext {
-	for _, name := range slices.Sorted(maps.Keys(l.exprs)) {
+	for _, name := range seq.SortedKeys(l.exprs) {
 		l.need(name)
 	}
 	ctx := l.context()

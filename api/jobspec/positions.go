@@ -1,14 +1,13 @@
 package jobspec
 
 import (
-	"maps"
-	"slices"
 	"strings"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -148,4 +147,4 @@ func attributeOf(path string) string {
 }
 
 // Paths returns all paths with a place, sorted.
-func (p Positions) Paths() []string { return slices.Sorted(maps.Keys(p.ranges)) }
+func (p Positions) Paths() []string { return seq.SortedKeys(p.ranges) }

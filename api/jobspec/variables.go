@@ -1,7 +1,6 @@
 package jobspec
 
 import (
-	"maps"
 	"slices"
 	"strings"
 
@@ -11,6 +10,8 @@ import (
 	"github.com/zclconf/go-cty/cty"
 	"github.com/zclconf/go-cty/cty/convert"
 	"github.com/zclconf/go-cty/cty/function"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Prefixes of environment variables that set a variable; the first wins.
@@ -149,7 +150,7 @@ func (v *variables) given(opts Options) {
 	}
 }
 
-func (v *variables) names() []string { return slices.Sorted(maps.Keys(v.byName)) }
+func (v *variables) names() []string { return seq.SortedKeys(v.byName) }
 
 // environment finds the last setting of a variable in a list of name=value.
 func environment(env []string, name string) (string, bool) {

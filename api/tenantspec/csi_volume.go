@@ -3,7 +3,6 @@ package tenantspec
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/hcltree"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 )
@@ -149,7 +149,7 @@ func keyOf(name string) string { return strings.ToLower(strings.ReplaceAll(name,
 var repeatable = []string{"capability", "topology", "secrets", "parameters", "context"}
 
 func (r *treeReader) fields(items []*hcltree.Item, known setters) {
-	names := slices.Sorted(maps.Keys(known))
+	names := seq.SortedKeys(known)
 	seen := map[string]bool{}
 	for _, it := range items {
 		i := slices.IndexFunc(names, func(name string) bool { return keyOf(name) == keyOf(it.Key) })

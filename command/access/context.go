@@ -12,6 +12,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 func contextCommands() []*base.Command {
@@ -166,7 +167,7 @@ func listContexts(_ context.Context, o *base.IO, _ []string, data base.DataOptio
 	}
 	warnOfEnvironment(o)
 	list := []shownContext{describeContext(o, all, base.NoContext)}
-	for _, name := range base.Keys(all.Named) {
+	for _, name := range seq.SortedKeys(all.Named) {
 		list = append(list, describeContext(o, all, name))
 	}
 	if done, err := o.Data(data, list); done {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
@@ -65,7 +66,7 @@ func (s *logSession) discover(allocs []*model.AllocListStub, request api.Output)
 		if s.group != "" && a.TaskGroup != s.group {
 			continue
 		}
-		tasks := base.Keys(a.TaskStates)
+		tasks := seq.SortedKeys(a.TaskStates)
 		if len(tasks) == 0 {
 			tasks = []string{s.task} // its node has not reported yet
 		}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/deployment"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
 )
@@ -167,7 +167,7 @@ func scores(list []*model.NodeScoreMeta) (header []string, rows [][]string) {
 			components[name] = true
 		}
 	}
-	names := slices.Sorted(maps.Keys(components))
+	names := seq.SortedKeys(components)
 	for _, n := range list {
 		row := []string{n.NodeID}
 		for _, name := range names {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -79,7 +80,7 @@ func tasks(a *model.Allocation) []string {
 		}
 	}
 	if names == nil {
-		names = base.Keys(a.TaskStates)
+		names = seq.SortedKeys(a.TaskStates)
 	}
 	return names
 }

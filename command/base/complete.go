@@ -11,6 +11,7 @@ import (
 	"unicode"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // completionTime is how long a press of Tab waits for the cluster.
@@ -109,7 +110,7 @@ func (o *IO) names(ctx context.Context, noun string) (names []string) {
 	switch list, known := nameLists[noun]; {
 	case noun == "context":
 		all, _ := ReadContexts()
-		return append(Keys(all.Named), NoContext)
+		return append(seq.SortedKeys(all.Named), NoContext)
 	case o.Client == nil:
 	case noun == "service":
 		all, _, _ := o.Client.Services().List(ctx, nil)

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 )
@@ -64,7 +65,7 @@ func writeNew(path, text string, mode os.FileMode) error {
 // Pairs returns the keys and values of a map, one a row, in order.
 func Pairs(m map[string]string) [][]string {
 	var rows [][]string
-	for _, k := range Keys(m) {
+	for _, k := range seq.SortedKeys(m) {
 		rows = append(rows, []string{k, m[k]})
 	}
 	return rows

@@ -3,8 +3,6 @@ package base
 import (
 	"cmp"
 	"fmt"
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -89,6 +87,3 @@ func YesNo(b bool) string { return strconv.FormatBool(b) }
 
 // Bytes formats a size in binary units, such as MiB.
 func Bytes(n int64) string { return humanize.IBytes(uint64(max(n, 0))) }
-
-// Keys returns a map's keys in order.
-func Keys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

@@ -19,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/packaging"
 )
 
@@ -211,7 +212,7 @@ func healthText(err error) string {
 	}
 	var faults []string
 	_ = json.Unmarshal([]byte(err.Error()), &roles) // other errors are plain text already
-	for _, role := range base.Keys(roles) {
+	for _, role := range seq.SortedKeys(roles) {
 		if !roles[role].OK {
 			faults = append(faults, fmt.Sprintf("as a %s, %s", role, roles[role].Message))
 		}

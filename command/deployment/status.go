@@ -7,6 +7,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
 )
@@ -69,7 +70,7 @@ func waits(ctx context.Context, o *base.IO, d *model.Deployment) error {
 		return err
 	}
 	for _, e := range evals {
-		for _, g := range base.Keys(e.FailedTGAllocs) {
+		for _, g := range seq.SortedKeys(e.FailedTGAllocs) {
 			if m := e.FailedTGAllocs[g]; e.Status == model.EvalBlocked && m != nil {
 				for _, w := range m.Waits {
 					o.Print("Group %q %s", base.Clean(g), base.Clean(w))

@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/job"
 	"github.com/steppe-project/steppe/command/why"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -68,7 +69,7 @@ func (s *status) show(ctx context.Context, o *base.IO, e *model.Evaluation) erro
 		fields = append(fields, "Wait Until", base.Time(e.WaitUntil))
 	}
 	o.Fields(fields...)
-	for _, g := range base.Keys(e.FailedTGAllocs) {
+	for _, g := range seq.SortedKeys(e.FailedTGAllocs) {
 		m := e.FailedTGAllocs[g]
 		o.Title(fmt.Sprintf("Task Group %q: %d not placed", g, 1+m.CoalescedFailures))
 		for _, l := range why.Lines(m) {

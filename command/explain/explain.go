@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/command/route"
 	"github.com/steppe-project/steppe/command/service"
 	"github.com/steppe-project/steppe/command/why"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/model/standing"
@@ -300,7 +301,7 @@ func scores(o *base.IO, list []*insight.Score, when string) {
 			names[n] = true
 		}
 	}
-	components := base.Keys(names)
+	components := seq.SortedKeys(names)
 	var rows [][]string
 	for _, s := range list {
 		mark := "  "

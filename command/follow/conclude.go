@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/command/route"
 	"github.com/steppe-project/steppe/command/service"
 	"github.com/steppe-project/steppe/command/why"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/rollout"
 )
@@ -165,7 +166,7 @@ func (f *Follower) unplaced(ctx context.Context, p *rollout.Progress) {
 	if len(p.Missing) > 0 {
 		p.Missing = why.Advised(ctx, f.o.Client, f.namespace, f.jobID, p.Missing)
 	}
-	for _, g := range base.Keys(p.Missing) {
+	for _, g := range seq.SortedKeys(p.Missing) {
 		m := p.Missing[g]
 		f.o.Say("\nGroup %q: %d %s.", base.Clean(g), 1+m.CoalescedFailures, Shortfall(m))
 		for _, l := range why.Lines(m) {
@@ -200,7 +201,7 @@ func (f *Follower) failing(ctx context.Context, p *rollout.Progress) {
 			where = base.ShortID(i.ID, false)
 		}
 		f.o.Say("\n%s on node %s, allocation %s:", base.Clean(i.Name), base.Clean(i.NodeName), base.ShortID(i.ID, f.display.verbose))
-		for _, t := range base.Keys(i.TaskStates) {
+		for _, t := range seq.SortedKeys(i.TaskStates) {
 			f.task(ctx, i, t, shown == 1)
 		}
 		if i.RetryDelay > 0 {
@@ -216,7 +217,7 @@ func (f *Follower) failing(ctx context.Context, p *rollout.Progress) {
 // unhealthy names the check of the first instance that was not healthy in time.
 func (f *Follower) unhealthy(p *rollout.Progress) {
 	for _, i := range p.Instances {
-		for _, name := range base.Keys(i.TaskStates) {
+		for _, name := range seq.SortedKeys(i.TaskStates) {
 			for _, e := range slices.Backward(i.TaskStates[name].Events) {
 				if e.Type == model.EventUnhealthy && i.JobVersion == p.Deployment.JobVersion {
 					f.o.Say("\n%s on node %s: %s\nLook at: steppe alloc checks %s",

@@ -7,6 +7,7 @@ import (
 
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/deployment"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/rollout"
 	"github.com/steppe-project/steppe/model/standing"
 )
@@ -104,7 +105,7 @@ func (d *Display) show(p *rollout.Progress) {
 // truncates rows, and a quick restart can happen between two polls.
 func (d *Display) crashes(p *rollout.Progress) {
 	for _, i := range p.Instances {
-		for _, task := range base.Keys(i.TaskStates) {
+		for _, task := range seq.SortedKeys(i.TaskStates) {
 			st := i.TaskStates[task]
 			cause := base.Clean(standing.LastCrash(st))
 			if cause == "" || st.Successful() || i.CreateIndex < p.Since || d.seen[cause] != "" || d.causes == maxFailed {
@@ -136,7 +137,7 @@ func (d *Display) deployment(p *rollout.Progress) {
 // waited returns lines that describe the dependencies or disruption budgets that groups are waiting for.
 func waited(p *rollout.Progress) []string {
 	var out []string
-	for _, g := range base.Keys(p.Missing) {
+	for _, g := range seq.SortedKeys(p.Missing) {
 		for _, w := range p.Missing[g].Waits {
 			out = append(out, fmt.Sprintf("group %s %s", base.Clean(g), base.Clean(w)))
 		}

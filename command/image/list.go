@@ -12,6 +12,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/images"
 )
@@ -73,7 +74,7 @@ func (l *list) Run(ctx context.Context, o *base.IO, _ []string) error {
 		return err
 	})
 	all := make([]*entry, 0, len(images))
-	for _, digest := range base.Keys(images) {
+	for _, digest := range seq.SortedKeys(images) {
 		slices.Sort(images[digest].Nodes)
 		all = append(all, images[digest])
 	}

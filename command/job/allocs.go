@@ -8,6 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
 )
@@ -56,7 +57,7 @@ func AllocTable(o *base.IO, list []*model.AllocListStub, verbose bool) {
 	var standings []standing.Standing
 	for _, a := range slices.Backward(list) {
 		s := standing.OfAlloc(a)
-		for _, task := range base.Keys(a.TaskStates) {
+		for _, task := range seq.SortedKeys(a.TaskStates) {
 			if crash := standing.LastCrash(a.TaskStates[task]); s.Cause == "" && standing.Live(a) &&
 				crash != "" && a.TaskStates[task].State == model.TaskRunning {
 				s.Cause = fmt.Sprintf("restarted %s after %s", base.Ago(a.TaskStates[task].LastRestart.UnixNano()), crash)

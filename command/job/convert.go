@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/apply"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -47,7 +48,7 @@ func (c *converter) Run(ctx context.Context, o *base.IO, args []string) error {
 	if len(b.Sources) == 0 {
 		return model.Errorf(model.CodeInvalid, "there is nothing to convert: job files run as they are")
 	}
-	for _, name := range base.Keys(b.NamespaceLabels) {
+	for _, name := range seq.SortedKeys(b.NamespaceLabels) {
 		o.Say("No job file holds the labels of namespace %q. If a network policy selects it by them, make them its meta with steppe namespace apply.",
 			base.Clean(name))
 	}
@@ -112,7 +113,7 @@ func (c *converter) write(o *base.IO, b *apply.Bundle) error {
 			return model.Errorf(model.CodeConflict, "%s exists already: choose an empty directory", filepath.Join(c.dir, name))
 		}
 	}
-	for _, name := range base.Keys(files) {
+	for _, name := range seq.SortedKeys(files) {
 		mode := os.FileMode(0o644)
 		if strings.HasSuffix(name, ".nv.json") {
 			mode = 0o600

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/jobdiff"
 )
 
@@ -94,7 +95,7 @@ func diffNotes(list []string) string {
 // diffUpdates formats the planned update counts of a group.
 func diffUpdates(counts map[string]uint64) string {
 	var list []string
-	for _, what := range base.Keys(counts) {
+	for _, what := range seq.SortedKeys(counts) {
 		list = append(list, fmt.Sprintf("%d %s", counts[what], what))
 	}
 	slices.Sort(list)

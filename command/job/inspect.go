@@ -7,6 +7,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -75,7 +76,7 @@ func (i *inspect) source(ctx context.Context, o *base.IO, job *model.Job) error 
 	}
 	if i.vars {
 		note(o.Say, s.Variables)
-		for _, name := range base.Keys(s.VariableFlags) {
+		for _, name := range seq.SortedKeys(s.VariableFlags) {
 			o.Say("%s = %q", base.Clean(name), s.VariableFlags[name])
 		}
 	}

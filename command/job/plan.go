@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/command/follow"
 	"github.com/steppe-project/steppe/command/why"
 	"github.com/steppe-project/steppe/internal/apply"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/jobdiff"
 	"github.com/steppe-project/steppe/model/rollout"
@@ -137,7 +138,7 @@ func (p *plan) print(o *base.IO, job *model.Job, out *api.JobPlan, path string) 
 	p.replaced(o, out)
 	p.placements(o, out)
 	options := map[string]bool{"-preserve-counts": p.keep.counts, "-preserve-resources": p.keep.resources, "-reset-counts": p.keep.reset}
-	args := append(slices.DeleteFunc(base.Keys(options), func(name string) bool { return !options[name] }), path)
+	args := append(slices.DeleteFunc(seq.SortedKeys(options), func(name string) bool { return !options[name] }), path)
 	same := ""
 	if len(p.file.Vars)+len(p.file.VarFiles) > 0 { // values may be secret, so they are not repeated
 		same = ", with the same -var and -var-file options"
@@ -250,7 +251,7 @@ func (p *plan) dryRun(o *base.IO, job *model.Job, out *api.JobPlan) {
 	if len(out.FailedTGAllocs)+len(waits) == 0 {
 		o.Print("%s", o.Paint(base.Green, "- Everything can be placed."))
 	}
-	for _, g := range base.Keys(out.FailedTGAllocs) {
+	for _, g := range seq.SortedKeys(out.FailedTGAllocs) {
 		m := out.FailedTGAllocs[g]
 		o.Print("%s", o.Paint(base.Yellow, fmt.Sprintf("- Group %q: %d %s.", base.Clean(g), 1+m.CoalescedFailures, follow.Shortfall(m))))
 		for _, l := range why.Lines(m) {
@@ -278,7 +279,7 @@ func (p *plan) placements(o *base.IO, out *api.JobPlan) {
 		return
 	}
 	o.Print("\nBy node:")
-	for i, node := range base.Keys(byNode) {
+	for i, node := range seq.SortedKeys(byNode) {
 		if i == maxNodes && !p.verbose {
 			o.Print("  and %d more nodes; -verbose lists them", len(byNode)-maxNodes)
 			return

@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/follow"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/rollout"
@@ -148,7 +149,7 @@ func (r *restart) chosen(a *model.AllocListStub) []string {
 	if a.DesiredStatus != model.DesiredRun || !standing.Live(a) || len(r.groups) > 0 && !slices.Contains(r.groups, a.TaskGroup) {
 		return nil
 	}
-	return slices.DeleteFunc(base.Keys(a.TaskStates), func(task string) bool {
+	return slices.DeleteFunc(seq.SortedKeys(a.TaskStates), func(task string) bool {
 		return !r.reschedule && a.TaskStates[task].State != model.TaskRunning || len(r.tasks) > 0 && !slices.Contains(r.tasks, task)
 	})
 }

@@ -4,13 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"flag"
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -53,7 +52,7 @@ func (s *scalingEvents) Run(ctx context.Context, o *base.IO, args []string) erro
 		head = append(head, "Meta")
 	}
 	var rows [][]string
-	for _, name := range slices.Sorted(maps.Keys(events)) {
+	for _, name := range seq.SortedKeys(events) {
 		for _, e := range events[name] {
 			rows = append(rows, s.row(name, e))
 		}
@@ -90,7 +89,7 @@ func metaText(meta model.RawJSON) string {
 		return ""
 	}
 	list := make([]string, 0, len(values))
-	for _, k := range slices.Sorted(maps.Keys(values)) {
+	for _, k := range seq.SortedKeys(values) {
 		list = append(list, k+"="+string(values[k]))
 	}
 	return strings.Join(list, " ")

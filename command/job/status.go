@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/command/service"
 	"github.com/steppe-project/steppe/command/stats"
 	"github.com/steppe-project/steppe/command/why"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -151,7 +152,7 @@ func (s *status) details(ctx context.Context, o *base.IO, job *model.Job, list [
 	}
 	o.Title("Summary")
 	var rows [][]string
-	for _, g := range base.Keys(summary.Summary) {
+	for _, g := range seq.SortedKeys(summary.Summary) {
 		c := summary.Summary[g]
 		rows = append(rows, []string{
 			g, fmt.Sprint(c.Queued), fmt.Sprint(c.Starting), fmt.Sprint(c.Running), fmt.Sprint(c.Failed), fmt.Sprint(max(0, c.Complete-stopped[g])),
@@ -283,7 +284,7 @@ func (s *status) evaluations(ctx context.Context, o *base.IO, evals []*model.Eva
 		}
 		o.Title("Placement Failure")
 		reasons := why.Advised(ctx, o.Client, e.Namespace, e.JobID, e.FailedTGAllocs)
-		for _, g := range base.Keys(reasons) {
+		for _, g := range seq.SortedKeys(reasons) {
 			o.Print("Task Group %q:", base.Clean(g))
 			for _, l := range why.Lines(reasons[g]) {
 				o.Print("  %s", base.Clean(l))

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/mesh"
 )
 
@@ -190,7 +190,7 @@ func (s *survey) remedy(port int) string {
 		return ""
 	}
 	return fmt.Sprintf("A firewall is the usual cause: open UDP port %d to the other nodes on %s, in the machine's firewall and in the provider's.",
-		port, listed(slices.Sorted(maps.Keys(suspects)), ", "))
+		port, listed(seq.SortedKeys(suspects), ", "))
 }
 
 // summary counts the pairs that work.

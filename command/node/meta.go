@@ -7,6 +7,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -70,7 +71,7 @@ func printMeta(o *base.IO, m *api.NodeMeta) {
 		every[k] = true
 	}
 	var rows [][]string
-	for _, k := range base.Keys(every) {
+	for _, k := range seq.SortedKeys(every) {
 		value, has := m.Meta[k]
 		from := "configuration"
 		switch _, set := m.Dynamic[k]; {

@@ -6,12 +6,12 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/routing"
@@ -104,14 +104,14 @@ func (s *status) show(ctx context.Context, o *base.IO, n *model.Node) error {
 	if d := n.LastDrain; d != nil {
 		o.Title("Last Drain")
 		fields := []string{"Status", d.Status, "Began", base.Time(d.StartedAt), "Changed", base.Time(d.UpdatedAt)}
-		for _, k := range base.Keys(d.Meta) {
+		for _, k := range seq.SortedKeys(d.Meta) {
 			fields = append(fields, base.Clean(k), d.Meta[k])
 		}
 		o.Fields(fields...)
 	}
 	o.Title("Drivers")
 	var rows [][]string
-	for _, name := range base.Keys(n.Drivers) {
+	for _, name := range seq.SortedKeys(n.Drivers) {
 		d := n.Drivers[name]
 		rows = append(rows, []string{name, base.YesNo(d.Detected), base.YesNo(d.Healthy), base.Dash(d.HealthDescription)})
 	}
@@ -149,7 +149,7 @@ func problems(o *base.IO, n *model.Node) {
 		o.Print("The node takes no new work: %s", base.Clean(problem))
 	}
 	var named []string
-	for _, attr := range slices.Sorted(maps.Keys(n.Attributes)) {
+	for _, attr := range seq.SortedKeys(n.Attributes) {
 		if mode, ok := strings.CutPrefix(attr, model.AttrNetworkMode); ok {
 			named = append(named, "network "+mode)
 		} else if name, ok := strings.CutPrefix(attr, model.AttrStoragePlugin); ok {
@@ -181,7 +181,7 @@ func problems(o *base.IO, n *model.Node) {
 func pairs(o *base.IO, title string, m map[string]string) {
 	o.Title(title)
 	var out []string
-	for _, k := range base.Keys(m) {
+	for _, k := range seq.SortedKeys(m) {
 		out = append(out, base.Clean(k), m[k])
 	}
 	o.Fields(out...)
@@ -233,7 +233,7 @@ func (s *status) work(ctx context.Context, o *base.IO, n *model.Node) error {
 // hostVolumes prints the host volumes from the agent's configuration.
 func hostVolumes(o *base.IO, n *model.Node) {
 	var rows [][]string
-	for _, name := range base.Keys(n.HostVolumes) {
+	for _, name := range seq.SortedKeys(n.HostVolumes) {
 		if v := n.HostVolumes[name]; v != nil {
 			rows = append(rows, []string{name, base.YesNo(v.ReadOnly), v.Path})
 		}

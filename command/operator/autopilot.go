@@ -5,12 +5,12 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // AutopilotGet is "operator autopilot get-config".
@@ -147,7 +147,7 @@ func healthServers(servers []api.ServerHealth) (head []string, rows [][]string) 
 
 func healthZones(o *base.IO, h *api.AutopilotHealth, names map[string]string) {
 	var rows [][]string
-	for _, name := range slices.Sorted(maps.Keys(h.RedundancyZones)) {
+	for _, name := range seq.SortedKeys(h.RedundancyZones) {
 		z := h.RedundancyZones[name]
 		rows = append(rows, []string{name, listed(z.Voters, names), listed(z.Servers, names), fmt.Sprint(z.FailureTolerance)})
 	}

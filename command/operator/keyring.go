@@ -6,11 +6,10 @@ import (
 	"encoding/base64"
 	"flag"
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // KeyGenerate is "operator gossip keyring generate".
@@ -40,7 +39,7 @@ var KeyList = &base.Command{
 func listKeys(o *base.IO, ring *api.Keyring, _ bool) {
 	sayMessages(o, ring)
 	var rows [][]string
-	for _, key := range slices.Sorted(maps.Keys(ring.Keys)) {
+	for _, key := range seq.SortedKeys(ring.Keys) {
 		rows = append(rows, []string{key, fmt.Sprintf("%d/%d", ring.Keys[key], ring.NumNodes), fmt.Sprintf("%d/%d", ring.PrimaryKeys[key], ring.NumNodes)})
 	}
 	o.Table([]string{"Key", "Understood by", "Used by"}, rows)
@@ -48,7 +47,7 @@ func listKeys(o *base.IO, ring *api.Keyring, _ bool) {
 
 // sayMessages prints a warning for each agent that reported a problem.
 func sayMessages(o *base.IO, ring *api.Keyring) {
-	for _, name := range slices.Sorted(maps.Keys(ring.Messages)) {
+	for _, name := range seq.SortedKeys(ring.Messages) {
 		o.Say("%s %s: %s", o.Paint(base.Yellow, "Warning:"), base.Clean(name), base.Clean(ring.Messages[name]))
 	}
 }

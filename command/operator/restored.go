@@ -8,6 +8,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/volume"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/rewind"
 )
@@ -29,7 +30,7 @@ func sayPlan(o *base.IO, plan *rewind.Plan) {
 			return []string{c.Effect, c.Kind, c.Name, base.Dash(c.Note)}
 		}))
 	}
-	for _, group := range base.Keys(plan.Unlisted) {
+	for _, group := range seq.SortedKeys(plan.Unlisted) {
 		o.Print("%s: %d more", base.Clean(group), plan.Unlisted[group])
 	}
 	o.Say("Instances that started after the snapshot are replaced, unless they use volumes. Batch work that was under way then may run again.")
@@ -77,7 +78,7 @@ func settle(ctx context.Context, o *base.IO) error {
 	for _, n := range nodes {
 		byName[n.Name] = append(byName[n.Name], n.ID)
 	}
-	for _, name := range base.Keys(byName) {
+	for _, name := range seq.SortedKeys(byName) {
 		ids := byName[name]
 		if len(ids) < 2 {
 			continue

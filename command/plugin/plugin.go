@@ -11,6 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -156,7 +157,7 @@ func Topology(t *model.CSITopology) string {
 		return ""
 	}
 	var segments []string
-	for _, key := range base.Keys(t.Segments) {
+	for _, key := range seq.SortedKeys(t.Segments) {
 		segments = append(segments, key+"="+t.Segments[key])
 	}
 	return strings.Join(segments, ", ")

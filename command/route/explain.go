@@ -132,7 +132,7 @@ func unmatched(served []*routing.Entry, host string) string {
 			path += " (exactly)"
 		}
 		if len(e.Route.MatchHeaders) > 0 {
-			path += " (with the header " + strings.Join(base.Keys(e.Route.MatchHeaders), ", ") + ")"
+			path += " (with the header " + strings.Join(seq.SortedKeys(e.Route.MatchHeaders), ", ") + ")"
 		}
 		paths = append(paths, path)
 	}

@@ -256,7 +256,8 @@ func conditions(r *model.Route) []string {
 	if r.Exact {
 		f.add("Path", "exactly "+r.Path)
 	}
-	f.add("Only With Headers", strings.Join(seq.Map(base.Keys(r.MatchHeaders), func(name string) string { return name + ": " + r.MatchHeaders[name] }), ", "))
+	f.add("Only With Headers",
+		strings.Join(seq.Map(seq.SortedKeys(r.MatchHeaders), func(name string) string { return name + ": " + r.MatchHeaders[name] }), ", "))
 	if r.Weight > 0 {
 		f.add("Weight", fmt.Sprint(r.Weight))
 	}
@@ -289,8 +290,8 @@ func handling(r *model.Route) []string {
 	if r.Timeout != 0 {
 		f.add("Timeout", r.Timeout.String())
 	}
-	f.add("Request Headers", strings.Join(base.Keys(r.RequestHeaders), ", "))
-	f.add("Response Headers", strings.Join(base.Keys(r.ResponseHeaders), ", "))
+	f.add("Request Headers", strings.Join(seq.SortedKeys(r.RequestHeaders), ", "))
+	f.add("Response Headers", strings.Join(seq.SortedKeys(r.ResponseHeaders), ", "))
 	if r.Compress {
 		f.add("Compression", "gzip")
 	}

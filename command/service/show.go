@@ -11,6 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
 )
@@ -166,7 +167,7 @@ func Show(o *base.IO, s *insight.Service, instances []*insight.ServiceInstance, 
 func details(o *base.IO, i *insight.ServiceInstance) {
 	o.Title("Instance " + base.Clean(endpoint(i)))
 	fields := []string{"ID", i.ID, "Job ID", i.JobID, "Node ID", i.NodeID, "Weight", strconv.Itoa(i.Route.Weight)}
-	for _, k := range base.Keys(i.Meta) {
+	for _, k := range seq.SortedKeys(i.Meta) {
 		fields = append(fields, "Meta "+base.Clean(k), i.Meta[k])
 	}
 	for _, c := range i.Checks {

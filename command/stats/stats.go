@@ -4,13 +4,13 @@ package stats
 import (
 	"context"
 	"flag"
-	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/usage"
 )
@@ -188,7 +188,7 @@ func (s *stats) instances(ctx context.Context, o *base.IO, list []*usage.Instanc
 	wg.Wait()
 	var rows [][]string
 	for i, in := range list {
-		for _, name := range slices.Sorted(maps.Keys(in.Tasks)) {
+		for _, name := range seq.SortedKeys(in.Tasks) {
 			var history usage.Series
 			if at := slices.IndexFunc(histories[i], func(t *usage.Task) bool { return t.Name == name }); at >= 0 {
 				history = histories[i][at].History

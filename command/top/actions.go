@@ -21,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/command/job"
 	"github.com/steppe-project/steppe/command/node"
 	"github.com/steppe-project/steppe/internal/errtext"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/standing"
@@ -246,7 +247,7 @@ func (s *screen) shell(r *row) tea.Cmd {
 		return c.Allocations().Get(ctx, r.id, &api.Query{Namespace: r.namespace})
 	}
 	return load(s, read, func(a *model.Allocation) tea.Cmd {
-		tasks := slices.DeleteFunc(base.Keys(a.TaskStates), func(name string) bool { return a.TaskStates[name].State != model.TaskRunning })
+		tasks := slices.DeleteFunc(seq.SortedKeys(a.TaskStates), func(name string) bool { return a.TaskStates[name].State != model.TaskRunning })
 		return s.choose("Running task", tasks, func(task string) tea.Cmd { return s.runShell(r, task) })
 	})
 }

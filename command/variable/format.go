@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/varfile"
 	"github.com/steppe-project/steppe/model"
 )
@@ -69,7 +70,7 @@ func (p *output) print(o *base.IO, v *model.Variable) error {
 	}
 	o.Title("Items")
 	var pairs []string
-	for _, key := range base.Keys(v.Items) {
+	for _, key := range seq.SortedKeys(v.Items) {
 		value := v.Items[key]
 		if value != strings.TrimSpace(base.Clean(value)) { // make a trailing newline in a password visible
 			value = strconv.Quote(value)

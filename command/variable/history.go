@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -46,7 +47,7 @@ func history(ctx context.Context, o *base.IO, args []string, data base.DataOptio
 // changes names the items that differ, without their values.
 func changes(before, after *model.Variable) string {
 	var parts []string
-	for _, key := range base.Keys(after.Items) {
+	for _, key := range seq.SortedKeys(after.Items) {
 		old, existed := before.Items[key]
 		switch {
 		case !existed:
@@ -55,7 +56,7 @@ func changes(before, after *model.Variable) string {
 			parts = append(parts, "changed "+key)
 		}
 	}
-	for _, key := range base.Keys(before.Items) {
+	for _, key := range seq.SortedKeys(before.Items) {
 		if _, kept := after.Items[key]; !kept {
 			parts = append(parts, "removed "+key)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/varfile"
 	"github.com/steppe-project/steppe/model"
 )
@@ -63,7 +64,7 @@ func (p *put) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	if p.verbose {
-		o.Say("Writing %q to %q in namespace %q", base.Keys(v.Items), v.Path, v.Namespace)
+		o.Say("Writing %q to %q in namespace %q", seq.SortedKeys(v.Items), v.Path, v.Namespace)
 	}
 	out, meta, err := p.write(ctx, o.Client.Variables(), v)
 	switch {
@@ -83,7 +84,7 @@ func (p *put) Run(ctx context.Context, o *base.IO, args []string) error {
 		return p.print(o, out)
 	}
 	// Without a terminal the output often goes to the log of a CI run, where no secret belongs.
-	keys := base.Keys(out.Items)
+	keys := seq.SortedKeys(out.Items)
 	out.Items = nil
 	return o.PrintJSON(struct {
 		*model.Variable
@@ -111,7 +112,7 @@ func (p *put) write(ctx context.Context, vars api.Variables, v *model.Variable) 
 	}
 	if len(now.Items) > 0 {
 		return nil, meta, model.Errorf(model.CodeConflict, "variable %q also has %q, which this would drop: add -force to do so, or keep them with\n"+
-			"  steppe var get %[1]s | steppe var put - KEY=VALUE", v.Path, base.Keys(now.Items))
+			"  steppe var get %[1]s | steppe var put - KEY=VALUE", v.Path, seq.SortedKeys(now.Items))
 	}
 	return vars.Put(ctx, v, &now.ModifyIndex, nil)
 }

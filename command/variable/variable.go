@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/trash"
 )
@@ -76,7 +77,7 @@ func (g *get) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	value, ok := v.Items[g.item]
 	if !ok {
-		return model.Errorf(model.CodeNotFound, "variable %q has no item %q; it has %q", v.Path, g.item, base.Keys(v.Items))
+		return model.Errorf(model.CodeNotFound, "variable %q has no item %q; it has %q", v.Path, g.item, seq.SortedKeys(v.Items))
 	}
 	if base.Terminal(o.Out) != nil && !strings.HasSuffix(value, "\n") {
 		value += "\n"

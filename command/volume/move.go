@@ -156,7 +156,7 @@ func awaitUsers(ctx context.Context, o *base.IO, v *model.HostVolume, jobs []str
 			looked = time.Now()
 		}
 		if len(waiting) > 0 && time.Since(began) > startPatience {
-			job := base.Clean(base.Keys(waiting)[0])
+			job := base.Clean(seq.SortedKeys(waiting)[0])
 			return &base.Exit{Code: base.ExitError, Text: "The volume is on node " + base.Clean(now.NodeName) +
 				", but job " + job + " does not run there yet. See: steppe explain " + job}
 		}
@@ -166,7 +166,7 @@ func awaitUsers(ctx context.Context, o *base.IO, v *model.HostVolume, jobs []str
 
 // reviewWaiting removes the jobs that have been stopped or purged meanwhile. If tell is set, it names the others.
 func reviewWaiting(ctx context.Context, o *base.IO, v *model.HostVolume, waiting map[string]bool, tell bool) {
-	for _, id := range base.Keys(waiting) {
+	for _, id := range seq.SortedKeys(waiting) {
 		job, _, err := o.Client.Jobs().Get(ctx, id, inNamespace(v.Namespace))
 		if err == nil && job.Stop || model.CodeOf(err) == model.CodeNotFound {
 			delete(waiting, id)

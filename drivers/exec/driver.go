@@ -56,19 +56,20 @@ func New() *Driver {
 
 // ConfigSchema implements plugins.Base.
 func (d *Driver) ConfigSchema(context.Context) (*plugins.Spec, error) {
-	return &plugins.Spec{Object: map[string]*plugins.Spec{
-		"no_pivot_root":            plugins.WithDefault(plugins.Attr("no_pivot_root", "bool", false), "false"),
-		"default_pid_mode":         plugins.WithDefault(plugins.Attr("default_pid_mode", "string", false), `"private"`),
-		"default_ipc_mode":         plugins.WithDefault(plugins.Attr("default_ipc_mode", "string", false), `"private"`),
-		"allow_caps":               plugins.Attr("allow_caps", "list(string)", false),
-		"allow_privileged":         plugins.Attr("allow_privileged", "bool", false),
-		"allow_root":               plugins.Attr("allow_root", "bool", false),
-		"allow_host_network_admin": plugins.Attr("allow_host_network_admin", "bool", false),
-		"pids_limit":               plugins.Attr("pids_limit", "number", false),
-		"denied_host_uids":         plugins.Attr("denied_host_uids", "string", false),
-		"denied_host_gids":         plugins.Attr("denied_host_gids", "string", false),
-		"chroot_env":               plugins.Attr("chroot_env", "map(string)", false),
-	}}, nil
+	return settings.Schema(map[string]*plugins.Spec{
+		"no_pivot_root":    plugins.WithDefault(plugins.Attr("no_pivot_root", "bool", false), "false"),
+		"default_pid_mode": plugins.WithDefault(plugins.Attr("default_pid_mode", "string", false), `"private"`),
+		"default_ipc_mode": plugins.WithDefault(plugins.Attr("default_ipc_mode", "string", false), `"private"`),
+	}, map[string]string{
+		"allow_caps":               "list(string)",
+		"allow_privileged":         "bool",
+		"allow_root":               "bool",
+		"allow_host_network_admin": "bool",
+		"pids_limit":               "number",
+		"denied_host_uids":         "string",
+		"denied_host_gids":         "string",
+		"chroot_env":               "map(string)",
+	}), nil
 }
 
 // SetConfig implements plugins.Base.
@@ -121,18 +122,19 @@ func (d *Driver) settings() config {
 
 // TaskConfigSchema implements plugins.Driver.
 func (d *Driver) TaskConfigSchema(context.Context) (*plugins.Spec, error) {
-	return &plugins.Spec{Object: map[string]*plugins.Spec{
-		"command":            plugins.Attr("command", "string", true),
-		"args":               plugins.Attr("args", "list(string)", false),
-		"work_dir":           plugins.Attr("work_dir", "string", false),
-		"pid_mode":           plugins.Attr("pid_mode", "string", false),
-		"ipc_mode":           plugins.Attr("ipc_mode", "string", false),
-		"cap_add":            plugins.Attr("cap_add", "list(string)", false),
-		"cap_drop":           plugins.Attr("cap_drop", "list(string)", false),
-		"pids_limit":         plugins.Attr("pids_limit", "number", false),
-		"oom_score_adj":      plugins.Attr("oom_score_adj", "number", false),
-		"cgroup_v1_override": plugins.Attr("cgroup_v1_override", "map(string)", false),
-	}}, nil
+	return settings.Schema(map[string]*plugins.Spec{
+		"command": plugins.Attr("command", "string", true),
+	}, map[string]string{
+		"args":               "list(string)",
+		"work_dir":           "string",
+		"pid_mode":           "string",
+		"ipc_mode":           "string",
+		"cap_add":            "list(string)",
+		"cap_drop":           "list(string)",
+		"pids_limit":         "number",
+		"oom_score_adj":      "number",
+		"cgroup_v1_override": "map(string)",
+	}), nil
 }
 
 // Capabilities implements plugins.Driver.

@@ -45,14 +45,15 @@ func NewOn(tree *cgroup.Tree) *Driver {
 
 // ConfigSchema implements plugins.Base.
 func (d *Driver) ConfigSchema(context.Context) (*plugins.Spec, error) {
-	return &plugins.Spec{Object: map[string]*plugins.Spec{
-		"enabled":          plugins.WithDefault(plugins.Attr("enabled", "bool", false), "false"),
-		"no_cgroups":       plugins.WithDefault(plugins.Attr("no_cgroups", "bool", false), "false"),
-		"pids_limit":       plugins.Attr("pids_limit", "number", false),
-		"denied_host_uids": plugins.Attr("denied_host_uids", "string", false),
-		"denied_host_gids": plugins.Attr("denied_host_gids", "string", false),
-		"denied_envvars":   plugins.Attr("denied_envvars", "list(string)", false),
-	}}, nil
+	return settings.Schema(map[string]*plugins.Spec{
+		"enabled":    plugins.WithDefault(plugins.Attr("enabled", "bool", false), "false"),
+		"no_cgroups": plugins.WithDefault(plugins.Attr("no_cgroups", "bool", false), "false"),
+	}, map[string]string{
+		"pids_limit":       "number",
+		"denied_host_uids": "string",
+		"denied_host_gids": "string",
+		"denied_envvars":   "list(string)",
+	}), nil
 }
 
 // SetConfig implements plugins.Base.
@@ -81,15 +82,16 @@ func (d *Driver) settings() config {
 
 // TaskConfigSchema implements plugins.Driver.
 func (d *Driver) TaskConfigSchema(context.Context) (*plugins.Spec, error) {
-	return &plugins.Spec{Object: map[string]*plugins.Spec{
-		"command":            plugins.Attr("command", "string", true),
-		"args":               plugins.Attr("args", "list(string)", false),
-		"work_dir":           plugins.Attr("work_dir", "string", false),
-		"cgroup_v1_override": plugins.Attr("cgroup_v1_override", "map(string)", false),
-		"cgroup_v2_override": plugins.Attr("cgroup_v2_override", "string", false),
-		"denied_envvars":     plugins.Attr("denied_envvars", "list(string)", false),
-		"oom_score_adj":      plugins.Attr("oom_score_adj", "number", false),
-	}}, nil
+	return settings.Schema(map[string]*plugins.Spec{
+		"command": plugins.Attr("command", "string", true),
+	}, map[string]string{
+		"args":               "list(string)",
+		"work_dir":           "string",
+		"cgroup_v1_override": "map(string)",
+		"cgroup_v2_override": "string",
+		"denied_envvars":     "list(string)",
+		"oom_score_adj":      "number",
+	}), nil
 }
 
 // Capabilities implements plugins.Driver.

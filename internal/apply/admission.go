@@ -10,6 +10,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/errtext"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -100,7 +101,7 @@ func (s *Set) checkBatches() (batches [][]*Step) {
 			regions[st.source.Region] = append(regions[st.source.Region], st)
 		}
 	}
-	for _, region := range sortedKeys(regions) {
+	for _, region := range seq.SortedKeys(regions) {
 		batches = append(batches, split(regions[region], maxCheckBytes)...)
 	}
 	if len(batches) > len(regions) {

@@ -19,10 +19,8 @@ package apply
 import (
 	"context"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/lazy"
@@ -86,8 +84,6 @@ func (s *Set) Plan(ctx context.Context) ([]*Step, error) {
 
 // Name returns the set's name, which is settled once its files are read.
 func (s *Set) Name() string { return s.options.Set }
-
-func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
 
 // prunesAll reports whether -prune also removes the jobs of the set that may belong to another Compose project.
 func (a *Options) prunesAll() bool { return a.Prune && a.Force }

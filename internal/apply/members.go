@@ -27,7 +27,7 @@ func (s *Set) readList(ctx context.Context) (index uint64) {
 }
 
 func keysOnlyIn(own, other map[string]string) []string {
-	return seq.Select(sortedKeys(own), func(key string) bool { return other[key] == "" })
+	return seq.Select(seq.SortedKeys(own), func(key string) bool { return other[key] == "" })
 }
 
 // changeList adds the step that changes the set's list. Members join before they are written, and leave after they are

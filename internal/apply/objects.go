@@ -67,7 +67,7 @@ func (x *objectIndex) managed(job *model.Job) bool {
 // bases returns those of the lists that have been read.
 func (x *objectIndex) bases() []kube.Basis {
 	var bases []kube.Basis
-	for _, namespace := range sortedKeys(x.lists) {
+	for _, namespace := range seq.SortedKeys(x.lists) {
 		if b := x.lists[namespace].Basis; b != nil {
 			bases = append(bases, *b)
 		}

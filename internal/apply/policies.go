@@ -14,6 +14,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/policy"
@@ -215,7 +216,7 @@ func (s *Set) label(have *tenancy.Namespace, labels map[string]string) {
 	meta := map[string]string{}
 	maps.Copy(meta, have.Meta)
 	var lines []string
-	for _, key := range sortedKeys(labels) {
+	for _, key := range seq.SortedKeys(labels) {
 		if old, was := meta[key]; !was || old != labels[key] {
 			lines = append(lines, "+ "+key+"="+labels[key])
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/apply/workload"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/jobdiff"
 	"github.com/steppe-project/steppe/model/kube"
@@ -169,7 +170,7 @@ func (s *Set) namespaces(ctx context.Context, b *Bundle) error {
 	for _, p := range b.Policies {
 		names = append(names, p.Namespace)
 	}
-	names = append(names, sortedKeys(b.NamespaceLabels)...)
+	names = append(names, seq.SortedKeys(b.NamespaceLabels)...)
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
 		labels := b.NamespaceLabels[name]
@@ -361,12 +362,12 @@ func setLabel(namespace, set string) string {
 // keysDiff lists the keys that are removed, added or changed, each after -, + or +/-. It never shows a value.
 func keysDiff[V comparable](before, after map[string]V) string {
 	var lines []string
-	for _, key := range sortedKeys(before) {
+	for _, key := range seq.SortedKeys(before) {
 		if _, stays := after[key]; !stays {
 			lines = append(lines, "- "+key)
 		}
 	}
-	for _, key := range sortedKeys(after) {
+	for _, key := range seq.SortedKeys(after) {
 		if old, was := before[key]; !was {
 			lines = append(lines, "+ "+key)
 		} else if old != after[key] {

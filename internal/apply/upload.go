@@ -12,6 +12,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/upload"
 	"github.com/steppe-project/steppe/model"
 )
@@ -75,7 +76,7 @@ func (s *Set) readFiles(ctx context.Context) error {
 	if err := checkSetName(a.Set); err != nil {
 		return err
 	}
-	for _, name := range sortedKeys(s.options.upload.Vars) {
+	for _, name := range seq.SortedKeys(s.options.upload.Vars) {
 		a.Files.Vars = append(a.Files.Vars, name+"="+s.options.upload.Vars[name])
 	}
 	if !s.options.converts {

@@ -7,10 +7,10 @@ import (
 	"context"
 	"encoding/json"
 	"log/slog"
-	"maps"
-	"slices"
 	"strings"
 	"sync"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 const (
@@ -100,7 +100,7 @@ func (l *lineLog) structured(message string, fields map[string]any) {
 	if module, ok := fields["@module"].(string); ok && module != "" {
 		attrs = append(attrs, "module", module)
 	}
-	for _, key := range slices.Sorted(maps.Keys(fields)) {
+	for _, key := range seq.SortedKeys(fields) {
 		if !strings.HasPrefix(key, "@") {
 			attrs = append(attrs, key, fields[key])
 		}

@@ -3,14 +3,14 @@ package host
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Limits of one string that holds ${...} or %{...}, and of an expression in a
@@ -84,7 +84,7 @@ func checkTemplates(path string, v any) []Problem {
 			out = append(out, checkTemplates(fmt.Sprintf("%s[%d]", path, i), element)...)
 		}
 	case map[string]any:
-		for _, key := range slices.Sorted(maps.Keys(v)) {
+		for _, key := range seq.SortedKeys(v) {
 			inner := strings.TrimPrefix(path+"."+key, ".")
 			if p := checkTemplate(key); p != "" {
 				out = append(out, Problem{inner, p})

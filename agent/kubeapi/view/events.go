@@ -2,8 +2,6 @@ package view
 
 import (
 	"cmp"
-	"maps"
-	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -12,6 +10,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 )
@@ -138,7 +137,7 @@ func (r *Reader) podEvents(a *model.Allocation) []*corev1.Event {
 	agent := corev1.EventSource{Component: fromAgent, Host: node}
 	placed := happening{reason: "Scheduled", message: "Placed on " + node + " as allocation " + a.ID, time: a.CreateTime, index: a.CreateIndex}
 	out := []*corev1.Event{placed.event(pod, corev1.EventSource{Component: fromScheduler})}
-	for _, task := range slices.Sorted(maps.Keys(a.TaskStates)) {
+	for _, task := range seq.SortedKeys(a.TaskStates) {
 		if a.TaskStates[task] == nil {
 			continue
 		}

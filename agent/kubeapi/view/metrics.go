@@ -3,15 +3,14 @@ package view
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"math"
-	"slices"
 	"time"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/usage"
 )
@@ -79,7 +78,7 @@ func (r *Reader) podMetrics(res *kinds.Resource, name Name) (kinds.Object, error
 	}
 	o := measurement(res, name, r.podNamed(name).Labels, in.Time)
 	var containers []any
-	for _, task := range slices.Sorted(maps.Keys(in.Tasks)) {
+	for _, task := range seq.SortedKeys(in.Tasks) {
 		containers = append(containers, map[string]any{"name": containerName(task), "usage": usageOf(in.Tasks[task])})
 	}
 	o.Object["containers"] = containers

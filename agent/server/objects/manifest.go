@@ -4,11 +4,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -30,7 +30,7 @@ func checkManifest(o *kube.Object) error {
 	case head.Kind != o.Key.Kind || head.Metadata["name"] != o.Key.Name:
 		return errors.New("its manifest has another kind or name")
 	}
-	for _, key := range slices.Sorted(maps.Keys(head.Metadata)) {
+	for _, key := range seq.SortedKeys(head.Metadata) {
 		if !slices.Contains(strings.Fields("name generateName namespace labels annotations"), key) {
 			return fmt.Errorf("metadata.%s cannot be written here: remove it, or use kubectl", key)
 		}

@@ -21,13 +21,13 @@ package compose
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/routing/tags"
 )
@@ -285,7 +285,7 @@ func (p *project) store(path string, items map[string]string) {
 	}
 }
 
-func keys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
+func keys[V any](m map[string]V) []string { return seq.SortedKeys(m) }
 
 func each(texts []string, change func(string) string) (changed []string) {
 	for _, text := range texts {

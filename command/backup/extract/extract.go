@@ -6,7 +6,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/command/backup/source"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/drivers/storage/backup"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -151,7 +151,7 @@ func (x *extract) choose(runs []*backup.Run, name string) (backup.RunVolume, err
 		}
 	}
 	var rows [][]string
-	for _, id := range base.Keys(latest) {
+	for _, id := range seq.SortedKeys(latest) {
 		rows = append(rows, []string{id, latest[id].Namespace + "/" + latest[id].Name, latest[id].NodeName})
 		ambiguous = ambiguous || chosen != nil && latest[id].Namespace != chosen.Namespace
 	}
@@ -164,7 +164,7 @@ func (x *extract) choose(runs []*backup.Run, name string) (backup.RunVolume, err
 		return backup.RunVolume{}, model.Errorf(model.CodeNotFound, "volume %q has no backup%s; steppe backup extract ADDRESS lists all backups", name, x.at)
 	}
 	hint := "steppe backup extract ADDRESS lists all backups"
-	if near := base.Closest(name, slices.Sorted(maps.Keys(known))); near != "" {
+	if near := base.Closest(name, seq.SortedKeys(known)); near != "" {
 		hint = fmt.Sprintf("did you mean %q?", near)
 	}
 	return backup.RunVolume{}, model.Errorf(model.CodeNotFound, "no backup has a volume %q; %s", name, hint)

@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/tinylib/msgp/msgp"
+
+	"github.com/steppe-project/steppe/plugins"
 )
 
 // Block is a configuration block that is being read.
@@ -300,3 +302,11 @@ func Encode(values map[string]any) ([]byte, error) {
 
 // Values are all settings of an encoded block, for code that does not read it key by key.
 func Values(b []byte) map[string]any { return Parse(b).values }
+
+// Schema returns the schema of a block. It adds to specs the optional attributes, which are given with their types.
+func Schema(specs map[string]*plugins.Spec, optional map[string]string) *plugins.Spec {
+	for name, typ := range optional {
+		specs[name] = plugins.Attr(name, typ, false)
+	}
+	return &plugins.Spec{Object: specs}
+}

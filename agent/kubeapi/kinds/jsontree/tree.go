@@ -13,6 +13,8 @@ import (
 	"sync"
 
 	kjson "sigs.k8s.io/json"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Map is a JSON object.
@@ -119,7 +121,7 @@ func Only(object Map, keys ...string) Map {
 }
 
 // Keys returns a map's keys in order.
-func Keys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
+func Keys[V any](m map[string]V) []string { return seq.SortedKeys(m) }
 
 // Ensure is At, but adds the objects that are missing.
 func Ensure(object Map, keys ...string) Map {
