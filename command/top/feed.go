@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/usage"
@@ -107,7 +108,7 @@ func (f *feed) run(ctx context.Context) {
 		if model.CodeOf(err) == model.CodeDenied {
 			f.adoptLogin()
 		}
-		sleep(attempt, max(retry, w.rest))
+		wake.Sleep(attempt, max(retry, w.rest))
 		cancel()
 	}
 }
@@ -118,13 +119,6 @@ func (f *feed) adoptLogin() {
 	if token != f.lastSaved {
 		f.lastSaved = token
 		_ = f.useToken(token) // if it is malformed, the refusal of the old one stays on the screen
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }
 
@@ -167,7 +161,7 @@ func (w *watch) run(ctx context.Context) error {
 	listening.Go(func() { fail(w.listen(ctx, index, changed)) })
 	for err == nil {
 		due := time.After(usage.Step) // usage has no events
-		sleep(ctx, w.rest)
+		wake.Sleep(ctx, w.rest)
 		select {
 		case <-changed:
 		case <-due:

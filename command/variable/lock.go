@@ -13,6 +13,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -145,7 +146,7 @@ func (l *lock) acquire(ctx context.Context, o *base.IO, v *model.Variable) (*hol
 			return nil, err
 		default:
 			failures++
-			pause(ctx, retryPause)
+			wake.Sleep(ctx, retryPause)
 		}
 	}
 	return nil, ctx.Err()
@@ -160,14 +161,14 @@ func mayPass(err error) bool {
 // awaitChange returns when it is worth asking for the lock again.
 func (l *lock) awaitChange(ctx context.Context, vars api.Variables, v *model.Variable) {
 	if l.backoff > 0 {
-		pause(ctx, l.backoff)
+		wake.Sleep(ctx, l.backoff)
 		return
 	}
 	if v.Lock == nil { // it was released while the answer was made
 		return
 	}
 	if _, _, err := vars.Get(ctx, v.Path, &api.Query{Namespace: v.Namespace, Index: v.ModifyIndex, Wait: time.Minute}); err != nil {
-		pause(ctx, max(retryPause, min(l.ttl/3, model.DefaultLockTTL))) // a token that may write need not be allowed to read
+		wake.Sleep(ctx, max(retryPause, min(l.ttl/3, model.DefaultLockTTL))) // a token that may write need not be allowed to read
 	}
 }
 
@@ -178,13 +179,6 @@ func (l *lock) release(ctx context.Context, o *base.IO, held *model.Variable) {
 		o.Say("The lock on %q was not released, and ends by itself: %v", held.Path, err)
 	} else if l.verbose {
 		o.Say("Released the lock on %q", held.Path)
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }
 
@@ -214,7 +208,7 @@ type renewal struct {
 // renew reports renewals until ctx ends. It gives up on a slow request early enough to send another.
 func (h *holder) renew(ctx context.Context, wait time.Duration, out chan<- renewal) {
 	for {
-		pause(ctx, wait)
+		wake.Sleep(ctx, wait)
 		r := renewal{sent: time.Now()}
 		attempt, cancel := context.WithTimeout(ctx, h.ttl/2)
 		_, _, r.err = h.vars.RenewLock(attempt, h.held, nil)

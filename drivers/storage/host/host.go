@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/storage/btrfs"
+	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -125,15 +126,7 @@ func (p *Provider) CreateVolume(_ context.Context, id string, parameters map[str
 	if err := s.apply(draft); err != nil {
 		return "", err
 	}
-	return data, errors.Join(os.Rename(draft, data), syncDir(home), syncDir(p.dir), syncDir(filepath.Dir(p.dir)))
-}
-
-func syncDir(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
+	return data, errors.Join(os.Rename(draft, data), durable.Sync(home), durable.Sync(p.dir), durable.Sync(filepath.Dir(p.dir)))
 }
 
 // DeleteVolume implements plugins.Storage. It refuses to delete a volume that contains a mount point,

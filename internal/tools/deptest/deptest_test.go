@@ -54,7 +54,7 @@ var rules = []rule{
 	{pkgs: "drivers/storage/mirror", only: []string{"drivers/storage/tree", "internal/durable"}, why: "it copies trees, and knows nothing of volumes"},
 	{pkgs: "drivers/storage/btrfs", only: []string{"drivers/storage/tree", "internal/durable", "internal/keylock"},
 		why: "it runs inside the agent, and knows only files and mounts"},
-	{pkgs: "drivers/storage/host", only: []string{"plugins", "drivers/storage/btrfs"},
+	{pkgs: "drivers/storage/host", only: []string{"plugins", "drivers/storage/btrfs", "internal/durable"},
 		why: "it knows its contract, and unmounts the images of a volume that it deletes"},
 	{pkgs: "drivers/storage/archive", only: []string{"drivers/storage/tree", "drivers/storage/untar"}, why: "it knows tar and trees"},
 	{pkgs: "drivers/...",

@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/agent/httpapi"
 	"github.com/steppe-project/steppe/command"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 func main() {
@@ -119,7 +120,7 @@ func spellings() string {
 	var b strings.Builder
 	b.WriteString(generated + "# Other spellings\n\nThese work, but help does not show them. See also [the common verbs](../command-line.md#verbs).\n")
 	tree := command.Tree()
-	for _, name := range base.Keys(command.OtherNames) {
+	for _, name := range seq.SortedKeys(command.OtherNames) {
 		c := tree[slices.IndexFunc(tree, func(c *base.Command) bool { return c.Name == command.OtherNames[name] })]
 		fmt.Fprintf(&b, "\n## steppe %s\n\nThe same as [`steppe %s`](%s).\n\n%s", name, c.Name, filepath.Base(page(c)), c.OwnMarkdown())
 	}
