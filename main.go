@@ -1,7 +1,6 @@
-// Steppe: a workload orchestrator in one binary. Everything is behind the command
-// line; the binary is also its own driver processes, container launcher and
-// task shim, which look at their arguments first. On other systems than Linux it
-// is the command line alone.
+// Steppe is a workload orchestrator in one binary. The same binary also runs as the driver processes, the container launcher
+// and the task shim, which check the arguments before the command line does. On systems other than Linux it contains only the
+// command line.
 package main
 
 import (

@@ -13,7 +13,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// endpoint is where one listener binds, and the address others are told.
+// endpoint holds the address that a listener binds to, and the address that it advertises.
 type endpoint struct {
 	bind      string // host:port
 	advertise string
@@ -21,7 +21,7 @@ type endpoint struct {
 
 type endpoints struct{ http, rpc, serf, wan endpoint }
 
-// resolve finds the endpoints of a configuration.
+// resolve computes each listener's bind and advertise addresses from the configuration.
 func resolve(cfg *config.Config) (endpoints, error) {
 	var e endpoints
 	for _, x := range []struct {
@@ -39,7 +39,7 @@ func resolve(cfg *config.Config) (endpoints, error) {
 		port := strconv.Itoa(x.port)
 		x.into.bind = net.JoinHostPort(host, port)
 		announce, err := announced(x.announce, host)
-		if err != nil && x.into == &e.wan && !cfg.WantsWAN() { // existing configurations advertise three addresses
+		if err != nil && x.into == &e.wan && !cfg.WantsWAN() { // WAN gossip is off, so do not require an advertise address for it
 			announce, _, err = net.SplitHostPort(e.serf.advertise)
 		}
 		if err != nil {

@@ -222,7 +222,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	return errors.Join(err, a.audit.Close(), a.dir.Close())
 }
 
-// httpURL is where the HTTP API is.
+// httpURL returns the URL of the agent's HTTP API.
 func (a *Agent) httpURL() string {
 	if a.cert.ServesTLS() {
 		return "https://" + a.ends.http.advertise

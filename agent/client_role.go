@@ -35,7 +35,7 @@ type clientRole struct {
 	handlers *rpc.Server
 	allocDir string
 	id       string
-	conns    chan net.Conn // from the tasks' sockets to the HTTP API
+	conns    chan net.Conn // carries connections from the tasks' API sockets to the HTTP API
 }
 
 // NodeID implements httpapi.Local.
@@ -64,7 +64,7 @@ const (
 func (a *Agent) runClient(ctx context.Context) error {
 	for began := time.Now(); !a.gossip.JoinAttempted() && time.Since(began) < twinPatience; {
 		if !wake.Sleep(ctx, twinPoll) {
-			return a.cl.client.Close() // the next agent of this process opens the same state
+			return a.cl.client.Close() // close the state file, so that the next agent in this process can open it
 		}
 	}
 	if a.srv == nil { // Raft detects a duplicate server by itself
@@ -105,7 +105,7 @@ func (a *Agent) copied(other string) error {
 // stopTasks makes the client stop and remove all its tasks when it shuts down.
 func (c *clientRole) stopTasks() { c.client.Retire() }
 
-// reach is how a client finds servers: its own process, or those gossip knows.
+// reach lets a client find servers: this process if it is one, or else the servers known from gossip.
 type reach struct{ a *Agent }
 
 // Addrs implements session.Servers.
@@ -221,7 +221,7 @@ func (a *Agent) clientConfig() (client.Config, error) {
 	return conf, nil
 }
 
-// setResources copies what the configuration says the node offers to jobs.
+// setResources copies the configured node resources into the client's configuration.
 func setResources(conf *client.Config, cfg *config.Config) {
 	cl := cfg.Client
 	conf.TotalMHz = cl.CPUTotalCompute
@@ -253,7 +253,7 @@ func artifactConfig(a *config.Artifact) artifact.Config {
 }
 
 func logReceiver(l *config.Logs) logship.Receiver {
-	u, _ := l.Receiver() // Validate has passed it
+	u, _ := l.Receiver() // Validate has already checked the URL
 	return logship.Receiver{
 		URL: u, CAFile: l.CAFile, CertFile: l.CertFile, KeyFile: l.KeyFile, TokenFile: l.TokenFile,
 		Headers: l.Headers, Labels: l.Labels, AllocLabel: l.AllocLabel,

@@ -4,6 +4,5 @@ package agent
 
 import "time"
 
-// wallClock is the machine's clock. Binaries built for tests of faults have
-// another one (clock_faults.go).
+// wallClock is the machine's clock. Fault-injection builds replace it (see clock_faults.go).
 func wallClock() func() time.Time { return time.Now }

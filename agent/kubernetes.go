@@ -9,7 +9,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 )
 
-// kubernetes returns the handler of the Kubernetes API. Only servers have the state for it, so a client asks one.
+// kubernetes returns the handler of the Kubernetes API. Only servers have the state for it, so a client agent relays requests to a server.
 func (a *Agent) kubernetes() http.Handler {
 	if a.srv != nil {
 		return a.srv.front

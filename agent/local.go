@@ -104,7 +104,7 @@ func (a *Agent) localState() *state.Store {
 	return store
 }
 
-// noCluster is the query.Consensus of a state that nobody replicates.
+// noCluster implements query.Consensus for a local, unreplicated state.
 type noCluster struct{}
 
 // ReadIndex implements query.Consensus.

@@ -39,8 +39,7 @@ func parseLevel(name string) (slog.Level, error) {
 	return 0, model.Errorf(model.CodeInvalid, "Unknown log level: %q is not one of trace, debug, info, warn, error", name)
 }
 
-// Logs is the agent's log: one handler that writes to the configured outputs
-// and to whoever monitors.
+// Logs is the agent's log handler. It writes to the configured outputs and to all log monitors.
 type Logs struct {
 	mu       sync.RWMutex
 	monitors map[*monitor]struct{}
@@ -88,7 +87,7 @@ func NewLogs(cfg *config.Config, w io.Writer) (*Logs, error) {
 	return l, nil
 }
 
-// SetLevel changes what is written from now on.
+// SetLevel changes the minimum log level.
 func (l *Logs) SetLevel(name string) error {
 	level, err := parseLevel(name)
 	if err == nil {

@@ -97,7 +97,7 @@ func moveObstacle(reread func() (*config.Config, error), lost []netip.Addr) stri
 	return ""
 }
 
-// addresses are those that the agent binds and advertises.
+// addresses returns the addresses that the agent binds and advertises.
 func (e endpoints) addresses() []netip.Addr {
 	var out []netip.Addr
 	for _, at := range []string{e.http.bind, e.http.advertise, e.rpc.bind, e.rpc.advertise, e.serf.bind, e.serf.advertise} {
@@ -126,7 +126,7 @@ func (a *Agent) usedAddresses() []netip.Addr {
 }
 
 func localAddresses() []netip.Addr {
-	all, _ := net.InterfaceAddrs() // without them no new address is found either
+	all, _ := net.InterfaceAddrs() // on an error, no replacement address is found either
 	var out []netip.Addr
 	for _, a := range all {
 		if p, err := netip.ParsePrefix(a.String()); err == nil {

@@ -9,8 +9,7 @@ import (
 	"time"
 )
 
-// part is one thing that runs for the agent's whole life. Parts are started in
-// order and stopped in the opposite order, each waited for before the next.
+// part is a component that runs for the agent's whole life. Parts are started in order, and stopped one at a time in reverse order.
 type part struct {
 	name string
 	run  func(ctx context.Context) error

@@ -35,7 +35,7 @@ func (a *Agent) rememberedPeers() []string {
 	return strings.Fields(string(b))
 }
 
-// peersPart keeps the file current, and removes it when the agent leaves for good.
+// peersPart keeps the peers file up to date, and removes it when the agent leaves the cluster permanently.
 func (a *Agent) peersPart() *part {
 	return &part{name: "peers", run: func(ctx context.Context) error {
 		sub := a.gossip.Subscribe()
@@ -59,7 +59,7 @@ func (a *Agent) peersPart() *part {
 	}}
 }
 
-// endPeers forgets the others when the agent leaves for good.
+// endPeers deletes the saved peer addresses when the agent leaves the cluster permanently.
 func (a *Agent) endPeers() error {
 	if !a.leaving.Load() {
 		return nil

@@ -14,8 +14,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Recover makes the stopped server of a configuration the only one of its cluster:
-// see consensus.Recover. addr is the address by which others will reach it.
+// Recover makes a stopped server the only member of its cluster; see consensus.Recover. addr is the address at which other
+// agents will reach it.
 func Recover(cfg *config.Config, logs *Logs, write, left bool) (r *consensus.Recovery, id, addr string, err error) {
 	if !cfg.Server.Enabled {
 		return nil, "", "", model.Errorf(model.CodeInvalid,

@@ -38,7 +38,7 @@ func (a *Agent) checkState(ctx context.Context, r io.Reader) error {
 	return a.mergeState(ctx, s, a.srv.store.Snapshot())
 }
 
-// planRestore says what adoptState would make of a snapshot.
+// planRestore previews the changes that restoring a snapshot would make; see adoptState.
 func (a *Agent) planRestore(ctx context.Context, r io.Reader) (*rewind.Plan, error) {
 	s, err := a.loadState(ctx, r)
 	if err != nil {
@@ -51,7 +51,7 @@ func (a *Agent) planRestore(ctx context.Context, r io.Reader) (*rewind.Plan, err
 	return fsm.PlanRewind(live, saved, s.Snapshot()), nil
 }
 
-// mergeState gives a snapshot the rows of the running cluster that a restore must not take back.
+// mergeState copies into a snapshot the running cluster's rows that a restore must not roll back.
 func (a *Agent) mergeState(ctx context.Context, s *state.Store, live *state.Snapshot) error {
 	now := a.srv.host.Now()
 	eval := func(id model.NamespacedID, job *model.Job) *model.Evaluation {
@@ -61,7 +61,7 @@ func (a *Agent) mergeState(ctx context.Context, s *state.Store, live *state.Snap
 		return err
 	}
 	state.KeepAccess(s, live)                         // another cluster's snapshot must not turn access control off
-	state.KeepToken(s, live, rpc.PrincipalOf(ctx).ID) // nor lock out the operator who restores it
+	state.KeepToken(s, live, rpc.PrincipalOf(ctx).ID) // the restore must not lock out the operator who runs it
 	if a.cert.Own.Load() != nil {
 		fsm.KeepTrust(s, live)
 	}
@@ -97,7 +97,7 @@ func (a *Agent) adoptState(ctx context.Context, r io.Reader) (io.WriterTo, error
 		}
 	}
 	ours := live.ClusterMetadata()
-	if ours == nil { // founded a moment ago
+	if ours == nil { // the cluster has only just been bootstrapped
 		ours = &model.ClusterMetadata{ClusterID: proposal.RandomID(), CreateTime: a.srv.host.Now().UnixNano()}
 	}
 	return fsm.OnHold(s, ours), nil

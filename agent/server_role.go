@@ -114,7 +114,7 @@ func (a *Agent) newServer() error {
 	s.tunnels = rpc.NewTunnels(rpc.TunnelsConfig{Authorize: server.AuthorizeTunnel(s.store), Logger: a.log.With("component", "tunnel")})
 	s.rpc = rpc.NewServer(rpc.Config{Router: router{a}, Pool: a.pool, Regions: regions{a}, Guard: a.guard,
 		Tunnels: s.tunnels, Logger: a.log.With("component", "rpc")})
-	var front *kubeapi.Front // which needs the server, and gives it a task
+	var front *kubeapi.Front // declared first, because it and the server refer to each other
 	s.server, err = server.New(a.serverConfig(), server.Deps{
 		Store: s.store, Host: s.host, RPC: s.rpc, Tunnels: s.tunnels, Pool: a.pool, Members: a.members, Federated: a.federated, Forget: a.forget,
 		Logger: a.log, Metrics: a.registry, LeaderTasks: func() []loop.Task { return []loop.Task{front.CollectorTask(auth.AsRoot)} },

@@ -36,7 +36,7 @@ func OpenStopped(cfg *config.Config) *Stopped {
 	s := &Stopped{a: &Agent{cfg: cfg}}
 	s.Fault = err
 	if _, statErr := os.Stat(filepath.Join(cfg.DataDir, "server", "raft")); statErr == nil {
-		// A server is no member of a cluster that was recovered without it.
+		// If the cluster was recovered without this server, the server is no longer a member.
 		s.HasLog = !admin.Marked(cfg.DataDir, admin.SupersededFile)
 	}
 	if err != nil {
@@ -85,13 +85,13 @@ func (s *Stopped) connect() (err error) {
 	return nil
 }
 
-// certificate is the agent's own. A server signs a new one, because its file may be lost or expired.
+// certificate provides the stopped agent's certificate. A server signs a new one, because its file may be lost or expired.
 func (s *Stopped) certificate() *port.Own {
 	dir := trust.Dir(s.a.cfg.DataDir)
 	if own, err := dir.Temporary(s.a.cert.Identity()); err == nil && own != nil {
 		return own
 	}
-	own, _ := dir.Load() // without one the other servers do not answer
+	own, _ := dir.Load() // without a certificate, calls to the other servers simply fail
 	return own
 }
 
@@ -124,7 +124,7 @@ func (s *Stopped) leaveGossip(ctx context.Context) error {
 	}
 	a.name = a.cfg.Name
 	if a.name == "" {
-		a.name, _ = os.Hostname() // only shown to people
+		a.name, _ = os.Hostname() // the name is only for display
 	}
 	pool, err := gossip.New(gossip.Config{ID: a.id, Bind: a.ends.serf.bind, Advertise: a.ends.serf.advertise,
 		Meta: a.meta(), Keys: a.ring.Keys(), Logger: a.log})

@@ -34,7 +34,7 @@ func (a Alerts) Receivers(ctx context.Context, q *Query) ([]*alert.Receiver, Met
 	return get[[]*alert.Receiver](ctx, a.c, "/v1/alerts/receivers", q)
 }
 
-// AddReceiver adds a receiver, and returns it with its defaults. With replace, its name may be taken.
+// AddReceiver adds a receiver, and returns it with its defaults. With replace, it overwrites a receiver of the same name.
 func (a Alerts) AddReceiver(ctx context.Context, r *alert.Receiver, replace bool) (*alert.Receiver, error) {
 	return put[alert.Receiver](ctx, a.c, "/v1/alerts/receivers", params("replace", strconv.FormatBool(replace)), r)
 }

@@ -6,18 +6,19 @@ import (
 	"github.com/steppe-project/steppe/model/policy"
 )
 
-// Upload is what the apply routes work on: either Files or Image.
+// Upload is the input of the apply endpoints: either Files or Image.
 type Upload struct {
-	// Files are read as steppe apply reads a directory that has only them. A single file is recognised by its content.
+	// Files are read the way steppe apply reads a directory that contains only these files. A single file's format is detected
+	// from its content.
 	Files []UploadedFile `json:",omitempty"`
 	Image *ImageRun      `json:",omitempty"`
-	// Set names the set. A single job file without it joins none.
+	// Set names the set that the applied objects belong to. If it is empty, a single job file joins no set.
 	Set string `json:",omitempty"`
 	// Vars are the variables of job files, and the whole environment of Compose files.
 	Vars map[string]string `json:",omitempty"`
 	// Prune and Force are the options of steppe apply. Prune needs Set.
 	Prune, Force bool
-	// Digest is that of a plan. With it, apply answers with a conflict if the plan has become another.
+	// Digest is the digest of an earlier plan. If it is set, apply fails with a conflict when the plan has changed.
 	Digest string `json:",omitempty"`
 }
 
@@ -56,7 +57,7 @@ type ApplyResult struct {
 	Applied bool
 }
 
-// FileMessage is a problem or a warning. Its place is empty as far as it is not known.
+// FileMessage is a problem or a warning. Unknown parts of its location are left empty.
 type FileMessage struct {
 	File         string
 	Line, Column int

@@ -18,7 +18,7 @@ func (b Backups) Status(ctx context.Context) (*backup.Status, error) {
 	return withoutMeta(getObject[backup.Status](ctx, b.c, "/v1/backup", nil))
 }
 
-// Setup tries an address, and makes it the place of backups. The result has the key, which no later call reveals.
+// Setup tests a destination, and configures backups to use it. The result contains the encryption key, which no later call reveals.
 func (b Backups) Setup(ctx context.Context, s *backup.Setup) (*backup.SetupResult, error) {
 	return put[backup.SetupResult](ctx, b.c, "/v1/backup/init", nil, s)
 }
@@ -28,7 +28,7 @@ func (b Backups) Change(ctx context.Context, c *backup.Change) (*backup.Config, 
 	return put[backup.Config](ctx, b.c, "/v1/backup/settings", nil, c)
 }
 
-// Run asks for a backup now. That has ended once Saving.Served in Status has reached the result's Saving.Requested.
+// Run requests a backup now. The backup has finished once Saving.Served in Status reaches the result's Saving.Requested.
 func (b Backups) Run(ctx context.Context) (*backup.Config, error) {
 	return put[backup.Config](ctx, b.c, "/v1/backup/run", nil, nil)
 }
@@ -38,7 +38,7 @@ func (b Backups) Cancel(ctx context.Context) (*backup.Config, error) {
 	return put[backup.Config](ctx, b.c, "/v1/backup/cancel", nil, nil)
 }
 
-// Verify asks for a verification now. It is followed like Run, by Verifying.
+// Verify requests a verification now. Track it as described for Run, using Verifying instead of Saving.
 func (b Backups) Verify(ctx context.Context) (*backup.Config, error) {
 	return put[backup.Config](ctx, b.c, "/v1/backup/verify", nil, nil)
 }
@@ -59,7 +59,7 @@ func (b Backups) Include(ctx context.Context, in *backup.Inclusion, q *Query) ([
 	return *out, err
 }
 
-// Restore begins to restore a volume. Volumes shows how that goes on.
+// Restore starts restoring a volume. Call Volumes to see the progress.
 func (b Backups) Restore(ctx context.Context, r *backup.RestoreRequest, q *Query) (*backup.RestorePlan, error) {
 	return put[backup.RestorePlan](ctx, b.c, "/v1/backup/restore", q, r)
 }
@@ -69,7 +69,7 @@ func (b Backups) RestoreJob(ctx context.Context, r *backup.JobRestoreRequest, q 
 	return put[backup.JobRestorePlan](ctx, b.c, "/v1/backup/restore/job", q, r)
 }
 
-// Release ends the hold of a cluster that was restored from a backup.
+// Release ends the scheduling pause of a cluster that was restored from a backup.
 func (b Backups) Release(ctx context.Context, r backup.Release) (*backup.ReleaseResult, error) {
 	return put[backup.ReleaseResult](ctx, b.c, "/v1/backup/release", nil, r)
 }

@@ -313,8 +313,9 @@ func (c *Client) noAnswer(ctx context.Context, err error) error {
 	if cause, ok := errors.AsType[*url.Error](err); ok {
 		err = cause.Err // without the method and the URL
 	}
-	const windowsRefused = syscall.Errno(10061)                                                                   // WSAECONNREFUSED
-	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, windowsRefused) || errors.Is(err, fs.ErrNotExist) { // the latter: no such socket
+	const windowsRefused = syscall.Errno(10061) // WSAECONNREFUSED
+	// the last case is a Unix socket that does not exist
+	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, windowsRefused) || errors.Is(err, fs.ErrNotExist) {
 		return model.Errorf(model.CodeUnavailable, "%w at %s: %v", ErrNoAgent, c.cfg.Address, err)
 	}
 	return model.Errorf(model.CodeUnavailable, "no answer from %s: %v", c.cfg.Address, explainTLS(err))

@@ -73,7 +73,7 @@ func (v CSI) put(ctx context.Context, path string, volume *model.CSIVolume) (*mo
 	return written, out.Warnings, err
 }
 
-// sole returns the one object of an answer.
+// sole returns the only object in a response.
 func sole[T any](path string, list []*T) (*T, error) {
 	if len(list) != 1 || list[0] == nil {
 		return nil, model.Errorf(model.CodeInternal, "the answer of %s does not have the one object that was written", path)
@@ -93,7 +93,7 @@ func (v CSI) Delete(ctx context.Context, namespace, id string, secrets map[strin
 	return err
 }
 
-// Detach takes a volume from a node that cannot confirm that it has let go.
+// Detach forcibly detaches a volume from a node that cannot confirm that it has released the volume.
 func (v CSI) Detach(ctx context.Context, namespace, id, nodeID string) error {
 	_, err := v.c.Delete(ctx, csiPath(id)+"/detach", with(&Query{Namespace: namespace}, "node", nodeID), nil)
 	return err

@@ -96,8 +96,8 @@ func (i Images) Loaded(ctx context.Context) ([]*images.Status, error) {
 	return withoutMeta(get[[]*images.Status](ctx, i.c, "/v1/images", nil))
 }
 
-// Remove takes a name, or all names of a digest, from a loaded image. It fails with CodeConflict if a job uses the name,
-// and the image stays while an earlier version of a job needs it. force overrides both.
+// Remove removes a name, or all names of a digest, from a loaded image. It fails with CodeConflict if a job uses the name, and
+// the image is kept while an earlier job version needs it. force overrides both.
 func (i Images) Remove(ctx context.Context, name string, force bool) (*images.Removal, error) {
 	return put[images.Removal](ctx, i.c, "/v1/images/remove", nil, map[string]any{"Name": name, "Force": force})
 }

@@ -90,7 +90,7 @@ type JobPlan struct {
 	Note               string // as in Registered
 	// Replaced lists all instances that the update will replace. Stops lists only those of its first step.
 	Replaced []PlannedStop
-	// DataLoss repeats those of the warnings that are about data which ends with the stopped and replaced instances.
+	// DataLoss repeats the warnings about data that is lost when instances are stopped or replaced.
 	DataLoss []string `json:",omitempty"`
 }
 

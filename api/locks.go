@@ -17,15 +17,14 @@ const LockHeader = "X-Steppe-Lock"
 // in.Lock may set the TTL and delay. The result has the lock's ID. If the variable is locked, the cause of the
 // error is a *VariableConflict.
 //
-// Count the TTL from before the call, here and in RenewLock.
+// Callers should measure the TTL from just before they call AcquireLock or RenewLock.
 func (v Variables) AcquireLock(ctx context.Context, in *model.Variable, q *Query) (*model.Variable, Meta, error) {
 	sent := *in
 	sent.Lock = cmp.Or(in.Lock, &model.VariableLock{})
 	return v.Put(ctx, &sent, nil, with(q, "lock-acquire", "true"))
 }
 
-// RenewLock starts the TTL of the lock in held again. If the lock is lost, the cause of the error is a
-// *VariableConflict.
+// RenewLock restarts the TTL of held's lock. If the lock is lost, the cause of the error is a *VariableConflict.
 func (v Variables) RenewLock(ctx context.Context, held *model.Variable, q *Query) (*model.Variable, Meta, error) {
 	return v.asHolder(ctx, http.MethodPut, held, with(q, "lock-renew", "true"))
 }

@@ -20,17 +20,17 @@ func (c *Client) Objects() Objects { return Objects{c} }
 // Object is a Kubernetes object of a kind that is converted.
 type Object struct {
 	Namespace, Kind, Name string
-	// Manifest is its JSON. That of a ConfigMap or Secret has only the keys of its values.
+	// Manifest is the object's JSON. For a ConfigMap or Secret it contains the keys, but not the values.
 	Manifest string
 	// Job is the ID of a workload's job.
 	Job string `json:",omitempty"`
-	// Memo has what the converter found out for it.
+	// Memo holds facts about the object that the converter saved for later conversions.
 	Memo map[string]string `json:",omitempty"`
 	// WaitsFor, in a Commit, says what a workload lacks. Its job is written by whoever brings that.
 	WaitsFor string `json:",omitempty"`
 }
 
-// StoredObject is an object with what the servers know of it.
+// StoredObject is an object together with its server-side metadata.
 type StoredObject struct {
 	Object
 	// Waiting says why a workload's job has not been written from its manifest yet.
@@ -50,10 +50,10 @@ type ObjectList struct {
 	Commits bool
 }
 
-// ObjectsWrite changes objects together with what they stand for: all of it, or nothing. Each part names its
-// namespace, and needs the permission that it would by itself.
+// ObjectsWrite atomically changes objects together with the jobs, variables and policies derived from them. Each part names its
+// namespace, and needs the same permission as a separate write would.
 type ObjectsWrite struct {
-	// Bases are those of the lists that the jobs were converted with.
+	// Bases holds the Basis of each ObjectList that was used to convert the jobs.
 	Bases []kube.Basis
 	// Put replaces the objects of these names. New ones count as created in this order.
 	Put    []Object
@@ -101,13 +101,13 @@ type ObjectVariable struct {
 type ObjectsWritten struct {
 	// Stale is set if nothing was written, because a basis or something with a given index has changed.
 	Stale bool
-	// Bases are those of the request as they are afterwards.
+	// Bases holds the request's bases, updated to the state after the write.
 	Bases []kube.Basis
 	// Jobs has the answers to the request's Jobs.
 	Jobs []*Registered
 	// Custom has create, update, delete or unchanged for each of its Custom objects.
 	Custom []string `json:",omitempty"`
-	// Warnings are about its other parts.
+	// Warnings are about the parts of the request other than its jobs.
 	Warnings []string
 }
 

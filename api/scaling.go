@@ -23,7 +23,7 @@ func (s Scaling) Policy(ctx context.Context, id string, q *Query) (*model.Scalin
 	return getObject[model.ScalingPolicy](ctx, s.c, "/v1/scaling/policy/"+esc(id), q)
 }
 
-// Autoscaling reads why the groups of a job that have targets or schedules have their counts.
+// Autoscaling explains the current count of each of a job's groups that has scaling targets or schedules.
 func (j Jobs) Autoscaling(ctx context.Context, id string, q *Query) ([]*autoscale.Status, Meta, error) {
 	return get[[]*autoscale.Status](ctx, j.c, "/v1/job/"+esc(id)+"/autoscaling", q)
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/steppe-project/steppe/model/standing"
 )
 
-// Standings is the API for short lists with status words, which are cheap enough to fetch after every change.
+// Standings is the API for compact status lists of jobs, allocations and nodes, which are cheap enough to fetch after every change.
 type Standings struct{ c *Client }
 
 // Standings returns the API for short lists with status words.
@@ -26,7 +26,7 @@ type JobFilter struct{ JobID, ParentID string }
 // AllocFilter selects the allocations that match all of its fields that are set.
 type AllocFilter struct {
 	JobID, NodeID, ID string
-	// All includes those that have ended. Failures that nothing has replaced are always included.
+	// All includes allocations that have ended. Failed ones without a replacement are always included.
 	All bool
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/steppe-project/steppe/internal/errtext"
 )
 
-// Alerts of a server that refuses the caller's certificate (RFC 8446, 6).
+// TLS alert codes that a server sends when it refuses the client's certificate (RFC 8446, 6).
 const (
 	alertBadCertificate      = tls.AlertError(42)
 	alertUnknownAuthority    = tls.AlertError(48)

@@ -18,11 +18,11 @@ type Trash struct{ c *Client }
 // Trash returns the API for the trash.
 func (c *Client) Trash() Trash { return Trash{c} }
 
-// Forever returns a copy of q, which may be nil, with which Variables.Delete and a purging Jobs.Deregister erase at
-// once, together with what the trash has under the same name.
+// Forever returns a copy of q, which may be nil, that makes Variables.Delete and a purging Jobs.Deregister bypass the trash.
+// They then also erase trash items of the same name.
 func Forever(q *Query) *Query { return with(q, "forever", "true") }
 
-// Erase deletes a namespace without a way back, together with its trash.
+// Erase permanently deletes a namespace, together with its trash.
 func (n Namespaces) Erase(ctx context.Context, name string) error {
 	_, err := n.c.Delete(ctx, "/v1/namespace/"+esc(name), Forever(nil), nil)
 	return err
@@ -39,7 +39,7 @@ func (t Trash) Undo(ctx context.Context, ref trash.Ref) (*trash.Restored, error)
 	return put[trash.Restored](ctx, t.c, path, q, nil)
 }
 
-// Erase removes an item for good. Without an index, it removes all of that name.
+// Erase permanently removes an item from the trash. Without an index, it removes all items of that name.
 func (t Trash) Erase(ctx context.Context, ref trash.Ref) error {
 	path, q := trashRequest(ref)
 	_, err := t.c.Delete(ctx, path, q, nil)

@@ -9,7 +9,7 @@ import (
 	"github.com/steppe-project/steppe/model/usage"
 )
 
-// UsageAPI is the API for what groups, nodes and tasks use, now and in the last day.
+// UsageAPI is the API for the resource usage of groups, nodes and tasks, now and over the last day.
 type UsageAPI struct{ c *Client }
 
 // Usage returns the API for usage.

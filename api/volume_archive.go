@@ -21,7 +21,7 @@ type VolumeArchive struct {
 	Warnings []string
 }
 
-// VolumeExport is a tar archive on its way. Read fails if the transfer breaks. The caller must close it.
+// VolumeExport is a streaming tar archive. Read fails if the transfer breaks. The caller must close it.
 type VolumeExport struct {
 	io.ReadCloser
 	response *http.Response

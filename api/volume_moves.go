@@ -32,11 +32,11 @@ type PromoteOptions struct {
 	DryRun bool
 	// AcceptLoss allows a promotion that loses the writes since the standby's last renewal.
 	AcceptLoss bool
-	// Force takes the standby as it is although the volume's node answers, as after the loss of its disk.
+	// Force promotes the standby as it is, even though the volume's node is reachable. Use it after that node has lost its disk, for example.
 	Force bool
 }
 
-// Promote makes a volume's standby the volume. If the result is Lossless or Forced, this has begun a move.
+// Promote turns a volume's standby copy into the active volume. If the result is Lossless or Forced, the call has started a move.
 func (v Volumes) Promote(ctx context.Context, namespace, id string, o PromoteOptions) (*copies.Promotion, error) {
 	var out struct{ Promotion copies.Promotion }
 	_, err := v.c.Put(ctx, "/v1/volume/host/"+esc(id)+"/promote", &Query{Namespace: namespace}, o, &out)

@@ -148,7 +148,7 @@ func (x *tx) requireAddresses(next, before *model.Job) error {
 	if network == nil || x.claimJobAddresses(next) {
 		return nil
 	}
-	x.sweepAddresses() // the leader may not have swept since the latest purge
+	x.sweepAddresses() // free addresses now; the leader may not have since the last purge
 	x.claimJobAddresses(next)
 	had := before.ServiceNames()
 	for _, name := range next.ServiceNames() {
@@ -163,7 +163,7 @@ func (x *tx) requireAddresses(next, before *model.Job) error {
 // assignAddresses assigns an address to each entry of wanted that has none, and reports whether all have one now. If the
 // range is full, unused addresses are reclaimed early.
 func (x *tx) assignAddresses(wanted []model.ServiceAddress) bool {
-	// Returning services go first, so that new ones do not take their addresses.
+	// Handle services that had an address before first, so that new services do not take it.
 	for _, w := range wanted {
 		if now := x.ServiceAddress(w.Namespace, w.Name, ""); now == nil || now.UnusedSince != 0 {
 			x.markUsed(w.Namespace, w.Name)

@@ -10,8 +10,7 @@ import (
 	"github.com/steppe-project/steppe/model/alert"
 )
 
-// UpdateAlerts ends alerts, begins others, and removes ended ones. It skips what has been done already, so that it
-// can be proposed twice. No value.
+// UpdateAlerts ends alerts, begins new ones, and removes ended ones. It is idempotent, so it can safely be proposed twice. No value.
 type UpdateAlerts struct {
 	End     []AlertEnd     `msg:",omitempty"`
 	Begin   []*alert.Alert `msg:",omitempty"`
@@ -51,11 +50,11 @@ func (c *UpdateAlerts) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// AlertDelivery records an attempt to reach a receiver: either its Problem, or that it has confirmed the Status of
-// some alerts. It does nothing if the receiver has been removed since. No value.
+// AlertDelivery records an attempt to notify a receiver: either the Problem that made it fail, or the alerts whose Status was
+// delivered. It does nothing if the receiver has been removed since. No value.
 type AlertDelivery struct {
 	Receiver    string
-	CreateIndex uint64   // the receiver's
+	CreateIndex uint64   // the receiver's CreateIndex
 	Status      string   `msg:",omitempty"`
 	Alerts      []string `msg:",omitempty"`
 	Problem     string   `msg:",omitempty"`
@@ -93,8 +92,8 @@ func (c *AlertDelivery) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// PutReceiver adds a receiver. It fails with conflict if the name is taken, unless Replace is set. With Reseal, only
-// Sealed is changed, and only if it still is the text in Reseal. No value.
+// PutReceiver adds a receiver. It fails with conflict if the name is taken, unless Replace is set. If Reseal is set, only
+// Sealed is updated, and only if its stored value still equals Reseal. No value.
 type PutReceiver struct {
 	Receiver alert.Receiver
 	Replace  bool   `msg:",omitempty"`
@@ -128,7 +127,7 @@ func (c *PutReceiver) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// DeleteReceiver removes a receiver, and the record of what it was told. No value.
+// DeleteReceiver removes a receiver, and the record of the notifications sent to it. No value.
 type DeleteReceiver struct{ Name string }
 
 func (c *DeleteReceiver) apart() string { return "receiver " + c.Name }
@@ -174,7 +173,7 @@ func (c *PutSilence) apply(x *tx) (result, error) {
 	return new(next), nil
 }
 
-// DeleteSilences removes those of the silences that exist. No value.
+// DeleteSilences removes silences, ignoring any that do not exist. No value.
 type DeleteSilences struct{ IDs []string }
 
 func (c *DeleteSilences) apply(x *tx) (result, error) {

@@ -13,7 +13,7 @@ import (
 // only, and JobModifyIndex stays. So scaling adds nothing to the history, updates no instance, and lets a deployment
 // go on. A stored version has the count that the group had when it was registered.
 
-// descScaledToZero describes a deployment that has nothing left to do.
+// descScaledToZero is the status description of a deployment that scaling has left with no instances to deploy.
 const descScaledToZero = "Cancelled because the job was scaled to no instances"
 
 // withCount returns a copy of a job in which one group has another count.
@@ -34,7 +34,7 @@ func withCount(job *model.Job, group string, count int) *model.Job {
 func (x *tx) putCount(job *model.Job) {
 	job.ModifyIndex = x.index
 	x.Put(job)
-	x.updateRoutes(job) // requests start no group whose count is 0
+	x.updateRoutes(job) // a request must not wake a group whose count is 0
 	now := x.currentDeployment(job)
 	if !now.Active() {
 		return
@@ -75,9 +75,9 @@ func (x *tx) shrinkDeployment(d *model.Deployment, job *model.Job) bool {
 	return changed
 }
 
-// growDeployment adds the instances that autoscaling has asked for to the running deployment, once they are placed.
-// One that finds no room must not make the deployment fail, and revert a good version. Those that get the old version,
-// as they do while canaries wait, count too, because they will be replaced.
+// growDeployment adds instances requested by autoscaling to the running deployment, but only once they are placed. Otherwise an
+// instance that cannot be placed would fail the deployment and revert a good version. Instances placed with the old version, as
+// happens while canaries await promotion, count too, because they will be replaced.
 func (p *planApply) growDeployment(g *model.PlanGroup) {
 	job := p.Job(p.plan.Namespace, p.plan.JobID)
 	if !job.Group(g.TaskGroup).Autoscaled() {
@@ -101,8 +101,8 @@ func (p *planApply) growDeployment(g *model.PlanGroup) {
 	}
 }
 
-// withAutoscaledCounts returns an older version of a job, to, whose autoscaled groups have the counts that they have
-// now. The load is the same after a revert. to may be nil.
+// withAutoscaledCounts returns the older job version to, with the current counts of its autoscaled groups, because a revert
+// does not change the load. to may be nil.
 func withAutoscaledCounts(to, now *model.Job) *model.Job {
 	if to == nil {
 		return nil
@@ -115,8 +115,8 @@ func withAutoscaledCounts(to, now *model.Job) *model.Job {
 	return to
 }
 
-// withoutShrinking returns an older version of a job, to, in which no group that is autoscaled now has fewer instances.
-// A revert that ends autoscaling must not take away what the load has called for. to may be nil.
+// withoutShrinking returns the older job version to, with each currently autoscaled group at no less than its current count. A
+// revert that turns autoscaling off must not remove instances that the load needs. to may be nil.
 func withoutShrinking(to, now *model.Job) *model.Job {
 	for _, present := range now.TaskGroups {
 		if g := to.Group(present.Name); g != nil && g.Gang == nil && present.Autoscaled() && present.Count > g.Count {
@@ -143,7 +143,7 @@ func CountWithinQuota(s *state.Snapshot, job *model.Job, group string, wanted in
 	present := job.Group(group).Count
 	count = present + sort.Search(wanted-present, func(more int) bool {
 		ask.Job = withCount(job, group, present+more+1)
-		ask.Job.Status = model.JobStatusPending // a dead job would ask for nothing
+		ask.Job.Status = model.JobStatusPending // a dead job would not count against the quota
 		return quota.Check(ask) != nil
 	})
 	if count < wanted {

@@ -8,8 +8,8 @@ import (
 	"github.com/steppe-project/steppe/model/backup"
 )
 
-// PutBackupConfig stores the configuration of backups. It fails with conflict if ModifyIndex is stale. A CreateIndex
-// of 0 says that the address is new, so the records of the old one are removed. No value.
+// PutBackupConfig stores the backup configuration. It fails with conflict if ModifyIndex is stale. A CreateIndex of 0 means
+// that the backup destination is new, so the records of the old destination are removed. No value.
 type PutBackupConfig struct{ Config backup.Config }
 
 func (c *PutBackupConfig) apart() string { return "backup config" }
@@ -36,9 +36,9 @@ func (c *PutBackupConfig) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// RecordBackups writes and removes the records of runs and of volumes' backups. It leaves restores as they are, and
-// keeps the record of one that is pending. It fails with conflict if the address is no longer the one with the
-// CreateIndex ConfigIndex. No value.
+// RecordBackups writes and removes the records of backup runs and volume backups. It does not change restores, and keeps a
+// record that has a pending restore. It fails with conflict if the backup destination has changed, that is, if ConfigIndex is
+// not the configuration's CreateIndex. No value.
 type RecordBackups struct {
 	ConfigIndex               uint64
 	Runs                      []backup.Run    `msg:",omitempty"`
@@ -71,9 +71,9 @@ func (c *RecordBackups) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// BeginRestore asks the leader to restore a backup into a volume. A Volume without a ModifyIndex is created. That one,
-// and one that goes to another node by NodeID, is closed until its data is there. It fails with conflict if the volume
-// has changed, is moving, or is being restored in place. No value.
+// BeginRestore asks the leader to restore a backup into a volume. If Volume has no ModifyIndex, it is created. A new volume, or
+// one that NodeID moves to another node, cannot be claimed until its data is restored. It fails with conflict if the volume has
+// changed, is moving, or is being restored in place. No value.
 type BeginRestore struct {
 	Volume  model.HostVolume
 	NodeID  string
@@ -114,7 +114,7 @@ func (c *BeginRestore) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// BeginRestores begins the restores of several volumes, or fails as one of them does and begins none. No value.
+// BeginRestores atomically begins the restores of several volumes. If one fails, it returns that error and begins none. No value.
 type BeginRestores struct{ Restores []BeginRestore }
 
 func (c *BeginRestores) apply(x *tx) (result, error) {
@@ -126,7 +126,7 @@ func (c *BeginRestores) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// putRestore sets the restore of a volume that exists, or has a record of backups.
+// putRestore stores a restore in a volume's backup record. Either the volume or that record must exist.
 func (x *tx) putRestore(volumeID string, r *backup.Restore) {
 	row := backup.Volume{ID: volumeID}
 	if now := x.BackupVolume(volumeID); now != nil {
@@ -139,18 +139,18 @@ func (x *tx) putRestore(volumeID string, r *backup.Restore) {
 	x.Put(&row)
 }
 
-// AdvanceRestore changes a pending restore. NodeID gives the closed volume to that node first. The phases Restored and
-// Skipped open the volume. It fails with conflict if the restore has ended or been replaced, or if the volume is no
-// longer where the caller saw it. No value.
+// AdvanceRestore updates a pending restore. If NodeID is set, the closed volume is first assigned to that node. The phases
+// Restored and Skipped open the volume to claims again. It fails with conflict if the restore has ended or been replaced, or if
+// the volume has moved since the caller read it. No value.
 type AdvanceRestore struct {
 	Volume    VolumeEpoch
 	RestoreID string
 	Phase     string
 	NodeID    string `msg:",omitempty"`
 	Problem   string `msg:",omitempty"`
-	// Swapping lets the node replace the data. With BeforeSwap, the command fails with conflict after that.
+	// Swapping allows the node to replace the volume's data. BeforeSwap makes the command fail with conflict if that has already been allowed.
 	Swapping, BeforeSwap bool `msg:",omitempty"`
-	// HostPath is where the node has put the data, and SetAside where it has put what that replaced.
+	// HostPath is where the node put the restored data, and SetAside is where it moved the previous data.
 	HostPath, SetAside string `msg:",omitempty"`
 	// Evals are for the jobs that have waited for the volume.
 	Evals []*model.Evaluation `msg:",omitempty"`
@@ -208,9 +208,9 @@ func (c *AdvanceRestore) changeVolume(x *tx) error {
 	return nil
 }
 
-// BeginRecovery closes every volume of a state that has been restored into another cluster, until the leader has
-// restored the backup that Points has for it by ID. Config replaces the configuration, which was the other cluster's.
-// Static are records for the static volumes that had none. It fails with conflict unless scheduling is on hold. No value.
+// BeginRecovery follows the restore of a snapshot into a different cluster. It closes every volume to claims until the leader
+// has restored its backup, which Points names by volume ID. Config replaces the original cluster's backup configuration. Static
+// holds records for the static volumes that had none. It fails with conflict unless scheduling is on hold. No value.
 type BeginRecovery struct {
 	Config backup.Config
 	Points map[string]backup.Point
@@ -232,10 +232,10 @@ func (c *BeginRecovery) apply(x *tx) (result, error) {
 		}
 	}
 	for _, a := range slices.Collect(x.Alerts()) {
-		x.Delete(a) // they are about the other cluster, and no rule would end them during the hold
+		x.Delete(a) // the old cluster's alerts would never resolve while scheduling is on hold
 	}
 	for _, copies := range slices.Collect(x.AllVolumeCopies()) {
-		x.Delete(copies) // they are on the other cluster's nodes
+		x.Delete(copies) // the copies are on the old cluster's nodes
 	}
 	for _, v := range slices.Collect(x.Volumes(state.Range{})) {
 		if v.State != model.VolumeReady {

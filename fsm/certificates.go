@@ -52,7 +52,7 @@ func changedMeanwhile(what string) error {
 	return model.Errorf(model.CodeConflict, "%s changed during the write; try again", what)
 }
 
-// PutIngressAuthority creates or replaces the ingress's own authority. No value.
+// PutIngressAuthority creates or replaces the ingress's own certificate authority. No value.
 type PutIngressAuthority struct{ Authority routing.Authority }
 
 func (c *PutIngressAuthority) apply(x *tx) (result, error) {
@@ -69,7 +69,7 @@ func (c *PutIngressAuthority) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// PutACMEAccount creates or replaces the account with a directory. No value.
+// PutACMEAccount creates or replaces the cluster's account for an ACME directory URL. No value.
 type PutACMEAccount struct{ Account routing.Account }
 
 func (c *PutACMEAccount) apply(x *tx) (result, error) {

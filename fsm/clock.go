@@ -14,8 +14,8 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 )
 
-// RewindClock takes the cluster's time back to that of its entry, after a wrong clock has moved it ahead to From. It
-// corrects the times that something waits for, and leaves those that only record history. No value.
+// RewindClock sets the cluster's time back to the log entry's time, after a wrong clock advanced it to From. It corrects the
+// timestamps that deadlines and timers depend on, and leaves purely historical ones unchanged. No value.
 type RewindClock struct{ From int64 }
 
 func (c *RewindClock) apply(x *tx) (result, error) {
@@ -37,7 +37,7 @@ type redating struct {
 	changed bool // a time of the current row was corrected
 }
 
-// redate stores each row in whose shallow copy edit has corrected a time.
+// redate calls edit on a shallow copy of each row, and stores the copy if edit corrected a timestamp.
 func redate[T any](r *redating, rows iter.Seq[*T], edit func(*T)) {
 	for _, row := range slices.Collect(rows) {
 		next := *row
@@ -49,13 +49,13 @@ func redate[T any](r *redating, rows iter.Seq[*T], edit func(*T)) {
 	}
 }
 
-// past dates an event no later than now, so that a wait which began with it starts again.
+// past caps an event's timestamp at the current time, so that a timer which counts from the event restarts now.
 func (r *redating) past(at int64) int64 {
 	r.changed = r.changed || at > r.time
 	return min(at, r.time)
 }
 
-// due keeps the time that was left until a deadline.
+// due shifts a deadline so that the time remaining stays the same.
 func (r *redating) due(at int64) int64 {
 	return max(r.past(at), at-r.by)
 }
@@ -71,7 +71,7 @@ func (r *redating) pastSecond(at int64) int64 {
 	return r.past(at*int64(time.Second)) / int64(time.Second)
 }
 
-// tokens shortens the tokens that were made under the wrong time. Older ones have the right expiry.
+// tokens corrects the expiry of tokens created while the clock was wrong. Older tokens already have the right expiry.
 func (r *redating) tokens() {
 	for _, row := range slices.Collect(r.ACLRows(acl.Tokens, state.Range{})) {
 		if t := *row.Token; t.CreateTime.After(r.now()) {
@@ -138,7 +138,7 @@ func (r *redating) upkeep() {
 		if c.Standby != nil {
 			c.Standby = new(*c.Standby)
 			c.Standby.Since = r.past(c.Standby.Since)
-			if c.Standby.At > r.time { // its data must not pass for newer than it is
+			if c.Standby.At > r.time { // the standby must not look more recent than it is
 				c.Standby.At, r.changed = c.Standby.At-r.by, true
 			}
 		}
@@ -148,7 +148,7 @@ func (r *redating) upkeep() {
 		next.OverdueAt, next.ModifyIndex = r.due(next.OverdueAt), r.index
 		for _, a := range []*backup.Activity{&next.Saving, &next.Verifying} {
 			for _, at := range []*int64{&a.Next, &a.Started, &a.Ended, &a.Succeeded} {
-				*at = r.past(*at) // a run follows at once, and finds its schedule again
+				*at = r.past(*at) // the next run starts at once, and then returns to the schedule
 			}
 		}
 		r.Put(&next)

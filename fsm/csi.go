@@ -36,8 +36,8 @@ func (c *PutCSIVolume) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// checkOwnStorage refuses a second record of one volume of a plugin, which would allow a second writer. An NFS
-// share has no attachments to confuse, and is often used from several namespaces.
+// checkOwnStorage refuses to register the same plugin volume twice, which would allow a second writer. NFS shares are exempt:
+// they have no attachments, and are often used from several namespaces.
 func (x *tx) checkOwnStorage(v *model.CSIVolume) error {
 	if v.PluginID == model.NFSPlugin || v.ExternalID == "" {
 		return nil
@@ -64,9 +64,9 @@ func (x *tx) putCSIVolume(v model.CSIVolume) {
 	x.Put(&v)
 }
 
-// putClaimedVolume writes a volume that an allocation of a job is about to claim, and drops from its index the
-// other jobs that have no allocations left. A change of the index alone keeps ModifyIndex, so that it does not
-// fail a write that is waiting for the plugin.
+// putClaimedVolume writes a volume that an allocation of a job is about to claim, and removes from v.Jobs the other jobs that
+// have no allocations left. If only Jobs changes, ModifyIndex is kept, so that a write that is waiting for the plugin does not
+// fail with a conflict.
 func (x *tx) putClaimedVolume(v model.CSIVolume, jobID string) {
 	v.Jobs = seq.Select(v.Jobs, func(id string) bool {
 		return id == jobID || seq.Any(x.AllocsByJob(v.Namespace, id), func(*model.Allocation) bool { return true })

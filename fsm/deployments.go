@@ -30,7 +30,7 @@ type DeploymentResult struct {
 type DeploymentStatus struct {
 	ID          string
 	Status      string
-	Description string // ignored for paused and running, which describe themselves
+	Description string // ignored for paused and running, whose descriptions are generated
 	IfIndex     uint64
 	RevertID    string
 	Eval        *model.Evaluation // nil: none
@@ -239,7 +239,7 @@ func (x *tx) promote(s *model.DeploymentState) {
 // AllocHealth lets an operator set the health of a deployment's allocations, overriding their nodes' reports. It
 // fails with not_found or invalid. Value: *DeploymentResult.
 type AllocHealth struct {
-	ID        string // the deployment's
+	ID        string // ID of the deployment
 	Healthy   []string
 	Unhealthy []string
 	Eval      *model.Evaluation // nil: none

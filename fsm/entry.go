@@ -32,7 +32,7 @@ type exclusive interface{ apart() string }
 
 func (c *RegisterJob) apart() string {
 	if c.Job == nil {
-		return "" // it will be refused
+		return "" // apply rejects a command without a job
 	}
 	return "job " + c.Job.Namespace + " " + c.Job.ID
 }

@@ -35,7 +35,7 @@ func (c *SetIdle) apply(x *tx) (result, error) {
 	if c.Idle {
 		idle = append(idle, c.Group)
 	}
-	if c.Idle && group.Autoscaled() { // the load that called for its count is over
+	if c.Idle && group.Autoscaled() { // an idle group has no load, so it returns to its minimum count
 		job = withCount(job, c.Group, min(group.Count, max(1, int(group.Scaling.Min))))
 		x.putCount(job)
 	}
@@ -48,15 +48,15 @@ func (c *SetIdle) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// putIdle replaces the idle groups of a job's current version. Stored versions have none, so a new one starts all
-// its groups.
+// putIdle sets which groups of a job's current version are idle. Stored versions have no idle groups, so a new version starts
+// all of its groups.
 func (x *tx) putIdle(job *model.Job, groups []string) {
 	next := *x.Job(job.Namespace, job.ID)
 	if slices.Equal(next.Idle, groups) {
 		return
 	}
 	next.Idle = nil
-	if len(groups) > 0 { // an empty list would not survive a snapshot
+	if len(groups) > 0 { // keep nil: an empty list would become nil after a snapshot restore
 		next.Idle = groups
 	}
 	next.ModifyIndex = x.index

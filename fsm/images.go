@@ -10,7 +10,7 @@ import (
 // maxFormerNames bounds the history of names in one image's record.
 const maxFormerNames = 256
 
-// PutImage records that a node holds a loaded image, and moves the names to it. No value.
+// PutImage records that a node holds a loaded image, and points the given names at that image. No value.
 type PutImage struct {
 	Digest         string
 	Names          []string
@@ -38,7 +38,7 @@ func (c *PutImage) apply(x *tx) (result, error) {
 	next.Removed = false
 	next.LoadedAt = x.time
 	next.Holders = withHolder(next.Holders, c.NodeID)
-	for _, b := range c.Blobs { // archives of one multi-platform image may each have some of its platforms
+	for _, b := range c.Blobs { // each archive of a multi-platform image may hold only some platforms
 		if !slices.Contains(next.Blobs, b) {
 			next.Blobs = append(slices.Clip(next.Blobs), b)
 			next.SavedTo = ""
@@ -61,7 +61,7 @@ func withName(names []images.Name, name images.Name) []images.Name {
 	names = append(slices.Clip(names), name)
 	oldest := slices.IndexFunc(names, func(n images.Name) bool { return n.Until != 0 })
 	if own := slices.IndexFunc(names, func(n images.Name) bool { return n.Job == name.Job }); name.Job != "" && own < len(names)-1 {
-		oldest = own // a job that is often scaled must not cost others their names
+		oldest = own // evict the job's own entry, so frequent scaling does not evict others
 	}
 	if len(names) > maxFormerNames && oldest >= 0 {
 		return slices.Delete(names, oldest, oldest+1)
@@ -69,7 +69,7 @@ func withName(names []images.Name, name images.Name) []images.Name {
 	return names
 }
 
-// putImage writes a record, or deletes that of a removed image which no node holds any more.
+// putImage writes an image's record, or deletes it if the image was removed and no node holds it any more.
 func (x *tx) putImage(img images.Image) {
 	img.ModifyIndex = x.index
 	if img.Removed && len(img.Holders) == 0 {
@@ -79,7 +79,7 @@ func (x *tx) putImage(img images.Image) {
 	x.Put(&img)
 }
 
-// endNames takes from an image those of its present names that match.
+// endNames removes the matching names from an image's current names.
 func (x *tx) endNames(img *images.Image, match func(images.Name) bool) {
 	next := *img
 	next.Names = slices.Clone(img.Names)
@@ -93,8 +93,8 @@ func (x *tx) endNames(img *images.Image, match func(images.Name) bool) {
 	}
 }
 
-// carryImages lets the version that was just written run the images of the version that it copies, although
-// their names may have moved on.
+// carryImages pins the job version just written to the images of the version it was copied from, even if their names now refer
+// to other images.
 func (x *tx) carryImages(to *model.Job) {
 	all := slices.Values(slices.Collect(x.Images()))
 	for img, n := range images.NamedBy(all, to) {
@@ -104,8 +104,8 @@ func (x *tx) carryImages(to *model.Job) {
 	}
 }
 
-// reviveImages is carryImages for a version out of a saved state, which had the given images. The record of one that was
-// removed since comes back without holders, so that it is fetched from the backups or reported as gone.
+// reviveImages is carryImages for a job version taken from a snapshot, where it used the given images. If an image has been
+// removed since, its record is recreated with no holders, so that the image is fetched from the backups or reported as missing.
 func (x *tx) reviveImages(saved []*images.Image, to *model.Job) {
 	for img, n := range images.NamedBy(slices.Values(saved), to) {
 		next := images.Image{Digest: img.Digest, Blobs: img.Blobs, Ports: img.Ports, Volumes: img.Volumes, LoadedAt: img.LoadedAt, CreateIndex: x.index}
@@ -141,7 +141,7 @@ func (c *TrackImage) apply(x *tx) (result, error) {
 		next.Holders = withHolder(next.Holders, c.AddHolder)
 	}
 	if len(next.Holders) == 0 {
-		next.Holders = nil // as after decoding
+		next.Holders = nil // nil, as it would be after a snapshot restore
 	}
 	if c.SavedTo != nil {
 		next.SavedTo = *c.SavedTo
@@ -153,8 +153,9 @@ func (c *TrackImage) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// RemoveImage takes names from an image. With Erase it gives up the image itself, whose record goes when its holders
-// have deleted it. It fails with not_found, and with conflict if IfIndex is set and is not its ModifyIndex. No value.
+// RemoveImage removes names from an image. With Erase it removes the image itself, and the record is deleted once all nodes
+// have deleted their copies. It fails with not_found, and with conflict if IfIndex is set and differs from the image's
+// ModifyIndex. No value.
 type RemoveImage struct {
 	Digest  string
 	Names   []string `msg:",omitempty"`

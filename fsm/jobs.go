@@ -148,7 +148,7 @@ func (x *tx) dropOldVersions(job *model.Job) {
 	}
 }
 
-// dropVersion drops a version and its text.
+// dropVersion deletes a job version and its source text.
 func (x *tx) dropVersion(v *model.Job) {
 	x.DeleteVersion(v)
 	if text := x.Submission(v.Namespace, v.ID, v.Version); text != nil {
@@ -179,7 +179,7 @@ type DeregisterJob struct {
 	ID        string
 	Purge     bool
 	Eval      *model.Evaluation // nil: none
-	// Forever makes a purge erase the job, and what the trash has under its name.
+	// Forever makes a purge permanent: the job bypasses the trash, and trash items with its name are erased too.
 	Forever bool `msg:",omitempty"`
 }
 

@@ -144,7 +144,7 @@ var kinds = map[Kind]kind{
 	131: {new(DeleteVariable), new(VariableResult), feature.Variables, Frees},
 	132: {new(UseVariableKey), nil, feature.Access, Tracks}, // the key also seals token secrets
 	133: {new(AcquireLock), new(VariableResult), feature.Extensions, Tracks},
-	134: {new(RenewLock), new(VariableResult), feature.Extensions, Frees}, // a holder keeps its lock
+	134: {new(RenewLock), new(VariableResult), feature.Extensions, Frees}, // lock holders must be able to keep their locks
 	135: {new(ReleaseLock), new(VariableResult), feature.Extensions, Frees},
 	136: {new(ExpireLock), nil, feature.Extensions, Frees},
 

@@ -19,13 +19,13 @@ type DispatchJob struct {
 	Payload   []byte
 	Meta      map[string]string
 	Token     string
-	Priority  int               // 0: the parent's
+	Priority  int               // 0 uses the parent's priority
 	Eval      *model.Evaluation // apply fills in the child
 }
 
 // Launched is the result of DispatchJob and LaunchJob.
 type Launched struct {
-	JobID           string // the child's
+	JobID           string // ID of the child job
 	JobCreateIndex  uint64
 	EvalID          string // "" when nothing was launched
 	EvalCreateIndex uint64

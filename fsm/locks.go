@@ -17,9 +17,9 @@ func lockLevel(id string) feature.Level {
 	return feature.Base
 }
 
-// AcquireLock writes a variable and locks it. Any lock that it has is a conflict, even for the holder: callers
-// that send back a variable as they have read it may have another holder's ID. It fails like PutVariable.
-// Value: *VariableResult, with the lock.
+// AcquireLock writes a variable and locks it. An existing lock is always a conflict, even if the lock ID matches, because a
+// caller that sends back a variable it has read may be carrying another holder's ID. It fails like PutVariable. Value:
+// *VariableResult, with the lock.
 type AcquireLock struct {
 	Put PutVariable
 	// KeepItems leaves the value of an existing variable as it is.
@@ -51,7 +51,7 @@ func (c *AcquireLock) apply(x *tx) (result, error) {
 	return out, nil
 }
 
-// touchVariable gives a variable a new ModifyIndex, so that those who wait for its lock wake up.
+// touchVariable gives a variable a new ModifyIndex, to wake the blocking queries that wait for its lock.
 func (x *tx) touchVariable(namespace, path string) model.Variable {
 	next := *x.Variable(namespace, path)
 	if next.ModifyIndex != x.index {
@@ -63,8 +63,8 @@ func (x *tx) touchVariable(namespace, path string) model.Variable {
 	return next.Variable
 }
 
-// RenewLock starts a lock's TTL again. It goes through the log, so that a deposed leader cannot grant it and it
-// cannot cross with an expiry. The variable's ModifyIndex stays. Value: *VariableResult, with the lock.
+// RenewLock restarts a lock's TTL. It goes through the log, so that a deposed leader cannot grant a renewal and a renewal
+// cannot race with an expiry. The variable's ModifyIndex does not change. Value: *VariableResult, with the lock.
 type RenewLock struct{ Namespace, Path, ID string }
 
 func (c *RenewLock) apart() string { return "variable " + c.Namespace + " " + c.Path }
@@ -80,8 +80,8 @@ func (c *RenewLock) apply(x *tx) (result, error) {
 	return out, nil
 }
 
-// ReleaseLock frees a variable at once. During the delay it still works: the holder says that it has stopped.
-// Value: *VariableResult.
+// ReleaseLock unlocks a variable immediately. It also works during the lock delay, because the holder thereby confirms that it
+// has stopped. Value: *VariableResult.
 type ReleaseLock struct{ Namespace, Path, ID string }
 
 func (c *ReleaseLock) apart() string { return "variable " + c.Namespace + " " + c.Path }

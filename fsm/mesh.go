@@ -8,9 +8,9 @@ import (
 	"github.com/steppe-project/steppe/model/mesh"
 )
 
-// SetMesh replaces the settings of the network. With CAS, Config.ModifyIndex must be the current one. A new range
-// ends all leases, so it fails with conflict unless the network is off. So does any mode but On while there is a
-// network policy. Value: *mesh.Config, the stored settings.
+// SetMesh replaces the settings of the cluster's network. With CAS, Config.ModifyIndex must be current. Changing the address
+// range ends all leases, so it fails with conflict unless the network is off. Setting any mode but On fails with conflict while
+// a network policy exists. Value: *mesh.Config, the stored settings.
 type SetMesh struct {
 	Config mesh.Config
 	CAS    bool
@@ -59,8 +59,8 @@ type JoinMesh struct {
 	Blocks int
 }
 
-// Row returns the row that the command would write into a state, or nil if it would change nothing. Only a lease
-// reads all peers.
+// Row returns the row that the command would write, or nil if it would change nothing. It scans all peers only if it has to
+// lease a new address block.
 func (c *JoinMesh) Row(snap *state.Snapshot) (*mesh.Peer, error) {
 	if err := c.check(snap); err != nil {
 		return nil, err

@@ -9,13 +9,13 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// WriteObjects changes Kubernetes objects together with the jobs, variables, policies and namespaces that stand for
-// them: all of it, or nothing. It fails as any of its steps does. Value: *ObjectsResult.
+// WriteObjects atomically changes Kubernetes objects together with the jobs, variables, policies and namespaces that implement
+// them. If a step fails, the command fails with that step's error. Value: *ObjectsResult.
 type WriteObjects struct {
-	// Bases are those that the steps' jobs were converted from.
+	// Bases identify the state of the objects from which the steps' jobs were converted.
 	Bases []kube.Basis
 	Steps []Step
-	// Put has, in each object's ModifyIndex, that of the row that it replaces, or 0 if there must be none.
+	// Put holds the objects to store. Each one's ModifyIndex must match the row it replaces, or be 0 if the object must not exist yet.
 	Put    []kube.Object
 	Delete []kube.Ref
 	// Set is recorded in the items that go to the trash. It needs feature level Sharing.
@@ -36,7 +36,7 @@ type ObjectsResult struct {
 	Jobs []JobResult
 }
 
-// apart gives each write an index of its own, which clients of the Kubernetes API take for its version.
+// apart gives each write its own log index, which Kubernetes clients see as the resourceVersion.
 func (*WriteObjects) apart() string { return "objects" }
 
 func (c *WriteObjects) apply(x *tx) (result, error) {
@@ -47,7 +47,7 @@ func (c *WriteObjects) apply(x *tx) (result, error) {
 	x.pruner = c.Set
 	defer func() { x.pruner = "" }()
 	for i := range c.Put {
-		x.stamp(&c.Put[i]) // first, since a step that deletes a variable takes its object along
+		x.stamp(&c.Put[i]) // before the steps, because deleting a variable also deletes its object
 	}
 	for _, step := range c.Steps {
 		res, err := x.step(step)
@@ -69,7 +69,7 @@ func (c *WriteObjects) apply(x *tx) (result, error) {
 	return out, nil
 }
 
-// Stale reports whether a basis or an object of the command has changed.
+// Stale reports whether the objects that the command writes, or was converted from, have changed since they were read.
 func (c *WriteObjects) Stale(snap *state.Snapshot) bool {
 	changed := func(key kube.Key, index uint64) bool {
 		now := snap.Object(key)
@@ -119,7 +119,7 @@ func (x *tx) stamp(next *kube.Object) {
 	if now := x.Object(next.Key); now != nil {
 		next.UID, next.CreateIndex, next.CreateTime = now.UID, now.CreateIndex, now.CreateTime
 	}
-	// A migrated record keeps its place, which decides who gets a contested port.
+	// An object migrated from a record keeps its CreateIndex, which decides port conflicts between objects.
 	next.CreateIndex = cmp.Or(next.CreateIndex, x.index)
 	next.CreateTime = cmp.Or(next.CreateTime, x.time)
 	if n := len(next.Revisions); n > 0 && next.Revisions[n-1].Index == 0 {
@@ -127,7 +127,8 @@ func (x *tx) stamp(next *kube.Object) {
 	}
 }
 
-// revertObject gives the workload of a job that is reverted the pod template of that version, so that it shows what runs.
+// revertObject sets the pod template of a reverted job's Kubernetes workload to that of the target version, so that the object
+// matches what is running.
 func (x *tx) revertObject(to *model.Job) {
 	now := x.ObjectOfJob(to.Namespace, to.ID)
 	if now == nil {
@@ -152,7 +153,7 @@ func (x *tx) deleteObject(o *kube.Object) {
 	}
 }
 
-// dropNamespaceObjects deletes the object of a namespace, and refuses if there are others in it.
+// dropNamespaceObjects deletes a namespace's own Kubernetes object. It fails if the namespace still contains other objects.
 func (x *tx) dropNamespaceObjects(name string) error {
 	for o := range x.ObjectsIn(name) {
 		return model.Errorf(model.CodeConflict, "namespace %q has Kubernetes objects, such as the %s %q: kubectl delete namespace %[1]s deletes them too",

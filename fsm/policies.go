@@ -34,8 +34,9 @@ func (c *PutNetworkPolicy) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// DeleteNetworkPolicy removes a network policy. It fails with not_found, and with invalid for a derived one, unless that
-// only waits for instances to end, which those on a lost machine may never report. No value.
+// DeleteNetworkPolicy removes a network policy. It fails with not_found, and with invalid for a derived policy. A derived
+// policy that is only waiting for its instances to stop can be deleted, because instances on a lost machine may never report
+// stopping. No value.
 type DeleteNetworkPolicy struct{ Namespace, Name string }
 
 func (c *DeleteNetworkPolicy) apply(x *tx) (result, error) {
@@ -52,8 +53,8 @@ func (c *DeleteNetworkPolicy) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// handDown follows the deletion of a policy for one whole job, such as a Compose service's. If that job was purged, its
-// groups get the rules until their instances have ended.
+// handDown runs after a job-wide policy, such as a Compose service's, is deleted. If the job was purged, it copies the rules
+// into per-group policies, which stay until the instances have stopped.
 func (x *tx) handDown(p *policy.Policy) {
 	id := p.Subject.Job
 	if id == "" || p.Subject != (policy.Subject{Job: id}) || x.Job(p.Namespace, id) != nil {
@@ -76,7 +77,7 @@ func derivedError(p *policy.Policy) error {
 		p.Name, p.Subject.Job, p.Subject.Group)
 }
 
-// RequireNetwork refuses something that nodes would not enforce, because the cluster's network is not on.
+// RequireNetwork returns an error unless the cluster's network is on. Without it, nodes do not enforce network policies.
 func RequireNetwork(snap *state.Snapshot, what string) error {
 	if snap.MeshConfig().InUse() {
 		return nil
@@ -105,13 +106,13 @@ func (x *tx) putPolicy(next *policy.Policy) {
 	x.Put(next)
 }
 
-// samePolicy ignores the indexes. now may be nil.
+// samePolicy reports whether two policies are equal, ignoring their indexes. now may be nil.
 func samePolicy(now, next *policy.Policy) bool {
 	return now != nil && now.Subject == next.Subject && now.Owner == next.Owner &&
 		sameRules(now.Rules.Inbound, next.Rules.Inbound) && sameRules(now.Rules.Outbound, next.Rules.Outbound)
 }
 
-// sameRules compares texts, in which an empty list equals none, as it may after a restore.
+// sameRules compares rules by their text form, so that an empty list equals nil. A snapshot restore can turn one into the other.
 func sameRules(a, b *model.NetworkRules) bool {
 	if a == nil || b == nil {
 		return a == b
@@ -121,8 +122,8 @@ func sameRules(a, b *model.NetworkRules) bool {
 	})
 }
 
-// derivePolicies makes the policies of a job's groups follow its newest version. A child needs none for a block that
-// equals its parent's, so a dispatch sends the nodes nothing.
+// derivePolicies updates the policies of a job's groups to match its newest version. A child job gets no policy for a block
+// that equals its parent's, so a dispatch causes no update to the nodes.
 func (x *tx) derivePolicies(job *model.Job) {
 	var names []string
 	for _, g := range job.TaskGroups {
@@ -139,8 +140,8 @@ func (x *tx) derivePolicies(job *model.Job) {
 	x.dropPolicies(job.Namespace, job.ID, names)
 }
 
-// dropPolicies removes the policies of a job's groups, except the named ones. That of a group which is gone stays
-// while its instances shut down.
+// dropPolicies removes the policies of a job's groups, except the named ones. The policy of a removed group stays until its
+// instances have shut down.
 func (x *tx) dropPolicies(namespace, id string, keep []string) {
 	if !x.HasNetworkPolicies() {
 		return
@@ -152,7 +153,7 @@ func (x *tx) dropPolicies(namespace, id string, keep []string) {
 	}
 }
 
-// outlived reports whether a derived policy is that of a group which is gone, and guards no children.
+// outlived reports whether a derived policy belongs to a group that no longer exists, and no child job depends on it.
 func (x *tx) outlived(p *policy.Policy) bool {
 	if p.Subject.Job == "" {
 		return false
@@ -171,7 +172,7 @@ func (x *tx) stillRuns(namespace, id, group string) bool {
 	return seq.Any(x.AllocsByJob(namespace, id), func(a *model.Allocation) bool { return a.TaskGroup == group && !a.ClientTerminal() })
 }
 
-// dropOutlivedPolicies removes the policies that have waited for the allocations which some changes have ended.
+// dropOutlivedPolicies removes the policies of deleted groups whose last allocations end in the given changes.
 func (x *tx) dropOutlivedPolicies(changes []state.Change) {
 	if !x.HasNetworkPolicies() {
 		return
@@ -193,7 +194,8 @@ func (x *tx) dropOutlivedPolicies(changes []state.Change) {
 	}
 }
 
-// releasePolicies follows the deletion of a job. A parent's policies guard its children, so they go with the last one.
+// releasePolicies cleans up policies after a job is deleted. A parent job's policies also protect its children, so they are
+// removed with the last child.
 func (x *tx) releasePolicies(job *model.Job) {
 	if !x.HasNetworkPolicies() {
 		return
@@ -210,7 +212,7 @@ func (x *tx) releasePolicies(job *model.Job) {
 	}
 }
 
-// deriveClosed makes a namespace's policy follow its setting.
+// deriveClosed creates or removes a namespace's derived policy, depending on whether the namespace is set to be closed.
 func (x *tx) deriveClosed(n *tenancy.Namespace) error {
 	if !n.Closed {
 		x.Delete(policy.Closed(n.Name))
@@ -230,7 +232,7 @@ func (x *tx) dropNamespacePolicies(name string) error {
 	return nil
 }
 
-// PoliciesError is the refusal to stop using the network while there are policies. It has a line for some of them.
+// PoliciesError returns the error for turning off the cluster's network while policies exist. It lists some of the policies, one per line.
 func PoliciesError(some []string) error {
 	const text = "the network stays on while there are network policies: remove them first (steppe network policy list -namespace '*')"
 	return model.Errorf(model.CodeConflict, "%s", strings.Join(append([]string{text}, some...), "\n  "))

@@ -66,7 +66,7 @@ func (f *quotaFacts) Done(job *model.Job, group *model.TaskGroup) []int {
 	return slices.Compact(done)
 }
 
-// sameWork reports whether the version that ran had the group's present tasks and inputs.
+// sameWork reports whether the job version that ran had the same tasks and inputs as the group has now.
 func sameWork(ran, job *model.Job, group *model.TaskGroup) bool {
 	if ran == nil || ran.Type != job.Type || string(ran.Payload) != string(job.Payload) || !reflect.DeepEqual(ran.Meta, job.Meta) {
 		return false

@@ -15,8 +15,8 @@ import (
 
 //msgp:ignore Rewind rewinder
 
-// Rewind prepares a snapshot for replacing the state of a running cluster. A restore takes back what users asked for.
-// It cannot take back where data lies or who has lost access, so those rows are carried over from the running cluster.
+// Rewind prepares a snapshot to replace the state of a running cluster. A restore reverts the state that users declared. It
+// must not revert the location of data or the revocation of access, so those rows are carried over from the running cluster.
 type Rewind struct {
 	// Live is the state of the running cluster.
 	Live *state.Snapshot
@@ -26,12 +26,12 @@ type Rewind struct {
 	Eval func(model.NamespacedID, *model.Job) *model.Evaluation
 }
 
-// rewinder is a Rewind at work. Its transaction starts from saved.
+// rewinder holds the state of a Rewind in progress. Its transaction starts from the snapshot, saved.
 type rewinder struct {
 	Rewind
 	*tx
 	saved *state.Snapshot
-	// past is set if saved is an earlier state of this cluster, so that what only it has was deleted since.
+	// past is set if saved is an earlier state of this cluster. Rows that exist only in saved have then been deleted since.
 	past bool
 }
 
@@ -40,14 +40,14 @@ var accessTables = []state.Table{
 	state.TableACLMethods, state.TableACLBindings, state.TableACLOneTime,
 }
 
-// SameCluster reports whether two states are of one cluster.
+// SameCluster reports whether two states belong to the same cluster.
 func SameCluster(a, b *state.Snapshot) bool {
 	first, second := a.ClusterMetadata(), b.ClusterMetadata()
 	return first != nil && second != nil && first.ClusterID == second.ClusterID
 }
 
-// Merge changes a scratch store that holds the snapshot. It fails with conflict if the snapshot is another cluster's, and
-// one of its volumes has the name of a different one here.
+// Merge carries the running cluster's rows over into a scratch store that holds the snapshot. It fails with conflict if the
+// snapshot is from another cluster, and one of its volumes has the same name as a different volume in this cluster.
 func (w Rewind) Merge(scratch *state.Store) error {
 	saved := scratch.Snapshot()
 	// Raft skips an index for a restore, so no entry has this one.
@@ -57,7 +57,7 @@ func (w Rewind) Merge(scratch *state.Store) error {
 	r.past = SameCluster(saved, w.Live) && saved.Index() <= w.Live.Index()
 	defer r.Publish()
 	return r.Do(func() error {
-		if w.Live.FeatureLevel() > saved.FeatureLevel() { // the rows that are carried over need it
+		if w.Live.FeatureLevel() > saved.FeatureLevel() { // the rows carried over may need the higher feature level
 			r.Put(w.Live.Feature())
 		}
 		r.keepAccess()
@@ -74,7 +74,8 @@ func (w Rewind) Merge(scratch *state.Store) error {
 	})
 }
 
-// carry gives tables the rows of the running cluster. Those that only the snapshot has stay, unless they were deleted.
+// carry copies the running cluster's rows into the given tables. Rows that exist only in the snapshot are kept, unless the
+// cluster has deleted them since.
 func (r *rewinder) carry(tables ...state.Table) {
 	for _, t := range tables {
 		r.carryRows(state.Diff(r.saved, r.Live, t))
@@ -103,7 +104,7 @@ func (r *rewinder) keepAccess() {
 		}))
 	}
 	switch {
-	case r.Live.ACLSettings() == nil && r.saved.ACLSettings() != nil: // the restore turns it on
+	case r.Live.ACLSettings() == nil && r.saved.ACLSettings() != nil: // the restore turns access control on
 	case r.past:
 		r.carry(accessTables...)
 	case r.descends():
@@ -115,14 +116,14 @@ func (r *rewinder) keepAccess() {
 	}
 }
 
-// descends reports whether the running cluster was once restored from the snapshot's, and so has had its tokens.
+// descends reports whether the running cluster was once restored from the snapshot's cluster, and so inherited its tokens.
 func (r *rewinder) descends() bool {
 	sharesKey := seq.Any(r.saved.SigningKeys(), func(k *model.SigningKey) bool { return r.Live.SigningKey(k.KeyID) != nil })
 	sharesToken := seq.Any(r.saved.ACLRows(acl.Tokens, state.Range{}), func(row acl.Row) bool { return r.Live.ACLToken(row.Token.AccessorID) != nil })
 	return (sharesKey || sharesToken) && r.saved.Index() <= r.Live.Index()
 }
 
-// keepImages keeps the records of loaded images, without which their holders would delete the only copies.
+// keepImages keeps the records of loaded images. Without them, nodes would delete the only copies of those images.
 func (r *rewinder) keepImages() {
 	r.carry(state.TableImages)
 	for image := range r.Live.Images() {
@@ -132,7 +133,7 @@ func (r *rewinder) keepImages() {
 	}
 }
 
-// keepAddressBlocks keeps the nodes' leases, in which running instances have their addresses, unless the network itself changes.
+// keepAddressBlocks keeps the nodes' leased address blocks, which running instances are using, unless the restore changes the network itself.
 func (r *rewinder) keepAddressBlocks() {
 	if !r.past || len(state.Diff(r.saved, r.Live, state.TableMeshConfig)) > 0 {
 		return
@@ -145,7 +146,7 @@ func (r *rewinder) keepAddressBlocks() {
 	}
 }
 
-// keepVolumes keeps the records of where data lies, with the namespaces and nodes that they refer to.
+// keepVolumes keeps the running cluster's volume records, with the namespaces and nodes that they refer to.
 func (r *rewinder) keepVolumes() error {
 	r.carry(state.TableVolumes, state.TableVolumeCopies, state.TableCSIVolumes, state.TableAttachments)
 	if r.past && r.Live.BackupConfig() != nil {
@@ -153,7 +154,7 @@ func (r *rewinder) keepVolumes() error {
 	}
 	for v := range r.Live.Volumes(state.Range{}) {
 		saved := r.saved.Volume(v.ID)
-		if saved != nil && saved.Epoch > v.Epoch { // it is the cluster that has missed a move
+		if saved != nil && saved.Epoch > v.Epoch { // the snapshot records a move that the running cluster has missed
 			r.Put(saved)
 			r.Put(new(r.saved.VolumeCopies(v.ID)))
 		}
@@ -198,7 +199,7 @@ func (r *rewinder) keepNamespace(name string) {
 	if quota := r.Live.Quota(ns.Quota); quota != nil && r.Quota(ns.Quota) == nil {
 		r.Put(quota)
 	}
-	_ = r.deriveClosed(ns) // it stays closed even if the snapshot turns the network off
+	_ = r.deriveClosed(ns) // the namespace stays closed even if the snapshot turns the network off
 }
 
 func (r *rewinder) keepPool(name string) {
@@ -207,7 +208,8 @@ func (r *rewinder) keepPool(name string) {
 	}
 }
 
-// keepNode keeps a node as it is now. If it were missing, down or draining again, its volumes would be moved or promoted.
+// keepNode keeps a node's current row. If the restore made the node missing, down or draining, its volumes would be moved or
+// their standbys promoted.
 func (r *rewinder) keepNode(id string) {
 	n := r.Live.Node(id)
 	if n == nil || r.Node(id) == n {
@@ -218,7 +220,7 @@ func (r *rewinder) keepNode(id string) {
 	if serves(n) {
 		return
 	}
-	for a := range r.saved.AllocsByNode(id) { // no lease will expire and report them
+	for a := range r.saved.AllocsByNode(id) { // no lease expiry will trigger evaluations for these allocations
 		if !a.ClientTerminal() {
 			r.evaluate(model.NamespacedID{Namespace: a.Namespace, ID: a.JobID})
 		}
@@ -252,8 +254,8 @@ func hasVolume(snap *state.Snapshot, a *model.Allocation, c *model.VolumeClaim) 
 	return snap.Volume(c.ID) != nil
 }
 
-// keepInstances gives a job the allocations that it has now. Those of the snapshot name the node and path that a volume
-// had then, and a node would start them without asking. The snapshot's specification becomes an ordinary update.
+// keepInstances keeps a job's current allocations. The snapshot's allocations refer to the old node and path of their volumes,
+// and a node would start them without checking. The snapshot's job specification is applied as an ordinary update.
 func (r *rewinder) keepInstances(id model.NamespacedID) {
 	saved, live := r.saved.Job(id.Namespace, id.ID), r.Live.Job(id.Namespace, id.ID)
 	lostData := false
@@ -273,7 +275,7 @@ func (r *rewinder) keepInstances(id model.NamespacedID) {
 	}
 	finished := false
 	if saved != nil {
-		// A job whose volume was deleted would start empty, and a finished batch job would run again.
+		// Avoid starting a job with empty data after its volume was deleted, and avoid rerunning a finished batch job.
 		next := r.Job(id.Namespace, id.ID)
 		if !sameSpec(saved, next) {
 			next = (&trash.Item{Jobs: []trash.JobVersion{{Job: saved}}}).Revived()
@@ -296,17 +298,17 @@ func (r *rewinder) keepAlloc(a *model.Allocation) {
 		v := r.Volume(c.ID)
 		return v != nil && v.NodeID != a.NodeID
 	})
-	if moved && !a.Terminal() && a.Suspended == "" { // by a move that only the snapshot knows of
+	if moved && !a.Terminal() && a.Suspended == "" { // the volume was moved, and only the snapshot records that
 		return
 	}
 	r.Put(a)
 	r.keepNode(a.NodeID)
-	if e := r.Live.Eval(a.EvalID); e != nil { // the collector finds an allocation through it
+	if e := r.Live.Eval(a.EvalID); e != nil { // garbage collection finds allocations through their evaluation
 		r.Put(e)
 	}
 }
 
-// update makes next the newest version of a job, with the source text of the snapshot's, unless it is that already.
+// update makes next the newest version of a job, unless it already is. The source text comes from the job in the snapshot.
 func (r *rewinder) update(now, next, saved *model.Job) {
 	if sameSpec(now, next) {
 		return
@@ -348,7 +350,7 @@ func deleteAll[T any](x *state.Txn, rows iter.Seq[*T]) {
 	}
 }
 
-// keepTrash keeps the trash, and adds what the restore removes or reverts, as far as that fits.
+// keepTrash keeps the running cluster's trash, and adds the items that the restore removes or reverts, as far as there is room.
 func (r *rewinder) keepTrash() error {
 	r.carry(state.TableTrash)
 	mark := len(r.Changes())

@@ -74,7 +74,7 @@ func matters(c *state.Change) bool {
 		return both && row.SchedulingEligibility != c.After.(*model.Node).SchedulingEligibility
 	case *images.Image:
 		return !both || !slices.Equal(row.PresentNames(), c.After.(*images.Image).PresentNames())
-	case *model.SealedVariable: // an undo gives it a new index and ciphertext, but leaves the time of its value
+	case *model.SealedVariable: // compare times, because an undo changes the index and ciphertext
 		return !both || row.ModifyTime != c.After.(*model.SealedVariable).ModifyTime || row.Lock != nil
 	case *kube.Object:
 		return row.Key.Kind != "Event"
@@ -110,7 +110,7 @@ func rowName(c *state.Change) string {
 	return c.Key
 }
 
-// undone returns what a change takes from the running cluster as an item for the trash, or nil.
+// undone returns a trash item for the row that a change deletes or overwrites in the running cluster, or nil.
 func undone(live *state.Snapshot, c *state.Change) *trash.Item {
 	if !matters(c) {
 		return nil

@@ -37,9 +37,9 @@ func (c *IngressSettings) apply(x *tx) (result, error) {
 	return &ConfigResult{Updated: true}, nil
 }
 
-// TagRoutes replaces the routes that the leader has read from a job's tags. Apply does not read tags itself, because
-// then no later version could read them better. The command does nothing if the job has changed since, or if tags
-// are turned off. No value.
+// TagRoutes replaces the routes that the leader has parsed from a job's tags. Apply does not parse tags itself: it must behave
+// the same in every release, so the parser could never be improved. The command does nothing if the job has changed since, or
+// if tags are turned off. No value.
 type TagRoutes struct {
 	Namespace      string
 	JobID          string
@@ -69,15 +69,15 @@ func TaggedRoutes(snap *state.Snapshot, namespace, id string) []*routing.Entry {
 	return out
 }
 
-// updateRoutes follows a change of a job, which may have freed a host that another job waits for.
+// updateRoutes updates routes after a job changes. The change may have freed a host name that another job's route is waiting for.
 func (x *tx) updateRoutes(job *model.Job) {
 	if x.FeatureLevel() >= feature.Ingress && x.deriveRoutes(job.Namespace, job.ID) {
 		x.retryConflicts()
 	}
 }
 
-// deriveRoutes rewrites a job's routes. Those from its tags stay until the leader has read the tags again, so that
-// an update fails no request. It reports whether anything changed.
+// deriveRoutes rewrites a job's routes, and reports whether anything changed. Routes from tags are kept until the leader has
+// parsed the tags again, so that no request fails during an update.
 func (x *tx) deriveRoutes(namespace, id string) bool {
 	return x.putRoutes(namespace, id, TaggedRoutes(&x.Snapshot, namespace, id))
 }
@@ -116,7 +116,7 @@ func (x *tx) putRoutes(namespace, id string, tagged []*routing.Entry) (changed b
 		targets = routing.TargetsOf(job)
 	}
 	for i, e := range entries {
-		targets[routing.Target{Service: e.Service, Port: e.Port}] = true // a tag's may be out of date
+		targets[routing.Target{Service: e.Service, Port: e.Port}] = true // a route from a tag may name a target that the job no longer has
 		e.Inherit(byHost[e.Host], targets)
 		e.Namespace, e.JobID, e.Number = namespace, id, i
 		e.SetIdleGroup(job)
@@ -201,8 +201,8 @@ func (x *tx) requireRoutes(job *model.Job) error {
 	return nil
 }
 
-// announceUsers tells the routes that read a variable about its new version, so that nodes fetch it. index is 0
-// for a deleted variable.
+// announceUsers records a variable's new version in the routes that read it for basic authentication, so that nodes fetch it.
+// index is 0 for a deleted variable.
 func (x *tx) announceUsers(namespace, path string, index uint64) {
 	for _, e := range slices.Collect(x.RoutesWithUsers(namespace, path)) {
 		next := *e

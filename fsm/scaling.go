@@ -28,7 +28,7 @@ type ScaleJob struct {
 	EventOnly      bool // Count is ignored
 	EnforceIndex   bool
 	JobModifyIndex uint64
-	Eval           *model.Evaluation // nil: none
+	Eval           *model.Evaluation // nil to create no evaluation
 	Event          *model.ScalingEvent
 	// IfCount, if set, is the count that the group must have. It needs feature level Autoscaling.
 	IfCount *int `msg:",omitempty"`
@@ -145,7 +145,7 @@ func (x *tx) putOrigins(job *model.Job, origins map[string]model.CountOrigin) {
 	}
 	next := *row
 	next.Origins, next.ModifyIndex = nil, x.index
-	if len(origins) > 0 { // an empty map would not survive a snapshot
+	if len(origins) > 0 { // keep nil: an empty map would become nil after a snapshot restore
 		next.Origins = origins
 	}
 	x.Put(&next)

@@ -6,8 +6,8 @@ import (
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
-// StoredUnder returns what the namespaces of a quota keep. It includes the volumes that their jobs will make on first
-// use, so that no admitted job waits for quota later.
+// StoredUnder returns how much the namespaces of a quota store. It includes the volumes that their jobs will create on first
+// use, so that an admitted job is not blocked by the quota later.
 func StoredUnder(s *state.Snapshot, quota string) (sum tenancy.Stored) {
 	for ns := range s.Namespaces(state.Range{}) {
 		if ns.Quota != quota {

@@ -255,8 +255,7 @@ func (x *tx) admitQuota(next, now *model.Job) error {
 	return nil
 }
 
-// admitRevivedJobs checks the quotas of dead jobs that the evaluations would start again. Until now those jobs used none of
-// it.
+// admitRevivedJobs checks the quotas of dead jobs that the evaluations would restart, because dead jobs do not count against a quota.
 func (x *tx) admitRevivedJobs(evals []*model.Evaluation) error {
 	for _, e := range evals {
 		if e == nil || e.TriggeredBy != model.TriggerJobRegister {

@@ -20,7 +20,7 @@ func (x *tx) discard(item *trash.Item) {
 	}
 }
 
-// erase removes an item from the trash. A namespace takes its own trash along, which keeps the total bounded.
+// erase removes an item from the trash. Erasing a namespace also erases the trash items in it, which keeps the total size bounded.
 func (x *tx) erase(item *trash.Item) {
 	x.Delete(item)
 	if item.Tenant != nil {
@@ -28,7 +28,7 @@ func (x *tx) erase(item *trash.Item) {
 	}
 }
 
-// eraseContent erases what was deleted in a namespace between two indexes.
+// eraseContent erases the trash items that were deleted from a namespace between two log indexes.
 func (x *tx) eraseContent(namespace string, from, to uint64) {
 	for _, item := range slices.Collect(x.Trash(namespace)) {
 		if from <= item.Index && item.Index <= to {
@@ -37,7 +37,7 @@ func (x *tx) eraseContent(namespace string, from, to uint64) {
 	}
 }
 
-// eraseNamed erases the earlier deletions of a name, and returns the newest, or nil.
+// eraseNamed erases all trash items with a given name, and returns the newest of them, or nil.
 func (x *tx) eraseNamed(namespace, kind, name string) (newest *trash.Item) {
 	for _, item := range slices.Collect(x.Trash(namespace)) {
 		if item.Kind == kind && item.Name == name && !x.Inherited(item) {
@@ -48,7 +48,7 @@ func (x *tx) eraseNamed(namespace, kind, name string) (newest *trash.Item) {
 	return newest
 }
 
-// boundTrash makes room for what a command has put into the trash, and refuses the command if that alone is too much.
+// boundTrash makes room for the items that a command has added to the trash. It fails the command if those items alone exceed the limit.
 func (x *tx) boundTrash(changes []state.Change) error {
 	var added map[string][]*trash.Item
 	for i := range changes {
@@ -111,16 +111,16 @@ func (c *EraseTrash) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// Undelete brings an item back. It fails with not_found if the item has left the trash, with conflict as CheckUndelete
-// does, and otherwise as the creation of its content would. Value: *trash.Entry.
+// Undelete restores a deleted item. It fails with not_found if the item is no longer in the trash, with conflict if
+// CheckUndelete fails, and with any error from recreating the item's content. Value: *trash.Entry.
 type Undelete struct {
 	// Item is from the trash or, if its Index is 0, from a snapshot.
 	Item trash.Item
-	// Register is the admitted registration of the item's job, which follows its earlier versions.
+	// Register registers the item's job after its earlier versions are restored. It has already passed admission.
 	Register *RegisterJob
 	// Effects, if set, has the changes to other jobs and policies that the item entails.
 	Effects *WriteObjects
-	// Images are the loaded images that the job of an item from a snapshot had there.
+	// Images are the loaded images that the item's job used in the snapshot, if the item comes from a snapshot.
 	Images []*images.Image `msg:",omitempty"`
 }
 
@@ -169,7 +169,7 @@ func (c *Undelete) apply(x *tx) (result, error) {
 		}
 	}
 	if o := item.Object; o != nil {
-		o.CreateIndex = 0 // it is the newest, and takes no contested port from another
+		o.CreateIndex = 0 // treat the object as new, so that existing objects win port conflicts
 		x.stamp(o)
 		return &item.Entry, x.putObject(o)
 	}
@@ -192,7 +192,7 @@ func (c *Undelete) restoreContent(x *tx) error {
 		if _, err := (&UpsertNamespace{Namespace: item.Tenant}).apply(x); err != nil {
 			return err
 		}
-		if item.Index != 0 { // it keeps its CreateIndex, and with that its trash
+		if item.Index != 0 { // keep the CreateIndex, so the namespace still owns its trash items
 			item.Tenant.ModifyIndex = x.index
 			x.Put(item.Tenant)
 		}
@@ -207,9 +207,9 @@ func (c *Undelete) restoreJob(x *tx) error {
 			return model.Errorf(model.CodeInvalid, "the versions of the %s are not those of one job", c.Item.Label())
 		}
 		if i == 0 && v.Job.Stop && v.Job.VersionTag == nil && len(c.Item.Jobs) > 1 {
-			continue // the registration repeats the stop, and job start looks for the version just before that
+			continue // Register re-adds the stopped version; a duplicate would break "job start"
 		}
-		// The job counts as a new one, so that the allocations of the deleted one are not taken for its own.
+		// Treat the job as new, so that the deleted job's allocations are not mistaken for its own.
 		v.Job.CreateIndex, v.Job.ModifyIndex = x.index, x.index
 		x.PutVersion(v.Job)
 		if v.Source != nil {

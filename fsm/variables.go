@@ -75,7 +75,7 @@ type DeleteVariable struct {
 	Namespace, Path string
 	CAS             *uint64
 	LockID          string `msg:",omitempty"`
-	// Forever erases the variable, and what the trash has under its path.
+	// Forever makes the deletion permanent: the variable bypasses the trash, and trash items with its path are erased too.
 	Forever bool `msg:",omitempty"`
 }
 

@@ -20,7 +20,7 @@ type RevertJob struct {
 	ID           string
 	Version      uint64
 	EnforcePrior bool
-	IfVersion    uint64 // with EnforcePrior
+	IfVersion    uint64 // checked only if EnforcePrior is set
 	DeploymentID string // ID for the new deployment
 	Eval         *model.Evaluation
 }

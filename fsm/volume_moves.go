@@ -10,8 +10,8 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 )
 
-// DescVolumeMoved is why an allocation is stopped whose volume has gone to another node. The scheduler knows the
-// text, and replaces such an allocation.
+// DescVolumeMoved is the stop reason of an allocation whose volume has moved to another node. The scheduler matches this text,
+// and replaces the allocation.
 const DescVolumeMoved = "alloc is being migrated"
 
 // BeginMove begins the move of volumes to a node. Without a NodeID it only records the Problem that keeps a drain from
@@ -22,7 +22,7 @@ type BeginMove struct {
 	NodeID    string
 	Drain     bool
 	Problem   string
-	// AsOf is the instant of the standbys on that node, if they are to be taken as they are.
+	// AsOf is set to use the standbys on the target node without updating them. It is the time of their data.
 	AsOf int64
 }
 
@@ -56,13 +56,13 @@ func (c *BeginMove) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// AdvanceMove sets the phase of a move. MoveStopping closes its volumes and suspends their allocations, and any other
-// phase undoes that. It fails with conflict if the move has ended. No value.
+// AdvanceMove sets the phase of a volume move. MoveStopping closes the volumes to new claims and suspends their allocations,
+// and any other phase undoes that. It fails with conflict if the move has ended. No value.
 type AdvanceMove struct {
 	ID      string
 	Phase   string
 	Problem string
-	// Failed counts an attempt.
+	// Failed records one more failed attempt.
 	Failed bool
 	// Copied and Size are the progress of the current pass.
 	Copied, Size int64
@@ -104,7 +104,7 @@ func (x *tx) advanceMove(row model.VolumeCopies, c *AdvanceMove) {
 	closed, reason := "", ""
 	switch c.Phase {
 	case model.MoveStopping:
-		move.StoppedAt = max(x.time, move.StoppedAt+1) // it also tells the attempts apart
+		move.StoppedAt = max(x.time, move.StoppedAt+1) // always increases, because StoppedAt also identifies the attempt
 		closed, reason = model.VolumeMoving, "its volumes move to node "+move.NodeName
 	case model.MoveFailed:
 		move.EndedAt = x.time
@@ -131,9 +131,9 @@ func (x *tx) advanceMove(row model.VolumeCopies, c *AdvanceMove) {
 	}
 }
 
-// SwitchVolumes gives volumes to the node that has activated its copies of them. With a MoveID it ends that move,
-// provided that the tasks have been suspended ever since StoppedAt. Without one it is the promotion of standbys of
-// the instant AsOf. It fails with conflict if a volume is no longer of the given epoch. No value.
+// SwitchVolumes reassigns volumes to the node that has activated its copies of them. With a MoveID it completes that move,
+// provided that the tasks have stayed suspended since StoppedAt. Without a MoveID it promotes standbys whose data is from the
+// time AsOf. It fails with conflict if a volume's epoch has changed. No value.
 type SwitchVolumes struct {
 	Volumes   []VolumeEpoch
 	NodeID    string
@@ -143,7 +143,7 @@ type SwitchVolumes struct {
 	Automatic bool
 }
 
-// VolumeEpoch names a volume on the node that has it.
+// VolumeEpoch identifies a volume at one epoch, so that a command can detect that the volume has moved since.
 type VolumeEpoch struct {
 	ID, NodeID string
 	Epoch      uint64
@@ -195,8 +195,8 @@ func (c *SwitchVolumes) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// relocate gives a volume to a node that has its data. The allocations that use it on its old node are stopped, and
-// their jobs evaluated. The volume is open afterwards, unless it is being restored.
+// relocate reassigns a volume to a node that has its data. It stops the allocations that use the volume on the old node, and
+// evaluates their jobs. The volume then accepts claims again, unless it is being restored.
 func (x *tx) relocate(v model.HostVolume, n *model.Node) error {
 	for _, other := range x.VolumesNamed(v.Namespace, v.Name) {
 		if other.NodeID == n.ID {
@@ -233,7 +233,7 @@ func (x *tx) relocate(v model.HostVolume, n *model.Node) error {
 	return nil
 }
 
-// evaluateMoved writes an evaluation of an allocation's job. A job gets one for each log entry.
+// evaluateMoved creates an evaluation for an allocation's job, at most one per job and log entry.
 func (x *tx) evaluateMoved(a *model.Allocation) {
 	job := cmp.Or(x.Job(a.Namespace, a.JobID), a.Job)
 	if job == nil {
@@ -246,11 +246,11 @@ func (x *tx) evaluateMoved(a *model.Allocation) {
 	})
 }
 
-// TriggerVolumeMove is the cause of the evaluations that follow a volume to its new node.
+// TriggerVolumeMove is the trigger of the evaluations created when a volume moves to another node.
 const TriggerVolumeMove = "volume-move"
 
-// RecordStandby records the state of a volume's standby, or with nil that it has none. It fails with conflict if the
-// volume is no longer of the given epoch. No value.
+// RecordStandby records the state of a volume's standby; nil means that there is none. It fails with conflict if the volume's
+// epoch has changed. No value.
 type RecordStandby struct {
 	Volume  VolumeEpoch
 	Standby *model.VolumeStandby
@@ -271,7 +271,7 @@ func (c *RecordStandby) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// announceStandby tells the allocations that use a volume whether it has a standby, and who promotes it.
+// announceStandby updates the allocations that use a volume with whether it has a standby, and whether promotion is manual.
 func (x *tx) announceStandby(v *model.HostVolume) {
 	for _, a := range slices.Collect(x.Claimants(v)) {
 		if claims, changed := x.withStandbys(a.Volumes); changed {
@@ -283,7 +283,7 @@ func (x *tx) announceStandby(v *model.HostVolume) {
 	}
 }
 
-// withStandbys returns claims that say which of their volumes have a standby, and whether that is news.
+// withStandbys returns a copy of claims with Standby and ManualPromotion brought up to date, and reports whether any changed.
 func (x *tx) withStandbys(claims []*model.VolumeClaim) (out []*model.VolumeClaim, changed bool) {
 	out = slices.Clone(claims)
 	for i, c := range claims {
@@ -299,8 +299,8 @@ func (x *tx) withStandbys(claims []*model.VolumeClaim) (out []*model.VolumeClaim
 	return out, changed
 }
 
-// promotedManually reports whether only an operator promotes the standby of a claimed volume. A node that is down cannot
-// learn of a new setting, so its claims keep the one that it acts on.
+// promotedManually reports whether only an operator may promote the standby of a claimed volume. A node that is down cannot
+// learn of a new setting, so its claims keep the setting that it last received.
 func (x *tx) promotedManually(c *model.VolumeClaim) bool {
 	v := x.Volume(c.ID)
 	if v == nil || x.FeatureLevel() < feature.Keeping {
@@ -327,7 +327,7 @@ func (c *ForgetLeftover) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// abandonCopies turns the copies of a deleted volume into leftovers.
+// abandonCopies marks the copies of a deleted volume as leftovers, for their nodes to remove.
 func (x *tx) abandonCopies(volumeID string) {
 	row := x.VolumeCopies(volumeID)
 	if row.Standby != nil {
@@ -340,7 +340,7 @@ func (x *tx) abandonCopies(volumeID string) {
 	x.putCopies(row)
 }
 
-// putCopies writes a record, or deletes it if it says nothing.
+// putCopies writes the record of a volume's copies, or deletes it if it is empty.
 func (x *tx) putCopies(row model.VolumeCopies) {
 	if row.Move != nil || row.Standby != nil || len(row.Leftovers) > 0 {
 		row.ModifyIndex = x.index
@@ -350,7 +350,7 @@ func (x *tx) putCopies(row model.VolumeCopies) {
 	}
 }
 
-// withNode returns a list that has a node's ID, unless that is empty.
+// withNode returns the list with a node ID added, unless the ID is empty.
 func withNode(ids []string, id string) []string {
 	if id == "" || slices.Contains(ids, id) {
 		return ids

@@ -268,7 +268,7 @@ type AllocUpdate struct {
 	TaskStates        map[string]*TaskState
 	DeploymentStatus  *AllocDeploymentStatus
 	NetworkStatus     *AllocNetworkStatus
-	Services          []*AllocService `msg:",omitempty" json:",omitempty"` // all of them, in every report
+	Services          []*AllocService `msg:",omitempty" json:",omitempty"` // every report has the complete list
 }
 
 // AllocationMetric tells how a placement was decided, or why it failed.

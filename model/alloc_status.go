@@ -5,7 +5,7 @@ import "github.com/steppe-project/steppe/model/feature"
 // clientStatuses ranks the known client statuses. A status never moves to an earlier step, except from unknown to
 // pending.
 var clientStatuses = map[string]struct {
-	name string // one string for all allocations
+	name string // interned, so that all allocations share one string
 	step int
 }{
 	ClientPending:  {ClientPending, 0},

@@ -19,8 +19,9 @@ type ScalingPolicy struct {
 	CreateIndex uint64
 	ModifyIndex uint64
 
-	// CPU and Memory are targets in percent of what the tasks ask for. Requests is a target of requests a second for
-	// each instance, and InFlight one of requests that it answers at once. Each is short for an entry of Metrics.
+	// CPU and Memory are utilization targets, in percent of the tasks' requested resources. Requests is the target of requests
+	// per second per instance, and InFlight that of concurrent requests per instance. Each is shorthand for an entry of
+	// Metrics.
 	CPU      int     `msg:",omitempty" json:",omitempty"`
 	Memory   int     `msg:",omitempty" json:",omitempty"`
 	Requests float64 `msg:",omitempty" json:",omitempty"`
@@ -46,13 +47,13 @@ const (
 type ScalingMetric struct {
 	Name string
 
-	// Exactly one of these is the target. Percent is of what the tasks ask for, so only for processor and memory.
-	// Average is for each instance. Value is for the figure itself, whatever the number of instances.
+	// Exactly one of these is the target. Percent is relative to the tasks' requested resources, so it applies only to CPU and
+	// memory. Average is a per-instance value. Value is compared with the metric directly, whatever the number of instances.
 	Percent int     `msg:",omitempty" json:",omitempty"`
 	Average float64 `msg:",omitempty" json:",omitempty"`
 	Value   float64 `msg:",omitempty" json:",omitempty"`
 
-	// Task limits processor and memory to one task of the group.
+	// Task restricts a CPU or memory metric to one task of the group.
 	Task string `msg:",omitempty" json:",omitempty"`
 
 	// Port is the label or number of the port at which an instance serves Prometheus' text format, under Path or
@@ -67,7 +68,7 @@ type ScalingMetric struct {
 
 // ScalingSchedule raises the minimum from one time of day to another, such as "08:00" to "18:00".
 type ScalingSchedule struct {
-	// Days are those on which it begins, such as "mon" or "mon-fri". If it is empty, all are.
+	// Days are the weekdays on which the period begins, such as "mon" or "mon-fri". Empty means every day.
 	Days     []string `msg:",omitempty" json:",omitempty"`
 	From, To string
 	// TimeZone is UTC if it is empty.
@@ -91,16 +92,16 @@ const (
 // ScalingPace says how fast the count may change in one direction. Job files get the defaults filled in, so that
 // zero means zero.
 type ScalingPace struct {
-	// Window is how long a change must have been called for.
+	// Window is how long the metrics must keep recommending a change before it is made.
 	Window time.Duration
 	// Tolerance is the fraction by which a metric may miss its target without a change.
 	Tolerance float64
-	// Limits are the direction's defaults if there are none. Select is SelectMax if it is empty.
+	// Limits cap the rate of change; if empty, the direction's defaults apply. Select chooses among them, and defaults to SelectMax.
 	Limits []*ScalingLimit `msg:",omitempty" json:",omitempty"`
 	Select string          `msg:",omitempty" json:",omitempty"`
 }
 
-// ScalingLimit allows a change of so many Instances, or else of so many Percent, in each period Per.
+// ScalingLimit caps the change in each period Per, either as a number of Instances or as a Percent of the count.
 type ScalingLimit struct {
 	Instances int `msg:",omitempty" json:",omitempty"`
 	Percent   int `msg:",omitempty" json:",omitempty"`

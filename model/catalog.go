@@ -79,7 +79,7 @@ type ServiceRoute struct {
 type CheckState struct {
 	Name   string
 	Status string
-	Output string `msg:",omitempty" json:",omitempty"` // one short line, unless it passes
+	Output string `msg:",omitempty" json:",omitempty"` // one short line; empty if the check passes
 	Since  int64  // unix ns
 	// Unmet is set if the check keeps the allocation from counting as healthy, according to its on_update setting.
 	// It is never set for a check that is Ignored.

@@ -17,8 +17,8 @@ func (r *Resources) Copy() *Resources { return deepCopy(r) }
 // Copy returns a deep copy.
 func (n *NetworkResource) Copy() *NetworkResource { return deepCopy(n) }
 
-// deepCopy copies a part of a job by reflection, so that a new field cannot be forgotten. Nil and empty slices and
-// maps stay what they are.
+// deepCopy copies a part of a job by reflection, so that a new field cannot be forgotten. It preserves the difference between
+// nil and empty slices and maps.
 func deepCopy[T any](p *T) *T {
 	unshare(reflect.ValueOf(&p).Elem())
 	return p

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Types of a csi_plugin block. A monolith is both of the others.
+// Types of a csi_plugin block. A monolith is both a controller and a node plugin.
 const (
 	CSIController = "controller"
 	CSINode       = "node"
@@ -50,7 +50,7 @@ type CSIInfo struct {
 
 // CSINodeInfo is what a plugin's node service says about itself.
 type CSINodeInfo struct {
-	ID                      string // the plugin's name of the node
+	ID                      string // the plugin's own identifier for the node
 	MaxVolumes              int64  // 0 for no limit
 	AccessibleTopology      *CSITopology
 	RequiresNodeStageVolume bool
@@ -93,8 +93,8 @@ type CSIPlugin struct {
 	ModifyIndex uint64
 }
 
-// NodePlugin returns the plugin that mounts volumes with this plugin id on the node, or nil. A task comes before
-// a program of the same name in plugin_dir.
+// NodePlugin returns the plugin that mounts volumes with this plugin id on the node, or nil. A plugin that runs as a task takes
+// precedence over one of the same name in plugin_dir.
 func (n *Node) NodePlugin(id string) *CSIInfo {
 	if info := n.CSINodePlugins[id]; info != nil {
 		return info

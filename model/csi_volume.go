@@ -62,7 +62,7 @@ type CSIVolume struct {
 	RequestedCapacityMax  int64
 	Capacity              int64
 	RequestedTopologies   *CSITopologyRequest
-	// Topologies says which nodes reach the volume. All do if it is empty.
+	// Topologies says which nodes can access the volume. Empty means all nodes.
 	Topologies   []*CSITopology
 	MountOptions *CSIMountOptions
 	Parameters   map[string]string
@@ -77,8 +77,8 @@ type CSIVolume struct {
 	State       string
 	// Problem says why a volume that a job creates on first use is not made or expanded yet.
 	Problem string `json:",omitempty"`
-	// GrowsOnNode is set once the plugin has asked for the nodes' part in an expansion. A node then expands the
-	// volume whenever it has mounted it.
+	// GrowsOnNode is set once the plugin has reported that an expansion needs a step on the node too. Nodes then expand the
+	// volume after every mount.
 	GrowsOnNode bool `json:"-"`
 	// NeedsAttach is set once a controller of the plugin has said that it attaches volumes. It is remembered,
 	// because that controller may be gone when a node needs the volume.
@@ -95,7 +95,7 @@ type CSIVolume struct {
 // ACLScope returns the volume's namespace.
 func (v *CSIVolume) ACLScope() string { return v.Namespace }
 
-// RedactedFlags stands for the mount flags of a plugin's volume, which may hold a password.
+// RedactedFlags is shown in place of the mount flags of a plugin's volume, which may contain a password.
 const RedactedFlags = "[REDACTED]"
 
 // Public returns a copy of the volume with only what users may see.
@@ -120,7 +120,7 @@ func (a *Allocation) CSIClaims(volumeID string) []*VolumeClaim {
 	return seq.Select(a.Volumes, func(c *VolumeClaim) bool { return c.IsCSI() && c.Name == volumeID })
 }
 
-// Over returns these options, with what they leave out taken from base. Both may be nil.
+// Over returns the options with unset fields filled in from base. Both may be nil.
 func (o *CSIMountOptions) Over(base *CSIMountOptions) *CSIMountOptions {
 	if o == nil || base == nil {
 		return cmp.Or(o, base)
@@ -135,7 +135,7 @@ func (o *CSIMountOptions) Over(base *CSIMountOptions) *CSIMountOptions {
 // CSIVolumeCapability is one way in which a CSI volume may be used.
 type CSIVolumeCapability struct{ AccessMode, AttachmentMode string }
 
-// CSITopology is a part of the cluster, such as a zone or a rack, in a plugin's own words.
+// CSITopology is a part of the cluster, such as a zone or a rack, described by plugin-defined keys.
 type CSITopology struct{ Segments map[string]string }
 
 // Covers reports whether a node with the given topology is in t.
@@ -148,7 +148,7 @@ func (t *CSITopology) Covers(node *CSITopology) bool {
 	return true
 }
 
-// CSITopologyRequest says where a new volume must be, and where it should be.
+// CSITopologyRequest holds the required and the preferred topologies for a new volume.
 type CSITopologyRequest struct{ Required, Preferred []*CSITopology }
 
 // States of an attachment. In all of them the node may have access to the volume.
@@ -157,7 +157,7 @@ const (
 	Attached  = "attached"
 	// Releasing waits for the node to confirm that it has unmounted the volume.
 	Releasing = "releasing"
-	// Detaching waits for the plugin's controller. The node has let go, is fenced, or was detached by an operator.
+	// Detaching waits for the plugin's controller. The node has unmounted the volume, is fenced, or was detached by an operator.
 	Detaching = "detaching"
 )
 
@@ -172,18 +172,18 @@ type CSIAttachment struct {
 	ExternalNodeID string
 	AccessMode     string
 	AttachmentMode string
-	// MountOptions are those of the first volume block that asked for the attachment, over the volume's own.
+	// MountOptions are the options of the first volume block that requested the attachment, with the volume's own options as defaults.
 	MountOptions *CSIMountOptions `json:"-"`
 	// Writes is set while an allocation of the node may write.
 	Writes bool
 	// Controlled is set if the plugin's controller attaches and detaches the volume.
 	Controlled bool
-	// Fence is how long the node's tasks may go on after it is marked down, or 0 if they may go on for ever. It is
-	// set with the state Releasing.
+	// Fence is how long the node's tasks may keep running after it is marked down, or 0 for no limit. It is set when the state
+	// becomes Releasing.
 	Fence          time.Duration
 	State          string
 	PublishContext map[string]string `json:"-"`
-	// Problem says why the attachment is still in its state.
+	// Problem says why the attachment cannot advance to its next state.
 	Problem     string `json:",omitempty"`
 	CreateIndex uint64
 	ModifyIndex uint64
@@ -194,7 +194,7 @@ type CSIAttachment struct {
 // Exclusive reports whether the attachment may keep other nodes from using the volume in the same access mode.
 func (a *CSIAttachment) Exclusive() bool { return a.Excludes(a) }
 
-// Serves reports whether a claim asks for the volume in the way in which it is attached.
+// Serves reports whether the attachment has the modes that a claim requests.
 func (a *CSIAttachment) Serves(c *VolumeClaim) bool {
 	return c.AccessMode == a.AccessMode && c.AttachmentMode == a.AttachmentMode
 }

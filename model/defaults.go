@@ -13,7 +13,7 @@ const (
 	DefaultMemoryMB    = 300
 	DefaultDiskMB      = 300
 	DefaultKillTimeout = 5 * time.Second
-	DefaultWeight      = 50               // affinity, spread
+	DefaultWeight      = 50               // weight of an affinity or spread
 	DefaultStateful    = 30 * time.Second // stop_on_client_after of stateful groups
 	DefaultMaxPartial  = 10 * time.Minute
 
@@ -120,7 +120,7 @@ func NewResources() *Resources {
 // NewLogConfig returns the default logs block: 10 files of 10 MB per stream.
 func NewLogConfig() *LogConfig { return &LogConfig{MaxFiles: 10, MaxFileSizeMB: 10} }
 
-// NewTemplate returns the default template block; Uid and Gid -1 are the task's.
+// NewTemplate returns the default template block. A Uid and Gid of -1 mean the task's user and group.
 func NewTemplate() *Template {
 	return &Template{
 		ChangeMode: "restart", Splay: defaultSplay, Perms: "0644", Uid: -1, Gid: -1, LeftDelim: "{{", RightDelim: "}}",

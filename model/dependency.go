@@ -31,10 +31,10 @@ func DependencyConditions() []string {
 //	                                stopped before db
 type Dependency struct {
 	Name      string // the block's label: a group of this job, or any name if Job is set
-	Job       string // "": this job
+	Job       string // "" means the same job
 	Namespace string // namespace of Job; "" for the dependent job's own
 	Group     string // group of Job; "" for all of its groups
-	Condition string // "": ConditionHealthy
+	Condition string // "" means ConditionHealthy
 }
 
 // Asks returns the condition, or the default if none is set.

@@ -138,7 +138,7 @@ func (j *Job) NeedsDeployment() bool {
 	return false
 }
 
-// HealthCheckChecks is the health_check that waits for the checks of services.
+// HealthCheckChecks is the health_check value that waits for service checks to pass.
 const HealthCheckChecks = "checks"
 
 // HealthCheckManual is the health_check with which an operator sets health.

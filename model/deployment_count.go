@@ -106,9 +106,8 @@ func (p *Plan) UsesDeployment() bool {
 	return p.Deployment != nil || slices.ContainsFunc(p.Groups, func(g *PlanGroup) bool { return g != nil && g.OfPrevious })
 }
 
-// SetSize sizes a system job's group to the number of nodes that take part, and caps the requested
-// canaries at that number. It tells whether anything changed. The scheduler counts the nodes at
-// every decision.
+// SetSize sets the size of a system job's group to the number of participating nodes, and caps the requested canaries at that
+// number. It reports whether anything changed. The scheduler recounts the nodes on every evaluation.
 func (s *DeploymentState) SetSize(nodes, canary int) bool {
 	canaries := s.DesiredCanaries
 	if s.NeedsPromotion() {

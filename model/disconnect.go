@@ -99,9 +99,9 @@ func (g *TaskGroup) LostInText(since int64, now time.Time) string {
 
 func nodeDown(n *Node) bool { return n != nil && n.Status == NodeStatusDown }
 
-// ClearUnknown updates next, the new state of an allocation, when a report arrives and its previous state, was,
-// had the status unknown. It drops the link to the evaluation that waited for lost_after. An allocation that has
-// not ended also loses the link to its replacement.
+// ClearUnknown updates an allocation whose status was unknown when its node reports again. was is the previous state, and next
+// the new one. It drops the link to the evaluation that waited for lost_after. If the allocation has not ended, it also drops
+// the link to its replacement.
 func ClearUnknown(was, next *Allocation) {
 	if was.ClientStatus != ClientUnknown {
 		return

@@ -59,7 +59,7 @@ type Evaluation struct {
 	AnnotatePlan         bool
 	PlanAnnotations      *PlanAnnotations
 	QueuedAllocations    map[string]int
-	SnapshotIndex        uint64 // state that the decision was made on
+	SnapshotIndex        uint64 // index of the state snapshot that the scheduler used
 	Attempts             int    // deliveries so far, which the broker limits
 	CreateIndex          uint64
 	ModifyIndex          uint64
@@ -68,7 +68,7 @@ type Evaluation struct {
 	Gang                 string `msg:",omitempty" json:",omitempty"` // for a max-partial trigger: the gang whose max_partial expires at WaitUntil
 }
 
-// Terminal reports whether nothing more happens to the evaluation.
+// Terminal reports whether the evaluation has reached a final status.
 func (e *Evaluation) Terminal() bool {
 	return e.Status == EvalComplete || e.Status == EvalFailed || e.Status == EvalCancelled
 }

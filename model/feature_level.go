@@ -101,7 +101,7 @@ func (r *Route) FeatureLevel() feature.Level {
 	return feature.Ingress
 }
 
-// asksCompressionOrCORS reports whether a route of the group has one of them.
+// asksCompressionOrCORS reports whether a route of the group uses compression or CORS.
 func asksCompressionOrCORS(g *TaskGroup) bool {
 	for _, s := range g.EachService {
 		if slices.ContainsFunc(s.Routes, func(r *Route) bool { return r.FeatureLevel() == feature.Sharing }) {

@@ -9,8 +9,8 @@ func GangFitsText(count, fit int) string {
 	return fmt.Sprintf("gang of %d: %d of %d fit", count, fit, count)
 }
 
-// GangWaitsText returns the status description of the evaluation that waits for an incomplete gang. The gang needs
-// size instances, and the parameter there is how many it has.
+// GangWaitsText returns the status description of the evaluation that waits for an incomplete gang. size is the number of
+// instances that the gang needs, and the parameter named there is the number it has.
 func GangWaitsText(group string, there, size int) string {
 	return fmt.Sprintf("gang %q has %d of %d instances: the rest is stopped if it is not whole by then", group, there, size)
 }

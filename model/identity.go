@@ -11,7 +11,7 @@ import (
 // verifiers expect.
 const APIAudience = "nomadproject.io"
 
-// minIdentityTTL bounds how often a node asks for a token.
+// minIdentityTTL is the shortest token lifetime, which limits how often a node has to renew a token.
 const minIdentityTTL = 2 * time.Second
 
 // ExposedIdentities returns the identities that the task receives as a file or in its environment. Name is set in

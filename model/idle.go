@@ -8,8 +8,8 @@ import (
 // MinIdle is the shortest idle time of a route. Nodes report their requests this often.
 const MinIdle = 10 * time.Second
 
-// IdleTime returns how long the group runs on without a request, or 0 if it is never stopped for that. It is the
-// longest time of its routes, all of which must have one, unless they only redirect.
+// IdleTime returns how long the group keeps running without a request, or 0 if it is never stopped for being idle. It is the
+// longest idle time among the group's routes. Every route must set one, except routes that only redirect.
 func (g *TaskGroup) IdleTime() time.Duration {
 	var longest time.Duration
 	for _, s := range g.EachService {
@@ -29,12 +29,12 @@ func (g *TaskGroup) IdleTime() time.Duration {
 // IsIdle reports whether a group is stopped until its next request. The job may be nil.
 func (j *Job) IsIdle(group string) bool { return j != nil && slices.Contains(j.Idle, group) }
 
-// AllIdle reports whether the job runs nothing, only because its groups wait for requests.
+// AllIdle reports whether the job runs nothing only because its groups are idle.
 func (j *Job) AllIdle() bool {
 	return len(j.Idle) > 0 && !slices.ContainsFunc(j.TaskGroups, func(g *TaskGroup) bool { return g.Count > 0 && !j.IsIdle(g.Name) })
 }
 
-// WithoutIdle returns the job as it is to run at present, with a count of 0 in its idle groups. The job may be nil.
+// WithoutIdle returns the job with the count of each idle group set to 0. The job may be nil.
 func (j *Job) WithoutIdle() *Job {
 	if j == nil || len(j.Idle) == 0 {
 		return j

@@ -70,8 +70,8 @@ type Job struct {
 	Version                  uint64
 	SubmitTime               int64 // unix ns
 	CreateIndex              uint64
-	ModifyIndex              uint64 // any change, status included
-	JobModifyIndex           uint64 // change of the specification only
+	ModifyIndex              uint64 // index of the last change, including status changes
+	JobModifyIndex           uint64 // index of the last change to the specification
 	VersionTag               *JobVersionTag
 	// Confined is set on every version registered at feature level Boundaries or later. Its tasks need their
 	// agent's permission for privileged access to a node. Older versions, and those derived from them, keep the
@@ -191,10 +191,10 @@ type MigrateStrategy struct {
 	HealthyDeadline time.Duration
 }
 
-// StatefulConfig makes each instance of a group an ordinal that never runs twice. The ordinal is
-// the index in the allocation's name. It is placed again only when its last allocation has surely
-// ended: the node has reported that, TaskGroup.GoneAfter has passed, or the node was purged.
-// In an ordered group, an ordinal starts when all lower ones are healthy.
+// StatefulConfig gives each instance of a group a stable ordinal, and ensures that no ordinal runs twice at the same time. The
+// ordinal is the index in the allocation's name. It is placed again only when its last allocation has certainly ended: the node
+// has reported that, TaskGroup.GoneAfter has passed, or the node was purged. In an ordered group, an ordinal starts when all
+// lower ones are healthy.
 type StatefulConfig struct {
 	Ordered   bool // one at a time: started from 0 up, stopped and updated from the top down
 	Partition int  // updates only replace ordinals from this index on
@@ -260,15 +260,15 @@ type VolumeRequest struct {
 	PerAlloc       bool
 	// Create makes the volume on first use, if none of its name exists.
 	Create bool `msg:",omitempty" json:",omitempty"`
-	// PluginID and SizeMB say how Create makes a CSI volume. NFS, a "server:/export", takes the place of both. A host
-	// volume with SizeMB is a file system image.
+	// PluginID and SizeMB are the plugin and size of a CSI volume that Create makes. For an NFS share, set NFS to
+	// "server:/export" instead of both. A host volume with SizeMB is a file system image.
 	PluginID string `msg:",omitempty" json:",omitempty"`
 	SizeMB   int    `msg:",omitempty" json:",omitempty"`
 	NFS      string `msg:",omitempty" json:",omitempty"`
 	// Parameters go to the plugin that makes the volume. SecretsFrom is the path of a variable with its secrets.
 	Parameters  map[string]string `msg:",omitempty" json:",omitempty"`
 	SecretsFrom string            `msg:",omitempty" json:",omitempty"`
-	// The rest is the VolumePolicy of a host volume.
+	// The remaining fields set the VolumePolicy of a host volume.
 	Backup          *bool         `msg:",omitempty" json:",omitempty"`
 	BeforeBackup    []string      `msg:",omitempty" json:",omitempty"`
 	MaxPause        time.Duration `msg:",omitempty" json:",omitempty"`
@@ -343,7 +343,7 @@ type Vault struct {
 	AllowTokenExpiration bool
 }
 
-// JobSubmission is the text a job came from.
+// JobSubmission is the source text of a job.
 type JobSubmission struct {
 	Source        string
 	Format        string // hcl2, json

@@ -108,7 +108,7 @@ func TooDeep(data []byte) (at int, deep bool) {
 	return at, deep
 }
 
-// position is "line 3, column 14" of an offset; columns count bytes.
+// position formats an offset as "line 3, column 14". Columns count bytes.
 func position(data []byte, offset int) string {
 	offset = max(0, min(offset, len(data)))
 	before := data[:offset]
@@ -163,7 +163,7 @@ func descend(dec *json.Decoder, step string) bool {
 	return false
 }
 
-// describe shows a value of a wrong type, briefly.
+// describe formats a value briefly, for a type error.
 func describe(v any) string {
 	switch v := v.(type) {
 	case string:

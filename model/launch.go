@@ -34,14 +34,14 @@ const (
 
 // Values of periodic.catch_up, which decides on missed launches.
 const (
-	// CatchUpLast launches the newest one that was missed, late.
+	// CatchUpLast runs only the most recent missed launch.
 	CatchUpLast = "last"
-	// CatchUpSkip launches none of them.
+	// CatchUpSkip skips all missed launches.
 	CatchUpSkip = "skip"
 )
 
-// IsTemplate reports whether the job is periodic or parameterized. A template runs only through its
-// children. A child is no template, and later versions of its parent do not change it.
+// IsTemplate reports whether the job is periodic or parameterized. Such a job does not run itself, but launches child jobs. A
+// child is not a template, and later versions of its parent do not change it.
 func (j *Job) IsTemplate() bool { return j.Periodic != nil || j.IsParameterized() }
 
 // IsParameterized reports whether the job is a template for dispatches.

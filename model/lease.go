@@ -80,9 +80,9 @@ func LeaseUntil(received time.Time, ttl time.Duration) time.Time { return receiv
 //     monotonic, and keep running while the machine sleeps.
 //   - A group with stop_on_client_after is replaced only after TaskGroup.GoneAfter.
 type HeldLease struct {
-	ttl        time.Duration // of the newest confirmed renewal; 0: LeaseTTL
+	ttl        time.Duration // lease length of the newest confirmed renewal; 0 means LeaseTTL
 	sessionTTL time.Duration // the lease length that the session's server announced
-	from       time.Time     // when the newest confirmed renewal was sent; zero: none was
+	from       time.Time     // when the newest confirmed renewal was sent; zero if there is none
 	sent       []sentRenewal // renewals whose confirmation is awaited, oldest first
 }
 
@@ -101,7 +101,7 @@ func RestoreLease(from time.Time, ttl time.Duration) HeldLease {
 // server announces. It does not extend renewals that were confirmed earlier.
 func (h *HeldLease) Begin(ttl time.Duration) { h.sessionTTL, h.sent = ttl, nil }
 
-// Sent notes a renewal that goes out.
+// Sent records that a renewal is being sent.
 func (h *HeldLease) Sent(seq uint64, at time.Time) {
 	h.sent = append(h.sent, sentRenewal{seq, at})
 	if len(h.sent) > maxSentRenewals {
@@ -127,7 +127,7 @@ func (h *HeldLease) Confirmed(seq uint64, ttl time.Duration) bool {
 	return later
 }
 
-// From returns when the newest confirmed renewal was sent; zero: none was.
+// From returns when the newest confirmed renewal was sent, or the zero time if there is none.
 func (h *HeldLease) From() time.Time { return h.from }
 
 // Silent returns the time since the newest confirmed renewal was sent.

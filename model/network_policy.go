@@ -7,18 +7,17 @@ type NetworkPolicy struct {
 	Outbound *NetworkRules `msg:",omitempty" json:",omitempty"`
 }
 
-// NetworkRules close a direction for all connections but those that one of Allow matches.
+// NetworkRules deny all connections in one direction, except those that match a rule in Allow.
 type NetworkRules struct {
 	Allow []*NetworkRule
 }
 
-// NetworkRule matches connections by their other end, and by the port that is connected to. The other end is either
-// instances, which have to match all of the fields from Namespace to Labels, or an address in CIDR. Without any of
-// those fields it is anyone.
+// NetworkRule matches connections by their remote end and destination port. The remote end is either an instance that matches
+// all fields from Namespace to Labels, or an address in CIDR. If none of those fields is set, any remote end matches.
 type NetworkRule struct {
-	// Namespace is that of the instances, or "*" for all. If it and NamespaceLabels are empty, it is the policy's own.
+	// Namespace selects instances by namespace; "*" means all. If both it and NamespaceLabels are empty, the policy's own namespace is used.
 	Namespace string `msg:",omitempty" json:",omitempty"`
-	// NamespaceLabels is a selector such as Labels, for the meta of the instances' namespace.
+	// NamespaceLabels is a selector, in the syntax of Labels, that is matched against the meta of an instance's namespace.
 	NamespaceLabels string `msg:",omitempty" json:",omitempty"`
 	// Job also matches the children of a periodic or parameterized job. "*" is any job.
 	Job   string `msg:",omitempty" json:",omitempty"`
@@ -32,8 +31,8 @@ type NetworkRule struct {
 	CIDR   string   `msg:",omitempty" json:",omitempty"`
 	Except []string `msg:",omitempty" json:",omitempty"`
 
-	// Ports are such as "80", "53/udp" or "8000-8100/tcp", and are those at which the instance listens. A port without
-	// a protocol is TCP and UDP. Without ports, the rule matches all protocols.
+	// Ports lists the ports on which the instance listens, such as "80", "53/udp" or "8000-8100/tcp". A port without a protocol
+	// means both TCP and UDP. Without ports, the rule matches all protocols.
 	Ports []string `msg:",omitempty" json:",omitempty"`
 }
 

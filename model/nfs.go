@@ -7,7 +7,7 @@ import (
 	"unicode"
 )
 
-// maxNFSSource bounds a "server:/export". The kernel takes no longer one.
+// maxNFSSource is the longest "server:/export" that the kernel accepts.
 const maxNFSSource = 255
 
 // ParseNFS splits "server:/export". An IPv6 address is written in brackets, and returned without them.

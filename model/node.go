@@ -209,7 +209,7 @@ const MaxNodeEvents = 10
 
 // DrainSpec asks a node to be emptied.
 type DrainSpec struct {
-	Deadline         time.Duration // <0 force, 0 none
+	Deadline         time.Duration // negative forces the drain at once; 0 means no deadline
 	IgnoreSystemJobs bool
 	// MoveVolumes moves the volumes that Steppe made on the node. It needs feature level Copies.
 	MoveVolumes bool `msg:",omitempty" json:",omitempty"`
@@ -255,7 +255,7 @@ func (n *Node) Allocatable() (cpu, memory, disk int64) {
 		disk = r.Disk.DiskMB
 	}
 	if r := n.ReservedResources; r != nil {
-		// Reserved cores are another way to say reserved MHz: the larger counts.
+		// CPU can be reserved as cores or as MHz. Subtract whichever is larger.
 		cpu -= max(int64(r.Cpu.CpuShares), int64(len(r.Cpu.ReservedCpuCores))*n.CoreMHz())
 		memory -= int64(r.Memory.MemoryMB)
 		disk -= int64(r.Disk.DiskMB)

@@ -46,7 +46,7 @@ type Placement struct {
 	NodeID             string
 	PreviousAllocation string
 	RescheduleTracker  *RescheduleTracker
-	Resources          *AllocatedResources // nil = the group's
+	Resources          *AllocatedResources // nil to use the PlanGroup's Resources
 	Canary             bool
 	Preempts           []string // ids of the allocations that it preempts
 }

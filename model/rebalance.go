@@ -57,9 +57,8 @@ func (a *Allocation) Rebalancing() bool {
 // RebalanceGain returns how much better another node must score for the allocation to move there. c
 // must come from WithDefaults.
 //
-// The required gain doubles with each earlier move that the state remembers. Scores are bounded, so
-// rebalancing ends. A fixed gain would not ensure that: the scores of different jobs have no common
-// sum that every move raises.
+// The required gain doubles with each recorded earlier move. Scores are bounded, so rebalancing eventually stops. With a fixed
+// gain it might not, because a move that improves one job's score can lower another's.
 func RebalanceGain(c RebalanceConfig, a *Allocation, alloc func(id string) *Allocation) float64 {
 	gain := c.MinGain
 	for range maxCountedMoves {

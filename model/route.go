@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// AnyHost is the host of a route that answers for every name that no other route has.
+// AnyHost is the host of a catch-all route, which serves every host name that no other route matches.
 const AnyHost = "*"
 
 // Protocols in which the ingress speaks to an instance.
@@ -37,15 +37,15 @@ type Route struct {
 	Exact bool   `msg:",omitempty" json:",omitempty"`
 	// MatchHeaders limits the route to requests that have all these headers with these values.
 	MatchHeaders map[string]string `msg:",omitempty" json:",omitempty"`
-	// Weight divides requests among routes that match alike. Such routes conflict unless all have a weight.
+	// Weight splits requests among routes that match the same requests. Such routes conflict unless all have a weight.
 	Weight int `msg:",omitempty" json:",omitempty"`
 
 	// StripPrefix removes Path from the request's path, and Rewrite replaces it.
 	StripPrefix bool   `msg:",omitempty" json:",omitempty"`
 	Rewrite     string `msg:",omitempty" json:",omitempty"`
-	// Redirect answers in place of the service.
+	// Redirect makes the ingress respond with a redirect instead of forwarding to the service.
 	Redirect *RouteRedirect `msg:",omitempty" json:",omitempty"`
-	// RequestHeaders and ResponseHeaders are set. An empty value removes the header.
+	// RequestHeaders and ResponseHeaders are headers to set on requests and responses. An empty value removes the header.
 	RequestHeaders  map[string]string `msg:",omitempty" json:",omitempty"`
 	ResponseHeaders map[string]string `msg:",omitempty" json:",omitempty"`
 	// Compress compresses text for the clients that accept it, unless the instance has done so.
@@ -91,9 +91,9 @@ type RouteRedirect struct {
 
 // RouteCORS lets pages from other origins call the route. The ingress answers their preflight requests.
 type RouteCORS struct {
-	// Origins are such as https://app.example.com, https://*.example.com for one label, or * for all.
+	// Origins lists the allowed origins, such as https://app.example.com, https://*.example.com (one label), or * for all.
 	Origins []string `msg:",omitempty" json:",omitempty"`
-	// Methods and Headers are what such a page may send. If a list is empty or has *, it may send any.
+	// Methods and Headers list what a cross-origin request may use. A list that is empty or contains * allows any.
 	Methods []string `msg:",omitempty" json:",omitempty"`
 	Headers []string `msg:",omitempty" json:",omitempty"`
 	// ExposeHeaders are the headers of a response that the page may read, besides the usual ones.
@@ -109,7 +109,7 @@ type RouteBasicAuth struct {
 	Realm string `msg:",omitempty" json:",omitempty"`
 	// Users are lines as htpasswd writes them.
 	Users []string `msg:",omitempty" json:",omitempty"`
-	// Variable is the path of a variable, in the job's namespace, whose items hold more such lines.
+	// Variable is the path of a variable, in the job's namespace, whose items hold further htpasswd lines.
 	Variable string `msg:",omitempty" json:",omitempty"`
 }
 
@@ -118,7 +118,7 @@ type RouteBasicAuth struct {
 type RouteForwardAuth struct {
 	// URL names a service of the job's namespace if its host has no dot.
 	URL string
-	// CopyHeaders are copied from that server's response to the request. A client cannot set them.
+	// CopyHeaders are copied from the authentication server's response to the request. A client cannot set them.
 	CopyHeaders []string `msg:",omitempty" json:",omitempty"`
 }
 
@@ -139,12 +139,12 @@ type RouteCanary struct {
 	Value  string `msg:",omitempty" json:",omitempty"`
 }
 
-// Guarded reports whether the route turns some clients away.
+// Guarded reports whether the route restricts which clients may use it.
 func (r *Route) Guarded() bool {
 	return r.Closed != "" || r.BasicAuth != nil || r.ForwardAuth != nil || len(r.Allow) > 0
 }
 
-// Canonicalize fills in the path, and writes the hosts in one way.
+// Canonicalize fills in the default path, and normalizes the host names.
 func (r *Route) Canonicalize() {
 	setDefault(&r.Path, "/")
 	for i, host := range r.Hosts {

@@ -76,10 +76,9 @@ func (j *Job) Counts() map[string]int {
 // SettleCounts decides the group counts of job, which replaces the current version (the parameter now). It also
 // returns the origins, the counts from before scaling, that remain valid. It modifies none of its arguments.
 //
-// If keep is set, the job comes from a file: a group whose count equals its origin's keeps the scaled count,
-// clamped to its new bounds. So does a group that is to be autoscaled, whatever the file says. Otherwise every
-// count is taken as sent, and an origin remains if the count is unchanged, since a program may have read the job
-// back only to change something else.
+// If keep is set, the job comes from a file. A group then keeps its scaled count, clamped to its new bounds, if the file still
+// has the count from before scaling or the group is autoscaled. Without keep, every count is used as sent. An origin then
+// remains if the count is unchanged, since a program may have read the job and resubmitted it only to change something else.
 func SettleCounts(job, now *Job, origins map[string]CountOrigin, keep bool) (*Job, map[string]CountOrigin) {
 	if now == nil || job.Type != now.Type || len(origins) == 0 && !slices.ContainsFunc(job.TaskGroups, (*TaskGroup).Autoscaled) {
 		return job, nil

@@ -26,8 +26,8 @@ const (
 	maxJSONValues  = 1_000_000
 )
 
-// CheckSize refuses a job that a scheduler cannot hold in memory. Validate does the same;
-// the scheduler asks too, because an earlier version may have stored such a job.
+// CheckSize refuses a job that is too large for the scheduler's memory. Validate checks this too, but the scheduler repeats it
+// because an older release may have stored such a job.
 func (j *Job) CheckSize() error {
 	return cmp.Or(j.checkCounts(), j.checkBlocks(), j.checkRules())
 }
@@ -168,7 +168,7 @@ func programSize(tree *syntax.Regexp) int {
 	case syntax.OpLiteral:
 		return len(tree.Rune)
 	}
-	return 1 + size + len(tree.Rune)/ruleSize // a class has a table of ranges
+	return 1 + size + len(tree.Rune)/ruleSize // a character class also stores a table of ranges
 }
 
 // JSONCount is the number of objects and values in a JSON text.

@@ -12,8 +12,7 @@ type SteadyClock struct {
 	Jumps []ClockJump
 }
 
-// MinClockJump is the smallest gain that is noticed. ClockJump.By may include up to that much
-// earlier drift.
+// MinClockJump is the smallest forward jump that is detected. ClockJump.By may include up to that much earlier drift.
 const MinClockJump = time.Second
 
 // ClockJump is a jump of the cluster clock by By, ending at At. The clock never showed the times in

@@ -55,7 +55,7 @@ type AllocListStub struct {
 	JobVersion            uint64
 	TaskGroup             string
 	AllocatedResources    *AllocatedResources `json:",omitempty"`
-	NetworkStatus         *AllocNetworkStatus `msg:",omitempty" json:",omitempty"` // with AllocatedResources, if its ports are not the node's
+	NetworkStatus         *AllocNetworkStatus `msg:",omitempty" json:",omitempty"` // set with AllocatedResources, if the ports are not published on the node
 	DesiredStatus         string
 	DesiredDescription    string
 	DesiredTransition     DesiredTransition
@@ -114,7 +114,7 @@ type NodeListStub struct {
 	Name                  string
 	NodeClass             string
 	NodePool              string
-	Version               string // of the API that it speaks
+	Version               string // the API version that the node implements
 	SteppeVersion         string
 	Drain                 bool
 	SchedulingEligibility string

@@ -10,9 +10,8 @@ import (
 // below say which, and a test checks that every field is in exactly one of them. To support a field, move it from
 // refusals to supported.
 
-// supported lists, by block, the fields that this version acts on, or keeps
-// because they describe (meta, ui) or belong to the server (status, indexes).
-// Package rules judges the parts of a connect block.
+// supported lists, by block, the fields that this version implements, or stores because they are descriptive (meta, ui) or set
+// by the server (status, indexes). Package rules validates the parts of a connect block.
 var supported = map[string]string{
 	"Job": `Region Namespace ID Name Type Priority Datacenters NodePool Constraints Affinities Spreads TaskGroups Update Periodic
 		ParameterizedJob Reschedule Migrate Meta UI DependsOn DisruptionBudget
@@ -95,7 +94,7 @@ var supported = map[string]string{
 // refusal is one attribute that this version does not act on.
 type refusal struct {
 	field    string // Type.Field, or several
-	accepted any    // besides the zero value: a value, or a func(reflect.Value) bool
+	accepted any    // accepted besides the zero value: a value or a func(reflect.Value) bool
 	hint     string
 }
 

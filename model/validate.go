@@ -35,7 +35,7 @@ const (
 	minDelay = 5 * time.Second
 	// minCheck is the least interval and timeout of a check.
 	minCheck     = time.Second
-	maxPlainName = 128 // of the names of pools, namespaces and services
+	maxPlainName = 128 // length limit for the names of pools, namespaces and services
 )
 
 var interpolation = lazy.Regexp(`\$\{[^}]*\}`)
@@ -141,7 +141,7 @@ func (v *validator) jobNames(j *Job) {
 		v.add(p, "", "Missing job ID")
 	} else {
 		id := j.ID
-		if j.Name != j.ID { // existing API clients may send a line feed in the id of a job with a name of its own
+		if j.Name != j.ID { // API clients may send a newline in the ID if the job has a separate name
 			id = strings.ReplaceAll(id, "\n", "_")
 		}
 		v.text(p.Attr("id"), "job ID", id)
@@ -302,5 +302,5 @@ func escapes(p string) bool {
 	return clean == ".." || strings.HasPrefix(clean, "../")
 }
 
-// interpolated reports whether a value is known only on the node.
+// interpolated reports whether a value contains a variable that only the node can resolve.
 func interpolated(s string) bool { return strings.Contains(s, "${") }

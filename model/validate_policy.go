@@ -48,7 +48,7 @@ func (v *validator) restart(p Path, r *RestartPolicy, mustFit bool) {
 
 func (v *validator) reschedule(p Path, r *ReschedulePolicy) {
 	if r == nil || !reschedules(v.job.Type) || !r.Unlimited && r.Attempts == 0 {
-		return // never rescheduled: nothing else of the block counts
+		return // rescheduling is disabled, so the other fields do not matter
 	}
 	if r.Attempts < 0 {
 		v.add(p.Attr("attempts"), "unlimited = true means no limit", "must not be negative, but is %d", r.Attempts)

@@ -29,7 +29,7 @@ const (
 	headerSymbols = "!#$%&'*+-.^_`|~"
 )
 
-// framingHeaders describe one connection, or where a message ends. A route that changed them would garble the
+// framingHeaders are the hop-by-hop headers and those that delimit a message. A route that changed them would corrupt the
 // requests of other clients.
 var framingHeaders = []string{"connection", "content-length", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade"}
 
@@ -78,7 +78,7 @@ func (v *validator) routes(p Path, g *TaskGroup, t *Task, s *Service) {
 	}
 }
 
-// routeLists refuses empty lists, which often come from a variable, and would count as if they were left out.
+// routeLists rejects empty lists. They often come from an unset variable, and would be treated as if the setting were absent.
 func (v *validator) routeLists(p Path, r *Route) {
 	if r.Allow != nil && len(r.Allow) == 0 {
 		v.add(p.Attr("allow"), `list addresses, delete it to serve everybody, or write closed = "REASON"`, "the list is empty")

@@ -18,7 +18,7 @@ const (
 // Limits of a variable's history. The newest previous value is kept whatever its size.
 const (
 	MaxPreviousValues     = 10
-	MaxPreviousValueBytes = 2 << 20 // of all previous values together
+	MaxPreviousValueBytes = 2 << 20 // total size of all previous values
 )
 
 // RegistryLogins is the variable path prefix, in the default namespace, under which registry logins are stored.
@@ -48,7 +48,7 @@ type SealedVariable struct {
 	Previous []SealedValue `msg:",omitempty" json:",omitempty"`
 }
 
-// SealedValue is the ciphertext that a variable had from ModifyIndex on.
+// SealedValue is an earlier encrypted value of a variable, written at ModifyIndex.
 type SealedValue struct {
 	ModifyIndex uint64
 	ModifyTime  int64

@@ -41,7 +41,7 @@ const (
 	AttrStoragePlugin = "steppe.storage.plugin."
 )
 
-// IsPluginName reports whether a network or storage plugin can be chosen by a name.
+// IsPluginName reports whether a name is valid for a network or storage plugin.
 func IsPluginName(name string) bool { return PlainName(name, maxNetworkName, "_.-") }
 
 // HostVolume is a directory of one node that outlives allocations. Its name is unique
@@ -71,9 +71,9 @@ type HostVolume struct {
 	KeptBy []string `json:",omitempty"`
 	// The next four need feature level Copies.
 	Policy *VolumePolicy `msg:",omitempty" json:",omitempty"`
-	// SizeMB is set if the volume is a file system image, and is its limit.
+	// SizeMB is the size limit of a volume that is a file system image, and 0 for other volumes.
 	SizeMB int `msg:",omitempty" json:",omitempty"`
-	// Epoch grows whenever a copy on another node becomes the volume. Data of an older epoch is outdated.
+	// Epoch increases whenever a copy on another node becomes the primary volume. Data of an older epoch is outdated.
 	Epoch uint64 `msg:",omitempty" json:",omitempty"`
 	// Closed is VolumeMoving or VolumeRestoring while no new allocation may use the volume.
 	Closed      string `msg:",omitempty" json:",omitempty"`
@@ -107,9 +107,9 @@ type VolumeClaim struct {
 	Exclusive bool // no other allocation writes
 	Make      bool // the node makes the directory if it is missing
 	Seed      bool // an empty volume gets the image's files
-	// SizeMB is that of an image at the time of the claim.
+	// SizeMB is the size of an image volume at the time of the claim.
 	SizeMB int `msg:",omitempty" json:",omitempty"`
-	// Standby is set if another node may take the volume over while this one is off.
+	// Standby is set if the volume has a standby on another node, which may take over while this node is down.
 	Standby bool `msg:",omitempty" json:",omitempty"`
 	// ManualPromotion is set if only an operator promotes that standby.
 	ManualPromotion bool `msg:",omitempty" json:",omitempty"`

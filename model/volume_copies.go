@@ -59,7 +59,7 @@ func (p *VolumePolicy) Pause() time.Duration {
 	return cmp.Or(p.MaxPause, DefaultMaxPause)
 }
 
-// StandbyEvery returns how often the standby is renewed, or 0 if the volume has none.
+// StandbyEvery returns how often the standby is updated, or 0 if the volume has none.
 func (p *VolumePolicy) StandbyEvery() time.Duration {
 	if p == nil || !p.Standby {
 		return 0
@@ -67,7 +67,7 @@ func (p *VolumePolicy) StandbyEvery() time.Duration {
 	return cmp.Or(p.StandbyInterval, DefaultStandbyInterval)
 }
 
-// Policy returns what a volume block of the given job says about copies, or nil if it says nothing.
+// Policy returns the VolumePolicy that a volume block of the given job sets, or nil if it sets none.
 func (r *VolumeRequest) Policy(jobID string) *VolumePolicy {
 	p := &VolumePolicy{
 		Backup: r.Backup, BeforeBackup: r.BeforeBackup, MaxPause: r.MaxPause,
@@ -125,7 +125,7 @@ func (v HostVolume) MovedTo(n *Node) HostVolume {
 
 // Phases of a VolumeMove.
 const (
-	MoveCopying  = "copying"  // the job runs
+	MoveCopying  = "copying"  // the data is copied while the job keeps running
 	MoveStopping = "stopping" // the volume is closed and its tasks are suspended for the last pass
 	MoveDone     = "done"
 	MoveFailed   = "failed"
@@ -136,12 +136,12 @@ const (
 type VolumeMove struct {
 	ID               string
 	Phase            string
-	NodeID, NodeName string // where it goes
+	NodeID, NodeName string // the destination node
 	FromNodeName     string
 	// Drain is set if a drain began the move, which then ends with that drain.
 	Drain bool `msg:",omitempty" json:",omitempty"`
-	// AsOf is set for a promotion: the volume goes on from its standby of that instant, and later writes are lost.
-	// Automatic is set if no operator asked for it.
+	// AsOf is set for a promotion, to the time of the standby's data. Later writes are lost. Automatic is set if no operator
+	// requested the promotion.
 	AsOf      int64 `msg:",omitempty" json:",omitempty"`
 	Automatic bool  `msg:",omitempty" json:",omitempty"`
 	// Copied and Size are the progress of the current pass in bytes, for all volumes of the move.
@@ -161,18 +161,18 @@ func (m *VolumeMove) Active() bool {
 
 // VolumeStandby is the copy of a volume on another node.
 type VolumeStandby struct {
-	NodeID, NodeName string // "" while no node can have it
-	// At is the instant of the volume that the copy holds, in unix nanoseconds; 0 before the first pass has ended.
+	NodeID, NodeName string // "" while no node can host the standby
+	// At is the point in time that the copy represents, in unix nanoseconds; 0 until the first pass has ended.
 	At int64 `msg:",omitempty" json:",omitempty"`
-	// Paused is for how long the volume's writers were paused for that instant.
+	// Paused is how long the volume's writers were paused to make that copy.
 	Paused time.Duration `msg:",omitempty" json:",omitempty"`
 	// Problem is why the last pass failed; "" if it did not. Since is when the standby was first wanted.
 	Problem string `msg:",omitempty" json:",omitempty"`
 	Since   int64
 }
 
-// VolumeCopies records where else a volume has data. It is a row of its own because it changes with every pass of a
-// standby, which is of no concern to the scheduler.
+// VolumeCopies records the copies of a volume on other nodes. It is a separate row because it changes with every update of a
+// standby, which is irrelevant to the scheduler.
 type VolumeCopies struct {
 	VolumeID string
 	Move     *VolumeMove    `msg:",omitempty" json:",omitempty"`

@@ -1,4 +1,4 @@
-// Package packaging has the files of the system package that steppe init and steppe join know.
+// Package packaging embeds the files of the system package that steppe init and steppe join need.
 package packaging
 
 import _ "embed"

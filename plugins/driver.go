@@ -71,8 +71,7 @@ type TaskRunner interface {
 
 // TaskObserver reports the status and resource usage of tasks.
 type TaskObserver interface {
-	// WaitTask blocks until the task has exited; at once if it has. May be
-	// called many times.
+	// WaitTask blocks until the task has exited, and returns at once if it already has. It may be called many times.
 	WaitTask(ctx context.Context, id string) (*ExitResult, error)
 	InspectTask(ctx context.Context, id string) (*TaskStatus, error)
 	// TaskStats sends usage every interval until the task exits or ctx ends.
@@ -283,9 +282,9 @@ type TaskConfig struct {
 	// Confined is false for a job that was stored before namespaces became a security boundary. Its tasks keep the
 	// privileges that they had then.
 	Confined bool
-	// ContainerEdits is what CDI files ask for the task's devices: the mounts, devices, device rules, groups and
-	// hooks of an OCI runtime configuration, as JSON. Drivers without Capabilities.ContainerEdits get Mounts and
-	// Devices instead.
+	// ContainerEdits holds the changes that CDI files require for the task's devices: the mounts, devices, device rules, groups
+	// and hooks of an OCI runtime configuration, as JSON. Drivers without Capabilities.ContainerEdits get Mounts and Devices
+	// instead.
 	ContainerEdits []byte `json:",omitempty"`
 }
 

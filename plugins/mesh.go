@@ -9,8 +9,8 @@ import (
 // MeshProvider connects a machine's networks to those of the cluster's other machines, through encrypted tunnels.
 // The last update stays in effect while the agent is down.
 type MeshProvider interface {
-	// SyncMesh returns once new networks and packets follow the update. The agent sends a full update after an error,
-	// and to a new plugin process. It also calls it after networks have come or gone, for the status.
+	// SyncMesh returns once the update applies to new networks and packets. The agent sends a full update after an error, and
+	// to a new plugin process. It also calls SyncMesh after networks are added or removed, to get the new status.
 	SyncMesh(ctx context.Context, u *MeshUpdate) (*MeshStatus, error)
 	// ProbeMesh tests the tunnels to the peers with the given IDs, or to all if there are none. It returns
 	// before the deadline of ctx, with what it has found by then.
@@ -19,9 +19,9 @@ type MeshProvider interface {
 
 // MeshSettings describe the machine's own part of the cluster's network. The zero value takes it out of the network.
 type MeshSettings struct {
-	// Range holds the blocks of all machines.
+	// Range is the address range that contains the blocks of all machines.
 	Range netip.Prefix
-	// Blocks are this machine's. While there are none, the plugin only checks the range.
+	// Blocks are this machine's address blocks. While there are none, the plugin only validates Range.
 	Blocks []netip.Prefix
 	// InUse gives new networks their addresses from Blocks.
 	InUse bool
@@ -63,13 +63,13 @@ type MeshPeer struct {
 type MeshStatus struct {
 	// MTU is the largest packet that this machine's link carries inside the tunnel.
 	MTU int
-	// Needed is the number of addresses that the machine's networks take from its blocks, or wait for.
+	// Needed is the number of addresses that the machine's networks use from its blocks, or are waiting for.
 	Needed int
-	// Aliases has an address in the blocks for each network whose own address is outside them.
+	// Aliases maps each network address outside the machine's blocks to an alias inside them.
 	Aliases map[netip.Addr]netip.Addr
 	// Kernel is set if the tunnel is the kernel's WireGuard.
 	Kernel bool
-	// Problem says what does not work, although the update was taken.
+	// Problem describes what is not working, even though the update was accepted.
 	Problem string
 }
 
@@ -80,8 +80,8 @@ type MeshLink struct {
 	Via      string
 	// Handshake is zero if there has been none.
 	Handshake time.Time
-	// RoundTrip is 0 if the peer has not answered, and Problem then says why. A Problem beside a RoundTrip means that
-	// the tunnel works, but the networks at its ends do not reach each other.
+	// RoundTrip is 0 if the peer has not answered, and Problem then says why. If both are set, the tunnel works, but the
+	// networks at its two ends cannot reach each other.
 	RoundTrip time.Duration
 	MTU       int
 	Problem   string

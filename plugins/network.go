@@ -57,14 +57,14 @@ type NetworkRequest struct {
 	Forwarders []string
 	// Name is the NAME of a mode such as "cni/NAME" or "plugin/NAME"; empty for the bridge.
 	Name string
-	// Args are those of the job's cni block, with NOMAD_REGION, NOMAD_NAMESPACE, NOMAD_JOB_ID, NOMAD_GROUP_NAME and
-	// NOMAD_ALLOC_ID. They are only set together with Name.
+	// Args holds the arguments of the job's cni block, plus NOMAD_REGION, NOMAD_NAMESPACE, NOMAD_JOB_ID, NOMAD_GROUP_NAME and
+	// NOMAD_ALLOC_ID. It is set only if Name is.
 	Args map[string]string
 }
 
 // Upstream forwards a local port inside a network to a service.
 type Upstream struct {
-	// Address and Port are dialled inside; an empty Address is 127.0.0.1.
+	// Address and Port are what tasks connect to inside the network. An empty Address means 127.0.0.1.
 	Address string
 	Port    int
 	// Namespace and Service name the destination. Connections go to the service's lowest port.

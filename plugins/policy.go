@@ -5,49 +5,48 @@ import (
 	"net/netip"
 )
 
-// IngressUser is the user and group of a root agent's proxy. Distributions and systemd assign it to nobody else.
+// IngressUser is the UID and GID of the ingress proxy when the agent runs as root. Distributions and systemd never assign this ID.
 const IngressUser = 60999
 
-// ErrandGroup is the group under which a root agent makes the connections whose target a job has chosen, such as those of
-// an artifact. Guards do not take them for root's.
+// ErrandGroup is the GID that a root agent uses for connections to targets chosen by a job, such as artifact downloads. Network
+// policies do not give those connections root's exemption.
 const ErrandGroup = 60998
 
 // PolicyEnforcer filters the connections of a machine's networks. The last update stays in effect while the agent is
 // down.
 //
-// It always lets these pass: replies, connections among the networks of one guard, queries to the name server, and what
-// comes from the machine's root, unless that has ErrandGroup.
+// It always allows replies, connections among the networks of one Guard, queries to the name server, and connections from root
+// on the machine, unless they use ErrandGroup.
 type PolicyEnforcer interface {
-	// SyncPolicy replaces all guards, and returns once packets follow them, also those of open connections. A network that
-	// is attached later has its guard from the start.
+	// SyncPolicy replaces all guards, and returns once they apply to all packets, including those of open connections. A
+	// network that is attached later is filtered from the start.
 	SyncPolicy(ctx context.Context, u *PolicyUpdate) error
-	// Refused counts the packets that tried to open a connection, and that a guard has dropped.
+	// Refused returns how many connection-opening packets a guard has dropped.
 	Refused(ctx context.Context, guardID string) (inbound, outbound uint64, err error)
 }
 
-// PolicyUpdate is all that is enforced on a machine.
+// PolicyUpdate is the complete set of network filters for a machine.
 type PolicyUpdate struct {
 	Guards []Guard
 	// Sets holds sorted IPv4 addresses, for the rules to refer to.
 	Sets [][]netip.Addr
 }
 
-// Guard filters the network with its ID, which has no dot, and the networks whose IDs continue it with a dot. A nil filter
-// leaves its direction open.
+// Guard filters the network with the same ID, and all networks whose IDs start with that ID and a dot. The guard's own ID
+// contains no dot. A nil filter leaves its direction unrestricted.
 type Guard struct {
 	ID                string
 	Inbound, Outbound *Filter
-	// Routed are the TCP ports at which Inbound lets IngressUser of any machine in.
+	// Routed lists the TCP ports on which Inbound accepts connections from the ingress (IngressUser) of any machine.
 	Routed []uint16
 }
 
 // Filter drops the connections that none of its rules matches.
 type Filter struct{ Rules []FilterRule }
 
-// FilterRule matches connections by the address of their other end, and by the port that is connected to.
+// FilterRule matches connections by remote address and destination port.
 type FilterRule struct {
-	// Set is the position of a set in PolicyUpdate.Sets, counted from 1. With 0 the address has to be in Range, and not
-	// in Except.
+	// Set is the 1-based index of an address set in PolicyUpdate.Sets. If it is 0, the address must be in Range and not in Except.
 	Set    int
 	Range  netip.Prefix
 	Except []netip.Prefix

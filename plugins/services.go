@@ -25,7 +25,7 @@ const (
 	// follows, with dots replaced by underscores. For containers on that network, the service also answers for
 	// NAME if no job declares that.
 	NetworkTag = "network-"
-	// TagAllPorts forwards all ports that a service does not list to the address of an endpoint that is local or direct.
+	// TagAllPorts makes a service also forward the ports that it does not list, to an endpoint that is on this machine or is Direct.
 	TagAllPorts = "all-ports"
 )
 
@@ -103,7 +103,7 @@ type Service struct {
 type Endpoint struct {
 	// Port is the port at the virtual address. It is 0 for a service without a port.
 	Port int
-	// NodePort is the port at which this machine's own addresses lead to the endpoint, or 0 for none.
+	// NodePort is the port on this machine's own addresses that forwards to the endpoint, or 0 for none.
 	NodePort int
 	// Target is where this machine sends connections. It is invalid if the endpoint is unreachable from here.
 	Target netip.AddrPort
@@ -116,6 +116,6 @@ type Endpoint struct {
 	Tags []string
 	// Direct says that Target has the instance's own address in the cluster's network, where all its ports work.
 	Direct bool
-	// Alias is set if Target is an address of this machine only, and other machines know the instance under this one.
+	// Alias is the address that other machines use for the instance. It is set if Target is valid only on this machine.
 	Alias netip.Addr
 }

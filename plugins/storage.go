@@ -5,11 +5,11 @@ import "context"
 // StorageVersion is the version of the Storage contract.
 const StorageVersion = "v1"
 
-// Storage makes and removes the volumes of one machine. Both calls are idempotent. The host
-// may end the process between any two of them.
+// Storage creates and removes the volumes of one machine. Both calls are idempotent. The host may stop the plugin's process
+// between any two calls.
 type Storage interface {
 	Base
-	// CreateVolume returns the directory of a volume. One that exists keeps its data.
+	// CreateVolume creates a volume and returns its directory. If the volume already exists, its data is kept.
 	CreateVolume(ctx context.Context, id string, parameters map[string]string) (path string, err error)
 	// DeleteVolume removes a volume with its data.
 	DeleteVolume(ctx context.Context, id string) error
@@ -24,7 +24,7 @@ type VolumeMounter interface {
 	// MountVolume makes the volume appear at target, an empty directory that the host has made. Each allocation
 	// has its own target.
 	MountVolume(ctx context.Context, v *SharedVolume, target string) error
-	// UnmountVolume undoes MountVolume, also one that failed halfway or never began. It leaves the data.
+	// UnmountVolume undoes MountVolume, and must also succeed if the mount failed halfway or never started. It keeps the data.
 	UnmountVolume(ctx context.Context, id, target string) error
 }
 
@@ -33,18 +33,18 @@ type VolumeMounter interface {
 type VolumeAttacher interface {
 	// AttachVolume gives a node access. Its result reaches MountVolume on that node as SharedVolume.Attachment.
 	AttachVolume(ctx context.Context, v *SharedVolume, nodeID string) (map[string]string, error)
-	// DetachVolume takes the access away. The node may be down, and may never have been attached.
+	// DetachVolume revokes a node's access. The node may be down, and may never have been attached.
 	DetachVolume(ctx context.Context, v *SharedVolume, nodeID string) error
 }
 
 // StorageCapabilities says which of the optional interfaces a Storage plugin has. Package serve derives it from the
 // plugin's methods.
 type StorageCapabilities struct {
-	Mount  bool // VolumeMounter
-	Attach bool // VolumeAttacher, beside VolumeMounter
+	Mount  bool // implements VolumeMounter
+	Attach bool // implements both VolumeAttacher and VolumeMounter
 }
 
-// SharedVolume is a volume that belongs to no machine, with the way in which it is to be used.
+// SharedVolume describes a volume that is not tied to one machine, and how it is to be accessed.
 type SharedVolume struct {
 	// ID is the storage system's name of the volume.
 	ID string
@@ -53,7 +53,7 @@ type SharedVolume struct {
 	ReadOnly   bool
 	FSType     string
 	MountFlags []string
-	// Context and Secrets come from the volume's file.
+	// Context and Secrets come from the volume's specification file.
 	Context map[string]string
 	Secrets map[string]string
 	// Attachment is what AttachVolume returned.

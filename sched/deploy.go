@@ -22,7 +22,7 @@ func (p *process) attachDeployment(out *reconcile.Output) {
 	}
 	adds := p.sizeDeployment(out) || out.NewDeployment
 	if out.NewDeployment && p.deployment.HasNoNodes() {
-		p.deployment, p.eval.DeploymentID = nil, "" // it is created later, with the first instance
+		p.deployment, p.eval.DeploymentID = nil, "" // the deployment is created later, with its first instance
 		return
 	}
 	for _, g := range p.plan.Groups {

@@ -35,7 +35,7 @@ func (p *process) gang(g *reconcile.Group) {
 		p.awaitWhole(g)
 	}
 	if !placed && p.eval.QueuedAllocations[g.Group.Name] == 0 {
-		p.eval.QueuedAllocations[g.Group.Name] = len(g.Places) // they wait for an instance that is rescheduled later
+		p.eval.QueuedAllocations[g.Group.Name] = len(g.Places) // the placements wait for a gang member that is rescheduled later
 	}
 	if len(g.InPlace) > 0 {
 		rest := *g

@@ -79,7 +79,7 @@ func (p *process) placeAnywhere(g *reconcile.Group, a *ask, out *model.PlanGroup
 			yield.Forget()
 		}
 		if want.Prefer == "" && want.Previous != nil && (a.Group.KeepsDisk() || slices.ContainsFunc(want.Previous.Volumes, writesLocally)) {
-			want.Prefer, want.Avoid = want.Previous.NodeID, nil // its data is there, even after a failure
+			want.Prefer, want.Avoid = want.Previous.NodeID, nil // prefer the node that has its data, even if it failed there
 		}
 		choice := p.chooseNode(s, want)
 		victims := []place.Victim(nil)

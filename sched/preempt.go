@@ -94,7 +94,7 @@ func (p *process) preempt(placement *model.Placement, victims []place.Victim) {
 		placement.Preempts = append(placement.Preempts, a.ID)
 		by := fmt.Sprintf("job %q", p.job.ID)
 		if a.Namespace != p.job.Namespace {
-			by = "a job in another namespace" // the victim's team may not be allowed to read it
+			by = "a job in another namespace" // the victim's owners may not be allowed to see the job's name
 		}
 		p.plan.Stops = append(p.plan.Stops, &model.PlanStop{
 			ID: a.ID, PreemptedBy: placement.ID,
@@ -112,7 +112,7 @@ func (p *process) reevaluateDisplaced() {
 	for _, key := range keys {
 		job := p.state.Job(key[0], key[1])
 		if job == nil {
-			continue // purged, so nothing needs replacing
+			continue // the job was purged, so nothing needs replacing
 		}
 		e := p.newEval(model.TriggerPreemption, time.Time{})
 		e.Namespace = key[0]

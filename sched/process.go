@@ -283,7 +283,7 @@ func (p *process) stop(s *reconcile.Stop, next string) {
 	}
 	p.plan.Stops = append(p.plan.Stops, &model.PlanStop{
 		ID: s.Alloc.ID, Description: description, ClientStatus: s.ClientStatus, NextAllocation: next,
-		// The original stop reason decides whether it is replaced, so keep it even if the node is lost meanwhile.
+		// Keep the original stop reason even if the node is lost meanwhile, because that reason decides whether the allocation is replaced.
 		KeepDesired: s.MarksUnknown() || s.Alloc.ServerTerminal(), Since: s.Since,
 	})
 }
@@ -302,7 +302,7 @@ func (p *process) annotate(out *reconcile.Output) {
 	for _, s := range out.Stops {
 		name := s.Alloc.TaskGroup
 		if p.job != nil && !p.job.Stop && reconcile.Find(p.job, name) != nil {
-			continue // counted with its group
+			continue // this stop is already counted with its group
 		}
 		if updates[name] == nil {
 			updates[name] = &model.DesiredUpdates{}

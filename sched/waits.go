@@ -37,7 +37,7 @@ func (p *process) scheduleFollowUps(out *reconcile.Output) {
 	}
 	for _, e := range p.delayedEvals() {
 		if e.TriggeredBy == model.TriggerRollingUpdate && !e.WaitUntil.After(at.Add(followWindow)) {
-			p.eval.NextEval = e.ID // reuse it: it schedules another one if it runs too early
+			p.eval.NextEval = e.ID // reuse that evaluation; if it runs too early, it schedules another
 			return
 		}
 	}
@@ -86,7 +86,7 @@ func (p *process) followFailed(list []reconcile.Followup) {
 	for _, e := range p.delayedEvals() {
 		due[e.ID] = e
 	}
-	fits := func(l reconcile.Followup) bool { // its follow-up runs in time, and schedules another if it is too early
+	fits := func(l reconcile.Followup) bool { // whether the follow-up runs in time; if too early, it schedules another
 		e := due[l.Alloc.FollowupEvalID]
 		return e != nil && !e.WaitUntil.After(l.At.Add(followWindow))
 	}
@@ -164,7 +164,7 @@ func (p *process) block() {
 	blocked.Type = p.job.Type
 	blocked.StatusDescription = p.blockedFor()
 	blocked.WaitUntil, blocked.Gang = time.Time{}, ""
-	// Copy the failures so that it can explain its wait, even after the original evaluation is garbage collected.
+	// Copy the failures, so that the blocked evaluation can explain its wait even after the original evaluation is garbage collected.
 	blocked.FailedTGAllocs, blocked.QueuedAllocations = p.eval.FailedTGAllocs, p.eval.QueuedAllocations
 	for _, e := range p.plan.NewEvals {
 		if e.Status == model.EvalComplete { // a completed gang timer, which must not end the wait of other groups

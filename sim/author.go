@@ -94,7 +94,7 @@ func (u *author) act() {
 	}
 }
 
-// register writes a version of a job that carries a mark of its own.
+// register submits a new version of a job, with a unique marker.
 func (u *author) register(id string, next func()) {
 	u.n++
 	mark := fmt.Sprintf("%s-%d", u.cfg.name, u.n)
@@ -111,7 +111,7 @@ func (u *author) register(id string, next func()) {
 		case err == nil:
 			u.marks[id] = append(u.marks[id], mark)
 			u.stopped[id] = false
-		case errtext.NoAddress.In(err): // the range is small on purpose
+		case errtext.NoAddress.In(err): // expected: the address range is deliberately small
 		default:
 			u.Fail("%s cannot register %s: %v", u.cfg.name, id, err)
 		}

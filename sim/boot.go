@@ -125,7 +125,7 @@ func (c *checks) again(n *node, r *runner, p *proc) {
 	c.pulse.began(p.alloc)
 	t, _ := r.core.Task(taskIndex(r, p.task))
 	up := c.w.Now.Sub(n.power.bootedAt)
-	if t.Lifecycle != nil || !n.power.firstAfterReboot(r.id) || up > coldstart.MaxWait-10*time.Second { // clocks differ
+	if t.Lifecycle != nil || !n.power.firstAfterReboot(r.id) || up > coldstart.MaxWait-10*time.Second { // the margin allows for differences between the clocks
 		return
 	}
 	waits, why := c.Again(r.id, func(id string) bool { return c.pulse.ranSince(id, n.power.bootedAt) })

@@ -40,7 +40,7 @@ type checks struct {
 	loseplans float64
 	brake     watch.Brake
 	pulse     *processLog
-	waited    int // main tasks that began in the order of dependencies after a boot
+	waited    int // main tasks that started in dependency order after a reboot
 }
 
 func (c *checks) begin(w *world) {
@@ -147,7 +147,7 @@ func taskIndex(r *runner, name string) int {
 	return 0
 }
 
-// excuse records that a fault has hit an allocation.
+// excuse records that a fault has hit an allocation, so that its tasks may restart without failing the run.
 func (c *checks) excuse(id string) { c.excused[id] = true }
 
 // killed checks that a node kills a process only if the servers or its job call for that.

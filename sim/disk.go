@@ -16,7 +16,7 @@ type disk struct {
 	tasks  map[string]map[string]*diskRecord
 	// boot records the boot in which the agent last ran; nil if unknown.
 	boot *db.BootRecord
-	// lease is when the newest confirmed renewal was sent; zero: not known.
+	// lease is when the newest confirmed renewal was sent, or zero if unknown.
 	lease time.Time
 	soon  []func()
 	later func(func())
@@ -25,7 +25,7 @@ type disk struct {
 // diskRecord is the persisted state of a task.
 type diskRecord struct {
 	id     string // identifies the current or last start
-	handle string // of the started process, "" = none
+	handle string // handle of the started process; "" if there is none
 	status task.Status
 }
 

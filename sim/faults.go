@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// fault is a kind of failure, which lasts from min to max. start causes it and returns how to
-// mend it: nil if it does not apply now, or is over at once.
+// fault is a kind of failure, which lasts between min and max. start injects it and returns a function that undoes it, or nil
+// if the fault does not apply now or needs no undoing.
 type fault struct {
 	name     string
 	weight   int

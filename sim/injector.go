@@ -19,8 +19,8 @@ type injector struct {
 	undone map[uint64]func()
 	order  []uint64
 	next   uint64
-	on     map[string]int       // of each kind
-	lately map[string]time.Time // when one of each kind was last begun or mended
+	on     map[string]int       // number of active faults of each kind
+	lately map[string]time.Time // when a fault of each kind was last started or undone
 }
 
 func newInjector(w *world, kinds []fault) *injector {

@@ -15,17 +15,17 @@ import (
 )
 
 const (
-	// scheduleRecovery is how long after the last fault a due slot may stay undecided.
+	// scheduleRecovery is how long after the last fault a due periodic launch may remain neither launched nor skipped.
 	scheduleRecovery = 2 * time.Minute
-	// maxSlotDelay is how late a slot may be decided without faults. It allows for an election.
+	// maxSlotDelay is how late a periodic launch may be made or skipped when there are no faults. It allows for a leader election.
 	maxSlotDelay = 15 * time.Second
 	// launchWindow is how long every slot is checked after the schedules have recovered.
 	launchWindow = 40 * time.Second
-	// hangupInterval is the time between checks for that recovery.
+	// hangupInterval is the time between checks of whether the periodic schedules have recovered.
 	hangupInterval = 2 * time.Second
 )
 
-// dispatchTokens are few, so that they repeat.
+// dispatchTokens are the idempotency tokens for dispatches. There are only a few, so that they get reused.
 var dispatchTokens = []string{"", "", "t1", "t2", "t3"}
 
 // launchConfig configures a launchUser, the simulated user of periodic and parameterized jobs.
@@ -37,7 +37,7 @@ type launchConfig struct {
 	clock func() (time.Time, bool)
 	// launched tells whether a job was ever launched for a slot.
 	launched func(parent string, slot time.Time) bool
-	// mark is the meta key under which versions carry their marks.
+	// mark is the meta key that holds each job version's unique marker.
 	mark string
 }
 
@@ -115,7 +115,7 @@ func (u *launchUser) dispatch(id string, next func()) {
 	}, next)
 }
 
-// write ignores refusals. The job may be stopped, or the feature level not active yet.
+// write sends a write and ignores a refusal, since the job may be stopped or the feature level not active yet.
 func (u *launchUser) write(handle func(ctx context.Context, to rpc.Caller, rid string) error, next func()) {
 	u.open = true
 	u.cfg.write(handle, func(error) {

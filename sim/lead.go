@@ -78,7 +78,7 @@ func newLead(s *server) *lead {
 	return l
 }
 
-// end ends the term.
+// end stops the leader's components at the end of its term.
 func (l *lead) end() {
 	l.life.End()
 	for _, c := range l.loops {
@@ -86,7 +86,7 @@ func (l *lead) end() {
 	}
 	over, cancel := context.WithCancel(context.Background())
 	cancel()
-	_ = l.view.Run(over) // closes it
+	_ = l.view.Run(over) // running with a canceled context closes the view
 }
 
 // poke schedules a step of each component, after a change to the state.
@@ -108,7 +108,7 @@ func (l *lead) Submit(_ context.Context, eval *model.Evaluation, plan *model.Pla
 			for _, g := range plan.Groups {
 				l.s.w.report.Placements += len(g.Placements)
 			}
-			_ = l.plans.Work(ctx, eval, plan) // the error is the end of the term
+			_ = l.plans.Work(ctx, eval, plan) // an error only means that the leader's term has ended
 		})
 	})
 	return nil
@@ -135,7 +135,7 @@ type looper struct {
 	sub     *state.Subscription
 	poked   bool
 	busy    bool // a proposal is under way
-	missed  bool // something changed meanwhile
+	missed  bool // the state changed while the proposal was in progress
 	backoff time.Duration
 	alarm   uint64
 }
@@ -156,7 +156,7 @@ func (p *looper) reset() {
 	p.c.Reset(snap)
 }
 
-// poke has the component step soon.
+// poke schedules the component's next step.
 func (p *looper) poke() {
 	if p.busy {
 		p.missed = true

@@ -24,7 +24,7 @@ const (
 	installAfter = 200
 )
 
-// ledger simulates the replicated log by its guarantees, without running Raft.
+// ledger simulates the guarantees of the replicated log, without running Raft.
 //
 //   - Committed entries are on the disks of a majority, in one order, and are never lost.
 //   - Entries that a deposed leader had not committed are either committed by the
@@ -37,7 +37,7 @@ type ledger struct {
 	entries   []entry // entries[i] has index first+i
 	first     uint64
 	term      uint64
-	leader    *server // elected and not replaced
+	leader    *server // the most recently elected leader, until it is replaced
 	lostSince time.Time
 	electAt   time.Time
 }
@@ -48,10 +48,10 @@ type entry struct {
 	data []byte
 }
 
-// proposal waits for its commit at a leader.
+// proposal is a log entry that a leader has yet to commit.
 type proposal struct {
 	data  []byte
-	ready time.Time // when a majority could have it
+	ready time.Time // earliest time at which a majority could have stored the entry
 	done  func(proposed)
 }
 

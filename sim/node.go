@@ -24,13 +24,12 @@ const (
 	keepEnded = 20 * time.Second
 )
 
-// node is one machine that runs tasks: the tasks' processes and a disk, which
-// outlive its agent, and the agent.
+// node is a simulated client machine. It consists of an agent, and of the task processes and disk that outlive the agent.
 type node struct {
 	w    *world
 	id   string
 	name string
-	desc *model.Node // as it registers
+	desc *model.Node // the description with which the node registers
 
 	procs map[string]*proc // by the driver's task ID; simulates the drivers and shims
 	disk  *disk
@@ -40,7 +39,7 @@ type node struct {
 	power machine
 	gate  *coldstart.Gate
 
-	life         *engine.Life // of the agent
+	life         *engine.Life // the agent's current process
 	held         model.HeldLease
 	leased       bool      // a renewal was confirmed, and the agent still remembers it
 	steady       time.Time // when the agent last started or resumed
@@ -49,7 +48,7 @@ type node struct {
 	strays       map[string][]*proc // processes found without a record after the state was lost
 	reports      *report.Queue
 	session      *session
-	seq          uint64 // of renewals
+	seq          uint64 // sequence number of lease renewals
 	rota         clisession.Rota
 	unheardSince time.Time
 	starts       uint64
@@ -60,7 +59,7 @@ type proc struct {
 	id      string
 	alloc   string
 	task    string
-	kept    bool // a recovery record was written next to it
+	kept    bool // a recovery record was written for the process
 	started time.Time
 	ended   bool
 	code    int
@@ -129,7 +128,7 @@ func (n *node) forget() {
 	}
 }
 
-// killAgent ends the agent; tasks go on.
+// killAgent kills the agent. Its tasks keep running.
 func (n *node) killAgent() {
 	n.w.Tracef("%s agent is killed", n.name)
 	n.life.End()
@@ -309,7 +308,7 @@ func (n *node) assign(ss *session, set *msg.NodeAssign) {
 	}
 	ss.confirmed = n.w.Now
 	if set.Full && len(n.strays) > 0 {
-		n.steady = n.w.Now // only now can it act on the tasks that it had forgotten
+		n.steady = n.w.Now // only now can the agent act on tasks that it has no record of
 	}
 	named := map[string]bool{}
 	var fresh []*runner

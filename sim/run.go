@@ -9,7 +9,7 @@ import (
 	"github.com/steppe-project/steppe/sim/workload"
 )
 
-// Run runs one seed. The error says which promise was broken, and when.
+// Run simulates a cluster with one seed. The error says which invariant was violated, and when.
 func Run(cfg Config) (Report, error) {
 	w := &world{Engine: engine.New(cfg.Seed, cfg.Trace), cfg: cfg}
 	w.injector = newInjector(w, w.kinds())

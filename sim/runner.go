@@ -19,7 +19,7 @@ type runner struct {
 	id       string
 	core     *alloc.Core
 	assigned *msg.AssignedAlloc
-	after    []*runner // must have ended before a task starts
+	after    []*runner // allocations that must end before this one's tasks start
 	tasks    []*instance
 	restored map[string]*diskRecord
 	haveRun  bool // it was restored from an earlier run of the agent

@@ -30,12 +30,12 @@ type server struct {
 	machine     *fsm.FSM
 	applied     uint64
 	appliedTime int64
-	stored      []byte // a snapshot on its disk
+	stored      []byte // the state snapshot saved on the server's disk
 	storedAt    uint64
 	storedTime  int64
 	time        *consensus.Clock
 
-	engine.Clock // of its machine
+	engine.Clock // the clock of the server's machine
 
 	term     uint64 // the term in which it believes it leads, or 0
 	contact  time.Time
@@ -47,7 +47,7 @@ type server struct {
 	leases   *liveness.Inbox
 	lead     *lead
 	sessions map[string]*session
-	dialed   []*session // all that are open, registered or not
+	dialed   []*session // all open sessions, registered or not
 	feed     *state.Subscription
 	renewing map[string]*session
 }
@@ -224,7 +224,7 @@ func (s *server) ask(handle func(ctx context.Context, at *server) error, done fu
 	}
 	w.Call(s.name, to.name, func(reply func(error)) {
 		if to.life == nil {
-			return // refused connections look like silence here
+			return // the simulator treats a refused connection as a missing reply
 		}
 		to.life.Run(func() {
 			if to.lead == nil {
@@ -247,7 +247,7 @@ var errNoLeader = model.Errorf(model.CodeUnavailable, "no leader is known")
 // gossip simulates the servers' failure detection for nodes.
 type gossip struct{ w *world }
 
-// Dead implements liveness.Members: an agent that no other has reached for a while.
+// Dead implements liveness.Members. An agent is dead if no other agent has reached it for a while.
 func (g gossip) Dead(id string) bool {
 	for _, n := range g.w.nodes {
 		if n.id == id {

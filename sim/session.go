@@ -32,14 +32,14 @@ type session struct {
 	w      *world
 	s      *server
 	n      *node
-	srv    *engine.Life // of the server's process
-	cli    *engine.Life // of the agent's
+	srv    *engine.Life // the server's process
+	cli    *engine.Life // the node agent's process
 	lastUp time.Time
 	lastDn time.Time
 	deafUp bool // a message from the node was lost: nothing after it arrives
 	deafDn bool
 
-	// the server's end
+	// the server has closed its end
 	closed     bool
 	registered bool
 	node       *model.Node
@@ -52,10 +52,10 @@ type session struct {
 	reporting  bool
 	enrolling  bool // the node is being registered again
 
-	// the node's end
+	// the node has closed its end
 	hungUp    bool
 	confirmed time.Time
-	welcome   bool // it was registered
+	welcome   bool // the node's registration has completed
 }
 
 // dial opens a session of a node.

@@ -129,7 +129,7 @@ func (u *tenantUser) settle() {
 	})
 }
 
-// register writes a version of a job that carries a mark of its own.
+// register submits a new version of a job, with a unique marker.
 func (u *tenantUser) register() {
 	u.n++
 	job := workload.Job(u.Rand, pickOne(u, tenantJobs), map[string]string{u.mark: fmt.Sprintf("tenant-%d", u.n)})

@@ -8,13 +8,13 @@ import (
 )
 
 const (
-	// quietFor is how long after the last fault everything has to be settled.
+	// quietFor is how long the cluster has to converge after the last fault.
 	quietFor = 10 * time.Minute
 	// settleStep is the interval between checks for convergence.
 	settleStep = 2 * time.Second
 )
 
-// Config is one run.
+// Config configures one simulation run.
 type Config struct {
 	Seed uint64
 	// Faults lists the kinds of faults that may happen; nil means all.
@@ -38,7 +38,7 @@ type Report struct {
 	Virtual                                                  time.Duration
 }
 
-// world is one run.
+// world holds the whole simulated cluster of one run.
 type world struct {
 	*engine.Engine
 	cfg      Config

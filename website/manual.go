@@ -1,10 +1,10 @@
 // Package website serves the manual as a site.
 //
-// The site is the Markdown of docs, as it is, plus the fixed files of site. The generator, docsify, turns a page into HTML
-// in the browser. A generator that writes HTML files would make us commit a second copy of every page, with a sidebar in
-// each and a search index that changes with every edit, because make build and go install must not need it. This way an
-// edit changes one file, the site cannot be out of date, and the agent links no Markdown library and keeps nothing in memory.
-// The price is that reading needs JavaScript; without it, /docs/NAME.md is plain text.
+// The site consists of the unmodified Markdown in docs and the static files in site. Docsify renders each page to HTML in the
+// browser. A static site generator is not used, because make build and go install must work without it: we would have to commit
+// a second copy of every page, each with a sidebar, and a search index that changes with every edit. With docsify, an edit
+// changes one file, the site cannot be out of date, and the agent links no Markdown library and keeps nothing in memory. The
+// drawback is that reading needs JavaScript; without it, /docs/NAME.md is plain text.
 //
 // make docs copies the same files to dist/docs, for any static host.
 package website
@@ -27,11 +27,12 @@ const Prefix = "/docs/"
 //go:embed docs site/index.html site/*.js site/*.css site/lib
 var files embed.FS
 
-// policy allows the site's own files and nothing else. Pictures in data URLs are icons in the generator's style sheet.
+// policy is the Content-Security-Policy, which allows only the site's own files. Images in data URLs are allowed too, for the
+// icons in docsify's style sheet.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-// picturePolicy lets an SVG file use its own style sheet, which has its colours for dark screens.
+// picturePolicy lets an SVG file use its own style sheet, which holds its dark mode colours.
 const picturePolicy = "default-src 'none'; style-src 'unsafe-inline'; sandbox"
 
 // ServeManual answers requests below Prefix.
@@ -53,7 +54,7 @@ func ServeManual(w http.ResponseWriter, r *http.Request) {
 		header.Set("Content-Security-Policy", picturePolicy)
 	}
 	header.Set("Content-Type", contentType(name))
-	header.Set("Cache-Control", "no-cache") // an upgraded agent has other pages
+	header.Set("Cache-Control", "no-cache") // the pages change when the agent is upgraded
 	header.Set("ETag", fmt.Sprintf(`"%x"`, sha256.Sum256(content)))
 	http.ServeContent(w, r, name, time.Time{}, bytes.NewReader(content))
 }
@@ -67,8 +68,8 @@ func read(name string) ([]byte, bool) {
 	return nil, false
 }
 
-// redirect leads from /docs/NAME to that page. The name goes into the query, and site.js takes it from there, because
-// a fragment here would replace the one of /docs/NAME#HEADING.
+// redirect redirects /docs/NAME to that page. It passes the name in the query string, where site.js reads it, because a
+// fragment in the redirect would replace the #HEADING of /docs/NAME#HEADING.
 func redirect(w http.ResponseWriter, r *http.Request, name string) {
 	for _, page := range []string{name, name + "/index"} {
 		if _, err := fs.Stat(files, "docs/"+page+".md"); err == nil {
@@ -79,7 +80,7 @@ func redirect(w http.ResponseWriter, r *http.Request, name string) {
 	http.Error(w, "the manual has no such page: its overview is at "+Prefix, http.StatusNotFound)
 }
 
-// contentType does not ask package mime, whose answers depend on the machine and whose tables stay in memory.
+// contentType returns a file's media type. It avoids package mime, whose results depend on the machine and whose tables stay in memory.
 func contentType(name string) string {
 	switch path.Ext(name) {
 	case ".html":

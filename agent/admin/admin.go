@@ -33,7 +33,7 @@ import (
 // File is the socket's name in the data directory.
 const File = api.LocalSocket
 
-// The routes that only the socket has.
+// These HTTP routes are served only on the admin socket.
 const (
 	// StandingPath is the route that returns the agent's Standing as JSON.
 	StandingPath = "/v1/local/standing"
@@ -149,7 +149,7 @@ func outsideTasks(process, agent string) bool {
 	// Third-party drivers name their cgroups differently, so compare PID namespaces too.
 	theirSpace, err := os.Readlink(process + "/ns/pid")
 	ourSpace, _ := os.Readlink(agent + "/ns/pid")
-	if errors.Is(err, fs.ErrPermission) { // root calls an agent of another user
+	if errors.Is(err, fs.ErrPermission) { // the caller is root, and the agent runs as another user
 		return os.Geteuid() != 0
 	}
 	return err == nil && theirSpace == ourSpace

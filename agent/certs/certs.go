@@ -80,7 +80,7 @@ type Keeper struct {
 	Seal    *gossip.Seal
 	Refusal atomic.Pointer[string] // why the servers refuse to renew the certificate
 
-	mu        sync.Mutex // one change at a time
+	mu        sync.Mutex // serializes certificate changes
 	httpCerts atomic.Pointer[tls.Config]
 	// theirs and ours are the fileMarks of the tls block's files and of the agent's own certificate. They are taken
 	// before the files are first read, so that a change during the agent's start is noticed.
@@ -157,7 +157,7 @@ func (k *Keeper) useCertificate(own port.Own) {
 	}
 }
 
-// hosts are the names and addresses by which callers may reach this server.
+// hosts returns the names and addresses at which callers may reach this server.
 func (k *Keeper) hosts() []string {
 	name, _ := os.Hostname()
 	out := []string{name, k.Name, HostOf(k.HTTPAddr), HostOf(k.RPCAddr), "client." + k.Config.Region + ".nomad"}
@@ -295,7 +295,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		theirs, ours := k.certificateMarks()
 		if theirs != k.theirs {
 			k.theirs = theirs
-			_ = k.Reload() // it logs the outcome
+			_ = k.Reload() // Reload logs its own errors
 		}
 		var err error
 		if ours != k.ours { // steppe join has readmitted this agent
@@ -344,7 +344,7 @@ func (k *Keeper) renew(ctx context.Context) error {
 	if k.CA.Load() != nil {
 		for _, addr := range servers {
 			if own.Stage != port.StageOwn {
-				break // the others may have no authority yet
+				break // the other servers may not have the CA yet
 			}
 			if _, _, err := k.Dir.Renew(ctx, addr, "", own); err != nil && model.CodeOf(err) != model.CodeUnavailable {
 				k.Log.Warn("server keys were not fetched", "from", addr, "error", err)
@@ -371,8 +371,8 @@ func (k *Keeper) renew(ctx context.Context) error {
 	return cmp.Or(err, k.Dir.Save(next.Leaf, next.Stage), k.OnRenewal())
 }
 
-// askRenewal asks one server, and after a refusal the others: only the leader knows for certain
-// that this client was removed.
+// askRenewal requests a certificate renewal from one server. If that server refuses, it tries the others, because only the
+// leader knows for certain whether this client was removed.
 func (k *Keeper) askRenewal(ctx context.Context, servers []string, own *port.Own) (chain [][]byte, stage port.Stage, err error) {
 	for _, i := range rand.Perm(len(servers)) {
 		chain, stage, err = k.Dir.Renew(ctx, servers[i], HostOf(k.HTTPAddr), own)

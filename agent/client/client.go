@@ -72,7 +72,7 @@ type Client struct {
 	machine fingerprint.Config
 	// describing serializes the updates of description.
 	describing sync.Mutex
-	naming     sync.Mutex // held while metadata changes
+	naming     sync.Mutex // held while the node's metadata is being changed
 	store      *db.DB
 	drivers    *driverset.Set
 	networks   *network.Provider
@@ -90,7 +90,7 @@ type Client struct {
 	guard      *netpolicy.Guard
 	proxy      *ingress.Runner
 	routes     *routes.Manager
-	shipper    *logship.Shipper // nil without a receiver
+	shipper    *logship.Shipper // nil if no log receiver is configured
 	watcher    *watch.Watcher
 	allocs     *alloc.Set
 	reports    *report.Queue

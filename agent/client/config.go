@@ -117,7 +117,7 @@ type Bridge struct {
 	NoHairpin    bool
 	// AgentPorts lets containers connect to the ports of the Steppe agent on their machine.
 	AgentPorts bool
-	// DNSForwarders are the upstream servers of the node's name server, in place of those of the machine.
+	// DNSForwarders are the upstream servers of the node's DNS server. They replace the machine's own resolvers.
 	DNSForwarders []string
 }
 

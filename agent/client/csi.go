@@ -35,7 +35,7 @@ func (c *Client) assembleCSI(found map[string]csi.Direct) (err error) {
 	return err
 }
 
-// runCSI cleans up after the agent's earlier run, and ends the work on volumes with ctx.
+// runCSI cleans up after the agent's previous run, and stops all CSI operations when ctx ends.
 func (c *Client) runCSI(ctx context.Context) error {
 	c.csi.Start()
 	<-ctx.Done()

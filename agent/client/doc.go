@@ -1,5 +1,5 @@
-// Package client is the node agent: it describes this machine to the servers, runs what they assign, reports what
-// becomes of it, and serves requests for files, logs and resource usage.
+// Package client is the node agent. It describes this machine to the servers, runs the allocations that they assign, reports
+// their status, and serves requests for files, logs and resource usage.
 //
 //	fingerprint ─▶ node  ─▶ session ◀──▶ a server
 //	                          │  ▲

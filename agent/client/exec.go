@@ -63,7 +63,7 @@ func (c *Client) exec(ctx context.Context, st *rpc.Stream[msg.ExecOutput, msg.Ex
 	}
 	isolation := d.Caps.FSIsolation
 	if taskexec.SetupOf(start).User != "" && isolation != plugins.FSImage {
-		isolation = plugins.FSNone // it names a user of the host, which may be root
+		isolation = plugins.FSNone // the command runs as a user of the host, which may be root
 	}
 	if err := mayEnter(ctx, r.Assigned(), live.Task, isolation, c.Node()); err != nil {
 		return err
@@ -229,7 +229,7 @@ func toPort(recv func() (*msg.ForwardData, error), conn *net.TCPConn) error {
 // fromPort copies the connection's data to the caller, followed by an end marker.
 func fromPort(conn *net.TCPConn, send func(*msg.ForwardData) error) error {
 	for {
-		buf := make([]byte, forwardChunkBytes) // messages within a process are not copied
+		buf := make([]byte, forwardChunkBytes) // a new buffer each time, because in-process messages are not copied
 		n, err := conn.Read(buf)
 		if n > 0 {
 			if err := send(&msg.ForwardData{Data: buf[:n]}); err != nil {

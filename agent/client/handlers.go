@@ -86,7 +86,7 @@ func (c *Client) fsStat(_ context.Context, req *msg.AllocFileRequest) (*msg.File
 	return &msg.FileInfosResponse{Files: []*msg.FileInfo{info}}, err
 }
 
-// acquireSlot takes a slot for an allocation's namespace. It does not wait, because the holders may stay for days.
+// acquireSlot takes a slot for an allocation's namespace. It fails instead of waiting if none is free, because slots may be held for days.
 func (c *Client) acquireSlot(slots *keylock.Pool, allocID, what string) (done func(), err error) {
 	a, err := c.Alloc(allocID)
 	if err != nil {

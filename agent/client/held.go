@@ -21,10 +21,10 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// lookupTimeout bounds asking the servers whether an image is the cluster's.
+// lookupTimeout limits the call that asks the servers whether an image is stored in the cluster.
 const lookupTimeout = 3 * time.Second
 
-// heldImages has the blobs of the images that this node holds for the cluster.
+// heldImages holds the blobs of the images that this node stores for the cluster.
 type heldImages struct {
 	*image.Holder
 	// receiving lets the instances of a job share one transfer. Its keys are digests.
@@ -63,7 +63,7 @@ func imported(i msg.Image, s *image.Staged) msg.ImportedImage {
 	return out
 }
 
-// repack holds an image of which an older agent has kept only the files.
+// repack rebuilds and stores the blobs of an image for which an older agent kept only the unpacked files.
 func (c *Client) repack(ctx context.Context, r *msg.ImagesHeldRequest) (*msg.ImagesHeldResponse, error) {
 	old := c.held.Unheld(r.Repack)
 	if old == nil || r.IfDigest != "" && r.IfDigest != old.Digest {
@@ -146,13 +146,13 @@ func (c *Client) receiveImage(ctx context.Context, st *rpc.Stream[msg.ImageWants
 	if !offer.Hold {
 		return errors.Join(err, c.held.MarkCached(offer.Digest))
 	}
-	if err != nil { // it may be for another processor
+	if err != nil { // the image may be for another CPU architecture
 		c.log.Info("holding an image that this node cannot run now", "digest", offer.Digest, "reason", err)
 	}
 	return s.Hold()
 }
 
-// servesEverybody reports whether the driver has an image, and not only as the private one of some namespaces.
+// servesEverybody reports whether the driver has an image that all namespaces may use.
 func (c *Client) servesEverybody(ctx context.Context, digest string) bool {
 	k, release, err := c.imageDriver(ctx)
 	if err != nil {
@@ -212,8 +212,8 @@ func (c *Client) listHeldImages(ctx context.Context, r *msg.ImagesHeldRequest) (
 	return &msg.ImagesHeldResponse{Blobs: blobs}, err
 }
 
-// dropOrphans deletes the blobs of images that a user has pruned by name, unless they are this cluster's. Nothing else
-// deletes such blobs, which may be all that is left of a former cluster's image.
+// dropOrphans deletes the blobs of images that a user has pruned by name, unless this cluster still has a record of them. Such
+// blobs are never deleted automatically, because they may be the last copy of a former cluster's image.
 func (c *Client) dropOrphans(ctx context.Context, pruned []*plugins.Image) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()

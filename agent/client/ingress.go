@@ -28,7 +28,7 @@ type Ingress struct {
 	Address   string
 	HTTPPort  int
 	HTTPSPort int
-	// Firewall says how a firewall closes the ports, or returns "". It is needed only if a port is set.
+	// Firewall describes a firewall that blocks the ports, or returns "" if none does. It is needed only if a port is set.
 	Firewall func() string
 }
 
@@ -78,7 +78,7 @@ func (c *Client) taskPorts() map[int]routes.TaskPort {
 	return ports
 }
 
-// applyAssignment takes the servers' assignment, which may give a port of the ingress to a task.
+// applyAssignment applies the servers' assignment, which may give one of the ingress's ports to a task.
 func (c *Client) applyAssignment(ctx context.Context, a *msg.NodeAssign) error {
 	c.guard.Require(a.PolicyIndex)
 	defer c.guard.Wake()

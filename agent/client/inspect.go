@@ -30,7 +30,7 @@ func (c *Client) inspectImage(ctx context.Context, r *msg.ImageInspectRequest) (
 	if err != nil {
 		return nil, err
 	}
-	// With AskLogin the driver asks no registry.
+	// With AskLogin set, the driver does not contact any registry.
 	want := &plugins.ImagePull{AskLogin: !r.Pull, Task: &plugins.TaskConfig{Namespace: r.RequestNamespace(), Msgpack: config, Confined: true}}
 	if r.Login != nil {
 		want.Username = r.Login.Username
@@ -52,6 +52,6 @@ func (c *Client) inspectImage(ctx context.Context, r *msg.ImageInspectRequest) (
 	}
 	out := imageOf(got)
 	out.Names = []string{name.String()}
-	out.Tasks = nil // they may be of other namespaces
+	out.Tasks = nil // hide the tasks, which may belong to other namespaces
 	return &msg.ImagesResponse{Images: []*msg.Image{out}}, nil
 }

@@ -28,7 +28,7 @@ func sinceBoot() time.Time {
 
 // bootID identifies the current boot of the machine. It is "" if the kernel does not say.
 func (c *Config) bootID() string {
-	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without it, no boot is recognised
+	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without a boot id, reboots are not detected
 	return cmp.Or(c.BootID, strings.TrimSpace(string(id)))
 }
 

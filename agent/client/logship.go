@@ -28,7 +28,7 @@ func (c *Client) assembleShipper() (err error) {
 	return nil
 }
 
-// runShipper returns at once if no receiver is configured.
+// runShipper runs the log shipper. It returns at once if no receiver is configured.
 func (c *Client) runShipper(ctx context.Context) error {
 	if c.shipper == nil {
 		return nil
@@ -46,7 +46,7 @@ func (c *Client) loggingTasks() []logship.Task {
 		if group == nil {
 			continue
 		}
-		// Each launch has an id of its own, and a label with ever new values overloads a receiver.
+		// Use the parent job's id. Each periodic or dispatched child has a new id, and high-cardinality labels overload a receiver.
 		job := cmp.Or(assigned.Job.ParentID, a.JobID)
 		for _, t := range group.Tasks {
 			logs := cmp.Or(t.LogConfig, model.NewLogConfig())

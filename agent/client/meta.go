@@ -30,7 +30,7 @@ func (c *Client) nodeMeta(ctx context.Context, req *msg.NodeMetaRequest) (*msg.N
 }
 
 func (c *Client) setMeta(ctx context.Context, change map[string]*string) error {
-	c.naming.Lock() // the file and the description change in the same order
+	c.naming.Lock() // so that the state file and the node description get changes in the same order
 	defer c.naming.Unlock()
 	_, now, static := c.description.meta()
 	next := changedMeta(now, static, change)
@@ -77,7 +77,7 @@ func checkMeta(m map[string]*string) error {
 	return nil
 }
 
-// mergedMeta is the configuration's metadata with what was set at run time.
+// mergedMeta returns the configured metadata, overridden by the values that were set at run time.
 func mergedMeta(static map[string]string, dynamic map[string]*string) map[string]string {
 	out := maps.Clone(static)
 	for k, v := range dynamic {

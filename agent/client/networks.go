@@ -11,7 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 )
 
-// assembleCatalog makes the copy of the catalogue, and the parts that it keeps informed.
+// assembleCatalog creates the node's copy of the service catalogue, and the components that it updates.
 func (c *Client) assembleCatalog(node msg.NodeProof) {
 	c.assembleIngress(node)
 	c.assemblePeering(node)
@@ -22,8 +22,8 @@ func (c *Client) assembleCatalog(node msg.NodeProof) {
 	})
 }
 
-// idleNetworks returns the network plugins to stop with the agent. The others keep serving ports and DNS until it is
-// back. Those of a dev agent end by themselves.
+// idleNetworks returns the network plugins to stop with the agent. The others keep serving ports and DNS until the agent is
+// back. A dev agent's plugins exit by themselves.
 func (c *Client) idleNetworks(ctx context.Context, forGood bool) []*network.Provider {
 	switch {
 	case c.cfg.Dev:

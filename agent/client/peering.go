@@ -35,9 +35,9 @@ func (c *Client) assemblePeering(node msg.NodeProof) {
 	}
 }
 
-// admitNetworks waits until new networks get an address in the cluster's network, and have their filters.
+// admitNetworks waits until new networks can get addresses in the cluster's network, and their policy filters are installed.
 func (c *Client) admitNetworks(ctx context.Context) error {
-	if c.session.Server() != "" { // without servers no block can come
+	if c.session.Server() != "" { // without a server, waiting for an address block is pointless
 		c.peering.Await(ctx)
 	}
 	return c.guard.Admit(ctx)
@@ -51,7 +51,7 @@ func (c *Client) allocRefused(ctx context.Context, req *msg.AllocFileRequest) (*
 	return &msg.AllocRefusedResponse{Refused: refused}, err
 }
 
-// describePeering adds to a node's attributes whether it can be in the cluster's network, and its problem there.
+// describePeering adds node attributes that say whether the node can join the cluster's network, and describe any problem with it.
 func (c *Client) describePeering(attrs map[string]string) {
 	if os.Geteuid() != 0 {
 		return

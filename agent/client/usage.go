@@ -18,7 +18,7 @@ import (
 // networkPatience is how long a pass of the sampler waits for an allocation whose network is being changed.
 const networkPatience = 20 * time.Millisecond
 
-// assembleUsage creates the sampler of usage.
+// assembleUsage creates the resource usage sampler.
 func (c *Client) assembleUsage() {
 	proof := c.proof()
 	report := atServer(c, msg.UsageReport)
@@ -44,7 +44,7 @@ func (c *Client) allocUsage(_ context.Context, req *msg.AllocUsageRequest) (*msg
 	return &msg.UsageResponse{Tasks: c.sampler.History(req.AllocID, time.Now(), req.Window)}, nil
 }
 
-// runningTasks lists the tasks to sample. It goes by the allocations' last reports, and so wakes none of them.
+// runningTasks lists the tasks to sample. It reads the allocations' last status reports, so that it does not wake their runners.
 func (c *Client) runningTasks(ctx context.Context) []sampling.Task {
 	var out []sampling.Task
 	for _, r := range c.allocs.All() {
@@ -53,7 +53,7 @@ func (c *Client) runningTasks(ctx context.Context) []sampling.Task {
 			continue
 		}
 		soon, cancel := context.WithTimeout(ctx, networkPatience)
-		of, attached, _ := r.Attachments(soon) // without them, only the network's figures are missing
+		of, attached, _ := r.Attachments(soon) // on an error, only the network statistics are missing
 		cancel()
 		if of.Group == nil {
 			continue
@@ -98,7 +98,7 @@ func (c *Client) scrapedInstances() (out []scrape.Instance) {
 	return out
 }
 
-// driverStats returns a function that asks a task's driver for its usage at every step.
+// driverStats returns a function that streams a task's usage from its driver, at the sampling interval.
 func driverStats(r *alloc.Runner, task string) func(context.Context) (<-chan *plugins.TaskUsage, error) {
 	return func(ctx context.Context) (<-chan *plugins.TaskUsage, error) {
 		live, err := r.Live(ctx, task)

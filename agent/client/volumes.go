@@ -112,7 +112,7 @@ const diskPartBytes = 256 << 10
 
 type partWriter func(*msg.DiskPart) error
 
-// Write implements io.Writer. It copies, because a stream within one process shares memory.
+// Write implements io.Writer. It copies the data, because an in-process stream passes messages by reference.
 func (send partWriter) Write(p []byte) (int, error) {
 	return len(p), send(&msg.DiskPart{Data: slices.Clone(p)})
 }

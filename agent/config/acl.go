@@ -7,7 +7,7 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// ACL configures access control. Clients follow their servers.
+// ACL configures access control. Clients adopt their servers' setting.
 type ACL struct {
 	// Enabled makes this server turn access control on when it is the leader; it then stays on. A client with
 	// Enabled requires tokens even before it has heard from a server.

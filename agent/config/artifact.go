@@ -36,7 +36,7 @@ func (k *checker) artifact(a *Artifact) {
 	}
 }
 
-// Bytes reads a size that Validate has passed.
+// Bytes parses a size that Validate has accepted.
 func Bytes(text string) int64 {
 	n, _ := humanize.ParseBytes(text)
 	return int64(min(n, math.MaxInt64))

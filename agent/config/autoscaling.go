@@ -11,7 +11,7 @@ import (
 // Autoscaling says where the leader sends the queries of scaling blocks. Prometheus and Headers may hold secrets, so
 // no message quotes them.
 type Autoscaling struct {
-	// Prometheus is the base URL of its HTTP API. Without it, jobs with queries are refused.
+	// Prometheus is the base URL of the Prometheus HTTP API. If it is not set, jobs with scaling queries are refused.
 	Prometheus string            `hcl:"prometheus,optional"`
 	CAFile     string            `hcl:"ca_file,optional"`
 	TokenFile  string            `hcl:"token_file,optional"`
@@ -46,8 +46,8 @@ func (k *checker) autoscaling(a *Autoscaling) {
 	k.headers(block+".headers", a.Headers, u.User != nil || a.TokenFile != "", "prometheus")
 }
 
-// headers checks the headers for requests to the URL in the attribute address. authorized says whether these have
-// credentials already.
+// headers validates the HTTP headers for the URL in the attribute named by address. authorized is true if the requests already
+// have credentials.
 func (k *checker) headers(path string, headers map[string]string, authorized bool, address string) {
 	for name, value := range headers {
 		switch {

@@ -207,7 +207,7 @@ func (b *builder) labelled(out *hclsyntax.Body, it *hcltree.Item, labels []hcltr
 			continue
 		}
 		if it.Block && len(labels) == 0 {
-			b.asWritten(out, it) // a label was forgotten
+			b.asWritten(out, it) // the block is missing a label
 			continue
 		}
 		for _, i := range o.Object {

@@ -9,7 +9,7 @@ import (
 const (
 	// DefaultCNIConfigDir is the default of cni_config_dir.
 	DefaultCNIConfigDir = "/opt/cni/config"
-	// defaultCNIPath has the directory of the CNI project's archives, and that of Debian's package.
+	// defaultCNIPath lists the directories that upstream CNI releases and Debian's package install to.
 	defaultCNIPath = "/opt/cni/bin:/usr/lib/cni"
 )
 

@@ -1,9 +1,8 @@
-// Package config is the agent's configuration: its types, defaults, files and
-// checks. Block and attribute names are those of existing Nomad agent
-// configurations; what this version does not act on is refused by name.
+// Package config defines the agent's configuration, with its defaults, file loading and validation. Block and attribute names
+// match Nomad's agent configuration. Unsupported settings are reported by name.
 //
-// Files (HCL, or JSON by its ending) are decoded one over the other onto
-// Default(), flags come last. Validate changes nothing.
+// Files (HCL, or JSON by file extension) are applied in order on top of Default(), and flags are applied last. Validate does
+// not modify the configuration.
 //
 //	cfg, warnings, err := config.Load([]string{"/etc/steppe.d"}, config.Default())
 package config
@@ -14,7 +13,7 @@ import (
 	"github.com/steppe-project/steppe/internal/hcltree"
 )
 
-// Config is one agent's configuration. Times are Go duration texts.
+// Config is one agent's configuration. Durations are strings in Go's syntax, such as "30s".
 type Config struct {
 	// Region is the region's name: letters, digits, dashes. Default "global".
 	Region string `hcl:"region,optional"`
@@ -50,7 +49,7 @@ type Config struct {
 	LeaveOnInterrupt bool `hcl:"leave_on_interrupt,optional"`
 	// LeaveOnTerminate leaves the cluster for good on SIGTERM. Default false.
 	LeaveOnTerminate bool `hcl:"leave_on_terminate,optional"`
-	// DisableUpdateCheck is accepted: Steppe never calls home.
+	// DisableUpdateCheck is accepted but has no effect, because Steppe never checks for updates.
 	DisableUpdateCheck bool `hcl:"disable_update_check,optional"`
 	// Encrypt is the region's key: 32 bytes in base64, the same on every
 	// agent, server or client. Gossip and RPC are then encrypted and authenticated.
@@ -111,8 +110,8 @@ type Addresses struct {
 	WAN  string `hcl:"wan,optional"`
 }
 
-// Advertise are the addresses (host or host:port) that others are told.
-// Default: the bind address, or the default route's address for 0.0.0.0.
+// Advertise holds the addresses (host or host:port) that the agent advertises. Default: the bind address, or the default
+// route's address for 0.0.0.0.
 type Advertise struct {
 	HTTP string `hcl:"http,optional"`
 	// RPC is for agents of all regions: federated servers reach each other there.
@@ -124,10 +123,10 @@ type Advertise struct {
 // Server configures the server role.
 type Server struct {
 	Enabled bool `hcl:"enabled,optional"`
-	// BootstrapExpect is the number of servers that found a new cluster
-	// together: 0 (join only) to 7, odd. Default 0.
+	// BootstrapExpect is the number of servers that bootstrap a new cluster together: an odd number up to 7, or 0 to only join
+	// an existing cluster. Default 0.
 	BootstrapExpect int `hcl:"bootstrap_expect,optional"`
-	// DataDir has no effect: it is data_dir/server.
+	// DataDir has no effect: a server always uses data_dir/server.
 	DataDir string `hcl:"data_dir,optional"`
 	// TokenGCThreshold is how long expired ACL tokens are kept. Default 1h.
 	TokenGCThreshold string `hcl:"acl_token_gc_threshold,optional"`
@@ -149,7 +148,7 @@ type Server struct {
 	// tried until it has answered. One server per region is enough, because it tells the others. Default none.
 	RetryJoinWAN []string `hcl:"retry_join_wan,optional"`
 	RaftProtocol int      `hcl:"raft_protocol,optional"` // 3, the only one
-	// NonVoting servers follow and answer, and never vote. Default false.
+	// NonVoting servers replicate the log and answer requests, but never vote. Default false.
 	NonVoting bool `hcl:"non_voting_server,optional"`
 	// RedundancyZone is this server's zone. While autopilot's EnableRedundancyZones is on, the servers of a zone
 	// share one vote. Default none.
@@ -253,8 +252,7 @@ type Client struct {
 	MetaMap    map[string]string `hcl:"meta,optional"`
 	OptionsMap map[string]string `hcl:"options,optional"`
 
-	// NetworkInterface is the one whose address tasks get. Default: the default
-	// route's (dev: loopback).
+	// NetworkInterface is the interface whose address tasks get. Default: that of the default route (dev: loopback).
 	NetworkInterface string `hcl:"network_interface,optional"`
 	// CPUTotalCompute (MHz) and MemoryTotalMB override what is detected; 0 = detect.
 	CPUTotalCompute int    `hcl:"cpu_total_compute,optional"`
@@ -268,7 +266,7 @@ type Client struct {
 	RestartGrace    string `hcl:"restart_grace,optional"`    // default 1m
 	NodeMaxAllocs   int    `hcl:"node_max_allocs,optional"`
 	GCInterval      string `hcl:"gc_interval,optional"`             // default 1m
-	GCMaxAge        string `hcl:"gc_max_age,optional"`              // of ended allocations, default 24h
+	GCMaxAge        string `hcl:"gc_max_age,optional"`              // how long ended allocations are kept; default 24h
 	GCMaxAllocs     int    `hcl:"gc_max_allocs,optional"`           // default 50
 	GCDiskUsage     int    `hcl:"gc_disk_usage_threshold,optional"` // percent, default 80
 	GCInodeUsage    int    `hcl:"gc_inode_usage_threshold,optional"`
@@ -307,7 +305,7 @@ type Client struct {
 	HostNetworks []*HostNetwork `hcl:"host_network,block"`
 }
 
-// Reserved is withheld from tasks.
+// Reserved lists the node's resources that tasks may not use.
 type Reserved struct {
 	CPU           int    `hcl:"cpu,optional"` // MHz
 	Cores         string `hcl:"cores,optional"`

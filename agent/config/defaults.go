@@ -102,5 +102,5 @@ func (c *Config) SetDev(dataDir string) {
 	c.Server.Enabled, c.Server.BootstrapExpect = true, 1
 	c.Client.Enabled = true
 	c.Client.OptionsMap["driver.raw_exec.enable"] = "1"
-	c.Client.OptionsMap["driver.mock.enable"] = "1" // test-suites of API clients count on it
+	c.Client.OptionsMap["driver.mock.enable"] = "1" // the test suites of API clients need the mock driver
 }

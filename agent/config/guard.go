@@ -12,7 +12,7 @@ type AuditLog struct {
 	RotateFiles int `hcl:"rotate_files,optional"`
 }
 
-// guards checks the limits of callers and the audit log.
+// guards validates the request limits and the audit log settings.
 func (k *checker) guards() {
 	l, a := k.c.Limits, k.c.AuditLog
 	for path, n := range map[string]*int{"limits.http_rate_per_token": l.TokenRate,

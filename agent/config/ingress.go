@@ -5,7 +5,7 @@ import "net/netip"
 // Ingress says where the node serves the cluster's routes.
 type Ingress struct {
 	Enabled bool `hcl:"enabled,optional"`
-	// Address is the one to listen at. Default: all (dev: loopback).
+	// Address is the address to listen on. Default: all (dev: loopback).
 	Address string `hcl:"address,optional"`
 	// A port of 0 is not opened.
 	HTTPPort  int `hcl:"http_port,optional"`

@@ -26,8 +26,7 @@ import (
 // MaxFileBytes bounds one configuration file; real ones are a few kilobytes.
 const MaxFileBytes = 1 << 20
 
-// Load decodes files and directories (their *.hcl and *.json in name order) one
-// over the other onto c.
+// Load applies files and directories (their *.hcl and *.json in name order) to c. Later files override earlier ones.
 func Load(paths []string, c *Config) error {
 	files, err := expand(paths)
 	if err != nil {
@@ -153,7 +152,7 @@ func decodeOver(body hcl.Body, c *Config) hcl.Diagnostics {
 	return diags
 }
 
-// joinPlugins lays a later block of the same plugin over the earlier one.
+// joinPlugins merges blocks for the same plugin. The later block overrides the earlier one.
 func joinPlugins(old, more []*Plugin) []*Plugin {
 	for _, p := range more {
 		i := slices.IndexFunc(old, func(o *Plugin) bool { return o.Name == p.Name })
@@ -172,8 +171,7 @@ func joinPlugins(old, more []*Plugin) []*Plugin {
 	return old
 }
 
-// overlay lays the settings of later over those of earlier. Blocks are merged; values
-// and lists are replaced.
+// overlay merges two sets of settings, with later overriding earlier. Blocks are merged; values and lists are replaced.
 func overlay(earlier, later map[string]any) map[string]any {
 	for name, v := range later {
 		if a, b := oneBlock(earlier[name]), oneBlock(v); a != nil && b != nil {
@@ -208,7 +206,7 @@ func oneBlock(v any) map[string]any {
 	return out
 }
 
-// joinMaps lays b over a.
+// joinMaps merges two maps. Values in b override those in a.
 func joinMaps(a, b map[string]string) map[string]string {
 	out := map[string]string{}
 	maps.Copy(out, a)
@@ -216,7 +214,7 @@ func joinMaps(a, b map[string]string) map[string]string {
 	return out
 }
 
-// notePlaces remembers where each attribute was set, for later problems.
+// notePlaces records the file position of each attribute, for error messages.
 func notePlaces(body *hclsyntax.Body, prefix string, c *Config) {
 	for name, a := range body.Attributes {
 		c.places[prefix+name] = a.SrcRange

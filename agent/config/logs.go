@@ -45,7 +45,7 @@ var receivers = map[string]struct {
 // ownLabels are the labels that every shipped line has.
 var ownLabels = []string{"namespace", "job", "group", "task", "alloc", "node", "stream"}
 
-// maxLabelName is syslog's limit.
+// maxLabelName is the longest label name that syslog allows.
 const maxLabelName = 32
 
 // Receiver returns Ship with its default port or path filled in, or nil if it is not set.
@@ -115,7 +115,7 @@ func (k *checker) shipping(l *Logs) {
 	k.logLabels(l.Labels)
 }
 
-// logLabels allows the names that all three protocols do.
+// logLabels accepts only label names that are valid in syslog, Loki and OTLP.
 func (k *checker) logLabels(labels map[string]string) {
 	for name := range labels {
 		switch {

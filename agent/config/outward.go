@@ -14,7 +14,7 @@ import (
 var innerLinks = lazy.Regexp(
 	`^(steppe\d+|stsvc-.*|docker\d+|docker_gwbridge|br-[0-9a-f]{12}|podman\d+|cni\d+|cni-podman\d+|nomad|virbr\d+|lx[cd]br\d+|incusbr\d+)$`)
 
-// IsInnerLink tells whether other machines cannot be reached over a link.
+// IsInnerLink reports whether a network interface leads only to this machine's own containers or virtual machines.
 func IsInnerLink(name string) bool {
 	// Steppe's bridge may have any name, so its alias identifies it.
 	alias, _ := os.ReadFile("/sys/class/net/" + name + "/ifalias")
@@ -29,11 +29,11 @@ type link struct {
 
 // OutwardIPs are the addresses at which other machines may reach this one, the likeliest first.
 func OutwardIPs() []netip.Addr {
-	interfaces, _ := net.Interfaces() // without them there is no address
+	interfaces, _ := net.Interfaces() // on an error, no address is found
 	links := make([]link, len(interfaces))
 	for i, l := range interfaces {
 		links[i].Interface = l
-		addrs, _ := l.Addrs() // it may have gone meanwhile
+		addrs, _ := l.Addrs() // the interface may have been removed meanwhile
 		for _, a := range addrs {
 			if p, err := netip.ParsePrefix(a.String()); err == nil {
 				links[i].addrs = append(links[i].addrs, p.Addr().Unmap())
@@ -43,8 +43,8 @@ func OutwardIPs() []netip.Addr {
 	return outward(links)
 }
 
-// outward keeps the kernel's order of links, because an agent without an advertise block must
-// find the same address at each start. IPv4 comes before IPv6, and addresses on the loopback last.
+// outward lists the interfaces' addresses in the kernel's order, so that an agent without an advertise block finds the same
+// address at each start. IPv4 comes before IPv6, and addresses on the loopback interface come last.
 func outward(links []link) []netip.Addr {
 	const working = net.FlagUp | net.FlagRunning
 	var four, six, looped []netip.Addr

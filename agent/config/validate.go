@@ -18,8 +18,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Problem is one fault: Path names the attribute ("server.encrypt"), Range its place
-// in a file when it came from one.
+// Problem is one configuration error. Path names the attribute ("server.encrypt"), and Range is its position if it came from a file.
 type Problem struct {
 	Path    string
 	Message string
@@ -91,8 +90,7 @@ func (k *checker) problem(path, format string, args ...any) Problem {
 	return p
 }
 
-// Validate finds every fault of the finished configuration and the warnings to
-// log. It changes nothing.
+// Validate returns all errors and warnings for the merged configuration. It does not modify the configuration.
 func (c *Config) Validate() (warnings []string, err error) {
 	k := &checker{c: c}
 	k.general()
@@ -125,7 +123,7 @@ func (c *Config) Validate() (warnings []string, err error) {
 	return warnings, nil
 }
 
-// Key is the region's key in base64, from either of its places.
+// Key returns the region's key in base64, from encrypt or server.encrypt.
 func (c *Config) Key() string {
 	return cmp.Or(c.Encrypt, c.Server.Encrypt)
 }
@@ -309,7 +307,7 @@ func (k *checker) serviceRange() {
 		return
 	}
 	p, err := model.ParseServiceRange(k.c.Server.ServiceRange)
-	bridge, _ := netip.ParsePrefix(cmp.Or(k.c.Client.BridgeNetworkSubnet, defaultBridgeSubnet)) // checked with the client
+	bridge, _ := netip.ParsePrefix(cmp.Or(k.c.Client.BridgeNetworkSubnet, defaultBridgeSubnet)) // validated with the client block
 	if err != nil {
 		k.bad("server.service_range", "%v", err)
 	} else if p.Overlaps(bridge) {
@@ -360,7 +358,7 @@ func (k *checker) autopilot() {
 	k.between("autopilot.min_quorum", a.MinQuorum, 0, model.MaxMinQuorum)
 }
 
-// unsupported refuses what is read but not acted on by this version.
+// unsupported rejects settings that this version parses but does not implement.
 func (k *checker) unsupported() {
 	if p := strings.Trim(k.c.Client.CgroupParent, "/"); p != "" && p != "nomad" && p != "nomad.slice" {
 		k.bad("client.cgroup_parent", "another cgroup parent is not supported by this version: it is nomad or nomad.slice, as plugins expect")
@@ -404,7 +402,7 @@ func (k *checker) durations() {
 			k.bad(path, "%q is negative", v)
 		}
 	}
-	const maxGrace = 24 * time.Hour // servers refuse more
+	const maxGrace = 24 * time.Hour // the servers reject a longer grace period
 	if Duration(cl.RestartGrace) > maxGrace {
 		k.bad("client.restart_grace", "%q is more than %v", cl.RestartGrace, maxGrace)
 	}

@@ -8,10 +8,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// After each failed attempt to replicate, Raft doubles its pause, up to ten seconds, and nothing
-// can wake it. A follower that returned would get no entries for that long, and writes would stall
-// as soon as the next server restarts. Heartbeats back off far less. So a failed attempt stays in the
-// transport until the follower answers a heartbeat: Raft counts one failure, and retries at once.
+// After each failed attempt to replicate, Raft doubles its backoff, up to ten seconds, and nothing can interrupt that sleep. A
+// follower that came back would get no entries for that long, and writes would stall as soon as the next server restarts.
+// Heartbeats back off far less. So the transport delays returning a failure until the follower answers a heartbeat. Raft then
+// counts only one failure, and retries at once.
 
 // heartbeatsEnded is how long to wait for a heartbeat before concluding that Raft has stopped sending them to a
 // follower, because the follower was removed or this server no longer leads. It is longer than a dial and a call

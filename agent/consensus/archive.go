@@ -259,7 +259,8 @@ func (h *Host) RestoreSnapshot(ctx context.Context, r io.Reader) (ArchiveMeta, e
 		return ArchiveMeta{}, errNotLeader
 	}
 	return h.unpack(ctx, r, h.cfg.CheckState, func(meta ArchiveMeta, state *os.File) error {
-		// Adopt carries rows over from the present state, so no write may be acknowledged between it and the restore.
+		// Pause writes until the restore is done. Adopt copies rows from the current state, and would miss a write that is
+		// acknowledged in between.
 		resume, err := h.batch.pause(ctx)
 		if err != nil {
 			return err

@@ -47,8 +47,8 @@ func (s AutopilotRaft) AddNonvoter(id raft.ServerID, addr raft.ServerAddress, pr
 	return bounded{s.Raft.AddNonvoter(id, addr, prev, timeout), s.host}
 }
 
-// AddVoter promotes a member. Autopilot decides by a state that is a moment old, and Raft would add a server again that
-// has left since. With one other voter, that would be the end of the quorum.
+// AddVoter promotes a server, but only if it is still a member. Autopilot's view is slightly stale, and Raft would re-add a
+// server that has just left. If there were only one other voter, the cluster would then lose its quorum.
 func (s AutopilotRaft) AddVoter(id raft.ServerID, addr raft.ServerAddress, prev uint64, timeout time.Duration) raft.IndexFuture {
 	s.host.removing.Lock()
 	defer s.host.removing.Unlock()
@@ -58,7 +58,7 @@ func (s AutopilotRaft) AddVoter(id raft.ServerID, addr raft.ServerAddress, prev 
 	return doneFuture{s.host.await(s.Raft.AddVoter(id, addr, prev, timeout))}
 }
 
-// doneFuture is the result of a change that has ended. Autopilot does not read its index.
+// doneFuture is a future for a membership change that has already finished. Autopilot does not read its index.
 type doneFuture struct{ err error }
 
 func (f doneFuture) Error() error { return f.err }

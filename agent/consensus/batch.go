@@ -35,7 +35,7 @@ type result struct {
 //	                         ▲                                    │
 //	                         └───────────── slots ◄───────────────┘
 type batcher struct {
-	wall  func() time.Time // the time that a rewind goes back to
+	wall  func() time.Time // the wall clock, to which a rewind resets the log's time
 	apply func(data []byte) raft.ApplyFuture
 	now   func() time.Time
 	last  func() int64    // time of the last entry applied
@@ -341,7 +341,7 @@ func (b *batcher) send(batch []*proposal) bool {
 	disk := b.disk()
 	future := b.apply(data)
 	if rewinds {
-		// Until the entry is applied, the next one would get the wrong time again. settle reports an error.
+		// Wait until the rewind is applied, or the next entry would get the wrong time again. settle reports any error.
 		_ = awaitOr(future, b.ended)
 	}
 	b.flight <- flight{future, batch, disk}

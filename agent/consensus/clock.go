@@ -52,12 +52,12 @@ const (
 // MaxClockStep is the largest difference between two clocks that counts as drift rather than as a wrong clock.
 const MaxClockStep = 5 * time.Minute
 
-// Rewind forgets a large lead that neither Wall nor the log has any more.
+// Rewind sets the clock back if it is far ahead of both Wall and the newest log entry.
 func (c *Clock) Rewind() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	at, elapsed := max(c.Wall().UnixNano(), c.Newest()), c.Elapsed()
-	if c.at-at > int64(MaxClockStep/2) { // half, because the lead shrinks while a rewind is committed
+	if c.at-at > int64(MaxClockStep/2) { // half, because the gap shrinks while the rewind is being committed
 		c.at, c.then = at, elapsed
 		c.steady = model.SteadyClock{}
 		c.detectJump(at, elapsed)

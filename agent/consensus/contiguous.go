@@ -172,10 +172,9 @@ func dropCovered(logs raft.LogStore, snapshots raft.SnapshotStore) error {
 // trimApplied removes from a leader's message the entries that are applied and compacted here.
 // first is the log's first index. termAt gives the term of the snapshot at an index, 0 if unknown.
 //
-// Raft's follower would look for those entries and refuse the message. The leader then backs off
-// for ever, or sends its snapshot again. The entries are committed, so they need no comparison.
-// The exception is an error: a snapshot was restored here, and the leader changed before any
-// other server got it.
+// Without trimming, the follower would fail to find those entries and reject the message. The leader would then back off
+// forever, or resend its snapshot. The entries are committed, so they need not be compared. The one exception returns an error:
+// a snapshot was restored here, and the leader changed before any other server got it.
 func trimApplied(req *raft.AppendEntriesRequest, first uint64, termAt func(index uint64) uint64) (*raft.AppendEntriesRequest, error) {
 	end := req.PrevLogEntry + uint64(len(req.Entries))
 	short := *req

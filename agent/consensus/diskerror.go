@@ -53,7 +53,7 @@ func (s *failStopLog) DeleteRange(from, to uint64) error {
 	return s.try(func() error { return s.LogStore.DeleteRange(from, to) })
 }
 
-// try writes. On a full disk it releases the reserve and writes again.
+// try runs a write. If the disk is full, it releases the reserve and retries.
 func (s *failStopLog) try(write func() error) error {
 	defer s.Writes.Begin()()
 	err := write()

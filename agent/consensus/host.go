@@ -28,7 +28,7 @@ type Host struct {
 	lease     lease
 	clock     *Clock
 	hang      *hang
-	removing  sync.Mutex // keeps a promotion from crossing a removal
+	removing  sync.Mutex // serializes promotions and removals of servers
 
 	notify   chan bool             // from Raft: this server gained or lost the leadership
 	observed chan raft.Observation // from Raft: the leader changed

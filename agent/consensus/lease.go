@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// lease knows when a majority was last known to follow this server.
+// lease is the leader's read lease. It tracks when a majority last acknowledged this server as leader.
 //
 // A follower that answers a heartbeat sent at time t in our term does not vote
 // for another before t + Heartbeat has passed: it refuses votes while it knows a

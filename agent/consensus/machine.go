@@ -117,7 +117,7 @@ func (a *adapter) Restore(rc io.ReadCloser) error {
 	}
 	a.applied.Store(binary.BigEndian.Uint64(header[len(snapshotMagic):]))
 	a.time.Store(int64(binary.BigEndian.Uint64(header[len(snapshotMagic)+8:])))
-	a.rewound() // the snapshot may stand for entries that had a rewind
+	a.rewound() // the snapshot may cover entries that set the cluster's time back
 	return nil
 }
 

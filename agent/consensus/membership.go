@@ -33,7 +33,7 @@ func (h *Host) Bootstrapped() bool {
 //     cluster of the lowest so many ids; the others get the configuration from
 //     it. One founder means that differing views cannot found two clusters.
 //
-// founded is true when this call founded the cluster.
+// founded is true if this call bootstrapped the cluster.
 func (h *Host) Bootstrap(peers []Peer) (founded bool, err error) {
 	if h.Bootstrapped() {
 		return false, nil
@@ -285,7 +285,7 @@ type AutopilotRaft struct {
 // AutopilotRaft returns the Raft handle for autopilot.
 func (h *Host) AutopilotRaft() AutopilotRaft { return AutopilotRaft{h.raft, h, h.logger} }
 
-// LeadershipTransferToServer hands over to a voter.
+// LeadershipTransferToServer transfers the leadership to a voter.
 func (s AutopilotRaft) LeadershipTransferToServer(id raft.ServerID, addr raft.ServerAddress) raft.Future {
 	s.host.lease.forbid(s.CurrentTerm())
 	return s.Raft.LeadershipTransferToServer(id, addr)

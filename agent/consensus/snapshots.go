@@ -28,8 +28,8 @@ const (
 // could have to wait for the whole snapshot to be flushed.
 const unsynced = 4 << 20
 
-// A snapshot leaves 1/spareShare of the free space for the log, but at most maxSpare. Otherwise a snapshot that
-// does not fit would make the very purges fail that could shrink it.
+// A snapshot leaves 1/spareShare of the free space for the log, but at most maxSpare. Otherwise an oversized snapshot would
+// fill the disk, and block the purges that are needed to shrink the state.
 const (
 	spareShare = 8
 	maxSpare   = 32 << 20

@@ -184,7 +184,8 @@ func (a *Agent) checkPeer(ctx context.Context, m gossip.Member, request msg.Prob
 	return slices.Concat(there, faults, clock.faults(m.Meta.Name, a.Name, err))
 }
 
-// exchangeProbes has a node try this agent's ports, and tries those that the node opens.
+// exchangeProbes tests connectivity both ways: a node connects to this agent's ports, and this agent connects to the ports that
+// the node opens.
 func (a *Agent) exchangeProbes(ctx context.Context, m gossip.Member, request *msg.ProbeRequest, clock *clockReading) ([]msg.ProbeFault, error) {
 	st, err := msg.ClientProbe.Open(ctx, a.Servers)
 	if err != nil {
@@ -192,7 +193,7 @@ func (a *Agent) exchangeProbes(ctx context.Context, m gossip.Member, request *ms
 	}
 	defer st.Close()
 	err = clock.read(func() (*msg.ProbeReport, error) {
-		_ = st.Send(request) // Recv tells why
+		_ = st.Send(request) // if this fails, Recv returns the error
 		return st.Recv()
 	})
 	if err != nil {
@@ -228,7 +229,7 @@ func (a *Agent) Probe(ctx context.Context, st *rpc.Stream[msg.ProbeReport, msg.P
 	if err := st.Send(report); err != nil {
 		return err
 	}
-	<-ctx.Done() // the caller tries the ports, and hangs up
+	<-ctx.Done() // keep the ports open until the caller has tested them and hung up
 	return nil
 }
 
@@ -249,7 +250,7 @@ type peerPort struct {
 // to.
 func (p peerPort) remedy(from, to string) string {
 	switch {
-	case p.protocol == "udp": // the answer is a datagram to the same port, so either side may have dropped one
+	case p.protocol == "udp": // the reply goes to the same UDP port, so either firewall may be the cause
 		return fmt.Sprintf("open %s/udp to the other nodes; one of the firewalls of %s, %s and the provider drops it", p.open, to, from)
 	case p.check == checkServices:
 		return fmt.Sprintf("open %s/tcp and %[1]s/udp to the other nodes, in the firewall of %s and in the provider's", p.open, to)
@@ -280,7 +281,7 @@ func taskPorts(opened []msg.ProbePort) []peerPort {
 	return ports
 }
 
-// tryPorts tries ports of another agent, all at once.
+// tryPorts tests another agent's ports concurrently.
 func (a *Agent) tryPorts(ctx context.Context, m gossip.Member, ports []peerPort) []msg.ProbeFault {
 	errs := make([]error, len(ports))
 	var wg sync.WaitGroup
@@ -329,7 +330,7 @@ func (a *Agent) tryPort(ctx context.Context, m gossip.Member, p peerPort) error 
 	return errSilent
 }
 
-// clockReading is another agent's time, which it has read between sent and received.
+// clockReading is another agent's clock reading, taken between the local times sent and received.
 type clockReading struct{ sent, theirs, received time.Time }
 
 func (c *clockReading) read(ask func() (*msg.ProbeReport, error)) error {

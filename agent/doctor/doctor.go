@@ -24,7 +24,7 @@ import (
 // The oldest kernel that containers work on.
 const lowestMajor, lowestMinor = 5, 15
 
-// Machine is what the checks depend on.
+// Machine holds the inputs of the machine checks.
 type Machine struct {
 	// AllocDir is the directory that holds the writable files of containers.
 	AllocDir string
@@ -146,7 +146,7 @@ func networks(f *plugins.Fingerprint, err error) (network, firewall api.Finding)
 }
 
 func setting(path string) string {
-	text, _ := os.ReadFile(path) // absent without the security module
+	text, _ := os.ReadFile(path) // the file does not exist without the security module
 	return strings.TrimSpace(string(text))
 }
 

@@ -77,8 +77,8 @@ func ports(cfg *config.Config) []api.Finding {
 	return []api.Finding{Found("ports", api.FindingOK, "no rule was found that closes the agent's ports on %s", link)}
 }
 
-// ClosedToClients says how the firewall blocks TCP ports at an address, or at the one that leads to the internet if
-// address is empty. It returns "" if it does not, or cannot be read. Ports that are 0 are left out.
+// ClosedToClients describes how the firewall blocks TCP ports at an address. An empty address means the one that leads to the
+// internet. It returns "" if the ports are open or the firewall cannot be read. Ports that are 0 are skipped.
 func ClosedToClients(address string, ports ...int) string {
 	link, addr := listensAt(address, "", "")
 	if !addr.Is4() {
@@ -90,7 +90,7 @@ func ClosedToClients(address string, ports ...int) string {
 			all = append(all, firewall.Port{Proto: unix.IPPROTO_TCP, Addr: addr, Port: uint16(port)})
 		}
 	}
-	closed, _ := firewall.ClosedPorts(link, all) // an agent without root may not read it
+	closed, _ := firewall.ClosedPorts(link, all) // an agent that is not root cannot read the firewall
 	return strings.Join(closed, "; ")
 }
 
@@ -115,9 +115,9 @@ func listensAt(bind, defaultBind, advertise string) (string, netip.Addr) {
 
 // LinkOf names the interface that has an address; "" if this machine does not have it.
 func LinkOf(addr netip.Addr) string {
-	links, _ := net.Interfaces() // without them there is no address
+	links, _ := net.Interfaces() // on an error, the address is not found
 	for _, link := range links {
-		addrs, _ := link.Addrs() // it may have gone meanwhile
+		addrs, _ := link.Addrs() // the interface may have been removed meanwhile
 		for _, a := range addrs {
 			if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().Unmap() == addr.Unmap() {
 				return link.Name

@@ -16,15 +16,14 @@ import (
 
 const checkTunnels = "tunnels"
 
-// tryTunnels has the node with the ID self test its links in the cluster's network. It finds nothing while the network
-// is off.
+// tryTunnels asks the node with the ID self to test its tunnels in the cluster's network. It returns no findings while the network is off.
 func tryTunnels(ctx context.Context, servers rpc.Caller, self, token string) []api.Finding {
 	options := msg.QueryOptions{AuthToken: token, Stale: true}
 	soon, cancel := context.WithTimeout(ctx, dialPatience)
 	defer cancel()
 	out, err := msg.MeshStatus.Call(soon, servers, &msg.StatusRequest{QueryOptions: options})
 	switch {
-	case errtext.UnknownCall.In(err): // an older server, so there is no network
+	case errtext.UnknownCall.In(err): // the server predates the cluster's network
 		return nil
 	case err != nil:
 		return tunnelFinding(api.FindingWarning, "not tried: %v", err)
@@ -50,7 +49,7 @@ func tryTunnels(ctx context.Context, servers rpc.Caller, self, token string) []a
 	probe := linkProbe{servers: servers, options: options, port: status.Config.Port}
 	findings := probe.try(ctx, own, others[:min(len(others), maxChecked)]...)
 	if len(findings) == 0 {
-		// A firewall may let this node's containers out, and nobody in.
+		// Test the other direction too, because a firewall may allow only outgoing connections.
 		findings = probe.try(ctx, others[0], own)
 	}
 	if len(findings) == 0 {
@@ -106,7 +105,7 @@ func acrossNAT(ctx context.Context, servers rpc.Caller, self, token string) map[
 	defer cancel()
 	out, err := msg.MeshStatus.Call(ctx, servers, &msg.StatusRequest{QueryOptions: msg.QueryOptions{AuthToken: token, Stale: true}})
 	if err != nil || !out.Status.Config.InUse() {
-		return nil // tryTunnels reports an error
+		return nil // tryTunnels reports the error
 	}
 	own := ""
 	for _, n := range out.Status.Nodes {

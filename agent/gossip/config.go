@@ -44,8 +44,8 @@ const (
 //
 //	2*Probe + Suspicion*max(1, log10 n)*Probe + Gossip*log4 n
 //
-// The terms are the wait for a failed probe, the time to object, and the spread of the
-// news. website/docs/node-loss.md has the resulting times.
+// The terms of the sum are the time until a probe fails, the time that the member has to refute the suspicion, and the time for
+// gossip to spread the failure. website/docs/node-loss.md has the resulting times.
 //
 // The defaults of a WAN pool, in brackets, tolerate round trips of a second and lossy links. They are slower, but
 // requests between regions try the next server anyway, so nobody waits for gossip.
@@ -60,7 +60,7 @@ type Timing struct {
 	// from gossip alone takes no node down, because its lease must have expired too. Defaults 2 and 3 [4 and 2].
 	Suspicion    int
 	SuspicionMax int
-	// Gossip is how often news is passed on. Default 100 ms [300 ms].
+	// Gossip is the interval at which updates are sent to other members. Default 100 ms [300 ms].
 	Gossip time.Duration
 	// PushPull is how often full states are exchanged with a random member.
 	// Default 20 s [30 s].
@@ -90,7 +90,7 @@ func (t Timing) or(d Timing) Timing {
 	}
 }
 
-// Config is what a Pool needs.
+// Config configures a Pool.
 type Config struct {
 	// ID is this agent's id; unique in the pool.
 	ID string
@@ -106,7 +106,7 @@ type Config struct {
 	Bind string
 	// Advertise is host:port as the others reach it; empty means Bind's.
 	Advertise string
-	// Meta is told to all members.
+	// Meta is the metadata that this agent gossips to all members.
 	Meta Meta
 	// Keys are the cluster's encryption keys, 32 bytes each. The first encrypts, and all can decrypt. Without
 	// keys, gossip is plaintext.
@@ -133,7 +133,7 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// memberlistConfig translates c.
+// memberlistConfig converts c to memberlist's configuration.
 func (c *Config) memberlistConfig(p *Pool) (*memberlist.Config, error) {
 	host, port, err := splitAddr("bind", c.Bind)
 	if err != nil {

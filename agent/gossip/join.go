@@ -34,7 +34,7 @@ func (p *Pool) Join(ctx context.Context, addrs []string) (int, error) {
 	return n, nil
 }
 
-// join asks one address. memberlist knows no context; tcpTimeout bounds it.
+// join contacts one address. memberlist takes no context, so the call is limited by tcpTimeout.
 func (p *Pool) join(addr string, federate bool) joinOutcome {
 	n, err := p.list.Join([]string{addr})
 	if n > 0 {
@@ -87,7 +87,7 @@ func regionOf(text string) (region string, found bool) {
 	return strings.CutPrefix(label, regionLabel)
 }
 
-// explainPool says which other pool answered, and how to join what was meant.
+// explainPool describes the unexpected gossip pool that answered a join, and how to join the intended one.
 func (p *Pool) explainPool(text string) string {
 	region, lan := regionOf(text)
 	switch {
@@ -124,7 +124,7 @@ func (p *Pool) joinAll(addrs []string) <-chan joinOutcome {
 // whether a cluster exists.
 func (p *Pool) JoinAttempted() bool { return p.tried.Load() }
 
-// alone reports whether no other member lives.
+// alone reports whether no other member is alive.
 func (p *Pool) alone() bool { return p.members.Load() <= 1 }
 
 // lost reports whether this agent still has to find its cluster: it is alone, or among
@@ -162,7 +162,7 @@ func (p *Pool) retryJoin(ctx context.Context, addrs []string, again time.Duratio
 	return left
 }
 
-// candidates are the configured and remembered addresses that are worth asking.
+// candidates returns the configured and remembered addresses that are worth trying to join.
 func (p *Pool) candidates() []string {
 	addrs := slices.Concat(p.cfg.RetryJoin, p.cfg.Remembered)
 	slices.Sort(addrs)

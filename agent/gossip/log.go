@@ -15,7 +15,8 @@ import (
 type sink struct {
 	log   *slog.Logger
 	lines ratelog.Lines // rate-limited, because a foreign agent sends several packets a second
-	// oneWayUntil is when the next answer by TCP alone is worth a warning. The log package serializes Write.
+	// oneWayUntil suppresses warnings about members that answer only over TCP until this time. It needs no lock, because the
+	// log package serializes Write.
 	oneWayUntil time.Time
 }
 
@@ -63,8 +64,8 @@ const (
 	suspected = "Refuting a suspect message"
 )
 
-// Prefixes of memberlist log lines that never stop if an agent is behind a NAT. The others write the first two about
-// it, and it writes the last about each of them.
+// Prefixes of memberlist log lines that repeat endlessly if an agent is behind a NAT. Other agents log the first two about that
+// agent, and it logs the last one about each of them.
 const (
 	unanswered = "Suspect "
 	marked     = "Marking "

@@ -7,9 +7,9 @@ import (
 
 // Meta is the metadata that a member gossips about itself.
 type Meta struct {
-	// Name is the agent's name for people, "n1"; not unique.
+	// Name is the agent's display name, such as "n1". It need not be unique.
 	Name string
-	// Region and Datacenter place the agent.
+	// Region and Datacenter are the agent's location.
 	Region     string
 	Datacenter string
 	// Server and Client are the agent's roles; a development agent has both.
@@ -85,7 +85,7 @@ type Member struct {
 	// Since is when the status was reached, by the local clock.
 	Since time.Time
 
-	leaving time.Time // when it announced to leave
+	leaving time.Time // when the member announced that it is leaving
 	pruned  bool
 }
 

@@ -51,7 +51,7 @@ func (p *Pool) double(peers []*memberlist.Node) {
 		if addr == *self {
 			continue
 		}
-		p.elsewhere.Store(true) // even if it is dead: it may have died too recently to be replaced yet
+		p.elsewhere.Store(true) // even if the old entry is dead, since it may be too recent to be replaced
 		if n.State != memberlist.StateDead && n.State != memberlist.StateLeft {
 			p.twin.Store(&addr)
 		}
@@ -70,7 +70,7 @@ func (p *Pool) DuplicateAddr() string {
 		return ""
 	}
 	answers := make(chan error, twinPings)
-	for range twinPings { // one may get lost
+	for range twinPings { // a ping may get lost
 		go func() {
 			_, err := p.list.Ping(p.cfg.ID, at)
 			answers <- err

@@ -27,7 +27,7 @@ func encodeDeparture(id string) []byte {
 	return msgp.AppendString(msgp.AppendArrayHeader([]byte{messageDeparture}, 1), id)
 }
 
-// decodeDeparture reads a message; "" for a kind that a later version sends.
+// decodeDeparture decodes a departure message. It returns "" for unknown message kinds, which later versions may send.
 func decodeDeparture(b []byte) (id string, err error) {
 	if len(b) == 0 {
 		return "", errors.New("empty message")
@@ -48,8 +48,8 @@ func decodeDeparture(b []byte) (id string, err error) {
 	return id, err
 }
 
-// ForceLeave declares a failed member to have left, everywhere. CodeNotFound
-// when it is not known, CodeConflict when it lives.
+// ForceLeave tells all agents that a failed member has left. It fails with CodeNotFound for an unknown member, and with
+// CodeConflict for a live one.
 func (p *Pool) ForceLeave(id string) error {
 	m, ok := p.table.get(id)
 	switch {

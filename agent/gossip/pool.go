@@ -18,13 +18,13 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Pool is this agent's membership.
+// Pool is this agent's membership in a gossip pool.
 type Pool struct {
 	cfg   Config
 	list  *memberlist.Memberlist
 	table *table
 	ring  *memberlist.Keyring              // nil when not encrypted
-	queue *memberlist.TransmitLimitedQueue // messages of our own
+	queue *memberlist.TransmitLimitedQueue // Steppe's own broadcasts
 
 	transport *transport           // nil with Config.Transport
 	wan       atomic.Pointer[Pool] // see Config.LAN
@@ -45,7 +45,7 @@ type Pool struct {
 	// elsewhere is set if a peer of the last join knows this agent at another address. That peer accepts the new
 	// address only once the old one has failed, so the join must be repeated.
 	elsewhere atomic.Bool
-	ctx       context.Context // ends with the pool, and with it all dialling
+	ctx       context.Context // cancelled when the pool closes, which aborts all dials
 	cancel    context.CancelFunc
 	joins     sync.WaitGroup
 	stop      func() error
@@ -88,7 +88,7 @@ func New(cfg Config) (*Pool, error) {
 		p.cancel()
 		return nil, errors.Join(model.Errorf(model.CodeInvalid, "gossip on %s: %w", cfg.Bind, err), mc.Transport.Shutdown())
 	}
-	self := p.list.LocalNode().Address() // once: memberlist rewrites the node without a lock for readers
+	self := p.list.LocalNode().Address() // read only once, because memberlist later modifies the node concurrently
 	p.self.Store(&self)
 	p.stop = sync.OnceValue(func() error {
 		p.cancel()
@@ -159,7 +159,7 @@ func (p *Pool) tell(m Meta) error {
 // Run maintains the membership until ctx ends, and then closes the pool. It tries RetryJoin until an address
 // answers and again whenever no server is known, retries failed members, and forgets those that are long gone.
 func (p *Pool) Run(ctx context.Context) error {
-	defer func() { _ = p.Close() }() // repeated below with its error
+	defer func() { _ = p.Close() }() // the normal path calls Close below, and reports its error
 	retry := time.NewTimer(0)
 	defer retry.Stop()
 	backoff := retryMin
@@ -198,8 +198,7 @@ func (p *Pool) Run(ctx context.Context) error {
 	}
 }
 
-// Leave tells the others that this agent leaves on purpose. Close, or end of
-// Run, follows.
+// Leave tells the other members that this agent is leaving on purpose. Afterwards, call Close or end Run.
 func (p *Pool) Leave(ctx context.Context) error {
 	p.leaving.Store(true)
 	timeout := leaveTimeout
@@ -227,7 +226,7 @@ func (p *Pool) Leave(ctx context.Context) error {
 // Close stops gossiping without notice. The others will see this agent as failed, unless Leave was called.
 func (p *Pool) Close() error { return p.stop() }
 
-// Health is memberlist's opinion of this agent's own timeliness: 0 is best.
+// Health returns memberlist's health score, which rises when this agent responds slowly. 0 is best.
 func (p *Pool) Health() int { return p.list.GetHealthScore() }
 
 // NotifyJoin implements memberlist.EventDelegate.

@@ -36,7 +36,7 @@ func (p *Pool) learnRecovery(n *memberlist.Node, m Meta) {
 		return
 	}
 	if original, ok := p.table.get(n.Name); ok && original.Status == StatusAlive && original.Addr != n.Address() {
-		return // somebody tries a recovery on a copy of a running server
+		return // ignore a recovery that was run on a copy of a live server
 	}
 	if p.unproven(n.Name, m, n.Meta) != nil {
 		return

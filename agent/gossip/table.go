@@ -87,7 +87,7 @@ func (t *table) list() []Member {
 	return t.sorted()
 }
 
-// sorted must be called with mu held.
+// sorted returns the members sorted by id. The caller holds mu.
 func (t *table) sorted() []Member {
 	out := make([]Member, 0, len(t.members))
 	for _, m := range t.members {
@@ -97,7 +97,7 @@ func (t *table) sorted() []Member {
 	return out
 }
 
-// reap forgets members that have been gone for long, or are too many.
+// reap forgets members that have been gone for long, and the oldest departed ones if there are too many.
 func (t *table) reap(now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -142,7 +142,7 @@ func (t *table) subscribe() *Subscription {
 	return s
 }
 
-// put queues e, merged with what is pending for its member.
+// put queues e, and merges it with any pending event for the same member.
 func (s *Subscription) put(e Event) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

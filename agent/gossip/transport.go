@@ -22,16 +22,15 @@ import (
 // bindTries is the number of attempts to find a port that is free for both TCP and UDP.
 const bindTries = 10
 
-// transport is memberlist's, with two additions. Streams end when the pool closes, so a
-// stopping agent does not wait for silent machines. Incoming traffic is routed by its
-// label, so the WAN pool answers on the region's port too.
+// transport wraps memberlist's transport, with two additions. Streams end when the pool closes, so a stopping agent does not
+// wait for unresponsive machines. Incoming traffic is routed by its label, so the WAN pool answers on the region's port too.
 type transport struct {
 	memberlist.NodeAwareTransport
 	ctx     context.Context
-	label   string // this pool's
+	label   string // this pool's label
 	streams chan net.Conn
 	packets chan *memberlist.Packet
-	wan     atomic.Pointer[transport] // the WAN pool's, when it answers on this port
+	wan     atomic.Pointer[transport] // the WAN pool's transport, if it shares this port
 	unbind  func() error              // nil if this transport shares another pool's port
 	log     *slog.Logger
 	lines   ratelog.Lines
@@ -66,8 +65,8 @@ func bind(p *Pool, host string, port int, l *log.Logger) (*transport, int, error
 	}
 }
 
-// listen routes what arrives at the port. It goes on while the port shuts down, because
-// the listeners block until their last stream and packet are taken.
+// listen routes incoming packets and streams by their label. It keeps running while the port shuts down, because the listeners
+// block until their last stream and packet are consumed.
 func (t *transport) listen() {
 	var routers sync.WaitGroup
 	port := t.NodeAwareTransport
@@ -111,7 +110,7 @@ func (t *transport) routePacket(p *memberlist.Packet) {
 
 func (t *transport) routeStream(c net.Conn) {
 	defer context.AfterFunc(t.ctx, func() { _ = c.Close() })()
-	_ = c.SetDeadline(time.Now().Add(wanTCPTimeout)) // memberlist sets its own
+	_ = c.SetDeadline(time.Now().Add(wanTCPTimeout)) // memberlist later sets its own deadline
 	rest, label, err := memberlist.RemoveLabelHeaderFromStream(c)
 	to := t.receiver(label)
 	switch {
@@ -161,7 +160,7 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 		return nil, err
 	}
 	sc := &stream{Conn: c}
-	sc.stop = context.AfterFunc(t.ctx, func() { _ = c.Close() }) // the reader sees it
+	sc.stop = context.AfterFunc(t.ctx, func() { _ = c.Close() }) // the reader gets an error
 	return sc, nil
 }
 
@@ -192,7 +191,7 @@ func (s *stream) Read(p []byte) (int, error) {
 		label, _, _ = strings.Cut(label, "\n")
 		return 0, errors.New(otherPool + label)
 	case (refused || strings.HasPrefix(refusalMark, string(s.seen))) && len(s.seen) <= len(refusalMark)+memberlist.LabelMaxSize:
-		if err == nil && n > 0 { // more of it is to come
+		if err == nil && n > 0 { // the rest of the refusal has yet to arrive
 			return s.Read(p)
 		}
 		return n, err

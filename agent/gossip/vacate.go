@@ -2,7 +2,7 @@ package gossip
 
 import "time"
 
-// vacateTimeout bounds the wait for the news to go out. A few rounds of gossip fit into it.
+// vacateTimeout limits the wait for Vacate's broadcast. It allows a few rounds of gossip.
 const vacateTimeout = 400 * time.Millisecond
 
 // Vacate gives up this agent's address without leaving the cluster. The others see it as failed and accept its

@@ -81,7 +81,7 @@ func (s *Server) neverRoutes() []Route {
 	}
 }
 
-// claimRoutes answer that there are no records of claims, which are a view of allocations here.
+// claimRoutes are stubs that report no volume claim records, because Steppe derives claims from allocations.
 func (s *Server) claimRoutes() []Route {
 	return []Route{
 		get("/v1/volumes/claims", "Empty: a volume lists its allocations.", (*request).emptyList),
@@ -89,7 +89,7 @@ func (s *Server) claimRoutes() []Route {
 	}
 }
 
-// otherVolumeRoutes answer for the kinds of volume, and the actions on them, that have no route.
+// otherVolumeRoutes are stubs for unsupported volume types and actions.
 func (s *Server) otherVolumeRoutes() []Route {
 	unknown := func(q *request) (any, error) {
 		q.meta(msg.QueryMeta{Index: 1, KnownLeader: true})

@@ -11,7 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// aclRoutes are those of access control.
+// aclRoutes returns the routes for access control.
 func (s *Server) aclRoutes() []Route {
 	all := []Route{
 		put("/v1/acl/bootstrap", "Make the first management token; `enable=true` also turns access control on.", bootstrapACL),

@@ -26,8 +26,7 @@ type Agent interface {
 	Scheduling
 	// Health is ok or a reason, by role ("server", "client").
 	Health() map[string]Health
-	// Monitor sends log lines of at least the level until ctx ends; a slow
-	// reader loses lines, and is told.
+	// Monitor streams log lines at or above level until ctx ends. If the reader is too slow, lines are dropped and it gets a notice.
 	Monitor(ctx context.Context, level string, json bool) (<-chan []byte, error)
 }
 

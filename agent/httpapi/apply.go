@@ -21,14 +21,15 @@ import (
 )
 
 const (
-	// maxUploads is how many processes convert or plan at once, and how many more apply. They are counted apart, so
-	// that an editor need not wait while an image is pulled. One caller gets two of each.
+	// maxUploads limits the concurrent processes that convert or plan and, separately, those that apply. With separate limits,
+	// an editor's preview need not wait while an apply pulls an image. One caller gets two of each.
 	maxUploads = 3
-	// applyLifetime leaves time to pull images.
+	// applyLifetime is the timeout of an apply process. It is long enough to pull images.
 	applyLifetime = 15 * time.Minute
 )
 
-// applyRoutes only check that the caller is worth a process. Each call of that process is checked as the caller's own.
+// applyRoutes check permissions only coarsely, before starting a helper process. Each API call of that process is then
+// authorized with the caller's token.
 func (s *Server) applyRoutes() []Route {
 	return here(
 		put("/v1/apply/convert", "Turn uploaded files, or the options for an image, into job files and a report.", s.serveUpload(upload.Convert)).
@@ -64,7 +65,7 @@ func (s *Server) serveUpload(mode upload.Mode) Handler {
 			return nil, err
 		}
 		defer release()
-		q.releaseLargeBody() // the process may need that turn for a large job
+		q.releaseLargeBody() // the process may need the large-body slot itself, to submit a large job
 		ctx, cancel := context.WithTimeout(q.r.Context(), lifetime)
 		defer cancel()
 		return q.runUpload(ctx, r)
@@ -81,7 +82,7 @@ func (q *request) runUpload(ctx context.Context, r *upload.Request) (json.RawMes
 		return nil, fmt.Errorf("make a directory for the upload: %w", err)
 	}
 	defer os.RemoveAll(private)
-	root := filepath.Join(private, "root") // the process opens this one to all users
+	root := filepath.Join(private, "root") // the process makes this directory accessible to all users
 	if err := os.Mkdir(root, 0o700); err != nil {
 		return nil, err
 	}

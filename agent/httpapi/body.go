@@ -15,7 +15,7 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// A large body takes many times its size while it is decoded, so only a few are worked on at once.
+// Decoding a large body takes many times its size in memory, so only a few are processed at once.
 const (
 	largeBodyBytes   = 256 << 10
 	largeBodyObjects = 2000
@@ -69,7 +69,7 @@ func (q *request) takeTurn(slots *keylock.Pool, patience time.Duration, what str
 	return release, err
 }
 
-// party names the caller. All without a valid token count as one.
+// party identifies the caller for concurrency limits. All callers without a valid token count as one.
 func (q *request) party() string {
 	if g := q.s.cfg.Guard; g != nil {
 		if who, err := g.Resolve(q.r.Context(), q.token()); err == nil && who.Kind != acl.KindAnonymous {

@@ -45,7 +45,7 @@ func (s *Server) clientRoutes() []Route {
 	}
 }
 
-// callerFor reaches the node that has the allocation: this one, or through a server.
+// callerFor returns a caller for the node that runs the allocation: the local node, or a remote one through a server.
 func (q *request) callerFor(alloc string) rpc.Caller {
 	s := q.s
 	if !q.foreign() && s.cfg.Local != nil && s.cfg.Local.HasAlloc(alloc) {
@@ -364,7 +364,7 @@ func (s *Server) allocGC(q *request) (any, error) {
 	return nil, err
 }
 
-// callerForNode reaches the node with an id, or this one ("").
+// callerForNode returns a caller for the node with an id, or for the local node if the id is "".
 func (s *Server) callerForNode(q *request, id string) (rpc.Caller, string, error) {
 	if !q.foreign() && s.cfg.Local != nil && (id == "" || id == s.cfg.Local.NodeID()) {
 		return s.cfg.Local.Caller(), s.cfg.Local.NodeID(), nil

@@ -57,7 +57,7 @@ func (t *connTable) Observe(c net.Conn, state http.ConnState) {
 
 type connKey struct{}
 
-// Context is http.Server's ConnContext hook: requests know their connection.
+// Context is http.Server's ConnContext hook. It lets a request find its connection.
 func (t *connTable) Context(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, c)
 }

@@ -46,7 +46,7 @@ func (q *request) csiSecrets() (map[string]string, error) {
 	}
 	escaped, err := url.ParseQuery(q.r.Header.Get(api.CSISecretsHeader))
 	if err != nil {
-		return nil, bad("the header %s must be encoded like the query of a URL", api.CSISecretsHeader) // err quotes the secret
+		return nil, bad("the header %s must be encoded like the query of a URL", api.CSISecretsHeader) // do not include err, which quotes the secret
 	}
 	for name := range escaped {
 		secrets[name] = escaped.Get(name)
@@ -114,7 +114,7 @@ func putCSIVolumes(m rpc.Method[msg.CSIVolumeRequest, msg.CSIVolumeResponse]) Ha
 			v.ID = cmp.Or(v.ID, q.r.PathValue("id"))
 			r := &msg.CSIVolumeRequest{WriteOptions: q.writeOptions(), Volume: v.CSIVolume}
 			r.Namespace = cmp.Or(v.Namespace, r.Namespace)
-			r.RequestID = "" // one id cannot stand for several writes, and these are idempotent
+			r.RequestID = "" // one request id cannot cover several writes, which are idempotent anyway
 			out, err := m.Call(q.r.Context(), q.servers(), r)
 			if err != nil {
 				return nil, beforeCSI(err)
@@ -163,7 +163,7 @@ func (s *Server) detachCSIVolume(q *request) (any, error) {
 	return q.changeCSIVolume(msg.CSIVolumeDetach, msg.CSIVolumeIDRequest{NodeID: node})
 }
 
-// askPlugin reads a page of a plugin's own list.
+// askPlugin reads one page of volumes or snapshots from a CSI plugin.
 func (q *request) askPlugin(m rpc.Method[msg.CSIExternalQuery, msg.CSIExternalResponse]) (*msg.CSIExternalResponse, error) {
 	secrets, err := q.csiSecrets()
 	if err != nil {
@@ -203,7 +203,7 @@ func (s *Server) createCSISnapshots(q *request) (any, error) {
 	}
 	var made []*model.CSISnapshot
 	for _, snapshot := range body.Snapshots {
-		if len(snapshot.Secrets) == 0 { // clients send both, and only the body has any value intact
+		if len(snapshot.Secrets) == 0 { // prefer the body's secrets, because the header cannot carry every value
 			secrets, err := q.csiSecrets()
 			if err != nil {
 				return nil, err

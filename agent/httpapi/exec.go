@@ -53,7 +53,7 @@ func (q *request) execStart(id string) (start *msg.ExecStart, handshake bool, er
 		start.JobID = q.r.PathValue("id")
 		start.Group = q.param("group")
 	case setup:
-		start.Setup = &msg.ExecSetup{} // it comes as a message, because proxies log URLs and variables may be secrets
+		start.Setup = &msg.ExecSetup{} // sent later in a message, because variables may be secret and URLs get logged
 	default:
 		if err := json.Unmarshal([]byte(q.param("command")), &start.Command); err != nil {
 			return nil, false, bad("%s of texts: %v", errtext.CommandList, err)

@@ -85,7 +85,7 @@ func (q *request) pullVia(caller rpc.Caller, nodeID, ref string) (any, error) {
 	if err := ended(st.Send(&msg.ImagePullRequest{WriteOptions: q.writeOptions(), NodeID: nodeID, Ref: ref})); err != nil {
 		return nil, err
 	}
-	_ = st.CloseSend() // Recv tells of a stream that broke
+	_ = st.CloseSend() // Recv reports a broken stream
 	for started := false; ; started = true {
 		report, err := st.Recv()
 		if errors.Is(err, io.EOF) {
@@ -136,7 +136,8 @@ func (s *Server) imagePrune(q *request) (any, error) {
 	return out, nil
 }
 
-// imageLoad takes an archive as the request's body. Without a leader, or with older agents, only the node gets it.
+// imageLoad loads the image archive in the request's body into the cluster. Without a leader, or with older agents, it loads it
+// onto the one node only.
 func (s *Server) imageLoad(q *request) (any, error) {
 	caller, id, err := s.callerForNode(q, q.param("node_id"))
 	if err != nil {
@@ -173,7 +174,7 @@ func (q *request) beginLoad(m rpc.StreamMethod[msg.ImageLoadPart, msg.ImagesResp
 	return st, err
 }
 
-// loadIntoCluster returns once the leader is ready for the archive.
+// loadIntoCluster starts an image upload to the leader, and returns once the leader is ready to receive the archive.
 func (q *request) loadIntoCluster(nodeID string) (*loadStream, error) {
 	st, err := q.beginLoad(msg.ImageLoad, q.servers(), nodeID)
 	if err != nil {
@@ -217,7 +218,7 @@ func (s *Server) imageRemove(q *request) (any, error) {
 func (q *request) sendArchive(st *loadStream) error {
 	body := http.MaxBytesReader(q.w, q.r.Body, MaxImageBytes)
 	for {
-		buf := make([]byte, archivePartBytes) // messages within a process are not copied
+		buf := make([]byte, archivePartBytes) // a new buffer each time, because in-process messages are not copied
 		n, err := fill(buf, body)
 		if n > 0 {
 			if err := st.Send(&msg.ImageLoadPart{Data: buf[:n]}); err != nil {

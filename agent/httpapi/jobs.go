@@ -85,7 +85,7 @@ func (s *Server) jobStatuses(q *request) (any, error) {
 	return orEmpty(out.Jobs), nil
 }
 
-// registerBody is what clients PUT. Unknown fields of the job become warnings.
+// registerBody is the request body for registering a job. Unknown fields of the job become warnings.
 type registerBody struct {
 	Job               json.RawMessage
 	Submission        *model.JobSubmission
@@ -115,8 +115,7 @@ func (q *request) job(body registerBody) (*model.Job, []string, error) {
 	if job.ID == "" && job.Name == "" {
 		return nil, nil, &statusError{http.StatusBadRequest, "Job ID hasn't been provided"}
 	}
-	// A request that names no region goes to the job's. "global" is what clients
-	// fill in for a job that names none.
+	// A request without a region goes to the job's region. Clients fill in "global" for a job without one, so that counts as unset.
 	if q.query.Region == "" {
 		q.query.Region = body.Region
 	}
@@ -129,7 +128,8 @@ func (q *request) job(body registerBody) (*model.Job, []string, error) {
 	return job, warnings, nil
 }
 
-// maxDecodedJobBytes is the most that the log takes. A larger job would be copied several times before it is refused there.
+// maxDecodedJobBytes is the largest job that the Raft log accepts. Checking it early avoids copying an oversized job several
+// times before it is refused.
 const maxDecodedJobBytes = 32 << 20
 
 func (s *Server) registerJob(q *request) (any, error) {
@@ -164,7 +164,7 @@ func (s *Server) registerJob(q *request) (any, error) {
 	}, nil
 }
 
-// jobFault gives an invalid job with routes the status 400. The clients that expect 500 know no routes.
+// jobFault sets status 400 for an invalid job that has routes. That is compatible, because the clients that expect 500 do not support routes.
 func jobFault(job *model.Job, err error) error {
 	if model.CodeOf(err) == model.CodeInvalid && slices.ContainsFunc(job.TaskGroups, (*model.TaskGroup).HasRoutes) {
 		return asBadRequest(err)

@@ -26,7 +26,7 @@ type keyringReply struct {
 	Messages    map[string]string
 	Keys        map[string]int
 	PrimaryKeys map[string]int
-	NumNodes    int // that answered
+	NumNodes    int // the number of agents that answered
 }
 
 func replyOf(members []*msg.KeyringMember) keyringReply {
@@ -86,7 +86,7 @@ func (s *Server) changeKeyring(op, done string) Handler {
 	}
 }
 
-// keyringFault names the living agents that did not do what was asked.
+// keyringFault names the live agents on which the keyring operation failed.
 func keyringFault(members []*msg.KeyringMember, done string) error {
 	var failed []string
 	living := 0

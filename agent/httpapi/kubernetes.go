@@ -63,7 +63,7 @@ func (q *request) admitKubernetes() error {
 		return err
 	}
 	var body []byte
-	if !reads && !upgrades { // the others may last for days, and must not hold a slot for large bodies
+	if !reads && !upgrades { // reads and upgrades may last for days, and must not hold a large-body slot
 		var err error
 		if body, err = q.rawBody(MaxBodyBytes); err != nil {
 			return err
@@ -88,7 +88,7 @@ func refusalStatus(err error) int {
 	return http.StatusServiceUnavailable
 }
 
-// turnAway refuses a request before it is routed, in the form that its sender prints.
+// turnAway rejects a request before it is routed, in the error format that its client can display.
 func turnAway(w http.ResponseWriter, r *http.Request, text string, status int) {
 	if isKubernetes(r) {
 		kubestatus.Write(w, status, text)

@@ -35,7 +35,7 @@ func (l mixedListener) Accept() (net.Conn, error) {
 // connection limits already apply.
 type mixedConn struct {
 	net.Conn
-	conf *tls.Config // nil once chosen
+	conf *tls.Config // nil once TLS or plain HTTP has been chosen
 	tls  atomic.Pointer[tls.Conn]
 }
 
@@ -88,7 +88,7 @@ type replayConn struct {
 // Read implements net.Conn.
 func (c replayConn) Read(p []byte) (int, error) { return c.r.Read(p) }
 
-// guard refuses plain http from elsewhere, also on connections from before the cluster was secured.
+// guard refuses plain HTTP from other machines, even on connections that were opened before the cluster was secured.
 func (own OwnTLS) guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c := r.Context().Value(connKey{}).(net.Conn)

@@ -59,7 +59,7 @@ func (s *Server) poolJobs(q *request) (any, error) {
 	return s.listJobs(q)
 }
 
-// readMeta is the metadata of a node, of this one without ?node_id.
+// readMeta returns a node's metadata. Without ?node_id, it uses the local node.
 func (s *Server) readMeta(q *request) (any, error) { return s.nodeMeta(q, q.param("node_id"), nil) }
 
 // writeMeta sets metadata; a key whose value is null is taken away.
@@ -92,7 +92,7 @@ func (s *Server) nodeMeta(q *request, node string, change map[string]*string) (a
 	return out, nil
 }
 
-// nodeID is the path's id; a malformed one is refused in the words clients know.
+// nodeID returns the node id from the path. A malformed id is rejected with the message that existing clients expect.
 func (q *request) nodeID() (string, error) {
 	id := q.r.PathValue("id")
 	if len(id) != 36 {

@@ -93,7 +93,7 @@ func (s *Server) writeObjects(q *request) (any, error) {
 	return written, nil
 }
 
-// partNamespace returns the namespace of a part that names this one, or none.
+// partNamespace returns named if it is set, or else the request's namespace, or else the default one.
 func (q *request) partNamespace(named string) string {
 	return cmp.Or(named, q.query.Namespace, model.DefaultNamespace)
 }

@@ -13,17 +13,17 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// checkOrigin refuses a request that a browser sends for a page of another origin. Any page
-// can post a form to an agent on its reader's machine. Other programs name no origin.
+// checkOrigin refuses cross-origin browser requests, because any web page could post a form to an agent on its visitor's
+// machine. Other clients send no Origin header, and are not affected.
 //
-// An origin that the agent names in Access-Control-Allow-Origin is trusted; "*" names none.
+// An origin that is listed in the agent's Access-Control-Allow-Origin header is trusted. The wildcard "*" does not count.
 func (q *request) checkOrigin() error {
 	origin := q.r.Header.Get("Origin")
 	if origin != "" && origin == q.w.Header().Get("Access-Control-Allow-Origin") {
 		return nil
 	}
 	write := *q.r
-	write.Method = http.MethodPost // net/http lets every GET pass, but websockets and gc write by GET
+	write.Method = http.MethodPost // net/http exempts GET from the check, but websockets and gc change state by GET
 	if http.NewCrossOriginProtection().Check(&write) == nil {
 		return nil
 	}
@@ -43,7 +43,8 @@ func (q *request) checkHost() error {
 	if isLocalName(name, local.IP) || name == hostName(trusted) || trusted != "" && trusted == q.r.Header.Get("Origin") {
 		return nil
 	}
-	// A proxy chooses the names that it serves. But it may serve any, so that is not enough for a write on loopback.
+	// A reverse proxy normally restricts the host names that it serves. It may accept any name though, so it is not trusted for
+	// a write on loopback.
 	if isProxied(q.r) && (q.r.Header.Get("Origin") == "" || !local.IP.IsLoopback()) || q.restsOnLogin() {
 		return nil
 	}
@@ -61,7 +62,7 @@ func fromPlainPage(r *http.Request) bool {
 		return true
 	case r.Header.Get("Sec-Fetch-Mode") != "": // browsers send it only to https and localhost, and no page can set it
 		return false
-	case r.Header.Get("Upgrade") != "": // a page's websocket has an origin
+	case r.Header.Get("Upgrade") != "": // a websocket from a web page always has an Origin header
 		return false
 	}
 	// A page may change the values of these two headers, but cannot remove them.
@@ -84,19 +85,19 @@ func hostName(address string) string {
 	return strings.ToLower(strings.TrimSuffix(u.Hostname(), "."))
 }
 
-// isLocalName reports whether a name is out of the reach of those who cannot connect to an address anyway.
+// isLocalName reports whether a host name is safe from DNS rebinding: only someone who can already connect to address could control it.
 func isLocalName(name string, address net.IP) bool {
 	top := name[strings.LastIndexByte(name, '.')+1:]
-	machine, _ := os.Hostname() // without one, the other rules remain
+	machine, _ := os.Hostname() // without a hostname, the other rules still apply
 	if top == "localhost" || net.ParseIP(name) != nil || strings.EqualFold(name, machine) {
 		return true
 	}
-	// The public DNS has none of these, but a neighbour in the network can answer for them.
+	// These names are not in the public DNS, but another machine on the local network could spoof them.
 	private := top == name || strings.HasSuffix(name, ".home.arpa") || slices.Contains([]string{"local", "internal", "lan", "consul"}, top)
 	return private && !address.IsLoopback()
 }
 
-// restsOnLogin reports whether a request has a token, which no foreign page has, or is a step of a login.
+// restsOnLogin reports whether a request carries a token, which a page of another origin cannot know, or is part of a login.
 func (q *request) restsOnLogin() bool {
 	if q.s.cfg.Guard == nil {
 		return false

@@ -47,7 +47,7 @@ func (s *Server) fsOutput(q *request) (any, error) {
 	if err := ended(st.Send(req)); err != nil {
 		return nil, err
 	}
-	_ = st.CloseSend() // Recv tells of a stream that broke
+	_ = st.CloseSend() // Recv reports a broken stream
 	return nil, q.copyStream(false, func() ([]byte, error) {
 		frame, err := st.Recv()
 		if err != nil {

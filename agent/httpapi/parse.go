@@ -14,8 +14,8 @@ import (
 	"github.com/steppe-project/steppe/internal/watchdog"
 )
 
-// A job file is a program, and any reader may send one to be evaluated. The evaluator checks its
-// limits, but a function of a library cannot be stopped. So the file is evaluated in a process of its own.
+// A job file is a program, and any caller with read access may send one to be evaluated. The evaluator enforces limits, but
+// cannot interrupt a library function. So the file is evaluated in a separate process.
 const (
 	parserArg = "__parse"
 	// maxParses is how many such processes run at once. One caller gets one.
@@ -37,7 +37,7 @@ type parseRequest struct {
 	Canonicalize bool
 }
 
-// parseOutcome is what the process answers.
+// parseOutcome is the output of the parser process.
 type parseOutcome struct {
 	Job   json.RawMessage `json:",omitempty"`
 	Error string          `json:",omitempty"`
@@ -85,7 +85,7 @@ func (r *parseRequest) evaluate(calling func(string)) (json.RawMessage, error) {
 	return encodeUnescaped(job)
 }
 
-// encodeUnescaped leaves < and & as they are, like all answers.
+// encodeUnescaped encodes JSON without escaping < and &, like all API responses.
 func encodeUnescaped(v any) ([]byte, error) {
 	var out bytes.Buffer
 	encoder := json.NewEncoder(&out)
@@ -111,7 +111,7 @@ func (r *parseRequest) evaluateInChild(ctx context.Context) (json.RawMessage, er
 // childCommand returns the command that starts this program again, without the agent's environment.
 func childCommand(ctx context.Context, arg string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", arg)
-	cmd.Env = []string{"GOMAXPROCS=2"} // the stacks of threads count as address space
+	cmd.Env = []string{"GOMAXPROCS=2"} // few threads, because their stacks use up address space
 	return cmd
 }
 

@@ -11,7 +11,7 @@ import (
 // foreign reports whether the request is for another region than the agent's.
 func (q *request) foreign() bool { return q.query.Region != "" && q.query.Region != q.s.cfg.Region }
 
-// servers reaches the servers of the request's region.
+// servers returns a caller for the servers of the request's region.
 func (q *request) servers() rpc.Caller {
 	if q.foreign() {
 		return rpc.InRegion(q.s.cfg.Servers, q.query.Region)
@@ -19,7 +19,7 @@ func (q *request) servers() rpc.Caller {
 	return q.s.cfg.Servers
 }
 
-// knownRegion fails when nobody has heard of the region that the request is for.
+// knownRegion returns an error if the request's region is unknown.
 func (q *request) knownRegion() error {
 	out, err := msg.StatusRegions.Call(q.r.Context(), q.s.cfg.Servers, &msg.StatusRequest{})
 	if err != nil {
@@ -31,7 +31,7 @@ func (q *request) knownRegion() error {
 	return nil
 }
 
-// own marks a handler that changes or follows this agent. It refuses requests for another region.
+// own wraps a handler that modifies or monitors this agent, so that it refuses requests for another region.
 func own(h Handler) Handler {
 	return func(q *request) (any, error) {
 		if q.foreign() {

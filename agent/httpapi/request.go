@@ -166,7 +166,7 @@ func (q *request) body(v any, optional bool) error {
 	if err != nil {
 		return err
 	}
-	raw = textfile.Decode(raw) // curl sends a file as it was saved
+	raw = textfile.Decode(raw) // curl sends a file in whatever encoding it was saved in
 	if len(bytes.TrimSpace(raw)) == 0 {
 		if optional {
 			return nil
@@ -187,7 +187,7 @@ type statusError struct {
 
 func (e *statusError) Error() string { return e.text }
 
-// writeError is the one place where a code becomes a status.
+// writeError writes an error response. It is the only place that maps error codes to HTTP statuses.
 func (q *request) writeError(err error) {
 	status := http.StatusInternalServerError
 	code := model.CodeOf(err)
@@ -244,12 +244,12 @@ func (q *request) writeJSON(v any) {
 		out = bytes.TrimSuffix(out, []byte("\n"))
 	}
 	q.jsonHeaders()
-	_, _ = q.w.Write(out) // a reader that is gone needs no answer
+	_, _ = q.w.Write(out) // fails only if the client has disconnected
 }
 
 func (q *request) jsonHeaders() {
 	q.w.Header().Set("Content-Type", "application/json")
-	// The console paces itself by this. Its own clock would also count the network and a slow browser.
+	// The web console sets its polling rate from this header. Its own measurement would include network and browser delays.
 	q.w.Header().Set("Server-Timing", "total;dur="+strconv.FormatInt(time.Since(q.began).Milliseconds(), 10))
 }
 
@@ -259,12 +259,13 @@ const (
 	listPiece = 250
 )
 
-// isLongList leaves out bytes and named types, whose JSON need not be a list.
+// isLongList reports whether a value is a list that should be sent in pieces. Byte slices and named types are excluded, because
+// their JSON need not be a list.
 func isLongList(v reflect.Value) bool {
 	return v.Kind() == reflect.Slice && v.Len() > longList && v.Type().Name() == "" && v.Type().Elem().Kind() != reflect.Uint8
 }
 
-// writeLongList lets the client decode while the agent still encodes, and needs no buffer for the whole answer.
+// writeLongList encodes and sends a list in pieces. The client can start decoding early, and the whole response is never buffered.
 func (q *request) writeLongList(list reflect.Value) {
 	q.jsonHeaders()
 	var b bytes.Buffer
@@ -274,7 +275,7 @@ func (q *request) writeLongList(list reflect.Value) {
 		b.Reset()
 		if err := enc.Encode(list.Slice(from, min(from+listPiece, list.Len())).Interface()); err != nil {
 			q.s.cfg.Logger.Error("cannot encode an answer", "path", q.loggedPath(), "error", err)
-			panic(http.ErrAbortHandler) // the connection ends in the middle of the answer
+			panic(http.ErrAbortHandler) // abort the connection, so that the client sees an incomplete response
 		}
 		piece := bytes.TrimSuffix(b.Bytes(), []byte("]\n"))
 		if from > 0 {
@@ -287,7 +288,7 @@ func (q *request) writeLongList(list reflect.Value) {
 	_, _ = io.WriteString(q.w, "]")
 }
 
-// meta sets the headers of a read.
+// meta sets the response headers of a read request.
 func (q *request) meta(m msg.QueryMeta) {
 	h := q.w.Header()
 	h.Set("X-Nomad-Index", strconv.FormatUint(max(m.Index, 1), 10))
@@ -307,7 +308,7 @@ func (q *request) listMeta(m msg.QueryMeta) {
 	}
 }
 
-// index sets the header of a write.
+// index sets the index header of a write's response.
 func (q *request) index(i uint64) {
 	q.w.Header().Set("X-Nomad-Index", strconv.FormatUint(i, 10))
 }

@@ -109,7 +109,7 @@ func (s *Server) serve(r *Route) http.HandlerFunc {
 		switch {
 		case err == errDone:
 		case err == errBroken:
-			panic(http.ErrAbortHandler) // the connection ends in the middle of the answer
+			panic(http.ErrAbortHandler) // abort the connection, so that the client sees an incomplete response
 		case err != nil && context.Cause(q.r.Context()) == errEnds:
 			q.writeError(errEnds)
 		case err != nil:

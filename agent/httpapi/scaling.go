@@ -71,7 +71,8 @@ func (s *Server) scaleJob(q *request) (any, error) {
 	out, err := msg.JobScale.Call(q.r.Context(), q.servers(), &msg.JobScaleRequest{
 		WriteOptions: q.writeOptions(), JobID: q.r.PathValue("id"), Group: body.Target["Group"], Count: body.Count,
 		Message: body.Message, Error: body.Error, Meta: body.Meta, PolicyOverride: body.PolicyOverride,
-		EnforceIndex: body.EnforceIndex || body.JobModifyIndex != 0, JobModifyIndex: body.JobModifyIndex, // existing clients send the index alone
+		// existing clients send the index without EnforceIndex
+		EnforceIndex: body.EnforceIndex || body.JobModifyIndex != 0, JobModifyIndex: body.JobModifyIndex,
 	})
 	return q.registered(out, err)
 }

@@ -42,7 +42,7 @@ const (
 	MaxHeaderBytes    = 64 << 10         // tokens and filters are short
 	ReadHeaderTimeout = 10 * time.Second // a silent client is disconnected
 	IdleTimeout       = 2 * time.Minute
-	StreamWriteLimit  = 40 * time.Second       // for one frame to a stream's reader
+	StreamWriteLimit  = 40 * time.Second       // timeout for writing one frame of a stream
 	ShutdownGrace     = 130 * time.Millisecond // enough for many commits, and lets an agent exit within 300 ms
 	lastAnswers       = 20 * time.Millisecond  // for sending errors to requests that outlast the grace
 )
@@ -64,7 +64,7 @@ type Config struct {
 	Local   Local
 	Agent   Agent
 	Region  string
-	// ID is the agent's.
+	// ID is the agent's id.
 	ID string
 	// Doctor runs the checks of steppe doctor, with the caller's token for other nodes.
 	Doctor func(context.Context, msg.WriteOptions) []api.Finding
@@ -216,7 +216,7 @@ func (s *Server) listen(ctx context.Context, l net.Listener, handler http.Handle
 // errEnds is the error for a write that was interrupted by the agent's shutdown.
 var errEnds = model.Errorf(model.CodeUnavailable, "the agent that was asked ends; the outcome is unknown: the change may yet be applied")
 
-// shutdown waits for open requests, for so long at most.
+// shutdown waits, with a timeout, for open requests to finish.
 func shutdown(srv *http.Server, patience time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
@@ -236,12 +236,12 @@ func readUntil(ctx context.Context, next http.Handler) http.Handler {
 	})
 }
 
-// compressed wraps handlers whose answers are plain bodies (not streams). A higher level would cost a long list more
-// time than its transfer saves.
+// compressed adds compression to handlers that do not stream. At a higher level, compressing a long list would take more time
+// than it saves in transfer.
 var compressed = func() func(http.Handler) http.HandlerFunc {
 	wrap, err := gzhttp.NewWrapper(gzhttp.MinSize(1024), gzhttp.CompressionLevel(gzip.BestSpeed))
 	if err != nil {
-		panic(err) // constant options
+		panic(err) // cannot happen, because the options are constant
 	}
 	return wrap
 }()

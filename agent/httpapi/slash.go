@@ -30,7 +30,7 @@ func newJobPaths(routes []Route) jobPaths {
 	return out
 }
 
-// oneSegment escapes dots too, because the mux would clean a name "." out of the path.
+// oneSegment escapes a name as a single path segment. It escapes dots too, because the mux would clean a name "." out of the path.
 var oneSegment = strings.NewReplacer("/", "%2F", ".", "%2E")
 
 // escape returns the request with each name as one segment of its path.

@@ -39,7 +39,7 @@ func (s *Server) saveSnapshot(q *request) (any, error) {
 		return nil, model.Errorf(model.CodeInternal, "no room to prepare the snapshot: %w", err)
 	}
 	defer spool.Close()
-	if err := os.Remove(spool.Name()); err != nil { // it lives as long as it is open
+	if err := os.Remove(spool.Name()); err != nil { // the unlinked file stays usable until it is closed
 		return nil, err
 	}
 	sum := sha256.New()
@@ -54,7 +54,7 @@ func (s *Server) saveSnapshot(q *request) (any, error) {
 	h.Set("Content-Type", "application/octet-stream")
 	h.Set("Content-Length", strconv.FormatInt(size, 10))
 	h.Set("Digest", "sha-256="+base64.StdEncoding.EncodeToString(sum.Sum(nil)))
-	_, _ = io.Copy(q.w, spool) // a reader that is gone needs no answer
+	_, _ = io.Copy(q.w, spool) // fails only if the client has disconnected
 	return nil, errDone
 }
 
@@ -120,7 +120,7 @@ type archiveSender interface{ Send(*msg.Chunk) error }
 // chunk is not Done. Only read errors are returned: the server's reply explains a failed send.
 func sendArchive(to archiveSender, r io.Reader, key string, take *trash.Ref) error {
 	for ; ; key, take = "", nil {
-		buf := make([]byte, archiveChunkBytes) // a sent one may be shared with the receiver
+		buf := make([]byte, archiveChunkBytes) // a new buffer each time, because the receiver may still use the last one
 		n, err := io.ReadFull(r, buf)
 		end := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 		if err != nil && !end {

@@ -59,8 +59,7 @@ func (q *request) wantsSocket() error {
 	return q.checkOrigin()
 }
 
-// socket answers the request with a websocket, which the caller ends. The end of the
-// websocket cancels ctx.
+// socket upgrades the request to a websocket, which the caller must end. ctx is cancelled when the websocket ends.
 func (q *request) socket(ctx context.Context, cancel context.CancelCauseFunc) (*socket, error) {
 	conn, err := upgrader.Upgrade(q.w, q.r, nil)
 	if err != nil {
@@ -156,7 +155,7 @@ func ended(err error) error {
 	return err
 }
 
-// firstMessage reads what a client says first.
+// firstMessage reads the client's first message.
 func (k *socket) firstMessage(into any) error {
 	_ = k.conn.SetReadDeadline(time.Now().Add(ReadHeaderTimeout))
 	_, data, err := k.conn.ReadMessage()
@@ -212,7 +211,7 @@ func hungUp(c net.Conn) bool {
 	}
 	raw, err := s.SyscallConn()
 	if err != nil {
-		return true // closed here
+		return true // this side has already closed the connection
 	}
 	gone := false
 	err = raw.Control(func(fd uintptr) {

@@ -58,7 +58,7 @@ func (s *Server) streamToSocket(q *request, handler http.HandlerFunc) {
 	handler(w, inner)
 }
 
-// socketWriter sends a response's body as binary messages, and keeps that of an error.
+// socketWriter sends a response's body as binary websocket messages. The body of an error response is buffered instead.
 type socketWriter struct {
 	conn    *websocket.Conn
 	header  http.Header

@@ -24,7 +24,7 @@ func (q *request) wholeList() error {
 	return nil
 }
 
-// standingRows makes the call for one of the lists.
+// standingRows fetches the rows of one of the status lists from the servers.
 func standingRows[Resp any](q *request, m rpc.Method[msg.StandingQuery, Resp], r *msg.StandingQuery) (*Resp, error) {
 	if err := q.wholeList(); err != nil {
 		return nil, err

@@ -14,7 +14,7 @@ import (
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
-// tenancyRoutes are those of node pools, namespaces and quotas.
+// tenancyRoutes returns the routes for node pools, namespaces and quotas.
 func (s *Server) tenancyRoutes() []Route {
 	return []Route{
 		get("/v1/node/pools", "List node pools, or create or change one.", s.listPools).with(http.MethodPut, s.putPool),
@@ -126,7 +126,7 @@ func (s *Server) getQuotaUsage(q *request) (any, error) {
 	return namedRow(q, "quota", out.Usages, func(row *tenancy.Usage) string { return row.Name })
 }
 
-// written answers a write.
+// written builds the response to a write.
 func (q *request) written(out *msg.WriteMeta, err error) (any, error) {
 	if err != nil {
 		return nil, err
@@ -201,8 +201,8 @@ func (s *Server) deleteQuota(q *request) (any, error) {
 	return q.written(msg.QuotaDelete.Call(q.r.Context(), q.servers(), q.nameRequest()))
 }
 
-// decode reads a JSON object into the struct that v points to. It refuses unknown fields unless
-// they are empty: a rule that nothing enforces is worse than none.
+// decode reads a JSON object into the struct that v points to. It refuses unknown fields unless they are empty, so that users
+// do not rely on a rule that is silently ignored.
 func decode(raw []byte, v any) error {
 	if len(bytes.TrimSpace(raw)) == 0 {
 		return model.Errorf(model.CodeInvalid, "Request body is empty")
@@ -237,7 +237,7 @@ func strangers(v any, t reflect.Type, path string) []string {
 		}
 	case map[string]any:
 		if t.Kind() != reflect.Struct {
-			return nil // a map's keys are free
+			return nil // a map may have any keys
 		}
 		for key, e := range v {
 			at := strings.TrimPrefix(path+"."+key, ".")

@@ -21,7 +21,7 @@ func archiveResult(r *msg.CopyResult) *api.VolumeArchive {
 	return &api.VolumeArchive{Files: r.Files, Size: r.Size, SetAside: r.SetAside, Warnings: orEmpty(r.Warnings)}
 }
 
-// nextAnswer fails if the stream ends before its result.
+// nextAnswer receives the stream's next message. It fails if the stream ends without a result.
 func nextAnswer(st *archiveStream) (*msg.ArchiveAnswer, error) {
 	answer, err := st.Recv()
 	if errors.Is(err, io.EOF) {
@@ -49,7 +49,7 @@ func (s *Server) exportVolume(q *request) (any, error) {
 	header.Set("Content-Disposition", "attachment")
 	header.Set("X-Content-Type-Options", "nosniff")
 	header.Set("Cache-Control", "no-store")
-	header.Set(gzhttp.HeaderNoCompression, "1") // it would take a server's core, and be the slowest step by far
+	header.Set(gzhttp.HeaderNoCompression, "1") // compressing would occupy a server's core, and be the bottleneck
 	header.Set("Trailer", api.VolumeArchiveTrailer)
 	q.w.WriteHeader(http.StatusOK)
 	for answer.Result == nil {
@@ -86,7 +86,7 @@ func (s *Server) importVolume(q *request) (any, error) {
 	defer st.Close()
 	err = st.Send(first)
 	for end := false; err == nil && !end; {
-		part := make([]byte, archivePartBytes) // messages within a process are not copied
+		part := make([]byte, archivePartBytes) // a new buffer each time, because in-process messages are not copied
 		var n int
 		n, err = fill(part, q.r.Body)
 		end = errors.Is(err, io.EOF)
@@ -105,7 +105,7 @@ func (s *Server) importVolume(q *request) (any, error) {
 	return archiveResult(answer.Result), nil
 }
 
-// fill is like io.ReadFull, but passes on the reader's own error, so that a body that ends differs from one that breaks.
+// fill is like io.ReadFull, but returns the reader's own error, so that callers can tell a complete body from a truncated one.
 func fill(buf []byte, r io.Reader) (n int, err error) {
 	for n < len(buf) && err == nil {
 		var more int

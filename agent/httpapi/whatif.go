@@ -12,7 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model/insight"
 )
 
-// maxRemedySteps is far more than the scheduler ever proposes.
+// maxRemedySteps limits the steps of a remedy in a request. It is far more than the scheduler ever proposes.
 const maxRemedySteps = 256
 
 func (s *Server) whatIfRoutes() []Route {
@@ -55,7 +55,7 @@ func (s *Server) remedy(q *request) (any, error) {
 	return api.Remedied{Job: out.Job, Rest: orEmpty(out.Rest)}, nil
 }
 
-// rebalance is not a blocking query either.
+// rebalance previews a rebalancing. It is not a blocking query, because its result depends on the whole cluster.
 func (s *Server) rebalance(q *request) (any, error) {
 	out, err := msg.Rebalance.Call(q.r.Context(), q.servers(), &msg.RebalanceRequest{QueryOptions: q.query})
 	if err != nil {

@@ -23,7 +23,7 @@ const (
 	// mainArg is the first argument of the proxy's process. The second is Config.Dir.
 	mainArg = "__ingress"
 	self    = "/proc/self/exe"
-	// proxyUser is the user and group of a root agent's proxy, by which network policies know it.
+	// proxyUser is the user and group that the proxy runs as if the agent is root. Network policies recognize the proxy's traffic by it.
 	proxyUser = plugins.IngressUser
 
 	// logDir holds proxy.log and access.log.
@@ -61,7 +61,7 @@ func (r *Runner) launch(ctx context.Context) (*process, error) {
 		return nil, err
 	}
 	child, err := r.spawn(control)
-	control.Close() // or the watch would not end with the process
+	control.Close() // otherwise the watch connection would stay open if the process exits
 	if err != nil {
 		watch.Close()
 		return nil, err
@@ -102,7 +102,7 @@ func (r *Runner) prepareDir() (user int, err error) {
 
 func listenControl(dir string) (file *os.File, err error) {
 	err = within(dir, newSocket, func(path string) error {
-		_ = os.Remove(path) // left by an agent that died here
+		_ = os.Remove(path) // left over if an agent died during a launch
 		l, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: path})
 		if err != nil {
 			return err
@@ -131,7 +131,7 @@ func (r *Runner) spawn(control *os.File) (*os.Process, error) {
 	defer output.Close()
 	cmd := exec.Command(r.config.Program, mainArg, r.config.Dir)
 	cmd.Args[0] = "steppe"
-	// The proxy reaches its logs as the working directory, because it cannot pass the directories above.
+	// Make the log directory the working directory, because the proxy's user cannot traverse its parents.
 	cmd.Dir = filepath.Join(r.config.Dir, logDir)
 	cmd.Env = environment()
 	cmd.Stderr = output
@@ -143,7 +143,7 @@ func (r *Runner) spawn(control *os.File) (*os.Process, error) {
 	return cmd.Process, nil
 }
 
-// environment leaves out most of the agent's variables, which may hold secrets.
+// environment returns the proxy's environment. It omits most of the agent's variables, which may hold secrets.
 func environment() []string {
 	kept := []string{}
 	for _, name := range strings.Fields("GODEBUG GOGC GOMAXPROCS GORACE GOCOVERDIR LD_LIBRARY_PATH SSL_CERT_DIR SSL_CERT_FILE TZ") {
@@ -209,13 +209,13 @@ func (r *Runner) attach(ctx context.Context, p *process) (err error) {
 		return ctx.Err()
 	}
 	r.watchers.Go(func() { p.await(nil, r.config.Want) })
-	if err != nil { // it hangs, or is just ending
+	if err != nil { // the proxy hangs, or is exiting
 		p.kill()
 		p.awaitEnd(ctx, killTime)
 		p.watch.Close()
 		return nil
 	}
-	// Two are at work if the agent died during a handover. The one with more ports goes on.
+	// Two proxies are serving if the agent died during a handover. Keep the one with more ports.
 	if current := r.current.Load(); p.state.Retiring || current != nil && len(p.state.Listeners) <= len(current.state.Listeners) {
 		r.retire(p)
 		return nil

@@ -14,7 +14,7 @@ const (
 	maxLogBytes  = 10 << 20
 	maxLogFiles  = 4
 	maxLogBuffer = 4 << 20
-	// logPause is the time between two writes, in which lines gather.
+	// logPause is how long lines are batched between two writes.
 	logPause = 50 * time.Millisecond
 )
 
@@ -30,7 +30,7 @@ type logWriter struct {
 	dropped int
 }
 
-// openLog creates the file with the first line.
+// openLog returns a logWriter. The file is created when the first line is written.
 func openLog(path string) *logWriter {
 	w := &logWriter{
 		file:    logfile.File{Path: path, Mode: 0o600, DirMode: 0o700, MaxBytes: maxLogBytes, MaxFiles: maxLogFiles, Numbered: true},
@@ -52,7 +52,7 @@ func (w *logWriter) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// Close writes what is left.
+// Close flushes the remaining lines.
 func (w *logWriter) Close() {
 	close(w.stop)
 	w.done.Wait()
@@ -71,7 +71,7 @@ func (w *logWriter) run() {
 	}
 }
 
-// flush opens the file each time, because a predecessor or successor may have rotated it.
+// flush writes the buffered lines. It reopens the file each time, because another proxy process may have rotated it.
 func (w *logWriter) flush() {
 	w.mu.Lock()
 	lines, dropped := w.lines, w.dropped

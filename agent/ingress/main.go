@@ -100,14 +100,14 @@ func run() error {
 	return nil
 }
 
-// confine gives up what a user other than root may have inherited, and the right to gain privileges. Both are
-// attributes of a thread, so it then executes the program again, which leaves only this thread.
+// confine drops any capabilities that a non-root user has inherited, and forbids gaining privileges. Both settings are per
+// thread, so it then re-executes the program to make them apply to the whole process.
 func confine() error {
 	runtime.LockOSThread()
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return fmt.Errorf("set no_new_privs: %w", err)
 	}
-	if os.Geteuid() != 0 { // root loses them with its user ID
+	if os.Geteuid() != 0 { // root loses its capabilities when it changes its user ID
 		var none [2]unix.CapUserData
 		if err := unix.Capset(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &none[0]); err != nil {
 			return fmt.Errorf("drop the capabilities: %w", err)
@@ -133,7 +133,8 @@ func dropPrivileges(user int) error {
 	return unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0)
 }
 
-// tuneCollector trades a few megabytes under load for fewer collections. The heap is small, and requests allocate.
+// tuneCollector makes garbage collections rarer, at the cost of a few megabytes under load. With such a small heap, requests
+// would otherwise trigger them very often.
 func tuneCollector() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(400)
@@ -151,7 +152,7 @@ func (s *server) watchParent(parent *net.UnixConn) {
 func (s *server) serve(control *net.UnixListener) {
 	for {
 		conn, err := control.AcceptUnix()
-		if err != nil { // clients have taken all descriptors
+		if err != nil { // client connections have used up all file descriptors
 			s.log.Error("cannot accept the agent's connection", "error", err)
 			time.Sleep(time.Second)
 			continue
@@ -164,13 +165,13 @@ func (s *server) serve(control *net.UnixListener) {
 	}
 }
 
-// announce writes a line to an agent's watch for each group that requests want, until the agent ends.
+// announce writes a line to the agent's watch connection for each group that has requests and may be idle, until the agent disconnects.
 func (s *server) announce(watch *net.UnixConn) {
 	defer watch.Close()
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		_, _ = io.Copy(io.Discard, watch) // any error is the end too
+		_, _ = io.Copy(io.Discard, watch) // any error also means that the agent is gone
 	}()
 	lines := json.NewEncoder(watch)
 	for {
@@ -185,7 +186,7 @@ func (s *server) announce(watch *net.UnixConn) {
 
 // answer handles one request, and reports whether its connection stays open.
 func (s *server) answer(conn *net.UnixConn) bool {
-	_ = conn.SetDeadline(time.Now().Add(callTimeout / 2)) // fails only on a closed connection, as does what follows
+	_ = conn.SetDeadline(time.Now().Add(callTimeout / 2)) // fails only on a closed connection, which the next call reports
 	var req request
 	received, err := receive(conn, &req)
 	if err != nil {

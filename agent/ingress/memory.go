@@ -11,11 +11,11 @@ import (
 	"github.com/steppe-project/steppe/internal/memlimit"
 )
 
-// fitMachine bounds the proxy by the memory and the open files that this process can have.
+// fitMachine sets the proxy's limits from the memory and open files that are available to this process.
 func fitMachine(p *proxy.Proxy) {
 	var files unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_NOFILE, &files) != nil {
-		return // it keeps the bounds of a small machine
+		return // the proxy keeps its default limits, which suit a small machine
 	}
 	memory := memlimit.Bytes()
 	p.Fit(memory, files.Cur)

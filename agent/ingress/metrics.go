@@ -13,7 +13,7 @@ import (
 
 const metricsTimeout = 2 * time.Second
 
-// exportedBounds are the proxy's buckets that Prometheus gets, in seconds. Each one costs it a series for every route.
+// exportedBounds are the duration buckets that are exported to Prometheus, in seconds. Each bucket adds a series for every route.
 var exportedBounds = []float64{0.005, 0.025, 0.1, 0.25, 0.5, 1, 2.5, 10, 60}
 
 type descriptions struct {
@@ -79,7 +79,7 @@ func (r *Runner) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// withoutServices adds up the routes that differ only in their service, which is no label.
+// withoutServices sums the metrics of routes that differ only in their service, because the service is not exported as a label.
 func withoutServices(list []proxy.Metrics) map[proxy.Labels]proxy.Metrics {
 	out := map[proxy.Labels]proxy.Metrics{}
 	for _, m := range list {
@@ -100,15 +100,15 @@ func withoutServices(list []proxy.Metrics) map[proxy.Labels]proxy.Metrics {
 	return out
 }
 
-// Counts is what one proxy has counted in the Age since its start.
+// Counts holds one proxy process's request counts since its start. Age is its uptime.
 type Counts struct {
 	PID    int
 	Age    time.Duration
 	Routes []proxy.Metrics
 }
 
-// Counts asks the current proxy and those that still finish their requests. It returns false if one gives no answer,
-// and before the first Sync, when a proxy of an earlier agent may be running.
+// Counts returns the request counts of the current proxy and of draining ones. It returns false if one does not answer, and
+// before the first Sync, when a proxy of an earlier agent may be running.
 func (r *Runner) Counts(ctx context.Context) ([]Counts, bool) {
 	processes := r.counted.Load()
 	if processes == nil {

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// stalledClient is how long a client may take nothing of a response before the kernel drops its connection.
+// stalledClient is how long a client may stop reading a response before the kernel drops its connection.
 const stalledClient = 2 * time.Minute
 
 // port is a configured port.
@@ -76,7 +76,7 @@ func (r *Runner) openPorts(ctx context.Context, p *process) error {
 func listen(ctx context.Context, address string) (*net.TCPListener, error) {
 	config := net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn) error {
 		var set error
-		err := raw.Control(func(fd uintptr) { // connections inherit it
+		err := raw.Control(func(fd uintptr) { // accepted connections inherit the socket option
 			set = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(stalledClient.Milliseconds()))
 		})
 		return errors.Join(err, set)
@@ -96,7 +96,7 @@ func (c port) inUse(owner string) string {
 func (r *Runner) explain(c port, err error) string {
 	switch {
 	case errors.Is(err, unix.EADDRINUSE):
-		if r.holders[c.number] == "" { // the search reads every process's descriptors
+		if r.holders[c.number] == "" { // cached, because the search reads every process's file descriptors
 			r.holders[c.number] = cmp.Or(holderOf(c.number), "another program")
 		}
 		return c.inUse(r.holders[c.number])

@@ -29,7 +29,7 @@ type process struct {
 	dir   string
 	pid   int
 	watch *net.UnixConn
-	// gone is closed when the process has ended, and died too unless the end was expected.
+	// gone is closed when the process has exited. died is also closed if the exit was unexpected.
 	gone, died chan struct{}
 	expected   atomic.Bool
 
@@ -54,7 +54,7 @@ func dial(ctx context.Context, dir, name string) (conn *net.UnixConn, err error)
 
 // exchange sends a request and reads the reply, either of which may come with a socket.
 func exchange(ctx context.Context, conn *net.UnixConn, req request, socket syscall.Conn) (r reply, received *os.File, err error) {
-	_ = conn.SetDeadline(time.Now().Add(callTimeout)) // fails only on a closed connection, as does what follows
+	_ = conn.SetDeadline(time.Now().Add(callTimeout)) // fails only on a closed connection, which the next call reports
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Now()) })
 	if err = send(conn, req, socket); err == nil {
 		received, err = receive(conn, &r)
@@ -80,7 +80,7 @@ func (p *process) ask(ctx context.Context, req request, socket syscall.Conn) (re
 	return exchange(ctx, conn, req, socket)
 }
 
-// call makes a request and notes the state in the reply. It kills a proxy that hangs, because that holds the ports.
+// call makes a request and stores the state from the reply. It kills a proxy that hangs, in order to free its ports.
 func (p *process) call(ctx context.Context, req request, socket syscall.Conn) error {
 	state, received, err := p.ask(ctx, req, socket)
 	received.Close()
@@ -96,7 +96,7 @@ func (p *process) call(ctx context.Context, req request, socket syscall.Conn) er
 
 func (p *process) update(ctx context.Context, t *routing.Table) error {
 	u, next := p.table.updateTo(t)
-	p.table = nil // unknown if the call fails
+	p.table = nil // if the call fails, the proxy's table is unknown
 	if err := p.call(ctx, request{Op: opUpdate, Update: u}, nil); err != nil {
 		return err
 	}
@@ -104,13 +104,13 @@ func (p *process) update(ctx context.Context, t *routing.Table) error {
 	return nil
 }
 
-// await passes on the groups that the process wants, and returns when it has ended or the watch is closed. child is
+// await calls want for each group that the proxy asks to wake, until the process exits or the watch connection closes. child is
 // nil for an adopted process.
 func (p *process) await(child *os.Process, want func(routing.Group)) {
 	lines := bufio.NewScanner(p.watch)
 	for lines.Scan() {
 		var group routing.Group
-		if json.Unmarshal(lines.Bytes(), &group) == nil && want != nil { // the reader of the reply may have taken a part
+		if json.Unmarshal(lines.Bytes(), &group) == nil && want != nil { // skip a line that was partly consumed along with the reply
 			want(group)
 		}
 	}
@@ -122,7 +122,7 @@ func (p *process) await(child *os.Process, want func(routing.Group)) {
 	if child != nil {
 		_, _ = child.Wait() // the reason for a crash is in its output
 	}
-	_ = os.Remove(filepath.Join(p.dir, p.socketName())) // or else the next agent does
+	_ = os.Remove(filepath.Join(p.dir, p.socketName())) // if this fails, the next agent removes the socket
 	close(p.gone)
 	if !p.expected.Load() {
 		close(p.died)
@@ -148,7 +148,8 @@ func (p *process) awaitEnd(ctx context.Context, patience time.Duration) bool {
 	return p.ended()
 }
 
-// kill checks the arguments after it has a handle, so that it never hits another process with the same ID.
+// kill kills the proxy. It opens a process handle and then checks the command line, so that it never kills another process that
+// has reused the ID.
 func (p *process) kill() {
 	handle, err := os.FindProcess(p.pid)
 	if err != nil {

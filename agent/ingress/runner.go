@@ -48,7 +48,7 @@ type Status struct {
 	Problem string
 }
 
-// Runner starts, feeds and replaces a node's proxy. It is safe for concurrent use.
+// Runner starts, configures and replaces a node's proxy process. It is safe for concurrent use.
 type Runner struct {
 	config   Config
 	build    string
@@ -183,7 +183,7 @@ func (r *Runner) retire(p *process) {
 	}
 }
 
-// eachPredecessor calls those that still run. A call fails if its process is just ending.
+// eachPredecessor calls a function for each replaced proxy that is still running. A call fails if its process is exiting.
 func (r *Runner) eachPredecessor(ctx context.Context, call func(*process) error) {
 	r.predecessors = slices.DeleteFunc(r.predecessors, (*process).ended)
 	for _, p := range r.predecessors {
@@ -276,7 +276,7 @@ func (r *Runner) Stop(ctx context.Context) error {
 	return err
 }
 
-// Close lets go of the proxy, which goes on unless it is attached.
+// Close disconnects from the proxy, which keeps running unless Config.Attached is set.
 func (r *Runner) Close() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -12,9 +12,9 @@ import (
 
 // update is the difference between two tables.
 type update struct {
-	// Whole is set if the agent does not know the proxy's table, so that what is not listed is removed.
+	// Whole marks a full update, which removes everything that it does not list. It is used if the agent does not know the proxy's table.
 	Whole bool
-	// Entries are by numbers that the agent gives them.
+	// Entries are keyed by numbers that the agent assigns.
 	Entries        changes[int, routing.Entry]
 	Services       changes[string, routing.Service]
 	KeyPairs       changes[string, routing.KeyPair]
@@ -23,7 +23,7 @@ type update struct {
 	Redirecting    map[string]bool `json:",omitempty"`
 	TrustedProxies []netip.Prefix
 	AccessLog      bool
-	// Owners replaces the proxy's unless KeepOwners is set.
+	// Owners replaces the proxy's table of address owners, unless KeepOwners is set.
 	Owners     *routing.Owners `json:",omitempty"`
 	KeepOwners bool            `json:",omitempty"`
 }
@@ -133,7 +133,7 @@ func (n *numbered) apply(u *update) *numbered {
 	return next
 }
 
-// lacksSecrets reports whether a new proxy would serve a table worse than one that still has its secrets.
+// lacksSecrets reports whether a table is missing secrets, which the running proxy may still have but a new one would not.
 func lacksSecrets(t *routing.Table) bool {
 	return slices.Contains(slices.Collect(maps.Values(t.KeyPairs)), nil) || slices.Contains(slices.Collect(maps.Values(t.Users)), nil)
 }

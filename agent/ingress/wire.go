@@ -16,11 +16,11 @@ import (
 
 // Operations. Each has a connection of its own, and the proxy handles one at a time, in order.
 const (
-	opStart    = "start" // the first one; its connection then serves as that of opWatch
-	opWatch    = "watch" // the connection stays open, so that each side notices the other's end; see announce
+	opStart    = "start" // the first request; its connection is then used as for opWatch
+	opWatch    = "watch" // stays open, so that each side notices if the other exits; see announce
 	opStatus   = "status"
 	opUpdate   = "update"
-	opListen   = "listen" // with a socket
+	opListen   = "listen" // the request carries a listening socket
 	opUnlisten = "unlisten"
 	opSocket   = "socket" // the reply has a socket
 	opRetire   = "retire"
@@ -37,7 +37,7 @@ type request struct {
 // startup configures a new process.
 type startup struct {
 	Build    string
-	User     int // 0 to keep the agent's
+	User     int // the user ID to switch to; 0 keeps the agent's
 	Attached bool
 }
 
@@ -78,7 +78,7 @@ func send(conn *net.UnixConn, message any, socket syscall.Conn) error {
 	return err
 }
 
-// sendSocket avoids os.File.Fd, which would make the socket blocking for every process that has it.
+// sendSocket passes a socket over the connection. It avoids os.File.Fd, which would make the socket blocking for every process that has it.
 func sendSocket(conn *net.UnixConn, socket syscall.Conn) error {
 	raw, err := socket.SyscallConn()
 	if err != nil {
@@ -96,7 +96,7 @@ func receive(conn *net.UnixConn, message any) (socket *os.File, err error) {
 	if err != nil {
 		return nil, err
 	}
-	messages, _ := unix.ParseSocketControlMessage(control[:size]) // the kernel wrote them
+	messages, _ := unix.ParseSocketControlMessage(control[:size]) // cannot fail, because the kernel wrote the messages
 	for _, m := range messages {
 		fds, _ := unix.ParseUnixRights(&m)
 		for _, fd := range fds {

@@ -22,7 +22,7 @@ import (
 // containerDrivers are the names under which the container driver runs tasks.
 var containerDrivers = []string{"container", "docker", "podman"}
 
-// decoders are those of the built-in drivers, by their names in job files.
+// decoders holds the config decoders of the built-in drivers, by their names in job files.
 var decoders = sync.OnceValue(func() map[string]*host.Decoder {
 	specs, err := schemas()
 	if err != nil {

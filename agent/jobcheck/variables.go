@@ -29,7 +29,7 @@ func variablesOf(j *model.Job, g *model.TaskGroup, t *model.Task) func(name stri
 			return t.CSIPluginConfig != nil
 		}
 		own, ok := strings.CutPrefix(name, "NOMAD_")
-		if !ok { // containers inherit nothing of the agent
+		if !ok { // containers do not inherit the agent's environment
 			return !slices.Contains(containerDrivers, t.Driver) && has([]string{"PATH", "HOME", "USER", "LOGNAME"}, name)
 		}
 		if key, ok := strings.CutPrefix(own, "META_"); ok {

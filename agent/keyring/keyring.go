@@ -1,5 +1,4 @@
-// Package keyring keeps an agent's cluster keys: one that it sends with, the
-// primary, and others that it understands while keys are being changed.
+// Package keyring stores an agent's cluster keys: the primary key, which encrypts, and further keys that are accepted during a rotation.
 //
 // Contract and invariants:
 //
@@ -10,8 +9,8 @@
 //   - The primary is never removed, and only a key of the ring becomes primary.
 //   - Keys are in no error and no log; there a key is known by its ID.
 //
-// A rotation installs the new key on every agent, then has every agent use it, then
-// removes the old one: at no time does an agent get what it cannot understand.
+// A rotation installs the new key on every agent, then makes it the primary everywhere, and then removes the old one. That way
+// no agent ever receives a message that it cannot decrypt.
 //
 // Example:
 //
@@ -43,7 +42,7 @@ const MaxKeys = 8
 // File is where the ring is kept, in the data directory.
 const File = "keyring"
 
-// fileVersion is that of the file's format.
+// fileVersion is the version of the keyring file's format.
 const fileVersion = 1
 
 // Op is a change of a ring.
@@ -112,7 +111,7 @@ func Open(store Store, configured []byte) (*Ring, error) {
 	return r, nil
 }
 
-// decode reads the file. Its errors do not show what it holds.
+// decode parses the keyring file. Its errors never quote the file's content.
 func decode(text string) ([][]byte, error) {
 	var k kept
 	if err := json.Unmarshal([]byte(text), &k); err != nil {
@@ -175,7 +174,7 @@ func (r *Ring) Change(op Op, key []byte) error {
 	return r.apply(slices.Clone(next))
 }
 
-// changed is the ring after op, nil when it is the same.
+// changed returns the keys after applying op, or nil if op changes nothing.
 func changed(keys [][]byte, op Op, key []byte) ([][]byte, error) {
 	at := slices.IndexFunc(keys, func(k []byte) bool { return bytes.Equal(k, key) })
 	switch op {

@@ -32,7 +32,7 @@ type access struct {
 func (q *request) authorize(verb string) error {
 	err := q.check(access{q.res, verb, q.namespace, q.name, q.subresource})
 	if err != nil {
-		q.pass.Finish(err) // the leader records the writes that reach it
+		q.pass.Finish(err) // audit here, because the leader audits only the writes that reach it
 	}
 	return err
 }
@@ -67,7 +67,8 @@ func (q *request) check(a access) error {
 	return msg.CheckObject(who, key, capability)
 }
 
-// checkAnywhere allows a read of all namespaces to whoever may read one. The answer then has only those.
+// checkAnywhere allows a read across all namespaces if the caller may read at least one. The response is then limited to the
+// readable namespaces.
 func (q *request) checkAnywhere(a access) error {
 	reads := a.verb == "get" || a.verb == "list" || a.verb == "watch"
 	for ns := range q.snap.Namespaces(state.Range{}) {
@@ -79,7 +80,8 @@ func (q *request) checkAnywhere(a access) error {
 	return rpc.Denied(q.who(), fmt.Sprintf("the right to %s %s in all namespaces", a.verb, a.res.Plural))
 }
 
-// subresourceNeeds returns the capabilities of which an access needs one, or nil if it needs those of its object.
+// subresourceNeeds returns the capabilities that allow an access to a subresource; any one is enough. It returns nil if the
+// parent object's permissions apply.
 func subresourceNeeds(a access) []acl.Capability {
 	switch a.subresource {
 	case "log", "attach":
@@ -103,11 +105,11 @@ func hasVariableRule(who *acl.Principal, namespace string, c acl.Capability) boo
 	})
 }
 
-// checkOwners lets only a caller that may delete an object set its owners, because the collector deletes the
-// object when those are gone.
+// checkOwners requires delete permission for setting an object's ownerReferences, because the garbage collector deletes the
+// object once its owners are gone.
 func (q *request) checkOwners(e edit, current kinds.Object) error {
 	key := q.key()
-	if current == nil && (key.VariablePath() != "" || !key.Converted()) { // other new objects may take over a job or policy
+	if current == nil && (key.VariablePath() != "" || !key.Converted()) { // other new objects are checked, since they may adopt an existing job or policy
 		return nil
 	}
 	if len(e.Row.Owners) == 0 || e.old != nil && reflect.DeepEqual(e.old.Owners, e.Row.Owners) {
@@ -131,7 +133,7 @@ func (q *request) visible(name view.Name) bool {
 	return msg.CheckObject(q.who(), q.res.Key(name.Namespace, name.Name), acl.Read) == nil
 }
 
-// concealed reports whether an object says more than the caller may know, although it is in its namespace.
+// concealed reports whether an object must be hidden from the caller although the caller may read its namespace.
 func (q *request) concealed(o kinds.Object) bool {
 	about := ""
 	switch event := o.(type) {

@@ -80,7 +80,7 @@ func failure(code int, reason metav1.StatusReason, text string) *apierrors.Statu
 	return &apierrors.StatusError{ErrStatus: metav1.Status{Status: metav1.StatusFailure, Code: int32(code), Reason: reason, Message: text}}
 }
 
-// statusOf gives an error the code and form that Kubernetes would.
+// statusOf converts an error to the Status that Kubernetes would return.
 func (q *request) statusOf(err error) *metav1.Status {
 	var own *apierrors.StatusError
 	if !errors.As(err, &own) {
@@ -105,7 +105,7 @@ func (q *request) convertError(err error) *apierrors.StatusError {
 	case code == model.CodeNotFound:
 		return failure(http.StatusNotFound, metav1.StatusReasonNotFound, err.Error())
 	case code == model.CodeInvalid, code == model.CodeConflict:
-		// Clients take a conflict for a stale resourceVersion, and would only try again.
+		// Report it as invalid. Clients would interpret a conflict as a stale resourceVersion, and retry in vain.
 		return q.invalid(translate.Refusal{{Text: err.Error()}})
 	}
 	return apierrors.NewInternalError(err)

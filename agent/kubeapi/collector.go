@@ -26,29 +26,29 @@ import (
 // eventLifetime is how long the Events that controllers write are kept, as in Kubernetes.
 const eventLifetime = time.Hour
 
-// collectorTurn is how long one pass deletes objects of a namespace. The next pass goes on with the rest.
+// collectorTurn limits the time that one collector pass spends on a namespace. The next pass deletes the rest.
 const collectorTurn = time.Second
 
-// refusal says when the deletion of an object was refused. Nothing speaks for another attempt while it stays the same.
+// refusal records the state in which an object's deletion was refused. The deletion is not retried until that state changes.
 type refusal struct {
 	basis  kube.Basis
 	minute int64
 }
 
-// collector is one pass of the leader over the objects that are due to go.
+// collector is one pass of the leader's garbage collection of Kubernetes objects.
 type collector struct {
 	*Front
 	ctx      context.Context
 	snap     *state.Snapshot
 	failures []error
-	spent    map[string]time.Duration // by namespace
+	spent    map[string]time.Duration // time spent deleting, by namespace
 	// refused has the objects that stay, because deleting them would give a job another volume.
 	refused map[kube.Key]refusal
 }
 
-// CollectorTask deletes the objects whose owners are gone, the content of namespaces and definitions that are being
-// deleted, and old events. The leader runs it. asRoot gives a context all permissions. Nobody gains by
-// them: see checkOwners and translate.ErrNewVolume.
+// CollectorTask deletes objects whose owners are gone, the content of namespaces and CRDs that are being deleted, and old
+// events. The leader runs it. asRoot gives a context all permissions; checkOwners and translate.ErrNewVolume keep users from
+// exploiting those.
 func (f *Front) CollectorTask(asRoot func(context.Context) context.Context) loop.Task {
 	refused := map[kube.Key]refusal{}
 	return loop.Task{
@@ -61,7 +61,7 @@ func (f *Front) CollectorTask(asRoot func(context.Context) context.Context) loop
 			return errors.Join(c.failures...)
 		},
 		Tables:     []state.Table{state.TableObjects},
-		Interval:   time.Minute, // for events, and for owners that have no row, such as pods
+		Interval:   time.Minute, // poll for expired events, and for owners that are not stored, such as pods
 		MaxBackoff: time.Second,
 		Failure:    "a Kubernetes object cannot be deleted yet",
 	}
@@ -83,7 +83,7 @@ func (c *collector) collect() {
 	}
 }
 
-// keeps reports whether an owner still exists and wants its dependent. One of an unknown kind is taken to.
+// keeps reports whether an owner still exists and keeps its dependent from being collected. An owner of an unknown kind is assumed to exist.
 func (c *collector) keeps(owner kube.Owner, dependent *kube.Object) bool {
 	res := c.resourceOf(c.snap, schema.FromAPIVersionAndKind(owner.APIVersion, owner.Kind).Group, owner.Kind)
 	if res == nil || res.Namespaced && dependent.Key.Namespace == "" {
@@ -109,7 +109,7 @@ func (c *collector) request(res *kinds.Resource, namespace, name string) *reques
 func (c *collector) requestFor(key kube.Key) *request {
 	unserved := &kinds.Resource{Group: key.Group, Version: "v1", Kind: key.Kind, Plural: key.Kind, Namespaced: key.Namespace != "", Role: kinds.Stored}
 	res := cmp.Or(c.resourceOf(c.snap, key.Group, key.Kind), unserved)
-	if res.Namespaced != unserved.Namespaced { // a PersistentVolume of steppe apply
+	if res.Namespaced != unserved.Namespaced { // a PersistentVolume that steppe apply has stored in a namespace
 		res = unserved
 	}
 	return c.request(res, key.Namespace, key.Name)
@@ -129,7 +129,7 @@ func (c *collector) delete(key kube.Key, uid string) {
 	})
 }
 
-// try makes a deletion, unless its namespace has had its turn or it has just been refused.
+// try runs a deletion, unless the namespace has used up its time in this pass, or the deletion was already refused in the same state.
 func (c *collector) try(key kube.Key, deletion func() error) {
 	began := time.Now()
 	present := func() refusal { return refusal{c.snap.ObjectBasis(key.Namespace), began.Unix() / 60} }
@@ -138,7 +138,7 @@ func (c *collector) try(key kube.Key, deletion func() error) {
 		return
 	}
 	switch err := deletion(); {
-	case err == nil: // only a write is sure to be followed by another pass
+	case err == nil: // charge only successes, because only a write is sure to trigger another pass
 		c.spent[key.Namespace] += time.Since(began)
 	case errors.Is(err, translate.ErrNewVolume):
 		c.refused[key] = present()
@@ -150,8 +150,8 @@ func (c *collector) try(key kube.Key, deletion func() error) {
 	}
 }
 
-// finalize does the work of the front's own finalizers on an object that is being deleted, and removes those that are
-// done. A pass that has written something is followed by another, so it acts only on what its state shows as done.
+// finalize runs the built-in finalizers of an object that is being deleted. It removes a finalizer only once the state shows
+// its work as done, which is enough because every write triggers another pass.
 func (c *collector) finalize(row *kube.Object) {
 	next := *row
 	next.Finalizers = slices.DeleteFunc(slices.Clone(row.Finalizers), func(name string) bool {
@@ -172,7 +172,7 @@ func (c *collector) finalize(row *kube.Object) {
 	case len(next.Finalizers) == len(row.Finalizers) && next.Waiting == row.Waiting:
 	case len(next.Finalizers) > 0:
 		c.note(row.Key, q.putRow("finalize", next))
-	case q.is("Namespace"): // which fails while its tasks are still stopping
+	case q.is("Namespace"): // deleting a namespace fails while its tasks are still stopping
 		_, err := msg.NamespaceDelete.Call(c.ctx, c.cfg.Servers, &msg.NameRequest{Name: row.Key.Name})
 		c.note(row.Key, err)
 	default:
@@ -180,8 +180,8 @@ func (c *collector) finalize(row *kube.Object) {
 	}
 }
 
-// release returns the dependents of an owner that is going. It takes the reference to the owner from those that stay:
-// all of them if they are to be orphans, and otherwise those that have another owner.
+// release returns the dependents of an owner that is being deleted. It removes the owner reference from the dependents that
+// survive: all of them for an orphaning delete, and otherwise those that have another owner.
 func (c *collector) release(owner *kube.Object, orphans bool) []*kube.Object {
 	isOwner := func(o kube.Owner) bool { return o.UID == owner.UID }
 	dependents := slices.Collect(seq.Filter(c.snap.OwnedObjects(), func(row *kube.Object) bool {
@@ -197,7 +197,7 @@ func (c *collector) release(owner *kube.Object, orphans bool) []*kube.Object {
 	return dependents
 }
 
-// empty deletes the content of a namespace or a definition, and returns what there was.
+// empty deletes the objects of a namespace or a CRD, and returns the objects that it found.
 func (c *collector) empty(holder *kube.Object) []*kube.Object {
 	var content []*kube.Object
 	if holder.Key == namespaceKey(holder.Key.Name) {
@@ -208,7 +208,7 @@ func (c *collector) empty(holder *kube.Object) []*kube.Object {
 	} else if group, kind, ok := definedKind(holder); ok {
 		content = slices.Collect(c.snap.ObjectsOfKind(group, kind, ""))
 	}
-	// Workloads go first, or deleting their Services would update them.
+	// Delete workloads first, because deleting their Services would trigger an update of them.
 	slices.SortStableFunc(content, func(a, b *kube.Object) int { return cmp.Compare(b.Job, a.Job) })
 	for _, row := range content {
 		if row.DeleteTime == 0 {
@@ -229,7 +229,8 @@ func heldBy(content []*kube.Object) string {
 	return ""
 }
 
-// deleteVariables deletes the ConfigMaps and Secrets of a namespace that have no row, and the lists of its sets.
+// deleteVariables deletes a namespace's ConfigMaps and Secrets that exist only as variables, and the lists in which steppe
+// apply tracks its sets.
 func (c *collector) deleteVariables(namespace string) {
 	if what := foreignContent(c.snap, namespace); what != "" {
 		c.note(namespaceKey(namespace), model.Errorf(model.CodeConflict, "it has %s", what))

@@ -18,7 +18,7 @@ func definitionOf(snap *state.Snapshot, r *kinds.Resource) *kube.Object {
 	return snap.Object(kube.Key{Group: kinds.Extensions, Kind: kinds.DefinitionKind, Name: r.Plural + "." + r.Group})
 }
 
-// checkDefinition refuses a definition of a kind that its group has already, since objects are stored by their kind.
+// checkDefinition refuses a CRD for a kind that already exists in its API group, because objects are stored by kind.
 func (q *request) checkDefinition(row *kube.Object) error {
 	defined, err := kinds.Defined(row)
 	if err != nil || len(defined) == 0 {

@@ -115,7 +115,7 @@ func valueOf[T any](p *T) (value T) {
 	return value
 }
 
-// beginDeletion reports whether the object is gone already when it returns.
+// beginDeletion starts deleting the object, and reports whether it is already gone.
 func (q *request) beginDeletion(current kinds.Object, policy metav1.DeletionPropagation) (gone bool, err error) {
 	row := q.snap.Object(q.key())
 	switch {
@@ -144,9 +144,9 @@ func (q *request) beginDeletion(current kinds.Object, policy metav1.DeletionProp
 	return false, q.putRow("delete", next)
 }
 
-// finalizersFor returns what an object has to wait for before it goes.
+// finalizersFor returns the finalizers that must finish before an object is removed.
 func (q *request) finalizersFor(row *kube.Object, policy metav1.DeletionPropagation) ([]string, error) {
-	// A manifest that was saved from Kubernetes may name its controllers, which would never answer.
+	// Drop the finalizers of Kubernetes' own controllers. An exported manifest may have them, and nothing here would ever remove them.
 	finalizers := slices.DeleteFunc(slices.Clone(row.Finalizers), func(name string) bool {
 		return strings.HasPrefix(name, "kubernetes.io/") || strings.Contains(name, ".kubernetes.io/") || strings.HasSuffix(name, ".k8s.io")
 	})
@@ -175,7 +175,7 @@ func (q *request) putRow(verb string, row kube.Object) error {
 	return q.commit(write)
 }
 
-// remove deletes the request's object with what it stands for.
+// remove deletes the request's object, together with the job or other resource that it was converted to.
 func (q *request) remove() error {
 	write, key := q.newWrite("delete"), q.key()
 	if row := q.snap.Object(key); row != nil {
@@ -192,7 +192,7 @@ func (q *request) remove() error {
 	return q.commit(write)
 }
 
-// deleteView deletes an object without a row, if it stands for something that can go: a launch of a CronJob.
+// deleteView deletes a derived object, which is possible only for a Job that a CronJob has started.
 func (q *request) deleteView(current kinds.Object) error {
 	job := q.viewOf(q.snap).Launch(q.res, q.viewName())
 	if job == nil {

@@ -19,14 +19,14 @@ import (
 	"github.com/steppe-project/steppe/internal/version"
 )
 
-// minorVersion is the release of Kubernetes whose API the front follows. Charts choose their objects by it.
+// minorVersion is the Kubernetes release whose API this package implements. Helm charts use it to choose their objects.
 const minorVersion = "34"
 
 // servePublic answers the paths that need no token, and reports whether the request was for one.
 func (q *request) servePublic() bool {
 	switch strings.Trim(q.r.URL.Path, "/") {
 	case "version":
-		_ = q.send(http.StatusOK, kubeversion.Info{ // it always encodes
+		_ = q.send(http.StatusOK, kubeversion.Info{ // encoding this type cannot fail
 			Major: "1", Minor: minorVersion, GitVersion: "v1." + minorVersion + ".0+steppe." + version.Number, GitCommit: version.Commit,
 			GoVersion: runtime.Version(), Compiler: runtime.Compiler, Platform: runtime.GOOS + "/" + runtime.GOARCH,
 		})
@@ -156,7 +156,7 @@ func (q *request) serveOpenAPI(all []*kinds.Resource, path string) error {
 	if len(served) == 0 {
 		return q.unknownResource()
 	}
-	// kubectl asks for these documents at every create and apply, and keeps them on disk.
+	// Send an ETag, because kubectl requests these documents at every create and apply, and caches them on disk.
 	tag := fmt.Sprintf(`"%s-%s-%d"`, version.Number, version.Commit, definitionsIndex(q.snap, served))
 	q.w.Header().Set("ETag", tag)
 	if q.r.Header.Get("If-None-Match") == tag {
@@ -167,7 +167,7 @@ func (q *request) serveOpenAPI(all []*kinds.Resource, path string) error {
 	return q.sendDocument("application/json", body, err)
 }
 
-// definitionsIndex returns a number that changes with the definitions of resources.
+// definitionsIndex returns a number that changes whenever a CRD does.
 func definitionsIndex(snap *state.Snapshot, resources []*kinds.Resource) (sum uint64) {
 	for _, r := range resources {
 		if row := definitionOf(snap, r); row != nil {
@@ -183,6 +183,6 @@ func (q *request) sendDocument(contentType string, body []byte, err error) error
 	}
 	q.w.Header().Set("Content-Type", contentType)
 	q.w.Header().Set("Cache-Control", "no-cache, private")
-	_, _ = q.w.Write(body) // a client that has gone needs no error
+	_, _ = q.w.Write(body) // fails only if the client has disconnected
 	return nil
 }

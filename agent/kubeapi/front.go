@@ -38,13 +38,13 @@ import (
 // catchUpPatience bounds the wait for a leader, and for this server's state to reach the leader's.
 const catchUpPatience = 10 * time.Second
 
-// Secrets decrypts what the state holds of ConfigMaps and Secrets.
+// Secrets decrypts the stored values of ConfigMaps and Secrets.
 type Secrets interface {
 	Open(context.Context, *model.SealedVariable) (*model.Variable, error)
 	OpenText(ctx context.Context, owner, text string) (string, error)
 }
 
-// Config is what a Front needs.
+// Config holds the dependencies of a Front.
 type Config struct {
 	Store *state.Store
 	// Servers calls this server's handlers, which forward to the leader.
@@ -61,7 +61,7 @@ type Front struct {
 	definitions definitions
 }
 
-// New makes a front.
+// New returns a handler for the Kubernetes API.
 func New(cfg Config) *Front { return &Front{cfg: cfg, turns: newTurns()} }
 
 // request is one call of the API. The collector makes calls without w and r.
@@ -76,7 +76,7 @@ type request struct {
 	// snap is the state that the request works on.
 	snap       *state.Snapshot
 	party      string // see findParty
-	unattended bool   // it is the collector's
+	unattended bool   // the request comes from the garbage collector, not from a user
 	dryRun     bool
 	warnings   []string
 	// writer, if set, takes the writes of a call that the leader makes for one of its own handlers.
@@ -126,7 +126,7 @@ func (q *request) serve() error {
 	return err
 }
 
-// readsSecrets reports whether the answer may have stored values of Secrets, as even that to a patch without effect does.
+// readsSecrets reports whether the response may contain stored Secret values. Even the response to a no-op patch does.
 func (q *request) readsSecrets() bool { return q.plural == "secrets" && q.r.Method != http.MethodPost }
 
 // authenticate finds the caller. Its permissions are checked for each object.
@@ -150,7 +150,7 @@ func (q *request) authenticate() error {
 
 func (q *request) who() *acl.Principal { return rpc.PrincipalOf(q.ctx) }
 
-// catchUp takes a state that has every acknowledged write.
+// catchUp moves the request to a snapshot that includes every acknowledged write.
 func (q *request) catchUp() error {
 	ctx, cancel := context.WithTimeout(q.ctx, catchUpPatience)
 	defer cancel()
@@ -161,7 +161,7 @@ func (q *request) catchUp() error {
 	return q.reach(at.Index)
 }
 
-// reach takes a state that has the log entry at an index.
+// reach moves the request to a snapshot that includes the log entry at an index.
 func (q *request) reach(index uint64) error {
 	ctx, cancel := context.WithTimeout(q.ctx, catchUpPatience)
 	defer cancel()
@@ -173,7 +173,7 @@ func (q *request) reach(index uint64) error {
 	return nil
 }
 
-// viewOf returns a reader of a state that asks nobody, as a watch needs it.
+// viewOf returns a view.Reader for a snapshot. The reader makes no RPCs, as watches require.
 func (q *request) viewOf(snap *state.Snapshot) *view.Reader { return q.viewConfig().At(snap) }
 
 // view returns a reader of the request's state, with current usage.

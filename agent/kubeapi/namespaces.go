@@ -20,8 +20,8 @@ import (
 
 func namespaceKey(name string) kube.Key { return kube.Key{Kind: "Namespace", Name: name} }
 
-// labelledNamespace returns Steppe's namespace with the labels of a Namespace object as its meta. Its settings stay, and
-// so does meta that clients do not see, because it would be no valid label.
+// labelledNamespace returns the Steppe namespace with a Namespace object's labels as its meta. It keeps the namespace's other
+// settings, and meta entries that clients cannot see because they are not valid labels.
 func (q *request) labelledNamespace(next kinds.Object) (*tenancy.Namespace, error) {
 	ns := tenancy.Namespace{Name: q.name}
 	if have := q.snap.Namespace(q.name); have != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// saveNode cordons or uncordons a node, which is all that can be written of one.
+// saveNode cordons or uncordons a node. No other field of a Node can be written.
 func (q *request) saveNode(next, current *corev1.Node) (kinds.Object, error) {
 	switch {
 	case !maps.Equal(next.Labels, current.Labels), !maps.Equal(next.Annotations, current.Annotations):

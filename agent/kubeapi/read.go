@@ -78,7 +78,7 @@ func (q *request) selected(reader *view.Reader, s selection, name view.Name) (ki
 	return o, nil
 }
 
-// deliverAll delivers the objects of a selection one by one, each as what present makes of it.
+// deliverAll sends the selected objects one at a time, each converted by present.
 func (q *request) deliverAll(slots *keylock.Pool, reader *view.Reader, s selection, present func(kinds.Object) any, write func([]byte) error) error {
 	names, err := q.names(reader, s)
 	for i := 0; i < len(names) && err == nil; i++ {
@@ -110,7 +110,7 @@ func (q *request) get() error {
 	}, out.line))
 }
 
-// list answers with the whole collection. Kubernetes lets a server pass over the parameter limit in this way.
+// list responds with the whole collection. It ignores the limit parameter, which Kubernetes permits.
 func (q *request) list() error {
 	s, err := q.selection()
 	if err != nil {
@@ -146,7 +146,7 @@ func (q *request) beginList(out *bufio.Writer, version string) (present func(kin
 	switch form := q.form(); {
 	case form == "Table":
 		columns, row := q.table()
-		text, _ := json.Marshal(columns) // they are strings and numbers
+		text, _ := json.Marshal(columns) // cannot fail, because columns hold only strings and numbers
 		fmt.Fprintf(out, head+`"columnDefinitions":%s,"rows":[`, form, metaVersion, version, text)
 		return func(o kinds.Object) any { return row(o) }
 	case form != "":
@@ -158,7 +158,7 @@ func (q *request) beginList(out *bufio.Writer, version string) (present func(kin
 	return q.present
 }
 
-// form returns the kind as which the client wants objects, such as Table, or "" for their own.
+// form returns the response kind that the client asks for, such as Table, or "" for plain objects.
 func (q *request) form() string {
 	for accepted := range strings.SplitSeq(q.r.Header.Get("Accept"), ",") {
 		if !strings.Contains(accepted, "json") {
@@ -189,7 +189,7 @@ func (q *request) present(o kinds.Object) any {
 }
 
 func metadataOf(o kinds.Object) *metav1.PartialObjectMetadata {
-	partial := *meta.AsPartialObjectMetadata(o) // which may be o's own
+	partial := *meta.AsPartialObjectMetadata(o) // copy, because the result may point into o
 	partial.TypeMeta = metav1.TypeMeta{Kind: "PartialObjectMetadata", APIVersion: metaVersion}
 	return &partial
 }

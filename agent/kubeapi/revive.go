@@ -16,8 +16,8 @@ import (
 	"github.com/steppe-project/steppe/model/trash"
 )
 
-// Revive prepares the object of a deleted item, which it changes, for its return to the state now. It adds to write
-// what the creation of that object would entail. withValues is now with the item's variable.
+// Revive prepares a deleted item's object for being restored into the snapshot now, and modifies the item. It adds to write the
+// changes that creating the object would cause. withValues is the snapshot now plus the item's variable.
 func (f *Front) Revive(ctx context.Context, now, withValues *state.Snapshot, item *trash.Item, write *msg.ObjectsWriteRequest) ([]string, error) {
 	key := *item.ObjectKey
 	if f.resourceOf(now, key.Group, key.Kind) == nil && !key.Converted() {
@@ -31,7 +31,7 @@ func (f *Front) Revive(ctx context.Context, now, withValues *state.Snapshot, ite
 	}
 	row.DeleteTime, row.Waiting = 0, ""
 	row.Owners = slices.DeleteFunc(row.Owners, func(owner kube.Owner) bool {
-		gone := !c.keeps(owner, row) // the collector would delete it again
+		gone := !c.keeps(owner, row) // a reference to a missing owner would get the object collected again
 		if gone {
 			q.warn("its owner, the %s %s, is gone, so it no longer has that owner", owner.Kind, owner.Name)
 		}
@@ -78,7 +78,7 @@ func (q *request) revive(row *kube.Object, withValues *state.Snapshot, item *tra
 		return fmt.Errorf("its job would be %q now, not %q: delete the other workload of that name first", row.Job, item.Name)
 	}
 	if change.Revived.Stop {
-		row.Waiting = "" // the end of a wait would start it
+		row.Waiting = "" // otherwise the stopped job would be started when the wait ends
 	}
 	return nil
 }

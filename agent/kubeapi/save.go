@@ -28,13 +28,13 @@ import (
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
-// maxAttempts bounds how often a change is worked out again because other servers or commands have written meanwhile.
+// maxAttempts limits how often a change is recomputed after conflicting with a concurrent write.
 const maxAttempts = 20
 
-// errStale says that a change has to be worked out again, on the request's newer state.
+// errStale means that a change must be recomputed from the request's newer snapshot.
 var errStale = errors.New("the state has changed")
 
-// attempt runs a change, alone in its namespace on this server, until it is not stale.
+// attempt runs a change under this server's lock for the namespace, and retries while it returns errStale.
 func (q *request) attempt(change func() error) error {
 	unlock, err := q.turns.namespaces.Lock(q.ctx, q.namespace)
 	if err != nil {
@@ -67,7 +67,7 @@ func (q *request) newWrite(verb string) *msg.ObjectsWriteRequest {
 	return &msg.ObjectsWriteRequest{WriteOptions: q.writeOptions(), Op: verb, Noun: q.res.Plural, Name: q.name, DryRun: q.dryRun}
 }
 
-// commit sends a write to the leader, and moves the request on to a state that has it.
+// commit sends a write to the leader, and moves the request to a snapshot that includes it.
 func (q *request) commit(write *msg.ObjectsWriteRequest) (err error) {
 	var out *msg.ObjectsWriteResponse
 	if q.writer != nil {
@@ -84,15 +84,15 @@ func (q *request) commit(write *msg.ObjectsWriteRequest) (err error) {
 	if out.Stale {
 		return errStale
 	}
-	// Helm makes every NetworkPolicy before its pods.
+	// Drop the warning that a policy applies to nothing, because Helm always creates a NetworkPolicy before its pods.
 	q.warnings = append(q.warnings, seq.Select(out.Warnings, func(text string) bool { return !strings.Contains(text, "applies to nothing") })...)
 	for _, job := range out.Jobs {
-		q.warnings = append(q.warnings, strings.Split(job.Warnings, "\n* ")[1:]...) // after a line that counts them
+		q.warnings = append(q.warnings, strings.Split(job.Warnings, "\n* ")[1:]...) // skip the first line, which only counts the warnings
 	}
 	return nil
 }
 
-// edit is a write of one object, as it is worked out.
+// edit is a pending write of one object.
 type edit struct {
 	kinds.Record
 	old      *kube.Object // nil if there is no row
@@ -155,8 +155,8 @@ func (q *request) save(verb string, next, current kinds.Object) (kinds.Object, e
 	return saved, err
 }
 
-// withTypeOf returns current, and lets a Secret that is shown as Opaque take the type of next. A variable has no type,
-// and neither has the record of an older command line, so the Secret may have had that one all along.
+// withTypeOf returns current, with the type of next if current is a Secret that is shown as Opaque. Plain variables and records
+// from older command lines store no type, so the Secret may really have had next's type all along.
 func withTypeOf(next, current kinds.Object) kinds.Object {
 	secret, ok := current.(*corev1.Secret)
 	if !ok || secret.Type != corev1.SecretTypeOpaque {
@@ -167,7 +167,7 @@ func withTypeOf(next, current kinds.Object) kinds.Object {
 	return &typed
 }
 
-// checkWritable refuses a write to what is only a view, and a new object where none can be.
+// checkWritable refuses writes to derived objects, and new objects where they cannot be created.
 func (q *request) checkWritable(current kinds.Object) error {
 	key := q.key()
 	adoptable := key.VariablePath() != "" || q.is("Namespace") || q.is("ServiceAccount")
@@ -208,7 +208,7 @@ func (q *request) viewOnly(current kinds.Object) error {
 	return apierrors.NewForbidden(q.res.GroupResource(), q.name, errors.New(text))
 }
 
-// editOf takes out of an object what only views add, and returns its row. It changes next.
+// editOf strips the derived fields from an object, and returns the row to store. It modifies next.
 func (q *request) editOf(next, current kinds.Object) (e edit, err error) {
 	var stored kinds.Object
 	if e.old = q.snap.Object(q.key()); e.old != nil {
@@ -218,7 +218,7 @@ func (q *request) editOf(next, current kinds.Object) (e edit, err error) {
 	}
 	view.Strip(q.res, next, current, stored)
 	if wanted := replicasOf(next); wanted != nil && stored != nil {
-		// The manifest keeps its number while the job is scaled, so that its job file stays the same.
+		// Scaling a job does not change the replica count in the stored manifest, so that the generated job file stays the same.
 		e.rescales = countOf(next) != countOf(current)
 		if !e.rescales {
 			*wanted = *replicasOf(stored)
@@ -238,7 +238,7 @@ func (q *request) editOf(next, current kinds.Object) (e edit, err error) {
 	return e, nil
 }
 
-// unchanged reports whether an edit would store what is there, so that it needs no entry in the log.
+// unchanged reports whether an edit is a no-op, and so needs no Raft log entry.
 func (q *request) unchanged(e edit, current kinds.Object) (bool, error) {
 	if e.old == nil || e.rescales || e.old.Waiting != "" { // a variable that it waits for may exist by now
 		return false, nil
@@ -249,7 +249,7 @@ func (q *request) unchanged(e edit, current kinds.Object) (bool, error) {
 		return false, nil
 	}
 	if q.key().VariablePath() == "" {
-		return !q.is("Namespace"), nil // whose labels are not in its row alone
+		return !q.is("Namespace"), nil // a Namespace's labels are also stored outside its row
 	}
 	have, err := q.res.Row(current, e.old)
 	return err == nil && maps.Equal(have.Values, e.Values) && have.LastApplied == e.LastApplied, err

@@ -84,7 +84,7 @@ func (q *request) scale() error {
 	return q.send(http.StatusOK, result)
 }
 
-// scaleRevision returns what the request does to a Scale, which is nil for a read.
+// scaleRevision returns the function that applies the request to a Scale, or nil for a read.
 func (q *request) scaleRevision() (verb string, revise revision, err error) {
 	switch q.r.Method {
 	case http.MethodGet:

@@ -112,6 +112,6 @@ func (q *request) resolve() *kinds.Resource {
 func (q *request) unknownResource() error {
 	text := fmt.Sprintf("the server could not find the requested resource: Steppe has no %s; kubectl api-resources lists what it has", q.r.URL.Path)
 	err := failure(http.StatusNotFound, metav1.StatusReasonNotFound, text)
-	err.ErrStatus.Details = &metav1.StatusDetails{} // kubectl debug does not expect them to be missing
+	err.ErrStatus.Details = &metav1.StatusDetails{} // kubectl debug assumes that Details is not nil
 	return err
 }

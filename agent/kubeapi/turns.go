@@ -14,22 +14,23 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// A decoded object takes many times the memory of its text, so few are worked on at once. One party gets half of each number.
+// A decoded object takes many times the memory of its JSON, so only a few are processed at once. A single namespace or caller
+// gets half of each limit.
 const (
 	maxWrites = 4
 	maxViews  = 6
-	// maxLargeSends is how many objects above largeObjectBytes may wait for their readers, and how many more for watchers.
+	// maxLargeSends limits how many objects above largeObjectBytes are being sent at once. Watches have a separate limit of the same size.
 	maxLargeSends    = 16
 	largeObjectBytes = 64 << 10
 	// sendLimit is how long a client may take to read an object.
 	sendLimit = 40 * time.Second
-	// turnPatience is long enough for a stalled reader to lose its slot.
+	// turnPatience is how long a request waits for a slot. It is long enough for a stalled reader to time out and free one.
 	turnPatience = time.Minute
 )
 
-// turns is what the requests of a server share.
+// turns holds the concurrency limits and locks that a server's requests share.
 type turns struct {
-	// callers admits one write of each caller and namespace, so that callers take turns in the queues behind it.
+	// callers allows one write at a time per caller and namespace, so that one caller cannot fill the later queues.
 	callers keylock.Set[[3]string]
 	// namespaces keeps concurrent writes from invalidating one another.
 	namespaces                     keylock.Set[string]
@@ -43,8 +44,8 @@ func newTurns() *turns {
 	}
 }
 
-// findParty returns whom the request counts against: its namespace, so that more tokens give a team no more turns, or
-// else its caller.
+// findParty returns the key under which the request counts against concurrency limits: its namespace, so that a team cannot get
+// more slots with more tokens, or else its caller.
 func (q *request) findParty() string {
 	if q.namespace != "" && q.snap.Namespace(q.namespace) != nil && q.who().May(acl.Namespace, q.namespace, "") {
 		return q.namespace
@@ -57,7 +58,7 @@ func (q *request) takeTurn(slots *keylock.Pool, what string) (release func(), er
 	if err := q.ctx.Err(); err != nil {
 		return nil, err
 	}
-	if release, ok := slots.TryAcquire(q.party); ok { // a long list then needs no timers
+	if release, ok := slots.TryAcquire(q.party); ok { // fast path, which saves a timer for each item of a long list
 		return release, nil
 	}
 	ctx, cancel := context.WithTimeout(q.ctx, turnPatience)
@@ -69,9 +70,9 @@ func (q *request) takeTurn(slots *keylock.Pool, what string) (release func(), er
 	return release, err
 }
 
-// dispatchWrite serves a write in its turn, from decoding its body to sending its answer.
+// dispatchWrite serves a write, and holds a slot from decoding the body until the response is sent.
 func (q *request) dispatchWrite() error {
-	address, _, _ := net.SplitHostPort(q.r.RemoteAddr) // it tells callers apart without access control
+	address, _, _ := net.SplitHostPort(q.r.RemoteAddr) // without access control, callers are told apart by address
 	q.snap = nil                                       // a waiting request must not keep an old state in memory
 	unlock, err := q.turns.callers.Lock(q.ctx, [3]string{q.party, rpc.Party(q.who()), address})
 	if err != nil {
@@ -87,7 +88,7 @@ func (q *request) dispatchWrite() error {
 	return q.dispatch()
 }
 
-// viewing runs work that decodes stored objects, and keeps none of them.
+// viewing runs work, which decodes stored objects, under the concurrency limit. The decoded objects are not kept.
 func (q *request) viewing(work func() error) error {
 	release, err := q.takeTurn(q.turns.views, "reads")
 	if err != nil {
@@ -97,8 +98,8 @@ func (q *request) viewing(work func() error) error {
 	return work()
 }
 
-// deliver passes the JSON of what produce returns to write, unless that is nil. A large text needs one of slots while
-// it is written. Without a free one it is dropped and produced again later, so that a waiting request holds no memory.
+// deliver encodes the result of produce as JSON and passes it to write, unless the result is nil. Writing a large result needs
+// a slot. If none is free, the result is dropped and produced again later, so that a waiting request holds no memory.
 func (q *request) deliver(slots *keylock.Pool, produce func() (any, error), write func([]byte) error) error {
 	var text []byte
 	encode := func() error {
@@ -155,7 +156,7 @@ func (o *output) flush() error {
 	return http.NewResponseController(o.q.w).Flush()
 }
 
-// limit sets the deadline for one write. It must be lifted, or over HTTP/2 it would end a quiet watch too.
+// limit sets the deadline for one write. The deadline must be cleared afterwards, or over HTTP/2 it would also end an idle watch.
 func (o *output) limit() (lift func()) {
 	if !o.begun {
 		o.begun = true
@@ -166,7 +167,7 @@ func (o *output) limit() (lift func()) {
 	return func() { _ = control.SetWriteDeadline(time.Time{}) }
 }
 
-// finish returns an error that can still be sent. After the headers, the client sees that the JSON is cut short.
+// finish returns the error only if the headers have not been sent yet. After that, the client just sees truncated JSON.
 func (o *output) finish(err error) error {
 	if !o.begun {
 		return err

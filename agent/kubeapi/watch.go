@@ -21,11 +21,10 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 )
 
-// bookmarkEvery is how often a watch tells its client how far it has come, and makes sure that its server still
-// follows a leader.
+// bookmarkEvery is how often a watch sends a bookmark, and checks that its server still has a leader.
 const bookmarkEvery = 15 * time.Second
 
-// event is a change that is to be sent. It only names its object, which may have to wait for a slow reader.
+// event is a pending watch event. It holds only the object's name, to save memory while it waits for a slow reader.
 type event struct {
 	kind   watch.EventType
 	reader *view.Reader
@@ -43,7 +42,7 @@ type watcher struct {
 	*request
 	selection selection
 	replay    *state.Replay
-	// reader shows the replay's state, or is nil. It remembers what it has decoded for the next entry.
+	// reader is the view of the replayed state, or nil. It is kept so that the next entry can reuse its cache.
 	reader *view.Reader
 	out    *output
 }
@@ -121,7 +120,8 @@ func (w *watcher) run(ctx context.Context, from uint64, initial bool, tables []s
 			due = false
 		case <-tick.C:
 			due = true
-			// A server that is cut off would stay silent for ever. The client may find another.
+			// End the watch if this server has lost the leader, so that the client can try another server. Otherwise it would
+			// never get another event.
 			last = w.catchUp() != nil
 		case <-timeout:
 			last = true
@@ -136,7 +136,7 @@ func (w *watcher) sendInitial(ctx context.Context) error {
 		return err
 	}
 	held := *w.request
-	held.ctx = ctx // which ends with the caller's token
+	held.ctx = ctx // ctx is cancelled when the caller's token becomes invalid
 	added := func(o kinds.Object) any { return watchLine{watch.Added, w.present(o)} }
 	if err := held.deliverAll(w.turns.events, w.viewOf(w.snap), w.selection, added, w.out.line); err != nil {
 		return err
@@ -158,7 +158,7 @@ func (w *watcher) drain(ctx context.Context) error {
 			}
 			return err
 		}
-		// A token that was deleted before this entry must not see it, and Hold looks only once a second.
+		// Authorize again for each entry. A token that was deleted before this entry must not see it, and Hold rechecks only once a second.
 		if w.ctx, err = rpc.Enter(w.r.Context(), w.cfg.Guard, rpc.HandlerDecides, "", nil); err != nil {
 			return err
 		}

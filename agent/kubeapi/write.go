@@ -20,8 +20,7 @@ import (
 // maxBodyBytes leaves room for an object's base64 and its managedFields, as in Kubernetes.
 const maxBodyBytes = 2 * kube.MaxObjectBytes
 
-// revision makes the object to store from the one that clients see now, which is nil if there is none. It may be called
-// again when the object has changed meanwhile.
+// revision computes the object to store from the current one, which is nil if there is none. It may be called again after a concurrent change.
 type revision func(current kinds.Object) (kinds.Object, error)
 
 func (q *request) create() error {
@@ -33,7 +32,7 @@ func (q *request) create() error {
 	if q.name = o.GetName(); q.name == "" {
 		return q.invalid(translate.Refusal{{Field: "metadata.name", Text: "Required value: name or generateName is required"}})
 	}
-	// An object that was saved from a cluster still has these.
+	// Clear the server-set fields that an object exported from a cluster still has.
 	o.SetResourceVersion("")
 	o.SetUID("")
 	return q.write("create", func(current kinds.Object) (kinds.Object, error) {
@@ -157,12 +156,13 @@ func (q *request) checkFields(res *kinds.Resource, strict []string) error {
 	return nil
 }
 
-// write stores a revision of the request's object, and answers with the result.
+// write stores the object that a revision function computes, and responds with the result.
 func (q *request) write(verb string, revise revision) error {
 	if err := q.authorize(verb); err != nil {
 		return err
 	}
-	// The answer shows the object. A patch would otherwise let a caller that may only write a Secret read it.
+	// Require read permission too, because the response contains the object. Otherwise a caller that may only write a Secret
+	// could read it with a patch.
 	if err := q.check(access{q.res, "get", q.namespace, q.name, ""}); err != nil && verb != "create" {
 		return err
 	}
@@ -191,7 +191,7 @@ func (q *request) write(verb string, revise revision) error {
 	return q.send(code, result)
 }
 
-// checkIdentity refuses an object that is not the one that the path names, or that rests on an earlier version of it.
+// checkIdentity refuses an object that does not match the request's path, or that is based on a stale version.
 func (q *request) checkIdentity(next, current kinds.Object) error {
 	if next.GetName() != q.name {
 		return apierrors.NewBadRequest(fmt.Sprintf("the name of the object (%s) does not match the name on the URL (%s)", next.GetName(), q.name))
@@ -206,8 +206,8 @@ func (q *request) checkIdentity(next, current kinds.Object) error {
 	return q.checkPreconditions(current, next.GetUID(), next.GetResourceVersion())
 }
 
-// checkPreconditions compares an object with the UID and version that the client expects, each of which may be empty.
-// A version is stale only if what clients can write has changed since, not if a derived status has.
+// checkPreconditions compares an object with the UID and resourceVersion that the client expects; either may be empty. A
+// version is stale only if a client-writable field has changed since, not if a derived status has.
 func (q *request) checkPreconditions(current kinds.Object, uid types.UID, version string) error {
 	if uid != "" && uid != current.GetUID() {
 		return q.conflict(fmt.Sprintf("Precondition failed: UID in precondition: %s, UID in object meta: %s", uid, current.GetUID()))
@@ -221,7 +221,7 @@ func (q *request) checkPreconditions(current kinds.Object, uid types.UID, versio
 	return nil
 }
 
-// writtenAt returns the index of the last change to what clients can write of the request's object.
+// writtenAt returns the index of the last change to the client-writable fields of the request's object.
 func (q *request) writtenAt() (index uint64) {
 	key := q.key()
 	if row := q.snap.Object(key); row != nil {

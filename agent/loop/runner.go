@@ -122,7 +122,7 @@ type looper struct {
 	c       Component
 	sub     *state.Subscription
 	held    bool          // scheduling was on hold at the reset
-	backoff time.Duration // zero while all is well
+	backoff time.Duration // zero unless the last proposal failed or was refused
 }
 
 // loop steps the component until ctx ends or the change feed fails. It returns nil when the pause after a snapshot
@@ -150,7 +150,7 @@ func (l *looper) loop(ctx context.Context) error {
 	}
 }
 
-// observe hands over all changes that are there and counts them.
+// observe passes all pending changes to the component, and returns their number.
 func (l *looper) observe() (int, error) {
 	n := 0
 	for range maxDrain {
@@ -187,7 +187,7 @@ func (l *looper) step(ctx context.Context, snap *state.Snapshot, info Step, bega
 	return wake
 }
 
-// propose proposes and tells the component what was refused.
+// propose submits the commands, and tells the component which ones were refused.
 func (l *looper) propose(ctx context.Context, cmds []fsm.Command) (refused int, err error) {
 	outcomes, err := l.Proposer.Propose(ctx, cmds...)
 	if err != nil {
@@ -214,7 +214,7 @@ func (l *looper) propose(ctx context.Context, cmds []fsm.Command) (refused int, 
 	return refused, nil
 }
 
-// wait blocks until changes may be there or wake is due; zero is never.
+// wait blocks until there may be new changes, or until the time wake. A zero wake means no timeout.
 func (l *looper) wait(ctx context.Context, wake time.Time) (due bool, err error) {
 	var rings <-chan time.Time
 	if !wake.IsZero() {

@@ -97,7 +97,7 @@ func toJSON(indent string, escapeHTML bool) any {
 	}
 }
 
-// explode nests the keys of a map at their slashes.
+// explode converts a map with slash-separated keys to nested maps.
 func explode(flat map[string]any) (map[string]any, error) {
 	out := map[string]any{}
 	parts := 0
@@ -123,7 +123,7 @@ func explode(flat map[string]any) (map[string]any, error) {
 	return out, nil
 }
 
-// merge makes a new map, in which over wins.
+// merge merges two maps into a new one. The values of over take precedence.
 func merge(under, over map[string]any) map[string]any {
 	out := maps.Collect(maps.All(under))
 	for k, v := range over {

@@ -17,9 +17,9 @@ const (
 	maxSyntaxDepth = 400
 	maxDepth       = 64 // for nested template calls and nested values
 	maxSteps       = 1_000_000
-	maxValue       = 2 * MaxBytes // the arguments of one call
-	maxMade        = 64 << 20     // all results and output
-	maxParsed      = 256 << 10    // YAML takes a hundred times its size
+	maxValue       = 2 * MaxBytes // limit on the arguments of one function call
+	maxMade        = 64 << 20     // limit on the total size of all function results and output
+	maxParsed      = 256 << 10    // parsing YAML takes a hundred times its size in memory
 	maxLayout      = 200
 	maxTime        = 5 * time.Second
 	wordBytes      = 16
@@ -101,7 +101,7 @@ func size(value any) (total int) {
 	return total
 }
 
-// metered wraps a function: it converts the arguments and charges the result.
+// metered wraps a template function, to convert its arguments and count its result against the budget.
 func (b *budget) metered(function any) func(...any) (any, error) {
 	f := reflect.ValueOf(function)
 	t := f.Type()

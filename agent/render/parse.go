@@ -35,7 +35,7 @@ const rootName = "<template>"
 type Template struct {
 	text, left, right string
 	trees             map[string]*parse.Tree
-	used              map[string]bool // functions
+	used              map[string]bool // the functions that the template calls
 	nodes             int
 }
 
@@ -47,7 +47,7 @@ type Error struct {
 	Excerpt string
 }
 
-// Error leaves the excerpt out, because a template may come from a secret file.
+// Error implements error. It omits the excerpt, because a template may come from a secret file.
 func (e *Error) Error() string {
 	return strings.TrimSuffix(fmt.Sprintf("line %d, column %d: %s; %s", e.Line, e.Column, e.Message, e.Hint), "; ")
 }
@@ -94,7 +94,7 @@ func (t *Template) parse(text string) (map[string]*parse.Tree, error) {
 
 const otherDelimiters = "if the braces are meant for another program, set left_delimiter and right_delimiter"
 
-// locate finds the action of a syntax error, since text/template names only a line.
+// locate finds the template action that caused a syntax error, since text/template reports only a line.
 func (t *Template) locate(err error) *Error {
 	_, message, _ := strings.Cut(strings.TrimPrefix(err.Error(), "template: "), ": ")
 	message, _, _ = strings.Cut(message, " started at "+rootName)
@@ -138,7 +138,7 @@ func (t *Template) locate(err error) *Error {
 	return t.fault(starts[i-1], message, hint)
 }
 
-// visit checks the functions below a node, and adds the calls that bound a rendering.
+// visit checks the function calls below a parse tree node, and inserts calls that enforce the rendering's limits.
 func (t *Template) visit(node parse.Node, known functions, depth int) *Error {
 	t.nodes++
 	if depth > maxSyntaxDepth || t.nodes > maxNodes {
@@ -226,7 +226,7 @@ func action(at parse.Pos, function string) parse.Node {
 // builtins are the functions of text/template that allocate nothing, and so are not replaced.
 var builtins = []string{"and", "or", "not", "index", "slice", "lt", "le", "gt", "ge"}
 
-// refused are functions of other tools, with what to do instead.
+// refused maps unsupported functions of other template tools to advice on what to use instead.
 var refused = map[string]string{
 	"plugin writeToFile":              "a template cannot run programs, and writes only to its destination",
 	"pkiCert caLeaf caRoots":          "Steppe issues no certificates to tasks: keep them in a variable",

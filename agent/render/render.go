@@ -17,16 +17,16 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Source is what a template reads. An empty namespace is the task's. An error says why there is
-// no answer now, and becomes part of Result.Missing.
+// Source provides the data that a template reads. An empty namespace means the task's own. An error means that the value is not
+// available at present, and is added to Result.Missing.
 type Source interface {
-	// Variable is nil when there is none.
+	// Variable returns a variable, or nil if it does not exist.
 	Variable(namespace, path string) (*model.Variable, error)
 	Variables(namespace, prefix string) ([]*model.Variable, error)
 	// Instances returns the instances of a service. For an empty name, it returns one instance of each service.
 	Instances(service string) ([]*model.ServiceRegistration, error)
 	Env(name string) (string, bool)
-	// File fails the rendering with any error but fs.ErrNotExist.
+	// File reads a file. Any error other than fs.ErrNotExist fails the rendering.
 	File(path string) (string, error)
 }
 
@@ -38,7 +38,7 @@ type Input struct {
 	Strict bool
 }
 
-// Result is a rendering. Text is valid when nothing is missing.
+// Result is the outcome of rendering a template. Text is valid only if Missing is empty.
 type Result struct {
 	Text    string
 	Missing []string
@@ -61,7 +61,7 @@ type run struct {
 	scratch map[string]any
 }
 
-// Render runs the template. It goes on after a missing value, to ask for the others too.
+// Render executes the template. It continues after a missing value, so that all needed values are requested at once.
 func (t *Template) Render(in Input) (Result, error) {
 	r := &run{in: in, text: t.text, scratch: map[string]any{}, budget: budget{deadline: time.Now().Add(maxTime)}}
 	r.set = r.bind(t, r.functions())

@@ -14,8 +14,8 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
-// sprig are the common functions of the Sprig library. The library itself reads the agent's
-// environment, asks DNS, makes random values and has no bounds.
+// sprig reimplements the common functions of the Sprig library. The library itself is not used, because it reads the agent's
+// environment, queries DNS, generates random values and has no limits.
 func (r *run) sprig() functions {
 	pad := func(n int, s string) string { return repeat(n, " ") + replaceAll("\n", "\n"+repeat(n, " "), s) }
 	out := functions{}

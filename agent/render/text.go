@@ -105,7 +105,7 @@ func join(sep string, list []string) string {
 	return strings.Join(list, sep)
 }
 
-// indent leaves empty lines empty.
+// indent indents every non-empty line of a text.
 func indent(n int, s string) string {
 	lines := split("\n", s)
 	room(len(lines), n)
@@ -175,7 +175,7 @@ func equal(a, b any) bool {
 	return reflect.DeepEqual(a, b)
 }
 
-// contains finds an element of a list, or a part of a text.
+// contains reports whether a list contains an element, or a text contains a substring.
 func contains(v, list any) bool {
 	if text, ok := list.(string); ok {
 		return strings.Contains(text, fmt.Sprint(v))

@@ -157,7 +157,7 @@ func (m Machine) ForgetMembership() error {
 // variableKeys matches the files of the keys that encrypt variables.
 const variableKeys = "variables-*"
 
-// KeepVariableKeys copies the keys of the variables to where ForgetMembership leaves them.
+// KeepVariableKeys copies the keys that encrypt variables to a place where ForgetMembership does not delete them.
 func (m Machine) KeepVariableKeys() error {
 	files, err := filepath.Glob(filepath.Join(m.path(trust.KeysDir), variableKeys))
 	for _, file := range files {

@@ -33,7 +33,7 @@ const methodPrefix = "/steppe/"
 // conn is the connection to one agent; it reconnects by itself. It implements
 // Caller.
 type conn struct {
-	addr   string // for messages
+	addr   string // used in error messages
 	cc     *grpc.ClientConn
 	tunnel bool // the other side is a node
 
@@ -120,7 +120,7 @@ func (c *conn) ready(ctx context.Context) error {
 		}
 		if !c.cc.WaitForStateChange(wctx, state) {
 			if _, givenUp := errors.AsType[*model.Error](context.Cause(ctx)); givenUp {
-				// As when another server has become the leader. Nothing was sent, so the call may go there.
+				// The call was abandoned, for example because the leader changed. Nothing was sent, so it can be retried on another server.
 				return c.unreachable(errors.New("it did not accept a connection in time"))
 			}
 			if err := ctx.Err(); err != nil {

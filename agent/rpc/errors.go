@@ -133,8 +133,8 @@ func fromStatus(ctx context.Context, err error, trailer metadata.MD) error {
 	return model.Errorf(model.CodeUnavailable, "%s: %s", errtext.ConnectionFailed, strings.TrimPrefix(st.Message(), "connection error: "))
 }
 
-// NodeFailure says in an operator's words that a call did not reach the node with a name, or was cut off. It returns
-// nil for any other outcome, such as an error that the node has sent.
+// NodeFailure returns a readable error if a call did not reach the named node, or was cut off. It returns nil for any other
+// outcome, such as an error that the node has sent.
 func NodeFailure(name string, err error) error {
 	switch {
 	case err == nil:
@@ -166,12 +166,12 @@ func notLeader(name string) error {
 	return model.Errorf(model.CodeNotLeader, "%s: this server does not lead", name)
 }
 
-// outcomeUnknown is what a caller gets when the leader it asked was superseded.
+// outcomeUnknown is the error for a call whose leader was replaced before it answered.
 func outcomeUnknown(name string) error {
 	return model.Errorf(model.CodeUnavailable, "%s: leadership changed while the request was in flight; it may or may not have been applied", name)
 }
 
-// protocolErrorf is for a peer that breaks the order of messages.
+// protocolErrorf returns the error for a peer that sends messages out of order.
 func protocolErrorf(format string, args ...any) error {
 	return model.Errorf(model.CodeInvalid, "protocol error: %s", fmt.Sprintf(format, args...))
 }

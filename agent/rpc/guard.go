@@ -49,7 +49,7 @@ func admitHeaders(peer Peer, md metadata.MD) error {
 	return nil
 }
 
-// admitPeer refuses a client that calls a server's method, or speaks for another node.
+// admitPeer refuses a client agent that calls a server-only method, or acts on behalf of another node.
 func (s *Server) admitPeer(ctx context.Context, spec Spec, req Message) error {
 	peer := PeerOf(ctx)
 	needs := spec.needs(req)

@@ -137,7 +137,7 @@ func (p pipeCallerEnd) Recv(func() Message) (Message, error) {
 	}
 }
 
-// drain returns what the handler sent before it ended, then why it ended.
+// drain returns the messages that the handler sent before it ended, and then the handler's result.
 func (p pipeCallerEnd) drain() (Message, error) {
 	select {
 	case m := <-p.down:

@@ -3,11 +3,10 @@ package rpc
 import "time"
 
 const (
-	// MaxMessageBytes bounds one request, response or stream message. A job with
-	// its submission, a plan of thousands of placements and a log chunk fit well;
-	// a sender that needs more pages or streams.
+	// MaxMessageBytes limits one request, response or stream message. A job with its submission, a plan of thousands of
+	// placements or a log chunk fits easily. Larger data must be paginated or streamed.
 	MaxMessageBytes = 64 << 20
-	// maxErrorBytes bounds the text of an error that travels (a header block).
+	// maxErrorBytes limits the text of an error that is sent over the network, because it must fit in a header block.
 	maxErrorBytes = 32 << 10
 	// maxHeaderBytes bounds a header block: an error text, percent-encoded.
 	maxHeaderBytes = 256 << 10
@@ -33,7 +32,7 @@ const (
 	laneCallBytes = 64 << 10
 	// laneAgain is how long to wait before trying again to open a lane to a peer that refused one.
 	laneAgain = 30 * time.Second
-	// clientIdle closes pooled connections that carried nothing for so long.
+	// clientIdle is how long a pooled connection may be idle before it is closed.
 	clientIdle = time.Minute
 	// maxPoolConns bounds a pool; beyond it, idle connections are dropped first.
 	maxPoolConns = 1024

@@ -129,15 +129,15 @@ func (s *Stream[S, R]) Recv() (*R, error) {
 	return m.(*R), nil
 }
 
-// CloseSend tells the other side that nothing more comes; Recv goes on. On a
-// handler's end it does nothing: a handler ends its stream by returning.
+// CloseSend tells the other side that no more messages follow; Recv keeps working. On a handler's end it does nothing, because
+// a handler ends its stream by returning.
 func (s *Stream[S, R]) CloseSend() error { return s.wire.CloseSend() }
 
 // Close ends the stream in both directions and frees it. On a handler's end it
 // does nothing.
 func (s *Stream[S, R]) Close() { s.wire.Close() }
 
-// Caller reaches handlers, wherever they are.
+// Caller calls RPC handlers, either in this process or on another agent.
 type Caller interface {
 	// Invoke calls a method. resp makes an empty response to decode into.
 	Invoke(ctx context.Context, spec Spec, req Message, resp func() Message) (Message, error)

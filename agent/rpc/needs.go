@@ -96,7 +96,7 @@ func (n Needs) Allows(who *acl.Principal, name string) bool {
 	return slices.ContainsFunc(n.AnyOf, func(c acl.Capability) bool { return who.May(n.Resource, name, c) })
 }
 
-// Check is Allows with a refusal that says what is missing.
+// Check is like Allows, but returns an error that names the missing permission.
 func (n Needs) Check(who *acl.Principal, name string) error {
 	if n.Allows(who, name) {
 		return nil

@@ -30,7 +30,7 @@ type ObjectRequest interface {
 // NodeRequest is implemented by the requests of NodeOnly methods.
 // Without it, a caller with a node's certificate is refused.
 type NodeRequest interface {
-	// Claims returns the nodes and allocations that the request speaks for. All must be the caller's own.
+	// Claims returns the nodes and allocations on whose behalf the request is made. All must belong to the calling node.
 	Claims() (nodeIDs, allocIDs []string)
 }
 

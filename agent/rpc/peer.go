@@ -14,7 +14,7 @@ import (
 	"github.com/steppe-project/steppe/model/join"
 )
 
-// Peer is who sent a request.
+// Peer describes the sender of a request.
 type Peer struct {
 	// Local is true for a call from the same process.
 	Local bool
@@ -63,8 +63,8 @@ func PrincipalOf(ctx context.Context) *acl.Principal {
 	return unguarded
 }
 
-// Party returns the name under which a principal takes turns at what callers share. The tasks of a namespace count as
-// one, because a job can have any number of identities.
+// Party returns the key under which a principal counts against shared concurrency limits. All tasks of a namespace share one
+// key, because a job can have any number of identities.
 func Party(who *acl.Principal) string {
 	if who.Workload != nil {
 		return "tasks of " + who.Workload.Namespace
@@ -78,8 +78,7 @@ func withPeer(ctx context.Context, p Peer) context.Context {
 	return context.WithValue(ctx, peerCtx{}, p)
 }
 
-// PeerOf returns who sent the request that ctx belongs to; Local when ctx
-// belongs to none that came over the network.
+// PeerOf returns the sender of the request that ctx belongs to. The result has Local set unless the request came over the network.
 func PeerOf(ctx context.Context) Peer {
 	if p, ok := ctx.Value(peerCtx{}).(Peer); ok {
 		return p
@@ -103,7 +102,7 @@ func peerOf(ctx context.Context) Peer {
 	return out
 }
 
-// connInfo is what the connection's own handshake found out.
+// connInfo holds the peer details from the connection's handshake.
 type connInfo struct {
 	name, region, agentID string
 	role                  Role

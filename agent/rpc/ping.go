@@ -2,11 +2,10 @@ package rpc
 
 import "github.com/tinylib/msgp/msgp"
 
-// Ping is answered by every Server: it tells that the agent is reached and runs.
+// Ping is answered by every Server. It shows that the agent is reachable and running.
 var Ping = Method[Nothing, Nothing]{Name: "Agent.Ping", Idempotent: true, Needs: Public}
 
-// Nothing is a message without content. What a later version may put in is
-// skipped.
+// Nothing is an empty message. Decoding skips any fields that a later version adds.
 type Nothing struct{}
 
 // MarshalMsg implements Message.

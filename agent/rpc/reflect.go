@@ -25,7 +25,7 @@ type coded interface {
 // layout says how the values of a type are encoded.
 type layout struct {
 	coded  bool
-	fields []field // of a struct without a codec
+	fields []field // set only for a struct without its own codec
 }
 
 type field struct {
@@ -61,9 +61,9 @@ func fieldsOf(t reflect.Type) (fields []field) {
 	return fields
 }
 
-// hasOwnCodec is false for a struct that only inherits the methods of an embedded field, such as
-// msg.WriteOptions: those would encode that field and drop all others. Reflection does not say where
-// a method comes from, so this compares what the struct and the field encode.
+// hasOwnCodec reports whether a type has its own generated codec. Methods that are promoted from an embedded field, such as
+// msg.WriteOptions, do not count, because they would encode only that field. Reflection cannot tell where a method comes from,
+// so this compares the encodings of the struct and the field.
 func hasOwnCodec(t reflect.Type) bool {
 	own, ok := reflect.New(t).Interface().(coded)
 	for i := 0; ok && t.Kind() == reflect.Struct && i < t.NumField(); i++ {

@@ -30,7 +30,7 @@ type Config struct {
 	Pool *Pool
 	// Regions finds other regions. If it is nil, a call's target region is ignored.
 	Regions Regions
-	// Tunnels are the nodes connected here; nil when the agent is no server.
+	// Tunnels holds the tunnels of the nodes that are connected to this server. It is nil on a client agent.
 	Tunnels *Tunnels
 	// Guard checks every call against its method's Needs; nil checks no token.
 	Guard Guard
@@ -336,7 +336,7 @@ func (s *Server) dispatchStream(ctx context.Context, st grpc.ServerStream, h *ha
 	if PeerOf(ctx).Role == RoleClient && h.spec.Needs.ofAgents() {
 		return errNoServer
 	}
-	// Opening waits for a leader; once messages flow nothing is repeated.
+	// Only opening the stream waits for a leader and is retried. Once messages flow, a failure is final.
 	leader, err := follow(ctx, s, h.spec,
 		func() (*clientWire, error) { return nil, nil },
 		func(_ context.Context, leader *conn) (*clientWire, error) {

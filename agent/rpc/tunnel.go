@@ -16,12 +16,11 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// tunnelMethod carries a byte stream from a client agent to a server. The first
-// message up says who it is, the first one down accepts; all others are bytes of
-// a gRPC connection on which the server is the client.
+// tunnelMethod carries a byte stream from a client agent to a server. The node's first message identifies it, and the server's
+// first message accepts the tunnel. All further messages carry a nested gRPC connection, on which the server is the client.
 //
-// A nested connection gets gRPC's flow control, streams and errors. Replies framed in the
-// session stream would need their own.
+// A nested connection reuses gRPC's flow control, streams and errors. Sending the calls over the session stream would mean
+// reimplementing those.
 var tunnelMethod = StreamMethod[tunnelFrame, tunnelFrame]{Name: "Agent.Tunnel", Inside: true, Needs: NodeOnly}
 
 // tunnelFrame is one message of a tunnel: an array of node id, secret, data.
@@ -84,11 +83,11 @@ func ServeTunnel(ctx context.Context, c Caller, hello NodeHello, srv *Server) er
 	if err := st.Send(&tunnelFrame{nodeID: hello.NodeID, secret: hello.Secret}); err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
-	if _, err := st.Recv(); err != nil { // accepted, or the reason why not
+	if _, err := st.Recv(); err != nil { // the server either accepts the tunnel or returns an error
 		return tunnelEnd(ctx, err)
 	}
-	// The gRPC server starts with the first bytes: until then the tunnel idles
-	// for free, and there is no handshake that could time out.
+	// Start the gRPC server only when the first bytes arrive. Until then an idle tunnel costs nothing, and there is no
+	// handshake that could time out.
 	first, err := st.Recv()
 	if err != nil {
 		return tunnelEnd(ctx, err)
@@ -201,8 +200,7 @@ func (c *tunnelConn) LocalAddr() net.Addr { return tunnelAddr{} }
 // RemoteAddr implements net.Conn.
 func (c *tunnelConn) RemoteAddr() net.Addr { return tunnelAddr{} }
 
-// SetDeadline implements net.Conn: the stream below has no deadlines, its
-// keep-alive ends it.
+// SetDeadline implements net.Conn, and does nothing. The underlying stream has no deadlines, and relies on keep-alives to detect a dead peer.
 func (c *tunnelConn) SetDeadline(time.Time) error { return os.ErrNoDeadline }
 
 // SetReadDeadline implements net.Conn.

@@ -28,7 +28,7 @@ type TunnelsConfig struct {
 	Authorize func(ctx context.Context, hello NodeHello) error
 	// Max bounds the number of tunnels; zero means DefaultMaxTunnels.
 	Max int
-	// Logger gets what goes wrong.
+	// Logger receives tunnel errors.
 	Logger *slog.Logger
 }
 
@@ -46,10 +46,10 @@ type Tunnels struct {
 // maxWhere limits the size of the where cache, which is cleared when it is full.
 const maxWhere = 100_000
 
-// tunnel is one registered node.
+// tunnel is the tunnel of one connected node.
 type tunnel struct {
 	caller *lazyConn
-	close  func() // ends it
+	close  func() // closes the tunnel
 }
 
 // NewTunnels makes an empty registry.
@@ -160,7 +160,7 @@ func (l *lazyConn) get() (*conn, error) {
 	}
 	var once sync.Once
 	c, err := newConn(l.name, true, func(context.Context) (net.Conn, error) {
-		err := error(net.ErrClosed) // the tunnel is one connection, once
+		err := error(net.ErrClosed) // a tunnel can be dialled only once
 		once.Do(func() { err = nil })
 		return l.nc, err
 	})

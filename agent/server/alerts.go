@@ -10,8 +10,8 @@ import (
 	"github.com/steppe-project/steppe/agent/server/observe/alerts"
 )
 
-// removalMemory is how long a dead server that autopilot has removed is still reported to the rules for alerts. It is
-// longer than the time for which a server must be down.
+// removalMemory is how long a dead server that autopilot has removed is still reported to the alert rules. It is longer than a
+// server must be down to trigger an alert.
 const removalMemory = 20 * time.Minute
 
 // removedServers remembers the dead servers that autopilot has removed. A server without a vote is removed at once,

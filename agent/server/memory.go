@@ -22,8 +22,8 @@ func (s *Server) returnMemory(ctx context.Context) {
 		churn := s.deps.Store.Churn().Total()
 		if churn-seen < quietChurn && churn-returned > state.FeedBytes {
 			returned = churn
-			go func() { // not waited for: a large heap must not delay the agent's end
-				runtime.GC() // pooled buffers survive one collection
+			go func() { // not waited for, so that a large heap does not delay shutdown
+				runtime.GC() // an extra collection, because pooled buffers survive the first one
 				debug.FreeOSMemory()
 			}()
 		}

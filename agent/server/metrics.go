@@ -203,7 +203,7 @@ func (c catalogFigures) Collect(ch chan<- prometheus.Metric) {
 		gauge(instancesDesc, instances[status], status)
 	}
 	gauge(usedDesc, snap.Count(state.TableServiceAddresses))
-	if snap.ServiceNetwork() != nil { // zero would raise alerts before the first service
+	if snap.ServiceNetwork() != nil { // omitted before the first service, when a zero would trigger alerts
 		gauge(freeDesc, snap.FreeAddresses())
 	}
 }

@@ -156,7 +156,7 @@ type Deps struct {
 	// Now returns the cluster's time, for comparisons with timestamps in the state; nil means Host.Now. Node
 	// leases use the machine's monotonic clock instead.
 	Now func() time.Time
-	// Wall is the clock that Host reads; nil means that of the machine.
+	// Wall is the clock that Host reads; nil means the machine's clock.
 	Wall *timekeeper.Wall
 	// LeaderTasks, if set, returns further work for each of this server's terms.
 	LeaderTasks func() []loop.Task
@@ -328,7 +328,7 @@ func (s *Server) register() {
 	coldstart.New(coldstart.Config{Store: d.Store, Heard: s.lease.Renewed, Now: d.Now}).Register(srv)
 }
 
-// writeRecord lets the handlers of variables, which are made first, reach those of objects.
+// writeRecord forwards a call from the variable handlers to the object handlers, which are constructed after them.
 func (s *Server) writeRecord(ctx context.Context, r *msg.VariableRequest) (*msg.VariableResponse, error) {
 	return s.objects.WriteRecord(ctx, r)
 }

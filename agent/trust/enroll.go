@@ -42,7 +42,7 @@ type answer struct {
 	Removed bool `json:",omitempty"`
 }
 
-// Removed is the refusal of a client that the cluster has purged or revoked. The client stops its tasks.
+// Removed is the error sent to a client that the cluster has purged or revoked. The client then stops its tasks.
 type Removed struct{ Err error }
 
 // Error implements error.
@@ -51,7 +51,7 @@ func (r Removed) Error() string { return r.Err.Error() }
 // Unwrap returns the refusal.
 func (r Removed) Unwrap() error { return r.Err }
 
-// Answer serves one request on a connection. Its error is also what the peer was told.
+// Answer serves one request on a connection. Any error that it returns has also been sent to the peer.
 func Answer(ctx context.Context, conn *tls.Conn, decide func(context.Context, Request) (*Grant, error)) error {
 	var r Request
 	if err := json.NewDecoder(io.LimitReader(conn, requestBytes)).Decode(&r); err != nil {

@@ -55,7 +55,7 @@ const (
 // Dir is an agent's data directory.
 type Dir string
 
-// Path is that of a file in the directory.
+// Path returns the path of a file in the directory.
 func (d Dir) Path(name string) string { return filepath.Join(string(d), name) }
 
 // read returns nil for a file that does not exist.
@@ -216,10 +216,10 @@ func (d Dir) AddServerKeys(keys map[string][]byte) error {
 	return nil
 }
 
-// Grant is a server's answer.
+// Grant is a server's response to a join or renewal request.
 type Grant struct {
 	Chain      [][]byte
-	Stage      port.Stage        // the server's
+	Stage      port.Stage        // the answering server's stage
 	ServerKeys map[string][]byte // for servers
 	// GossipKeys, and the servers' addresses in Gossip and WAN, are sent only to joining agents.
 	GossipKeys  [][]byte

@@ -30,7 +30,7 @@ type attribute struct{ name, text, earlier string }
 // NewJob begins a job file.
 func NewJob(id string) *Block { return new(Block).Add("job", id) }
 
-// Metered has meter called with the size of all that is added to the block, or to its later children.
+// Metered registers meter to be called with the size of everything added to the block, or to children added later.
 func (b *Block) Metered(meter func(bytes int)) *Block {
 	b.meter = meter
 	return b

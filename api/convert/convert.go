@@ -34,7 +34,7 @@ type Source struct {
 
 // Options holds the conversion settings that do not come from the files.
 type Options struct {
-	// Namespace is that of objects which name none; "" is the default one.
+	// Namespace is used for objects that name none; "" means the default namespace.
 	Namespace string
 	// Exposed, if set, looks up the ports in an image's EXPOSE instructions.
 	Exposed func(image string) (ports []int, known bool)
@@ -52,7 +52,7 @@ type Options struct {
 	Waits bool
 	// Defined, if set, tells whether the cluster has the definition of a kind. Definitions and their objects are then kept.
 	Defined func(apiVersion, kind string) bool
-	// OlderRoutes, if set, tells whether it is too old for compression and CORS.
+	// OlderRoutes, if set, reports whether the cluster is too old to support compression and CORS on routes.
 	OlderRoutes func() bool
 	// Env (as os.Environ gives it), EnvFiles, Profiles and Project are for Compose.
 	Env, EnvFiles, Profiles []string

@@ -5,14 +5,14 @@ import "github.com/steppe-project/steppe/model/policy"
 // Network is the state of the cluster's network.
 type Network int
 
-// The states. A network that is unknown, because no cluster can be asked, gets policies like one that is on.
+// The network states. If the state is unknown because there is no cluster to ask, policies are generated as if the network were on.
 const (
 	NetworkOff Network = iota
 	NetworkUnknown
 	NetworkOn
 )
 
-// EnableNetwork is the remedy for what is not converted while the network is off.
+// EnableNetwork is the advice shown for settings that cannot be converted while the network is off.
 const EnableNetwork = "run steppe network enable"
 
 // NetworkIs reports whether the cluster's network is in a state.
@@ -27,6 +27,6 @@ func (o Options) NetworkIs(state Network) bool {
 type Policy struct {
 	policy.Policy
 	From Place
-	// Optional is set if its files are also applied, without it, while the network is off.
+	// Optional is set if the policy may be skipped while the network is off, so that the rest of its files still apply.
 	Optional bool
 }

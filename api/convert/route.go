@@ -8,9 +8,8 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 )
 
-// UsualWeight is that of a converted route which shares its requests with no other. Jobs are updated one at a time, so
-// a route that gains a canary or moves to another service is in two jobs for a moment. Without weights, the two would
-// conflict.
+// UsualWeight is the weight of a converted route that does not split traffic. Jobs are updated one at a time, so a route that
+// gains a canary or moves to another service is briefly in two jobs. Without weights, the two would conflict.
 const UsualWeight = 100
 
 // AddRoute appends a route block to a service block.
@@ -51,7 +50,7 @@ func (b *Block) AddRoute(r *model.Route) {
 	}
 }
 
-// FitRoute takes from a route what the cluster is too old for, and returns a note on that, or "".
+// FitRoute removes the route settings that the cluster is too old to support, and returns a note about them, or "".
 func (o Options) FitRoute(r *model.Route) string {
 	if r.FeatureLevel() < feature.Sharing || o.OlderRoutes == nil || !o.OlderRoutes() {
 		return ""
@@ -68,7 +67,7 @@ func (b *Block) setGiven(name string, value any) *Block {
 	return b.Set(name, value)
 }
 
-// DescribeGuards returns the end of a sentence that says whom a route turns away, or "" if it is open.
+// DescribeGuards returns the end of a sentence that describes a route's access restrictions, or "" if it has none.
 func DescribeGuards(r *model.Route) string {
 	var guards []string
 	if r.BasicAuth != nil {

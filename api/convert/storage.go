@@ -17,8 +17,8 @@ type VolumeQuery struct {
 	WantsCSI bool
 }
 
-// Stored says which volumes of a name a cluster has. They may hold data, so a conversion never turns from one type
-// to the other without a note.
+// Stored describes the cluster's existing volumes with a given name. They may hold data, so a conversion never switches between
+// host and CSI volumes without a note.
 type Stored struct {
 	Host bool
 	// CSI has at least PluginID, and for NFS ExternalID. It is nil if there is no such volume.
@@ -44,7 +44,7 @@ func (o Options) PluginFor(name string) string {
 	if i < 0 {
 		i = slices.IndexFunc(plugins, func(p *model.CSIPlugin) bool { return p.Provider == name })
 	}
-	if i < 0 || plugins[i].ID == model.NFSPlugin { // it mounts exports, and cannot make one
+	if i < 0 || plugins[i].ID == model.NFSPlugin { // the NFS plugin can mount exports, but not create them
 		return ""
 	}
 	return plugins[i].ID

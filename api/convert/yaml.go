@@ -48,7 +48,7 @@ var (
 // Recognize detects the format of a file's content. It returns "" for a job file or anything else.
 func Recognize(data []byte) Format {
 	switch data = textfile.Decode(data); {
-	case jobStart().Match(data): // it may hold YAML in a template
+	case jobStart().Match(data): // a job file may contain YAML in a template
 		return ""
 	case kubernetesKey().Match(data):
 		return Kubernetes

@@ -26,7 +26,7 @@ type evaluator struct {
 // value evaluates an expression. If it returns false, the error has been recorded.
 func (e *evaluator) value(expr hclsyntax.Expression, ctx *hcl.EvalContext) (cty.Value, bool) {
 	if e.meter.Fault() != nil {
-		return cty.DynamicVal, false // it is recorded already
+		return cty.DynamicVal, false // the error is already recorded
 	}
 	before := len(e.diags.list)
 	r := &rewriter{e: e, ctx: ctx}

@@ -39,8 +39,8 @@ var distinctFunc = function.New(&function.Spec{
 // maxElementTypes bounds the different types in a tuple that tupleAsList unifies.
 const maxElementTypes = 16
 
-// tupleAsList makes a list of a tuple. It returns any other value, and a tuple whose elements
-// do not plainly become the given type, as it is.
+// tupleAsList converts a tuple to a list. It returns the value unchanged if it is not a tuple, or if its elements have no
+// simple conversion to the given type.
 func tupleAsList(value cty.Value, element cty.Type) cty.Value {
 	if !value.Type().IsTupleType() || !value.IsKnown() || value.IsNull() || value.IsMarked() || value.LengthInt() == 0 {
 		return value
@@ -84,7 +84,7 @@ func convertValue(value cty.Value, want cty.Type) (cty.Value, error) {
 	return convert.Convert(value, want)
 }
 
-// convertingLists makes a function convert its lists and sets itself, which HCL would do before the call.
+// convertingLists wraps a function so that it converts its own list and set arguments, instead of HCL doing so, slowly, before the call.
 func convertingLists(f function.Function) function.Function {
 	params := f.Params()
 	fixed := len(params)

@@ -36,7 +36,7 @@ func (p Positions) alias(path model.Path, at hcl.Range) {
 	}
 }
 
-// Bounds of the aliases. Beyond them a problem is shown at the block around it.
+// Limits on the recorded aliases. Beyond them, a problem is reported at the enclosing block.
 const (
 	maxAliasCount = 50_000
 	maxAliasPath  = 512

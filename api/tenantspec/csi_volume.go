@@ -83,7 +83,7 @@ func CSIVolume(name string, src []byte) (*model.CSIVolume, error) {
 	}
 	r := &treeReader{}
 	v := &model.CSIVolume{}
-	var old model.CSIVolumeCapability // files for old versions of Nomad have one, at the top level
+	var old model.CSIVolumeCapability // files for old Nomad versions have a single capability, at the top level
 	var export string
 	r.fields(items, setters{
 		"type": r.text(new(string)), "id": r.text(&v.ID), "name": r.text(&v.Name), "namespace": r.text(&v.Namespace),
@@ -130,7 +130,7 @@ func CSIVolume(name string, src []byte) (*model.CSIVolume, error) {
 	return v, nil
 }
 
-// setters says what to do with each setting of a block.
+// setters maps each setting of a block to the function that stores it.
 type setters map[string]func(*hcltree.Item)
 
 // treeReader fills in a value from a tree, and keeps the first error.
@@ -172,7 +172,7 @@ func asText(v *hcltree.Value) (string, bool) {
 	if v.Literal == cty.NilVal || !v.Literal.IsKnown() || v.Literal.IsNull() {
 		return "", false
 	}
-	if v.Literal.Type() == cty.Number && v.Literal.AsBigFloat().MantExp(nil) > 1024 { // its digits would fill the memory
+	if v.Literal.Type() == cty.Number && v.Literal.AsBigFloat().MantExp(nil) > 1024 { // formatting such a number would exhaust memory
 		return "", false
 	}
 	text, err := convert.Convert(v.Literal, cty.String)

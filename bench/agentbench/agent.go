@@ -148,7 +148,7 @@ func (a *agent) driver(ctx context.Context, name string) (bool, error) {
 	}
 }
 
-// stop ends the agent and removes what it was started from.
+// stop stops the agent and removes its files.
 func (a *agent) stop() error {
 	if err := a.cmd.Process.Signal(os.Interrupt); err != nil {
 		return err
@@ -171,11 +171,11 @@ func (a *agent) tail() string {
 	return string(b[max(0, len(b)-tailBytes):])
 }
 
-// usage is what all processes of the agent's binary cost together.
+// usage is the total resource usage of all processes that run the agent's binary.
 type usage struct {
 	agent, drivers, shims float64       // PSS in MB
 	anonymous             float64       // the part of the PSS that no file backs
-	processes             int           // all of them
+	processes             int           // number of agent, driver and shim processes
 	cpu                   time.Duration // since their start
 }
 
@@ -200,7 +200,7 @@ func (a *agent) usage() (usage, error) {
 		}
 		pss, cpu, err := proc.Cost(dir)
 		if err != nil {
-			continue // it has just ended
+			continue // the process has just exited
 		}
 		anonymous, err := proc.Memory(dir, "Pss_Anon")
 		if err != nil {

@@ -61,7 +61,7 @@ func serveImages() (*images, error) {
 	return out, errors.Join(err, push(out.large, randomFiles(), v1.Config{}))
 }
 
-// randomFiles are as compressible as programs are: about by half.
+// randomFiles generates files that compress by about half, as programs do.
 func randomFiles() map[string][]byte {
 	rng := rand.New(rand.NewPCG(1, 2))
 	files := make(map[string][]byte, pullFiles)

@@ -23,12 +23,12 @@ import (
 
 // scale holds the sizes and durations of the measurements.
 type scale struct {
-	submissions int           // of each driver
-	tasks       int           // of one job
+	submissions int           // job submissions to time for each driver
+	tasks       int           // number of tasks in the large job
 	extra       int           // extra tasks for measuring memory per task
-	wakeUps     int           // first containers after an idle time
-	settle      time.Duration // before memory is read
-	idle        time.Duration // over which CPU time is counted
+	wakeUps     int           // how often to time the first container start after an idle period
+	settle      time.Duration // wait before memory is measured
+	idle        time.Duration // period over which idle CPU time is measured
 }
 
 var (

@@ -120,7 +120,7 @@ func (m *measurer) remove(ctx context.Context, id string) error {
 	return err
 }
 
-// drivers are those to measure.
+// drivers returns the drivers to measure.
 func (m *measurer) drivers(ctx context.Context) ([]string, error) {
 	out := []string{"raw_exec"}
 	ok, err := m.agent.driver(ctx, "exec")

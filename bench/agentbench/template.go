@@ -40,7 +40,7 @@ func (m *measurer) templates(ctx context.Context) error {
 	if err := errors.Join(err, m.newPassword(ctx, "steady"), m.newPassword(ctx, "rotated")); err != nil {
 		return err
 	}
-	var took [2][]time.Duration // by number of templates; in turns, so that both meet the same load
+	var took [2][]time.Duration // by number of templates; runs alternate, so both see the same load
 	for i := range 2 * m.size.submissions {
 		job := m.reader("raw_exec", 1, i%2, "steady")
 		d, err := m.submit(ctx, job)

@@ -25,7 +25,7 @@ import (
 )
 
 func compareInBucket() {
-	// Random names that are added over time put the neighbours in a directory into different packs.
+	// Adding files with random names over time spreads the files of one directory across different packs.
 	const backups = 10
 	data := newPrograms()
 	compareRestores("small files", backups, func(dir string) {

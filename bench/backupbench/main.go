@@ -104,11 +104,11 @@ func (t tool) run(verb, repository, dir string) (ms, mb float64) {
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Env = append(os.Environ(), "RESTIC_PASSWORD=bench")
 	cmd.Stderr = os.Stderr
-	unix.Sync() // or it would pay for the writes before it
+	unix.Sync() // otherwise the timing would include flushing earlier writes
 	start := time.Now()
 	out := must(cmd.Output())
 	ms = time.Since(start).Seconds() * 1000
-	// The kernel's figure for a child is at least its parent's, so the engine prints its own.
+	// The kernel reports a child's peak memory as at least its parent's, so the engine prints its own figure.
 	kb, err := strconv.ParseInt(strings.TrimSpace(string(out)), 10, 64)
 	if err != nil {
 		kb = cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss

@@ -18,8 +18,8 @@ import (
 	"github.com/steppe-project/steppe/drivers/storage/tree"
 )
 
-// programs is an endless stream that compresses as machine code does, and never repeats itself: this program again and
-// again, each time with its bytes mapped to others.
+// programs is an endless, non-repeating stream that compresses like machine code. It replays this program's binary with a
+// different byte substitution each time.
 type programs struct {
 	code    []byte
 	at      int

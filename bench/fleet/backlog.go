@@ -12,7 +12,7 @@ const (
 	packets = "30000"
 )
 
-// roomy makes the queue longer until restore is called.
+// roomy enlarges the kernel's packet queue until restore is called.
 func roomy() (restore func() error, err error) {
 	before, err := os.ReadFile(backlog)
 	if err != nil {

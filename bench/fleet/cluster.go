@@ -19,13 +19,13 @@ import (
 )
 
 const (
-	// patience bounds everything that is waited for.
+	// patience is the timeout of every wait.
 	patience = 5 * time.Minute
 	// look is the polling interval.
 	look = 20 * time.Millisecond
 	// tailBytes is how much of a server's log an error shows.
 	tailBytes = 3000
-	// servers of the cluster.
+	// servers is the number of servers in the cluster.
 	servers = 3
 )
 
@@ -131,7 +131,7 @@ func (c *cluster) stop() error {
 	return errors.Join(append(errs, os.RemoveAll(c.dir))...)
 }
 
-// leader is the server that leads as a running one sees it, nil for none.
+// leader returns the leader as reported by a running server, or nil if there is none.
 func (c *cluster) leader(ctx context.Context) *server {
 	for _, s := range c.servers {
 		if s.cmd == nil {

@@ -20,16 +20,16 @@ import (
 )
 
 const (
-	// A job has so many instances, and there is one job for so many nodes. That fills three quarters of their memory.
+	// The number of instances per job, and of nodes per job. Together the jobs fill three quarters of the nodes' memory.
 	instancesOfJob = 50
 	nodesForJob    = 5
 	instanceMB     = 600
 	smallCluster   = 10
-	// changePause is between two replaced instances.
+	// changePause is the time between two replacements of an instance.
 	changePause = time.Second / 3
 	// browserScript drives the console. It prints rows like ours.
 	browserScript = "website/console/bench/measure.js"
-	// targetViewer is in percent of a core.
+	// targetViewer is the target for the server CPU load per viewer, in percent of a core.
 	targetViewer = 5
 )
 
@@ -38,10 +38,10 @@ type viewing struct {
 	*measurer
 	// agent is a follower, which has to ask the leader before it answers.
 	agent   *server
-	started int // nodes
+	started int // number of nodes started so far
 }
 
-// A viewer begins to look at the cluster, and returns once it shows data.
+// A viewer opens a UI on the cluster, and returns once the UI shows data.
 type viewer func(context.Context) (leave func() error, err error)
 
 func (m *measurer) viewers(ctx context.Context) error {
@@ -85,7 +85,7 @@ func (m *measurer) viewers(ctx context.Context) error {
 
 func (v *viewing) address() string { return v.agent.api.Config().Address }
 
-// grow starts nodes until there are so many, and fills them with jobs.
+// grow starts nodes until the given number is running, and fills them with jobs.
 func (v *viewing) grow(ctx context.Context, nodes int) error {
 	v.fleet.Start(v.fleet.Nodes[v.started:nodes]...)
 	v.fleet.ReportUsage(instanceMB, v.fleet.Nodes[v.started:nodes]...)
@@ -117,7 +117,7 @@ func (v *viewing) grow(ctx context.Context, nodes int) error {
 	})
 }
 
-// change has one instance after another replaced, until ctx ends. Every other one is of the job whose page is viewed.
+// change replaces one instance after another until ctx ends. Every second instance belongs to the job whose page is being viewed.
 func (v *viewing) change(ctx context.Context) error {
 	tick := time.NewTicker(changePause)
 	defer tick.Stop()
@@ -159,7 +159,7 @@ func (v *viewing) page(path string) viewer {
 	}
 }
 
-// costs measures the servers with each viewer in turn, against their load without one before and after.
+// costs measures the servers' load with each viewer in turn, relative to a baseline without viewers taken before and after.
 func (v *viewing) costs(ctx context.Context) error {
 	viewers := []struct {
 		name string

@@ -10,7 +10,7 @@
 // With -console it measures the console and steppe top on such a cluster instead, and
 // with -joins what it costs that a node joins the cluster's network.
 //
-// All of it shares the machine's cores: the nodes' half of the handshakes, too.
+// Servers and nodes share the machine's cores, so the nodes' side of the handshakes competes with the servers.
 package main
 
 import (

@@ -17,7 +17,7 @@ import (
 const (
 	// settle is the pause before something is measured.
 	settle = 10 * time.Second
-	// writePause is between two writes of the prober, writeLimit bounds one.
+	// writePause is the time between two writes of the prober, and writeLimit the timeout of one write.
 	writePause = 20 * time.Millisecond
 	writeLimit = 10 * time.Second
 	// progress is the interval between progress messages on stderr.

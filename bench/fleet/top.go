@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// fullScreen is in the last line, among the keys, once there is a row to select.
+	// fullScreen is a text that appears in the key hints on the last line once the list has a row to select.
 	fullScreen = "details"
 	// targetDraw is in milliseconds.
 	targetDraw = 200

@@ -112,8 +112,8 @@ func (b *bench) run(ctx context.Context) (err error) {
 	return nil
 }
 
-// dropFromCache gives the figures of a machine that has booted. A file that was just written is cached in large
-// folios, which are mapped whole.
+// dropFromCache evicts a file from the page cache, so that memory figures match those after a reboot. A file that was just
+// written is cached in large folios, which are mapped whole.
 func dropFromCache(path string) error {
 	f, err := os.Open(path)
 	if err != nil {

@@ -100,7 +100,7 @@ func (b *bench) startAll(ctx context.Context) ([]subject, error) {
 		fmt.Println("The last release is not measured:", err)
 	} else {
 		released := subject{name: "last release", routes: 1, port: 9050}
-		released.program, _ = filepath.Abs(program) // that has worked for the other binary
+		released.program, _ = filepath.Abs(program) // Abs has already succeeded for the other binary
 		if released.pid, err = b.startSteppe(ctx, released, pair); err != nil {
 			return nil, err
 		}

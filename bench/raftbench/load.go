@@ -23,7 +23,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// startPatience bounds how long the servers may take to lead.
+// startPatience bounds the wait for the servers to elect a leader.
 const startPatience = 20 * time.Second
 
 // group is the measured servers.

@@ -38,7 +38,7 @@ func ingressRows(kind string, timesNginx float64) []row {
 	}
 }
 
-// growthRow compares the processor time for ten times an input with that for the input.
+// growthRow compares the CPU time for an input with the CPU time for one that is ten times larger.
 func growthRow(input, name string) row {
 	return row{name: name, unit: "×", most: 12, find: metric("Growth/"+input, "times")}
 }

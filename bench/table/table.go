@@ -25,11 +25,11 @@ type part struct {
 // row is one figure. Its patterns are regular expressions in which # is the number.
 type row struct {
 	name, unit  string
-	find        string  // the worst match counts
-	per         string  // the figure is divided by this one
+	find        string  // pattern for the figure; the worst match is used
+	per         string  // pattern for a number by which the figure is divided
 	scale       float64 // the figure is multiplied by this
 	most, least float64 // the target, if there is one
-	without     string  // what stands for the figure if the output may lack it
+	without     string  // text to show if the figure is optional and missing from the output
 }
 
 var errNoFigure = errors.New("the output has no such figure")

@@ -54,7 +54,7 @@ func applyPolicy(fs *flag.FlagSet) action {
 		if p.Rules, err = readText(o, args[1]); err != nil {
 			return err
 		}
-		if _, err := config.ParsePolicy(args[1], []byte(p.Rules)); err != nil { // the servers do not know the file's name
+		if _, err := config.ParsePolicy(args[1], []byte(p.Rules)); err != nil { // parse locally, so that errors can name the file
 			return err
 		}
 		suffix := ""

@@ -48,7 +48,7 @@ func startInBackground(ctx context.Context, o *base.IO, cfg *config.Config) erro
 		return err
 	}
 	ended := make(chan error, 1)
-	go func() { ended <- cmd.Wait() }() // ends with this process at the latest
+	go func() { ended <- cmd.Wait() }() // this goroutine may run until the process exits
 	for !serves(ctx, cfg.DataDir) {
 		select {
 		case <-ended:

@@ -55,7 +55,7 @@ func (o *logOutput) Write(entry []byte) (int, error) {
 		o.failing = err != nil
 	}
 	if o.syslog != nil {
-		_ = toSyslog(o.syslog, string(entry)) // it connects again with the next entry
+		_ = toSyslog(o.syslog, string(entry)) // after an error, the writer reconnects for the next entry
 	}
 	return o.stderr.Write(entry)
 }

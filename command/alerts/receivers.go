@@ -18,7 +18,7 @@ import (
 const (
 	// maxFile limits a file with a URL or a secret.
 	maxFile = 4096
-	// maxCAFile limits a file with authorities.
+	// maxCAFile limits the size of a file of CA certificates.
 	maxCAFile = 64 << 10
 	// keyBytes is the size of a signing secret that the command makes.
 	keyBytes = 32
@@ -149,7 +149,7 @@ var receiverList = &base.Command{
 	}),
 }
 
-// gets says what is sent to a receiver.
+// gets describes which notifications a receiver is sent.
 func gets(r *alert.Receiver) string {
 	if r.Kind == alert.Heartbeat {
 		return "a request every " + r.Interval.String()

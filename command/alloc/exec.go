@@ -55,7 +55,7 @@ func (a *auto) Set(s string) (err error) {
 	return err
 }
 
-// IsBoolFlag has package flag take it without a value.
+// IsBoolFlag lets the option be given without a value.
 func (a *auto) IsBoolFlag() bool { return true }
 
 func (e *execCmd) Flags(fs *flag.FlagSet) {
@@ -227,7 +227,7 @@ func (e *escape) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// take looks at one byte and reports whether the user leaves.
+// take processes one input byte, and reports whether it completes the escape sequence that ends the session.
 func (e *escape) take(b byte) (leaves bool) {
 	switch {
 	case e.held && b == '.':

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// reconnectPause is between two attempts to reach a task's node.
+	// reconnectPause is the delay between attempts to reach a task's node.
 	reconnectPause = 500 * time.Millisecond
 	// quietAttempts is the number of failed attempts before the user is told.
 	quietAttempts = 4
@@ -29,7 +29,7 @@ type source struct {
 	task    string
 	request api.Output // its cursor advances as output is read
 	opened  bool
-	said    string      // why it has not started
+	said    string      // the last printed reason why the task has not started
 	unread  bool        // following was given up
 	over    atomic.Bool // the allocation has ended
 	done    atomic.Bool // following has ended
@@ -46,7 +46,7 @@ func (src *source) String() string {
 	return fmt.Sprintf("task %q of %s", src.task, text)
 }
 
-// chunks reads on from where the last call ended.
+// chunks reads output, resuming where the last call ended.
 func (src *source) chunks(ctx context.Context, s *logSession) iter.Seq2[api.OutputChunk, error] {
 	return func(yield func(api.OutputChunk, error) bool) {
 		for frame, err := range s.o.Client.Allocations().Output(ctx, src.alloc.ID, src.request) {

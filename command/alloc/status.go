@@ -92,7 +92,7 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	return s.tasks(ctx, o, a)
 }
 
-// refusedPatience bounds the wait for a node's counts, because the rest of the status does not need the node.
+// refusedPatience bounds the wait for a node's dropped-packet counters, because the rest of the status does not need the node.
 const refusedPatience = 2 * time.Second
 
 // refused returns a field for the packets that network policies have dropped, if the node knows of any.

@@ -10,7 +10,7 @@ import (
 	"github.com/steppe-project/steppe/model/backup"
 )
 
-// pollEvery is the time between two looks at work that a command follows.
+// pollEvery is the polling interval while a command follows a backup or restore.
 const pollEvery = 200 * time.Millisecond
 
 // Commands returns the commands of this package.

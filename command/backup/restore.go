@@ -92,7 +92,7 @@ func (r *restore) Run(ctx context.Context, o *base.IO, args []string) error {
 	return ctx.Err()
 }
 
-// until returns the time of -at as a request has it.
+// until converts the time given with -at to the form used in requests.
 func until(at source.Moment) int64 {
 	if at.Until.IsZero() {
 		return 0
@@ -100,7 +100,7 @@ func until(at source.Moment) int64 {
 	return max(at.Until.Unix(), 1)*1e9 + int64(at.Until.Nanosecond())
 }
 
-// warnOfOthers tells of the volumes that a restore of one leaves behind.
+// warnOfOthers warns about related volumes that are not restored along with this one.
 func warnOfOthers(o *base.IO, plan *backup.RestorePlan) {
 	if len(plan.Others) == 0 {
 		return
@@ -152,7 +152,7 @@ func (r *restore) explain(o *base.IO, plan *backup.RestorePlan) {
 	}
 }
 
-// awaitRestore follows a restore to its end. That of a closed volume has none but success, because the leader repeats it.
+// awaitRestore waits for a restore to end. The restore of a closed volume can only end in success, because the leader keeps retrying it.
 func awaitRestore(ctx context.Context, o *base.IO, plan *backup.RestorePlan) error {
 	var r *backup.Restore
 	err := follow(ctx, o, func(ctx context.Context) ([]*backup.Volume, bool, error) {
@@ -172,7 +172,7 @@ func awaitRestore(ctx context.Context, o *base.IO, plan *backup.RestorePlan) err
 	return reportRestore(o, plan, r)
 }
 
-// reportRestore says what has become of a plan.
+// reportRestore prints the outcome of a restore.
 func reportRestore(o *base.IO, plan *backup.RestorePlan, r *backup.Restore) error {
 	switch {
 	case r.Pending():
@@ -241,10 +241,10 @@ func (r *Release) Run(ctx context.Context, o *base.IO, _ []string) error {
 	return awaitRecovery(ctx, o)
 }
 
-// awaitRecovery waits until the volumes are back, or for as long as the leader can do something for them.
+// awaitRecovery waits until the volumes are restored, or the leader can make no more progress on them.
 func awaitRecovery(ctx context.Context, o *base.IO) error {
 	var pending []*backup.Volume
-	// What a volume waited for before the release is only a problem if it outlasts the leader's next looks.
+	// A volume may still show a problem from before the release. Wait this many polls, so that the leader can recheck it first.
 	const patience = 15
 	stuckFor := 0
 	err := follow(ctx, o, func(ctx context.Context) ([]*backup.Volume, bool, error) {

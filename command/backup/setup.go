@@ -163,7 +163,7 @@ func (s *set) Run(ctx context.Context, o *base.IO, _ []string) error {
 	return err
 }
 
-// confirmRetention asks before a change that costs most of the backups.
+// confirmRetention asks for confirmation before a retention change that would delete most backups.
 func (s *set) confirmRetention(ctx context.Context, o *base.IO) error {
 	status, err := o.Client.Backups().Status(ctx)
 	if err != nil || status.Config == nil {
@@ -190,10 +190,10 @@ func (s *set) confirmRetention(ctx context.Context, o *base.IO) error {
 	return o.Confirm(ctx)
 }
 
-// survivors counts the runs, given with the newest first, that are kept after another one at now.
+// survivors counts how many of the runs, given newest first, would be kept if another backup ran at now.
 func survivors(s backup.Settings, runs []*backup.Run, now time.Time) int {
 	starts := append([]int64{now.UnixNano()}, seq.Map(runs, func(r *backup.Run) int64 { return r.Started })...)
-	zone, _ := cron.Zone(s.TimeZone) // the servers judge the zone, and may know more of them
+	zone, _ := cron.Zone(s.TimeZone) // the servers validate the time zone, and may know more zones
 	return len(seq.Select(s.Keep.Select(starts, cmp.Or(zone, time.UTC))[1:], func(kept bool) bool { return kept }))
 }
 

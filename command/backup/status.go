@@ -44,7 +44,7 @@ var statusCommand = &base.Command{
 	}),
 }
 
-// outcome describes the last turn of an activity.
+// outcome describes the result of the last backup or verification.
 func outcome(a backup.Activity, running bool, failure string) string {
 	text := when(a.Started)
 	switch {
@@ -107,10 +107,10 @@ func restoreOutcome(r *backup.Restore) string {
 	return "restored"
 }
 
-// standing says in a few words what there is to know about a volume.
+// standing summarizes a volume's backup status in a few words.
 func standing(v *backup.Volume) string {
 	r := cmp.Or(v.Restore, &backup.Restore{})
-	// A restore that has ended is news until the next backup.
+	// A finished restore is shown until the next backup.
 	recent := r.Ended != 0 && (v.Last() == nil || r.Ended > v.Last().At)
 	switch {
 	case v.Progress != nil:

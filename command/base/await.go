@@ -21,7 +21,7 @@ const (
 	startingFor = 15 * time.Second
 	// nodePatience bounds the wait for the node of an agent that answers.
 	nodePatience = 5 * time.Second
-	// execPatience is the time that a shell needs to start a command that it was given just before ours.
+	// execPatience is the time allowed for a shell to start an agent that was launched just before this command.
 	execPatience = 100 * time.Millisecond
 	awaitPace    = 25 * time.Millisecond
 	// clockTicks is the unit of times in /proc, on every architecture that Steppe runs on.

@@ -158,9 +158,9 @@ func save(change func(dir string, c *credentials) error) (dir string, err error)
 	return AlsoForSudoCaller(dir, filepath.Join(".config", "steppe"), named, func(dir string) error { return saveIn(dir, change) })
 }
 
-// AlsoForSudoCaller calls write for a path of the user's. Under sudo it also does so for inHome, in the home directory
-// of the user who called sudo, unless the user has named the path. In that home directory, write has that user's
-// rights. It returns the last path.
+// AlsoForSudoCaller calls write for path. Under sudo, unless named is set, it also calls write for inHome, a path relative to
+// the home directory of the user who ran sudo. Writes in that home directory use that user's permissions. It returns the last
+// path written.
 func AlsoForSudoCaller(path, inHome string, named bool, write func(path string) error) (string, error) {
 	caller, err := user.LookupId(os.Getenv("SUDO_UID"))
 	if err != nil || !savesForSudoCaller || os.Geteuid() != 0 || caller.Uid == "0" {

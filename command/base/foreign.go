@@ -20,7 +20,7 @@ type foreign struct {
 type verdict string
 
 const (
-	idle    verdict = "has nothing to do" // the command does what was asked for anyway
+	idle    verdict = "has nothing to do" // the command already behaves as the option asks
 	warned  verdict = "has no effect"
 	refused verdict = "is not supported"
 )

@@ -7,7 +7,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// holdPatience is the timeout of the requests about a hold. It is short, because their answer is optional.
+// holdPatience is the timeout for checking whether scheduling is paused after a restore. It is short, because the answer is optional.
 const holdPatience = 2 * time.Second
 
 // OnHold reports whether scheduling is known to be on hold after a restore. The nodes of the original cluster are

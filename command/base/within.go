@@ -9,8 +9,8 @@ import (
 	"github.com/steppe-project/steppe/api"
 )
 
-// RunWithin runs c as a part of another command, with that one's client. It prints to out, errors included, as it would
-// to a file, and it has no input. It ends with ctx, and not at a signal.
+// RunWithin runs c inside another command, using that command's API client. All output, including errors, goes to out without
+// terminal formatting, and there is no input. It stops when ctx ends, not on a signal.
 func (c *Command) RunWithin(ctx context.Context, client *api.Client, args []string, out io.Writer) int {
 	o := &IO{In: strings.NewReader(""), Out: out, Err: out, Client: client, client: client.Config()}
 	r := c.New()
@@ -29,6 +29,6 @@ func (o *IO) Colored() bool { return o.outColor }
 
 // CurrentToken returns the token that a command would use if it started now. A login since then may have saved another.
 func (o *IO) CurrentToken() string {
-	quiet := &IO{Err: io.Discard, ContextName: o.ContextName} // the start of the command has warned of unreadable credentials
+	quiet := &IO{Err: io.Discard, ContextName: o.ContextName} // unreadable credentials were already reported at startup
 	return quiet.WithSaved(o.client).Token
 }

@@ -158,7 +158,7 @@ func (m *machine) createCluster(ctx context.Context, o *base.IO, keys map[string
 	}
 	defer report(o, problems)
 	defer mentionSettings(o, m.configDir)
-	defer w.print(o) // after finish: a closed pipe ends the process
+	defer w.print(o) // print after finish, because a closed pipe would kill the process
 	return m.finish()
 }
 

@@ -68,7 +68,7 @@ func (c *initCmd) planNetwork(o *base.IO) error {
 		return err
 	}
 	c.founded = func(ctx context.Context, client *api.Client) error {
-		// The cluster works without its network, so a failure here must not cost the operator's token.
+		// The cluster works without its network, so a failure here must not abort init and lose the operator's token.
 		if err := c.network.turnOn(ctx, o, client.Network()); err != nil {
 			o.Say("The network is off, so traffic between nodes is in the clear: %v\nTo turn it on: steppe network enable", err)
 		}
@@ -96,7 +96,8 @@ func (m *machine) obstacle(p netip.Prefix) (string, error) {
 	return "this machine's route to " + to.String(), nil
 }
 
-// warnOfOverlap tells a machine that joins if the range of the cluster's network, which may be "", keeps it outside.
+// warnOfOverlap warns a joining machine if an overlap with the cluster network's range keeps it from joining that network. The
+// range may be "".
 func warnOfOverlap(o *base.IO, addresses string, obstacle func(netip.Prefix) (string, error)) {
 	p, err := netip.ParsePrefix(addresses)
 	if err != nil {

@@ -27,8 +27,8 @@ import (
 type admission struct {
 	id    string
 	past  join.Return
-	stays bool // it stays the same node, and its tasks go on
-	led   bool // its agent is a server that knows a leader
+	stays bool // the machine keeps its node identity, and its tasks keep running
+	led   bool // the machine's agent is a server that knows a leader
 	grant *trust.Grant
 }
 

@@ -28,7 +28,7 @@ type recovery struct {
 
 	opened *source.Opened
 	run    *engine.Run
-	// snapshot is a file without a name, so that no copy of it stays behind.
+	// snapshot is an unlinked file, so that no copy is left on disk.
 	snapshot *os.File
 	region   string
 	keys     map[string][]byte
@@ -56,8 +56,7 @@ func (r *recovery) fetch(ctx context.Context, o *base.IO) (err error) {
 
 func (r *recovery) time() string { return base.Time(time.Unix(0, r.run.Started)) }
 
-// restoreCluster founds a cluster with an authority and a gossip key of its own, so that it cannot talk to the
-// original, and gives it the original's state.
+// restoreCluster creates a cluster from a backup's state. The cluster gets a new CA and gossip key, so that it cannot talk to the original.
 func (c *initCmd) restoreCluster(ctx context.Context, o *base.IO) error {
 	r := &c.recovery
 	switch {

@@ -113,7 +113,7 @@ func (s *secure) encrypt(o *base.IO) error {
 	if err != nil || u.Scheme != "http" || u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback() {
 		return err
 	}
-	// The caller's name for the agent may be in no certificate. All of them name localhost.
+	// The host name that the user gave may not be in the agent's certificate, but every agent certificate includes localhost.
 	cfg.Address, cfg.TLS = "https://"+u.Host, api.TLSConfig{ServerName: "localhost"}
 	c, err := api.New(o.WithSaved(cfg))
 	if err == nil {

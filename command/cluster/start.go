@@ -128,7 +128,7 @@ func (m *machine) startDetached(binary string) (*process, error) {
 	life, end := context.WithCancel(context.Background())
 	go func() {
 		defer end()
-		_ = cmd.Wait() // the log tells why
+		_ = cmd.Wait() // the agent's log has the reason for the exit
 	}()
 	return &process{
 		where: fmt.Sprintf("as process %d (log: %s).\nAfter a reboot, start it with: %s", cmd.Process.Pid, log.Name(), m.startLine()),

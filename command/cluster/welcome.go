@@ -61,7 +61,7 @@ func (w *welcome) print(o *base.IO) {
 	}
 }
 
-// mentionSettings names the file that -with has copied to this machine, because no join brings it to the next one.
+// mentionSettings reminds the user of the file given with -with, because joining does not copy it to other machines.
 func mentionSettings(o *base.IO, configDir string) {
 	for _, name := range []string{"with.hcl", "with.json"} {
 		path := filepath.Join(configDir, name)

@@ -270,7 +270,7 @@ func binding(b *insight.Binding) string {
 func (c *command) chosen(o *base.IO, e *insight.Explanation, g *insight.Group) {
 	is := "is on"
 	if e.AllocID != "" {
-		is = "was placed on" // it may have ended
+		is = "was placed on" // past tense, because the allocation may have ended
 	}
 	for _, x := range g.Chosen {
 		o.Print("%s %s node %s (allocation %s, placed %s)",

@@ -63,8 +63,8 @@ type Follower struct {
 	display                  *Display
 
 	restarts map[string]uint64 // restart counts of tasks that were already running
-	since    time.Time         // when all were first seen to run
-	total    uint64            // restarts at that time
+	since    time.Time         // when all instances were first seen running
+	total    uint64            // total restart count at the time in since
 }
 
 func (f *Follower) run(ctx context.Context) error {
@@ -83,7 +83,7 @@ func (f *Follower) run(ctx context.Context) error {
 	return err
 }
 
-// loop looks at the job whenever something has changed, until following ends.
+// loop rereads the job after every change, until there is nothing more to follow.
 func (f *Follower) loop(ctx context.Context, changed <-chan struct{}) error {
 	f.display.begin(f.jobID, f.evalID)
 	timer := time.NewTimer(0)

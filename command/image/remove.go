@@ -66,11 +66,11 @@ func holdersOf(i *images.Status) string {
 	}), ", ")
 }
 
-// loaded returns the images that the cluster holds. It only warns of a failure, because the commands that act on nodes
-// also work without a leader.
+// loaded returns the images that were loaded into the cluster. A failure is only a warning, because the commands that act on
+// nodes also work without a leader.
 func loaded(ctx context.Context, o *base.IO) []*images.Status {
 	list, err := o.Client.Images().Loaded(ctx)
-	if err != nil && model.CodeOf(err) != model.CodeNotFound { // older servers hold none
+	if err != nil && model.CodeOf(err) != model.CodeNotFound { // older servers do not store images
 		o.Say("Warning: cannot read which images the cluster holds: %v", err)
 	}
 	return list

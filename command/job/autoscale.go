@@ -252,7 +252,7 @@ func noteEndedAutoscaling(ctx context.Context, o *base.IO, before *model.Job) {
 	}
 	after, _, err := o.Client.Jobs().Get(ctx, before.ID, &api.Query{Namespace: before.Namespace})
 	if err != nil {
-		return // the revert has been made, and this is only a remark
+		return // the revert succeeded, and this note is optional
 	}
 	for _, g := range after.TaskGroups {
 		if before.Group(g.Name).Autoscaled() && !g.Autoscaled() {

@@ -304,7 +304,7 @@ func (r *runAny) addresses(ctx context.Context, o *base.IO, job *model.Job) erro
 	return nil
 }
 
-// acceptLosses warns of data that an update loses, and asks if somebody is there to answer.
+// acceptLosses warns about data that an update would lose, and asks for confirmation if the session is interactive.
 func acceptLosses(ctx context.Context, o *base.IO, losses []string) error {
 	warn(o, strings.Join(losses, "\n"))
 	if len(losses) > 0 && o.Live && base.Terminal(o.In) != nil && o.Confirm(ctx) != nil {

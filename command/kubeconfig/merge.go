@@ -17,7 +17,7 @@ import (
 	"github.com/steppe-project/steppe/internal/durable"
 )
 
-// maxLinks ends a circle of symbolic links.
+// maxLinks limits the symbolic links followed, to break cycles.
 const maxLinks = 40
 
 // mergeForUsers adds conf to the user's file, and under sudo to that of the user who called sudo.
@@ -105,7 +105,7 @@ func followLinks(path string) (string, error) {
 			return "", err
 		}
 		if !filepath.IsAbs(path) {
-			path = dir + string(filepath.Separator) + path // Join would take ".." past a link
+			path = dir + string(filepath.Separator) + path // not filepath.Join, which would resolve ".." without following symlinks
 		}
 	}
 	return "", errors.New("its symbolic links go round in a circle")
@@ -117,7 +117,7 @@ func merge(text []byte, conf *config) ([]byte, error) {
 	documents := yaml.NewDecoder(bytes.NewReader(text))
 	err := documents.Decode(&file)
 	switch {
-	case errors.Is(err, io.EOF): // at most comments
+	case errors.Is(err, io.EOF): // the file is empty or has only comments
 		own, err := encode(conf)
 		if len(text) > 0 && !bytes.HasSuffix(text, []byte("\n")) {
 			text = append(text, '\n')
@@ -165,7 +165,7 @@ func mergeField(root, key, value *yaml.Node, name string) error {
 	default:
 		named := func(e *yaml.Node) bool { n := field(e, "name"); return n != nil && n.Value == name }
 		if len(old.Content) == 0 {
-			old.Style = 0 // it was []
+			old.Style = 0 // drop the flow style of an empty list, written as []
 		}
 		at := slices.IndexFunc(old.Content, named)
 		if at < 0 {

@@ -44,7 +44,7 @@ func reach(ctx context.Context, o *base.IO) (*cluster, *user, error) {
 	}
 	address := strings.TrimSuffix(cfg.Address, "/")
 	rest, plain := strings.CutPrefix(address, "http://")
-	if plain { // an agent with a certificate of its cluster speaks both on one port
+	if plain { // an agent with a cluster certificate serves HTTP and HTTPS on one port
 		cfg.Address = "https://" + rest
 		cfg.TLS = o.WithSaved(cfg).TLS
 	}
@@ -86,11 +86,11 @@ func advertise(ctx context.Context, o *base.IO, to *cluster) {
 
 // isLocal reports whether an address is one of this machine. It is not if loopback leads to the agent through SSH.
 func isLocal(address string) bool {
-	own, _ := net.InterfaceAddrs() // without them, none is
+	own, _ := net.InterfaceAddrs() // on an error, no address counts as local
 	return slices.ContainsFunc(own, func(a net.Addr) bool { return strings.HasPrefix(a.String(), address+"/") })
 }
 
-// explainPlain says why there is no https for a token to go over.
+// explainPlain explains why HTTPS, which is needed to send a token, is not available.
 func explainPlain(address string, cause error) error {
 	const needs = "kubectl sends a token only over https, "
 	switch {
@@ -124,7 +124,7 @@ func probe(ctx context.Context, address string, conf *tls.Config) (*tls.Connecti
 	return resp.TLS, nil
 }
 
-// secureCluster describes an https address, with the authority that vouches for it.
+// secureCluster returns the kubeconfig cluster entry for an https address, with its CA certificate.
 func secureCluster(ctx context.Context, address string, t api.TLSConfig) (*cluster, error) {
 	conf, err := t.Load()
 	if err != nil {
@@ -141,7 +141,7 @@ func secureCluster(ctx context.Context, address string, t api.TLSConfig) (*clust
 	chain := state.VerifiedChains[0]
 	root := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: chain[len(chain)-1].Raw})
 	switch {
-	case t.CACert != "": // all of it, because the file may have the next authority already
+	case t.CACert != "": // include the whole file: it may already contain the next CA
 		all, err := os.ReadFile(t.CACert)
 		if err != nil {
 			return nil, err
@@ -166,7 +166,7 @@ func certificates(file []byte) (out []byte) {
 // secureUser returns the credentials for an https address.
 func secureUser(cfg api.Config) (*user, error) {
 	if cfg.Token == "" && cfg.TLS.ClientCert == "" {
-		return &user{Username: "anonymous", Password: "none"}, nil // agents ignore these, but kubectl would ask for some
+		return &user{Username: "anonymous", Password: "none"}, nil // agents ignore these credentials, but kubectl would prompt without any
 	}
 	as := &user{Token: cfg.Token}
 	if cfg.TLS.ClientCert == "" {

@@ -132,7 +132,7 @@ func warnOfServedHosts(ctx context.Context, o *base.IO, n *tenancy.Namespace) {
 	}
 }
 
-// warnUnguarded names the instances of a closed namespace that stay open.
+// warnUnguarded warns about instances that network policies cannot protect, although their namespace is closed.
 func warnUnguarded(ctx context.Context, o *base.IO, n *tenancy.Namespace) {
 	if !n.Closed {
 		return

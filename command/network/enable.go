@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// joinPatience is how long the command waits after the last node has joined for the next one.
+	// joinPatience is how long the command waits for another node to join, counted from the most recent join.
 	joinPatience = 30 * time.Second
 	pollEvery    = 250 * time.Millisecond
 	// A link may fail at first, while the nodes still learn of each other.
@@ -105,7 +105,7 @@ func (c *enable) run(ctx context.Context, o *base.IO, api cluster) error {
 	return nil
 }
 
-// set changes the settings even if ctx has ended, because the command must know which ones it leaves behind.
+// set changes the network settings even if ctx has ended, so that the command always knows which settings are in effect.
 func set(ctx context.Context, api cluster, c mesh.Config) (*mesh.Config, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), writePatience)
 	defer cancel()
@@ -182,12 +182,12 @@ func test(ctx context.Context, o *base.IO, api cluster) error {
 	return errFailed
 }
 
-// joining reports whether a node should join, and has neither done so nor said why not.
+// joining reports whether a node is expected to join the network, and has neither joined nor reported a problem.
 func joining(n *mesh.NodeStatus) bool {
 	return n.Ready() && n.Supported && !n.Joined() && n.Problem == ""
 }
 
-// troubled reports whether a node says why its part of the network does not work.
+// troubled reports whether a node has reported a network problem.
 func troubled(n *mesh.NodeStatus) bool { return n.Ready() && n.Supported && n.Problem != "" }
 
 // awaitNodes returns the status once no node is joining, or none has joined for joinPatience.

@@ -122,7 +122,8 @@ func showPolicy(ctx context.Context, o *base.IO, args []string, data base.DataOp
 	return nil
 }
 
-// refusedCounts asks the nodes of the guarded instances. One whose node does not answer is left out.
+// refusedCounts fetches the dropped-packet counters of the instances that a policy applies to. Instances whose node does not
+// answer are left out.
 func refusedCounts(ctx context.Context, o *base.IO, instances []*policy.Selected) map[string]*policy.Refused {
 	ctx, cancel := context.WithTimeout(ctx, countsPatience)
 	defer cancel()

@@ -13,7 +13,7 @@ import (
 	"github.com/steppe-project/steppe/model/mesh"
 )
 
-// mostTabulated is the largest number of nodes of which every pair is shown.
+// mostTabulated is the largest number of nodes for which every pair of nodes is listed.
 const mostTabulated = 10
 
 var statusCommand = &base.Command{
@@ -40,7 +40,7 @@ func runStatus(ctx context.Context, o *base.IO, args []string, data base.DataOpt
 	return showStatus(ctx, o, o.Client.Network(), only, data)
 }
 
-// showStatus tests and prints the whole network, or the links of the node with the ID only.
+// showStatus tests and prints the whole network or, if the argument "only" is a node ID, just that node's links.
 func showStatus(ctx context.Context, o *base.IO, api cluster, only string, data base.DataOptions) error {
 	status, err := api.Status(ctx)
 	if err != nil {

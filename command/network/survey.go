@@ -44,8 +44,8 @@ type survey struct {
 	troubled map[string]bool   // the nodes that report a problem of their own
 }
 
-// run tests the links between the nodes that have joined, or only those of the node with the ID only. It does not
-// test a link again that has worked in the previous run.
+// run tests the links between the nodes that have joined or, if the argument "only" is a node ID, just that node's links. It
+// skips links that worked in the previous run.
 func (s *survey) run(ctx context.Context, api cluster, status *mesh.Status, only string) {
 	passed := map[[2]string]link{}
 	for _, l := range s.Links {
@@ -82,8 +82,8 @@ func (s *survey) run(ctx context.Context, api cluster, status *mesh.Status, only
 	s.Links = append(s.Links, slices.Concat(found...)...)
 }
 
-// peersOf returns the IDs of the nodes that nodes[i] tests. A sample has the same distances for every node, so that
-// each is also tested by as many others.
+// peersOf returns the IDs of the nodes that nodes[i] tests. When sampling, every node uses the same index offsets, so each node
+// is tested equally often.
 func peersOf(nodes []*mesh.NodeStatus, i int, sampled bool) []string {
 	others := len(nodes) - 1
 	wanted := others
@@ -97,7 +97,7 @@ func peersOf(nodes []*mesh.NodeStatus, i int, sampled bool) []string {
 	return ids
 }
 
-// probe returns a node's link to each of the peers. It has the node test those that have not passed.
+// probe returns a node's link to each of the peers. It asks the node to test only the links that have not passed yet.
 func probe(ctx context.Context, api cluster, from string, peers []string, passed map[[2]string]link) ([]link, error) {
 	var links []link
 	var open []string
@@ -132,7 +132,7 @@ func probe(ctx context.Context, api cluster, from string, peers []string, passed
 	return links, nil
 }
 
-// pairs returns one link for each pair of nodes that was tested. If a direction fails, it is that one.
+// pairs returns one link for each pair of nodes that was tested, preferring the direction that failed.
 func (s *survey) pairs() []link {
 	var pairs []link
 	place := map[[2]string]int{}

@@ -43,7 +43,7 @@ func (e *eligibility) Run(ctx context.Context, o *base.IO, args []string) error 
 	return nil
 }
 
-// chosen returns the node that was named, or the asked agent's.
+// chosen returns the named node, or else the node of the agent that the command talks to.
 func chosen(ctx context.Context, o *base.IO, self bool, args []string) (*model.Node, error) {
 	if self == (len(args) == 1) {
 		return nil, model.Errorf(model.CodeInvalid, "give either a node or -self")

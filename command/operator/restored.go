@@ -64,8 +64,7 @@ func sayNextSteps(ctx context.Context, o *base.IO, otherTokens bool) {
 	o.Say("  - Start scheduling: steppe operator snapshot release")
 }
 
-// settle gives the restored volumes to the nodes that have their data, and forgets the snapshot's
-// nodes whose names new machines have taken.
+// settle assigns restored volumes to the nodes that have their data, and purges the snapshot's nodes whose names now belong to new machines.
 func settle(ctx context.Context, o *base.IO) error {
 	if _, _, err := volume.AdoptAll(ctx, o); err != nil {
 		return err

@@ -26,9 +26,9 @@ const lookupTimeout = 3 * time.Second
 // Explanation says what the ingress would do with a request.
 type Explanation struct {
 	URL string
-	// Routes would answer. Several share the requests by their weights.
+	// Routes lists the routes that would serve the request. If there are several, they share requests by weight.
 	Routes []*routing.Status
-	// Reason says why no route would.
+	// Reason explains why no route would serve the request.
 	Reason string `json:",omitempty"`
 	// DNS says where the name points, as seen from the machine that asks.
 	DNS      string `json:",omitempty"`
@@ -187,7 +187,8 @@ func redirectsToHTTPS(s *routing.Status) bool {
 	return mode == model.HTTPSRequired || mode == model.HTTPSAuto && s.Certificate.Trusted()
 }
 
-// loopHint is for a route that redirects to HTTPS. It is empty unless the name points to something other than a node.
+// loopHint returns a hint about redirect loops for a route that redirects to HTTPS. It is empty unless the host resolves to
+// something other than a node.
 func loopHint(found []string, nodes map[string]string) string {
 	for _, address := range found {
 		if _, isNode := nodes[address]; !isNode && len(nodes) > 0 {

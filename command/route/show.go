@@ -18,7 +18,7 @@ import (
 // announced limits the URLs that are printed after a job was run.
 const announced = 10
 
-// expiresSoon is how long before its end a certificate that the cluster cannot renew is pointed out.
+// expiresSoon is how long before expiry to warn about a certificate that the cluster cannot renew.
 const expiresSoon = 14 * 24 * time.Hour
 
 // Table prints routes, and below them what keeps any from working.

@@ -11,7 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model/usage"
 )
 
-// routes returns the traffic of one job or of all. An agent that does not know of it has none.
+// routes returns the route traffic of one job or of all jobs. It returns nothing if the agent does not support traffic statistics.
 func (s *stats) routes(ctx context.Context, o *base.IO, job string, q *api.Query) ([]*usage.Route, error) {
 	routes, err := o.Client.Usage().Routes(ctx, job, s.window(chartWidth), q)
 	if model.CodeOf(err) == model.CodeNotFound {

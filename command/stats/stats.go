@@ -26,7 +26,7 @@ var Stats = &base.Command{
 }
 
 const (
-	// chartWidth is the characters of a chart in a list, and wideChart of one that has its line to itself.
+	// chartWidth is the width in characters of a chart in a list, and wideChart that of a chart on a line of its own.
 	chartWidth = 15
 	wideChart  = 60
 	// chartedInstances bounds how many instances get charts, because each is a call to its node.
@@ -87,7 +87,7 @@ func (s *stats) all(ctx context.Context, o *base.IO) error {
 	if err != nil && model.CodeOf(err) != model.CodeDenied {
 		return err
 	}
-	if groupsErr != nil && err != nil { // a token that may read one of the two gets that one
+	if groupsErr != nil && err != nil { // fail only if both reads fail: the token may be allowed just one
 		return groupsErr
 	}
 	if o.LacksLeader() {
@@ -176,7 +176,7 @@ func (s *stats) job(ctx context.Context, o *base.IO, id string) error {
 	return nil
 }
 
-// instances prints a row for each task. A node that does not answer costs only its charts.
+// instances prints a row for each task. If a node does not answer, only its charts are missing.
 func (s *stats) instances(ctx context.Context, o *base.IO, list []*usage.Instance, q *api.Query) {
 	ctx, cancel := context.WithTimeout(ctx, nodePatience)
 	defer cancel()

@@ -40,7 +40,7 @@ type action struct {
 	do       func(*screen, *row) tea.Cmd
 }
 
-// notCurrent begins the notices that hold only until the list is live again.
+// notCurrent is the prefix of notices that are cleared once the list is live again.
 const notCurrent = "The list is not current, so "
 
 func noWork(k kind, r *row) string {
@@ -73,7 +73,7 @@ func noRestart(k kind, r *row) string {
 
 func noScale(k kind, r *row) string { return cmp.Or(noWork(k, r), r.fixed) }
 
-// whyFixed says why a job has no count to set, or is "".
+// whyFixed explains why a job cannot be scaled, or returns "".
 func whyFixed(jobType, parent string) string {
 	switch {
 	case jobType == model.JobTypeSystem || jobType == model.JobTypeSysbatch:
@@ -158,7 +158,7 @@ func (s *screen) restart(r *row) tea.Cmd {
 	return nil
 }
 
-// load reads what a question needs, and then asks it.
+// load fetches the data that a prompt needs, and then shows the prompt.
 func load[T any](s *screen, read func(context.Context, *api.Client) (T, api.Meta, error), then func(T) tea.Cmd) tea.Cmd {
 	presses, client := s.presses, s.feed.client()
 	return func() tea.Msg {
@@ -222,14 +222,14 @@ func (s *screen) askCount(r *row, j *model.Job, g *model.TaskGroup) {
 			s.notice = fmt.Sprintf("%q is not a count: type a number, 0 or more.", text)
 			return nil
 		}
-		// With the index, the write is refused if the job is no longer the one that the question describes.
+		// The index makes the write fail if the job has changed since the prompt was shown.
 		s.confirm(fmt.Sprintf("Scale %s from %d to %d?", name, g.Count, n), r, scaleCommand,
 			"-check-index", strconv.FormatUint(j.JobModifyIndex, 10), "--", j.ID, g.Name, strconv.Itoa(n))
 		return nil
 	}}
 }
 
-// scaleCommand is job scale for somebody who has not typed its -check-index.
+// scaleCommand wraps job scale to reword its -check-index conflict error, because the user never typed that option.
 var scaleCommand = &base.Command{Name: job.Scale.Name, New: func() base.Runner { return checkedScale{job.Scale.New()} }}
 
 type checkedScale struct{ base.Runner }

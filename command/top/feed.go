@@ -17,12 +17,14 @@ import (
 )
 
 const (
-	// restFactor times the duration of a fetch passes before the next, so a viewer costs a server about 2 % of a core at most.
+	// restFactor sets the pause between fetches, as a multiple of the last fetch's duration. So a viewer costs a server at most
+	// about 2 % of a core.
 	restFactor = 50
-	// minRest gathers the events of one change. maxRest applies when a fetch was slow because it waited, as for an election.
+	// minRest and maxRest bound that pause. The minimum batches the events of one change. The maximum matters when a fetch was
+	// slow only because it waited, for example for an election.
 	minRest = 250 * time.Millisecond
 	maxRest = 30 * time.Second
-	// patience is for one fetch, and silence for the event stream, which sends a line every 10 s.
+	// patience is the timeout of one fetch, and silence the read timeout of the event stream, which sends a line every 10 s.
 	patience = 10 * time.Second
 	silence  = 13 * time.Second
 	retry    = time.Second
@@ -33,18 +35,18 @@ var (
 	errClosed = errors.New("the connection to the agent was lost")
 )
 
-// An update is the newest state of a list, or why that is not known.
+// An update is the newest state of a list, or the error from fetching it.
 type update struct {
 	scope scope
 	table *table
 	// may is nil if the token's permissions could not be read.
 	may *acl.Permissions
 	at  time.Time
-	// rest is how long changes will take to show.
+	// rest is the pause between fetches, and so the delay before changes appear.
 	rest time.Duration
 	// leaderless is set if -stale has let a server without a leader answer.
 	leaderless bool
-	// unmeasured is why the table lacks its usage, and err why there is no table.
+	// unmeasured is the error from fetching resource usage, and err the error from fetching the list itself.
 	unmeasured, err error
 }
 
@@ -65,7 +67,7 @@ func newFeed(client *api.Client, saved func() string) *feed {
 	return &feed{updates: make(chan update), saved: saved, lastSaved: saved(), api: client, restart: func() {}}
 }
 
-// show changes the list. It does not wait.
+// show switches the feed to another list. It does not block.
 func (f *feed) show(s scope) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -118,7 +120,7 @@ func (f *feed) adoptLogin() {
 	token := f.saved()
 	if token != f.lastSaved {
 		f.lastSaved = token
-		_ = f.useToken(token) // if it is malformed, the refusal of the old one stays on the screen
+		_ = f.useToken(token) // if the new token is malformed, the old token's error stays on screen
 	}
 }
 
@@ -146,7 +148,7 @@ func (w *watch) send(ctx context.Context, u update) {
 	}
 }
 
-// run returns why the list is no longer current.
+// run keeps the list current until something fails, and returns that error.
 func (w *watch) run(ctx context.Context) error {
 	var listening sync.WaitGroup
 	defer listening.Wait()
@@ -160,7 +162,7 @@ func (w *watch) run(ctx context.Context) error {
 	}
 	listening.Go(func() { fail(w.listen(ctx, index, changed)) })
 	for err == nil {
-		due := time.After(usage.Step) // usage has no events
+		due := time.After(usage.Step) // poll, because changes in usage produce no events
 		wake.Sleep(ctx, w.rest)
 		select {
 		case <-changed:
@@ -176,7 +178,7 @@ func (w *watch) run(ctx context.Context) error {
 	return err
 }
 
-// listen signals each change after index, and returns why it can hear no more.
+// listen signals each change after index, and returns the error that ends the event stream.
 func (w *watch) listen(ctx context.Context, index uint64, changed chan<- struct{}) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
@@ -224,7 +226,7 @@ func (w *watch) fetch(ctx context.Context) (index uint64, err error) {
 	}()
 	w.may, err = w.client.ACL().Permissions(asking, "", nil)
 	if err != nil {
-		w.may = nil // unknown, rather than none
+		w.may = nil // nil means that the permissions are unknown, not that there are none
 		return 0, err
 	}
 	began := time.Now()

@@ -35,7 +35,7 @@ Output
 `
 
 func (s *screen) press(k tea.KeyPressMsg) tea.Cmd {
-	if k.Mod.Contains(tea.ModAlt) { // a terminal sends the same for Esc and a key that follows it at once
+	if k.Mod.Contains(tea.ModAlt) { // terminals send Alt+key and a quick Esc, key as the same bytes
 		return tea.Batch(s.press(tea.KeyPressMsg{Code: tea.KeyEscape}), s.press(withoutAlt(k)))
 	}
 	s.notice = ""
@@ -74,7 +74,7 @@ func withoutAlt(k tea.KeyPressMsg) tea.KeyPressMsg {
 	return k
 }
 
-// distance is how many lines a key moves down, if a screen has so many.
+// distance returns how many lines a key moves the cursor down, given the height of a screen.
 func distance(key string, lines int) int {
 	switch key {
 	case "down", "j":
@@ -170,7 +170,7 @@ func (s *screen) back() {
 	}
 }
 
-// sortByNext skips the columns that are not on the screen.
+// sortByNext sorts by the next column, skipping columns that are not on the screen.
 func (s *screen) sortByNext() {
 	if s.data.table == nil {
 		return
@@ -201,7 +201,7 @@ func (s *screen) askToken() {
 		}
 		s.may = nil
 		s.open(s.page)
-		if p := s.pane; p != nil && p.logsOf != nil { // its command has the old token
+		if p := s.pane; p != nil && p.logsOf != nil { // the pane's logs command still uses the old token
 			s.closePane()
 			cmd := s.logs(p.logsOf)
 			s.pane.peers = p.peers

@@ -12,7 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// A page is a list with the user's place in it.
+// A page is a list together with the user's cursor position in it.
 type page struct {
 	scope  scope
 	filter string
@@ -26,7 +26,7 @@ type page struct {
 type screen struct {
 	ctx     context.Context
 	feed    *feed
-	running *sync.WaitGroup // the commands of panes
+	running *sync.WaitGroup // tracks the commands that run in panes
 	styles  styles
 	// suspends is set if Ctrl-Z can hand the terminal to a shell.
 	suspends bool
@@ -36,7 +36,7 @@ type screen struct {
 	// above are the pages that the user has drilled down from.
 	above []page
 
-	// data is the last good update of the page, and rows is its selection.
+	// data is the page's last successful update, and rows its rows after filtering and sorting.
 	data update
 	rows []*row
 	// problem is why data is old or missing.
@@ -45,9 +45,9 @@ type screen struct {
 
 	pane   *pane
 	prompt *prompt
-	// notice answers the last key.
+	// notice is the message shown in response to the last key press.
 	notice string
-	// presses counts keys, so that a question that was slow to load does not interrupt what the user has begun since.
+	// presses counts key presses, so that a prompt that loads late can be dropped if the user has moved on.
 	presses int
 }
 
@@ -55,7 +55,7 @@ func newScreen(ctx context.Context, f *feed, running *sync.WaitGroup, first scop
 	return &screen{ctx: ctx, feed: f, running: running, styles: st, page: page{scope: first}}
 }
 
-// A step continues an action on the model, after a command of bubbletea has done its waiting.
+// A step is a callback that continues an action on the model after an asynchronous bubbletea command has finished.
 type step func() tea.Cmd
 
 // Init implements tea.Model.
@@ -104,7 +104,7 @@ func (s *screen) receive(u update) {
 			s.notice = ""
 		}
 	case s.denied():
-		s.data = update{}                                          // the token may no longer see it
+		s.data = update{}                                          // the token may no longer be allowed to see this data
 		if u.may == nil && s.pane != nil && s.pane.logsOf == nil { // logs can go on with another token
 			s.closePane()
 		}

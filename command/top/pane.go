@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// A pane keeps the newest maxLines lines. A line goes on in the next after maxLineBytes.
+	// A pane keeps the newest maxLines lines. Lines longer than maxLineBytes are split.
 	maxLines     = 10_000
 	maxLineBytes = 4096
 	// frame is the time between two draws of a pane whose command keeps writing.
@@ -34,16 +34,17 @@ type pane struct {
 	top    int
 	// interrupts is set if closing the pane leaves the command's work half done.
 	interrupts bool
-	// logsOf is the row whose logs are shown, or nil. peers had its name at that time, so none of them has replaced it.
+	// logsOf is the row whose logs are shown, or nil. peers are the rows that already had the same name when the pane opened,
+	// and so cannot be its replacement.
 	logsOf *row
 	peers  []*row
-	// ended is when the command returned, with code.
+	// ended is when the command returned, and code is its exit code.
 	ended time.Time
 	code  int
 
 	written chan struct{}
 	mu      sync.Mutex
-	// lines are not clean. The last is unfinished, and dropped ones came before the first.
+	// lines holds the raw, unsanitized output; the last line is incomplete. dropped counts the older lines that were discarded.
 	lines   [][]byte
 	dropped int
 }
@@ -69,7 +70,7 @@ func (s *screen) runInPane(r *row, c *base.Command, args ...string) tea.Cmd {
 	return p.await(code)
 }
 
-// await has the pane drawn again when its command has written or ended.
+// await triggers a redraw when the pane's command writes output or exits.
 func (p *pane) await(code <-chan int) tea.Cmd {
 	return func() tea.Msg {
 		select {
@@ -121,7 +122,7 @@ func (p *pane) wrapped(i, columns int) []string {
 	return strings.Split(ansi.HardwrapWc(clean(strings.ReplaceAll(line, "\t", "    ")), max(columns, 2), true), "\n")
 }
 
-// lastScreen returns the first line of the screen that shows the end. It may be partly above that screen.
+// lastScreen returns the first visible line when the pane is scrolled to the end. If that line wraps, it may be only partly visible.
 func (p *pane) lastScreen(columns, height int) int {
 	first := len(p.lines)
 	for first > 0 && height > 0 {
@@ -131,7 +132,7 @@ func (p *pane) lastScreen(columns, height int) int {
 	return first
 }
 
-// scroll moves down by so many rows of the screen, in whole lines. The pane follows from when it reaches the end.
+// scroll moves down by a number of screen rows, in whole lines. On reaching the end, the pane starts to follow new output.
 func (p *pane) scroll(rows, columns, height int) {
 	if rows == 0 {
 		return

@@ -26,20 +26,20 @@ const (
 
 var kindNames = [...]string{"jobs", "instances", "nodes"}
 
-// A scope names a list. Only kind is set for the three complete ones.
+// A scope identifies a list. For the full lists of jobs, instances and nodes, only kind is set.
 type scope struct {
 	kind      kind
 	namespace string
-	// parent is the job whose launches are listed, or whose launch job is.
+	// parent is the job whose child jobs are listed or, if job is set, that job's parent.
 	parent, job string
 	node        string
 	// fixed says why the job cannot be scaled.
 	fixed string
-	// of names the parent, job or node on the screen.
+	// of is the display name of the parent, job or node that the list belongs to.
 	of string
 }
 
-// measuredJobs is for how many jobs a list of instances shows usage, because each is a call.
+// measuredJobs limits the number of jobs for which a list of instances shows usage, because each job needs an API call.
 const measuredJobs = 20
 
 // newest asks for as little history as possible.
@@ -48,7 +48,7 @@ var newest = usage.Window{Since: usage.Step, Points: 1}
 // A use is CPU in MHz and memory in bytes. For a node, cpuTotal and memoryTotal are the machine's.
 type use struct{ cpu, memory, cpuTotal, memoryTotal float64 }
 
-// uses has what was measured, by the key of its row.
+// uses holds the measured resource usage, by row key.
 type uses map[string]use
 
 func (u uses) add(key string, now, total usage.Figures) {
@@ -147,7 +147,7 @@ func (l allocList) usage(ctx context.Context, c *api.Client) (uses, error) {
 	type job struct{ namespace, id string }
 	listed := map[job]bool{}
 	for _, a := range l.rows {
-		listed[job{a.Namespace, cmp.Or(l.parent, a.JobID)}] = true // launches are measured as their parent
+		listed[job{a.Namespace, cmp.Or(l.parent, a.JobID)}] = true // the usage of child jobs is recorded under their parent
 		if len(listed) > measuredJobs {
 			return nil, nil
 		}
@@ -210,7 +210,7 @@ func (l nodeList) table(used uses) *table {
 		column{title: "Address", optional: 4}, column{title: "Pool", optional: 5}, column{title: "DC", optional: 6})
 	for _, n := range l {
 		var u use
-		if n.Status == model.NodeStatusReady { // the last sample of any other is old
+		if n.Status == model.NodeStatusReady { // nodes that are not ready have only stale samples
 			u = used[n.ID]
 		}
 		t.add(row{key: n.ID, id: n.ID, standing: n.Standing}, text(n.Name), text(n.Standing.Word), count(n.Allocs),

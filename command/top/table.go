@@ -23,7 +23,8 @@ const (
 	maxCell = 40
 	minCell = 10
 	gap     = 2
-	// A cause gets up to maxCause cells at the cost of the columns that are optional from minor on, and minCause at that of the next.
+	// To give the cause up to maxCause cells, columns whose optional rank is at least minor are dropped. To give it minCause
+	// cells, those of the next lower rank are dropped too.
 	maxCause = 40
 	minCause = 20
 	minor    = 3
@@ -32,18 +33,18 @@ const (
 type column struct {
 	title   string
 	numeric bool
-	// optional is above 0 for a column that a narrow terminal can do without. The highest goes first.
+	// optional is above 0 for a column that may be dropped on a narrow terminal. The highest value is dropped first.
 	optional int
 	width    int
 }
 
-// A cell has clean text. It sorts by word, and then by number.
+// A cell holds sanitized text. Cells sort by word, and then by number.
 type cell struct {
 	text, word string
 	number     float64
 }
 
-// A row is a job, an allocation or a node. Its fields are as the API gave them, and only its cells and standing are clean.
+// A row is a job, an allocation or a node. Only its cells and standing are sanitized for display; the other fields are raw API values.
 type row struct {
 	key, namespace, id string
 	job, group, parent string
@@ -66,7 +67,7 @@ type table struct {
 
 func newTable(rows int, columns ...column) *table {
 	for i := range columns {
-		columns[i].width = len(columns[i].title) + 1 // and the mark of the sort order
+		columns[i].width = len(columns[i].title) + 1 // one extra cell for the sort indicator
 	}
 	return &table{columns: columns, rows: make([]*row, 0, rows)}
 }
@@ -75,7 +76,7 @@ func (t *table) add(r row, cells ...cell) {
 	r.cells = cells
 	r.standing = standing.Standing{Word: cells[statusColumn].text, Cause: clean(r.standing.Cause)}
 	for i, c := range cells {
-		if len(c.text) > t.columns[i].width { // no text is wider than its bytes
+		if len(c.text) > t.columns[i].width { // cheap precheck: display width never exceeds the length in bytes
 			t.columns[i].width = max(t.columns[i].width, min(width(c.text), maxCell))
 		}
 	}
@@ -134,7 +135,7 @@ func (t *table) mentions(r *row, word string) bool {
 	return strings.Contains(strings.ToLower(r.standing.Cause), word)
 }
 
-// layout returns the width of each column in so much room, which is 0 for those that are left out.
+// layout returns the width of each column for the given total width. Columns that are left out get 0.
 func (t *table) layout(room int) []int {
 	widths := make([]int, len(t.columns))
 	over := -room - gap
@@ -160,7 +161,7 @@ func (t *table) layout(room int) []int {
 	return widths
 }
 
-// causeRoom is the room for causes that counts for more than the columns of a rank.
+// causeRoom returns the width reserved for causes that takes priority over optional columns of the given rank.
 func (t *table) causeRoom(rank int) int {
 	switch {
 	case t.cause == 0 || rank < minor-1:
@@ -179,7 +180,7 @@ func width(s string) int { return ansi.StringWidthWc(s) }
 
 func cut(s string, room int) string { return ansi.TruncateWc(s, max(room, 0), "…") }
 
-// fit cuts or pads a text to exactly so many cells.
+// fit truncates or pads a text to exactly the given number of terminal cells.
 func fit(s string, room int, right bool) string {
 	s = cut(s, room)
 	padding := strings.Repeat(" ", max(0, room-width(s)))

@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// A list has the title and the columns' heads above it, and a message and the keys below. A pane has no heads.
+	// Lines around the content: a list has the title and column headers above it, and a message and key hints below. A pane has
+	// no column headers.
 	listFrame = 4
 	paneFrame = 3
 	minWidth  = 20
@@ -26,7 +27,7 @@ const (
 	// marker shows the selected row also where the terminal has no attributes.
 	marker   = "> "
 	noMarker = "  "
-	// noticeable is the delay of updates from which the title mentions it.
+	// noticeable is the update delay at which the title starts to show the delay.
 	noticeable = 2 * time.Second
 )
 
@@ -236,7 +237,7 @@ func (s *screen) unknownNamespace() string {
 	return fmt.Sprintf("There is no namespace %q, or your token may not see it.", name)
 }
 
-// fate says that what a pane shows the logs of has ended, or is "".
+// fate returns a notice if the job or instance whose logs a pane shows has ended, and otherwise "".
 func (s *screen) fate() string {
 	p := s.pane
 	if p.logsOf == nil {
@@ -304,7 +305,7 @@ func (p *prompt) String() string {
 	return p.label + " " + p.text + "_"
 }
 
-// keys is the last line. It names what can be done now, and drops entries before the last two if it lacks room.
+// keys returns the key hints for the last line. If they do not fit, it drops entries, but keeps the last two.
 func (s *screen) keys() string {
 	hints := s.hints()
 	for len(hints) > 2 && len(strings.Join(hints, "  ")) > s.width {

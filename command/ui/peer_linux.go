@@ -34,7 +34,7 @@ func socketOwner(local, remote net.Addr) (uid string, found bool) {
 	const localColumn, remoteColumn, uidColumn, inodeColumn = 1, 2, 7, 9
 	from, to := tableForm(local), tableForm(remote)
 	for range tableReads {
-		for _, table := range []string{"/proc/net/tcp", "/proc/net/tcp6"} { // the latter for mapped addresses
+		for _, table := range []string{"/proc/net/tcp", "/proc/net/tcp6"} { // tcp6 lists the IPv4-mapped addresses
 			text, _ := os.ReadFile(table) // a missing table has no rows
 			for line := range strings.Lines(string(text)) {
 				if !strings.Contains(line, from) {

@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	// codeLifetime limits the time in which an address that was printed but never opened is of use to somebody else.
+	// codeLifetime limits how long a login URL stays valid, so that somebody else cannot later use one that was printed but never opened.
 	codeLifetime = 10 * time.Minute
 	// maxLoginBytes bounds what is read from a caller that has not logged in.
 	maxLoginBytes = 4 << 10
@@ -49,7 +49,7 @@ type proxy struct {
 }
 
 func newProxy(cfg api.Config) (*proxy, error) {
-	cfg.Namespace = "" // the console names its own
+	cfg.Namespace = "" // the console sets the namespace in its own requests
 	client, err := api.New(cfg)
 	if err != nil {
 		return nil, err
@@ -93,7 +93,7 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fail(w, http.StatusForbidden, "This port belongs to another user of this machine: run steppe ui yourself.")
 	case !isLoopback(r.Host):
 		fail(w, http.StatusForbidden, "steppe ui answers only as 127.0.0.1 or localhost.")
-	case isCrossOrigin(r) && !(public && r.Header.Get("Sec-Fetch-Dest") == "document"): // a link may lead to a page
+	case isCrossOrigin(r) && !(public && r.Header.Get("Sec-Fetch-Dest") == "document"): // allow links from other sites to public pages
 		fail(w, http.StatusForbidden, "steppe ui answers no other web page.")
 	case clean == exchangePath:
 		p.exchange(w, r)
@@ -108,8 +108,8 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// isLoopback keeps out a web page whose own name has been made to resolve to 127.0.0.1. The port may be any, because
-// ssh may forward another.
+// isLoopback checks the request's host name, to block DNS rebinding attacks. Any port is accepted, because ssh may forward from
+// a different one.
 func isLoopback(host string) bool {
 	name := (&url.URL{Host: host}).Hostname()
 	return name == "127.0.0.1" || name == "localhost" || name == "::1"
@@ -148,7 +148,7 @@ func rewrite(r *httputil.ProxyRequest) {
 		r.Out.Header.Del(name)
 	}
 	if mayHaveToken(r.In) {
-		r.Out.Header.Del("Accept-Encoding") // conceal must be able to read it
+		r.Out.Header.Del("Accept-Encoding") // conceal needs the response uncompressed
 	}
 }
 

@@ -26,7 +26,7 @@ type handshake struct {
 
 // relay connects a browser's websocket to the agent, once its first message has shown the secret.
 func (p *proxy) relay(w http.ResponseWriter, r *http.Request) {
-	upgrader := websocket.Upgrader{CheckOrigin: func(*http.Request) bool { return true }} // ServeHTTP has checked it
+	upgrader := websocket.Upgrader{CheckOrigin: func(*http.Request) bool { return true }} // ServeHTTP has checked the origin
 	browser, err := upgrader.Upgrade(w, r, nil)
 	if err != nil {
 		return // Upgrade has answered
@@ -60,12 +60,12 @@ func (p *proxy) relay(w http.ResponseWriter, r *http.Request) {
 	<-sent
 }
 
-// copyMessages passes messages on until from ends, and then the way in which it ended.
+// copyMessages forwards messages until the source closes, and then forwards its close status.
 func copyMessages(to, from *websocket.Conn) {
 	for {
 		kind, data, err := from.ReadMessage()
 		if err == nil {
-			_ = to.WriteMessage(kind, data) // if to has ended, its reader notices; unread input would cost its last output
+			_ = to.WriteMessage(kind, data) // keep reading on errors: unread input could make us lose the last output
 			continue
 		}
 		end := websocket.FormatCloseMessage(websocket.CloseGoingAway, "steppe ui has lost the connection")

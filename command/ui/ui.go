@@ -107,7 +107,7 @@ func (p *proxy) server(ctx context.Context, addr net.Addr) *http.Server {
 	}
 }
 
-// checkAccess fails at the terminal, where the user can do something about it, if the console could show nothing.
+// checkAccess returns an error if the console would be unable to show anything, so that the user sees the problem at the terminal.
 func checkAccess(ctx context.Context, client *api.Client) error {
 	p, err := client.ACL().Permissions(ctx, "", nil)
 	switch {

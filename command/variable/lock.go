@@ -164,11 +164,11 @@ func (l *lock) awaitChange(ctx context.Context, vars api.Variables, v *model.Var
 		wake.Sleep(ctx, l.backoff)
 		return
 	}
-	if v.Lock == nil { // it was released while the answer was made
+	if v.Lock == nil { // the lock was released while the response was being built
 		return
 	}
 	if _, _, err := vars.Get(ctx, v.Path, &api.Query{Namespace: v.Namespace, Index: v.ModifyIndex, Wait: time.Minute}); err != nil {
-		wake.Sleep(ctx, max(retryPause, min(l.ttl/3, model.DefaultLockTTL))) // a token that may write need not be allowed to read
+		wake.Sleep(ctx, max(retryPause, min(l.ttl/3, model.DefaultLockTTL))) // poll, because a token with write access may lack read access
 	}
 }
 
@@ -192,8 +192,8 @@ type holder struct {
 	since      time.Time // when the last request that succeeded was sent; the servers count from a later time
 }
 
-// limits returns how long after a renewal the command is asked to stop, and killed. The last tenth of the time
-// for which the lock is safe is left for the kill to take effect, and for clocks that differ in speed.
+// limits returns how long after the last renewal the command is asked to stop, and how long until it is killed. The last tenth
+// of the lock's safe period is a margin for the kill to take effect, and for clock drift.
 func limits(ttl, delay time.Duration) (stop, kill time.Duration) {
 	safe := ttl + delay
 	return min(ttl, safe*7/10), safe * 9 / 10
@@ -261,7 +261,7 @@ func (h *holder) supervise(ctx context.Context, group *processGroup, renewals <-
 		}
 		select {
 		case err := <-ended:
-			if errors.Is(err, exec.ErrWaitDelay) { // it succeeded, and left a process that is killed now
+			if errors.Is(err, exec.ErrWaitDelay) { // the command succeeded but left a child process, which is killed now
 				err = nil
 			}
 			return cmp.Or(lost, err)
@@ -284,7 +284,7 @@ func (h *holder) supervise(ctx context.Context, group *processGroup, renewals <-
 			switch {
 			case r.err == nil:
 				h.since = r.sent
-			case errors.As(r.err, &conflict): // another may have the lock already
+			case errors.As(r.err, &conflict): // another caller may already hold the lock
 				group.kill()
 				<-ended
 				return fmt.Errorf("%w: %v", errLost, conflict)

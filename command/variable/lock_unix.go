@@ -39,7 +39,7 @@ func startGroup(cmd *exec.Cmd) (*processGroup, error) {
 	if err := g.guard.Start(); err != nil {
 		return nil, fmt.Errorf("cannot start the shell that ends the command together with this process: %w", err)
 	}
-	signal.Notify(g.suspended, syscall.SIGTSTP) // Ctrl-Z would stop the renewals, and not the command
+	signal.Notify(g.suspended, syscall.SIGTSTP) // Ctrl-Z would suspend lock renewal while the command keeps running
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pgid: g.guard.Process.Pid}
 	if _, err = ready.Read(make([]byte, 1)); err == nil {
 		err = cmd.Start()
@@ -73,7 +73,7 @@ func (g *processGroup) close() {
 	signal.Stop(g.suspended)
 }
 
-// exitCode follows the shells: 128 and the number of the signal that ended the command.
+// exitCode returns the command's exit code or, as shells do, 128 plus the number of the signal that killed it.
 func exitCode(exit *exec.ExitError) int {
 	if status, ok := exit.Sys().(syscall.WaitStatus); ok && status.Signaled() {
 		return 128 + int(status.Signal())

@@ -172,8 +172,8 @@ func compress(w io.Writer, name string, write func(io.Writer) error) (err error)
 
 const tarBlockBytes = 512
 
-// copyArchive copies a tar archive, and fails unless it is whole. Most programs take an archive that stops between two
-// entries for a whole one, so such a one gets a last entry whose data is missing.
+// copyArchive copies a tar archive, and fails if it is truncated. Most programs do not notice truncation between two entries,
+// so in that case it appends an entry without its data, to make them fail.
 func copyArchive(to io.Writer, from io.Reader) (err error) {
 	w := bufio.NewWriterSize(to, 64<<10)
 	defer func() { err = cmp.Or(err, w.Flush()) }()
@@ -184,7 +184,7 @@ func copyArchive(to io.Writer, from io.Reader) (err error) {
 		tee.Writer = &header
 		h, err := archive.Next()
 		if errors.Is(err, io.EOF) && bytes.Equal(header.Bytes(), make([]byte, padding+2*tarBlockBytes)) {
-			// The end mark waits for the end of the transfer, which also brings the summary.
+			// Hold back the end-of-archive marker until the transfer has finished, which also delivers the summary.
 			if _, err = io.Copy(&header, io.LimitReader(from, 1<<20)); err == nil {
 				_, err = header.WriteTo(w)
 				return err

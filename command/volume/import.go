@@ -61,7 +61,7 @@ func (im *importer) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil && isNew {
 		undoCreate(ctx, o, v)
 	}
-	if errors.Is(err, syscall.EPIPE) { // it would pass for a closed output, which is no failure
+	if errors.Is(err, syscall.EPIPE) { // EPIPE would be mistaken for a closed stdout, which counts as success
 		return model.Errorf(model.CodeUnavailable, "%v", err)
 	}
 	if err != nil {
@@ -113,7 +113,7 @@ func (im *importer) create(ctx context.Context, o *base.IO, name string) (*model
 	return made.Volume, nil
 }
 
-// undoCreate deletes a new volume, on which a job would otherwise start as if it had its data.
+// undoCreate deletes a newly created volume after a failed import, so that no job starts on it without its data.
 func undoCreate(ctx context.Context, o *base.IO, v *model.HostVolume) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 	defer cancel()

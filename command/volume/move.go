@@ -17,7 +17,8 @@ const (
 	followPause = 100 * time.Millisecond
 	// startPatience is how long a command waits for the instances to run on a volume's new node.
 	startPatience = time.Minute
-	// startQuiet is how long it waits before it says so, and between two looks at whether the jobs are still wanted.
+	// startQuiet is how long the command waits before it says that it is waiting. It is also the interval for checking whether
+	// the jobs were stopped.
 	startQuiet = 5 * time.Second
 )
 

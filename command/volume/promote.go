@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// promotePatience is how long a promotion waits for the old node to be given up, and for its fence.
+	// promotePatience is how long a promotion waits for the old node to be marked down, and for its fencing delay to pass.
 	promotePatience = 2 * time.Minute
 	promotePause    = 250 * time.Millisecond
 )

@@ -133,6 +133,6 @@ func (d *snapshotDelete) Run(ctx context.Context, o *base.IO, args []string) err
 	if err := o.Client.CSI().DeleteSnapshot(ctx, args[0], args[1], secrets); err != nil {
 		return err
 	}
-	o.Say("The plugin has no snapshot with the id %s now", base.Clean(args[1])) // it does not say whether it had one
+	o.Say("The plugin has no snapshot with the id %s now", base.Clean(args[1])) // plugins do not report whether the snapshot existed
 	return nil
 }

@@ -101,7 +101,7 @@ func (e *example) Run(_ context.Context, o *base.IO, args []string) error {
 	name := append(args, "volume.hcl")[0]
 	var err error
 	if e.kind == model.VolumeTypeCSI {
-		err = base.WritePrivate(name, csiExample) // it may get secrets
+		err = base.WritePrivate(name, csiExample) // private, because the user may add secrets to the file
 	} else {
 		err = base.WriteNew(name, hostExample)
 	}

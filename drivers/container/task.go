@@ -185,7 +185,7 @@ func (t *taskConfig) readModes(b *settings.Block) error {
 	return errors.Join(errs...)
 }
 
-// noLabels is why requests for SELinux labels have no effect.
+// noLabels is the message that explains why SELinux label options have no effect.
 const noLabels = "containers have no SELinux label of their own, so their files need none"
 
 func (t *taskConfig) readStorage(b *settings.Block) error {

@@ -32,11 +32,11 @@ import (
 	"unsafe"
 
 	"github.com/opencontainers/cgroups"
-	_ "github.com/opencontainers/cgroups/devices" // device rules
+	_ "github.com/opencontainers/cgroups/devices" // registers support for cgroup device rules
 	"github.com/opencontainers/cgroups/manager"
 	"github.com/opencontainers/runc/libcontainer"
 	"github.com/opencontainers/runc/libcontainer/configs"
-	_ "github.com/opencontainers/runc/libcontainer/nsenter" // namespaces, before Go starts
+	_ "github.com/opencontainers/runc/libcontainer/nsenter" // enters the namespaces before the Go runtime starts
 	"github.com/sirupsen/logrus"
 	"golang.org/x/sys/unix"
 
@@ -95,7 +95,7 @@ func Main(args []string) (handled bool) {
 	case len(args) < 2:
 		return false
 	case args[1] == initArg && os.Getenv(initEnv) != "":
-		debug.SetGCPercent(-1) // lives for milliseconds
+		debug.SetGCPercent(-1) // no GC needed: this process lives for milliseconds
 		libcontainer.Init()
 	case args[1] == shim.LauncherArg && len(args) == 2:
 		debug.SetGCPercent(-1)

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// hookTimeout applies to a hook that names none.
+	// hookTimeout is the timeout for a hook that does not set its own.
 	hookTimeout = 30 * time.Second
 	// hookGrace is how long a start may take beyond the timeouts of its hooks.
 	hookGrace = 30 * time.Second
@@ -57,13 +57,13 @@ func (s *Spec) prepareHooks(report *shim.Report) (done func(), err error) {
 	var programs []string
 	for _, list := range s.Config.Hooks {
 		for _, h := range list {
-			command := h.(configs.CommandHook).Command // JSON decodes to no other type
+			command := h.(configs.CommandHook).Command // safe: hooks decoded from JSON always have this type
 			limit += completeHook(command)
 			programs = append(programs, command.Path)
 		}
 	}
 	slices.Sort(programs)
-	// libcontainer kills a hook that is late, but then waits for any child that has inherited its output.
+	// An overall timeout is needed: libcontainer kills a hook that times out, but then waits for any child that inherited the hook's output.
 	timer := time.AfterFunc(limit, func() {
 		report.Failed(fmt.Errorf("the container did not start: a hook of its devices (%s), or a child of it, has not ended within %v",
 			strings.Join(slices.Compact(programs), ", "), limit))

@@ -108,8 +108,7 @@ func (c *copier) makeDir(name string) error {
 	return errors.Join(unlessSquashed(dir.Chown(c.uid, c.gid)), dir.Chmod(0o777), dir.Close())
 }
 
-// unlessSquashed drops the error of a change of owner that an NFS export with root_squash refuses. The task then
-// depends on the file's mode.
+// unlessSquashed ignores the chown error from an NFS export with root_squash. The task's access then depends on the file's mode.
 func unlessSquashed(err error) error {
 	if errors.Is(err, unix.EPERM) {
 		return nil
@@ -212,7 +211,7 @@ func (c *copier) remove(name string) error {
 	if c.FromImage {
 		return c.volume.Remove(name)
 	}
-	return c.setAside(name) // it may be the last copy of a key
+	return c.setAside(name) // keep the file: it may be the last copy of a key
 }
 
 func (c *copier) setAside(name string) error {

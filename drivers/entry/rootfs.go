@@ -117,7 +117,7 @@ type none struct{ *strings.Reader }
 
 func (none) Close() error { return nil }
 
-// become finds the task's user in the image.
+// become looks up the task's user in the image.
 func (s *Spec) become(i *Image, root int) error {
 	passwd, err := database(root, "/etc/passwd")
 	if err != nil {

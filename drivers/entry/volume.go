@@ -18,7 +18,7 @@ import (
 // attributes. A non-empty dir is left alone. The copy is made next to dir and moved in when complete, so a later
 // start can finish an interrupted one.
 func fillVolume(root int, path, dir string, finish func(draft string) error) error {
-	// A new directory in the place of a lost one would pass for the volume, and overwrite its standby.
+	// Do not recreate a lost volume directory: the new one would be mistaken for the volume, and be copied over its standby.
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%s does not exist: mount its disk, or restore the directory", dir)
 	}
@@ -60,8 +60,8 @@ func fillVolume(root int, path, dir string, finish func(draft string) error) err
 	return moveIn(whole, dir)
 }
 
-// finishEmpty calls finish for a volume that gets nothing from the image, unless everybody may write to it already.
-// The root of a new file system is root's alone.
+// finishEmpty calls finish for a volume that gets no files from the image, unless it is already world-writable. This is needed
+// because only root can write to the top directory of a new file system.
 func finishEmpty(dir string, finish func(string) error) error {
 	info, err := os.Stat(dir)
 	if err != nil || info.Mode().Perm()&0o002 != 0 {
@@ -70,8 +70,8 @@ func finishEmpty(dir string, finish func(string) error) error {
 	return unlessSquashed(finish(dir))
 }
 
-// isNew reports whether a volume has no files. It removes the empty lost+found of a new file system, at which
-// programs such as initdb refuse a directory. fsck makes it again when it needs it.
+// isNew reports whether a volume has no files. It removes the empty lost+found of a new file system, because programs such as
+// initdb refuse a non-empty directory. fsck recreates it when needed.
 func isNew(dir string) (bool, error) {
 	d, err := os.Open(dir)
 	if err != nil {

@@ -19,8 +19,8 @@ var nvidiaHooks = map[string]string{
 	"chmod": "", "disable-device-node-modification": "",
 }
 
-// addDevices applies what the task's devices need. CDI files are written for images, but this task has the
-// machine's own directories, in which nothing can be created.
+// addDevices applies the CDI edits of the task's devices. CDI files assume a writable image, but this task uses the host's
+// read-only directories, in which nothing can be created.
 func (p *planner) addDevices(s *entry.Spec, inside *view) error {
 	edits, err := oci.ReadEdits(p.c)
 	if err != nil {
@@ -47,8 +47,8 @@ func isReadOnly(mounts []*configs.Mount, path string) bool {
 	})
 }
 
-// skips reports whether a hook is one of NVIDIA's that would write to the machine's read-only directories. Most of them
-// do, so it also skips those that it does not know, with a warning.
+// skips reports whether to skip an NVIDIA hook because it would write to the host's read-only directories. Most NVIDIA hooks
+// do, so unknown ones are skipped too, with a warning.
 func (p *planner) skips(h configs.Hook, mounts []*configs.Mount) bool {
 	c, ok := h.(configs.CommandHook)
 	if !ok || !strings.HasPrefix(filepath.Base(c.Path), "nvidia-") {

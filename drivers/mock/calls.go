@@ -135,7 +135,7 @@ func (d *Driver) TaskStats(ctx context.Context, id string, interval time.Duratio
 	return out, nil
 }
 
-// ExecTask implements plugins.ExecTasker by the block exec_command.
+// ExecTask implements plugins.ExecTasker. It behaves as the exec_command block specifies.
 func (d *Driver) ExecTask(ctx context.Context, id string, _ []string, timeout time.Duration) (*plugins.ExecResult, error) {
 	t, err := d.get(id)
 	if err != nil {
@@ -153,7 +153,7 @@ func (d *Driver) ExecTask(ctx context.Context, id string, _ []string, timeout ti
 	return &plugins.ExecResult{Stdout: []byte(c.stdout), Exit: c.exit()}, nil
 }
 
-// ExecTaskStreaming implements plugins.ExecTasker by the block exec_command.
+// ExecTaskStreaming implements plugins.ExecTasker. It behaves as the exec_command block specifies.
 func (d *Driver) ExecTaskStreaming(ctx context.Context, id string, opts *plugins.ExecOptions) (*plugins.ExitResult, error) {
 	t, err := d.get(id)
 	if err != nil {

@@ -26,7 +26,7 @@ type task struct {
 
 	mu       sync.Mutex
 	end      *time.Timer
-	printer  chan struct{} // closed when the writer of repetitions has ended
+	printer  chan struct{} // closed when the goroutine that repeats the output has exited
 	exit     plugins.ExitResult
 	finished time.Time
 }
@@ -99,7 +99,7 @@ func (t *task) write() error {
 	case path == "":
 		return nil
 	default:
-		flags = os.O_RDWR // a FIFO opens at once, reader or not
+		flags = os.O_RDWR // with O_RDWR, opening a FIFO does not wait for a reader
 	}
 	f, err := os.OpenFile(path, flags, 0o644)
 	if err != nil {

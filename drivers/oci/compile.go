@@ -20,7 +20,7 @@ var comparisons = map[configs.Operator]seccomp.ScmpCompareOp{
 	configs.MaskEqualTo: seccomp.CompareMaskedEqual,
 }
 
-// binaryTree is the level of libseccomp's optimization that finds a call by bisection.
+// binaryTree is the libseccomp optimization level that looks up system calls by binary search.
 const binaryTree = 2
 
 // compile compiles a seccomp profile to BPF. libcontainer can load a profile but cannot export the program.

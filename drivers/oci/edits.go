@@ -15,8 +15,7 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// Edits is what the devices that a task was granted add to its container. A driver may remove mounts and hooks
-// before it calls Apply.
+// Edits holds the additions to a task's container that its assigned devices need. A driver may remove mounts and hooks before it calls Apply.
 type Edits struct {
 	Mounts []*configs.Mount
 	Hooks  configs.Hooks

@@ -75,8 +75,8 @@ type execCommand struct {
 	process   *libcontainer.Process
 }
 
-// starts lets one command at a time start in each container, by its directory. A start runs in the container's control
-// group, so it lasts as long as that is starved or frozen, and must not hold up other containers.
+// starts serializes command starts per container, keyed by the container's directory. The lock is not global, because a start
+// blocks while the container's cgroup is starved or frozen, and must not hold up other containers.
 var starts keylock.Set[string]
 
 // started holds the process IDs of the commands that have started and whose Wait has not returned.
@@ -104,19 +104,19 @@ func (v *execCommand) run(ctx context.Context) error {
 // cannot exit while it is a zombie. They are children of the calling thread, which tells them from the processes of
 // other starts that are under way.
 func reapFailedStart() {
-	for again := true; again; { // one may have forked since the list was read
+	for again := true; again; { // repeat: a process may have forked since the list was read
 		again = false
 		for _, p := range shim.AllProcesses() {
 			if p.PPID != os.Getpid() || !strings.HasPrefix(p.Name, "runc:[") {
 				continue
 			}
-			if _, isCommand := started.Load(p.PID); isCommand { // it keeps that name until it executes its program
+			if _, isCommand := started.Load(p.PID); isCommand { // a started command has the same name until it executes its program
 				continue
 			}
 			if unix.Waitid(unix.P_PID, p.PID, nil, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT|unix.WNOTHREAD, nil) != nil {
 				continue // another thread's child
 			}
-			_ = unix.Kill(p.PID, unix.SIGKILL) // it may have ended
+			_ = unix.Kill(p.PID, unix.SIGKILL) // the process may have exited
 			_, err := unix.Wait4(p.PID, nil, 0, nil)
 			again = again || err == nil || errors.Is(err, unix.EINTR)
 		}

@@ -67,7 +67,7 @@ type stages struct {
 	late  *configs.Seccomp // denies only the setupCalls that the profile denies
 }
 
-// staged remembers the stages of the profiles in filters.
+// staged caches the two-stage form of each profile in filters.
 var staged sync.Map
 
 // inStages splits a profile that Filter has returned.
@@ -99,7 +99,7 @@ func inStages(profile *configs.Seccomp) (*stages, error) {
 
 // stageFilter replaces the seccomp profile in spec by the two filters that it is split into (see stages).
 func stageFilter(spec *entry.Spec) error {
-	if spec.Config.Seccomp == nil || len(spec.Config.Hooks) > 0 { // hooks would inherit the early stage, and NVIDIA's create namespaces
+	if spec.Config.Seccomp == nil || len(spec.Config.Hooks) > 0 { // hooks would inherit the early filter, but NVIDIA's must create namespaces
 		return nil
 	}
 	s, err := inStages(spec.Config.Seccomp)

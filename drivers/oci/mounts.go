@@ -30,8 +30,7 @@ const safe = unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC
 // DefaultShmBytes is the size of a task's /dev/shm, as container engines have it.
 const DefaultShmBytes = 64 << 20
 
-// recursiveReadOnly reports whether the kernel can make what is mounted below a
-// bind mount read-only too (Linux 5.12).
+// recursiveReadOnly reports whether the kernel supports recursively read-only bind mounts (Linux 5.12).
 var recursiveReadOnly = sync.OnceValue(func() bool {
 	err := unix.MountSetattr(-1, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY})
 	return !errors.Is(err, unix.ENOSYS)

@@ -48,7 +48,7 @@ func (v *execCommand) StartTerminal(ctx context.Context) (*os.File, error) {
 	}
 	defer slave.Close()
 	if c := v.config.Credential; c != nil {
-		_ = slave.Chown(int(c.UID), -1) // only matters to programs that re-open it
+		_ = slave.Chown(int(c.UID), -1) // only matters to programs that reopen the terminal
 	}
 	v.config.Env = session.TerminalEnv(v.config.Env)
 	if v.running, err = shim.Enter(ctx, v.config, slave, slave, slave, true); err != nil {

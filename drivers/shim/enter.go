@@ -94,7 +94,7 @@ func readNotes(f *os.File, msg []byte, c *Config) error {
 			if errors.Is(err, os.ErrDeadlineExceeded) {
 				return err
 			}
-			return nil // end of file, or reset by the close
+			return nil // EOF or a reset: the exec has closed the socket
 		}
 	}
 }

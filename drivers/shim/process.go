@@ -52,7 +52,7 @@ func ReadProcess(pid int) (p Process, ok bool) {
 
 // AllProcesses reads the processes of the machine, zombies included.
 func AllProcesses() []Process {
-	entries, _ := os.ReadDir("/proc") // without it none is known
+	entries, _ := os.ReadDir("/proc") // on an error, the list is empty
 	var all []Process
 	for _, e := range entries {
 		pid, err := strconv.Atoi(e.Name())

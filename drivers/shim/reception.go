@@ -58,7 +58,7 @@ func (t *Task) Reception(sig syscall.Signal) Reception {
 func threadReception(dir string, sig syscall.Signal) Reception {
 	status := readStatus(dir)
 	if status == nil {
-		return DroppedBusy // it has just ended
+		return DroppedBusy // the thread has just exited
 	}
 	if hasSignal(status["SigBlk"], sig) {
 		return Blocked

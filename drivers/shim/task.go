@@ -46,7 +46,7 @@ type Task struct {
 	pid          int
 	start        uint64 // start time of pid, in ticks since boot
 	startedAt    time.Time
-	pidfd        *os.File // of the shim; nil if it was gone already
+	pidfd        *os.File // pidfd of the shim; nil if the shim had already exited
 	done         chan struct{}
 	exit         Exit // valid when done is closed
 	release      sync.Once

@@ -102,7 +102,7 @@ func (c *controller) inform(ctx context.Context, objects dynamic.ResourceInterfa
 	return store, informer.HasSynced
 }
 
-// work empties the queue until it is shut down. What fails is tried again, more slowly each time.
+// work processes the queue until it is shut down. Failed items are retried with backoff.
 func (c *controller) work(ctx context.Context) {
 	for {
 		key, over := c.queue.Get()

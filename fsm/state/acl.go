@@ -152,7 +152,7 @@ func KeepAccess(scratch *Store, ours *Snapshot) bool {
 	}
 	for _, sec := range sections {
 		if strings.HasPrefix(sec.name, "acl_") {
-			_ = sec.visit(ours, copier{x}) // a copier does not fail
+			_ = sec.visit(ours, copier{x}) // copier never returns an error
 		}
 	}
 	x.Publish()

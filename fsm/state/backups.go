@@ -24,7 +24,7 @@ var (
 // BackupConfig returns the configuration of backups, or nil if they are not set up.
 func (s *Snapshot) BackupConfig() *backup.Config { return backupConfigSchema.get(s, backupConfigKey) }
 
-// HoldText explains SchedulerConfiguration.RestoreHold.
+// HoldText returns the message that explains to users why scheduling is on hold (SchedulerConfiguration.RestoreHold).
 func (s *Snapshot) HoldText() string { return s.BackupConfig().HoldText() }
 
 // BackupRuns yields the runs that are kept, the oldest first.

@@ -54,7 +54,7 @@ func blockSum(number uint64, section byte, payload []byte) uint32 {
 type blockWriter struct {
 	out    *bufio.Writer
 	bytes  int64
-	number uint64 // of the next block
+	number uint64 // sequence number of the next block
 }
 
 // newBlockWriter writes to w. Flush it at the end.
@@ -87,7 +87,7 @@ func (w *blockWriter) Write(section byte, payload []byte) error {
 // Flush writes what is buffered.
 func (w *blockWriter) Flush() error { return w.out.Flush() }
 
-// Bytes is how much was written.
+// Bytes returns the number of bytes written.
 func (w *blockWriter) Bytes() int64 { return w.bytes }
 
 func (w *blockWriter) raw(b []byte) error {

@@ -32,7 +32,7 @@ func (s *Snapshot) IngressAuthority() *routing.Authority {
 	return ingressAuthoritySchema.get(s, "authority")
 }
 
-// ACMEAccount returns the cluster's account with a directory, or nil.
+// ACMEAccount returns the cluster's account for an ACME directory URL, or nil.
 func (s *Snapshot) ACMEAccount(directory string) *routing.Account {
 	return acmeAccountSchema.get(s, directory)
 }

@@ -105,7 +105,7 @@ func newAllocReader(snap *Snapshot) *allocReader {
 	return &allocReader{snap: snap, strings: make(map[string]string)}
 }
 
-// intern returns the one copy of s.
+// intern returns a shared copy of s, so that equal strings are stored only once.
 func (r *allocReader) intern(s string) string {
 	if s == "" {
 		return ""

@@ -70,8 +70,8 @@ func (s *Snapshot) CSIClaimants(v *model.CSIVolume) iter.Seq[*model.Allocation] 
 	}
 }
 
-// CSIHolders yields the allocations that use a volume or will. One that was stopped counts until its node reports
-// its end or is down.
+// CSIHolders yields the allocations that use a volume or are about to. A stopped allocation counts until its node reports that
+// it has ended, or goes down.
 func (s *Snapshot) CSIHolders(v *model.CSIVolume) iter.Seq[*model.Allocation] {
 	return func(yield func(*model.Allocation) bool) {
 		for a := range s.CSIClaimants(v) {

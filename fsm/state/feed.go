@@ -62,7 +62,7 @@ type batch struct {
 // Churn is an estimate of the total bytes of the rows that were replaced or deleted in a store.
 type Churn struct{ Replaced, Deleted int64 }
 
-// Total returns the sum of both.
+// Total returns the sum of the replaced and deleted bytes.
 func (c Churn) Total() int64 { return c.Replaced + c.Deleted }
 
 // churnOf estimates the memory that retaining changes keeps alive. New rows do not count, because they are either in
@@ -142,7 +142,7 @@ func (f *feed) append(index uint64, changes []Change, publish func()) {
 		if sub.tables&set != 0 {
 			sub.signal()
 		} else if sub.next == at {
-			sub.next++ // changes of other tables must not make it lag
+			sub.next++ // skip the entry, so that unrelated tables cannot make the subscriber lag
 		}
 	}
 	f.trim()
@@ -188,7 +188,7 @@ func (f *feed) reset(index uint64, publish func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	publish()
-	f.start += uint64(len(f.batches)) + 1 // every position is too old now
+	f.start += uint64(len(f.batches)) + 1 // invalidates the position of every subscriber
 	f.batches = nil
 	f.total = 0
 	f.bytes = 0
@@ -208,8 +208,8 @@ type Subscription struct {
 	ready  chan struct{}
 }
 
-// Subscribe returns the current state and a subscription to every change of the
-// tables (none named: all) after it, without a gap. Close it.
+// Subscribe returns the current state and a subscription to all later changes of the given tables, or of all tables if none is
+// given. No change is missed in between. The caller must close the subscription.
 func (s *Store) Subscribe(tables ...Table) (*Snapshot, *Subscription) {
 	f := &s.feed
 	f.mu.Lock()
@@ -263,7 +263,7 @@ func (sub *Subscription) Next(ctx context.Context) ([]Change, error) {
 // Ready is signalled when Poll may have something to return.
 func (sub *Subscription) Ready() <-chan struct{} { return sub.ready }
 
-// Poll is Next without waiting: no changes and no error means none are there.
+// Poll is a non-blocking Next. It returns no changes and no error if nothing is pending.
 func (sub *Subscription) Poll() ([]Change, error) {
 	f := sub.feed
 	f.mu.Lock()
@@ -302,7 +302,7 @@ func (sub *Subscription) pick(out []Change, b *batch) []Change {
 			out = r.changes
 		default:
 			if len(out)+len(r.changes) > cap(out) {
-				out = slices.Grow(out, len(b.changes)) // more may come
+				out = slices.Grow(out, len(b.changes)) // leave room for the rest of the batch
 			}
 			out = append(out, r.changes...)
 		}

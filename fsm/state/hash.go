@@ -113,7 +113,7 @@ func (h *hasher) row(row msgp.Marshaler) error {
 	return nil
 }
 
-// write adds a row's digest, the remembered one if there is one.
+// write adds a row's digest to the hash, using the cached digest if there is one.
 func (h *hasher) write(row any, digest func() [32]byte) {
 	d, ok := h.last.rows[row]
 	if !ok {

@@ -15,7 +15,7 @@ const (
 
 const (
 	meshConfigKey = "config"
-	// peersByPublicKey is the position of that index.
+	// peersByPublicKey is the position of the public key index in the peers table.
 	peersByPublicKey = 1
 )
 

@@ -46,7 +46,7 @@ func (s *Snapshot) Object(key kube.Key) *kube.Object {
 	return objectSchema.tree(s, byKey).Get(func(o *kube.Object) int { return o.Key.Compare(key) })
 }
 
-// ObjectsIn yields the objects of a namespace by group, kind and name. Those of the whole cluster are in "".
+// ObjectsIn yields the objects of a namespace by group, kind and name. Cluster-scoped objects are in the namespace "".
 func (s *Snapshot) ObjectsIn(namespace string) iter.Seq[*kube.Object] {
 	return objectSchema.tree(s, byKey).Scan(func(o *kube.Object) int { return strings.Compare(o.Key.Namespace, namespace) }, nil, false)
 }
@@ -67,7 +67,7 @@ func (s *Snapshot) ObjectOfJob(namespace, id string) *kube.Object {
 	return objectSchema.tree(s, objectsByJob).Get(func(o *kube.Object) int { return comparePair(o.Key.Namespace, o.Job, namespace, id) })
 }
 
-// ObjectOfRecord returns the object that the record at a path stands for, or nil.
+// ObjectOfRecord returns the Kubernetes object that corresponds to a variable path below kube.Records, or nil.
 func (s *Snapshot) ObjectOfRecord(namespace, path string) *kube.Object {
 	kind, name, _ := strings.Cut(strings.TrimPrefix(path, kube.Records), "/")
 	key, ok := kube.KeyOf(namespace, kind, name)
@@ -91,7 +91,7 @@ func (s *Snapshot) DeletedObjects() iter.Seq[*kube.Object] {
 	return objectSchema.tree(s, objectsDeleted).All()
 }
 
-// ObjectBasis returns the basis of a conversion of the namespace's objects.
+// ObjectBasis returns the count and highest ModifyIndex of the namespace's converted objects, which show whether a conversion is out of date.
 func (s *Snapshot) ObjectBasis(namespace string) kube.Basis {
 	b := kube.Basis{Namespace: namespace}
 	for o := range s.ObjectsIn(namespace) {

@@ -66,7 +66,7 @@ func (w *snapshotWriter) write(s *Snapshot) error {
 	return w.single(blockEnd, &w.end)
 }
 
-// single writes a block that is one message.
+// single writes a block that contains a single message.
 func (w *snapshotWriter) single(section byte, m msgp.Marshaler) error {
 	b, err := m.MarshalMsg(nil)
 	if err != nil {

@@ -67,7 +67,7 @@ func (s *Snapshot) ScalingEvents(namespace, id string) *ScalingEvents {
 	return scalingSchema.getIn(s, namespace, id)
 }
 
-// Submission returns the text that a version of a job came from.
+// Submission returns the source text of a job version.
 func (s *Snapshot) Submission(namespace, id string, version uint64) *Submission {
 	return submissionSchema.tree(s, byKey).Get(func(j *Submission) int {
 		return cmp.Or(comparePair(j.Namespace, j.JobID, namespace, id), cmp.Compare(j.Version, version))
@@ -192,7 +192,7 @@ func (s *Snapshot) Feature() *feature.Active {
 	return featureSchema.only(s)
 }
 
-// FeatureLevel is the cluster's level.
+// FeatureLevel returns the cluster's active feature level.
 func (s *Snapshot) FeatureLevel() feature.Level {
 	if active := s.Feature(); active != nil {
 		return active.Level
@@ -220,7 +220,7 @@ func (s *Snapshot) Requests() iter.Seq[*Request] {
 	return requestSchema.tree(s, requestsByAge).Scan(nil, nil, false)
 }
 
-// StoppedJobs counts the stopped jobs of a namespace, without launches.
+// StoppedJobs counts the stopped jobs of a namespace, excluding children of periodic and parameterized jobs.
 func (s *Snapshot) StoppedJobs(namespace string) (count int) {
 	for range jobSchema.tree(s, jobsStopped).Scan(func(j *model.Job) int { return strings.Compare(j.Namespace, namespace) }, nil, false) {
 		count++

@@ -11,7 +11,7 @@ import (
 //msgp:vartuple allocRecord
 //msgp:ignore short
 
-// Submission is the text that a version of a job came from.
+// Submission is the source text of a job version.
 type Submission struct {
 	Namespace string
 	JobID     string
@@ -20,15 +20,14 @@ type Submission struct {
 	Text      *model.JobSubmission
 }
 
-// Request remembers the outcome of a command with a request id, so that the
-// command does nothing when it comes again.
+// Request stores the outcome of a command with a request id, so that a retry is not applied a second time.
 type Request struct {
 	ID      string
-	Index   uint64 // of the entry that applied it
+	Index   uint64 // index of the log entry that applied the command
 	Kind    uint16
 	Value   []byte     // the result's msgpack form, empty for none
-	Code    model.Code // of the error, empty for success
-	Message string     // of the error
+	Code    model.Code // the error's code, empty for success
+	Message string     // the error's message
 }
 
 // ScalingEvents are the last scaling actions on the groups of a job, newest
@@ -59,7 +58,7 @@ type Launches struct {
 // freed address is reused as late as possible.
 type AddressCursor struct{ Last string }
 
-// snapshotHeader opens a snapshot.
+// snapshotHeader is the first block of a snapshot.
 type snapshotHeader struct {
 	Index   uint64
 	Changed map[string]uint64 // index of the last change by table

@@ -2,13 +2,13 @@ package state
 
 import "slices"
 
-// Replay steps through the states of a store, one log entry at a time. Only its own tables are exact in those states;
-// the others may be of any time since the replay began. One goroutine may use it.
+// Replay steps through a store's past states, one log entry at a time. Only the tables it was created for are exact in those
+// states; other tables may reflect any time since the replay began. It is not safe for concurrent use.
 type Replay struct {
 	store   *Store
 	sub     *Subscription
 	at      *Snapshot
-	fork    *Store // wrote at, or nil if that is a snapshot of the store
+	fork    *Store // the fork that produced the snapshot at; nil if at came from store
 	pending []Change
 }
 

@@ -48,9 +48,9 @@ type loader struct {
 	rows        map[string]uint64
 }
 
-// stage collects the rows of one table until all have been read.
+// stage buffers the rows of one table during a restore, until all have been read.
 type stage interface {
-	add(b []byte) error // one row
+	add(b []byte) error // adds one encoded row
 	build(x *Txn)
 }
 
@@ -137,7 +137,7 @@ func (l *loader) close() {
 	}
 }
 
-// end compares what was read with what was written.
+// end checks the number of rows read against the counts in the snapshot's last block.
 func (l *loader) end(payload []byte) error {
 	var e snapshotEnd
 	if err := decode(&e, payload); err != nil {
@@ -166,7 +166,7 @@ func (l *loader) block(payload []byte) error {
 	return nil
 }
 
-// rowStage is the stage of a table whose rows are written as they are.
+// rowStage is the stage for a table whose rows are encoded directly, without conversion to records.
 type rowStage[T any] struct {
 	schema *schema[T]
 	rows   []*T

@@ -46,7 +46,7 @@ func compareRoutes(a, b *routing.Entry) int {
 	return cmp.Or(comparePair(a.Namespace, a.JobID, b.Namespace, b.JobID), cmp.Compare(a.Number, b.Number))
 }
 
-// compareHosts puts a wildcard beside the names that it covers.
+// compareHosts orders hosts so that a wildcard sorts next to the names that it covers.
 func compareHosts(a, b string) int {
 	return cmp.Or(strings.Compare(parentDomain(a), parentDomain(b)), strings.Compare(a, b))
 }
@@ -64,12 +64,12 @@ func (s *Snapshot) RoutesOfJob(namespace, id string) iter.Seq[*routing.Entry] {
 	return routeSchema.tree(s, byKey).Scan(func(e *routing.Entry) int { return comparePair(e.Namespace, e.JobID, namespace, id) }, nil, false)
 }
 
-// ServedRoutes yields the routes that nodes serve. Those of one host follow each other.
+// ServedRoutes yields the routes that nodes serve, grouped by host.
 func (s *Snapshot) ServedRoutes() iter.Seq[*routing.Entry] {
 	return routeSchema.tree(s, routesByHost).Scan(nil, nil, false)
 }
 
-// ConflictingRoutes yields, by namespace and job, the routes that wait for another one to go.
+// ConflictingRoutes yields, by namespace and job, the routes that are not served because they conflict with another route.
 func (s *Snapshot) ConflictingRoutes() iter.Seq[*routing.Entry] {
 	return routeSchema.tree(s, routesInConflict).Scan(nil, nil, false)
 }

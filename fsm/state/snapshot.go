@@ -49,7 +49,7 @@ func (s *Snapshot) Count(t Table) int {
 // Range selects a part of an ordered list. The zero value is all of it.
 type Range struct {
 	Namespace string // "" and "*" mean all
-	Prefix    string // of the id
+	Prefix    string // selects the rows whose ID has this prefix
 	From      Key    // inclusive start; the zero Key starts at the beginning
 	Reverse   bool   // from last to first
 }

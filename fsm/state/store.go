@@ -11,8 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
-// SeedIndex is the index of the rows that exist from the start. It is not 0
-// because a blocking query takes 0 for "do not wait".
+// SeedIndex is the index of the rows that exist from the start. It is not 0, because a blocking query with index 0 does not wait.
 const SeedIndex = 1
 
 // Store holds the current state. One goroutine at a time may write (Begin);
@@ -23,7 +22,7 @@ type Store struct {
 
 	writer  sync.Mutex // held from Begin to Publish
 	current atomic.Pointer[Snapshot]
-	epoch   uint64 // of the latest transaction; guarded by writer
+	epoch   uint64 // epoch of the latest transaction; guarded by writer
 	tallies map[jobRef]*tally
 	demand  quotaSums
 	feed    feed

@@ -10,9 +10,10 @@ import (
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
-// Limits are one server's bounds on what users store. The leader checks them before it proposes, also on forks.
+// Limits are one server's limits on the data that users store. The leader checks them before it proposes a write. They also
+// apply to forks of the store.
 type Limits struct {
-	// Region selects the limits of quotas.
+	// Region selects which of a quota's per-region limits apply.
 	Region string
 	// Bytes bounds StoredBytes; 0 is no bound.
 	Bytes int
@@ -32,7 +33,7 @@ type storedIn struct {
 
 var storedIndex = index[storedIn]{order: func(a, b *storedIn) int { return strings.Compare(a.namespace, b.namespace) }}
 
-// Stored returns what a namespace keeps. Objects of the whole cluster count for the namespace "".
+// Stored returns how much a namespace stores. Cluster-scoped objects count toward the namespace "".
 func (s *Snapshot) Stored(namespace string) tenancy.Stored {
 	if row := s.stored.namespaces.Row(&storedIn{namespace: namespace}, storedIndex.by()); row != nil {
 		return row.Stored
@@ -43,7 +44,7 @@ func (s *Snapshot) Stored(namespace string) tenancy.Stored {
 // StoredBytes is the sum of the Bytes of all namespaces.
 func (s *Snapshot) StoredBytes() int { return s.stored.bytes }
 
-// countStored is the hook of the tables whose rows count.
+// countStored is the table hook that updates storedSums when a row changes.
 func countStored[T any](x *Txn, before, after *T) {
 	if before != nil {
 		x.addStored(weigh(before), -1)
@@ -84,7 +85,7 @@ func weigh(row any) storedIn {
 	bytes := job.Msgsize()
 	for _, g := range job.TaskGroups {
 		for _, t := range g.Tasks {
-			bytes += valueBytes(t.Config) // Msgsize does not look into its lists
+			bytes += valueBytes(t.Config) // Msgsize does not count the lists inside Config
 		}
 	}
 	return storedIn{job.Namespace, tenancy.Stored{Bytes: bytes}}

@@ -16,8 +16,8 @@ import (
 const (
 	// maxIndexes is the largest number of indexes that a table has.
 	maxIndexes = 6
-	// maxSections bounds section numbers and ordinals. It is part of no format, and can be raised; every log entry
-	// copies 24 bytes for each. This value leaves a section for each free bit of tableSet.
+	// maxSections bounds section numbers and ordinals. No stored format depends on it, so it can be raised, but every log entry
+	// copies 24 bytes per section. The current value leaves one section for each unused bit of tableSet.
 	maxSections = 88
 	// lastBaseSection is the last section that every server knows. Later ones stay out of
 	// hash and snapshot until they are used, so that older servers reach the same hash.
@@ -117,8 +117,8 @@ type section struct {
 	number byte
 }
 
-// declare adds a table to the store. Put, Delete, rollback, Count, watches, the change feed,
-// the hash, snapshots and restores all follow from it.
+// declare adds a table to the store. The table then automatically supports Put, Delete, rollback, Count, watches, the change
+// feed, the hash, snapshots and restores.
 func declare[T any, P interface {
 	*T
 	rowCodec

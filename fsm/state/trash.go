@@ -11,7 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model/trash"
 )
 
-// TableTrash holds what was deleted and can be brought back.
+// TableTrash holds deleted items that can still be restored.
 const TableTrash Table = "trash"
 
 var trashSchema = declare(schema[trash.Item]{
@@ -25,7 +25,7 @@ func (s *Snapshot) Trashed(ref trash.Ref) *trash.Item {
 	return trashSchema.tree(s, byKey).Get(func(i *trash.Item) int { return i.Compare(ref) })
 }
 
-// Trash yields the items of a namespace, oldest first. Those of the whole cluster are in "", and "*" means all.
+// Trash yields the trash items of a namespace, oldest first. Cluster-scoped items are in "", and "*" means all namespaces.
 func (s *Snapshot) Trash(namespace string) iter.Seq[*trash.Item] {
 	if namespace == model.AllNamespaces {
 		return trashSchema.all(s)
@@ -52,7 +52,8 @@ func (s *Snapshot) Inherited(item *trash.Item) bool {
 	return ns != nil && ns.CreateIndex > item.Index
 }
 
-// JobItem returns a job as the trash would keep it. It returns nil for nil, and for a launch, which only its parent can make.
+// JobItem returns a job as a trash item. It returns nil for a nil job, and for a child of a periodic or parameterized job,
+// which only its parent can create.
 func (s *Snapshot) JobItem(job *model.Job) *trash.Item {
 	if job == nil || job.IsChild() {
 		return nil
@@ -61,7 +62,7 @@ func (s *Snapshot) JobItem(job *model.Job) *trash.Item {
 	for v := range s.JobVersions(job.Namespace, job.ID) {
 		version := trash.JobVersion{Job: v}
 		if v.Version == job.Version {
-			version.Job = job // which has the status, and the autoscaled counts
+			version.Job = job // the current row has the status and the autoscaled counts
 		}
 		if text := s.Submission(v.Namespace, v.ID, v.Version); text != nil {
 			version.Source = text.Text
@@ -79,8 +80,8 @@ func (s *Snapshot) JobItem(job *model.Job) *trash.Item {
 	return describe(item, trash.Ref{Namespace: job.Namespace, Kind: trash.Job, Name: job.ID}, len(item.Jobs))
 }
 
-// VariableItem returns a variable as the trash would keep it. It returns nil for nil, and for a record, which is
-// deleted when it is migrated to an object.
+// VariableItem returns a variable as a trash item. It returns nil for a nil variable, and for one below kube.Records, which is
+// deleted when it is migrated to a Kubernetes object.
 func (s *Snapshot) VariableItem(v *model.SealedVariable) *trash.Item {
 	if v == nil || strings.HasPrefix(v.Path, kube.Records) {
 		return nil
@@ -88,12 +89,12 @@ func (s *Snapshot) VariableItem(v *model.SealedVariable) *trash.Item {
 	item := &trash.Item{Variable: v}
 	if key, ok := kube.KeyOfVariable(v.Namespace, v.Path); ok {
 		item.Object = s.Object(key)
-		item.ObjectKey = &key // kubectl shows it also without a row
+		item.ObjectKey = &key // kubectl shows the variable even if it has no object row
 	}
 	return describe(item, trash.Ref{Namespace: v.Namespace, Kind: trash.Variable, Name: v.Path}, 1+len(v.Previous))
 }
 
-// NamespaceItem returns a namespace as the trash would keep it, or nil for nil.
+// NamespaceItem returns a namespace as a trash item, or nil for a nil namespace.
 func (s *Snapshot) NamespaceItem(n *tenancy.Namespace) *trash.Item {
 	if n == nil {
 		return nil
@@ -102,7 +103,7 @@ func (s *Snapshot) NamespaceItem(n *tenancy.Namespace) *trash.Item {
 	return describe(item, trash.Ref{Kind: trash.Namespace, Name: n.Name}, 1)
 }
 
-// ObjectItem returns a Kubernetes object alone as the trash would keep it. It returns nil for nil, and for an Event.
+// ObjectItem returns a trash item that holds only a Kubernetes object. It returns nil for a nil object and for an Event.
 func ObjectItem(o *kube.Object) *trash.Item {
 	if o == nil || o.Key.Group == "" && o.Key.Kind == "Event" {
 		return nil
@@ -110,7 +111,7 @@ func ObjectItem(o *kube.Object) *trash.Item {
 	return describe(&trash.Item{Object: o}, trash.Ref{Namespace: o.Key.Namespace, Kind: trash.KindOf(o.Key), Name: o.Key.Name}, max(1, len(o.Revisions)))
 }
 
-// WholeItem is like ObjectItem, with the job, variable or namespace that the object stands for.
+// WholeItem is like ObjectItem, but also includes the job, variable or namespace that implements the object.
 func (s *Snapshot) WholeItem(o *kube.Object) *trash.Item {
 	if job := s.Job(o.Key.Namespace, o.Job); job != nil {
 		return s.JobItem(job)
@@ -124,7 +125,7 @@ func (s *Snapshot) WholeItem(o *kube.Object) *trash.Item {
 	return ObjectItem(o)
 }
 
-// ItemNamed returns the job, variable, namespace or Kubernetes object of a name as the trash would keep it, or nil.
+// ItemNamed returns the named job, variable, namespace or Kubernetes object as a trash item, or nil.
 func (s *Snapshot) ItemNamed(ref trash.Ref) *trash.Item {
 	switch ref.Kind {
 	case trash.Job:
@@ -149,7 +150,7 @@ func (s *Snapshot) ItemNamed(ref trash.Ref) *trash.Item {
 	return nil
 }
 
-// describe fills in the entry of an item.
+// describe fills in a trash item's Entry.
 func describe(item *trash.Item, ref trash.Ref, versions int) *trash.Item {
 	item.Ref = ref
 	item.Versions = versions
@@ -157,7 +158,7 @@ func describe(item *trash.Item, ref trash.Ref, versions int) *trash.Item {
 		item.ObjectKey = &item.Object.Key
 	}
 	// Msgsize would be cheaper, but it counts omitted fields, and so differs between versions of the servers.
-	encoded, _ := item.MarshalMsg(nil) // stored rows can be encoded
+	encoded, _ := item.MarshalMsg(nil) // encoding a stored row cannot fail
 	item.Bytes = len(encoded)
 	return item
 }

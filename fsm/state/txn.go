@@ -51,7 +51,7 @@ func (sc *schema[T]) put(x *Txn, row any)     { put(x, sc, row.(*T)) }
 func (sc *schema[T]) drop(x *Txn, row any)    { drop(x, sc, row.(*T)) }
 func (sc *schema[T]) revert(x *Txn, c Change) { revert(x, sc, c) }
 
-// tableOf is the table of a row; a *model.Job's is the jobs table.
+// tableOf returns the table that a row belongs to. For a *model.Job, that is the jobs table.
 func tableOf(row any) anySchema {
 	if sc := byRowType[reflect.TypeOf(row)]; sc != nil {
 		return sc
@@ -125,7 +125,7 @@ func set[T any](x *Txn, sc *schema[T], before, after *T, from int) {
 	}
 }
 
-// undo takes one recorded change back.
+// undo reverts one recorded change.
 func (x *Txn) undo(c Change) {
 	if c.Table == TableJobVersions {
 		versionSchema.revert(x, c)

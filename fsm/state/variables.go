@@ -35,7 +35,7 @@ func (s *Snapshot) Variables(r Range) iter.Seq[*model.SealedVariable] {
 	return scanNamespaced(variableSchema.tree(s, byKey), func(v *model.SealedVariable) (string, string) { return v.Namespace, v.Path }, r)
 }
 
-// VariableKey returns the row that names the key, or nil.
+// VariableKey returns the row that identifies the key that encrypts variables, or nil.
 func (s *Snapshot) VariableKey() *model.VariableKey { return variableKeySchema.get(s, "key") }
 
 // VariableKeyID returns the ID of the key that encrypts all variables, or "" if there is none yet.

@@ -19,7 +19,7 @@ func (s *Snapshot) VolumeCopies(volumeID string) model.VolumeCopies {
 	return model.VolumeCopies{VolumeID: volumeID}
 }
 
-// AllVolumeCopies yields the records by volume ID. One outlives its volume until its leftovers are gone.
+// AllVolumeCopies yields the records by volume ID. A deleted volume's record stays until the nodes have removed its leftover data.
 func (s *Snapshot) AllVolumeCopies() iter.Seq[*model.VolumeCopies] { return volumeCopiesSchema.all(s) }
 
 // JobsIn yields the jobs of a namespace.

@@ -37,7 +37,7 @@ func (s *Snapshot) Volumes(r Range) iter.Seq[*model.HostVolume] {
 	return seq.Filter(rows, func(v *model.HostVolume) bool { return r.all() || v.Namespace == r.Namespace })
 }
 
-// VolumesNamed lists the volumes of a name: at most one on each node.
+// VolumesNamed lists the volumes with the given name. Each node has at most one.
 func (s *Snapshot) VolumesNamed(namespace, name string) []*model.HostVolume {
 	in := func(v *model.HostVolume) int { return comparePair(v.Namespace, v.Name, namespace, name) }
 	return slices.Collect(volumeSchema.tree(s, volumesByName).Scan(in, nil, false))

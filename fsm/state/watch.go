@@ -91,7 +91,7 @@ type watches struct {
 
 func (h *watches) init() { h.topics = make(map[Topic]map[*Watch]struct{}) }
 
-// Watch watches one or more topics. Close it.
+// Watch watches one or more topics. The caller must close the result.
 func (s *Store) Watch(topics ...Topic) *Watch {
 	w := &Watch{hub: &s.watches, topics: topics, ch: make(chan struct{}, 1)}
 	h := w.hub
@@ -152,7 +152,7 @@ func (h *watches) wake(changes []Change) {
 	last := Table("")
 	for i := range changes {
 		c := &changes[i]
-		if c.Table != last { // rows of a table come in runs
+		if c.Table != last { // changes to the same table are usually consecutive
 			last = c.Table
 			h.signal(topicTable, string(c.Table), "")
 		}

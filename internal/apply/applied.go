@@ -22,7 +22,7 @@ type cluster struct {
 	client  *api.Client
 	objects *objectIndex
 	pruned  []string
-	items   map[string]map[string]string // of variables and records
+	items   map[string]map[string]string // cached items of variables and records
 	err     error                        // the first error from reading variables or jobs
 }
 
@@ -89,7 +89,7 @@ func (c *cluster) Pruned(namespace, path string) bool {
 	return slices.Contains(c.pruned, keyOf(namespace, path))
 }
 
-// conversion is that of a command's manifests together with the cluster's objects.
+// conversion converts a command's manifests together with the objects already in the cluster.
 type conversion struct {
 	sources []convert.Source
 	options convert.Options
@@ -108,7 +108,8 @@ func (v *conversion) run(ctx context.Context, objects *objectIndex) (r *kubernet
 	return r, c, sha256.Sum256(text), cmp.Or(err, c.err)
 }
 
-// holds reports whether the conversion, which is nil without manifests, has the same outcome with newer objects.
+// holds reports whether converting again with the cluster's newer objects gives the same result. The receiver is nil if there
+// are no manifests.
 func (v *conversion) holds(ctx context.Context, objects *objectIndex) bool {
 	if v == nil {
 		return true

@@ -144,7 +144,7 @@ func (s *Set) read(ctx context.Context, paths []string) (*Bundle, error) {
 	}
 	if o.Client != nil {
 		options.OlderRoutes = sync.OnceValue(func() bool {
-			features, err := o.Client.Cluster().Features(ctx) // if the token may not ask, the servers say what they lack
+			features, err := o.Client.Cluster().Features(ctx) // if this is denied, the servers report unsupported features later
 			return err == nil && feature.Level(features.Active) < feature.Sharing
 		})
 	}

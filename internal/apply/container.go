@@ -73,7 +73,7 @@ func (c *Container) HCL(name string) ([]byte, error) {
 	job := f.Body().AppendNewBlock("job", []string{name}).Body()
 	if c.Once {
 		job.SetAttributeValue("type", cty.StringVal(model.JobTypeBatch))
-		// Its user sees how it ends.
+		// Turn off alerts, because the user who runs this one-off job sees its result directly.
 		job.SetAttributeValue("meta", cty.ObjectVal(map[string]cty.Value{alert.MetaAlerts: cty.StringVal(alert.Off)}))
 	}
 	group := job.AppendNewBlock("group", []string{name}).Body()

@@ -8,8 +8,8 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 )
 
-// unguards reports whether the next version of a job lacks a guarded route of the present one. Only routes with a
-// weight count, because no other job could take over one without while it is there.
+// unguards reports whether the next version of a job drops a route with access restrictions. Only weighted routes count,
+// because another job cannot take over an unweighted route while it exists.
 func unguards(now, next *model.Job) bool {
 	kept := map[[2]string]bool{}
 	for _, e := range routing.Blocks(next) {

@@ -83,7 +83,7 @@ func (c *Container) KeepVolumes(ctx context.Context, o *Session, index *ImageInd
 		return nil, nil
 	}
 	if !known && index.pull && !index.quiet {
-		index.quiet = true // once for all names
+		index.quiet = true // print lookup failures only for the first name tried
 		o.warn("the volumes of %s cannot be read. If it has a VOLUME, use -v to keep that data through updates", c.Image)
 	}
 	if running || len(c.kept) > 0 {
@@ -105,7 +105,7 @@ func (c *Container) KeepVolumes(ctx context.Context, o *Session, index *ImageInd
 	return losses, nil
 }
 
-// noteEarlierData says so if a new container starts on the volume of an earlier one with its name.
+// noteEarlierData tells the user if a new container will reuse the volume of an earlier container with the same name.
 func noteEarlierData(ctx context.Context, o *Session, volume string) {
 	all, _, _ := o.Client.Volumes().List(ctx, nil) // the token may not list them
 	if slices.ContainsFunc(all, func(v *model.HostVolume) bool { return v.Name == volume }) {
@@ -113,12 +113,12 @@ func noteEarlierData(ctx context.Context, o *Session, volume string) {
 	}
 }
 
-// tryVolumes plans the job. It leaves the new volumes out if the caller may not have them, or if they alone would
-// replace a running container, whose data that would destroy.
+// tryVolumes plans the job with its new volumes. It drops them if the caller lacks permission for them, or if adding them is
+// the only reason to replace a running container, which would destroy its data.
 func (c *Container) tryVolumes(ctx context.Context, o *Session, name string, present []string) (losses []string, err error) {
 	with, err := c.plan(ctx, o, name)
 	if model.CodeOf(err) == model.CodeInvalid {
-		return nil, nil // the check before the registration says it better
+		return nil, nil // the validation before registering gives a better error message
 	}
 	denied := model.CodeOf(err) == model.CodeDenied
 	if err != nil && !denied || err == nil && len(with.DataLoss) == 0 {

@@ -20,7 +20,7 @@ const (
 	maxJointAttempts = 20
 )
 
-// joint carries out the steps that have parts, as many as possible in one transaction.
+// joint batches the steps whose part field is set, and writes as many as possible in one transaction.
 type joint struct {
 	set     *Set
 	bases   []kube.Basis
@@ -128,7 +128,7 @@ func (j *joint) write(ctx context.Context, steps []*Step) error {
 	return nil
 }
 
-// send makes a write. If other objects have changed meanwhile, it tries again as long as they leave the conversion as it is.
+// send performs a write. If other objects have changed meanwhile, it retries as long as those changes do not affect the conversion's result.
 func (j *joint) send(ctx context.Context, w *api.ObjectsWrite) (*api.ObjectsWritten, error) {
 	write := j.set.o.Client.Objects().Write
 	if j.set.objects.commits {

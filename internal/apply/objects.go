@@ -16,7 +16,8 @@ import (
 type objectIndex struct {
 	o     *Session
 	lists map[string]*api.ObjectList
-	// inTable is set once a list has been read, and inVariables once the servers have turned out to have no such lists.
+	// inTable is set once the servers have returned a list of objects. inVariables is set if they turn out to store objects as
+	// variables instead.
 	inTable, inVariables bool
 	commits              bool // the leader takes whole plans
 }
@@ -58,13 +59,13 @@ func (x *objectIndex) find(namespace, path string) *api.StoredObject {
 	return nil
 }
 
-// managed reports whether a job is that of a workload which a client of the Kubernetes API has written.
+// managed reports whether a job belongs to a workload that was written through the Kubernetes API.
 func (x *objectIndex) managed(job *model.Job) bool {
 	list := x.lists[job.Namespace]
 	return list != nil && slices.ContainsFunc(list.Objects, func(o api.StoredObject) bool { return o.Managed && o.Job == job.ID })
 }
 
-// bases returns those of the lists that have been read.
+// bases returns the Basis of each object list that has been read.
 func (x *objectIndex) bases() []kube.Basis {
 	var bases []kube.Basis
 	for _, namespace := range seq.SortedKeys(x.lists) {

@@ -126,9 +126,9 @@ func (s *Set) policy(b *Bundle, p *convert.Policy, have *policy.Policy) error {
 		p.Owner = have.Owner
 	}
 	diff := keysDiff(policyLines(have), policyLines(&p.Policy))
-	// The policy of a Compose service goes with its job, whose set is checked by itself.
+	// A Compose service's policy belongs to its job, whose set membership is checked separately.
 	foreign := have != nil && have.Owner != p.Owner && !p.OfService()
-	if foreign && have.Owner == "" && s.hasObject(p) { // kubectl has made it
+	if foreign && have.Owner == "" && s.hasObject(p) { // the policy was created with kubectl
 		foreign = false
 	}
 	switch {
@@ -152,7 +152,7 @@ func (s *Set) policy(b *Bundle, p *convert.Policy, have *policy.Policy) error {
 	return nil
 }
 
-// hasObject reports whether a policy is that of a NetworkPolicy which is both in the cluster and in the files.
+// hasObject reports whether a policy comes from a NetworkPolicy that is both in the cluster and in the files.
 func (s *Set) hasObject(p *convert.Policy) bool {
 	path := kube.RecordPath("NetworkPolicy", p.Name)
 	inFiles := func(v *model.Variable) bool { return v.Namespace == p.Namespace && v.Path == path }

@@ -36,7 +36,7 @@ func (s *Set) addRecords() error {
 			if len(s.bundle.jobs) > 0 {
 				st.excuse, st.without = model.CodeDenied, st.What+" is not kept for later commands, so always give its files together"
 			}
-		case o.Job != "" && d.Waiting == "" && (job == nil || job.source == nil): // its job is refused, and -force goes on without
+		case o.Job != "" && d.Waiting == "" && (job == nil || job.source == nil): // its job was refused, and -force continues without it
 		case job != nil && job.request != nil:
 			job.part.Put = put
 		default:
@@ -77,8 +77,8 @@ func sameRecord(stored, next map[string]string) bool {
 	return maps.Equal(stored, next)
 }
 
-// recordName returns the kind and name under which a variable's step is shown. Records of workloads, ConfigMaps,
-// Secrets and policies are not shown, because what they stand for is.
+// recordName returns the kind and name under which a variable's step is shown. Records of workloads, ConfigMaps, Secrets and
+// policies are hidden, because the resulting job, variable or policy is shown instead.
 func recordName(variable string) (kind, name string, shown bool) {
 	rest, is := strings.CutPrefix(variable, kubernetes.Records)
 	if !is {
@@ -108,8 +108,8 @@ func (s *Set) leftVariables(gone []string) {
 	}
 }
 
-// removeObject has a step delete an object, which is nil if it is gone already. If another step removes or replaces what
-// the object stands for, it goes with that.
+// removeObject makes a step delete an object, which is nil if it is already gone. If another step removes or replaces the
+// object's job, variable or policy, the deletion joins that step.
 func (s *Set) removeObject(st *Step, o *api.StoredObject) {
 	if o == nil {
 		return
@@ -133,8 +133,8 @@ func (s *Set) removeObject(st *Step, o *api.StoredObject) {
 	st.part.Delete = []api.ObjectRef{{Namespace: o.Namespace, Kind: o.Kind, Name: o.Name, ModifyIndex: o.ModifyIndex}}
 }
 
-// leftWorkloads reads the objects among the listed keys that are no longer in the files. It returns the keys of their
-// jobs where kubectl has made those, since such a job does not name its set.
+// leftWorkloads reads the listed objects that are no longer in the files. It returns the keys of their jobs that were created
+// through kubectl, because such jobs carry no set label.
 func (s *Set) leftWorkloads(ctx context.Context, gone []string) (map[string]bool, error) {
 	jobs := map[string]bool{}
 	for _, key := range gone {

@@ -62,7 +62,7 @@ func (s *Set) messages(text string) []api.FileMessage {
 		names = seq.Map(in.Files, func(f api.UploadedFile) string { return regexp.QuoteMeta(f.Name) })
 	}
 	place := regexp.MustCompile(`^(` + strings.Join(names, "|") + `)(?::(\d+))?(?:[:,](\d+)[-,\d]*)?: `)
-	if in != nil && in.Image != nil { // a place in the job file that was written for it would not help
+	if in != nil && in.Image != nil { // a position in the generated job file would not help the user
 		place = regexp.MustCompile(`^()\S+\.hcl:\d+:\d+()(): `)
 	}
 	out := []api.FileMessage{}

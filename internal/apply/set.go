@@ -56,7 +56,7 @@ type Step struct {
 
 	Client     *api.Client // for the job's region
 	Job        *model.Job
-	Plan       *api.JobPlan // of an update
+	Plan       *api.JobPlan // set only if the step updates a job
 	Registered *api.Registered
 
 	source  *JobFile      // the job to register, if any
@@ -81,7 +81,7 @@ type Set struct {
 	unlisted       error             // why the list cannot be read
 
 	objects         *objectIndex
-	conversion      *conversion       // of the manifests, or nil
+	conversion      *conversion       // the conversion of the Kubernetes manifests, or nil
 	affected        []*model.Variable // records of other files' workloads that begin or cease to wait
 	custom          []kube.Custom
 	earlierPolicies map[*convert.Policy]bool     // policies of other files that these objects change
@@ -106,13 +106,13 @@ func (s *Set) add(v Verb, kind, namespace, name string, part *api.ObjectsWrite) 
 	return st
 }
 
-// note returns the remark that follows the object's name in what.
+// note returns the remark that follows the object's name in the field "what".
 func (st *Step) note() string {
 	_, note, _ := strings.Cut(strings.TrimPrefix(st.What, st.kind+" "+st.name), ": ")
 	return note
 }
 
-// compare finds the steps, and changes nothing.
+// compare computes the steps by comparing the files with the cluster. It changes nothing.
 func (s *Set) compare(ctx context.Context, b *Bundle) error {
 	if s.options.Set == "" { // a single job that is uploaded
 		return s.job(ctx, b.jobs[0])
@@ -128,7 +128,7 @@ func (s *Set) compare(ctx context.Context, b *Bundle) error {
 		s.wanted[keyOf(v.Namespace, v.Path)] = "variable"
 	}
 	s.changeList(sets.Change{Add: keysOnlyIn(s.wanted, s.listed)}, "the new variables and objects do not join the set, so -prune will not remove them")
-	if err := s.policies(b); err != nil { // before the jobs, so that none starts unguarded
+	if err := s.policies(b); err != nil { // before the jobs, so that no job starts without its network policy
 		return err
 	}
 	for _, v := range b.Variables {
@@ -140,7 +140,7 @@ func (s *Set) compare(ctx context.Context, b *Bundle) error {
 	if err != nil {
 		return err
 	}
-	if err := s.leftJobs(ctx, b, gone); err != nil { // first: they may hold ports and volumes
+	if err := s.leftJobs(ctx, b, gone); err != nil { // remove old jobs first, because they may hold ports and volumes
 		return err
 	}
 	for _, l := range b.jobs {
@@ -265,7 +265,7 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 		if plan.Diff.Type == jobdiff.None && !have.Stop {
 			return unchanged(ctx, st, have)
 		}
-		if !isProjectJob(job) { // checkData speaks for Compose projects
+		if !isProjectJob(job) { // for Compose projects, checkData reports data loss
 			s.o.warn("%s", strings.Join(plan.DataLoss, "\n"))
 		}
 		st.Verb = VerbUpdate
@@ -284,7 +284,7 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 	return nil
 }
 
-// registered takes the servers' answer to a step's registration.
+// registered handles the servers' response to a step's job registration.
 func (s *Set) registered(st *Step, out *api.Registered) {
 	st.Registered = out
 	s.o.warn("%s", out.Warnings)
@@ -305,7 +305,7 @@ func (s *Set) claim(l *JobFile, have *model.Job) error {
 		return nil
 	}
 	other := have.Meta[setMeta]
-	// A new meta key would replace the instances of a job that kubectl has made. The set's list has its workload.
+	// Adding the set's meta key would replace the instances of a job created through kubectl. The set's list tracks the workload instead.
 	if other == "" && l.converted && !isProjectJob(job) && s.objects.managed(have) {
 		return nil
 	}

@@ -42,7 +42,7 @@ func unstop(ctx context.Context, client *api.Client, job *model.Job) (*api.Regis
 	return jobs.Register(ctx, now, &api.Register{EnforceIndex: true, JobModifyIndex: now.JobModifyIndex})
 }
 
-// onlyStopped reports whether a version differs from the one before by its stop alone.
+// onlyStopped reports whether a job version differs from the previous one only in being stopped.
 func onlyStopped(d *jobdiff.Job) bool {
 	return d != nil &&
 		!slices.ContainsFunc(d.Fields, func(f *jobdiff.Field) bool { return f.Type != jobdiff.None && f.Name != "Stop" }) &&

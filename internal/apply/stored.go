@@ -29,7 +29,7 @@ type namespaceVolumes struct {
 	hasJobs bool
 }
 
-// offer lets a conversion ask the index, if the command talks to an agent.
+// offer connects a conversion's volume and plugin lookups to the index, if the command talks to an agent.
 func (x *storageIndex) offer(options *convert.Options) {
 	if x.o.Client != nil {
 		x.namespaces = map[string]*namespaceVolumes{}
@@ -38,8 +38,8 @@ func (x *storageIndex) offer(options *convert.Options) {
 	}
 }
 
-// failure returns the error that may have misled the conversion, if the result is to be applied. Files can also be
-// converted without a cluster.
+// failure returns any lookup error that may have made the conversion wrong. It matters only if the result is to be applied,
+// because files can also be converted without a cluster.
 func (x *storageIndex) failure(applies bool) error {
 	switch {
 	case x.err == nil:

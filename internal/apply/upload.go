@@ -23,14 +23,15 @@ const uploadHost = "a client of the HTTP API"
 // uploadDir is where uploaded files are. A Compose project without a name is called after it.
 func uploadDir(set string) string { return "/upload/" + cmp.Or(projectName(set), "app") }
 
-// runUpload returns an error only if the fault is not in the upload. The files must be in the working directory.
+// runUpload processes an upload, whose files must be in the working directory. It returns an error only for failures that the
+// upload's content did not cause.
 func runUpload(client *api.Client, r *upload.Request) (*api.ApplyResult, error) {
 	in := &r.Upload
 	s := NewSet(&Session{Client: client}, Options{
 		Set: in.Set, Prune: in.Prune, Force: in.Force, DryRun: r.Mode != upload.Apply, Register: api.Register{KeepScaled: true},
 		converts: r.Mode == upload.Convert, upload: in,
 	})
-	ctx := context.Background() // the agent ends the process
+	ctx := context.Background() // no cancellation needed: the agent kills this process
 	digest, err := s.planUpload(ctx)
 	switch code := model.CodeOf(err); {
 	case code == model.CodeUnavailable || code == model.CodeNotLeader:
@@ -157,7 +158,7 @@ func (s *Set) readImage(ctx context.Context) error {
 	return err
 }
 
-// nameContainer returns the name that steppe run would take, and adds the step that clears it if that is needed.
+// nameContainer returns the job name that steppe run would choose, and adds a step to remove an old job of that name if needed.
 func (s *Set) nameContainer(ctx context.Context, c *Container) (string, error) {
 	for name := range c.JobNames() {
 		have, _, err := s.o.Client.Jobs().Get(ctx, name, nil)
@@ -176,13 +177,14 @@ func (s *Set) nameContainer(ctx context.Context, c *Container) (string, error) {
 	return "", ErrNoNumber
 }
 
-// planJobs adds the plans of new jobs, which comparing does not need.
+// planJobs adds the plans of new jobs, which set.compare does not compute.
 func (s *Set) planJobs(ctx context.Context) {
 	for _, st := range s.steps {
 		if st.request == nil || st.Plan != nil || slices.Contains(s.created, st.namespace) {
 			continue
 		}
-		// A job's plan may be refused for want of what an earlier step makes. The admission check has judged them together.
+		// Planning one job may fail because it needs something that an earlier step creates. The admission check has already
+		// validated all steps together.
 		plan, err := st.Client.Jobs().PlanWith(ctx, st.Job, st.request, true, nil)
 		if err != nil {
 			s.o.warn("%s has no plan: %v", st.What, err)
@@ -192,8 +194,8 @@ func (s *Set) planJobs(ctx context.Context) {
 	}
 }
 
-// digest covers the upload and the objects that it meets, but not the converted jobs. Those may differ between a plan
-// and its application, which pulls images to read their ports and volumes.
+// digest hashes the upload and the existing objects that it affects, but not the converted jobs. Those may differ between plan
+// and apply, because apply pulls images to read their ports and volumes.
 func (s *Set) digest() string {
 	in := *s.options.upload
 	in.Digest = ""

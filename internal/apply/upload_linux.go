@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	// uploadBaseCPU is the processor time for reading the cluster's jobs, which comes on top of that for the files.
+	// uploadBaseCPU is the CPU time allowed for reading the cluster's jobs, in addition to the time allowed for the files.
 	uploadBaseCPU = 10 * time.Second
 	// maxResultBytes protects the agent, which holds the result in memory.
 	maxResultBytes = 32 << 20
 )
 
-// ServeUpload is the process that an agent starts for an upload. It confines the process that calls it.
+// ServeUpload is the main function of the helper process that an agent starts for an upload. It sandboxes the calling process.
 func ServeUpload(in io.Reader, out io.Writer) error {
 	var outcome upload.Outcome
 	result, err := serveUpload(in)

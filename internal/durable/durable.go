@@ -73,7 +73,7 @@ func MkdirAll(path string, perm fs.FileMode) error {
 
 // SyncDir makes the names in a directory durable.
 func SyncDir(path string) error {
-	if runtime.GOOS == "windows" { // it refuses to flush a directory; NTFS journals the names
+	if runtime.GOOS == "windows" { // Windows cannot sync a directory; NTFS journals directory changes
 		return nil
 	}
 	return Sync(path)

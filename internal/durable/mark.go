@@ -34,7 +34,7 @@ const (
 	markSlot  = 512 // a sector
 	markSlots = 2
 	markMagic = 8
-	// maxValues is what fits a slot.
+	// maxValues is the number of values that fit in a slot.
 	maxValues = (markSlot - markMagic - 8 - crc32.Size) / 8
 )
 
@@ -80,15 +80,14 @@ func (m *Mark) read(data []byte, slot int) {
 	}
 }
 
-// Values is what was last noted.
+// Values returns the values that Note last stored.
 func (m *Mark) Values() []uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Clone(m.values)
 }
 
-// Note changes the values. flush also syncs the file, which is needed for changes after which the database may
-// hold less than before.
+// Note stores new values. With flush it also syncs the file, which is required for changes that may shrink the database.
 func (m *Mark) Note(change func(values []uint64), flush bool) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// linesPerPiece is how many lines of a heredoc the parser is left to join.
+	// linesPerPiece is the number of heredoc lines that the parser has to join between two dividers.
 	linesPerPiece = 100
 	// divider is the interpolation that temporarily overwrites the end of a line.
 	divider = "${0}"
@@ -68,8 +68,8 @@ func dividerPlaces(tokens hclsyntax.Tokens) []int {
 	return places
 }
 
-// dividerOffset is where a divider can end a line, or 0. It must change neither an escape such as $${,
-// nor the spaces that are trimmed at either end, nor the count of columns.
+// dividerOffset returns the offset at which a divider can overwrite the end of a line, or 0 if there is none. The divider must
+// not affect an escape such as $${, the spaces trimmed at either end, or the column count.
 func dividerOffset(line []byte) int {
 	text, whole := bytes.CutSuffix(line, []byte("\n"))
 	text = bytes.TrimSuffix(text, []byte("\r"))

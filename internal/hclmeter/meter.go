@@ -1,9 +1,8 @@
-// Package hclmeter parses and evaluates HCL from anybody within bounds of memory and time.
-// A few lines of HCL can double a value sixty times, or loop for a day.
+// Package hclmeter parses and evaluates untrusted HCL within limits on memory and time. A few lines of HCL can double a value
+// sixty times, or loop for a day.
 //
-// Every expression is checked when it has been evaluated, so no value exceeds the limits, and the
-// next expression can make only a small multiple of them. Functions that can make more check their
-// arguments first: see Guard.
+// Every expression's result is checked, so no value exceeds the limits, and the next expression can exceed them only by a small
+// factor. Functions that can produce larger results check their arguments first: see Guard.
 //
 // Example:
 //
@@ -26,13 +25,13 @@ const (
 	MaxTextBytes = 16 << 20
 )
 
-// Limits of all that one Meter evaluates.
+// Limits on the total work of one Meter.
 const (
 	// MaxTime is checked between expressions, so a single call of a function can take longer.
 	MaxTime       = 3 * time.Second
 	maxSteps      = 500_000
 	maxTotalBytes = 64 << 20
-	elementBytes  = 32 // what one element counts as
+	elementBytes  = 32 // size charged for each element of a collection
 )
 
 // Meter evaluates the expressions of one file. It is not safe for concurrent use.
@@ -52,7 +51,7 @@ type Meter struct {
 	fault *hcl.Diagnostic
 }
 
-// New returns a Meter whose time begins with its first expression.
+// New returns a Meter. Its time limit starts when it evaluates its first expression.
 func New() *Meter { return &Meter{now: time.Now} }
 
 // Fault is the limit that was reached, or nil. Every later evaluation fails with it.
@@ -78,8 +77,8 @@ type use int
 
 const (
 	asPart     use = iota
-	asOperand      // of arithmetic, which turns a text into a number
-	asArgument     // of a function
+	asOperand      // used in arithmetic, which converts a string to a number
+	asArgument     // passed to a function
 	asResult
 )
 

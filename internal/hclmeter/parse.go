@@ -11,15 +11,15 @@ import (
 const MaxNesting = 100
 
 const (
-	// maxRow bounds operators that nest without brackets: - ! ? %{.
+	// maxRow limits consecutive operators that nest without brackets: - ! ? %{.
 	maxRow = 2000
 	// maxTokens limits the size of a text, because the parser allocates a few hundred bytes per token.
 	maxTokens = 400_000
-	// maxTextLines bounds the lines of heredocs, each of which the parser moves once for every line before it.
+	// maxTextLines limits the lines of heredocs, because the parser joins them in quadratic time.
 	maxTextLines = 50_000
 )
 
-// CheckTokens returns the place and the reason if a text must not be parsed; else nil.
+// CheckTokens returns the position and reason if a text is too large or too deeply nested to parse safely, or else nil.
 func CheckTokens(tokens hclsyntax.Tokens) (*hcl.Range, string) {
 	if at := tooDeep(tokens); at != nil {
 		return at, fmt.Sprintf("the file nests deeper than %d levels", MaxNesting)
@@ -60,7 +60,7 @@ func tooDeep(tokens hclsyntax.Tokens) *hcl.Range {
 		case hclsyntax.TokenEqual, hclsyntax.TokenComma:
 			rows[top] = 0 // another expression begins
 		}
-		// Quotes and what they hold count as levels of their own.
+		// Quotes and the interpolations inside them also count as nesting levels, hence the higher limit.
 		if len(rows) > 3*MaxNesting || rows[len(rows)-1] > maxRow || rows[min(top, len(rows)-1)] > maxRow {
 			return &t.Range
 		}
@@ -71,7 +71,7 @@ func tooDeep(tokens hclsyntax.Tokens) *hcl.Range {
 // ParseConfig is hclsyntax.ParseConfig for a file whose attributes a decoder evaluates itself.
 // They count against a Meter of their own.
 func ParseConfig(src []byte, filename string, start hcl.Pos) (*hcl.File, hcl.Diagnostics) {
-	tokens, _ := hclsyntax.LexConfig(src, filename, start) // the parser reports faults
+	tokens, _ := hclsyntax.LexConfig(src, filename, start) // the parser reports syntax errors later
 	if at, reason := CheckTokens(tokens); at != nil {
 		return nil, hcl.Diagnostics{{Severity: hcl.DiagError, Summary: "Too much to parse", Detail: reason, Subject: at}}
 	}

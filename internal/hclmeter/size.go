@@ -8,15 +8,15 @@ import (
 	"github.com/zclconf/go-cty/cty/function"
 )
 
-// maxExponent bounds the binary exponent of a number: printed, it has 1,300 digits.
-// HCL's numbers are exact, so adding 1 to 1e600000000 would take 250 MB.
+// maxExponent limits a number's binary exponent, to about 1,300 decimal digits. HCL's numbers are exact, so adding 1 to
+// 1e600000000 would take 250 MB.
 const maxExponent = 4096
 
 // Size is how large a value is when it is written out.
 type Size struct {
 	Elements  int
 	TextBytes int
-	// OutOfRange says that it holds a number that is too large or too small to work with.
+	// OutOfRange is set if the value contains a number that is too large or too small to compute with.
 	OutOfRange bool
 }
 
@@ -83,7 +83,7 @@ func TextOutOfRange(value cty.Value) bool {
 	return err == nil && shallowSize(number).OutOfRange
 }
 
-// ErrOutOfRange refuses a number that a function could not work with.
+// ErrOutOfRange is the error for a number that is too large or too small to pass to a function.
 var ErrOutOfRange = errors.New("the number is out of range")
 
 // Guard wraps a function so that its arguments are checked first. It is for functions whose result can be much
@@ -103,8 +103,8 @@ func Guard(f function.Function, check func(args []cty.Value) error) function.Fun
 	})
 }
 
-// GuardNumbers guards each function that takes a number. HCL turns a text into that number
-// after the Meter has seen it.
+// GuardNumbers guards each function that takes a number. HCL converts a string argument to a number only after the Meter has
+// checked it, so the Meter would miss a huge one.
 func GuardNumbers(functions map[string]function.Function) map[string]function.Function {
 	for name, f := range functions {
 		params := f.Params()

@@ -38,7 +38,7 @@ func Read(path string, src []byte) ([]*Item, hcl.Diagnostics) {
 		return readBody(file.Body.(*hclsyntax.Body))
 	}
 	for _, d := range diags {
-		if strings.HasPrefix(d.Summary, "Unclosed") { // HCL 1 knows only that the file ended
+		if strings.HasPrefix(d.Summary, "Unclosed") { // prefer this error: HCL 1 reports only an unexpected end of file
 			return nil, hcl.Diagnostics{d}
 		}
 	}
@@ -117,7 +117,7 @@ func readExpr(e hcl.Expression) (*Value, hcl.Diagnostics) {
 // ReadOld parses HCL 1. fault is the syntax error, if any.
 func ReadOld(path string, src []byte) (items []*Item, fault *hcl.Diagnostic) {
 	defer func() {
-		if r := recover(); r != nil { // the parser panics on some of what it does not understand
+		if r := recover(); r != nil { // the HCL 1 parser panics on some invalid input
 			items = nil
 			fault = oldFault(path, token.Pos{Line: 1, Column: 1}, fmt.Sprint(r))
 		}

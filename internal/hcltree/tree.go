@@ -14,7 +14,7 @@ import (
 // Item is "key = value", or "key "label" { ... }".
 type Item struct {
 	Key    string
-	Place  hcl.Range // of the key
+	Place  hcl.Range // position of the key
 	Labels []Label
 	Block  bool // written without an equals sign
 	Value  *Value
@@ -29,7 +29,7 @@ type Label struct {
 // Value is a literal, a list or an object, in that order of precedence.
 type Value struct {
 	Place   hcl.Range
-	Literal cty.Value // cty.NilVal for the others
+	Literal cty.Value // cty.NilVal for a list or an object
 	List    []*Value
 	Object  []*Item
 	IsList  bool
@@ -38,8 +38,7 @@ type Value struct {
 // IsObject tells whether the value is an object.
 func (v *Value) IsObject() bool { return v.Literal == cty.NilVal && !v.IsList }
 
-// Objects are the objects that a value holds: itself, or those of a list; nil when
-// it holds anything else.
+// Objects returns the value itself if it is an object, or its elements if it is a list of objects. Otherwise it returns nil.
 func (v *Value) Objects() []*Value {
 	switch {
 	case v.IsObject():
@@ -50,7 +49,7 @@ func (v *Value) Objects() []*Value {
 	return v.List
 }
 
-// Cty is the value as a literal. A key that comes twice has its last value.
+// Cty converts the value to a cty.Value. If a key is repeated, its last value wins.
 func (v *Value) Cty() cty.Value {
 	switch {
 	case v.Literal != cty.NilVal:

@@ -7,14 +7,14 @@ import (
 	"sync"
 )
 
-// Pool shares slots between parties, such as namespaces or tokens. A party gets a slot only while it holds fewer than
-// are free. So it has at most half of them, rounded up, and leaves room for others however long it keeps its own.
-// Parties that wait are served in turns, and the waiters of one party in order.
+// Pool shares slots fairly between parties, such as namespaces or tokens. A party gets a slot only while it holds fewer slots
+// than are free. So it holds at most half of the pool, rounded up, and cannot starve the others. Waiting parties are served
+// round-robin, and the waiters of one party in order.
 type Pool struct {
 	mu      sync.Mutex
 	free    int
 	held    map[string]int
-	waiters map[string]*list.List // of channels, which are closed to grant a slot
+	waiters map[string]*list.List // lists of channels; closing one grants a slot
 	turns   []string              // the keys of waiters, the next to be served first
 }
 
@@ -79,7 +79,7 @@ func (p *Pool) releaser(party string) func() {
 
 func (p *Pool) hasRoom(party string) bool { return p.held[party] < p.free }
 
-// take overtakes nobody, because giveBack leaves no waiter that there is room for.
+// take cannot jump the queue, because giveBack has already served every waiter that may have a slot.
 func (p *Pool) take(party string) bool {
 	if !p.hasRoom(party) {
 		return false
@@ -110,7 +110,7 @@ func (p *Pool) giveBack(party string) {
 	}
 }
 
-// endTurn puts a party behind all others that wait.
+// endTurn moves a party to the back of the queue.
 func (p *Pool) endTurn(party string) {
 	if i := slices.Index(p.turns, party); i >= 0 {
 		p.turns = append(slices.Delete(p.turns, i, i+1), party)

@@ -12,7 +12,7 @@ func Write(w http.ResponseWriter, code int, message string) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(code)
-	_ = json.NewEncoder(w).Encode(map[string]any{ // a reader that is gone needs no answer
+	_ = json.NewEncoder(w).Encode(map[string]any{ // a write error only means that the client has disconnected
 		"kind": "Status", "apiVersion": "v1", "metadata": struct{}{},
 		"status": "Failure", "reason": reason(code), "code": code, "message": message,
 	})

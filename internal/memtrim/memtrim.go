@@ -33,7 +33,7 @@ func AfterStartup() { time.AfterFunc(startupTime, trim) }
 func trim() {
 	smaps, _ := os.ReadFile("/proc/self/smaps")
 	pages := programPages(parseMappings(string(smaps)), reflect.ValueOf(AfterStartup).Pointer())
-	// This comes after the parsing, whose garbage would otherwise stay. Buffers in a sync.Pool survive one collection.
+	// Collect after parsing, so that its garbage is freed too. Buffers in a sync.Pool survive one collection.
 	runtime.GC()
 	debug.FreeOSMemory()
 	for _, m := range pages {
@@ -46,7 +46,7 @@ type mapping struct {
 	start, end uintptr
 	file       string // device and inode
 	writable   bool
-	// modified tells that it has pages which differ from the file, as relocations and breakpoints make them.
+	// modified is set if the mapping has pages that differ from the file, for example because of relocations or breakpoints.
 	modified bool
 }
 

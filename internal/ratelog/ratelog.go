@@ -47,7 +47,7 @@ func (l *Lines) Log(log *slog.Logger, level slog.Level, key, msg string, args ..
 	log.Log(context.Background(), level, msg, args...)
 }
 
-// due tells whether a line is to be written, and how many like it were left out.
+// due reports whether a line should be logged, and how many lines with its key were suppressed.
 func (l *Lines) due(key string, now time.Time) (left int, due bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -1,4 +1,5 @@
-// Package redact makes the answer of another service fit to be shown. Error pages often repeat a part of the request.
+// Package redact removes secrets from another service's response, so that it can be shown to users. Error pages often echo part
+// of the request.
 package redact
 
 import (
@@ -17,7 +18,8 @@ const (
 	// MaxInput is how many bytes of an answer are looked at, and maxOutput how many are shown.
 	MaxInput  = 16 << 10
 	maxOutput = 250
-	// A secret is hidden inside other words from the length minSecret on, and a part of one from minPart on.
+	// A secret of at least minSecret characters is masked even inside a longer word. A fragment of a secret is masked if it has
+	// at least minPart characters.
 	minSecret = 4
 	minPart   = 10
 	mask      = "***"

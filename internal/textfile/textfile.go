@@ -1,6 +1,6 @@
-// Package textfile reads text files as editors and shells save them, and names the
-// characters that make HCL and JSON fail although nobody sees them. Job files, variable
-// files, agent configurations and the files of tenants all pass through it.
+// Package textfile decodes text files in the encodings that editors and shells produce, and points out invisible characters
+// that break HCL and JSON parsing. Job files, variable files, agent configurations and the files of tenants all pass through
+// it.
 package textfile
 
 import (
@@ -20,8 +20,8 @@ import (
 	"golang.org/x/text/encoding/unicode/utf32"
 )
 
-// Decode returns a text as UTF-8 with \n line ends and without a byte order mark.
-// Line numbers stay. Bytes of an unknown encoding stay too: see BadEncoding.
+// Decode converts a text to UTF-8 with \n line endings and no byte order mark. Line numbers do not change. Bytes in an unknown
+// encoding are left as they are: see BadEncoding.
 func Decode(src []byte) []byte {
 	if e := wideEncoding(src); e != nil {
 		if text, err := e.NewDecoder().Bytes(src); err == nil {
@@ -36,7 +36,7 @@ func Decode(src []byte) []byte {
 		src = regexp.MustCompile(`\r+\n`).ReplaceAll(src, []byte("\n"))
 	}
 	if last, _ := utf8.DecodeLastRune(src); last != '\n' && last != '}' && bytes.Contains(src, []byte("<<")) {
-		src = append(slices.Clip(src), '\n') // the mark that ends a heredoc needs a line end
+		src = append(slices.Clip(src), '\n') // a heredoc's closing marker must be followed by a newline
 	}
 	return src
 }
@@ -134,7 +134,7 @@ func strayInHCL(name string, src []byte) hcl.Diagnostics {
 		at := t.Range.Start.Byte
 		switch t.Type {
 		case hclsyntax.TokenQuotedNewline:
-			return nil // a quote is missing, so text is taken for code from here on
+			return nil // after a missing quote, string content is parsed as code
 		case hclsyntax.TokenBadUTF8:
 			return firstBadByte(name, src)
 		case hclsyntax.TokenInvalid:
@@ -151,7 +151,7 @@ func strayInHCL(name string, src []byte) hcl.Diagnostics {
 	return nil
 }
 
-// stray names the character at an offset, unless it is plain to see.
+// stray describes the character at an offset, unless it is an ordinary visible one.
 func stray(name string, src []byte, at int) hcl.Diagnostics {
 	r, size := utf8.DecodeRune(src[at:])
 	switch {

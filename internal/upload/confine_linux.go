@@ -10,7 +10,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 )
 
-// nobody is the user and the group that the process ends up with.
+// nobody is the user and group ID that the process drops privileges to.
 const nobody = 65534
 
 // Attributes returns what the process must be started with, so that it may change its root directory.
@@ -43,14 +43,15 @@ func Confine(dir string, files []api.UploadedFile) error {
 			return fmt.Errorf("the agent has no room for the uploaded files: %w", err)
 		}
 	}
-	// This is a second line of defence. It fails in a user namespace, which has no other user and no rights outside.
+	// Dropping privileges is a second line of defence. It fails in a user namespace, where there is no other user, but the
+	// process then has no rights outside anyway.
 	_ = syscall.Setgroups(nil)
 	_ = syscall.Setgid(nobody)
 	_ = syscall.Setuid(nobody)
 	return nil
 }
 
-// Unconfined is the error for a process that cannot be kept from the machine's files.
+// Unconfined is the error for a process that cannot be isolated from the machine's files.
 func Unconfined(cause error) error {
 	return fmt.Errorf("this agent reads no uploaded files, because it cannot keep them apart from its own (%w): "+
 		"run it as root, allow its user to make user namespaces, or use steppe apply", cause)

@@ -1,7 +1,7 @@
 // Package upload is the contract between an agent and the process that it starts to convert, plan or apply uploaded files.
 //
-// That process runs the code of steppe apply, whose libraries open any path that a file names. So it is the kernel that
-// keeps it from the machine's files: its root directory has only the upload and a socket.
+// That process runs the code of steppe apply, whose libraries open any path that an uploaded file names. So it runs in a chroot
+// that contains only the upload and a socket.
 //
 // Contract and invariants:
 //
@@ -31,12 +31,12 @@ const (
 // Limits of an upload.
 const (
 	MaxFiles     = 500
-	MaxBytes     = 6 << 20 // of all files, which then fit a request in Base64
+	MaxBytes     = 6 << 20 // total of all files; small enough to fit a request as Base64
 	MaxNameBytes = 255
 	MaxVars      = 1000
 )
 
-// Mode is how far the process goes.
+// Mode says whether the process converts, plans or applies the files.
 type Mode string
 
 // The modes.

@@ -17,7 +17,7 @@ var (
 	Date   = "unknown"
 )
 
-// Short is the number with the commit, as member tags and lists show it.
+// Short returns the version number with the commit, as shown in gossip tags and lists.
 func Short() string { return Number + "+" + Commit }
 
 // Full is the text of `steppe version`.

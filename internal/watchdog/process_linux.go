@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// maxAddressSpace refuses one huge allocation, which Run would notice too late.
+// maxAddressSpace makes a single huge allocation fail, which Run would notice too late.
 const maxAddressSpace = 2 * MaxMemory
 
 // LimitProcess has the kernel limit the memory and the processor time of a process that an agent has started for one input.

@@ -1,8 +1,8 @@
 // Package watchdog gives up on work that takes too much time or memory. It is the last line of
 // defence around parsers of other projects, which cannot be stopped or be told a limit.
 //
-// Work that was given up goes on until the process ends, and memory is that of the whole process.
-// So the package is for commands and short-lived processes, never for an agent.
+// Abandoned work keeps running until the process exits, and memory is measured for the whole process. So use this package only
+// in commands and short-lived processes, never in an agent.
 package watchdog
 
 import (
@@ -44,7 +44,7 @@ func (c *Clock) Pause() (resume func()) {
 	return func() { c.pauses.Add(-1) }
 }
 
-// At names the part of the input that the work is busy with, for the error; "" is none.
+// At records which part of the input is being processed, for the error message. "" clears it.
 func (c *Clock) At(place string) { c.place.Store(place) }
 
 // AllowExpansion adds time for the bytes that YAML aliases add to the input.

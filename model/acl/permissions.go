@@ -40,7 +40,7 @@ func (p *Principal) Permissions(namespaces []string) *Permissions {
 	paths := []string{JobVariables} // management tokens and workloads need no rule
 	for _, r := range p.Rules {
 		if r.Resource == Variables {
-			paths = append(paths, r.Path) // no other rule is closer to a pattern than its own
+			paths = append(paths, r.Path) // test each rule on its own pattern, for which it is the closest match
 		}
 	}
 	for _, ns := range namespaces {

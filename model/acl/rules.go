@@ -24,7 +24,7 @@ type Resource string
 // The kinds of resource. Rules for the first four select objects by name.
 const (
 	Namespace  Resource = "namespace"
-	Variables  Resource = "variables" // named by their namespace, with a path
+	Variables  Resource = "variables" // selected by namespace and path
 	HostVolume Resource = "host_volume"
 	NodePool   Resource = "node_pool"
 	Node       Resource = "node"
@@ -43,8 +43,8 @@ const (
 	List           Capability = "list"
 	Read           Capability = "read"
 	Write          Capability = "write"
-	Delete         Capability = "delete"  // a node pool
-	Destroy        Capability = "destroy" // a variable
+	Delete         Capability = "delete"  // applies to node pools
+	Destroy        Capability = "destroy" // applies to variables
 	MountReadOnly  Capability = "mount-readonly"
 	MountReadWrite Capability = "mount-readwrite"
 )
@@ -109,7 +109,7 @@ func (rules Rules) evaluate(resource Resource, name, path string, c Capability) 
 	return v
 }
 
-// closeness ranks a pattern that matches name; -1 for one that does not.
+// closeness ranks how closely a pattern matches name. It returns -1 if the pattern does not match.
 func closeness(pattern, name string) int {
 	if pattern == name {
 		return len(name) + 1

@@ -56,8 +56,8 @@ var Kinds = []string{
 	InstanceDown, RouteErrors, NoCertificate, RenewalFailed, LogsStuck, LogsLost,
 }
 
-// A node has the attribute AttrLogsStuck while its receiver of logs does not take some of them, and AttrLogsLost for
-// some minutes after lines were lost. model.AttrLogsProblem has the details.
+// A node has the attribute AttrLogsStuck while its log destination is not accepting some logs, and AttrLogsLost for a few
+// minutes after lines were lost. model.AttrLogsProblem has the details.
 const (
 	AttrLogsStuck = "unique.steppe.logs.stuck"
 	AttrLogsLost  = "unique.steppe.logs.lost"
@@ -131,8 +131,7 @@ func (a *Alert) VisibleTo(who *acl.Principal) bool {
 	return (a.NodeID == "" || a.ServerID != "") && who.May(acl.Operator, "", acl.Read)
 }
 
-// Due returns the status of which a receiver has yet to be told, or "". silenced tells whether a silence covers an
-// alert now.
+// Due returns the status that still has to be sent to a receiver, or "". silenced reports whether an alert is currently silenced.
 func (a *Alert) Due(r *Receiver, silenced func(*Alert) bool) string {
 	switch told := slices.Contains(a.ToldBegin, r.Name); {
 	case !r.Wants(a), told && a.Fires(), slices.Contains(a.ToldEnd, r.Name):

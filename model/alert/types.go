@@ -20,10 +20,10 @@ type Alert struct {
 	NodeID   string `msg:",omitempty" json:",omitempty"`
 	ServerID string `msg:",omitempty" json:",omitempty"`
 	Cause    string
-	// Next is a command to run.
+	// Next is a suggested command for the operator to run next.
 	Next      string
 	StartedAt int64
-	// EndedAt is 0 while the alert fires. EndReason is set if it did not end by a recovery.
+	// EndedAt is 0 while the alert fires. EndReason is set if the alert ended for a reason other than recovery.
 	EndedAt   int64  `msg:",omitempty"`
 	EndReason string `msg:",omitempty" json:",omitempty"`
 	// SilencedUntil is filled in by lists, and is not stored.
@@ -59,8 +59,8 @@ type Receiver struct {
 	// CA has the authorities that sign the receiver's certificate, as PEM. Without it, the machine's are trusted.
 	CA string `msg:",omitempty" json:",omitempty"`
 
-	// URL and Secret are only ever written. Secret signs a webhook, or is the token for ntfy, the integration key for
-	// PagerDuty or the password for SMTP. The state has both in Sealed.
+	// URL and Secret are write-only: the API never returns them. Secret is the signing key for a webhook, the token for ntfy,
+	// the integration key for PagerDuty or the password for SMTP. The state stores both encrypted in Sealed.
 	URL    string `msg:",omitempty" json:",omitempty"`
 	Secret string `msg:",omitempty" json:",omitempty"`
 	Sealed string `msg:",omitempty" json:"-"`
@@ -75,7 +75,7 @@ type Receiver struct {
 	ModifyIndex uint64
 }
 
-// Silence holds back the notifications of the alerts that match all of its fields that are set.
+// Silence suppresses notifications for the alerts that match all of its non-empty fields.
 type Silence struct {
 	ID string
 	// Namespace is "*" for all namespaces and the cluster.

@@ -9,8 +9,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Lag is how long it takes until the samples of all instances show a change in how the load is shared. A sample
-// covers ten seconds, is the newest for ten more, and has to reach the leader.
+// Lag is how long a change in load distribution takes to show in the samples of all instances. A sample covers ten seconds, can
+// be ten seconds old before the next one is taken, and must then reach the leader.
 const Lag = 25 * time.Second
 
 // Input is what a decision is made from.
@@ -29,7 +29,7 @@ type Decision struct {
 	Count int
 	// Wanted is the count that the metrics call for, before windows, limits and bounds. Min is the minimum in force.
 	Wanted, Min int
-	// Reasons begin with what calls for the count, followed by what holds it back.
+	// Reasons lists first why this count is recommended, and then what limits the change.
 	Reasons []string
 	Metrics []*MetricStatus
 }
@@ -47,7 +47,7 @@ func (h *History) Decide(in Input) *Decision {
 	d.bound(in)
 	doubt := d.doubt()
 	if doubt != nil && doubt.Value == nil {
-		h.recommend(max(d.Count, in.Count), in.Now) // nobody knows what it would have called for
+		h.recommend(max(d.Count, in.Count), in.Now) // the missing metric might have needed the current count
 	} else {
 		h.recommend(d.Count, in.Now)
 	}
@@ -96,7 +96,7 @@ func (d *Decision) consult(in Input) {
 	}
 }
 
-// bound sets Count to the nearest count to Wanted within the bounds.
+// bound sets Count to Wanted, clamped to the minimum and maximum.
 func (d *Decision) bound(in Input) {
 	d.Count = min(max(d.Wanted, d.Min), int(in.Policy.Max))
 	schedule := Scheduled(in.Policy, in.Now)
@@ -113,7 +113,7 @@ func (d *Decision) bound(in Input) {
 	}
 }
 
-// doubt returns a metric whose true value may be higher than it seems, or nil. One without any value comes first.
+// doubt returns a metric whose true value may be higher than its reading, or nil. It prefers a metric that has no reading at all.
 func (d *Decision) doubt() *MetricStatus {
 	i := slices.IndexFunc(d.Metrics, func(m *MetricStatus) bool { return m.Value == nil })
 	if i < 0 {
@@ -125,7 +125,7 @@ func (d *Decision) doubt() *MetricStatus {
 	return d.Metrics[i]
 }
 
-// pace holds back a change by the window and the limits of its direction.
+// pace applies the stabilization window and the rate limits for the direction of the change.
 func (h *History) pace(d *Decision, in Input, pace model.ScalingPace, direction string) {
 	if pace.Select == model.SelectDisabled {
 		d.Count = in.Count

@@ -7,11 +7,11 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// maxPause is the longest time between two decisions that belong to one history. After a longer one, as when the
-// clock jumps, nobody knows what the readings were meanwhile.
+// maxPause is the longest gap between two decisions before the history is reset. After a longer gap, such as a clock jump, the
+// readings in between are unknown.
 const maxPause = time.Minute
 
-// History is what the decisions on one group remember. It is not part of the replicated state.
+// History holds a group's recent scaling recommendations and count changes. It is not part of the replicated state.
 type History struct {
 	count           int
 	decided         time.Time
@@ -27,7 +27,7 @@ type recommendation struct {
 	assumed bool
 }
 
-// change is a change of the count, by anybody.
+// change is a change of the group's count, whether or not the autoscaler made it.
 type change struct {
 	from int
 	at   time.Time
@@ -45,14 +45,14 @@ func NewHistory(events []*model.ScalingEvent) *History {
 	return h
 }
 
-// observe records the group's present count, and forgets what the policy no longer looks back on.
+// observe records the group's current count, and drops entries that are too old to matter to the policy.
 func (h *History) observe(in Input) {
 	if !h.decided.IsZero() && in.Count != h.count {
 		h.changes = append(h.changes, change{from: h.count, at: in.Now})
 	}
 	if in.Now.Sub(h.decided).Abs() > maxPause {
 		h.recommendations = []recommendation{{count: in.Count, at: in.Now, assumed: true}}
-	} else if in.Count > h.count { // a count that an operator has set also lasts for a window
+	} else if in.Count > h.count { // a count raised by an operator is also kept for a full window
 		h.recommend(in.Count, in.Now)
 	}
 	h.count = in.Count
@@ -70,8 +70,8 @@ func (h *History) recommend(count int, now time.Time) {
 	h.recommendations = append(h.recommendations, recommendation{count: count, at: now})
 }
 
-// stabilize returns the count between the present and the wanted one that has been called for during a whole
-// window. If that is not the wanted one, it also returns the recommendation whose age holds up the next step.
+// stabilize moves from the current count toward wanted, as far as all recommendations within the window agree. If it stops
+// short of wanted, it also returns the recommendation that must expire before the next step.
 func (h *History) stabilize(wanted int, window time.Duration, now time.Time) (int, recommendation) {
 	low, high := min(h.count, wanted), max(h.count, wanted)
 	stable := wanted

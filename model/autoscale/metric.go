@@ -63,7 +63,7 @@ type Reading struct {
 	Metric *model.ScalingMetric
 	// Samples has an entry for each instance that the group should have, if the source measures instances.
 	Samples []Sample
-	// Total is the figure of the other sources. Partial is set if the true one may be higher.
+	// Total is the value from a source that measures the whole group. Partial is set if the true value may be higher.
 	Total   float64
 	Partial bool
 	// Problem says why there is no Total, or why samples are missing.
@@ -124,8 +124,8 @@ func assessInstances(in Input, r Reading, out *MetricStatus) {
 		out.Problem = "the tasks ask for none of it, so there is no percentage"
 		return
 	}
-	// Instances that were set aside dampen the change. On the way up they count as unused. On the way down, those
-	// that may have load count as being at the target.
+	// Instances without a usable sample dampen the change. When scaling up, they count as idle. When scaling down, those that
+	// may have load count as being at the target.
 	ratio := *out.Value / out.Target
 	needed, among := ratio*measured, measured
 	if ratio > 1 {

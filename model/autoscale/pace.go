@@ -43,7 +43,7 @@ func (h *History) allowed(pace model.ScalingPace, sign int, now time.Time) int {
 		start := h.countAt(now.Add(-limit.Per))
 		step := limit.Instances
 		if limit.Percent != 0 {
-			step = max(1, (start*limit.Percent+99)/100) // a percentage of nothing would keep a group at zero
+			step = max(1, (start*limit.Percent+99)/100) // at least 1, or a group with zero instances could never grow
 		}
 		steps = append(steps, max(0, step-sign*(h.count-start)))
 	}

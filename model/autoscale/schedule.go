@@ -55,8 +55,8 @@ func ParseTime(text string) (int, error) {
 	return t.Hour()*60 + t.Minute(), nil
 }
 
-// InForce reports whether the schedule applies at a time. It goes by the clock on the wall, so it follows daylight
-// saving time. A schedule that does not end after its beginning ends on the next day.
+// InForce reports whether the schedule applies at a time. It uses local wall-clock time, so it follows daylight saving time. If
+// the end time is not after the start time, the period ends on the next day.
 func InForce(s *model.ScalingSchedule, now time.Time) (bool, error) {
 	days, err := ParseDays(s.Days)
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 type Status struct {
 	Group string
 	Count int
-	// Min includes the schedule in force.
+	// Min takes the currently active schedule into account.
 	Min, Max int
 	// Wanted is the count that the metrics call for, before windows, limits and bounds.
 	Wanted  int
@@ -28,13 +28,13 @@ type Status struct {
 type MetricStatus struct {
 	Name string
 	Task string `json:",omitempty"`
-	// Value is nil if there is no reading. Like Target, it is for each instance, unless the target is a value.
+	// Value is nil if there is no reading. Value and Target are per instance, unless the target is a ScalingMetric.Value.
 	Value  *float64
 	Target float64
 	// Unit is "%", "MHz", "MB" or empty.
 	Unit   string `json:",omitempty"`
 	Wanted int
-	// These count the instances by their State, for a metric that each instance has.
+	// These count the instances by State. They are set only for per-instance metrics.
 	Measured, Unready, Starting, Missing int    `json:",omitempty"`
 	Problem                              string `json:",omitempty"`
 }
@@ -52,7 +52,7 @@ func (m *MetricStatus) Label() string {
 	return m.Name
 }
 
-// Format writes a figure of the metric with its unit.
+// Format formats a value of the metric with its unit.
 func (m *MetricStatus) Format(figure float64) string {
 	text := strconv.FormatFloat(figure, 'g', 3, 64)
 	if figure >= 100 && figure < 1e15 || m.Unit == "%" && figure < 1 {
@@ -61,7 +61,7 @@ func (m *MetricStatus) Format(figure float64) string {
 	return strings.TrimSpace(text + " " + m.Unit)
 }
 
-// Caveat says which instances were set aside and what went wrong, or returns "".
+// Caveat describes the instances that had no usable sample and any error, or returns "".
 func (m *MetricStatus) Caveat() string {
 	var parts []string
 	all := m.Measured + m.Unready + m.Starting + m.Missing

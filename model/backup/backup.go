@@ -23,7 +23,7 @@ const (
 	DefaultSchedule    = "0 3 * * *"
 	DefaultVerifyEvery = 7 * 24 * time.Hour
 	MinVerifyEvery     = time.Minute
-	// MaxRecent bounds the runs that Retention.Hours keeps, and MaxPeriods the sum of its other fields.
+	// MaxRecent limits the number of runs that Retention.Hours keeps. MaxPeriods limits the sum of the other Retention fields.
 	MaxRecent  = 100
 	MaxPeriods = 200
 	MaxHours   = 24 * 366
@@ -36,7 +36,7 @@ const (
 	KeysDir      = "keys"
 )
 
-// IsSavedKey reports whether a server key is part of backups. Only those that open the secrets in the state are.
+// IsSavedKey reports whether a server key is included in backups. Only the keys that decrypt the secrets in the state are.
 func IsSavedKey(name string) bool {
 	id, ok := strings.CutPrefix(name, "variables-")
 	return ok && id != "" && strings.Trim(id, "0123456789abcdef") == ""
@@ -46,9 +46,9 @@ func IsSavedKey(name string) bool {
 const (
 	Waiting  = "waiting"
 	Running  = "running"
-	Missing  = "missing" // no backup has the data, or the restore of its job has failed, and the volume stays closed
+	Missing  = "missing" // no backup exists or the job's restore failed; the volume stays closed
 	Restored = "restored"
-	Skipped  = "skipped" // the volume was opened with what its node has
+	Skipped  = "skipped" // the volume was opened with the data already on its node
 	Failed   = "failed"
 )
 
@@ -71,7 +71,7 @@ func (d Destination) String() string {
 // Recovering reports whether the cluster was restored from a backup and has not resumed scheduling. c may be nil.
 func (c *Config) Recovering() bool { return c != nil && c.Recovery != nil && c.Recovery.ResumedAt == 0 }
 
-// HoldText tells operators why scheduling is on hold, and what ends that. c may be nil.
+// HoldText tells operators why scheduling is on hold, and how to resume it. c may be nil.
 func (c *Config) HoldText() string {
 	const held = "scheduling is on hold, because the cluster was restored from a backup: "
 	switch {
@@ -83,13 +83,13 @@ func (c *Config) HoldText() string {
 	return held + "it is released, and jobs start once the registered and static volumes are back: see steppe backup status"
 }
 
-// IsListedAs reports whether until is the end of the second that a list shows for the instant at.
+// IsListedAs reports whether until is the last nanosecond of the second that contains at. Lists show backup times in whole seconds.
 func IsListedAs(at, until int64) bool {
 	const second = int64(time.Second)
 	return until == at-at%second+second-1
 }
 
-// OK reports whether the work last ended without any failure, or has never run.
+// OK reports whether the activity's last run had no failure, or it has never run.
 func (a Activity) OK() bool { return a.Problem == "" && a.Failed == 0 }
 
 // Pending reports whether the restore has yet to end. r may be nil.
@@ -118,8 +118,8 @@ func (r Retention) Check() error {
 	return nil
 }
 
-// Select says which runs are kept, given their starts with the newest first. Ages are counted from the newest run, and
-// only periods that have a run count, so that backups do not expire while none are made.
+// Select decides which runs to keep, given their start times, newest first. Ages are measured from the newest run, and periods
+// without a run are not counted, so that old backups do not expire while no new ones are made.
 func (r Retention) Select(starts []int64, zone *time.Location) []bool {
 	keep := make([]bool, len(starts))
 	for i, at := range starts {

@@ -6,14 +6,14 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Access says how a bucket is reached. It is only ever written.
+// Access holds the connection settings and credentials for a bucket. It is write-only: the API never returns it.
 type Access struct {
 	Endpoint        string `json:",omitempty"`
 	Region          string `json:",omitempty"`
 	AccessKeyID     string `json:",omitempty"`
 	SecretAccessKey string `json:",omitempty"`
 	SessionToken    string `json:",omitempty"`
-	// CACert has the certificates, in PEM, of the authorities that the endpoint's certificate may be from.
+	// CACert holds the CA certificates, in PEM, for verifying the endpoint.
 	CACert string `json:",omitempty"`
 }
 
@@ -26,30 +26,30 @@ func (a Access) Warning() string {
 		"Store a lasting access key with: steppe backup set -credentials"
 }
 
-// Setup asks to keep backups at an address.
+// Setup is the request to configure where backups are stored.
 type Setup struct {
 	Address string
-	// Machine is the name or ID of the agent that has a directory.
+	// Machine is the name or ID of the agent on which a destination directory is located.
 	Machine string `json:",omitempty"`
 	Access  Access
-	// Key is that of the backups which the address has already. Without it, the address must be empty.
+	// Key is the encryption key of the backups already at the destination. Without it, the destination must be empty.
 	Key string `json:",omitempty"`
-	// Replace gives up the present address. TakeOver makes this cluster the writer of an address that another one has.
+	// Replace abandons the current destination. TakeOver makes this cluster the writer of a destination that another cluster owns.
 	Replace  bool `json:",omitempty"`
 	TakeOver bool `json:",omitempty"`
-	// RunID is only for a cluster that has just restored the state of that run, and is to get its volumes back.
+	// RunID is set only after the cluster's state was restored from that run, so that its volumes are restored too.
 	RunID string `json:",omitempty"`
 }
 
-// SetupResult has the stored configuration, and the key if it is new. No other answer has the key.
+// SetupResult holds the stored configuration, and the encryption key if it is new. No other response contains the key.
 type SetupResult struct {
 	Config *Config
 	Key    string `json:",omitempty"`
-	// Warnings name what works now and will cause trouble later.
+	// Warnings describe settings that work now but will cause problems later.
 	Warnings []string `json:",omitempty"`
 }
 
-// Change changes the settings that it has. The fields of Access that are set replace the stored ones.
+// Change updates the backup settings. Only fields that are set, including those of Access, replace the stored values.
 type Change struct {
 	Schedule, TimeZone                            *string        `json:",omitempty"`
 	KeepHours, KeepDaily, KeepWeekly, KeepMonthly *int           `json:",omitempty"`
@@ -84,12 +84,12 @@ type Status struct {
 	Config *Config
 	// OnHold is set while a restored cluster runs nothing and writes no backups.
 	OnHold bool
-	// Saving and Verifying are set while the leader does that.
+	// Saving and Verifying are set while the leader is making or verifying backups.
 	Saving, Verifying bool
-	// Volumes are those that are included or being restored, each with its newest backup only.
+	// Volumes lists the volumes that are backed up or being restored, each with only its newest backup.
 	Volumes   []*Volume
 	Uncovered []Uncovered
-	// Hidden counts what the two lists leave out, because the caller may not read the volumes of its namespace.
+	// Hidden counts the entries omitted from the two lists because the caller may not read volumes in their namespace.
 	Hidden int `json:",omitempty"`
 }
 
@@ -99,11 +99,11 @@ type Uncovered struct {
 	// Name is a volume's name or an absolute path, and Kind says what it is, such as "static volume".
 	Name, Kind string
 	NodeName   string `json:",omitempty"`
-	// Remedy is the command that includes it, or else what to do instead.
+	// Remedy is the command that adds the data to backups, or advice on what to do instead.
 	Remedy string
 }
 
-// Inclusion includes a volume in backups, or leaves it out. It has Volume, which is a name or an ID, or Path.
+// Inclusion is the request to include a volume in backups or exclude it. Set either Volume, a name or an ID, or Path.
 type Inclusion struct {
 	Volume string `json:",omitempty"`
 	Path   string `json:",omitempty"`
@@ -116,15 +116,15 @@ type Inclusion struct {
 type RestoreRequest struct {
 	// Volume is a name, the beginning of an ID, or NODE:/PATH. The volume may have been deleted.
 	Volume string
-	// PointID names a backup. Without it, the newest one is used that is not after At, if that is set.
+	// PointID selects a backup. If it is empty, the newest backup is used, or the newest up to At if At is set.
 	PointID string `json:",omitempty"`
 	At      int64  `json:",omitempty"`
 	// As is the name of a new volume that gets the data.
 	As     string `json:",omitempty"`
 	NodeID string `json:",omitempty"`
-	// Skip opens a volume that waits for its data, with what its node has.
+	// Skip makes a volume that is waiting for a restore usable, with whatever data its node has.
 	Skip bool `json:",omitempty"`
-	// Cancel ends a restore in place that has not begun to swap the data, and those that were begun together with it.
+	// Cancel aborts an in-place restore that has not started to swap the data, along with the restores started with it.
 	Cancel bool `json:",omitempty"`
 	// DryRun only says what would be done.
 	DryRun bool `json:",omitempty"`
@@ -132,15 +132,15 @@ type RestoreRequest struct {
 
 // RestorePlan says what a RestoreRequest does.
 type RestorePlan struct {
-	// Volume gets the data.
+	// Volume is the volume to restore into.
 	Volume  *model.HostVolume
 	Restore Restore
-	// Replaces is set if the volume has data now. LostNodeName is set if that is on a node which does not answer.
+	// Replaces is set if the restore overwrites existing data. LostNodeName is set if that data is on an unreachable node.
 	Replaces     bool
 	LostNodeName string `json:",omitempty"`
-	// Occupied is set, with Replaces, if the volume is not on the node yet, and its path there is not known to be free.
+	// Occupied is set, along with Replaces, if the volume is new to the node but its path there may already contain data.
 	Occupied bool `json:",omitempty"`
-	// Others names the volumes that share a writer with this one, and are not restored with it. Job is such a writer.
+	// Others names the volumes that share a writer with this volume but are not restored with it. Job is one of the jobs that write to both.
 	Others []string `json:",omitempty"`
 	Job    string   `json:",omitempty"`
 }
@@ -148,13 +148,13 @@ type RestorePlan struct {
 // JobRestoreRequest asks to restore the volumes that a job writes to, and all that share a writer with them.
 type JobRestoreRequest struct {
 	Job string
-	// PointID names a run, or a backup of one of the volumes. Without it, the newest backups are used that are not
-	// after At, if that is set.
+	// PointID selects a run, or a backup of one of the volumes. If it is empty, the newest backups are used, or the newest up
+	// to At if At is set.
 	PointID string `json:",omitempty"`
 	At      int64  `json:",omitempty"`
-	// NodeID gets the volumes that were deleted, or whose node is lost.
+	// NodeID is the target node for volumes that were deleted or whose node is lost.
 	NodeID string `json:",omitempty"`
-	// Expect has the IDs of the backups in the plan of a dry run. If it is set, any other plan is refused.
+	// Expect holds the backup IDs that a dry run returned. If it is set, the request fails unless it would restore exactly those backups.
 	Expect []string `json:",omitempty"`
 	// DryRun only says what would be done.
 	DryRun bool `json:",omitempty"`
@@ -163,13 +163,13 @@ type JobRestoreRequest struct {
 // JobRestorePlan says what a JobRestoreRequest does.
 type JobRestorePlan struct {
 	Volumes []RestorePlan
-	// Warnings names the data that stays as it is, and backups that are not of one instant.
+	// Warnings lists data that is not restored, and backups that are not from the same point in time.
 	Warnings []string `json:",omitempty"`
 }
 
-// Release asks to end the hold of a restored cluster.
+// Release is the request to resume scheduling in a cluster that is on hold after a restore.
 type Release struct {
-	// Force goes on although the address has newer backups than the restored one.
+	// Force proceeds even if the destination has newer backups than the restored one.
 	Force  bool `json:",omitempty"`
 	DryRun bool `json:",omitempty"`
 }
@@ -178,7 +178,7 @@ type Release struct {
 type ReleaseResult struct {
 	// Held is false if the cluster was not on hold, so that nothing was done.
 	Held bool
-	// Newer is the time of the newest backup at the address, if that is not the restored one.
+	// Newer is the time of the newest backup at the destination, if an older one was restored.
 	Newer    int64    `json:",omitempty"`
 	Warnings []string `json:",omitempty"`
 }

@@ -8,26 +8,26 @@ import (
 
 //go:generate go tool msgp -file types.go -o codec_gen.go -tests=false -io=false
 
-// Config is the cluster's one record of where and when backups are made, and of how that has gone. All times of this
-// package are unix nanoseconds.
+// Config holds the cluster's backup destination and schedule, and the results of the latest runs. All times in this package are
+// unix nanoseconds.
 type Config struct {
 	Destination Destination
 	Settings    Settings
-	// Sealed has the key and the credentials. Answers leave it out.
+	// Sealed holds the backup key and the credentials, encrypted. API responses omit it.
 	Sealed string `msg:",omitempty" json:"-"`
 
-	// Saving is about the runs that make backups, and Verifying about the checks of what they have stored.
+	// Saving tracks the backup runs, and Verifying tracks the verification of stored backups.
 	Saving, Verifying Activity
 	// OverdueAt is when backups count as overdue, unless a run has saved everything by then.
 	OverdueAt int64
-	// Displaced is set if the last run found that another cluster has taken the address over.
+	// Displaced is set if the last run found that another cluster has taken over the destination.
 	Displaced bool `msg:",omitempty" json:",omitempty"`
 	// Unpruned is why the last run could not remove old backups.
 	Unpruned string `msg:",omitempty" json:",omitempty"`
 	// Recovery is set in a cluster that was restored from a backup.
 	Recovery *Recovery `msg:",omitempty" json:",omitempty"`
 
-	// CreateIndex changes with the address.
+	// CreateIndex changes whenever the destination changes.
 	CreateIndex uint64
 	ModifyIndex uint64
 }
@@ -49,28 +49,28 @@ type Settings struct {
 	Keep     Retention
 	// VerifyEvery is the time between two verifications; 0 for none.
 	VerifyEvery time.Duration
-	// Disabled stops all writing to the address. Volumes can still be restored from it.
+	// Disabled stops all writes to the destination. Volumes can still be restored from it.
 	Disabled bool `msg:",omitempty" json:",omitempty"`
 }
 
-// Retention says which runs are kept: all of the last Hours, and the last one of so many days, weeks and months
-// that have any.
+// Retention says which runs are kept: all runs of the last Hours, plus the last run of each of the given number of days, weeks
+// and months. Periods without a run do not count.
 type Retention struct{ Hours, Daily, Weekly, Monthly int }
 
-// Activity is the record of a recurring work of the leader. It is written when the work has ended, so a new leader
-// repeats what the old one has only begun.
+// Activity tracks a recurring task of the leader: making or verifying backups. It is written when a run ends, so a new leader
+// repeats a run that the old one did not finish.
 type Activity struct {
-	// Requested counts the operators' requests, and Served is its value when the work last began.
+	// Requested counts the runs that operators have requested. Served is the value that Requested had when the last run began.
 	Requested, Served int64
-	// Next is the time of the next scheduled turn; 0 for none.
+	// Next is the time of the next scheduled run; 0 for none.
 	Next           int64
 	Started, Ended int64
-	// Succeeded is when the work last ended without any failure.
+	// Succeeded is when a run last ended without any failure.
 	Succeeded int64
-	// Problem is why the work failed as a whole. Failed counts the volumes for which it did.
+	// Problem is why the whole run failed. Failed counts the individual volumes that failed.
 	Problem string `msg:",omitempty" json:",omitempty"`
 	Failed  int    `msg:",omitempty" json:",omitempty"`
-	// Canceled is set if an operator has ended the work, which is then not repeated before Next.
+	// Canceled is set if an operator canceled the run. It is then not retried before Next.
 	Canceled bool `msg:",omitempty" json:",omitempty"`
 	// Attempts counts the failures in a row.
 	Attempts int `msg:",omitempty" json:",omitempty"`
@@ -78,11 +78,11 @@ type Activity struct {
 
 // Recovery describes the restore of a whole cluster.
 type Recovery struct {
-	// RunID names the backup that was restored, and At is when that began.
+	// RunID identifies the backup run that was restored, and At is when that run began.
 	RunID string
 	At    int64
-	// ReleasedAt is when an operator released the cluster. ResumedAt is when scheduling began, which also waits for
-	// the paths that jobs can mount without a volume.
+	// ReleasedAt is when an operator released the cluster's hold. ResumedAt is when scheduling resumed, which also waits for
+	// the restore of host paths that jobs can mount without a volume.
 	ReleasedAt int64 `msg:",omitempty" json:",omitempty"`
 	ResumedAt  int64 `msg:",omitempty" json:",omitempty"`
 }
@@ -91,11 +91,11 @@ type Recovery struct {
 type Run struct {
 	ID             string
 	Started, Ended int64
-	// Volumes counts those that the run includes. For Failed of them it has only an earlier backup, or none.
+	// Volumes is the number of volumes in the run. Failed counts those that could not be saved, and so have only an earlier backup or none.
 	Volumes, Failed int
-	// Size is that of the volumes' files, and Stored what the run added to the address.
+	// Size is the total size of the volumes' files. Stored is how much the run added to the destination.
 	Size, Stored int64
-	// OtherCluster is the ID of the cluster that made the run, unless that is this one.
+	// OtherCluster is the ID of the cluster that made the run, or empty if this cluster did.
 	OtherCluster string `msg:",omitempty" json:",omitempty"`
 	// Unfinished is set while the run goes on, and stays if it was interrupted.
 	Unfinished bool `msg:",omitempty" json:",omitempty"`
@@ -106,10 +106,10 @@ type Run struct {
 // Point is one backup of one volume.
 type Point struct {
 	ID string
-	// At is the instant of the data.
+	// At is the point in time that the backup captures.
 	At                  int64
 	Files, Size, Stored int64
-	// Set is the same in the backups of all volumes that were saved as of this instant; "" for a volume by itself.
+	// Set is shared by the backups of volumes that were saved together at one point in time. It is "" for a volume saved alone.
 	Set string `msg:",omitempty" json:",omitempty"`
 	// Paused is for how long the volume's writers were paused.
 	Paused time.Duration `msg:",omitempty" json:",omitempty"`
@@ -120,7 +120,7 @@ type Point struct {
 	Damaged bool `msg:",omitempty" json:",omitempty"`
 }
 
-// Volume lists the backups of a volume. It outlives the volume for as long as these are kept.
+// Volume lists the backups of a volume. After the volume is deleted, this record stays for as long as its backups are kept.
 type Volume struct {
 	ID, Namespace, Name string
 	NodeName            string
@@ -129,19 +129,20 @@ type Volume struct {
 	// Problem is why the last attempt to save the volume failed, and Warnings names what the last backup left out.
 	Problem  string   `msg:",omitempty" json:",omitempty"`
 	Warnings []string `msg:",omitempty" json:",omitempty"`
-	// Damage is what the last verification found in the newest backup, if a new one can take its place.
+	// Damage describes what the last verification found wrong with the newest backup. It is set only if a new backup can
+	// replace the damaged one.
 	Damage string `msg:",omitempty" json:",omitempty"`
 	// Restore is the newest restore into this volume.
 	Restore *Restore `msg:",omitempty" json:",omitempty"`
-	// Record is the volume as it last was, from which it is made again. It is nil for a volume of another cluster.
+	// Record is the volume's last known definition, used to recreate it. It is nil for a volume of another cluster.
 	Record *model.HostVolume `msg:",omitempty" json:"-"`
 
-	// The other fields are only set in answers.
+	// The remaining fields are set only in API responses.
 	Deleted  bool      `msg:",omitempty" json:",omitempty"`
 	Progress *Progress `msg:",omitempty" json:",omitempty"`
-	// DamagedPoints are all backups with Damaged, also where an answer shortens Points.
+	// DamagedPoints lists all damaged backups, even if the response truncates Points.
 	DamagedPoints []Point `msg:",omitempty" json:",omitempty"`
-	// UntiedJobs mount the volume's path, and nothing is seen to keep them on its node.
+	// UntiedJobs are jobs that mount the volume's path but do not appear to be pinned to its node.
 	UntiedJobs []string `msg:",omitempty" json:",omitempty"`
 }
 
@@ -154,7 +155,7 @@ type Restore struct {
 	// Source is the ID of the volume that Point is a backup of.
 	Source string
 	Point  Point
-	// LostNodeID is set in a Recovery, to the node that had the volume. Unplaced is set until it has a new one.
+	// LostNodeID is the node that had the volume, and is set during a Recovery. Unplaced is set until the volume has a new node.
 	LostNodeID string `msg:",omitempty" json:",omitempty"`
 	Unplaced   bool   `msg:",omitempty" json:",omitempty"`
 	// Problem says what the restore waits for, or why it failed.

@@ -1,4 +1,4 @@
-// Package budget keeps the names that released programs import. New code uses package model.
+// Package budget holds aliases for backward compatibility. New code uses package model.
 package budget
 
 import "github.com/steppe-project/steppe/model"

@@ -31,7 +31,7 @@ import (
 	"github.com/steppe-project/steppe/model/copies"
 )
 
-// State is what a ledger reads.
+// State is the cluster state that a Ledger reads.
 type State interface {
 	VolumesNamed(namespace, name string) []*model.HostVolume
 	// NodesOffering lists the nodes that have a static volume of this name.
@@ -86,7 +86,7 @@ type Ledger struct {
 type volumeSet struct {
 	byNode map[string]*model.HostVolume
 	kept   map[string]string // for each instance that is pinned to one of the volumes, that volume's node
-	first  string            // a node to name in a refusal
+	first  string            // a node to mention when a placement is refused
 }
 
 func (s *volumeSet) put(v *model.HostVolume) {
@@ -287,7 +287,7 @@ func (l *Ledger) conflicting(in *Instance, c *model.VolumeClaim, nodeID string) 
 	return nil
 }
 
-// counts reports whether an allocation's claims can keep an instance from a node.
+// counts reports whether an allocation's claims can prevent an instance from being placed on a node.
 func (l *Ledger) counts(in *Instance, a *model.Allocation, nodeID string) bool {
 	// A system job's own instance on the node must not make that node infeasible for the job.
 	itself := in.Job.OnEveryNode() && a.NodeID == nodeID && a.Namespace == in.Job.Namespace && a.JobID == in.Job.ID && a.TaskGroup == in.Group.Name
@@ -371,8 +371,8 @@ func (l *Ledger) Book(in *Instance, n *model.Node, seed string) Booking {
 	return b
 }
 
-// configure gives a volume the size and the policy that the instance's job asks for, and reports whether that changes
-// it. A job takes back only its own policy.
+// configure applies the size and policy that the job requests to a volume, and reports whether it changed. A job that requests
+// no policy clears the volume's policy only if that job set it.
 func (in *Instance) configure(v *model.HostVolume, r *model.VolumeRequest) (changed bool) {
 	if isNew := v.HostPath == ""; r.SizeMB > v.SizeMB && (isNew || v.SizeMB > 0) {
 		v.SizeMB = r.SizeMB
@@ -395,8 +395,8 @@ func (in *Instance) configure(v *model.HostVolume, r *model.VolumeRequest) (chan
 	return changed
 }
 
-// Remedies suggests what to do about the volumes of an instance that could not be placed. The result is empty if
-// adding a node would solve the problem. nodes yields those that take work.
+// Remedies suggests what to do about the volumes of an instance that could not be placed. The result is empty if adding a node
+// would solve the problem. nodes yields the nodes that accept new allocations.
 func (l *Ledger) Remedies(in *Instance, nodes iter.Seq[*model.Node]) (out []string) {
 	for _, r := range in.Requests {
 		name := r.SourceFor(in.Index)

@@ -66,7 +66,7 @@ func (l *Ledger) csiRecord(in *Instance, r *model.VolumeRequest) *model.CSIVolum
 	return v
 }
 
-// nfsCapabilities are those of an NFS volume that lists none. The first is the default.
+// nfsCapabilities are the capabilities of an NFS volume that declares none. The first is the default.
 var nfsCapabilities = func() (all []*model.CSIVolumeCapability) {
 	for _, mode := range slices.Backward(model.CSIAccessModes) {
 		all = append(all, &model.CSIVolumeCapability{AccessMode: mode, AttachmentMode: model.AttachFileSystem})
@@ -109,8 +109,8 @@ func HasOneWriter(r *model.VolumeRequest, v *model.CSIVolume) bool {
 	return c != nil && c.Excludes(c)
 }
 
-// writersCapability returns the capability that writers beside a reader would use, or nil. The reader takes that
-// one too, because a volume is attached in one access mode at a time.
+// writersCapability returns the capability that writers would use while a reader has the volume, or nil. The reader must use it
+// too, because a volume is attached in one access mode at a time.
 func writersCapability(all []*model.CSIVolumeCapability, reader *model.CSIVolumeCapability) *model.CSIVolumeCapability {
 	for _, c := range all {
 		if !model.OnlyReads(c.AccessMode) && c.AttachmentMode == reader.AttachmentMode &&
@@ -207,7 +207,7 @@ func (l *Ledger) csiConflict(in *Instance, c *model.VolumeClaim, nodeID string) 
 		case !model.SpansNodes(c.AccessMode) && u.alloc.NodeID != nodeID, u.claim.Excludes(c):
 			return taken()
 		case c.ReadOnly || !c.Exclusive:
-			return "" // the other claims have the same modes, and if it matters the same node
+			return "" // the remaining claims are compatible with u, so also with c
 		}
 	}
 	return ""
@@ -224,7 +224,7 @@ func (l *Ledger) bookCSI(b *Booking, in *Instance, r *model.VolumeRequest, holde
 		return
 	}
 	size := int64(r.SizeMB) << 20
-	// Until the plugin has made the volume, a new version of the job can correct what the plugin refused.
+	// Until the plugin has created the volume, a new job version can correct the settings that the plugin rejected.
 	corrects := v.State == model.VolumePending && r.HasPluginSettings() && !maps.Equal(v.Parameters, r.Parameters)
 	if corrects || cmp.Or(r.SecretsFrom, v.SecretsFrom) != v.SecretsFrom || size > v.RequestedCapacityMin || !slices.Contains(v.Jobs, in.Job.ID) {
 		v = new(*v)
@@ -232,7 +232,7 @@ func (l *Ledger) bookCSI(b *Booking, in *Instance, r *model.VolumeRequest, holde
 		if corrects {
 			v.Parameters = r.Parameters
 		}
-		// Other namespaces and clusters may use the same storage system, which knows a volume by this name.
+		// The storage system identifies the volume by this name, so it must be unique across namespaces and clusters.
 		v.Name = cmp.Or(v.Name, "steppe-"+DerivedID(seed, v.ID))
 		v.RequestedCapacityMin = max(v.RequestedCapacityMin, size)
 		if !slices.Contains(v.Jobs, in.Job.ID) {

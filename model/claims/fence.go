@@ -6,12 +6,12 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// NeedsNoFence reports whether an instance of a stateful group runs on when its node loses the servers. The default
-// stop_on_client_after only protects a replacement on another node, and a volume that exists nowhere else rules that
-// out. The fence applies if the cluster hands a volume over by itself, as with auto_promote or CSI, and if the job sets
-// a time of its own.
+// NeedsNoFence reports whether an instance of a stateful group may keep running when its node loses contact with the servers.
+// The default stop_on_client_after only prevents it from running alongside a replacement on another node, and there can be no
+// such replacement if its volume exists on only one node. The instance is still stopped if the cluster can fail the volume over
+// automatically, as with auto_promote or CSI, or if the job sets its own timeout.
 //
-// This follows from the claims and is no part of the job, so that a new standby or an upgrade restarts nothing.
+// The result is derived from the claims and not stored in the job, so that adding a standby or upgrading restarts no task.
 func NeedsNoFence(a *model.Allocation, g *model.TaskGroup) bool {
 	if g == nil || g.Stateful == nil || g.StopAfter() != model.DefaultStateful {
 		return false

@@ -22,7 +22,7 @@ const (
 	// MinSizeMB and MaxSizeMB bound the size of an image.
 	MinSizeMB = 64
 	MaxSizeMB = 16 << 20
-	// MaxStandbyInterval is the longest time between two passes of a standby.
+	// MaxStandbyInterval is the longest allowed interval between two updates of a standby.
 	MaxStandbyInterval = 24 * time.Hour
 	// maxCommandBytes bounds before_backup, which is stored with the volume.
 	maxCommandBytes = 4096
@@ -76,10 +76,10 @@ func assign[T any](to, from *T) {
 	}
 }
 
-// Problem is a fault of one setting, which has the name of its attribute in a volume block.
+// Problem is a validation error in one setting, which is named as in a volume block.
 type Problem struct{ Setting, Fault, Hint string }
 
-// Check returns the faults of a policy, which may be nil, and of an image's size, which may be 0.
+// Check validates a policy, which may be nil, and an image size, which may be 0.
 func Check(p *model.VolumePolicy, sizeMB int) (out []Problem) {
 	if sizeMB != 0 && (sizeMB < MinSizeMB || sizeMB > MaxSizeMB) {
 		out = append(out, Problem{"size", fmt.Sprintf("must be between %d MB and %d TB", MinSizeMB, MaxSizeMB>>20), "write it in MB, such as 10240"})
@@ -116,13 +116,13 @@ func Check(p *model.VolumePolicy, sizeMB int) (out []Problem) {
 type Promotion struct {
 	// Volumes are the names of the volumes, and Jobs the IDs of the jobs that use them.
 	Volumes, Jobs []string
-	// FromNodeName has the volumes, and NodeName their standbys.
+	// FromNodeName is the node that has the volumes. NodeID and NodeName identify the node that has their standbys.
 	FromNodeName, NodeID, NodeName string
-	// Lossless is set if the old node answers. The promotion is then a move, and loses nothing.
+	// Lossless is set if the old node is reachable. The promotion is then an ordinary move, and loses no data.
 	Lossless bool
-	// Forced is set if the old node answers, but its data is given up. The promotion is then a move that copies nothing.
+	// Forced is set if the old node is reachable, but its data is discarded. The promotion is then a move that copies nothing.
 	Forced bool `json:",omitempty"`
-	// At is the instant of the oldest standby, and Until the time at which the old node was given up.
+	// At is the time of the oldest standby's data, and Until is when the old node was declared lost.
 	At, Until int64
 	// Fenced is set if the old node stops the jobs by itself when it is cut off.
 	Fenced bool

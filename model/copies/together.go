@@ -19,7 +19,7 @@ import (
 // service's absolute path.
 const MarkerPrefix = "node.path"
 
-// State is what the rules read.
+// State is the cluster state that this package reads.
 type State interface {
 	JobsIn(namespace string) iter.Seq[*model.Job]
 	AllocsByNode(id string) iter.Seq[*model.Allocation]
@@ -41,7 +41,7 @@ type Set struct {
 	Obstacle string
 }
 
-// use is the volume names of one instance.
+// use holds the names of the volumes that one instance uses.
 type use struct {
 	User
 	names []string
@@ -62,7 +62,7 @@ func uses(s State, v *model.HostVolume) map[string][]*use {
 	}
 	for job := range s.JobsIn(v.Namespace) {
 		if job.ParentID != "" {
-			continue // its parent asks for the same
+			continue // a child job requests the same volumes as its parent
 		}
 		for _, g := range job.TaskGroups {
 			requests, instances := g.VolumeRequests(), 1
@@ -122,7 +122,7 @@ func (set *Set) addUser(u User, v *model.HostVolume) {
 	}
 }
 
-// on returns the volume of a name that a node has, or nil.
+// on returns a node's volume with the given name, or nil.
 func on(s State, namespace, name, nodeID string) *model.HostVolume {
 	for _, v := range s.VolumesNamed(namespace, name) {
 		if v.NodeID == nodeID {
@@ -160,7 +160,7 @@ func (set *Set) StandbyEvery() (every time.Duration) {
 	return every
 }
 
-// Unfenced returns a user that keeps running on a node that is cut off, or nil.
+// Unfenced returns a group that uses the volumes and keeps running when its node is disconnected, or nil.
 func (set *Set) Unfenced() *User {
 	for i, u := range set.Users {
 		if !u.Job.Stop && u.Group.StopAfter() == 0 {

@@ -25,17 +25,17 @@ import (
 	"fmt"
 	"strings"
 	"time"
-	_ "time/tzdata" // for machines that have none
+	_ "time/tzdata" // for machines without a time zone database
 
 	"github.com/hashicorp/cronexpr"
 
 	"github.com/steppe-project/steppe/model"
 )
 
-// MaxSpecs limits the expressions of one job: every one is looked at for each slot.
+// MaxSpecs limits the cron expressions of one job, because each is evaluated for every launch time.
 const MaxSpecs = 64
 
-// MaxSpecBytes limits an expression: a list of all minutes and all hours fits well.
+// MaxSpecBytes limits the length of an expression. It is ample for listing every minute and every hour.
 const MaxSpecBytes = 1024
 
 // Spec is one expression.
@@ -157,7 +157,7 @@ func (s *Schedule) Last(after, until time.Time) time.Time {
 		return !next.IsZero() && !next.After(until)
 	}
 	low := after.Unix()
-	high := until.Unix() // a slot comes after low, none after high
+	high := until.Unix() // invariant: there is a slot after low, and none after high
 	if !within(after) {
 		return time.Time{}
 	}

@@ -26,7 +26,7 @@ const (
 const (
 	placeHour  = 1
 	placeMonth = 3
-	placeDay   = 4 // of the week
+	placeDay   = 4 // day of the week
 )
 
 var names = map[int][]string{

@@ -1,4 +1,4 @@
-// Package depends keeps the names that released programs import. New code uses package model.
+// Package depends holds aliases for backward compatibility. New code uses package model.
 package depends
 
 import "github.com/steppe-project/steppe/model"

@@ -148,15 +148,15 @@ const (
 	// Keeping keeps deleted objects in a trash, records loaded images, and saves a job's volumes together: older
 	// servers have none of the tables, and would erase what is deleted.
 	Keeping Level = 44
-	// Sharing allows compression and CORS in routes, more rules of namespaces, quotas that count, and more alerts and
-	// settings of receivers: older servers would drop them, and admit what they forbid.
+	// Sharing allows compression and CORS in routes, more namespace rules, quotas on the number of objects, and more alerts and
+	// receiver settings: older servers would drop these, and admit jobs that they forbid.
 	Sharing Level = 45
 )
 
 // Newest is the highest level that this binary supports.
 const Newest = Sharing
 
-// Description says what a level brings.
+// Description says what a feature level enables.
 type Description struct {
 	Level Level
 	Name  string
@@ -228,13 +228,13 @@ type Active struct {
 type Server struct {
 	ID   string
 	Name string
-	// Understands is the highest level that it has announced, or 0 if that is unknown.
+	// Understands is the highest level that the server has announced, or 0 if that is unknown.
 	Understands Level
 	// Status is its gossip status: alive, failed, left or unknown.
 	Status string
 	// Member is true when it is in the raft configuration.
 	Member bool
-	// Holds is true when its operator wants levels to be activated by hand.
+	// Holds is true if the server is configured for manual activation of levels.
 	Holds bool
 }
 

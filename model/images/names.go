@@ -69,8 +69,8 @@ func Written(job *model.Job, g *model.TaskGroup, t *model.Task) string {
 
 func isOpen(ref string) bool { return strings.Contains(ref, "${") }
 
-// Ref returns the reference by which a task may get a loaded image. It is "" for a task without an image, and for one
-// that insists on its registry or brings its own archive.
+// Ref returns the image reference under which a task may use a loaded image. It is "" if the task has no image, must pull from
+// its registry, or loads its own archive.
 func Ref(job *model.Job, g *model.TaskGroup, t *model.Task) string {
 	archive, _ := t.Config["load"].(string)
 	if footprint.Driver(t.Driver) != footprint.Container || archive != "" || t.Config["force_pull"] == true {
@@ -112,11 +112,11 @@ func Matches(ref, name string) bool {
 	return true
 }
 
-// JobKey is the form of Name.Job.
+// JobKey returns a job's identifier in the format of Name.Job.
 func JobKey(job *model.Job) string { return job.Namespace + "/" + job.ID }
 
-// holdsFor reports whether a job version can mean this name: it was written before the name moved on. A nil job asks
-// for the present names.
+// holdsFor reports whether the name applies to a job version, which must have been written before the name passed to another
+// image. For a nil job it reports whether the name is current.
 func (n Name) holdsFor(job *model.Job) bool {
 	switch {
 	case job == nil:
@@ -127,7 +127,7 @@ func (n Name) holdsFor(job *model.Job) bool {
 	return n.Until == 0 || n.Until > job.JobModifyIndex
 }
 
-// rank orders the names that hold for a job; the lowest wins.
+// rank orders the names that apply to a job; the lowest rank wins.
 func (n Name) rank(arch string) (rank int) {
 	if n.Arch != arch {
 		rank += 2
@@ -138,8 +138,8 @@ func (n Name) rank(arch string) (rank int) {
 	return rank
 }
 
-// Resolve returns the image that a canonical name means to a job version on a node of an architecture, or nil. With a
-// nil job it returns the image that has the name now.
+// Resolve returns the image that a canonical name refers to for a job version and a node architecture, or nil. With a nil job
+// it returns the image that currently has the name.
 func Resolve(all iter.Seq[*Image], name string, job *model.Job, arch string) (found *Image) {
 	var best Name
 	for img := range all {

@@ -8,13 +8,12 @@ type Status struct {
 	// Size is the bytes of its blobs, and LoadedAt is in unix nanoseconds.
 	Size, LoadedAt int64
 	Holders        []Holder
-	// BackedUp is set if the present address of backups has it.
+	// BackedUp is set if the image is saved at the current backup destination.
 	BackedUp bool
-	// Jobs are those that have a kept version which names it, as NAMESPACE/ID. HiddenJobs counts the ones that the
-	// caller may not read.
+	// Jobs lists, as NAMESPACE/ID, the jobs with a stored version that uses the image. HiddenJobs counts those that the caller may not read.
 	Jobs       []string
 	HiddenJobs int
-	// Problem says why it is unavailable or has too few copies, and what to do.
+	// Problem says why the image is unavailable or has too few copies, and what to do.
 	Problem string
 }
 
@@ -25,6 +24,6 @@ type Holder struct{ ID, Name, Status string }
 type Removal struct {
 	// Deleted has the digests of the images that are gone.
 	Deleted []string
-	// Kept has the images that stay for their other names, or for versions of jobs.
+	// Kept lists the images that were not deleted, because they have other names or a job version uses them.
 	Kept []*Status
 }

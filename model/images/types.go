@@ -1,8 +1,8 @@
-// Package images describes the container images that belong to the cluster because no registry has them, and says
-// which of them a version of a job runs.
+// Package images describes the container images that are loaded into the cluster instead of being pulled from a registry, and
+// resolves which of them a job version runs.
 //
-// A tag is a moving name. The state remembers for which range of log indexes it meant each digest, so a job version
-// keeps meaning the image that had the name when the version was written.
+// A tag can be reassigned to another image. The state records the range of log indexes during which a tag referred to each
+// digest, so a job version keeps using the image that had the tag when the version was written.
 package images
 
 //go:generate go tool msgp -file types.go -o codec_gen.go -tests=false -io=false
@@ -21,11 +21,11 @@ type Image struct {
 	Ports, Volumes []string `msg:",omitempty"`
 	// Holders are the sorted IDs of the nodes that have all blobs, including nodes that are down.
 	Holders []string `msg:",omitempty"`
-	// SavedTo is the address of the backups that have it, if any.
+	// SavedTo is the backup destination to which the image was saved, if any.
 	SavedTo string `msg:",omitempty"`
 	// Problem is why the last attempt to copy it to a further node failed.
 	Problem string `msg:",omitempty"`
-	// Removed is set while the record only waits for its holders to delete their blobs.
+	// Removed is set once the image is removed. The record stays until all holders have deleted their blobs.
 	Removed bool `msg:",omitempty"`
 	// LoadedAt is in unix nanoseconds.
 	LoadedAt                 int64
@@ -36,12 +36,12 @@ type Image struct {
 type Name struct {
 	// Ref is fully qualified, as by Canonical.
 	Ref string
-	// Arch is that of the node to which it was loaded. Builds for different processors can share a name.
+	// Arch is the architecture of the node to which the image was loaded. Images for different architectures can share a name.
 	Arch string `msg:",omitempty"`
 	// Since is the log index at which the image got the name, and Until the one at which it lost it, or 0.
 	Since uint64
 	Until uint64 `msg:",omitempty"`
-	// Job is set, as NAMESPACE/ID, if the name only holds for the version of that job which a revert wrote at Since.
+	// Job is set, as NAMESPACE/ID, if the name applies to only one version of that job: the one that a revert wrote at index Since.
 	Job string `msg:",omitempty"`
 }
 

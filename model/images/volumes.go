@@ -10,7 +10,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// listOf reads a list of a driver's config, as any decoder leaves it.
+// listOf reads a list from a driver's config, whichever Go type the decoder produced.
 func listOf[T any](value any) (out []T) {
 	switch v := value.(type) {
 	case []T:
@@ -25,8 +25,8 @@ func listOf[T any](value any) (out []T) {
 	return out
 }
 
-// AnonymousPaths returns the sorted paths at which a container has a volume that ends with its allocation. declared
-// are the paths of its image's VOLUME instructions.
+// AnonymousPaths returns the sorted paths of a container's anonymous volumes, which are deleted with the allocation. declared
+// holds the paths of the image's VOLUME instructions.
 func AnonymousPaths(t *model.Task, declared []string) []string {
 	anonymous := map[string]bool{}
 	mount := func(target string, is bool) { anonymous[path.Join("/", target)] = is }
@@ -48,7 +48,7 @@ func AnonymousPaths(t *model.Task, declared []string) []string {
 	for _, m := range t.VolumeMounts {
 		mount(m.Destination, false)
 	}
-	mount("/", false) // the driver makes no volume at these two
+	mount("/", false) // the driver never creates a volume at / or /sys/fs/cgroup
 	mount("/sys/fs/cgroup", false)
 	return slices.DeleteFunc(seq.SortedKeys(anonymous), func(dir string) bool { return !anonymous[dir] })
 }

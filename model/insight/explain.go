@@ -42,8 +42,8 @@ type Group struct {
 	Count   int // desired instances; for a system job, 1 per node
 	Live    int // pending or running
 	Running int
-	Waiting int // can be placed now, and will be by the pending evaluation
-	Missing int // cannot be placed at the moment
+	Waiting int // instances that the pending evaluation is about to place
+	Missing int // instances that cannot be placed at the moment
 	// Fits is how many nodes would take one more instance.
 	Fits     int
 	Chosen   []*Choice
@@ -57,7 +57,7 @@ type Group struct {
 	Waits []string `msg:",omitempty" json:",omitempty"`
 }
 
-// Choice is an instance and why it is on its node.
+// Choice explains why an instance was placed on its node.
 type Choice struct {
 	AllocID  string
 	Name     string
@@ -89,7 +89,7 @@ type Exclusion struct {
 	Kind       string // pool, datacenter, not ready, driver, network, constraint, distinct, resource
 	Reason     string
 	Nodes      int
-	Example    string // name of one of them
+	Example    string // name of one of the excluded nodes
 }
 
 // Binding is a resource that is exhausted on nodes which are otherwise feasible for the group.

@@ -12,7 +12,7 @@ import (
 // Remedy is a change that lets all missing instances of a group be placed; all of
 // its steps are needed.
 type Remedy struct {
-	Text  string // the steps in words
+	Text  string // the steps, described for users
 	Steps []*Step
 	// Tried is set if a trial run of the scheduler with this change placed all missing instances.
 	Tried bool
@@ -31,7 +31,7 @@ const (
 	DoPool       = "pool"       // the job's node_pool becomes What
 	DoDriver     = "driver"     // drivers What are enabled on Nodes
 	DoAllow      = "allow"      // the agents of Nodes get the settings What
-	DoRepair     = "repair"     // a driver or the network of Nodes works again; What is the first one's problem
+	DoRepair     = "repair"     // repair a driver or the network on Nodes; What is the first node's problem
 	DoReady      = "ready"      // make Nodes accept new work again
 	DoAdd        = "add"        // add To nodes, like Nodes[0] or tailored to Size
 	DoScale      = "scale"      // scale down group Task of another job: From → To
@@ -57,7 +57,7 @@ type Step struct {
 	Position  int      `json:",omitempty"` // 1-based, in the order of the job file
 	From      int64    `json:",omitempty"`
 	To        int64    `json:",omitempty"`
-	Namespace string   `json:",omitempty"` // of another job
+	Namespace string   `json:",omitempty"` // namespace of the other job, if the step changes one
 	JobID     string   `json:",omitempty"`
 	Priority  int      `json:",omitempty"`
 	Nodes     []string `json:",omitempty"` // ids
@@ -73,7 +73,7 @@ type Size struct {
 	Class             string   `json:",omitempty"`
 	Drivers           []string `json:",omitempty"`
 	Devices           []string `json:",omitempty"` // each in the quantity that the instances request
-	Rules             []string `json:",omitempty"` // constraints that it meets
+	Rules             []string `json:",omitempty"` // constraints that the node must meet
 	Apart             []string `json:",omitempty"` // attributes in which each node must have a distinct value
 }
 

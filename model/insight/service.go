@@ -14,9 +14,9 @@ type Catalog struct {
 type Service struct {
 	Namespace string
 	Name      string   // may contain variables until a node has interpolated them
-	Address   string   // virtual; "" when it has none
-	Ports     []int    // at the virtual address
-	Names     []string // in DNS
+	Address   string   // the virtual address; "" if the service has none
+	Ports     []int    // the ports at the virtual address
+	Names     []string // the service's DNS names
 	Jobs      []string
 	Headless  bool
 	Ready     int // how many of the instances get connections
@@ -36,7 +36,7 @@ type ServiceInstance struct {
 	NodeID   string
 	NodeName string
 	Ready    bool
-	// Out says why it is not in the catalogue: deleted, stopping or unreachable; else "".
+	// Out says why the instance is not in the catalogue: deleted, stopping or unreachable. It is "" if the instance is listed.
 	Out string `json:",omitempty"`
 	// VirtualAddress is the instance's own address, if it is stateful or headless.
 	VirtualAddress string `json:",omitempty"`

@@ -10,7 +10,7 @@ import (
 // are written and scaled, drains begin, nodes are lost.
 type Question struct {
 	Add   []*Addition
-	Jobs  []*model.Job // run, or updated
+	Jobs  []*model.Job // jobs to register or update
 	Scale []*Scaling
 	Stop  []*model.NamespacedID
 	Drain []*Draining
@@ -90,7 +90,7 @@ type Outcome struct {
 	Move                    int
 	Stop                    int
 	Start                   int
-	Update                  int                     // in place
+	Update                  int                     // instances updated in place
 	Pending                 int                     // desired, but not placed
 	Waited                  int                     // how many were already unplaced before
 	Why                     *model.AllocationMetric `json:",omitempty"`
@@ -100,7 +100,7 @@ type Outcome struct {
 // What happens to an instance.
 const (
 	FateMoves   = "moves"   // replaced on another node
-	FateStarts  = "starts"  // is new
+	FateStarts  = "starts"  // a new instance starts
 	FateStops   = "stops"   // no longer needed
 	FatePending = "pending" // ended, and its replacement cannot be placed
 	FateUpdates = "updates" // replaced by one of a newer version
@@ -123,7 +123,7 @@ type Fate struct {
 // Fullness is the utilization of the nodes in one datacenter and pool, in percent.
 type Fullness struct {
 	Datacenter, Pool string
-	Nodes            int // ready
+	Nodes            int // number of ready nodes
 	CPU, Memory      Fill
 	Disk             Fill
 }

@@ -71,8 +71,8 @@ func (f *Field) annotate() {
 	}
 }
 
-// DropContext removes what did not change. An unchanged group stays by name, because its
-// Updates tell what happens to its instances.
+// DropContext removes unchanged fields and blocks from the diff. An unchanged group keeps its entry, because its Updates say
+// what happens to its instances.
 func (d *Job) DropContext() {
 	d.Fields, d.Objects = changes(d.Fields, d.Objects)
 	for _, g := range d.TaskGroups {
@@ -87,7 +87,7 @@ func (d *Job) DropContext() {
 func changes(fields []*Field, objects []*Object) ([]*Field, []*Object) {
 	objects = keep(objects, func(o *Object) bool { return o.Type != None })
 	for _, o := range objects {
-		// The name tells which of several services or ports has changed.
+		// Keep the name, so that users can tell which of several services or ports has changed.
 		label := keep(slices.Clone(o.Fields), func(f *Field) bool { return f.Type == None && (f.Name == "Name" || f.Name == "Label") })
 		o.Fields, o.Objects = changes(o.Fields, o.Objects)
 		o.Fields = append(label, o.Fields...)

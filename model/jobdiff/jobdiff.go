@@ -34,7 +34,7 @@ const (
 	Edited  = "Edited"
 )
 
-// Job is how two versions of a job differ.
+// Job is the diff between two versions of a job.
 type Job struct {
 	Type       string
 	ID         string
@@ -54,7 +54,7 @@ type TaskGroup struct {
 	Updates map[string]uint64
 }
 
-// Task is how a task differs. Annotations say what that means for its instances.
+// Task is the diff of one task. Annotations describe the effect on its instances.
 type Task struct {
 	Type        string
 	Name        string
@@ -63,7 +63,7 @@ type Task struct {
 	Annotations []string
 }
 
-// Object is how a block differs.
+// Object is the diff of one block.
 type Object struct {
 	Type    string
 	Name    string
@@ -71,7 +71,7 @@ type Object struct {
 	Objects []*Object
 }
 
-// Field is one value, as text; durations as in job files.
+// Field is the diff of one value, as text. Durations are formatted as in job files.
 type Field struct {
 	Type        string
 	Name        string
@@ -80,7 +80,7 @@ type Field struct {
 	Annotations []string
 }
 
-// Of compares two versions of a job; nil is one that does not exist.
+// Of compares two versions of a job. Pass nil for a version that does not exist.
 func Of(before, after *model.Job, context bool) *Job {
 	w := walker{context}
 	d := &Job{}

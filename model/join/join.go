@@ -23,7 +23,7 @@ const (
 	Client = "client"
 )
 
-// DefaultTTL is how long a token lasts unless its maker says otherwise.
+// DefaultTTL is the default lifetime of a join token.
 const DefaultTTL = 24 * time.Hour
 
 // Options configure a new join token.

@@ -2,7 +2,7 @@ package join
 
 //go:generate go tool msgp -file return.go -o return_gen.go -tests=false -io=false
 
-// Return describes what a joining machine has kept from an earlier membership in the cluster.
+// Return describes the state that a rejoining machine has kept from its earlier membership in the cluster.
 type Return struct {
 	// NodeID and Secret belong to its earlier node, if it still knows them. A machine that joins with this NodeID
 	// asks to remain the same node.

@@ -15,7 +15,7 @@ const (
 	Gateway     = "gateway.networking.k8s.io"
 )
 
-// convertedKinds has the group of each kind that jobs, variables and network policies are made of.
+// convertedKinds maps each kind that is converted to a job, variable or network policy to its API group.
 var convertedKinds = map[string]string{
 	"ConfigMap": "", "Secret": "", "PersistentVolume": "", "PersistentVolumeClaim": "", "Service": "", "Pod": "", "ReplicationController": "",
 	"ServiceAccount": "", "Deployment": Apps, "StatefulSet": Apps, "DaemonSet": Apps, "ReplicaSet": Apps, "Job": Batch, "CronJob": Batch,

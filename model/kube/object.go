@@ -17,7 +17,7 @@ import (
 // MaxObjectBytes is the largest manifest, and also Kubernetes' limit.
 const MaxObjectBytes = 3 << 19
 
-// Key names an object. Namespace is empty for one of the whole cluster, and Group for Kubernetes' core group.
+// Key identifies an object. Namespace is empty for a cluster-scoped object, and Group is empty for Kubernetes' core group.
 type Key struct{ Namespace, Group, Kind, Name string }
 
 // String is the key of the object's row.
@@ -29,7 +29,7 @@ func (k Key) Compare(other Key) int {
 	return slices.CompareFunc(a[:], b[:], strings.Compare)
 }
 
-// Object is an applied object.
+// Object is a stored Kubernetes object.
 type Object struct {
 	Key Key
 	UID string
@@ -45,7 +45,7 @@ type Object struct {
 
 	// Job is the ID of a workload's job.
 	Job string `msg:",omitempty"`
-	// Memo has what the converter found out for the object, such as the ports of its images.
+	// Memo caches facts that the converter looked up for the object, such as the ports of its images.
 	Memo map[string]string `msg:",omitempty"`
 	// Waiting says why a workload's job has not been written from this manifest yet, or what holds up the deletion of a
 	// namespace or definition. It is empty otherwise.
@@ -72,7 +72,7 @@ type Owner struct {
 // Revision is one pod template of a workload.
 type Revision struct {
 	Number int64
-	// Hash identifies the template. After a rollback, two revisions have the same.
+	// Hash identifies the pod template. After a rollback, two revisions have the same hash.
 	Hash     string
 	Template []byte
 	// Cause is the workload's annotation kubernetes.io/change-cause.
@@ -82,7 +82,7 @@ type Revision struct {
 	Index uint64
 }
 
-// Basis stands for the objects of a namespace that jobs were converted from. It differs after any change to them.
+// Basis is a fingerprint of the objects from which a namespace's jobs were converted. It changes whenever one of them does.
 type Basis struct {
 	Namespace string
 	Count     int
@@ -95,8 +95,8 @@ type Ref struct {
 	ModifyIndex uint64
 }
 
-// RevisionAt returns the revision of a job version that was written at index, or nil if there are no revisions.
-// Versions from before the oldest revision count as that one.
+// RevisionAt returns the revision that was current for a job version written at index, or nil if there are no revisions. For an
+// index before the oldest revision, it returns the oldest.
 func (o *Object) RevisionAt(index uint64) *Revision {
 	for i := len(o.Revisions) - 1; i >= 0; i-- {
 		if i == 0 || o.Revisions[i].Index <= index {

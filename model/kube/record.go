@@ -10,8 +10,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// A record is an object in the form of a variable. Below feature level Objects, steppe apply keeps its objects so, and
-// older command lines know no other form.
+// A record is a Kubernetes object stored as a variable. steppe apply stores objects this way below feature level Objects, and
+// older CLI versions support only this form.
 const (
 	// Records is the prefix of the records' paths, which end in KIND/NAME.
 	Records = "steppe/kubernetes/"

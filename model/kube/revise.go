@@ -61,7 +61,7 @@ func (o *Object) revise(plain map[string]any) error {
 	if err != nil {
 		limit = defaultHistory
 	}
-	// One always stays, because its pods are still running.
+	// Always keep the previous revision, because its pods are still running.
 	limit = max(limit, 1)
 	size := 0
 	for _, r := range o.Revisions {
@@ -75,8 +75,8 @@ func (o *Object) revise(plain map[string]any) error {
 	return nil
 }
 
-// RolledBack returns the workload with the pod template that it had at a log index. It returns nil if that is its
-// present one, or is no longer known.
+// RolledBack returns the workload with the pod template that it had at a log index. It returns nil if that template is the
+// current one, or is no longer stored.
 func (o *Object) RolledBack(index uint64) *Object {
 	then := o.RevisionAt(index)
 	if then == nil || then.Index > index || then.Hash == o.Revisions[len(o.Revisions)-1].Hash {
@@ -96,7 +96,7 @@ func (o *Object) RolledBack(index uint64) *Object {
 	return &next
 }
 
-// SameManifest reports whether two manifests differ only in how they are written.
+// SameManifest reports whether two manifests are equal apart from their formatting.
 func SameManifest(a, b []byte) bool {
 	first, errFirst := plainManifest(a)
 	second, errSecond := plainManifest(b)
@@ -105,10 +105,10 @@ func SameManifest(a, b []byte) bool {
 	return errFirst == nil && errSecond == nil && bytes.Equal(encode(first), encode(second))
 }
 
-// SamePods reports whether two manifests of a workload have the same pod template. A bare Pod's is all of it.
+// SamePods reports whether two manifests of a workload have the same pod template. For a bare Pod, the whole manifest is the template.
 func SamePods(a, b []byte) bool {
 	template := func(manifest []byte) []byte {
-		object, _ := plainManifest(manifest) // one that cannot be read has no template
+		object, _ := plainManifest(manifest) // an unreadable manifest counts as having no template
 		if object["kind"] == "Pod" {
 			return encode([]any{object["spec"], at(object, "metadata", "labels"), at(object, "metadata", "annotations")})
 		}
@@ -150,7 +150,7 @@ func plain(value any) any {
 	return value
 }
 
-// content returns the fields of a manifest that its generation counts.
+// content returns the manifest fields whose changes increment Generation.
 func content(manifest map[string]any) map[string]any {
 	out := map[string]any{}
 	for key, value := range manifest {
@@ -170,7 +170,7 @@ func at(value any, path ...string) any {
 }
 
 func encode(value any) []byte {
-	data, _ := json.Marshal(value) // it was decoded from JSON
+	data, _ := json.Marshal(value) // cannot fail: the value was decoded from JSON
 	return data
 }
 

@@ -12,13 +12,13 @@ import (
 // Capacity returns the number of blocks in the range.
 func (c *Config) Capacity() int { return 1 << (BlockBits - c.Prefix().Bits()) }
 
-// FreeBlocks returns the n lowest blocks that none of the peers has. It reads each peer once.
+// FreeBlocks returns the n lowest address blocks that no peer has leased. It reads each peer once.
 func (c *Config) FreeBlocks(peers iter.Seq[*Peer], n int) ([]string, error) {
 	first := blockNumber(c.Prefix())
 	taken := make([]bool, c.Capacity())
 	for p := range peers {
 		for _, text := range p.Blocks {
-			block, _ := netip.ParsePrefix(text) // this function wrote it
+			block, _ := netip.ParsePrefix(text) // cannot fail: all leased blocks come from this function
 			taken[blockNumber(block)-first] = true
 		}
 	}
@@ -47,7 +47,7 @@ func blockAt(number int) netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom4(start), BlockBits)
 }
 
-// Satisfies reports whether a stored peer already says what its node wants, and has that many blocks. p may be nil.
+// Satisfies reports whether a stored peer already has the settings and the number of blocks that its node requests. p may be nil.
 func (p *Peer) Satisfies(want *Peer, blocks int) bool {
 	return p != nil && len(p.Blocks) >= blocks &&
 		p.PublicKey == want.PublicKey && p.Address == want.Address && p.NAT == want.NAT && p.MTU == want.MTU && maps.Equal(p.Aliases, want.Aliases)

@@ -34,7 +34,7 @@ const (
 
 // The modes of the network.
 const (
-	// Off has nodes reach each other's services through published ports.
+	// Off disables the network. Nodes then reach each other's services through published ports.
 	Off = "off"
 	// Trial sets up the tunnels, so that they can be tested, but sends no traffic of tasks through them.
 	Trial = "trial"
@@ -55,7 +55,7 @@ type Config struct {
 // Active reports whether nodes run their tunnels. c may be nil.
 func (c *Config) Active() bool { return c != nil && (c.Mode == Trial || c.Mode == On) }
 
-// InUse reports whether the traffic of tasks takes the tunnels. c may be nil.
+// InUse reports whether task traffic goes through the tunnels. c may be nil.
 func (c *Config) InUse() bool { return c != nil && c.Mode == On }
 
 // Prefix returns the range, which was checked before it was stored.
@@ -71,29 +71,29 @@ type Peer struct {
 	PublicKey string
 	// Address is the IP address at which other nodes reach the tunnel.
 	Address string
-	// NAT is the address from which the servers see the node's connections, if that is none of its own.
+	// NAT is the source address that the servers see for the node's connections, if it is not one of the node's own addresses.
 	NAT string `msg:",omitempty" json:",omitempty"`
 	// MTU is the largest packet that the node's own link carries inside the tunnel.
 	MTU int
-	// Blocks are the node's parts of the range, in the order of their lease.
+	// Blocks are the address blocks that the node has leased, oldest first.
 	Blocks []string
-	// Aliases has an address in Blocks for each allocation that was started without one, by its address on the node.
+	// Aliases maps the node-local address of each allocation that started without a cluster address to an address in Blocks.
 	Aliases     map[string]string `msg:",omitempty" json:",omitempty"`
 	ModifyIndex uint64
 }
 
-// Link is what a node has just measured of its way to a peer.
+// Link is the result of a node's test of its tunnel to a peer.
 type Link struct {
 	NodeID string
 	// Endpoint is where the tunnel sends its packets. Via is the ID of the node that relays them, if one does.
 	Endpoint string `msg:",omitempty" json:",omitempty"`
 	Via      string `msg:",omitempty" json:",omitempty"`
-	// Handshake is the time of the last one in unix nanoseconds, or 0.
+	// Handshake is the time of the last WireGuard handshake in unix nanoseconds, or 0.
 	Handshake int64
 	// RoundTrip is in nanoseconds. It is 0 if the peer or its containers' network has not answered, and Problem then says why.
 	RoundTrip int64
 	MTU       int
 	Problem   string `msg:",omitempty" json:",omitempty"`
-	// Blocked is set if the tunnel itself works, so that the cause of Problem is not a closed port.
+	// Blocked is set if there is a Problem although the tunnel itself works, so the cause is not a closed port.
 	Blocked bool `msg:",omitempty" json:",omitempty"`
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Reach returns the address under which other nodes know an address on the peer's bridge: the same if it lies in one of
-// its blocks, or else its alias. The result is invalid if there is none, or p is nil.
+// Reach translates an address on the peer's bridge to the address that other nodes use for it: the address itself if it is in
+// one of the peer's blocks, or else its alias. The result is invalid if there is no alias, or p is nil.
 func (p *Peer) Reach(addr netip.Addr) netip.Addr {
 	if p == nil {
 		return netip.Addr{}
@@ -21,7 +21,7 @@ func (p *Peer) Reach(addr netip.Addr) netip.Addr {
 	return alias
 }
 
-// NodeAddress returns the address from which the peer's own programs connect in the tunnel. It is invalid without a block.
+// NodeAddress returns the source address that the peer's host processes use in the tunnel. It is invalid if the peer has no block.
 func (p *Peer) NodeAddress() netip.Addr {
 	if len(p.Blocks) == 0 {
 		return netip.Addr{}

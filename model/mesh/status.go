@@ -28,24 +28,24 @@ type NodeStatus struct {
 	Problem   string
 }
 
-// Uncovered lists what has no address in the network, so that its traffic between nodes is in the clear.
+// Uncovered lists the nodes and jobs that have no address in the cluster's network, and whose traffic between nodes is therefore unencrypted.
 type Uncovered struct {
-	// Nodes are the ready ones that have not joined. The list is empty while the network is off.
+	// Nodes lists the ready nodes that have not joined the network. It is empty while the network is off.
 	Nodes []*UncoveredNode
-	// Jobs are those that the caller may read. The list is empty unless the network is on.
+	// Jobs lists the uncovered jobs that the caller may read. It is empty unless the network is on.
 	Jobs []*UncoveredJob
 }
 
 // UncoveredNode is a node that has not joined.
 type UncoveredNode struct{ ID, Name, Reason string }
 
-// UncoveredJob counts the running allocations of a job that are not covered for one reason.
+// UncoveredJob counts a job's running allocations that are outside the cluster's network for the same reason.
 type UncoveredJob struct {
 	Namespace, JobID, Reason string
 	Allocations              int
 }
 
-// Links are what one node has just measured.
+// Links holds the results of one node's tunnel tests.
 type Links struct {
 	// Kernel is set if the node uses the kernel's WireGuard.
 	Kernel bool
@@ -66,7 +66,8 @@ func NewNodeStatus(n *model.Node, p *Peer) *NodeStatus {
 	return s
 }
 
-// Joined reports whether the node takes part. One whose agent no longer can still has its lease.
+// Joined reports whether the node takes part in the network. A lease alone is not enough: a node keeps its lease even if its
+// agent no longer supports the network.
 func (n *NodeStatus) Joined() bool { return n.Supported && len(n.Blocks) > 0 }
 
 // Ready reports whether the node's agent is in touch with the servers.

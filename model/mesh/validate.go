@@ -15,7 +15,7 @@ const (
 	MaxMTU = 8920
 )
 
-// MaxBlocks is the most that one node can lease.
+// MaxBlocks limits the address blocks that one node can lease.
 const MaxBlocks = 16
 
 const (
@@ -67,7 +67,7 @@ func (c *Config) Validate() error {
 	return err
 }
 
-// OrDefault returns the settings, or those of a cluster that never had any if c is nil.
+// OrDefault returns the settings, or the defaults if c is nil.
 func (c *Config) OrDefault() Config {
 	if c == nil {
 		return Config{Mode: Off, Range: DefaultRange, Port: DefaultPort}
@@ -85,7 +85,7 @@ func (c *Config) CheckServiceRange(services netip.Prefix) error {
 
 // Validate checks what a node says about itself, except for its aliases.
 func (p *Peer) Validate() error {
-	// Comparing the text leaves a key only one spelling, so that two nodes cannot share one unnoticed.
+	// Accept only the canonical base64 encoding, so that two nodes cannot use the same key with different spellings.
 	key, err := base64.StdEncoding.DecodeString(p.PublicKey)
 	switch {
 	case err != nil || len(key) != keyBytes || base64.StdEncoding.EncodeToString(key) != p.PublicKey:
@@ -108,7 +108,7 @@ func isHost(text string) bool {
 // ValidateAliases checks that each alias is an address for allocations in the peer's blocks, and is used once.
 func (p *Peer) ValidateAliases() error {
 	used := map[string]bool{}
-	for _, own := range seq.SortedKeys(p.Aliases) { // every server must give the same error
+	for _, own := range seq.SortedKeys(p.Aliases) { // sorted, so that every server reports the same error
 		alias := p.Aliases[own]
 		ip, _ := netip.ParseAddr(own)
 		switch {

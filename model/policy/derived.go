@@ -15,15 +15,16 @@ func (p *Policy) Key() string { return p.Namespace + "/" + p.Name }
 // ACLScope is the name by which access control grants access to the policy.
 func (p *Policy) ACLScope() string { return p.Namespace }
 
-// Derived reports whether the policy comes from a group or a namespace, and changes only with that.
+// Derived reports whether the policy is generated from a group or a namespace, and so cannot be edited directly.
 func (p *Policy) Derived() bool {
 	return p.Name == ClosedName || p.Subject.Job != "" && p.Name == GroupName(p.Subject.Job, p.Subject.Group)
 }
 
-// JobPrefix is how the names of a job's policies begin.
+// JobPrefix returns the common prefix of the names of a job's policies.
 func JobPrefix(jobID string) string { return "job/" + jobID + "/" }
 
-// GroupName is the name of a group's policy. It escapes slashes in the group's name, because a job's may have them too.
+// GroupName returns the name of a group's policy. It escapes slashes in the group's name, which would be ambiguous because job
+// IDs may contain slashes too.
 func GroupName(jobID, group string) string {
 	return JobPrefix(jobID) + strings.ReplaceAll(strings.ReplaceAll(group, "%", "%25"), "/", "%2F")
 }

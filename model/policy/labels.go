@@ -10,7 +10,7 @@ import (
 // Labels is a parsed selector, all of whose terms have to hold.
 type Labels []term
 
-// term asks that a label exists, and has one of some values if there are any. With not it asks for the opposite.
+// term requires that a label exists and, if values are listed, has one of them. The field not negates the term.
 type term struct {
 	key    string
 	values []string

@@ -1,11 +1,11 @@
 // Package policy decides who may connect to whom in the cluster's network. Nodes compile their firewall rules from it,
 // and servers explain connections with it.
 //
-// Policies only add up. A direction of an instance is open while no policy restricts it, and otherwise allows what any
-// of the policies that restrict it allows. A connection needs the consent of both ends.
+// Policies are additive. An instance's inbound or outbound traffic is unrestricted until a policy restricts that direction.
+// From then on, a connection is allowed if any such policy allows it. Both ends must allow a connection.
 //
-// These are always allowed, and no rule is asked: replies, connections within one allocation, the node's name server,
-// the ingress, and root's programs on the instance's own machine.
+// This traffic is always allowed, whatever the rules: replies, connections within one allocation, the node's name server, the
+// ingress, and root's processes on the instance's own machine.
 package policy
 
 import (
@@ -23,7 +23,7 @@ type Policy struct {
 	Name    string
 	Subject Subject
 	Rules   model.NetworkPolicy
-	// Owner names what has made the policy and removes it, such as a set of applied files. It is "" for the API's own.
+	// Owner identifies what manages the policy, such as a set of applied files. It is "" for a policy created directly through the API.
 	Owner       string `msg:",omitempty" json:",omitempty"`
 	CreateIndex uint64
 	ModifyIndex uint64
@@ -49,7 +49,7 @@ type Instance struct {
 	Labels    map[string]string `msg:",omitempty"`
 	// NamespaceLabels is the meta of its namespace.
 	NamespaceLabels map[string]string `msg:",omitempty"`
-	// Addresses are those of its networks on its own node.
+	// Addresses are the node-local addresses of the allocation's networks.
 	Addresses []string `msg:",omitempty"`
 }
 

@@ -2,31 +2,31 @@ package policy
 
 import "github.com/steppe-project/steppe/model"
 
-// Status is a policy with what it applies to now.
+// Status is a policy together with the instances that it currently selects.
 type Status struct {
 	Policy    *Policy
 	Instances []*Selected
-	// Warnings name the rules that match nothing, and the instances that cannot be guarded.
+	// Warnings lists the rules that match nothing, and the instances for which the policy cannot be enforced.
 	Warnings []string
 }
 
 // Selected is a live allocation that a policy's subject selects.
 type Selected struct {
 	AllocID, Name, NodeName string
-	// Unguarded says why the policy does not hold for it, or is "".
+	// Unguarded says why the policy is not enforced for the allocation, or is "".
 	Unguarded string `json:",omitempty"`
 }
 
 // Explanation says whether policies allow a connection.
 type Explanation struct {
-	// Allowed is true if all Connections are.
+	// Allowed is true if all Connections are allowed.
 	Allowed bool
-	// Connections has one element for each pair of groups that the two names stand for.
+	// Connections has one element for each pair of groups that the query's source and destination match.
 	Connections []*Connection
 	Notes       []string
 }
 
-// Connection is judged by the outbound rules of From, and the inbound rules of To.
+// Connection is the result of checking one connection against the outbound rules of From and the inbound rules of To.
 type Connection struct {
 	From, To Verdict
 	Protocol string
@@ -34,19 +34,19 @@ type Connection struct {
 	Port uint16
 }
 
-// Allowed reports whether both ends consent.
+// Allowed reports whether both ends allow the connection.
 func (c *Connection) Allowed() bool { return c.From.Allowed && c.To.Allowed }
 
-// Verdict is what one end says to a connection.
+// Verdict is the result of checking a connection against the policies of one of its ends.
 type Verdict struct {
 	// Name is JOB.GROUP, an allocation's name, or an address, which may have no Namespace.
 	Namespace, Name string
 	Allowed         bool
-	// Open says why no rule was asked, or is "".
+	// Open says why the connection is allowed without checking any rule, or is "".
 	Open string `json:",omitempty"`
-	// Policies has the policy that allows the connection, or else all that restrict the direction.
+	// Policies names the policy that allows the connection or, if it is denied, all policies that restrict the direction.
 	Policies []string `json:",omitempty"`
-	// Rule is the rule that allows the connection, or else one that would.
+	// Rule is the rule that allows the connection or, if it is denied, a suggested rule that would allow it.
 	Rule *model.NetworkRule `json:",omitempty"`
 }
 
@@ -62,13 +62,13 @@ type Graph struct {
 // GraphGroup is a group of a job that is not stopped.
 type GraphGroup struct {
 	JobID, Group string
-	// Unguarded says why no policy holds for it, or is "".
+	// Unguarded says why policies are not enforced for the group, or is "".
 	Unguarded string `json:",omitempty"`
 }
 
 // Edge allows connections between two groups, by their positions in Graph.Groups.
 type Edge struct {
 	From, To int
-	// Ports are such as a rule's. Without any, all are allowed.
+	// Ports has the format of model.NetworkRule.Ports. Empty means all ports.
 	Ports []string `json:",omitempty"`
 }

@@ -93,7 +93,8 @@ func (s *Selector) Matches(i *Instance) bool {
 type Rule struct {
 	Policy *Policy
 	Source *model.NetworkRule
-	// The other end is the instances that Selector matches, or else an address in Range, or else anyone.
+	// The remote end must be an instance that Selector matches or, without a Selector, an address in Range. If neither is set,
+	// any remote end matches.
 	Selector *Selector
 	Range    netip.Prefix
 	Except   []netip.Prefix
@@ -154,7 +155,7 @@ func parseSelector(namespace string, r *model.NetworkRule) (s *Selector, attribu
 
 // End is the other end of a connection.
 type End struct {
-	// Instance is nil if it is none, or has no network of its own. Address is invalid if it is not known.
+	// Instance is nil if the remote end is not an instance, or has no network of its own. Address is invalid if it is unknown.
 	Instance *Instance
 	Address  netip.Addr
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Direction is that of a connection, as an instance sees it.
+// Direction says whether a connection is inbound or outbound for an instance.
 type Direction int
 
 // The directions.
@@ -18,7 +18,7 @@ const (
 // String returns the name of the direction's block.
 func (d Direction) String() string { return [...]string{"inbound", "outbound"}[d] }
 
-// Of returns a policy's rules for the direction, which are nil if it leaves that open.
+// Of returns a policy's rules for the direction, or nil if the policy does not restrict it.
 func (d Direction) Of(p *model.NetworkPolicy) *model.NetworkRules {
 	if d == Inbound {
 		return p.Inbound
@@ -29,7 +29,7 @@ func (d Direction) Of(p *model.NetworkPolicy) *model.NetworkRules {
 // Set holds parsed policies. The zero value has none.
 type Set struct {
 	byNamespace map[string][]*parsed
-	// The keys of the labels that the rules read of other instances, and of their namespaces.
+	// These are the keys of the instance labels and namespace labels that the rules refer to.
 	LabelKeys, NamespaceLabelKeys map[string]bool
 }
 
@@ -39,7 +39,8 @@ type parsed struct {
 	rules   [2][]*Rule
 }
 
-// NewSet parses policies. What cannot be parsed, which the servers have refused, allows nothing and restricts all.
+// NewSet parses policies. The servers reject invalid policies, but if one appears anyway it fails closed: an invalid rule
+// allows nothing, and an invalid subject restricts the whole namespace.
 func NewSet(policies iter.Seq[*Policy]) *Set {
 	s := &Set{byNamespace: map[string][]*parsed{}, LabelKeys: map[string]bool{}, NamespaceLabelKeys: map[string]bool{}}
 	for p := range policies {
@@ -90,8 +91,8 @@ func (s *Set) parse(p *Policy, rules *model.NetworkRules) []*Rule {
 	return out
 }
 
-// For returns the policies that restrict a direction of an instance, which needs all its labels, and their rules. Without
-// policies the direction is open.
+// For returns the policies that restrict one direction of an instance, and their rules. i must include all of its labels. If
+// there are no policies, the direction is unrestricted.
 func (s *Set) For(i *Instance, d Direction) (policies []*Policy, rules []*Rule) {
 	for _, p := range s.byNamespace[i.Namespace] {
 		if d.Of(&p.Rules) != nil && p.subject.Matches(i) {

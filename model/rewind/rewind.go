@@ -1,12 +1,12 @@
 // Package rewind describes what restoring a snapshot does to a running cluster.
 package rewind
 
-// The effects of a restore on one thing.
+// The effects that a restore can have on an object.
 const (
-	Remove = "remove"     // it was made after the snapshot
-	Revert = "revert"     // it has changed since
-	Revive = "bring back" // the cluster does not have it
-	Keep   = "keep"       // it stays as it is now, although the snapshot differs
+	Remove = "remove"     // the object was created after the snapshot
+	Revert = "revert"     // the object has changed since the snapshot
+	Revive = "bring back" // the object exists only in the snapshot
+	Keep   = "keep"       // the object stays as it is, although the snapshot differs
 )
 
 // MaxListed bounds the changes of one effect and kind that a Plan lists.
@@ -23,11 +23,11 @@ type Plan struct {
 	Unlisted map[string]int `json:",omitempty"`
 }
 
-// Change is the effect of a restore on one thing.
+// Change is the effect of a restore on one object.
 type Change struct {
 	Effect string
 	Kind   string
-	// Name begins with the namespace, if the thing has one.
+	// Name is prefixed with the namespace, if the object has one.
 	Name string
 	Note string `json:",omitempty"`
 }

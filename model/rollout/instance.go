@@ -47,7 +47,7 @@ func classify(v *View, a *model.AllocListStub, tries int) Instance {
 			if !st.StartedAt.IsZero() {
 				i.State = "restarting" + trouble(a)
 			}
-		case standing.OfAlloc(a).Cause != "": // its other tasks are being stopped
+		case standing.OfAlloc(a).Cause != "": // one task has failed, and the others are being stopped
 			i.Phase, i.State = Starting, standing.Failed+trouble(a)
 		default:
 			i.State += serviceTrouble(a)
@@ -144,7 +144,7 @@ func RestartCounts(allocs []*model.AllocListStub, before uint64) map[string]uint
 	return counts
 }
 
-// TotalRestarts sums the restarts of all tasks, so that a caller can notice one between two views.
+// TotalRestarts sums the restarts of all tasks, so that a caller can detect a restart by comparing two views.
 func TotalRestarts(allocs []*model.AllocListStub) uint64 {
 	var n uint64
 	for _, a := range allocs {

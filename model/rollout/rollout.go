@@ -116,14 +116,14 @@ func Measure(v *View) *Progress {
 	return p
 }
 
-// withDeployment corrects an outcome for the deployment. The goal is not reached while that is active.
+// withDeployment adjusts an outcome for the deployment's status. The outcome is never Reached while the deployment is active.
 func (p *Progress) withDeployment(out Outcome) Outcome {
 	d := p.Deployment
 	switch {
 	case d == nil || out == EvalFailed || out == Stopped:
 		return out
 	case d.Status == model.DeploymentFailed && out == Reached && d.ModifyIndex < p.Since:
-		return Reached // it failed before this rollout, and all instances run now
+		return Reached // the deployment failed before this rollout, and all instances run now
 	case d.Status == model.DeploymentFailed:
 		return DeploymentFailed
 	case !d.Active() || out == Superseded || out == Unplaced:
@@ -202,7 +202,7 @@ func (p *Progress) judge(v *View) Outcome {
 		return Waiting
 	}
 	if n[Running]+n[Outdated] >= p.Desired && IsPerNode(v.Job) {
-		return Reached // nodes that take no new work keep what they run
+		return Reached // nodes that accept no new work keep their outdated instances
 	}
 	return Stalled
 }
@@ -245,7 +245,7 @@ func undecided(v *View) bool {
 	return slices.ContainsFunc(v.Evals, func(e *model.Evaluation) bool { return e.Status == model.EvalPending && delay(e) == 0 })
 }
 
-// delay is how long an evaluation was told to wait. Both times come from the servers' clock.
+// delay returns how long an evaluation was postponed. It compares two timestamps from the servers' clock.
 func delay(e *model.Evaluation) time.Duration {
 	if e.WaitUntil.IsZero() {
 		return 0

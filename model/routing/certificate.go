@@ -4,7 +4,7 @@ package routing
 const (
 	SourceACME     = "acme"
 	SourceVariable = "variable"
-	SourceCluster  = "cluster" // the ingress's own authority, which browsers do not know
+	SourceCluster  = "cluster" // issued by the ingress's own CA, which browsers do not trust
 )
 
 // Types of an ACME challenge.
@@ -13,10 +13,9 @@ const (
 	ChallengeALPN = "tls-alpn-01"
 )
 
-// Certificate is the certificate of one host of the served routes, with the progress towards a better or newer one.
-// Times are unix nanoseconds.
+// Certificate is the TLS certificate of one route host, with the state of obtaining or renewing it. Times are unix nanoseconds.
 type Certificate struct {
-	// Host is that of an Entry. The certificate of model.AnyHost is for clients that ask for no other host.
+	// Host equals an Entry's Host. The certificate for model.AnyHost is the default, for clients that request no known host.
 	Host string
 	// Source, Issuer, Chain, Key and the validity describe what nodes serve.
 	Source    string
@@ -28,21 +27,21 @@ type Certificate struct {
 	// KeyIndex is the index at which Chain and Key last changed. Nodes fetch both when it rises.
 	KeyIndex uint64
 
-	// Lapsed is the NotAfter of the trusted certificate for which one from the cluster's authority stands in, or 0.
+	// Lapsed is set while a certificate from the cluster's CA substitutes for a trusted one. It is the trusted certificate's NotAfter.
 	Lapsed int64 `msg:",omitempty"`
-	// RenewAt is when it will be replaced; 0 for one from a variable.
+	// RenewAt is when the certificate will be renewed; 0 if it comes from a variable.
 	RenewAt int64 `msg:",omitempty"`
 	// Problem says why the host lacks the certificate that it should have, and what to do. RetryAt is the time of
 	// the next attempt.
 	Problem string `msg:",omitempty"`
 	RetryAt int64  `msg:",omitempty"`
-	// Challenge is what all nodes answer while an order is validated.
+	// Challenge is the ACME challenge that all nodes respond to while an order is being validated.
 	Challenge *Challenge `msg:",omitempty"`
 
-	// Namespace is that of the variable, and Directory the ACME directory, that it came from.
+	// Namespace is the namespace of the variable that the certificate came from. Directory is the ACME directory that issued it.
 	Namespace string `msg:",omitempty"`
 	Directory string `msg:",omitempty"`
-	// CheckAt is when the directory is asked again about the time of renewal; 0 for never.
+	// CheckAt is when to ask the ACME server again for its suggested renewal time; 0 for never.
 	CheckAt int64 `msg:",omitempty"`
 	// UnusedSince is set while the certificate is only kept in case its host gets routes again.
 	UnusedSince int64 `msg:",omitempty"`
@@ -53,7 +52,7 @@ type Certificate struct {
 
 // Progress is what a new leader must know about a host's ACME orders. It is zero for a host that needs none.
 type Progress struct {
-	// Directory is where the orders go. Settings is a digest of the settings under which they failed.
+	// Directory is the ACME directory that receives the orders. Settings is a digest of the settings in effect when they failed.
 	Directory string `msg:",omitempty"`
 	Settings  string `msg:",omitempty"`
 	// OrderURL is the open order, and OrderKey the key of the certificate that it will yield (PEM, sealed).
@@ -82,8 +81,8 @@ type Account struct {
 // Trusted reports whether browsers can be expected to accept the certificate while it is valid.
 func (c *Certificate) Trusted() bool { return c.Source == SourceACME || c.Source == SourceVariable }
 
-// Redirects reports whether HTTP leads to HTTPS by default. That does not end when a certificate expires, or
-// passwords and cookies would then travel in the clear.
+// Redirects reports whether HTTP redirects to HTTPS by default. It stays true after the certificate expires, so that passwords
+// and cookies are not sent unencrypted.
 func (c *Certificate) Redirects() bool { return c.Trusted() || c.Lapsed != 0 }
 
 // Challenge is an ACME challenge for a host. It holds no secret.

@@ -9,7 +9,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Publishes reports whether a job's routes are served. A launch of a periodic or parameterized job has its parent's.
+// Publishes reports whether a job's routes are served. A child of a periodic or parameterized job uses its parent's routes.
 func Publishes(j *model.Job) bool { return j != nil && !j.Stop && j.ParentID == "" }
 
 // Blocks returns an entry for each host of a job's route blocks, as AsWritten describes it.
@@ -34,7 +34,8 @@ func Blocks(j *model.Job) []*Entry {
 	return entries
 }
 
-// AsWritten returns the entry without what apply has added to it. Its Host is empty if the job names none.
+// AsWritten returns the entry as the job declared it, without the fields that the state machine fills in. Its Host is empty if
+// the job names none.
 func (e *Entry) AsWritten() *Entry {
 	out := &Entry{Service: e.Service, Port: e.Port, Host: e.Host, Route: e.Route, Origin: e.Origin, Problem: e.Problem}
 	if e.Generated {
@@ -72,8 +73,8 @@ func matchAlike(a, b *model.Route) bool {
 // maxEarlier bounds Entry.Earlier.
 const maxEarlier = 8
 
-// Inherit sets Earlier from the entries that the job had for the same host. current are the targets that the job has
-// now, which a route leads to only if it says so.
+// Inherit sets Earlier from the job's previous entries for the same host. Targets in current, which the job still has, are not
+// inherited: a route must name those explicitly.
 func (e *Entry) Inherit(before []*Entry, current map[Target]bool) {
 	for _, old := range before {
 		if !old.Served() || !matchAlike(old.Route, e.Route) {

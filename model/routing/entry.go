@@ -20,8 +20,8 @@ type Entry struct {
 	Service string
 	// Port is the label or number of the service's port.
 	Port string
-	// Earlier are the services and ports to which earlier versions of the job led the route, and which the job no
-	// longer has. Its old instances serve the route until an update has replaced them.
+	// Earlier lists the route's targets in earlier job versions that the job no longer has. Old instances keep serving the
+	// route through them until an update replaces those instances.
 	Earlier []Target `msg:",omitempty" json:",omitempty"`
 	// Host is a name, a wildcard or model.AnyHost. It may be empty if there is a Problem.
 	Host string
@@ -37,8 +37,8 @@ type Entry struct {
 	Conflict bool   `msg:",omitempty" json:",omitempty"`
 	// UsersIndex is the ModifyIndex of the variable that basic authentication names, or 0 if it does not exist.
 	UsersIndex uint64 `msg:",omitempty" json:",omitempty"`
-	// IdleGroup is set if the service's group stops after IdleTime without a request. Whether it runs at present is
-	// not part of the entry, so a proxy holds a request for it whenever there is no instance.
+	// IdleGroup is set if the service's group stops after IdleTime without a request. The entry does not say whether the group
+	// is running, so the proxy makes a request wait whenever there is no instance.
 	IdleGroup string        `msg:",omitempty" json:",omitempty"`
 	IdleTime  time.Duration `msg:",omitempty" json:",omitempty"`
 }
@@ -52,18 +52,17 @@ func (e *Entry) targets() []Target { return append([]Target{{e.Service, e.Port}}
 // ACLScope is the namespace by which policies grant access to the entry.
 func (e *Entry) ACLScope() string { return e.Namespace }
 
-// Key identifies the entry among all.
+// Key identifies the entry in the whole cluster.
 func (e *Entry) Key() string { return e.Namespace + "/" + e.JobID + "/" + strconv.Itoa(e.Number) }
 
 // Served reports whether nodes answer requests for the entry.
 func (e *Entry) Served() bool { return e.Problem == "" }
 
-// Closes reports whether the entry is not served, and keeps its requests from broader routes. It claims no host, and
-// gets no certificate.
+// Closes reports whether the entry blocks its requests: it is not served, and they do not fall through to a broader route. Such
+// an entry claims no host and gets no certificate.
 func (e *Entry) Closes() bool { return e.Route.Closed != "" && e.Host != "" }
 
-// InForce returns the entries that a proxy needs: those that are served, and those that close a part of a host which
-// their own namespace serves.
+// InForce returns the entries that a proxy needs: the served ones, and those that block paths of a host that their own namespace serves.
 func InForce(entries []*Entry) []*Entry {
 	owners := map[string]string{}
 	for _, e := range entries {
@@ -102,7 +101,7 @@ func (e *Entry) UsersVariable() string {
 	return e.Route.BasicAuth.Variable
 }
 
-// AsksOutside reports whether the entry has a forward authentication that names no service.
+// AsksOutside reports whether the entry's forward authentication URL names an external host instead of a service.
 func (e *Entry) AsksOutside() bool {
 	if e.Route.ForwardAuth == nil {
 		return false

@@ -2,7 +2,7 @@ package routing
 
 import "github.com/steppe-project/steppe/model"
 
-// Group names a group that requests start.
+// Group identifies a task group that is started on demand by requests.
 type Group struct {
 	Namespace, JobID, Name string
 }

@@ -20,7 +20,7 @@ var (
 // Matcher finds the routes for a request. It is safe for concurrent use.
 type Matcher struct {
 	names     map[string]*site
-	wildcards map[string]*site // by what follows "*."
+	wildcards map[string]*site // keyed by the domain after "*."
 	anyHost   *site
 }
 
@@ -28,10 +28,10 @@ type Matcher struct {
 type site struct {
 	namespace string
 	paths     node
-	// folded has the same routes, for servers that ignore letter case and a final slash.
+	// folded holds the same routes with normalized paths, to model backends that ignore case and a trailing slash.
 	folded  node
 	guarded bool
-	// restricted has the first folded segment of each route that restricts, or "" for one without.
+	// restricted holds the normalized first path segment of each restricted route, or "" if its path has no segment.
 	restricted map[string]bool
 }
 
@@ -41,10 +41,10 @@ type node struct {
 	exact, prefix variants
 }
 
-// variants are the routes of one path, those that ask for the most headers first.
+// variants are the routes of one path, sorted so that those that require the most headers come first.
 type variants []*variant
 
-// variant holds the routes of one path that ask for the same headers, by the values of those.
+// variant holds the routes of one path that match on the same header names, keyed by the header values.
 type variant struct {
 	names    []string // sorted, in lower case
 	byValues map[string][]*Entry
@@ -73,7 +73,7 @@ func NewMatcher(entries []*Entry) *Matcher {
 
 func guarded(e *Entry) bool { return e.Route.Guarded() }
 
-// restricts reports whether a client could gain by getting around the route.
+// restricts reports whether the route imposes a restriction that a client might try to bypass.
 func restricts(e *Entry) bool {
 	return guarded(e) || e.Route.RateLimit != nil || e.Route.MaxBodyBytes > 0
 }
@@ -130,8 +130,8 @@ func (list *variants) add(e *Entry) {
 	v.byValues[key] = strictest(append(v.byValues[key], e))
 }
 
-// strictest returns those of the routes that match alike which get requests. An open route gets none beside a guarded
-// one, or a client would only have to try again.
+// strictest selects which of several routes with the same match receive requests. If any is guarded, the unguarded ones get
+// none, because a client could otherwise retry until it hit one.
 func strictest(entries []*Entry) []*Entry {
 	for _, strict := range []func(*Entry) bool{(*Entry).Closes, guarded} {
 		if slices.ContainsFunc(entries, strict) {
@@ -174,7 +174,7 @@ func (n *node) find(segments []string, header func(string) string) (entries []*E
 
 // Match is the result of a lookup.
 type Match struct {
-	// Entries is empty if no route matches. Several share the requests by their weights.
+	// Entries is empty if no route matches. If there are several, requests are split by their weights.
 	Entries []*Entry
 	// Path is the request's path without dot segments, still percent-encoded.
 	Path string
@@ -182,9 +182,9 @@ type Match struct {
 	Rest string
 }
 
-// Match looks up a request by its canonical host without a port, its percent-encoded path, and its headers. It
-// returns an error if servers could read the path in a way that gets around a guard. header gets names in lower
-// case, and may be nil.
+// Match looks up a request by its canonical host without a port, its percent-encoded path, and its headers. It returns an error
+// if a backend could interpret the path in a way that bypasses a route's access checks. header is called with lower-case names,
+// and may be nil.
 func (m *Matcher) Match(host, path string, header func(name string) string) (Match, error) {
 	path = cmp.Or(path, "/")
 	if path[0] != '/' {
@@ -207,7 +207,7 @@ func (m *Matcher) Match(host, path string, header func(name string) string) (Mat
 	return Match{Entries: entries, Path: path, Rest: skipSegments(path, depth)}, nil
 }
 
-// levels are the sites that may answer for a host, the best first. Some are nil.
+// levels are the sites that can match a host, most specific first. Some may be nil.
 type levels [3]*site
 
 func (m *Matcher) sites(host string) levels {
@@ -234,8 +234,8 @@ func (l levels) find(segments []string, header func(string) string) ([]*Entry, i
 	return nil, 0
 }
 
-// checkReadings returns an error if a way of reading the path leads to another route that restricts its clients, or
-// out of the part of the instance that the chosen route publishes.
+// checkReadings returns an error if a backend could interpret the path as belonging to another, restricted route, or as lying
+// outside the paths that the chosen route publishes.
 func (l levels) checkReadings(path string, chosen *Entry, header func(string) string) error {
 	onePath := !slices.ContainsFunc(l[:], func(s *site) bool { return s != nil && len(s.paths.children) > 0 })
 	open := len(chosen.Route.Path) <= 1 && !slices.ContainsFunc(l[:], func(s *site) bool { return s != nil && s.restricted != nil })
@@ -247,9 +247,9 @@ func (l levels) checkReadings(path string, chosen *Entry, header func(string) st
 		return errAmbiguous
 	}
 	var buffer [16]string
-	for r := possible; ; r = (r - 1) & possible { // every subset
+	for r := possible; ; r = (r - 1) & possible { // iterates over every subset of the bits in possible
 		segments := r.segments(buffer[:0], path)
-		// Where a hidden ".." leads depends on the order of a server's steps, and on a rewritten prefix.
+		// Reject any hidden "..", because its effect depends on the order in which a backend normalizes the path, and on prefix rewriting.
 		entries, _ := l.find(segments, header)
 		if entries == nil || entries[0] != chosen && slices.ContainsFunc(entries, restricts) || slices.Contains(segments, "..") {
 			return errAmbiguous
@@ -263,7 +263,7 @@ func (l levels) checkReadings(path string, chosen *Entry, header func(string) st
 	}
 }
 
-// mentionsRestricted reports whether some piece of a path is "." or "..", or begins the path of a route that restricts.
+// mentionsRestricted reports whether any piece of a path is "." or "..", or equals the first segment of a restricted route.
 func (l levels) mentionsRestricted(path string) bool {
 	pieces := strings.Split(strings.NewReplacer(`\`, "/", ";", "/").Replace(unescape(unescape(path[1:]))), "/")
 	return slices.ContainsFunc(fold(pieces), func(piece string) bool {
@@ -271,8 +271,8 @@ func (l levels) mentionsRestricted(path string) bool {
 	})
 }
 
-// nearGuarded reports whether a server that ignores case would take the segments for another route that is guarded.
-// Other routes do not count, because /API and /api may well be two pages. It changes the segments.
+// nearGuarded reports whether a case-insensitive backend would treat the path as that of another, guarded route. Unguarded
+// routes are ignored, because /API and /api may be two different pages. It modifies segments.
 func (l levels) nearGuarded(segments []string, chosen *Entry, header func(string) string) bool {
 	if !slices.ContainsFunc(l[:], func(s *site) bool { return s != nil && s.guarded }) {
 		return false

@@ -7,11 +7,11 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Claimed reports whether a service leads to an address that its job has named, as opposed to one that its allocation
-// was given. A job can name any address, and on the machine's network any port. a and node may be nil.
+// Claimed reports whether a service's address was specified by its job, instead of being assigned to its allocation. Such an
+// address cannot be trusted: a job can specify any address, and any port on the host network. a and node may be nil.
 func Claimed(route model.ServiceRoute, a *model.Allocation, node *model.Node) bool {
 	at, err := netip.ParseAddrPort(route.Local)
-	if err != nil || route.Local != route.Remote && !at.Addr().IsLoopback() { // it is behind a bridge
+	if err != nil || route.Local != route.Remote && !at.Addr().IsLoopback() { // differing addresses mean that the instance is behind a bridge
 		return false
 	}
 	if a == nil || node == nil || a.AllocatedResources == nil {
@@ -26,20 +26,20 @@ func Claimed(route model.ServiceRoute, a *model.Allocation, node *model.Node) bo
 	return !slices.Contains(a.NetworkStatus.OwnAddresses(), address)
 }
 
-// Owners says to which namespaces the cluster's addresses belong. Network policies let the ingress through, so it must
-// not connect to one namespace for another.
+// Owners maps the cluster's addresses to their namespaces. The ingress is exempt from network policies, so it must not connect
+// to one namespace on behalf of another.
 type Owners struct {
-	// Ranges are those of instances and virtual addresses. What has no known owner there is foreign to all.
+	// Ranges are the ranges of instance and virtual addresses. An address in them with no known owner is foreign to every namespace.
 	Ranges []netip.Prefix
-	// Addresses are those of instances and services.
+	// Addresses maps instance and service addresses to their namespaces.
 	Addresses map[netip.Addr]string
-	// Machines numbers the nodes' addresses from 1, with one number for those of a machine.
+	// Machines maps each node address to a machine number, starting at 1. All addresses of one machine share a number.
 	Machines map[netip.Addr]int
-	// Ports are the published ports by machine. Machine 0 has the node ports, which are on all.
+	// Ports maps each machine's published ports to their namespaces. Machine 0 holds the node ports, which are open on every machine.
 	Ports map[int]map[uint16]string
 }
 
-// NewOwners leaves out the ranges that are not valid.
+// NewOwners returns an Owners for the given ranges, skipping invalid ones.
 func NewOwners(ranges ...netip.Prefix) *Owners {
 	return &Owners{
 		Ranges:    slices.DeleteFunc(ranges, func(r netip.Prefix) bool { return !r.IsValid() }),
@@ -49,7 +49,7 @@ func NewOwners(ranges ...netip.Prefix) *Owners {
 
 func bare(address netip.Addr) netip.Addr { return address.Unmap().WithZone("") }
 
-// AddMachine records addresses as those of one machine, and returns its number. Machines come before instances.
+// AddMachine records the addresses of one machine, and returns its number. Add all machines before any instance.
 func (o *Owners) AddMachine(addresses []string) int {
 	number := len(o.Ports)
 	var parsed []netip.Addr
@@ -58,7 +58,7 @@ func (o *Owners) AddMachine(addresses []string) int {
 			parsed = append(parsed, bare(address))
 		}
 	}
-	if len(parsed) > 0 && o.Machines[parsed[0]] != 0 { // several agents run on it
+	if len(parsed) > 0 && o.Machines[parsed[0]] != 0 { // the machine is already known, because it runs several agents
 		number = o.Machines[parsed[0]]
 	} else {
 		o.Ports[number] = map[uint16]string{}
@@ -69,7 +69,7 @@ func (o *Owners) AddMachine(addresses []string) int {
 	return number
 }
 
-// AddInstance records an address at which an instance that is not Claimed is reached. It may be invalid.
+// AddInstance records the address of an instance that is not Claimed. The address may be invalid.
 func (o *Owners) AddInstance(namespace string, at netip.AddrPort) {
 	address := bare(at.Addr())
 	if machine := o.Machines[address]; machine != 0 {
@@ -79,8 +79,8 @@ func (o *Owners) AddInstance(namespace string, at netip.AddrPort) {
 	}
 }
 
-// AddService records the virtual addresses and node ports of a service. If it has a Claimed instance, they could lead
-// anywhere, and so are foreign to all.
+// AddService records the virtual addresses and node ports of a service. If the service has a Claimed instance, they could
+// forward anywhere, so they count as foreign to every namespace.
 func (o *Owners) AddService(namespace string, addresses []netip.Addr, nodePorts []int, claimed bool) {
 	if claimed {
 		namespace = ""

@@ -5,19 +5,18 @@ import (
 	"strings"
 )
 
-// reading is a set of liberties that a server takes with a path. Without any, the path is split at its slashes and
-// each segment is decoded once.
+// reading is a set of quirks in how a backend interprets a path. With none, the path is split at its slashes and each segment is decoded once.
 type reading uint8
 
 const (
 	decodesTwice    reading = 1 << iota
-	splitsEncoded           // %2F is a slash
-	splitsBackslash         // as on Windows
-	cutsParameters          // as Java's servers do with ;jsessionid=1
-	mergesSlashes           // and drops "."
+	splitsEncoded           // treats %2F as a slash
+	splitsBackslash         // treats a backslash as a slash, as on Windows
+	cutsParameters          // strips parameters such as ;jsessionid=1, as Java servers do
+	mergesSlashes           // merges repeated slashes and drops "." segments
 )
 
-// possibleReadings returns the liberties that may make a difference for a path.
+// possibleReadings returns the backend quirks that could change the meaning of a path.
 func possibleReadings(path string) reading {
 	if !strings.ContainsAny(path, `%;\`) && !strings.Contains(path, "//") {
 		return 0
@@ -39,8 +38,8 @@ func possibleReadings(path string) reading {
 	return possible
 }
 
-// separatorInParameter reports whether a hidden separator follows a semicolon. Where such a parameter ends depends on
-// the order of a server's steps.
+// separatorInParameter reports whether a disguised path separator follows a semicolon. Where such a parameter ends depends on
+// the order in which a backend normalizes the path.
 func separatorInParameter(path string) bool {
 	for segment := range strings.SplitSeq(path, "/") {
 		if _, parameter, _ := strings.Cut(unescape(unescape(segment)), ";"); strings.ContainsAny(parameter, `/\`) {
@@ -98,7 +97,7 @@ func (r reading) add(list []string, segment string) []string {
 	return append(list, segment)
 }
 
-// unescape decodes percent-encoding, and leaves a percent sign that begins none.
+// unescape decodes percent-encoding, and leaves invalid escapes unchanged.
 func unescape(text string) string {
 	if !strings.Contains(text, "%") {
 		return text
@@ -154,10 +153,10 @@ func skipSegments(path string, count int) string {
 	return path
 }
 
-// fold removes differences of letter case and a final slash, in place.
+// fold lowercases the segments and drops a trailing slash, in place.
 func fold(segments []string) []string {
 	for i, segment := range segments {
-		segments[i] = strings.ToLower(strings.ToUpper(segment)) // both, for letters such as the dotless i
+		segments[i] = strings.ToLower(strings.ToUpper(segment)) // upper case first, to fold letters such as the dotless i
 	}
 	if last := len(segments) - 1; last >= 0 && segments[last] == "" {
 		return segments[:last]

@@ -30,17 +30,17 @@ const (
 
 // Settings are the operator's choices for the ingress of the whole cluster.
 type Settings struct {
-	// Domain is the parent of the names that routes without a host get.
+	// Domain is the domain under which routes without a host get a generated name.
 	Domain string
 	// Email turns ACME on, and is the account's contact address.
 	Email string
-	// Directory is the URL of the ACME directory, or "" for LetsEncrypt. DirectoryCA holds the PEM certificates
-	// to verify it with, if the system's do not.
+	// Directory is the URL of the ACME directory, or "" for LetsEncrypt. DirectoryCA holds PEM certificates for verifying it,
+	// if the system's CAs do not trust it.
 	Directory   string
 	DirectoryCA string
 	// Tags turns Traefik's and Fabio's service tags into routes.
 	Tags bool
-	// TrustedProxies are the addresses and ranges whose forwarded headers and PROXY protocol count.
+	// TrustedProxies are the addresses and ranges from which forwarded headers and the PROXY protocol are trusted.
 	TrustedProxies []string
 	AccessLog      bool
 
@@ -50,7 +50,7 @@ type Settings struct {
 // DirectoryURL returns the URL of the ACME directory.
 func (s *Settings) DirectoryURL() string { return cmp.Or(s.Directory, LetsEncrypt) }
 
-// Canonicalize accepts the domain in the forms in which people write it.
+// Canonicalize normalizes the different ways in which users write the domain.
 func (s *Settings) Canonicalize() {
 	s.Domain = strings.TrimPrefix(strings.TrimPrefix(model.CanonicalHost(s.Domain), "*"), ".")
 }

@@ -28,8 +28,8 @@ type Status struct {
 	Entry
 	// URL is empty for a route without a host.
 	URL string
-	// Ready counts the registered Instances that pass their checks, and Local those of them that only their own
-	// node reaches.
+	// Instances counts the registered instances, Ready those that pass their checks, and Local the ready ones that are
+	// reachable only from their own node.
 	Instances int
 	Ready     int
 	Local     int `json:",omitempty"`
@@ -64,9 +64,9 @@ func (c *CertificateStatus) Trusted() bool {
 // Nodes sums up the ready nodes whose ingress is enabled.
 type Nodes struct {
 	Count int
-	// Impaired counts those that report a problem.
+	// Impaired counts the nodes that report an ingress problem.
 	Impaired int
-	// HTTPPort and HTTPSPort are the ports that most of them have, or 0 if most have turned the port off.
+	// HTTPPort and HTTPSPort are the most common ports among the nodes, or 0 if most nodes have turned the port off.
 	HTTPPort  int
 	HTTPSPort int
 	// Problems and Addresses are shown only to callers that may read nodes. Problems has at most a few examples.

@@ -26,7 +26,7 @@ type Table struct {
 	// Redirecting has the hosts whose Certificate redirects, also while their KeyPair is missing or has lapsed.
 	Redirecting map[string]bool
 
-	// Owners is nil unless an entry AsksOutside.
+	// Owners is nil unless AsksOutside is true for some entry.
 	Owners *Owners
 
 	TrustedProxies []netip.Prefix
@@ -43,19 +43,19 @@ type Service struct {
 
 // Instance is one port of an instance.
 type Instance struct {
-	// ID is that of its registration; see Entry.Selects.
+	// ID is the ID of the instance's service registration; see Entry.Selects.
 	ID      string
 	JobID   string
 	Address netip.AddrPort
-	// VirtualPort is the port by which other services, and so the URL of a forward authentication, know it.
+	// VirtualPort is the port that other services, and forward authentication URLs, use to address the service.
 	VirtualPort int
 	// Weight is its share of the requests, at least 1.
 	Weight int
 	Canary bool
-	// Standby marks an instance that gets requests only when no other accepts a connection: its node is in doubt,
-	// or the service prefers local instances.
+	// Standby marks a fallback instance, which gets requests only when no other accepts a connection. Either its node may be
+	// down, or the service prefers local instances.
 	Standby bool
-	// Claimed is the result of the function of that name.
+	// Claimed is set if the job specified the address itself; see the function Claimed.
 	Claimed bool `json:",omitempty"`
 }
 
@@ -78,7 +78,7 @@ type Users struct {
 	Index uint64
 }
 
-// MaxUserHashes limits the passwords of one name in a variable. A wrong login is compared with each.
+// MaxUserHashes limits the password hashes for one user name in a variable, because a failed login is checked against all of them.
 const MaxUserHashes = 4
 
 // ParseUsers returns only the htpasswd lines of a variable, so that its other secrets stay on the servers. err

@@ -14,7 +14,7 @@ import (
 	"github.com/steppe-project/steppe/model/cron"
 )
 
-// Limits of a scaling block. Those of window and period are Kubernetes'.
+// Limits of a scaling block. The window and period limits are the same as in Kubernetes.
 const (
 	maxScalingMetrics   = 16
 	maxScalingSchedules = 16
@@ -30,11 +30,11 @@ const (
 	maxScalingTarget    = 1e18
 )
 
-// autoscaling checks what a group's scaling block says to Steppe's autoscaler.
+// autoscaling validates the autoscaler settings in a group's scaling block.
 func (c *checker) autoscaling(p model.Path, g *model.TaskGroup) {
 	s := g.Scaling
 	if !s.Automatic() || c.job.Type == model.JobTypeSystem || c.job.Type == model.JobTypeSysbatch {
-		return // the whole block is refused in those jobs
+		return // system and sysbatch jobs have the whole block rejected elsewhere
 	}
 	if !c.atMost(p, len(s.AllMetrics()), maxScalingMetrics, "metrics") || !c.atMost(p, len(s.Schedules), maxScalingSchedules, "schedules") {
 		return

@@ -30,7 +30,7 @@ func (c *checker) networkPolicy(p model.Path, g *model.TaskGroup) {
 	if len(c.problems) > before {
 		return
 	}
-	if err := whole.Validate(); err != nil { // the limits
+	if err := whole.Validate(); err != nil { // checks the policy's size limits
 		c.add(p, err.Error(), "")
 	}
 }
@@ -106,8 +106,8 @@ func (c *checker) doubtfulRules(p model.Path, g *model.TaskGroup) {
 	}
 }
 
-// publishedNumbers returns the labels of a group's ports by their static ports and node ports, without the numbers at
-// which the group listens too.
+// publishedNumbers maps a group's static ports and node ports to their labels. It omits the port numbers on which the group
+// itself also listens.
 func publishedNumbers(g *model.TaskGroup) map[int]string {
 	labels := map[int]string{}
 	var inside []int

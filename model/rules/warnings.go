@@ -20,7 +20,7 @@ func Cautions(j *model.Job) []model.Problem {
 	c := &checker{job: j}
 	for _, g := range j.TaskGroups {
 		if g == nil {
-			return nil // not canonical
+			return nil // the job has not been canonicalized
 		}
 		p := model.JobPath.Label("group", g.Name)
 		c.noEffect(p, g)

@@ -1,4 +1,4 @@
-// Package scaling keeps the names that released programs import. New code uses package model.
+// Package scaling holds aliases for backward compatibility. New code uses package model.
 package scaling
 
 import "github.com/steppe-project/steppe/model"

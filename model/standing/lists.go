@@ -37,7 +37,7 @@ func NewJobRow(job *model.Job, allocs []*model.AllocListStub, summary *model.Job
 			row.Unplaced += summary.Summary[g.Name].Queued
 		}
 	}
-	if job.OnEveryNode() { // its count says nothing about the number of nodes
+	if job.OnEveryNode() { // a system job's Count is not its number of instances
 		placed := slices.DeleteFunc(Newest(allocs), func(a *model.AllocListStub) bool { return a.DesiredStatus != model.DesiredRun })
 		row.Wanted = len(placed) + row.Unplaced
 	}
@@ -75,7 +75,7 @@ func NewAllocRow(a *model.AllocListStub) AllocRow {
 	return row
 }
 
-// Unreplaced returns the ids of a job's failed and lost allocations that are the newest of an instance which it still wants.
+// Unreplaced returns the ids of a job's failed and lost allocations that have no replacement, although the job still needs those instances.
 func Unreplaced(job *model.Job, allocs []*model.AllocListStub) []string {
 	var ids []string
 	for _, a := range Newest(allocs) {

@@ -64,7 +64,7 @@ func NodeProblems(n *model.Node) []string {
 	return append(lines, DriverProblems(n.Drivers)...)
 }
 
-// DriverProblems has a line for each cause. A driver with several names fails under all of them.
+// DriverProblems returns one line per distinct cause, since a driver with several names reports the same failure under each.
 func DriverProblems(drivers map[string]*model.DriverInfo) []string {
 	names := map[string][]string{}
 	for name, d := range drivers {

@@ -12,7 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
-// maxKept bounds the disruption budgets that are named.
+// maxKept limits how many blocking disruption budgets a message lists.
 const maxKept = 3
 
 // PlacementReasons says in sentences why a placement has failed.

@@ -5,10 +5,10 @@ package standing
 // Standing is the status that users see: one word and, if something went wrong, its cause.
 type Standing struct{ Word, Cause string }
 
-// JobRow is a job in a list that a viewer fetches again and again.
+// JobRow is a job's entry in a list that user interfaces poll frequently.
 type JobRow struct {
 	ID, Namespace, Name, Type, ParentID string
-	// Set names the jobs that are applied together.
+	// Set is the name of the set of jobs that were applied together with this one.
 	Set                           string
 	Images                        []string
 	Version                       uint64
@@ -28,7 +28,7 @@ type ActiveDeployment struct {
 	AwaitsPromotion bool
 }
 
-// AllocRow is an allocation in a list that a viewer fetches again and again.
+// AllocRow is an allocation's entry in a list that user interfaces poll frequently.
 type AllocRow struct {
 	ID, Name, Namespace, JobID, TaskGroup string
 	JobVersion                            uint64
@@ -43,10 +43,10 @@ type AllocRow struct {
 	Standing               Standing
 }
 
-// NodeRow is a node in a list that a viewer fetches again and again.
+// NodeRow is a node's entry in a list that user interfaces poll frequently.
 type NodeRow struct {
 	ID, Name, Address, Datacenter, NodePool, NodeClass string
-	// Version is that of Steppe.
+	// Version is the node's Steppe version.
 	Version                       string
 	Status, SchedulingEligibility string
 	Drain                         bool

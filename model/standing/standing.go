@@ -114,7 +114,7 @@ func Failures(st *model.TaskState) iter.Seq[*model.TaskEvent] {
 				failed = true
 			case model.EventTerminated: // a service that keeps exiting with 0 fails too
 				restarts := i+1 < len(st.Events) && (st.Events[i+1].Type == model.EventRestarting || st.Events[i+1].Type == model.EventNotRestarting)
-				// The event that asked the task to end may have been dropped from before the first one.
+				// If the event history is full, do not count its first event as a failure: a preceding stop request may have been dropped.
 				failed = !asked && (i > 0 || len(st.Events) < model.MaxTaskEvents) && (e.ExitCode != 0 || e.Signal != 0 || restarts)
 			}
 			if failed && !yield(e) {
@@ -148,7 +148,7 @@ func exitText(e *model.TaskEvent) string {
 // OfAlloc returns the user-facing status of an allocation.
 func OfAlloc(a *model.AllocListStub) Standing {
 	if a.ClientStatus == model.ClientRunning && allTasksRun(a) {
-		return Standing{Word: model.ClientRunning} // the usual case, which long lists must not pay for
+		return Standing{Word: model.ClientRunning} // fast path for the common case, to keep long lists cheap
 	}
 	causes := map[string]string{} // by status word: the cause of the first task that has one
 	for _, task := range seq.SortedKeys(a.TaskStates) {
@@ -240,7 +240,7 @@ func OfJob(job *model.Job, allocs []*model.AllocListStub) Standing {
 	if job.AllIdle() {
 		return Standing{Word: Idle}
 	}
-	if !slices.ContainsFunc(allocs, mayBeTroubled) { // the usual case, which long lists must not pay for
+	if !slices.ContainsFunc(allocs, mayBeTroubled) { // fast path for the common case, to keep long lists cheap
 		return Standing{JobWord(job.Type, job.Status, false), job.StatusDescription}
 	}
 	s := instanceStanding(job, allocs)
@@ -260,7 +260,7 @@ func OfJob(job *model.Job, allocs []*model.AllocListStub) Standing {
 	return runningStanding(job, allocs, s)
 }
 
-// mayBeTroubled is false for an allocation that can add nothing to its job's status.
+// mayBeTroubled reports whether an allocation may have a problem that affects its job's status.
 func mayBeTroubled(a *model.AllocListStub) bool {
 	if a.FailingCheck != "" || a.ClientStatus != model.ClientRunning && a.ClientStatus != model.ClientComplete {
 		return true

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// linuxSignals are the signals from 1 on. Tasks run on Linux, whose numbers differ from
-// those of the system that runs the command line.
+// linuxSignals lists the names of Linux's signals, from number 1. Tasks run on Linux, but the CLI may run on a system that
+// numbers signals differently.
 var linuxSignals = strings.Fields(`HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT
 	CHLD CONT STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS`)
 

@@ -72,7 +72,7 @@ const noPorts = "none"
 // maxPort is the highest port of TCP and UDP.
 const maxPort = 65535
 
-// portRanges are a list such as "80,8000-8100".
+// portRanges is a parsed port list such as "80,8000-8100".
 type portRanges [][2]int
 
 func parsePorts(list string) (portRanges, error) {

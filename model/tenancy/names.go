@@ -20,7 +20,7 @@ func allowed(list []string, matches func(entry string) bool) bool {
 	return len(list) == 0 || list[0] != nothing && slices.ContainsFunc(list, matches)
 }
 
-// coversHost reports whether a name or a pattern such as *.example.com, which reaches to any depth, includes a host.
+// coversHost reports whether a name or pattern matches a host. A pattern such as *.example.com matches subdomains at any depth.
 func coversHost(pattern, host string) bool {
 	pattern = strings.ToLower(pattern)
 	host = strings.ToLower(strings.TrimSuffix(host, "."))
@@ -45,8 +45,8 @@ func (n *Namespace) HostViolation(host string) string {
 	return fmt.Sprintf("the host %s is not in route_hosts (%s)", host, strings.Join(list, ", "))
 }
 
-// Reservation says how closely the namespace's route_hosts name a host, or a name below a wildcard host. The host
-// belongs to the namespaces with the highest result, and to all if that is 0.
+// Reservation scores how specifically the namespace's route_hosts match a host or, for a wildcard host, a name below it. Only
+// the namespaces with the highest score may use the host. If that score is 0, all may.
 func (n *Namespace) Reservation(host string) (labels int) {
 	for _, pattern := range n.rules().RouteHosts {
 		_, parent, _ := strings.Cut(pattern, ".")
@@ -73,8 +73,8 @@ func (n *Namespace) backendViolation(host string) string {
 	return fmt.Sprintf("%s is not in outside_backends (%s)", host, strings.Join(list, ", "))
 }
 
-// outsideHosts returns the hosts outside of the job to which a service can lead the ingress. Its address counts even
-// without a route, because another job's route can name the service.
+// outsideHosts returns the hosts outside the job that a service can make the ingress connect to. The service's address is
+// included even if it has no route, because another job's route can refer to the service.
 func outsideHosts(s *model.Service) (hosts []string) {
 	if s.Address != "" {
 		hosts = append(hosts, s.Address)
@@ -125,7 +125,7 @@ func (n *Namespace) ImageViolation(t *model.Task) string {
 	written, _ := t.Config["image"].(string)
 	name, _, _ := strings.Cut(written, "@")
 	if open := strings.IndexAny(name, "$%"); open >= 0 {
-		name = name[:open] // only the node knows the rest
+		name = name[:open] // the rest contains a variable that only the node can resolve
 	} else {
 		name = images.Canonical(name)
 	}
@@ -152,7 +152,7 @@ func (n *Namespace) ExportViolation(source string) string {
 	return fmt.Sprintf("%s is not in nfs_exports (%s)", source, strings.Join(list, ", "))
 }
 
-// Below reports whether an absolute path is a directory, or lies in it.
+// Below reports whether an absolute path equals a given directory or lies inside it.
 func Below(name, dir string) bool {
 	return strings.HasPrefix(path.Clean(name)+"/", strings.TrimSuffix(path.Clean(dir), "/")+"/")
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
-// The labels of Kubernetes' Pod Security admission, which a namespace has as its meta.
+// The labels of Kubernetes' Pod Security admission. A namespace stores them in its meta.
 const (
 	PodSecurityPrefix  = "pod-security.kubernetes.io/"
 	PodSecurityEnforce = PodSecurityPrefix + "enforce"
@@ -27,7 +27,7 @@ const (
 	restricted = "restricted"
 )
 
-// What the level baseline allows.
+// The values that the Pod Security level "baseline" allows.
 const (
 	baselineCapabilities = "audit_write chown dac_override fowner fsetid kill mknod net_bind_service setfcap setgid setpcap setuid sys_chroot"
 	baselineSysctls      = `kernel.shm_rmid_forced net.ipv4.ip_local_port_range net.ipv4.ip_unprivileged_port_start net.ipv4.tcp_syncookies
@@ -57,7 +57,7 @@ func (n *Namespace) validatePodSecurity() error {
 	return nil
 }
 
-// podSecurityViolations judges a job rather than a manifest, so that no other format is a way around the level. As in
+// podSecurityViolations checks the job and not a manifest, so that the level cannot be bypassed with another file format. As in
 // Kubernetes, an unknown level counts as restricted.
 func podSecurityViolations(level string, job *model.Job) (list []string) {
 	if level == "" || level == privileged {
@@ -115,7 +115,8 @@ func beyondBaseline(g *model.TaskGroup, t *model.Task) (list []string) {
 	return list
 }
 
-// beyondRestricted asks for no seccomp profile, because a container has the default one unless it opts out.
+// beyondRestricted checks the rules of the level "restricted". It does not require a seccomp profile, because a container gets
+// the default profile unless it opts out.
 func beyondRestricted(t *model.Task) (list []string) {
 	if mayBeRoot(t) {
 		list = append(list, rootViolation)
@@ -154,9 +155,9 @@ func mayBeRoot(t *model.Task) bool {
 		return int32(id) <= 0
 	}
 	switch footprint.Driver(t.Driver) {
-	case footprint.Container: // an image can give any name that ID
+	case footprint.Container: // an image can map any user name to UID 0
 		return user == "root" || t.Config["run_as_non_root"] != true
-	case footprint.Exec: // whose default is nobody
+	case footprint.Exec: // the exec driver's default user is nobody
 		return user == "root" || strings.Contains(user, "${")
 	}
 	return user == "" || user == "root" || strings.Contains(user, "${")

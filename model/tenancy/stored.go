@@ -2,7 +2,7 @@ package tenancy
 
 import "github.com/steppe-project/steppe/model"
 
-// Stored counts what a namespace keeps in the cluster, whether or not anything runs.
+// Stored measures the data that a namespace stores in the cluster, whether or not its jobs are running.
 type Stored struct {
 	// Bytes estimates the servers' memory for its job versions, variables, objects, policies and records of volumes.
 	Bytes                       int
@@ -24,7 +24,7 @@ func (s *Stored) Add(o Stored, by int) {
 // MB returns Bytes in whole megabytes, rounded up.
 func (s Stored) MB() int { return (s.Bytes + 1<<20 - 1) >> 20 }
 
-// StoredVolume returns what one volume counts for. The size of an NFS export is its server's matter.
+// StoredVolume returns how much one volume counts toward a quota. The size of an NFS export is not counted, since its server controls that.
 func StoredVolume(bytes, sizeMB int, nfs bool) Stored {
 	s := Stored{Bytes: bytes, Volumes: 1, VolumeMB: sizeMB}
 	if sizeMB == 0 && !nfs {
@@ -47,7 +47,7 @@ func (r *Resources) SetStored(s Stored) {
 	r.StateMB = s.MB()
 }
 
-// CheckStored refuses a write that raises an amount above its limit in a region, which the quota must have.
+// CheckStored refuses a write that raises a stored amount above the quota's limit. The quota must have limits for the region.
 func (q *Quota) CheckStored(region string, before, after Stored) error {
 	l := q.Limit(region)
 	for _, c := range []struct {

@@ -16,8 +16,8 @@ type Namespace struct {
 	Capabilities           *Capabilities    `msg:",omitempty"`
 	NodePoolConfiguration  *NodePoolRules   `msg:",omitempty"`
 	SchedulerConfiguration *SchedulingRules `msg:",omitempty" json:",omitempty"`
-	// Closed lets only the namespace's own instances and routes connect to its instances, and what a policy allows. It
-	// needs feature level Policies.
+	// Closed blocks connections to the namespace's instances, except from its own instances and routes, or where a policy
+	// allows them. It needs feature level Policies.
 	Closed bool `msg:",omitempty" json:",omitempty"`
 }
 
@@ -37,13 +37,13 @@ type Capabilities struct {
 	StaticPorts string `msg:",omitempty" json:",omitempty"`
 	NodePorts   string `msg:",omitempty" json:",omitempty"`
 
-	// The rest needs feature level Sharing. An empty list allows everything, and ["none"] nothing.
+	// The remaining fields need feature level Sharing. An empty list allows everything, and ["none"] allows nothing.
 
 	// RouteHosts are the names and patterns, such as *.example.com, that routes may have. Other namespaces may not take them.
 	RouteHosts []string `msg:",omitempty" json:",omitempty"`
 	// OutsideBackends are the hosts, addresses and ranges that a service's address and forward authentication may name.
 	OutsideBackends []string `msg:",omitempty" json:",omitempty"`
-	// Registries are the beginnings of allowed image names, in whole path segments.
+	// Registries lists the allowed prefixes of image names. A prefix matches whole path segments.
 	Registries []string `msg:",omitempty" json:",omitempty"`
 	// NFSExports are the "server:/directory" at or below which volumes may lie.
 	NFSExports []string `msg:",omitempty" json:",omitempty"`
@@ -62,8 +62,8 @@ type NodePoolRules struct {
 
 // SchedulingRules are a namespace's overrides of the node pool's and the cluster's scheduler settings.
 type SchedulingRules struct {
-	SchedulerAlgorithm            string // "": the pool's
-	MemoryOversubscriptionEnabled *bool  // nil: the pool's
+	SchedulerAlgorithm            string // "" uses the node pool's setting
+	MemoryOversubscriptionEnabled *bool  // nil uses the node pool's setting
 	MaxPriority                   int    // highest job priority allowed; 0 for no extra limit
 }
 

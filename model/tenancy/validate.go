@@ -14,8 +14,8 @@ const (
 	MaxNameBytes        = 128
 	MaxDescriptionBytes = 256
 	MaxMetaBytes        = 64 << 10
-	MaxListed           = 128 // drivers, modes, patterns of pools
-	MaxRegions          = 128 // of a quota
+	MaxListed           = 128 // entries in a list of drivers, network modes or pool patterns
+	MaxRegions          = 128 // regions in one quota
 	// MaxNamespaces and MaxQuotas limit the tables, since checking a quota reads every namespace.
 	MaxNamespaces = 10_000
 	MaxQuotas     = 10_000

@@ -12,9 +12,9 @@ func (c *Capabilities) RestrictsContent() bool {
 	return c != nil && (c.NoRoot || len(c.RouteHosts)+len(c.OutsideBackends)+len(c.Registries)+len(c.NFSExports) > 0)
 }
 
-// Violations lists what a job does against the namespace's rules on hosts, backends, registries, exports and root, and
-// against its enforced Pod Security level. Unlike Admits, only the leader applies them, to what a user submits: a stored
-// job keeps running, launching and scaling.
+// Violations lists how a job breaks the namespace's rules on hosts, backends, registries, exports and root, and its enforced
+// Pod Security level. Unlike Admits, this is checked only by the leader, when a user submits a job. A stored job therefore
+// keeps running, launching and scaling.
 func (n *Namespace) Violations(job *model.Job) []string {
 	list := podSecurityViolations(n.Meta[PodSecurityEnforce], job)
 	if !n.Capabilities.RestrictsContent() {

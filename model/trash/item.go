@@ -22,7 +22,7 @@ type Ref struct {
 	// Kind is Job, Variable, Namespace, or the kind of a Kubernetes object.
 	Kind string
 	Name string
-	// Index is that of the deletion, which tells items of one name apart. In a request, 0 means the newest.
+	// Index is the log index of the deletion, which distinguishes items with the same name. In a request, 0 means the newest.
 	Index uint64
 }
 
@@ -45,7 +45,7 @@ type Item struct {
 	Entry
 	// Jobs are the versions of a job, newest first.
 	Jobs []JobVersion `msg:",omitempty"`
-	// Policies are the network policies that named the job, without which it would come back unguarded.
+	// Policies are the network policies that named the job. Without them, the restored job would be unprotected.
 	Policies []policy.Policy `msg:",omitempty"`
 	// Origins are the counts that the job's groups had before they were scaled.
 	Origins  map[string]model.CountOrigin `msg:",omitempty"`

@@ -21,11 +21,11 @@ const (
 // DefaultRetention is how long an item stays unless the servers are configured otherwise.
 const DefaultRetention = 7 * 24 * time.Hour
 
-// Apply uses these limits, so changing one needs a feature level.
+// The state machine enforces these limits, so changing one needs a feature level.
 const (
 	// MaxBytes bounds the trash of one namespace.
 	MaxBytes = 16 << 20
-	// minBytes is what the smallest item counts for, which bounds their number.
+	// minBytes is the minimum size charged for an item, which also limits the number of items.
 	minBytes = 4 << 10
 )
 
@@ -36,7 +36,7 @@ type Restored struct {
 	EvalID string `json:",omitempty"`
 	// Incomplete is set if the job may wait for a variable or object that is still deleted.
 	Incomplete bool `json:",omitempty"`
-	// Notes say what differs from before the deletion, and what else to bring back.
+	// Notes describe what differs from before the deletion, and which other items should be restored.
 	Notes []string `json:",omitempty"`
 }
 
@@ -67,10 +67,10 @@ func (e *Entry) Matches(r Ref) bool {
 	return named && (r.Index == 0 || r.Index == e.Index) && (e.Namespace == "" || e.Namespace == r.Namespace)
 }
 
-// Weight is what the item counts against MaxBytes.
+// Weight returns the bytes that the item counts against MaxBytes.
 func (e *Entry) Weight() int { return max(e.Bytes, minBytes) }
 
-// Revived returns the item's job as it comes back. A finished batch job is stopped, since it may be unsafe to repeat.
+// Revived returns the item's job as it will be restored. A finished batch job is restored as stopped, since it may be unsafe to run again.
 func (i *Item) Revived() *model.Job {
 	job := i.Jobs[0].Job.Copy()
 	batch := job.Type == model.JobTypeBatch || job.Type == model.JobTypeSysbatch
@@ -78,15 +78,15 @@ func (i *Item) Revived() *model.Job {
 	return job
 }
 
-// share is the items of one kind, or the variables of one top directory, oldest first.
+// share groups the items of one kind, or the variables of one top-level directory, oldest first.
 type share struct {
 	items []*Item
 	bytes int
 }
 
-// Displaced returns the items that must go to free some bytes, given the candidates oldest first. Collected jobs go
-// first. Then the largest share gives up its oldest item, so that a program which keeps deleting things of one kind, or
-// a team that owns one directory of variables, displaces its own items.
+// Displaced returns the items to evict in order to free some bytes, given the candidates oldest first. Garbage-collected jobs
+// are evicted first, and then the oldest item of the largest share. So a program that keeps deleting objects of one kind, or a
+// team that owns one directory of variables, evicts its own items.
 func Displaced(candidates []*Item, bytes int) (gone []*Item) {
 	var shares []*share
 	byName := map[[2]string]*share{}

@@ -8,31 +8,30 @@ import (
 )
 
 const (
-	// A task is told to ask for more after an hour. To be told to ask for less it needs longer, because an hour may
-	// well be a quiet one.
+	// Advice to raise a request needs an hour of samples. Advice to lower it needs longer, because any one hour may be unusually quiet.
 	beforeRaising  = time.Hour
 	beforeLowering = 6 * time.Hour
-	// A request is far too high at this multiple of the highest use, and far too low at this part of the mean use.
+	// A request counts as far too high at a multiple of the peak usage, and as far too low at a fraction of the mean usage.
 	farTooHigh = 4
 	farTooLow  = 2.0 / 3
-	// headroom is the factor from the highest use to the advised request.
+	// headroom is the ratio of the recommended request to the peak usage.
 	headroom = 1.5
-	// Advice is rounded up to a unit, and is not given for less than a worthwhile difference.
+	// A recommendation is rounded up to a multiple of the unit, and is only given if it differs from the request by at least
+	// the worthwhile amount.
 	unitMHz, worthwhileMHz = 50, 200
 	unitMB, worthwhileMB   = 32, 128
 
 	hoursKept = int(Kept / time.Hour)
 )
 
-// Demand is what the busiest instance of a task has used in each hour of the last day, while the task's request
-// has stayed the same.
+// Demand records the hourly usage of a task's busiest instance over the last day, since the task's resource request last changed.
 type Demand struct {
 	// CPU (MHz) and MemoryMB are the request. 0 means that there is none to give advice on.
 	CPU, MemoryMB int
 	Hours         []Hour
 }
 
-// Hour is an hour of a Demand.
+// Hour holds the usage during one hour of a Demand.
 type Hour struct {
 	// Number counts the hours since 1970.
 	Number, Samples int32
@@ -48,7 +47,7 @@ func (d *Demand) Add(at time.Time, sample Values) {
 	number := int32(slotOf(at, time.Hour))
 	if len(d.Hours) == 0 || d.Hours[len(d.Hours)-1].Number != number {
 		kept := slices.DeleteFunc(d.Hours, func(h Hour) bool { return h.Number >= number || !h.recent(at) })
-		d.Hours = slices.Concat(kept, []Hour{{Number: number}}) // append would leave a third unused
+		d.Hours = slices.Concat(kept, []Hour{{Number: number}}) // append would leave a third of the capacity unused
 	}
 	h := &d.Hours[len(d.Hours)-1]
 	h.Samples++
@@ -86,7 +85,7 @@ func (d *Demand) Advice(task string, now time.Time) *Advice {
 		n := float64(h.Samples)
 		samples += n
 		cpu.sum += h.CPU
-		cpu.peak = max(cpu.peak, h.CPU/max(n, float64(10*stepsAMinute))) // a few busy samples are not a busy hour
+		cpu.peak = max(cpu.peak, h.CPU/max(n, float64(10*stepsAMinute))) // keeps a few high samples from counting as a whole busy hour
 		memory.sum += h.MemoryMB * n
 		memory.peak = max(memory.peak, h.MemoryMB)
 	}
@@ -116,7 +115,7 @@ func (u use) change(requested int, observed time.Duration, unit, worthwhile int)
 	return &Change{Requested: requested, Used: int(math.Ceil(u.peak)), Advised: advised}
 }
 
-// Sentence words the advice for a task of the named group.
+// Sentence formats the advice for a task of the named group.
 func (a *Advice) Sentence(group string) string {
 	var asks, used, write string
 	and := ""

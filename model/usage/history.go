@@ -11,7 +11,7 @@ import (
 const (
 	// Step is the time between two samples.
 	Step = 10 * time.Second
-	// Kept is how far a history goes back, and Brief how far a brief one does.
+	// Kept is the retention of a normal history, and Brief that of one made by NewBriefHistory.
 	Kept  = 24 * time.Hour
 	Brief = 5 * time.Minute
 
@@ -20,8 +20,8 @@ const (
 
 func slotOf(t time.Time, step time.Duration) int64 { return t.Unix() / int64(step/time.Second) }
 
-// UntilNext returns the time until the next sample of a sampler that works at an offset into each Step. Unlike a
-// ticker it follows the clock, and so neither skips a Step nor hits one twice.
+// UntilNext returns the time until the next sample, for a sampler that runs at a fixed offset into each Step. Unlike a ticker,
+// it follows the wall clock, so it neither skips a Step nor samples one twice.
 func UntilNext(now time.Time, offset time.Duration) time.Duration {
 	wait := now.Truncate(Step).Add(offset).Sub(now)
 	for wait < time.Second { // a rate over a shorter time would be mostly noise
@@ -34,11 +34,11 @@ func UntilNext(now time.Time, offset time.Duration) time.Duration {
 type Window struct {
 	// Since is how far to go back; 0 means an hour.
 	Since time.Duration
-	// Points, if above 0, limits the number of values. Neighbours are averaged to keep to it.
+	// Points, if above 0, limits the number of values returned. Adjacent values are averaged to meet the limit.
 	Points int
 }
 
-// Validate refuses a window that no history has.
+// Validate returns an error if the window is out of range.
 func (w Window) Validate() error {
 	switch {
 	case w.Since < 0:
@@ -56,7 +56,7 @@ type History struct {
 	steps, minutes [metrics]ring
 }
 
-// NewHistory returns an empty history of a day.
+// NewHistory returns an empty history that keeps a day of samples.
 func NewHistory() *History { return newHistory(time.Hour, int32(Kept/time.Minute)+1) }
 
 // NewBriefHistory returns an empty history that goes back only for the time Brief.
@@ -86,7 +86,8 @@ func (h *History) Add(at time.Time, sample Values) {
 	}
 }
 
-// Read returns a valid window that ends with the last complete step before now. Beyond an hour, a step is a minute.
+// Read returns the samples in a window, which must be valid, up to the last complete step before now. Windows longer than an
+// hour use one-minute steps.
 func (h *History) Read(now time.Time, w Window) Series {
 	since := cmp.Or(w.Since, time.Hour)
 	rings := &h.steps
@@ -104,7 +105,7 @@ func (h *History) Read(now time.Time, w Window) Series {
 	return read(rings, step, slotOf(now, step)-points*merged, points, merged)
 }
 
-// read returns so many points from the slot first on, each the mean of merged slots.
+// read returns the given number of points, starting at the slot first. Each point is the mean of merged consecutive slots.
 func read(rings *[metrics]ring, step time.Duration, first, points, merged int64) Series {
 	out := Series{Start: time.Unix(first*int64(step/time.Second), 0).UTC(), Step: time.Duration(merged) * step, Values: map[string]Values{}}
 	for m := range metrics {
@@ -119,7 +120,7 @@ func read(rings *[metrics]ring, step time.Duration, first, points, merged int64)
 	return out
 }
 
-// Contents is all that a History holds, in a form that can be sent.
+// Contents is the serializable form of a History.
 type Contents struct {
 	Steps, Minutes Series
 }

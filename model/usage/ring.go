@@ -2,10 +2,10 @@ package usage
 
 // ring holds the values of up to limit consecutive slots of time.
 type ring struct {
-	// values is nil while all slots hold the value same. Most tasks are never throttled, and many never touch a
-	// disk.
+	// values stays nil while every slot equals the field same. That saves memory, since most tasks are never throttled and many
+	// never use a disk.
 	values []float32
-	newest int64 // slot
+	newest int64 // number of the newest slot
 	same   float32
 	// held is the number of slots, and head the index of the oldest in values.
 	held, head, limit int32
@@ -67,7 +67,7 @@ func (r *ring) push(v float32) {
 	r.values = append(r.values, v)
 }
 
-// stores reports whether v has to be written to values, which it then creates if necessary.
+// stores reports whether v has to be written to r.values, and allocates that slice if necessary.
 func (r *ring) stores(v float32) bool {
 	if r.values != nil {
 		return true

@@ -24,17 +24,17 @@ type Route struct {
 
 // Traffic is the load that a group's routes put on it. Requests that the ingress answers by itself are left out.
 type Traffic struct {
-	// Requests is in requests a second, and InFlight the mean number that were being answered or held.
+	// Requests is in requests per second. InFlight is the mean number of requests that were being served or waiting for an instance.
 	Requests, InFlight float64
 	// Partial is set if a node's ingress has not reported lately. The true figures may then be higher.
 	Partial bool
 }
 
-// IngressReport is what a node's proxy has counted since the last pass.
+// IngressReport holds the request statistics of a node's proxy since the previous sample.
 type IngressReport struct {
-	// Watched is how far back the proxy knows its requests.
+	// Watched is how long the proxy has been tracking requests.
 	Watched time.Duration
-	// Routes are those that have had a request lately. All others have had none.
+	// Routes lists the routes with recent requests. Unlisted routes have had none.
 	Routes []RouteSample
 }
 
@@ -47,22 +47,23 @@ type RouteID struct {
 type RouteSample struct {
 	ID    RouteID
 	Rates RouteRates
-	// Quiet is the time since the end of the last request that was meant for an instance; 0 while there is one.
+	// Quiet is the time since the last request for an instance ended; 0 while such a request is in progress.
 	Quiet time.Duration
 }
 
-// RouteRates are amounts a second. Unlike latencies, they can be added up.
+// RouteRates holds a route's per-second rates. Unlike latencies, these can be summed.
 type RouteRates struct {
-	// Requests and Errors are answers, and Admitted are the requests that were meant for an instance.
+	// Requests counts responses, and Errors the failed ones. Admitted counts the requests destined for an instance.
 	Requests, Errors, Admitted float64
-	// InFlight is the seconds that admitted requests have lasted, which is their mean number.
+	// InFlight is the time that admitted requests were open per second, which equals the mean number of concurrent requests.
 	InFlight float64
-	// Durations counts answers by LatencyBounds, with a last bucket for longer ones. Seconds is their sum.
+	// Durations is a histogram of response times by LatencyBounds, with a last bucket for longer ones. Seconds is the sum of
+	// the response times.
 	Durations []float64
 	Seconds   float64
 }
 
-// Valid reports whether rates from elsewhere are possible.
+// Valid reports whether rates received from another process are plausible.
 func (r RouteRates) Valid() bool {
 	for _, v := range append([]float64{r.Requests, r.Errors, r.Admitted, r.InFlight, r.Seconds}, r.Durations...) {
 		if !(v >= 0 && v <= maxValue) {
@@ -87,7 +88,7 @@ func (r *RouteRates) Add(other RouteRates) {
 	}
 }
 
-// Sample returns the route's metrics. Without an answer, the latencies are gaps.
+// Sample returns the route's metrics. If there were no responses, the latencies are gaps.
 func (r RouteRates) Sample() Values {
 	s := NewSample()
 	s[Requests] = float32(r.Requests)
@@ -104,7 +105,7 @@ func (r RouteRates) Sample() Values {
 	return s
 }
 
-// secondsAt estimates the duration of the answer of a given rank, as if those of a bucket were evenly spread.
+// secondsAt estimates the response time at a given rank, by interpolating linearly within its bucket.
 func (r RouteRates) secondsAt(rank float64) float64 {
 	lower := 0.0
 	for i, v := range r.Durations[:min(len(r.Durations), len(LatencyBounds))] {

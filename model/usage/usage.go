@@ -1,4 +1,4 @@
-// Package usage describes what tasks, groups and nodes use and what routes serve, and keeps its history in rings.
+// Package usage describes the resource usage of tasks, groups and nodes and the traffic of routes, and keeps their history in ring buffers.
 //
 // Contract and invariants:
 //
@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-// Metric is the position of a figure in a sample. Samples travel between agents, so new metrics go at the end.
+// Metric is the index of a value in a sample. Samples are sent between agents, so new metrics must be added at the end.
 type Metric int
 
 // The metrics. The figure of a group is the sum of its tasks' figures.
@@ -27,7 +27,7 @@ const (
 	CPU Metric = iota
 	// Memory is the working set in bytes: all memory but the cached files that have not been used lately.
 	Memory
-	// Throttled is how many seconds a second a CPU limit held the task back.
+	// Throttled is the time for which a CPU limit throttled the task, in seconds per second.
 	Throttled
 	// NetworkIn, NetworkOut, DiskRead and DiskWrite are in bytes a second.
 	NetworkIn
@@ -37,7 +37,7 @@ const (
 	// Instances is the number of allocations that were measured in a group or on a node.
 	Instances
 
-	// The metrics of routes follow. Requests and Errors, which are the answers with a status of 5xx, are a second.
+	// The remaining metrics describe routes. Requests and Errors (5xx responses) are rates per second.
 	Requests
 	Errors
 	// Latency is the mean time to the end of an answer, and Latency95 its 95th percentile, both in milliseconds.
@@ -57,7 +57,7 @@ var names = [metrics]string{
 // String returns the metric's key in JSON.
 func (m Metric) String() string { return names[m] }
 
-// Figures are the values of one moment, by the name of their metric.
+// Figures maps metric names to their values at one moment.
 type Figures map[string]float64
 
 // Series is a stretch of history. Value i is the mean of the Step that begins at Start + i × Step.
@@ -87,9 +87,9 @@ type Instance struct {
 	AllocID, Name, Group, NodeID, NodeName string
 	// Time is when a server received the sample.
 	Time time.Time
-	// Tasks are by name. A network that tasks share is counted for the first of them.
+	// Tasks is keyed by task name. The traffic of a shared network is attributed to the first of its tasks.
 	Tasks map[string]Figures
-	// Scraped has the readings of the metrics that the group's scaling block has nodes scrape.
+	// Scraped holds the readings of the custom metrics in the group's scaling block, which nodes scrape.
 	Scraped []Reading `json:",omitempty"`
 }
 
@@ -113,9 +113,9 @@ type Node struct {
 type Report struct {
 	Node  Values
 	Tasks []TaskSample
-	// Ingress is nil if the node cannot tell what requests it has had.
+	// Ingress is nil if the node has no request statistics.
 	Ingress *IngressReport
-	// Scraped lacks a counter until it has been read twice.
+	// Scraped includes a counter only after its second scrape, since a rate needs two readings.
 	Scraped []Reading
 }
 
@@ -124,7 +124,7 @@ type Reading struct {
 	AllocID string `json:"-"`
 	// Metric is the Name of a model.ScalingMetric, which is unique in its group.
 	Metric string
-	// Value is finite and not negative. It means nothing if Problem says why there is none.
+	// Value is finite and not negative. It is meaningless if Problem is set.
 	Value   float64
 	Problem string `json:",omitempty"`
 }

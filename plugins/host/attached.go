@@ -26,7 +26,7 @@ type attached struct {
 	stderr *os.File // nil when it cannot be read
 	done   chan struct{}
 
-	mu    sync.Mutex // guards ended; pidfd is open until that is set
+	mu    sync.Mutex // guards ended; pidfd stays open until ended is set
 	ended bool
 }
 

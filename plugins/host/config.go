@@ -126,7 +126,7 @@ func (d *Decoder) Check(config map[string]any, known func(name string) bool) (un
 		return nil, err
 	}
 	defer func() {
-		if r := recover(); r != nil { // as in Decode
+		if r := recover(); r != nil { // recover from hcldec panics, as Decode does
 			err = fmt.Errorf("the plugin's schema is not usable: %v", r)
 		}
 	}()
@@ -188,7 +188,7 @@ func (d *Decoder) source(config map[string]any) ([]byte, error) {
 	return json.Marshal(body)
 }
 
-// jsonDepth is the nesting of valid JSON.
+// jsonDepth returns the nesting depth of valid JSON.
 func jsonDepth(src []byte) int {
 	depth := 0
 	deepest := 0
@@ -210,7 +210,7 @@ func jsonDepth(src []byte) int {
 	return deepest
 }
 
-// fromDiagnostics names the attribute of each error by its place in src.
+// fromDiagnostics converts HCL diagnostics to problems, and finds each one's attribute from its position in src.
 func fromDiagnostics(diags hcl.Diagnostics, src []byte) error {
 	out := &ConfigError{}
 	for _, d := range diags {

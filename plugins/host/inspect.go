@@ -63,8 +63,7 @@ type Description struct {
 	Msgpack []byte
 }
 
-// Inspect starts a plugin, asks what it is, lets it check its configuration and
-// stops it.
+// Inspect starts a plugin, reads its description, has it validate its configuration, and stops it.
 func Inspect(ctx context.Context, o Options, config map[string]any) (found *Description, err error) {
 	err = Use(ctx, o, config, func(_ *Process, d *Description) error {
 		found = d

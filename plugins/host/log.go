@@ -14,16 +14,14 @@ import (
 )
 
 const (
-	// maxLogLine is the longest line of a plugin that is logged whole; go-plugin's
-	// own hosts read as much.
+	// maxLogLine is the longest plugin log line that is logged in full. go-plugin uses the same limit.
 	maxLogLine = 64 << 10
 	// tailBytes is how much of a plugin's last output is included in the error if it fails to start.
 	tailBytes = 2 << 10
 )
 
-// lineLog logs what a plugin writes, line by line. Lines in hclog's JSON keep
-// their level and attributes; others are logged as debug, from a panic on as
-// error. It never fails and never blocks longer than the logger.
+// lineLog logs a plugin's output line by line. Lines in hclog's JSON format keep their level and attributes. Other lines are
+// logged at debug level, or at error level once a panic has begun. It never fails and never blocks longer than the logger.
 type lineLog struct {
 	log *slog.Logger
 

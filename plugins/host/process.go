@@ -142,7 +142,7 @@ func Attach(ctx context.Context, o Options, r Reattach) (*Process, error) {
 	return nil, fmt.Errorf("plugin %s: %w", o.Name, err)
 }
 
-// firstPing bounds the ping of a process that may hang.
+// firstPing pings the process with a timeout, since it may be hung.
 func (p *Process) firstPing(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, attachPing)
 	defer cancel()
@@ -258,7 +258,7 @@ func (p *Process) Release() error {
 	if err := p.conn.Close(); status.Code(err) != codes.Canceled {
 		return err
 	}
-	return nil // it was closed before
+	return nil // the connection was already closed
 }
 
 // removeSockets removes the Unix socket of a process that has exited, and the directory that Launch created for

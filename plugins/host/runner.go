@@ -54,7 +54,7 @@ func pipe() (read, write *os.File, err error) {
 		return nil, nil, err
 	}
 	defer oneWay.Close()
-	// Not os.OpenFile, which would make it non-blocking, for the child as well.
+	// Avoid os.OpenFile, which would make the pipe non-blocking for the child too.
 	path := fmt.Sprintf("/proc/self/fd/%d", oneWay.Fd())
 	fd, err := unix.Open(path, unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -148,7 +148,7 @@ func (c *child) resetOOMScore() {
 	if err == nil && bytes.HasPrefix(score, []byte("-")) {
 		err = os.WriteFile(file, []byte("0"), 0o644)
 	}
-	if err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, syscall.ESRCH) { // it may be gone
+	if err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, syscall.ESRCH) { // the process may already have exited
 		c.lines.log.Warn("cannot reset the plugin's OOM score, so the kernel may kill other processes before its tasks", "error", err)
 	}
 }
@@ -174,7 +174,7 @@ func (c *child) Kill(context.Context) error {
 // release stops reading the process's log, so that another host can take over.
 func (c *child) release() { _ = c.stderr.SetReadDeadline(time.Now()) }
 
-// Stdout carries the handshake.
+// Stdout returns the process's standard output, which carries the handshake.
 func (c *child) Stdout() io.ReadCloser { return c.stdout }
 
 // Stderr returns an empty reader, because the real stream goes to lines.
@@ -191,8 +191,8 @@ func (c *child) ID() string {
 	return ""
 }
 
-// Diagnose explains an invalid handshake. It is called before the process is killed for it, so a process that ends
-// by a signal now got that signal from elsewhere.
+// Diagnose explains an invalid handshake. It is called before go-plugin kills the process, so any signal that has ended the
+// process came from elsewhere.
 func (c *child) Diagnose(context.Context) string {
 	select {
 	case <-c.done:

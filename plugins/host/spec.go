@@ -162,7 +162,7 @@ func convertBlocks(s *plugins.Spec, name string, depth int) (hcldec.Spec, error)
 	return &hcldec.BlockTupleSpec{TypeName: own, Nested: nested, MinItems: low, MaxItems: high}, nil
 }
 
-// parseType reads a type expression; none means any.
+// parseType parses a type expression. An empty expression means any type.
 func parseType(text string) (cty.Type, error) {
 	if text == "" {
 		return cty.DynamicPseudoType, nil

@@ -70,7 +70,7 @@ type Instance struct {
 type Status struct {
 	// Up says that an Instance is ready.
 	Up bool
-	// Starts counts processes, failed ones too.
+	// Starts counts the process starts, including failed ones.
 	Starts int
 	// Err is the reason why the last process failed to start or ended. It is nil at first and while a process is
 	// up.
@@ -343,7 +343,7 @@ func (i *Instance) Shutdown() error {
 	var told error
 	if i.Driver != nil {
 		if told = i.Driver.Shutdown(ctx); errors.Is(told, plugins.ErrUnavailable) {
-			told = nil // it has ended already
+			told = nil // the process has already exited
 		}
 	}
 	return errors.Join(told, i.Stop(context.Background()))

@@ -136,7 +136,7 @@ func (s *scope) cty() cty.Value {
 	return cty.ObjectVal(object)
 }
 
-// suggestion is `, did you mean "x"?` for the nearest known name, or nothing.
+// suggestion returns `, did you mean "x"?` with the most similar known name, or "".
 func suggestion(name string, vars map[string]string) string {
 	best := ""
 	distance := maxTypoDistance + 1

@@ -16,7 +16,7 @@ import (
 	"github.com/steppe-project/steppe/plugins/wire/driver"
 )
 
-// stdinChunkBytes is the most that one message carries of a command's input.
+// stdinChunkBytes limits how much of a command's input is sent in one message.
 const stdinChunkBytes = 32 << 10
 
 // ExecTask implements plugins.ExecTasker.
@@ -32,8 +32,8 @@ func (d *Driver) ExecTask(ctx context.Context, id string, command []string, time
 	return out, nil
 }
 
-// ExecTaskStreaming implements plugins.ExecTasker. A Read of opts.Stdin that is
-// under way when the command exits is not waited for: close the reader then.
+// ExecTaskStreaming implements plugins.ExecTasker. It does not wait for a Read of opts.Stdin that is still blocked when the
+// command exits, so the caller should close the reader afterwards.
 func (d *Driver) ExecTaskStreaming(ctx context.Context, id string, opts *plugins.ExecOptions) (*plugins.ExitResult, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -113,8 +113,7 @@ func (in *execInput) copyStdin(r io.Reader) {
 			break
 		}
 	}
-	// A failed send means that the call is over, which the reader of its output
-	// reports.
+	// A failed send means that the call has ended. The output reader reports the error.
 	_ = in.send(&driver.ExecTaskStreamingRequest{Stdin: &driver.ExecTaskStreamingIOOperation{Close: true}})
 }
 

@@ -24,7 +24,7 @@ import (
 // Base is the client for the calls that every plugin has.
 type Base struct{ client base.BasePluginClient }
 
-// NewBase is for a plugin whose type is not known yet.
+// NewBase returns a client for a plugin whose type is not known yet.
 func NewBase(conn grpc.ClientConnInterface) *Base {
 	return &Base{base.NewBasePluginClient(conn)}
 }

@@ -33,7 +33,7 @@ func (s *Storage) DeleteVolume(ctx context.Context, id string) error {
 	return wire.FromError(err)
 }
 
-// Capabilities asks the plugin for its optional calls. A plugin that is older than they are has none.
+// Capabilities asks the plugin which optional calls it supports. A plugin that predates those calls supports none.
 func (s *Storage) Capabilities(ctx context.Context) (plugins.StorageCapabilities, error) {
 	reply, err := s.client.Capabilities(ctx, &storage.CapabilitiesRequest{})
 	err = wire.FromError(err)

@@ -14,8 +14,7 @@ import (
 	"github.com/steppe-project/steppe/plugins/wire/image"
 )
 
-// RegisterDriver adds the services of a driver plugin to s, and the one of images if
-// the driver is a plugins.ImageKeeper.
+// RegisterDriver adds the services of a driver plugin to s, including the image service if the driver is a plugins.ImageKeeper.
 func RegisterDriver(s grpc.ServiceRegistrar, d plugins.Driver) {
 	base.RegisterBasePluginServer(s, &baseServer{impl: d})
 	driver.RegisterDriverServer(s, &driverServer{impl: d})

@@ -32,8 +32,8 @@ func (s *driverServer) ExecTask(ctx context.Context, r *driver.ExecTaskRequest) 
 
 type execStream = grpc.BidiStreamingServer[driver.ExecTaskStreamingRequest, driver.ExecTaskStreamingResponse]
 
-// ExecTaskStreaming expects the set-up first, then stdin and terminal sizes; it
-// answers with output, the end of both outputs, and the exit.
+// ExecTaskStreaming receives a setup message, followed by stdin and terminal sizes. It sends the command's output, then closes
+// both output streams and sends the exit status.
 func (s *driverServer) ExecTaskStreaming(stream execStream) error {
 	impl, ok := s.impl.(plugins.ExecTasker)
 	if !ok {
@@ -113,7 +113,7 @@ func handle(ctx context.Context, m *driver.ExecTaskStreamingRequest, feed *io.Pi
 	return nil
 }
 
-// execSender serializes what several writers send.
+// execSender serializes the sends of several writers on one stream.
 type execSender struct {
 	mu     sync.Mutex
 	stream execStream
@@ -138,7 +138,7 @@ func (s *execSender) finish(exit *driver.ExitResult) error {
 	return nil
 }
 
-// execWriter is one output of the command.
+// execWriter writes the command's stdout or stderr to the stream.
 type execWriter struct {
 	sender *execSender
 	stderr bool

@@ -11,7 +11,7 @@ import (
 	"github.com/steppe-project/steppe/plugins/wire/image"
 )
 
-// imageServer answers for drivers that keep images.
+// imageServer serves the image calls of a plugins.ImageKeeper.
 type imageServer struct {
 	image.UnimplementedImagesServer
 	impl plugins.ImageKeeper
@@ -20,7 +20,7 @@ type imageServer struct {
 // Pull streams the progress, and finally the image.
 func (s *imageServer) Pull(r *image.PullRequest, stream grpc.ServerStreamingServer[image.PullResponse]) error {
 	img, err := s.impl.PullImage(stream.Context(), wire.FromImagePull(r), func(p plugins.ImageProgress) {
-		// A client that is gone ends the stream's context, and with it the pull.
+		// Ignore send errors: if the client disconnects, the stream's context is canceled, which ends the pull.
 		_ = stream.Send(&image.PullResponse{Progress: wire.ToImageProgress(&p)})
 	})
 	if err != nil {
@@ -48,7 +48,7 @@ type archiveReader struct {
 func (a *archiveReader) Read(p []byte) (int, error) {
 	for len(a.rest) == 0 {
 		m, err := a.stream.Recv()
-		if err == io.EOF { // unwrapped, because readers compare it with ==
+		if err == io.EOF { // do not wrap io.EOF, because callers compare it with ==
 			return 0, io.EOF
 		}
 		if err != nil {

@@ -8,7 +8,7 @@
 // otherwise, survives the loss of the host's end of stderr, ignores interrupts, and exits when the host calls its
 // GRPCController.
 //
-// Log with the logger of Logger: its lines reach the host's log.
+// Plugins should log with Logger, whose lines appear in the host's log.
 package serve
 
 import (
@@ -64,8 +64,8 @@ func Handshake() plugin.HandshakeConfig {
 // Launched reports whether this process was started as a plugin.
 func Launched() bool { return os.Getenv(CookieKey) == CookieValue }
 
-// Driver serves d until the host ends the process. Started by anything but a
-// plugin host, it says so on stderr and exits 1.
+// Driver serves d until the host ends the process. If the process was not started by a plugin host, it prints an error to
+// stderr and exits with code 1.
 func Driver(d plugins.Driver) {
 	run(func(s *grpc.Server) { RegisterDriver(s, d) })
 }

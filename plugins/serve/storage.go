@@ -29,7 +29,7 @@ func RegisterStorage(s grpc.ServiceRegistrar, p plugins.Storage) {
 type storageServer struct {
 	storage.UnimplementedStorageServer
 	impl plugins.Storage
-	// These are nil if impl lacks them.
+	// These are nil if impl does not implement the interface.
 	mounter  plugins.VolumeMounter
 	attacher plugins.VolumeAttacher
 }

@@ -17,7 +17,7 @@ var directCases = []networkCase{
 	{"direct", caseDirect},
 }
 
-// caseDirect follows a network from its creation, over the death of the plugin's process, to its removal.
+// caseDirect creates a network, kills the plugin's process, and then removes the network.
 func caseDirect(t *testing.T, e *networkEnv) {
 	for _, id := range []string{"", "../x"} {
 		if s, err := e.network.Attach(deadline(t), &plugins.NetworkRequest{ID: id}); err == nil {

@@ -86,7 +86,7 @@ func caseExecTimeout(t *testing.T, e *env) {
 
 func caseExecStream(t *testing.T, e *env) {
 	x, id := e.execTask(t)
-	input := strings.Repeat("0123456789abcdef", 20_000) // more than any buffer on the way
+	input := strings.Repeat("0123456789abcdef", 20_000) // larger than any buffer between the test and the command
 	var stdout, stderr lockedBuffer
 	exit, err := x.ExecTaskStreaming(deadline(t), id, &plugins.ExecOptions{
 		Command: e.command(t, Program{Name: "cat", Stderr: "err", Cat: true, ExitCode: 4}),

@@ -43,7 +43,7 @@ func caseNetworkFingerprint(t *testing.T, e *networkEnv) {
 	closed(t, "fingerprints of an ended context", ch)
 }
 
-// protocols of published ports.
+// protocols lists the protocols that a published port forwards.
 var protocols = []string{"tcp4", "udp4"}
 
 // Greet runs a TCP and UDP server on a port in the network namespace at path until the test ends. It replies with

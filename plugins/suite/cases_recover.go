@@ -64,7 +64,7 @@ func caseRecoverRunning(t *testing.T, e *env) {
 	}
 }
 
-// caseRecoverExited lets a task end while there is no driver.
+// caseRecoverExited recovers a task that exited while no driver was running.
 func caseRecoverExited(t *testing.T, e *env) {
 	c, h := e.start(t, Program{Name: "fail later", RunFor: 500 * time.Millisecond, Stdout: "late words", ExitCode: 7})
 	began := time.Now()

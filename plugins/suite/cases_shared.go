@@ -16,7 +16,7 @@ const suiteNode = "5b1f0a52-7c1e-4d0b-9a55-3f6e2c8d1a01"
 type sharedEnv struct {
 	plugins.Storage
 	plugins.VolumeMounter
-	attacher plugins.VolumeAttacher // nil if the plugin is none
+	attacher plugins.VolumeAttacher // nil if the plugin is not a VolumeAttacher
 }
 
 func sharedCases(t *testing.T, p plugins.Storage, attaches bool) {
@@ -76,7 +76,7 @@ func (e *sharedEnv) target(t *testing.T, id string) string {
 	return target
 }
 
-// mount mounts a volume at a new target, and returns that with the path of a file in it.
+// mount mounts a volume at a new target, and returns the target and the path of a file in it.
 func (e *sharedEnv) mount(t *testing.T, v *plugins.SharedVolume) (target, file string) {
 	t.Helper()
 	target = e.target(t, v.ID)

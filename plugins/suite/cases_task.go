@@ -182,7 +182,7 @@ func caseStopChildren(t *testing.T, e *env) {
 	e.wait(t, c.ID)
 	quiet := func() bool {
 		before := output(t, c, "stdout")
-		time.Sleep(300 * time.Millisecond) // six of the child's periods
+		time.Sleep(300 * time.Millisecond) // long enough for a surviving child to print six more times
 		return output(t, c, "stdout") == before
 	}
 	eventually(t, "the child's end", quiet)

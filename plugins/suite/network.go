@@ -111,7 +111,7 @@ func raiseLoopback() error {
 func Within(path string, f func() error) error {
 	done := make(chan error, 1)
 	go func() {
-		runtime.LockOSThread() // never unlocked
+		runtime.LockOSThread() // never unlocked, so that the thread is discarded afterwards
 		fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 		if err != nil {
 			done <- err
@@ -132,7 +132,7 @@ type networkCase struct {
 	run  func(t *testing.T, e *networkEnv)
 }
 
-// networkCases of the suite by name.
+// networkCases holds the network suite's test cases by name.
 var networkCases = []networkCase{
 	{"info", caseNetworkInfo},
 	{"fingerprint", caseNetworkFingerprint},
@@ -195,8 +195,7 @@ func ProxiedNetwork(newNetwork NewNetwork) NetworkMaker {
 	}
 }
 
-// SubprocessNetwork calls the plugin in a process of its own, this test binary, which
-// needs NetworkMain.
+// SubprocessNetwork runs the plugin as a subprocess by re-executing the test binary, whose TestMain must call NetworkMain.
 func SubprocessNetwork(t *testing.T, dir string) plugins.Network {
 	p := launch(t, host.Options{Path: host.Self, Env: []string{networkDirEnv + "=" + dir}})
 	return &processNetwork{Network: proxy.NewNetwork(p.Conn()), process: p}
@@ -224,7 +223,7 @@ func (n *ownNetwork) SyncServices(ctx context.Context, u *plugins.ServiceUpdate)
 	return errors.ErrUnsupported
 }
 
-// Crash does what the death of a process would.
+// Crash simulates the death of the plugin's process.
 func (n *ownNetwork) Crash() {
 	if n.closer != nil {
 		_ = n.closer.Close() // a crashed process would not report an error either

@@ -22,7 +22,7 @@ type Program struct {
 	Greet bool
 	// Cat copies stdin to stdout until its end.
 	Cat bool
-	// Terminal writes "terminal" if stdin is one, else "no terminal".
+	// Terminal prints "terminal" if stdin is a terminal, and otherwise "no terminal".
 	Terminal bool
 	// RunFor is how long the program keeps running.
 	RunFor time.Duration
@@ -69,7 +69,7 @@ func (p Program) Shell() string {
 		s.WriteString("cat\n")
 	}
 	if p.RunFor > 0 {
-		// In the background, so that a trap acts at once.
+		// Sleep in the background, so that the shell runs signal traps immediately.
 		fmt.Fprintf(&s, "sleep %.3f & nap=$!\nwait $nap\n", p.RunFor.Seconds())
 	}
 	fmt.Fprintf(&s, "exit %d\n", p.ExitCode)

@@ -64,7 +64,7 @@ type Maker func(t *testing.T) plugins.Driver
 // crasher is optionally implemented by a Maker's driver.
 type crasher interface{ Crash() }
 
-// cases of the suite by name.
+// cases holds the suite's test cases by name.
 var cases = []struct {
 	name string
 	run  func(t *testing.T, e *env)
@@ -98,7 +98,7 @@ var cases = []struct {
 	{"recover-garbage", caseRecoverGarbage},
 }
 
-// crashCases end the driver's process.
+// crashCases are the test cases that kill the driver's process.
 var crashCases = []struct {
 	name string
 	run  func(t *testing.T, e *env)
@@ -143,7 +143,7 @@ type env struct {
 	driver  plugins.Driver
 	caps    *plugins.Capabilities
 	decoder *host.Decoder
-	// destroyed are the ids that a cleanup has dealt with.
+	// destroyed holds the IDs of the tasks that cleanup has already destroyed.
 	destroyed sync.Map
 }
 
@@ -179,7 +179,7 @@ func (e *env) make(t *testing.T) plugins.Driver {
 	return d
 }
 
-// deadline is a context for calls that must return.
+// deadline returns a context with a timeout, for calls that must not hang.
 func deadline(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	t.Cleanup(cancel)
@@ -277,7 +277,7 @@ func (e *env) wait(t *testing.T, id string) *plugins.ExitResult {
 	return exit
 }
 
-// state is the task's state as inspected.
+// state returns the task's state as reported by InspectTask.
 func (e *env) state(t *testing.T, id string) plugins.TaskState {
 	t.Helper()
 	s, err := e.driver.InspectTask(deadline(t), id)

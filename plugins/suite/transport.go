@@ -43,8 +43,7 @@ func InProcess(newDriver func() plugins.Driver) Maker {
 	return func(*testing.T) plugins.Driver { return newDriver() }
 }
 
-// Subprocess calls the driver in a process of its own, by default this test
-// binary, which needs Main.
+// Subprocess runs the driver as a subprocess. By default it re-executes the test binary, whose TestMain must call Main.
 func Subprocess(o host.Options) Maker {
 	o.Path = cmp.Or(o.Path, host.Self)
 	return func(t *testing.T) plugins.Driver {
@@ -78,7 +77,7 @@ type processDriver struct {
 func (d *processDriver) Crash() { crash(d.process) }
 
 func crash(p *host.Process) {
-	// The process may have ended already; the wait is what counts.
+	// Ignore the error, since the process may already have exited. The wait below confirms the exit.
 	_ = syscall.Kill(p.PID(), syscall.SIGKILL)
 	<-p.Done()
 }

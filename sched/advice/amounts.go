@@ -10,7 +10,7 @@ import (
 	"github.com/steppe-project/steppe/sched/place"
 )
 
-// minMemoryMB is the least that a task may ask for.
+// minMemoryMB is the smallest memory request that a task may have.
 const minMemoryMB = 10
 
 // dimension is a resource that the group requests, with its total amount.

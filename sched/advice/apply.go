@@ -8,9 +8,9 @@ import (
 	"github.com/steppe-project/steppe/sched/place"
 )
 
-// Apply returns a copy of a job with the steps of a remedy applied, as they were when the remedy was tried, and the steps
-// that change something other than this job. The copy is nil if there are only those. A step that was made for another
-// version of the job is refused.
+// Apply returns a copy of a job with a remedy's steps applied, exactly as when the remedy was tested. It also returns the steps
+// that change something other than this job. The copy is nil if no step changes the job. A step made for another version of the
+// job is an error.
 func Apply(job *model.Job, steps []*insight.Step) (changed *model.Job, rest []*insight.Step, err error) {
 	for _, s := range steps {
 		switch s.Do {
@@ -30,7 +30,7 @@ func Apply(job *model.Job, steps []*insight.Step) (changed *model.Job, rest []*i
 	return changed, rest, nil
 }
 
-// applies reports whether the job has what a step is about to change, with the value that the step starts from.
+// applies reports whether the job still has the setting that a step changes, with the step's original value.
 func applies(job *model.Job, s *insight.Step) bool {
 	g := job.Group(s.Group)
 	if g == nil {

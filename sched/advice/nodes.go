@@ -32,7 +32,7 @@ func (s *search) nodes() {
 	}
 	if s.system() {
 		if s.state.Fleet().Len() > 0 && len(s.list) > 0 {
-			return // new nodes do not help a system job on the exhausted ones
+			return // adding nodes does not help a system job fit on the full ones
 		}
 	} else {
 		var best []found
@@ -75,7 +75,7 @@ func (s *search) kinds() []*model.Node {
 		x, y := sizeOf(a), sizeOf(b)
 		return cmp.Or(cmp.Compare(x.Memory, y.Memory), cmp.Compare(x.CPU, y.CPU), strings.Compare(a.ID, b.ID))
 	})
-	if len(out) > maxKinds { // keep the smallest ones, and the largest, of which the fewest are needed
+	if len(out) > maxKinds { // keep the smallest kinds, plus the largest, which needs the fewest nodes
 		out = append(out[:maxKinds-1:maxKinds-1], out[len(out)-1])
 	}
 	return out

@@ -47,7 +47,7 @@ func (d *decision) Remedies(group string) []*insight.Remedy {
 		return nil
 	}
 	if m := d.plan.Eval.FailedTGAllocs[group]; m != nil && m.NodePool == "" {
-		return nil // it is waiting for something other than capacity, so no node was checked
+		return nil // the group waits for something other than capacity; no node was checked
 	}
 	s := &search{decision: d, group: g, ask: place.NewAsk(d.job, g), missing: d.missing(group)}
 	s.runs = min(maxRuns, max(minRuns, workRows/(1+d.state.Fleet().Len()+placeRows*(s.missing+d.waiting()+d.live()))))

@@ -33,7 +33,7 @@ type Budget struct {
 	Again     time.Time // when the next instance will have run long enough to be available; zero for never
 	since     map[string]time.Time
 	named     map[string]int      // number of available allocations, by name
-	taken     map[string]int      // how many of those were passed to Take
+	taken     map[string]int      // number of allocations passed to Take, by name
 	allocs    []*model.Allocation // the group's allocations that should be running
 }
 

@@ -67,7 +67,7 @@ func PickMigrations(g *model.TaskGroup, allocs iter.Seq[*model.Allocation], cand
 		switch well := c.healthy(a); {
 		case well && room > 0:
 			room--
-		case !well && !c.becomingHealthy(a) && away < parallel: // moving it costs no availability
+		case !well && !c.becomingHealthy(a) && away < parallel: // the instance is unhealthy, so moving it does not reduce availability
 		default:
 			continue
 		}

@@ -33,7 +33,7 @@ type Board struct {
 	set    Settings
 	rng    *rand.Rand
 	job    map[int32]int32            // number of the job's instances, by row
-	groups map[string]map[int32]int32 // the same for each group
+	groups map[string]map[int32]int32 // number of each group's instances, by row
 	watch  []*Checker                 // checkers whose distinct_property counts are updated with the board's
 	moved  []int32                    // log of the rows whose instance count changed
 

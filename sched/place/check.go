@@ -15,7 +15,7 @@ type kind uint8
 
 const (
 	kindAbsent    kind = iota // no such node
-	kindOutside               // other datacenter or pool
+	kindOutside               // the node is in another datacenter or pool
 	kindUnready               // down, draining, ineligible
 	kindFiltered              // a driver, constraint or network is missing
 	kindExhausted             // feasible, but short of a resource
@@ -34,8 +34,8 @@ const (
 	// ReasonDiskFull also rejects new placements only.
 	ReasonDiskFull = "the disk is full"
 	ReasonNoIPv4   = "no IPv4 address to publish ports at"
-	// missingNamed is followed by a mode. It rejects new placements only, so that a mistake in a conflist stops
-	// nothing.
+	// missingNamed is the prefix of a reason that names a network mode. It rejects only new placements, so that a mistake in a
+	// CNI conflist does not stop running allocations.
 	missingNamed = "missing network "
 )
 
@@ -365,7 +365,7 @@ func hasDriver(n *model.Node, name string) bool {
 func unreadyText(n *model.Node) string {
 	switch {
 	case n.Status == model.NodeStatusDown:
-		return "node is " + model.NodeStatusDown // a constant avoids allocating when thousands are down
+		return "node is " + model.NodeStatusDown // a constant avoids allocating a string for each of many down nodes
 	case n.Status != model.NodeStatusReady:
 		return "node is " + n.Status
 	case n.DrainStrategy != nil:

@@ -14,7 +14,7 @@ type Demand struct {
 	CPU    int64
 	Memory int64
 	Disk   int64
-	Ports  []model.PortMapping // without those that ignore collisions
+	Ports  []model.PortMapping // excludes ports that are set to ignore collisions
 	Cores  []uint16
 	// Devices holds device keys, as defined by package device.
 	Devices []string

@@ -28,14 +28,14 @@ const (
 // be chosen, or from an allocation's resources, where they are already assigned.
 type need struct {
 	cpu, memory, disk int64
-	cores             int // to be chosen
+	cores             int // number of cores still to be chosen
 	numaAsks          []numa.Ask
-	coreIDs           []uint16 // already assigned
+	coreIDs           []uint16 // cores that are already assigned
 	ports             []PortAsk
 	nodePorts         map[int]bool        // node ports of services, which must not be chosen
-	granted           []model.PortMapping // already assigned
-	devices           []device.Ask        // to be chosen
-	deviceKeys        []string            // already assigned
+	granted           []model.PortMapping // ports that are already assigned
+	devices           []device.Ask        // devices still to be chosen
+	deviceKeys        []string            // devices that are already assigned
 	plain             bool                // only CPU, memory and disk are needed
 }
 
@@ -57,7 +57,7 @@ func (c *chunk) fit(i int, n *need) string {
 	cpu := n.cpu
 	if n.cores > 0 {
 		if cores := c.info[i].cores; len(cores)-numa.InUse(cores, c.cores(i)) < n.cores {
-			return DimCores // reported in preference to the CPU that the cores would add
+			return DimCores // report the lack of cores, not of the CPU that they account for
 		}
 		cpu += int64(n.cores) * c.info[i].coreMHz
 	}

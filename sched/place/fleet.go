@@ -69,7 +69,7 @@ type chunk struct {
 type nodeColumns struct {
 	owner   *owner
 	id      [chunkRows]string
-	hash    [chunkRows]uint64 // of id
+	hash    [chunkRows]uint64 // hash of the node ID
 	info    [chunkRows]*nodeInfo
 	class   [chunkRows]class.Name // stored here because every check reads it
 	unready [chunkRows]string     // why the node accepts no new work, or ""

@@ -140,10 +140,9 @@ func (k *Checker) ClassEligibility() (classes map[string]bool, escaped bool) {
 	return classes, k.ask.escaped
 }
 
-// Targets returns the ids of the feasible nodes that accept new work, whether or not they have free resources. A
-// volume that has another writer, or whose plugin is restarting, counts as such a resource, so that a system job
-// waits for it as it does for a port.
-// The order does not depend on the order in which nodes were added to the fleet.
+// Targets returns the ids of the feasible nodes that accept new work, whether or not they have free resources. A volume that
+// has another writer, or whose plugin is restarting, counts as an exhausted resource, so that a system job waits for it as it
+// would for a port. The order does not depend on the order in which nodes were added to the fleet.
 func (k *Checker) Targets() []string {
 	type target struct {
 		hash uint64

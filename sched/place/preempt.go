@@ -11,7 +11,7 @@ import (
 // Victim is an allocation of another job that may be preempted.
 type Victim struct {
 	Alloc    *model.Allocation
-	Priority int // of its job
+	Priority int // priority of the allocation's job
 	// Limit is how many instances of its group can be preempted at once without more disruption than a drain would
 	// cause. It is 0 if preempting one stops the others too, as in a gang.
 	Limit int
@@ -129,7 +129,7 @@ type harm struct {
 	priority int // highest priority among the victims
 	beyond   int // number of victims beyond their group's Limit
 	count    int
-	sum      int // of priorities
+	sum      int // sum of the victims' priorities
 	tie      uint64
 }
 

@@ -15,10 +15,10 @@ type operand struct {
 
 type part struct {
 	literal string
-	target  string // without ${}; "" for a literal
+	target  string // the referenced name, without ${}; "" for literal text
 }
 
-// parseOperand splits a text at its references. An unclosed one is literal.
+// parseOperand splits a text into literals and ${...} references. An unclosed reference is treated as literal text.
 func parseOperand(text string) operand {
 	var o operand
 	for text != "" {

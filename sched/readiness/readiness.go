@@ -200,7 +200,7 @@ func (w *Wait) add(text string) {
 // count is how many instances meet a condition, and how many must.
 type count struct {
 	have, want int
-	at         time.Time // when the next instance will meet it just by time passing
+	at         time.Time // when the next instance will meet the condition just by time passing
 }
 
 func (c count) addUnmet(w *Wait, text string) {

@@ -62,7 +62,7 @@ type Search struct {
 	now   time.Time
 	fleet *place.Fleet                 // reflects the moves found so far
 	moved map[string]*model.Allocation // moved allocations, with their new nodes
-	hops  map[string]int               // how often each moved
+	hops  map[string]int               // number of moves of each allocation
 
 	budgets *disruption.Ledger
 }

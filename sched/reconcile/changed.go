@@ -56,7 +56,7 @@ func upstreams(g *model.TaskGroup) []any {
 // an instance before a node that only knows the old group really has.
 func shortensStopDeadline(from, to *model.TaskGroup) bool {
 	if to.StopAfter() == 0 {
-		return false // the servers do not rely on the node to stop it
+		return false // the servers do not rely on the node to stop the instance
 	}
 	return from.StopAfter() == 0 || from.GoneAfter() > to.GoneAfter()
 }

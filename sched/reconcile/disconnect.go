@@ -44,7 +44,8 @@ func (r *reconciler) runsOn(g *model.TaskGroup, a *model.Allocation) bool {
 		return false
 	}
 	wanted := !a.Terminal() && !moving(a) && a.Index() < g.Count
-	// Its own version counts: a newer one without the volume could start elsewhere, but nothing has stopped this one.
+	// Use the allocation's own job version. A newer version without the volume could start elsewhere, but this allocation has
+	// not been stopped.
 	own := groupOf(a, g)
 	return wanted && claims.NeedsNoFence(a, own) && r.in.Tied != nil && r.in.Tied(a, cmp.Or(a.Job, r.in.Job), own)
 }

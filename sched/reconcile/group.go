@@ -8,7 +8,7 @@ import (
 type slot struct {
 	live         *model.Allocation // pending or running on a node that is up
 	done         *model.Allocation // completed batch instance
-	fenced       *model.Allocation // its node is down, and may not have stopped it yet
+	fenced       *model.Allocation // its node is down, and the allocation may still be running there
 	migrating    *model.Allocation // runs on a draining node until its replacement can be placed
 	failed       *model.Allocation // ended by itself, and has not been replaced yet
 	gone         *model.Allocation // lost or migrated, and needs a replacement

@@ -34,7 +34,7 @@ func (r *reconciler) stopAll() {
 			r.stop(Stop{Alloc: a, Description: DescStopped})
 		case !a.Terminal() && !moving(a) && (r.lost(a) == "" || r.defersLoss(a)):
 			if gone := r.goneAt(a); gone.After(r.in.Now) {
-				r.reevaluateAt(gone) // if its node returns before then, it keeps running
+				r.reevaluateAt(gone) // the allocation keeps running if its node returns before then
 			}
 			r.out.Later = append(r.out.Later, Followup{Alloc: a, At: at, Description: DescNeeded})
 		default:

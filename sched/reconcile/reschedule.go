@@ -35,8 +35,8 @@ func policyOf(job *model.Job, g *model.TaskGroup) *model.ReschedulePolicy {
 	return p
 }
 
-// WhyNotReplaced returns the end of a sentence that explains why failed instances of a group are not replaced, or no longer.
-// It does not cover instances that exceeded max_run_duration.
+// WhyNotReplaced returns a clause that explains why a group's failed instances are never or no longer replaced. It does not
+// cover instances that exceeded max_run_duration.
 func WhyNotReplaced(job *model.Job, g *model.TaskGroup) string {
 	p := policyOf(job, g)
 	switch {

@@ -68,7 +68,7 @@ func (r *rollout) observe(a *model.Allocation) {
 	}
 	r.unhealthy++
 	if a.RescheduleTracker != nil && len(a.RescheduleTracker.Events) > 0 {
-		r.paused = true // it is the replacement of a failed instance
+		r.paused = true // the allocation replaces a failed instance
 	}
 	if !ok {
 		r.starting = true
@@ -210,7 +210,7 @@ func StartedAt(a *model.Allocation) (time.Time, bool) {
 			return time.Time{}, false
 		}
 		if (t.Lifecycle == nil || !t.Lifecycle.Sidecar) && s.Successful() {
-			continue // it has done its work, and will not run again
+			continue // the task has finished, and will not run again
 		}
 		if s.State != model.TaskRunning {
 			return time.Time{}, false

@@ -178,7 +178,7 @@ func (s *statefulGroup) shrink() {
 				if s.awaitStop(a) && s.ordered {
 					return
 				}
-			} else { // its node is lost
+			} else { // the allocation's node is lost
 				s.end(a, DescNotNeeded)
 				if s.ordered {
 					return

@@ -173,10 +173,10 @@ type Place struct {
 type Stop struct {
 	Alloc        *model.Allocation
 	Description  string
-	ClientStatus string // lost, when its node is gone; unknown, when it may be back
+	ClientStatus string // "lost" if the node is gone; "unknown" if it may come back
 	Since        int64  // for status unknown: when the node was lost, in Unix nanoseconds
 	Next         string // id of the allocation that is kept instead; "" if the plan places the replacement
-	Freed        bool   // Input.Free was called with it
+	Freed        bool   // Input.Free was already called for the allocation
 }
 
 // MarksUnknown reports whether the Stop only marks the allocation as unknown and leaves it running.

@@ -333,7 +333,7 @@ func (c *check) place(board *place.Board, k *place.Checker, g *model.PlanGroup, 
 		return reasonReplaced
 	}
 	if away {
-		board.Free(prev) // the two do not coexist for long: one is stopped on reconnect
+		board.Free(prev) // free the predecessor: one of the two is stopped on reconnect
 		defer board.Restore(prev)
 	}
 	grant := g.Resources

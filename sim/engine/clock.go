@@ -4,11 +4,11 @@ import "time"
 
 // Clock is a machine's clock: it may run too fast, and be set wrong.
 type Clock struct {
-	// Skew is how far it is off.
+	// Skew is the clock's offset from the true time.
 	Skew time.Duration
 
 	e      *Engine
-	drift  float64 // the fraction by which it runs fast, from since on
+	drift  float64 // fraction by which the clock has run fast since the time in since
 	since  time.Time
 	gained time.Duration
 }

@@ -1,6 +1,5 @@
-// Package engine is the core of the simulator: virtual time, events in order,
-// processes that can be killed and stopped, blocking code as coroutines, and a
-// network that loses, delays and repeats.
+// Package engine is the core of the simulator. It provides virtual time, an ordered event queue, processes that can be killed
+// and paused, coroutines for blocking code, and a network that drops, delays and duplicates messages.
 //
 // Contract and invariants:
 //
@@ -30,16 +29,16 @@ import (
 // Epoch is when every run begins.
 var Epoch = time.Unix(1_700_000_000, 0).UTC()
 
-// maxEvents bounds a run: one that needs more is stuck in a loop.
+// maxEvents limits the events of a run. A run that exceeds it is assumed to be stuck in a loop.
 const maxEvents = 3_000_000
 
-// Engine is one run.
+// Engine holds the clock and event queue of one simulation run.
 type Engine struct {
 	Rand *rand.Rand
 	// Now is the virtual time.
 	Now time.Time
 	Net Network
-	// Events is how many have happened.
+	// Events counts the events processed so far.
 	Events int
 
 	seed   uint64
@@ -50,7 +49,7 @@ type Engine struct {
 	ids    uint64
 }
 
-// New makes a run. trace, when set, is told of everything that happens.
+// New returns the engine for one run. If trace is set, every event is logged to it.
 func New(seed uint64, trace io.Writer) *Engine {
 	return &Engine{
 		Rand: rand.New(rand.NewPCG(seed, 0x5eed)), Now: Epoch, Net: Network{cut: map[[2]string]int{}}, seed: seed, trace: trace,
@@ -77,7 +76,7 @@ func (e *Engine) Stop() { e.queue = nil }
 // Failed tells whether the run has failed.
 func (e *Engine) Failed() bool { return e.failed != nil }
 
-// event is something that happens at a time.
+// event is an action scheduled at a virtual time.
 type event struct {
 	at  time.Time
 	seq uint64
@@ -173,13 +172,13 @@ func (l *Life) Run(f func()) {
 	}
 }
 
-// After schedules f in this life.
+// After schedules f to run in this process after a delay.
 func (l *Life) After(d time.Duration, f func()) { l.w.After(d, func() { l.Run(f) }) }
 
-// Pause is SIGSTOP.
+// Pause suspends the process, like SIGSTOP.
 func (l *Life) Pause() { l.paused = true }
 
-// Resume is SIGCONT.
+// Resume continues a paused process, like SIGCONT.
 func (l *Life) Resume() {
 	l.paused = false
 	waiting := l.waiting
@@ -189,7 +188,7 @@ func (l *Life) Resume() {
 	}
 }
 
-// End is SIGKILL: all waiting strands are cancelled.
+// End kills the process, like SIGKILL. All its waiting coroutines are cancelled.
 func (l *Life) End() {
 	l.over = true
 	for _, s := range l.order {
@@ -210,7 +209,7 @@ type Strand struct {
 
 type strandKey struct{}
 
-// Spawn runs f as a strand of this life, until it first waits.
+// Spawn starts f as a coroutine of this process, and runs it until it first waits.
 func (l *Life) Spawn(f func(ctx context.Context)) {
 	if l.over {
 		return
@@ -224,7 +223,7 @@ func (l *Life) Spawn(f func(ctx context.Context)) {
 	s.step()
 }
 
-// step goes on until the next wait.
+// step resumes the coroutine until it next waits.
 func (s *Strand) step() {
 	if s.over {
 		return
@@ -282,10 +281,10 @@ func Await[T any](ctx context.Context, start func(done func(T))) (T, error) {
 	return out, nil
 }
 
-// Over tells whether it has ended.
+// Over reports whether the process has ended.
 func (l *Life) Over() bool { return l.over }
 
-// Paused tells whether it is stopped.
+// Paused reports whether the process is paused.
 func (l *Life) Paused() bool { return l.paused }
 
 // Cut reports whether the strand of ctx has been cancelled or has finished.

@@ -8,7 +8,7 @@ import (
 
 // Network is the simulated network between named hosts. Every link works unless it is cut.
 type Network struct {
-	cut map[[2]string]int // directed; counts overlapping faults
+	cut map[[2]string]int // number of active cuts on each directed link
 	// Loss is the fraction of calls that are lost, and Twice the fraction that arrive twice. Slow is a random
 	// extra delay.
 	Loss, Twice float64
@@ -20,13 +20,13 @@ func (w *Engine) Hears(from, to string) bool {
 	return from == to || w.Net.cut[[2]string{from, to}] == 0
 }
 
-// Linked tells whether both hear each other.
+// Linked reports whether messages get through in both directions between two hosts.
 func (w *Engine) Linked(a, b string) bool { return w.Hears(a, b) && w.Hears(b, a) }
 
-// Cut cuts a direction, Mend takes that back. Cuts add up.
+// Cut blocks messages in one direction between two hosts. Each Cut needs its own Mend.
 func (w *Engine) Cut(from, to string) { w.Net.cut[[2]string{from, to}]++ }
 
-// Mend takes a Cut back.
+// Mend undoes one Cut.
 func (w *Engine) Mend(from, to string) { w.Net.cut[[2]string{from, to}]-- }
 
 // CutAll cuts each link in the direction from its first host to its second. undo restores them.

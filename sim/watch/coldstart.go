@@ -10,8 +10,7 @@ import (
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
-// answering is the longest time between the state that a server's answer is based on and the node acting on that
-// answer.
+// answering is the longest delay between a server reading its state to answer a node, and the node acting on the answer.
 const answering = 10 * time.Second
 
 // Again checks that when an allocation starts after a reboot, the services that its group depends on are really

@@ -25,7 +25,7 @@ func (c *Watch) outOfTime(before, after *model.Allocation) {
 	}
 	prev := c.store.Snapshot().Alloc(after.PreviousAllocation)
 	if prev == nil || !prev.Overran() || prev.ServerTerminal() && prev.DesiredDescription != reconcile.DescRescheduled {
-		return // stopped first by somebody who replaced it
+		return // no overrun, or the predecessor was stopped for another reason
 	}
 	if force := prev.DesiredTransition.ForceReschedule; prev.JobVersion == after.JobVersion && (force == nil || !*force) {
 		c.fail("%s had no time left, and %s takes its place", prev.ID, after.ID)

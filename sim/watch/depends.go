@@ -15,12 +15,12 @@ const pastStates = 512
 // dependencies keeps recent states, because a dependency may have been ready in the state that a plan was based
 // on, but no longer when the plan is applied.
 type dependencies struct {
-	past []past // the newest last; the state before the newest entry
+	past []past // oldest first; ends with the state before the newest entry
 	// After counts the groups that were started, updated and stopped in dependency order.
 	After [3]int
 }
 
-// past is a state that was the newest until a time (unix ns, see Watch.real).
+// past is an earlier state, with the time at which it was superseded (unix ns, see Watch.real).
 type past struct {
 	*state.Snapshot
 	until int64

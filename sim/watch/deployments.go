@@ -19,7 +19,7 @@ import (
 type deployments struct {
 	// goesBack is set if the current entry may revert a job to an older version.
 	goesBack bool
-	// wrote is the mark of each job's newest version that a user wrote.
+	// wrote maps each job to the marker of the newest version that a user submitted.
 	wrote map[string]string
 	// missed is the set of allocations that replaced a healthy instance in an update.
 	missed map[string]bool
@@ -90,7 +90,7 @@ func (c *Watch) deployment(before, after *model.Deployment) {
 				c.fail("two deployments of job %s are under way: %s, %s", after.JobID, d.ID, after.ID)
 			}
 		}
-		if snap.Deployment(after.ID) == after { // else the entry changed it again
+		if snap.Deployment(after.ID) == after { // otherwise the same log entry changed the deployment again
 			c.counts(snap, after)
 		}
 	}
@@ -237,7 +237,7 @@ func (c *Watch) Kept(marks map[string][]string, stopped map[string]bool) {
 		}
 		j := snap.Job(model.DefaultNamespace, id)
 		last := marks[id][len(marks[id])-1]
-		lasting := strings.HasPrefix(id, "s") || strings.HasPrefix(id, "y") // a batch job that is done is collected
+		lasting := strings.HasPrefix(id, "s") || strings.HasPrefix(id, "y") // finished batch jobs are garbage collected, so they may be missing
 		switch {
 		case j == nil && lasting:
 			c.fail("job %s, last written as %s, is gone", id, last)

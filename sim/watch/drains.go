@@ -4,7 +4,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Emptied tells whether a change of a node is the end of a drain that is complete.
+// Emptied reports whether a change to a node marks its drain as complete.
 func Emptied(before, after *model.Node) bool {
 	return before != nil && before.DrainStrategy != nil && after.DrainStrategy == nil && after.LastDrain.Status == model.DrainStatusComplete
 }

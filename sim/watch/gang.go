@@ -21,12 +21,12 @@ const (
 // gangs holds the history of gangs that the state does not record.
 type gangs struct {
 	partial map[gangKey]since
-	placed  map[gangKey]int // in this entry
+	placed  map[gangKey]int // placements per gang in the current log entry
 	touched map[gangKey]bool
 	// whole counts gang placements, and disbanded the instances that were stopped because their gang was
 	// incomplete.
 	whole, disbanded int
-	stopped          map[gangKey][]*model.Allocation // in this entry, because the gang was partial
+	stopped          map[gangKey][]*model.Allocation // allocations that the current entry stopped because their gang was partial
 }
 
 type gangKey struct{ namespace, job, group string }
@@ -34,7 +34,7 @@ type gangKey struct{ namespace, job, group string }
 // since is when a gang became partial.
 type since struct {
 	index uint64
-	real  int64 // see Watch
+	real  int64 // virtual time; see Watch.real
 }
 
 func newGangs() gangs {
@@ -102,7 +102,7 @@ func (c *Watch) muster() {
 	}
 }
 
-// pending tells whether an evaluation of a gang's job is due, or waits for a time.
+// pending reports whether a gang's job has an evaluation that is ready to run or delayed.
 func pending(snap *state.Snapshot, key gangKey) bool {
 	for e := range snap.EvalsByJob(key.namespace, key.job) {
 		if e.Status == model.EvalPending {
@@ -121,9 +121,9 @@ type roll struct {
 	key               gangKey
 	live, there, size int
 	allowed           time.Duration
-	newest            map[int]*model.Allocation // by index: one that is there, or the newest
-	placed            *model.Allocation         // the newest live one
-	latest            *model.Job                // the newest version that a live one runs
+	newest            map[int]*model.Allocation // by instance index: a present allocation, or else the newest
+	placed            *model.Allocation         // the newest live allocation
+	latest            *model.Job                // the newest job version that a live allocation runs
 }
 
 func musterOf(snap *state.Snapshot, key gangKey) *roll {
@@ -164,7 +164,7 @@ func musterOf(snap *state.Snapshot, key gangKey) *roll {
 	return m
 }
 
-// latestOf is the newest version that some allocations run.
+// latestOf returns the newest job version among the given allocations.
 func latestOf(allocs []*model.Allocation) *model.Job {
 	return slices.MaxFunc(allocs, func(a, b *model.Allocation) int {
 		return cmp.Or(cmp.Compare(a.Job.CreateIndex, b.Job.CreateIndex), cmp.Compare(a.Job.Version, b.Job.Version))
@@ -203,7 +203,7 @@ func lacksNothing(snap *state.Snapshot, key gangKey, stopped []*model.Allocation
 	}
 	size := min(reconcile.Find(latest, key.group).Count, now.Count)
 	if slices.ContainsFunc(stopped, func(a *model.Allocation) bool { return !reconcile.Changed(a.Job, j, key.group) }) {
-		size = now.Count // it would have been of the newest version without being replaced
+		size = now.Count // an in-place update would have moved the gang to the newest version
 	}
 	for i := range size {
 		if !there[i] {

@@ -20,7 +20,7 @@ func NewHashes(seed uint64) *Hashes {
 	return h
 }
 
-// Note notes the hash of the state that the log gives.
+// Note records the expected state hash at a log index.
 func (h *Hashes) Note(snap *state.Snapshot) {
 	if snap.Index()%h.every == 0 {
 		h.at[snap.Index()] = h.hasher.Hash(snap)
@@ -35,7 +35,7 @@ func (h *Hashes) Differ(applied uint64, hasher *state.Hasher, snap *state.Snapsh
 	return ok && hasher.Hash(snap) != want
 }
 
-// Equal tells whether a server's state is the one that the log gives.
+// Equal reports whether a server's state equals the expected result of applying the log.
 func (h *Hashes) Equal(truth *state.Snapshot, hasher *state.Hasher, snap *state.Snapshot) bool {
 	return h.hasher.Hash(truth) == hasher.Hash(snap)
 }

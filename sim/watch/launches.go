@@ -26,7 +26,7 @@ func (c *Watch) Launched(parent string, slot time.Time) bool {
 	return c.launches.launched[model.PeriodicID(parent, slot.Unix())]
 }
 
-// Launches is how many children there were.
+// Launches returns the number of child jobs launched so far.
 func (c *Watch) Launches() int { return len(c.launches.launched) }
 
 // expect records an entry's forced launches, which belong to no slot of a schedule.
@@ -42,7 +42,7 @@ func (c *Watch) expect(e fsm.Entry) {
 	}
 }
 
-// parent notes when a schedule begins.
+// parent records when a periodic job's schedule was set.
 func (c *Watch) parent(before, after *model.Job) {
 	inForce := func(j *model.Job) bool { return j != nil && j.Periodic != nil && !j.Stop && j.Periodic.Enabled }
 	if inForce(after) && (!inForce(before) || before.Periodic.Spec != after.Periodic.Spec || before.CreateIndex != after.CreateIndex) {

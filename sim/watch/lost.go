@@ -9,7 +9,7 @@ import (
 // The job of an allocation on a down node must be evaluated: either when the node is lost or, if its plan was in
 // flight then, soon after.
 const (
-	// soonEntries and soonTime must both be over.
+	// An evaluation is overdue only after both soonEntries log entries and soonTime have passed.
 	soonEntries = 100
 	soonTime    = int64(30 * time.Second)
 )
@@ -17,7 +17,7 @@ const (
 // overlooked is an allocation on a down node whose job was not evaluated when the node was lost.
 type overlooked struct {
 	alloc, node string
-	at          uint64 // the entry
+	at          uint64 // index of the log entry
 	real        int64
 }
 

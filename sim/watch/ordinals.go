@@ -29,7 +29,7 @@ func (c *Watch) Clash(a *model.Allocation, other, task string, here bool) bool {
 		return false
 	}
 	if !here && claims.NeedsNoFence(o, o.Job.Group(o.TaskGroup)) && (a.JobVersion != o.JobVersion || a.Job.CreateIndex != o.Job.CreateIndex) {
-		return false // its volume was its fence, and another version of the job may do without that volume
+		return false // only the volume prevented a duplicate, and another version may not use it
 	}
 	if o.Name == a.Name && o.Namespace == a.Namespace && o.JobID == a.JobID && o.IsStateful() && a.Job != nil && a.IsStateful() &&
 		c.Snapshot().Job(a.Namespace, a.JobID).Stateful(a.TaskGroup) != nil { // the guarantee ends with a version that is not stateful
@@ -38,7 +38,7 @@ func (c *Watch) Clash(a *model.Allocation, other, task string, here bool) bool {
 	if here || o.ID != a.PreviousAllocation || o.ClientStatus != model.ClientLost || System(o) {
 		return false
 	}
-	// An update placed it before the node was lost: they may overlap.
+	// If an update placed the replacement before the node was lost, the two may overlap.
 	return a.CreateIndex >= o.ModifyIndex && reconcile.Find(o.Job, o.TaskGroup).StopAfter() > 0
 }
 
@@ -113,7 +113,7 @@ func (c *Watch) startOrder(a *model.Allocation, seen uint64) {
 	below := make(map[int]bool)
 	for o := range c.store.Snapshot().AllocsByJob(a.Namespace, a.JobID) {
 		if o.TaskGroup == a.TaskGroup && (o.ModifyIndex > seen || o.ClientStatus == model.ClientRunning && !o.ServerTerminal()) {
-			below[o.Index()] = true // the decision may have been another one's
+			below[o.Index()] = true // running, or changed since the scheduler saw it
 		}
 	}
 	for i := range a.Index() {
@@ -137,7 +137,7 @@ func (c *Watch) stopOrder(a *model.Allocation, seen uint64) {
 		return
 	}
 	if a.Migrating() {
-		return // somebody asked for this one
+		return // a requested migration is exempt from the stop order
 	}
 	c.peers(a, seen, func(o *model.Allocation) {
 		if o.Index() <= a.Index() || o.ClientTerminal() || o.Job == nil || !o.IsStateful() {
@@ -153,7 +153,7 @@ func (c *Watch) stopOrder(a *model.Allocation, seen uint64) {
 // updateOrder checks that healthy instances are replaced one at a time, and only once all higher ordinals are
 // updated and healthy.
 func (c *Watch) updateOrder(job *model.Job, a *model.Allocation, seen uint64) {
-	// Its tasks may have begun after the decision, which knew it as broken.
+	// Skip an instance that the scheduler may have seen as unhealthy. Its tasks may have started only after the decision.
 	unwell := func(s *state.Snapshot) bool { was := s.Alloc(a.ID); return was == nil || !wasWell(job, was, c.time) }
 	if c.since(seen, unwell) {
 		return
@@ -172,7 +172,7 @@ func (c *Watch) updateOrder(job *model.Job, a *model.Allocation, seen uint64) {
 	})
 }
 
-// deciding is how long it may take from a decision to its commit.
+// deciding is the longest time between a scheduling decision and its commit.
 const deciding = 5 * time.Second
 
 // wasWell reports whether an instance had been running and healthy, so that stopping it is a disruption.

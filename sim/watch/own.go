@@ -10,13 +10,13 @@ import (
 func Own(core *alloc.Core, i int) bool {
 	t, s := core.Task(i)
 	if s.Fenced || s.Overran {
-		return true // its group's policy
+		return true // the group's policy lets the node stop the task
 	}
 	for j := range core.Tasks() {
 		t, s := core.Task(j)
 		if j != i && (s.Phase == task.Dead && s.Failed || t.Leader && s.Phase == task.Dead) {
-			return true // the job's own rules
+			return true // the job's own rules make the node stop the task
 		}
 	}
-	return t.Lifecycle != nil && t.Lifecycle.Sidecar // its main tasks have ended
+	return t.Lifecycle != nil && t.Lifecycle.Sidecar // a sidecar is stopped once the main tasks have ended
 }

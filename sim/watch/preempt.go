@@ -15,7 +15,7 @@ func (c *Watch) preempts(a *model.Allocation) {
 		case v == nil:
 			c.fail("%s takes the place of %s, which does not exist", a.ID, id)
 		case v.ClientTerminal() && v.PreemptedByAllocation == "":
-			// It ended by itself when the plan was on its way.
+			// The victim ended by itself before the plan was committed.
 		case v.DesiredStatus != model.DesiredEvict || v.PreemptedByAllocation != a.ID:
 			c.fail("%s takes the place of %s, which is %s for %q", a.ID, id, v.DesiredStatus, v.PreemptedByAllocation)
 		case v.NodeID != a.NodeID:

@@ -13,9 +13,9 @@ import (
 // follows its namespace's rules; nothing is placed in the wrong node pool; a deleted namespace is empty. One entry
 // may change both rules and jobs, so a check passes if it holds either before or after the entry.
 type tenants struct {
-	prior    *state.Snapshot // before the newest entry
-	single   bool            // the entry has one command, which therefore saw prior
-	admitted int             // into namespaces with a quota
+	prior    *state.Snapshot // the state before the newest log entry
+	single   bool            // the entry has only one command, so it was applied directly to prior
+	admitted int             // job versions admitted into namespaces with a quota
 }
 
 // Admitted is how many versions of jobs were admitted into namespaces with a quota.
@@ -138,7 +138,7 @@ func (c *Watch) pooled(a *model.Allocation) {
 func (c *Watch) emptied(name string) {
 	snap := c.Snapshot()
 	if snap.Namespace(name) != nil {
-		return // and created again
+		return // the namespace was deleted and then created again
 	}
 	for j := range snap.Jobs(state.Range{Namespace: name}) {
 		c.fail("namespace %s is deleted, and has job %s (%s)", name, j.ID, j.Status)

@@ -20,14 +20,14 @@ const (
 type unknowns struct {
 	heard map[string]bool  // allocations that were unknown, and are pending or running again
 	down  map[string]int64 // when each down node was marked down (unix ns), by its id
-	Seen  map[string]int   // how often one became unknown, was heard again, or was given up
+	Seen  map[string]int   // counts allocations that became unknown, reconnected, or were marked lost
 }
 
 func newUnknowns() unknowns {
 	return unknowns{heard: map[string]bool{}, down: map[string]int64{}, Seen: map[string]int{}}
 }
 
-// downs notes since when a node is down.
+// downs records when a node was marked down.
 func (c *Watch) downs(before, after *model.Node) {
 	switch {
 	case after.Status != model.NodeStatusDown:
@@ -74,7 +74,7 @@ func (c *Watch) givenUp(before, after *model.Allocation) {
 		return
 	}
 	since, down := c.unknowns.down[n.ID]
-	early := func(s *state.Snapshot) bool { // it was to be kept
+	early := func(s *state.Snapshot) bool { // reports whether the policy still required waiting for the allocation
 		p := policy(s, after)
 		return p.Keeps() && (p.LostAfter <= 0 || time.Duration(c.time-since) < p.LostAfter-time.Second)
 	}

@@ -35,7 +35,7 @@
 // deployments have ended (Undeployed), and rebalancing has finished (Movable). No gang is incomplete (Torn), no
 // instance is unknown or runs twice (Doubled), and services have addresses if the range has room (WithoutAddress).
 //
-// Contract: entries are applied in order, and violations are reported to fail.
+// Contract: entries are applied in order, and violations are reported by calling the function fail.
 //
 // Example:
 //
@@ -76,7 +76,7 @@ type Watch struct {
 	time    int64            // the newest entry's timestamp (unix ns), which jumps when a leader's clock is stepped
 	real    int64            // the virtual time at which that entry was committed (unix ns)
 	now     func() time.Time // a monotonic clock, for measuring durations
-	mark    string           // meta key under which a version carries its mark
+	mark    string           // meta key that holds each job version's unique marker
 	marks   map[string]int
 	launches
 	tenants tenants
@@ -187,7 +187,7 @@ func (c *Watch) changes(prior *state.Snapshot) {
 				if before == nil {
 					c.child(after)
 				}
-				continue // it has its parent's mark
+				continue // a child job has the same marker as its parent
 			}
 			c.parent(before, after)
 			if !after.Stop && (before == nil || before.CreateIndex != after.CreateIndex || before.Version != after.Version) {
@@ -215,7 +215,7 @@ func (c *Watch) forward(before, after *model.Allocation) {
 		return
 	}
 	a, b := steps[before.ClientStatus], steps[after.ClientStatus]
-	back := before.ClientStatus == model.ClientUnknown // its node may report any status
+	back := before.ClientStatus == model.ClientUnknown // after unknown, the node may report any status
 	if b < a && !back || a == 2 && before.ClientStatus != after.ClientStatus {
 		c.fail("allocation %s went from %s to %s", after.ID, before.ClientStatus, after.ClientStatus)
 	}
@@ -235,7 +235,7 @@ func (c *Watch) alone(a *model.Allocation) {
 			continue
 		}
 		if o.ClientStatus == model.ClientUnknown || c.unknowns.heard[o.ID] {
-			continue // see Doubled
+			continue // Doubled checks this case at the end of the run
 		}
 		c.fail("two allocations of %s are to run: %s on %s, %s on %s", a.Name, o.ID, o.NodeID, a.ID, a.NodeID)
 	}

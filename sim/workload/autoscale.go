@@ -13,7 +13,7 @@ func WithAutoscaling(seed uint64) bool { return seed%5 == 4 }
 func AddScaling(j *model.Job) {
 	for _, g := range j.TaskGroups {
 		if j.Type == model.JobTypeService && g.Gang == nil {
-			// The schedule only allows a minimum of 0.
+			// The schedule is there only to make a minimum of 0 valid.
 			g.Scaling = &model.ScalingPolicy{Enabled: true, Max: MaxAutoscaled, Schedules: []*model.ScalingSchedule{{From: "00:00", To: "00:01", Min: 1}}}
 		}
 	}

@@ -22,7 +22,7 @@ func together(dice *rand.Rand, j *model.Job) {
 		if g.Update != nil {
 			g.Update.Canary, g.Update.AutoPromote = 0, false
 		}
-		if chance(dice, 0.3) { // else it fails again and again
+		if chance(dice, 0.3) { // without a limit on attempts, a failing gang is rescheduled forever
 			g.ReschedulePolicy = &model.ReschedulePolicy{Attempts: 1, Interval: time.Hour, Delay: 5 * time.Second, DelayFunction: model.DelayConstant}
 		}
 		for _, t := range g.Tasks {

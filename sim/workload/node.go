@@ -10,7 +10,7 @@ import (
 // SidePool is the node pool of every third node.
 const SidePool = "side"
 
-// Node is a machine of a random size, the i-th.
+// Node returns the i-th simulated node, with a random size.
 func Node(dice *rand.Rand, i int, id, secret string) *model.Node {
 	pool := model.DefaultNodePool
 	if i%3 == 0 {
@@ -31,10 +31,10 @@ func Node(dice *rand.Rand, i int, id, secret string) *model.Node {
 		},
 		Drivers: map[string]*model.DriverInfo{"raw_exec": {Detected: true, Healthy: true}},
 	}
-	if chance(dice, 0.85) { // else its agent is of an earlier version
+	if chance(dice, 0.85) { // the other nodes simulate an older agent version
 		n.Attributes[model.AttrHealth], n.Attributes[model.AttrUnknown] = model.HealthOfAllJobs, "1"
 		if i%3 == 1 {
-			n.Attributes[model.AttrHealth] = "1" // an intermediate version
+			n.Attributes[model.AttrHealth] = "1" // an agent version that reports health only for services
 		}
 	}
 	return n

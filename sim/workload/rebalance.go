@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// off is how long rebalancing is turned off at a time, at the end of every period.
+	// off is how long rebalancing is turned off at the end of every period.
 	off    = 30 * time.Second
 	period = 150 * time.Second
 	// flip is the interval at which the scheduler alternates between spreading and bin packing, which gives the

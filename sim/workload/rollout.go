@@ -32,7 +32,7 @@ func rollout(dice *rand.Rand, j *model.Job) {
 	}
 }
 
-// crash has the instances of a group fail soon, and be tried once more.
+// crash makes a group's instances fail soon after starting, with one retry.
 func crash(g *model.TaskGroup) {
 	g.Tasks[0].Env["RUN"], g.Tasks[0].Env["EXIT"] = "300ms", "1"
 	g.ReschedulePolicy = &model.ReschedulePolicy{Attempts: 1, Interval: time.Hour, Delay: 5 * time.Second, DelayFunction: model.DelayConstant}

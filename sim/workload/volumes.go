@@ -36,7 +36,7 @@ func AddVolumes(dice *rand.Rand, j *model.Job) {
 			v.AccessMode = []string{model.AccessWriter, model.AccessReader}[dice.IntN(2)]
 		}
 		g.Volumes = map[string]*model.VolumeRequest{volumeLabel: v}
-		if g.Update != nil { // a canary would share the volume of the instance beside it, which is refused
+		if g.Update != nil { // canaries are refused, since they would share an instance's volume
 			g.Update.Canary = 0
 			g.Update.AutoPromote = false
 		}

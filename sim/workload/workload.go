@@ -17,9 +17,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Job is a random specification. Its type follows from the first letter of its id
-// (s service, b batch, y system, z sysbatch, p periodic, d parameterized), so that
-// versions differ in what users change.
+// Job returns a random job specification. The first letter of its id sets the type (s service, b batch, y system, z sysbatch, p
+// periodic, d parameterized), so that all versions of a job have the same type.
 func Job(dice *rand.Rand, id string, meta map[string]string) *model.Job {
 	kind := id[:1]
 	j := model.NewJob(map[string]string{"s": model.JobTypeService, "b": model.JobTypeBatch, "y": model.JobTypeSystem,
@@ -71,7 +70,7 @@ func periodic(dice *rand.Rand, j *model.Job) {
 	small(j)
 }
 
-// small keeps the many children of a job from filling the nodes.
+// small shrinks a job, so that its many children do not fill the nodes.
 func small(j *model.Job) {
 	j.TaskGroups = j.TaskGroups[:1]
 	j.TaskGroups[0].Count = min(j.TaskGroups[0].Count, 1)
@@ -158,8 +157,7 @@ func between(dice *rand.Rand, a, b time.Duration) time.Duration {
 	return a + time.Duration(dice.Int64N(int64(b-a)+1))
 }
 
-// Behaviour is how a task's process ends by itself: after a time, with an exit
-// code; ends is false for one that runs for ever.
+// Behaviour returns after how long a task's simulated process exits, and with which code. ends is false if it runs forever.
 func Behaviour(t *model.Task) (after time.Duration, code int, ends bool) {
 	after, err := time.ParseDuration(t.Env["RUN"])
 	if err != nil {

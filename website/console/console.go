@@ -21,16 +21,16 @@ const Prefix = "/ui/"
 //go:embed dist
 var built embed.FS
 
-// noncePlaceholder is the word that vite.config.ts leaves in the page.
+// noncePlaceholder is the text that vite.config.ts puts in the page where the CSP nonce belongs.
 const noncePlaceholder = "STEPPE_NONCE"
 
-// policy lets a page load and reach only its own origin, and forbids every way of turning text into markup or code.
-// The editor and the terminal write style elements, which the nonce allows.
+// policy is the Content-Security-Policy. It limits the page to its own origin, and forbids turning strings into markup or code.
+// The editor and the terminal create style elements, which the nonce allows.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self' 'nonce-" + noncePlaceholder + "'; img-src 'self'; " +
 	"connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
 	"require-trusted-types-for 'script'; trusted-types 'none'"
 
-// Serve answers a request below Prefix with a built file. Any other path is a view, and gets the page.
+// Serve serves the built files below Prefix. Any other path is a client-side route, and gets the app's HTML page.
 func Serve(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	name := strings.TrimPrefix(r.URL.Path, Prefix)
@@ -39,7 +39,7 @@ func Serve(w http.ResponseWriter, r *http.Request) {
 	isAsset := strings.HasPrefix(name, "assets/")
 	switch {
 	case err == nil && !info.IsDir() && info.Name() != "index.html":
-		if isAsset { // its name holds a hash of its content
+		if isAsset { // safe to cache: an asset's name contains a hash of its content
 			w.Header().Set("Cache-Control", "public, max-age=31536000, immutable")
 		}
 		http.ServeFileFS(w, r, built, file)
@@ -62,6 +62,6 @@ func servePage(w http.ResponseWriter) {
 	h.Set("Content-Security-Policy", strings.Replace(policy, noncePlaceholder, nonce, 1))
 	h.Set("Cache-Control", "no-store")
 	h.Set("Cross-Origin-Opener-Policy", "same-origin")
-	h.Set("Referrer-Policy", "same-origin")                                         // the address can hold a login code
-	_, _ = w.Write(bytes.ReplaceAll(page, []byte(noncePlaceholder), []byte(nonce))) // a reader that is gone needs no answer
+	h.Set("Referrer-Policy", "same-origin")                                         // the URL can contain a login code
+	_, _ = w.Write(bytes.ReplaceAll(page, []byte(noncePlaceholder), []byte(nonce))) // a write error only means that the client has disconnected
 }

@@ -29,10 +29,10 @@ import (
 const (
 	// accountMount is where the clients of Kubernetes look for a service account's files.
 	accountMount = "/var/run/secrets/kubernetes.io/serviceaccount"
-	// accountDir has those files, in the task's directory.
+	// accountDir holds the service account's files, relative to the task's directory.
 	accountDir = allocdir.Secrets + "/serviceaccount"
-	// accountHost is on loopback. It is not 127.0.0.1, where an outgoing connection could take the port while the
-	// agent restarts.
+	// accountHost is the loopback address at which tasks reach the Kubernetes API. It is not 127.0.0.1, where an outgoing
+	// connection could take the port while the agent restarts.
 	accountHost   = "127.96.0.1"
 	accountRecord = "serviceaccount"
 )
@@ -41,11 +41,11 @@ const (
 // its restart.
 type accountPort struct {
 	Netns, Address string
-	// Cert and Key are PEM. The certificate signs itself, and only this run of the task trusts it.
+	// Cert and Key are PEM-encoded. The certificate is self-signed, and only this run of the task trusts it.
 	Cert, Key []byte
 }
 
-// env returns the variables that name the port; none for the zero value.
+// env returns the environment variables that point the task at this port. The zero value returns none.
 func (a accountPort) env() map[string]string {
 	host, port, err := net.SplitHostPort(a.Address)
 	if err != nil {
@@ -54,21 +54,22 @@ func (a accountPort) env() map[string]string {
 	return map[string]string{"KUBERNETES_SERVICE_HOST": host, "KUBERNETES_SERVICE_PORT": port}
 }
 
-// serviceAccount is the preparer of identity { kubernetes = true }, but for the token, which identities writes.
+// serviceAccount is the preparer for identity { kubernetes = true }. It sets up everything except the token, which the
+// identities preparer writes.
 //
-// The agent listens on the loopback of the task's own network. So no route, firewall, network policy or certificate
-// of the cluster is involved, and the task's way to the API does not depend on any one server.
+// The agent listens on the loopback interface of the task's own network. The task's access to the API therefore needs no route,
+// firewall rule, network policy or cluster certificate, and does not depend on any one server.
 type serviceAccount struct {
 	r    *Runner
 	task string
-	port accountPort // from Fetch to Install
+	port accountPort // set by Fetch, used by Install
 
 	mu      sync.Mutex
 	stop    context.CancelFunc // closes the listener; guarded by mu
 	serving sync.WaitGroup
 }
 
-// Fetch implements preparer. It listens already, because the task's environment has the port.
+// Fetch implements preparer. It starts listening this early because the port number must go into the task's environment.
 func (s *serviceAccount) Fetch(_ context.Context, p *startPlan) (err error) {
 	s.port = accountPort{Address: net.JoinHostPort(accountHost, "0")}
 	if n := p.attached.Task(s.task).Network; n != nil {
@@ -92,7 +93,7 @@ func (s *serviceAccount) Fetch(_ context.Context, p *startPlan) (err error) {
 
 // Install implements preparer.
 func (s *serviceAccount) Install(_ context.Context, p *startPlan) error {
-	// The writes follow no link, and the task does not run. So it cannot have redirected the mount's source.
+	// These writes do not follow symlinks, and the task is not running, so the task cannot have redirected the mount's source.
 	err := errors.Join(
 		writeAccountFile(s.r, s.task, "ca.crt", s.port.Cert),
 		writeAccountFile(s.r, s.task, "namespace", []byte(p.assigned.alloc.Namespace)),
@@ -111,7 +112,8 @@ func (s *serviceAccount) Install(_ context.Context, p *startPlan) error {
 	return nil
 }
 
-// writeAccountFile replaces a file that every user of the task may read. On the node, secrets/ keeps others out.
+// writeAccountFile replaces a service account file, and makes it readable by every user in the task. The permissions of
+// secrets/ keep the node's other users out.
 func writeAccountFile(r *Runner, taskName, name string, data []byte) error {
 	return r.dir.Write(taskName, allocdir.File{Path: path.Join(taskName, accountDir, name), Data: data, Mode: 0o644, UID: -1, GID: -1})
 }
@@ -119,7 +121,7 @@ func writeAccountFile(r *Runner, taskName, name string, data []byte) error {
 // Follow implements preparer. After the agent's restart, it listens where the task expects it.
 func (s *serviceAccount) Follow(in *instance) {
 	var port accountPort
-	if !in.restored || !s.r.dir.Unseal(s.task, accountRecord, &port) { // a reboot ends both the copy and the task
+	if !in.restored || !s.r.dir.Unseal(s.task, accountRecord, &port) { // a reboot loses the saved port, but also ends the task
 		return
 	}
 	s.replace(func(ctx context.Context) {
@@ -137,7 +139,7 @@ func (s *serviceAccount) Follow(in *instance) {
 	})
 }
 
-// Undo implements preparer. A listener would keep the allocation's network namespace alive.
+// Undo implements preparer. It closes the listener, which would otherwise keep the allocation's network namespace alive.
 func (s *serviceAccount) Undo() { s.replace(func(context.Context) {}) }
 
 // Close implements preparer.

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// detachTries, detachPause and detachTime bound the attempts to detach an ended allocation. After the last one,
-	// its end is reported to the servers anyway.
+	// detachTries, detachPause and detachTime limit the attempts to detach an ended allocation's network and volumes. If all
+	// attempts fail, the allocation is reported as ended anyway.
 	detachTries = 5
 	detachPause = 200 * time.Millisecond
 	detachTime  = 10 * time.Second
@@ -57,7 +57,7 @@ func (r *Runner) ensureAttached(ctx context.Context, b build) (*attach.Result, e
 // attachLocked calls the providers. The caller holds the lock.
 func (r *Runner) attachLocked(of attach.Alloc) error {
 	if err := of.Group.CheckBlocks(); err != nil {
-		return err // the job exceeds a limit, and was placed by a version that had none
+		return err // an older version, which did not have this limit, placed the job
 	}
 	h := &r.attachments
 	call, cancel := context.WithTimeout(r.startCtx, callTimeout)
@@ -137,8 +137,8 @@ func (r *Runner) restoreAttachments() {
 	})
 }
 
-// detach releases the allocation's network and volumes. It runs before the servers learn of the end, since they
-// may then assign its ports and volumes to others.
+// detach releases the allocation's network and volumes. It runs before the allocation is reported as ended, because the servers
+// may then assign its ports and volumes to other allocations.
 func (r *Runner) detach(ctx context.Context) {
 	began := time.Now()
 	for try := 1; ctx.Err() == nil; try++ {

@@ -15,7 +15,7 @@ import (
 // task has been healthy with the new values. The servers let the group's next instance apply the change once the
 // task's status report no longer lists it. Only the runner's loop touches a trial.
 type trial struct {
-	change *model.TemplateChange // nil without a trial; replaced, never changed
+	change *model.TemplateChange // nil if no trial is in progress; copied on write
 	// since is when the task was restarted or signalled with the new values; zero while its files are being rendered.
 	since time.Time
 	// rejected is set when the change script has failed. The trial then fails although the process keeps running.

@@ -37,7 +37,7 @@ type coreTask struct {
 	revive       bool
 	unhealthy    string // the failed check that caused the last restart
 	failure      string // if set, the task is stopped and fails with this message
-	failureEvent string // the event type to record with failure; "" means a setup failure
+	failureEvent string // the event type to record for failure; "" means a setup failure
 	routed       bool   // other nodes may still send new connections to its services
 }
 

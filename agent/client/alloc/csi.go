@@ -21,13 +21,13 @@ import (
 const (
 	// poststopPatience is how long a poststop task waits for a volume. Stopping the allocation does not end that wait.
 	poststopPatience = time.Minute
-	// slotPatience is how long the start of a task with a CSI volume counts against ParallelStarts. The driver opens
-	// the volume, which lasts as long as its server hangs.
+	// slotPatience is how long the start of a task with a CSI volume counts against ParallelStarts. The limit is needed because
+	// the driver blocks on opening the volume if the storage server hangs.
 	slotPatience = 3 * time.Second
 )
 
-// csiVolumes is the preparer of an allocation's CSI volumes. Every task waits for all of them, and the first one
-// has them mounted. They are unmounted when the allocation is detached.
+// csiVolumes is the preparer of an allocation's CSI volumes. The first task to start triggers the mounts, and every task waits
+// for all of them. The volumes are unmounted when the allocation is detached.
 type csiVolumes struct{ noSteps }
 
 // Fetch implements preparer.
@@ -60,7 +60,7 @@ func (csiVolumes) Fetch(ctx context.Context, p *startPlan) error {
 	return nil
 }
 
-// useOf describes the one mount that serves all claims of the allocation on a claim's volume.
+// useOf describes how the allocation mounts a claim's volume. All of its claims on that volume share one mount.
 func (p *startPlan) useOf(claim *model.VolumeClaim) csi.Use {
 	same := func(c *model.VolumeClaim) bool { return c.ID == claim.ID }
 	claims := p.assigned.alloc.Volumes
@@ -75,7 +75,7 @@ func (p *startPlan) useOf(claim *model.VolumeClaim) csi.Use {
 	return use
 }
 
-// addVolume gives the task a mounted volume wherever it asks for it.
+// addVolume adds a mounted volume to the task, at every destination that the task requests for it.
 func (p *startPlan) addVolume(claim model.VolumeClaim, target string, t csi.Task) (err error) {
 	if len(volume.Mounts(p.task, &claim)) == 0 {
 		return nil
@@ -89,7 +89,7 @@ func (p *startPlan) addVolume(claim model.VolumeClaim, target string, t csi.Task
 		switch {
 		case !block:
 			p.volumes.Mounts = append(p.volumes.Mounts, m)
-		case m.Named != "": // volume_path chooses among directories
+		case m.Named != "": // volume_path applies only to directories, not to block devices
 		case m.ReadOnly:
 			p.volumes.Devices = append(p.volumes.Devices, &plugins.DeviceNode{HostPath: m.HostPath, TaskPath: m.TaskPath, Permissions: "r"})
 		default:
@@ -108,7 +108,7 @@ func (p *startPlan) csiTask(ctx context.Context) (csi.Task, error) {
 	return csi.Task{AllocID: p.r.id, Task: p.task, Isolated: hook.Isolated(b.Caps), User: hook.NewEnv(b).Replace(p.task.User)}, nil
 }
 
-// attachments returns the task's part of the allocation's attachments, with what its preparers have added.
+// attachments returns the task's network and mounts, including those that its preparers have added.
 func (p *startPlan) attachments() *attach.Task {
 	all := p.attached.Task(p.task.Name)
 	if p.volumes == nil && p.plugin == nil {
@@ -125,7 +125,8 @@ func (p *startPlan) attachments() *attach.Task {
 			own.Devices = slices.Concat(own.Devices, more.Devices)
 		}
 	}
-	slices.SortStableFunc(own.Mounts, func(a, b *plugins.Mount) int { return strings.Compare(a.TaskPath, b.TaskPath) }) // outer mounts come first
+	// parent directories must be mounted first
+	slices.SortStableFunc(own.Mounts, func(a, b *plugins.Mount) int { return strings.Compare(a.TaskPath, b.TaskPath) })
 	return &own
 }
 

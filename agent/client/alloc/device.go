@@ -25,7 +25,7 @@ func (r *Runner) GrantedDevices(task string) []*model.AllocatedDeviceResource {
 	return nil
 }
 
-// Install implements preparer. A failure is retried, because plugins restart and files are rewritten.
+// Install implements preparer. Failures are retryable, because a device plugin may be restarting or a CDI file may be being rewritten.
 func (d *taskDevices) Install(ctx context.Context, p *startPlan) error {
 	caps := p.driver.Caps
 	got, err := d.r.deps.Devices.Reserve(ctx, d.r.GrantedDevices(p.task.Name), caps.ContainerEdits)
@@ -34,7 +34,7 @@ func (d *taskDevices) Install(ctx context.Context, p *startPlan) error {
 	}
 	p.config.DeviceEnv = got.Env
 	if caps.NoMounts && caps.FSIsolation == plugins.FSNone {
-		return nil // the task sees the machine's own files
+		return nil // without file system isolation, the task already sees the host's devices
 	}
 	p.config.Devices = append(p.config.Devices, got.Devices...)
 	p.config.Mounts = append(p.config.Mounts, got.Mounts...)
@@ -62,10 +62,10 @@ func (d *taskDevices) Follow(in *instance) {
 			select {
 			case <-in.ended:
 				release()
-			default: // the agent ends, and the task goes on
+			default: // the agent is shutting down, and the task keeps its devices
 			}
 		}()
-		reserved := !in.restored // plugins end with the agent, and new ones do not know what is in use
+		reserved := !in.restored // reserve again after an agent restart, which also restarts the plugins
 		for last := ""; ; {
 			why, changed := r.deps.Devices.Trouble(granted)
 			if why == "" && !reserved {

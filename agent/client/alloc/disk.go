@@ -112,7 +112,7 @@ func (r *Runner) awaited(hasHeir bool) bool {
 	return (hasHeir || groupOf(r.Assigned()).KeepsDisk() && time.Since(r.EndedAt()) < diskWait) && volume.HasDisk(r.dir.Path())
 }
 
-// writesAfter reports whether a must wait for b, which is stopping, before it may write to a volume.
+// writesAfter reports whether allocation a must wait for the stopping allocation b to end before writing to a volume.
 func writesAfter(a, b *model.Allocation) bool {
 	return slices.ContainsFunc(a.Volumes, func(c *model.VolumeClaim) bool {
 		return slices.ContainsFunc(b.Volumes, c.Excludes) || a.JobID == b.JobID && slices.ContainsFunc(b.Volumes, c.BothWrite)

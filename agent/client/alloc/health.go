@@ -15,14 +15,14 @@ type health struct {
 	deployment string
 	since      time.Time // when this agent first saw the allocation in the deployment
 	word       *model.AllocDeploymentStatus
-	why        string // names the check that made it unhealthy
+	why        string // the check that made the allocation unhealthy
 }
 
 // checkHealth sums up the checks of an allocation's services. The zero value means healthy.
 type checkHealth struct {
 	failing string    // why the checks do not pass; "" when they do
 	since   time.Time // when the last check started to pass
-	newest  string    // the name of that check
+	newest  string    // the name of the check that started to pass last
 	opening bool      // a service without checks is not listening on its port yet
 }
 
@@ -76,7 +76,7 @@ func (c *Core) Judge(o Order, now time.Time) bool {
 		c.health = health{deployment: a.DeploymentID, since: now}
 	}
 	if o.Held || o.Suspended {
-		c.health.since = now // time spent waiting for dependencies or a copy does not count towards the deadline
+		c.health.since = now // waiting for dependencies or a volume copy does not count towards the deadline
 	}
 	if a.DeploymentID == "" || u == nil || c.health.word != nil || a.Terminal() {
 		return false
@@ -105,7 +105,7 @@ func (c *Core) Judge(o Order, now time.Time) bool {
 // Health returns the verdict of Judge, or nil if there is none yet.
 func (c *Core) Health() *model.AllocDeploymentStatus { return c.health.word }
 
-// upSince returns since when all tasks that should be running have been. It returns false if one is not running.
+// upSince returns the time since which all required tasks have been running. It returns false if one of them is not running.
 func (c *Core) upSince() (time.Time, bool) {
 	var since time.Time
 	for _, t := range c.tasks {

@@ -30,7 +30,7 @@ type identities struct {
 	noSteps
 	r      *Runner
 	task   *model.Task
-	signed []token // from Fetch to Install, in the order of ExposedIdentities
+	signed []token // set by Fetch for Install, in the order of ExposedIdentities
 	socket apiSocket
 }
 

@@ -80,7 +80,7 @@ func (p *startPlan) obtain(ctx context.Context, images plugins.ImageKeeper, want
 	switch {
 	case loaded != "" && unavailable == nil:
 		return images.PullImage(ctx, &want, report)
-	case loaded != "" && strings.HasPrefix(name, "localhost/"): // no registry has it
+	case loaded != "" && strings.HasPrefix(name, "localhost/"): // localhost/ images are not in any registry
 		return nil, plugins.Recoverable(unavailable)
 	case name != "":
 		image, err = p.pullWithLogin(ctx, images, want, name, report)
@@ -95,7 +95,7 @@ func (p *startPlan) obtain(ctx context.Context, images plugins.ImageKeeper, want
 	return image, err
 }
 
-// pullWithLogin pulls the image with a name from its registry, with the cluster's credentials if there are any.
+// pullWithLogin pulls the named image from its registry, using the cluster's registry credentials if there are any.
 func (p *startPlan) pullWithLogin(ctx context.Context, images plugins.ImageKeeper, want plugins.ImagePull, name string,
 	report func(plugins.ImageProgress),
 ) (*plugins.Image, error) {
@@ -109,7 +109,7 @@ func (p *startPlan) pullWithLogin(ctx context.Context, images plugins.ImageKeepe
 		want.Username, want.Password = login.Username, login.Password
 	}
 	image, err := images.PullImage(ctx, &want, report)
-	if err != nil && unknown != nil && model.CodeOf(unknown) != model.CodeNotFound { // older servers have no logins
+	if err != nil && unknown != nil && model.CodeOf(unknown) != model.CodeNotFound { // older servers do not support registry logins
 		err = plugins.Recoverable(fmt.Errorf("%w; the servers did not say whether there is a registry login: %v", err, unknown))
 	}
 	return image, err

@@ -66,7 +66,7 @@ type groupSummary struct {
 	prestartDone  bool // prestart tasks succeeded, prestart sidecars have started
 	mainsStarted  bool
 	mainsDead     bool
-	othersDead    bool // all but poststop tasks
+	othersDead    bool // all tasks except poststop tasks have ended
 	anyStarted    bool
 	leaderAlive   bool // there is a leader and it has not ended
 	leaderEnded   bool

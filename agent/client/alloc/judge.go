@@ -13,9 +13,9 @@ type Verdict uint8
 
 // The verdicts.
 const (
-	Nothing Verdict = iota // it is already known, or has ended
-	Start                  // it is new
-	Update                 // the servers have changed it
+	Nothing Verdict = iota // the allocation is already known, or has ended
+	Start                  // the allocation is new
+	Update                 // the servers have changed the allocation
 )
 
 // Judge compares an assignment with the one that the node has, which is nil for none. stray is true if the
@@ -25,7 +25,7 @@ func Judge(have, next *msg.AssignedAlloc, stray bool) (Verdict, error) {
 	a := next.Alloc
 	if have == nil {
 		if a.ClientTerminal() && !stray {
-			return Nothing, nil // it has ended, and nothing of it is on this node
+			return Nothing, nil // the allocation has ended, and left nothing on this node
 		}
 		return Start, nil
 	}

@@ -12,17 +12,17 @@ import (
 // or an image. Each task has its own preparers, and the runner calls them in the order of
 // preparersFor. What all tasks of an allocation share, such as a network, is an attach.Provider instead.
 //
-// Fetch and Install run on the goroutine of a start, and again at every restart. They may wait for
-// long, because they hold no start slot. An error fails the start.
+// Fetch and Install run on the goroutine that starts the task, at the first start and at every restart. They may block for a
+// long time, because they do not count against ParallelStarts. An error fails the start.
 type preparer interface {
 	// Fetch runs before the driver's configuration is built, so that it can add to the task's environment.
 	Fetch(ctx context.Context, p *startPlan) error
 	// Install runs once the task's directory, p.driver and p.config are ready. It may change p.config.
 	Install(ctx context.Context, p *startPlan) error
-	// Follow is called on the loop when the task has started, or when a restarted agent has found it
-	// running. It must not block, and what it starts must end with the instance or the runner.
+	// Follow is called on the runner's loop when the task has started, or when a restarted agent has found it running. It must
+	// not block, and any goroutine that it starts must end with the instance or the runner.
 	Follow(in *instance)
-	// Undo is called on the loop when the allocation has ended, before the servers hear of that.
+	// Undo is called on the runner's loop when the allocation has ended, before that is reported to the servers.
 	Undo()
 	// Close frees what the preparer holds in this process. The task may still run.
 	Close()
@@ -31,10 +31,10 @@ type preparer interface {
 // preparersFor returns the preparers that a task needs. A new kind is added here.
 func (r *Runner) preparersFor(t *taskRun) []preparer {
 	var list []preparer
-	if t.task.CSIPluginConfig != nil { // before templates, which see its variable
+	if t.task.CSIPluginConfig != nil { // before templates, which can read the environment variable that it sets
 		list = append(list, &csiPlugin{r: r, t: t})
 	}
-	// A plugin does not wait for the volumes of its group unless it mounts one, because they may be its own.
+	// A CSI plugin task waits for its group's volumes only if it mounts one, because it may be the plugin that has to provide them.
 	waits := t.task.CSIPluginConfig == nil || len(t.task.VolumeMounts) > 0
 	if waits && slices.ContainsFunc(r.assigned.Alloc.Volumes, (*model.VolumeClaim).IsCSI) {
 		list = append(list, csiVolumes{})
@@ -46,7 +46,7 @@ func (r *Runner) preparersFor(t *taskRun) []preparer {
 		t.identities = &identities{r: r, task: t.task}
 		list = append(list, t.identities)
 	}
-	if w := t.task.Identity; w != nil && w.Kubernetes && r.deps.TaskConns != nil { // it adds to the variables of identities
+	if w := t.task.Identity; w != nil && w.Kubernetes && r.deps.TaskConns != nil { // after identities, whose environment variables it extends
 		list = append(list, &serviceAccount{r: r, task: t.task.Name})
 	}
 	if len(t.task.Artifacts) > 0 {
@@ -57,13 +57,13 @@ func (r *Runner) preparersFor(t *taskRun) []preparer {
 		list = append(list, &templateFiles{r: r, t: t})
 	}
 	list = append(list, imagePull{})
-	if len(r.GrantedDevices(t.task.Name)) > 0 { // last, so that no long download lies between reservation and start
+	if len(r.GrantedDevices(t.task.Name)) > 0 { // last, so that devices are not reserved during a long download
 		list = append(list, &taskDevices{r: r, t: t})
 	}
 	return list
 }
 
-// noSteps is embedded by preparers for the steps that they do not need.
+// noSteps provides no-op preparer methods, for preparers to embed.
 type noSteps struct{}
 
 func (noSteps) Fetch(context.Context, *startPlan) error   { return nil }

@@ -26,7 +26,7 @@ const (
 // serviceSpec is a service block with its variables and ports resolved for this allocation. It is immutable.
 type serviceSpec struct {
 	model.AllocService // without status and checks
-	// owner is the task that serves it; "" stands for the main tasks.
+	// owner is the task that runs the service; "" stands for the main tasks.
 	owner   string
 	weights model.ServiceWeights
 	// port is the address to probe in order to see whether the service is listening; nil if the agent cannot reach
@@ -211,9 +211,9 @@ func (v *resolver) route(out *serviceSpec, s *model.Service, need network.Need) 
 	case at.Path != "":
 		route.Local, out.port = endpoint(at.Address, at.Port), insideTarget(at, need.Sidecar)
 		if at.Direct || inside && at.HostPort == 0 && v.of.Group.NamedNetwork() != "" {
-			route.Remote = route.Local // the operator's network carries the address
+			route.Remote = route.Local // other nodes reach this address directly over the operator's network
 		}
-	case at.Address != "" && (advertise || at.HostPort == 0): // the driver has given it a network of its own
+	case at.Address != "" && (advertise || at.HostPort == 0): // the driver has given the task its own network
 		route.Local = endpoint(at.Address, at.Port)
 		if advertise {
 			route.Remote = route.Local

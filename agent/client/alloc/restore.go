@@ -27,7 +27,7 @@ func (r *Runner) restore(ctx context.Context) {
 	}
 }
 
-// resume follows a task again that was running when the agent stopped.
+// resume reattaches to a task that was running when the agent stopped.
 func (r *Runner) resume(ctx context.Context, t *taskRun) {
 	rec := &t.recorder.record
 	if t.status.Phase == task.Starting { // it has a handle, so it started just before the agent stopped

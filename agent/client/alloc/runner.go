@@ -20,8 +20,8 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// Runner runs one allocation. Its goroutine, the loop, owns the last group of fields. Other goroutines reach those
-// through post.
+// Runner runs one allocation. Its goroutine, called the loop, owns the last group of fields. Other goroutines access those
+// fields by calling post.
 type Runner struct {
 	deps *Deps
 	id   string
@@ -80,7 +80,7 @@ type taskRun struct {
 	cancel     context.CancelFunc // cancels the start that is under way
 	recorder   recorder
 	network    *plugins.NetworkOverride // the network that its driver has created, if any
-	preparers  []preparer               // set once, like the next two
+	preparers  []preparer               // set once, like identities and templates
 	identities *identities              // nil if the task has none
 	templates  *template.Set            // nil if the task has none
 	turns      []chan struct{}          // closed when the task is ready again after a template has restarted it
@@ -308,7 +308,7 @@ func (r *Runner) loop(ctx context.Context) {
 		case <-timer.C:
 			r.drain(ctx) // a task whose exit is already queued must not be judged healthy
 		case <-ctx.Done():
-			return // starts that are still waiting end with ctx; calls to drivers get startGrace
+			return // waiting starts are cancelled with ctx; driver calls get startGrace to finish
 		}
 	}
 }

@@ -25,7 +25,7 @@ const (
 	// openPatience is how long a service without checks stays pending while nothing listens on its port. The wait
 	// is limited because a third-party driver may forward the port without a socket that the agent can see.
 	openPatience = 10 * time.Second
-	// openPause is the first delay between probes of that port. Each further one is a quarter longer.
+	// openPause is the initial delay between probes of a service's port. The delay grows by a quarter each time.
 	openPause = 10 * time.Millisecond
 	// attachPause is the delay between attempts to change the network of a running allocation.
 	attachPause = 2 * time.Second
@@ -42,10 +42,10 @@ var worstFirst = []string{model.CheckCritical, model.CheckPending, model.CheckWa
 type services struct {
 	assigned *msg.AssignedAlloc
 	used     bool           // the allocation has or had service blocks
-	needs    []network.Need // the ports that the services of assigned need
+	needs    []network.Need // the ports that the current assignment's services need
 
 	given     *attach.Result // nil until the networks are attached
-	attached  []network.Need // the needs at the time of the last attach
+	attached  []network.Need // the value of needs at the last attach
 	attaching bool           // the networks are being changed
 	refused   bool           // the last change of the networks failed
 
@@ -328,7 +328,7 @@ func (r *Runner) publishServices() bool {
 		rec.Checks = maps.Clone(rec.Checks)
 		all.reported, records = append(all.reported, s.Service), append(records, rec)
 	}
-	for _, s := range all.leaving { // the next agent must not stop their tasks under requests either
+	for _, s := range all.leaving { // saved too, so that a restarted agent also waits for their requests to finish
 		rec := s.ServiceRecord
 		rec.Checks = nil
 		records = append(records, rec)

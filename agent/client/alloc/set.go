@@ -380,11 +380,11 @@ func (s *Set) Remove(ctx context.Context, id string) error {
 	return nil
 }
 
-// StopAll stops every task at once and waits for that. It is for an agent that leaves for good. CSI plugins stop
-// after the others, whose volumes they unmount.
+// StopAll stops every task at once, and waits until they have ended. It is for an agent that leaves the cluster permanently.
+// CSI plugins stop last, because they must unmount the other tasks' volumes.
 func (s *Set) StopAll(ctx context.Context) error {
 	s.mu.Lock()
-	// Until this node is gone, the servers may place the replacements on it.
+	// Refuse new allocations: until this node is gone, the servers may place replacements on it.
 	s.closed = true
 	var first, last []*Runner
 	for _, r := range s.runners {

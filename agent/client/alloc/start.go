@@ -33,7 +33,7 @@ type startPlan struct {
 	// These are filled in as the start proceeds.
 	attached *attach.Result
 	volumes  *attach.Task      // its CSI volumes; nil if the allocation has none
-	plugin   *attach.Task      // what it needs as a CSI plugin; nil if it is none
+	plugin   *attach.Task      // mounts and environment of a CSI plugin task; nil for other tasks
 	tokenEnv map[string]string // identity tokens, by environment variable
 	laid     *hook.Build       // see layOut
 	driver   *driverset.Driver
@@ -41,7 +41,7 @@ type startPlan struct {
 	release  func() // frees the start slot
 }
 
-// build is the part of an assignment that a start needs.
+// build is the part of an assignment that is needed to start a task.
 type build struct {
 	alloc *model.Allocation
 	job   *model.Job

@@ -13,13 +13,14 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// A suspension stops an allocation's tasks without ending it, so that its volumes can be copied or replaced. It is
-// a restart whose second half waits. The allocation keeps its place, and so can go on even on a draining node.
+// A suspension stops an allocation's tasks without ending the allocation, so that its volumes can be copied or replaced. It
+// works like a restart in which the new start is delayed. The allocation stays assigned to its node, so it can resume even if
+// the node is draining.
 
-// haltPoll is how often a caller that waits for a suspension looks at the tasks.
+// haltPoll is how often a caller that waits for a suspension checks whether the tasks have stopped.
 const haltPoll = 5 * time.Millisecond
 
-// suspend asks the running tasks to restart while the order suspends them. Core.desired keeps them down.
+// suspend stops the running tasks of a suspended allocation by requesting a restart. Core.desired then keeps them from starting again.
 func (c *Core) suspend(o Order) {
 	if !o.Suspended || o.stop() {
 		return
@@ -85,8 +86,8 @@ func (r *Runner) Suspended() bool {
 	return err == nil && halted && r.Assigned().Alloc.Suspended != ""
 }
 
-// AwaitSuspension returns once the given allocations write no more until the servers decide otherwise: each has
-// ended, or its suspension is on disk and its tasks have stopped.
+// AwaitSuspension waits until the given allocations have stopped writing, and cannot resume without the servers' permission.
+// Each one has then either ended, or saved its suspension to disk and stopped its tasks.
 func (s *Set) AwaitSuspension(ctx context.Context, req *msg.SuspensionRequest) (*msg.BoolResponse, error) {
 	for _, id := range req.AllocIDs {
 		r, err := s.awaitAssignment(ctx, id, req.Index)
@@ -106,7 +107,7 @@ func (s *Set) AwaitSuspension(ctx context.Context, req *msg.SuspensionRequest) (
 	return &msg.BoolResponse{Value: true}, nil
 }
 
-// awaitAssignment waits until the node knows what the servers decided about an allocation at a log index.
+// awaitAssignment waits until the node has received an allocation's assignment as of a Raft log index.
 func (s *Set) awaitAssignment(ctx context.Context, id string, index uint64) (*Runner, error) {
 	for ctx.Err() == nil {
 		r, err := s.Get(id)
@@ -138,7 +139,7 @@ func (r *Runner) awaitsServers(a *model.Allocation) bool {
 	return !r.deps.assigned.Load() && slices.ContainsFunc(a.Volumes, func(c *model.VolumeClaim) bool { return c.Standby })
 }
 
-// explainWait tells the tasks that were lost in a reboot why they do not start at once.
+// explainWait adds an event to the tasks that a reboot ended, to explain why they do not restart at once.
 func (r *Runner) explainWait() {
 	if !r.deps.Boot || !r.awaitsServers(r.Assigned().Alloc) {
 		return
@@ -150,8 +151,7 @@ func (r *Runner) explainWait() {
 	}
 }
 
-// confirmAll lets the allocations start that have waited for the servers' first full assignment. The caller holds
-// mu.
+// confirmAll releases the allocations that were waiting for the servers' first full assignment, so that they can start. The caller holds mu.
 func (s *Set) confirmAll() {
 	if s.deps.assigned.Swap(true) {
 		return

@@ -28,7 +28,7 @@ func (r *Runner) newTemplates(run *taskRun) *template.Set {
 	return template.New(template.Config{
 		Dir: r.dir, Task: t,
 		Watch: func(q msg.WatchQuery, changed func()) template.Handle {
-			answered := false // the watcher calls from one goroutine
+			answered := false // needs no lock, because the watcher calls back from one goroutine
 			return r.deps.Watcher.Watch(q, func() {
 				changed()
 				if answered && q.Kind == msg.WatchVariable {
@@ -79,7 +79,7 @@ func (f *templateFiles) Follow(in *instance) {
 		for ; ctx.Err() == nil; wake.Sleep(ctx, attachPause) {
 			var err error
 			if p.attached, err = r.ensureAttached(ctx, p.assigned); err != nil {
-				continue // restoreAttachments has logged it
+				continue // restoreAttachments has already logged the error
 			}
 			if _, b, err := p.describe(ctx); err == nil {
 				b.Env = hook.NewEnv(b)

@@ -17,15 +17,15 @@ import (
 type follower struct {
 	r       *Runner
 	index   int
-	name    string // of the task
+	name    string // the task's name
 	driver  string
 	in      *instance
 	began   time.Time // the instance's output is not older than this
 	recover bool      // the driver must recover the task first
-	tried   int       // counts the answers "task not found"
+	tried   int       // how often the driver has answered "task not found"
 }
 
-// follow starts the goroutines that accompany an instance until it ends.
+// follow starts the goroutines that monitor an instance until it ends.
 func (r *Runner) follow(t *taskRun, in *instance) {
 	f := &follower{r: r, index: t.index, name: t.task.Name, driver: t.task.Driver, in: in, began: t.status.LastRestart, recover: in.restored}
 	in.known = make(chan struct{})
@@ -224,7 +224,7 @@ func (r *Runner) dispose(ctx context.Context, t *taskRun) {
 	gone := t.gone
 	rec := &t.recorder
 	r.wg.Go(func() {
-		defer r.post(event{task: -1}) // wake the loop, which may be waiting for gone
+		defer r.post(event{task: -1}) // wake the loop, which may be waiting for the task to be destroyed
 		defer close(gone)
 		if err == nil {
 			err = waitFor(ctx, done)

@@ -60,7 +60,7 @@ type Dir struct {
 	sealing sync.Mutex
 }
 
-// New names the directory of an allocation; nothing is created.
+// New returns the Dir of an allocation, without creating anything on disk.
 func New(base, allocID string) (*Dir, error) {
 	if !plain(allocID) {
 		return nil, model.Errorf(model.CodeInvalid, "allocation id %q cannot be a directory", allocID)
@@ -85,7 +85,7 @@ func (d *Dir) LogPath() string { return filepath.Join(d.path, Shared, Logs) }
 // TaskPath returns the path of a task's directory.
 func (d *Dir) TaskPath(task string) string { return filepath.Join(d.path, task) }
 
-// PrivatePath returns the path of the part of a task's directory that only the agent enters.
+// PrivatePath returns the path of a task's private directory, which only the agent can access.
 func (d *Dir) PrivatePath(task string) string { return filepath.Join(d.path, task, Private) }
 
 // Exists reports whether the directory is there.
@@ -94,7 +94,7 @@ func (d *Dir) Exists() bool {
 	return err == nil && info.IsDir()
 }
 
-// Open opens the directory for confined access; the caller closes it.
+// Open returns a handle that confines file access to the directory. The caller must close it.
 func (d *Dir) Open() (*os.Root, error) {
 	root, err := os.OpenRoot(d.path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -195,8 +195,8 @@ func build(path string, entries []entry) error {
 	return nil
 }
 
-// setMode sets the mode of a directory. A task may have put a link in its place, which root must
-// not follow: a new directory replaces it.
+// setMode sets the mode of a directory. If a task has replaced the directory with a symlink, which root must not follow, the
+// link is replaced with a new directory.
 func setMode(path string, mode os.FileMode) error {
 	open := func() (*os.File, error) {
 		return os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECTORY|syscall.O_NOFOLLOW, 0)

@@ -15,8 +15,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/shim/tasks"
 )
 
-// Remove deletes the directory with all that is in it. One that is not there
-// is fine.
+// Remove deletes the directory and its contents. A missing directory is not an error.
 func (d *Dir) Remove() error {
 	if err := d.unmount(); err != nil {
 		return err
@@ -24,15 +23,15 @@ func (d *Dir) Remove() error {
 	return os.RemoveAll(d.path)
 }
 
-// DropIPC frees the IPC namespace and the /dev/shm that the allocation's tasks have shared.
-// What it cannot unmount is left to Remove.
+// DropIPC frees the IPC namespace and the /dev/shm that the allocation's tasks have shared. Mounts that it fails to unmount are
+// left for Remove.
 func (d *Dir) DropIPC() {
 	for _, name := range []string{tasks.GroupIPCNamespace, tasks.GroupShm} {
 		_ = unix.Unmount(filepath.Join(d.path, tasks.GroupIPC, name), unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
 	}
 }
 
-// unmount detaches what is mounted below the directory, innermost first.
+// unmount detaches all mounts below the directory, innermost first.
 func (d *Dir) unmount() error {
 	real, err := filepath.EvalSymlinks(d.path)
 	if errors.Is(err, fs.ErrNotExist) {

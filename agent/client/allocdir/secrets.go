@@ -22,7 +22,7 @@ const (
 	keyBytes = 32
 )
 
-// SecretsPath returns what the task sees as secrets/, as a path in the allocation's directory.
+// SecretsPath returns the path, within the allocation's directory, of the directory that the task sees as secrets/.
 func (d *Dir) SecretsPath(task string) string {
 	return path.Join(task, tasks.Secrets(d.TaskPath(task)))
 }

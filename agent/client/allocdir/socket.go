@@ -11,7 +11,8 @@ import (
 // APISocket is the name of the socket in secrets/ that leads to the HTTP API.
 const APISocket = "api.sock"
 
-// ListenAPI replaces a task's socket. It follows no link, because the task may be running.
+// ListenAPI creates a task's API socket, replacing any old one. It does not follow symlinks, because the task may be running
+// and could plant one.
 func (d *Dir) ListenAPI(task string) (*net.UnixListener, error) {
 	dir, err := d.descend(d.SecretsPath(task), nil)
 	if err != nil {
@@ -24,7 +25,7 @@ func (d *Dir) ListenAPI(task string) (*net.UnixListener, error) {
 	if err != nil {
 		return nil, err
 	}
-	l.SetUnlinkOnClose(false) // the descriptor's number will be reused
+	l.SetUnlinkOnClose(false) // the path contains a file descriptor number, which will be reused
 	if err := shareSocket(dir); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
@@ -33,7 +34,7 @@ func (d *Dir) ListenAPI(task string) (*net.UnixListener, error) {
 
 func fdPath(fd int) string { return fmt.Sprint("/proc/self/fd/", fd) }
 
-// shareSocket lets every user connect who may enter the directory.
+// shareSocket opens the socket to every user who can enter its directory.
 func shareSocket(dir int) error {
 	fd, err := unix.Openat(dir, APISocket, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {

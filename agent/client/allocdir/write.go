@@ -16,15 +16,15 @@ import (
 
 // File is a file that the agent writes for a task.
 type File struct {
-	Path     string // clean, in the allocation's directory
+	Path     string // a cleaned path, relative to the allocation's directory
 	Data     []byte
 	Mode     os.FileMode
 	UID, GID int // -1 means the task's user or group
-	// InPlace keeps the inode, since a mount of the single file would not see a new one.
+	// InPlace overwrites the file instead of replacing it, because a bind mount of the single file would not see a new inode.
 	InPlace bool
 }
 
-// Write replaces a file atomically, unless InPlace is set. It follows no link, because tasks run meanwhile.
+// Write replaces a file atomically, unless InPlace is set. It does not follow symlinks, which running tasks could plant.
 func (d *Dir) Write(task string, f File) error {
 	var owner unix.Stat_t
 	if err := unix.Lstat(path.Join(d.path, d.SecretsPath(task)), &owner); err != nil {
@@ -64,7 +64,7 @@ func (d *Dir) Write(task string, f File) error {
 	return err
 }
 
-// Read reads a file of at most limit bytes, and follows no link.
+// Read reads a file of at most limit bytes, without following symlinks.
 func (d *Dir) Read(name string, limit int64) ([]byte, error) {
 	dir, err := d.descend(path.Dir(name), nil)
 	if err != nil {
@@ -107,7 +107,7 @@ func (d *Dir) descend(dir string, owner *unix.Stat_t) (int, error) {
 func openPlain(dir int, name string, flags int) (*os.File, error) {
 	var st unix.Stat_t
 	plain := func() bool { return st.Mode&unix.S_IFMT == unix.S_IFREG && st.Nlink <= 1 }
-	if unix.Fstatat(dir, name, &st, unix.AT_SYMLINK_NOFOLLOW) != nil || plain() { // opening a device may act on it
+	if unix.Fstatat(dir, name, &st, unix.AT_SYMLINK_NOFOLLOW) != nil || plain() { // check the type first, because opening a device can have side effects
 		fd, err := unix.Openat(dir, name, flags|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_NOCTTY|unix.O_CLOEXEC, 0o600)
 		if err != nil {
 			return nil, &os.PathError{Op: "open", Path: name, Err: err}

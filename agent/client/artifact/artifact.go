@@ -42,13 +42,13 @@ import (
 // Config holds the operator's settings for artifact downloads. A limit of 0 means unlimited.
 type Config struct {
 	HTTPTimeout, GitTimeout time.Duration
-	// StallTimeout ends a download that gets no byte for so long.
+	// StallTimeout aborts a download that receives no data for this long.
 	StallTimeout          time.Duration
 	MaxBytes, MaxUnpacked int64
 	MaxFiles              int
 	// LocalPaths are the directories of the node that jobs may copy from.
 	LocalPaths []string
-	// Env names variables of the agent that the process gets, besides those for proxies and TLS.
+	// Env lists the agent's environment variables to pass to the fetcher process, besides those for proxies and TLS.
 	Env        []string
 	Unconfined bool
 }
@@ -67,8 +67,8 @@ type response struct {
 
 const inherited = "PATH HOME HTTP_PROXY HTTPS_PROXY NO_PROXY http_proxy https_proxy no_proxy SSL_CERT_FILE SSL_CERT_DIR"
 
-// Fetch brings an interpolated artifact to its RelativeDest, a path in the allocation's
-// directory. An error that may go away is plugins.Recoverable.
+// Fetch downloads an interpolated artifact to its RelativeDest, a path in the allocation's directory. Transient errors are
+// marked plugins.Recoverable.
 func Fetch(ctx context.Context, c Config, dir *allocdir.Dir, task string, a *model.TaskArtifact) error {
 	root, err := dir.Open()
 	if err != nil {
@@ -96,11 +96,12 @@ func Fetch(ctx context.Context, c Config, dir *allocdir.Dir, task string, a *mod
 	return install(root, task, path.Join(stage, got), a)
 }
 
-// mayRunErrands reports whether the agent is root and can take plugins.ErrandGroup, which a user namespace may lack.
+// mayRunErrands reports whether the agent is root and can switch to the group id plugins.ErrandGroup, which may not be mapped
+// in a user namespace.
 var mayRunErrands = sync.OnceValue(func() bool {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	was, _ := unix.SetfsgidRetGid(plugins.ErrandGroup) // it tells of a failure only by the next result
+	was, _ := unix.SetfsgidRetGid(plugins.ErrandGroup) // setfsgid reports no errors, so the next call's result shows if it worked
 	taken, _ := unix.SetfsgidRetGid(was)
 	return os.Geteuid() == 0 && taken == plugins.ErrandGroup
 })
@@ -141,7 +142,7 @@ func launch(ctx context.Context, o request, stage string) (string, error) {
 	if mayRunErrands() {
 		cmd.SysProcAttr.Credential = &syscall.Credential{Gid: plugins.ErrandGroup, NoSetGroups: true}
 	}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // the whole group, to include git
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // kill the whole process group, to include git
 	output, err := cmd.Output()
 	var out response
 	switch {

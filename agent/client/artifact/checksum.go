@@ -20,7 +20,7 @@ const maxSums = 4 << 20
 
 var hashes = map[string]func() hash.Hash{"md5": md5.New, "sha1": sha1.New, "sha256": sha256.New, "sha512": sha512.New}
 
-// checksum compares what is written to it with want, unless that is empty.
+// checksum hashes the data written to it, and compares the hash with want unless want is empty.
 type checksum struct {
 	hash.Hash
 	kind, want string
@@ -33,7 +33,7 @@ func (c checksum) verify() error {
 	return nil
 }
 
-// checksum reads the option: KIND:HEX, HEX alone, or file:URL.
+// checksum parses the checksum option: KIND:HEX, HEX alone, or file:URL.
 func (s *source) checksum() (checksum, error) {
 	text, given := s.options["checksum"]
 	if !given {

@@ -30,7 +30,7 @@ func (s *source) clone() error {
 	clone := []string{"clone", "--quiet"}
 	if n, err := strconv.Atoi(depth); depth != "" && (err != nil || n < 0) || strings.HasPrefix(ref, "-") {
 		return errors.New("depth must be a number, and ref a branch, tag or commit")
-	} else if n > 0 && !commitID().MatchString(ref) { // a commit may lie at any depth
+	} else if n > 0 && !commitID().MatchString(ref) { // a shallow clone may not contain a given commit
 		clone = append(clone, "--depth="+depth)
 		if ref != "" {
 			clone = append(clone, "--branch="+ref)
@@ -61,7 +61,7 @@ func (s *source) clone() error {
 	return nil
 }
 
-// gitEnv keeps credentials in the environment, so that no process list or .git/config has them.
+// gitEnv returns the environment for git. It carries the credentials, so that they appear neither in the process list nor in .git/config.
 func (s *source) gitEnv() (env []string, address string, err error) {
 	u := *s.url
 	settings := [][2]string{

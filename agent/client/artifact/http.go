@@ -50,7 +50,7 @@ func (s *source) get(u *url.URL) (io.ReadCloser, error) {
 	_ = headers(req, nil) // it fails on redirects only
 	resp, err := client.Do(req)
 	if err != nil {
-		return nil, retryable{errors.Unwrap(err)} // without the URL
+		return nil, retryable{errors.Unwrap(err)} // unwrap to keep the URL out of the message
 	}
 	if resp.StatusCode != http.StatusOK {
 		resp.Body.Close()
@@ -67,7 +67,7 @@ func (s *source) get(u *url.URL) (io.ReadCloser, error) {
 
 // isGzipFile reports whether the artifact itself is said to be compressed with gzip.
 func (s *source) isGzipFile() bool {
-	format, _ := s.format() // unpack reports a wrong one
+	format, _ := s.format() // unpack reports an invalid format
 	return strings.HasSuffix(format, "gz") || format == "" && slices.Contains([]string{".gz", ".tgz"}, path.Ext(s.name()))
 }
 

@@ -16,7 +16,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// install moves from to the artifact's destination. Directories are merged.
+// install moves the downloaded file or directory at path from to the artifact's destination. Directories are merged.
 func install(root *os.Root, task, from string, a *model.TaskArtifact) error {
 	source, err := descend(root, path.Dir(from))
 	if err != nil {
@@ -73,7 +73,7 @@ func descend(root *os.Root, dir string) (*os.File, error) {
 		parent := at
 		made := unix.Mkdirat(int(parent.Fd()), name, 0o755) == nil
 		if at, err = openDir(parent, name); err == nil && made {
-			_ = at.Chmod(0o755) // whatever the umask
+			_ = at.Chmod(0o755) // override the umask
 		}
 		parent.Close()
 	}

@@ -50,7 +50,7 @@ func Main(args []string) (handled bool) {
 	return true
 }
 
-// confine lets the calling thread write below its working directory, and to /dev/null.
+// confine restricts the calling thread's writes to its working directory tree and /dev/null.
 func confine() error {
 	abi, _, errno := unix.Syscall(unix.SYS_LANDLOCK_CREATE_RULESET, 0, 0, unix.LANDLOCK_CREATE_RULESET_VERSION)
 	if errno != 0 {

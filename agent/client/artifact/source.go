@@ -135,7 +135,7 @@ func (s *source) fetch() error {
 		return err
 	}
 	defer in.Close()
-	// A download has no mode, and is often the task's command.
+	// A download has no file mode. Make it executable, because it is often the task's command.
 	mode := os.FileMode(0o755)
 	if f, ok := in.(*os.File); ok {
 		info, err := f.Stat()
@@ -158,7 +158,7 @@ func (s *source) fetch() error {
 	if err = cmp.Or(err, check.verify()); err != nil {
 		return err
 	}
-	// A header of a few bytes can ask a decompressor for gigabytes.
+	// Limit memory, because a header of a few bytes can make a decompressor allocate gigabytes.
 	err = watchdog.WithinMemory(func() error { return s.unpack(io.NewSectionReader(f, 0, size), mode) })
 	if errors.Is(err, watchdog.ErrMemory) {
 		return fmt.Errorf("cannot unpack it: %w; compress it with a smaller window or dictionary", err)
@@ -166,7 +166,7 @@ func (s *source) fetch() error {
 	return err
 }
 
-// name returns what the fetched file is called.
+// name returns the name of the fetched file.
 func (s *source) name() string {
 	if name := path.Base(cmp.Or(s.options["filename"], s.url.Path)); name != "." && filepath.IsLocal(name) {
 		return name

@@ -32,7 +32,7 @@ var formats = strings.Fields("tar.gz tar.bz2 tar.xz tar.zst tgz tbz2 txz tzst ta
 // maxPath bounds the name of an entry and the target of a link, as Linux does.
 const maxPath = 4096
 
-// maxZstdWindow is what the program zstd accepts by default.
+// maxZstdWindow is the largest window size that the zstd program accepts by default.
 const maxZstdWindow = 128 << 20
 
 // budget counts usage against one of the operator's limits.
@@ -73,7 +73,7 @@ func (s *source) format() (string, error) {
 	return "", nil
 }
 
-// unpacker writes entries into the tree.
+// unpacker extracts archive entries into the tree directory.
 type unpacker struct {
 	root         *untar.Writer
 	bytes, files *budget
@@ -135,7 +135,7 @@ func decompress(r io.Reader, format string) (io.Reader, error) {
 func (u unpacker) tar(r io.Reader) error {
 	err := untar.Each(context.Background(), r, u.put)
 	if err == nil {
-		_, err = io.Copy(u.bytes, r) // the compression's checksum comes last
+		_, err = io.Copy(u.bytes, r) // read to the end, so that the decompressor verifies its checksum
 	}
 	return err
 }
@@ -150,7 +150,7 @@ func (u unpacker) zip(in *io.SectionReader) error {
 		if err != nil {
 			return err
 		}
-		// Windows writes backslashes, and no modes.
+		// Archives made on Windows have backslashes in their paths, and no file modes.
 		h := &tar.Header{Typeflag: tar.TypeReg, Name: strings.ReplaceAll(f.Name, `\`, "/"), Mode: int64(cmp.Or(f.Mode().Perm(), 0o644)), ModTime: f.Modified}
 		if f.Mode().IsDir() || strings.HasSuffix(h.Name, "/") {
 			h.Typeflag = tar.TypeDir

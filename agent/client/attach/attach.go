@@ -109,7 +109,7 @@ type Task struct {
 	DNS     *plugins.DNSConfig
 	// Ports are the ports that the task listens on, by label, where these differ from the allocated ones.
 	Ports map[string]int
-	// Host is the host's address as seen from the task's network; "" on the host's network.
+	// Host is the host's address as seen from the task's network. It is "" if the task uses the host's network.
 	Host string
 	// Direct is the address at which others reach the task's ports, if the node does not publish them.
 	Direct string

@@ -44,7 +44,7 @@ const (
 	pollInterval = 500 * time.Millisecond
 	// retryPause is the delay before a failed update of the plugin is retried.
 	retryPause = 2 * time.Second
-	// syncTimeout bounds a plugin that hangs.
+	// syncTimeout limits a call to the plugin, in case it hangs.
 	syncTimeout = time.Minute
 )
 
@@ -64,11 +64,11 @@ type Config struct {
 	Peer func(nodeID string) (alive bool, unserved uint64)
 	// Plugin waits for the network plugin; done closes when its process has ended.
 	Plugin func(context.Context) (n plugins.Network, done <-chan struct{}, err error)
-	// Routes hands the ingress its part of the catalogue, and returns once that is in use.
+	// Routes passes the routing part of the catalogue to the ingress, and returns once the ingress uses it.
 	Routes func(context.Context, *routes.Catalog)
-	// Mesh does the same for the node's end of the cluster's network.
+	// Mesh passes peer changes to the node's end of the cluster's network, and returns once they are applied.
 	Mesh func(context.Context, *peering.Change)
-	// Guard hands the node's guard its part, and does not wait.
+	// Guard passes the network policies to the node's netpolicy.Guard, without waiting for them to be applied.
 	Guard func(*netpolicy.Catalog)
 	// Foreign reports whether the servers belong to a different cluster than this node.
 	Foreign func() bool
@@ -100,7 +100,7 @@ type Catalog struct {
 	problem  string
 }
 
-// New makes an empty copy.
+// New returns an empty Catalog.
 func New(cfg Config) *Catalog {
 	c := &Catalog{
 		cfg: cfg, updated: make(chan struct{}, 1), unsaved: make(chan struct{}, 1), advanced: make(chan struct{}), unservedChanged: make(chan struct{}, 1),
@@ -164,7 +164,7 @@ func (c *Catalog) SetDraining(ids []string) {
 	c.advance()
 }
 
-// advance wakes those who wait for Synced. The caller holds c.mu.
+// advance wakes the goroutines that wait on the channel from Synced. The caller holds c.mu.
 func (c *Catalog) advance() {
 	close(c.advanced)
 	c.advanced = make(chan struct{})
@@ -212,7 +212,7 @@ func (c *Catalog) Run(ctx context.Context) error {
 				continue
 			}
 		case <-tick.C:
-			if !c.refreshLocal() || process == nil { // after a failed update, the retry timer decides
+			if !c.refreshLocal() || process == nil { // a failed update is repeated only when the retry timer fires
 				continue
 			}
 		case <-process:
@@ -273,7 +273,7 @@ func (c *Catalog) sync(ctx context.Context, told <-chan struct{}) (process <-cha
 	if guarded != nil {
 		c.cfg.Guard(guarded)
 	}
-	if peers != nil { // first, so that the tunnel is there for the instances behind it
+	if peers != nil { // update peers first, so that tunnels exist before traffic is routed into them
 		c.cfg.Mesh(ctx, peers)
 	}
 	if routed != nil {
@@ -334,7 +334,7 @@ func (c *Catalog) finishSync(index uint64, problem string) {
 	c.cfg.ProblemChanged()
 }
 
-// Clear takes all services off the machine, after Run, when the node leaves for good.
+// Clear removes all services from the machine. Call it after Run has returned, when the node leaves the cluster permanently.
 func (c *Catalog) Clear(ctx context.Context) error {
 	if err := c.forget(); err != nil {
 		c.cfg.Logger.Warn("cannot remove the last catalogue", "error", err)

@@ -15,7 +15,7 @@ type meshView struct {
 	config *mesh.Config
 	peers  map[string]*mesh.Peer
 	down   map[string]bool
-	// pending is what the node's end of the network has yet to be told, or nil.
+	// pending holds the changes that have not been passed to Config.Mesh yet, or is nil.
 	pending *peering.Change
 }
 
@@ -59,7 +59,7 @@ func (v *view) applyMesh(u *msg.CatalogUpdate) {
 			for name := range v.services {
 				v.changed[name] = true
 			}
-		// A node's blocks are here before its instances use them, so a node that merely joins changes no service.
+		// A node's address blocks arrive before its instances use them, so no service changes when a node merely joins.
 		case was == nil && len(row.Aliases) > 0, was != nil && (next == nil || !maps.Equal(was.Aliases, next.Aliases)):
 			v.touchNode(row.NodeID)
 		}
@@ -79,7 +79,7 @@ func (m *meshView) take(full bool) *peering.Change {
 	return pending
 }
 
-// addTo adds the view to a full update that has its nodes.
+// addTo adds the network's configuration and peers to a full update. u.Nodes must already be filled in.
 func (m *meshView) addTo(u *msg.CatalogUpdate) {
 	u.Mesh = m.config
 	u.Peers = slices.Collect(maps.Values(m.peers))

@@ -12,7 +12,7 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// namesAddresses reports whether a route leads to an address that a job's author wrote.
+// namesAddresses reports whether any route leads to an address that is set explicitly in a job.
 func namesAddresses(c *routes.Catalog) bool {
 	for _, s := range c.Services {
 		if slices.ContainsFunc(s.Instances, func(i routing.Instance) bool { return i.Claimed }) {
@@ -22,7 +22,8 @@ func namesAddresses(c *routes.Catalog) bool {
 	return slices.ContainsFunc(c.Entries, (*routing.Entry).AsksOutside)
 }
 
-// claimed is routing.Claimed. The servers have not judged an endpoint that this node has added while they are away.
+// claimed returns the servers' result of routing.Claimed for an endpoint. It computes the result locally for an endpoint that
+// this node added while the servers were unreachable.
 func (s *service) claimed(e *msg.CatalogEndpoint) bool {
 	if known := s.endpoints[e.ID]; known != nil && known.Route.Local == e.Route.Local {
 		return known.Claimed
@@ -30,7 +31,7 @@ func (s *service) claimed(e *msg.CatalogEndpoint) bool {
 	return routing.Claimed(e.Route, nil, nil)
 }
 
-// owners says whose the addresses are that this node can reach, and returns the number of its machine.
+// owners returns the owners of the addresses that this node can reach, and this machine's number in that table.
 func (v *view) owners() (o *routing.Owners, self int) {
 	o = routing.NewOwners(v.addresses)
 	if v.mesh.config != nil {

@@ -21,8 +21,8 @@ type policyView struct {
 	instances map[string]*policy.Instance
 
 	parsed  *policy.Set // nil after a change to policies
-	changed bool        // the guard has yet to be told of something
-	// routed is what the guard was last told. registered is set if an endpoint has changed since.
+	changed bool        // there are changes that netpolicy.Guard has not received
+	// routed lists the ports that were last passed to netpolicy.Guard. registered is set if an endpoint has changed since then.
 	routed     []netpolicy.Routed
 	registered bool
 }
@@ -60,7 +60,7 @@ func (p *policyView) addTo(u *msg.CatalogUpdate) {
 	}
 }
 
-// guarded returns a new catalogue for the node's guard, or nil if the last one still holds.
+// guarded returns a new catalogue for the node's netpolicy.Guard, or nil if nothing has changed.
 func (v *view) guarded() *netpolicy.Catalog {
 	p := &v.policy
 	if !p.changed && !p.registered {
@@ -90,7 +90,7 @@ func (v *view) guarded() *netpolicy.Catalog {
 		Peers: maps.Clone(v.mesh.peers), Routed: routed}
 }
 
-// routedPorts lists the ports on this node to which routes lead, also those of instances that are not ready.
+// routedPorts lists the ports on this node that are targets of routes, including those of instances that are not ready.
 func (v *view) routedPorts() (routed []netpolicy.Routed) {
 	add := func(namespace, name string, serves func(*msg.CatalogEndpoint) bool) {
 		s := v.services[plugins.ServiceName{Namespace: namespace, Name: name}]

@@ -19,7 +19,7 @@ type ingressView struct {
 	settings     msg.CatalogIngress
 
 	changed   bool            // one of the fields above has changed since published was made
-	published *routes.Catalog // what the ingress was last given, or nil
+	published *routes.Catalog // the catalogue last passed to the ingress, or nil
 }
 
 func newIngressView() ingressView {
@@ -45,7 +45,7 @@ func (v *ingressView) apply(u *msg.CatalogUpdate) {
 	v.changed = v.changed || len(u.Routes)+len(u.Certificates) > 0 || u.Ingress != nil
 }
 
-// addTo adds the view to a full update. Challenges are left out, because they are over by the time that it is read.
+// addTo adds the view to a full update. ACME challenges are left out, because they will have ended by the time the saved update is read.
 func (v *ingressView) addTo(u *msg.CatalogUpdate) {
 	u.Ingress = new(v.settings)
 	for key, e := range v.entries {
@@ -56,8 +56,8 @@ func (v *ingressView) addTo(u *msg.CatalogUpdate) {
 	}
 }
 
-// routes returns a new catalogue for the ingress, or nil if the last one still holds. update is the plugin's next
-// update, which says what services have changed; it may be nil.
+// routes returns a new catalogue for the ingress, or nil if nothing has changed. update is the plugin's next update, which
+// lists the changed services; it may be nil.
 func (v *view) routes(update *plugins.ServiceUpdate) *routes.Catalog {
 	last := v.ingress.published
 	if last != nil && !v.ingress.changed && (update == nil || len(last.Entries) == 0) {
@@ -111,7 +111,7 @@ func unchanged(services map[string]*routing.Service, update *plugins.ServiceUpda
 	return services
 }
 
-// routedServices returns the services that entries name, and reuses those in known.
+// routedServices returns the services that the route entries refer to. Services that are in known are reused.
 func (v *view) routedServices(entries []*routing.Entry, known map[string]*routing.Service) map[string]*routing.Service {
 	out := map[string]*routing.Service{}
 	add := func(namespace, name string) {

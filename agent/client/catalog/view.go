@@ -27,8 +27,8 @@ type view struct {
 	ingress   ingressView
 	mesh      meshView
 	policy    policyView
-	restored  bool   // it is from the file, not from the servers
-	local     *local // nil while a leader keeps it current
+	restored  bool   // the view was loaded from disk, not received from the servers
+	local     *local // nil while a leader keeps the catalogue current
 
 	// Changes that have not been sent to the plugin yet.
 	changed        map[plugins.ServiceName]bool
@@ -47,7 +47,7 @@ func newView(self, addresses string) *view {
 		away: map[string]time.Time{}, doubtful: map[string]bool{}, changed: map[plugins.ServiceName]bool{}, ingress: newIngressView(),
 		mesh: newMeshView(), policy: newPolicyView(),
 	}
-	v.addresses, _ = netip.ParsePrefix(addresses) // none before the first service
+	v.addresses, _ = netip.ParsePrefix(addresses) // there is no address range until the first service exists
 	return v
 }
 

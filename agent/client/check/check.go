@@ -1,6 +1,6 @@
 // Package check runs the health checks of services.
 //
-// A Probe asks once. A Monitor repeats it and turns its results into a status.
+// A Probe runs a check once. A Monitor runs a Probe repeatedly, and turns the results into a status.
 //
 // Contract:
 //
@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	// maxOutput bounds the output that the node keeps, maxLine what it reports.
+	// maxOutput limits the check output that the node keeps, and maxLine the output that it reports.
 	maxOutput = 4 << 10
 	maxLine   = 200
 	// The pause between early probes is the check's age divided by earlyShare, and at least earlyPause. Script
@@ -65,7 +65,7 @@ type State struct {
 // Ready reports whether an instance with this status gets connections.
 func Ready(status string) bool { return status == model.CheckPassing || status == model.CheckWarning }
 
-// Monitor follows one check of one instance.
+// Monitor repeatedly runs one check of one instance.
 type Monitor struct {
 	spec  *model.ServiceCheck
 	probe Probe
@@ -83,7 +83,7 @@ func NewMonitor(spec *model.ServiceCheck, probe Probe, from State) *Monitor {
 	return &Monitor{spec: spec, probe: probe, state: from, last: Result{Status: from.Status, Output: from.Output, At: time.Unix(0, from.Since)}}
 }
 
-// Last returns the newest result. Any goroutine may ask.
+// Last returns the latest result. It is safe for concurrent use.
 func (m *Monitor) Last() Result {
 	m.mu.Lock()
 	defer m.mu.Unlock()

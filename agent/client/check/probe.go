@@ -26,7 +26,7 @@ import (
 const (
 	userAgent    = "Steppe Health Check"
 	maxRedirects = 10
-	// maxRead bounds the header and the body that are read of an answer.
+	// maxRead limits how much of a response's header and body is read.
 	maxRead = 64 << 10
 	// minSecret is the minimum length at which a single word of a header's value is redacted.
 	minSecret = 8
@@ -129,7 +129,7 @@ func probeHTTP(ctx context.Context, c *model.ServiceCheck, address string, dial 
 	defer resp.Body.Close()
 	r := Result{Status: model.CheckCritical, Code: resp.StatusCode}
 	r.Output = join(shown, fmt.Sprint(r.Code, " ", http.StatusText(r.Code)))
-	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxRead)) // the status decides, also where the body breaks off
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxRead)) // the status code decides the result, even if reading the body fails
 	switch {
 	case r.Code >= http.StatusOK && r.Code < http.StatusBadRequest:
 		r.Status = model.CheckPassing

@@ -1,8 +1,8 @@
-// Package csi is a node's part in CSI volumes. It watches the tasks that are CSI plugins, mounts the volumes that
-// allocations claim, and answers the leader's calls. The NFS client and the storage plugins of plugin_dir are used
-// in the same way, although they are not tasks.
+// Package csi implements the node side of CSI volumes. It watches the tasks that are CSI plugins, mounts the volumes that
+// allocations claim, and answers the leader's calls. The NFS client and the storage plugins of plugin_dir are used in the same
+// way, although they are not tasks.
 //
-// All of it is below one directory, which exists only once it is needed:
+// All of the package's files are below one directory, which is created on first use:
 //
 //	run/TASK/s/csi.sock                 a plugin task's socket; run/TASK/task.json describes the task
 //	records/VOLUME.json                 what may be staged and published; no secrets, no mount flags
@@ -42,8 +42,8 @@ import (
 )
 
 const (
-	// detachPatience is how long the end of an allocation waits for its volumes to be unmounted. After that the
-	// unmount goes on in the background, and Release keeps the volume on this node.
+	// detachPatience is how long an ending allocation waits for its volumes to be unmounted. After that the unmount continues
+	// in the background, and Release refuses to give up the volume until it is done.
 	detachPatience = 10 * time.Second
 	// closePatience is how long Close waits for operations. A system call on storage that hangs cannot be cancelled.
 	closePatience = 2 * time.Second
@@ -53,7 +53,7 @@ const (
 type Config struct {
 	// Dir is an absolute path without symbolic links, outside of alloc_dir.
 	Dir string
-	// BootID tells records of this boot from stale ones.
+	// BootID identifies the current boot, so that records from earlier boots are recognized as stale.
 	BootID   string
 	NodeName string
 	// Direct holds the plugins that are not tasks, by id.
@@ -71,7 +71,7 @@ type Config struct {
 // Manager holds the plugins and the CSI volumes of a node.
 type Manager struct {
 	cfg Config
-	// ctx ends with Close. Operations use it in place of their caller's.
+	// ctx is cancelled by Close. Volume operations use it instead of their caller's context.
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -88,7 +88,7 @@ type Manager struct {
 
 var _ attach.Provider = (*Manager)(nil)
 
-// New finds the plugin tasks and the volumes of an earlier run of the agent.
+// New returns a Manager, with the plugin tasks and volumes that the agent's previous run recorded.
 func New(cfg Config) (*Manager, error) {
 	m := &Manager{cfg: cfg, plugins: map[string]*plugin{}, volumes: map[string]*volume{}, changed: make(chan struct{})}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
@@ -99,7 +99,7 @@ func New(cfg Config) (*Manager, error) {
 	return m, nil
 }
 
-// Start begins to clean up what the earlier run has left unfinished.
+// Start begins the cleanups that the agent's previous run left unfinished.
 func (m *Manager) Start() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -137,8 +137,8 @@ func (m *Manager) spawn(f func()) bool {
 	return true
 }
 
-// Attach implements attach.Provider. It only asks for a call of Detach: a volume may take long, so each task waits
-// for it in Mount.
+// Attach implements attach.Provider. It mounts nothing, and only requests a later call of Detach. Mounting can be slow, so each
+// task waits for it in Mount.
 func (m *Manager) Attach(_ context.Context, a attach.Alloc) (*attach.Result, error) {
 	return &attach.Result{NeedsDetach: a.Group.HasCSIPlugin() || slices.ContainsFunc(a.Alloc.Volumes, (*model.VolumeClaim).IsCSI)}, nil
 }
@@ -153,7 +153,7 @@ func (m *Manager) Detach(ctx context.Context, allocID string) error {
 		if u := v.Users[allocID]; u != nil {
 			u.ended = true
 			c := m.sweepSoon(v)
-			if u.Ready { // otherwise a mount may hang, and no task has written anything
+			if u.Ready { // wait only for completed mounts: others may hang, and hold no task's writes
 				tried = append(tried, c)
 			}
 		}

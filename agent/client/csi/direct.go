@@ -13,7 +13,7 @@ import (
 
 // Direct is a plugin that is not a task: the NFS client, or a storage plugin of plugin_dir.
 type Direct struct {
-	// Use runs a function with the plugin, whose process may exist only for that time.
+	// Use calls a function with the plugin. The plugin's process may run only for the duration of that call.
 	Use func(ctx context.Context, use func(context.Context, plugins.VolumeMounter) error) error
 	// Creates is set if the plugin is a plugins.Storage, and Attaches if it is a plugins.VolumeAttacher.
 	Creates, Attaches bool
@@ -38,7 +38,7 @@ func (m *Manager) Announce(attrs map[string]string) {
 	}
 }
 
-// call makes one call, and gives its error the form that those of package csi have.
+// call makes one call to the plugin, and converts its error to the form that package csi uses.
 func (d Direct) call(ctx context.Context, name string, hide []string, use func(context.Context, plugins.VolumeMounter) error) error {
 	ctx, cancel := context.WithTimeout(ctx, csi.CallTimeout)
 	defer cancel()
@@ -81,13 +81,13 @@ func (d Direct) Unpublish(ctx context.Context, m *csi.Mount) error {
 	})
 }
 
-// Stage implements mounter. The contract of storage plugins has no such step.
+// Stage implements mounter. Storage plugins have no staging step.
 func (Direct) Stage(context.Context, *csi.Mount) error { return nil }
 
 // Unstage implements mounter.
 func (Direct) Unstage(context.Context, *csi.Mount) error { return nil }
 
-// Grow implements mounter. The contract of storage plugins has no expansion.
+// Grow implements mounter. Storage plugins cannot expand volumes.
 func (Direct) Grow(context.Context, *csi.Mount, int64) error { return nil }
 
 func cannot(what string) error { return model.Errorf(model.CodeInvalid, "the plugin cannot %s", what) }
@@ -109,7 +109,7 @@ func (d Direct) Create(ctx context.Context, v *model.CSIVolume) (*model.CSIVolum
 	})
 }
 
-// Validate implements controller. The contract of storage plugins has no such call.
+// Validate implements controller. Storage plugins have no validation call.
 func (Direct) Validate(context.Context, *model.CSIVolume) error { return nil }
 
 // Delete implements controller.

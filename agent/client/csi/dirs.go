@@ -17,7 +17,7 @@ import (
 	"github.com/steppe-project/steppe/internal/subpath"
 )
 
-// The names in Config.Dir and below.
+// Names of the files and directories below Config.Dir.
 const (
 	runDir      = "run"
 	recordsDir  = "records"
@@ -26,10 +26,10 @@ const (
 	targetName  = "mount"
 )
 
-// passable lets a task of another user reach a path that it knows.
+// passable is a directory mode that lets other users traverse the directory, but not list it.
 const passable = 0o711
 
-// fileName turns an id into a name that people recognize in a mount table, and that no other id has.
+// fileName converts an id to a unique file name that is still recognizable in a mount table.
 func fileName(id string) string {
 	plain := strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' {
@@ -46,7 +46,7 @@ func (m *Manager) sharedDir(pluginID string) string {
 	return filepath.Join(m.cfg.Dir, pluginsDir, fileName(pluginID))
 }
 
-// makeDirs makes directories in order, with a mode that does not depend on the umask. Existing ones keep theirs.
+// makeDirs creates directories in order, with the given mode regardless of the umask. Existing directories keep their mode.
 func makeDirs(mode fs.FileMode, dirs ...string) error {
 	for _, dir := range dirs {
 		err := os.Mkdir(dir, mode)
@@ -67,8 +67,8 @@ func (m *Manager) makeShared(pluginID string, below ...string) error {
 	return makeDirs(passable, append([]string{m.cfg.Dir, filepath.Join(m.cfg.Dir, pluginsDir), m.sharedDir(pluginID)}, below...)...)
 }
 
-// shareMounts makes a plugin's directory a shared mount of its own. Then the mounts of a plugin in a container
-// reach the machine, whatever the propagation of the disk is.
+// shareMounts turns a plugin's directory into a separate mount with shared propagation. Mounts that a containerized plugin
+// makes there are then visible on the host, whatever the propagation mode of the parent mount.
 func (m *Manager) shareMounts(pluginID string) error {
 	m.dirs.Lock()
 	defer m.dirs.Unlock()
@@ -81,7 +81,7 @@ func (m *Manager) shareMounts(pluginID string) error {
 		if err := unix.Mount(dir, dir, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
 			return fmt.Errorf("mount %s: %w", dir, err)
 		}
-		// As a peer of the disk's mount it would get every mount twice.
+		// Leave the parent mount's peer group first, or every mount below the directory would appear twice.
 		err = unix.Mount("", dir, "", unix.MS_PRIVATE, "")
 	}
 	if err := cmp.Or(err, unix.Mount("", dir, "", unix.MS_SHARED, "")); err != nil {
@@ -101,7 +101,7 @@ func (m *Manager) dropShared(pluginID string) {
 	}
 	m.mu.Unlock()
 	if !used {
-		// Both fail, as intended, if anything is left in the directory.
+		// Unmounting and removing both fail, as intended, if anything is left in the directory.
 		_ = unix.Unmount(m.sharedDir(pluginID), unix.UMOUNT_NOFOLLOW)
 		_ = unix.Rmdir(m.sharedDir(pluginID))
 	}
@@ -143,23 +143,23 @@ func unmountIn(path string, flags int) error {
 			first = fmt.Errorf("unmount %s: %w", point, err)
 		}
 	}
-	// An unmount may have taken others with it, so only the mount table tells the outcome.
+	// One unmount can remove other mounts too, so check the mount table instead of the errors.
 	if points, err = mountsIn(path); len(points) > 0 {
 		return cmp.Or(first, fmt.Errorf("%s is still mounted", points[0]))
 	}
 	return err
 }
 
-// removeTargetDir removes an allocation's directory of a volume, in which nothing is mounted. Files in the target
-// itself stay, and fail the call: they are somebody's data.
+// removeTargetDir removes an allocation's directory for a volume, which must be unmounted. If the mount point itself contains
+// files, it keeps them and fails, because they are user data.
 func removeTargetDir(dir string) error {
 	if err := os.Remove(filepath.Join(dir, targetName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	entries, _ := os.ReadDir(dir) // device files, and what an interrupted seeding has left
+	entries, _ := os.ReadDir(dir) // device files, and leftovers of an interrupted seeding
 	for _, e := range entries {
 		if e.Name() != targetName {
-			_ = os.RemoveAll(filepath.Join(dir, e.Name())) // a failure shows below
+			_ = os.RemoveAll(filepath.Join(dir, e.Name())) // a failure is caught when the directory is removed below
 		}
 	}
 	if err := os.Remove(dir); !errors.Is(err, fs.ErrNotExist) {
@@ -170,7 +170,7 @@ func removeTargetDir(dir string) error {
 
 // CountVolumes returns how many volumes may be mounted below a Config.Dir.
 func CountVolumes(dir string) int {
-	records, _ := os.ReadDir(filepath.Join(dir, recordsDir)) // it is made with the first volume
+	records, _ := os.ReadDir(filepath.Join(dir, recordsDir)) // the directory does not exist before the first volume
 	return len(records)
 }
 

@@ -7,7 +7,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// mounter is the node service of a plugin.
+// mounter is a plugin's CSI node service, which mounts volumes.
 type mounter interface {
 	Stage(context.Context, *csi.Mount) error
 	Publish(context.Context, *csi.Mount) error
@@ -16,7 +16,7 @@ type mounter interface {
 	Grow(ctx context.Context, m *csi.Mount, bytes int64) error
 }
 
-// controller is the part of a controller service that plugins which are not tasks have too.
+// controller is the subset of the CSI controller service that Direct plugins implement too.
 type controller interface {
 	Create(context.Context, *model.CSIVolume) (*model.CSIVolume, error)
 	Validate(context.Context, *model.CSIVolume) error
@@ -25,7 +25,7 @@ type controller interface {
 	Detach(context.Context, *model.CSIVolume, *model.CSIAttachment) error
 }
 
-// endpoint is a healthy node service.
+// endpoint is the CSI node service of a healthy plugin.
 type endpoint struct {
 	mounter
 	// base is the plugin's shared directory, as the plugin sees it.
@@ -40,7 +40,7 @@ func unhealthy(why string) error {
 	return model.Errorf(model.CodeUnavailable, "the plugin is not healthy: %s", why)
 }
 
-// endpoint returns the node service of a plugin. A task comes before a plugin of the same name that is not one.
+// endpoint returns the node service of a plugin. A plugin task takes precedence over a Direct plugin of the same name.
 func (m *Manager) endpoint(pluginID string) (*endpoint, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -14,15 +14,16 @@ import (
 
 // Expose returns the path by which a task reaches the target that Mount has returned.
 //
-// A task without a root file system of its own gets that path, so its user must be able to reach it. The file of a
-// block device belongs to root and is the machine's, so the task gets another one that its user may open.
+// A task without its own root file system uses the host path, so its user must have access to that path. A block device's file
+// belongs to root and is shared by the whole machine, so the task gets a separate device file that its user may open.
 func Expose(target string, block bool, t Task) (string, error) {
 	dir := filepath.Dir(target)
 	switch {
 	case t.Isolated && !block, !t.Isolated && t.User == "":
 		return target, nil
 	case t.Isolated:
-		// The driver copies the file with its mode. The inner directory keeps the machine's users away from it.
+		// The driver copies the device file with its mode, so it must be world-accessible. A private directory hides it from
+		// the machine's other users.
 		private := filepath.Join(dir, "devices")
 		path := filepath.Join(private, fileName(t.Task.Name))
 		return path, cmp.Or(makeDirs(0o700, private), copyDevice(target, path), os.Chmod(path, 0o666))
@@ -37,7 +38,7 @@ func Expose(target string, block bool, t Task) (string, error) {
 	return path, cmp.Or(copyDevice(target, path), os.Lchown(path, int(u.UID), int(u.GID)), os.Chmod(dir, passable))
 }
 
-// copyDevice replaces a device file. The device's number may have changed with a boot.
+// copyDevice copies a device file. It replaces any earlier copy, because the device number may have changed at a reboot.
 func copyDevice(from, to string) error {
 	var st unix.Stat_t
 	if err := unix.Stat(from, &st); err != nil {

@@ -80,9 +80,9 @@ func createSnapshot(ctx context.Context, c *csi.Client, r *request, out *respons
 // claimID returns the VolumeClaim.ID of the claims on a volume.
 func claimID(v *model.CSIVolume) string { return v.Namespace + "/" + v.ID }
 
-// answer runs a handler, and words its error for `volume status`.
+// answer runs a handler, and formats its error for display in `volume status`.
 func (m *Manager) answer(ctx context.Context, in *request, h handler) (*response, error) {
-	r := *in // a caller in this process shares it
+	r := *in // copy the request, which an in-process caller shares
 	r.Volume = cmp.Or(r.Volume, &model.CSIVolume{})
 	r.Attachment = cmp.Or(r.Attachment, &model.CSIAttachment{})
 	r.Snapshot = cmp.Or(r.Snapshot, &model.CSISnapshot{})
@@ -104,7 +104,7 @@ func (m *Manager) withController(use func(context.Context, controller, *request,
 	}
 }
 
-// withTask is withController for the calls that only CSI plugins have.
+// withTask is like withController, for calls that only CSI plugin tasks support.
 func (m *Manager) withTask(what string, use func(context.Context, *csi.Client, *request, *response) error) handler {
 	return m.withController(func(ctx context.Context, c controller, r *request, out *response) error {
 		client, isTask := c.(*csi.Client)

@@ -34,8 +34,8 @@ func (m *Manager) watcher(name string) *watcher {
 	return &watcher{m: m, p: p, starts: p.starts, kind: p.Type}
 }
 
-// Watch probes a plugin task that runs, until ctx ends. It returns an error, and the task is to be restarted, if the
-// plugin has not been healthy for its health_timeout.
+// Watch probes a running plugin task until ctx ends. It returns an error if the plugin has been unhealthy for its
+// health_timeout; the caller should then restart the task.
 func (m *Manager) Watch(ctx context.Context, allocID string, t *model.Task) error {
 	name := taskName(allocID, t.Name)
 	w := m.watcher(name)
@@ -55,7 +55,7 @@ func (m *Manager) Watch(ctx context.Context, allocID string, t *model.Task) erro
 	}
 }
 
-// awaitHealth probes until the plugin is healthy, and returns the most telling error if it does not become so.
+// awaitHealth probes until the plugin is healthy. If it gives up, it returns the most informative error.
 func (w *watcher) awaitHealth(ctx context.Context, timeout time.Duration) error {
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -74,7 +74,7 @@ func (w *watcher) awaitHealth(ctx context.Context, timeout time.Duration) error 
 	}
 }
 
-// probe asks the plugin once, and publishes the outcome.
+// probe checks the plugin's health once, and publishes the result.
 func (w *watcher) probe(ctx context.Context) error {
 	err := w.p.client.Probe(ctx)
 	if err == nil && w.described == nil {
@@ -98,8 +98,8 @@ func (w *watcher) set(described *model.CSIInfo, description string) {
 	}
 }
 
-// setHealth updates a plugin's state. It is healthy if described is set, and otherwise keeps what it has said about
-// itself before. The caller holds mu.
+// setHealth updates a plugin's state. If described is set, the plugin is healthy. Otherwise it is unhealthy, and keeps its
+// previous description. The caller holds mu.
 func (m *Manager) setHealth(p *plugin, described *model.CSIInfo, description string) {
 	next := *cmp.Or(described, p.info)
 	next.PluginID = p.PluginID
@@ -115,8 +115,8 @@ func (m *Manager) setHealth(p *plugin, described *model.CSIInfo, description str
 	m.publish()
 }
 
-// best returns the task that provides a service of a plugin, or nil. During an update there are two: a healthy one
-// comes first, and then the newer one. The caller holds mu.
+// best returns the task that provides a service of a plugin, or nil. If there are two, as during an update, it prefers a
+// healthy task, and then the newer one. The caller holds mu.
 func (m *Manager) best(pluginID string, s service) (best *plugin) {
 	for _, p := range m.plugins {
 		switch {
@@ -130,7 +130,7 @@ func (m *Manager) best(pluginID string, s service) (best *plugin) {
 	return best
 }
 
-// publish passes on the state of all plugins, and wakes those who wait for one. The caller holds mu.
+// publish reports the state of all plugins, and wakes the goroutines that wait for a plugin. The caller holds mu.
 func (m *Manager) publish() {
 	close(m.changed)
 	m.changed = make(chan struct{})

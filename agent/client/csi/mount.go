@@ -17,41 +17,41 @@ import (
 )
 
 const (
-	// firstRetry and slowestMount bound the pause between two attempts to mount a volume. It doubles.
+	// firstRetry and slowestMount bound the exponential backoff between attempts to mount a volume.
 	firstRetry   = 100 * time.Millisecond
 	slowestMount = 5 * time.Second
-	// grantTimeout bounds one request for a grant, which the leader holds for a few seconds.
+	// grantTimeout limits one request for permission to mount. The leader may block such a request for a few seconds.
 	grantTimeout = 30 * time.Second
-	// slowNotice is how long a plugin may take before the task is told that it waits for it.
+	// slowNotice is how long a plugin call may take before a task event reports the wait.
 	slowNotice = 5 * time.Second
 )
 
 // Use is an allocation's use of one volume.
 type Use struct {
 	AllocID string
-	// Claim is one that writes, if the allocation has several on the volume.
+	// Claim is the allocation's claim on the volume. If it has several, a writable claim is preferred.
 	Claim *model.VolumeClaim
-	// Options are those of the claim's volume block.
+	// Options are the mount options from the claim's volume block.
 	Options *model.CSIMountOptions
-	// Report is told, in a sentence, why the task waits.
+	// Report is called with a sentence that explains why the task is waiting.
 	Report func(string)
 }
 
-// errAskAgain means that a grant was overtaken by a release.
+// errAskAgain means that the volume was released after permission to mount it was requested, so the request must be repeated.
 var errAskAgain = model.Errorf(model.CodeUnavailable, "it is being detached from this node")
 
-// notGranted is the leader's reason for withholding a grant.
+// notGranted is the leader's reason for not permitting a mount.
 type notGranted string
 
 func (e notGranted) Error() string { return string(e) }
 
-// mounting is one call of Mount.
+// mounting is the state of one call to Mount.
 type mounting struct {
 	Use
 	m *Manager
 	v *volume
 	u *user
-	// told holds the latest reports, which are not repeated.
+	// These hold the latest reported messages, so that they are not repeated.
 	toldWaiting string
 	toldSlow    bool
 }
@@ -71,7 +71,7 @@ func (m *Manager) Mount(ctx context.Context, use Use) (string, error) {
 		case err == nil:
 			return target, nil
 		case errors.As(err, &withheld):
-			pause = firstRetry // the leader has waited already
+			pause = firstRetry // no backoff, because the request has already blocked on the leader
 		case model.CodeOf(err) != model.CodeUnavailable:
 			return "", plugins.Recoverable(fmt.Errorf("volume %q cannot be mounted: %w", use.Claim.Name, err))
 		}
@@ -105,7 +105,7 @@ func (m *Manager) beginMount(use Use) *mounting {
 	return &mounting{Use: use, m: m, v: v, u: u}
 }
 
-// end has what a failed or abandoned mount has left cleaned up.
+// end finishes a call of Mount, and schedules a cleanup if the mount failed or was abandoned.
 func (t *mounting) end() {
 	t.m.mu.Lock()
 	defer t.m.mu.Unlock()
@@ -115,7 +115,8 @@ func (t *mounting) end() {
 	}
 }
 
-// try makes one attempt. It asks for the grant outside of an operation, so that Release does not wait for the leader.
+// try makes one attempt to mount. It asks the leader for permission without holding the volume's lock, so that a slow leader
+// does not block Release.
 func (t *mounting) try(ctx context.Context) (string, error) {
 	m, v := t.m, t.v
 	if err := t.dropDisconnected(ctx); err != nil {
@@ -203,7 +204,7 @@ func isPublished(target string, block bool) (bool, error) {
 	return err == nil && info.Mode()&os.ModeDevice != 0, nil
 }
 
-// ask requests the grant. Only a refusal of the request itself ends the wait.
+// ask requests the leader's permission to mount. All errors are retryable, except that of an invalid request.
 func (t *mounting) ask(ctx context.Context) (*msg.CSIGrantResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, grantTimeout)
 	defer cancel()
@@ -219,10 +220,10 @@ func (t *mounting) ask(ctx context.Context) (*msg.CSIGrantResponse, error) {
 	return grant, nil
 }
 
-// mount stages and publishes a volume. It runs as an operation.
+// mount stages and publishes a volume. It runs inside Manager.operate.
 func (t *mounting) mount(grant *msg.CSIGrantResponse) error {
 	m, v := t.m, t.v
-	if target, err := t.existing(); target != "" || err != nil { // another task of the allocation was first
+	if target, err := t.existing(); target != "" || err != nil { // another task of the allocation may have mounted it meanwhile
 		return err
 	}
 	e, err := m.endpoint(t.Claim.PluginID)
@@ -258,7 +259,7 @@ func (t *mounting) mount(grant *msg.CSIGrantResponse) error {
 	return m.update(v, func() { t.u.Ready = true })
 }
 
-// record notes on disk that the volume is about to be mounted, after removing what is in the way. first is true if
+// record removes conflicting leftover mounts, and then records on disk that the volume is about to be mounted. first is true if
 // no other allocation has it mounted.
 func (t *mounting) record(grant *msg.CSIGrantResponse, e *endpoint) (first bool, err error) {
 	m, v := t.m, t.v
@@ -269,7 +270,7 @@ func (t *mounting) record(grant *msg.CSIGrantResponse, e *endpoint) (first bool,
 	if options := cmp.Or(grant.Attachment.MountOptions, grant.Volume.MountOptions); options != nil {
 		want.FSType = options.FSType
 	}
-	// A plugin may refuse a second target, and stages a volume in only one way.
+	// Clean up old mounts first: a plugin may refuse a second target path, and can stage a volume with only one set of options.
 	err = m.clean(v, func(id string, u *user) bool {
 		return id != t.AllocID && u.abandoned() || !u.Ready && u.Begun && v.identity != want
 	})

@@ -24,10 +24,10 @@ import (
 const (
 	socketName = "csi.sock"
 	taskFile   = "task.json"
-	// maxSocketPath is the longest path at which a program can listen.
+	// maxSocketPath is the maximum length of a Unix socket's path.
 	maxSocketPath = 107
-	// probeInterval is the time between probes of a healthy plugin. One that is not is probed after firstProbe, and
-	// then less and less often, up to once in slowestProbe.
+	// probeInterval is the time between probes of a healthy plugin. An unhealthy plugin is probed with a backoff from
+	// firstProbe up to slowestProbe.
 	probeInterval = 10 * time.Second
 	firstProbe    = 20 * time.Millisecond
 	slowestProbe  = time.Second
@@ -43,7 +43,7 @@ const (
 	healthyDescription    = "healthy"
 )
 
-// service is one of the two services that a plugin task can provide.
+// service is a CSI service that a plugin task can provide: node or controller.
 type service string
 
 const (
@@ -61,7 +61,7 @@ type Task struct {
 	User string
 }
 
-// taskRecord is what an agent needs to find a running plugin again.
+// taskRecord holds the data that a restarted agent needs to reconnect to a running plugin.
 type taskRecord struct {
 	AllocID, PluginID, Type string
 	// Base is the plugin's shared directory, as the plugin sees it.
@@ -73,14 +73,14 @@ type taskRecord struct {
 type plugin struct {
 	taskRecord
 	client *csi.Client
-	info   *model.CSIInfo // replaced, never changed
-	// starts counts the task's starts, so that the watcher of an earlier one has no say.
+	info   *model.CSIInfo // copied on write
+	// starts counts the task's starts, so that results from the watcher of an earlier run can be ignored.
 	starts int
 }
 
 func (p *plugin) provides(s service) bool { return p.Type == string(s) || p.Type == model.CSIMonolith }
 
-// withDefaults fills in what a job in JSON may leave empty.
+// withDefaults fills in the settings that a job submitted as JSON may leave empty.
 func withDefaults(given *model.TaskCSIPluginConfig) *model.TaskCSIPluginConfig {
 	block := *given
 	block.MountDir = cmp.Or(block.MountDir, "/csi")
@@ -118,7 +118,7 @@ func (m *Manager) Prepare(t Task) (*attach.Task, error) {
 			socket, maxSocketPath)
 	}
 	given.Env = map[string]string{"CSI_ENDPOINT": "unix://" + socket}
-	if err := m.addPlugin(name, rec); err != nil { // first, so that Detach removes what follows
+	if err := m.addPlugin(name, rec); err != nil { // register first, so that Detach cleans up if a later step fails
 		return nil, err
 	}
 	if err := m.makeTaskDir(t, name, rec); err != nil {
@@ -130,7 +130,8 @@ func (m *Manager) Prepare(t Task) (*attach.Task, error) {
 	if err := m.makeShared(block.ID); err != nil {
 		return nil, plugins.Recoverable(err)
 	}
-	// A task that sees the machine's own mounts can do without, as it must if the agent is not root.
+	// Only an isolated task needs the shared mount. Other tasks see the host's mounts, and must also work if the agent is not
+	// root and cannot mount.
 	if err := m.shareMounts(block.ID); err != nil && t.Isolated {
 		return nil, plugins.Recoverable(err)
 	}
@@ -145,15 +146,16 @@ func (m *Manager) mountsOf(t *model.Task, name string) []*plugins.Mount {
 		return mounts
 	}
 	mounts = append(mounts, &plugins.Mount{HostPath: m.sharedDir(block.ID), TaskPath: block.StagePublishBaseDir, PropagationMode: "bidirectional"})
-	// A privileged container has copies of the devices that exist at its start, but disks are attached later.
+	// A privileged container only gets copies of the device files that exist when it starts, so it would not see disks that are
+	// attached later.
 	if fmt.Sprint(t.Config["privileged"]) == "true" {
 		mounts = append(mounts, &plugins.Mount{HostPath: "/dev", TaskPath: "/dev"})
 	}
 	return mounts
 }
 
-// makeTaskDir makes a directory for the socket that only root and the task can enter. The user of an image is not
-// known here, so there the outer directory keeps others out.
+// makeTaskDir creates the socket's directory, accessible only to root and the task. The user of a container image is not known
+// here, so for containers the parent directory keeps other users out.
 func (m *Manager) makeTaskDir(t Task, name string, rec taskRecord) error {
 	dir := m.taskDir(name)
 	sockets := filepath.Dir(m.socket(name))
@@ -183,7 +185,7 @@ func (m *Manager) makeTaskDir(t Task, name string, rec taskRecord) error {
 	return durable.WriteFile(filepath.Join(dir, taskFile), data, 0o600)
 }
 
-// addPlugin notes a task that is about to start, or that an earlier run of the agent has started.
+// addPlugin registers a plugin task that is about to start, or that an earlier run of the agent has started.
 func (m *Manager) addPlugin(name string, rec taskRecord) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -202,7 +204,7 @@ func (m *Manager) addPlugin(name string, rec taskRecord) error {
 	return nil
 }
 
-// loadPlugins finds the plugin tasks of an earlier run of the agent, and asks them how they are.
+// loadPlugins finds the plugin tasks of an earlier run of the agent, and probes their health.
 func (m *Manager) loadPlugins() error {
 	entries, err := os.ReadDir(filepath.Join(m.cfg.Dir, runDir))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -223,7 +225,7 @@ func (m *Manager) loadPlugins() error {
 			return err
 		}
 		w := m.watcher(e.Name())
-		wg.Go(func() { _ = w.probe(ctx) }) // the outcome is in the plugin's state
+		wg.Go(func() { _ = w.probe(ctx) }) // probe records its result in the plugin's state
 	}
 	return nil
 }

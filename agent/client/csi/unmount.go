@@ -17,19 +17,18 @@ import (
 const (
 	// slowestSweep is the longest pause between two attempts to unmount a volume.
 	slowestSweep = time.Minute
-	// releasePatience is how long Release waits for an operation before it says so. The leader calls again.
+	// releasePatience is how long Release waits for a running operation on the volume before it returns an error. The leader then retries.
 	releasePatience = 15 * time.Second
 )
 
-// sweeper unmounts what nobody uses of one volume, until that has succeeded.
+// sweeper removes the unused mounts of one volume, and retries until it succeeds.
 type sweeper struct {
 	wake chan struct{}
-	// tried is closed at the end of the next attempt that begins.
+	// tried is closed when the next cleanup attempt has finished. An attempt that is already running does not count.
 	tried chan struct{}
 }
 
-// sweepSoon has a volume cleaned up, and returns a channel that is closed once that has been tried. The caller
-// holds mu.
+// sweepSoon schedules a cleanup of a volume, and returns a channel that is closed after the attempt. The caller holds mu.
 func (m *Manager) sweepSoon(v *volume) <-chan struct{} {
 	if v.sweeper != nil {
 		wake.Signal(v.sweeper.wake)
@@ -71,7 +70,8 @@ func (m *Manager) sweep(v *volume, s *sweeper) {
 	}
 }
 
-// dropAbandoned runs as an operation. It is the only one that removes users, so a mount that is under way keeps its own.
+// dropAbandoned removes the mounts that no allocation needs. It runs inside Manager.operate. Nothing else deletes from v.Users,
+// so a mount in progress never loses its entry.
 func (m *Manager) dropAbandoned(v *volume) error {
 	err := m.clean(v, func(_ string, u *user) bool { return u.abandoned() })
 	m.mu.Lock()
@@ -80,7 +80,7 @@ func (m *Manager) dropAbandoned(v *volume) error {
 	return err
 }
 
-// endSweep reports whether a sweeper's work is done, and then forgets a volume that has no users.
+// endSweep reports whether a sweeper's work is done. If so, and the volume has no users, it forgets the volume.
 func (m *Manager) endSweep(v *volume, s *sweeper, err error) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -96,8 +96,8 @@ func (m *Manager) endSweep(v *volume, s *sweeper, err error) bool {
 	return true
 }
 
-// clean unpublishes a volume for the users that pick selects, and unstages it after the last one. It runs as an
-// operation, and calls pick with mu held.
+// clean unpublishes a volume for the users that pick selects, and unstages it when no user is left. It runs inside
+// Manager.operate, and calls pick with mu held.
 func (m *Manager) clean(v *volume, pick func(allocID string, u *user) bool) error {
 	picked := map[string]*user{}
 	m.mu.Lock()
@@ -125,8 +125,8 @@ func (m *Manager) clean(v *volume, pick func(allocID string, u *user) bool) erro
 	return m.unstage(v)
 }
 
-// errStaged means that a volume cannot be cleaned up without its plugin. Only the plugin knows what staging takes
-// beside a mount, such as a session with the storage system, so without it only a boot ends the staging.
+// errStaged means that a volume cannot be cleaned up without its plugin. Staging may involve more than a mount, such as a
+// session with the storage system, so only the plugin or a reboot can undo it.
 var errStaged = model.Errorf(model.CodeUnavailable, "no task uses the volume, but only its plugin can unstage it: %v", errNoPlugin)
 
 // unpublish removes one allocation's mount. If the plugin's job has left the node, the agent unmounts by itself, so
@@ -140,7 +140,7 @@ func (m *Manager) unpublish(v *volume, allocID string) error {
 	if err != nil && !errors.Is(err, errNoPlugin) {
 		return err
 	}
-	if err := unmountIn(dir, 0); err != nil { // also what a plugin that has lost its state has left
+	if err := unmountIn(dir, 0); err != nil { // also removes mounts that the plugin has lost track of
 		return err
 	}
 	if err != nil && v.Staged && !v.stale { // the plugin will want to unpublish before it unstages
@@ -149,7 +149,7 @@ func (m *Manager) unpublish(v *volume, allocID string) error {
 	if err := removeTargetDir(dir); err != nil {
 		m.cfg.Logger.Warn("files are left where a CSI volume was mounted", "volume", v.ID, "error", err)
 	}
-	removeEmpty(filepath.Dir(dir)) // the record of a volume that is not staged ends with its last user
+	removeEmpty(filepath.Dir(dir)) // an unstaged volume's record is deleted with its last user, so clean up now
 	return nil
 }
 
@@ -167,7 +167,7 @@ func (m *Manager) unmountStaging(v *volume) error {
 // unstage undoes the staging of a volume that is not published.
 func (m *Manager) unstage(v *volume) error {
 	if v.PluginID == "" {
-		return nil // it has not been granted, or is cleaned up already
+		return nil // the mount was never granted, or has been cleaned up already
 	}
 	at := m.onMachine(v)
 	if v.Staged {
@@ -184,7 +184,7 @@ func (m *Manager) unstage(v *volume) error {
 		if err != nil && !v.stale {
 			return errStaged
 		}
-		removeEmpty(at.staging(), at.targetDir(stagingName), string(at)) // while a record still leads here
+		removeEmpty(at.staging(), at.targetDir(stagingName), string(at)) // before the record is dropped, so that a crash leaves no orphans
 		m.forget(v, func() { v.Staged = false })
 	}
 	pluginID := v.PluginID
@@ -195,8 +195,8 @@ func (m *Manager) unstage(v *volume) error {
 	return nil
 }
 
-// Release lets go of a volume, or with writersOnly of its writable mounts. It fails while an allocation has such a
-// mount, and cleans up what others have left.
+// Release removes this node's leftover mounts of a volume, or only the writable ones if writersOnly is set. It fails while an
+// allocation still uses such a mount.
 func (m *Manager) Release(ctx context.Context, pluginID, id string, writersOnly bool) error {
 	m.mu.Lock()
 	v := m.volumes[id]
@@ -212,7 +212,7 @@ func (m *Manager) Release(ctx context.Context, pluginID, id string, writersOnly 
 	err := m.operate(limited, v, func() error { return m.release(v, pluginID, writersOnly) })
 	m.mu.Lock()
 	if err == nil || v.sweeper == nil {
-		m.sweepSoon(v) // it forgets the volume, or goes on where this call has failed
+		m.sweepSoon(v) // the sweeper forgets the volume, or retries a failed cleanup
 	}
 	m.mu.Unlock()
 	if err != nil && limited.Err() != nil {
@@ -221,7 +221,7 @@ func (m *Manager) Release(ctx context.Context, pluginID, id string, writersOnly 
 	return err
 }
 
-// release runs as an operation.
+// release does the work of Release. It runs inside Manager.operate.
 func (m *Manager) release(v *volume, pluginID string, writersOnly bool) error {
 	var holders []string
 	m.mu.Lock()
@@ -251,7 +251,7 @@ func (m *Manager) checkUnrecorded(v *volume, pluginID string) error {
 	return err
 }
 
-// Grow expands a volume that is mounted for a writer. Any other is expanded when it is next mounted.
+// Grow expands a volume that is mounted writable. Other volumes are expanded when they are next mounted.
 func (m *Manager) Grow(ctx context.Context, id string, grown *model.CSIVolume) error {
 	m.mu.Lock()
 	v := m.volumes[id]

@@ -14,8 +14,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// volume is a CSI volume that is, or is about to be, mounted on this node. Its exported fields are its record. They
-// change only in an operation, and under Manager.mu; Mount also adds users.
+// volume is a CSI volume that is, or is about to be, mounted on this node. Its exported fields are saved on disk. They change
+// under Manager.mu and only inside Manager.operate, except that Mount adds users.
 type volume struct {
 	ID     string // VolumeClaim.ID
 	BootID string
@@ -28,12 +28,12 @@ type volume struct {
 	busy chan struct{}
 	// stale is set while the record is from before the machine's boot.
 	stale bool
-	// releases counts the calls of Release. A grant is void if one has arrived since the grant was asked for.
+	// releases counts the calls of Release. A permission to mount is invalid if Release was called after the permission was requested.
 	releases int
 	sweeper  *sweeper // nil if none runs
 }
 
-// identity is what the calls that undo or grow a mount need.
+// identity holds the volume details that are needed to unmount or expand it.
 type identity struct {
 	PluginID, ExternalID string
 	AccessMode, FSType   string
@@ -48,11 +48,11 @@ type user struct {
 	// Ready is set once tasks may be using the mount. The allocation then holds the volume until it ends.
 	Ready bool
 
-	waiting int  // its tasks that are in Mount
+	waiting int  // number of the allocation's tasks that are waiting in Mount
 	ended   bool // Detach was called
 }
 
-// abandoned reports whether nobody has or wants the mount.
+// abandoned reports whether no task uses the mount or waits for it.
 func (u *user) abandoned() bool { return u.ended || !u.Ready && u.waiting == 0 }
 
 func newVolume(id string) *volume {
@@ -69,7 +69,7 @@ func (v *volume) begun() bool {
 	return false
 }
 
-// place holds a volume's paths below one view of its plugin's directory.
+// place gives a volume's paths below its plugin's directory, as either the agent or the plugin sees them.
 type place string
 
 func (v *volume) below(shared string) place { return place(filepath.Join(shared, fileName(v.ID))) }
@@ -81,7 +81,7 @@ func (p place) target(allocID string) string    { return filepath.Join(string(p)
 // onMachine returns a volume's paths as the agent sees them.
 func (m *Manager) onMachine(v *volume) place { return v.below(m.sharedDir(v.PluginID)) }
 
-// arguments returns what the record knows of a call to a plugin. allocID is empty for a call about the staging path.
+// arguments builds the arguments of a plugin call from the volume's record. allocID is empty for a call about the staging path.
 func (v *volume) arguments(e *endpoint, allocID string) *csi.Mount {
 	args := &csi.Mount{VolumeID: v.ExternalID, AccessMode: v.AccessMode, Block: v.Block, Options: &model.CSIMountOptions{FSType: v.FSType}}
 	if v.Staged {
@@ -97,8 +97,7 @@ func (m *Manager) recordFile(id string) string {
 	return filepath.Join(m.cfg.Dir, recordsDir, fileName(id)+".json")
 }
 
-// update changes a volume and writes its record. A volume that is neither staged nor published has none. The caller
-// holds v.busy.
+// update changes a volume and saves its record. A volume that is neither staged nor published has no record. The caller holds v.busy.
 func (m *Manager) update(v *volume, change func()) error {
 	m.mu.Lock()
 	change()
@@ -124,15 +123,15 @@ func (m *Manager) update(v *volume, change func()) error {
 	return nil
 }
 
-// forget is update for a change that takes something away. Its record may lag, which only repeats an idempotent
-// call, so a full disk does not keep a volume mounted.
+// forget is like update, for a change that removes a mount. It tolerates a failed write, so that a full disk does not keep a
+// volume mounted. A stale record only causes an idempotent call to be repeated.
 func (m *Manager) forget(v *volume, change func()) {
 	if err := m.update(v, change); err != nil {
 		m.cfg.Logger.Warn("cannot update the record of a CSI volume", "volume", v.ID, "error", err)
 	}
 }
 
-// loadVolumes reads the records. After a boot no allocation holds a volume any more.
+// loadVolumes reads the volume records from disk. After a reboot, no allocation counts as holding a volume.
 func (m *Manager) loadVolumes() error {
 	dir := filepath.Join(m.cfg.Dir, recordsDir)
 	entries, err := os.ReadDir(dir)
@@ -163,8 +162,8 @@ func (m *Manager) loadVolumes() error {
 	return nil
 }
 
-// operate runs op when no other operation on the volume does. If ctx ends, it returns at once, but an operation
-// that has begun goes on: the plugin would go on too, and must not get a second call meanwhile.
+// operate runs op with exclusive access to the volume. If ctx ends, operate returns at once, but a started op runs to
+// completion: the plugin keeps working on the call, and must not get a second one meanwhile.
 func (m *Manager) operate(ctx context.Context, v *volume, op func() error) error {
 	select {
 	case v.busy <- struct{}{}:

@@ -11,7 +11,7 @@ import (
 // no checksums and a corrupted element count would silently hide records.
 type census map[string]int
 
-// keyCensus is the census's key in meta.
+// keyCensus is the key of the record counts in the meta bucket.
 var keyCensus = []byte("census")
 
 // tables are the buckets that the record counts (type census) cover.

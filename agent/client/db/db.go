@@ -22,8 +22,7 @@ import (
 const (
 	// format is the version of the file's layout: 1 had no checksums.
 	format = 2
-	// lockTimeout is how long Open waits for another process to let go of the
-	// file: a restarting agent's predecessor may be in its last moments.
+	// lockTimeout is how long Open waits for the file's lock. After a restart, the previous agent process may still be exiting.
 	lockTimeout = 2 * time.Second
 	// reserve is the number of bytes written and freed once in a new file. Later commits then reuse those pages,
 	// which is much faster than growing the file.
@@ -123,7 +122,7 @@ func (d *DB) Contents() *Contents { return d.contents }
 // Forget frees Contents once it has been used.
 func (d *DB) Forget() { d.contents = nil }
 
-// guard turns a crash inside bbolt (it trusts its pages) into ErrCorrupt.
+// guard converts a panic in bbolt, which does not validate its pages, to ErrCorrupt.
 func guard(f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -168,7 +167,7 @@ func create(path string) error {
 	return durable.SyncDir(filepath.Dir(path))
 }
 
-// layOut makes the tables.
+// layOut creates the buckets.
 func layOut(b *bolt.DB) error {
 	filler := []byte("filler")
 	err := b.Update(func(tx *bolt.Tx) error {
@@ -216,7 +215,7 @@ func loadSingles(tx *bolt.Tx, c *Contents, unseal func(key, value []byte) ([]byt
 	return nil
 }
 
-// load reads everything, so that damage is found now.
+// load reads all records, so that corruption is detected at startup.
 func load(b *bolt.DB, c *Contents) error {
 	return b.View(func(tx *bolt.Tx) error {
 		found, err := checkFormat(tx)
@@ -274,7 +273,7 @@ func (c *Contents) add(table, key, value []byte) error {
 	return nil
 }
 
-// count returns the census of what was read.
+// count returns the number of records that were read from each bucket.
 func (c *Contents) count() census {
 	tasks := 0
 	for _, records := range c.Tasks {
@@ -300,8 +299,7 @@ func checkFormat(tx *bolt.Tx) (int, error) {
 	return n, nil
 }
 
-// upgrade brings a file of an earlier format to this one: its records get
-// checksums.
+// upgrade converts a file of an earlier format by adding checksums to its records.
 func upgrade(b *bolt.DB) error {
 	return b.Update(func(tx *bolt.Tx) error {
 		if found, err := checkFormat(tx); err != nil || found == format {
@@ -322,7 +320,7 @@ func upgrade(b *bolt.DB) error {
 	})
 }
 
-// Write makes the changes durable, all or none of them.
+// Write commits the changes to disk atomically.
 func (d *DB) Write(ctx context.Context, ops ...Op) error {
 	done, err := d.Begin(ctx, ops...)
 	if err != nil {
@@ -345,8 +343,7 @@ func (d *DB) Begin(ctx context.Context, ops ...Op) (<-chan error, error) {
 	return d.queue.add(ctx, ops, true)
 }
 
-// WriteLater makes the changes durable soon. It blocks only while very many
-// changes wait (the disk is stuck).
+// WriteLater queues the changes for a later commit. It blocks only if the queue is full, as when the disk hangs.
 func (d *DB) WriteLater(ctx context.Context, ops ...Op) error {
 	if err := firstError(ops); err != nil {
 		return err

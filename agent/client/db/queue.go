@@ -26,7 +26,7 @@ const (
 // errClosed is returned for writes after Run has stopped.
 var errClosed = errors.New("client state file is closed")
 
-// write is one call's changes; done is nil when nobody waits.
+// write holds the changes of one call. done is nil if the caller does not wait for the commit.
 type write struct {
 	ops  []Op
 	done chan error

@@ -31,7 +31,7 @@ type TaskRecord struct {
 	ID     string
 	Status task.Status
 	Events []*model.TaskEvent
-	// Handle finds the running task again; nil before it has started.
+	// Handle lets the driver reattach to the running task. It is nil before the task has started.
 	Handle *plugins.TaskHandle `json:",omitempty"`
 	// Network is the network that the driver has made for the task, if any.
 	Network *plugins.NetworkOverride `json:",omitempty"`
@@ -49,7 +49,7 @@ type ServiceRecord struct {
 	Owner    string                 // the task that serves it; "" for the main tasks
 	WasReady bool                   // it has been ready, so it may have received connections
 	Checks   map[string]check.State // by id
-	// Leaving is set once it is no longer reported, while its task waits for the requests that it still has.
+	// Leaving is set once the service is deregistered, while its task waits for in-flight requests to finish.
 	Leaving bool `json:",omitempty"`
 }
 
@@ -70,7 +70,7 @@ type BootRecord struct {
 	Held []string      `json:",omitempty"`
 }
 
-// Contents is all that a file held when it was opened.
+// Contents holds all records that the file contained when it was opened.
 type Contents struct {
 	Allocs  map[string]*msg.AssignedAlloc
 	Tasks   map[string]map[string]*TaskRecord // by allocation id and task name
@@ -178,8 +178,7 @@ const sealed = 1
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// seal puts a checksum of key and value before the value: a bit that flips on
-// disk must not become another process id.
+// seal prefixes a value with a checksum of key and value, so that corruption on disk is detected and cannot yield, say, a wrong process id.
 func seal(key, value []byte) []byte {
 	out := append(make([]byte, 0, 5+len(value)), sealed)
 	out = binary.BigEndian.AppendUint32(out, crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, value))

@@ -44,10 +44,10 @@ type Config struct {
 	CDIDirs []string
 	// Programs holds every program that has a plugin block, by name, whether it exists or not.
 	Programs map[string]host.SupervisorConfig
-	// Plugins names those that have identified themselves as device plugins. Those that did so before the agent's
+	// Plugins names the programs that have identified themselves as device plugins. Programs that did so before the agent's
 	// restart are run too.
 	Plugins []string
-	// File keeps the devices that each plugin has reported last.
+	// File is where each plugin's last reported devices are saved.
 	File string
 	// Patience bounds the wait for a plugin's answer; 0 means 30 seconds.
 	Patience time.Duration
@@ -67,7 +67,7 @@ type Set struct {
 	catalog   *cdi.Catalog // nil until the files have been read
 	described []*plugins.DeviceGroup
 	changed   chan struct{} // closed and replaced with every change
-	// held has the CDI devices of the running tasks, and heldBefore those of the agent's earlier run, by task.
+	// held has the CDI devices of the running tasks, by task. heldBefore has the same, as the agent's previous run saved it.
 	held       map[string]*holdings
 	heldBefore map[string]holdings
 }
@@ -93,7 +93,7 @@ func New(cfg Config) *Set {
 	return s
 }
 
-// Run follows the CDI files and runs the plugins until ctx ends. The plugins' processes end with it.
+// Run watches the CDI files and runs the plugins until ctx ends. It then stops the plugins' processes.
 func (s *Set) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	for _, p := range s.plugins {
@@ -190,7 +190,7 @@ func (s *Set) Fingerprint() (groups []*model.NodeDeviceResource, problems []stri
 	return groups, problems
 }
 
-// describe converts a group of the CDI files. The caller holds mu.
+// describe converts a device group from the CDI files to the model's type. The caller holds mu.
 func (s *Set) describe(g *plugins.DeviceGroup) *model.NodeDeviceResource {
 	out := toModel(g, "")
 	for _, d := range out.Instances {
@@ -253,7 +253,7 @@ func trouble(p *plugin, g *plugins.DeviceGroup, id string) string {
 
 func label(vendor, kind, name string) string { return vendor + "/" + kind + "/" + name }
 
-// toModel converts a group. If failure is set, it is why all of the group's devices are unhealthy.
+// toModel converts a device group to the model's type. If failure is set, all of the group's devices are marked unhealthy with that reason.
 func toModel(g *plugins.DeviceGroup, failure string) *model.NodeDeviceResource {
 	out := &model.NodeDeviceResource{Vendor: g.Vendor, Type: g.Type, Name: g.Name, Attributes: map[string]*model.Attribute{}}
 	for name, a := range g.Attributes {

@@ -12,12 +12,12 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// holdings are the CDI devices of one running task: for each qualified name, the identity that it had at the task's
-// start. The scheduler knows only names, and a file that is generated again may give them to other cards.
+// holdings maps the qualified names of a running task's CDI devices to the hardware identities that they had when the task
+// started. The scheduler knows only names, and a regenerated CDI file may assign them to different cards.
 type holdings map[string]string
 
-// Hold notes that a running task has its granted devices, until release is called. For a task that was restored,
-// it takes what the agent's earlier run has noted. Call it only once Ready is closed.
+// Hold marks a running task's granted devices as in use until release is called. For a restored task, it uses the identities
+// that the agent's previous run saved. Call it only after Ready is closed.
 func (s *Set) Hold(task string, granted []*model.AllocatedDeviceResource, restored bool) (release func()) {
 	s.mu.Lock()
 	held := s.heldBefore[task]
@@ -48,7 +48,7 @@ func (s *Set) Hold(task string, granted []*model.AllocatedDeviceResource, restor
 	}
 }
 
-// heldAsOther returns an error if a task has the card of a qualified name under another name. The caller holds mu.
+// heldAsOther returns an error if the card with this qualified name is already in use by a task under a different name. The caller holds mu.
 func (s *Set) heldAsOther(name string) error {
 	identity := s.catalog.Identity(name)
 	for _, held := range s.held {

@@ -34,7 +34,7 @@ type plugin struct {
 
 func (p *plugin) starting() bool { return !p.reported && p.failure == "" }
 
-// mayOffer reports whether the plugin has devices of a vendor and type, or has yet to say what it has.
+// mayOffer reports whether the plugin has devices of a vendor and type, or has not reported its devices yet.
 func (p *plugin) mayOffer(vendor, kind string) bool {
 	if p.starting() && len(p.groups) == 0 {
 		return true
@@ -90,7 +90,7 @@ func (p *plugin) instance(ctx context.Context) (*host.Instance, error) {
 	return inst, err
 }
 
-// follow takes over the fingerprints of one process, and returns why they have ended.
+// follow applies the fingerprints that one plugin process sends, and returns the error that ended the stream.
 func (p *plugin) follow(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -126,8 +126,8 @@ func (p *plugin) report(groups []*plugins.DeviceGroup) {
 	}
 }
 
-// clean sorts a fingerprint, so that its order is no change of the node. It removes repeated devices, which the
-// scheduler would grant twice, and numbers that JSON cannot hold.
+// clean sorts a fingerprint, so that a different order does not cause a node update. It removes duplicate devices, which the
+// scheduler would grant twice, and numbers that JSON cannot encode.
 func clean(groups []*plugins.DeviceGroup) []*plugins.DeviceGroup {
 	byLabel := map[string]*plugins.DeviceGroup{}
 	for _, g := range groups {
@@ -154,7 +154,7 @@ func clean(groups []*plugins.DeviceGroup) []*plugins.DeviceGroup {
 
 func isFinite(f float64) bool { return !math.IsNaN(f) && !math.IsInf(f, 0) }
 
-// reserve asks the plugin to prepare devices. A process that does not answer is stopped, and so replaced.
+// reserve asks the plugin to prepare devices. If the plugin does not answer, its process is restarted.
 func (p *plugin) reserve(ctx context.Context, ids []string) (*plugins.Reservation, error) {
 	patience := p.set.cfg.Patience
 	call, cancel := context.WithTimeout(ctx, patience)

@@ -19,12 +19,12 @@ const (
 	nvidiaKind     = "nvidia.com/gpu"
 )
 
-// Reservation is what a task's driver needs for the task's devices.
+// Reservation holds the settings that a driver needs to give a task its devices.
 type Reservation struct {
 	plugins.Reservation
 	// Edits is for TaskConfig.ContainerEdits.
 	Edits []byte
-	// Partial is true if CDI files ask for more than the driver can be told, such as hooks.
+	// Partial is true if the CDI files ask for something that the driver does not support, such as hooks.
 	Partial bool
 }
 
@@ -77,8 +77,8 @@ func (r *Reservation) add(more *plugins.Reservation) {
 	r.Devices = append(r.Devices, more.Devices...)
 }
 
-// asks are a task's devices, by where they come from. A plugin is asked once for all of them, because it lists them
-// in one variable.
+// asks groups a task's devices by their source. Each plugin gets a single request for all of its devices, because it lists them
+// in one environment variable.
 type asks struct {
 	of        map[*plugin][]string
 	described []string // CDI names
@@ -103,7 +103,7 @@ func (s *Set) route(ctx context.Context, granted []*model.AllocatedDeviceResourc
 	}
 }
 
-// sources is one attempt of route. The caller holds mu.
+// sources makes one attempt to find the source of each granted device, for route. The caller holds mu.
 func (s *Set) sources(granted []*model.AllocatedDeviceResource) (asks, error) {
 	found := asks{of: map[*plugin][]string{}}
 	for _, want := range granted {

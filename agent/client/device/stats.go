@@ -15,7 +15,7 @@ const statsPatience = 2 * time.Second
 // Stats are the statistics of a node's devices.
 type Stats []*plugins.DeviceGroupStats
 
-// Stats asks the plugins for one sample. A plugin that has none in time is left out.
+// Stats asks the plugins for one sample. Plugins that do not answer in time are left out.
 func (s *Set) Stats(ctx context.Context) Stats {
 	ctx, cancel := context.WithTimeout(ctx, statsPatience)
 	defer cancel()

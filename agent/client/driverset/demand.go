@@ -21,7 +21,7 @@ const (
 // demand tracks whether a driver's process is needed. The slot's mutex guards it.
 type demand struct {
 	users int
-	until time.Time // the process is wanted at least until then
+	until time.Time // keep the process running at least until this time
 }
 
 func (d demand) wanted() bool { return d.users > 0 || time.Now().Before(d.until) }

@@ -17,7 +17,7 @@ import (
 // storageTimeout bounds one use of a storage plugin of the plugin directory.
 const storageTimeout = 2 * time.Minute
 
-// addNetwork notes a network plugin of the plugin directory. Like the bridge's, its process outlives the agent.
+// addNetwork registers a network plugin from the plugin directory. Its process outlives the agent, as the bridge plugin's does.
 func (l *Local) addNetwork(found *Found, name string, c host.SupervisorConfig) error {
 	if !model.IsPluginName(name) {
 		return fmt.Errorf("its name %q must have up to 128 letters, digits and _ . -", name)
@@ -30,7 +30,7 @@ func (l *Local) addNetwork(found *Found, name string, c host.SupervisorConfig) e
 	return nil
 }
 
-// inspect asks a program of the plugin directory what it is, and a storage plugin also what it can do.
+// inspect asks a program in the plugin directory for its plugin type and, if it is a storage plugin, for its capabilities.
 func inspect(ctx context.Context, c host.SupervisorConfig) (d *host.Description, can plugins.StorageCapabilities, err error) {
 	err = host.Use(ctx, c.Options, c.Config, func(p *host.Process, found *host.Description) (err error) {
 		d = found
@@ -42,7 +42,7 @@ func inspect(ctx context.Context, c host.SupervisorConfig) (d *host.Description,
 	return d, can, err
 }
 
-// addStorage notes a storage plugin of the plugin directory. Its process runs for the time of one use.
+// addStorage registers a storage plugin from the plugin directory. Its process is started for each use, and stopped afterwards.
 func addStorage(found *Found, name string, c host.SupervisorConfig, can plugins.StorageCapabilities) error {
 	if !model.IsPluginName(name) || name == model.VolumePlugin || name == model.NFSPlugin {
 		return fmt.Errorf("its name %q must have up to 128 letters, digits and _ . -, and differ from %q and %q", name, model.VolumePlugin, model.NFSPlugin)

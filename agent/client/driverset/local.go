@@ -28,7 +28,7 @@ import (
 	"github.com/steppe-project/steppe/plugins/proxy"
 )
 
-// Names of drivers that are off unless asked for.
+// Names of the drivers that are disabled by default.
 const (
 	rawExec    = "raw_exec"
 	mockDriver = "mock_driver"
@@ -45,13 +45,12 @@ type Block struct {
 
 // Local is the configuration from which a node's drivers are discovered.
 type Local struct {
-	// Options are the client's: driver.allowlist, driver.denylist,
-	// driver.raw_exec.enable, driver.mock.enable.
+	// Options are the client's driver options: driver.allowlist, driver.denylist, driver.raw_exec.enable, driver.mock.enable.
 	Options map[string]string
 	// Blocks are plugin blocks by name of the built-in driver or of the program.
 	Blocks    map[string]Block
 	PluginDir string
-	// ImageDir is where the container driver keeps images, unless its block says so.
+	// ImageDir is where the container driver keeps images, unless its plugin block sets another directory.
 	ImageDir string
 	// AllocDir holds the containers' writable layers. The container driver tests there whether it can mount them.
 	AllocDir string
@@ -69,10 +68,11 @@ type Local struct {
 	Logger   *slog.Logger
 }
 
-// Found are the drivers of a node.
+// Found holds the drivers and plugins that were discovered on a node.
 type Found struct {
 	Sources []Source
-	// OnDemand names the built-in drivers. Others may have work to do without tasks, so they always run.
+	// OnDemand names the built-in drivers, which run only while needed. Third-party drivers may have work to do without tasks,
+	// so they always run.
 	OnDemand []string
 	// Aliases maps alternative driver names to the canonical name.
 	Aliases map[string]string
@@ -83,7 +83,7 @@ type Found struct {
 	// Networks and Storage are the plugins of those kinds in the plugin directory, by name.
 	Networks map[string]*network.Provider
 	Storage  volume.External
-	// Mounters are those of Storage that mount CSI volumes.
+	// Mounters are the plugins in Storage that can mount CSI volumes.
 	Mounters map[string]csi.Direct
 }
 
@@ -148,8 +148,7 @@ func (l *Local) Find(ctx context.Context) (*Found, error) {
 // networkName is the name under which the network plugin's reattach data is saved.
 const networkName = "network/bridge"
 
-// Network returns the built-in network plugin. Its state lies in dir, and is gone after a boot
-// as the networks are.
+// Network returns the built-in network plugin. Its state is kept in dir and, like the networks themselves, does not survive a reboot.
 func (l *Local) Network(dir string, config map[string]any) (*network.Provider, error) {
 	p, err := l.source(networkName, host.SupervisorConfig{
 		Options: host.Options{Name: networkName, Path: host.Self, Args: []string{networkArg, dir}},
@@ -161,7 +160,7 @@ func (l *Local) Network(dir string, config map[string]any) (*network.Provider, e
 	return network.NewProvider(p, l.Logger), nil
 }
 
-// Storage returns a function that runs the built-in storage plugin for the time of one use.
+// Storage returns a function that starts the built-in storage plugin for one use, and stops it afterwards.
 func (l *Local) Storage(dir string) func(context.Context, func(plugins.Storage) error) error {
 	options := host.Options{Name: "storage/host", Path: host.Self, Args: []string{storageArg, dir}, Log: l.Logger, SocketDir: l.SocketDir}
 	return func(ctx context.Context, use func(plugins.Storage) error) error {
@@ -359,7 +358,7 @@ func buildOf(path string, config map[string]any) string {
 	}
 	data, err := json.Marshal(config)
 	if err != nil {
-		return identity // Launch reports what is wrong with it
+		return identity // Launch reports the problem with the binary
 	}
 	return identity + " " + string(data)
 }

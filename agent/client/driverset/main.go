@@ -23,7 +23,7 @@ const (
 	storageArg = "__storage"
 )
 
-// builtin makes each driver that is part of the program, by its name in job files.
+// builtin holds the constructors of the built-in drivers, by their names in job files.
 var builtin = map[string]func() plugins.Driver{
 	rawexec.Name: func() plugins.Driver { return rawexec.New() },
 	exec.Name:    func() plugins.Driver { return exec.New() },
@@ -55,7 +55,7 @@ func Main(args []string) (handled bool) {
 	if len(args) != 3 || args[1] != mainArg || builtin[args[2]] == nil {
 		return false
 	}
-	slog.SetDefault(serve.Logger(args[2])) // the agent logs any other line as debug
+	slog.SetDefault(serve.Logger(args[2])) // the agent logs lines in any other format at debug level
 	serve.Driver(builtin[args[2]]())
 	return true
 }

@@ -24,7 +24,7 @@ func Place(allocID, task string, reserved bool) error {
 		return err
 	}
 	if _, err := os.Stat(filepath.Join(cpusetV1, "..", "cpuset.cpus")); tree.Version() != cgroup.V1 || err != nil {
-		return nil // version 2, or a machine without this controller
+		return nil // cgroup v2, or a machine without the cpuset controller
 	}
 	dir := filepath.Join(cpusetV1, "share")
 	if reserved {

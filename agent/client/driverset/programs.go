@@ -6,8 +6,8 @@ import (
 	"github.com/steppe-project/steppe/plugins/host"
 )
 
-// Programs says how to run the program of each plugin block, as a process that ends with the agent. The programs
-// need not exist.
+// Programs returns the launch configuration for the program of each plugin block. The processes exit with the agent. The
+// programs need not exist.
 func (l *Local) Programs() map[string]host.SupervisorConfig {
 	out := map[string]host.SupervisorConfig{}
 	if l.PluginDir == "" {

@@ -97,8 +97,7 @@ func New(cfg Config) *Set {
 // Ready closes when every driver has reported once, or failed to start once.
 func (s *Set) Ready() <-chan struct{} { return s.ready }
 
-// Run launches all drivers and keeps them running until ctx ends. Processes are
-// left alone then: see Stop.
+// Run launches all drivers and keeps them running until ctx ends. Their processes keep running after it returns; see Stop.
 func (s *Set) Run(ctx context.Context) error {
 	var all, first sync.WaitGroup
 	errs := make([]error, len(s.names))
@@ -148,8 +147,7 @@ func (s *Set) Use(ctx context.Context, name string) {
 	}
 }
 
-// Get returns the running driver of that name, and waits while it is being started.
-// A driver that never came up is an error at once.
+// Get returns the named driver, and waits if it is starting. It fails at once for a driver that never came up.
 func (s *Set) Get(ctx context.Context, name string) (*Driver, error) {
 	sl := s.slot(name)
 	if sl == nil {

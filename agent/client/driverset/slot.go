@@ -195,7 +195,7 @@ func (sl *slot) fingerprint(ctx context.Context, d *Driver) {
 	})
 }
 
-// events passes on the driver's messages.
+// events forwards the driver's task events.
 func (sl *slot) events(ctx context.Context, source plugins.EventSource) {
 	sl.follow(ctx, func() error {
 		events, err := source.TaskEvents(ctx)

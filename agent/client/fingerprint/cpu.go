@@ -23,7 +23,7 @@ const guessedMHz = 1000
 // cpuDir is where the kernel describes processors.
 const cpuDir = "/sys/devices/system/cpu"
 
-// cpu reads number and speed of the processors.
+// cpu detects the number and speed of the processors.
 func (f *Facts) cpu(c Config) part {
 	usable, err := usableCores()
 	if err != nil {

@@ -56,11 +56,12 @@ func usage(dir string, until time.Time) (bytes uint64) {
 	if syscall.Stat(dir, &top) != nil {
 		return 0
 	}
-	// An empty directory has no mounts, and reading the machine's is much of what an idle node allocates.
+	// Skip the mount table for an empty directory, which has no mounts. Reading the table would cause much of an idle node's
+	// memory allocation.
 	if entries, err := os.ReadDir(dir); err == nil && len(entries) == 0 {
 		return uint64(top.Blocks) * 512
 	}
-	// Mounts are not even looked at: one may be a volume whose server hangs.
+	// Do not even stat mount points, because that blocks if a volume's storage server hangs.
 	mounts, _ := mountinfo.GetMounts(mountinfo.PrefixFilter(dir))
 	mounted := map[string]bool{}
 	for _, m := range mounts {

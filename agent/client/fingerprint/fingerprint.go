@@ -1,5 +1,5 @@
-// Package fingerprint finds out what this machine is: processors, memory, disk, operating system and
-// networks, as attributes for job constraints and as resources for the scheduler.
+// Package fingerprint detects the machine's processors, memory, disk, operating system and networks. It reports them as
+// attributes for job constraints and as resources for the scheduler.
 //
 // Contract and invariants:
 //
@@ -38,21 +38,21 @@ import (
 type Config struct {
 	// AllocDir is on the disk that tasks use.
 	AllocDir string
-	// NetworkInterface is the one whose addresses tasks get. Empty: that of ClusterAddr,
-	// else that of the default route, else loopback.
+	// NetworkInterface is the interface whose addresses tasks get. The default is the interface of ClusterAddr, else that of
+	// the default route, else loopback.
 	NetworkInterface string
-	// ClusterAddr is the address that the agent advertises. It need not be one of the machine.
+	// ClusterAddr is the address that the agent advertises. It need not be assigned to a local interface.
 	ClusterAddr netip.Addr
 	// Loopback prefers the loopback interface (a dev agent).
 	Loopback bool
 	// HostNetworks are further networks by name.
 	HostNetworks []*model.HostNetworkInfo
-	// TotalMHz, MemoryMB, DiskMB and DiskFreeMB override what is found.
+	// TotalMHz, MemoryMB, DiskMB and DiskFreeMB override the detected values.
 	TotalMHz, MemoryMB, DiskMB, DiskFreeMB int
 	// ReservableCores lists cores that jobs may reserve ("0-3,8"); empty = all
 	// this process may use.
 	ReservableCores string
-	// ReservedPorts are withheld on every address.
+	// ReservedPorts are the ports that tasks may not use, on any address.
 	ReservedPorts string
 }
 

@@ -42,7 +42,7 @@ func (f *Facts) network(c Config) part {
 	}
 	var links []link
 	for _, i := range interfaces {
-		if addrs, err := addresses(i); err == nil && len(addrs) > 0 { // else it went away, or is not in use
+		if addrs, err := addresses(i); err == nil && len(addrs) > 0 { // skip interfaces that have disappeared or have no address
 			links = append(links, link{i, addrs})
 		}
 	}
@@ -137,7 +137,7 @@ func (f *Facts) addLoopback(c Config) {
 	f.Resources.NodeNetworks = all
 }
 
-// addresses of an interface that can be used by tasks, IPv4 first.
+// addresses returns the addresses of an interface that tasks can use, IPv4 first.
 func addresses(i net.Interface) ([]netip.Prefix, error) {
 	if i.Flags&net.FlagUp == 0 {
 		return nil, nil
@@ -236,7 +236,7 @@ func defaultInterface(preferLoopback bool) string {
 	return loopback
 }
 
-// linkSpeed in MBit/s.
+// linkSpeed returns the speed of an interface in MBit/s.
 func linkSpeed(device string) int {
 	if filepath.Base(device) != device {
 		return assumedSpeed

@@ -22,7 +22,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// clean makes a request's path one relative to the root.
+// clean converts a request's path to a path relative to the root.
 func clean(name string) (string, error) {
 	if strings.ContainsRune(name, 0) {
 		return "", model.Errorf(model.CodeInvalid, "path %q holds a zero byte", name)
@@ -88,7 +88,7 @@ func asModel(name string, err error) error {
 	return model.Errorf(model.CodeInvalid, "%s: %w", name, reason)
 }
 
-// List lists a directory, by name.
+// List returns a directory's entries, sorted by name.
 func List(root *os.Root, name string) ([]*msg.FileInfo, error) {
 	f, _, err := open(root, name)
 	if err != nil {

@@ -12,15 +12,15 @@ import (
 const (
 	// MaxLine is the length at which ReadLines cuts a line into several.
 	MaxLine = 32 << 10
-	// lineCost is added to the length of each line, so that a budget also limits the number of empty ones.
+	// lineCost is added to the length of each line, so that a byte budget also limits the number of empty lines.
 	lineCost = 64
 )
 
-// Cursor is a place in the rotated files of one stream.
+// Cursor is a position in the rotated log files of one stream.
 type Cursor struct {
 	File   int
 	Offset int64
-	// Time is that of the line before the place, if it is known.
+	// Time is the timestamp of the line before the cursor, if known.
 	Time int64 `json:",omitempty"`
 }
 
@@ -43,14 +43,14 @@ type LinesRequest struct {
 	Over bool
 }
 
-// Lines is a run of lines without a gap.
+// Lines is a sequence of consecutive log lines.
 type Lines struct {
 	Lines []Line
-	// From is in a later file than the request's cursor if rotation has removed what lay between.
+	// From and To delimit the lines. From is in a later file than the requested cursor if rotation has removed the files in between.
 	From, To Cursor
 	// Cost is how much of the budget was used.
 	Cost int
-	// More says that the run ended at the budget or at a gap.
+	// More is true if reading stopped because the budget ran out or a file was missing.
 	More bool
 }
 
@@ -93,7 +93,7 @@ func ReadLines(root *os.Root, r LinesRequest) (*Lines, error) {
 		}
 		if t.at != before && !t.follows(before) {
 			if len(l.text) > 0 {
-				l.emit(before) // its rest is gone
+				l.emit(before) // the rest of the line is lost
 			}
 			if len(l.out.Lines) > 0 {
 				break
@@ -113,20 +113,21 @@ func ReadLines(root *os.Root, r LinesRequest) (*Lines, error) {
 	return &l.out, nil
 }
 
-// follows reports whether the position is in the file after p, and p is the end of its own.
+// follows reports whether the current position continues from p without a gap: p is at the end of its file, and the position is
+// in the next file.
 func (t *track) follows(p position) bool {
 	return t.at.number == p.number+1 && slices.ContainsFunc(t.extents, func(e extent) bool { return e.number == p.number && e.size <= p.offset })
 }
 
-// lineReader assembles lines from the pieces of a track.
+// lineReader assembles whole lines from the chunks that a track reads.
 type lineReader struct {
 	*track
 	out   Lines
-	text  []byte // of the line that has begun
+	text  []byte // the current, incomplete line
 	began int64
 }
 
-// consume takes the track's head up to the end of the line.
+// consume moves the track's buffered bytes into the current line, up to the line's end.
 func (l *lineReader) consume() {
 	if len(l.text) == 0 {
 		l.began = l.plausibleTime()
@@ -141,14 +142,15 @@ func (l *lineReader) consume() {
 		l.text = append(l.text, l.take(len(l.head))...)
 	default:
 		for least := max(0, room-utf8.UTFMax+1); room > least && !utf8.RuneStart(l.head[room]); {
-			room-- // keep a character whole
+			room-- // do not split a UTF-8 character
 		}
 		l.text = append(l.text, l.take(room)...)
 		l.emit(l.at)
 	}
 }
 
-// plausibleTime returns the time of the head. If the index is missing or corrupt, that is the file's own time.
+// plausibleTime returns the timestamp of the buffered bytes. If the timestamp index is missing or corrupt, it returns the
+// file's modification time.
 func (l *lineReader) plausibleTime() int64 {
 	for _, e := range l.extents {
 		if e.number == l.at.number && (l.headTime <= 0 || l.headTime > e.modified+int64(time.Hour)) {
@@ -158,9 +160,9 @@ func (l *lineReader) plausibleTime() int64 {
 	return l.headTime
 }
 
-// emit completes the line, which ends at end.
+// emit adds the current line to the result. end is the position after the line.
 func (l *lineReader) emit(end position) {
-	// A larger step back means that the clock was set.
+	// Keep timestamps increasing, except after a large step back, which means that the system clock was set.
 	if last := l.out.To.Time; l.began <= last && last-l.began < int64(time.Second) {
 		l.began = last + 1
 	}

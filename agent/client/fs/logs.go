@@ -13,7 +13,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// logDir is where the files of logs are: <task>.<type>.<number>, numbers rising.
+// logDir holds the log files. They are named <task>.<type>.<number>, and newer files have higher numbers.
 const logDir = allocdir.Shared + "/" + allocdir.Logs
 
 // LogRequest asks for the output of a task.

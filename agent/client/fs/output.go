@@ -67,7 +67,7 @@ func (m *merger) scan() error {
 	return nil
 }
 
-// begin moves to where the request begins.
+// begin seeks to the request's starting position.
 func (m *merger) begin(r *msg.OutputRequest) error {
 	if r.Cursor != "" {
 		o, e := &m.out.at, &m.err.at

@@ -36,7 +36,7 @@ type track struct {
 	extents    []extent
 	at         position
 
-	head     []byte // read at the position, not yet taken
+	head     []byte // bytes read at the current position, not yet consumed
 	headTime int64
 
 	file   *os.File
@@ -72,7 +72,7 @@ func (t *track) scan() (bool, error) {
 			continue // rotated away
 		}
 		if n == t.at.number && info.Size() < t.at.offset {
-			t.at.offset = 0 // somebody emptied it
+			t.at.offset = 0 // the file was truncated
 		}
 		now = append(now, extent{n, info.Size(), info.ModTime().UnixNano()})
 	}
@@ -139,7 +139,7 @@ func (t *track) take(n int) []byte {
 	return data
 }
 
-// forward moves to a position, unless that has been passed.
+// forward seeks to a position, unless the track is already past it.
 func (t *track) forward(p position) {
 	if t.at.before(p) {
 		t.at, t.head = p, nil

@@ -1,4 +1,4 @@
-// Package gc removes what ended allocations left on the disk.
+// Package gc removes the files of ended allocations from the disk.
 //
 // Contract and invariants:
 //
@@ -85,7 +85,7 @@ func (c *Collector) apply(ctx context.Context, now time.Time) error {
 			return err
 		}
 		if why == "" {
-			return nil // the others are younger
+			return nil // the remaining allocations are newer
 		}
 		if err := c.set.Remove(ctx, e.ID); err != nil {
 			return err

@@ -33,7 +33,7 @@ type Build struct {
 	HostEnv map[string]string
 	// Attached is the task's network and volume attachments, or nil if it has none.
 	Attached *attach.Task
-	// Tokens are the task's signed identities, by variable.
+	// Tokens are the task's signed identity tokens, by environment variable.
 	Tokens map[string]string
 	// Rendered are the variables of templates with env = true. Their values are not interpolated.
 	Rendered map[string]string
@@ -48,7 +48,7 @@ type Step struct {
 	Run  func(context.Context, *Build) error
 }
 
-// Steps is the chain, in order.
+// Steps lists the preparation steps in the order in which they run.
 var Steps = []Step{
 	{"identity", identity},
 	{"environment", environment},

@@ -1,5 +1,5 @@
-// Package hook prepares a task: a chain of small steps turns what the job says
-// and what the servers granted into the plugins.TaskConfig that its driver gets.
+// Package hook prepares a task. A chain of small steps turns the job's settings and the allocated resources into the
+// plugins.TaskConfig that the driver gets.
 //
 // Contract and invariants:
 //

@@ -20,7 +20,7 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// defaultPath is for tasks of an agent that has no PATH itself.
+// defaultPath is the PATH of tasks if the agent has none.
 const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 // shortIDLength is the length of an abbreviated allocation id.
@@ -67,8 +67,7 @@ func NewEnv(b *Build) *Env {
 	return newEnv(b, user)
 }
 
-// NewServiceEnv is NewEnv with the names that only service blocks have. For a group's
-// service, b.Task is empty.
+// NewServiceEnv is like NewEnv, and adds the variables that only service blocks can use. For a group's service, b.Task is empty.
 func NewServiceEnv(b *Build) *Env {
 	e := newEnv(b, "")
 	v := e.values
@@ -154,18 +153,18 @@ func (e *Env) addNode(n *model.Node, region string) {
 	}
 }
 
-// loginVariables describe the agent's user, and mislead a task of another one.
+// loginVariables describe the agent's user, so they are wrong for a task that runs as another user.
 var loginVariables = []string{
 	"HOME", "USER", "LOGNAME", "MAIL", "XDG_RUNTIME_DIR", "XDG_CONFIG_HOME", "XDG_CACHE_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME",
 }
 
-// addUser makes HOME, USER and LOGNAME those of the task's user; "" is the agent's.
+// addUser sets HOME, USER and LOGNAME for the task's user. An empty user means the agent's own.
 func (e *Env) addUser(name string) {
 	if name != "" {
 		for _, v := range loginVariables {
 			delete(e.task, v)
 		}
-	} else if e.task["HOME"] != "" { // under a service manager it may be unset
+	} else if e.task["HOME"] != "" { // HOME may be unset under a service manager
 		return
 	} else {
 		name = strconv.Itoa(os.Geteuid())
@@ -203,7 +202,7 @@ func (e *Env) addIdentity(b *Build) {
 	}
 }
 
-// addPaths names the directories as the task sees them.
+// addPaths sets the variables for the task's directories, with paths as the task sees them.
 func (e *Env) addPaths(b *Build) {
 	if b.Caps != nil && Isolated(b.Caps) {
 		e.set("NOMAD_ALLOC_DIR", "/"+allocdir.Shared)
@@ -219,7 +218,7 @@ func (e *Env) addPaths(b *Build) {
 	e.addSocket(b, dir)
 }
 
-// maxSocketPath is the longest path that a program can connect to.
+// maxSocketPath is the maximum length of a Unix socket's path.
 const maxSocketPath = 107
 
 // addSocket sets NOMAD_UNIX_ADDR to secrets/api.sock. If the path is too long for a socket, it goes through
@@ -261,7 +260,7 @@ func (e *Env) addPorts(task string, ports []model.PortMapping, given *attach.Tas
 		}
 		ip := p.HostIP
 		if addr, err := netip.ParseAddr(ip); err == nil && addr.IsLoopback() && given.Host != "" {
-			ip = given.Host // the machine's loopback is not the task's
+			ip = given.Host // the task cannot reach the host's loopback from its own network
 		}
 		if given.Direct != "" {
 			ip = given.Direct
@@ -297,7 +296,7 @@ func (e *Env) addJobEnv(env map[string]string) {
 	}
 }
 
-// Replace replaces every ${name} that the table knows and leaves the others.
+// Replace interpolates every known ${name}, and leaves unknown ones unchanged.
 func (e *Env) Replace(text string) string {
 	if e.err != nil {
 		return text
@@ -317,7 +316,7 @@ func replace(text string, lookup func(name string) (string, bool)) string {
 			break
 		}
 		end += start
-		if start > 0 && text[start-1] == '$' { // $${x} is ${x} itself
+		if start > 0 && text[start-1] == '$' { // $${x} is the escape for a literal ${x}
 			out.WriteString(text[:start-1])
 			out.WriteString(text[start : end+1])
 		} else {
@@ -335,7 +334,7 @@ func replace(text string, lookup func(name string) (string, bool)) string {
 	return out.String()
 }
 
-// Lookup finds the value of a name as it stands between ${ and }.
+// Lookup returns the value that ${name} stands for.
 func (e *Env) Lookup(name string) (string, bool) {
 	name = strings.TrimSpace(name)
 	if inner, ok := strings.CutPrefix(name, "env["); ok {
@@ -350,7 +349,7 @@ func (e *Env) Lookup(name string) (string, bool) {
 	return v, ok
 }
 
-// Vars returns the table in the form that host.Decoder takes.
+// Vars returns all interpolation values in the form that host.Decoder takes.
 func (e *Env) Vars() map[string]string {
 	out := make(map[string]string, len(e.values)+2*len(e.task))
 	maps.Copy(out, e.values)
@@ -361,7 +360,7 @@ func (e *Env) Vars() map[string]string {
 	return out
 }
 
-// cleanName makes a variable's name one that shells accept.
+// cleanName converts a variable's name to one that shells accept.
 func cleanName(name string) string {
 	return strings.Map(func(r rune) rune {
 		if r >= '0' && r <= '9' || r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' {

@@ -7,9 +7,9 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// maxGrowth bounds what ${...} adds to a task's meta, to its env, and to the rest of it.
-// A short job could name a large value a hundred thousand times. Linux takes about as much
-// for the arguments and the environment of a program together.
+// maxGrowth limits the bytes that interpolation may add to each of a task's meta, its env, and its other settings. Without it,
+// a short job could refer to a large value a hundred thousand times. It is about Linux's limit on a program's arguments and
+// environment together.
 const maxGrowth = 2 << 20
 
 var errGrowth = fmt.Errorf("filling in ${...} would add more than %d MiB to the task: pass large values in files, with a template block", maxGrowth>>20)

@@ -8,8 +8,8 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// denied are variables of the agent that no task inherits, besides all that
-// begin with STEPPE_ or NOMAD_: they are credentials.
+// denied lists the agent's environment variables that hold credentials, and that no task inherits. Variables that begin with
+// STEPPE_ or NOMAD_ are withheld too.
 var denied = []string{
 	"CONSUL_TOKEN", "CONSUL_HTTP_TOKEN", "VAULT_TOKEN", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY",
 	"AWS_SESSION_TOKEN", "GOOGLE_APPLICATION_CREDENTIALS", "INVOCATION_ID", "JOURNAL_STREAM", "NOTIFY_SOCKET",

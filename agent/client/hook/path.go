@@ -17,7 +17,7 @@ func Lay(ctx context.Context, b *Build) error {
 	if err := directories(ctx, b); err != nil {
 		return err
 	}
-	return payload(ctx, b) // a template may read it
+	return payload(ctx, b) // write the payload now, because a template may read it
 }
 
 // Path converts a destination from the job file to a path in the allocation's directory. An absolute destination is

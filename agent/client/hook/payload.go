@@ -32,7 +32,7 @@ func payload(_ context.Context, b *Build) error {
 	if err := makeReadable(local, path.Dir(path.Clean(d.File))); err != nil {
 		return err
 	}
-	// A new file, so that a link in its place is not followed and its owner is the agent.
+	// Remove the old file first, so that a symlink in its place is not followed and the agent owns the new file.
 	if err := local.Remove(d.File); err != nil && !os.IsNotExist(err) {
 		return err
 	}

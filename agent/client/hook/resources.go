@@ -32,8 +32,7 @@ func resources(_ context.Context, b *Build) error {
 	return nil
 }
 
-// cpusetGroup returns the control group in which drivers look for the task's cores.
-// Its names are compiled into existing drivers.
+// cpusetGroup returns the control group in which drivers look for the task's cores. Existing drivers hard-code these cgroup names.
 func (b *Build) cpusetGroup(reserved bool) string {
 	scope := b.Alloc.ID + "." + b.Task.Name
 	switch b.Node.Attributes["os.cgroups.version"] {

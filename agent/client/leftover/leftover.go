@@ -1,5 +1,5 @@
-// Package leftover removes what a client agent has left on its machine: tasks, plugins, control
-// groups, networks and mounts. It asks the kernel, so it works when the agent's state is lost.
+// Package leftover removes a client agent's tasks, plugins, control groups, networks and mounts from its machine. It finds them
+// through the kernel, so it works even if the agent's state is lost.
 //
 // Invariants:
 //
@@ -49,7 +49,7 @@ type Client struct {
 	CNIPath []string
 }
 
-// End sends the signal first to the processes, and kills those that have not exited after patience.
+// End sends the processes the signal given as first, and kills those that have not exited after the timeout patience.
 func End(ctx context.Context, list []Process, first syscall.Signal, patience time.Duration) error {
 	for _, p := range list {
 		_ = p.Signal(first) // it may have ended
@@ -153,7 +153,7 @@ func taskOf(shim Process) (allocID, task string) {
 	return allocID, task
 }
 
-// signalChildren asks a shim's task to end. A container is in a PID namespace that Processes leaves out.
+// signalChildren sends SIGTERM to a shim's task. Processes does not list a container's processes, because they are in another PID namespace.
 func signalChildren(shim Process) {
 	entries, _ := filepath.Glob("/proc/[0-9]*")
 	for _, entry := range entries {
@@ -172,7 +172,7 @@ func signalChildren(shim Process) {
 	}
 }
 
-// removeDirs removes the directories of allocations. Mounts may have outlived theirs.
+// removeDirs removes the directories of allocations, and any mounts that have outlived their directory.
 func (c Client) removeDirs() error {
 	mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(c.AllocDir))
 	if err != nil {

@@ -19,8 +19,7 @@ type Process struct {
 	Args []string
 }
 
-// Processes lists the processes of this PID namespace that match. Those of other namespaces may
-// use the same paths for other files.
+// Processes lists the matching processes in this PID namespace. It skips other namespaces, where the same path may refer to a different file.
 func Processes(match func(Process) bool) []Process {
 	ours, _ := os.Readlink("/proc/self/ns/pid")
 	entries, _ := os.ReadDir("/proc") // without /proc no agent runs
@@ -48,7 +47,7 @@ func Processes(match func(Process) bool) []Process {
 
 func (p Process) path(name string) string { return filepath.Join("/proc", strconv.Itoa(p.Pid), name) }
 
-// list reads a file of /proc with strings that end in zero bytes. It is empty once the process has ended.
+// list reads the NUL-terminated strings of one of the process's /proc files. The result is empty once the process has exited.
 func (p Process) list(name string) []string {
 	text, _ := os.ReadFile(p.path(name))
 	return strings.FieldsFunc(string(text), func(r rune) bool { return r == 0 })
@@ -77,7 +76,7 @@ func (p Process) status() (state string, parent int) {
 	return fields[0], parent
 }
 
-// ended is also true for a process that nobody has reaped yet, once all its threads are gone.
+// ended reports whether the process has exited. A zombie counts as exited once all its threads are gone.
 func (p Process) ended() bool {
 	state, _ := p.status()
 	threads, _ := os.ReadDir(p.path("task"))

@@ -1,5 +1,5 @@
-// Package logpump keeps the output of tasks whose drivers write no log files. Such a
-// task writes into two FIFOs. A process of its own copies them into rotated files.
+// Package logpump saves the output of tasks whose drivers write no log files. Such a task writes into two FIFOs, and a separate
+// process copies them into rotated files.
 //
 //	driver ──▶ .<task>.stdout.fifo ──▶ steppe __logs ──▶ <task>.stdout.0, .1, ...
 //
@@ -112,7 +112,7 @@ func (p *Pump) dial() (int, error) {
 	return unix.Open(p.control, unix.O_WRONLY|unix.O_NONBLOCK|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 }
 
-// ensure starts the process unless it runs.
+// ensure starts the log process if it is not running.
 func (p *Pump) ensure() error {
 	fd, err := p.dial()
 	if err == nil {
@@ -134,7 +134,7 @@ func (p *Pump) ensure() error {
 	return shim.StartPump(shim.LogFiles{Dir: c.Dir, Name: c.Task, MaxFiles: c.MaxFiles, MaxBytes: c.MaxBytes}, control, p.fifos[0], p.fifos[1], join)
 }
 
-// watch replaces a process that was killed.
+// watch restarts the log process if it is killed.
 func (p *Pump) watch() {
 	tick := time.NewTicker(checkEvery)
 	defer tick.Stop()
@@ -184,7 +184,7 @@ func (p *Pump) end() error {
 	if _, err := unix.Write(fd, []byte{0}); err != nil {
 		return err
 	}
-	// A FIFO without a reader reports an error to its writers.
+	// Wait for the process to exit: polling a FIFO reports an error once its reader is gone.
 	for deadline := time.Now().Add(stopLimit); time.Now().Before(deadline); {
 		if n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd)}}, int(checkEvery.Milliseconds())); n > 0 {
 			return nil

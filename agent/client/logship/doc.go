@@ -1,7 +1,7 @@
 // Package logship sends the output of all tasks of a node to one receiver: syslog, Loki or OTLP.
 //
-// The log files that the shims write are its only queue. It reads them behind the tasks and stores how far the
-// receiver has confirmed each stream. After any failure it goes back to those places.
+// The log files that the shims write are the only queue. The shipper tails them, and saves the offset up to which the receiver
+// has confirmed each stream. After any failure it resumes from those offsets.
 //
 // Contract and invariants:
 //
@@ -25,12 +25,12 @@ import (
 	"time"
 )
 
-// Receiver says where lines go.
+// Receiver configures the destination of log lines.
 type Receiver struct {
 	// URL has one of the schemes syslog+tcp, syslog+tls, syslog+udp, loki+http, loki+https, otlp+http and
 	// otlp+https. It is complete: syslog has a port, and the others have a path.
 	URL *url.URL
-	// CAFile replaces the machine's authorities. CertFile and KeyFile are the client's certificate.
+	// CAFile replaces the system's root CAs. CertFile and KeyFile are the TLS client certificate and its key.
 	CAFile, CertFile, KeyFile string
 	// TokenFile holds a bearer token, or the password if the URL has a user. It is read for each request, so it can
 	// be replaced.
@@ -49,7 +49,7 @@ type Task struct {
 	Dir string
 	// FileBytes is the size at which its log files rotate.
 	FileBytes int64
-	// Over says that it has ended.
+	// Over is true if the task has ended.
 	Over bool
 }
 
@@ -58,7 +58,7 @@ type Config struct {
 	Receiver Receiver
 	// Node is the node's name.
 	Node string
-	// File stores how far each stream is confirmed.
+	// File stores the offset up to which the receiver has confirmed each stream.
 	File string
 	// Tasks lists the tasks whose files are on the node, whether they run or have ended.
 	Tasks func() []Task
@@ -69,13 +69,13 @@ type Config struct {
 
 // timing holds the shipper's intervals, which tests shorten.
 type timing struct {
-	poll   time.Duration // between looks at the files, and the first pause after a failure
+	poll   time.Duration // interval for polling the files, and the first retry delay
 	pause  time.Duration // the longest pause after a failure
-	save   time.Duration // between writes of the offsets
-	stall  time.Duration // after which a delivery that has not returned is reported
+	save   time.Duration // interval for saving the offsets
+	stall  time.Duration // a delivery that takes longer than this is reported as stalled
 	settle time.Duration // how long a syslog connection is used
-	// Deliveries are given up after these times. Syslog's is long because a slow receiver has to empty the buffers
-	// of both sockets within it.
+	// These are the timeouts of one delivery. The syslog timeout is long, because a slow receiver must drain the buffers of
+	// both sockets within it.
 	httpTimeout, syslogTimeout time.Duration
 }
 

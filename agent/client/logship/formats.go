@@ -38,7 +38,8 @@ type lokiStream struct {
 	Values [][]any           `json:"values"` // nanoseconds, text, and perhaps structured metadata
 }
 
-// lokiBody keeps the allocation out of the labels, because each new value would count against Loki's limit of streams.
+// lokiBody encodes a batch for Loki. It keeps the allocation out of the labels, because each new value would count against
+// Loki's stream limit.
 func lokiBody(batch []chunk) ([]byte, string, error) {
 	var push lokiPush
 	for _, c := range batch {
@@ -61,16 +62,17 @@ type lokiMetadata struct {
 	Alloc string `json:"alloc"`
 }
 
-// Loki says only in words which lines it has dropped while it kept the others, also at its endpoint for OTLP.
+// When Loki drops some lines of a request, it reports that only as free text, even at its OTLP endpoint. These patterns parse that text.
 var (
-	// lokiInvalid matches lines that are too old, too new or too long.
+	// lokiInvalid matches Loki's errors about lines that are too old, too new or too long.
 	lokiInvalid = lazy.Regexp(`(?:(\d+) errors like: )?(?:entry for stream '.*?' has timestamp too (?:old|new)|[Mm]ax entry size '\d+' bytes exceeded)`)
 	lokiLabels  = lazy.Regexp(`\{(?:\w+="(?:[^"\\]|\\.)*"(?:, )?)+\}`)
-	// lokiBehind matches lines that are too far behind the newest of their stream.
+	// lokiBehind matches Loki's errors about lines that are too far behind the newest line of their stream.
 	lokiBehind = lazy.Regexp(`total ignored: (\d+) out of`)
 )
 
-// lokiNoMetadata is in an answer that has kept no line, even if it blames only some for their time or length.
+// lokiNoMetadata is Loki's error when structured metadata is disabled. All lines were then dropped, even if the response names
+// only some as having a bad time or length.
 const lokiNoMetadata = "includes structured metadata, but this feature is disallowed"
 
 // countLines adds up the numbers in the matches of a pattern. A match without a number is one line.
@@ -139,8 +141,8 @@ func otlpBody(batch []chunk) ([]byte, string, error) {
 	return export.protobuf(), protobufType, nil
 }
 
-// The numbers of the fields in OpenTelemetry's protobuf messages, and in google.rpc.Status. The generated packages would
-// register their types at the start of each of an agent's processes.
+// Field numbers of OpenTelemetry's protobuf messages and of google.rpc.Status. The generated packages are not used, because
+// they would register their types at the start of each of an agent's processes.
 const (
 	exportResourceLogs              = 1
 	logsResource, logsScope         = 1, 2
@@ -178,7 +180,7 @@ func (e otlpExport) protobuf() (out []byte) {
 	return out
 }
 
-// protoField returns the value of a field in a protobuf message, or nil. A number stays encoded.
+// protoField returns the value of a field in a protobuf message, or nil. Numbers are returned in their wire encoding.
 func protoField(message []byte, wanted protowire.Number) []byte {
 	for {
 		number, kind, size := protowire.ConsumeField(message)
@@ -196,7 +198,7 @@ func protoField(message []byte, wanted protowire.Number) []byte {
 	}
 }
 
-// partialSuccess returns how many lines OTLP's answer to an accepted request rejects, and why.
+// partialSuccess returns the number of lines that a successful OTLP response reports as rejected, and the reason.
 func partialSuccess(answer []byte, protobuf bool) (rejected int, reason []byte) {
 	if protobuf {
 		partial := protoField(answer, responsePartial)

@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// probation is how long a stream gets requests of its own after a refusal. One that exceeds a rate limit would
-// otherwise fail every other batch.
+// probation is how long a stream is sent in separate requests after the receiver has refused it. Otherwise a stream that
+// exceeds a rate limit would make every other batch fail.
 const probation = time.Minute
 
-// hold keeps a stream that the receiver refuses apart from the others.
+// hold is the state that isolates a stream which the receiver refuses, so that it does not block other streams.
 type hold struct {
 	// suspect is set if the stream was in a batch that failed, and has not been tried alone since.
 	suspect bool
-	// refusal is the answer to its last request, or nil if that succeeded.
+	// refusal is the response to the stream's last request, or nil if that request succeeded.
 	refusal   *response
 	refusedAt time.Time
 	pause     time.Duration
@@ -32,13 +32,13 @@ func (s *Shipper) waits(st *stream, now time.Time) bool {
 	return st.refusal != nil && (now.Before(s.nextRetry) || now.Sub(st.refusedAt) < max(st.pause, st.refusal.retryAfter))
 }
 
-// longer returns the pause that follows another failure.
+// longer returns the next backoff delay after another failure.
 func (s *Shipper) longer(pause time.Duration) time.Duration {
 	return min(max(2*pause, s.timing.poll), s.timing.pause)
 }
 
-// holdBack pauses a stream that was refused in a batch of its own. The retries of all such streams share one pace, to
-// spare a receiver that refuses everything.
+// holdBack pauses a stream that was refused when sent alone. All such streams share one retry rate, so that a receiver that
+// refuses everything is not flooded.
 func (s *Shipper) holdBack(st *stream, answer *response) {
 	now := time.Now()
 	st.hold = hold{refusal: answer, refusedAt: now, pause: s.longer(st.pause)}
@@ -48,8 +48,8 @@ func (s *Shipper) holdBack(st *stream, answer *response) {
 		"receiver", s.receiver, "alloc_id", st.Alloc, "task", st.Task, "stream", st.Type, "error", answer)
 }
 
-// describeHeld returns a sentence about the streams that are refused, or "". It names no job, because those who may
-// read a node need not have access to its namespaces.
+// describeHeld returns a sentence about the streams that are refused, or "". It names no job, because a user who may read the
+// node may lack access to the job's namespace.
 func (s *Shipper) describeHeld() string {
 	var example *stream
 	held := 0
@@ -58,7 +58,8 @@ func (s *Shipper) describeHeld() string {
 			continue
 		}
 		held++
-		// The order of the queue changes with each attempt, and a new text would be a write to the cluster's state.
+		// Choose the example deterministically. The queue's order changes with each attempt, and each new message would cause a
+		// write to the cluster's state.
 		if example == nil || st.Alloc+st.Task+st.Type < example.Alloc+example.Task+example.Type {
 			example = st
 		}

@@ -18,15 +18,15 @@ import (
 )
 
 const (
-	// maxAnswer limits how much of a response is read. Loki has a sentence for each line that it drops.
+	// maxAnswer limits how much of a response is read. It is large because Loki returns a sentence for each line that it drops.
 	maxAnswer = 4 << 20
 	// maxRetryAfter limits the pause that a receiver can ask for.
 	maxRetryAfter = 5 * time.Minute
-	// minTooLarge is the length from which a line can be the reason why a request is too large.
+	// minTooLarge is the minimum length at which a single line is considered the cause of a "request too large" error.
 	minTooLarge = 1 << 10
 )
 
-// poster sends each batch as a request. A response with status 2xx confirms it.
+// poster sends each batch as an HTTP request. A 2xx response confirms the batch.
 type poster struct {
 	receiver Receiver
 	url      string
@@ -34,21 +34,21 @@ type poster struct {
 	encode   encoder
 }
 
-// response is a receiver's answer. As an error, it means that the same lines may be taken later.
+// response is a receiver's HTTP response. When returned as an error, it means that the same lines can be retried later.
 type response struct {
 	status     int
 	retryAfter time.Duration
-	said       string // without secrets
-	// invalid and behind count the lines that the receiver has dropped while it kept the others. Those that are behind
-	// would fit into a stream of their own.
+	said       string // the receiver's message, with secrets removed
+	// invalid and behind count the lines that the receiver dropped while accepting the rest. behind counts the lines that were
+	// too far out of order, which a separate stream would accept.
 	invalid, behind int
 }
 
-// final reports whether the receiver has taken all lines, except those that it blames.
+// final reports whether the receiver has accepted all lines, apart from those that it explicitly rejected.
 func (e *response) final() bool { return e.status/100 == 2 || e.invalid+e.behind > 0 }
 
-// mayConcernOneStream reports whether other streams may be taken meanwhile. Loki answers 429 for a stream beyond its
-// limits, and OpenTelemetry's collector 500 for records that it cannot process.
+// mayConcernOneStream reports whether a single stream may have caused the failure, so that others could still be delivered.
+// Loki answers 429 for a stream beyond its limits, and OpenTelemetry's collector 500 for records that it cannot process.
 func (e *response) mayConcernOneStream() bool {
 	switch e.status {
 	case http.StatusRequestEntityTooLarge, http.StatusTooManyRequests, http.StatusInternalServerError:
@@ -85,7 +85,8 @@ func newPoster(r Receiver, scheme string, secure *tls.Config, t timing, encode e
 			Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: dialTimeout}).DialContext,
 			TLSClientConfig: secure, TLSHandshakeTimeout: dialTimeout, IdleConnTimeout: time.Minute,
 		},
-		// A redirect would take the headers elsewhere, or turn the request into a GET that confirms nothing.
+		// Do not follow redirects: they could leak the headers to another host, or turn the POST into a GET that succeeds
+		// without storing any line.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
 }
@@ -98,8 +99,8 @@ func (p *poster) send(ctx context.Context, batch []chunk) (receipt, error) {
 	return out, err
 }
 
-// deliver posts a batch, and adds the lines that the receiver blames to out. A status alone blames none: a proxy
-// answers 400 for a missing certificate too.
+// deliver posts a batch, and records in out the lines that the receiver explicitly rejected. A status code alone never counts
+// as such a rejection, because a proxy also answers 400 for a missing certificate.
 func (p *poster) deliver(ctx context.Context, batch []chunk, out *receipt) error {
 	got, err := p.post(ctx, batch)
 	if err != nil {
@@ -172,13 +173,13 @@ func (p *poster) post(ctx context.Context, batch []chunk) (*response, error) {
 	for _, value := range p.receiver.Headers {
 		secrets = append(secrets, strings.Fields(value)...)
 	}
-	// Loki repeats the labels of a stream, which name a job and would crowd out the reason.
+	// Strip the stream labels from Loki's message, because they reveal a job's name and would crowd out the reason.
 	answer = lokiLabels().ReplaceAll(answer, []byte("{...}"))
 	got.said = redact.Answer(string(answer), secrets)
 	return got, nil
 }
 
-// halve divides a batch between its streams, or else between the lines of its only one.
+// halve splits a batch in two by streams or, if it has only one stream, by lines.
 func halve(batch []chunk) (first, second []chunk) {
 	if len(batch) > 1 {
 		return batch[:len(batch)/2], batch[len(batch)/2:]

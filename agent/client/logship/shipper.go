@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// batchBytes is the budget of a batch. Proxies commonly refuse requests above 1 MB.
+	// batchBytes is the size limit of a batch. Proxies commonly refuse requests above 1 MB.
 	batchBytes = 512 << 10
-	// minShare is the least budget of a stream in a batch. If that leaves no room for all, the others are next.
+	// minShare is the smallest byte budget that a stream gets in a batch. Streams that do not fit go first in the next batch.
 	minShare = 16 << 10
 )
 
@@ -41,7 +41,7 @@ type Shipper struct {
 	saved    time.Time
 
 	failure string        // why deliveries fail, or ""
-	pause   time.Duration // after the last failure
+	pause   time.Duration // the backoff delay after the last failure
 	sending time.Time     // when the current delivery began; zero between deliveries
 	// nextRetry is the earliest time for another attempt with any stream that was refused.
 	nextRetry time.Time
@@ -55,14 +55,14 @@ type Shipper struct {
 	lost                       [len(losses)]atomic.Int64
 }
 
-// mark is what is remembered of a chunk until it is confirmed.
+// mark records a sent chunk until the receiver confirms it.
 type mark struct {
 	stream   *stream
 	from, to fs.Cursor
 	lines    int
 }
 
-// New checks the receiver's files and returns a shipper. It connects only when Run has lines to send.
+// New checks the files that the receiver's configuration names, and returns a shipper. It connects only when Run has lines to send.
 func New(cfg Config) (*Shipper, error) { return newShipper(cfg, defaultTiming) }
 
 func newShipper(cfg Config, t timing) (*Shipper, error) {
@@ -74,7 +74,7 @@ func newShipper(cfg Config, t timing) (*Shipper, error) {
 	return &Shipper{cfg: cfg, timing: t, sink: out, receiver: u.Scheme + "://" + u.Host, streams: map[streamID]*stream{}}, nil
 }
 
-// Run ships until ctx ends. No failure ends it: failures are retried, and shown by Status.
+// Run ships logs until ctx ends. Failures are retried, and reported by Status.
 func (s *Shipper) Run(ctx context.Context) error {
 	s.tick = time.NewTicker(s.timing.poll)
 	defer s.tick.Stop()
@@ -164,7 +164,7 @@ func (s *Shipper) read(st *stream, budget int) (read *fs.Lines) {
 	return read
 }
 
-// deliver sends a batch and acts on the outcome. After a failure it also waits out the pause.
+// deliver sends a batch and handles the result. After a failure it also sleeps for the backoff delay.
 func (s *Shipper) deliver(ctx context.Context, batch []chunk) {
 	var got receipt
 	var err error
@@ -202,7 +202,7 @@ func (s *Shipper) deliver(ctx context.Context, batch []chunk) {
 	s.surveyDuring(func() { wake.Sleep(ctx, pause) })
 }
 
-// surveyDuring calls wait and keeps surveying until it returns, so that losses are counted while a receiver hangs.
+// surveyDuring calls wait, and keeps scanning the log files until it returns, so that lost lines are counted even while a receiver hangs.
 func (s *Shipper) surveyDuring(wait func()) {
 	done := make(chan struct{})
 	go func() {
@@ -227,7 +227,7 @@ func (s *Shipper) stalled() bool {
 	return !s.sending.IsZero() && time.Since(s.sending) > s.timing.stall
 }
 
-// confirm moves the offsets past the batches that have arrived.
+// confirm advances the offsets past the batches that the receiver has confirmed.
 func (s *Shipper) confirm(got receipt) {
 	if got.batches == 0 {
 		return
@@ -259,7 +259,7 @@ func (s *Shipper) confirm(got receipt) {
 	s.pause = 0
 }
 
-// rewind goes back to what is confirmed.
+// rewind resets the streams to their confirmed offsets, so that unconfirmed lines are sent again.
 func (s *Shipper) rewind() {
 	for _, m := range slices.Concat(s.pending...) {
 		m.stream.sent = m.stream.Confirmed

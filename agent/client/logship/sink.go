@@ -20,11 +20,11 @@ import (
 // dialTimeout limits connecting, with the TLS handshake.
 const dialTimeout = 10 * time.Second
 
-// chunk is a run of lines of one stream.
+// chunk is a sequence of consecutive lines of one stream.
 type chunk struct {
 	labels map[string]string
 	lines  []fs.Line
-	// fallback selects the protocol's other form: the allocation as a label for Loki, and JSON for OTLP.
+	// fallback selects the protocol's alternative encoding: the allocation as a label for Loki, and JSON for OTLP.
 	fallback bool
 }
 
@@ -32,16 +32,16 @@ type chunk struct {
 type receipt struct {
 	// batches is how many of the unconfirmed batches are now confirmed, oldest first.
 	batches int
-	// refused is how many of their lines the receiver will never accept, and reason is what it said.
+	// refused is the number of lines in those batches that the receiver rejected permanently. reason is its error message.
 	refused int
 	reason  string
-	// switched is set if the batch's only stream was taken in the other form than the one that its chunk asked for.
+	// switched is set if the batch's only stream was accepted only after switching its encoding (see chunk.fallback).
 	switched bool
 }
 
 // sink speaks a receiver's protocol.
 type sink interface {
-	// send delivers a batch. While earlier batches are unconfirmed it is also called with none. After an error, all
+	// send delivers a batch. While earlier batches are unconfirmed, it is also called with an empty batch. After an error, all
 	// unconfirmed batches are forgotten.
 	send(ctx context.Context, batch []chunk) (receipt, error)
 	close()
@@ -96,7 +96,7 @@ func tlsConfig(r Receiver) (*tls.Config, error) {
 	return c, err
 }
 
-// cause strips an error of the URL, which may hold a secret, and of the local port, which differs each time.
+// cause returns an error without the URL, which may hold a secret, and without the local port, which differs each time.
 func cause(err error) error {
 	if e, ok := errors.AsType[*url.Error](err); ok {
 		err = e.Err
@@ -107,8 +107,8 @@ func cause(err error) error {
 	return err
 }
 
-// text returns a line as valid UTF-8 in which nothing can be taken for the end of a line or a terminal's command.
-// Such bytes become escapes like \x1b. Tabs stay, and the carriage return of a CRLF is dropped.
+// text returns a line as valid UTF-8, with line breaks and terminal control bytes replaced by escapes like \x1b. Tabs stay, and
+// the carriage return of a CRLF is dropped.
 func text(line []byte) string {
 	s := strings.TrimSuffix(string(line), "\r")
 	var out strings.Builder
@@ -130,7 +130,7 @@ func text(line []byte) string {
 	return out.String() + s[copied:]
 }
 
-// cut divides valid UTF-8 after at most n bytes, between two characters.
+// cut splits valid UTF-8 at a character boundary, after at most n bytes.
 func cut(s string, n int) (head, rest string) {
 	if len(s) <= n {
 		return s, ""

@@ -9,21 +9,21 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// republish is the time between changes of the problem's details. Each change is a write to the cluster's state.
+// republish is the minimum time between updates of a problem's details, because each update is a write to the cluster's state.
 const republish = time.Minute
 
-// lossMemory is how long a loss counts as recent.
+// lossMemory is how long lost lines are reported as a recent loss.
 const lossMemory = 10 * time.Minute
 
 // Status describes what is wrong with the shipping.
 type Status struct {
 	// Problem says why logs do not arrive and how many lines were lost, or is "".
 	Problem string
-	// Stuck is set while the receiver does not take some logs, and Lost if lines were lost recently.
+	// Stuck is set while the receiver is not accepting some logs. Lost is set if lines were lost recently.
 	Stuck, Lost bool
 }
 
-// loss is a reason why lines never arrive.
+// loss is a reason why log lines were lost.
 type loss int
 
 const (
@@ -44,12 +44,12 @@ var losses = [...]struct{ label, warning, status string }{
 	lostRefused: {"refused", "the receiver refused log lines, and they are not sent again", "%d refused by the receiver"},
 }
 
-// outline is a problem without its details. A change of it is published at once.
+// outline summarizes a shipping problem without its details. When the outline changes, the status is published at once.
 type outline struct {
 	failing bool
 	stalled bool
 	held    bool
-	lost    bool // recently
+	lost    bool // lines were lost recently
 	reasons int  // the number of reasons for which lines were lost
 }
 
@@ -62,7 +62,7 @@ func (s *Shipper) lose(why loss, lines int64, details ...any) {
 	}
 }
 
-// fail records why lines do not arrive at present.
+// fail records why deliveries are currently failing.
 func (s *Shipper) fail(reason string) {
 	s.failure = reason
 	s.warnings.Log(s.cfg.Logger, slog.LevelWarn, "send", "cannot ship logs; they wait in their files", "receiver", s.receiver, "error", reason)
@@ -96,7 +96,7 @@ func (s *Shipper) publish() {
 	s.cfg.ProblemChanged()
 }
 
-// Status may be called at any time.
+// Status returns the current shipping problems. It is safe for concurrent use.
 func (s *Shipper) Status() Status {
 	if p := s.status.Load(); p != nil {
 		return *p

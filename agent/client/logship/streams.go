@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// usualLine is the length assumed for the lines of a stream of which none has been read.
+	// usualLine is the assumed average line length of a stream that has not been read yet.
 	usualLine = 100
-	// maxGap limits the number of files in a distance. A task can create a file with any number.
+	// maxGap limits the number of files that distance counts between two cursors, because a task can create a log file with any number.
 	maxGap = 1 << 16
 )
 
@@ -26,15 +26,15 @@ type streamID struct {
 	Alloc, Task, Type string
 }
 
-// progress is what is stored of a stream.
+// progress is the part of a stream's state that is saved on disk.
 type progress struct {
 	streamID
-	// Confirmed is the place before which every line has arrived or is counted as lost.
+	// Confirmed is the position up to which every line has been delivered or counted as lost.
 	Confirmed fs.Cursor
-	// End is where the files ended at the last look.
+	// End is the end of the log files at the last scan.
 	End       fs.Cursor
 	FileBytes int64
-	// Lines and Bytes sum up what was read, for the average length of a line.
+	// Lines and Bytes are the totals read so far, which give the average line length.
 	Lines, Bytes int64
 }
 
@@ -53,8 +53,8 @@ type stream struct {
 	hold
 }
 
-// distance returns the number of bytes between two places. It takes the files between them to be full, since they
-// may be gone.
+// distance returns the number of bytes between two cursors. It assumes that the files between them were full, since they may
+// have been deleted.
 func (p *progress) distance(from, to fs.Cursor) int64 {
 	return max(0, int64(min(to.File-from.File, maxGap))*p.FileBytes+to.Offset-from.Offset)
 }
@@ -67,7 +67,7 @@ func (p *progress) linesIn(bytes int64) float64 {
 	return float64(bytes) * float64(p.Lines) / float64(max(p.Bytes, 1))
 }
 
-// survey finds new tasks and new output, and counts what has been removed unshipped.
+// survey scans for new tasks and new output, and counts the lines that were deleted before they were shipped.
 func (s *Shipper) survey() {
 	for _, st := range s.queue {
 		st.present = false
@@ -80,7 +80,7 @@ func (s *Shipper) survey() {
 	backlog := int64(0)
 	s.queue = slices.DeleteFunc(s.queue, func(st *stream) bool {
 		switch {
-		case st.unconfirmed > 0: // the receiver may still confirm what is gone here
+		case st.unconfirmed > 0: // not lost yet: the receiver may still confirm the deleted lines
 		case !st.present:
 			s.skipTo(st, st.End, lostCollected)
 			delete(s.streams, st.streamID)
@@ -95,7 +95,7 @@ func (s *Shipper) survey() {
 	})
 	s.backlog.Store(backlog)
 	if backlog == 0 && len(s.pending) == 0 {
-		s.failure = "" // nothing waits, and no delivery would end the failure
+		s.failure = "" // with nothing left to send, no delivery would ever clear the failure
 	}
 	s.publish()
 	if time.Since(s.saved) >= s.timing.save {
@@ -133,7 +133,7 @@ func (s *Shipper) look(task Task, kind string) {
 	st.End = end
 	st.ready = true
 	if s.firstRun {
-		// What rotation removed before shipping was turned on is no loss.
+		// Files that were rotated away before shipping was enabled do not count as lost.
 		st.Confirmed = fs.Cursor{File: oldest}
 		st.sent = st.Confirmed
 	}
@@ -170,12 +170,12 @@ func (s *Shipper) labels(task Task, kind string) map[string]string {
 	return labels
 }
 
-// skipTo gives up what lies between the confirmed place and a later one, and counts it.
+// skipTo advances the confirmed position to a later one, and counts the skipped lines as lost.
 func (s *Shipper) skipTo(st *stream, to fs.Cursor, why loss) {
 	bytes := st.distance(st.Confirmed, to)
 	lines := int64(st.linesIn(bytes))
 	if bytes > 0 && why == lostCollected {
-		// In contrast, a few bytes at the end of a rotated file may be the room that the next line did not fit in.
+		// At least one line was lost. That is not certain after a rotation, where a few bytes may be just unused space at the end of a file.
 		lines = max(lines, 1)
 	}
 	st.Confirmed = to

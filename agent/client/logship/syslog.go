@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// A record must fit what receivers accept by default. Some take the rest of a longer one for a new record,
-	// whose header the task would then have written.
+	// Records must fit the default size limit of receivers. Some receivers parse the excess as a new record, which would let a
+	// task forge a header.
 	maxRecord   = 8000
 	maxDatagram = 2048
 	// minText is the room for text in a record whose labels are very long.
@@ -33,7 +33,7 @@ const (
 	stdoutPriority = "<134>1 "
 	stderrPriority = "<131>1 "
 	timeLayout     = "2006-01-02T15:04:05.000000Z"
-	// burst is the number of datagrams in a millisecond. Without a limit, a backlog overflows the receiver's socket.
+	// burst is the most datagrams sent per millisecond. Without a limit, a backlog overflows the receiver's socket.
 	burst = 16
 )
 
@@ -41,17 +41,17 @@ var errClosed = errors.New("the receiver closed the connection")
 
 // syslog sends RFC 5424 records: with octet counting over TCP (RFC 6587) and TLS (RFC 5425), or as datagrams.
 //
-// The protocol has no acknowledgement, and a successful write only means that the kernel has the bytes. So lines are
-// sent in rounds of timing.settle, each on its own connection. A round ends by closing the sending half and waiting
-// for the receiver to close the other, which it does once it has read everything. A receiver that dies with unread
-// bytes resets the connection instead. To have read is not to have stored, so a round is confirmed only when the
-// next one has ended in the same way: the receiver has then stayed alive for that long after reading it.
+// The protocol has no acknowledgement, and a successful write only means that the kernel has the bytes. So lines are sent in
+// rounds that last timing.settle, each on its own connection. To end a round, the sender half-closes the connection and waits
+// for the receiver to close its side, which it does once it has read everything. A receiver that dies with unread bytes resets
+// the connection instead. The receiver may not yet have stored the lines that it has read, so a round is confirmed only when
+// the next round has also ended cleanly. That shows that the receiver stayed alive for a whole round after reading them.
 //
 // Over UDP, a round is confirmed if no ICMP error has come back by then.
 type syslog struct {
 	address string
 	udp     bool
-	tls     *tls.Config // nil: none
+	tls     *tls.Config // nil without TLS
 	timing  timing
 
 	link *link
@@ -59,14 +59,14 @@ type syslog struct {
 	earlier, current int
 }
 
-// link is the connection of one round.
+// link is the connection that is used for one round of sending (see syslog).
 type link struct {
 	raw     net.Conn
 	conn    net.Conn // raw, or TLS over it
 	timeout time.Duration
 	began   time.Time
 	ended   chan struct{} // closed when reading has ended
-	err     error         // why; nil for an orderly close
+	err     error         // why reading ended; nil for an orderly close
 }
 
 func (s *syslog) send(ctx context.Context, batch []chunk) (receipt, error) {
@@ -112,7 +112,7 @@ func (s *syslog) advance(ctx context.Context, batch []chunk) (int, error) {
 	if s.earlier == 0 {
 		return confirmed, nil
 	}
-	// Connect at once. If the receiver closed because it died, it is not back yet.
+	// Reconnect at once. If the receiver closed the connection because it died, this fails before it can restart.
 	return confirmed, s.dial(ctx)
 }
 
@@ -147,7 +147,7 @@ func (s *syslog) dial(ctx context.Context) error {
 
 func (s *syslog) close() {
 	if s.link != nil {
-		_ = s.link.raw.Close() // what it still holds is unconfirmed, and is sent again
+		_ = s.link.raw.Close() // any buffered data is unconfirmed, and will be sent again
 		<-s.link.ended
 		s.link = nil
 	}
@@ -165,7 +165,7 @@ func (l *link) Write(p []byte) (int, error) {
 func (l *link) finish() error {
 	half, ok := l.conn.(interface{ CloseWrite() error })
 	if !ok {
-		return nil // UDP cannot tell
+		return nil // UDP gives no way to know what was read
 	}
 	if err := half.CloseWrite(); err != nil {
 		return err
@@ -227,7 +227,7 @@ func records(batch []chunk, limit int, emit func([]byte) error) error {
 
 var valueEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, `]`, `\]`)
 
-// header returns what stands between a record's time and its text. Receivers drop structured data by default, so the
+// header returns the part of a record between its timestamp and its message. Receivers drop structured data by default, so the
 // fixed fields name the line's origin too.
 func header(labels map[string]string) string {
 	var b strings.Builder

@@ -16,12 +16,12 @@ import (
 
 var protocols = map[string]uint8{policy.TCP: unix.IPPROTO_TCP, policy.UDP: unix.IPPROTO_UDP, policy.SCTP: unix.IPPROTO_SCTP}
 
-// compiler builds one update.
+// compiler builds one policy update for the network plugin.
 type compiler struct {
 	*Catalog
 	self   string
 	update plugins.PolicyUpdate
-	sets   map[string]int // by the key of their selector
+	sets   map[string]int // positions of the address sets, by selector key
 }
 
 // compile returns the filters of a node's allocations.
@@ -73,7 +73,7 @@ func (c *compiler) filter(own *policy.Instance, d policy.Direction) *plugins.Fil
 	return f
 }
 
-// set returns the position of the set with the addresses of the instances that a selector matches.
+// set returns the position of the address set that holds the instances matching a selector.
 func (c *compiler) set(s *policy.Selector) int {
 	if n := c.sets[s.Key]; n != 0 {
 		return n
@@ -90,8 +90,9 @@ func (c *compiler) set(s *policy.Selector) int {
 	return len(c.update.Sets)
 }
 
-// nodes returns the position of the set with the tunnel addresses of the other nodes whose own addresses a range
-// matches, or 0 if there are none. Their programs and node ports connect from those.
+// nodes returns the position of an address set for the other nodes whose addresses are in the rule's range, or 0 if there are
+// none. The set holds their tunnel addresses, because connections from their host programs and node ports have those as the
+// source.
 func (c *compiler) nodes(r *policy.Rule) int {
 	key := fmt.Sprint("nodes ", r.Range, r.Except)
 	if n, known := c.sets[key]; known {
@@ -115,8 +116,8 @@ func (c *compiler) nodes(r *policy.Rule) int {
 	return c.sets[key]
 }
 
-// addresses returns those of an instance as this node's rules see them. An address from the bridge of another node
-// means another instance here, so only its alias counts.
+// addresses returns an instance's addresses as this node's rules see them. For an instance on another node's bridge only the
+// alias is used, because on this node its bridge address belongs to a different instance.
 func (c *compiler) addresses(i *policy.Instance) []netip.Addr {
 	var out []netip.Addr
 	for _, text := range i.Addresses {

@@ -40,7 +40,7 @@ const (
 	retryPause = 2 * time.Second
 	// patience bounds the wait for the catalogue, and a call to the plugin.
 	patience = 30 * time.Second
-	// restFactor is how many times as long as an update has taken the next one waits, up to maxRest.
+	// restFactor sets the pause between updates, as a multiple of the last update's duration. The pause is at most maxRest.
 	restFactor = 3
 	maxRest    = 300 * time.Millisecond
 )
@@ -58,18 +58,18 @@ type Config struct {
 	Logger         *slog.Logger
 }
 
-// Catalog is what the catalogue says about policies. It must not be changed once it has been passed to Apply.
+// Catalog is the part of the catalogue that network policies need. It must not be changed once it has been passed to Apply.
 type Catalog struct {
 	// Index is msg.CatalogUpdate.PolicyIndex.
 	Index    uint64
 	Policies *policy.Set
-	// The other fields are empty if Policies is nil, which it is without any.
+	// If the cluster has no policies, Policies is nil and the other fields are empty.
 	Instances []*policy.Instance
 	Peers     map[string]*mesh.Peer
 	Routed    []Routed
 }
 
-// Guard keeps the plugin's filters current.
+// Guard keeps the network plugin's packet filters in sync with the network policies.
 type Guard struct {
 	cfg   Config
 	woken chan struct{}
@@ -83,7 +83,7 @@ type Guard struct {
 
 	// syncing is held during calls to the plugin.
 	syncing sync.Mutex
-	sent    *plugins.PolicyUpdate // nil unless the plugin has it
+	sent    *plugins.PolicyUpdate // the update that the plugin currently has, or nil
 	marked  bool
 	routed  routedPorts
 }
@@ -104,14 +104,14 @@ func (g *Guard) Apply(c *Catalog) {
 	g.Wake()
 }
 
-// Require takes the msg.NodeAssign.PolicyIndex of an assignment, before its allocations start.
+// Require records the policy index (msg.NodeAssign.PolicyIndex) that an assignment needs. Call it before the assignment's allocations start.
 func (g *Guard) Require(index uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.required = index
 }
 
-// Wake has the guard look at the node's allocations again.
+// Wake makes the guard recheck the node's allocations.
 func (g *Guard) Wake() { wake.Signal(g.woken) }
 
 // Problem returns the reason why the filters are out of date, or "" if they are not.
@@ -163,7 +163,7 @@ func (g *Guard) Run(ctx context.Context) error {
 	}
 }
 
-// sync sends the plugin the filters, unless it has them.
+// sync sends the filters to the plugin, unless it is already up to date.
 func (g *Guard) sync(ctx context.Context) error {
 	g.syncing.Lock()
 	defer g.syncing.Unlock()
@@ -245,7 +245,7 @@ func (g *Guard) setProblem(problem string) {
 	g.cfg.ProblemChanged()
 }
 
-// Refused counts what the filters of an allocation have dropped.
+// Refused returns the counts of the traffic that an allocation's filters have dropped.
 func (g *Guard) Refused(ctx context.Context, allocID string) (r policy.Refused, err error) {
 	enforcer, err := g.enforcer(ctx)
 	if err == nil {
@@ -254,7 +254,7 @@ func (g *Guard) Refused(ctx context.Context, allocID string) (r policy.Refused, 
 	return r, err
 }
 
-// Clear removes all filters, after Run, when the node leaves for good.
+// Clear removes all filters. Call it after Run has returned, when the node leaves the cluster permanently.
 func (g *Guard) Clear(ctx context.Context) error {
 	g.Apply(&Catalog{})
 	return g.sync(ctx)

@@ -7,21 +7,21 @@ import (
 	"time"
 )
 
-// routedGrace is how long the ingress may still connect to a port after it has left the catalogue. Other nodes learn of
-// that a little later.
+// routedGrace is how long the ingress may still connect to a port that was removed from the catalogue, because other nodes may
+// learn of the removal later.
 const routedGrace = 30 * time.Second
 
-// Routed is a port of one of the node's instances to which a route leads.
+// Routed is a port of a local instance that is the target of a route.
 type Routed struct {
-	// EndpointID is that of the service's registration, which contains the allocation's.
+	// EndpointID is the id of the service registration. It contains the allocation's id.
 	EndpointID string
 	Port       uint16
 }
 
-// routedPorts has the time at which each port closes, which is zero while it is in the catalogue.
+// routedPorts maps each routed port to the time at which the ingress loses access to it. The time is zero while the port is in the catalogue.
 type routedPorts map[Routed]time.Time
 
-// follow takes the ports of a catalogue. It reports whether one has just left it.
+// follow updates the ports from a new catalogue. It reports whether any port has just been removed.
 func (r routedPorts) follow(current []Routed, now time.Time) (left bool) {
 	listed := map[Routed]bool{}
 	for _, p := range current {

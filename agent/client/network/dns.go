@@ -10,7 +10,7 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// ownServers returns the name servers that a task's own settings name.
+// ownServers returns the DNS servers that are set in a task's own config.
 func ownServers(a attach.Alloc, task string) []string {
 	var servers []string
 	for _, t := range a.Group.Tasks {

@@ -1,5 +1,5 @@
-// Package network gives allocations their networks: it decides who gets a namespace of
-// its own, and has a network plugin make it.
+// Package network gives allocations their networks. It decides which groups and tasks get their own network namespace, and has
+// a network plugin create it.
 //
 //	group network      task                          namespace
 //	mode = "bridge"    any                           one for the group

@@ -132,8 +132,8 @@ func (h *Attacher) pluginFor(ctx context.Context, a attach.Alloc) (plugins.Netwo
 	return p.Get(ctx)
 }
 
-// pluginsOf returns the plugins that may have a network of an allocation, so that a broken plugin does not hold up
-// the allocations of others. For one that this run of the agent has not attached, those are all plugins.
+// pluginsOf returns the plugins that may have a network of an allocation, so that a broken plugin does not block allocations
+// that do not use it. It returns all plugins for an allocation that this run of the agent has not attached.
 func (h *Attacher) pluginsOf(allocID string) []getter {
 	used, known := h.providers.Load(allocID)
 	out := []getter{h.plugin}
@@ -153,7 +153,7 @@ func attachedTo(ctx context.Context, get getter) ([]string, error) {
 	return plugin.Attached(ctx)
 }
 
-// detachFrom removes the networks that an allocation has of one plugin.
+// detachFrom removes the networks that one plugin has created for an allocation.
 func detachFrom(ctx context.Context, get getter, allocID string) error {
 	plugin, err := get(ctx)
 	if err != nil {
@@ -174,7 +174,7 @@ func detachFrom(ctx context.Context, get getter, allocID string) error {
 	return errors.Join(errs...)
 }
 
-// arguments returns the job's arguments for a named network, and those that say whose network it is.
+// arguments returns the job's arguments for a named network, plus arguments that identify the network's owner.
 func arguments(a attach.Alloc) map[string]string {
 	args := map[string]string{}
 	for name, value := range a.Group.NetworkArgs() {
@@ -183,7 +183,7 @@ func arguments(a attach.Alloc) map[string]string {
 		}
 		args[name] = value
 	}
-	separators := strings.NewReplacer(";", "_", "=", "_") // CNI cannot escape them
+	separators := strings.NewReplacer(";", "_", "=", "_") // CNI arguments have no way to escape these characters
 	for name, value := range map[string]string{
 		"NOMAD_REGION": a.Job.Region, "NOMAD_NAMESPACE": a.Alloc.Namespace, "NOMAD_JOB_ID": a.Job.ID,
 		"NOMAD_GROUP_NAME": a.Group.Name, "NOMAD_ALLOC_ID": a.Alloc.ID,

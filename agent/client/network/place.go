@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	// runDir is emptied by a boot, as the kernel's networks are.
+	// runDir holds the network state. A reboot clears it, along with the networks themselves.
 	runDir = "/run/steppe/networks"
 	// maxPlaces is the most agents on one machine. The last one's subnet reaches the end of 172.16.0.0/12.
 	maxPlaces = 92
-	// firstSubnet is the range of a machine's only agent; further ones take the next.
+	// firstSubnet is the subnet of the first agent on a machine. Further agents take the following subnets.
 	firstSubnet = "172.26.64.0/20"
 	ownerFile   = "owner"
 )
@@ -48,7 +48,7 @@ func findPlace(base, stateDir string) (*Place, error) {
 	if err := os.MkdirAll(base, 0o711); err != nil {
 		return nil, fmt.Errorf("folder for networks: %w", err)
 	}
-	turn, err := lockDir(base, unix.LOCK_EX) // agents choose one after the other
+	turn, err := lockDir(base, unix.LOCK_EX) // only one agent at a time chooses a slot
 	if err != nil {
 		return nil, fmt.Errorf("folder for networks: %w", err)
 	}
@@ -109,7 +109,7 @@ func place(dir string, n int) *Place {
 	return &Place{Dir: dir, Bridge: "steppe" + strconv.Itoa(n), Subnet: netip.PrefixFrom(netip.AddrFrom4(a), first.Bits()).String()}
 }
 
-// claim makes the place this agent's.
+// claim reserves the slot for this agent.
 func (p *Place) claim(stateDir string) error {
 	err := os.MkdirAll(p.Dir, 0o711)
 	if err == nil {

@@ -132,8 +132,7 @@ func wanted(granted []model.PortMapping, task string, labels []string) []int {
 	return out
 }
 
-// taskID names the network of one task. The name of a task may be longer than that of a
-// network, and hold other characters.
+// taskID returns the id of a task's own network. Task names may be too long for a network id, or contain characters that it does not allow.
 func taskID(allocID, task string) string {
 	h := fnv.New32a()
 	h.Write([]byte(task))

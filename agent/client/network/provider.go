@@ -48,8 +48,7 @@ func NewProvider(p Process, log *slog.Logger) *Provider {
 	return &Provider{process: p, log: log, changed: func() {}, ready: make(chan struct{}), state: plugins.Fingerprint{Description: "starting"}}
 }
 
-// Changed has f called after the plugin's health or attributes have changed. Call it
-// before Run.
+// Changed registers f to be called after the plugin's health or attributes have changed. Call it before Run.
 func (p *Provider) Changed(f func()) { p.changed = f }
 
 // Ready closes when the plugin has reported once, or failed to start.
@@ -92,7 +91,7 @@ func (p *Provider) Attributes() map[string]string {
 	for name, a := range state.Attributes {
 		attrs[name] = a.Text()
 	}
-	_, note, _ := strings.Cut(state.Description, "; ") // after "Healthy"
+	_, note, _ := strings.Cut(state.Description, "; ") // the note follows the word "Healthy"
 	if note = strings.Trim(note+"; "+attrs[plugins.AttrFirewall], "; "); note != "" {
 		attrs[model.AttrNetworkNote] = note
 	}
@@ -120,7 +119,7 @@ func (p *Provider) Try(ctx context.Context) (*plugins.Fingerprint, error) {
 	return f, nil
 }
 
-// Run keeps the plugin running until ctx ends. The process is left alone then.
+// Run keeps the plugin running until ctx ends. The plugin's process keeps running after Run returns.
 func (p *Provider) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { p.watchFailures(ctx) })

@@ -31,11 +31,11 @@ type Target struct {
 	// Hosts are tried one after the other.
 	Hosts []string
 	Port  int
-	// Errand is set if the job has chosen the host, which may then be an instance that a policy guards.
+	// Errand is set if the job has chosen the host to dial, which may then be an instance that a network policy protects.
 	Errand bool
 }
 
-// site is a network with tasks of an allocation, and the ports that are published there.
+// site is a network that an allocation's tasks use, with the ports that are published there.
 type site struct {
 	tasks []string
 	path  string // the network namespace; "" for the host network
@@ -65,7 +65,7 @@ func (h *Attacher) Find(ctx context.Context, a attach.Alloc, given *attach.Resul
 	return find(sites(a, nets, given), task, port)
 }
 
-// sites returns the networks of an allocation's tasks, the machine's last.
+// sites returns the networks of an allocation's tasks, with the host network last.
 func sites(a attach.Alloc, nets []*Net, given *attach.Result) []site {
 	var all []site
 	var apart []string
@@ -183,11 +183,11 @@ func (t *Target) Dial(ctx context.Context) (*net.TCPConn, error) {
 	return nil, model.Errorf(model.CodeUnavailable, "port %d of the allocation: %w", t.Port, first)
 }
 
-// dial makes the socket on a thread in the target's namespace, where it stays.
+// dial creates the socket on a thread in the target's network namespace. The socket stays in that namespace afterwards.
 func (t *Target) dial(ctx context.Context, address string) (*net.TCPConn, error) {
 	var conn net.Conn
 	connect := func() (err error) {
-		conn, err = (&net.Dialer{FallbackDelay: -1}).DialContext(ctx, "tcp", address) // a race would leave the thread
+		conn, err = (&net.Dialer{FallbackDelay: -1}).DialContext(ctx, "tcp", address) // parallel dialing would use other threads, outside the namespace
 		return err
 	}
 	var err error

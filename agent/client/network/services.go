@@ -84,7 +84,7 @@ func planServices(a attach.Alloc, nets []*Net) {
 		}
 		n, at, err := locate(a, nets, need.Task, need.Port)
 		if err != nil || n == nil || n.Request.Isolated {
-			continue // the runner meets the same error, and reports it
+			continue // the runner gets the same error, and reports it
 		}
 		label := chosenLabel(at.Port)
 		if at.HostPort == 0 && !slices.ContainsFunc(n.Request.Ports, func(p plugins.PublishedPort) bool { return p.Label == label }) {
@@ -137,7 +137,7 @@ func locator(a attach.Alloc, nets []*Net, got []*plugins.NetworkStatus) func(tas
 	}
 }
 
-// locate finds a port by label or number, and its network: nil is the machine's.
+// locate finds a port by label or number. It also returns the port's network, or nil for the host network.
 func locate(a attach.Alloc, nets []*Net, task, port string) (*Net, attach.Port, error) {
 	homes := networksOf(a.Group, nets, task)
 	if port == "" {
@@ -237,7 +237,7 @@ func publisher(nets []*Net, p *model.PortMapping) (*Net, int) {
 	return nil, 0
 }
 
-// netOf returns a task's network; nil is the machine's.
+// netOf returns a task's network, or nil for the host network.
 func netOf(nets []*Net, task string) *Net {
 	for _, n := range nets {
 		if slices.Contains(n.Tasks, task) {

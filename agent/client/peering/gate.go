@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// gate holds callers back while it is closed, which its zero value is.
+// gate blocks callers while it is closed. The zero value is closed.
 type gate struct {
 	mu     sync.Mutex
 	open   bool
@@ -23,7 +23,7 @@ func (g *gate) set(open bool) {
 	}
 }
 
-// await waits until the gate is open, and opens it after the time patience.
+// await waits until the gate is open. If that takes longer than patience, it opens the gate itself.
 func (g *gate) await(ctx context.Context, patience time.Duration) {
 	g.mu.Lock()
 	if g.open {

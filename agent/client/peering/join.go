@@ -13,7 +13,7 @@ import (
 	"github.com/steppe-project/steppe/model/mesh"
 )
 
-// spareAddresses is how many addresses must be free in the node's blocks. Below that it asks for another.
+// spareAddresses is the minimum number of free addresses in the node's address blocks. With fewer, the node requests another block.
 const spareAddresses = 32
 
 // sentRequest is a request to join, with the time at which it was sent.
@@ -27,7 +27,8 @@ func samePeer(a, b *mesh.Peer) bool {
 	return a.PublicKey == b.PublicKey && a.Address == b.Address && a.NAT == b.NAT && a.MTU == b.MTU && maps.Equal(a.Aliases, b.Aliases)
 }
 
-// join tells the servers of the node, unless the catalogue or the last request has the same.
+// join sends the node's peer details and its need for address blocks to the servers, unless the catalogue is up to date or the
+// same request was sent recently.
 func (n *Node) join(ctx context.Context, last *sentRequest) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -42,7 +43,7 @@ func (n *Node) join(ctx context.Context, last *sentRequest) {
 	*last = next
 	err := n.cfg.Join(ctx, next.peer, next.blocks)
 	if err != nil && (model.CodeOf(err) == model.CodeUnavailable || ctx.Err() != nil) {
-		return // the servers cannot show a problem either
+		return // unreachable servers could not display the problem anyway
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -52,7 +53,7 @@ func (n *Node) join(ctx context.Context, last *sentRequest) {
 	}
 }
 
-// request returns what the node wants of the servers, and whether the catalogue lacks some of it.
+// request builds the node's join request, and reports whether it must be sent because the catalogue does not match it.
 func (n *Node) request() (r sentRequest, needed bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -75,7 +76,7 @@ func (n *Node) request() (r sentRequest, needed bool) {
 	return r, true
 }
 
-// observe asks a server, once for each whole catalogue, from which address the node's connections come.
+// observe asks a server which source address it sees for this node, to detect a NAT. It asks once after each full catalogue.
 func (n *Node) observe(ctx context.Context) error {
 	n.mu.Lock()
 	known := n.observed
@@ -98,7 +99,8 @@ func (n *Node) observe(ctx context.Context) error {
 	return nil
 }
 
-// natOf returns the address that a server has seen if it is neither the advertised one nor one of the machine's.
+// natOf returns the source address that a server has seen if it indicates a NAT, that is, if it is neither the advertised
+// address nor a local one.
 func natOf(seen string, advertised netip.Addr, own []net.Addr) string {
 	addr, err := netip.ParseAddr(seen)
 	if addr = addr.Unmap(); err != nil || addr == advertised || addr.IsLoopback() {

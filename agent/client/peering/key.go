@@ -15,8 +15,8 @@ import (
 // key is a pair of WireGuard keys in base64.
 type key struct{ private, public string }
 
-// loadKey reads the node's key. It replaces one that is missing, damaged or of an earlier node on this machine, since the
-// peers simply learn the new one.
+// loadKey reads the node's key. It generates a new one if the key is missing, damaged or belongs to an earlier node on this
+// machine. That is safe, because peers simply learn the new key.
 func loadKey(path, nodeID string) (*key, error) {
 	text, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -34,12 +34,12 @@ import (
 )
 
 const (
-	// checkInterval is how often the plugin's status is read, and what has failed is tried again.
+	// checkInterval is how often the plugin's status is read and failed calls are retried.
 	checkInterval = 5 * time.Second
 	// callTimeout bounds a call to the plugin or a server, and probeTimeout a probe.
 	callTimeout  = 30 * time.Second
 	probeTimeout = 5 * time.Second
-	// joinPatience is how long new networks wait for the node's first block.
+	// joinPatience is how long new networks wait for the node's first address block.
 	joinPatience = 10 * time.Second
 )
 
@@ -48,7 +48,7 @@ type Config struct {
 	NodeID string
 	// KeyFile holds the private key, which is made when it is first needed.
 	KeyFile string
-	// Address is the one that the agent advertises.
+	// Address is the agent's advertised address.
 	Address netip.Addr
 	// Plugin waits for the network plugin; done closes when its process has ended.
 	Plugin func(context.Context) (n plugins.Network, done <-chan struct{}, err error)
@@ -60,14 +60,14 @@ type Config struct {
 	Logger         *slog.Logger
 }
 
-// Change is a change to the catalogue's part about the network.
+// Change is an update to the part of the catalogue that describes the cluster's network.
 type Change struct {
-	// Full replaces everything. Only then is Config read, which is nil if the network is off.
+	// Full is set if the change replaces all previous state. Config is read only in that case, and is nil if the network is off.
 	Full   bool
 	Config *mesh.Config
-	// Peers has nil for a node that has left the network.
+	// Peers holds the changed peers. A nil value means that the node has left the network.
 	Peers map[string]*mesh.Peer
-	// Down says of some nodes whether they are down.
+	// Down updates the down status of the nodes that it lists.
 	Down map[string]bool
 }
 
@@ -85,17 +85,17 @@ type Node struct {
 	table    *table          // nil before the first Apply
 	told     <-chan struct{} // identifies the plugin process that has all peers
 	key      *key
-	status   *plugins.MeshStatus // nil unless the last update was taken
-	failure  error               // of the last update
-	refusal  error               // of the last attempt to join
-	observed bool                // nat is as the present server sees it
+	status   *plugins.MeshStatus // nil unless the plugin accepted the last update
+	failure  error               // the error of the last plugin update
+	refusal  error               // the error of the last attempt to join
+	observed bool                // nat holds the current server's answer
 	nat      string
 }
 
 // New returns a node that knows nothing of the network yet.
 func New(cfg Config) *Node { return &Node{cfg: cfg, woken: make(chan struct{}, 1)} }
 
-// Apply returns once the plugin has the change, or has refused it.
+// Apply passes a change to the plugin, and returns once the plugin has applied or refused it.
 func (n *Node) Apply(ctx context.Context, c *Change) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -110,13 +110,13 @@ func (n *Node) Apply(ctx context.Context, c *Change) {
 	n.Wake()
 }
 
-// Wake has the node look at its networks again, after one has come or gone.
+// Wake makes the node recheck its networks, after one was created or removed.
 func (n *Node) Wake() { wake.Signal(n.woken) }
 
 // Active reports whether the network is on, in which case the plugin must keep running when the agent exits.
 func (n *Node) Active() bool { return n.active.Load() }
 
-// Await waits until new networks get the addresses that they should, or until that has taken too long.
+// Await waits, with a timeout, until new networks can get their proper addresses.
 func (n *Node) Await(ctx context.Context) { n.settled.await(ctx, joinPatience) }
 
 // Problem returns the reason why the node's part of the network does not work, or "" if it does.
@@ -152,7 +152,7 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 }
 
-// sync sends the plugin what it lacks, and reads its status. The caller holds n.mu.
+// sync sends pending changes to the plugin, and reads its status. The caller holds n.mu.
 func (n *Node) sync(ctx context.Context) {
 	limited, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -160,7 +160,7 @@ func (n *Node) sync(ctx context.Context) {
 	if n.failure != nil {
 		n.told = nil
 	}
-	// A node on which networks do not work at all has nothing to take out of the cluster's.
+	// Ignore the error if the cluster's network is off and the node cannot create networks at all, because there is nothing to tear down.
 	if !n.Active() && (errors.Is(n.failure, errors.ErrUnsupported) || plugins.IsRecoverable(n.failure)) {
 		n.failure = nil
 	}
@@ -199,7 +199,7 @@ func (n *Node) provider(ctx context.Context) (plugins.MeshProvider, <-chan struc
 	return provider, process, nil
 }
 
-// publish makes the outcome of the last calls known. The caller holds n.mu.
+// publish updates the node's reported status from the results of the last calls. The caller holds n.mu.
 func (n *Node) publish() {
 	problem := ""
 	if err := errors.Join(n.failure, n.refusal); err != nil {
@@ -252,11 +252,12 @@ func (n *Node) Probe(ctx context.Context, r *msg.MeshProbeRequest) (*msg.MeshPro
 	return out, err
 }
 
-// Clear takes the machine out of the network and deletes its key, after Run, when the node leaves for good.
+// Clear removes the machine from the cluster's network and deletes its key. Call it after Run has returned, when the node
+// leaves the cluster permanently.
 func (n *Node) Clear(ctx context.Context) error {
 	err := os.Remove(n.cfg.KeyFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // it has never been in it
+		return nil // the node never joined the network
 	}
 	n.Apply(ctx, &Change{Full: true})
 	n.mu.Lock()

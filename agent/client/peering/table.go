@@ -9,21 +9,21 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// keptAlivePeers is the size up to which all tunnels are kept open. That lets a node with a closed port work too. In
-// a larger cluster, only nodes behind a NAT pay for tunnels that nothing uses.
+// keptAlivePeers is the cluster size up to which all tunnels send keepalives, which lets a node work even if its port is
+// firewalled. In a larger cluster, only nodes behind a NAT keep idle tunnels open.
 const keptAlivePeers = 64
 
 // table is the network as the catalogue describes it.
 type table struct {
 	id     string
 	config *mesh.Config
-	peers  map[string]*mesh.Peer // with the node itself
+	peers  map[string]*mesh.Peer // includes this node
 	down   map[string]bool
 
-	// What the plugin has yet to be told.
+	// Changes that have not been sent to the plugin yet.
 	changed map[string]bool
 	full    bool
-	// What its peers were derived from.
+	// The values from which the plugin's current peers were computed.
 	nat, relay string
 	joined     bool
 }
@@ -50,13 +50,13 @@ func (t *table) apply(c *Change) {
 	}
 }
 
-// sameTunnel is false if the plugin needs to know of the difference between two versions of a peer.
+// sameTunnel reports whether two versions of a peer are equal in all fields that the plugin uses.
 func sameTunnel(a, b *mesh.Peer) bool {
 	return a.PublicKey == b.PublicKey && a.Address == b.Address && a.NAT == b.NAT && a.MTU == b.MTU && slices.Equal(a.Blocks, b.Blocks)
 }
 
-// chooseRelay returns the node through which those behind different NATs reach each other, or "". Both ends have to
-// choose the same one, because each accepts the other's packets only from it.
+// chooseRelay returns the node that relays traffic between nodes behind different NATs, or "". Both ends must choose the same
+// relay, because each accepts the other's packets only from that relay.
 func (t *table) chooseRelay() string {
 	relay := ""
 	for id, p := range t.peers {

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// watchInterval is how often the node tries some of its tunnels, and watchedPeers how many.
+	// watchInterval is how often the node probes tunnels, and watchedPeers is how many it probes.
 	watchInterval = 30 * time.Second
 	watchedPeers  = 8
 )
@@ -25,7 +25,7 @@ func (n *Node) Unreached() string {
 	return ""
 }
 
-// Watch tries the tunnels to the node's neighbours until ctx ends. One that fails twice in a row is Unreached.
+// Watch probes the tunnels to the node's neighbours until ctx ends. A neighbour that fails twice in a row is reported by Unreached.
 func (n *Node) Watch(ctx context.Context) error {
 	var before []string
 	for wake.Sleep(ctx, watchInterval) {
@@ -66,8 +66,8 @@ func (n *Node) failing(ctx context.Context) (ids []string) {
 	return ids
 }
 
-// neighbours returns the next peers after the node in the ring of IDs, without those that are down. So every node is
-// watched by some, and none pays for the size of the cluster. t may be nil.
+// neighbours returns the peers that follow this node in the ring of sorted IDs, skipping those that are down. That way every
+// node is probed by a few others, and the cost per node does not grow with the cluster. t may be nil.
 func (t *table) neighbours() []string {
 	if t == nil || !t.config.InUse() || t.self() == nil {
 		return nil

@@ -1,4 +1,4 @@
-// Package report gathers the statuses of allocations on their way to a server.
+// Package report batches allocation status updates for sending to a server.
 //
 // Contract and invariants:
 //
@@ -32,8 +32,7 @@ import (
 )
 
 const (
-	// Gather is how long changes that follow a report are collected. A start
-	// takes about as long, so that a burst of starts costs few reports.
+	// Gather is how long changes are batched after a report. Starting a task takes about as long, so a burst of starts needs few reports.
 	Gather = 10 * time.Millisecond
 	// Linger is the longest that a non-urgent update, such as a task event, is delayed.
 	Linger = 200 * time.Millisecond
@@ -57,8 +56,8 @@ type Queue struct {
 
 	mu       sync.Mutex
 	entries  map[string]*entry
-	first    uint64 // every Order is greater than this
-	seq      uint64 // the Order of the last report
+	first    uint64 // all report sequence numbers (Order) are greater than this
+	seq      uint64 // the sequence number (Order) of the last report
 	inFlight map[uint64]bool
 	last     time.Time // when the last report was sent
 	since    time.Time // oldest unsent change that is not urgent
@@ -129,8 +128,7 @@ func (q *Queue) Reset() {
 	wake.Signal(q.wake)
 }
 
-// Next waits for changes and returns the next report. Its caller is the one
-// goroutine that sends.
+// Next waits for changes and returns the next report. Only the sending goroutine may call it.
 func (q *Queue) Next(ctx context.Context) (seq uint64, updates []*model.AllocUpdate, err error) {
 	for {
 		seq, updates, wait := q.Poll()
@@ -150,8 +148,8 @@ func (q *Queue) Next(ctx context.Context) (seq uint64, updates []*model.AllocUpd
 	}
 }
 
-// Poll is Next without waiting: the next report, or how long until there may be
-// one (negative: until something is put or acknowledged).
+// Poll is like Next, but does not block. It returns the next report, or else how long to wait for one. A negative duration
+// means to wait until an update is put or acknowledged.
 func (q *Queue) Poll() (seq uint64, updates []*model.AllocUpdate, wait time.Duration) {
 	if wait = q.due(q.now()); wait != 0 {
 		return 0, nil, wait
@@ -209,8 +207,7 @@ func (q *Queue) take() (uint64, []*model.AllocUpdate) {
 	return q.seq, updates
 }
 
-// Acked notes that the servers have committed all reports up to seq, and returns
-// the updates that are now known to them and are still the newest.
+// Acked records that the servers have committed all reports up to seq. It returns the newly confirmed updates that have not been superseded.
 func (q *Queue) Acked(seq uint64) []*model.AllocUpdate {
 	q.mu.Lock()
 	defer q.mu.Unlock()

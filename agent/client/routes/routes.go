@@ -31,13 +31,13 @@ import (
 )
 
 const (
-	// drainPoll is how often the proxy is asked while a stopping instance waits for its requests.
+	// drainPoll is how often the proxy is polled while a stopping instance waits for in-flight requests to finish.
 	drainPoll = 100 * time.Millisecond
-	// problemPoll is how often a proxy that could not start, or lacks a port, tries again.
+	// problemPoll is the retry interval for a proxy that could not start or bind a port.
 	problemPoll = 2 * time.Second
 	// firewallPoll is how often a node with routes reads its firewall.
 	firewallPoll = 15 * time.Second
-	// syncTimeout bounds a proxy that hangs.
+	// syncTimeout limits a call to the proxy, in case it hangs.
 	syncTimeout = 20 * time.Second
 )
 
@@ -51,26 +51,26 @@ type Proxy interface {
 // Config holds the dependencies of a Manager. All fields are required.
 type Config struct {
 	Proxy Proxy
-	// Ports are those of the ingress. If there are none, it is disabled.
+	// Ports are the ports that the ingress listens on. If there are none, the ingress is disabled.
 	Ports []int
-	// File is where the certificates that the cluster has obtained are saved, for a boot without servers.
+	// File caches the certificates that the cluster has obtained, so that the node has them if it boots while the servers are unreachable.
 	File string
-	// Secrets asks a server.
+	// Secrets fetches the routes' certificates and users from a server.
 	Secrets func(context.Context, *msg.IngressSecretsRequest) (*msg.IngressSecretsResponse, error)
 	// TaskPorts returns the ports of the node's allocations, by number.
 	TaskPorts func() map[int]TaskPort
-	// Firewall says how a firewall closes the ports, or returns "".
+	// Firewall describes a firewall that blocks the ports, or returns "" if none does.
 	Firewall func() string
 	// Loopback is set if the node's own address is a loopback address, as a dev agent's is.
 	Loopback bool
-	// Bridge is the range of the node's containers outside the cluster's network.
+	// Bridge is the subnet of the node's containers that are not in the cluster's network.
 	Bridge netip.Prefix
 	// StatusChanged is called when the result of Status changes.
 	StatusChanged func()
 	Logger        *slog.Logger
 }
 
-// TaskPort says which job has a port of the node.
+// TaskPort identifies the job that uses a port of the node.
 type TaskPort struct{ Namespace, JobID string }
 
 // Catalog is the ingress's part of the service catalogue. It is immutable.
@@ -81,23 +81,24 @@ type Catalog struct {
 	Settings     msg.CatalogIngress
 	// NodePorts maps the node ports of all services to their names.
 	NodePorts map[int]string
-	// Owners is nil unless a route leads to an address that a job names. Machine is this node's number in it.
+	// Owners records who owns each address. It is nil unless a route leads to an address that is set explicitly in a job.
+	// Machine is this node's number in Owners.
 	Owners  *routing.Owners
 	Machine int
 }
 
-// Manager feeds the proxy.
+// Manager keeps the proxy's routing table up to date.
 type Manager struct {
 	cfg     Config
 	secrets *secrets
 	recheck chan struct{}
 
-	syncing    sync.Mutex // held while the proxy is asked; guards the fields below it
+	syncing    sync.Mutex // held during calls to the proxy; guards the fields below
 	catalog    *Catalog   // nil before the first Publish
 	yielded    map[int]string
-	tasks      map[int]TaskPort // as in the last table
+	tasks      map[int]TaskPort // the task ports from which the last table was built
 	stale      bool             // the proxy may lack the newest table
-	proxy      ingress.Status   // its last answer
+	proxy      ingress.Status   // the status that the proxy last reported
 	firewall   string           // the last result of Config.Firewall
 	firewallAt time.Time
 
@@ -115,7 +116,7 @@ func New(cfg Config) *Manager {
 // Publish hands a catalogue to the proxy, and returns once the proxy uses it or has failed to.
 func (m *Manager) Publish(ctx context.Context, c *Catalog) {
 	if len(m.cfg.Ports) == 0 {
-		c = &Catalog{} // this ends a proxy from before the ingress was disabled
+		c = &Catalog{} // an empty catalogue stops a proxy left from before the ingress was disabled
 	}
 	m.secrets.want(c)
 	m.syncing.Lock()
@@ -129,7 +130,7 @@ func (m *Manager) Publish(ctx context.Context, c *Catalog) {
 // Recheck makes the manager look at the ports of the node's allocations again.
 func (m *Manager) Recheck() { wake.Signal(m.recheck) }
 
-// Status returns the proxy's last status. Its Problem also names a firewall that is in the way.
+// Status returns the proxy's last status. Its Problem also reports a firewall that blocks the ports.
 func (m *Manager) Status() ingress.Status {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -155,7 +156,7 @@ func (m *Manager) Run(ctx context.Context) error {
 		stale := false
 		select {
 		case <-ended:
-			stale = wake.Sleep(ctx, drainPoll) // a proxy that dies at once must not spin
+			stale = wake.Sleep(ctx, drainPoll) // avoid a busy loop if the proxy keeps crashing
 		case <-fetched:
 			stale = true
 		case <-m.recheck:
@@ -204,7 +205,7 @@ func (m *Manager) sync(ctx context.Context) {
 	}
 }
 
-// closedPorts says how a firewall keeps clients from the routes, or returns "". The caller holds m.syncing.
+// closedPorts describes a firewall that blocks clients from reaching the routes, or returns "". The caller holds m.syncing.
 func (m *Manager) closedPorts() string {
 	if len(m.catalog.Entries) == 0 {
 		return ""

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// fetchMin and fetchMax bound the pause before a server is asked again for what it did not have.
+	// fetchMin and fetchMax bound the backoff for requesting secrets that a server did not have.
 	fetchMin = 100 * time.Millisecond
 	fetchMax = 5 * time.Second
 	// fetchTimeout bounds one call.
@@ -33,7 +33,7 @@ type versions[T any] struct {
 	index     func(*T) uint64
 }
 
-// announce replaces the announced versions, and forgets the secrets that are gone. It reports whether there were any.
+// announce replaces the announced versions, and drops fetched secrets that are no longer announced. It reports whether it dropped any.
 func (v *versions[T]) announce(announced map[string]uint64) (forgot bool) {
 	v.announced = announced
 	before := len(v.fetched)
@@ -104,7 +104,7 @@ func newSecrets(cfg Config) *secrets {
 	return s
 }
 
-// want makes run fetch the secrets of a catalogue's routes.
+// want tells the run goroutine to fetch the secrets that a catalogue's routes need.
 func (s *secrets) want(c *Catalog) {
 	keyPairs := map[string]uint64{}
 	users := map[string]uint64{}
@@ -138,7 +138,7 @@ func (s *secrets) held() (map[string]*routing.KeyPair, map[string]*routing.Users
 	return s.keyPairs.held(), s.users.held()
 }
 
-// run fetches what is missing until ctx ends, and calls fetched after it got something new.
+// run fetches missing secrets until ctx ends, and calls fetched whenever new ones have arrived.
 func (s *secrets) run(ctx context.Context, fetched func()) {
 	var again <-chan time.Time
 	pause := fetchMin
@@ -164,7 +164,7 @@ func (s *secrets) run(ctx context.Context, fetched func()) {
 	}
 }
 
-// fetch asks once for each missing secret, and reports whether none is missing any more.
+// fetch requests each missing secret once, and reports whether all secrets are now present.
 func (s *secrets) fetch(ctx context.Context, fetched func()) (complete bool, err error) {
 	var requests []*msg.IngressSecretsRequest
 	s.mu.Lock()

@@ -13,7 +13,7 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 )
 
-// takenPorts returns the ports of the ingress that jobs have, with a name for each owner.
+// takenPorts returns the ingress ports that jobs occupy, each with the name of its owner.
 func (m *Manager) takenPorts(tasks map[int]TaskPort) map[int]string {
 	taken := map[int]string{}
 	for _, port := range m.cfg.Ports {
@@ -52,7 +52,7 @@ func (m *Manager) table(tasks map[int]TaskPort) *routing.Table {
 		}
 	}
 	for _, text := range c.Settings.TrustedProxies {
-		if prefix, err := model.ParseAddressRange(text); err == nil { // the leader has checked it
+		if prefix, err := model.ParseAddressRange(text); err == nil { // the leader has already validated the range
 			t.TrustedProxies = append(t.TrustedProxies, prefix)
 		}
 	}
@@ -60,7 +60,8 @@ func (m *Manager) table(tasks map[int]TaskPort) *routing.Table {
 	return t
 }
 
-// owners adds to the catalogue's what only this node knows: its bridge, all its addresses, and ports without a service.
+// owners extends the catalogue's address owners with details that only this node knows: its bridge, all its addresses, and
+// ports without a service.
 func (m *Manager) owners(tasks map[int]TaskPort) *routing.Owners {
 	if m.catalog.Owners == nil {
 		return nil
@@ -68,7 +69,7 @@ func (m *Manager) owners(tasks map[int]TaskPort) *routing.Owners {
 	o, self := *m.catalog.Owners, m.catalog.Machine
 	o.Ranges = append(slices.Clip(o.Ranges), m.cfg.Bridge)
 	o.Machines = maps.Clone(o.Machines)
-	own, _ := net.InterfaceAddrs() // the catalogue has the important ones
+	own, _ := net.InterfaceAddrs() // on an error, the catalogue still has the important addresses
 	for _, a := range own {
 		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
 			o.Machines[prefix.Addr()] = cmp.Or(o.Machines[prefix.Addr()], self)

@@ -14,14 +14,15 @@ import (
 )
 
 const (
-	// wakePause is the time before the leader is asked again, and wakeTimeout bounds one call.
+	// wakePause is the delay before the next wake request to the leader, and wakeTimeout limits one request.
 	wakePause   = 100 * time.Millisecond
 	wakeTimeout = 3 * time.Second
-	// wakeExpiry is how long a group is asked for. The proxy repeats those that requests still wait for.
+	// wakeExpiry is how long the request to wake a group is retried. The proxy asks again for groups that still have requests waiting.
 	wakeExpiry = 15 * time.Second
 )
 
-// Waker tells the leader which groups the proxy wants to run. It makes one call at a time, for all of them.
+// Waker asks the leader to start the idle groups that the proxy has requests for. It makes one call at a time, which covers all
+// pending groups.
 type Waker struct {
 	call   func(context.Context, []routing.Group) error
 	log    *slog.Logger
@@ -36,7 +37,7 @@ func NewWaker(call func(context.Context, []routing.Group) error, log *slog.Logge
 	return &Waker{call: call, log: log, signal: make(chan struct{}, 1), wanted: map[routing.Group]time.Time{}}
 }
 
-// Want adds a group. It does not block.
+// Want queues a request to start a group. It does not block.
 func (w *Waker) Want(g routing.Group) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -1,4 +1,4 @@
-// Package scrape reads the metrics that scaling blocks name from the instances on a node.
+// Package scrape reads metrics from a node's instances, for the scaling blocks that refer to them.
 //
 // Contract and invariants:
 //
@@ -50,7 +50,8 @@ type Scraper struct {
 	counters map[counterKey]count
 }
 
-// counterKey includes the metric's settings, because an update may change them while the instance keeps running.
+// counterKey identifies a counter across scrapes. It includes the metric's settings, because an update may change them while
+// the instance keeps running.
 type counterKey struct{ allocID, settings string }
 
 type count struct {
@@ -58,7 +59,7 @@ type count struct {
 	at    time.Time
 }
 
-// page is one address of an instance, with the metrics that are read there.
+// page is one metrics endpoint of an instance, with the metrics to read from it.
 type page struct {
 	instance   Instance
 	port, path string
@@ -125,7 +126,7 @@ func (s *Scraper) readings(now time.Time, pages []*page) (out []usage.Reading) {
 	return out
 }
 
-// fetch requests the page, and gives its lines to the searches.
+// fetch requests the metrics page, and passes its lines to the search for each metric.
 func (p *page) fetch(ctx context.Context) error {
 	conn, err := p.instance.Dial(ctx, p.port)
 	if err != nil {
@@ -161,7 +162,7 @@ func (p *page) fetch(ctx context.Context) error {
 	return cause(ctx, err, "the answer breaks off")
 }
 
-// cause returns the reason of a failed request in words, or else the text otherwise.
+// cause converts a timeout or a refused connection to a readable error. For other errors, it uses the argument otherwise as the message.
 func cause(ctx context.Context, err error, otherwise string) error {
 	switch {
 	case ctx.Err() != nil:

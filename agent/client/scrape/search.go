@@ -17,7 +17,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Limits of a response, and of the series that have the name of one metric.
+// Limits on the size of a response, and on the series of one metric.
 const (
 	maxBytes     = 10 << 20
 	maxLineBytes = 64 << 10
@@ -37,11 +37,11 @@ var (
 // no more memory than a small one.
 type search struct {
 	metric *model.ScalingMetric
-	// name is the one that was found: the metric's, or else that with _total.
+	// name is the series name that was found: the metric's name, or else that name with the suffix _total.
 	name   string
 	lines  []byte
 	series int
-	// kinds has the types that the page gives, by name.
+	// kinds holds the metric types that the page declares, by name.
 	kinds map[string]string
 
 	sum     float64
@@ -115,7 +115,7 @@ func (s *search) take(line []byte) {
 	}
 }
 
-// withoutExemplar removes what OpenMetrics may append to a sample.
+// withoutExemplar strips an OpenMetrics exemplar from a sample line.
 func withoutExemplar(line []byte) []byte {
 	if i := bytes.LastIndex(line, []byte(" # {")); i >= 0 {
 		return line[:i]
@@ -123,7 +123,7 @@ func withoutExemplar(line []byte) []byte {
 	return line
 }
 
-// parse adds the collected series that have the metric's labels to the sum.
+// parse parses the buffered lines, and adds the series that match the metric's labels to the sum.
 func (s *search) parse() {
 	parser := expfmt.NewTextParser(prometheus.UTF8Validation)
 	families, err := parser.TextToMetricFamilies(bytes.NewReader(s.lines))
@@ -140,7 +140,7 @@ func (s *search) parse() {
 	}
 }
 
-// problem says why the sum is no reading, once the page has been scanned.
+// problem returns the reason why the sum is not a valid reading, if any. Call it after the page has been scanned.
 func (s *search) problem() error {
 	switch {
 	case s.err != nil:
@@ -168,7 +168,7 @@ func (s *search) matches(series *dto.Metric) bool {
 	return true
 }
 
-// isCounter goes by the type that the page gives, and else by the name.
+// isCounter reports whether the metric is a counter, judging by its declared type, or else by its name.
 func (s *search) isCounter() bool {
 	switch s.kinds[s.name] {
 	case "counter":

@@ -46,8 +46,8 @@ func (c *connection) confirmCatalog(ctx context.Context) error {
 	}
 }
 
-// Withdrawn waits until no node sends new connections to these service registrations, or until a timeout, after
-// which failed connections are the lesser evil.
+// Withdrawn waits until no node sends new connections to these service registrations. It gives up after a timeout, because a
+// few failed connections are better than a task that never stops.
 func (s *Session) Withdrawn(ctx context.Context, allocID string, ids []string) {
 	ctx, cancel := context.WithTimeout(ctx, withdrawLimit)
 	defer cancel()

@@ -10,7 +10,7 @@ import (
 // simulator uses it too.
 type Rota struct {
 	left  map[string]time.Time // when the last session or attempt with each server ended
-	tried map[string]bool      // in this round
+	tried map[string]bool      // the servers tried in this round
 	pause time.Duration
 }
 

@@ -145,7 +145,7 @@ func (s *Session) Servers() []string {
 // Run keeps a session open until ctx ends.
 func (s *Session) Run(ctx context.Context) error {
 	var rota Rota
-	next := "" // the server that the last one redirected us to
+	next := "" // the server to which the previous server redirected this node
 	for ctx.Err() == nil {
 		addr := next
 		next = ""
@@ -258,7 +258,7 @@ func cause(ctx context.Context, err error) error {
 	return err
 }
 
-// tunnel keeps the tunnel open as long as the session.
+// tunnel keeps the tunnel open for as long as the session lasts.
 func (s *Session) tunnel(ctx context.Context, caller rpc.Caller, node *model.Node) error {
 	for ctx.Err() == nil {
 		err := rpc.ServeTunnel(ctx, caller, rpc.NodeHello{NodeID: node.ID, Secret: node.SecretID}, s.cfg.Handlers)
@@ -442,7 +442,7 @@ func (c *connection) postpone() {
 	}
 }
 
-// report sends statuses as they come.
+// report sends allocation status updates as they are queued.
 func (c *connection) report(ctx context.Context) error {
 	for {
 		seq, updates, err := c.s.cfg.Reports.Next(ctx)

@@ -1,4 +1,4 @@
-// Package stats measures, only when asked, what the machine and its tasks use.
+// Package stats measures the resource usage of the machine and its tasks, on demand.
 //
 // Contract and invariants:
 //

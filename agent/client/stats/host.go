@@ -161,7 +161,7 @@ func memory() (*msg.HostMemoryStats, error) {
 // maxDisks bounds the list of file systems.
 const maxDisks = 64
 
-// disks returns the file systems on devices, each once.
+// disks returns the file systems that are backed by a device, without duplicates.
 func disks() []*msg.HostDiskStats {
 	mounts, err := mountinfo.GetMounts(func(m *mountinfo.Info) (skip, stop bool) {
 		return !strings.HasPrefix(m.Source, "/dev/"), false

@@ -76,7 +76,7 @@ func (t *Tasks) Read(ctx context.Context, source Source, id string) (*msg.TaskRe
 	return usageOf(p.latest), nil
 }
 
-// probe returns the running measurement of a task; a new one if there is none.
+// probe returns the running measurement of a task, and starts one if there is none.
 func (t *Tasks) probe(source Source, id string) *probe {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -8,7 +8,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Reasons for restart decisions. API clients know these texts.
+// Reasons for restart decisions. API clients depend on these exact texts.
 const (
 	reasonWithinPolicy  = "Restart within policy"
 	reasonNoRestarts    = "Policy allows no restarts"

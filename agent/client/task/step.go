@@ -20,7 +20,7 @@ func Step(s Status, d Desired, o Observed, now time.Time) (Status, Action) {
 	return m.s, m.a
 }
 
-// machine is one Step in progress.
+// machine holds the state of one call to Step.
 type machine struct {
 	s   Status
 	d   Desired
@@ -237,7 +237,7 @@ func (m *machine) start() {
 	m.a.Verb = VerbStart
 }
 
-// wantStopped moves a task towards its end.
+// wantStopped takes the next step in stopping a task.
 func (m *machine) wantStopped() {
 	first := !m.s.StopSeen
 	if first && m.s.Phase != Dead && m.d.StopEvent != nil {

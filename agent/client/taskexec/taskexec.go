@@ -5,9 +5,8 @@
 // which kills the command. The last message that is sent has Exited; after an error there is none. Errors are
 // worded for operators.
 //
-// Invariants: what is sent is never changed afterwards, because messages within a process
-// are passed and not copied; one message is sent at a time; a command that does not read
-// its input holds up nothing but its input.
+// Invariants: a message is never modified after it is sent, because in-process messages are not copied; one message is sent at
+// a time; a command that does not read its stdin blocks only further input.
 //
 // Example:
 //
@@ -69,7 +68,7 @@ func SetupOf(start *msg.ExecStart) *msg.ExecSetup {
 	return cmp.Or(start.Setup, &msg.ExecSetup{Command: start.Command})
 }
 
-// ResolveAction returns a copy of start with the command of its action, as the allocation's version of the job has it.
+// ResolveAction returns a copy of start with the command of the named action, taken from the allocation's version of the job.
 func ResolveAction(start *msg.ExecStart, a *msg.AssignedAlloc, task string) (*msg.ExecStart, error) {
 	job, group := a.Alloc.JobID, a.Alloc.TaskGroup
 	if cmp.Or(start.JobID, job) != job || cmp.Or(start.Group, group) != group {
@@ -137,7 +136,7 @@ func receive(recv func() (*msg.ExecInput, error), feed *io.PipeWriter, sizes cha
 			latest(sizes, plugins.TermSize{Height: m.Size.Height, Width: m.Size.Width})
 		}
 		if len(m.Stdin) > 0 {
-			_, _ = feed.Write(m.Stdin) // fails when nobody reads it any more
+			_, _ = feed.Write(m.Stdin) // fails once the command no longer reads its stdin
 		}
 		if m.StdinEnd {
 			_ = feed.Close()

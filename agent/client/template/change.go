@@ -13,7 +13,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// variables are the answers to queries for variables, by the query's name.
+// variables holds the results of variable queries, by query name.
 type variables map[string][]*model.Variable
 
 func nameOf(q msg.WatchQuery) string { return q.Kind + " " + q.Namespace + " " + q.Name }
@@ -76,7 +76,7 @@ func (s *Set) accept(p *pass) bool {
 	}
 	news := len(differences(s.state.Accepted, p.read)) > 0
 	if s.state.Accepted == nil && p.pending {
-		return false // what the files were made from is still unknown
+		return false // it is still unknown which values the files were rendered from
 	}
 	if s.state.Accepted == nil || !p.pending && p.err == nil {
 		s.state.Accepted = variables{}

@@ -9,7 +9,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// envOf reads the output of a template with env = true. An error quotes nothing of it.
+// envOf parses the output of a template with env = true. Its errors never quote the output, which may hold secrets.
 func envOf(t *model.Template, text string) (map[string]string, error) {
 	if !t.Envvars {
 		return nil, nil

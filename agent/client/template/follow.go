@@ -30,7 +30,7 @@ type Actor interface {
 func (s *Set) Follow(ctx context.Context, b *hook.Build, a Actor) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.absent() > 0 { // the state was lost under a running task
+	if s.absent() > 0 { // the saved state was lost while the task kept running
 		s.review(b, true)
 	}
 	for splayed := false; ctx.Err() == nil; {
@@ -78,7 +78,7 @@ func (s *Set) refresh(ctx context.Context, b *hook.Build, turn bool) *pass {
 	var first, last time.Time
 	for seen := []output(nil); ctx.Err() == nil; {
 		p := s.next(ctx, b, false, turn)
-		if ctx.Err() != nil { // it may have left templates out
+		if ctx.Err() != nil { // a cancelled rendering may have skipped templates
 			break
 		}
 		if p.pending {

@@ -14,12 +14,11 @@ const (
 	// Values shorter than minValue, and parts of values shorter than minPart, are not masked: they would match
 	// ordinary words.
 	minValue, minPart = 4, 8
-	// maxOldBytes bounds the replaced values that are still masked.
+	// maxOldBytes limits the total size of the outdated values that are still masked.
 	maxOldBytes = 256 << 10
 )
 
-// remember returns the values to mask: the current ones, after the most recent old ones, which a task may still
-// print.
+// remember returns the values to mask: the most recent outdated ones, which a task may still print, followed by the current ones.
 func remember(old, current []string) []string {
 	slices.Sort(current)
 	old = slices.DeleteFunc(old, func(v string) bool { _, found := slices.BinarySearch(current, v); return found })

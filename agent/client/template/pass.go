@@ -24,7 +24,7 @@ import (
 // maxQueries bounds the variables and services that one task watches.
 const maxQueries = 2000
 
-// maxOutputBytes bounds the outputs and the sources of one task's templates together.
+// maxOutputBytes limits the total size of the sources and outputs of one task's templates.
 const maxOutputBytes = 32 << 20
 
 var (
@@ -33,18 +33,18 @@ var (
 	errTooMany  = fmt.Errorf("a task watches at most %d variables and services, and its templates ask for more: keep several items in one variable", maxQueries)
 )
 
-// renderings bounds how many templates use their budgets of time and memory at once, by namespace.
+// renderings limits how many templates are rendered concurrently, by namespace, because each may use its full budget of time and memory.
 var renderings = keylock.NewPool(6)
 
 // query is a watched value.
 type query struct {
 	Handle
-	value *msg.WatchValue // as the current pass sees it
+	value *msg.WatchValue // the value as of the current rendering
 	used  bool
 	kept  map[string]*kept // instances of the group's own services
 }
 
-// pass is one rendering of all templates. It is their render.Source.
+// pass is one rendering of all templates. It implements render.Source.
 type pass struct {
 	*Set
 	b          *hook.Build
@@ -60,7 +60,7 @@ type pass struct {
 	pinned variables               // answers to use instead of the current ones
 	read   variables               // the answers that were used
 	held   []model.ChangedVariable // changes that wait for the leader's permission
-	newest []output                // the outputs with those changes
+	newest []output                // the outputs as they would be with the held changes
 }
 
 type output struct {
@@ -77,7 +77,7 @@ func (s *Set) readValues() {
 	case <-s.wake:
 	default:
 	}
-	for stable := false; !stable; { // one change may reach several queries
+	for stable := false; !stable; { // repeat until stable, because one change may update several queries
 		stable = true
 		for _, q := range s.handles {
 			value := q.Value()
@@ -100,7 +100,7 @@ func (s *Set) render(ctx context.Context, b *hook.Build, force bool, pinned vari
 			p.err = fmt.Errorf("template %s: %w", t.DestPath, err)
 		}
 	}
-	if p.overflows { // the answers that are still due would not help
+	if p.overflows { // there are too many queries, so do not wait for the pending answers
 		p.pending = false
 	}
 	return p
@@ -175,7 +175,7 @@ func (p *pass) one(ctx context.Context, index int, t *model.Template, force bool
 	return err
 }
 
-// parse reads a source once, since the destination may replace it.
+// parse parses a template. It reads the source file only once, because the rendered output may overwrite it.
 func (p *pass) parse(t *model.Template, f *file) (err error) {
 	if t.SourcePath != "" && f.Source == nil {
 		text, err := p.File(t.SourcePath)
@@ -270,7 +270,7 @@ func (p *pass) Instances(service string) (out []*model.ServiceRegistration, err 
 	for _, shared := range q.value.Instances {
 		r := *shared
 		if addr, err := netip.ParseAddr(r.Address); err == nil && addr.IsLoopback() && p.b.Attached != nil {
-			r.Address = cmp.Or(p.b.Attached.Host, r.Address) // the machine's loopback is not the task's
+			r.Address = cmp.Or(p.b.Attached.Host, r.Address) // the task cannot reach the host's loopback from its own network
 		}
 		if service == "" {
 			r.ID = r.ServiceName

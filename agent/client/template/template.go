@@ -47,7 +47,7 @@ import (
 )
 
 const (
-	// patience is how long a start waits for the servers before it uses the files that it has.
+	// patience is how long a starting task waits for the servers before it falls back to the files rendered earlier.
 	patience = 2 * time.Second
 	// pollPause is the interval for re-reading files that templates include, and for retrying a failed write.
 	pollPause = 2 * time.Second
@@ -124,7 +124,7 @@ type file struct {
 	parsed *render.Template
 }
 
-// New makes a Set, with the state that an earlier run of the agent left.
+// New creates a Set, and restores any state that an earlier run of the agent saved.
 func New(c Config) *Set {
 	s := &Set{Config: c, wake: make(chan struct{}, 1), handles: map[msg.WatchQuery]*query{}}
 	if !c.Dir.Unseal(c.Task.Name, stateName, &s.state) || len(s.state.Files) != len(c.Task.Templates) {
@@ -144,7 +144,7 @@ func (s *Set) Close() {
 	clear(s.handles)
 }
 
-// Env returns what templates with env = true set. A nil Set has none.
+// Env returns the environment variables from templates with env = true. A nil Set has none.
 func (s *Set) Env() map[string]string {
 	if s == nil {
 		return nil
@@ -187,7 +187,7 @@ func (s *Set) Prepare(ctx context.Context, b *hook.Build, ran bool) error {
 	asked, turn := false, false
 	for late, force := time.Now().Add(patience), policy.RenderTemplates; ctx.Err() == nil; {
 		p := s.next(ctx, b, force, turn)
-		if ctx.Err() != nil { // it may have left templates out
+		if ctx.Err() != nil { // a cancelled rendering may have skipped templates
 			break
 		}
 		if p.pending && time.Now().Before(late) {

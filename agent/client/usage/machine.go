@@ -32,11 +32,11 @@ func (m *machine) sample(proc string, node *model.Node, now time.Time) usage.Val
 	if available := valueOf(memory, "MemAvailable:"); available >= 0 {
 		sample[usage.Memory] = float32(valueOf(memory, "MemTotal:")-available) * kB
 	}
-	// These count a block once, whereas the disks' own counters repeat it for partitions, RAID and LVM.
+	// vmstat counts each block once, whereas the per-disk counters count it again for partitions, RAID and LVM.
 	paging := readText(proc, "vmstat")
 	sample[usage.DiskRead] = m.read.rate(valueOf(paging, "pgpgin "), now) * kB
 	sample[usage.DiskWrite] = m.written.rate(valueOf(paging, "pgpgout "), now) * kB
-	// Bridges and the tasks' own interfaces would count a packet a second time.
+	// Skip bridges and the tasks' own interfaces, which would count each packet twice.
 	rates := m.network.rates(readText(proc, interfacesFile), now, func(name string) bool {
 		return slices.ContainsFunc(node.NodeResources.NodeNetworks, func(n *model.NodeNetworkResource) bool { return n.Device == name })
 	})
@@ -45,7 +45,7 @@ func (m *machine) sample(proc string, node *model.Node, now time.Time) usage.Val
 	return sample.Checked()
 }
 
-// readText returns "" for a file that cannot be read, whose figures then become gaps.
+// readText returns a file's content, or "" if it cannot be read. Its values then show as gaps in the history.
 func readText(dir, name string) string {
 	data, err := os.ReadFile(filepath.Join(dir, name))
 	if err != nil {
@@ -54,7 +54,7 @@ func readText(dir, name string) string {
 	return string(data)
 }
 
-// number returns -1 if text is none.
+// number parses text as a number. It returns -1 if that fails.
 func number(text string) int64 {
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil {
@@ -94,10 +94,10 @@ func cpuTicks(stat string) (busy, total int64) {
 // traffic holds the counters of one network namespace.
 type traffic struct{ in, out counter }
 
-// trafficRates are in bytes a second.
+// trafficRates holds network rates in bytes per second.
 type trafficRates struct{ in, out float32 }
 
-// rates sums up the interfaces that count, from the text of interfacesFile.
+// rates returns the total traffic rates of the selected interfaces, from the content of interfacesFile.
 func (t *traffic) rates(text string, now time.Time, counts func(name string) bool) trafficRates {
 	const receivedColumn, sentColumn = 0, 8
 	var in, out int64 = -1, -1
@@ -114,8 +114,8 @@ func (t *traffic) rates(text string, now time.Time, counts func(name string) boo
 	return trafficRates{t.in.rate(in, now), t.out.rate(out, now)}
 }
 
-// sampleNetworks measures the tasks' network namespaces, by path. It keeps no file of theirs open, because that would
-// keep a namespace and its address alive after the allocation has ended.
+// sampleNetworks measures the traffic of the tasks' network namespaces, by path. It keeps no file in a namespace open, because
+// that would keep the namespace and its address alive after the allocation has ended.
 func (s *Sampler) sampleNetworks(tasks []Task, now time.Time) map[string]trafficRates {
 	before := s.networks
 	s.networks = map[string]*traffic{}
@@ -132,7 +132,7 @@ func (s *Sampler) sampleNetworks(tasks []Task, now time.Time) map[string]traffic
 		return nil
 	}
 	out := make(map[string]trafficRates, len(s.networks))
-	_ = netns.OnThread(func() error { // if it fails, the figures are gaps
+	_ = netns.OnThread(func() error { // on an error, the history gets a gap
 		for path, t := range s.networks {
 			if netns.Enter(path) == nil {
 				out[path] = t.rates(readText(s.proc, interfacesFile), now, func(name string) bool { return name != "lo" })

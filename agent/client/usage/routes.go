@@ -10,19 +10,21 @@ import (
 )
 
 const (
-	// repeatFor is how long a route is reported after its last request, so that a lost report hides no request.
+	// repeatFor is how long a route stays in the reports after its last request, so that the servers learn of the request even
+	// if a report is lost.
 	repeatFor = time.Minute
-	// always is how long a node without a proxy knows that it has had no request.
+	// always stands for "forever". A node without a proxy reports it as the time for which it has seen no request.
 	always = 50 * 365 * 24 * time.Hour
 )
 
-// routeCounters are the last counts of the node's proxies. There are several while old ones finish their requests.
+// routeCounters holds the latest request counts of the node's proxy processes. There are several processes while old ones
+// finish their requests.
 type routeCounters struct {
 	at    time.Time
 	byPID map[int]map[proxy.Labels]proxy.Metrics
 }
 
-// sampleRoutes returns nil if the requests since the last pass cannot be known.
+// sampleRoutes measures the requests to each route since the last sample. It returns nil if they cannot be determined.
 func (s *Sampler) sampleRoutes(ctx context.Context, now time.Time) *usage.IngressReport {
 	counts, known := s.cfg.Proxies(ctx)
 	if !known {
@@ -50,7 +52,7 @@ func (before routeCounters) until(now time.Time, counts []ingress.Counts) *usage
 	for _, c := range counts {
 		out.Watched = min(out.Watched, c.Age)
 		earlier, seen := before.byPID[c.PID]
-		if !seen && c.Age > elapsed+usage.Step { // its counts are of a longer time
+		if !seen && c.Age > elapsed+usage.Step { // this proxy's counts cover more than the last interval
 			return nil
 		}
 		for _, m := range c.Routes {

@@ -1,4 +1,4 @@
-// Package usage samples what a node and its tasks use, keeps each task's history, and reports to a server.
+// Package usage samples the resource usage of a node and its tasks, keeps each task's history, and reports to a server.
 //
 // Contract and invariants:
 //
@@ -34,11 +34,11 @@ import (
 )
 
 const (
-	// sendPatience keeps a server that hangs from delaying the next pass.
+	// sendPatience is the timeout for sending a report, so that a hanging server does not delay the next sample.
 	sendPatience = usage.Step / 2
-	// oldServerPause is how long nothing is sent after a server has not known the call.
+	// oldServerPause is how long reporting pauses after an older server has rejected the RPC method as unknown.
 	oldServerPause = time.Minute
-	// bufferBytes holds the longest file of a control group.
+	// bufferBytes is a buffer size that fits the longest cgroup file.
 	bufferBytes = 16 << 10
 )
 
@@ -51,14 +51,14 @@ type Task struct {
 	Stats func(context.Context) (<-chan *plugins.TaskUsage, error)
 }
 
-// Config is what a Sampler needs. All fields are required.
+// Config holds the dependencies of a Sampler. All fields are required.
 type Config struct {
-	// Tasks lists the running tasks, those of one allocation always in the same order.
+	// Tasks lists the running tasks. The tasks of an allocation must always be in the same order.
 	Tasks func(context.Context) []Task
 	// Known reports whether an allocation is still on the node.
 	Known func(allocID string) bool
 	Node  func() *model.Node
-	// Proxies is ingress.Runner.Counts.
+	// Proxies returns the request counts of the ingress proxies; see ingress.Runner.Counts.
 	Proxies func(context.Context) ([]ingress.Counts, bool)
 	// Scrape reads the metrics that scaling blocks name. It returns within a few seconds.
 	Scrape func(context.Context) []usage.Reading
@@ -71,7 +71,7 @@ type taskKey struct{ allocID, name string }
 type Sampler struct {
 	cfg Config
 
-	// These belong to the goroutine of Run.
+	// Only Run's goroutine uses these fields.
 	tree       func() *cgroup.Tree
 	proc       string // where the proc file system is
 	buf        []byte
@@ -97,7 +97,7 @@ func New(cfg Config) *Sampler {
 // Run samples until ctx ends. It always returns nil.
 func (s *Sampler) Run(ctx context.Context) error {
 	defer s.close()
-	// The offset spreads the reports of many nodes, and keeps clear of the ends of a step.
+	// A random offset spreads the reports of many nodes over the sampling interval, and avoids the interval's boundaries.
 	offset := time.Second + rand.N(usage.Step-2*time.Second)
 	// The first pass has no rates. If it were sent, the servers' sums would dip whenever an agent restarts.
 	s.pass(ctx, time.Now())
@@ -117,7 +117,7 @@ func (s *Sampler) close() {
 	s.followers.Wait()
 }
 
-// send drops a report that cannot be delivered, because the next one replaces it.
+// send sends a report. A failure is not retried, because the next report supersedes this one.
 func (s *Sampler) send(ctx context.Context, now time.Time, report usage.Report) {
 	if now.Before(s.quietUntil) {
 		return
@@ -166,7 +166,7 @@ func (s *Sampler) pass(ctx context.Context, now time.Time) usage.Report {
 	return report
 }
 
-// coreMHz is the speed at which all cores together make the node's capacity.
+// coreMHz returns the node's CPU capacity divided by its number of cores.
 func coreMHz(n *model.Node) float32 {
 	cpu := n.NodeResources.Cpu
 	return float32(cpu.CpuShares) / float32(max(1, cpu.TotalCpuCores))

@@ -11,17 +11,17 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// driverFresh is how long a third-party driver's figures stand in for newer ones.
+// driverFresh is how long a third-party driver's last statistics are reused if no newer ones arrive.
 const driverFresh = 2 * usage.Step
 
-// counter turns the readings of a growing number into rates.
+// counter converts successive readings of a monotonic counter to rates.
 type counter struct {
 	last int64
 	at   time.Time // zero if there is no last reading
 }
 
-// rate returns the growth a second since the last reading. It is a gap if either reading is missing, which a
-// negative value says, or if the counter has been reset.
+// rate returns the increase per second since the last reading. It returns a gap if either reading is missing (negative), or if
+// the counter has been reset.
 func (c *counter) rate(value int64, now time.Time) float32 {
 	before := *c
 	if value < 0 {
@@ -35,14 +35,14 @@ func (c *counter) rate(value int64, now time.Time) float32 {
 	return float32(float64(value-before.last) / now.Sub(before.at).Seconds())
 }
 
-// probe is the measurement of one running task, by a meter or by a follower.
+// probe measures one running task, through either its cgroup or its driver's statistics.
 type probe struct {
 	meter                         *cgroup.Meter
 	follower                      *follower
 	cpu, throttled, read, written counter
 }
 
-// close ends the measurement, and leaves the probe as new.
+// close stops the measurement and resets the probe.
 func (p *probe) close() {
 	if p.meter != nil {
 		p.meter.Close()
@@ -56,7 +56,7 @@ func (p *probe) close() {
 // readGroup fills in a sample from the task's control group.
 func (s *Sampler) readGroup(p *probe, t Task, now time.Time, coreMHz float32, sample usage.Values) {
 	c, ok := s.counters(p, t)
-	if !ok || c.CPU == 0 { // a job can move its task to another group, and then this one stays unused
+	if !ok || c.CPU == 0 { // a job can move its task to another cgroup, which leaves this one unused
 		return
 	}
 	const second = float32(time.Second)
@@ -69,7 +69,7 @@ func (s *Sampler) readGroup(p *probe, t Task, now time.Time, coreMHz float32, sa
 	}
 }
 
-// counters reads the task's control group, which it opens at first and after a restart has replaced it.
+// counters reads the task's cgroup counters. It opens the cgroup on first use, and again after a task restart has replaced it.
 func (s *Sampler) counters(p *probe, t Task) (cgroup.Counters, bool) {
 	if p.meter != nil {
 		if c, ok := p.meter.Read(s.buf); ok {
@@ -86,7 +86,7 @@ func (s *Sampler) counters(p *probe, t Task) (cgroup.Counters, bool) {
 	return cgroup.Counters{}, false
 }
 
-// follower receives a third-party driver's statistics, so that a slow driver does not hold up a pass.
+// follower receives a third-party driver's statistics in the background, so that a slow driver does not delay sampling.
 type follower struct {
 	cancel context.CancelFunc
 	ended  atomic.Bool

@@ -20,17 +20,17 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// repositoryOn returns the repository that the server serves on a stream.
+// repositoryOn returns a client for the backup repository that the server provides over a stream.
 func repositoryOn(start *msg.CopyStart, conn *msg.CopyConn) (*backup.Repository, error) {
 	key, err := backup.KeyFrom(start.Key)
 	if err != nil {
 		return nil, err
 	}
-	// Hide Close: the stream has yet to carry the outcome, and it ends with the operation anyway.
+	// Hide Close, because the stream is still needed to send the result. It is closed when the operation ends.
 	return backup.NewRepository(backup.Remote(struct{ io.ReadWriter }{conn}), key), nil
 }
 
-// backUp is msg.CopyBackup.
+// backUp handles msg.CopyBackup.
 func (c *Copier) backUp(ctx context.Context, start *msg.CopyStart, conn *msg.CopyConn) (*msg.CopyResult, error) {
 	defer debug.FreeOSMemory() // an idle agent would keep the buffers for minutes
 	v := &start.Volume
@@ -51,7 +51,7 @@ func (c *Copier) backUp(ctx context.Context, start *msg.CopyStart, conn *msg.Cop
 		return nil, err
 	}
 	others := c.setOf(start)
-	if _, err := others.agree(ctx, false); err != nil { // their commands may write to this volume
+	if _, err := others.agree(ctx, false); err != nil { // wait for the other volumes' before_backup commands, which may write here
 		return nil, err
 	}
 	live, err := c.Live(ctx, v)
@@ -83,7 +83,7 @@ func (c *Copier) backUp(ctx context.Context, start *msg.CopyStart, conn *msg.Cop
 	}, nil
 }
 
-// closeInstant accepts nil. What it cannot remove is swept later.
+// closeInstant closes an Instant, which may be nil. Files that it fails to remove are cleaned up later.
 func (c *Copier) closeInstant(instant *Instant) {
 	if instant == nil {
 		return
@@ -93,7 +93,7 @@ func (c *Copier) closeInstant(instant *Instant) {
 	}
 }
 
-// restore is msg.CopyRestore. A damaged backup replaces nothing.
+// restore handles msg.CopyRestore. If the backup is damaged, the volume's data is left unchanged.
 func (c *Copier) restore(ctx context.Context, start *msg.CopyStart, conn *msg.CopyConn) (*msg.CopyResult, error) {
 	defer debug.FreeOSMemory()
 	repository, err := repositoryOn(start, conn)
@@ -125,7 +125,8 @@ func (c *Copier) restore(ctx context.Context, start *msg.CopyStart, conn *msg.Co
 	return result, nil
 }
 
-// roomFor returns what keeps the reserve of the disk that a draft is on. An image has taken its room when it was made.
+// roomFor returns a function that keeps writes to the draft directory from using up the disk's reserve. It returns nil for a
+// disk image, whose space was allocated when it was created.
 func roomFor(v *model.HostVolume, draft string) func(int64) error {
 	if v.SizeMB > 0 {
 		return nil
@@ -143,7 +144,7 @@ func explainFull(err error) error {
 	return err
 }
 
-// export is msg.CopyExport.
+// export handles msg.CopyExport.
 func (c *Copier) export(ctx context.Context, start *msg.CopyStart, conn *msg.CopyConn) (*msg.CopyResult, error) {
 	instant, err := c.Quiet(ctx, &start.Volume, nil)
 	if err != nil {
@@ -160,7 +161,7 @@ func (c *Copier) export(ctx context.Context, start *msg.CopyStart, conn *msg.Cop
 	return &msg.CopyResult{Files: sum.Files, Size: sum.Size, At: instant.At.UnixNano(), Paused: int64(instant.Paused), Warnings: instant.Warnings()}, nil
 }
 
-// importArchive is msg.CopyImport.
+// importArchive handles msg.CopyImport.
 func (c *Copier) importArchive(ctx context.Context, start *msg.CopyStart, conn *msg.CopyConn) (*msg.CopyResult, error) {
 	defer debug.FreeOSMemory()
 	top, err := c.topOf(ctx, &start.Volume)
@@ -187,7 +188,7 @@ func (c *Copier) topOf(ctx context.Context, v *model.HostVolume) (tree.Entry, er
 	top := tree.Entry{Path: ".", Mode: tree.TypeDir | 0o777, UID: uint32(os.Geteuid()), GID: uint32(os.Getegid()), ModTime: time.Now().UnixNano()}
 	path, err := c.find(ctx, v)
 	if err != nil {
-		return top, nil // Replace makes the volume, or says why it cannot
+		return top, nil // Replace will create the volume, or report the error
 	}
 	var st syscall.Stat_t
 	if err := syscall.Stat(path, &st); err != nil {

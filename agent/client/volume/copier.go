@@ -13,7 +13,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// progressEvery is the least time between two reports of an operation.
+// progressEvery is the minimum time between two progress reports of an operation.
 const progressEvery = 250 * time.Millisecond
 
 // Allocation is an allocation on this node.
@@ -26,37 +26,37 @@ type Allocation interface {
 	Suspended() bool
 }
 
-// Copier does the node's part of backups, moves and standbys. It holds nothing between operations.
+// Copier implements the node's side of volume backups, moves and standby copies. It keeps no state between operations.
 type Copier struct {
 	// Dir is where the node keeps the volumes that Steppe makes.
 	Dir string
 	// Static are the volumes of the agent's configuration.
 	Static map[string]*model.HostVolumeInfo
-	// Attacher makes the volumes that are created on first use, if a copy comes before any task.
+	// Attacher creates a volume that is made on first use, if a copy operation needs it before any task has.
 	Attacher *Attacher
-	// Allocations lists those of the node.
+	// Allocations lists the node's allocations.
 	Allocations func() []Allocation
 	// Exec runs a command in a task, and passes on its output.
 	Exec   func(ctx context.Context, allocID, task string, command []string, output func([]byte)) (exitCode int, err error)
 	Logger *slog.Logger
 
 	locks keylock.Set[string]
-	// pausing is held during a pause, because the end of one would thaw the tasks that it shares with another.
+	// pausing allows one pause of tasks at a time. Otherwise the end of one pause would unfreeze tasks that another still needs frozen.
 	pausing keylock.Set[struct{}]
-	// committing is held while the note of copies that are committed together is in use.
+	// committing guards the file that lists the copies which are being committed together (see commitName).
 	committing sync.Mutex
 	mu         sync.Mutex
 	sets       map[string]*set
 	running    map[string]*turn // by volume
 }
 
-// turn is the operation that has a volume.
+// turn is the operation that currently has exclusive access to a volume.
 type turn struct {
 	op     string
 	cancel context.CancelCauseFunc
 }
 
-// operation is one Op of msg.ClientCopy. It has the volume to itself, and the dispatch sends its result.
+// operation handles one Op of msg.ClientCopy. It has exclusive access to the volume, and its caller sends the result.
 type operation func(ctx context.Context, start *msg.CopyStart, conn *msg.CopyConn) (*msg.CopyResult, error)
 
 func (c *Copier) operation(op string) operation {
@@ -83,11 +83,11 @@ func (c *Copier) operation(op string) operation {
 	return nil
 }
 
-// opDelete is the turn of a volume's deletion.
+// opDelete is the operation name under which a volume is locked for deletion.
 const opDelete = "delete"
 
-// interrupts reports whether an operation ends the running one instead of waiting for it. A stopped job must not wait
-// for a backup, and a promotion must not wait for a pass whose sender has lost its power.
+// interrupts reports whether an operation cancels the running one instead of waiting for it. A stopped job must not wait for a
+// backup, and a standby's promotion must not wait for a transfer from a node that has lost power.
 func interrupts(start *msg.CopyStart, running string) bool {
 	switch running {
 	case msg.CopySend, msg.CopyReceive, msg.CopyBackup, msg.CopyExport:
@@ -105,7 +105,7 @@ func interrupts(start *msg.CopyStart, running string) bool {
 	return start.Op == msg.CopySend && start.Mode == msg.SendStopped
 }
 
-// take waits until an operation has a volume to itself. cancel is called if another interrupts it.
+// take waits for exclusive access to a volume. cancel is called if another operation interrupts this one.
 func (c *Copier) take(ctx context.Context, start *msg.CopyStart, cancel context.CancelCauseFunc) (release func(), err error) {
 	id := start.Volume.ID
 	c.mu.Lock()
@@ -153,8 +153,8 @@ func (c *Copier) Handle(ctx context.Context, stream *rpc.Stream[msg.CopyMessage,
 	return conn.Send(&msg.CopyMessage{Result: result})
 }
 
-// run runs an operation. It does not wait for one that is interrupted, because that may be blocked on the stream,
-// which only the handler's return ends.
+// run runs an operation. If the operation is interrupted, run returns without waiting for it, because it may be blocked on the
+// stream, which closes only when the handler returns.
 func (c *Copier) run(ctx context.Context, op operation, start *msg.CopyStart, conn *msg.CopyConn) (*msg.CopyResult, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -167,7 +167,7 @@ func (c *Copier) run(ctx context.Context, op operation, start *msg.CopyStart, co
 	}
 	var result *msg.CopyResult
 	done := make(chan error, 1)
-	go func() { // stop waits for it
+	go func() { // Copier.stop waits for this goroutine
 		var err error
 		result, err = op(ctx, start, conn)
 		leave(err)
@@ -182,7 +182,7 @@ func (c *Copier) run(ctx context.Context, op operation, start *msg.CopyStart, co
 	}
 }
 
-// Delete ends the copies of a volume that are under way, and calls remove while none can begin.
+// Delete cancels a volume's running copy operations, and calls remove while new ones are blocked.
 func (c *Copier) Delete(ctx context.Context, v *model.HostVolume, remove func() error) error {
 	release, err := c.take(ctx, &msg.CopyStart{Op: opDelete, Volume: *v}, nil)
 	if err != nil {
@@ -195,7 +195,7 @@ func (c *Copier) Delete(ctx context.Context, v *model.HostVolume, remove func() 
 	return remove()
 }
 
-// Recover undoes what an earlier agent was killed in the middle of. It comes before the first operation.
+// Recover cleans up the operations that were in progress when a previous agent was killed. Call it before the first operation.
 func (c *Copier) Recover() {
 	groups := sync.OnceValue(cgroup.Detect)
 	for _, a := range c.Allocations() {
@@ -237,18 +237,18 @@ func (c *Copier) stop() {
 	}
 	c.mu.Unlock()
 	for _, id := range ids {
-		unlock, _ := c.locks.Lock(context.Background(), id) // only a context can make it fail
+		unlock, _ := c.locks.Lock(context.Background(), id) // Lock fails only if its context ends
 		unlock()
 	}
 }
 
-// reporter returns a function that sends an operation's progress, as often as is of use. It is for one goroutine.
+// reporter returns a rate-limited function that sends an operation's progress. The function is not safe for concurrent use.
 func reporter(conn *msg.CopyConn) func(done, size int64) {
 	var last time.Time
 	return func(done, size int64) {
 		if time.Since(last) >= progressEvery {
 			last = time.Now()
-			_ = conn.Send(&msg.CopyMessage{Progress: &msg.CopyProgress{Done: done, Size: size}}) // the next write fails too
+			_ = conn.Send(&msg.CopyMessage{Progress: &msg.CopyProgress{Done: done, Size: size}}) // if this fails, the next write reports the error
 		}
 	}
 }

@@ -44,7 +44,7 @@ func MarkOwner(id, hostPath, nodeID, nodeName string) {
 // because tools copy other kinds differently.
 func Survey(ctx context.Context, id, hostPath string) (*msg.VolumeCopy, error) {
 	out := new(msg.VolumeCopy)
-	owner, _ := os.ReadFile(ownerPath(id, hostPath)) // older agents wrote none
+	owner, _ := os.ReadFile(ownerPath(id, hostPath)) // older agents did not write this file
 	out.LastNodeID, out.LastNodeName, _ = strings.Cut(strings.TrimSpace(string(owner)), " ")
 	root, err := filepath.EvalSymlinks(hostPath)
 	if err != nil {

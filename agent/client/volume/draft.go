@@ -21,12 +21,12 @@ import (
 	"github.com/steppe-project/steppe/internal/durable"
 )
 
-// keepDraft is for how long the draft of an interrupted restore waits for the next try.
+// keepDraft is how long the partial data (the draft) of an interrupted restore is kept for a retry.
 const keepDraft = 48 * time.Hour
 
 func (c *Copier) fetchingPath(id string) string { return filepath.Join(c.Dir, id, fetchingName) }
 
-// keepsDraft reports whether a volume has a draft that a restore can go on from.
+// keepsDraft reports whether a volume has partially restored data from which a restore can resume.
 func (c *Copier) keepsDraft(id string) bool { return exists(c.fetchingPath(id)) }
 
 func (c *Copier) dropDraft(id string) error {
@@ -36,7 +36,7 @@ func (c *Copier) dropDraft(id string) error {
 	return c.tidy(id, time.Now())
 }
 
-// discard is msg.CopyDiscard.
+// discard handles msg.CopyDiscard.
 func (c *Copier) discard(_ context.Context, start *msg.CopyStart, _ *msg.CopyConn) (*msg.CopyResult, error) {
 	return &msg.CopyResult{}, c.dropDraft(start.Volume.ID)
 }
@@ -45,7 +45,7 @@ func (r *replacement) note() []byte {
 	return fmt.Appendln(nil, r.backupID, r.volume.SizeMB, r.volume.HostPath)
 }
 
-// dropOtherDraft removes a draft that this replacement cannot go on from.
+// dropOtherDraft removes partially restored data from which this replacement cannot resume.
 func (r *replacement) dropOtherDraft() error {
 	if kept, _ := os.ReadFile(r.fetchingPath(r.volume.ID)); r.resumable && bytes.Equal(kept, r.note()) {
 		return nil
@@ -53,8 +53,8 @@ func (r *replacement) dropOtherDraft() error {
 	return r.dropDraft(r.volume.ID)
 }
 
-// fetch fills the directory draft, which takes room on the disk of dir. If it fails for a reason that may pass, it
-// leaves the note that keeps the draft.
+// fetch writes the new data into the directory draft, using space on the disk of dir. After a transient failure it leaves a
+// marker file, so that the draft is kept for a retry.
 func (r *replacement) fetch(dir, draft string) error {
 	note := r.fetchingPath(r.volume.ID)
 	err := tree.CheckRoom(dir, 0)
@@ -68,27 +68,27 @@ func (r *replacement) fetch(dir, draft string) error {
 		err = r.fill(draft)
 	}
 	if err != nil && r.resumable && !isFull(err) && !errors.Is(err, backup.ErrDamaged) {
-		_ = os.Chtimes(note, time.Time{}, time.Now()) // otherwise it only expires sooner
+		_ = os.Chtimes(note, time.Time{}, time.Now()) // if this fails, the draft merely expires sooner
 		return err
 	}
 	return errors.Join(err, os.RemoveAll(note))
 }
 
-// swapsPrefix begins the names of the notes in Copier.Dir that list swaps of which all must happen.
+// swapsPrefix is the name prefix of the journal files in Copier.Dir. Each lists data swaps that must all happen together.
 const swapsPrefix = ".swaps-"
 
-// plannedSwap is a complete draft whose volume's tasks are stopped.
+// plannedSwap is a pending replacement of a volume's data. The new data is complete, and the volume's tasks are stopped.
 type plannedSwap struct {
 	Home   string
 	SizeMB int
 	Target string
-	// Inode is that of the draft's content, by which it is found at any step of the swap.
+	// Inode is the inode of the new data. It identifies that data at every step of the swap.
 	Inode uint64
 
 	aside string
 }
 
-// inodeAt returns 0 for a path that is missing.
+// inodeAt returns the inode of a path, or 0 if the path does not exist.
 func inodeAt(path string) uint64 {
 	var st unix.Stat_t
 	_ = unix.Lstat(path, &st)
@@ -102,7 +102,7 @@ func (s *plannedSwap) do() error {
 	if inodeAt(s.Target) == s.Inode {
 		return nil
 	}
-	entries, _ := os.ReadDir(filepath.Join(home.dir, asideName)) // most volumes have none
+	entries, _ := os.ReadDir(filepath.Join(home.dir, asideName)) // most volumes have no set-aside directory
 	for _, e := range entries {
 		if path := filepath.Join(home.dir, asideName, e.Name()); inodeAt(path) == s.Inode {
 			if err := rename(path, draft.content()); err != nil {
@@ -116,7 +116,7 @@ func (s *plannedSwap) do() error {
 	})
 }
 
-// undo makes the new data the draft again, and puts the old data back.
+// undo reverts the swap: it moves the new data back to the draft directory, and restores the old data.
 func (s *plannedSwap) undo() error {
 	home := holder{s.Home, s.SizeMB}
 	if inodeAt(s.Target) != s.Inode {
@@ -130,7 +130,7 @@ func (s *plannedSwap) undo() error {
 	})
 }
 
-// swapAll makes all swaps or none. If the agent dies in between, its next start makes the rest. It skips nil.
+// swapAll performs all swaps or none, and skips nil entries. If the agent dies partway, it finishes the remaining swaps at its next start.
 func (c *Copier) swapAll(swaps []*plannedSwap) error {
 	swaps = slices.DeleteFunc(swaps, func(s *plannedSwap) bool { return s == nil })
 	if len(swaps) == 1 {
@@ -150,9 +150,9 @@ func (c *Copier) swapAll(swaps []*plannedSwap) error {
 	return errors.Join(err, os.RemoveAll(note), durable.SyncDir(c.Dir))
 }
 
-// finishSwaps completes what swapAll was killed in the middle of, before tasks can start on data of two times.
+// finishSwaps completes a swapAll that a crash interrupted. It runs before tasks start, so that they never see a mix of old and new volumes.
 func (c *Copier) finishSwaps() {
-	entries, _ := os.ReadDir(c.Dir) // it is made with the first volume
+	entries, _ := os.ReadDir(c.Dir) // the directory does not exist before the first volume
 	for _, e := range entries {
 		if !strings.HasPrefix(e.Name(), swapsPrefix) {
 			continue
@@ -160,7 +160,7 @@ func (c *Copier) finishSwaps() {
 		note := filepath.Join(c.Dir, e.Name())
 		var swaps []*plannedSwap
 		text, err := os.ReadFile(note)
-		_ = json.Unmarshal(text, &swaps) // nothing was swapped before the note was whole
+		_ = json.Unmarshal(text, &swaps) // an incomplete journal means that nothing was swapped yet
 		for _, s := range swaps {
 			err = errors.Join(err, s.do(), serve(context.Background(), holder{s.Home, s.SizeMB}))
 		}

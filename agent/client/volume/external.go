@@ -10,7 +10,7 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// Launcher runs a storage plugin of the plugin directory for the time of one use.
+// Launcher starts a storage plugin from the plugin directory for one use, and stops it afterwards.
 type Launcher func(ctx context.Context, use func(context.Context, plugins.Storage) error) error
 
 // External holds the storage plugins of the plugin directory, by the name that volumes give as plugin_id.

@@ -12,14 +12,14 @@ import (
 	"github.com/steppe-project/steppe/model/copies"
 )
 
-// AnnounceImages adds the node attribute that says that volumes with a size can be made here.
+// AnnounceImages adds the node attribute that advertises support for size-limited volumes, which are disk images.
 func AnnounceImages(attrs map[string]string) {
 	if btrfs.Supported() == nil {
 		attrs[copies.AttrImages] = "true"
 	}
 }
 
-// homeOf returns the home of the volume whose data is at hostPath, or "" if the operator chose that path.
+// homeOf returns the directory that Steppe keeps for the volume whose data is at hostPath, or "" if the operator chose that path.
 func homeOf(id, hostPath string) string {
 	home := filepath.Dir(hostPath)
 	if outer := filepath.Dir(home); btrfs.Image(outer).Data() == hostPath {
@@ -31,7 +31,7 @@ func homeOf(id, hostPath string) string {
 	return home
 }
 
-// CreateImage makes a volume with a size in dir, or grows it, and returns the path of its data.
+// CreateImage creates or grows the disk image of a size-limited volume in dir, and returns the path of its data.
 func CreateImage(ctx context.Context, dir string, v *model.HostVolume) (string, error) {
 	path := v.PathIn(dir)
 	if err := openImage(ctx, v.ID, path, v.SizeMB, true, v.Parameters); err != nil {

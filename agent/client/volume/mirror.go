@@ -18,14 +18,14 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// stopPoll is how often a pass looks whether the volume's tasks have stopped.
+// stopPoll is how often a transfer checks whether the volume's tasks have stopped.
 const stopPoll = 5 * time.Millisecond
 
 var errNotManaged = model.Errorf(model.CodeInvalid, "only volumes that Steppe has made can be copied to another node")
 
 func mirrorIn(h holder) *mirror.Copy { return &mirror.Copy{Dir: h.dir, Data: h.data()} }
 
-// send is msg.CopySend.
+// send handles msg.CopySend.
 func (c *Copier) send(ctx context.Context, start *msg.CopyStart, conn *msg.CopyConn) (*msg.CopyResult, error) {
 	v := &start.Volume
 	if !v.Managed() {
@@ -75,9 +75,9 @@ func (c *Copier) send(ctx context.Context, start *msg.CopyStart, conn *msg.CopyC
 	return result, nil
 }
 
-// sizeOf adds up the files of a tree, as far as it can.
+// sizeOf returns the total size of a tree's files, ignoring errors.
 func sizeOf(ctx context.Context, from *tree.Directory) (size int64) {
-	_ = from.Walk(ctx, func(f *tree.Found) error { // the pass meets the same error
+	_ = from.Walk(ctx, func(f *tree.Found) error { // the transfer itself reports the same error
 		if f.HasData() {
 			size += f.Size
 		}
@@ -86,7 +86,7 @@ func sizeOf(ctx context.Context, from *tree.Directory) (size int64) {
 	return size
 }
 
-// stopped reports whether no allocation can write to a volume until the servers let it.
+// stopped reports whether all allocations that write to a volume are stopped, and cannot resume without the servers' permission.
 func (c *Copier) stopped(v *model.HostVolume) bool {
 	return !slices.ContainsFunc(c.claimants(v), func(a Allocation) bool { return !a.Suspended() && a.EndedAt().IsZero() })
 }
@@ -119,7 +119,7 @@ func sendSnapshot(ctx context.Context, p *pause, sender *mirror.Sender) error {
 	return errors.Join(err, s.close())
 }
 
-// commitName is the note in Copier.Dir of copies that are being committed together.
+// commitName is the journal file in Copier.Dir that lists the copies which are being committed together.
 const commitName = ".commit"
 
 func (c *Copier) commitAll(passes []mirror.Prepared) error {
@@ -134,7 +134,7 @@ func (c *Copier) finishCommit() error {
 	return mirror.FinishCommit(filepath.Join(c.Dir, commitName))
 }
 
-// receive is msg.CopyReceive.
+// receive handles msg.CopyReceive.
 func (c *Copier) receive(ctx context.Context, start *msg.CopyStart, conn *msg.CopyConn) (*msg.CopyResult, error) {
 	if !start.Volume.Managed() {
 		return nil, errNotManaged
@@ -153,7 +153,7 @@ func (c *Copier) receive(ctx context.Context, start *msg.CopyStart, conn *msg.Co
 	}
 	received, err := receiver.Receive(ctx, conn)
 	if durable.OutOfSpace(err) {
-		// A part of a copy is not worth keeping on a disk that is nearly full.
+		// A partial copy is not worth keeping on a disk that is nearly full.
 		if at, failure := mirrorIn(into).Settle(); failure == nil && at == 0 {
 			err = errors.Join(err, into.remove())
 		}
@@ -164,8 +164,8 @@ func (c *Copier) receive(ctx context.Context, start *msg.CopyStart, conn *msg.Co
 	return &msg.CopyResult{At: received.At, Warnings: received.Warnings}, nil
 }
 
-// checkUnused refuses while an allocation that has not ended has a claim on a volume. Servers consider a lost
-// allocation ended, but it may still be running here.
+// checkUnused returns an error if an allocation that has not ended claims the volume. Servers consider a lost allocation ended,
+// but it may still be running here.
 func (c *Copier) checkUnused(v *model.HostVolume) error {
 	if users := c.claimants(v); len(users) > 0 {
 		return model.Errorf(model.CodeConflict, "allocation %s still uses the data on this node", users[0].Assigned().Alloc.Name)
@@ -173,8 +173,8 @@ func (c *Copier) checkUnused(v *model.HostVolume) error {
 	return nil
 }
 
-// activate is msg.CopyActivate. The copy stays whole until one rename makes it the data, so a crash can be followed
-// by another call.
+// activate handles msg.CopyActivate. The copy stays intact until a single rename makes it the volume's data, so the call can be
+// repeated after a crash.
 func (c *Copier) activate(ctx context.Context, start *msg.CopyStart, _ *msg.CopyConn) (*msg.CopyResult, error) {
 	v := &start.Volume
 	if !v.Managed() {
@@ -221,7 +221,7 @@ func (c *Copier) activate(ctx context.Context, start *msg.CopyStart, _ *msg.Copy
 	return result, errors.Join(serve(ctx, home), from.remove())
 }
 
-// retire is msg.CopyRetire.
+// retire handles msg.CopyRetire.
 func (c *Copier) retire(_ context.Context, start *msg.CopyStart, _ *msg.CopyConn) (*msg.CopyResult, error) {
 	v := &start.Volume
 	if !v.Managed() {
@@ -252,7 +252,7 @@ func (c *Copier) retire(_ context.Context, start *msg.CopyStart, _ *msg.CopyConn
 		}
 	}
 	if !start.KeepCopy {
-		// Without its state, what is left of a copy after a crash is not taken for a whole one.
+		// Invalidate the copy first, so that after a crash a half-deleted copy is not mistaken for a complete one.
 		err = errors.Join(err, mirrorIn(home.below(copyName)).Invalidate(), home.below(copyName).remove())
 	}
 	_ = unix.Rmdir(home.dir) // fails, as intended, unless it is empty

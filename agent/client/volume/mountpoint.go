@@ -17,8 +17,9 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// A mount point cannot be swapped, so its new data is written to partialName inside it. The rename to wholeName
-// commits that, and the entries are then moved up. After a crash the first is removed, and the second is finished.
+// A mount point cannot be renamed, so its new data is written to the subdirectory partialName. Renaming that to wholeName
+// commits the data, and the entries are then moved up into the mount point. After a crash, partialName is removed, and the move
+// out of wholeName is finished.
 const (
 	partialName = ".steppe-partial"
 	wholeName   = ".steppe-whole"
@@ -26,11 +27,12 @@ const (
 )
 
 func isMountPoint(path string) bool {
-	mounted, _ := mountinfo.Mounted(path) // it fails for a path that is missing
+	mounted, _ := mountinfo.Mounted(path) // a missing path is an error, and counts as not mounted
 	return mounted
 }
 
-// checkNoMountsBelow refuses to replace data that has a mount in it, which is in no backup and would go with it.
+// checkNoMountsBelow returns an error if the data to be replaced contains a mount. The mount's files are in no backup, and
+// would be removed with the old data.
 func checkNoMountsBelow(path string) error {
 	mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(path))
 	for _, m := range mounts {
@@ -43,13 +45,14 @@ func checkNoMountsBelow(path string) error {
 	return err
 }
 
-// checkVacant refuses a mount point that has data. That could only be set aside within it, where tasks would find it.
+// checkVacant returns an error if a mount point contains data. The old data could only be set aside inside the mount point,
+// where tasks would see it.
 func checkVacant(v *model.HostVolume, path string) error {
 	entries, err := os.ReadDir(path)
 	if errors.Is(err, unix.ENOTDIR) {
 		return model.Errorf(model.CodeConflict, "the file %s is a mount point, so it cannot be replaced: unmount it, and try again", path)
 	}
-	found, _ := os.ReadDir(filepath.Join(path, lostFound)) // most file systems have none
+	found, _ := os.ReadDir(filepath.Join(path, lostFound)) // most file systems have no lost+found
 	isData := func(e fs.DirEntry) bool {
 		return e.Name() != partialName && (e.Name() != lostFound || !e.IsDir() || len(found) > 0)
 	}
@@ -73,7 +76,7 @@ func hasDraft(dir string) bool {
 	return exists(filepath.Join(dir, partialName)) || exists(filepath.Join(dir, wholeName))
 }
 
-// checkFilled refuses a path whose new data is not all in place.
+// checkFilled returns an error if a path's new data has not been completely moved into place.
 func checkFilled(path string) error {
 	if hasDraft(path) && isMountPoint(path) {
 		return fmt.Errorf("a restore or an import has not finished filling %s: wait for it, or repeat it", path)
@@ -81,11 +84,11 @@ func checkFilled(path string) error {
 	return nil
 }
 
-// fillMountPoint is Replace for an empty mount point. Its tasks are stopped throughout, because they would see the
-// draft, and have no data to serve.
+// fillMountPoint implements Replace for an empty mount point. The volume's tasks stay stopped throughout, because they would
+// see the partial data, and have nothing to serve anyway.
 func (r *replacement) fillMountPoint(ctx context.Context, path string) (err error) {
 	c, v, backupID := r.Copier, r.volume, r.backupID
-	r.resumable = r.resumable && v.Closed == model.VolumeRestoring // no task starts beside a draft
+	r.resumable = r.resumable && v.Closed == model.VolumeRestoring // keep partial data only if no task can start and see it
 	home, err := c.makeHome(v)
 	if err != nil {
 		return err
@@ -97,7 +100,7 @@ func (r *replacement) fillMountPoint(ctx context.Context, path string) (err erro
 	}
 	receipt := fmt.Sprintln(v.NodeID, v.CreateIndex, v.Epoch, backupID)
 	if err := checkVacant(v, path); err != nil {
-		// The leader repeats the restore of a closed volume if it has missed the outcome.
+		// The leader repeats the restore of a closed volume if it missed the result, so check whether this restore has already been done.
 		last, _ := os.ReadFile(filepath.Join(home.dir, filledName))
 		if v.Closed == model.VolumeRestoring && backupID != "" && string(last) == receipt {
 			return nil
@@ -122,7 +125,7 @@ func (r *replacement) fillMountPoint(ctx context.Context, path string) (err erro
 	return c.restartUsers(ctx, v, path)
 }
 
-// commitDraft writes a mount point's new data, up to the rename after which it counts.
+// commitDraft writes a mount point's new data, and commits it with a rename.
 func (r *replacement) commitDraft(ctx context.Context, path, receipt string) error {
 	c, v := r.Copier, r.volume
 	home, draft := c.home(v), filepath.Join(path, partialName)
@@ -136,7 +139,7 @@ func (r *replacement) commitDraft(ctx context.Context, path, receipt string) err
 		return model.Errorf(model.CodeConflict,
 			"the new data has %s or %s at its top, and Steppe needs these names in a mount point: put it into another volume", partialName, wholeName)
 	}
-	// Stopping tasks may have written, and so may those that mount the path without a claim and have started since.
+	// Check again: tasks may have written while stopping, and tasks that mount the path without a claim may have started since.
 	if err := checkVacant(v, path); err != nil {
 		return err
 	}
@@ -157,7 +160,8 @@ func (r *replacement) commitDraft(ctx context.Context, path, receipt string) err
 	return rename(draft, filepath.Join(path, wholeName))
 }
 
-// settle finishes or undoes the filling that a home has a note of. While the disk is not mounted, the note stays.
+// settle finishes or rolls back an interrupted restore into a mount point, as recorded in the volume's home directory. The
+// record is kept while the disk is not mounted.
 func settle(home string) error {
 	path := beingFilled(home)
 	if path == "" {
@@ -169,7 +173,7 @@ func settle(home string) error {
 	return os.Remove(filepath.Join(home, fillingName))
 }
 
-// beingFilled returns the mount point that a home has a note of, or "".
+// beingFilled returns the mount point that is getting new data according to the volume's home directory, or "".
 func beingFilled(home string) string {
 	if path, err := os.ReadFile(filepath.Join(home, fillingName)); err == nil && isMountPoint(string(path)) {
 		return string(path)
@@ -189,7 +193,7 @@ func settleAt(home, path string) error {
 	return moveUp(path)
 }
 
-// moveUp gives a mount point the entries and the metadata of its committed draft, if it has one. It may be repeated.
+// moveUp moves the entries of a committed draft, if any, up into the mount point, and applies the draft's metadata. It is idempotent.
 func moveUp(path string) error {
 	whole := filepath.Join(path, wholeName)
 	if !exists(whole) {
@@ -210,7 +214,7 @@ func moveUp(path string) error {
 	}
 	for _, e := range entries {
 		if e.Name() == lostFound {
-			_ = root.Remove(lostFound) // it is missing or empty, or is reported below
+			_ = root.Remove(lostFound) // fails if lost+found has entries, which is reported below
 		}
 		if _, err := root.Lstat(e.Name()); err == nil {
 			return fmt.Errorf("%q was written to %s while its new data was put in place: move it away, and try again", e.Name(), path)
@@ -227,5 +231,5 @@ func moveUp(path string) error {
 	if err := root.Remove(wholeName); err != nil {
 		return err
 	}
-	return errors.Join(target.SetMetadata(top), durable.SyncDir(path)) // the removal has changed the time
+	return errors.Join(target.SetMetadata(top), durable.SyncDir(path)) // the removal has changed the directory's modification time
 }

@@ -18,13 +18,15 @@ import (
 )
 
 const (
-	// pauseTries is how often a pause is tried while tasks keep starting.
+	// pauseTries is the number of attempts to pause a volume's writers if new tasks keep starting.
 	pauseTries = 3
-	// minWatched is the number of files below which walking them takes no longer than asking what the writers have open.
+	// minWatched is the number of files from which watching for changes pays off. With fewer, walking the whole tree is as fast
+	// as listing the writers' open files.
 	minWatched = 5000
 )
 
-// pause pauses the writers of one volume together with those of its set, and describes the last time that it did.
+// pause freezes the tasks that write to a volume, or to other volumes that are copied together with it. It also records details
+// of the latest freeze.
 type pause struct {
 	copier *Copier
 	volume *model.HostVolume
@@ -41,11 +43,11 @@ type pause struct {
 
 // writers are the tasks that can write to a volume at some moment.
 type writers struct {
-	groups []string // the control groups of those that run
-	pids   []int    // in those groups
-	// loose are those that run outside a control group of Steppe's.
+	groups []string // the cgroups of the running writers
+	pids   []int    // the processes in those cgroups
+	// loose lists the writers that run outside Steppe's cgroups.
 	loose []string
-	// runs tells the runs of each task apart, also of those that are not running.
+	// runs holds each task's last start time, to detect restarts. It includes tasks that are not running.
 	runs map[string]time.Time
 }
 
@@ -65,7 +67,7 @@ func (p *pause) writers() writers {
 		case dir != "" && u.writes:
 			w.groups = append(w.groups, dir)
 			w.pids = append(w.pids, pidsOf(groups, u.allocID(), u.task)...)
-		case dir != "": // its mounts do not reach the volume
+		case dir != "": // the task's mounts do not include the volume
 		case state.State == model.TaskRunning:
 			w.loose = append(w.loose, u.String())
 		}
@@ -80,8 +82,8 @@ func (p *pause) writers() writers {
 // idle reports whether no task that can write is running.
 func (w writers) idle() bool { return len(w.groups) == 0 && len(w.loose) == 0 }
 
-// joined reports whether a writer has run since before that was not paused. One that has come and gone shows in its
-// time of start.
+// joined reports whether a writer has started since the list before was taken, and so was not paused. A writer that has already
+// exited again is detected by its start time.
 func (w writers) joined(before writers) bool {
 	isNew := func(dir string) bool { return !slices.Contains(before.groups, dir) }
 	return slices.ContainsFunc(w.groups, isNew) || !maps.EqualFunc(w.runs, before.runs, time.Time.Equal)
@@ -89,12 +91,12 @@ func (w writers) joined(before writers) bool {
 
 var errJoined = model.Errorf(model.CodeUnavailable, "tasks that write to it kept starting or ending while it was copied: try again")
 
-// forCopy returns the writers as a copy needs them.
+// forCopy describes the volume's writers in the form that package tree needs for copying.
 func (p *pause) forCopy() tree.Writers {
 	out := tree.Writers{Pause: p.run, Agree: p.set.agree, MinWatched: minWatched, WalksAll: func(why error) { p.walked = why }}
 	out.Processes = func() ([]int, error) {
 		w := p.writers()
-		if len(w.loose) > 0 || w.idle() && p.set == nil { // in the second case, nobody waits for the walk
+		if len(w.loose) > 0 || w.idle() && p.set == nil { // without running writers, a full walk delays no task
 			return nil, errors.New("its writers cannot all be paused")
 		}
 		return w.pids, nil
@@ -108,10 +110,10 @@ func (p *pause) run(ctx context.Context, read func(context.Context) error) error
 	return meet(ctx, p.set, p, func(all []*pause) error { return pauses(all).run(ctx) })
 }
 
-// pauses are those of a set, which are one.
+// pauses combines the pauses of volumes that are copied together into a single pause.
 type pauses []*pause
 
-// limit is the shortest max_pause that is set, so that raising it for one volume is enough.
+// limit returns the shortest max_pause that is set explicitly, or else the default. So raising it for one volume is enough.
 func (all pauses) limit() (limit time.Duration) {
 	for _, p := range all {
 		if policy := p.volume.Policy; policy != nil && policy.MaxPause > 0 {

@@ -15,28 +15,28 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// The names in a volume's home, which is Copier.Dir/ID. Only dataName, or an image, is the volume's data.
+// The entries of a volume's home directory, Copier.Dir/ID. Only dataName, or a disk image, holds the volume's live data.
 const (
 	dataName  = "data"
 	epochName = "epoch"
-	copyName  = "copy"      // what other nodes have sent
-	sentName  = "sent"      // the indexes of what this node has sent
-	draftName = "draft"     // of a restore or an import
+	copyName  = "copy"      // the copy received from other nodes
+	sentName  = "sent"      // indexes of the files that this node has sent
+	draftName = "draft"     // new data that a restore or an import is writing
 	asideName = "set-aside" // data that has been replaced
-	// elsewhereName is a link to the home of a volume whose path the operator chose. That is next to the path, since
-	// data can only be swapped within a file system.
+	// elsewhereName is a symlink to the home directory of a volume whose path the operator chose. That directory is next to the
+	// chosen path, because data can only be swapped within one file system.
 	elsewhereName = "elsewhere"
 	homeSuffix    = ".steppe"
-	fillingName   = "filling"  // has the path of a mount point while that gets new data
-	filledName    = "filled"   // says which restore has filled it
-	fetchingName  = "fetching" // says which backup the draft has a part of
+	fillingName   = "filling"  // holds the path of a mount point that is getting new data
+	filledName    = "filled"   // records which restore has filled the mount point
+	fetchingName  = "fetching" // records which backup the partial draft comes from
 	sourceName    = "source"   // see the type source
 )
 
 func isID(id string) bool { return id != "" && !strings.ContainsAny(id, "/.") }
 
-// holder is a directory with one version of a volume: a home, a copy or a draft. It has the files in a directory, or
-// in an image if sizeMB is set.
+// holder is a directory with one version of a volume: the live data, a received copy, or a restore's draft. The files are in a
+// subdirectory, or in a disk image if sizeMB is set.
 type holder struct {
 	dir    string
 	sizeMB int
@@ -46,7 +46,7 @@ func (h holder) image() btrfs.Image { return btrfs.Image(h.dir) }
 
 func (h holder) below(name string) holder { return holder{filepath.Join(h.dir, name), h.sizeMB} }
 
-// data returns the directory of the files.
+// data returns the directory that contains the volume's files.
 func (h holder) data() string {
 	if h.sizeMB > 0 {
 		return h.image().Data()
@@ -54,7 +54,7 @@ func (h holder) data() string {
 	return filepath.Join(h.dir, dataName)
 }
 
-// content returns what is renamed to give the version to another holder.
+// content returns the directory or disk image to rename in order to move this version to another holder.
 func (h holder) content() string {
 	if h.sizeMB > 0 {
 		return filepath.Join(h.dir, btrfs.FileName)
@@ -62,7 +62,7 @@ func (h holder) content() string {
 	return h.data()
 }
 
-// open makes the files reachable, if there are any.
+// open makes the files accessible by mounting the holder's disk image, if it has one.
 func (h holder) open(ctx context.Context) error {
 	if h.sizeMB == 0 || !h.image().Exists() {
 		return nil
@@ -73,7 +73,7 @@ func (h holder) open(ctx context.Context) error {
 	return h.image().Grow(ctx, h.sizeMB)
 }
 
-// make is open, and makes an empty image if one is missing.
+// make is like open, but creates an empty disk image if it is missing.
 func (h holder) make(ctx context.Context) error {
 	if err := durable.MkdirAll(h.dir, 0o700); err != nil {
 		return err
@@ -89,12 +89,12 @@ func (h holder) make(ctx context.Context) error {
 // remove removes the holder with all that is in it, unless something other than its image is mounted there.
 func (h holder) remove() error { return h.image().Remove() }
 
-// home returns the home of a volume that Steppe has made.
+// home returns the home directory of a volume that Steppe has created.
 func (c *Copier) home(v *model.HostVolume) holder {
 	return holder{filepath.Join(c.Dir, v.ID), v.SizeMB}
 }
 
-// makeHome makes a volume's home as the storage plugin does.
+// makeHome creates a volume's home directory in the same way as the storage plugin.
 func (c *Copier) makeHome(v *model.HostVolume) (holder, error) {
 	home := c.home(v)
 	if err := durable.MkdirAll(c.Dir, 0o711); err != nil {
@@ -103,7 +103,7 @@ func (c *Copier) makeHome(v *model.HostVolume) (holder, error) {
 	return home, durable.MkdirAll(home.dir, 0o700)
 }
 
-// pathOf returns where this node has, or is to have, the data of a volume.
+// pathOf returns the path of a volume's data on this node. The path need not exist yet.
 func (c *Copier) pathOf(v *model.HostVolume) (string, error) {
 	switch {
 	case v.Managed():
@@ -122,8 +122,8 @@ func (c *Copier) pathOf(v *model.HostVolume) (string, error) {
 	return filepath.Clean(v.HostPath), nil
 }
 
-// find returns the path of a volume's data without links. It mounts an image that is not mounted, and makes a volume
-// whose first use is yet to come.
+// find returns the path of a volume's data, with symlinks resolved. It mounts the disk image if necessary, and creates a volume
+// that is made on first use.
 func (c *Copier) find(ctx context.Context, v *model.HostVolume) (string, error) {
 	path, err := c.pathOf(v)
 	if err != nil {
@@ -160,13 +160,14 @@ func withoutLinks(path string) string {
 	return path
 }
 
-// epoch says which of a volume's successive copies a node's data is, and the instant that it began with.
+// epoch is the generation of a node's volume data: how often a copy has become the volume, and the point in time of the copy
+// that this generation started from.
 type epoch struct {
 	number uint64
 	at     int64
 }
 
-// readEpoch returns the epoch of the data in a home. Data that has never moved has none.
+// readEpoch returns the epoch of the data in a volume's home directory. It is zero for data that has never moved.
 func readEpoch(home holder) (e epoch, err error) {
 	path := filepath.Join(home.dir, epochName)
 	text, err := durable.ReadFile(path)
@@ -183,8 +184,8 @@ func writeEpoch(home holder, e epoch) error {
 	return durable.WriteFile(filepath.Join(home.dir, epochName), fmt.Appendln(nil, e.number, e.at), 0o600)
 }
 
-// Why data is set aside, which says for how long it is kept. What a move leaves behind is also on the new node, but
-// other data may be the only copy of something.
+// The reasons for setting data aside, which decide how long it is kept. Data that a move leaves behind also exists on the new
+// node, whereas other data may be the only copy.
 const (
 	asideMoved    = "moved"
 	asideReplaced = "replaced"
@@ -210,7 +211,7 @@ func newAside(home holder, why string) (string, error) {
 	}
 }
 
-// setAside takes a home's data away, and returns where it is now; "" if there was none.
+// setAside moves a volume's data into the set-aside directory. It returns the new path, or "" if there was no data.
 func setAside(home holder, why string) (string, error) {
 	if !exists(home.content()) {
 		return "", nil
@@ -222,7 +223,7 @@ func setAside(home holder, why string) (string, error) {
 	return aside, home.image().Unmounted(func() error { return rename(home.content(), aside) })
 }
 
-// rename is durable.
+// rename renames a file or directory, and syncs the change to disk.
 func rename(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		return err

@@ -26,11 +26,11 @@ const (
 	commandTimeout = time.Hour
 	// commandTailBytes is how much of a failed command's output is shown.
 	commandTailBytes = 1 << 10
-	// roomPoll is how often an image is checked for room while it has a snapshot.
+	// roomPoll is how often a disk image's free space is checked while it has a snapshot.
 	roomPoll = 100 * time.Millisecond
 )
 
-// Instant is a volume as of one moment. It must be closed.
+// Instant is a point-in-time view of a volume. It must be closed.
 type Instant struct {
 	tree.Source
 	At time.Time
@@ -41,14 +41,14 @@ type Instant struct {
 	close    func() error
 }
 
-// Warnings names what the instant lacks. It is complete once the entries have been read.
+// Warnings describes anything that is missing from this view. The list is complete once the entries have been read.
 func (i *Instant) Warnings() []string { return i.warnings() }
 
-// Close frees the room that the instant takes.
+// Close frees the disk space that the Instant uses.
 func (i *Instant) Close() error { return i.close() }
 
-// Live returns a volume as it is at each moment, for a pass that only shortens the staging of Quiet. It returns nil
-// for an image, which needs no such pass.
+// Live returns a volume's files without pausing its writers, for a first pass that leaves Quiet less to stage. It returns nil
+// for a disk image, which needs no such pass.
 func (c *Copier) Live(ctx context.Context, v *model.HostVolume) (tree.Source, error) {
 	path, err := c.find(ctx, v)
 	if err != nil || v.SizeMB > 0 {
@@ -57,13 +57,13 @@ func (c *Copier) Live(ctx context.Context, v *model.HostVolume) (tree.Source, er
 	return tree.Dir(path), nil
 }
 
-// Quiet returns a volume as of one instant. Files that are Unchanged against known may not be opened. For the
-// others it needs room, unless the volume is an image, or has no writers and known is nil.
+// Quiet returns a point-in-time view of a volume. The caller must not open files that are Unchanged compared with known.
+// Staging the other files needs disk space, unless the volume is a disk image, or has no writers and known is nil.
 func (c *Copier) Quiet(ctx context.Context, v *model.HostVolume, known tree.Listing) (*Instant, error) {
 	return c.quietWith(ctx, nil, v, known)
 }
 
-// quietWith is Quiet at the same instant as the other members of a set.
+// quietWith is like Quiet, but captures the volume at the same instant as the other volumes of a set.
 func (c *Copier) quietWith(ctx context.Context, others *set, v *model.HostVolume, known tree.Listing) (*Instant, error) {
 	path, err := c.find(ctx, v)
 	if err != nil {
@@ -97,7 +97,7 @@ func (c *Copier) quietWith(ctx context.Context, others *set, v *model.HostVolume
 	return &Instant{Source: staged, At: p.at, Paused: p.took, warnings: func() []string { return warnings }, close: staged.Close}, nil
 }
 
-// snapshot is that of an image. It is dropped before it can make a task's writes fail.
+// snapshot is a snapshot of a volume's disk image. It is deleted before it takes so much space that a task's writes would fail.
 type snapshot struct {
 	*tree.Directory
 	// ctx ends when the snapshot is dropped.
@@ -132,7 +132,7 @@ func takeSnapshot(ctx context.Context, of btrfs.Image) (*snapshot, error) {
 	}}, nil
 }
 
-// Entries implements tree.Source. A snapshot that is being dropped must not pass for a smaller tree.
+// Entries implements tree.Source. It fails if the snapshot is being deleted, so that a partial listing is never saved.
 func (s *snapshot) Entries(ctx context.Context) tree.Listing {
 	return func(yield func(*tree.Entry, error) bool) {
 		for e, err := range s.Directory.Entries(ctx) {
@@ -153,27 +153,28 @@ func (s *snapshot) Entries(ctx context.Context) tree.Listing {
 func (s *snapshot) Open(e *tree.Entry) (*os.File, error) {
 	f, err := s.Directory.Open(e)
 	if s.ctx.Err() != nil {
-		_ = f.Close() // it accepts nil
+		_ = f.Close() // Close is safe on a nil file
 		return nil, context.Cause(s.ctx)
 	}
 	return f, err
 }
 
-// snapshot takes one of the pause's volume. Only a set needs the pause for that, because each image has its own.
+// snapshot takes a snapshot of the volume's disk image. Writers are paused only for a set of volumes, whose separate snapshots
+// must show the same instant.
 func (p *pause) snapshot(ctx context.Context) (s *snapshot, err error) {
 	of := p.copier.home(p.volume).image()
 	if p.set == nil {
 		p.at = time.Now()
 		return takeSnapshot(ctx, of)
 	}
-	// A snapshot waits for all that is not on disk yet.
+	// Flush first to keep the pause short, because a snapshot waits for all unwritten data.
 	err = p.forCopy().CatchUp(ctx, func() error { return syncFileSystem(p.path) }, func(context.Context) bool { return true })
 	if err != nil {
 		return nil, err
 	}
 	err = p.run(ctx, func(context.Context) (err error) {
 		if s != nil {
-			_ = s.close() // it is of an earlier try, and the next one drops it too
+			_ = s.close() // left from an earlier attempt; if this fails, the next snapshot removes it
 		}
 		s, err = takeSnapshot(ctx, of)
 		return err
@@ -202,8 +203,8 @@ func quietImage(ctx context.Context, p *pause) (*Instant, error) {
 	return &Instant{Source: s, At: p.at, Paused: p.took, warnings: warnings, close: s.close}, nil
 }
 
-// BeforeBackup runs the volume's command, if it has one, in a running task that mounts the volume. Without such a
-// task it warns: the files are worth saving, but a dump among them is old.
+// BeforeBackup runs the volume's before_backup command, if any, in a running task that mounts the volume. Without such a task
+// it only warns: the files are still worth saving, although a database dump among them is stale.
 func (c *Copier) BeforeBackup(ctx context.Context, v *model.HostVolume) (warnings []string, err error) {
 	if v.Policy == nil || len(v.Policy.BeforeBackup) == 0 {
 		return nil, nil
@@ -248,8 +249,8 @@ func (c *Copier) runCommand(ctx context.Context, v *model.HostVolume, u use) err
 	return nil
 }
 
-// commandTask chooses the task for a volume's command. A command that a job has set only runs in that job, whose
-// author could otherwise run commands in the tasks of others. Writers come first, in the order of the job file.
+// commandTask chooses the task that runs a volume's command. A command that a job has set runs only in that job, so that its
+// author cannot run commands in other jobs' tasks. Tasks that write to the volume are preferred, in the order of the job file.
 func commandTask(uses []use, v *model.HostVolume) (use, bool) {
 	uses = slices.DeleteFunc(uses, func(u use) bool {
 		assigned := u.alloc.Assigned()

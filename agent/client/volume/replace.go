@@ -16,13 +16,14 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Replace gives a volume new data, and makes it if the node lacks it. fill writes the data into an empty directory
-// and syncs it. If that is a backup, backupID names it, and fill is not called if it is known to be in place.
+// Replace replaces a volume's data, and creates the volume if the node lacks it. fill must write the new data into an empty
+// directory and sync it. When restoring, backupID names the backup, and fill is skipped if that backup is known to be restored
+// already.
 func (c *Copier) Replace(ctx context.Context, v *model.HostVolume, backupID string, fill func(dir string) error) (*msg.CopyResult, error) {
 	return (&replacement{Copier: c, volume: v, backupID: backupID, fill: fill}).run(ctx)
 }
 
-// replacement is one run of Replace.
+// replacement is the state of one call to Replace.
 type replacement struct {
 	*Copier
 	volume   *model.HostVolume
@@ -30,7 +31,7 @@ type replacement struct {
 	fill     func(dir string) error
 	// set has the volumes whose data is swapped together.
 	set *set
-	// resumable is set if fill can go on from what an earlier try with the same backup has left in the directory.
+	// resumable is set if fill can resume from the partial data of an earlier attempt with the same backup.
 	resumable bool
 }
 
@@ -63,8 +64,8 @@ func (r *replacement) run(ctx context.Context) (*msg.CopyResult, error) {
 	return result, nil
 }
 
-// swapIn fills a draft while the volume's tasks go on, and only stops them for the swap. It returns where it has set
-// the old data aside.
+// swapIn writes the new data to a draft directory while the volume's tasks keep running, and stops them only for the swap. It
+// returns the path to which the old data was moved.
 func (r *replacement) swapIn(ctx context.Context, path string) (aside string, err error) {
 	c, v := r.Copier, r.volume
 	home, err := c.makeHome(v)
@@ -94,7 +95,7 @@ func (r *replacement) swapIn(ctx context.Context, path string) (aside string, er
 		return "", err
 	}
 	defer resume()
-	if err := checkNoMountsBelow(withoutLinks(path)); err != nil { // the draft may have taken hours
+	if err := checkNoMountsBelow(withoutLinks(path)); err != nil { // check again, because writing the draft may have taken hours
 		return "", err
 	}
 	if v.Managed() {
@@ -110,7 +111,7 @@ func (r *replacement) swapIn(ctx context.Context, path string) (aside string, er
 	return own.aside, c.restartUsers(ctx, v, withoutLinks(own.aside))
 }
 
-// restartUsers is for a task that has started since the others were stopped, and may not have got the new data.
+// restartUsers restarts the volume's tasks, in case one started during the swap and still sees the old data.
 func (c *Copier) restartUsers(ctx context.Context, v *model.HostVolume, path string) error {
 	resume, err := c.suspend(ctx, v, path)
 	if err == nil {
@@ -119,7 +120,7 @@ func (c *Copier) restartUsers(ctx context.Context, v *model.HostVolume, path str
 	return err
 }
 
-// homeNextTo makes the home of a volume at a path that the operator chose, and links to it from the usual one.
+// homeNextTo creates a volume's home directory next to a path that the operator chose, and links to it from the default home.
 func homeNextTo(path string, usual holder) (holder, error) {
 	home := holder{dir: path + homeSuffix}
 	if err := durable.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -138,7 +139,7 @@ func homeNextTo(path string, usual holder) (holder, error) {
 	return home, os.Symlink(home.dir, link)
 }
 
-// checkHome refuses a home next to an operator's path that somebody else has made.
+// checkHome returns an error if the home directory next to an operator's path was not created by the agent.
 func checkHome(dir string) error {
 	var st unix.Stat_t
 	if err := unix.Lstat(dir, &st); err != nil || st.Mode != unix.S_IFDIR|0o700 && st.Mode != unix.S_IFDIR|unix.S_ISGID|0o700 || int(st.Uid) != os.Geteuid() {
@@ -194,8 +195,8 @@ func (c *Copier) suspend(ctx context.Context, v *model.HostVolume, path string) 
 	return resume, nil
 }
 
-// swap puts a draft's data at target in one step, and returns where the old data is. The draft first goes to that
-// place, so that old data is never where drafts are removed.
+// swap atomically exchanges a draft's data with target, and returns the path of the old data. It first moves the draft to that
+// path, so that the old data never ends up in the draft directory, where cleanup would delete it.
 func swap(home, draft holder, target string) (aside string, err error) {
 	if !exists(target) {
 		return "", rename(draft.content(), target)
@@ -207,7 +208,7 @@ func swap(home, draft holder, target string) (aside string, err error) {
 		return "", err
 	}
 	err = unix.Renameat2(unix.AT_FDCWD, aside, unix.AT_FDCWD, target, unix.RENAME_EXCHANGE)
-	if errors.Is(err, unix.EINVAL) { // NFS, for one, cannot exchange
+	if errors.Is(err, unix.EINVAL) { // some file systems, such as NFS, have no atomic exchange
 		return swapInSteps(home, aside, target)
 	}
 	if err != nil {
@@ -216,7 +217,7 @@ func swap(home, draft holder, target string) (aside string, err error) {
 	return aside, errors.Join(durable.SyncDir(filepath.Dir(aside)), durable.SyncDir(filepath.Dir(target)))
 }
 
-// swapInSteps is swap with a moment in which target is missing, so that no task starts if the agent dies in it.
+// swapInSteps is like swap, but uses two renames. If the agent dies between them, target is missing, which keeps tasks from starting.
 func swapInSteps(home holder, fresh, target string) (aside string, err error) {
 	if aside, err = newAside(home, asideReplaced); err != nil {
 		return "", err
@@ -227,7 +228,7 @@ func swapInSteps(home holder, fresh, target string) (aside string, err error) {
 	return aside, rename(fresh, target)
 }
 
-// serve makes the data in a home ready for tasks.
+// serve prepares the data in a volume's home directory for use by tasks.
 func serve(ctx context.Context, home holder) error {
 	if home.sizeMB == 0 || !home.image().Exists() {
 		return nil

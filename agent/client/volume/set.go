@@ -11,16 +11,16 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// set is the operations that have one CopyStart.Set. They go through the same steps, and meet between them. A nil set
-// stands for an operation by itself.
+// set groups the operations that share a CopyStart.Set. They run the same steps, and wait for each other at a barrier (a
+// meeting) between steps. A standalone operation has a nil set.
 type set struct {
 	size    int
 	members int // guarded by Copier.mu
 
 	mu sync.Mutex
-	// open is the meeting that waits for members, or nil.
+	// open is the barrier at which members are currently waiting, or nil.
 	open *meeting
-	// broken is why there can be no further meeting.
+	// broken is the error with which all further calls of meet fail.
 	broken error
 }
 
@@ -32,7 +32,7 @@ type meeting struct {
 
 var errOutOfStep = model.Errorf(model.CodeUnavailable, "one of the volumes that are copied together had to start over: try again")
 
-// meet waits until all members have made an offer. One of them then calls act, and all get its result.
+// meet is a barrier: it waits until all members of the set have called it with their offer. One member then calls act, and all get its result.
 func meet[T any](ctx context.Context, s *set, offer T, act func([]T) error) error {
 	if s == nil {
 		return act([]T{offer})
@@ -42,7 +42,7 @@ func meet[T any](ctx context.Context, s *set, offer T, act func([]T) error) erro
 		return err
 	}
 	if !last {
-		// Once act runs, it may use this member's offer, so the wait goes on even if ctx ends.
+		// Once act has started, keep waiting even if ctx ends, because act may be using this member's offer.
 		defer context.AfterFunc(ctx, func() { s.end(context.Cause(ctx)) })()
 		<-m.done
 		return m.err
@@ -76,7 +76,7 @@ func (s *set) arrive(offer any) (m *meeting, last bool, err error) {
 	return m, s.open == nil, nil
 }
 
-// end fails the open meeting and all later ones.
+// end makes all waiting and future calls of meet fail.
 func (s *set) end(cause error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -107,7 +107,7 @@ func (c *Copier) setOf(start *msg.CopyStart) *set {
 	return c.sets[start.Set]
 }
 
-// volumeError says which volume an error is about. That may be another one of the set.
+// volumeError names the volume that caused an error, which may be another volume of the set.
 type volumeError struct{ error }
 
 func (e volumeError) Unwrap() error { return e.error }
@@ -119,7 +119,7 @@ func about(v *model.HostVolume, err error) error {
 	return volumeError{model.Errorf(model.CodeOf(err), "volume %q: %w", v.Name, err)}
 }
 
-// join adds an operation to its set, if it has one. leave gets the operation's error.
+// join adds an operation to its set, if it has one. Call leave with the operation's error when it ends.
 func (c *Copier) join(start *msg.CopyStart) (leave func(error)) {
 	if start.Set == "" || start.SetSize < 2 {
 		return func(error) {}
@@ -143,8 +143,7 @@ func (c *Copier) join(start *msg.CopyStart) (leave func(error)) {
 	}
 }
 
-// takeTogether is take for all members of a set, in the order of their IDs, so that no two sets wait for each other.
-// release must also be called after an error.
+// takeTogether locks the volumes of all members of a set, in ID order so that two sets cannot deadlock. Call release even after an error.
 func (c *Copier) takeTogether(ctx context.Context, start *msg.CopyStart, cancel context.CancelCauseFunc) (release func(), err error) {
 	type member struct {
 		start   *msg.CopyStart

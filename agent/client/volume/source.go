@@ -11,10 +11,10 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// source is what backups and restores have found at a path that the operator chose. Such a path often remains as an
-// empty directory when its disk is missing, and backups of that would in time displace the good ones.
+// source records the state in which backups and restores last found a path that the operator chose. If its disk is not mounted,
+// such a path often remains as an empty directory, and empty backups would eventually displace the good ones.
 type source struct {
-	// Mount is the mount point of the file system that had the path.
+	// Mount is the mount point of the file system that contained the path.
 	Mount    string
 	HadFiles bool
 }
@@ -26,12 +26,12 @@ func (c *Copier) sourcePath(v *model.HostVolume) string {
 }
 
 func (c *Copier) lastSource(v *model.HostVolume) (last source) {
-	text, _ := os.ReadFile(c.sourcePath(v)) // there is none before the first backup
+	text, _ := os.ReadFile(c.sourcePath(v)) // the file does not exist before the first backup
 	_ = json.Unmarshal(text, &last)
 	return last
 }
 
-// checkSource returns the present source of a volume whose data is at path. It fails if the disk has gone.
+// checkSource returns the current source record for a volume whose data is at path. It fails if the volume's disk is no longer mounted.
 func (c *Copier) checkSource(v *model.HostVolume, path string) (source, error) {
 	if v.Managed() {
 		return source{}, nil
@@ -46,7 +46,7 @@ func (c *Copier) checkSource(v *model.HostVolume, path string) (source, error) {
 	return now, nil
 }
 
-// noteSource records a source in which so many files were found, and returns a warning if it has lost them all.
+// noteSource saves a source record with the number of files found. It returns a warning if the path had files before and is now empty.
 func (c *Copier) noteSource(v *model.HostVolume, now source, files int64) (warnings []string) {
 	if v.Managed() {
 		return nil

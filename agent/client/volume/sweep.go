@@ -23,7 +23,7 @@ const (
 	abandonedPrefix = ".abandoned-"
 )
 
-// abandonScratch marks all staging directories for removal, which may take long.
+// abandonScratch marks all staging directories for later removal, because removing them now could be slow.
 func (c *Copier) abandonScratch() {
 	entries, _ := os.ReadDir(c.Dir) // it is made with the first volume
 	for _, e := range entries {
@@ -33,8 +33,8 @@ func (c *Copier) abandonScratch() {
 	}
 }
 
-// finishFilling completes the mount points whose new data is partly in place, before tasks can start on them. Removing
-// a draft may take long, and is left to the sweep.
+// finishFilling completes interrupted restores into mount points, before tasks can start on partial data. Removing a draft can
+// be slow, so that is left to sweep.
 func (c *Copier) finishFilling() {
 	entries, _ := os.ReadDir(c.Dir) // it is made with the first volume
 	for _, e := range entries {
@@ -46,7 +46,7 @@ func (c *Copier) finishFilling() {
 	}
 }
 
-// sweep removes what interrupted operations have left, and data that has been set aside for long enough.
+// sweep removes the leftovers of interrupted operations, and set-aside data that has expired.
 func (c *Copier) sweep(ctx context.Context, now time.Time) (err error) {
 	entries, _ := os.ReadDir(c.Dir) // it is made with the first volume
 	for _, e := range entries {
@@ -74,7 +74,7 @@ func (c *Copier) sweepVolume(ctx context.Context, id string, now time.Time) erro
 	defer cancel()
 	unlock, err := c.locks.Lock(soon, id)
 	if err != nil {
-		return nil // the volume is busy, and has its turn at the next sweep
+		return nil // the volume is busy, so leave it for the next sweep
 	}
 	defer unlock()
 	if note, err := os.Stat(c.fetchingPath(id)); err == nil && now.Sub(note.ModTime()) < keepDraft {
@@ -83,7 +83,7 @@ func (c *Copier) sweepVolume(ctx context.Context, id string, now time.Time) erro
 	return c.tidy(id, now)
 }
 
-// tidy sweeps a volume that the caller has to itself.
+// tidy removes one volume's leftovers and expired data. The caller holds the volume's lock.
 func (c *Copier) tidy(id string, now time.Time) error {
 	if err := os.RemoveAll(c.fetchingPath(id)); err != nil {
 		return err
@@ -106,7 +106,7 @@ func (c *Copier) tidy(id string, now time.Time) error {
 func (c *Copier) sweepHome(home string, now time.Time) error {
 	err := holder{dir: filepath.Join(home, draftName)}.remove()
 	aside := filepath.Join(home, asideName)
-	entries, _ := os.ReadDir(aside) // most volumes have none
+	entries, _ := os.ReadDir(aside) // most volumes have no set-aside directory
 	for _, e := range entries {
 		if expired(e.Name(), now) {
 			path := filepath.Join(aside, e.Name())

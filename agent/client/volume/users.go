@@ -23,10 +23,10 @@ import (
 type use struct {
 	alloc Allocation
 	task  string
-	// claimed is set if the task has the volume by a claim, and not only by its path.
+	// claimed is set if the task uses the volume through a claim, rather than only through its host path.
 	claimed bool
 	writes  bool
-	// possible is set if only a running task's mounts can tell.
+	// possible is set if the access is uncertain until the task runs and its mounts can be inspected.
 	possible bool
 }
 
@@ -54,7 +54,7 @@ func groupOf(a Allocation) *model.TaskGroup {
 
 func overlap(a, b string) bool { return subpath.Within(a, b) || subpath.Within(b, a) }
 
-// claimsOn returns an allocation's claims on a volume, or on a path that overlaps that of its data.
+// claimsOn returns an allocation's claims on a volume, including claims whose path overlaps the volume's.
 func (c *Copier) claimsOn(a Allocation, v *model.HostVolume, path string) (out []*model.VolumeClaim) {
 	if !a.EndedAt().IsZero() {
 		return nil
@@ -76,9 +76,9 @@ func (c *Copier) claimants(v *model.HostVolume) []Allocation {
 	return slices.DeleteFunc(c.Allocations(), func(a Allocation) bool { return len(c.claimsOn(a, v, "")) == 0 })
 }
 
-// uses returns the tasks that have access to a volume whose data is at path. Only claims lead to a volume that
-// Steppe has made. For other paths the processes are asked, because only the driver knows what a job's bind mounts
-// come to.
+// uses returns the tasks that have access to a volume whose data is at path. A volume that Steppe created is reachable only
+// through claims. For other paths it inspects the tasks' processes, because only the driver knows how a job's bind mounts
+// resolve.
 func (c *Copier) uses(v *model.HostVolume, path string) (out []use) {
 	where := sync.OnceValue(func() *location { return locate(path) })
 	for _, a := range c.Allocations() {
@@ -107,11 +107,11 @@ func (c *Copier) uses(v *model.HostVolume, path string) (out []use) {
 	return out
 }
 
-// location names a path as every mount namespace does: by its file system and the way from that one's root.
+// location identifies a path independently of mount namespaces: by its file system, and its path from that file system's root.
 type location struct {
 	groups *cgroup.Tree
 	path   string
-	mount  mountinfo.Info // its Root is that of path
+	mount  mountinfo.Info // Root holds the path within its file system
 	system mountinfo.Info // the machine's "/"
 }
 
@@ -136,17 +136,18 @@ func pidsOf(groups *cgroup.Tree, allocID, task string) []int {
 	return append(groups.Scope(allocID, task, false).PIDs(), groups.Scope(allocID, task, true).PIDs()...)
 }
 
-// accessOf says what a running task can do at the location.
+// accessOf returns the access that a running task has to the location.
 func (l *location) accessOf(allocID, task string) (reads, writes bool) {
 	pids := pidsOf(l.groups, allocID, task)
 	for _, pid := range pids {
 		mounts := mountsOf(pid)
-		if len(mounts) == 0 { // it has just ended
+		if len(mounts) == 0 { // the task has just exited
 			continue
 		}
 		for _, m := range mounts {
 			if m.Mountpoint == "/" && sameFileSystem(m, &l.system) && m.Root == l.system.Root {
-				// It could write anywhere. Pausing every such task for every volume would do more harm than good.
+				// The task could write anywhere on the host. Count it only if it has the location open, because pausing every
+				// such task for every volume would be too disruptive.
 				open := slices.ContainsFunc(pids, l.isOpenIn)
 				return open, open
 			}
@@ -172,7 +173,7 @@ func mountsOf(pid int) []*mountinfo.Info {
 	return mounts
 }
 
-// isOpenIn reports whether a process has its directory or an open file at the location.
+// isOpenIn reports whether a process has its working directory or an open file at the location.
 func (l *location) isOpenIn(pid int) bool {
 	dir := "/proc/" + strconv.Itoa(pid)
 	links, _ := filepath.Glob(dir + "/fd/*") // the pattern is valid

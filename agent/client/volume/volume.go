@@ -92,7 +92,7 @@ func (h *Attacher) Attach(ctx context.Context, a attach.Alloc) (*attach.Result, 
 		}
 		MarkOwner(c.ID, c.HostPath, a.Alloc.NodeID, a.Alloc.NodeName)
 	}
-	for _, t := range given.Tasks { // outer mounts come first
+	for _, t := range given.Tasks { // parent directories must be mounted first
 		slices.SortStableFunc(t.Mounts, func(a, b *plugins.Mount) int { return strings.Compare(a.TaskPath, b.TaskPath) })
 	}
 	return given, nil
@@ -153,7 +153,7 @@ func allowTraversal(c *model.VolumeClaim) error {
 	return nil
 }
 
-// Mounts returns the places at which a task asks for a claim's volume.
+// Mounts returns a task's mounts of a claim's volume.
 func Mounts(t *model.Task, c *model.VolumeClaim) (out []*plugins.Mount) {
 	if c.Request == "" && slices.ContainsFunc(t.NamedVolumes(), func(r *model.VolumeRequest) bool { return r.Source == c.Name }) {
 		return []*plugins.Mount{{Named: c.Name, HostPath: c.HostPath, ReadOnly: c.ReadOnly, Seed: c.Seed}}

@@ -38,7 +38,7 @@ var errNoServer = model.Errorf(model.CodeUnavailable, "the node has no session w
 // Config holds the dependencies of a Watcher.
 type Config struct {
 	Node msg.NodeProof
-	// Server reaches the server of the node's session; nil while there is none.
+	// Server returns a caller for the server of the node's session, or nil while there is no session.
 	Server func() rpc.Caller
 	Logger *slog.Logger
 }

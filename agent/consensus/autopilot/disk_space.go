@@ -30,8 +30,8 @@ func (a *Autopilot) leaveFullDisk(ctx context.Context) {
 	}
 }
 
-// successors are the healthy voters other than self. Those that a migration is about to
-// demote are left out, since they would hand the leadership back.
+// successors returns the healthy voters other than self. It leaves out voters that an upgrade migration is about to demote,
+// since they would hand the leadership back.
 func successors(h Health, self string) []ServerHealth {
 	var outgoing []string
 	if u := h.Upgrade; u != nil && (u.Status == UpgradeTransferring || u.Status == UpgradeDemoting) {

@@ -1,5 +1,5 @@
-// Package autopilot cares for the servers of a cluster while this one leads: it adds
-// those that joined, decides which of them vote, and removes dead ones.
+// Package autopilot manages a cluster's servers while this server is the leader. It adds servers that have joined, decides
+// which of them vote, and removes dead ones.
 //
 // Contract and invariants:
 //

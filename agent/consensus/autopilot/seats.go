@@ -12,7 +12,7 @@ import (
 // noVersion stands in for a version that cannot be parsed. It sorts before all others.
 var noVersion = version.Must(version.NewVersion("0.0.0-0"))
 
-// lastParsed spares every round the parsing, because servers nearly always have the same version.
+// lastParsed caches the last parsed version, because servers nearly always have the same one.
 var lastParsed atomic.Pointer[version.Version]
 
 // number returns the server's parsed version.
@@ -87,7 +87,7 @@ func (p *plan) blockedByVersion(s *Server) bool {
 // seatFree decides which of the servers outside redundancy zones should vote.
 func (p *plan) seatFree() {
 	var newVoters, oldVoters, oldStandby, waiting int
-	var next []*Server // newer ones that could be promoted
+	var next []*Server // newer servers that could be promoted
 	for _, s := range p.free {
 		switch {
 		case s.Voter && p.old(s):

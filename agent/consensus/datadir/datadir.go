@@ -31,9 +31,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Format is the version of the layout below the directory that this binary
-// writes and the newest it understands. Raise it when an older binary must not
-// touch what this one writes. A directory of an older format is raised at opening,
+// Format is the version of the data directory's layout that this binary writes, and the newest that it can read. Raise it when
+// older binaries must not touch the new layout. A directory of an older format is marked with this version when it is opened,
 // before anything else in it is changed.
 //
 //	1  the first

@@ -108,7 +108,7 @@ type Space struct {
 	reserve int64 // the reserve's full size
 	mark    int64
 	total   int64
-	status  atomic.Pointer[Status] // readers must not wait for a disk that hangs
+	status  atomic.Pointer[Status] // atomic, so that a hanging disk does not block readers
 
 	mu      sync.Mutex
 	level   Level

@@ -20,7 +20,7 @@ import (
 const (
 	// lockTimeout bounds waiting for the file's lock.
 	lockTimeout = time.Second
-	// entryOverhead is about what raft-boltdb stores beside an entry's data.
+	// entryOverhead is roughly the number of bytes that raft-boltdb stores per entry, in addition to its data.
 	entryOverhead = 128
 )
 

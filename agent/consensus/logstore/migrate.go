@@ -13,7 +13,7 @@ import (
 	"github.com/steppe-project/steppe/internal/durable"
 )
 
-// copyBytes is about how much is copied at a time.
+// copyBytes is the approximate batch size for copying the log.
 const copyBytes = 4 << 20
 
 // migrate copies the log from one backend to the other. The source stays.
@@ -61,7 +61,7 @@ func (c Config) build(backend string, fill func(Store) error) (err error) {
 	return durable.SyncDir(c.Dir)
 }
 
-// copyEntries copies entries and reads them back.
+// copyEntries copies log entries, and verifies them by reading them back.
 func copyEntries(from, to checksum.Log, first, last uint64) error {
 	var batch []*raft.Log
 	size := 0
@@ -90,7 +90,7 @@ func copyEntries(from, to checksum.Log, first, last uint64) error {
 	return nil
 }
 
-// copyStable copies term, vote and the cluster's name, and reads them back.
+// copyStable copies the term, the vote and the cluster's name, and verifies them by reading them back.
 func copyStable(from, to Store) error {
 	for _, key := range stableKeys {
 		value, err := from.Get([]byte(key))

@@ -317,7 +317,7 @@ func (s *Store) remove(from, to uint64) error {
 	return s.wal.DeleteRange(from, to)
 }
 
-// Segment is a full file of the log. Removing its last entry frees its bytes.
+// Segment is a full file of the log. Its disk space is freed once its last entry is removed.
 type Segment struct {
 	Last  uint64
 	Bytes int64

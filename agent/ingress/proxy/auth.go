@@ -7,10 +7,10 @@ import (
 	"net/http/httputil"
 )
 
-// errAllowed keeps ReverseProxy from passing on the response of an authentication server that agrees.
+// errAllowed signals that the authentication server has allowed the request, so ReverseProxy must not pass its response on.
 var errAllowed = errors.New("the request may pass")
 
-// maxAuthBody is how much of such a response is read in order to keep its connection.
+// maxAuthBody is how much of an authentication server's response is drained, so that the connection can be reused.
 const maxAuthBody = 16 << 10
 
 // authTransport asks a route's authentication servers.
@@ -57,7 +57,7 @@ func (x *exchange) askAuthServer() bool {
 	return allowed
 }
 
-// describeToAuthServer makes the question to an authentication server, with the headers of both Traefik and nginx.
+// describeToAuthServer builds the request to an authentication server, with the headers that Traefik and nginx would send.
 func (x *exchange) describeToAuthServer(p *httputil.ProxyRequest) {
 	out := p.Out
 	*out.URL = *x.route.authURL
@@ -71,13 +71,13 @@ func (x *exchange) describeToAuthServer(p *httputil.ProxyRequest) {
 		delete(out.Header, name)
 	}
 	for _, name := range x.route.ForwardAuth.CopyHeaders {
-		if !sameHeader(name, "Authorization") && !sameHeader(name, "Cookie") { // the server needs the credentials that it replaces
+		if !sameHeader(name, "Authorization") && !sameHeader(name, "Cookie") { // keep these, because the server needs the client's credentials
 			replaceHeader(out.Header, name)
 		}
 	}
 	x.setForwarded(out.Header)
 	x.markPass(out.Header)
-	// These say what was routed, whatever a proxy in front claims.
+	// Send the values that were used for routing, not those that an upstream proxy claims.
 	host := x.host
 	if x.hostPort != "" {
 		host += ":" + x.hostPort

@@ -22,7 +22,7 @@ type candidate struct {
 // member is an instance in a balancer.
 type member struct {
 	id string
-	// cookie names it to clients. It is the same on all nodes, and reveals nothing.
+	// cookie is the instance's sticky-session value. It is the same on all nodes, and reveals nothing about the instance.
 	cookie   string
 	inFlight atomic.Int64
 	left     atomic.Bool
@@ -36,13 +36,13 @@ type member struct {
 type balancer struct {
 	mu      sync.Mutex
 	members []*member
-	// former are those that left with requests in flight. One that comes back is no longer draining.
+	// former lists removed instances that still had requests in flight. An instance that is added again stops draining.
 	former []*member
-	// owed is the canaries' share of the requests so far that they have not had yet, in percent of a request.
+	// owed is how far the canaries are behind their share of the requests, in hundredths of a request.
 	owed int
 }
 
-// set replaces the instances, and returns those that have now left with requests in flight.
+// set replaces the instances, and returns the removed ones that still have requests in flight.
 func (b *balancer) set(list []candidate) (left []*member) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -82,7 +82,7 @@ func (b *balancer) has(cookie string) bool {
 	return slices.ContainsFunc(b.members, func(m *member) bool { return cookie == "" || m.cookie == cookie })
 }
 
-// wish is what a request asks of the balancer.
+// wish holds a request's preferences for the choice of an instance.
 type wish struct {
 	canary *model.RouteCanary
 	// byHeader is set if the request has the canaries' header.
@@ -91,7 +91,7 @@ type wish struct {
 	tried    []*member
 }
 
-// choice is an instance that a request is counted at, until release.
+// choice is the instance chosen for a request. The request counts as in flight there until release is called.
 type choice struct {
 	*member
 	to *endpoint
@@ -104,7 +104,7 @@ func (c *choice) release() {
 	*c = choice{}
 }
 
-// Reasons to pass an instance over. The lowest sum wins.
+// Penalties for choosing an instance. The instance with the lowest sum is chosen.
 const (
 	rankStandby = 1 << iota
 	rankOtherVersion
@@ -112,7 +112,7 @@ const (
 	rankTried
 )
 
-// choose returns no member if all have been tried.
+// choose picks an instance for a request. The result has no member if all instances have been tried.
 func (b *balancer) choose(w *wish, now time.Time) choice {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -192,8 +192,8 @@ func (b *balancer) canaryIsDue(w *wish) bool {
 	return true
 }
 
-// split chooses among routes that match alike. A client with a sticky cookie keeps its route, and a route without
-// instances is passed over.
+// split chooses among routes that match a request equally well. A client with a sticky cookie keeps its route, and a route
+// without instances is skipped.
 func (x *exchange) split(entries []*routing.Entry) *route {
 	first := x.table.routes[entries[0]]
 	if len(entries) == 1 {

@@ -24,8 +24,8 @@ type requestBody struct {
 	mu       sync.Mutex
 	received int64
 	begun    bool
-	err      error // that ended it; io.EOF if it is complete
-	// clock limits the wait for the instance. It stands still while the client is waited for.
+	err      error // the error that ended the body; io.EOF if it is complete
+	// clock is the timeout for the instance's response. It is paused while the proxy waits for data from the client.
 	clock   *time.Timer
 	timeout time.Duration
 }
@@ -58,7 +58,7 @@ func (b *requestBody) Read(data []byte) (int, error) {
 	if b.limit > 0 && b.received > b.limit {
 		n, err = 0, errBodyTooLarge
 	}
-	if b.err == nil && b.control != nil && !b.http1 { // there, a deadline that passes between reads is final
+	if b.err == nil && b.control != nil && !b.http1 { // in HTTP/2, a deadline that expires between reads cannot be extended
 		_ = b.control.SetReadDeadline(time.Time{})
 	}
 	if b.err == nil {
@@ -84,10 +84,10 @@ func (b *requestBody) beforeRead() error {
 	return nil
 }
 
-// Close leaves the body open for the next instance. The server closes it.
+// Close does nothing, so that the body can be retried on another instance. The HTTP server closes it.
 func (b *requestBody) Close() error { return nil }
 
-// setClock makes reads restart a timer. nil ends that.
+// setClock sets the timer that each read restarts, or removes it if the argument is nil.
 func (b *requestBody) setClock(clock *time.Timer, timeout time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

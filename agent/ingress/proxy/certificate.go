@@ -26,7 +26,7 @@ type certificate struct {
 	pair *routing.KeyPair
 }
 
-// parseCertificates keeps a host's old certificate if the new one is not there yet or cannot be used.
+// parseCertificates parses the table's certificates. A host keeps its old one if the new one has not arrived or is unusable.
 func (p *Proxy) parseCertificates(old map[string]*certificate, pairs map[string]*routing.KeyPair) map[string]*certificate {
 	next := make(map[string]*certificate, len(pairs))
 	for host, pair := range pairs {
@@ -43,7 +43,7 @@ func (p *Proxy) parseCertificates(old map[string]*certificate, pairs map[string]
 
 func (p *Proxy) parseCertificate(host string, pair *routing.KeyPair) *certificate {
 	parsed, err := tls.X509KeyPair(pair.Chain, pair.Key)
-	if err == nil && parsed.Leaf == nil { // GODEBUG can turn it off
+	if err == nil && parsed.Leaf == nil { // a GODEBUG setting can leave Leaf unset
 		parsed.Leaf, err = x509.ParseCertificate(parsed.Certificate[0])
 	}
 	if err != nil {
@@ -60,7 +60,7 @@ func (t *table) certificateOf(host string) *certificate {
 	return cmp.Or(t.certificates[routing.Wildcard(host)], t.certificates[model.AnyHost])
 }
 
-// hasTrustedCertificate reports whether a browser would accept what the host gets.
+// hasTrustedCertificate reports whether a browser would accept the certificate that is served for the host.
 func (t *table) hasTrustedCertificate(host string, now time.Time) bool {
 	c := t.certificateOf(host)
 	return c != nil && c.pair.Trusted() && now.After(c.Leaf.NotBefore) && now.Before(c.Leaf.NotAfter) && c.Leaf.VerifyHostname(host) == nil
@@ -77,7 +77,7 @@ func (p *Proxy) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error
 		return acmez.TLSALPN01ChallengeCert(acme.Challenge{Identifier: acme.Identifier{Type: "dns", Value: host}, KeyAuthorization: c.KeyAuthorization})
 	}
 	if local, err := netip.ParseAddrPort(hello.Conn.LocalAddr().String()); host == "" && err == nil {
-		host = plain(local.Addr()).String() // clients send no name for an address
+		host = plain(local.Addr()).String() // clients send no SNI name when they connect to an IP address
 	}
 	if c := t.certificateOf(host); c != nil {
 		return &c.Certificate, nil
@@ -85,7 +85,8 @@ func (p *Proxy) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error
 	return nil, fmt.Errorf("%q has no certificate", host)
 }
 
-// answerChallenge leaves other tokens to the route, because an application may order certificates too.
+// answerChallenge answers the cluster's own ACME challenges. Unknown tokens are routed normally, because an application may
+// order certificates too.
 func (x *exchange) answerChallenge() bool {
 	token, found := strings.CutPrefix(x.request.URL.Path, challengePath)
 	if !found {

@@ -31,11 +31,11 @@ func (x *exchange) compress(response *http.Response) {
 	for _, name := range []string{"Content-Length", "Accept-Ranges", "Content-Digest", "Repr-Digest"} {
 		delete(h, name)
 	}
-	if tag := h.Get("Etag"); strings.HasPrefix(tag, `"`) { // a strong tag promises the same bytes
+	if tag := h.Get("Etag"); strings.HasPrefix(tag, `"`) { // a strong ETag promises identical bytes, so it must become weak
 		h.Set("Etag", "W/"+tag)
 	}
 	body := &gzipBody{ReadCloser: response.Body}
-	// The other levels keep most of a megabyte for as long as a client takes to read.
+	// Use stateless compression. Other levels hold almost a megabyte per response until the client has read it.
 	body.writer, _ = gzip.NewWriterLevel(&body.ready, gzip.StatelessCompression) // the level is valid
 	response.Body = body
 	response.ContentLength = -1

@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	// freeHeaderBytes is what a connection may send of a TLS handshake and of headers before that counts.
+	// freeHeaderBytes is how many bytes of TLS handshake and headers a connection may send before they count against the memory limit.
 	freeHeaderBytes = 4 << 10
 	sheddingPause   = 10 * time.Millisecond
 )
 
-// customer returns the address by which a client is limited. One customer has a whole /64.
+// customer returns the address under which a client's limits are counted. IPv6 clients are grouped by /64.
 func customer(address netip.Addr) netip.Addr {
 	if address.Is6() {
 		return netip.PrefixFrom(address, 64).Masked().Addr()
@@ -34,17 +34,17 @@ type clientConn struct {
 	// peer is invalid for a trusted proxy, which has no limit of its own.
 	peer netip.Addr
 
-	// requests counts those in flight, and uploads those of them for which HTTP/2 may fill its buffer.
+	// requests counts the requests in flight. uploads counts those whose body may fill the HTTP/2 receive buffer.
 	requests, uploads atomic.Int32
 	// headerBytes is the size of the headers that no request in flight accounts for, up to about maxHeaderBytes.
 	headerBytes atomic.Int64
-	// fresh is set until the first request. useful is set by each request, and cleared when it saves the connection.
+	// fresh is set until the first request. useful is set by each request, and spares the connection from eviction once.
 	fresh, useful atomic.Bool
 	// done is set once net/http has let go of the connection.
 	closed, done atomic.Bool
 }
 
-// clientOf unwraps a connection of the server.
+// clientOf returns the clientConn underneath one of the HTTP server's connections.
 func clientOf(conn net.Conn) *clientConn {
 	if secure, ok := conn.(*tls.Conn); ok {
 		conn = secure.NetConn()
@@ -63,14 +63,14 @@ func (c *clientConn) Read(data []byte) (int, error) {
 	if !c.addHeaders(int64(n)) {
 		return n, err
 	}
-	// A connection that was shed has its memory until its goroutine has run, which on a busy machine can take long.
+	// Wait until evicted connections have freed their memory. They hold it until their goroutine runs, which can take long on a busy machine.
 	for c.proxy.headersInMemory.Load() > int64(c.proxy.headers.limit)*5/4 && !c.closed.Load() {
 		time.Sleep(sheddingPause)
 	}
 	return n, err
 }
 
-// counted returns how much of a connection's headers counts.
+// counted returns how many of a connection's header bytes count against the memory limit.
 func counted(bytes int64) int64 {
 	if bytes <= freeHeaderBytes {
 		return 0
@@ -78,7 +78,7 @@ func counted(bytes int64) int64 {
 	return bytes
 }
 
-// addHeaders reports whether the connection's headers are large enough to count.
+// addHeaders adds to the connection's header bytes, and reports whether they are enough to count against the memory limit.
 func (c *clientConn) addHeaders(bytes int64) bool {
 	sum := c.headerBytes.Add(bytes)
 	if counted(sum) == 0 {
@@ -92,17 +92,17 @@ func (c *clientConn) addHeaders(bytes int64) bool {
 	return true
 }
 
-// releaseHeaders returns how much has counted.
+// releaseHeaders removes the connection's header bytes from the memory accounting, and returns the amount released.
 func (c *clientConn) releaseHeaders() int64 {
 	bytes := counted(c.headerBytes.Swap(0))
 	if bytes > 0 {
-		c.proxy.headers.remove(c) // first, because it may wait
+		c.proxy.headers.remove(c) // before lowering the total, because remove may block
 		c.proxy.headersInMemory.Add(-bytes)
 	}
 	return bytes
 }
 
-// enter takes room in a pool, and closes the connections that have to leave for it. It reports whether c stays.
+// enter adds c to a pool, and closes the connections that are evicted to make room. It returns false if c itself was evicted.
 func (c *clientConn) enter(p *connPool, amount int) bool {
 	for _, shed := range p.set(c, amount) {
 		shed.Close()
@@ -120,8 +120,8 @@ func (c *clientConn) Close() error {
 	return c.socket.Close()
 }
 
-// connPool bounds what connections have of something, in total and by peer. It makes room by shedding the oldest
-// connections that are without a request.
+// connPool limits the connections' use of a resource, in total and per peer. It makes room by evicting the oldest connections
+// that have no request in flight.
 type connPool struct {
 	name             string
 	limit, peerLimit int
@@ -132,7 +132,7 @@ type connPool struct {
 	places map[*clientConn]*place
 }
 
-// connQueue lists connections, the next to be shed first.
+// connQueue lists connections in eviction order.
 type connQueue struct {
 	list.List
 	sum int
@@ -143,7 +143,7 @@ type place struct {
 	inAll, inPeer *list.Element
 }
 
-// set changes a connection's amount, and returns the connections that no longer fit. It may be one of them.
+// set updates a connection's usage, and returns the connections to evict, which may include that connection.
 func (p *connPool) set(c *clientConn, amount int) (shed []*clientConn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -181,8 +181,8 @@ func (p *connPool) placeOf(c *clientConn) *place {
 	return p.places[c]
 }
 
-// victim gives a second chance to the connections that have had a request, so that requests need not touch the queue.
-// It returns the newcomer if all others are busy.
+// victim picks the connection to evict. It uses the second-chance algorithm, so that requests need not reorder the queue. It
+// returns the new connection if all others are busy.
 func (q *connQueue) victim(newcomer *clientConn) *clientConn {
 	for range 2 * q.Len() {
 		c := q.Front().Value.(*clientConn)

@@ -22,8 +22,7 @@ func (x *exchange) isPreflight() bool {
 	return r.Method == http.MethodOptions && r.Header["Origin"] != nil && r.Header[requestMethod] != nil
 }
 
-// checkPreflight answers a browser's question whether it may send a request. That comes before authentication,
-// because the question carries no credentials.
+// checkPreflight answers a CORS preflight request. It runs before authentication, because preflights carry no credentials.
 func (x *exchange) checkPreflight() bool {
 	if x.route.CORS == nil || !x.isPreflight() {
 		return true
@@ -51,7 +50,7 @@ func (x *exchange) allowedOrigin() string {
 	return ""
 }
 
-// setCORS replaces what the instance has said about other origins.
+// setCORS replaces the instance's CORS headers with the route's.
 func (x *exchange) setCORS(h http.Header) {
 	c := x.route.CORS
 	maps.DeleteFunc(h, func(name string, _ []string) bool { return strings.HasPrefix(name, corsPrefix+"Allow-") })
@@ -65,7 +64,7 @@ func (x *exchange) setCORS(h http.Header) {
 			h.Set(corsPrefix+name, strings.Join(values, ", "))
 		}
 	}
-	// With credentials, browsers take * for a name, so they get back what they have asked for.
+	// With credentials, browsers treat * as a literal name, so echo the requested values instead.
 	orAsked := func(listed []string, question string) []string {
 		if len(listed) > 0 && !slices.Contains(listed, "*") {
 			return listed

@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// freshTime is how long an idle connection is used without a look whether the instance has closed it.
+	// freshTime is how long an idle connection may be reused without checking whether the instance has closed it.
 	freshTime = 10 * time.Millisecond
-	// quickTime is how long a request goes without watching for the client to leave. Most are over by then.
+	// quickTime is how long a request runs before the proxy starts watching for a client disconnect. Most requests finish sooner.
 	quickTime = 100 * time.Millisecond
 	// smallRequest is a size that always fits into an empty socket buffer.
 	smallRequest = 2048
@@ -40,7 +40,7 @@ type directConn struct {
 	ctx        context.Context
 	deadline   time.Time
 	headerRoom int64
-	// unwatch is nil until the end of ctx closes the connection.
+	// unwatch cancels the callback that closes the connection when ctx ends. It is nil until that callback is registered.
 	unwatch func() bool
 }
 
@@ -50,7 +50,7 @@ func newDirectConn(conn net.Conn) *directConn {
 	return c
 }
 
-// Read is for c.reader.
+// Read implements io.Reader for c.reader.
 func (c *directConn) Read(data []byte) (int, error) {
 	if c.headerRoom <= 0 {
 		return 0, errors.New("the response's headers are too large")
@@ -66,7 +66,7 @@ func (c *directConn) Read(data []byte) (int, error) {
 	return n, err
 }
 
-// keepWaiting extends the deadline of a read that takes long, or says why not.
+// keepWaiting extends the deadline of a slow read, or returns the reason to give up.
 func (c *directConn) keepWaiting() error {
 	if c.unwatch == nil {
 		c.unwatch = context.AfterFunc(c.ctx, func() { c.Close() })
@@ -84,7 +84,7 @@ func (c *directConn) keepWaiting() error {
 	return c.SetReadDeadline(time.Now().Add(min(left, time.Second)))
 }
 
-// endRequest reports whether the connection is still open.
+// endRequest finishes the current request, and reports whether the connection is still open.
 func (c *directConn) endRequest() bool {
 	open := c.unwatch == nil || c.unwatch()
 	c.unwatch = nil
@@ -92,8 +92,8 @@ func (c *directConn) endRequest() bool {
 	return open
 }
 
-// writeRequest does what Request.Write does in less time, because it neither sorts nor cleans up. net/http
-// has checked what came from clients and servers, and admission what came from routes.
+// writeRequest is a faster Request.Write that neither sorts nor sanitizes headers. That is safe because net/http has validated
+// the headers from clients and servers, and job admission those from routes.
 func (c *directConn) writeRequest(out *http.Request) error {
 	head := append(c.head[:0], out.Method...)
 	for _, text := range [...]string{" ", out.URL.RequestURI(), " HTTP/1.1\r\nHost: ", cmp.Or(out.Host, out.URL.Host), "\r\n"} {
@@ -134,7 +134,7 @@ func (e *endpoint) sendDirectly(out *http.Request, timeout time.Duration) (*http
 		response, err := e.sendOn(c, out, now, timeout)
 		if !errors.Is(err, errNoAnswer) || errors.Is(err, errSilent) || out.Context().Err() != nil {
 			return response, err
-		} // else the instance closed it just now
+		} // otherwise the instance has just closed the idle connection
 	}
 	conn, err := e.dial(out.Context(), retrySilence)
 	if err != nil {
@@ -192,13 +192,13 @@ func (c *directConn) exchange(out *http.Request) (*http.Response, error) {
 			return nil, fmt.Errorf("the status %d does not fit the request", status)
 		}
 		if trace := httptrace.ContextClientTrace(out.Context()); trace != nil && trace.Got1xxResponse != nil {
-			_ = trace.Got1xxResponse(status, textproto.MIMEHeader(response.Header)) // that of ReverseProxy never fails
+			_ = trace.Got1xxResponse(status, textproto.MIMEHeader(response.Header)) // ReverseProxy's callback never fails
 		}
 	}
 }
 
-// quiet reports whether the instance has neither closed an idle connection nor written to it. What it wrote would be
-// taken for the answer to the next request.
+// quiet reports whether the instance has neither closed an idle connection nor written to it. Stray data would be mistaken for
+// the response to the next request.
 func (c *directConn) quiet() bool {
 	raw, err := c.Conn.(syscall.Conn).SyscallConn()
 	if err != nil {
@@ -211,7 +211,7 @@ func (c *directConn) quiet() bool {
 	return err == nil && peeked == syscall.EAGAIN
 }
 
-// directBody gives its connection back when it has been read to the end.
+// directBody is a response body that returns its connection to the idle pool once it has been read to the end.
 type directBody struct {
 	source   io.Reader
 	conn     *directConn // nil after release
@@ -230,7 +230,7 @@ func (b *directBody) Read(data []byte) (n int, err error) {
 	return n, b.err
 }
 
-// Close does not close the source, which would read it to the end.
+// Close releases the connection without closing the underlying body, because that would read it to the end.
 func (b *directBody) Close() error {
 	if b.conn != nil {
 		b.err = http.ErrBodyReadAfterClose

@@ -17,14 +17,14 @@ import (
 )
 
 const (
-	// connectTimeout allows for one lost packet.
+	// connectTimeout limits connecting to an instance. It leaves time to retransmit one lost packet.
 	connectTimeout   = 2500 * time.Millisecond
 	handshakeTimeout = 10 * time.Second
 	// avoidTime is how long other instances are preferred to one that accepted no connection.
 	avoidTime = 5 * time.Second
 
-	// unsafeIdleTime is how long a connection is kept for requests that cannot be repeated. Servers close idle
-	// connections after a second or more, often without notice, and a request that crosses the close is lost.
+	// unsafeIdleTime is the idle timeout of connections for requests that cannot be retried. Servers close idle connections
+	// after a second or more, often without notice, and a request that races with the close is lost.
 	unsafeIdleTime = 500 * time.Millisecond
 
 	maxIdleConns           = 1024
@@ -46,9 +46,9 @@ var (
 // target says where and how to connect.
 type target struct {
 	address, protocol string
-	// serverName is what the certificate is verified for. If it is empty, any is accepted.
+	// serverName is the name that the instance's certificate must have. If it is empty, any certificate is accepted.
 	serverName string
-	// author is the namespace of the job whose author wrote the address, or "" if it is from the catalogue.
+	// author is the namespace of the job that sets the address explicitly, or "" if the address is from the catalogue.
 	author string
 }
 
@@ -88,7 +88,7 @@ func (e *endpoint) close() {
 	}
 }
 
-// dial makes a connection whose probes notice a silence of the given length.
+// dial opens a connection, with keep-alive probes that detect a peer that is unresponsive for the given time.
 func (e *endpoint) dial(ctx context.Context, silence time.Duration) (net.Conn, error) {
 	dialer := net.Dialer{Timeout: connectTimeout}
 	if e.author != "" {
@@ -104,7 +104,7 @@ func (e *endpoint) dial(ctx context.Context, silence time.Duration) (net.Conn, e
 	return conn, nil
 }
 
-// checkResolved sees the address after the name has been resolved.
+// checkResolved checks the address to dial, after DNS resolution.
 func (e *endpoint) checkResolved(_, address string, _ syscall.RawConn) error {
 	parsed, err := netip.ParseAddrPort(address)
 	switch {
@@ -155,7 +155,7 @@ func (e *endpoint) transport(use purpose) *http.Transport {
 		e.transports = map[purpose]*http.Transport{}
 	}
 	idleTime := unsafeIdleTime
-	if use.repeatable || !protocols.HTTP1() { // HTTP/2 announces a close
+	if use.repeatable || !protocols.HTTP1() { // HTTP/2 announces a close, so no request is lost to one
 		idleTime = instanceIdleTime
 	}
 	e.transports[use] = &http.Transport{
@@ -185,7 +185,7 @@ func (e *endpoint) roundTrip(out *http.Request, body *requestBody, timeout time.
 	clock := time.AfterFunc(timeout, func() { cancel(errTimeout) })
 	defer clock.Stop()
 	out = out.WithContext(ctx)
-	address := *out.URL // a Transport that failed may still read the old one
+	address := *out.URL // copy the URL, because a Transport that failed may still be reading it
 	address.Host = e.address
 	address.Scheme = "http"
 	if e.protocol == model.RouteHTTPS {

@@ -17,7 +17,7 @@ import (
 // statusClientGone is nginx's status for a request that the client gave up. Only logs and metrics see it.
 const statusClientGone = 499
 
-// exchange is one request with its response. It is the http.ResponseWriter of everything that answers.
+// exchange is one request with its response. It is the http.ResponseWriter for all steps that may respond.
 type exchange struct {
 	http.ResponseWriter
 	request *http.Request
@@ -33,13 +33,13 @@ type exchange struct {
 	upload               bool
 	ofClient             claim[netip.Addr]
 	ofNamespace, inQueue claim[string]
-	// fromConn is what counted for the connection until the request took its share.
+	// fromConn is the number of header bytes that were charged to the connection before the request took them over.
 	fromConn int64
 
 	// host is canonical, and hostPort is "" if the request names none.
 	host, hostPort string
 	scheme         string
-	// peer is the other end of the connection, and client the address before all trusted proxies.
+	// peer is the other end of the connection. client is the original client's address, behind any trusted proxies.
 	peer, client netip.Addr
 	trusted      bool
 
@@ -48,20 +48,20 @@ type exchange struct {
 	meter *meter
 	// admitted is set once the request has passed all checks, and is meant for an instance.
 	admitted bool
-	// queue is that of the route in which the request has a place, or nil.
+	// queue is the route in whose queue the request waits for an instance, or nil.
 	queue *routeState
-	// authHeaders are those of the response that let the request pass.
+	// authHeaders are the headers of the authentication server's response that allowed the request.
 	authHeaders http.Header
 	wish        wish
 	choice      choice
-	instance    string // the address of the last one that was asked
+	instance    string // the address of the last instance that was tried
 
 	status int
 	sent   int64
 }
 
 func (port *Port) handle(w http.ResponseWriter, r *http.Request) {
-	if r.Header["Upgrade"] != nil { // Shutdown does not wait for a connection that was taken over
+	if r.Header["Upgrade"] != nil { // Shutdown does not wait for hijacked connections
 		port.upgrades.Add(1)
 		defer port.upgrades.Done()
 	}
@@ -102,7 +102,7 @@ func (x *exchange) WriteHeader(status int) {
 			h["Content-Type"] = nil // or net/http would guess one
 		}
 		x.setResponseHeaders(h)
-		// What is left of a body cannot be told from the next request.
+		// Close the connection if the body was not fully read, because the rest would be mistaken for the next request.
 		if x.port.closing.Load() || x.request.ProtoMajor == 1 && x.body != nil && !x.body.complete() {
 			h.Set("Connection", "close")
 		}
@@ -127,7 +127,7 @@ func (x *exchange) setResponseHeaders(h http.Header) {
 			h.Set(name, value)
 		}
 	}
-	// The route's own Vary must not hide from caches what the ingress has done.
+	// A Vary header that the route sets must not replace the values that the ingress has added, or caches would serve wrong responses.
 	if x.route.CORS != nil {
 		vary(h, "Origin")
 	}
@@ -161,7 +161,7 @@ func (x *exchange) redirect(status int, location string) {
 	x.WriteHeader(status)
 }
 
-// count makes the request count for a route.
+// count attributes the request to a route's metrics.
 func (x *exchange) count(m *meter) {
 	if x.meter == nil {
 		x.meter = m
@@ -189,7 +189,7 @@ func (x *exchange) finish() {
 	}
 }
 
-// logAccess leaves out the query, path parameters and the referrer, which often hold tokens.
+// logAccess writes the access log entry. It omits the query, path parameters and the referrer, which often hold tokens.
 func (x *exchange) logAccess(took time.Duration, received int64) {
 	const maxText = 1024
 	short := func(text string) string { return text[:min(len(text), maxText)] }

@@ -37,7 +37,7 @@ func (x *exchange) forward() {
 	if x.body != nil {
 		x.body.limit = x.route.MaxBodyBytes
 		x.body.patience = max(x.body.patience, x.route.Timeout)
-		// An instance may answer while it still reads. HTTP/2 always allows that.
+		// Let an instance respond while it is still reading the request body. HTTP/2 always allows that.
 		_ = http.NewResponseController(x.ResponseWriter).EnableFullDuplex()
 	}
 	reverse := httputil.ReverseProxy{
@@ -56,8 +56,8 @@ func (x *exchange) forward() {
 	reverse.ServeHTTP(x, x.request)
 }
 
-// flushDelay is the longest that a part of a body waits for the rest. ReverseProxy itself passes on at once only the
-// bodies of unknown length.
+// flushDelay is the longest that part of a response body stays buffered. By itself, ReverseProxy flushes immediately only if
+// the body's length is unknown.
 const flushDelay = 100 * time.Millisecond
 
 // hasArrived reports whether a body is known to be complete, so that it needs no timer.
@@ -79,7 +79,8 @@ func (x *exchange) rewrite(p *httputil.ProxyRequest) {
 		path = joinPath(escapePath(r.Rewrite), x.match.Rest)
 	}
 	decoded, _ := url.PathUnescape(path) // net/http has checked the encoding
-	// ReverseProxy drops the parameters that Go cannot parse, but no route depends on the query.
+	// Pass the query on unchanged. ReverseProxy would drop parameters that Go cannot parse, which is unnecessary because no
+	// route depends on the query.
 	*out.URL = url.URL{Path: decoded, RawPath: path, RawQuery: p.In.URL.RawQuery, ForceQuery: p.In.URL.ForceQuery}
 	if r.ForwardAuth != nil {
 		for _, name := range r.ForwardAuth.CopyHeaders {
@@ -98,11 +99,11 @@ func (x *exchange) rewrite(p *httputil.ProxyRequest) {
 	}
 	x.markPass(out.Header)
 	if out.Body != nil {
-		out.Trailer = p.In.Trailer // the copy would stay empty
+		out.Trailer = p.In.Trailer // share the map, because trailers arrive later and a copy would stay empty
 	}
 }
 
-// RoundTrip asks the route's instances.
+// RoundTrip sends the request to the route's instances.
 func (x *exchange) RoundTrip(out *http.Request) (*http.Response, error) {
 	response, err := x.ask(&x.route.instances, out, x.body)
 	x.leaveQueue()
@@ -116,13 +117,13 @@ func (x *exchange) RoundTrip(out *http.Request) (*http.Response, error) {
 		}
 		response.Header.Add("Set-Cookie", cookie.String())
 	}
-	if response.StatusCode == http.StatusSwitchingProtocols { // it does not pass WriteHeader
+	if response.StatusCode == http.StatusSwitchingProtocols { // WriteHeader is not called for this status
 		x.setResponseHeaders(response.Header)
 	}
 	return response, nil
 }
 
-// ask sends a request to the chosen instance, and to others of the balancer while that does no harm.
+// ask sends a request to the chosen instance, and retries on the balancer's other instances as long as that is safe.
 func (x *exchange) ask(b *balancer, out *http.Request, body *requestBody) (*http.Response, error) {
 	timeout := cmp.Or(x.route.Timeout, model.DefaultRouteTimeout)
 	repeated := false
@@ -139,7 +140,7 @@ func (x *exchange) ask(b *balancer, out *http.Request, body *requestBody) (*http
 		switch {
 		case errors.Is(err, errConnect), errors.Is(err, errSilent):
 			to.avoid(now)
-		case errors.Is(err, errNoAnswer) && !repeated: // only once, in case the request is what kills instances
+		case errors.Is(err, errNoAnswer) && !repeated: // retry only once, in case this request crashes instances
 			repeated = true
 		default:
 			return nil, err

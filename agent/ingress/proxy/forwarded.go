@@ -17,11 +17,11 @@ const (
 	realIP          = "X-Real-Ip"
 )
 
-// plain returns an address in the form that ranges can contain.
+// plain normalizes an address, so that it can be matched against address ranges.
 func plain(address netip.Addr) netip.Addr { return address.Unmap().WithZone("") }
 
-// sameHeader reports whether applications may take two names for the same. CGI and its heirs turn hyphens into
-// underscores, and PHP also dots.
+// sameHeader reports whether applications may treat two header names as equal. CGI-style interfaces turn hyphens into
+// underscores, and PHP does that with dots too.
 func sameHeader(a, b string) bool {
 	return len(a) == len(b) && strings.EqualFold(withHyphens(a), withHyphens(b))
 }
@@ -44,7 +44,7 @@ func isForwarding(name string) bool {
 // identifyClient finds the client's address and scheme, measures the headers, and removes those that the peer may not send.
 func (x *exchange) identifyClient() {
 	r := x.request
-	peer, _ := netip.ParseAddrPort(r.RemoteAddr) // without one, no range has the client
+	peer, _ := netip.ParseAddrPort(r.RemoteAddr) // an invalid address matches no range
 	x.peer = plain(peer.Addr())
 	x.client = x.peer
 	x.trusted = x.table.trusts(x.peer)
@@ -56,7 +56,7 @@ func (x *exchange) identifyClient() {
 		for _, value := range values {
 			x.headerBytes += headerLineBytes + len(name) + len(value)
 		}
-		// A trusted proxy uses hyphens, so another spelling is its client's.
+		// A trusted proxy spells these headers with hyphens, so any other spelling comes from its client.
 		if isForwarding(name) && (!x.trusted || name != withHyphens(name) || strings.HasSuffix(name, "-Url")) {
 			delete(r.Header, name)
 		}
@@ -94,7 +94,7 @@ func parseHop(text string) netip.Addr {
 	return netip.IPv4Unspecified()
 }
 
-// setForwarded describes the client's request in the headers of one that the proxy sends.
+// setForwarded sets the forwarding headers of an outgoing request, which describe the client's request.
 func (x *exchange) setForwarded(h http.Header) {
 	in := x.request.Header
 	client := x.client.String()
@@ -107,13 +107,13 @@ func (x *exchange) setForwarded(h http.Header) {
 			h["Forwarded"] = forwarded
 		}
 	}
-	values := []string{chain, host, port, x.scheme, client} // one allocation for all
+	values := []string{chain, host, port, x.scheme, client} // one memory allocation for all header values
 	for i, name := range [...]string{forwardedFor, forwardedHost, forwardedPort, forwardedProto, realIP} {
 		h[name] = values[i : i+1 : i+1]
 	}
 }
 
-// markPass counts this pass through an ingress.
+// markPass records in the request that it has passed through an ingress, for loop detection.
 func (x *exchange) markPass(h http.Header) {
 	h[loopHeader] = append(slices.Clip(x.request.Header[loopHeader]), loopName)
 }

@@ -18,12 +18,12 @@ const (
 	// maxHeldByRoute and maxHeld bound the requests that wait for a group to start.
 	maxHeldByRoute = 1000
 	maxHeld        = 4000
-	// remindPause is how often held requests ask for their group again. An agent that restarts has forgotten it.
+	// remindPause is how often waiting requests repeat the request to wake their group, in case the agent has restarted and lost it.
 	remindPause = time.Second
 	// An instance that refuses connections is tried again after a pause that grows with the wait, within these bounds.
 	minRedial = 2 * time.Millisecond
 	maxRedial = 250 * time.Millisecond
-	// wantedBuffer is how many groups wait for the agent to read them.
+	// wantedBuffer is the capacity of the queue of wake requests to the agent.
 	wantedBuffer = 1024
 )
 
@@ -34,11 +34,11 @@ var (
 	errClientGone   = errors.New("the client has closed the connection")
 )
 
-// Wanted yields the groups that have had a request although they may be idle. A group comes again while requests
-// wait for it, so one that is not read is no loss.
+// Wanted yields the groups to wake: those that got a request and may be idle. A group is repeated while requests wait for it,
+// so missing one is harmless.
 func (p *Proxy) Wanted() <-chan routing.Group { return p.wanted }
 
-// want asks for the route's group, unless another request has just done that.
+// want asks the agent to wake the route's group, unless another request has just done so.
 func (x *exchange) want() {
 	now := time.Now()
 	last := x.route.wantedAt.Load()
@@ -59,14 +59,14 @@ func (x *exchange) admit() {
 	}
 	x.admitted = true
 	quiet := x.meter.addBusy(1)
-	// The leader may be about to stop the group, and the node's next report would come too late.
+	// Tell the leader now. It may be about to stop the group as idle, and the node's next report would come too late.
 	if e := x.route.entry; e.IdleGroup != "" && quiet >= e.IdleTime {
 		x.want()
 	}
 }
 
-// hold answers a request that has found no instance, once there is one. Like dispatch, it returns false without an
-// answer if the route has been replaced.
+// hold makes a request wait until its route has an instance, and then serves it. Like dispatch, it returns false without
+// responding if the route has been replaced.
 func (x *exchange) hold() bool {
 	err := x.awaitInstance(0)
 	switch {
@@ -81,8 +81,9 @@ func (x *exchange) hold() bool {
 	return true
 }
 
-// redial chooses an instance again after all have failed with cause, and returns the error to report if it cannot.
-// An instance without a check is registered before it listens, and one that stops refuses a little before it leaves.
+// redial chooses an instance again after all have failed with cause, and returns the error to report if it cannot. Retrying
+// helps because an instance without a check is registered before it listens, and a stopping one refuses connections shortly
+// before it is deregistered.
 func (x *exchange) redial(cause error) error {
 	x.wish.tried = nil
 	err := x.awaitInstance(min(minRedial+time.Since(x.began)/32, maxRedial))
@@ -92,7 +93,7 @@ func (x *exchange) redial(cause error) error {
 	return err
 }
 
-// awaitInstance sets x.choice. It begins with a pause, which a new table ends.
+// awaitInstance waits for an instance and stores it in x.choice. It first pauses, unless a new routing table arrives.
 func (x *exchange) awaitInstance(pause time.Duration) error {
 	if !x.enterQueue() {
 		return errQueueFull
@@ -125,7 +126,7 @@ func (x *exchange) awaitInstance(pause time.Duration) error {
 	}
 }
 
-// enterQueue takes a place, which the request keeps until an instance has answered.
+// enterQueue takes a slot in the route's wait queue. The request keeps it until an instance has responded.
 func (x *exchange) enterQueue() bool {
 	if x.queue != nil {
 		return true

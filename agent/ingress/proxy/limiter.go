@@ -29,7 +29,7 @@ type bucket struct {
 	at   time.Time
 }
 
-// take counts a request. If it is over the limit, take returns the seconds until the next one is not.
+// take counts a request. If the request is over the limit, take returns the seconds until another would be allowed.
 func (l *limiter) take(route uint64, limit *model.RouteRateLimit, client netip.Addr, now time.Time) (wait float64) {
 	key := limited{route, customer(client).As16()}
 	rate := float64(limit.Requests) / cmp.Or(limit.Per, time.Second).Seconds()

@@ -19,7 +19,7 @@ type Labels struct {
 // Metrics counts the requests of a route.
 type Metrics struct {
 	Labels
-	// Requests are by the class of their status, 1xx to 5xx.
+	// Requests counts requests by status class, 1xx to 5xx.
 	Requests [5]uint64
 	// Durations has a last bucket for longer requests, and Seconds is their sum. Upgraded connections are left out.
 	Durations [len(DurationBounds) + 1]uint64
@@ -33,7 +33,7 @@ type Metrics struct {
 	Admitted    uint64
 	BusySeconds float64
 	Quiet       time.Duration
-	// Serial changes when the counts start again.
+	// Serial changes when the counters are reset.
 	Serial uint64
 }
 
@@ -61,10 +61,10 @@ func (m *meter) addBusy(by int) time.Duration {
 	return before.Quiet
 }
 
-// at returns the metrics with the time since the last change. The caller holds m.mu.
+// at returns the metrics as of now, including the time since the last change. The caller holds m.mu.
 func (m *meter) at(now time.Time) Metrics {
 	out := m.Metrics
-	out.Quiet = now.Sub(m.changed) // the longest duration before the first request
+	out.Quiet = now.Sub(m.changed) // before the first request, this saturates at the maximum Duration
 	if m.busy > 0 {
 		out.BusySeconds += float64(m.busy) * out.Quiet.Seconds()
 		out.Quiet = 0

@@ -25,11 +25,11 @@ import (
 const (
 	// maxPasswordBytes is htpasswd's limit. The time that an MD5 hash takes grows with the length.
 	maxPasswordBytes = 256
-	// passwordQueueTime is how long a request waits for its turns to have a password checked.
+	// passwordQueueTime is how long a request may queue for its password check.
 	passwordQueueTime = 5 * time.Second
 )
 
-// credential is a password's hash. Hashes are slow on purpose, so it remembers a quick one of the right password.
+// credential is a password hash. Such hashes are deliberately slow, so it caches a fast hash of the correct password.
 type credential struct {
 	hash  string
 	right atomic.Pointer[[sha256.Size]byte]
@@ -41,7 +41,7 @@ type accounts map[string][]*credential
 func accountsOf(lines []string) accounts {
 	all := accounts{}
 	for _, line := range lines {
-		if name, hash, err := model.ParseUser(line); err == nil { // the servers report others
+		if name, hash, err := model.ParseUser(line); err == nil { // the servers report invalid lines
 			all[name] = append(all[name], &credential{hash: hash})
 		}
 	}
@@ -58,7 +58,7 @@ func (r *route) anybody() []*credential {
 	return nil
 }
 
-// verify checks a password for the request's route. It returns an error if it has not come to that.
+// verify checks a password for the request's route. It returns an error if the check could not be run.
 func (x *exchange) verify(name, password string) (bool, error) {
 	if len(password) > maxPasswordBytes {
 		return false, nil
@@ -75,7 +75,7 @@ func (x *exchange) verify(name, password string) (bool, error) {
 		return true, nil
 	}
 	tried := own
-	if len(own) == 0 { // take as long as for a user who exists
+	if len(own) == 0 { // take as long as for a real user, so that timing reveals no names
 		tried = x.route.anybody()
 	}
 	ctx, cancel := context.WithTimeout(x.request.Context(), passwordQueueTime)
@@ -83,7 +83,7 @@ func (x *exchange) verify(name, password string) (bool, error) {
 	who := asker{x.route.entry.Namespace, x.route.id, cmp.Or(customer(x.client), netip.IPv4Unspecified())}
 	for _, c := range tried {
 		err := x.proxy.passwords.inTurn(ctx, who, func() {
-			if !x.hungUp() && !remembered() && matches(c.hash, password) && len(own) > 0 { // a browser sends many requests at once
+			if !x.hungUp() && !remembered() && matches(c.hash, password) && len(own) > 0 { // a parallel request may have verified the password meanwhile
 				c.right.Store(new(quick))
 			}
 		})
@@ -99,20 +99,20 @@ func (x *exchange) verify(name, password string) (bool, error) {
 	return false, nil
 }
 
-// asker names a queue for password checks: that of a route's client, or with fewer fields that of the route, of the
-// namespace, or of all.
+// asker identifies a queue for password checks. With all fields set, it is one client's queue on a route. With fewer, it is the
+// route's, the namespace's or the global queue.
 type asker struct {
 	namespace string
 	route     uint64
 	client    netip.Addr
 }
 
-// passwords gives out the turns to compute a hash. Only the first few of each queue stand in the next wider one, so
-// clients take turns within a route, routes within a namespace, and namespaces among each other.
+// passwords schedules password hashing fairly, with nested queues. Only the first few requests of each queue enter the next
+// wider one, so clients take turns within a route, routes within a namespace, and namespaces among each other.
 type passwords struct {
 	salt string
-	// width leaves half of the processors to other requests. All namespaces together get one more, so that none waits
-	// for a single other's slow hash.
+	// width limits concurrent hashes to half of the processors. The global queue gets one more slot, so that a single namespace
+	// cannot block the others with slow hashes.
 	width int
 
 	mu     sync.Mutex
@@ -128,7 +128,7 @@ func newPasswords() *passwords {
 	return &passwords{salt: rand.Text(), width: max(1, runtime.GOMAXPROCS(0)/2), queues: map[asker]*passwordQueue{}}
 }
 
-// inTurn calls work, unless ctx ends first.
+// inTurn waits for a hashing slot and calls work, unless ctx ends first.
 func (p *passwords) inTurn(ctx context.Context, who asker, work func()) error {
 	for _, key := range []asker{who, {namespace: who.namespace, route: who.route}, {namespace: who.namespace}, {}} {
 		turns := p.count(key, 1)

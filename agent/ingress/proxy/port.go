@@ -16,9 +16,10 @@ import (
 
 const (
 	maxHeaderBytes = 64 << 10
-	// maxFrameBytes is the least that HTTP/2 allows. A frame's buffer is allocated as soon as its length is known.
+	// maxFrameBytes is the smallest frame size limit that HTTP/2 allows. It is kept small because a frame's buffer is allocated
+	// as soon as its length is known.
 	maxFrameBytes = 16 << 10
-	// clientIdleTime is longer than that of common load balancers, so that they are the ones to close.
+	// clientIdleTime is the idle timeout of client connections. It is longer than that of common load balancers, so that they close first.
 	clientIdleTime = 3 * time.Minute
 	// lingerTime is how long a closed port waits for another request on its kept connections, to answer it with
 	// "Connection: close". Closing them at once would fail the requests that are on their way.
@@ -46,7 +47,7 @@ func (p *Proxy) Serve(l net.Listener, secure bool) *Port {
 	port.server = http.Server{
 		Handler: http.HandlerFunc(port.handle), ConnState: port.track, ConnContext: withConn, ErrorLog: p.errors, Protocols: new(http.Protocols),
 		ReadHeaderTimeout: p.clientPatience, IdleTimeout: clientIdleTime, MaxHeaderBytes: maxHeaderBytes,
-		DisableGeneralOptionsHandler: true, // it would wait for a body without a limit
+		DisableGeneralOptionsHandler: true, // net/http's OPTIONS handler would wait indefinitely for a body
 		HTTP2:                        &http.HTTP2Config{MaxReadFrameSize: maxFrameBytes, MaxReceiveBufferPerConnection: uploadBufferBytes},
 	}
 	port.server.Protocols.SetHTTP1(true)
@@ -66,7 +67,7 @@ func (port *Port) Close() {
 	port.listener.Close()
 }
 
-// Withdraw closes a port for good, while Close also suits one that a successor has taken over.
+// Withdraw closes a port that will no longer be served. Use Close for a port that a new proxy process has taken over.
 func (port *Port) Withdraw() {
 	if port.secure {
 		port.proxy.httpsPort.CompareAndSwap(int32(port.number), 0)
@@ -90,7 +91,7 @@ func (port *Port) run() {
 	for port.expectsRequests(closed) {
 		time.Sleep(lingerTime / 20)
 	}
-	_ = port.server.Shutdown(context.Background()) // it could only report the closed listener
+	_ = port.server.Shutdown(context.Background()) // the only possible error is that the listener is already closed
 	port.upgrades.Wait()
 }
 

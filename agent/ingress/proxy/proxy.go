@@ -26,7 +26,7 @@ type Proxy struct {
 	clientPatience, bodyPatience time.Duration
 
 	table atomic.Pointer[table]
-	// httpsPort is 0 while none is open.
+	// httpsPort is the number of the open HTTPS port, or 0 if there is none.
 	httpsPort atomic.Int32
 	unrouted  meter
 	limiter   limiter
@@ -36,7 +36,7 @@ type Proxy struct {
 
 	// conns counts the clients' connections, and headers the bytes of their unfinished handshakes and headers.
 	conns, headers connPool
-	// headersInMemory also has the bytes of the connections that were shed, and have not ended yet.
+	// headersInMemory counts the header bytes in memory, including those of evicted connections that have not ended yet.
 	headersInMemory atomic.Int64
 	// These count the requests in flight.
 	byClient    shares[netip.Addr]
@@ -92,7 +92,7 @@ func (p *Proxy) Update(t *routing.Table) {
 	next := p.compile(old, t)
 	p.table.Store(next)
 	close(old.replaced)
-	// Only now, so that a request which finds its route empty also finds the new table.
+	// Empty the old routes only after publishing the new table, so that a request that finds its route empty can retry with the new table.
 	for key, r := range old.byKey {
 		if next.byKey[key] == nil {
 			p.leaving = slices.Concat(p.leaving, r.instances.set(nil), r.authServers.set(nil))

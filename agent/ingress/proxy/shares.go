@@ -8,13 +8,13 @@ import (
 	"sync/atomic"
 )
 
-// What the proxy takes on for each GiB of the machine. All of it together needs about half of that memory.
+// The proxy's limits per GiB of machine memory. With all limits reached, it uses about half of that memory.
 const (
 	connsPerGiB    = 6000
 	requestsPerGiB = 3000
 	// Headers with short names take up to 16 times their size once they are parsed.
 	headerBytesPerGiB = 4 << 20
-	// filesPerGiB has one for each connection, one for each request, and some to spare.
+	// filesPerGiB allows one file descriptor for each connection, one for each request, and some to spare.
 	filesPerGiB = 10_000
 )
 
@@ -23,12 +23,12 @@ const (
 	requestBytes = 64 << 10
 	// headerLineBytes is the memory of a header besides its text, in the request and its copies.
 	headerLineBytes = 256
-	// uploadBufferBytes is how much of its bodies an HTTP/2 connection takes before they are read.
+	// uploadBufferBytes is how much unread request body data an HTTP/2 connection buffers.
 	uploadBufferBytes = 1 << 20
-	// One client can get half of all places, and one namespace four fifths.
+	// With these factors (see shares), one client can get half of all request slots, and one namespace four fifths.
 	clientGreed    = 1
 	namespaceGreed = 4
-	// crowd is the number of goroutines from which the ends of answers count; see awaitDelivery.
+	// crowd is the goroutine count from which requests stay counted until their response is delivered; see awaitDelivery.
 	crowd = 2000
 )
 
@@ -44,8 +44,8 @@ func (p *Proxy) Fit(memory, files uint64) {
 	p.byNamespace.limit = p.byClient.limit
 }
 
-// shares divides places among parties. A party gets more only while it has less than greed times what is free, so
-// each leaves some for the next, and one that is alone can use most.
+// shares divides request slots among parties, which are clients or namespaces. A party gets more only while it holds fewer than
+// greed times the free slots. So each leaves some for others, and a lone party can still use a large part.
 type shares[Party comparable] struct {
 	limit, greed int64
 	used         atomic.Int64
@@ -54,7 +54,7 @@ type shares[Party comparable] struct {
 	byParty map[Party]int64
 }
 
-// claim is what a request has taken of shares. The zero value stands for nothing.
+// claim records the slots that a request has taken from shares. The zero value holds none.
 type claim[Party comparable] struct {
 	places int64
 	party  Party
@@ -123,7 +123,7 @@ func (x *exchange) refuseCrowded(kind, name string) bool {
 		kind, name, "limit_of_all", x.proxy.byClient.limit)
 	if x.request.ProtoMajor == 1 {
 		x.Header().Set("Connection", "close")
-	} else if x.ofClient.places == 0 { // an answer would take memory for as long as the client does not read it
+	} else if x.ofClient.places == 0 { // abort, because a response would hold memory until the client reads it
 		x.status = http.StatusServiceUnavailable
 		panic(http.ErrAbortHandler)
 	}
@@ -137,7 +137,7 @@ func (x *exchange) awaitDelivery() {
 	if x.request.ProtoMajor == 1 || x.ofClient.places <= 1 && runtime.NumGoroutine() < crowd {
 		return
 	}
-	if x.sent > 0 || x.Header()["Grpc-Status"] == nil { // an error of gRPC must be one frame
+	if x.sent > 0 || x.Header()["Grpc-Status"] == nil { // do not flush a gRPC error, which must be sent as a single frame
 		_ = http.NewResponseController(x.ResponseWriter).Flush() // it fails if the client has left
 	}
 }

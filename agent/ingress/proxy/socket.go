@@ -16,7 +16,7 @@ const (
 	retrySilence = 5 * time.Second
 	// probePause is the time between the probes of a connection on which nothing is sent.
 	probePause = 2 * time.Second
-	// maxProbes leaves it to watchSilence to give up.
+	// maxProbes is the TCP keep-alive count. It is high, so that watchSilence gives up before the kernel does.
 	maxProbes = 30
 )
 
@@ -42,8 +42,8 @@ func silenceOf(conn net.Conn) (silence time.Duration, err error) {
 	return silence, err
 }
 
-// unanswered ignores a single probe, and data that was just sent: the answer may be on its way, and a closed window
-// is probed only rarely.
+// unanswered returns how long the peer has failed to acknowledge. It ignores a single probe and data that was just sent,
+// because the acknowledgement may be on its way, and a closed TCP window is probed only rarely.
 func unanswered(info *unix.TCPInfo) time.Duration {
 	const roundTripMillis = 500
 	heard := min(info.Last_ack_recv, info.Last_data_recv)
@@ -54,12 +54,12 @@ func unanswered(info *unix.TCPInfo) time.Duration {
 	return 0
 }
 
-// watchSilence closes a connection once its other end has vanished. It ends after the connection.
+// watchSilence closes a connection once its peer has stopped responding. It stops watching after the connection is closed.
 func watchSilence(conn *net.TCPConn) {
 	time.AfterFunc(retrySilence, func() {
 		silence, err := silenceOf(conn)
 		if silence >= maxSilence {
-			_ = conn.SetLinger(0) // so that a request which has failed does not arrive after all
+			_ = conn.SetLinger(0) // discard unsent data, so that a failed request is not delivered later
 			conn.Close()
 		} else if err == nil {
 			watchSilence(conn)

@@ -24,7 +24,7 @@ const (
 	maxPasses  = 10
 )
 
-// checkRequest refuses what no route could serve. Like the other steps, it returns false if it has answered.
+// checkRequest rejects requests that no route could serve. Like the other steps, it returns false if it has sent a response.
 func (x *exchange) checkRequest() bool {
 	r := x.request
 	if r.Method == http.MethodConnect {
@@ -38,7 +38,7 @@ func (x *exchange) checkRequest() bool {
 		return x.refuse(http.StatusBadRequest, "The Host header is not a name with an optional port.")
 	}
 	x.host = model.CanonicalHost(host)
-	if !httpguts.ValidHeaderFieldName(r.Method) || strings.Contains(r.URL.RawQuery, " ") { // HTTP/2 lets these through
+	if !httpguts.ValidHeaderFieldName(r.Method) || strings.Contains(r.URL.RawQuery, " ") { // net/http does not validate these for HTTP/2
 		return x.refuse(http.StatusBadRequest, "The method or the query has a character that is not allowed.")
 	}
 	if len(r.URL.Path) > maxPathBytes {
@@ -133,7 +133,7 @@ func (x *exchange) checkScheme() bool {
 	if x.host == "" {
 		return x.refuse(http.StatusBadRequest, "This address is served only by HTTPS.")
 	}
-	// A client that used port 80 and arrived at another came through a forwarder, which will have port 443 too.
+	// If the client asked for port 80 but arrived at another port, it came through port forwarding, which presumably covers port 443 too.
 	forwarded := cmp.Or(x.hostPort, "80") == "80" && (x.port.number != 80 || x.trusted)
 	authority := x.host
 	if port != 0 && port != 443 && !forwarded {
@@ -143,8 +143,8 @@ func (x *exchange) checkScheme() bool {
 	return false
 }
 
-// redirects reports whether the host has a trusted certificate, or should have one. That of a catch-all route says
-// nothing about a name that it does not cover.
+// redirects reports whether to redirect to HTTPS: the host has a trusted certificate, or should have one. A catch-all route's
+// certificate counts only for the names that it covers.
 func (x *exchange) redirects() bool {
 	host := x.route.entry.Host
 	return host != model.AnyHost && x.table.Redirecting[host] || x.table.hasTrustedCertificate(x.host, x.began)
@@ -199,7 +199,7 @@ func (x *exchange) redirectTarget() string {
 		return r.To
 	}
 	to := joinPath(r.To, x.match.Rest)
-	if strings.HasPrefix(to, "//") { // a browser would take what follows for a host
+	if strings.HasPrefix(to, "//") { // a browser would read the text after // as a host name
 		to = "/" + strings.TrimLeft(to, "/")
 	}
 	return x.withQuery(to)

@@ -26,17 +26,17 @@ type table struct {
 	certificates map[string]*certificate
 	// accounts are shared by the routes that read one variable.
 	accounts map[*routing.Users]accounts
-	// replaced is closed when another table is in force.
+	// replaced is closed when a newer table replaces this one.
 	replaced chan struct{}
 }
 
-// route is an entry with what was derived from it. It is immutable.
+// route is a routing entry with the data derived from it. It is immutable.
 type route struct {
 	*model.Route
 	*routeState
 	sources
 	entry *routing.Entry
-	key   string // of its state
+	key   string // identifies the route's routeState
 	meter *meter
 
 	allow []netip.Prefix
@@ -53,12 +53,12 @@ type sources struct {
 	users                *routing.Users
 }
 
-// routeState is what a route keeps when its settings or instances change.
+// routeState is the state of a route that survives changes to its settings or instances.
 type routeState struct {
 	// id identifies the route in the limiter.
 	id                     uint64
 	instances, authServers balancer
-	// credit serves the weighted round robin among routes that match alike.
+	// credit is the counter for the weighted round robin among routes that match equally well.
 	credit int
 	// held counts the requests that wait for an instance, and wantedAt is when the agent was last asked for one.
 	held     atomic.Int64
@@ -73,7 +73,7 @@ func inRanges(ranges []netip.Prefix, address netip.Addr) bool {
 	return slices.ContainsFunc(ranges, func(r netip.Prefix) bool { return r.Contains(address) })
 }
 
-// compiler makes a table, and takes over from the old one what has not changed.
+// compiler builds a table, and reuses the unchanged parts of the previous one.
 type compiler struct {
 	*Proxy
 	old, next *table
@@ -143,7 +143,7 @@ func (c compiler) route(e *routing.Entry) *route {
 	labels := Labels{e.Namespace, e.JobID, e.Service, e.Host, r.Path}
 	r.meter = cmp.Or(c.next.meters[labels], c.old.meters[labels], &meter{Metrics: Metrics{Labels: labels, Serial: lastRouteID.Add(1)}})
 	for _, text := range r.Allow {
-		if allowed, err := model.ParseAddressRange(text); err == nil { // admission refuses others; they allow nobody
+		if allowed, err := model.ParseAddressRange(text); err == nil { // admission rejects invalid ranges; here they match nobody
 			r.allow = append(r.allow, allowed)
 		}
 	}
@@ -152,7 +152,7 @@ func (c compiler) route(e *routing.Entry) *route {
 	return r
 }
 
-// setAccounts keeps the accounts that have not changed, with the passwords that they remember.
+// setAccounts sets a route's accounts. It reuses unchanged ones, so that their cached password checks survive.
 func (c compiler) setAccounts(r *route) {
 	if r.BasicAuth == nil {
 		return
@@ -189,7 +189,7 @@ func (c compiler) instancesOf(r *route) []candidate {
 	return list
 }
 
-// authServersOf also sets the route's authURL.
+// authServersOf returns a route's authentication servers, and sets the route's authURL.
 func (c compiler) authServersOf(r *route) []candidate {
 	if r.ForwardAuth == nil {
 		return nil

@@ -15,10 +15,10 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 )
 
-// firstManager is the name under which the library gives away the fields of an object without managers.
+// firstManager is the manager to which the field manager library assigns the fields of an object without managedFields.
 const firstManager = "before-first-apply"
 
-// Manager is whoever writes an object.
+// Manager identifies the field manager that writes an object.
 type Manager struct {
 	Name, Subresource string
 	// Force takes the fields that other managers own.
@@ -105,7 +105,7 @@ func (r *Resource) readConfiguration(body []byte, m Manager) (*unstructured.Unst
 	return r.ownable(object, m.Subresource), nil
 }
 
-// ownable returns a tree without a status that the write cannot set.
+// ownable returns the fields that a write can own. It omits the status if the write cannot set it.
 func (r *Resource) ownable(object jsontree.Map, subresource string) *unstructured.Unstructured {
 	if !r.writesStatus(subresource) {
 		delete(object, "status")
@@ -133,8 +133,8 @@ func (r *Resource) effective(o Object) Object {
 	return o
 }
 
-// sameButForTimes finds an apply that only repeats what is stored in another form, such as stringData, and so must not
-// be a write.
+// sameButForTimes reports whether two objects are equal apart from their managedFields timestamps. It detects a no-op apply
+// that repeats stored values in another form, such as stringData.
 func (r *Resource) sameButForTimes(a, b Object) bool {
 	timeless := func(o Object) jsontree.Map {
 		object := treeOf(r.effective(o))
@@ -150,7 +150,7 @@ func (r *Resource) sameButForTimes(a, b Object) bool {
 	return reflect.DeepEqual(timeless(a), timeless(b))
 }
 
-// Track sets the managedFields of next after a write that is no apply, and returns next. current may be nil.
+// Track updates the managedFields of next for a write other than a server-side apply, and returns next. current may be nil.
 func (r *Resource) Track(current, next Object, m Manager) Object {
 	if current == nil {
 		current = r.New()

@@ -25,7 +25,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
-// Groups that the front treats specially.
+// API groups that get special handling.
 const (
 	Extensions = "apiextensions.k8s.io"
 	Metrics    = "metrics.k8s.io"

@@ -25,9 +25,10 @@ import (
 const maxFindings = 100
 
 const (
-	// maxProtobufFields bounds the strings and messages of a body. One of two bytes may stand for a structure of hundreds.
+	// maxProtobufFields limits the strings and messages in a protobuf body, because a two-byte field can decode to a struct of
+	// hundreds of bytes.
 	maxProtobufFields = 100_000
-	// protobufLevels is more than any kind has.
+	// protobufLevels is the maximum nesting depth. No kind nests that deeply.
 	protobufLevels = 32
 )
 
@@ -43,7 +44,7 @@ func unsupported(format string, args ...any) error {
 	return failure(http.StatusUnsupportedMediaType, metav1.StatusReasonUnsupportedMediaType, format, args...)
 }
 
-// isProtobuf tells the two encodings of a body apart, and refuses any other.
+// isProtobuf reports whether a body is protobuf rather than JSON. Any other encoding is an error.
 func isProtobuf(contentType string) (bool, error) {
 	media, _, _ := mime.ParseMediaType(contentType)
 	if contentType == "" || media == runtime.ContentTypeJSON || media == runtime.ContentTypeProtobuf {
@@ -71,7 +72,7 @@ func (r *Resource) Decode(contentType string, body []byte) (o Object, strict []s
 	return o, strict, nil
 }
 
-// checkKind accepts an object that does not say what it is.
+// checkKind checks that an object's apiVersion and kind match the resource. Missing ones are accepted.
 func (r *Resource) checkKind(t metav1.TypeMeta) error {
 	if t.Kind != "" && t.Kind != r.Kind {
 		return fmt.Errorf("its kind is %q", t.Kind)
@@ -160,8 +161,8 @@ func (r *Resource) decodeProtobuf(body []byte) (Object, error) {
 	return o, jsontree.Measure(jsontree.Of(o), r.goType())
 }
 
-// countFields counts the strings and messages in a message. It takes each for a message, and is at least as lenient as
-// the decoder, so it may count too many but never too few.
+// countFields counts the strings and messages in a protobuf message. It tries to parse every string as a message, and is at
+// least as lenient as the decoder, so it may overcount but never undercounts.
 func countFields(message []byte, levels int) (n int) {
 	varint := func() (value uint64) {
 		for shift, more := 0, true; more && len(message) > 0; shift += 7 {
@@ -197,7 +198,8 @@ func countFields(message []byte, levels int) (n int) {
 	return n
 }
 
-// hasHugeQuantity looks at everything that could be a quantity, which is a message whose only field is a string.
+// hasHugeQuantity reports whether a protobuf message contains a quantity that would be slow to parse. It checks every message
+// whose only field is a string.
 func hasHugeQuantity(message []byte) bool {
 	const firstString, enough = 0x0a, 200
 	for i, c := range message {

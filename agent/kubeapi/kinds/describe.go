@@ -24,7 +24,7 @@ func OpenAPIV3(resources []*Resource) ([]byte, error) {
 	return openapi.V3(described, schemas)
 }
 
-// OpenAPIV2 returns the protobuf that kubectl and Helm ask for beside version 3. They need no resource in it.
+// OpenAPIV2 returns the OpenAPI v2 protobuf that kubectl and Helm request in addition to v3. They do not need it to describe any resource.
 func OpenAPIV2([]*Resource) (protobuf []byte, err error) { return openapi.V2(), nil }
 
 // describe adds the resource's schema, and returns its name.

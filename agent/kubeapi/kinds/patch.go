@@ -93,7 +93,7 @@ func (r *Resource) mergeStrategically(object, patch jsontree.Map) (data []byte, 
 	if jsontree.LongestList(patch) > jsontree.MaxMergedItems {
 		return nil, tooLarge("a list of the patch has more than %d items", jsontree.MaxMergedItems)
 	}
-	// The library compares merge keys without looking at their types.
+	// Recover from panics, because the library compares merge keys without checking their types.
 	defer func() {
 		if recover() != nil {
 			err = badRequest("the strategic patch is malformed: check its directives and the keys of its lists")

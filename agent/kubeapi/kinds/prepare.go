@@ -22,8 +22,8 @@ import (
 // Prepare makes next ready to be stored, in place, and validates it. current is what clients saw before, or nil.
 // subresource is "" or "status".
 //
-// It gives next the metadata of current that only the server writes. A fault that
-// current has too is let through, so that an object from steppe apply or from an earlier schema can still be changed.
+// It copies the server-managed metadata from current to next. Validation errors that current already has are ignored, so that
+// an object from steppe apply or from an earlier schema can still be changed.
 func (r *Resource) Prepare(next, current Object, subresource string) (warnings []string, err error) {
 	errs := r.inherit(next, current)
 	r.confine(next, current, subresource)
@@ -39,7 +39,7 @@ func (r *Resource) Prepare(next, current Object, subresource string) (warnings [
 		}
 	}
 	faults := r.faults(next)
-	// A list that was cut short may hide a new fault behind the old ones.
+	// Ignore existing errors only if the list is complete, because a truncated list may hide a new error.
 	if current != nil && len(faults) > 0 && len(faults) < custom.MaxFaults {
 		known := map[string]bool{}
 		for _, fault := range r.faults(current) {
@@ -68,7 +68,7 @@ func GenerateName(o Object) {
 	}
 }
 
-// inherit settles the metadata that a client cannot choose.
+// inherit sets the server-managed metadata, which a client cannot choose.
 func (r *Resource) inherit(next, current Object) (errs field.ErrorList) {
 	next.GetObjectKind().SetGroupVersionKind(r.GroupVersionKind())
 	if !r.Namespaced {
@@ -93,7 +93,8 @@ func (r *Resource) inherit(next, current Object) (errs field.ErrorList) {
 	return errs
 }
 
-// confine undoes what a write may not change: all but the status through that subresource, and otherwise the status.
+// confine reverts the changes that a write may not make. A write to the status subresource may change only the status, and
+// other writes everything but the status.
 func (r *Resource) confine(next, current Object, subresource string) {
 	u, isUnstructured := next.(*unstructured.Unstructured)
 	switch {
@@ -120,9 +121,9 @@ func (r *Resource) confine(next, current Object, subresource string) {
 	}
 }
 
-// faults returns what is wrong with an object by itself.
+// faults validates an object, without comparing it to its previous version.
 func (r *Resource) faults(o Object) field.ErrorList {
-	// Steppe has its own rule for the names of namespaces, and Track mends the managers.
+	// Leave out the namespace, for which Steppe has its own naming rule, and managedFields, which Track repairs.
 	meta := &metav1.ObjectMeta{
 		Name: o.GetName(), Labels: o.GetLabels(), Annotations: o.GetAnnotations(), OwnerReferences: o.GetOwnerReferences(), Finalizers: o.GetFinalizers(),
 	}

@@ -23,7 +23,7 @@ type Object interface {
 	runtime.Object
 }
 
-// Role says what becomes of a resource's objects.
+// Role says how Steppe treats a resource's objects.
 type Role uint8
 
 // The roles.
@@ -36,12 +36,12 @@ const (
 	Inert
 	// Derived objects are views of the cluster's state, and cannot be created.
 	Derived
-	// Review objects are questions: creating one answers it.
+	// Review objects, such as access reviews, are not stored: creating one returns its result.
 	Review
 )
 
-// Resource is one version of a kind, as the API serves it. One that is written as a literal stands for a kind that
-// is not served: its objects may have any fields, and their managers do not change.
+// Resource is one version of a kind, as the API serves it. A Resource that is built as a plain struct literal stands for a kind
+// that is not served: its objects may have any fields, and their managedFields do not change.
 type Resource struct {
 	Group, Version, Kind   string
 	Plural, Singular       string
@@ -56,9 +56,9 @@ type Resource struct {
 	Custom *Custom
 
 	empty    func() Object         // nil for a kind without a Go type
-	declared func() *custom.Schema // of no use for a kind with a Go type
+	declared func() *custom.Schema // unused for a kind with a Go type
 	merger   func() (managedfields.TypeConverter, error)
-	versions []*Resource // all that are served of the kind, if there are several
+	versions []*Resource // all served versions of the kind, if there are several
 }
 
 // Custom has what a CustomResourceDefinition says about one version.
@@ -74,7 +74,7 @@ type Custom struct {
 // Column is an additional printer column.
 type Column = custom.Column
 
-// GroupVersionKind returns what an object's apiVersion and kind say.
+// GroupVersionKind returns the group, version and kind of the resource's objects.
 func (r *Resource) GroupVersionKind() schema.GroupVersionKind {
 	return schema.GroupVersionKind{Group: r.Group, Version: r.Version, Kind: r.Kind}
 }

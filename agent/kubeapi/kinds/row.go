@@ -18,7 +18,7 @@ import (
 // revisionAnnotation is derived from a Deployment's revisions.
 const revisionAnnotation = "deployment.kubernetes.io/revision"
 
-// Record is what is kept of an object.
+// Record is the stored form of an object.
 type Record struct {
 	// Row has its Key, Manifest, Managers, Owners and Finalizers.
 	Row kube.Object
@@ -28,10 +28,10 @@ type Record struct {
 	LastApplied string
 }
 
-// Row returns what is to be stored of a prepared object, and does not change that. old is the stored row, or nil.
+// Row returns the record to store for a prepared object, without modifying the object. old is the stored row, or nil.
 //
-// It is the inverse of Show. The manifest keeps its form wherever next has not changed what Show made of it, and
-// gains no field that equals its default. A new object keeps the defaults that it spells out.
+// It is the inverse of Show. Fields that the client has not changed keep their stored form, and fields that equal their
+// defaults are not added. A new object keeps the defaults that it sets explicitly.
 func (r *Resource) Row(next Object, old *kube.Object) (s Record, err error) {
 	s.Row = kube.Object{Key: r.Key(next.GetNamespace(), next.GetName()), Finalizers: slices.Clone(next.GetFinalizers())}
 	if owners := next.GetOwnerReferences(); len(owners) > 0 {
@@ -127,7 +127,7 @@ func (r *Resource) manifest(next Object, old *kube.Object) (jsontree.Map, error)
 	}
 	keepFixedSpec(next, shown)
 	before, after := r.content(shown), r.content(next)
-	// Annotations may hold fields of an older form, so that form cannot outlast them.
+	// An older API version may keep fields in annotations, so upgrade the manifest before its annotations are removed.
 	lostAnnotations := jsontree.At(before, "metadata", "annotations") != nil && jsontree.At(after, "metadata", "annotations") == nil
 	if upgrade := r.upgrade(); upgrade != nil && (lostAnnotations || !reflect.DeepEqual(before["spec"], after["spec"])) {
 		upgrade(written)
@@ -143,8 +143,8 @@ func (r *Resource) manifest(next Object, old *kube.Object) (jsontree.Map, error)
 	return manifest, nil
 }
 
-// keepFixedSpec takes from the stored object what Prepare lets nobody change. Views add to those fields, such as a
-// pod's node, and that must not reach the manifest.
+// keepFixedSpec copies the immutable fields from the stored object. Clients see derived values in them, such as a pod's node,
+// which must not be saved in the manifest.
 func keepFixedSpec(next, stored Object) {
 	switch o := next.(type) {
 	case *corev1.Pod:
@@ -158,7 +158,7 @@ func keepFixedSpec(next, stored Object) {
 	}
 }
 
-// restoreTemplate gives a rollback the template as it was written, so that it has the hash of its earlier revision.
+// restoreTemplate makes a rollback use the pod template exactly as it was first written, so that its hash matches the earlier revision.
 func restoreTemplate(manifest, template jsontree.Map, revisions []kube.Revision) {
 	for _, revision := range slices.Backward(revisions) {
 		if shown, err := Template(&revision); err == nil && reflect.DeepEqual(jsontree.Of(shown), template) {

@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// The rules here are those that Kubernetes has and the converter lacks.
+// This file has the validation rules that Kubernetes enforces and Steppe's converter does not.
 
 // selection returns the selector and the template of a workload of the group apps, and otherwise nil.
 func selection(o Object) (*metav1.LabelSelector, *corev1.PodTemplateSpec) {
@@ -56,7 +56,7 @@ func templateFaults(spec *field.Path, t *corev1.PodTemplateSpec) field.ErrorList
 	return append(metav1validation.ValidateLabels(t.Labels, path.Child("labels")), validation.ValidateAnnotations(t.Annotations, path.Child("annotations"))...)
 }
 
-// forbiddenChanges compares two objects that have their defaults. It may change both, and quotes no value.
+// forbiddenChanges reports changes to immutable fields between two defaulted objects. It may modify both, and its errors quote no value.
 func forbiddenChanges(next, current Object) (errs field.ErrorList) {
 	spec := field.NewPath("spec")
 	fixed := func(path *field.Path, a, b any, detail string) {

@@ -47,7 +47,7 @@ func (r *Resource) Show(row *kube.Object) (Object, error) {
 	if len(row.Owners) > 0 {
 		o.SetOwnerReferences(seq.Map(row.Owners, ownerReference))
 	}
-	r.fill(o) // Prepare refuses an object that is too large for its defaults
+	r.fill(o) // the defaults fit, because Prepare has checked the size
 	return o, nil
 }
 
@@ -74,9 +74,9 @@ func (r *Resource) read(manifest []byte) (Object, error) {
 	return r.from(object)
 }
 
-// readExact is the quick way to read. It fails for a manifest that needs any of its values changed.
+// readExact is the fast path of read. It fails if any of the manifest's values needs converting.
 func readExact(manifest []byte, into any) bool {
-	// These take numbers and names, so a number in quotes would pass for a name.
+	// These fields are int-or-string, so a quoted number would be mistaken for a name.
 	for _, key := range []string{`ort":"`, `Surge":"`, `vailable":"`} {
 		for _, rest, found := bytes.Cut(manifest, []byte(key)); found; _, rest, found = bytes.Cut(rest, []byte(key)) {
 			if after := bytes.TrimLeft(rest, "0123456789"); len(after) < len(rest) && bytes.HasPrefix(after, []byte(`"`)) {
@@ -98,13 +98,13 @@ func (r *Resource) upgrade() func(jsontree.Map) {
 	return nil
 }
 
-// from makes an object in r's version of a tree in any version, which it uses up.
+// from converts a tree of any version to an object in r's version. The tree must not be used afterwards.
 func (r *Resource) from(object jsontree.Map) (Object, error) {
 	if upgrade := r.upgrade(); upgrade != nil {
 		upgrade(object)
 	}
 	if r.is(autoscalerKind) && r.Version == "v1" {
-		// The annotations must not get the strings of a loose manifest.
+		// Decode into the Go type first, so that numbers written as strings do not end up in the annotations.
 		newest := new(autoscalingv2.HorizontalPodAutoscaler)
 		if err := jsontree.Into(object, newest); err != nil {
 			return nil, err
@@ -130,7 +130,7 @@ func (r *Resource) from(object jsontree.Map) (Object, error) {
 	return &unstructured.Unstructured{Object: object}, nil
 }
 
-// tightenGateway restores the numbers of the Gateway API, which has no Go types here, and removes nulls.
+// tightenGateway converts the numeric fields of Gateway API objects from strings to numbers, and removes nulls. That API has no Go types here.
 func tightenGateway(value any) {
 	for _, item := range jsontree.Items(value) {
 		tightenGateway(item)

@@ -12,7 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 )
 
-// binaryMark stands in a manifest for a value that is not UTF-8.
+// binaryMark is the placeholder in a manifest for a value that is not UTF-8.
 const binaryMark = "/w=="
 
 func mergeStringData(o Object) {
@@ -61,7 +61,7 @@ func valuesOf(o Object) map[string][]byte {
 	return values
 }
 
-// splitValues returns the items of the variable of a ConfigMap or Secret, and what its manifest has instead.
+// splitValues splits a ConfigMap or Secret into the items for its variable, and the placeholders for its manifest.
 func splitValues(o Object) (items map[string]string, marks jsontree.Map) {
 	items, marks = map[string]string{}, jsontree.Map{}
 	for key, value := range valuesOf(o) {

@@ -18,20 +18,20 @@ import (
 	"github.com/steppe-project/steppe/internal/kubestatus"
 )
 
-// The transport buffers megabytes for each stream, which many slow watches would fill. So for a GET, the client agent
-// sends an empty message at the start, and one for each creditBytes that it has passed on. Once the server has seen
-// one, it keeps within windowCredits of them. Older agents send none, and ignore them.
+// The transport buffers megabytes for each stream, which many slow watches would fill. So GET requests use credit-based flow
+// control. The client agent sends an empty message as a credit at the start, and after every creditBytes that it has passed on.
+// Once the server has seen a credit, it stays at most windowCredits ahead. Older agents neither send nor honor credits.
 const (
 	creditBytes   = 64 << 10
 	windowCredits = 8
 )
 
-// New returns a handler that has one of the servers answer. A request's context must have the caller's
-// rpc.Credential, and its body must be of a bounded size.
+// New returns a handler that relays requests to a server. A request's context must have the caller's rpc.Credential, and its
+// body must be of a bounded size.
 func New(servers rpc.Caller, log *slog.Logger) http.Handler {
 	return &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
-			r.Out.URL.RawQuery = r.In.URL.RawQuery // the server judges what does not parse
+			r.Out.URL.RawQuery = r.In.URL.RawQuery // pass malformed parameters on too, for the server to handle
 			r.Out.Header.Del("Expect")             // the body is sent at once
 		},
 		Transport:    transport{servers},
@@ -89,7 +89,7 @@ type body struct {
 	io.WriteCloser
 }
 
-// conn is either end of a stream as bytes.
+// conn adapts either end of an RPC stream to a byte stream.
 type conn struct {
 	stream *rpc.Stream[msg.RelayData, msg.RelayData]
 	unread []byte

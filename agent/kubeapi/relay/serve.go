@@ -28,7 +28,7 @@ func Serve(ctx context.Context, st *rpc.Stream[msg.RelayData, msg.RelayData], fr
 	case front == nil:
 		return model.Errorf(model.CodeUnavailable, "this server does not offer the Kubernetes API")
 	}
-	// Of all that ctx says about the caller, only the credential may reach the front.
+	// Pass on only the credential. The rest of ctx describes the relaying agent, and must not reach the API handler.
 	credential := rpc.CredentialOf(ctx)
 	base, cancel := context.WithCancel(rpc.WithCredential(context.Background(), credential))
 	defer cancel()
@@ -46,18 +46,18 @@ func Serve(ctx context.Context, st *rpc.Stream[msg.RelayData, msg.RelayData], fr
 	near, far := net.Pipe()
 	defer near.Close()
 	defer context.AfterFunc(ctx, func() { _ = near.Close() })()
-	_ = srv.Serve(&listener{conn: far}) // it returns at once, and the connection is served on
+	_ = srv.Serve(&listener{conn: far}) // returns at once, while the connection is served in the background
 	c := &conn{stream: st, unread: first.Data}
 	c.window = &window{ctx: ctx, to: c, credited: make(chan struct{}, 1)}
 	go func() { // ends with the stream
 		_, _ = io.Copy(near, c)
 		_ = near.Close()
 	}()
-	_, _ = io.Copy(c.window, near) // a caller that is still there sees from HTTP whether the answer is whole
+	_, _ = io.Copy(c.window, near) // the caller detects a truncated response from the HTTP framing
 	return ctx.Err()
 }
 
-// window holds an answer back while the client agent has enough of it.
+// window implements flow control: it blocks a response until the client agent sends more credits.
 type window struct {
 	ctx      context.Context
 	to       io.Writer
@@ -87,7 +87,7 @@ func (w *window) Write(p []byte) (int, error) {
 	return w.to.Write(p)
 }
 
-// listener has one connection.
+// listener is a net.Listener that yields a single connection.
 type listener struct{ conn net.Conn }
 
 // Accept implements net.Listener.

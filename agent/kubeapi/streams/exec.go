@@ -47,7 +47,7 @@ type channels interface {
 	// listen begins to pass the client's input to take, one call at a time. It must be called once.
 	listen(take func(*msg.ExecInput))
 	write(channel byte, data []byte) error
-	// finish says that nothing more comes. The client then hangs up.
+	// finish signals the end of the output. The client then disconnects.
 	finish() error
 }
 

@@ -29,7 +29,8 @@ type forwarder struct {
 	lost func()
 
 	mu sync.Mutex
-	// open has the connections by the client's ID for them. A channel takes the stream of data, and is nil afterwards.
+	// open holds the forwarded connections by the client's request ID. Each channel receives the connection's data stream, and
+	// is then set to nil.
 	open map[string]chan *spdystream.Stream
 }
 
@@ -95,19 +96,19 @@ func (f *forwarder) serve(id string, errs *spdystream.Stream, waiting chan *spdy
 	f.mu.Lock()
 	delete(f.open, id)
 	f.mu.Unlock()
-	if len(waiting) > 0 { // it came too late
+	if len(waiting) > 0 { // the data stream arrived too late
 		data = <-waiting
 	}
 	for _, s := range []*spdystream.Stream{data, errs} {
 		if s != nil {
-			_ = s.Close() // the client may have done either already
+			_ = s.Close() // the client may have closed or reset the stream already
 			_ = s.Reset()
 		}
 	}
 }
 
-// connect joins a stream to the port that it names. It fails only if no connection came about, because kubectl
-// answers an error by dropping all of its other connections.
+// connect forwards a stream to the port that it names. It returns an error only if connecting fails, because kubectl reacts to
+// any error by dropping all of its other connections.
 func (f *forwarder) connect(ctx context.Context, data *spdystream.Stream) error {
 	st, err := f.dial(ctx, data.Headers().Get("port"))
 	if err != nil {

@@ -21,7 +21,7 @@ const stampFormat = "2006-01-02T15:04:05.000000000Z07:00"
 // unset is the value of a number that the request leaves out.
 const unset = -1
 
-// errEnough ends the reading of output that has more than was asked for.
+// errEnough stops reading once the requested output has been read.
 var errEnough = errors.New("enough output")
 
 // selection is the part of a task's output that a request wants.
@@ -56,12 +56,12 @@ func (q *request) log() error {
 		return out.frame(f)
 	})
 	if err != nil && began {
-		panic(http.ErrAbortHandler) // so that the client does not take the part for the whole
+		panic(http.ErrAbortHandler) // abort, so that the client notices that the log is incomplete
 	}
 	return err
 }
 
-// number reads a parameter that must be at least least.
+// number parses an integer parameter, and rejects values below the given minimum.
 func (q *request) number(name string, least int64) (int64, error) {
 	if !q.params.Has(name) {
 		return unset, nil
@@ -133,7 +133,7 @@ func (q *request) since() (int64, error) {
 func (q *request) selectRun(sel *selection, c container) error {
 	begins := runBegins(c.state)
 	back := 0
-	// While a container waits for its restart, the run that has ended is the previous one too.
+	// While a container waits for its restart, "previous" means the run that has just ended.
 	if q.flag("previous") && c.state.State != model.TaskPending {
 		back = 1
 	}
@@ -211,7 +211,7 @@ func (q *request) output(ctx context.Context, sel *selection, take func(*msg.Out
 	if err := ended(st.Send(new(sel.OutputRequest))); err != nil {
 		return err
 	}
-	_ = st.CloseSend() // Recv tells of a stream that broke
+	_ = st.CloseSend() // Recv reports a broken stream
 	for {
 		f, err := st.Recv()
 		if errors.Is(err, io.EOF) {
@@ -229,7 +229,7 @@ func (q *request) output(ctx context.Context, sel *selection, take func(*msg.Out
 	}
 }
 
-// before returns f without what was written from until on.
+// before returns the part of f that was written before the time until.
 func before(f *msg.OutputFrame, until int64) *msg.OutputFrame {
 	for i, c := range f.Chunks {
 		if c.Time >= until {
@@ -243,8 +243,8 @@ func before(f *msg.OutputFrame, until int64) *msg.OutputFrame {
 type logWriter struct {
 	w       http.ResponseWriter
 	stamps  bool
-	skip    int64 // lines
-	room    int64 // bytes, or unset
+	skip    int64 // lines still to skip
+	room    int64 // bytes that may still be written, or unset for no limit
 	midLine bool
 }
 

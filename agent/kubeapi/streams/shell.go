@@ -10,8 +10,8 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 )
 
-// shellOf returns the shell that a container with a terminal runs, or "" if it runs anything else. Without a command
-// that is taken to be sh, as in the images that people start with kubectl run -it.
+// shellOf returns the shell that a container with a terminal runs, or "" if it runs anything else. A container without a
+// command is assumed to run sh, like the images typically used with kubectl run -it.
 func shellOf(c *corev1.Container) string {
 	switch command := slices.Concat(c.Command, c.Args); {
 	case !c.Stdin || !c.TTY || len(command) > 1:
@@ -23,8 +23,8 @@ func shellOf(c *corev1.Container) string {
 	return ""
 }
 
-// attachShell stands in for attaching to a container's shell, whose input cannot be reached, with a second shell in
-// that container. Other commands are not run twice, because that may do harm.
+// attachShell emulates attaching to a container's shell by starting a second shell, because a task's stdin cannot be reached.
+// Other commands are not run twice, because that may do harm.
 func (q *request) attachShell(c container, spec *corev1.Container) error {
 	start := &msg.ExecStart{QueryOptions: q.options(), AllocID: q.pod.Alloc.ID, Task: c.task, Command: []string{shellOf(spec)}, TTY: true}
 	return q.upgrade(func(s *session) (int, error) {

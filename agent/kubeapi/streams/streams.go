@@ -25,7 +25,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Pod is what a request is about.
+// Pod is the pod that a request refers to.
 type Pod struct {
 	Object *corev1.Pod
 	// Alloc is nil if the pod has none yet.
@@ -68,7 +68,7 @@ func (q *request) serve(subresource string) error {
 
 func bad(format string, args ...any) error { return model.Errorf(model.CodeInvalid, format, args...) }
 
-// failure words an error for clients.
+// failure converts an error to the form that Kubernetes clients expect.
 func failure(err error) metav1.Status {
 	s := metav1.Status{Status: metav1.StatusFailure, Message: err.Error()}
 	switch model.CodeOf(err) {
@@ -119,7 +119,7 @@ func (q *request) container() (container, error) {
 	return container{name: name, task: task.Name, state: q.pod.Alloc.TaskStates[task.Name]}, nil
 }
 
-// startedContainer is container for requests that need one that has run.
+// startedContainer is like container, but fails if the container has never run.
 func (q *request) startedContainer() (container, error) {
 	c, err := q.container()
 	if err != nil || c.state != nil && !c.state.StartedAt.IsZero() {
@@ -149,7 +149,7 @@ func ended(err error) error {
 const (
 	// pieceBytes is the most input in one message to a node.
 	pieceBytes = 32 << 10
-	// heartbeatEvery is how often a client is sent something that it ignores.
+	// heartbeatEvery is the interval of keep-alive messages to a client.
 	heartbeatEvery = 5 * time.Second
 )
 
@@ -171,7 +171,7 @@ func heartbeat(ctx context.Context, send func() error, lost func()) {
 	}
 }
 
-// readPieces passes what r has to take, until it ends. take may keep its argument.
+// readPieces reads r to its end, and calls take with each chunk. take may keep its argument.
 func readPieces(r io.Reader, take func([]byte)) {
 	buf := make([]byte, pieceBytes)
 	for {

@@ -14,10 +14,10 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 )
 
-// closeChannel is where a client of channelsV5 names a channel that it has closed.
+// closeChannel is the channel on which a channelsV5 client announces that it has closed another channel.
 const closeChannel = 255
 
-// chooseProtocol returns the first of ours that the client offers.
+// chooseProtocol returns the first supported protocol that the client offers.
 func chooseProtocol(offered, ours []string) (string, error) {
 	for _, p := range ours {
 		if slices.Contains(offered, p) {
@@ -37,7 +37,7 @@ func (q *request) websocket(ctx context.Context, protocols ...string) (*websocke
 	upgrader := websocket.Upgrader{
 		Subprotocols: []string{protocol}, WriteBufferSize: pieceBytes,
 		Error:       func(_ http.ResponseWriter, _ *http.Request, _ int, err error) { refusal = bad("no websocket: %v", err) },
-		CheckOrigin: func(*http.Request) bool { return true }, // the agent that took the request has checked it
+		CheckOrigin: func(*http.Request) bool { return true }, // the agent that received the request has checked its origin
 	}
 	conn, err := upgrader.Upgrade(q.w, q.r, nil)
 	if err != nil {
@@ -95,9 +95,9 @@ func (c *socketChannels) finish() error {
 	return c.conn.WriteControl(websocket.CloseMessage, websocket.FormatCloseMessage(websocket.CloseNormalClosure, ""), time.Time{})
 }
 
-// tunnel is the bytes of a websocket's messages as a connection.
+// tunnel adapts a websocket's messages to a net.Conn.
 type tunnel struct {
-	net.Conn // for all but reading and writing
+	net.Conn // provides all methods except Read and Write
 	socket   *websocket.Conn
 	message  io.Reader
 }

@@ -60,7 +60,7 @@ func initWord(p *corev1.Pod) string {
 	return ""
 }
 
-// podWord returns what the first container that does not run has to say, or else the pod's phase.
+// podWord returns a pod's status text: the reason of its first container that is not running, or else the pod's phase.
 func podWord(p *corev1.Pod) string {
 	if p.Status.Reason != "" {
 		return p.Status.Reason

@@ -132,7 +132,7 @@ func percent(n *int32) string {
 	return fmt.Sprintf("%d%%", *n)
 }
 
-// metricText puts a reading against its target.
+// metricText formats a metric as "current/target".
 func metricText(m autoscalingv2.MetricSpec, s autoscalingv2.MetricStatus) string {
 	var label string
 	var target autoscalingv2.MetricTarget
@@ -156,6 +156,6 @@ func metricText(m autoscalingv2.MetricSpec, s autoscalingv2.MetricStatus) string
 	case reading == nil:
 		return label + unknown + "/" + new(*wanted).String()
 	}
-	// String writes to its quantity, which other objects may share.
+	// Copy the quantities, because String modifies its receiver, which other objects may share.
 	return label + new(*reading).String() + "/" + new(*wanted).String()
 }

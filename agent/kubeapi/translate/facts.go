@@ -18,13 +18,13 @@ import (
 // imagePatience bounds asking the nodes for an image's ports, which are otherwise guessed.
 const imagePatience = time.Second
 
-// facts answers what a conversion asks about the cluster.
+// facts gives the converter information about the cluster.
 type facts struct {
 	*Translator
 	ctx       context.Context
 	namespace string
 	ports     map[string]*msg.Image
-	err       error // the first that may have misled the conversion
+	err       error // the first lookup error, which may have made the conversion wrong
 }
 
 func (f *facts) options() convert.Options {
@@ -64,7 +64,7 @@ func (f *facts) items(path string) map[string]string {
 	return keys
 }
 
-// exposed looks for an image on the nodes. It pulls none, since a client expects its answer at once.
+// exposed returns the ports that an image exposes, if a node has the image. It never pulls, because the client expects a prompt response.
 func (f *facts) exposed(ref string) (ports []int, known bool) {
 	image, asked := f.ports[ref]
 	if !asked {
@@ -90,7 +90,7 @@ func (f *facts) plugins() []*model.CSIPlugin {
 	if err == nil {
 		return out.Plugins
 	}
-	if model.CodeOf(err) != model.CodeDenied { // as under steppe apply, such a token's claims choose no plugin
+	if model.CodeOf(err) != model.CodeDenied { // as in steppe apply, a token that may not list plugins just sees none
 		f.err = cmp.Or(f.err, err)
 	}
 	return nil

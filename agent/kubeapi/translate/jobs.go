@@ -14,7 +14,7 @@ import (
 	"github.com/steppe-project/steppe/model/standing"
 )
 
-// workload adds what is to be written for one workload of the namespace.
+// workload adds the writes for one workload of the namespace to the request.
 func (t *translation) workload(w *kubernetes.Workload) error {
 	key, _ := kube.KeyOf(t.namespace, w.Kind, w.Name)
 	now := workload.State{Row: t.State.Object(key), Job: t.State.Job(t.namespace, w.After.ID)}
@@ -59,7 +59,8 @@ func (t *translation) register(d workload.Decision, have *model.Job) error {
 	if err := model.ProblemsError(jobcheck.Drivers(job, nil).Problems); err != nil {
 		return err
 	}
-	// Whoever deletes an object of the whole cluster has more rights than the namespace's users, too.
+	// The garbage collector, and a caller that deletes a cluster-scoped object, have more rights than the namespace's users.
+	// Their deletions must not give a job new volumes.
 	if t.Next == nil && (t.Unattended || t.Key.Namespace == "") {
 		if err := checkVolumes(job, have); err != nil {
 			return err
@@ -89,7 +90,7 @@ func (t *translation) register(d workload.Decision, have *model.Job) error {
 	return nil
 }
 
-// checkVolumes refuses a job that mounts or creates more than the one that it replaces, which may be nil.
+// checkVolumes refuses a job that mounts or creates volumes which the job that it replaces did not. The old job may be nil.
 func checkVolumes(job, have *model.Job) error {
 	for _, g := range job.TaskGroups {
 		for _, v := range g.VolumeRequests() {

@@ -33,11 +33,11 @@ const (
 	largeStoreBytes = 16 << 10
 )
 
-// ErrNewVolume refuses an unattended deletion. A workload whose claim is gone falls back to the host volume of that
-// name, which its author may have no right to.
+// ErrNewVolume refuses an automatic deletion that would give a job another volume. A workload whose claim is gone falls back to
+// the host volume of that name, which its author may not be allowed to use.
 var ErrNewVolume = errors.New("would get a volume that it does not have now")
 
-// Translator translates changes on one state, with the permissions of the caller of its context.
+// Translator translates changes against one snapshot, with the permissions of the caller in its context.
 type Translator struct {
 	State   *state.Snapshot
 	Servers rpc.Caller
@@ -69,7 +69,7 @@ func (r Refusal) Error() string { return strings.Join(seq.Map(r, noteText), "; "
 
 func noteText(n kubernetes.FieldNote) string { return strings.TrimPrefix(n.Field+": "+n.Text, ": ") }
 
-// translation is the work on one namespace.
+// translation is the state of translating a change for one namespace.
 type translation struct {
 	*Translator
 	Change
@@ -79,7 +79,7 @@ type translation struct {
 	warnings  []string
 }
 
-// Translate adds to a request what a change entails, apart from the object's own row and variable.
+// Translate adds the writes that a change causes to a request, apart from the object's own row and variable.
 func (t *Translator) Translate(ctx context.Context, c Change, request *msg.ObjectsWriteRequest) (warnings []string, err error) {
 	for _, namespace := range t.namespacesOf(c.Key) {
 		work := &translation{Translator: t, Change: c, namespace: namespace, request: request}
@@ -155,7 +155,7 @@ func (t *translation) warn(format string, args ...any) {
 
 // records returns the namespace's converted objects and the cluster's PersistentVolumes, oldest first.
 func (t *translation) records() []*model.Variable {
-	if t.Key.VariablePath() != "" && !t.mentioned(t.Key.Name) { // such as Helm's releases, which are written often
+	if t.Key.VariablePath() != "" && !t.mentioned(t.Key.Name) { // skip unreferenced ones, such as Helm's often-written release Secrets
 		if own := t.State.Object(t.Key); own != nil {
 			return []*model.Variable{own.Record()}
 		}
@@ -194,7 +194,7 @@ func (t *translation) mentioned(store string) bool {
 func (t *translation) remove(old *kube.Object) {
 	options := msg.WriteOptions{Namespace: t.namespace}
 	switch {
-	case t.Key.VariablePath() != "": // its author needs no right to jobs, so a job in its row means nothing
+	case t.Key.VariablePath() != "": // never purge a job for a ConfigMap or Secret, which needs no job permission
 	case old != nil && old.Job != "" && t.State.Job(t.namespace, old.Job) != nil:
 		t.request.Purge = append(t.request.Purge, msg.JobDeregisterRequest{WriteOptions: options, JobID: old.Job, Purge: true})
 		for launch := range t.State.JobsByParent(t.namespace, old.Job) {

@@ -43,7 +43,7 @@ func (r *Reader) deployment(w *workload, d *appsv1.Deployment) {
 	}
 }
 
-// mayBeUnavailable returns how many of its pods an available Deployment may lack. It never lacks all.
+// mayBeUnavailable returns how many pods a Deployment may lack while still counting as available. At least one pod is always required.
 func mayBeUnavailable(d *appsv1.Deployment) int32 {
 	if d.Spec.Strategy.Type == appsv1.RecreateDeploymentStrategyType {
 		return 0
@@ -73,7 +73,7 @@ func (r *Reader) progress(w *workload, want int32) (going bool, why obstacle) {
 	return true, obstacle{reason: "ReplicaSetUpdated", message: d.StatusDescription, since: d.CreateTime}
 }
 
-// trouble returns what holds up a workload of a kind that has no conditions of its own in Kubernetes, or nil.
+// trouble returns the problem that blocks a workload, or nil. It is for kinds that have no standard conditions in Kubernetes.
 func (r *Reader) trouble(w *workload, want int32) *obstacle {
 	if going, why := r.progress(w, want); !going {
 		return &why
@@ -96,7 +96,8 @@ func (r *Reader) statefulSet(w *workload, s *appsv1.StatefulSet) {
 		ObservedGeneration: w.observed(), Replicas: c.replicas, ReadyReplicas: c.ready, AvailableReplicas: c.available, UpdatedReplicas: c.updated,
 		CurrentReplicas: c.byHash[current].replicas, CurrentRevision: w.revisionName(current), UpdateRevision: w.revisionName(w.revision().Hash),
 	}
-	// Without a partition, clients compare only the revisions, which an update for a Service or a ConfigMap leaves alone.
+	// Without a partition, clients detect a rollout only by comparing revisions. An update that a Service or a ConfigMap has
+	// caused does not change the revision.
 	if current == w.revision().Hash && c.updated < c.replicas {
 		s.Status.CurrentRevision = ""
 	}
@@ -114,10 +115,10 @@ func (r *Reader) daemonSet(w *workload, s *appsv1.DaemonSet) {
 		NumberReady: c.ready, NumberAvailable: c.available, NumberUnavailable: want - c.available,
 	}
 	if w.job != nil && (w.job.Stop || !r.decided(w.job)) {
-		s.Status.ObservedGeneration = w.row.Generation - 1 // or clients would take no pods for all that are wanted
+		s.Status.ObservedGeneration = w.row.Generation - 1 // otherwise clients would see 0 of 0 pods as a finished rollout
 	}
 	if d := r.rollout(w); d != nil && d.Status == model.DeploymentSuccessful {
-		s.Status.UpdatedNumberScheduled = c.replicas // nodes that take no new work keep what they run
+		s.Status.UpdatedNumberScheduled = c.replicas // ineligible nodes keep their old pods, so count those as updated
 	}
 	if o := r.trouble(w, want); o != nil {
 		s.Status.Conditions = []appsv1.DaemonSetCondition{{
@@ -163,7 +164,7 @@ func (r *Reader) replicaSet(w *workload, s *appsv1.ReplicaSet) {
 	s.Status = replicaSetStatus(r.census(w).counts, w.observed(), r.obstacle(w))
 }
 
-// replicaSetStatus takes an obstacle that may be nil.
+// replicaSetStatus builds a ReplicaSet's status. The obstacle may be nil.
 func replicaSetStatus(c counts, observed int64, o *obstacle) appsv1.ReplicaSetStatus {
 	s := appsv1.ReplicaSetStatus{
 		ObservedGeneration: observed, Replicas: c.replicas, FullyLabeledReplicas: c.replicas, ReadyReplicas: c.ready, AvailableReplicas: c.available,

@@ -40,7 +40,7 @@ func autoscalerSource() source {
 	}
 }
 
-// autoscaler completes an autoscaler of either version.
+// autoscaler fills in the status of a HorizontalPodAutoscaler of either API version.
 func (r *Reader) autoscaler(o kinds.Object) {
 	row := r.snap.Object(kube.Key{Namespace: o.GetNamespace(), Group: kube.Autoscaling, Kind: "HorizontalPodAutoscaler", Name: o.GetName()})
 	s, index := r.autoscalerStatus(r.manifest(row).(*autoscalingv2.HorizontalPodAutoscaler))
@@ -97,7 +97,7 @@ func (r *Reader) autoscalerStatus(a *autoscalingv2.HorizontalPodAutoscaler) (s a
 	return s, c.index
 }
 
-// decision returns the autoscaler's last look at a workload, or nil.
+// decision returns the autoscaler's latest decision for a workload, or nil.
 func (r *Reader) decision(w *workload) (*autoscale.Status, error) {
 	if r.cfg.Servers == nil || r.leaderProblem != nil {
 		return nil, r.leaderProblem
@@ -171,7 +171,7 @@ func requested(g *model.TaskGroup, name corev1.ResourceName, task string) (sum i
 	return sum
 }
 
-// otherReading finds a metric by the name that the converter has made of its own, or else takes the ingress's requests.
+// otherReading finds a metric's reading under the name that the converter gave it, or else uses the ingress's request rate.
 func otherReading(readings []*autoscale.MetricStatus, name string, target autoscalingv2.MetricTarget) *autoscalingv2.MetricValueStatus {
 	plain := func(name string) string { return strings.TrimSuffix(sanitize(name, "", len(name)), "-per-second") }
 	i := slices.IndexFunc(readings, func(m *autoscale.MetricStatus) bool { return plain(m.Name) == plain(name) })

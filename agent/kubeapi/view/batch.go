@@ -50,7 +50,7 @@ func (r *Reader) writtenJob(w *workload) *batchv1.Job {
 		job.Annotations = with(template.Annotations, batchv1.CronJobScheduledTimestampAnnotation, time.Unix(slotOf(w.job), 0).UTC().Format(time.RFC3339))
 		job.OwnerReferences = r.workloadOf(w.row).asOwner()
 		job.Spec = *template.Spec.DeepCopy()
-		defaults.Fill(job) // among them the selector, and the labels that it finds
+		defaults.Fill(job) // the defaults include the selector and its matching labels
 		return job
 	})
 }
@@ -91,7 +91,7 @@ func (r *Reader) jobStatus(w *workload) batchv1.JobStatus {
 		s.StartTime = new(at(min(start, w.job.SubmitTime)))
 	}
 	var end int64
-	// What an earlier version has done counts only once the scheduler has decided not to do it again.
+	// The results of an earlier job version count only once the scheduler has decided not to run the job again.
 	settled := w.job != nil && w.job.Status == model.JobStatusDead
 	for _, a := range newest {
 		if succeeded(a) && (settled || a.JobVersion == w.job.Version) {

@@ -26,7 +26,8 @@ func budgetSource() source {
 
 func (w *workload) hasBudget() bool { return w.group() != nil && w.group().DisruptionBudget != nil }
 
-// budget shows what the jobs keep, which is less than the manifest says if that would hold up their updates.
+// budget fills in a PodDisruptionBudget from the budget that its jobs enforce. That is weaker than the manifest's if the
+// manifest's would block their updates.
 func (r *Reader) budget(b *policyv1.PodDisruptionBudget) {
 	s := policyv1.PodDisruptionBudgetStatus{ObservedGeneration: b.Generation}
 	selector, err := metav1.LabelSelectorAsSelector(b.Spec.Selector)

@@ -17,11 +17,11 @@ func (c *counts) add(other counts) {
 	c.updated += other.updated
 }
 
-// census is what a workload's allocations add up to.
+// census holds the pod counts of a workload.
 type census struct {
 	counts
 	byHash map[string]counts // by the hash of the pods' revision
-	// index is the highest of the job's rows. changed is when a pod last came or became ready, in Unix nanoseconds.
+	// index is the highest Raft index among the job's rows. changed is when a pod was last created or became ready, in Unix nanoseconds.
 	index   uint64
 	changed int64
 }
@@ -65,7 +65,7 @@ func (c *census) count(o *origin, a *model.Allocation) {
 		one.ready = 1
 		one.available = choose[int32](o.proven(a, since), 1, 0)
 	}
-	// The job's version counts, and not the revision: a Service or a ConfigMap's new key changes only the former.
+	// Compare job versions instead of revisions, because a Service or a new ConfigMap key changes only the job version.
 	if o.owner.current(o.job) {
 		one.updated = 1
 	}

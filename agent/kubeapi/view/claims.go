@@ -46,7 +46,8 @@ func claimSource() source {
 	}
 }
 
-// claim is always bound: its volume is made on first use, and Helm waits for claims that nothing uses yet.
+// claim shows a PersistentVolumeClaim as always bound. Its volume is created on first use, and Helm would otherwise wait for
+// claims that nothing uses yet.
 func (*Reader) claim(c *corev1.PersistentVolumeClaim) {
 	c.Spec.VolumeName = cmp.Or(c.Spec.VolumeName, c.Name)
 	c.Status = corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, AccessModes: c.Spec.AccessModes, Capacity: c.Spec.Resources.Requests}
@@ -101,7 +102,7 @@ func volumeSource() source {
 	}
 }
 
-// volume is bound if it names a claim, or a claim names it.
+// volume shows a PersistentVolume as bound if it names a claim, or a claim names it.
 func (r *Reader) volume(v *corev1.PersistentVolume) {
 	bound := v.Spec.ClaimRef != nil
 	for row := range r.snap.ObjectsOfKind("", claimKind, "") {

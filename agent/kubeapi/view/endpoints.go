@@ -124,7 +124,7 @@ func (*Reader) endpoints(o *corev1.Endpoints, _ *corev1.Service, backends []*bac
 	}
 }
 
-// endpointSlice has all instances, with the ports of the first: they differ only while a named port changes its number.
+// endpointSlice lists all instances with the ports of the first one. Their ports differ only while a named port is changing its number.
 func (*Reader) endpointSlice(o *discoveryv1.EndpointSlice, s *corev1.Service, backends []*backend) {
 	o.Labels = with(o.Labels, discoveryv1.LabelServiceName, s.Name, discoveryv1.LabelManagedBy, "steppe.io")
 	o.OwnerReferences = controlledBy("v1", "Service", s.Name, s.UID)

@@ -15,8 +15,8 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// A derived event is named after its subject, which is a pod, a workload or a node: SUBJECT.HASH. It lasts as long as
-// the row that tells of it. Its resourceVersion stays the same, so that a watch does not repeat it with each report.
+// A derived event is named SUBJECT.HASH, after its pod, workload or node. It exists as long as the row that it is derived from.
+// Its resourceVersion never changes, so that a watch does not repeat it with each status report.
 
 func eventSource() source {
 	return source{
@@ -83,7 +83,7 @@ func touchedEvents(e *entry, names *nameSet) {
 	}
 }
 
-// eventsOf returns the derived events of everything that has a name.
+// eventsOf returns the derived events of all objects with the given name.
 func (r *Reader) eventsOf(subject Name) []*corev1.Event {
 	return remember(&r.events, subject, func() []*corev1.Event {
 		var out []*corev1.Event
@@ -162,7 +162,7 @@ func (r *Reader) podEvents(a *model.Allocation) []*corev1.Event {
 	return out
 }
 
-// taskReason returns the reason of the event for a task's, or "" if it says nothing.
+// taskReason returns the Kubernetes event reason for a task event, or "" if the event is not worth showing.
 func taskReason(e *model.TaskEvent) (reason string, warning bool) {
 	switch e.Type {
 	case model.EventReceived:

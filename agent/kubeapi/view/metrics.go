@@ -20,7 +20,7 @@ func usageQuery(id Name) *msg.UsageQuery {
 	return &msg.UsageQuery{QueryOptions: msg.QueryOptions{Namespace: id.Namespace}, ID: id.Name, Window: usage.Window{Since: usage.Step, Points: 1}}
 }
 
-// measurement returns NodeMetrics or PodMetrics without their figures.
+// measurement returns a NodeMetrics or PodMetrics object without its usage values.
 func measurement(res *kinds.Resource, name Name, labels map[string]string, taken time.Time) *unstructured.Unstructured {
 	o := made(res, name, "", nanos(taken), 0).(*unstructured.Unstructured)
 	o.SetResourceVersion("")
@@ -30,7 +30,7 @@ func measurement(res *kinds.Resource, name Name, labels map[string]string, taken
 	return o
 }
 
-// usageOf counts a millicore for each MHz, as the converter does.
+// usageOf converts usage to Kubernetes quantities. One MHz counts as one millicore, as in the converter.
 func usageOf(f usage.Figures) map[string]any {
 	return map[string]any{
 		"cpu":    fmt.Sprintf("%.0fm", math.Ceil(f[usage.CPU.String()])),
@@ -91,7 +91,7 @@ func (r *Reader) instances(job Name) (map[string]*usage.Instance, error) {
 		return known, nil
 	}
 	out, err := msg.UsageGroups.Call(r.cfg.Context, r.cfg.Servers, usageQuery(job))
-	if model.CodeOf(err) == model.CodeNotFound { // it has just been purged
+	if model.CodeOf(err) == model.CodeNotFound { // the job has just been purged
 		out, err = &msg.UsageResponse{}, nil
 	}
 	if err != nil {

@@ -27,8 +27,8 @@ const (
 // nodeNames has the unique name of each node. It is never changed.
 type nodeNames struct{ byID, ids map[string]string }
 
-// names gives a repeated name to the node that came last, since that has usually replaced the others. These get a part
-// of their ID added.
+// names assigns each node a unique name. If several nodes share a name, the newest keeps it, since it has usually replaced the
+// others. The others get part of their ID appended.
 func (r *Reader) names() *nodeNames {
 	if r.nodeNames != nil {
 		return r.nodeNames
@@ -56,7 +56,7 @@ func (r *Reader) Node(name string) *model.Node {
 	return r.snap.Node(r.names().ids[name])
 }
 
-// host is what a pod shows of its node.
+// host holds the node details that appear in a pod.
 type host struct{ name, address string }
 
 func (r *Reader) hostOf(a *model.Allocation) host {
@@ -150,7 +150,7 @@ func (r *Reader) node(res *kinds.Resource, name Name) (kinds.Object, error) {
 	return o, nil
 }
 
-// knownSince returns the oldest time that a node's row has, because it does not have that of its creation.
+// knownSince returns the oldest timestamp in a node's row, as a substitute for its creation time, which is not stored.
 func knownSince(n *model.Node) int64 {
 	if len(n.Events) > 0 {
 		return nanos(n.Events[0].Timestamp)

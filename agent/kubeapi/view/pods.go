@@ -18,23 +18,25 @@ import (
 const (
 	// shortID is how much of an allocation's ID is in its pod's name.
 	shortID = 8
-	// maxPrefix leaves room for that in a host name. The converter cuts at the same place.
+	// maxPrefix limits the prefix of a pod's name, so that it fits in a host name together with the short ID. The converter
+	// truncates at the same length.
 	maxPrefix = 54
 	maxLabel  = 63
 )
 
-// origin is what the allocations of one group of one job version have in common.
+// origin holds the data that is shared by all allocations of one group of one job version.
 type origin struct {
 	job   *model.Job
 	group *model.TaskGroup
-	// present is the job's newest version, or nil if it was purged. owner is nil for the job of a job file.
+	// present is the job's newest version, or nil if it was purged. owner is nil if the job comes from a job file instead of a
+	// Kubernetes workload.
 	present  *model.Job
 	owner    *workload
 	revision *kube.Revision // nil if the owner has none
 	// prefix begins the pods' names, which end with their index if ordinal is set.
 	prefix  string
 	ordinal bool
-	// checks has the task of each check that decides on readiness, or "" if it is the group's.
+	// checks maps each readiness check to its task, or to "" for a check of the group.
 	checks map[string]string
 	base   *corev1.Pod // see basePod
 }
@@ -56,7 +58,7 @@ func (r *Reader) origin(a *model.Allocation) *origin {
 			o.owner = r.workloadOfJob(Name{job.Namespace, job.ID})
 		}
 		if w := o.owner; w != nil && len(w.row.Revisions) > 0 {
-			// A revision that changes nothing in the job is newer than the job's version.
+			// For a current job, use the newest revision. A lookup by index would miss a revision that did not change the job.
 			o.revision = choose(w.current(job), w.revision(), w.row.RevisionAt(job.JobModifyIndex))
 		}
 		o.checks = checksOf(o.group)
@@ -75,7 +77,7 @@ func (o *origin) setPrefix() {
 		text += "-" + o.group.Name
 	}
 	o.prefix = sanitize(text, ".", maxPrefix)
-	// So the pods of a deleted StatefulSet keep their names while they stop.
+	// Decide from the job itself, so that the pods of a deleted StatefulSet keep their names while they stop.
 	o.ordinal = o.group.Stateful != nil && len(o.job.TaskGroups) == 1 && o.prefix == o.job.ID
 }
 
@@ -99,7 +101,7 @@ func (o *origin) podUID(a *model.Allocation) types.UID {
 	return types.UID(a.ID)
 }
 
-// shows reports whether an allocation is a pod, unless a newer one has its name.
+// shows reports whether an allocation is shown as a pod. A newer allocation with the same pod name can still hide it.
 func (o *origin) shows(a *model.Allocation) bool {
 	failed := a.ClientStatus == model.ClientFailed
 	switch {
@@ -112,7 +114,7 @@ func (o *origin) shows(a *model.Allocation) bool {
 	case !failed || a.ServerTerminal() || a.NextAllocation != "" || o.present.Stop:
 		return false
 	case o.job.Type == model.JobTypeSystem:
-		return a.JobVersion == o.present.Version // a new version does not note what it replaces
+		return a.JobVersion == o.present.Version // allocations of a new job version do not record which ones they replace
 	}
 	g := o.present.Group(a.TaskGroup)
 	return g != nil && a.Index() < g.Count
@@ -160,7 +162,7 @@ func (r *Reader) findPod(name Name) (bare *workload, found *model.Allocation) {
 	return nil, found
 }
 
-// podsOfJob returns those pods of a job whose names do not tell their allocations.
+// podsOfJob returns those pods of a job whose names do not contain their allocation's ID.
 func (r *Reader) podsOfJob(id Name) map[string]*model.Allocation {
 	return remember(&r.ordinals, id, func() map[string]*model.Allocation {
 		out := map[string]*model.Allocation{}
@@ -199,7 +201,7 @@ func taskOf(g *model.TaskGroup, container string) (found *model.Task) {
 	return nil
 }
 
-// containerName also drops the underscore that the converter adds to reserved names.
+// containerName returns a task's container name, without the underscore that the converter adds to reserved names.
 func containerName(task string) string { return sanitize(task, "", maxLabel) }
 
 func podSource() source {
@@ -254,7 +256,7 @@ func (r *Reader) podNamed(name Name) *corev1.Pod {
 	pod.UID = o.podUID(a)
 	pod.ResourceVersion = kinds.Version(a.ModifyIndex)
 	pod.CreationTimestamp = at(a.CreateTime)
-	// The mark of a deletion counts before the scheduler has acted on it, or evictions in a row would overdraw a budget.
+	// Show the pod as terminating even before the scheduler has stopped it. Otherwise consecutive evictions could exceed a disruption budget.
 	if !a.ClientTerminal() && (a.ServerTerminal() || a.Migrating() && !a.Rebalancing()) {
 		pod.DeletionTimestamp = new(at(a.ModifyTime))
 		pod.DeletionGracePeriodSeconds = pod.Spec.TerminationGracePeriodSeconds
@@ -264,7 +266,7 @@ func (r *Reader) podNamed(name Name) *corev1.Pod {
 	return pod
 }
 
-// barePod returns a Pod that was applied as such. a is nil if it has no allocation.
+// barePod returns a Pod that was created directly, not by a controller. a is nil if it has no allocation.
 func (r *Reader) barePod(w *workload, a *model.Allocation) *corev1.Pod {
 	pod := new(*r.manifest(w.row).(*corev1.Pod))
 	pod.Status = corev1.PodStatus{Phase: corev1.PodPending, QOSClass: qosClass(&pod.Spec)}

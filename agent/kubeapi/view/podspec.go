@@ -22,13 +22,13 @@ import (
 const (
 	jobLabel   = "steppe.io/job"
 	groupLabel = "steppe.io/group"
-	// otherTasks names the tasks that run after the main ones, for which a pod has no place.
+	// otherTasks is the annotation that lists the tasks which run after the main ones, because a pod spec cannot express them.
 	otherTasks = "steppe.io/other-tasks"
 )
 
 const mebibyte = 1 << 20
 
-// basePod returns what the pods of an origin share. The caller must not change it.
+// basePod returns the pod fields that all allocations of a group and job version share. The caller must not change the result.
 func (r *Reader) basePod(o *origin) *corev1.Pod {
 	if o.base != nil {
 		return o.base
@@ -71,7 +71,7 @@ func (r *Reader) fillFromTemplate(pod *corev1.Pod, o *origin) {
 	}
 }
 
-// individualize adds to a pod what its controller would give each of its own.
+// individualize adds the per-pod details that the pod's Kubernetes controller would set.
 func (r *Reader) individualize(pod *corev1.Pod, o *origin, a *model.Allocation) {
 	switch {
 	case o.is("StatefulSet"):
@@ -88,7 +88,8 @@ func (r *Reader) individualize(pod *corev1.Pod, o *origin, a *model.Allocation) 
 		pod.Labels = with(pod.Labels, batchv1.JobCompletionIndexAnnotation, strconv.Itoa(a.Index()))
 		annotate(pod, batchv1.JobCompletionIndexAnnotation, strconv.Itoa(a.Index()))
 	case o.owner == nil && rollout.IsPerNode(o.job):
-		// kubectl drain leaves mirror pods alone, and it would ask for the DaemonSet of any other that stays.
+		// Mark it as a mirror pod, so that kubectl drain skips it. For a DaemonSet pod, kubectl would look up the DaemonSet,
+		// which does not exist.
 		annotate(pod, corev1.MirrorPodAnnotationKey, a.ID)
 	}
 }
@@ -165,7 +166,7 @@ func containerOf(t *model.Task) corev1.Container {
 	return c
 }
 
-// millicores counts one for each MHz, as the converter does.
+// millicores converts MHz to millicores one to one, as the converter does.
 func millicores(mhz int64) resource.Quantity {
 	return *resource.NewMilliQuantity(mhz, resource.DecimalSI)
 }
@@ -174,7 +175,7 @@ func megabytes(mb int64) resource.Quantity {
 	return *resource.NewQuantity(mb*mebibyte, resource.BinarySI)
 }
 
-// words returns a task's setting that is a text or a list.
+// words returns a task's setting, which may be a string or a list, as a list.
 func words(setting any) []string {
 	switch v := setting.(type) {
 	case string:

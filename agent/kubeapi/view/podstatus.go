@@ -11,14 +11,14 @@ import (
 	"github.com/steppe-project/steppe/model/standing"
 )
 
-// Exit codes that Kubernetes makes up.
+// Synthetic exit codes that Kubernetes reports.
 const (
 	exitNotStarted = 128
 	exitSignal     = 128 // plus the signal's number
 	exitUnknown    = 137
 )
 
-// setPodStatus gives a pod, which has its QoS class, its node and the rest of its status.
+// setPodStatus fills in a pod's node and status. The QoS class is already set.
 func (r *Reader) setPodStatus(pod *corev1.Pod, o *origin, a *model.Allocation) {
 	node := r.hostOf(a)
 	pod.Spec.NodeName = node.name
@@ -62,7 +62,7 @@ func hasRun(c *corev1.ContainerStatus) bool {
 	return c.State.Waiting == nil || c.LastTerminationState.Terminated != nil
 }
 
-// initialize reports whether a pod's init containers are done, and otherwise says that the others wait for them.
+// initialize reports whether a pod's init containers are done. If they are not, it marks the other containers as waiting for them.
 func initialize(pod *corev1.Pod) bool {
 	done := true
 	for i := range pod.Status.InitContainerStatuses {
@@ -121,7 +121,7 @@ func (o *origin) containerStatuses(a *model.Allocation, containers []corev1.Cont
 		task := c.Name
 		if t := taskOf(o.group, c.Name); t != nil {
 			task = t.Name
-			if image, ok := t.Config["image"].(string); ok { // which is not the template's if a job file has replaced the job
+			if image, ok := t.Config["image"].(string); ok { // differs from the template's image if a job file has replaced the job
 				c.Image = image
 			}
 		}
@@ -141,7 +141,7 @@ func (o *origin) containerStatuses(a *model.Allocation, containers []corev1.Cont
 	return out
 }
 
-// containerStates returns a task's state, and how its run before that has ended. over is set if its allocation has ended.
+// containerStates returns a task's current container state, and the final state of its previous run. over is set if its allocation has ended.
 func containerStates(st *model.TaskState, over bool) (now, last corev1.ContainerState) {
 	var ends []*corev1.ContainerStateTerminated
 	var cause *model.TaskEvent // the last exit or failure to start, unless the task has started since
@@ -214,7 +214,7 @@ func waitingFor(st *model.TaskState, cause *model.TaskEvent) *corev1.ContainerSt
 	return w
 }
 
-// isPullFailure goes by the text, because nodes report a failed pull like any other failure to start.
+// isPullFailure recognizes a failed image pull by its message, because nodes report it like any other failure to start.
 func isPullFailure(e *model.TaskEvent) bool {
 	text := e.DisplayMessage
 	return strings.HasPrefix(text, "image ") || strings.Contains(text, "registry") || strings.Contains(text, "pull")

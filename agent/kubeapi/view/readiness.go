@@ -8,7 +8,7 @@ import (
 	"github.com/steppe-project/steppe/model/standing"
 )
 
-// checksOf returns the task of each of a group's checks that decides on readiness, or "" if it has none.
+// checksOf maps each of a group's readiness checks to its task, or to "" if the check has no task.
 func checksOf(g *model.TaskGroup) map[string]string {
 	out := map[string]string{}
 	for t, s := range g.EachService {
@@ -52,7 +52,7 @@ func (o *origin) taskReady(a *model.Allocation, task string) (ready bool, since 
 			}
 		}
 	}
-	// A verdict is never withdrawn, so it counts only until the task has started again or a check has recovered.
+	// An allocation stays marked unhealthy forever, so ignore the mark once the task has restarted or a check has recovered.
 	if a.Unhealthy() && since <= nanos(a.DeploymentStatus.Timestamp) {
 		return false, 0
 	}
@@ -77,8 +77,9 @@ func (o *origin) ready(a *model.Allocation) (ready bool, since int64) {
 	return ready, since
 }
 
-// proven reports whether an allocation has been ready for long enough to count as available. Its node says so, but an
-// update in place, such as for another count, withdraws that verdict. The time of that update then proves it.
+// proven reports whether an allocation has been ready for long enough to count as available. Normally its node reports that as
+// deployment health. An in-place update, such as scaling, clears the health, so the allocation also counts if it had been ready
+// for min_healthy_time by its last change.
 func (o *origin) proven(a *model.Allocation, readySince int64) bool {
 	update := o.job.DeploymentStrategy(o.group)
 	if a.DeploymentID == "" || update == nil || a.Healthy() || a.Unhealthy() {
@@ -87,7 +88,7 @@ func (o *origin) proven(a *model.Allocation, readySince int64) bool {
 	return a.AllocModifyIndex > a.CreateIndex && time.Duration(a.ModifyTime-readySince) >= update.MinHealthyTime
 }
 
-// succeeded reports whether an allocation has done its work, and was not stopped before.
+// succeeded reports whether an allocation ran to completion, rather than being stopped early.
 func succeeded(a *model.Allocation) bool {
 	return a.ClientStatus == model.ClientComplete && (!a.ServerTerminal() || standing.OfAlloc(standing.Stub(a)).Word == standing.Complete)
 }

@@ -29,8 +29,8 @@ func (s *nameSet) addRevisions(row *kube.Object) {
 	}
 }
 
-// revisionOf returns the object of res that stands for a template of a workload of a kind, with only its metadata, and
-// the newest revision that has this template. All results are nil if there is none.
+// revisionOf returns the ReplicaSet or ControllerRevision (as res says) for one of a workload's pod templates, with only its
+// metadata, and the newest revision that has this template. All results are nil if there is none.
 func (r *Reader) revisionOf(res *kinds.Resource, kind string, name Name) (kinds.Object, *workload, *kube.Revision) {
 	owner, hash, _ := cutLast(name.Name, "-")
 	w := r.workload(kind, Name{name.Namespace, owner})
@@ -48,7 +48,7 @@ func (r *Reader) revisionOf(res *kinds.Resource, kind string, name Name) (kinds.
 	}
 	o := made(res, name, w.revisionUID(hash), oldest.Time, w.row.ModifyIndex)
 	o.SetOwnerReferences(w.asOwner())
-	// kubectl rollout undo gives a Deployment the annotations of the ReplicaSet in place of its own.
+	// Copy the workload's annotations, because kubectl rollout undo replaces a Deployment's annotations with those of the ReplicaSet.
 	annotations := with(r.manifest(w.row).GetAnnotations())
 	delete(annotations, corev1.LastAppliedConfigAnnotation)
 	delete(annotations, causeAnnotation)

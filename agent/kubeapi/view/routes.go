@@ -44,7 +44,7 @@ func (r *Reader) gateway(o *unstructured.Unstructured) {
 	o.Object["status"] = map[string]any{"addresses": addresses, "conditions": []any{condition(o, "Accepted", "", ""), programmed}}
 }
 
-// condition returns a condition of the Gateway API, which holds unless there is a reason against it.
+// condition returns a Gateway API condition, which is true unless a failure reason is given.
 func condition(o *unstructured.Unstructured, kind, against, message string) map[string]any {
 	return map[string]any{
 		"type": kind, "status": string(truth(against == "")), "reason": choose(against == "", kind, against), "message": message,
@@ -63,7 +63,7 @@ func routeSource() source {
 	}
 }
 
-// route says that every parent has accepted an HTTPRoute, since the converter has refused any other.
+// route marks an HTTPRoute as accepted by all its parents, because the converter rejects routes that would not be.
 func (r *Reader) route(o *unstructured.Unstructured) {
 	resolved := condition(o, "ResolvedRefs", "", "")
 	for _, rule := range listAt(o.Object["spec"], "rules") {

@@ -38,7 +38,7 @@ func touchedServices(e *entry, names *nameSet) {
 	}
 }
 
-// service has no address until a job has named it.
+// service completes a Service. It has no cluster IP until a job refers to it.
 func (r *Reader) service(s *corev1.Service) {
 	s.Status = corev1.ServiceStatus{}
 	if a := r.snap.ServiceAddress(s.Namespace, s.Name, ""); a != nil && s.Spec.ClusterIP != corev1.ClusterIPNone {
@@ -60,7 +60,7 @@ func (r *Reader) service(s *corev1.Service) {
 	}
 }
 
-// setNodePorts gives those ports of a Service that name no node port the one that a job has for them.
+// setNodePorts fills in the node ports that a Service leaves unset, from the ones that its job was assigned.
 func setNodePorts(s *corev1.Service, job *model.Job) {
 	for _, g := range job.TaskGroups {
 		for t, block := range g.EachService {

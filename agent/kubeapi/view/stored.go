@@ -44,7 +44,7 @@ func (r *Reader) manifest(row *kube.Object) kinds.Object {
 	})
 }
 
-// stored gets an object that is only its manifest.
+// stored returns an object that has no derived fields.
 func (r *Reader) stored(res *kinds.Resource, name Name) (kinds.Object, error) {
 	row := r.snap.Object(res.Key(name.Namespace, name.Name))
 	if row == nil {
@@ -53,7 +53,7 @@ func (r *Reader) stored(res *kinds.Resource, name Name) (kinds.Object, error) {
 	return show(res, row), nil
 }
 
-// completed returns a getter of stored objects, to which complete adds what the cluster knows.
+// completed returns a getter that reads a stored object, and calls complete to add its derived fields.
 func completed[T kinds.Object](complete func(r *Reader, o T)) getter {
 	return func(r *Reader, res *kinds.Resource, name Name) (kinds.Object, error) {
 		o, err := r.stored(res, name)
@@ -75,14 +75,14 @@ func made(res *kinds.Resource, name Name, uid types.UID, created int64, index ui
 	return o
 }
 
-// dependsOn raises an object's resourceVersion to that of a row that it is also made of.
+// dependsOn raises an object's resourceVersion to that of another row from which the object is derived.
 func dependsOn(o kinds.Object, index uint64) {
 	if own, _, _ := kinds.ParseVersion(o.GetResourceVersion()); index > own {
 		o.SetResourceVersion(kinds.Version(index))
 	}
 }
 
-// uidOf returns the UID of a derived object from what identifies it.
+// uidOf computes a stable UID for a derived object from its identifying values.
 func uidOf(parts ...any) types.UID {
 	h := sha256.Sum256(fmt.Appendln(nil, parts...))
 	return types.UID(fmt.Sprintf("%x-%x-%x-%x-%x", h[:4], h[4:6], h[6:8], h[8:10], h[10:16]))
@@ -131,7 +131,7 @@ func validLabels(metas ...map[string]string) map[string]string {
 	return out
 }
 
-// sanitize turns a text into a name of at most limit bytes that Kubernetes allows. Dots stay if keep has one.
+// sanitize converts a text to a valid Kubernetes name of at most limit bytes. Dots are preserved if keep contains a dot.
 func sanitize(text, keep string, limit int) string {
 	name := strings.Map(func(c rune) rune {
 		if c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || strings.ContainsRune(keep, c) {
@@ -155,7 +155,7 @@ func cutLast(text, separator string) (before, after string, found bool) {
 	return text[:i], text[i+len(separator):], true
 }
 
-// choose returns yes or no.
+// choose returns yes if condition is true, and otherwise no.
 func choose[T any](condition bool, yes, no T) T {
 	if condition {
 		return yes

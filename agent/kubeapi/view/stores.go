@@ -37,8 +37,8 @@ func storeSource(kind string) source {
 	}
 }
 
-// store returns a ConfigMap or Secret. Values that cannot be decrypted are an error, because a client that took the
-// object for empty might write that back.
+// store returns a ConfigMap or Secret. It fails if the values cannot be decrypted, because a client that saw an empty object
+// might write it back and erase them.
 func (r *Reader) store(res *kinds.Resource, name Name) (kinds.Object, error) {
 	key := res.Key(name.Namespace, name.Name)
 	row, sealed := r.snap.Object(key), r.snap.Variable(name.Namespace, key.VariablePath())
@@ -90,7 +90,7 @@ func setValues(o kinds.Object, items map[string]string, binary map[string]bool) 
 	secret, isSecret := o.(*corev1.Secret)
 	for key, text := range items {
 		if binary[key] {
-			// It is text if steppe var put has replaced it with that.
+			// The value may be plain text instead of base64, if steppe var put has overwritten it.
 			if data, err := base64.StdEncoding.DecodeString(text); err == nil {
 				put(&blobs, key, data)
 				continue

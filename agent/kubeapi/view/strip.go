@@ -11,10 +11,10 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 )
 
-// Strip removes from next, an object that a client writes back, what Get has added to its spec or metadata and the
-// client has left unchanged. shown is Get's result, or nil for a new object. stored is the result of Show, or nil if
-// there is no row. The number of replicas stays, and so do the values of a ConfigMap or Secret. A Job's
-// generated selector and labels are defaults, which package kinds adds and removes.
+// Strip removes derived fields from next, an object that a client writes back. These are the spec and metadata fields that Get
+// added and the client left unchanged. shown is Get's result, or nil for a new object. stored is the result of Show, or nil if
+// there is no row. The number of replicas stays, and so do the values of a ConfigMap or Secret. A Job's generated selector and
+// labels are defaults, which package kinds adds and removes.
 func Strip(res *kinds.Resource, next, shown, stored kinds.Object) {
 	if shown == nil {
 		return
@@ -38,14 +38,14 @@ func Strip(res *kinds.Resource, next, shown, stored kinds.Object) {
 	next.SetAnnotations(restoreKeys(next.GetAnnotations(), shown.GetAnnotations(), stored.GetAnnotations(), added...))
 }
 
-// restore gives a field its stored value if it is as it was shown.
+// restore resets a field to its stored value if the client has not changed the value that it was shown.
 func restore[T any](field *T, shown, stored T) {
 	if reflect.DeepEqual(*field, shown) {
 		*field = stored
 	}
 }
 
-// restoreKeys does the same for some labels or annotations. It changes no map, because they may be shared.
+// restoreKeys is like restore, for the given label or annotation keys. It modifies no map, because they may be shared.
 func restoreKeys(next, shown, stored map[string]string, keys ...string) map[string]string {
 	for _, key := range keys {
 		if value, ok := next[key]; !ok || value != shown[key] {
@@ -65,7 +65,7 @@ func restoreKeys(next, shown, stored map[string]string, keys ...string) map[stri
 func stripService(next, shown, stored *corev1.ServiceSpec) {
 	restore(&next.ClusterIP, shown.ClusterIP, stored.ClusterIP)
 	restore(&next.ClusterIPs, shown.ClusterIPs, stored.ClusterIPs)
-	// A node port goes by its number, because the client may have changed the port or the order around it.
+	// Match node ports by number, because the client may have edited or reordered the ports.
 	for i := range next.Ports {
 		same := func(p corev1.ServicePort) bool { return p.NodePort == next.Ports[i].NodePort }
 		if slices.ContainsFunc(shown.Ports, same) && !slices.ContainsFunc(stored.Ports, same) {

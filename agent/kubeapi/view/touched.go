@@ -11,14 +11,14 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// entry is a log entry, with the states around it.
+// entry is a Raft log entry, with the snapshots before and after it.
 type entry struct {
 	before, after *Reader
 	changes       []state.Change
 }
 
-// Touched returns the objects that the changes of one log entry may have created, changed or deleted, sorted and
-// without repeats. A watch does less work if each step's after is the next step's before.
+// Touched returns the objects that one log entry may have created, changed or deleted, sorted and without duplicates. A watch
+// saves work by passing the Reader after of one call as the Reader before of the next.
 func Touched(res *kinds.Resource, before, after *Reader, changes []state.Change) []Name {
 	e := &entry{before, after, changes}
 	var names nameSet
@@ -97,8 +97,7 @@ func jobOfRow(row any) Name {
 	return Name{}
 }
 
-// workloads returns the workloads that may have changed, as they were and as they are. A launch and its CronJob
-// change each other.
+// workloads returns the old and new versions of the workloads that may have changed. A change to a CronJob affects its Jobs, and vice versa.
 func (e *entry) workloads() []*workload {
 	var out []*workload
 	jobs := e.jobs()
@@ -146,8 +145,8 @@ func (e *entry) allocs(visit func(*Reader, *model.Allocation)) {
 	}
 }
 
-// jobsOfPods returns the jobs whose own change may have changed their pods: all of them if the value is true, and
-// otherwise only whether the ended ones are shown.
+// jobsOfPods returns the changed jobs whose pods may be affected. A value of true means that all of the job's pods may have
+// changed, and false only the visibility of the ended ones.
 func (e *entry) jobsOfPods() map[Name]bool {
 	out := map[Name]bool{}
 	for was, is := range pairs[model.Job](e, state.TableJobs) {
@@ -185,7 +184,7 @@ func (e *entry) movedNodes() []string {
 	}
 	if !renamed {
 		if e.after.nodeNames == nil {
-			e.after.nodeNames = e.before.names() // spares a watch reading all nodes at every step
+			e.after.nodeNames = e.before.names() // reuse the names, so that a watch need not read all nodes for every entry
 		}
 		return out
 	}

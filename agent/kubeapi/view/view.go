@@ -44,7 +44,7 @@ func (n Name) compare(other Name) int {
 	return strings.Compare(n.Name, other.Name)
 }
 
-// Config is what a Reader needs beside the state.
+// Config holds the dependencies of a Reader, other than the snapshot.
 type Config struct {
 	// Open and OpenText decrypt the values and the sealed annotation of ConfigMaps and Secrets.
 	Open     func(*model.SealedVariable) (*model.Variable, error)
@@ -54,12 +54,12 @@ type Config struct {
 	Servers rpc.Caller
 }
 
-// Reader shows one snapshot. It remembers what it has decoded, so only one goroutine may use it.
+// Reader presents one snapshot as Kubernetes objects. It caches decoded objects, so only one goroutine may use it.
 type Reader struct {
 	cfg  Config
 	snap *state.Snapshot
 
-	decoded   int // the bytes that manifests and templates were made of
+	decoded   int // total JSON size of the cached manifests and templates
 	manifests map[*kube.Object]kinds.Object
 	templates map[*kube.Revision]*corev1.PodTemplateSpec
 	launched  map[*model.Job]*batchv1.Job
@@ -72,7 +72,7 @@ type Reader struct {
 	addresses []string                            // see nodeAddresses
 	podUsage  map[Name]map[string]*usage.Instance // by job, then by allocation ID
 	nodeUsage map[string]*usage.Node              // by node ID
-	// leaderProblem is why the autoscaler could not be asked. It is not asked again then.
+	// leaderProblem is the error from querying the autoscaler on the leader. Once it is set, the query is not repeated.
 	leaderProblem error
 }
 
@@ -91,7 +91,7 @@ func (r *Reader) Trim() {
 	}
 }
 
-// remember returns the value of a key, which it computes at the first use.
+// remember returns the cached value of a key, and computes it on first use.
 func remember[K comparable, V any](cache *map[K]V, key K, compute func() V) V {
 	v, ok := (*cache)[key]
 	if !ok {
@@ -101,9 +101,9 @@ func remember[K comparable, V any](cache *map[K]V, key K, compute func() V) V {
 	return v
 }
 
-// source says how the objects of a kind are made. The rows of the kind itself are always listed and watched.
+// source describes how to build the objects of a kind. Stored objects of the kind are always listed and watched.
 type source struct {
-	// tables are those that get reads, beside the objects.
+	// tables lists the state tables that get reads, other than the table of objects.
 	tables []state.Table
 	// get returns an object that may share memory with others, or nil.
 	get getter
@@ -115,7 +115,7 @@ type source struct {
 
 type getter func(r *Reader, res *kinds.Resource, name Name) (kinds.Object, error)
 
-// sources has the built-in kinds that are more than their manifests, by group and kind.
+// sources holds the built-in kinds that have derived fields or objects, by group and kind.
 var sources = sync.OnceValue(func() map[[2]string]source {
 	return map[[2]string]source{
 		{"", "ConfigMap"}:                             storeSource("ConfigMap"),
@@ -176,7 +176,7 @@ type Query struct {
 	Namespace string
 	// Fields is only a hint that saves work: the caller must still apply it. It may be nil.
 	Fields fields.Selector
-	// Visible is asked before an object is made. It may be nil.
+	// Visible filters names before their objects are built. It may be nil.
 	Visible func(Name) bool
 }
 
@@ -209,12 +209,12 @@ func (r *Reader) Names(res *kinds.Resource, q Query) []Name {
 	})
 }
 
-// Shared returns the object of one of Names, or nil. It may share memory with others, and callers must not change it.
+// Shared returns the object for a name that Names has returned, or nil. It may share memory with other objects, so callers must not change it.
 func (r *Reader) Shared(res *kinds.Resource, name Name) (kinds.Object, error) {
 	return sourceOf(res).get(r, res, name)
 }
 
-// List returns the Shared objects of all Names.
+// List returns the objects for all of a query's names. As with Shared, callers must not change them.
 func (r *Reader) List(res *kinds.Resource, q Query) (out []kinds.Object, err error) {
 	for _, name := range r.Names(res, q) {
 		o, err := r.Shared(res, name)

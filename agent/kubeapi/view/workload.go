@@ -20,12 +20,12 @@ import (
 // workloadKinds are the kinds that have a job.
 var workloadKinds = [...]string{"CronJob", "DaemonSet", "Deployment", "Job", "Pod", "ReplicaSet", "ReplicationController", "StatefulSet"}
 
-// workload is an object with its job: a stored one, or the Job that stands for a launch of a CronJob.
+// workload pairs a Kubernetes object with its Steppe job. The object is either stored, or a Job that a CronJob has started.
 type workload struct {
 	kind string
 	name Name
 	uid  types.UID
-	row  *kube.Object // for a launch, that of its CronJob
+	row  *kube.Object // for a Job that a CronJob has started, the CronJob's row
 	job  *model.Job   // nil if it has not been written yet
 }
 
@@ -101,7 +101,7 @@ func slotOf(job *model.Job) int64 {
 	return choose(job.ID == model.PeriodicID(job.ParentID, slot), slot, 0)
 }
 
-// launchOf returns the Job for a launch of a CronJob, or nil if the two, which may be nil, are no such pair.
+// launchOf returns the Job for a child job of a CronJob, or nil if the job is not that CronJob's child. Either argument may be nil.
 func launchOf(row *kube.Object, job *model.Job) *workload {
 	if row == nil || job == nil || row.Key.Kind != "CronJob" || job.ParentID != row.Job || slotOf(job) <= 0 {
 		return nil
@@ -150,7 +150,7 @@ func (w *workload) replicas(written *int32) *int32 {
 	return cmp.Or(written, new(int32(1)))
 }
 
-// observed returns the generation that the job stands for.
+// observed returns the workload's observedGeneration: the generation from which its job was written.
 func (w *workload) observed() int64 {
 	return choose(w.waiting() == "" && w.job != nil, w.row.Generation, w.row.Generation-1)
 }
@@ -163,7 +163,7 @@ func (w *workload) revision() *kube.Revision {
 	return &kube.Revision{}
 }
 
-// current reports whether a version of the job stands for the manifest as it is now.
+// current reports whether a version of the job corresponds to the current manifest.
 func (w *workload) current(version *model.Job) bool {
 	return w.waiting() == "" && version.Version == w.job.Version
 }
@@ -174,7 +174,7 @@ func (w *workload) reference() corev1.ObjectReference {
 	return corev1.ObjectReference{APIVersion: w.apiVersion(), Kind: w.kind, Namespace: w.name.Namespace, Name: w.name.Name, UID: w.uid}
 }
 
-// asOwner returns the ownerReferences of what the workload controls.
+// asOwner returns the ownerReferences for the objects that the workload controls.
 func (w *workload) asOwner() []metav1.OwnerReference {
 	return controlledBy(w.apiVersion(), w.kind, w.name.Name, w.uid)
 }
@@ -220,10 +220,10 @@ func (r *Reader) templateOf(w *workload, revision *kube.Revision) *corev1.PodTem
 	})
 }
 
-// obstacle is what keeps a workload from getting its pods.
+// obstacle is a problem that keeps a workload from getting its pods.
 type obstacle struct {
 	reason, message string
-	// since is in Unix nanoseconds, and index is that of the row that tells of it.
+	// since is when the problem began, in Unix nanoseconds. index is the Raft index of the row that reports it.
 	since int64
 	index uint64
 }
@@ -235,7 +235,7 @@ const (
 	reasonUnplaced = "FailedScheduling"
 )
 
-// obstacle returns nil if there is none.
+// obstacle returns the problem that keeps a workload from getting its pods, or nil.
 func (r *Reader) obstacle(w *workload) *obstacle {
 	switch {
 	case w.waiting() != "":
@@ -258,7 +258,7 @@ func (r *Reader) obstacle(w *workload) *obstacle {
 	return &obstacle{reasonUnplaced, strings.Join(sentences, " "), eval.CreateTime, eval.ModifyIndex}
 }
 
-// unplaced returns the evaluation that waits to place some of a workload's pods, and why it does. Both may be nil.
+// unplaced returns the blocked evaluation for a workload's unplaced pods, and the reason why it is blocked. Both may be nil.
 func (r *Reader) unplaced(w *workload) (*model.Evaluation, *model.AllocationMetric) {
 	if g := w.group(); g != nil {
 		for e := range r.snap.BlockedEvals(w.job.Namespace, w.job.ID) {

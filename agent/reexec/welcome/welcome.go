@@ -1,5 +1,4 @@
-// Package welcome is the page of `make demo`: this program in a container, which says
-// where it runs.
+// Package welcome serves the web page of `make demo`. It runs from Steppe's own binary in a container, and shows where it is running.
 //
 // Example:
 //
@@ -37,13 +36,12 @@ h1 { font-size: 2.2rem; margin: 0 } td { padding: .2rem 1.5rem .2rem 0; vertical
 
 type fact struct{ Name, Value string }
 
-// Main serves the page if the process was started for it, and then does not return but
-// after a failure.
+// Main serves the page if the process was started for that. It then returns only on failure.
 func Main(args []string) (handled bool) {
 	if len(args) != 2 || args[1] != mainArg {
 		return false
 	}
-	hostname, _ := os.Hostname() // "" is shown as it is
+	hostname, _ := os.Hostname() // on an error, the page shows an empty name
 	facts := []fact{
 		{"Job", os.Getenv("NOMAD_JOB_ID")}, {"Instance", os.Getenv("NOMAD_ALLOC_NAME")}, {"Container", hostname}, {"Datacenter", os.Getenv("NOMAD_DC")},
 	}
@@ -51,7 +49,7 @@ func Main(args []string) (handled bool) {
 		Addr: ":" + cmp.Or(os.Getenv("PORT"), "80"), ReadHeaderTimeout: 10 * time.Second,
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "text/html; charset=utf-8")
-			_ = page.Execute(w, map[string]any{"Facts": facts}) // the reader is gone
+			_ = page.Execute(w, map[string]any{"Facts": facts}) // fails only if the client has disconnected
 		}),
 	}
 	fmt.Fprintln(os.Stderr, server.ListenAndServe())

@@ -36,7 +36,7 @@ type Own struct {
 	key  *ecdsa.PrivateKey
 }
 
-// Identity is what a certificate says of an agent. Role is join.Server or join.Client.
+// Identity is the agent identity in a certificate. Role is join.Server or join.Client.
 type Identity struct{ ID, Role, Region string }
 
 // NewKey makes a private key of the kind that all TLS clients accept.
@@ -144,7 +144,7 @@ func statementDigest(statement []byte) []byte {
 	return sum[:]
 }
 
-// Sign proves that a server made a statement.
+// Sign signs a statement with the authority's key, which proves that it comes from a server.
 func (o *Own) Sign(statement []byte) (signature [64]byte, err error) {
 	r, s, err := ecdsa.Sign(rand.Reader, o.key, statementDigest(statement))
 	if err == nil {
@@ -154,7 +154,7 @@ func (o *Own) Sign(statement []byte) (signature [64]byte, err error) {
 	return signature, err
 }
 
-// Signed checks what Sign made.
+// Signed verifies a signature from Sign.
 func Signed(ca *x509.Certificate, statement []byte, signature [64]byte) bool {
 	key, ok := ca.PublicKey.(*ecdsa.PublicKey)
 	return ok && ecdsa.Verify(key, statementDigest(statement), new(big.Int).SetBytes(signature[:32]), new(big.Int).SetBytes(signature[32:]))

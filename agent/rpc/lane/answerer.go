@@ -18,8 +18,7 @@ type Answerer struct {
 	Stream Stream
 	// Ending is closed to stop accepting calls. Calls already running are still answered.
 	Ending <-chan struct{}
-	// Go runs a function in a goroutine that outlives Serve at most until the
-	// stream is gone.
+	// Go runs a function in a goroutine. The goroutine may outlive Serve, but ends with the stream.
 	Go func(func())
 	// Answer answers a request; ctx ends when its caller stops waiting.
 	Answer func(ctx context.Context, c Call) Call

@@ -92,7 +92,7 @@ func (l *Caller) Call(ctx context.Context, kind Kind, name string, data []byte) 
 		l.mu.Unlock()
 	} else { // no other call is pending, so send directly and save a wakeup
 		l.mu.Unlock()
-		_ = l.st.Send(&Frame{Calls: []Call{c}}) // Run tells why it failed
+		_ = l.st.Send(&Frame{Calls: []Call{c}}) // Run reports the error
 		l.sending.Unlock()
 	}
 	select {
@@ -190,11 +190,11 @@ func (l *Caller) flush() bool {
 	l.mu.Unlock()
 	if len(calls) > 0 {
 		if err := l.st.Send(&Frame{Calls: calls}); err != nil {
-			return false // Run tells why
+			return false // Run reports the error
 		}
 	}
 	if rests {
-		_ = l.st.CloseSend() // Run tells how it ended
+		_ = l.st.CloseSend() // Run reports any error
 	}
 	return !rests
 }
@@ -227,7 +227,7 @@ func (l *Caller) answer(f *Frame) {
 	}
 }
 
-// refuse ends the calls with ids above last with err, and takes no more.
+// refuse fails the calls with ids above last with err, and stops accepting new calls.
 func (l *Caller) refuse(last uint64, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -46,7 +46,7 @@ const (
 	frameParts = 3
 )
 
-// callMin is the least that a call takes on the wire.
+// callMin is the minimum encoded size of a call.
 const callMin = 1 + callParts
 
 // MarshalMsg implements Message.

@@ -72,7 +72,7 @@ type ACLLoginRequest struct {
 	Login acl.Login
 }
 
-// ACLAuthURLResponse is where a browser logs in.
+// ACLAuthURLResponse has the URL at which a user logs in with a browser.
 type ACLAuthURLResponse struct{ AuthURL string }
 
 // Logins.

@@ -7,8 +7,8 @@ import (
 	"github.com/steppe-project/steppe/model/alert"
 )
 
-// Alerts, their receivers and silences. An alert or a silence may be about a namespace, a node or the cluster, so the
-// handlers judge each one.
+// The methods for alerts, receivers and silences. An alert or a silence may concern a namespace, a node or the cluster, so the
+// handlers check permissions for each one.
 var (
 	AlertList = rpc.Method[AlertQuery, AlertListResponse]{Name: "Alert.List", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
 

@@ -5,8 +5,8 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// These methods give the access that a job has which mounts the volume, so the leader also asks for the permission to
-// mount it. The last answer has the Result.
+// These methods give as much access as mounting the volume in a job, so the leader also requires the permission to mount it.
+// The last response message has the Result.
 var (
 	VolumeExport = rpc.StreamMethod[ArchivePart, ArchiveAnswer]{Name: "HostVolume.Export", Forward: rpc.Leader, Needs: named(acl.SubmitJob)}
 	VolumeImport = rpc.StreamMethod[ArchivePart, ArchiveAnswer]{Name: "HostVolume.Import", Forward: rpc.Leader, Needs: named(acl.SubmitJob)}

@@ -6,8 +6,8 @@ import (
 	"github.com/steppe-project/steppe/model/backup"
 )
 
-// Backups. The leader answers the reads too, because only it knows the progress. Whoever chooses the address learns the
-// key, and so can read every secret of the cluster.
+// The methods for backups. The leader answers the reads too, because only it knows the progress. A caller that sets the backup
+// destination receives the key, and so can read every secret of the cluster.
 var (
 	BackupStatus = rpc.Method[StatusRequest, BackupStatusResponse]{Name: "Backup.Status",
 		Forward: rpc.Leader, Idempotent: true, Needs: operatorRead.Unaudited()}
@@ -23,7 +23,7 @@ var (
 	BackupRelease = rpc.Method[BackupReleaseRequest, BackupReleaseResponse]{Name: "Backup.Release",
 		Forward: rpc.Leader, Idempotent: true, Needs: rpc.Management}
 
-	// The handlers of these ask for more if data is replaced, or if the operator chose the volume's path.
+	// The handlers of these methods require further permissions if data is replaced, or if the operator chose the volume's path.
 	BackupInclude = rpc.Method[BackupIncludeRequest, VolumesResponse]{Name: "Backup.Include",
 		Forward: rpc.Leader, Idempotent: true, Needs: named(acl.HostVolumeCreate)}
 	BackupRestore = rpc.Method[BackupRestoreRequest, BackupRestoreResponse]{Name: "Backup.Restore", Forward: rpc.Leader, Needs: named(acl.HostVolumeCreate)}
@@ -64,7 +64,7 @@ type BackupVolumesResponse struct {
 	Volumes []*backup.Volume
 }
 
-// BackupSetupRequest sets the address of backups.
+// BackupSetupRequest sets the destination of backups.
 type BackupSetupRequest struct {
 	WriteOptions
 	Setup backup.Setup
@@ -91,7 +91,7 @@ type BackupConfigResponse struct {
 	Config *backup.Config
 }
 
-// BackupReleaseRequest ends the hold of a restored cluster.
+// BackupReleaseRequest ends the scheduling pause of a restored cluster.
 type BackupReleaseRequest struct {
 	WriteOptions
 	Release backup.Release
@@ -103,7 +103,7 @@ type BackupReleaseResponse struct {
 	Result backup.ReleaseResult
 }
 
-// BackupIncludeRequest includes a volume or a path, or leaves it out.
+// BackupIncludeRequest includes a volume or a path in backups, or excludes it.
 type BackupIncludeRequest struct {
 	WriteOptions
 	Inclusion backup.Inclusion

@@ -37,11 +37,11 @@ type CatalogUpdate struct {
 	// Peers are the nodes of the network. One without a PublicKey is removed.
 	Peers []*mesh.Peer `msg:",omitempty"`
 
-	// PolicyIndex is the index of the last change to any policy, or 0 if this update has no news of it.
+	// PolicyIndex is the index of the last change to any network policy, or 0 if this update does not change it.
 	PolicyIndex uint64           `msg:",omitempty"`
 	Policies    []*CatalogPolicy `msg:",omitempty"`
-	// Instances are sent only while there is a policy, with the labels that its rules read. One without Addresses is
-	// removed.
+	// Instances are sent only while a network policy exists, and carry the labels that policy rules use. An instance without
+	// Addresses is removed.
 	Instances []*policy.Instance `msg:",omitempty"`
 }
 
@@ -51,7 +51,7 @@ type CatalogPolicy struct {
 	Policy *policy.Policy
 }
 
-// CatalogRoute is a route that is served or closes a path; a nil Entry removes it.
+// CatalogRoute is a route that serves or blocks a path. A nil Entry removes the route.
 type CatalogRoute struct {
 	Key   string
 	Entry *routing.Entry

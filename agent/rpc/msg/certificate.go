@@ -11,9 +11,9 @@ const MaxIngressSecrets = 64
 
 // The secrets of the ingress.
 var (
-	// IngressSecrets gives a node what the catalogue only announces. Any server answers, also without a leader.
+	// IngressSecrets gives a node the secrets that the catalogue lists only by version. Any server answers, even without a leader.
 	IngressSecrets = rpc.Method[IngressSecretsRequest, IngressSecretsResponse]{Name: "Ingress.Secrets", Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
-	// CertificateRetry ends the pause after a failed order. The request's Name is a host of its namespace.
+	// CertificateRetry skips the backoff after a failed certificate order. The request's Name is a host of its namespace.
 	CertificateRetry = rpc.Method[NameRequest, WriteMeta]{Name: "Ingress.Retry", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
 )
 
@@ -24,7 +24,7 @@ type IngressSecretsRequest struct {
 	Variables []string
 }
 
-// IngressSecretsResponse has the secrets that the server could open, under the names of the request.
+// IngressSecretsResponse has the secrets that the server could decrypt, keyed by the names in the request.
 type IngressSecretsResponse struct {
 	KeyPairs map[string]*routing.KeyPair
 	Users    map[string]*routing.Users

@@ -55,7 +55,7 @@ type AllocRestartRequest struct {
 	WriteOptions
 	AllocID  string
 	TaskName string
-	AllTasks bool // also those that ended
+	AllTasks bool // also restart tasks that have ended
 }
 
 // AllocSignalRequest signals one task, or all ("").
@@ -86,20 +86,20 @@ type TaskResourceUsage struct {
 	Pids          map[string]*ResourceUsage
 }
 
-// ResourceUsage of a process or a group.
+// ResourceUsage is the resource usage of a process or a group.
 type ResourceUsage struct {
 	MemoryStats *MemoryStats
 	CpuStats    *CpuStats
 	DeviceStats []map[string]any
 }
 
-// MemoryStats in bytes.
+// MemoryStats is memory usage, in bytes.
 type MemoryStats struct {
 	RSS, Cache, Swap, Usage, MaxUsage, KernelUsage, KernelMaxUsage uint64
 	Measured                                                       []string
 }
 
-// CpuStats in percent of a core and MHz ticks.
+// CpuStats is CPU usage, in percent of a core and in MHz ticks.
 type CpuStats struct {
 	SystemMode, UserMode, TotalTicks, Percent float64
 	ThrottledPeriods, ThrottledTime           uint64
@@ -124,16 +124,16 @@ type HostStats struct {
 	DeviceStats      []map[string]any `json:",omitempty" msg:",omitempty"`
 }
 
-// HostMemoryStats in bytes.
+// HostMemoryStats is a machine's memory usage, in bytes.
 type HostMemoryStats struct{ Total, Available, Used, Free uint64 }
 
-// HostCPUStats in percent.
+// HostCPUStats is a machine's CPU usage, in percent.
 type HostCPUStats struct {
 	CPU                                     string
 	User, System, Idle, Total, TotalPercent float64
 }
 
-// HostDiskStats in bytes and percent.
+// HostDiskStats is a disk's usage, in bytes and percent.
 type HostDiskStats struct {
 	Device, Mountpoint             string
 	Size, Used, Available          uint64
@@ -169,7 +169,7 @@ type NodeMetaResponse struct {
 	Static  map[string]string
 }
 
-// AllocChecksResponse lists the checks of an allocation that run.
+// AllocChecksResponse lists an allocation's running checks.
 type AllocChecksResponse struct {
 	QueryMeta
 	Checks []*CheckResult
@@ -185,6 +185,6 @@ type CheckResult struct {
 	OnUpdate   string
 	Status     string // such as model.CheckPassing
 	Output     string
-	StatusCode int   // of an http check
+	StatusCode int   // the response status of an http check
 	Timestamp  int64 // unix seconds
 }

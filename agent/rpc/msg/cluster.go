@@ -48,8 +48,7 @@ type AllocResponse struct {
 	Jobs  JobsOfAllocs `msg:",omitempty"`
 }
 
-// JobsOfAllocs has the job versions that allocations run, each once. An allocation is encoded without its job, so an
-// answer would lose that on its way from another agent.
+// JobsOfAllocs holds the job versions of a response's allocations, each once. It is needed because an allocation is encoded without its job.
 type JobsOfAllocs []*model.Job
 
 // JobsOf collects the jobs of allocations, which may be nil.
@@ -62,7 +61,7 @@ func JobsOf(allocs ...*model.Allocation) (jobs JobsOfAllocs) {
 	return jobs
 }
 
-// Attach returns a copy of an allocation that has its job again.
+// Attach returns a copy of an allocation with its Job field restored.
 func (jobs JobsOfAllocs) Attach(a *model.Allocation) *model.Allocation {
 	whole := *a
 	for _, job := range jobs {
@@ -94,7 +93,7 @@ type EvalListRequest struct {
 	JobID  string
 }
 
-// EvalListResponse is one page.
+// EvalListResponse is one page of evaluations.
 type EvalListResponse struct {
 	QueryMeta
 	Evals []*model.Evaluation
@@ -104,7 +103,7 @@ type EvalListResponse struct {
 type EvalResponse struct {
 	QueryMeta
 	Eval *model.Evaluation
-	// Related are the RelatedEvals, without which an evaluation is encoded.
+	// Related carries the evaluation's RelatedEvals, which its own encoding omits.
 	Related []*model.EvaluationStub `msg:",omitempty"`
 }
 
@@ -122,7 +121,7 @@ type NodeListRequest struct {
 	Attributes bool
 }
 
-// NodeListResponse is one page.
+// NodeListResponse is one page of nodes.
 type NodeListResponse struct {
 	QueryMeta
 	Nodes []*model.NodeListStub
@@ -189,7 +188,7 @@ type Member struct {
 	Status string
 }
 
-// Region is the member's.
+// Region returns the member's region.
 func (m *Member) Region() string { return m.Tags["region"] }
 
 // MembersResponse lists the agents of the answering server's region, and the
@@ -237,7 +236,7 @@ type SchedulerConfigRequest struct {
 	CAS    bool
 }
 
-// BrakeResponse carries the status of the brake, which stops the cluster from giving up many lost nodes at once.
+// BrakeResponse carries the status of the mass-loss brake, which keeps the cluster from marking many lost nodes down at once.
 type BrakeResponse struct {
 	QueryMeta
 	Brake BrakeStatus
@@ -250,7 +249,7 @@ type BrakeStatus struct {
 	Alarm      string // a message for operators; "" while the brake is off
 	Since      int64  // unix s
 	Held       []*BrakeNode
-	Nodes      int // all that are not down
+	Nodes      int // the number of nodes that are not down
 	Threshold  float64
 	MinNodes   int
 	Rate       int   // nodes marked down per minute; none if negative
@@ -259,7 +258,7 @@ type BrakeStatus struct {
 	ReleasedUntil int64
 }
 
-// BrakeNode is one node that the brake holds.
+// BrakeNode is a lost node that the mass-loss brake keeps from being marked down.
 type BrakeNode struct {
 	ID    string
 	Name  string
@@ -295,7 +294,7 @@ type Chunk struct {
 	Done bool
 	// VariableKey, in the first chunk of an upload, is the key of the archive's variables, or "none".
 	VariableKey string `msg:",omitempty"`
-	// Take, in the first chunk for SnapshotTake, names the item.
+	// Take, in the first chunk for SnapshotTake, names the item to restore from the archive.
 	Take *trash.Ref `msg:",omitempty"`
 }
 

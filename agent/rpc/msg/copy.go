@@ -14,11 +14,11 @@ var ClientCopy = rpc.StreamMethod[CopyMessage, CopyMessage]{Name: "ClientVolume.
 
 // The operations of ClientCopy.
 const (
-	// CopySend sends a pass to a node that runs CopyReceive. The server connects the two streams.
+	// CopySend sends one sync pass of a volume's data to a node that runs CopyReceive. The server connects the two streams.
 	CopySend = "send"
-	// CopyReceive applies a pass to the node's copy of a volume. It never touches the volume's own data.
+	// CopyReceive applies a sync pass to the node's copy of a volume. It never touches the volume's live data.
 	CopyReceive = "receive"
-	// CopyActivate makes the node's copy the volume's data, of epoch Volume.Epoch. It is idempotent.
+	// CopyActivate promotes the node's copy to be the volume's live data, with epoch Volume.Epoch. It is idempotent.
 	CopyActivate = "activate"
 	// CopyRetire is for a node that no longer has the volume. It sets aside data whose epoch is not above
 	// Volume.Epoch, and removes the node's copy unless KeepCopy is set. It is idempotent.
@@ -27,7 +27,7 @@ const (
 	// on the stream. A restore calls CopyConn.AwaitConsent before it replaces anything.
 	CopyBackup  = "backup"
 	CopyRestore = "restore"
-	// CopyDiscard removes what an interrupted CopyRestore has kept for its next try.
+	// CopyDiscard removes the partial data that an interrupted CopyRestore has kept for a retry.
 	CopyDiscard = "discard"
 	// CopyExport sends the volume as a tar archive. CopyImport replaces it with one.
 	CopyExport = "export"
@@ -36,11 +36,11 @@ const (
 
 // How CopySend reads a volume.
 const (
-	// SendLive reads it while it is written to. The result only shortens a later pass, and cannot be activated.
+	// SendLive reads the volume while tasks write to it. The copy only speeds up a later pass, and cannot be activated.
 	SendLive = "live"
-	// SendInstant reads it as of one instant, and may pause its writers for that.
+	// SendInstant reads a point-in-time view of the volume, and may pause its writers to get one.
 	SendInstant = "instant"
-	// SendStopped waits until every allocation that uses it is suspended or has ended.
+	// SendStopped waits until every allocation that uses the volume is suspended or has ended.
 	SendStopped = "stopped"
 )
 
@@ -59,15 +59,15 @@ type CopyStart struct {
 	NodeID string
 	Op     string
 	Volume model.HostVolume
-	// Set is the same in SetSize operations of one kind, which the server runs on this node at the same time. They
-	// read their volumes as of one instant, or put all of their new data in place at once. If one fails before that,
-	// all do. Nodes below feature.Keeping ignore it.
+	// Set groups SetSize operations of the same kind, which the server runs on this node concurrently. They read their volumes
+	// at the same point in time, or put all of their new data in place together. If one fails before that, all fail. Nodes
+	// below feature.Keeping ignore Set.
 	Set     string `msg:",omitempty"`
 	SetSize int    `msg:",omitempty"`
 	// Mode is for CopySend, and KeepCopy for CopyRetire.
 	Mode     string `msg:",omitempty"`
 	KeepCopy bool   `msg:",omitempty"`
-	// Lossless is for CopyRetire after a move: the volume's new node has everything that is set aside.
+	// Lossless tells CopyRetire that the volume was moved, so its new node has all the data that is being set aside.
 	Lossless bool `msg:",omitempty"`
 	// Key opens the repository of one volume, and BackupID names a backup in it.
 	Key      []byte `msg:",omitempty"`
@@ -83,13 +83,13 @@ type CopyProgress struct{ Done, Size int64 }
 type CopyResult struct {
 	// Files and Size describe the whole volume. Transferred counts the bytes that were sent or stored.
 	Files, Size, Transferred int64
-	// At is the instant of the data, in unix nanoseconds by the clock of the node that read it.
+	// At is the point in time that the data reflects, in unix nanoseconds by the clock of the node that read it.
 	At int64 `msg:",omitempty"`
 	// Paused is how long the writers were paused, in nanoseconds.
 	Paused int64 `msg:",omitempty"`
 	// BackupID names the backup that was made or restored.
 	BackupID string `msg:",omitempty"`
-	// HostPath is where the node has put the data, and SetAside where it has put what that replaced.
+	// HostPath is the path of the new data on the node. SetAside is the path to which the replaced data was moved.
 	HostPath string `msg:",omitempty"`
 	SetAside string `msg:",omitempty"`
 	// Warnings names what was left out, such as a mount inside the volume.

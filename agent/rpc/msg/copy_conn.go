@@ -40,7 +40,7 @@ func OpenCopy(ctx context.Context, node rpc.Caller, start *CopyStart) (*CopyConn
 		return nil, err
 	}
 	c := NewCopyConn(stream)
-	_ = c.Send(&CopyMessage{Start: start}) // a failure shows in Read
+	_ = c.Send(&CopyMessage{Start: start}) // if this fails, Read returns the error
 	return c, nil
 }
 
@@ -51,7 +51,7 @@ func (c *CopyConn) Send(m *CopyMessage) error {
 	return c.stream.Send(m)
 }
 
-// Write implements io.Writer. It copies, because a stream within one process shares memory.
+// Write implements io.Writer. It copies the data, because an in-process stream passes messages by reference.
 func (c *CopyConn) Write(p []byte) (n int, err error) {
 	for part := range slices.Chunk(p, copyPartBytes) {
 		if err := c.Send(&CopyMessage{Data: bytes.Clone(part)}); err != nil {
@@ -65,7 +65,7 @@ func (c *CopyConn) Write(p []byte) (n int, err error) {
 // CloseWrite makes the peer's Read return io.EOF.
 func (c *CopyConn) CloseWrite() error { return c.Send(&CopyMessage{End: true}) }
 
-// AwaitConsent ends this side's data, and waits until the peer has ended its own.
+// AwaitConsent signals the end of this side's data, and waits for the peer to do the same, which is the permission to proceed.
 func (c *CopyConn) AwaitConsent() error {
 	if err := c.CloseWrite(); err != nil {
 		return err
@@ -111,7 +111,7 @@ func (c *CopyConn) receive() error {
 	return nil
 }
 
-// Result waits for the end of the operation, and discards data that has not been read. It must not run beside Read.
+// Result waits for the end of the operation, and discards unread data. It must not be called concurrently with Read.
 func (c *CopyConn) Result() (*CopyResult, error) {
 	for c.result == nil {
 		if err := c.receive(); err != nil {

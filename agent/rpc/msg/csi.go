@@ -6,7 +6,7 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// The methods of users for CSI volumes, their snapshots and their plugins.
+// User-facing methods for CSI volumes, snapshots and plugins.
 var (
 	// CSIVolumeList lists volumes, and CSIVolumeGet returns the one with CSIVolumeQuery.ID, or none.
 	CSIVolumeList = rpc.Method[CSIVolumeQuery, CSIVolumesResponse]{Name: "CSIVolume.List", Forward: rpc.LeaderOrStale,
@@ -24,7 +24,7 @@ var (
 		Forward: rpc.Leader, Keyed: true, Needs: named(acl.CSIWriteVolume)}
 	CSIVolumeDeregister = rpc.Method[CSIVolumeIDRequest, WriteMeta]{Name: "CSIVolume.Deregister",
 		Forward: rpc.Leader, Keyed: true, Needs: named(acl.CSIWriteVolume)}
-	// CSIVolumeDetach takes a volume from a node that cannot confirm that it has let go.
+	// CSIVolumeDetach forcibly detaches a volume from a node that cannot confirm that it has unmounted it.
 	CSIVolumeDetach = rpc.Method[CSIVolumeIDRequest, WriteMeta]{Name: "CSIVolume.Detach",
 		Forward: rpc.Leader, Idempotent: true, Needs: named(acl.CSIWriteVolume)}
 

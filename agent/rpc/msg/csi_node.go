@@ -5,11 +5,11 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// CSIGrant tells a node whether one of its allocations may mount a volume. The leader answers as soon as it may,
-// and otherwise after a few seconds with the reason.
+// CSIGrant tells a node whether one of its allocations may mount a volume. The leader answers as soon as the mount is allowed,
+// or after a few seconds with the reason why it is not.
 var CSIGrant = rpc.Method[CSIGrantRequest, CSIGrantResponse]{Name: "CSIVolume.Grant", Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
 
-// CSIGrantRequest is about the claim of an allocation with this VolumeClaim.Request.
+// CSIGrantRequest identifies an allocation's volume claim by its VolumeClaim.Request.
 type CSIGrantRequest struct {
 	NodeProof
 	AllocID, Request string
@@ -26,7 +26,7 @@ func clientCSI(name string) rpc.Method[ClientCSIRequest, ClientCSIResponse] {
 	return rpc.Method[ClientCSIRequest, ClientCSIResponse]{Name: "ClientCSI." + name, Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
 }
 
-// The calls of the leader to a node that has a plugin's controller. A volume has its secrets.
+// Calls from the leader to a node that runs a plugin's controller. The volumes in these requests include their secrets.
 var (
 	// ClientCSICreate makes Volume. The answer's Volume has ExternalID, Capacity, Context and Topologies.
 	ClientCSICreate = clientCSI("Create")
@@ -41,7 +41,7 @@ var (
 	// ClientCSIVolumes and ClientCSISnapshots list a page. The latter uses the secrets of Snapshot.
 	ClientCSIVolumes   = clientCSI("Volumes")
 	ClientCSISnapshots = clientCSI("Snapshots")
-	// ClientCSICreateSnapshot takes Snapshot of its ExternalSourceVolumeID, and answers with one in Snapshots.
+	// ClientCSICreateSnapshot snapshots the volume Snapshot.ExternalSourceVolumeID, and returns the result in Snapshots.
 	ClientCSICreateSnapshot = clientCSI("CreateSnapshot")
 	ClientCSIDeleteSnapshot = clientCSI("DeleteSnapshot")
 )

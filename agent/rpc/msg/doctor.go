@@ -26,8 +26,8 @@ type ProbeFault struct {
 	Minor bool
 }
 
-// ProbeReport is a node's answer. The first has only Time, so that it comes at once. The
-// second has the rest, and its ports stay open until the stream ends.
+// ProbeReport is a node's answer to a ProbeRequest. The first report has only Time, so that it is sent without delay. The
+// second has the other fields, and its ports stay open until the stream ends.
 type ProbeReport struct {
 	Time   int64 // Unix nanoseconds
 	Ports  []ProbePort

@@ -12,7 +12,7 @@ const MaxWakeGroups = 1024
 // the others running.
 var IngressWake = rpc.Method[IngressWakeRequest, Empty]{Name: "Ingress.Wake", Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
 
-// IngressWakeRequest names the groups.
+// IngressWakeRequest names the groups to wake.
 type IngressWakeRequest struct {
 	NodeProof
 	Groups []routing.Group

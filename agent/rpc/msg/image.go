@@ -9,7 +9,7 @@ import (
 	"github.com/steppe-project/steppe/model/images"
 )
 
-// Loaded images, which belong to the cluster.
+// Methods for images that users have loaded into the cluster.
 var (
 	// ImageLoad brings an archive to a node and records its images. The leader answers the first part with an empty
 	// message, or with CodeUnavailable if the cluster or the node cannot hold images yet.
@@ -54,7 +54,7 @@ type ImageRemoveResponse struct {
 	Removal images.Removal
 }
 
-// ImageFetchRequest asks for the image of a task. Name is its digest if that is settled, and otherwise its reference.
+// ImageFetchRequest asks for the image of a task. Name is the image's digest if that is already pinned, and otherwise its reference.
 type ImageFetchRequest struct {
 	NodeProof
 	AllocID, Task, Name string
@@ -82,7 +82,7 @@ type ImportedImage struct {
 	Blobs []images.Blob
 }
 
-// ImageBlobRequest asks a holder for one blob of an image.
+// ImageBlobRequest asks a node that stores an image for one of its blobs.
 type ImageBlobRequest struct{ NodeID, Digest, Blob string }
 
 // ImageOffer begins a transfer to a node, which unpacks the image. With Hold it also keeps the blobs.
@@ -96,8 +96,8 @@ type ImageOffer struct {
 // ImageWants answers an ImageOffer with the blobs to send, in this order.
 type ImageWants struct{ Blobs []images.Blob }
 
-// ImagePart is a piece of a transfer. End follows a blob's data. Again voids the data so far, which is then sent from
-// another source.
+// ImagePart is a piece of an image transfer. End marks the end of a blob. Again tells the receiver to discard the data so far,
+// which is then resent from another source.
 type ImagePart struct {
 	Offer      *ImageOffer
 	Data       []byte
@@ -111,14 +111,15 @@ type ImagesHeldRequest struct {
 	Drop       string
 	Standby    []string
 	SetStandby bool
-	// Repack names an image that the node is to hold if it has only its files, and its digest is IfDigest or that is empty.
+	// Repack names an image whose blobs the node should rebuild and store, if it has only the unpacked files. If IfDigest is
+	// set, the image must have that digest.
 	Repack, IfDigest string
 }
 
 // ImagesHeldResponse has the number of blobs of each held image, by digest.
 type ImagesHeldResponse struct {
 	Blobs map[string]int
-	// Repacked is set if the image of Repack, which had FormerDigest, is held now.
+	// Repacked is the rebuilt image, if the request's Repack succeeded. FormerDigest is its previous digest.
 	Repacked     *ImportedImage
 	FormerDigest string
 }

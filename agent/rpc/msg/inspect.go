@@ -5,8 +5,8 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// ImageInspect tells whoever may run an image which ports and volumes it declares. A server picks
-// the nodes, and asks them with ClientImageInspect.
+// ImageInspect returns the ports and volumes that an image declares, to callers that may run the image. A server picks the
+// nodes, and asks them with ClientImageInspect.
 var (
 	ImageInspect       = rpc.Method[ImageInspectRequest, ImagesResponse]{Name: "Image.Inspect", Idempotent: true, Needs: named(acl.SubmitJob).Audited()}
 	ClientImageInspect = rpc.Method[ImageInspectRequest, ImagesResponse]{Name: "Client.ImageInspect", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
@@ -17,7 +17,7 @@ var (
 type ImageInspectRequest struct {
 	WriteOptions
 	Ref string
-	// Pull lets a node pull an image that none has.
+	// Pull lets a node pull the image if no node has it.
 	Pull bool
 	// NodeID and Login are set by the server.
 	NodeID string

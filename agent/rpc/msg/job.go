@@ -31,7 +31,7 @@ type JobRegisterResponse struct {
 	Notes           []string // messages on whether scaled counts were kept
 }
 
-// JobDeregisterRequest stops a job, and forgets it with Purge.
+// JobDeregisterRequest stops a job. With Purge, it also deletes the job.
 type JobDeregisterRequest struct {
 	WriteOptions
 	JobID           string
@@ -57,7 +57,7 @@ type JobScaleRequest struct {
 	Count          *int64
 	Message        string
 	Error          bool
-	Meta           model.RawJSON // an object
+	Meta           model.RawJSON // a JSON object
 	PolicyOverride bool
 	EnforceIndex   bool
 	JobModifyIndex uint64
@@ -91,7 +91,7 @@ type JobPlanResponse struct {
 	Notes              []string
 	// Replaced are the instances that the whole update replaces. Stops has only those that its first step stops.
 	Replaced []*PlannedStop
-	// DataLoss repeats those of the warnings that are about data which ends with the stopped and replaced instances.
+	// DataLoss repeats the warnings about data that is lost when the instances are stopped or replaced.
 	DataLoss []string `msg:",omitempty"`
 }
 
@@ -158,7 +158,7 @@ type JobListRequest struct {
 	WithMeta bool
 }
 
-// JobListResponse is one page.
+// JobListResponse is one page of jobs.
 type JobListResponse struct {
 	QueryMeta
 	Jobs []*model.JobListStub
@@ -217,7 +217,7 @@ type EvalDeleteRequest struct {
 // JobStatusesRequest lists jobs with their instances, the last changed first.
 type JobStatusesRequest struct {
 	QueryOptions
-	Jobs            []model.NamespacedID // only these; none: all of the namespace
+	Jobs            []model.NamespacedID // the jobs to list; empty means all jobs of the namespace
 	IncludeChildren bool
 }
 
@@ -245,7 +245,7 @@ type JobStatus struct {
 	IsPack           bool
 	GroupCountSum    int
 	Allocs           []JobStatusAlloc
-	ChildStatuses    []string `msg:",allownil"` // nil unless the job launches others
+	ChildStatuses    []string `msg:",allownil"` // nil unless the job is periodic or parameterized
 	LatestDeployment *JobStatusDeployment
 }
 

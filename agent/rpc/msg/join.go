@@ -5,7 +5,7 @@ import (
 	"github.com/steppe-project/steppe/model/join"
 )
 
-// Joining, and the cluster's own authority.
+// Methods for joining the cluster, and for its own certificate authority.
 var (
 	JoinTokenCreate   = rpc.Method[JoinTokenRequest, join.Created]{Name: "Join.CreateToken", Needs: rpc.Management, Forward: rpc.Leader}
 	JoinTokenWithdraw = rpc.Method[JoinIDRequest, JoinListResponse]{Name: "Join.WithdrawToken", Needs: rpc.Management, Forward: rpc.Leader, Idempotent: true}
@@ -70,7 +70,7 @@ type NodeReplaceRequest struct {
 	Return  join.Return
 }
 
-// SecureRequest moves a running cluster to an authority of its own.
+// SecureRequest migrates a running cluster to its own certificate authority.
 type SecureRequest struct {
 	WriteOptions
 	// Prepare only hands out certificates, and leaves the existing credentials working.
@@ -89,7 +89,7 @@ type TrustRequest struct {
 // TrustResponse describes the certificates that an agent trusts.
 type TrustResponse struct {
 	Stage     int
-	Authority []byte // its certificate
+	Authority []byte // the CA certificate
 	// Files is true if the agent uses certificates from the operator's files. Plain is true if it uses no encryption.
 	Files, Plain bool
 }

@@ -10,7 +10,7 @@ type KeyringRequest struct {
 	Key []byte
 	// Force allows switching to a key that not all agents have.
 	Force bool
-	// Within keeps the request to the region that it is sent to.
+	// Within restricts the request to the region that receives it.
 	Within bool
 }
 

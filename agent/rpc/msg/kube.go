@@ -14,13 +14,14 @@ import (
 
 // Kubernetes objects.
 var (
-	// ObjectsWrite needs what CheckObject says for each object, and for its other parts what their own methods need.
+	// ObjectsWrite checks permissions with CheckObject for each object. The request's other parts need the same permissions as
+	// their own methods.
 	ObjectsWrite = rpc.Method[ObjectsWriteRequest, ObjectsWriteResponse]{Name: "Objects.Write", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
 	// ObjectsList lists the objects of converted kinds that the caller may read. Below feature level Objects it finds nothing.
 	ObjectsList = rpc.Method[StatusRequest, ObjectsListResponse]{Name: "Objects.List", Forward: rpc.LeaderOrStale, Needs: rows(acl.ReadJob)}
 	// ObjectRows lists the objects of all kinds but Event that the caller may read, for the console.
 	ObjectRows = rpc.Method[ObjectRowsQuery, ObjectRowsResponse]{Name: "Standing.Objects", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
-	// ObjectsIndex returns an index at which a server's state has every acknowledged write.
+	// ObjectsIndex returns the log index that a server must have applied in order to see every acknowledged write.
 	ObjectsIndex = rpc.Method[Empty, WriteMeta]{Name: "Objects.Index", Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
 )
 
@@ -49,22 +50,22 @@ type ObjectRowsResponse struct {
 	Rows []ObjectRow
 }
 
-// ObjectRow is an object in short.
+// ObjectRow is a summary of a Kubernetes object.
 type ObjectRow struct {
 	Namespace, Group, Kind, Name string
-	// Job and Variable name what the object has become, if that exists.
+	// Job and Variable name the job or variable that the object was converted to, if it exists.
 	Job      string `json:",omitempty"`
 	Variable string `json:",omitempty"`
 	// Waiting says why a workload's job has not been written from its manifest yet.
 	Waiting string `json:",omitempty"`
-	// HeldBy has the finalizers of an object that was deleted.
+	// HeldBy lists the finalizers that block the object's pending deletion.
 	HeldBy     []string `json:",omitempty"`
 	CreateTime int64
 	Manifest   string `json:",omitempty"`
 }
 
-// ObjectsWriteRequest changes objects together with what they stand for, in one log entry. Each part names its own
-// namespace.
+// ObjectsWriteRequest changes Kubernetes objects together with the jobs and other resources that they convert to, in one log
+// entry. Each part names its own namespace.
 type ObjectsWriteRequest struct {
 	WriteOptions
 	// Op, Noun and Name describe the change for the audit log.
@@ -84,7 +85,8 @@ type ObjectsWriteRequest struct {
 	DeletePolicies []NameRequest
 	Purge          []JobDeregisterRequest
 	Jobs           []JobRegisterRequest
-	// Later are the jobs of workloads that wait. They are checked now, because whoever ends the wait registers them.
+	// Later holds the jobs of workloads that cannot be registered yet. They are checked now, because a later write, possibly by
+	// another user, will register them.
 	Later []JobRegisterRequest
 	// The leader turns Custom into Put and Delete, and Set into one of Variables.
 	Custom []kube.Custom `msg:",omitempty"`
@@ -93,26 +95,26 @@ type ObjectsWriteRequest struct {
 
 // ObjectPut stores an object. The leader sets its generation, revisions and indexes, and a new object's UID unless it has one.
 type ObjectPut struct {
-	// Object has the ModifyIndex of the row that it replaces, or 0 if there must be none.
+	// Object.ModifyIndex must match the row that is replaced, or be 0 if no row may exist.
 	Object kube.Object
-	// Overwrite replaces whichever row there is instead, and keeps what only clients of the Kubernetes API can set.
+	// Overwrite replaces any existing row without checking ModifyIndex. It keeps the fields that only clients of the Kubernetes API can set.
 	Overwrite bool
-	// LastApplied is sealed into the object.
+	// LastApplied is the annotation of kubectl apply, which is stored encrypted in the object.
 	LastApplied string
 }
 
 // ObjectsWriteResponse is the outcome of an ObjectsWriteRequest.
 type ObjectsWriteResponse struct {
 	WriteMeta
-	// Stale is set if nothing was written, because what the request rests on has changed.
+	// Stale is set if nothing was written, because the state that the request was based on has changed.
 	Stale bool
-	// Bases are those of the request as they are afterwards, where the caller may read jobs.
+	// Bases are the request's Bases as of after the write, for the namespaces in which the caller may read jobs.
 	Bases []kube.Basis
 	// Jobs has the answers to the request's Jobs.
 	Jobs []*JobRegisterResponse
 	// Custom says what happens to each of its Custom objects.
 	Custom []string `msg:",omitempty"`
-	// Warnings are about its other parts.
+	// Warnings are about the parts of the request other than its jobs.
 	Warnings []string
 }
 

@@ -8,7 +8,7 @@ type JobDispatchRequest struct {
 	Meta     map[string]string
 	IDPrefix string // becomes part of the child's id
 	Token    string // idempotency token: requests with the same token launch one child
-	Priority int    // of the child; 0: the job's
+	Priority int    // the child job's priority; 0 means the parent's
 }
 
 // JobForceRequest launches a periodic job now.
@@ -17,8 +17,7 @@ type JobForceRequest struct {
 	JobID string
 }
 
-// JobLaunchResponse names the child and its evaluation, "" when the child was there
-// already.
+// JobLaunchResponse names the child job and its evaluation. The evaluation is "" if the child already existed.
 type JobLaunchResponse struct {
 	WriteMeta
 	JobID           string

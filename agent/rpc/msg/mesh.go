@@ -17,8 +17,8 @@ type MeshStatusResponse struct {
 	Status *mesh.Status
 }
 
-// MeshSetRequest replaces the settings. An empty range and a port of 0 stay as they are. With CAS, Config.ModifyIndex
-// must be the current one.
+// MeshSetRequest replaces the network's settings. An empty range or a port of 0 keeps the current value. With CAS,
+// Config.ModifyIndex must be the current one.
 type MeshSetRequest struct {
 	WriteOptions
 	Config mesh.Config

@@ -19,7 +19,7 @@ var (
 type MeshJoinRequest struct {
 	NodeProof
 	Peer mesh.Peer
-	// Blocks is how many the node needs. It never gets fewer than it has.
+	// Blocks is the number of address blocks that the node needs. Blocks that it already has are never taken away.
 	Blocks int
 }
 

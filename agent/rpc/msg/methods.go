@@ -113,7 +113,7 @@ var (
 	QuotaUsages     = rpc.Method[StatusRequest, UsagesResponse]{Name: "Quota.Usages", Forward: rpc.LeaderOrStale, Needs: rpc.Can(acl.Quota, acl.Read)}
 )
 
-// The node stream and what the server that holds it tells the leader.
+// The node's session stream, and the calls with which its server forwards to the leader.
 var (
 	NodeSession    = rpc.StreamMethod[NodeUp, NodeDown]{Name: "Node.Session", Inside: true, Needs: rpc.NodeOnly}
 	NodeRegisterAt = rpc.Method[NodeRegisterRequest, NodeWriteResponse]{Name: "Node.Register",
@@ -167,8 +167,7 @@ var (
 	SigningKeys = rpc.Method[StatusRequest, SigningKeysResponse]{Name: "Keyring.Public", Forward: rpc.LeaderOrStale, Needs: rpc.Public}
 )
 
-// What a client agent answers, directly or through a server's tunnel to it. A
-// server routes a request by the node of its allocation.
+// Methods that a client agent answers, directly or through a server's tunnel. A server routes a request to the node that runs its allocation.
 var (
 	ClientFSList       = rpc.Method[AllocFileRequest, FileInfosResponse]{Name: "Client.FSList", Needs: object(acl.ReadFS)}
 	ClientFSStat       = rpc.Method[AllocFileRequest, FileInfosResponse]{Name: "Client.FSStat", Needs: object(acl.ReadFS)}

@@ -134,7 +134,7 @@ type NodeReportResponse struct {
 	Refused []*NodeReportRefused
 }
 
-// NodeReportRefused is why the report of one node was not taken.
+// NodeReportRefused says why one node's report was rejected.
 type NodeReportRefused struct {
 	Place   int
 	Code    string // model.Code

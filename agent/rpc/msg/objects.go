@@ -7,7 +7,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// This file tells the guard what each request is about.
+// This file identifies the object that each request refers to, for permission checks.
 
 func byName(name string) rpc.Object     { return rpc.Object{Kind: rpc.ObjectName, Key: name} }
 func byAlloc(id string) rpc.Object      { return rpc.Object{Kind: rpc.ObjectAlloc, Key: id} }

@@ -18,7 +18,7 @@ var (
 	NetworkPolicyStatus = rpc.Method[NetworkPolicyQuery, NetworkPolicyStatusResponse]{Name: "NetworkPolicy.Status",
 		Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
 	NetworkGraph = rpc.Method[StatusRequest, NetworkGraphResponse]{Name: "NetworkPolicy.Graph", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
-	// NetworkExplain needs its capability in the namespaces of both ends.
+	// NetworkExplain requires its capability in the namespaces of both the source and the destination.
 	NetworkExplain = rpc.Method[NetworkExplainRequest, NetworkExplainResponse]{Name: "NetworkPolicy.Explain",
 		Forward: rpc.LeaderOrStale, Needs: rows(acl.ReadJob)}
 )

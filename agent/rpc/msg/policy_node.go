@@ -6,7 +6,7 @@ import (
 	"github.com/steppe-project/steppe/model/policy"
 )
 
-// ClientAllocRefused asks a node what policies have dropped for an allocation, since its networks were made.
+// ClientAllocRefused asks a node for the traffic of an allocation that network policies have dropped since its networks were created.
 var ClientAllocRefused = rpc.Method[AllocFileRequest, AllocRefusedResponse]{Name: "Client.AllocRefused", Needs: object(acl.ReadJob)}
 
 // AllocRefusedResponse answers ClientAllocRefused.

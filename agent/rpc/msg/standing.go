@@ -10,13 +10,13 @@ import (
 
 //go:generate go tool msgp -file standing.go -tests=false -io=false
 
-// Only the long lists need a codec, which also tells how large a buffer they take.
+// Only the long lists need a generated codec, which also provides their size for allocating the buffer.
 //msgp:ignore JobStandingResponse StandingQuery PermissionsQuery PermissionsResponse RemedyRequest RemedyResponse
 
 // JobStanding returns a job's status as the command line displays it.
 var JobStanding = rpc.Method[JobQuery, JobStandingResponse]{Name: "Job.Standing", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
 
-// What the console and steppe top read.
+// Methods that the web console and steppe top use.
 var (
 	JobRows   = rpc.Method[StandingQuery, JobRowsResponse]{Name: "Standing.Jobs", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
 	AllocRows = rpc.Method[StandingQuery, AllocRowsResponse]{Name: "Standing.Allocs", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
@@ -58,7 +58,7 @@ type NodeRowsResponse struct {
 	Rows []standing.NodeRow
 }
 
-// PermissionsQuery asks what the caller may do, also with the variable at Path and the host volume called Volume.
+// PermissionsQuery asks for the caller's permissions, including those on the variable at Path and on the host volume called Volume.
 type PermissionsQuery struct {
 	QueryOptions
 	Path, Volume string
@@ -77,7 +77,8 @@ type RemedyRequest struct {
 	Steps []*insight.Step
 }
 
-// RemedyResponse has no Job if no step changes it. Rest are the steps that change something else.
+// RemedyResponse has the job with the remedy applied, or no Job if no step changes it. Rest lists the steps that change
+// something other than the job.
 type RemedyResponse struct {
 	QueryMeta
 	Job  *model.Job

@@ -9,12 +9,12 @@ import (
 	"github.com/steppe-project/steppe/model/trash"
 )
 
-// The trash. Each item needs what CheckTrash says.
+// Methods for the trash. CheckTrash defines the permission that each item requires.
 var (
 	TrashList  = rpc.Method[StatusRequest, TrashListResponse]{Name: "Trash.List", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
 	TrashUndo  = rpc.Method[TrashRequest, TrashResponse]{Name: "Trash.Undo", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
 	TrashErase = rpc.Method[TrashRequest, WriteMeta]{Name: "Trash.Erase", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
-	// SnapshotTake brings back the one item of an archive that its first chunk names.
+	// SnapshotTake restores a single item from a snapshot archive. The first chunk names the item.
 	SnapshotTake = rpc.StreamMethod[Chunk, TrashResponse]{Name: "Operator.SnapshotTake", Forward: rpc.Leader, Needs: rpc.Management}
 	// SnapshotPlan says what SnapshotRestore would change.
 	SnapshotPlan = rpc.StreamMethod[Chunk, rewind.Plan]{Name: "Operator.SnapshotPlan", Forward: rpc.Leader, Needs: rpc.Management}
@@ -44,8 +44,8 @@ type TrashResponse struct {
 	Restored trash.Restored
 }
 
-// CheckTrash refuses a caller that may not see (acl.List), bring back (acl.Write) or erase (acl.Destroy) an item. That
-// takes what it would take to list, create or delete the original.
+// CheckTrash refuses a caller that may not see (acl.List), restore (acl.Write) or erase (acl.Destroy) an item. These need the
+// same permissions as listing, creating or deleting the original.
 func CheckTrash(who *acl.Principal, e *trash.Entry, c acl.Capability) error {
 	switch {
 	case who.Management:

@@ -43,23 +43,23 @@ type UsageKey struct {
 	NodeID                  string
 	Namespace, JobID, Group string
 	Route                   string
-	// Created is the job's CreateIndex, which tells it from a purged job of the same name.
+	// Created is the job's CreateIndex, which distinguishes it from a purged job of the same name.
 	Created uint64
 }
 
-// UsageCopyRequest asks a server for the next of its series. After is the zero key at first.
+// UsageCopyRequest asks a server for the next page of its usage series. After is the zero key for the first page.
 type UsageCopyRequest struct {
 	After UsageKey
-	// Routes is set by a server that knows the series of routes.
+	// Routes is set if the requesting server supports usage series for routes.
 	Routes bool
 }
 
-// UsageCopyResponse has series in the order of their keys, and none after the last.
+// UsageCopyResponse is a page of series, sorted by key. An empty page marks the end.
 type UsageCopyResponse struct {
 	Series []UsageSeries
 }
 
-// UsageSeries is all that a server remembers of a group or node. Demands are by task.
+// UsageSeries is a server's whole usage history for a group or node. Demands are by task.
 type UsageSeries struct {
 	Key      UsageKey
 	Contents usage.Contents
@@ -71,7 +71,7 @@ type UsageQuery struct {
 	QueryOptions
 	ID     string
 	Window usage.Window
-	// Sum asks for all nodes as one, without a history.
+	// Sum asks for the total over all nodes, without a history.
 	Sum bool
 }
 

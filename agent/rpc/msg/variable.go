@@ -7,10 +7,10 @@ import (
 
 //go:generate go tool msgp -file variable.go -tests=false -io=false
 
-// readsSecret has the audit log record who asked for a value.
+// readsSecret makes the audit log record who has read a variable's value.
 var readsSecret = rpc.HandlerDecides.Audited()
 
-// The methods of users.
+// Methods that users call.
 var (
 	VariableGet     = rpc.Method[IDQuery, VariablesResponse]{Name: "Variables.Read", Forward: rpc.LeaderOrStale, Needs: readsSecret}
 	VariableList    = rpc.Method[IDQuery, VariablesResponse]{Name: "Variables.List", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
@@ -43,7 +43,7 @@ var (
 	WatchIndex = rpc.Method[Empty, WriteMeta]{Name: "Watch.Index", Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
 )
 
-// The methods of nodes.
+// Methods that nodes call.
 var (
 	// NodeWatch carries all queries of a node, and their answers whenever they change.
 	NodeWatch = rpc.StreamMethod[WatchUp, WatchDown]{Name: "Watch.Stream", Inside: true, Needs: rpc.NodeOnly}

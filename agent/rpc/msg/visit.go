@@ -6,11 +6,11 @@ import (
 	"github.com/steppe-project/steppe/internal/errtext"
 )
 
-// ExecStart names a command to run beside a task that runs.
+// ExecStart names a command to run in a running task.
 type ExecStart struct {
 	QueryOptions
 	AllocID string
-	Task    string // "" = the only one
+	Task    string // may be "" if there is only one task
 	Command []string
 	TTY     bool
 	// Setup is sent instead of Command. An older agent then finds no command and refuses, instead of running it as
@@ -18,7 +18,7 @@ type ExecStart struct {
 	Setup *ExecSetup `msg:",omitempty"`
 	// Action is sent instead of Command, and names an action of the task.
 	Action string `msg:",omitempty"`
-	// JobID and Group, if set, are what the caller believes the allocation of an action to belong to.
+	// JobID and Group, if set, are the job and group that the caller expects the action's allocation to belong to.
 	JobID string `msg:",omitempty"`
 	Group string `msg:",omitempty"`
 }
@@ -34,7 +34,7 @@ type ExecSetup struct {
 // NoCommand is the error text with which agents of every version refuse an ExecStart without a command.
 const NoCommand = string(errtext.NoCommand)
 
-// TerminalSize in character cells.
+// TerminalSize is the size of a terminal, in character cells.
 type TerminalSize struct{ Height, Width int }
 
 // ExecInput is what a caller sends to a command. The first one has Start, the others
@@ -42,7 +42,7 @@ type TerminalSize struct{ Height, Width int }
 type ExecInput struct {
 	Start    *ExecStart    `msg:",omitempty"`
 	Stdin    []byte        `msg:",omitempty"`
-	StdinEnd bool          `msg:",omitempty"` // nothing more comes
+	StdinEnd bool          `msg:",omitempty"` // the caller has closed stdin
 	Size     *TerminalSize `msg:",omitempty"`
 }
 
@@ -59,7 +59,7 @@ type ExecOutput struct {
 type ForwardStart struct {
 	QueryOptions
 	AllocID string
-	Task    string // "" = whichever has the port
+	Task    string // "" means whichever task has the port
 	Port    string
 }
 
@@ -77,7 +77,7 @@ type Image struct {
 	Names             []string
 	Size              int64 // bytes
 	Created, LastUsed time.Time
-	Tasks             []string // ids of those that use it
+	Tasks             []string // ids of the tasks that use the image
 	Ports             []string // from its EXPOSE instructions, such as "80/tcp"
 	// Volumes are the paths of its VOLUME instructions. Older nodes report none, and leave VolumesKnown false.
 	Volumes      []string

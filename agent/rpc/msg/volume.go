@@ -6,7 +6,7 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// The methods of users.
+// Methods that users call.
 var (
 	VolumeList     = rpc.Method[VolumeQuery, VolumesResponse]{Name: "HostVolume.List", Forward: rpc.LeaderOrStale, Needs: list(acl.HostVolumeRead)}
 	VolumeCreate   = rpc.Method[VolumeRequest, VolumeResponse]{Name: "HostVolume.Create", Forward: rpc.Leader, Keyed: true, Needs: named(acl.HostVolumeCreate)}
@@ -17,14 +17,14 @@ var (
 	VolumeDelete = rpc.Method[VolumeDeleteRequest, WriteMeta]{Name: "HostVolume.Delete", Forward: rpc.Leader, Keyed: true, Needs: named(acl.HostVolumeDelete)}
 )
 
-// The methods of agents.
+// Methods that agents call.
 var (
 	// ClientVolume has a node make, check or remove a volume's directory.
 	ClientVolume = rpc.Method[ClientVolumeRequest, VolumeResponse]{Name: "ClientVolume.Apply", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
 	// DiskFetch gives a node the disk that one of its allocations inherits. CodeNotFound
 	// means that the disk is lost.
 	DiskFetch = rpc.StreamMethod[DiskRequest, DiskPart]{Name: "Disk.Fetch", Inside: true, Needs: rpc.NodeOnly}
-	// ClientDisk reads an allocation's disk after its end.
+	// ClientDisk reads the ephemeral disk of an allocation once it has ended.
 	ClientDisk = rpc.StreamMethod[model.DiskSource, DiskPart]{Name: "ClientDisk.Read", Inside: true, Needs: rpc.ServerOnly}
 )
 
@@ -34,7 +34,7 @@ type VolumeQuery struct {
 	ID, NodeID, NodePool string
 }
 
-// VolumesResponse lists volumes. One that was asked for by id has its allocations.
+// VolumesResponse lists volumes. A volume that was requested by id includes its allocations.
 type VolumesResponse struct {
 	QueryMeta
 	Volumes []*model.HostVolume

@@ -41,9 +41,9 @@ type VolumeMoveResponse struct {
 	Volumes []*model.HostVolume
 }
 
-// VolumePromoteRequest makes the standbys of a volume, and of those that must stay with it, the volumes. With
-// DryRun it only says what would happen. Unless AcceptLoss is set, it is refused if writes would be lost.
-// Force takes the standbys as they are although the volumes' node answers.
+// VolumePromoteRequest promotes the standby copy of a volume, and of the volumes that must stay on the same node. DryRun only
+// reports what would happen. Unless AcceptLoss is set, the request is refused if writes would be lost. Force promotes the
+// standbys as they are, even though the volumes' current node is reachable.
 type VolumePromoteRequest struct {
 	WriteOptions
 	ID                        string

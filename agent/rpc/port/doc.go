@@ -1,6 +1,5 @@
-// Package port is the one TCP port of a server, and the way to another's: it
-// accepts connections, encrypts and authenticates them both ways, and tells gRPC
-// from raft by the first byte.
+// Package port implements a server's single TCP port, and dials the ports of other servers. It encrypts and mutually
+// authenticates connections, and tells gRPC from Raft by the first byte.
 //
 // Contract and invariants:
 //

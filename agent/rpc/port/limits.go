@@ -3,8 +3,7 @@ package port
 import "time"
 
 const (
-	// DefaultMaxConns bounds the inbound connections of one agent: a server of a
-	// fleet of ten thousand with room for its share of the nodes.
+	// DefaultMaxConns limits the inbound connections of one agent. It is enough for a server in a cluster of ten thousand nodes.
 	DefaultMaxConns = 20_000
 	// DefaultMaxConnsPerIP bounds one address, so that one machine cannot use up
 	// the whole of DefaultMaxConns.

@@ -33,7 +33,7 @@ const alertNoEncryption = 70
 
 // ListenerConfig is what a Listener needs.
 type ListenerConfig struct {
-	// Listener accepts; the Listener owns and closes it.
+	// Listener is the underlying TCP listener. The new Listener takes ownership and closes it.
 	Listener net.Listener
 	// Security encrypts and authenticates connections.
 	Security *Security
@@ -43,7 +43,7 @@ type ListenerConfig struct {
 	// zero means the defaults, below zero no bound. Further ones are closed at once.
 	MaxConns      int
 	MaxConnsPerIP int
-	// Logger gets refused connections.
+	// Logger logs refused connections.
 	Logger *slog.Logger
 }
 
@@ -98,7 +98,7 @@ func (l *Listener) Run(ctx context.Context) error {
 			return err
 		}
 		if err != nil {
-			// Out of file descriptors, or an aborted connection: go on, paced.
+			// Out of file descriptors, or an aborted connection: retry with a backoff.
 			delay = min(max(2*delay, 5*time.Millisecond), time.Second)
 			l.cfg.Logger.Warn("cannot accept a connection", "error", err, "retry_in", delay)
 			wake.Sleep(ctx, delay)
@@ -152,7 +152,7 @@ func (l *Listener) accept(ctx context.Context, nc net.Conn) {
 	}()
 }
 
-// greet reads what kind of connection it is, encrypts it and hands it over.
+// greet detects a connection's protocol, runs the TLS handshake, and passes the connection to that protocol's listener.
 func (l *Listener) greet(ctx context.Context, nc net.Conn) error {
 	if err := nc.SetDeadline(time.Now().Add(HelloTimeout)); err != nil {
 		return err
@@ -245,7 +245,7 @@ func WatchRefusal(nc net.Conn, refused func(error)) net.Conn {
 	return &plainConn{Conn: nc, refused: refused}
 }
 
-// plainConn looks out for plainRefusal.
+// plainConn is a plaintext connection that detects a plainRefusal from the peer.
 type plainConn struct {
 	net.Conn
 	refused func(error)
@@ -341,7 +341,7 @@ func (r *RaftLayer) Dial(addr string, timeout time.Duration) (net.Conn, error) {
 	return r.security.dial(ctx, addr, r.security.region, kindRaft)
 }
 
-// peekedConn reads first what was peeked.
+// peekedConn is a connection that first replays the bytes which were peeked from it.
 type peekedConn struct {
 	net.Conn
 	r *bufio.Reader

@@ -36,8 +36,7 @@ type Own struct {
 	Barred func(*x509.Certificate) error
 }
 
-// SetOwn makes a certificate take effect, and ends the connections of those no longer trusted.
-// Only for a Security made by FromKey.
+// SetOwn installs a certificate, and closes the connections of peers that are no longer trusted. The Security must have been made by FromKey.
 func (s *Security) SetOwn(own Own) {
 	s.mu.Lock()
 	s.own = &own
@@ -85,7 +84,7 @@ func (o *Own) barred(cert *x509.Certificate) error {
 	return o.Barred(cert)
 }
 
-// identify says what a verified certificate proves.
+// identify returns the peer identity that a verified certificate proves.
 func (m *material) identify(cert *x509.Certificate, region string) authority.Identity {
 	ofServer := func(name string) bool { return strings.HasPrefix(name, "server.") && strings.HasSuffix(name, ".nomad") }
 	switch {
@@ -113,7 +112,7 @@ func (c *provenConn) Close() error {
 	return c.Conn.Close()
 }
 
-// IdentityOf is what the peer of a connection has proved. Fields that it has not proved are empty.
+// IdentityOf returns the authenticated identity of a connection's peer. Fields that its certificate does not prove are empty.
 func IdentityOf(c *tls.Conn) authority.Identity {
 	if p, ok := c.NetConn().(*provenConn); ok {
 		return p.who

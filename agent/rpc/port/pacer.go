@@ -28,7 +28,7 @@ type pacer struct {
 	fresh []chan struct{}
 }
 
-// newPacer leaves one core, where there are more, to everything else.
+// newPacer returns a pacer that leaves one core free for other work, if the machine has more than one.
 func newPacer() *pacer { return &pacer{free: max(1, runtime.GOMAXPROCS(0)-1)} }
 
 // enter waits for a slot. Handshakes that have already begun have priority.
@@ -57,7 +57,7 @@ func (p *pacer) enter(ctx context.Context, begun bool) error {
 		*line = slices.Delete(*line, i, i+1)
 	}
 	p.mu.Unlock()
-	if i < 0 { // its turn came at the same time
+	if i < 0 { // the waiter was given a slot just as it gave up
 		p.leave()
 	}
 	return ctx.Err()
@@ -98,7 +98,7 @@ type pacedConn struct {
 	net.Conn
 	pacer *pacer
 	ctx   context.Context
-	holds bool // only one goroutine reads at a time
+	holds bool // holds a pacer slot; needs no lock, since one goroutine reads at a time
 }
 
 // Read implements net.Conn.

@@ -33,7 +33,7 @@ const KeyBytes = authority.KeyBytes
 type Security struct {
 	material atomic.Pointer[material]
 	agentID  string   // for SetKeys; "" unless made by FromKey
-	region   string   // this agent's; "" when it does not matter
+	region   string   // this agent's region; "" if regions are not checked
 	standing sync.Map // the set of open connections (*provenConn)
 
 	mu          sync.Mutex
@@ -44,7 +44,7 @@ type Security struct {
 
 // material is the TLS configuration for handshakes. A nil server means plaintext.
 type material struct {
-	// client is for a connection to an agent of that region.
+	// client returns the configuration for dialling an agent in a region.
 	client func(region string) *tls.Config
 	// server is for incoming RPC connections, and raft for incoming Raft connections.
 	server, raft *tls.Config
@@ -53,7 +53,7 @@ type material struct {
 	rolesByName bool
 }
 
-// Plaintext is no security.
+// Plaintext returns a Security that neither encrypts nor authenticates.
 func Plaintext() *Security {
 	s := new(Security)
 	s.material.Store(&material{})
@@ -101,13 +101,13 @@ func (s *Security) SetKeys(primary []byte, others ...[]byte) error {
 	return nil
 }
 
-// Files are an operator's certificates, PEM.
+// Files names an operator's PEM certificate files.
 type Files struct {
 	CA, Cert, Key string
 	// VerifyServer requires the certificate of every dialled server to carry the ServerName of its region, so that
 	// a client cannot pose as a server, nor a server as one of another region.
 	VerifyServer bool
-	// Region is this agent's.
+	// Region is this agent's region.
 	Region string
 }
 
@@ -228,8 +228,7 @@ func (s *Security) Dial(ctx context.Context, addr, region string) (net.Conn, err
 	return s.dial(ctx, addr, region, 0)
 }
 
-// dial connects to an agent and greets it. kind is the stream's first byte, 0
-// for gRPC, which brings its own.
+// dial connects to an agent and runs the handshake. kind is the protocol byte to send first, or 0 for gRPC, which needs none.
 func (s *Security) dial(ctx context.Context, addr, region string, kind byte) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, DialTimeout)
 	defer cancel()
@@ -278,5 +277,5 @@ func explainHandshake(addr string, err error) error {
 	return fmt.Errorf("handshake with the agent at %s: %w", addr, err)
 }
 
-// keepAlive finds out in about three seconds that a machine is gone.
+// keepAlive holds TCP keep-alive settings that detect a dead machine in about three seconds.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: probeInterval, Interval: probeInterval, Count: probeCount}

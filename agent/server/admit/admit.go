@@ -41,7 +41,7 @@ type Config struct {
 	AwaitNodes func(ctx context.Context, index uint64) error
 }
 
-// Handlers answers the calls that write.
+// Handlers answers the RPCs that change the cluster's state.
 type Handlers struct{ cfg Config }
 
 // New makes the handlers.
@@ -116,7 +116,7 @@ func handle[Req, Resp any](
 	})
 }
 
-// propose commits a command. It removes from a refusal the names that the caller may not read.
+// propose commits a command. If the command is refused, it removes from the error any names that the caller may not read.
 func (h *Handlers) propose(ctx context.Context, requestID string, body fsm.Body, before ...fsm.Body) (fsm.Outcome, error) {
 	out, err := proposal.Writer{Store: h.cfg.Store, Proposer: h.cfg.Proposer}.Propose(ctx, requestID, body, before...)
 	if out.Err != nil {

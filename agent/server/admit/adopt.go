@@ -19,7 +19,7 @@ import (
 	"github.com/steppe-project/steppe/model/join"
 )
 
-// parallelLooks bounds the nodes that are asked for a volume's data at a time.
+// parallelLooks limits how many nodes are asked concurrently whether they have a volume's data.
 const parallelLooks = 32
 
 // movedTo returns a volume's record after its data has moved to another node. That node never creates the

@@ -11,8 +11,8 @@ import (
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
-// checkNodePorts refuses a new node port that is a dynamic port of a running allocation. The service
-// would answer under that number on all other nodes, and on this one once the allocation restarts.
+// checkNodePorts refuses a new node port that a running allocation already uses as a dynamic port. The service would get that
+// port on all other nodes, but on the allocation's node only once the allocation restarts.
 func checkNodePorts(snap *state.Snapshot, job *model.Job) error {
 	wanted := map[int]string{}
 	for service, port := range state.NodePortsOf(job) {
@@ -40,8 +40,8 @@ func checkNodePorts(snap *state.Snapshot, job *model.Job) error {
 	return nil
 }
 
-// isStatic tells whether an allocation asked for a port by number. The state machine names the
-// job in such a conflict.
+// isStatic reports whether an allocation has a port as a static port. Conflicts with static ports are left to the state
+// machine, whose error names the job.
 func isStatic(a *model.Allocation, port int) bool {
 	g := a.Job.Group(a.TaskGroup)
 	return g != nil && slices.ContainsFunc(g.Ports(), func(p model.GroupPort) bool { return p.Static && p.Value == port })

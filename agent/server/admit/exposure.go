@@ -16,8 +16,8 @@ import (
 // maxExposures bounds the routes that one write warns about.
 const maxExposures = 10
 
-// exposureWarnings compares the routes before and after a job was changed or stopped. It names those that lost a
-// guard, also by falling to a broader route, and those of other jobs that lost a middleware.
+// exposureWarnings compares the routes before and after a job was changed or stopped. It warns about routes that lost an access
+// restriction, including those whose requests now go to a broader route, and about other jobs' routes that lost a middleware.
 func exposureWarnings(before, after *state.Snapshot, namespace, jobID string) []string {
 	job := before.Job(namespace, jobID)
 	if job == nil {
@@ -73,7 +73,7 @@ func expectedRoutes(snap *state.Snapshot, namespace string) []*routing.Entry {
 	return entries
 }
 
-// answering returns the route that gets the requests which e got, or nil.
+// answering returns the route that now serves the requests which used to go to e, or nil.
 func answering(m *routing.Matcher, e *routing.Entry) *routing.Entry {
 	header := func(name string) string {
 		for key, value := range e.Route.MatchHeaders {
@@ -83,14 +83,14 @@ func answering(m *routing.Matcher, e *routing.Entry) *routing.Entry {
 		}
 		return ""
 	}
-	match, _ := m.Match(e.Host, e.Route.Path, header) // a path that is refused has no entries
+	match, _ := m.Match(e.Host, e.Route.Path, header) // an invalid path simply matches no route
 	if len(match.Entries) == 0 {
 		return nil
 	}
 	return match.Entries[0]
 }
 
-// lostGuard says what a route had that its successor lacks, or returns "". now may be nil.
+// lostGuard describes an access restriction that a route had and its successor lacks, or returns "". now may be nil.
 func lostGuard(was, now *routing.Entry) string {
 	signsIn := func(r *model.Route) bool { return r.BasicAuth != nil || r.ForwardAuth != nil }
 	switch {

@@ -132,8 +132,8 @@ func (h *Handlers) checkJob(ctx context.Context, snap *state.Snapshot, job *mode
 	return cmp.Or(checkPlace(snap, job), checkStopped(snap, job), checkRules(ctx, snap, job))
 }
 
-// maxStoppedJobs is the number of stopped jobs at which a namespace takes no new job. Nothing collects them, and a stop
-// must never be refused.
+// maxStoppedJobs is the number of stopped jobs at which a namespace accepts no new job. Stopped jobs are not garbage collected,
+// and a stop must never be refused, so the limit is enforced on new jobs.
 const maxStoppedJobs = 5000
 
 func checkStopped(snap *state.Snapshot, job *model.Job) error {
@@ -187,7 +187,7 @@ func preserveCounts(job, now *model.Job) {
 	}
 }
 
-// preserveResources gives tasks the resources that they have now.
+// preserveResources keeps each task's resources from the job's current version.
 func preserveResources(job, now *model.Job) {
 	have := map[[2]string]*model.Resources{}
 	for _, g := range now.Copy().TaskGroups {

@@ -40,7 +40,7 @@ func (h *Handlers) meshSet(ctx context.Context, r *msg.MeshSetRequest) (*msg.Mes
 	}
 	stored := out.Value.(*mesh.Config)
 	if stored.Active() && h.cfg.AwaitNodes != nil {
-		// Otherwise a test of the links that follows this call could pass on the previous port.
+		// Wait until the nodes have the new settings. Otherwise a connectivity test right after this call could pass on the old port.
 		ctx, cancel := context.WithTimeout(ctx, meshPatience)
 		defer cancel()
 		_ = h.cfg.AwaitNodes(ctx, stored.ModifyIndex) // the settings are stored, and a slow node gets them later
@@ -88,8 +88,8 @@ func checkMeshPort(snap *state.Snapshot, job *model.Job) error {
 		c.Port)
 }
 
-// meshJoin stores a node's end of the tunnel. Nodes repeat the call, so one that changes nothing or must fail stays
-// out of the log.
+// meshJoin stores a node's tunnel details. Nodes repeat this call, so requests that change nothing or are certain to fail are
+// not written to the Raft log.
 func (h *Handlers) meshJoin(ctx context.Context, r *msg.MeshJoinRequest) (*msg.WriteMeta, error) {
 	snap := h.cfg.Store.Snapshot()
 	if err := identity.CheckNode(snap, r.NodeProof); err != nil {

@@ -84,7 +84,7 @@ func (h *Handlers) nodeRegister(ctx context.Context, r *msg.NodeRegisterRequest)
 	return &msg.NodeWriteResponse{WriteMeta: msg.WriteMeta{Index: out.Index}, NodeModifyIndex: out.Index}, nil
 }
 
-// EnforcesACL tells whether a node's agent knows access control.
+// EnforcesACL reports whether a node's agent is new enough to enforce access control.
 func EnforcesACL(n *model.Node) bool {
 	level, _ := strconv.Atoi(n.Attributes[model.AttrLevel])
 	return feature.Level(level) >= feature.Access
@@ -160,7 +160,7 @@ func nodeDigest(n *model.Node) ([32]byte, error) {
 	return state.Digest(b), nil
 }
 
-// nodeUpdateAllocs takes a node's reports on its allocations.
+// nodeUpdateAllocs applies a node's status reports for its allocations.
 func (h *Handlers) nodeUpdateAllocs(ctx context.Context, r *msg.NodeUpdateAllocsRequest) (*msg.WriteMeta, error) {
 	snap := h.cfg.Store.Snapshot()
 	body, err := h.updateAllocs(snap, r)

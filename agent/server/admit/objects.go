@@ -59,7 +59,7 @@ func (h *Handlers) RegisterPart(ctx context.Context, r msg.JobRegisterRequest) (
 	return out, nil
 }
 
-// writePolicies follows the jobs, so that no warning says that a policy's jobs are missing.
+// writePolicies writes the network policies. It runs after the jobs are written, to avoid false warnings that a policy's jobs are missing.
 func (h *Handlers) writePolicies(ctx context.Context, r *msg.ObjectsWriteRequest, out *msg.ObjectsWriteResponse) error {
 	who := rpc.PrincipalOf(ctx)
 	for _, p := range r.Policies {

@@ -55,11 +55,11 @@ func checkPolicies(job *model.Job) error {
 	return nil
 }
 
-// namedPolicies bounds the policies that a refusal names.
+// namedPolicies limits how many policies an error message lists.
 const namedPolicies = 3
 
-// keepNetwork refuses to stop using the network while there are policies. The state machine does so too, but cannot
-// know which of them the caller may read.
+// keepNetwork refuses to turn off the cluster's network while network policies exist. The state machine checks that too, but
+// cannot know which policies the caller may see named in the error.
 func keepNetwork(ctx context.Context, snap *state.Snapshot) error {
 	if !snap.HasNetworkPolicies() {
 		return nil
@@ -73,7 +73,7 @@ func keepNetwork(ctx context.Context, snap *state.Snapshot) error {
 	return fsm.PoliciesError(some)
 }
 
-// removal says how to remove a policy.
+// removal returns instructions for removing a policy.
 func removal(snap *state.Snapshot, p *policy.Policy) string {
 	job := snap.Job(p.Namespace, p.Subject.Job)
 	switch {

@@ -61,7 +61,7 @@ func checkVolume(who *acl.Principal, namespace string, v *model.VolumeRequest) e
 	return needs.Check(who, v.Source)
 }
 
-// readableJobs are those that the caller may read.
+// readableJobs returns the jobs that the caller may read.
 func readableJobs(ctx context.Context, snap *state.Snapshot) iter.Seq[*model.Job] {
 	who := rpc.PrincipalOf(ctx)
 	return seq.Filter(snap.Jobs(state.Range{}), func(j *model.Job) bool { return who.May(acl.Namespace, j.Namespace, acl.ReadJob) })

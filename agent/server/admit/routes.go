@@ -30,8 +30,8 @@ func (h *Handlers) ingressSet(ctx context.Context, r *msg.IngressSettingsRequest
 	return &msg.CASResponse{WriteMeta: msg.WriteMeta{Index: out.Index}, Updated: out.Value.(*fsm.ConfigResult).Updated}, nil
 }
 
-// checkIngressPorts refuses a job that newly asks for a port at which routes are served. A job that had the port first
-// keeps it, and its nodes' ingress does without.
+// checkIngressPorts refuses a job that newly asks for a port on which the ingress serves routes. A job that had the port first
+// keeps it, and the ingress on its nodes does not listen there.
 func checkIngressPorts(snap *state.Snapshot, job *model.Job) error {
 	if !snap.HasRoutes() {
 		return nil
@@ -83,7 +83,7 @@ func onlyRoutesOf(snap *state.Snapshot, job *model.Job) bool {
 	return len(routing.Blocks(job)) == 0
 }
 
-// routeRemarks returns what the submitter of a job that was just registered should know about its routes.
+// routeRemarks returns notes about the routes of a job that was just registered, for its submitter.
 func routeRemarks(snap *state.Snapshot, job *model.Job) (warnings, notes []string) {
 	for e := range snap.RoutesOfJob(job.Namespace, job.ID) {
 		if path := e.UsersVariable(); path != "" && e.UsersIndex == 0 {

@@ -21,7 +21,8 @@ import (
 // maxViolations bounds how many broken rules an answer names.
 const maxViolations = 10
 
-// checkRules refuses a job that breaks a rule of its namespace, or takes a host or an NFS export of another one. job may be nil.
+// checkRules refuses a job that breaks a rule of its namespace, or uses a host name or an NFS export that belongs to another
+// namespace. job may be nil.
 func checkRules(ctx context.Context, snap *state.Snapshot, job *model.Job) error {
 	if job == nil || snap.Namespace(job.Namespace) == nil {
 		return nil
@@ -47,15 +48,15 @@ func violations(snap *state.Snapshot, ns *tenancy.Namespace, job *model.Job) []s
 	return append(ns.Violations(job), hostViolations(snap, ns, job)...)
 }
 
-// inherits reports whether a job has only the violations and the tasks of its stored version. So a new rule keeps nobody
-// from starting or scaling a job, or from changing its Services.
+// inherits reports whether a job has the same tasks as its stored version, and no new rule violations. Such a job is accepted,
+// so that a new rule does not block starting or scaling it, or changing its Services.
 func inherits(snap *state.Snapshot, ns *tenancy.Namespace, job *model.Job, list []string) bool {
 	now := snap.Job(job.Namespace, job.ID)
 	if now == nil || slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return reconcile.Changed(now, job, g.Name) }) {
 		return false
 	}
 	known := violations(snap, ns, now)
-	if ns.Capabilities != nil && len(ns.Capabilities.OutsideBackends) > 0 { // a violation names only the host
+	if ns.Capabilities != nil && len(ns.Capabilities.OutsideBackends) > 0 { // violations name only the host, so compare full destinations too
 		known = append(known, destinations(now)...)
 		list = slices.Concat(list, destinations(job))
 	}
@@ -66,7 +67,7 @@ func inherits(snap *state.Snapshot, ns *tenancy.Namespace, job *model.Job, list 
 	})
 }
 
-// destinations returns the addresses with their ports, and the URLs, that a job writes for the ingress.
+// destinations returns the explicit addresses, with ports, and the URLs that a job tells the ingress to connect to.
 func destinations(job *model.Job) (list []string) {
 	for _, g := range job.TaskGroups {
 		for _, s := range g.EachService {
@@ -93,8 +94,8 @@ func firstViolations(list []string) []string {
 	return append(list[:maxViolations], fmt.Sprintf("and %d more", len(list)-maxViolations))
 }
 
-// hostViolations adds what a namespace cannot judge alone: the hosts in tags, and those that others have reserved.
-// Tags count even while the ingress ignores them, because that can change.
+// hostViolations adds the violations that a namespace's own check cannot find: hosts in service tags, and hosts that other
+// namespaces have reserved. Tags count even while the ingress ignores them, because that setting can change.
 func hostViolations(snap *state.Snapshot, ns *tenancy.Namespace, job *model.Job) (list []string) {
 	entries := routing.Blocks(job)
 	if len(entries) == 0 && !tags.Uses(job) {
@@ -129,7 +130,7 @@ func ruleWarnings(snap *state.Snapshot, job *model.Job) []string {
 	return firstViolations(append(ns.Warnings(job), hostViolations(snap, ns, job)...))
 }
 
-// storedViolations names, for a namespace's new rules, one violation of each job that it has.
+// storedViolations checks a namespace's existing jobs against its new rules, and returns one violation for each job that breaks them.
 func storedViolations(snap *state.Snapshot, ns *tenancy.Namespace) (list []string) {
 	for job := range snap.JobsIn(ns.Name) {
 		if job.ParentID == "" && len(ns.Violations(job)) > 0 {

@@ -58,7 +58,7 @@ func (h *Handlers) jobScale(ctx context.Context, r *msg.JobScaleRequest) (*msg.J
 	return registered(out), nil
 }
 
-// checkQueries refuses a job whose count would depend on a query that nobody asks.
+// checkQueries refuses a job that scales by a Prometheus query if the server has no Prometheus configured.
 func (h *Handlers) checkQueries(job *model.Job) error {
 	for _, g := range job.TaskGroups {
 		for _, m := range g.Scaling.AllMetrics() {

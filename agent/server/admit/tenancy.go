@@ -28,8 +28,8 @@ func (h *Handlers) nodePoolDelete(ctx context.Context, r *msg.NameRequest) (*msg
 	return h.write(ctx, r.RequestID, &fsm.DeleteNodePool{Name: r.Name})
 }
 
-// namespaceApply is namespaceUpsert for a file, which keeps the labels of Pod Security that it does not mention. They are
-// usually set with kubectl, and applying the same file again must not lift them.
+// namespaceApply is like namespaceUpsert, but keeps the Pod Security labels that the applied file does not mention. They are
+// usually set with kubectl, and applying the same file again must not remove them.
 func (h *Handlers) namespaceApply(ctx context.Context, r *msg.NamespaceUpsertRequest) (*msg.WriteMeta, error) {
 	kept := map[string]string{}
 	if r.Tenant != nil {

@@ -7,8 +7,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Readmit checks a deleted job, which it changes, as if the caller had submitted it now, and returns its registration.
-// A stopped job stays stopped.
+// Readmit validates a deleted job as if the caller had submitted it now, and returns its registration. It modifies the job. A
+// stopped job stays stopped.
 func (h *Handlers) Readmit(ctx context.Context, job *model.Job, source *model.JobSubmission) (*fsm.RegisterJob, error) {
 	snap := h.cfg.Store.Snapshot()
 	if snap.SchedulerConfig().RejectJobRegistration {
@@ -28,7 +28,7 @@ func (h *Handlers) Readmit(ctx context.Context, job *model.Job, source *model.Jo
 	return register, nil
 }
 
-// Undelete proposes the return of an item, and keeps the names of other teams' jobs out of a refusal.
+// Undelete proposes restoring a deleted item. Its errors omit the names of jobs that the caller may not read.
 func (h *Handlers) Undelete(ctx context.Context, requestID string, command *fsm.Undelete) (fsm.Outcome, error) {
 	return h.propose(ctx, requestID, command)
 }

@@ -76,7 +76,7 @@ func withSettings(ctx context.Context, snap *state.Snapshot, v model.HostVolume,
 	return v, cmp.Or(checkVolumeSettings(&v), mayRunCommand(ctx, &v))
 }
 
-// changedVolume returns a volume with a change made, or why that is not possible.
+// changedVolume returns a volume with a change applied, or the reason why the change is not possible.
 func changedVolume(snap *state.Snapshot, v model.HostVolume, c copies.Change) (none model.HostVolume, err error) {
 	if c.ChangesPolicy() {
 		if job := snap.PolicyOwner(&v); job != nil {
@@ -127,7 +127,7 @@ func sizeRefusal(v *model.HostVolume, sizeMB int) string {
 		"create one with steppe volume create -size, and fill it with steppe volume export and import", v.Name)
 }
 
-// checkSizes refuses a job that asks for the size of a volume which is a directory. The size would not be enforced.
+// checkSizes refuses a job that sets a size for a volume which is a plain directory, because the size could not be enforced.
 func checkSizes(snap *state.Snapshot, job *model.Job) error {
 	for _, g := range job.TaskGroups {
 		for _, r := range g.VolumeRequests() {

@@ -12,7 +12,7 @@ import (
 // ClusterID gives a new cluster its id. It never replaces one.
 type ClusterID struct{ id string }
 
-// NewClusterID makes the component. The id is drawn outside, so that Step stays deterministic.
+// NewClusterID makes the component. The caller generates the random id, so that Step stays deterministic.
 func NewClusterID(id string) *ClusterID { return &ClusterID{id: id} }
 
 // Name implements loop.Component.

@@ -32,9 +32,9 @@ type Deployments struct {
 	active      map[string]bool
 	healthAttrs map[string]string // model.AttrHealth of the nodes that do not report health for all jobs
 	derivedAt   map[string]time.Time
-	closed      uint64 // the index of the newest change of a node that takes no new work
-	// unplaced has the IDs of deployments that wait for their first allocation, by job. They are not in active, so that
-	// a step does not take longer with each job that finds no node. firstDeadline is the earliest of theirs.
+	closed      uint64 // index of the latest change to a node that accepts no new work
+	// unplaced holds the IDs of deployments that wait for their first allocation, by job. They are kept out of active, so that
+	// unschedulable jobs do not slow down every step. firstDeadline is their earliest deadline.
 	unplaced      map[model.NamespacedID]string
 	firstDeadline alarm
 }
@@ -365,9 +365,9 @@ func (p *deploymentPass) promotable(d *model.Deployment) []string {
 	return groups
 }
 
-// hasOutdated tells whether the deployment still has to replace a live allocation. Unknown allocations do
-// not count: they are stopped when they reconnect. For a system job, a new allocation that is not
-// healthy counts too. Its node may be back before the scheduler has counted it.
+// hasOutdated reports whether the deployment still has to replace a live allocation. Unknown allocations do not count, because
+// they are stopped when they reconnect. For a system job, a new allocation that is not healthy counts too, because its node may
+// have returned before the scheduler has counted it.
 func (p *deploymentPass) hasOutdated(d *model.Deployment, job *model.Job) bool {
 	system := job.Type == model.JobTypeSystem
 	for a := range p.snap.AllocsByJob(d.Namespace, d.JobID) {

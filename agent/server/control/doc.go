@@ -3,6 +3,5 @@
 // I/O, so the simulator and whatif run the same code. Reset rebuilds a loop from the state, so a
 // new leader continues where the last one stopped.
 //
-// No loop uses another's declarations: loops meet only in the state. Common helpers are in
-// shared.go.
+// No loop uses another's declarations: loops communicate only through the state. Common helpers are in shared.go.
 package control

@@ -21,7 +21,7 @@ import (
 // the size limit of a log entry.
 const maxTransitions = 1024
 
-// unmountTime is how long after a drain's deadline the node may still take to let go of its CSI volumes.
+// unmountTime is how long after a drain's deadline the node may still take to unmount its CSI volumes.
 const unmountTime = 2 * time.Minute
 
 // Drainer empties draining nodes. Services migrate a few at a time, batch jobs finish, then system
@@ -156,8 +156,7 @@ func (p *drainPass) awaitsMoves(n *model.Node, forced bool) bool {
 	})
 }
 
-// awaitsVolumes reports whether a draining node has yet to let go of a CSI volume that none of the given
-// allocations uses.
+// awaitsVolumes reports whether a draining node has yet to release a CSI volume that none of the given allocations uses.
 func (p *drainPass) awaitsVolumes(n *model.Node, users []*model.Allocation) bool {
 	attached := seq.Any(p.snap.NodeAttachments(n.ID), func(at *model.CSIAttachment) bool {
 		return !slices.ContainsFunc(users, func(a *model.Allocation) bool {

@@ -29,7 +29,7 @@ type GCConfig struct {
 	Interval time.Duration
 	// Eval is for evaluations and ended allocations; default 1 h.
 	Eval time.Duration
-	// BatchEval is for those of batch jobs; default 24 h.
+	// BatchEval is for the evaluations and ended allocations of batch jobs; default 24 h.
 	BatchEval time.Duration
 	// Job is for batch jobs and launches that are done; default 4 h.
 	Job time.Duration
@@ -37,7 +37,7 @@ type GCConfig struct {
 	Node time.Duration
 	// Deployment is for deployments that have ended; default 1 h.
 	Deployment time.Duration
-	// Trash is for the items in the trash; default 7 days. With 0 they stay, so a forced collection does not empty it.
+	// Trash is for the items in the trash; default 7 days. 0 keeps them, so that a forced collection does not empty the trash.
 	Trash time.Duration
 }
 
@@ -168,7 +168,7 @@ func (s *gcPass) jobs() {
 	}
 }
 
-// awaitedJobs returns the jobs that others depend on, which could not start again without them.
+// awaitedJobs returns the jobs that other jobs depend on. Collecting them would keep their dependents from starting again.
 func awaitedJobs(snap *state.Snapshot) map[model.NamespacedID]bool {
 	awaited := map[model.NamespacedID]bool{}
 	for job := range seq.Filter(snap.Jobs(state.Range{}), (*model.Job).HasDependencies) {
@@ -183,8 +183,8 @@ func awaitedJobs(snap *state.Snapshot) map[model.NamespacedID]bool {
 	return awaited
 }
 
-// lifetime returns how long a finished batch job stays. One with a tagged version stays until it is deleted. So does one
-// that was applied, because the next apply would run it again, unless its manifest asks for its removal.
+// lifetime returns how long a finished batch job is kept. A job with a tagged version is kept until it is deleted. So is a job
+// from an applied manifest, because the next apply would run it again, unless the manifest asks for its removal.
 func (s *gcPass) lifetime(job *model.Job) (age time.Duration, expires bool) {
 	if seq.Any(s.snap.JobVersions(job.Namespace, job.ID), func(v *model.Job) bool { return v.VersionTag != nil }) {
 		return 0, false

@@ -15,7 +15,7 @@ import (
 // milliseconds only.
 const maxDroppedVersions = 1024
 
-// HistoryConfig is what an operator sets.
+// HistoryConfig holds the operator's settings for keeping job versions.
 type HistoryConfig struct {
 	// Interval is the time between checks of all jobs; default 5 m.
 	Interval time.Duration

@@ -12,9 +12,9 @@ import (
 // maxExpiries limits the commands of one step.
 const maxExpiries = 256
 
-// Locks expires the locks of variables. A TTL or delay counts from when this leader first sees the lock as it is,
-// which is after the holder sent its request, so the holder's own count always ends first. A new leader starts
-// again. It needs a clock that does not jump.
+// Locks expires the locks of variables. A TTL or delay is counted from when this leader first sees the lock's current state.
+// That is after the holder sent its request, so the holder always considers the lock expired before the leader does. A new
+// leader restarts the timers. Locks needs a clock that does not jump.
 type Locks struct{ due map[model.HeldLock]time.Time }
 
 // NewLocks makes the component.

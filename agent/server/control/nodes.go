@@ -22,7 +22,7 @@ import (
 //   - When a node returns, jobs that wait out a timeout for its allocations get one at once.
 //   - When leadership begins, jobs get one for node changes that no leader observed.
 //
-// Package liveness creates the evaluations for the loss itself.
+// Package liveness creates the evaluations for the loss of a node itself.
 type NodeEvals struct {
 	// pools maps each node pool with changed nodes to the index of the newest change.
 	pools map[string]uint64

@@ -81,7 +81,7 @@ func (l *Launcher) note(key string, job *model.Job) {
 	}
 	schedule, err := cron.Of(job.Periodic)
 	if err != nil {
-		delete(l.jobs, key) // admission parsed the schedule, so this machine lacks its time zone
+		delete(l.jobs, key) // the schedule passed admission, so this machine must lack its time zone
 		return
 	}
 	l.jobs[key] = &timetable{key: key, job: job, schedule: schedule}
@@ -114,7 +114,7 @@ func (l *Launcher) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, tim
 		for _, slot := range slots {
 			cmds = append(cmds, t.launch(now, slot))
 		}
-		if len(slots) == 0 { // all of them were missed
+		if len(slots) == 0 { // all scheduled launches were missed
 			if t.next = t.schedule.Next(now); t.next.Before(wake) && !t.next.IsZero() {
 				wake = t.next
 			}

@@ -20,7 +20,7 @@ func (k groupKey) compare(o groupKey) int {
 	return cmp.Or(cmp.Compare(k.namespace, o.namespace), cmp.Compare(k.job, o.job), cmp.Compare(k.group, o.group))
 }
 
-// alarm collects the time of a loop's next step. Zero means that only a change wakes the loop.
+// alarm tracks the earliest time at which a loop must step again. Zero means that only a change wakes the loop.
 type alarm struct{ wake time.Time }
 
 // wakeAt schedules the next step no later than at.
@@ -30,7 +30,7 @@ func (a *alarm) wakeAt(at time.Time) {
 	}
 }
 
-// include also wakes when another alarm does, if that is set.
+// include schedules the next step no later than another alarm, if that one is set.
 func (a *alarm) include(other alarm) {
 	if !other.wake.IsZero() {
 		a.wakeAt(other.wake)

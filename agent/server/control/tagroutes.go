@@ -41,7 +41,7 @@ func (k *TagRoutes) Reset(*state.Snapshot) { *k = TagRoutes{changed: map[string]
 func (k *TagRoutes) Observe(changes []state.Change) {
 	for i := range changes {
 		if changes[i].Table != state.TableJobs {
-			k.enabled = false // tags may have been turned off and on again, or a feature level lets them say more
+			k.enabled = false // force a rescan: tags may have been toggled, or the feature level raised
 		}
 		if !k.enabled {
 			continue

@@ -12,11 +12,11 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// plainName matches the names that the converter takes.
+// plainName matches the object names that the manifest converter accepts.
 var plainName = lazy.Regexp(`^[a-zA-Z0-9][\w.-]*$`)
 
-// checkManifest refuses an object from a command line whose manifest is not its own, or has metadata that only the
-// Kubernetes API may set.
+// checkManifest validates an object sent by the CLI. It refuses a manifest that does not match the object's key, or has
+// metadata that only the Kubernetes API may set.
 func checkManifest(o *kube.Object) error {
 	var head struct {
 		Kind     string

@@ -35,7 +35,8 @@ type Config struct {
 	Store   *state.Store
 	Host    admit.Proposer
 	Secrets *secrets.Handlers
-	// Admission is that of the server. Its Store and Proposer are replaced for each rehearsal.
+	// Admission is the server's admission configuration. Its Store and Proposer are replaced for each rehearsal (a dry run on a
+	// fork of the state).
 	Admission admit.Config
 	Now       func() time.Time
 	// Front may be nil in tests that have no custom or waiting objects.
@@ -45,9 +46,9 @@ type Config struct {
 // Handlers answers the calls of this package.
 type Handlers struct {
 	cfg Config
-	// turn lets one change at a time go from its rehearsal to the log, so that the next is rehearsed on its outcome.
+	// turn serializes changes from their dry run to their commit, so that each dry run sees the result of the previous change.
 	turn *keylock.Pool
-	// end ends the current turn. Only its holder uses it.
+	// end releases the turn lock. Only the lock's holder may use it.
 	end func()
 }
 
@@ -67,7 +68,7 @@ func (h *Handlers) index(ctx context.Context, _ *msg.Empty) (*msg.WriteMeta, err
 	return &msg.WriteMeta{Index: h.cfg.Store.Snapshot().Index()}, err
 }
 
-// begin waits for the turn, and returns a state with every acknowledged write. The caller must call end unless it fails.
+// begin acquires the turn lock, and returns a state that contains every acknowledged write. If it succeeds, the caller must call end.
 func (h *Handlers) begin(ctx context.Context) (*state.Snapshot, error) {
 	if _, err := h.cfg.Host.ReadIndex(ctx); err != nil {
 		return nil, err
@@ -105,7 +106,7 @@ func (h *Handlers) Write(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.
 	return out, nil
 }
 
-// write makes a change during its turn.
+// write makes a change. The caller holds the turn lock.
 func (h *Handlers) write(ctx context.Context, snap *state.Snapshot, r *msg.ObjectsWriteRequest) (*msg.ObjectsWriteResponse, error) {
 	if done := snap.Request(r.RequestID); done != nil && r.RequestID != "" {
 		if kind := fsm.Kind(done.Kind); kind != fsm.KindWriteObjects && kind != fsm.KindDeleteObjects {
@@ -157,7 +158,7 @@ func (h *Handlers) checkRoom(r *msg.ObjectsWriteRequest, write *fsm.WriteObjects
 	return proposal.Writer{Store: h.cfg.Store}.CheckRoom(write, namespaces...)
 }
 
-// commit proposes a rehearsed command, and completes its response.
+// commit proposes a command that has passed its dry run, and completes the response.
 func (h *Handlers) commit(ctx context.Context, cmd fsm.Command, out *msg.ObjectsWriteResponse) (*msg.ObjectsWriteResponse, error) {
 	outcomes, err := h.cfg.Host.Propose(ctx, cmd)
 	if err != nil {
@@ -165,11 +166,12 @@ func (h *Handlers) commit(ctx context.Context, cmd fsm.Command, out *msg.Objects
 	}
 	result, ok := outcomes[0].Value.(*fsm.ObjectsResult)
 	if !ok || result.Stale {
-		// Another command came in between. The next rehearsal says why, without names that the caller may not read.
+		// Another command changed the state after the dry run. The retry's dry run will report the reason, without revealing
+		// names that the caller may not read.
 		return &msg.ObjectsWriteResponse{WriteMeta: msg.WriteMeta{Index: outcomes[0].Index}, Stale: true}, nil
 	}
 	out.Index = outcomes[0].Index
-	registered := result.Jobs[max(0, len(result.Jobs)-len(out.Jobs)):] // purges come first
+	registered := result.Jobs[max(0, len(result.Jobs)-len(out.Jobs)):] // skip the results of purges, which come first
 	for i, job := range registered {
 		answer := out.Jobs[i]
 		answer.Index, answer.JobModifyIndex = out.Index, job.JobModifyIndex
@@ -178,7 +180,8 @@ func (h *Handlers) commit(ctx context.Context, cmd fsm.Command, out *msg.Objects
 	return out, nil
 }
 
-// authorize checks the objects, and whatever a stale answer would tell about. The other parts are checked in the rehearsal.
+// authorize checks the caller's permissions for the objects, and for anything that a "stale" response would reveal. The rest of
+// the request is authorized during the dry run.
 func authorize(who *acl.Principal, r *msg.ObjectsWriteRequest) error {
 	parts := len(r.Put) + len(r.Delete) + len(r.Variables) + len(r.Namespaces) + len(r.Jobs) + len(r.Purge) + len(r.Policies) + len(r.DeletePolicies)
 	if parts+len(r.Custom) == 0 && r.Set == nil {
@@ -193,7 +196,7 @@ func authorize(who *acl.Principal, r *msg.ObjectsWriteRequest) error {
 	for _, ref := range r.Delete {
 		refusal, written[ref.Key.Namespace] = cmp.Or(refusal, msg.CheckObject(who, ref.Key, acl.Destroy)), true
 	}
-	for i := range r.Variables { // which are sealed, and so checked, before anything is compared
+	for i := range r.Variables { // variables are authorized when encrypted, before any comparison
 		written[r.Variables[i].RequestNamespace()] = true
 	}
 	for i := range r.Jobs {
@@ -229,7 +232,7 @@ func (h *Handlers) row(ctx context.Context, snap *state.Snapshot, put *msg.Objec
 		if kube.SameManifest(old.Manifest, next.Manifest) && old.Job == next.Job && maps.Equal(old.Memo, next.Memo) && old.Waiting == next.Waiting {
 			return nil, nil
 		}
-		if next.Job != old.Job && (len(old.Owners) > 0 || old.DeleteTime != 0) { // the collector would purge that job
+		if next.Job != old.Job && (len(old.Owners) > 0 || old.DeleteTime != 0) { // the garbage collector would purge the newly named job
 			if err := msg.CheckObject(rpc.PrincipalOf(ctx), next.Key, acl.Destroy); err != nil {
 				return nil, err
 			}

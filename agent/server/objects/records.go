@@ -17,8 +17,8 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// WriteRecord stores or, without items, deletes the object that a record stands for. It answers the requests for
-// variables with which older command lines do that.
+// WriteRecord serves older CLIs, which store each object as a variable, called a record. It stores the corresponding object, or
+// deletes it if the variable has no items.
 func (h *Handlers) WriteRecord(ctx context.Context, r *msg.VariableRequest) (*msg.VariableResponse, error) {
 	if r.CAS != nil || r.Lock != nil {
 		return nil, model.Errorf(model.CodeInvalid,
@@ -55,8 +55,8 @@ func (h *Handlers) WriteRecord(ctx context.Context, r *msg.VariableRequest) (*ms
 func (h *Handlers) MigrationTask() loop.Task {
 	return loop.Task{
 		Run: h.migrate,
-		// The feature level is in the first. A restored snapshot changes both, and a write that was checked just before
-		// the level was reached may follow it.
+		// TableConfig holds the feature level. Variables are watched too: a snapshot restore changes both tables, and a write
+		// checked just before the level was reached may be committed after it.
 		Tables:     []state.Table{state.TableConfig, state.TableVariables},
 		MaxBackoff: time.Minute,
 		Failure:    "cannot move the records of applied manifests out of their variables",
@@ -110,7 +110,7 @@ func (h *Handlers) migrateRecord(ctx context.Context, sealed *model.SealedVariab
 	return err
 }
 
-// outlived reports whether a record is left over from a workload whose job is gone, or belongs to another by now.
+// outlived reports whether a record is left over from a workload whose job was deleted, or now belongs to another workload.
 func outlived(snap *state.Snapshot, o *kube.Object) bool {
 	if o.Job == "" {
 		return false

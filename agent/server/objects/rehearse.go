@@ -14,7 +14,7 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// rehearsal is an admit.Proposer that applies commands to a fork of the state, and keeps them.
+// rehearsal is an admit.Proposer for dry runs. It applies commands to a fork of the state, and records them.
 type rehearsal struct {
 	machine *fsm.FSM
 	now     time.Time
@@ -44,7 +44,7 @@ func (r *rehearsal) apply(ctx context.Context, body fsm.Body) (any, error) {
 	return outcomes[0].Value, outcomes[0].Err
 }
 
-// stage returns a fork of a state, and the admission that writes to it.
+// stage returns a fork of the state, and admission handlers that write to that fork.
 func (h *Handlers) stage(snap *state.Snapshot) (*rehearsal, *admit.Handlers) {
 	stage := &rehearsal{machine: fsm.NewAt(h.cfg.Store.Fork(snap), h.cfg.Store.MaxLevel()), now: h.cfg.Now()}
 	cfg := h.cfg.Admission
@@ -52,7 +52,7 @@ func (h *Handlers) stage(snap *state.Snapshot) (*rehearsal, *admit.Handlers) {
 	return stage, admit.New(cfg)
 }
 
-// rehearse returns the command for a request, and the response as far as it is known before the commit.
+// rehearse dry-runs a request. It returns the command to propose, and the part of the response that is known before the commit.
 func (h *Handlers) rehearse(ctx context.Context, snap *state.Snapshot, r *msg.ObjectsWriteRequest) (*fsm.WriteObjects, *msg.ObjectsWriteResponse, error) {
 	write := &fsm.WriteObjects{Bases: r.Bases, Delete: r.Delete}
 	if r.Set != nil { // below the feature level of this field, the set's variable is refused
@@ -65,12 +65,13 @@ func (h *Handlers) rehearse(ctx context.Context, snap *state.Snapshot, r *msg.Ob
 			return nil, nil, err
 		}
 		if row != nil {
-			// The objects of one entry keep their order, which decides who gets a contested port.
+			// Distinct creation times preserve the order of the objects in one log entry. That order decides which object gets
+			// a port that several ask for.
 			row.CreateTime = cmp.Or(row.CreateTime, now+int64(i))
 			write.Put = append(write.Put, *row)
 		}
 	}
-	// Sealing may have to make the cluster's key first, which the fork must then have.
+	// Encrypt before forking the state: encryption may first create the cluster's key, which the fork must contain.
 	variables, err := h.variableCommands(ctx, r.Variables)
 	if err != nil {
 		return nil, nil, err
@@ -121,7 +122,7 @@ func (h *Handlers) variableCommands(ctx context.Context, list []msg.VariableRequ
 	return commands, nil
 }
 
-// jobChanged reports whether a job is no longer the one that a registration is to replace.
+// jobChanged reports whether the stored job differs from the version that a registration expects to replace.
 func jobChanged(snap *state.Snapshot, r *msg.JobRegisterRequest, purged []msg.JobDeregisterRequest) bool {
 	if r.Job == nil || !r.EnforceIndex {
 		return false

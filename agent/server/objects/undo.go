@@ -21,8 +21,8 @@ import (
 	"github.com/steppe-project/steppe/model/trash"
 )
 
-// find returns the items that a request names and its caller may act on, oldest first. Whether there are others does
-// not show in its error. It returns none for a request that was done before.
+// find returns the trash items that a request names and its caller may act on, oldest first. Its error does not reveal whether
+// other items exist. It returns no items for a retry of a completed request.
 func (h *Handlers) find(ctx context.Context, r *msg.TrashRequest, c acl.Capability) ([]*trash.Item, error) {
 	if _, err := h.cfg.Host.ReadIndex(ctx); err != nil {
 		return nil, err
@@ -63,15 +63,15 @@ func (h *Handlers) undo(ctx context.Context, r *msg.TrashRequest) (*msg.TrashRes
 	if err != nil {
 		return nil, err
 	}
-	if len(found) == 0 { // a retry, which gets the first outcome
+	if len(found) == 0 { // a retry: return the outcome of the first attempt
 		ref := r.Ref()
-		ref.Index = state.SeedIndex // at which nothing was deleted, in case that outcome is forgotten meanwhile
+		ref.Index = state.SeedIndex // matches no item, in case the stored outcome expires meanwhile
 		return h.commitUndo(ctx, r.RequestID, &fsm.Undelete{Item: trash.Item{Entry: trash.Entry{Ref: ref}}}, trash.Restored{})
 	}
 	return h.undelete(ctx, r.RequestID, found[len(found)-1], nil)
 }
 
-// Take brings one item of a saved state back into the cluster.
+// Take restores one item from a saved snapshot into the cluster.
 func (h *Handlers) Take(ctx context.Context, saved *state.Snapshot, ref trash.Ref) (*msg.TrashResponse, error) {
 	item := saved.ItemNamed(ref)
 	if item == nil {
@@ -87,7 +87,8 @@ func (h *Handlers) Take(ctx context.Context, saved *state.Snapshot, ref trash.Re
 	return h.undelete(ctx, "", item, loaded)
 }
 
-// undelete admits an item with the caller's rights, and commits it with all that it entails.
+// undelete runs admission on a trash item with the caller's permissions, and commits the item together with the changes that
+// restoring it causes.
 func (h *Handlers) undelete(ctx context.Context, requestID string, stored *trash.Item, loaded []*images.Image) (*msg.TrashResponse, error) {
 	command := &fsm.Undelete{Images: loaded}
 	item := &command.Item
@@ -126,7 +127,7 @@ func (h *Handlers) undelete(ctx context.Context, requestID string, stored *trash
 	})
 }
 
-// entailed returns the jobs, policies and objects that change when an item comes back.
+// entailed returns the jobs, policies and objects that change when a trash item is restored.
 func (h *Handlers) entailed(ctx context.Context, snap *state.Snapshot, command *fsm.Undelete) (parts *msg.ObjectsWriteRequest, notes []string, err error) {
 	item := &command.Item
 	parts = &msg.ObjectsWriteRequest{}
@@ -154,14 +155,15 @@ func (h *Handlers) entailed(ctx context.Context, snap *state.Snapshot, command *
 	return parts, notes, nil
 }
 
-// rehearseUndo completes a command with its job and its effects, each of which passes admission on a fork.
+// rehearseUndo adds the restored job and the side effects to an undelete command. It checks each of them by running admission
+// on a fork of the state.
 func (h *Handlers) rehearseUndo(ctx context.Context, snap *state.Snapshot, command *fsm.Undelete, parts *msg.ObjectsWriteRequest) (err error) {
 	stage, admission := h.stage(snap)
 	if item := &command.Item; len(item.Jobs) > 0 {
 		own := msg.JobRegisterRequest{Job: item.Revived(), Submission: item.Jobs[0].Source}
 		own.Job.Stop = own.Job.Stop || len(missingVolumes(snap, own.Job)) > 0
 		if i := slices.IndexFunc(parts.Jobs, func(r msg.JobRegisterRequest) bool { return r.Job.ID == item.Name }); i >= 0 {
-			if !own.Job.Stop { // a workload follows the Services and other objects that exist now
+			if !own.Job.Stop { // use the job derived from the current Services and other objects
 				own = parts.Jobs[i]
 			}
 			parts.Jobs = slices.Delete(parts.Jobs, i, i+1)
@@ -182,7 +184,7 @@ func (h *Handlers) rehearseUndo(ctx context.Context, snap *state.Snapshot, comma
 		command.Effects.Put = append(command.Effects.Put, put.Object)
 	}
 	for _, later := range parts.Later {
-		later.EnforceIndex = false // the fork may have its job already
+		later.EnforceIndex = false // the job may already exist in the fork
 		if _, err := admission.RegisterPart(ctx, later); err != nil {
 			return err
 		}
@@ -202,7 +204,7 @@ func (h *Handlers) commitUndo(ctx context.Context, requestID string, command *fs
 	return &msg.TrashResponse{WriteMeta: msg.WriteMeta{Index: out.Index}, Restored: restored}, nil
 }
 
-// remarks names what does not come back with an item.
+// remarks returns notes for the user about anything that is not restored along with an item.
 func remarks(snap *state.Snapshot, command *fsm.Undelete) (notes []string) {
 	item := &command.Item
 	if item.Tenant != nil && seq.Any(snap.Trash(item.Name), func(*trash.Item) bool { return true }) {
@@ -222,7 +224,7 @@ func remarks(snap *state.Snapshot, command *fsm.Undelete) (notes []string) {
 	return notes
 }
 
-// removedImages has a note for each image of a saved state that no node holds any more.
+// removedImages returns a note for each image of a saved state that is no longer on any node.
 func removedImages(snap *state.Snapshot, saved []*images.Image) (notes []string) {
 	remedy := "load the same archive again with steppe image load"
 	if snap.BackupConfig() != nil {
@@ -236,7 +238,7 @@ func removedImages(snap *state.Snapshot, saved []*images.Image) (notes []string)
 	return slices.Compact(notes)
 }
 
-// missingVolumes names the volumes that a job would make anew.
+// missingVolumes returns the names of a job's volumes that no longer exist, and that running the job would create again.
 func missingVolumes(snap *state.Snapshot, job *model.Job) (names []string) {
 	for _, g := range job.TaskGroups {
 		for _, r := range g.VolumeRequests() {
@@ -253,7 +255,7 @@ func missingVolumes(snap *state.Snapshot, job *model.Job) (names []string) {
 	return names
 }
 
-// missingVariables has a note for each variable, Secret and ConfigMap of a job that is still in the trash.
+// missingVariables returns a note for each variable, Secret and ConfigMap that a job uses and that is still in the trash.
 func missingVariables(who *acl.Principal, snap *state.Snapshot, job *trash.Item) (notes []string) {
 	if len(job.Jobs) == 0 {
 		return nil

@@ -28,7 +28,7 @@ func (h *Handlers) autopilotHealth(context.Context, *msg.StatusRequest) (*msg.Se
 		QueryMeta: h.meta(), Healthy: health.Healthy, FailureTolerance: health.FailureTolerance, Optimistic: health.Optimistic,
 	}
 	for _, s := range health.Servers {
-		// A full disk is reported as unhealthy, although it costs no server its vote.
+		// A full disk is reported as unhealthy, although autopilot does not demote a server for it.
 		resp.Healthy = resp.Healthy && s.Disk == ""
 		resp.Servers = append(resp.Servers, &msg.ServerHealth{
 			ID: s.ID, Name: s.Name, Address: s.Addr, SerfStatus: s.Status, Version: s.Build, Leader: s.Leader,

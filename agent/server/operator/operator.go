@@ -33,10 +33,10 @@ import (
 
 // Config is what Handlers needs. All fields are required.
 type Config struct {
-	// ReleaseBackup ends the hold of a cluster that was restored from a backup.
+	// ReleaseBackup ends the pause that follows restoring a cluster from a backup.
 	ReleaseBackup func(context.Context, *msg.BackupReleaseRequest) (*msg.BackupReleaseResponse, error)
 	PlanRestore   Planner
-	// Take brings one item of a saved state back.
+	// Take restores one item from a saved snapshot.
 	Take func(context.Context, *state.Snapshot, trash.Ref) (*msg.TrashResponse, error)
 	// ID is this server's ID.
 	ID    string
@@ -118,7 +118,7 @@ func (h *Handlers) raftStats(context.Context, *msg.Empty) (*msg.RaftStatsRespons
 	}, nil
 }
 
-// stateHash answers for this server's own state, whether it leads or not.
+// stateHash returns the hash of this server's own state, whether or not it is the leader.
 func (h *Handlers) stateHash(ctx context.Context, _ *msg.StatusRequest) (*msg.StateHashResponse, error) {
 	select {
 	case h.hashing <- struct{}{}:

@@ -143,7 +143,7 @@ func upload(ctx context.Context, st chunkSource) (context.Context, *chunkReader)
 	return secrets.WithKey(ctx, r.key), r
 }
 
-// chunkReader reads what arrives in messages.
+// chunkReader is an io.Reader over a stream of chunk messages.
 type chunkReader struct {
 	st   chunkSource
 	take *trash.Ref

@@ -11,11 +11,11 @@ import (
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
-// namespaceShare divides the cluster's limit into that of one namespace, so that one team cannot use it up.
+// namespaceShare is the divisor that derives a namespace's storage limit from the cluster's, so that one team cannot use up all storage.
 const namespaceShare = 3
 
-// growing returns the namespaces in which a command may store more for a user. bytes is false for the commands that
-// must work in a full namespace, and whose growth the limit on a job's versions bounds.
+// growing returns the namespaces in which a command may increase the stored user data. bytes is false for commands that are
+// exempt from the byte limit: they must work in a full namespace, and the limit on job versions bounds their growth.
 func growing(body fsm.Body) (namespaces []string, bytes bool) {
 	switch c := body.(type) {
 	case *fsm.ScaleJob:
@@ -52,7 +52,7 @@ func (w Writer) storageQuota(snap *state.Snapshot, namespace string) *tenancy.Qu
 	return nil
 }
 
-// fullness returns the refusal for a namespace that may store no more bytes, or nil.
+// fullness returns an error if a namespace has reached its limit on stored bytes, and nil otherwise.
 func (w Writer) fullness(snap *state.Snapshot, namespace string) error {
 	const remedy = "delete what is not needed, or give the servers more memory or a higher state_limit_mb"
 	switch limit, own := w.Store.Limits.Bytes, snap.Stored(namespace); {
@@ -66,7 +66,7 @@ func (w Writer) fullness(snap *state.Snapshot, namespace string) error {
 	return nil
 }
 
-// quotaTurns lets one write at a time use the room of a quota. A fork has turns of its own.
+// quotaTurns serializes the writes under each quota, so that two cannot claim the same free space. A fork of the state has separate locks.
 var quotaTurns keylock.Set[quotaOfStore]
 
 type quotaOfStore struct {
@@ -74,7 +74,7 @@ type quotaOfStore struct {
 	name  string
 }
 
-// holdRoom is CheckRoom, and makes other writes under the same quota wait until release is called.
+// holdRoom is like CheckRoom, but also blocks other writes under the same quota until release is called.
 func (w Writer) holdRoom(ctx context.Context, body fsm.Body) (release func(), err error) {
 	release = func() {}
 	if namespaces, _ := growing(body); len(namespaces) > 0 {
@@ -91,9 +91,9 @@ func (w Writer) holdRoom(ctx context.Context, body fsm.Body) (release func(), er
 	return release, nil
 }
 
-// CheckRoom refuses a command that would store more than a quota or the servers' memory allows. A write that stores no
-// more than before always passes. Propose calls it, except for volumes, whose handlers ask before they make one.
-// For WriteObjects, the caller names the namespaces.
+// CheckRoom refuses a command that would store more than a quota or the servers' memory allows. A write that stores no more
+// than before always passes. Propose calls it, except for volumes, whose handlers call it before they create the volume. For
+// WriteObjects, the caller names the namespaces.
 func (w Writer) CheckRoom(body fsm.Body, namespaces ...string) error {
 	before := w.Store.Snapshot()
 	own, countsBytes := growing(body)
@@ -125,7 +125,8 @@ func (w Writer) CheckRoom(body fsm.Body, namespaces ...string) error {
 	return nil
 }
 
-// rehearse returns the state after a command. One that fails changes nothing, and fails again when it is proposed.
+// rehearse dry-runs a command, and returns the resulting state. A command that fails leaves the state unchanged, and will fail
+// again when it is proposed.
 func (w Writer) rehearse(snap *state.Snapshot, body fsm.Body) *state.Snapshot {
 	cmd, err := fsm.NewCommand(body)
 	if err != nil {

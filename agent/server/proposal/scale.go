@@ -6,7 +6,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// CheckScaling returns why a group cannot get a count now, or nil. Its bounds and the quota are checked by apply.
+// CheckScaling returns an error if a group cannot be scaled to a count now. The group's bounds and the quota are checked later,
+// by the state machine.
 func CheckScaling(snap *state.Snapshot, job *model.Job, group string, count int) error {
 	if err := scalable(snap, job, group, count); err != nil {
 		return err

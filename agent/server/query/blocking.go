@@ -22,7 +22,7 @@ const (
 // result is the outcome of running a query on one snapshot.
 type result[Resp any] struct {
 	resp  *Resp
-	index uint64 // of the last change of what was read
+	index uint64 // index of the last change to the data that was read
 	next  string // token of the next page
 }
 
@@ -79,7 +79,7 @@ func (q *Queries) snapshot(o *msg.QueryOptions) *state.Snapshot {
 	return q.cfg.Store.Snapshot()
 }
 
-// wait waits for a change (false) or the end of the time (true).
+// wait blocks until the state changes or the timeout expires. It returns true on timeout.
 func wait(ctx context.Context, w *state.Watch, timeout <-chan time.Time) (over bool, err error) {
 	select {
 	case <-w.C():

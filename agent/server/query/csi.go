@@ -17,8 +17,8 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// csiVolumeTables are those whose changes a blocking query of CSI volumes waits for. Claims show in the
-// attachments, and the health of plugins in the nodes.
+// csiVolumeTables are the tables that a blocking query of CSI volumes watches. They include attachments, for the claims, and
+// nodes, for the health of plugins.
 var csiVolumeTables = []state.Table{state.TableCSIVolumes, state.TableAttachments, state.TableNodes}
 
 func (q *Queries) csiVolumeList(ctx context.Context, r *msg.CSIVolumeQuery) (*msg.CSIVolumesResponse, error) {

@@ -39,7 +39,7 @@ func meshStatusOf(ctx context.Context, snap *state.Snapshot) *mesh.Status {
 	return s
 }
 
-// uncoveredJobs counts the running allocations without an address in the network. joined is by the ID of a node.
+// uncoveredJobs counts the running allocations that have no address in the cluster's network. joined is keyed by node ID.
 func uncoveredJobs(ctx context.Context, snap *state.Snapshot, joined map[string]bool) []*mesh.UncoveredJob {
 	counts := map[mesh.UncoveredJob]int{}
 	for a := range permitted(ctx, readJob, snap.Allocs(state.Range{})) {
@@ -68,7 +68,7 @@ func uncoveredJobs(ctx context.Context, snap *state.Snapshot, joined map[string]
 	return jobs
 }
 
-// reachedFromOthers reports whether other nodes have a way to an instance: a published port, or the cluster's network.
+// reachedFromOthers reports whether other nodes can reach an instance, through a published port or the cluster's network.
 func reachedFromOthers(snap *state.Snapshot, r *model.ServiceRegistration) bool {
 	if r.Route.Remote != "" {
 		return true

@@ -37,7 +37,7 @@ func (q *Queries) networkPolicy(ctx context.Context, r *msg.NetworkPolicyQuery) 
 		})
 }
 
-// viewTables are those on which the effect of policies depends.
+// viewTables are the tables that determine the effect of network policies.
 var viewTables = []state.Table{state.TableNetworkPolicies, state.TableNamespaces, state.TableJobs, state.TableAllocs}
 
 // viewPolicies runs a query about the effect of policies.

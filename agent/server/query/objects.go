@@ -30,7 +30,7 @@ func (q *Queries) objectsList(ctx context.Context, r *msg.StatusRequest) (*msg.O
 
 func objectsOf(who *acl.Principal, snap *state.Snapshot, namespace string) (*msg.ObjectsListResponse, error) {
 	if err := fsm.Gate(feature.Objects, snap.FeatureLevel()); err != nil {
-		return nil, model.Errorf(model.CodeNotFound, "%v", err) // as older servers answer, so that a client needs one way out
+		return nil, model.Errorf(model.CodeNotFound, "%v", err) // same code as older servers return, so clients need only one fallback
 	}
 	out := &msg.ObjectsListResponse{Commits: snap.FeatureLevel() >= feature.Sharing}
 	if !who.May(acl.Namespace, namespace, acl.ReadJob) {
@@ -73,7 +73,7 @@ func (q *Queries) objectRows(ctx context.Context, r *msg.ObjectRowsQuery) (*msg.
 		resp := &msg.ObjectRowsResponse{}
 		for _, namespace := range namespaces {
 			for o := range selectObjects(snap, namespace, r) {
-				isEvent := o.Key.Group == "" && o.Key.Kind == "Event" // controllers write many, and nobody applies them
+				isEvent := o.Key.Group == "" && o.Key.Kind == "Event" // controllers write many Events, and users never apply them
 				if !isEvent && msg.CheckObject(who, o.Key, acl.Read) == nil {
 					resp.Rows = append(resp.Rows, objectRow(snap, o, r.Name != ""))
 				}

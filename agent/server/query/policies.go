@@ -28,8 +28,8 @@ func (q *Queries) scalingList(ctx context.Context, r *msg.ScalingListRequest) (*
 		})
 }
 
-// listed returns the policies that match a request, starting at its NextToken. It does not apply the filter
-// expression. Steppe's own policies are left out, because nomad-autoscaler takes every listed one for its own.
+// listed returns the policies that match a request, starting at its NextToken. It does not apply the filter expression.
+// Policies of Steppe's built-in autoscaler are left out, because nomad-autoscaler would act on every policy listed.
 func listed(snap *state.Snapshot, r *msg.ScalingListRequest) []*model.ScalingPolicy {
 	var out []*model.ScalingPolicy
 	for j := range snap.Jobs(state.Range{Namespace: namespaceOf(&r.QueryOptions), Prefix: r.JobID}) {

@@ -13,11 +13,12 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// releasedKinds are those that the command line of version 0.1 converts. It fails at the record of any other.
+// releasedKinds are the Kubernetes kinds that the version 0.1 CLI converts. That CLI fails if it is given a record of any other kind.
 const releasedKinds = "ConfigMap Secret PersistentVolumeClaim Deployment StatefulSet DaemonSet ReplicaSet " +
 	"ReplicationController CronJob Job Pod Service PodDisruptionBudget"
 
-// withRecords adds a namespace's Kubernetes objects to its variables, if the range asks for records by their prefix.
+// withRecords adds a namespace's Kubernetes objects, presented as variables (records), to a list of variables. It does so only
+// if the requested prefix starts with kube.Records.
 func withRecords(ctx context.Context, snap *state.Snapshot, r state.Range, variables iter.Seq[*model.Variable]) iter.Seq[*model.Variable] {
 	if !strings.HasPrefix(r.Prefix, kube.Records) {
 		return variables
@@ -36,7 +37,8 @@ func withRecords(ctx context.Context, snap *state.Snapshot, r state.Range, varia
 	return slices.Values(list)
 }
 
-// mayReadRecord keeps the manifests, which show what jobs show, from a caller that has access to variables only.
+// mayReadRecord reports whether a caller may read an object's record. Manifests reveal as much as jobs do, so they need
+// read-job, unless the object's values are stored in a variable.
 func mayReadRecord(who *acl.Principal, o *kube.Object) bool {
 	return o.Key.VariablePath() != "" || who.May(acl.Namespace, o.Key.Namespace, acl.ReadJob)
 }

@@ -87,7 +87,7 @@ func claimed(snap *state.Snapshot, r *model.ServiceRegistration) bool {
 	return routing.Claimed(r.Route, snap.Alloc(r.AllocID), snap.Node(r.NodeID))
 }
 
-// ownersOf is what the servers know of the owners of addresses. It only explains: each node decides for itself.
+// ownersOf returns the servers' view of who owns each address. It is used only for explanations: each node makes its own routing decisions.
 func ownersOf(snap *state.Snapshot) *routing.Owners {
 	o := routing.NewOwners()
 	for n := range snap.Nodes(state.Range{}) {
@@ -110,7 +110,8 @@ func ownersOf(snap *state.Snapshot) *routing.Owners {
 	return o
 }
 
-// checkUsers sets UsersProblem. A variable that this server cannot open has other symptoms.
+// checkUsers sets UsersProblem on routes whose users variable does not parse. It skips variables that this server cannot
+// decrypt, since that fault shows up elsewhere.
 func (q *Queries) checkUsers(snap *state.Snapshot, routes []*routing.Status) {
 	problems := map[*model.SealedVariable]string{}
 	for _, s := range routes {
@@ -172,7 +173,7 @@ func nodeAddresses(snap *state.Snapshot, usual [2]string) map[string]string {
 			reason = fmt.Sprintf("node %s has other ports, %s for HTTP and %s for HTTPS", n.Name, cmp.Or(ports[0], "none"), cmp.Or(ports[1], "none"))
 		}
 		for _, address := range n.Addresses() {
-			if _, known := addresses[address]; !known || reason == "" { // a replaced machine can hand its address on
+			if _, known := addresses[address]; !known || reason == "" { // a new machine may reuse the address of the one it replaced
 				addresses[address] = reason
 			}
 		}

@@ -101,7 +101,7 @@ func selectAllocs(snap *state.Snapshot, r *msg.StandingQuery) iter.Seq[*model.Al
 	return snap.Allocs(state.Range{Namespace: ns})
 }
 
-// currentAllocs returns a test for the allocations that have not ended, and the failures that nothing has replaced.
+// currentAllocs returns a predicate that matches allocations that have not ended, and failed ones that have no replacement.
 func currentAllocs(snap *state.Snapshot) func(*model.Allocation) bool {
 	examined := map[*model.Job]bool{}
 	unreplaced := map[string]bool{}

@@ -57,7 +57,7 @@ type Keeper struct {
 	cfg      Config
 	machine  Machine
 	started  time.Duration
-	compared atomic.Bool // a majority has agreed since the start
+	compared atomic.Bool // set once a majority of the clocks has agreed since this server started
 	offsets  sync.Map    // by server id: how far its machine's clock was ahead of the cluster's time
 	rewound  chan struct{}
 	changed  chan struct{}
@@ -90,15 +90,15 @@ func (k *Keeper) Task() loop.Task {
 	return loop.Task{Run: run, Interval: compareEvery, MaxBackoff: compareEvery, Wake: k.changed, Failure: "cannot record the time"}
 }
 
-// BeforeLeading compares the clocks if the server was elected before it could, or has a step still to judge.
+// BeforeLeading compares the servers' clocks if this server was elected before its first comparison, or has an unconfirmed clock jump.
 func (k *Keeper) BeforeLeading(ctx context.Context) {
 	if !k.compared.Load() || !agree(k.machine.Now(), k.cfg.Wall.Now()) {
 		k.compare(ctx, true)
 	}
 }
 
-// Rewound receives after this server has set the cluster's time back. The leader's work must then start anew, because
-// it remembers times that now lie far ahead.
+// Rewound returns a channel that receives after this server has set the cluster's time back. The leader's work must then
+// restart, because it holds timestamps that now lie far in the future.
 func (k *Keeper) Rewound() <-chan struct{} { return k.rewound }
 
 // WrongBy returns how far a server's clock is ahead of the cluster's time, or 0 if that is harmless or unknown.
@@ -110,7 +110,7 @@ func (k *Keeper) WrongBy(id string) time.Duration {
 	return offset.(time.Duration)
 }
 
-// InDoubt reports whether the cluster's time may be too far ahead to delete anything by it.
+// InDoubt reports whether the cluster's time may be too far ahead, which makes it unsafe to delete anything based on its age.
 func (k *Keeper) InDoubt() bool {
 	return k.machine.Uptime()-k.started < settleTime || !agree(k.cfg.Host.Now(), k.cfg.Wall.Now())
 }
@@ -182,7 +182,7 @@ func (k *Keeper) note(samples []sample) {
 	}
 }
 
-// accept makes now the time that this server believes.
+// accept sets this server's trusted time to now.
 func (k *Keeper) accept(now time.Time) {
 	before := k.cfg.Wall.Now()
 	if agree(now, before) {

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// maxDowntime is the longest gap that a server believes without the word of other servers or of an operator.
+	// maxDowntime is the longest downtime that a server accepts as real without confirmation from other servers or an operator.
 	maxDowntime = 30 * 24 * time.Hour
 	saveEvery   = time.Hour
 )
@@ -48,8 +48,8 @@ func ThisMachine(now func() time.Time) Machine {
 	}
 }
 
-// Wall is a machine's clock without its large steps. After such a step it goes on by the uptime, until the machine's
-// clock returns or the Keeper accepts the step.
+// Wall is a machine's clock with large jumps filtered out. After a jump it advances by the uptime, until the machine's clock
+// jumps back or the Keeper accepts the new time.
 type Wall struct {
 	machine Machine
 	path    string
@@ -59,7 +59,7 @@ type Wall struct {
 	saved  reading
 }
 
-// reading is what a server stores of its time, so that it also notices a step while it was not running.
+// reading is the clock state that a server saves to disk, so that it also detects a jump that happened while it was not running.
 type reading struct {
 	BootID string
 	Uptime time.Duration
@@ -86,7 +86,7 @@ func OpenWall(m Machine, path string) *Wall {
 
 func agree(a, b time.Time) bool { return a.Sub(b).Abs() <= consensus.MaxClockStep }
 
-// Now returns the time that the server believes.
+// Now returns the server's trusted time.
 func (w *Wall) Now() time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()

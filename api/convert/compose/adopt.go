@@ -19,7 +19,7 @@ import (
 	"github.com/steppe-project/steppe/model/routing/tags"
 )
 
-// adopt takes over what Traefik's configuration says about all routes, and reports what is lost with it.
+// adopt imports Traefik's global settings, which apply to all routes, and reports those that cannot be carried over.
 func (s *service) adopt(c *staticConfig) {
 	x := &s.p.proxy
 	x.adopted = append(x.adopted, s)
@@ -96,8 +96,8 @@ func (s *service) adoptEntryPoint(name, option, value string) {
 	x.entryPoints[name] = point
 }
 
-// staticOptions say what becomes of the options that are not adopted. The first with a part of the key counts, where
-// ^ and $ stand for its ends. Those without a text do not change how a site is reached.
+// staticOptions holds the report notes for Traefik options that are not converted. The first entry that matches part of the key
+// applies; ^ and $ anchor the match. Entries without a text are options that do not affect how a site is reached.
 var staticOptions = [...]struct{ parts, text string }{
 	{".trustedips", "trustedIPs: name the proxies in front of the nodes with steppe ingress set -trusted-proxies"},
 	{".forwardedheaders.insecure .proxyprotocol.insecure", "forwarded headers count only from the proxies named with steppe ingress set -trusted-proxies"},
@@ -137,7 +137,7 @@ func publicAddress(text string) bool {
 	return err == nil && (address.IsUnspecified() || address.IsGlobalUnicast() && !address.IsPrivate() && !shared.Contains(address))
 }
 
-// outerPort returns 80 or 443 if an entry point was open to everybody at that port, or else why it was not.
+// outerPort returns 80 or 443 if a Traefik entry point was publicly reachable on that port, or else the reason why it was not.
 func (s *service) outerPort(name, address string) (port int, why string) {
 	host, inner, _ := net.SplitHostPort(strings.TrimSuffix(address, "/tcp"))
 	if !publicAddress(host) {

@@ -98,12 +98,12 @@ type service struct {
 	mounts, copies           []string
 	nodePorts                []nodePort
 	hidden                   map[string]string // secret environment values, passed through a variable
-	routes                   []route           // of all tasks of its job
+	routes                   []route           // routes of all tasks in its job
 	routed                   bool              // its labels have become routes
-	asked                    []tags.Route      // what its labels ask for; closed routes if they are refused
+	asked                    []tags.Route      // routes that its labels request; closed routes if they were refused
 	extension                extension
 	refusal                  *tags.Refusal
-	closed                   []*model.Route // of all tasks of its job
+	closed                   []*model.Route // closed routes of all tasks in its job
 }
 
 // Convert converts one project, as if it were alone in its namespace. Later sources override earlier ones.

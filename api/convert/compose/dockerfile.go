@@ -81,7 +81,7 @@ func (s *stage) absolute(name string) string {
 
 func healthOf(flags types.Mapping, text string) *types.HealthCheckConfig {
 	_, command, ok := strings.Cut(text, " ")
-	if !ok { // NONE
+	if !ok { // HEALTHCHECK NONE
 		return nil
 	}
 	period := func(flag string) *types.Duration {
@@ -99,7 +99,7 @@ func healthOf(flags types.Mapping, text string) *types.HealthCheckConfig {
 	return h
 }
 
-// inheritHealth completes the service's health check by its Dockerfile's.
+// inheritHealth fills in the service's unset health check settings from its Dockerfile.
 func (s *service) inheritHealth() {
 	own, h := cmp.Or(s.HealthCheck, &types.HealthCheckConfig{}), s.stage.health
 	if h != nil && !own.Disable && len(own.Test) == 0 {

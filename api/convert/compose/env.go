@@ -83,7 +83,7 @@ func Files(dir string, o convert.Options) ([]string, error) {
 	return files, nil
 }
 
-// parseEnv parses an env file. Its messages quote nothing, unlike the library's.
+// parseEnv parses an env file. Unlike compose-go's errors, its errors do not quote the file, which may hold secrets.
 func (p *project) parseEnv(name string, data []byte, format string, known types.Mapping) (map[string]string, error) {
 	text := string(textfile.Decode(data))
 	values := map[string]string{}

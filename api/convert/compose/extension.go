@@ -15,10 +15,10 @@ import (
 	"github.com/steppe-project/steppe/model/routing/tags"
 )
 
-// extensionField holds the settings of a service that Compose has no field for. They have the names of job files.
+// extensionField is the Compose extension for settings that Compose lacks. They use the same names as in job files.
 const extensionField = "x-steppe"
 
-// extension is the content of that field.
+// extension is the content of extensionField.
 type extension struct {
 	// Route has attributes for all routes of the service, and Routes are further routes.
 	Route   map[string]any
@@ -49,13 +49,14 @@ func (p *project) noteStrayExtension(services []*service) {
 	}
 }
 
-// refuseExtension also takes the service's routes away, because what was not understood may have been their guard.
+// refuseExtension reports an invalid extension field. It also drops the service's routes, because the field may have been meant
+// to restrict access to them.
 func (s *service) refuseExtension(field, format string, args ...any) {
 	s.note(field, refused, "%s", s.p.redact(fmt.Sprintf(format, args...)))
 	s.refusal = &tags.Refusal{Origin: extensionField, Problem: "a part of it is refused"}
 }
 
-// extendRoutes returns the routes of the labels and of the extension, with the attributes that are for all.
+// extendRoutes returns the routes from the labels and the extension, with the extension's common attributes applied to each.
 func (s *service) extendRoutes(routes []tags.Route) []tags.Route {
 	const common = extensionField + ".route"
 	if s.extension.Route != nil && len(routes)+len(s.extension.Routes) == 0 || s.extension.Route["host"] != nil {
@@ -105,12 +106,12 @@ func (s *service) validate(field string, r *model.Route) {
 	}
 }
 
-// decode stores a value of the files. Headers are added to those that are there, and all else is replaced.
+// decode copies a value from the Compose files into a Go value. Headers are merged with the existing ones; everything else is replaced.
 func (s *service) decode(field string, value any, into reflect.Value) {
 	mapping, isMapping := value.(map[string]any)
 	list, isList := value.([]any)
 	switch kind := into.Kind(); {
-	case value == nil || isList && len(list) == 0: // as from a variable that is not set; allow would serve everybody
+	case value == nil || isList && len(list) == 0: // likely an unset variable; an empty allow list would admit everybody
 		s.refuseExtension(field, "it is empty: give it a value, or delete it")
 	case kind == reflect.Interface:
 		into.Set(reflect.ValueOf(value))
@@ -161,7 +162,8 @@ func (s *service) decodeFields(field string, mapping map[string]any, into reflec
 	}
 }
 
-// setScalar reads text, since interpolation makes a string of any value. If that fails, it returns what was expected.
+// setScalar parses a scalar from text, because interpolation turns every value into a string. On failure it returns a
+// description of the expected value.
 func setScalar(text string, into reflect.Value) (want string) {
 	var value any = text
 	var err error
@@ -217,7 +219,7 @@ func (c scaling) each(visit func(name string, value any)) {
 	}
 }
 
-// autoscale writes the group's scaling block, or says that the job loses the one that it has.
+// autoscale writes the group's scaling block, or notes that the existing job will lose its scaling block.
 func (s *service) autoscale() {
 	if c := s.extension.Scaling; c != nil {
 		block := s.group.Add("scaling")
@@ -240,8 +242,8 @@ func (s *service) autoscale() {
 	}
 }
 
-// noteOtherProxies names what told a proxy other than Traefik to publish the service. It gives no route, because the
-// guards are in that proxy's own files.
+// noteOtherProxies reports settings that publish the service through a proxy other than Traefik. They do not become routes,
+// because the access restrictions are in that proxy's own files.
 func (s *service) noteOtherProxies(fromFiles []string) {
 	if len(s.asked) > 0 {
 		return

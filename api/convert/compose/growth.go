@@ -10,8 +10,8 @@ import (
 	"github.com/steppe-project/steppe/internal/lazy"
 )
 
-// maxGrowth bounds what ${NAME} adds to one env file, and to the Compose files together.
-// Values that double one another would fill the memory.
+// maxGrowth bounds the bytes that ${NAME} expansion adds to one env file, and to all Compose files together. Nested references
+// could otherwise grow exponentially.
 const maxGrowth = 16 << 20
 
 var errGrowth = fmt.Errorf("${...} adds more than %d MiB of text: look for values that are built from one another", maxGrowth>>20)

@@ -17,7 +17,7 @@ const loopbackRange = "127.0.0.0/8"
 // PolicyName returns the name of the policy that stands for the networks of a job's service.
 func PolicyName(jobID string) string { return policy.ServicePrefix + jobID }
 
-// isolate adds a policy for each job, if the project's networks keep anything apart.
+// isolate adds a network policy for each job, if the project's networks isolate any services from each other.
 func (p *project) isolate(hosts []*service) {
 	var attached []*service
 	jobsOn := map[string][]string{} // by the network's key
@@ -31,7 +31,7 @@ func (p *project) isolate(hosts []*service) {
 	}
 	internal := slices.ContainsFunc(keys(jobsOn), func(key string) bool { return p.Networks[key].Internal })
 	separate := slices.ContainsFunc(keys(jobsOn), func(key string) bool { return len(jobsOn[key]) < len(attached) })
-	for name, config := range p.DisabledServices { // their jobs go on when a profile is no longer named
+	for name, config := range p.DisabledServices { // their jobs keep running when their profile is no longer selected
 		job := p.ownJobs[name]
 		if job == nil {
 			continue
@@ -62,7 +62,7 @@ func (p *project) isJoinable(key string) bool {
 	return bool(n.External) || n.Name != p.Name+"_"+key
 }
 
-// guard adds the policy of the service's job.
+// guard adds the network policy for the service's job.
 func (s *service) guard(jobsOn map[string][]string, optional bool) {
 	neighbours := map[string]bool{}
 	confined := true

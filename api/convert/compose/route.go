@@ -17,7 +17,7 @@ import (
 	"github.com/steppe-project/steppe/model/routing/tags"
 )
 
-// route leads to a port of a job's network.
+// route is an ingress route to a port of a job's network.
 type route struct {
 	*model.Route
 	port int
@@ -84,7 +84,7 @@ func (s *service) readLabels() {
 	}
 }
 
-// placeRoutes gives the service's job its routes, or closes their paths.
+// placeRoutes adds the service's routes to its job or, if they are refused, blocks their paths.
 func (s *service) placeRoutes() {
 	verdict, refusal := s.verdictWithoutRoutes(), cmp.Or(s.refusal, tags.Bypass(s.asked, s.p.proxy.asked))
 	if refusal == nil {
@@ -105,8 +105,8 @@ func (s *service) placeRoutes() {
 	}
 }
 
-// verdictWithoutRoutes refuses the project if the service would lose the way in that it has: its routes, or the
-// project's Traefik. Otherwise the service runs unpublished, as it did before labels were read.
+// verdictWithoutRoutes returns the verdict for a service whose routes cannot be converted. It refuses the project if the
+// service would lose its existing routes, or its access through the project's Traefik. Otherwise the service runs unpublished.
 func (s *service) verdictWithoutRoutes() convert.Verdict {
 	job := s.p.ownJobs[s.host.Name]
 	if len(s.p.proxy.leftOut)+len(s.extension.Routes) > 0 || job != nil && slices.ContainsFunc(routing.Blocks(job), (*routing.Entry).Served) {
@@ -128,7 +128,7 @@ func (s *service) collision() *tags.Refusal {
 	return nil
 }
 
-// claims are routes by host. Service describes the holder of each.
+// claims indexes routes by host. Each route's Service field describes its owner.
 type claims map[string][]*routing.Entry
 
 // claimsOf returns the route blocks that jobs serve.
@@ -143,7 +143,7 @@ func claimsOf(jobs []*model.Job) claims {
 	return c
 }
 
-// holder names who has a route that matches the same requests as one without a weight, or returns "".
+// holder returns the owner of a route that matches the same requests as the given unweighted route, or "".
 func holder(c claims, r *model.Route) string {
 	for _, host := range r.Hosts {
 		if i := slices.IndexFunc(c[host], (&routing.Entry{Route: r}).Collides); i >= 0 {
@@ -301,7 +301,7 @@ func (p *project) redact(text string) string {
 	return text
 }
 
-// nameAuthServers makes each forward authentication name its service as the catalogue knows it.
+// nameAuthServers rewrites forward_auth URLs to use the names under which services are registered.
 func (s *service) nameAuthServers() {
 	for _, r := range s.routes {
 		if r.ForwardAuth == nil {

@@ -201,7 +201,7 @@ var (
 	archNames  = strings.NewReplacer("x86_64", "amd64", "aarch64", "arm64")
 )
 
-// attribute translates a property of a Swarm node; "" if nodes have none like it.
+// attribute translates a Swarm node property to a node attribute, or returns "" if there is no equivalent.
 func attribute(name string) string {
 	if kind, label, ok := strings.Cut(name, ".labels."); ok && (kind == "node" || kind == "engine") {
 		return "${meta." + label + "}"

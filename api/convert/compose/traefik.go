@@ -26,19 +26,19 @@ type proxy struct {
 	leftOut     map[string]*service
 	middlewares tags.Definitions
 	entryPoints map[string]tags.EntryPoint
-	// adopted are the Traefiks whose configuration counts.
+	// adopted lists the Traefik services whose configuration is converted.
 	adopted []*service
-	// optIn is set if one of them may have served only the services with traefik.enable=true.
+	// optIn is set if an adopted Traefik may have served only the services with traefik.enable=true.
 	optIn bool
-	// constraints limited the services that they served.
+	// constraints are the adopted Traefiks' filters on which services they serve.
 	constraints []string
-	// timeout is how long they waited for an answer, or 0 without a limit.
+	// timeout is the adopted Traefiks' response timeout, or 0 for none.
 	timeout time.Duration
-	// asked has what the labels of all services ask for.
+	// asked holds the routes that the labels of all services request.
 	asked []tags.Route
 	// placed are the project's routes so far, foreign those of other jobs, and former those of jobs that it had.
 	placed, foreign, former claims
-	// unsafe says why no route can be trusted to have all of its guards.
+	// unsafe, if set, is the reason why any converted route might lack some of its access restrictions.
 	unsafe string
 	// secrets caches labelSecrets.
 	secrets []string
@@ -122,8 +122,8 @@ func (s *service) replaceable() *staticConfig {
 	return c
 }
 
-// socketProxy returns the service through which Traefik reaches Docker, or nil. If its configuration is not known, an
-// image that is made for that purpose tells.
+// socketProxy returns the service through which Traefik reaches Docker, or nil. If Traefik's configuration is unknown, it looks
+// for a known socket proxy image.
 func (p *project) socketProxy(c *staticConfig) *service {
 	for _, name := range keys(p.services) {
 		if s := p.services[name]; c.unread != "" && strings.HasSuffix(program(s.Image), "socket-proxy") {

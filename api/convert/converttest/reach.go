@@ -1,4 +1,4 @@
-// Package converttest tells the converters' tests who reaches whom under the policies of a conversion.
+// Package converttest lets the converters' tests check which connections the converted network policies allow.
 package converttest
 
 import (

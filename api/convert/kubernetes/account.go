@@ -12,8 +12,8 @@ func (d *document) readAccount() {
 	}
 }
 
-// asksAccountFiles reports whether the pod or else its service account asks for that account's files. Kubernetes gives
-// them unless one declines. Here one has to ask, because few pods use them.
+// asksAccountFiles reports whether the pod, or else its service account, asks to mount the service account's files. Kubernetes
+// mounts them by default. Here they are opt-in, because few pods use them.
 func (w *workload) asksAccountFiles() bool {
 	var usual *bool
 	if account := w.all.named[w.sibling(accountKind, w.account())]; account != nil {

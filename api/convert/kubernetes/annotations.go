@@ -21,7 +21,7 @@ const (
 	classAnnotation = "kubernetes.io/ingress.class"
 )
 
-// nginxRules are for the annotations of ingress-nginx that guard nothing, and have no counterpart.
+// nginxRules covers the ingress-nginx annotations that have no equivalent and do not restrict access.
 var nginxRules = []rule{
 	{`use-regex service-upstream proxy-buffering proxy-request-buffering proxy-buffer-size proxy-buffers-number proxy-busy-buffers-size proxy-max-temp-file-size
 		client-body-buffer-size proxy-http-version proxy-next-upstream proxy-next-upstream-timeout proxy-next-upstream-tries
@@ -42,8 +42,8 @@ var nginxRules = []rule{
 	{"proxy-redirect-from proxy-redirect-to proxy-cookie-domain proxy-cookie-path", differs, "the service's responses are not rewritten"},
 }
 
-// controllers are the domains of other ingress controllers' annotations, and harmlessWords begin the names of those
-// that guard nothing.
+// controllers lists the annotation domains of other ingress controllers. harmlessWords lists the name prefixes of annotations
+// that do not restrict access.
 const (
 	controllers = `ingress.kubernetes.io nginx.org nginx.com haproxy.org haproxy-ingress.github.io konghq.com projectcontour.io networking.gke.io
 		ingress.cilium.io ingress.pomerium.io k8s.apisix.apache.org higress.io haproxy.router.openshift.io`
@@ -58,7 +58,7 @@ const (
 // annotations are the settings of all routes of an Ingress.
 type annotations struct {
 	*document
-	// unread has nginx's annotations that have not been taken, without their prefix.
+	// unread holds the nginx annotations that have not been consumed yet, without their prefix.
 	unread map[string]string
 
 	route            model.Route
@@ -101,7 +101,7 @@ func (d *document) readAnnotations() *annotations {
 	return o
 }
 
-// foreign judges an annotation that is not nginx's.
+// foreign handles an annotation that does not belong to ingress-nginx.
 func (o *annotations) foreign(key, value string) {
 	domain, name, _ := strings.Cut(key, "/")
 	line := o.annotationLine(key)
@@ -147,7 +147,7 @@ func (o *annotations) lineOf(name string) int {
 
 func (o *annotations) refuse(name, why string) { o.note(o.lineOf(name), refused, "%s: %s", name, why) }
 
-// number takes a whole number, which may have a unit.
+// number consumes an annotation whose value is an integer with an optional unit.
 func (o *annotations) number(name, unit string, otherwise int) int {
 	text := o.take(name)
 	if text == "" {
@@ -236,7 +236,7 @@ func (o *annotations) basicAuth() {
 		s := o.store("Secret", reference{Name: secret})
 		o.route.BasicAuth = &model.RouteBasicAuth{Realm: realm, Variable: s.path()}
 		if s.items == nil && o.variable(s) == nil {
-			advice := strings.TrimSuffix(o.putLine(s, "users"), "VALUE") + "@FILE" // as the servers word it
+			advice := strings.TrimSuffix(o.putLine(s, "users"), "VALUE") + "@FILE" // same wording as the servers' message
 			o.note(o.lineOf("auth-secret"), differs, "auth-secret: Secret %q is not in these files, and nobody can sign in without it: %s", secret, advice)
 		}
 		for _, line := range strings.Fields(strings.Join(slices.Collect(maps.Values(s.items)), "\n")) {
@@ -303,7 +303,7 @@ func (o *annotations) balancing() {
 	}
 }
 
-// cors has nginx's defaults, except that any method and header is allowed unless some are listed.
+// cors converts the CORS annotations. It uses nginx's defaults, except that all methods and headers are allowed unless some are listed.
 func (o *annotations) cors() {
 	if !strings.EqualFold(o.unread["enable-cors"], "true") {
 		return

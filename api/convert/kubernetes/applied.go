@@ -23,7 +23,7 @@ const (
 	// RecordWaiting marks, in the records that a Cluster returns, a workload whose job has not been written from its
 	// manifest, because something was missing.
 	RecordWaiting = "waiting"
-	// RecordManaged marks there an object that a client of the Kubernetes API has written.
+	// RecordManaged marks, in the records that a Cluster returns, an object written through the Kubernetes API.
 	RecordManaged = "managed"
 
 	recordPorts   = "image_ports"
@@ -53,7 +53,7 @@ type Applied struct {
 	Affected  map[*convert.Job]*model.Variable
 	// Custom has the sources' definitions, followed by the objects of defined kinds. See Options.Defined.
 	Custom []kube.Custom
-	// Released has the new record for each job of a workload that has been waiting for what the sources bring.
+	// Released maps jobs to their new records, for workloads that were waiting for an object that the sources now provide.
 	Released map[*convert.Job]*model.Variable
 	// EarlierPolicies marks the policies that the sources affect but do not define.
 	EarlierPolicies map[*convert.Policy]bool
@@ -111,8 +111,8 @@ func (c *converter) hasClaims(records []*model.Variable) bool {
 		slices.ContainsFunc(records, func(v *model.Variable) bool { return strings.HasPrefix(v.Path, Records+kind+"/") })
 }
 
-// since returns the conversion's result without the notes and jobs of previously applied objects that are the same
-// in the conversion before.
+// since returns the conversion's result. For objects applied earlier, it omits the notes and jobs that are unchanged from the
+// conversion in the argument "before".
 func (c *converter) since(before *converter) (*Applied, error) {
 	out := &Applied{
 		Result: c.result, Before: map[*convert.Job][]byte{}, BeforeEarlier: map[*convert.Job][]byte{},
@@ -129,7 +129,7 @@ func (c *converter) since(before *converter) (*Applied, error) {
 	}
 	out.Notes = slices.DeleteFunc(out.Notes, func(n convert.Note) bool { return before.noted[n] })
 	for _, d := range c.documents {
-		// Older command lines fail at the records of kinds that they do not convert.
+		// Older CLIs fail when they read a record of a kind that they do not convert.
 		unwanted := c.options.NoKubernetesAPI && (d.Kind == policyKind || d.Kind == accountKind)
 		if !d.earlier && d.Kind != "Namespace" && !unwanted {
 			v, err := d.record(sameJobs[d])
@@ -142,7 +142,7 @@ func (c *converter) since(before *converter) (*Applied, error) {
 	return out, nil
 }
 
-// jobsSince gives out the jobs that are to be written, and returns the workloads of the sources whose files are as before.
+// jobsSince adds the jobs that must be written to out, and returns the sources' workloads whose job files are unchanged.
 func (c *converter) jobsSince(before *converter, out *Applied) (same map[*document]bool, err error) {
 	out.Jobs, same = nil, map[*document]bool{}
 	for i, both := range workloadsOf(before, c) {
@@ -156,7 +156,7 @@ func (c *converter) jobsSince(before *converter, out *Applied) (same map[*docume
 		switch {
 		case !w.earlier:
 			same[w.document] = w.samePods && old != nil && SameJobFile(old.HCL, job.HCL)
-		case w.waits && (w.lacking || both.Waiting != ""): // its notes are for the client that has written it
+		case w.waits && (w.lacking || both.Waiting != ""): // drop its notes: they concern the API client that wrote it
 			out.Notes = slices.DeleteFunc(out.Notes, func(n convert.Note) bool { return n.File == w.place.File })
 			continue
 		case w.waits:
@@ -217,7 +217,7 @@ func (c *converter) readRecord(v *model.Variable) *document {
 	return d
 }
 
-// passesOver reports whether a stored object has no part in conversions.
+// passesOver reports whether conversions ignore a stored object.
 func (c *converter) passesOver(kind string, object *yaml.Node) bool {
 	return kind == "PersistentVolume" && !isSharedVolume(object) || kind == policyKind && c.options.NetworkIs(convert.NetworkOff)
 }
@@ -242,7 +242,7 @@ func (d *document) imagePorts(image string) (ports []int, guessed bool) {
 func (d *document) selectsNothing(line int) {
 	if d.all.cluster == nil {
 		d.note(line, differs, "selector: it matches no pod in these files, and has no effect; if it should, name the workload's file beside %s", d.place.File)
-	} else if !d.all.editing { // Helm makes every Service before its pods
+	} else if !d.all.editing { // skip for API edits, because Helm creates Services before their pods
 		d.note(line, differs, "selector: it matches no pod yet, and takes effect when a manifest with such pods is run")
 	}
 }

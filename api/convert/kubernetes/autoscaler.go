@@ -106,7 +106,7 @@ func (a *autoscaler) attach(w *workload) {
 	a.note(0, mapped, "scaling of job %q, from %d to %d instances", w.id, a.min, a.max)
 }
 
-// most is the highest count that the workload can have.
+// most returns the highest replica count that the workload can reach.
 func (w *workload) most() int {
 	if w.scaler == nil {
 		return w.count
@@ -137,7 +137,8 @@ func (d *document) readAnnotation(key string, into any) {
 	d.read(roots[0], key, into)
 }
 
-// asFields moves a tree to a line, and gives its keys a small first letter, which those of the behavior lack.
+// asFields sets the line number of all nodes in a YAML tree, and lower-cases the first letter of its keys, which are
+// capitalized in the behavior annotation.
 func asFields(n *yaml.Node, line int) {
 	n.Line = line
 	for i, c := range n.Content {

@@ -8,21 +8,22 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// An Edit is converted inside a server, so it has a budget. Files are converted in a process that has limits as a whole.
+// An Edit is converted inside a server, so its memory use is limited by a budget. Files need none: they are converted in a
+// separate process with its own limits.
 const (
-	// maxObjectCost and maxTotalCost bound, roughly in bytes, what is made of one object and of all.
+	// maxObjectCost and maxTotalCost bound the approximate bytes generated for one object and for all objects.
 	maxObjectCost = 8 << 20
 	maxTotalCost  = 32 << 20
-	// maxTemplates ends early what admission would refuse anyway.
+	// maxTemplates aborts a conversion early if it has so many templates that admission would refuse the job anyway.
 	maxTemplates = 4000
-	// itemCost is what a small structure costs beside its text.
+	// itemCost is the approximate overhead in bytes of a small structure, in addition to its text.
 	itemCost = 64
 	// maxInputValues and maxInputBytes bound the JSON of the objects that are converted together.
 	maxInputValues = 300_000
 	maxInputBytes  = 32 << 20
 )
 
-// budget is what one conversion has used.
+// budget tracks the resources that one conversion has used.
 type budget struct {
 	ctx   context.Context
 	spent int
@@ -54,7 +55,7 @@ func (d *document) spend(cost int) {
 	panic(overBudget{})
 }
 
-// runWithin is run with a budget.
+// runWithin is like run, but enforces a budget.
 func (c *converter) runWithin(ctx context.Context) (err error) {
 	c.budget = &budget{ctx: ctx}
 	defer func() {

@@ -88,7 +88,7 @@ func (d *document) provision(c *claim) *backing {
 	} else if id == "" {
 		id = d.all.options.PluginFor(class.provisioner)
 	}
-	if id == "" || c.VolumeName != "" { // the latter names data that exists, and a new volume would be empty
+	if id == "" || c.VolumeName != "" { // volumeName refers to existing data, and a new volume would be empty
 		return nil
 	}
 	c.chosenBy = class
@@ -129,7 +129,7 @@ func (d *document) keepData(c *claim) {
 	if c.backing == nil || c.backing.PluginID == "" {
 		return
 	}
-	if before := d.backings[c.source]; have != nil && before != nil { // a class only says how a volume is made
+	if before := d.backings[c.source]; have != nil && before != nil { // a storage class only affects how a new volume is created
 		c.backing.Parameters, c.backing.SecretsFrom = before.Parameters, before.SecretsFrom
 	} else if c.chosenBy != nil && c.backing == want {
 		c.backing.Parameters, c.backing.SecretsFrom = c.chosenBy.parameters, d.classSecret(c, have != nil)

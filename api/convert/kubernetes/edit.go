@@ -22,7 +22,7 @@ import (
 // Edit is a change to one object of a namespace, as the Kubernetes API makes it. Objects may come in any
 // order: one that lacks another waits for it.
 type Edit struct {
-	// Records are those of the namespace's objects, oldest first.
+	// Records holds the records of the namespace's objects, oldest first.
 	Records    []*model.Variable
 	Kind, Name string
 	// Manifest is the object's new JSON, with the values of a ConfigMap or Secret. nil deletes the object.
@@ -34,17 +34,17 @@ type Edit struct {
 	Items func(path string) map[string]string
 }
 
-// Edited is what an Edit leads to.
+// Edited is the result of converting an Edit.
 type Edited struct {
-	// Refusals are the reasons not to make the change. If the object is malformed, there is one, and nothing else.
+	// Refusals are the reasons to reject the change. For a malformed object there is exactly one, and the other fields are empty.
 	Refusals []FieldNote
 	Warnings []FieldNote
-	// Job and Memo are for the object's row.
+	// Job and Memo are the values to store in the object's row.
 	Job  string
 	Memo map[string]string
-	// Workloads has all that the namespace has afterwards.
+	// Workloads lists all workloads of the namespace after the edit.
 	Workloads []Workload
-	// Policies has those that are new or changed.
+	// Policies lists the network policies that are new or changed.
 	Policies []*convert.Policy
 }
 
@@ -57,7 +57,7 @@ type Workload struct {
 	Kind, Name string
 	// Before is nil for a new workload, and if the earlier objects cannot be converted.
 	Before, After *convert.Job
-	// Waiting says what After lacks, or is empty.
+	// Waiting describes the missing object that the workload waits for, or is empty.
 	Waiting string
 }
 
@@ -145,7 +145,7 @@ func (e *Edit) ConvertContext(ctx context.Context, o convert.Options) (*Edited, 
 	return out, err
 }
 
-// inherit keeps what the conversion of the object's earlier manifest has settled.
+// inherit carries over the decisions made when the object's previous manifest was converted.
 func (d *document) inherit(last *document, samePods bool) {
 	if !samePods {
 		return
@@ -174,7 +174,7 @@ func (e *Edit) report(out *Edited, source *jsonDocument, before, after *converte
 	}
 }
 
-// keptByAPI reports whether a field that no job has still works for clients of the API.
+// keptByAPI reports whether a field that is not mapped to the job still works for clients of the Kubernetes API.
 func keptByAPI(field string) bool {
 	name := field[strings.LastIndexByte(field, '.')+1:]
 	return strings.Contains(field, ".metadata") || hasWord("revisionHistoryLimit serviceAccountName serviceAccount clusterIPs stdinOnce", name)
@@ -244,7 +244,7 @@ func (d *document) ownLabels() labels {
 	return d.Metadata.Labels
 }
 
-// memo returns what later conversions need to know of the object beside its manifest.
+// memo returns the data, besides the manifest, that later conversions need about the object.
 func (d *document) memo() (map[string]string, error) {
 	items := map[string]string{}
 	if d.guard != "" {

@@ -96,7 +96,7 @@ func (c container) written(name string) value {
 	return nil
 }
 
-// maxExpansion bounds what $(NAME) adds to one text. Variables that double one another would fill the memory.
+// maxExpansion bounds the bytes that $(NAME) expansion adds to one text. Nested references could otherwise grow exponentially.
 const maxExpansion = 128 << 10
 
 // lookup finds the variables that are set so far.

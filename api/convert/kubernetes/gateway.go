@@ -13,7 +13,7 @@ import (
 
 const gatewayGroup = "gateway.networking.k8s.io"
 
-// gateway is a Gateway. The ingress takes its place, so it only tells its routes their hosts and certificates.
+// gateway is a Gateway object. Steppe's ingress replaces it, so it only supplies the hosts and certificates of its routes.
 type gateway struct {
 	gatewaySpec
 	// certificates has the path of a variable for each listener whose Secret exists.
@@ -138,8 +138,8 @@ type parentListener struct {
 	secure            bool
 }
 
-// listeners returns those of an HTTPRoute's Gateways. It returns none for a Gateway of another namespace, whose
-// record a later conversion might not read.
+// listeners returns the listeners of an HTTPRoute's Gateways. It skips Gateways in other namespaces, whose records a later
+// conversion might not read.
 func (d *document) listeners(parents []objectRef) (found []parentListener) {
 	for _, ref := range parents {
 		g := d.all.gateways[d.sibling("Gateway", ref.Name)]
@@ -302,7 +302,7 @@ func (d *document) readMatch(r *route, m httpMatch) {
 		r.Path = literalPrefix(r.Path)
 		d.note(m.line("path"), refused, noPatterns, "path", "type: PathPrefix")
 	}
-	for _, h := range slices.Backward(m.Headers) { // the first of one name counts
+	for _, h := range slices.Backward(m.Headers) { // backwards, so that the first header of each name wins
 		if d.oneOf(m.origin, "headers", h.Type, "Exact", "RegularExpression") != "Exact" {
 			d.note(m.line("headers"), refused, noPatterns, "headers", "one match for each value")
 			continue

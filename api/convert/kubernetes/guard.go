@@ -12,11 +12,11 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 )
 
-// controllerGuards are the keys with which the ConfigMap of ingress-nginx guards every Ingress.
+// controllerGuards are the keys in the ingress-nginx ConfigMap that restrict access to every Ingress.
 const controllerGuards = `global-auth-url whitelist-source-range allowlist-source-range denylist-source-range block-cidrs
 	server-snippet location-snippet enable-modsecurity`
 
-// findGuards marks the objects that another object of the sources guards in a way that routes cannot.
+// findGuards marks the objects that another object in the sources protects with access restrictions that routes cannot express.
 func (c *converter) findGuards() {
 	mark := func(guard *document, is func(*document) bool) {
 		for _, d := range c.documents {
@@ -67,7 +67,8 @@ func (c *converter) closeRoute(r *route, why string) {
 	}
 }
 
-// placeClosed puts each closed route beside a route that serves its host. Without one, no request can go astray.
+// placeClosed adds each closed route next to a served route of the same host. If the host has none, no broader route could get
+// its requests, so the closed route is not needed.
 func (c *converter) placeClosed(served []*route) {
 	done := map[string]bool{}
 	for _, r := range c.closed {

@@ -49,7 +49,7 @@ type ingressBackend struct {
 	ServiceName, ServicePort string
 }
 
-// publicClasses are the classes under which the usual controllers serve everybody.
+// publicClasses are the ingress class names that common controllers use for public traffic.
 const publicClasses = `steppe default public external nginx ingress-nginx nginx-example nginx-public nginx-external public-nginx external-nginx traefik
 	haproxy contour kong istio cilium caddy apisix higress gce alb azure/application-gateway azure-application-gateway
 	webapprouting.kubernetes.azure.com openshift-default`
@@ -100,7 +100,7 @@ func (d *document) readIngress() {
 	d.offer(routes, start)
 }
 
-// checkClass refuses the Ingress unless it is meant for a controller that serves everybody, as the ingress does.
+// checkClass refuses an Ingress unless its class is meant for public traffic, because Steppe's ingress would expose it to everybody.
 func (d *document) checkClass(spec ingressSpec) {
 	const remedy = "the ingress serves everybody: write ingressClassName: steppe, and limit the clients with " + nginxPrefix + "allowlist-source-range"
 	class, line := spec.IngressClassName, spec.line("ingressClassName")
@@ -129,8 +129,8 @@ func (d *document) ingressRoute(o *annotations, host string, b ingressBackend, l
 	return r
 }
 
-// pathTails are the endings of a pattern that stand for everything below a prefix. rest is how a rewrite-target
-// ends that keeps this part.
+// pathTails are the regular expression suffixes that match everything below a prefix. rest is the suffix of a rewrite-target
+// that preserves the matched part.
 var pathTails = [...]struct{ tail, rest string }{
 	{"(/|$)(.*)", "/$2"}, {"($|/)(.*)", "/$2"}, {"/()(.*)", "/$2"}, {"(/?)(.*)", "/$2"}, {"/?(.*)", "/$1"}, {"/(.*)", "/$1"}, {"/(.+)", "/$1"},
 	{"(/.*)?", "$1"}, {"(/.*)", "$1"}, {"(.*)", "$1"}, {"/.*", ""}, {".*", ""}, {"/*", ""}, {"*", ""},
@@ -164,7 +164,7 @@ func (d *document) readPath(r *route, p ingressPath, target string) {
 	if routing.SplitsSegment(&r.Route) {
 		d.note(r.line, differs, "path: "+routing.SplitSegmentNote, r.Path)
 	}
-	if to := r.Redirect; to != nil && !to.DropPath && r.Path != "/" { // $request_uri has the prefix too
+	if to := r.Redirect; to != nil && !to.DropPath && r.Path != "/" { // in nginx, $request_uri includes the matched prefix
 		r.Redirect = &model.RouteRedirect{To: strings.TrimSuffix(to.To, "/") + r.Path, Status: to.Status}
 	}
 	if target == "" || r.Redirect != nil {

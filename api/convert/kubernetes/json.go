@@ -10,8 +10,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// jsonDocument is an object's JSON as YAML nodes. JSON from the API has one line, so each node's Line is its number
-// instead, from which field gives its path.
+// jsonDocument is an object's JSON as YAML nodes. JSON from the API is a single line, so each node's Line holds a serial number
+// instead. The method field maps that number to the node's path.
 type jsonDocument struct {
 	root    *yaml.Node
 	decoder *json.Decoder
@@ -26,7 +26,7 @@ type jsonPlace struct {
 }
 
 func readJSON(data []byte) (*jsonDocument, error) {
-	if !json.Valid(data) { // which also bounds the depth
+	if !json.Valid(data) { // json.Valid also limits the nesting depth
 		return nil, errors.New("it is not JSON")
 	}
 	d := &jsonDocument{decoder: json.NewDecoder(bytes.NewReader(data))}

@@ -41,7 +41,7 @@ type identity struct{ kind, namespace, name string }
 type converter struct {
 	options     convert.Options
 	cluster     Cluster // may be nil
-	editing     bool    // it converts an Edit
+	editing     bool    // true when converting an Edit
 	pruned      func(namespace, path string) bool
 	budget      *budget // nil for none
 	parsed      map[*model.Variable]*jsonDocument
@@ -73,10 +73,10 @@ type document struct {
 	all             *converter
 	place           convert.Place
 	namespace, name string
-	claim           *claim // of a PersistentVolumeClaim
+	claim           *claim // set only for a PersistentVolumeClaim
 	stray           string // its first unknown field, which often explains a later error
 	mistyped        bool   // it has an unknown field
-	spent           int    // of the budget
+	spent           int    // how much of the conversion's budget this object has used
 	templates       int
 
 	earlier  bool                // it was applied earlier, and comes from a record
@@ -84,21 +84,21 @@ type document struct {
 	job      string              // the job id, for a workload
 	exposed  map[string][]int    // exposed ports by image
 	secrets  []string            // TLS Secrets that only the cluster had, as variables
-	guard    string              // a refused object that guarded its routes
+	guard    string              // a refused object that restricted access to this object's routes
 	backings map[string]*backing // the CSI and NFS volumes of its claims, by their names
 
 	keptLabels labels   // replace a workload's own labels in its job, unless nil
 	awaited    []string // what it waits for
 	lacking    bool     // one of its notes is a refusal
 
-	// These are set for an earlier object.
+	// These fields are set only for an object that was applied earlier.
 	stored    []byte // its manifest
 	waits     bool   // see RecordWaiting
 	isManaged bool   // see RecordManaged
 
 	// These are set for an object of the sources that replaces a managed one.
-	managed   plainObject // the manifest of that
-	samePods  bool        // both describe the same pods
+	managed   plainObject // the manifest of the managed object that is replaced
+	samePods  bool        // the old and the new manifest describe the same pods
 	restarted string      // the time of its last kubectl rollout restart
 }
 
@@ -246,7 +246,7 @@ func (d *document) sibling(kind, name string) identity { return identity{kind, d
 // leftOut reports whether the object is one that kubectl get or helm template prints but that an installation
 // would not create.
 func (d *document) leftOut() bool {
-	if d.all.editing || d.earlier { // a client has decided to create it
+	if d.all.editing || d.earlier { // a client has explicitly created this object, so keep it
 		return false
 	}
 	for _, owner := range child(d.node, "metadata", "ownerReferences").Content {

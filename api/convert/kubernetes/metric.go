@@ -147,7 +147,7 @@ func (a *autoscaler) resourceMetric(s *metricSource, m *model.ScalingMetric) *mo
 	return m
 }
 
-// noteRequests says where a resource is counted otherwise than in Kubernetes.
+// noteRequests adds notes where resource utilization is computed differently than in Kubernetes.
 func (a *autoscaler) noteRequests(line int, m *model.ScalingMetric) {
 	if m.Name == model.MetricCPU {
 		a.note(line, differs, "cpu: 1000m count as 1000 MHz, which is less than most cores, so the count rises earlier; steppe stats shows what the pods use")
@@ -163,7 +163,7 @@ func (a *autoscaler) noteRequests(line int, m *model.ScalingMetric) {
 
 // podMetric has the nodes scrape the metric that an adapter would fetch from Prometheus.
 func (a *autoscaler) podMetric(s *metricSource, m *model.ScalingMetric) *model.ScalingMetric {
-	// Adapters name the rate of a counter so.
+	// This is the metrics adapters' naming convention for the rate of a counter.
 	m.Name = strings.TrimSuffix(strings.ReplaceAll(s.metricName(), "-", "_"), "_per_second")
 	m.Port = a.of.metricsPort()
 	m.Path = a.of.meta.Annotations["prometheus.io/path"]

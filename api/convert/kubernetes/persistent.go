@@ -53,7 +53,7 @@ func (c *converter) noteUnbound() {
 	}
 }
 
-// isFor reports whether the claim or the volume names the other, and neither names a third.
+// isFor reports whether the claim or the volume names the other, and neither names a different object.
 func (v *persistentVolume) isFor(d *document, c *claim) bool {
 	ref := v.spec.ClaimRef
 	if ref == nil {
@@ -67,7 +67,7 @@ func (v *persistentVolume) suits(d *document, c *claim) bool {
 	if v.bound || v.spec.ClaimRef != nil || c.VolumeName != "" || v.spec.StorageClassName != c.class() {
 		return false
 	}
-	if v.earlier && v.namespace != d.namespace || v.isNamed() { // a claim that this conversion does not see may have it
+	if v.earlier && v.namespace != d.namespace || v.isNamed() { // it may be bound to a claim that this conversion does not see
 		return false
 	}
 	lacksMode := slices.ContainsFunc(c.AccessModes, func(mode string) bool { return !slices.Contains(v.spec.AccessModes, mode) })
@@ -159,11 +159,11 @@ type storageClass struct {
 	provisioner, fsType string
 	options             []string
 	parameters          map[string]string
-	// secrets and secretNamespaces have the distinct values for the plugin's several calls.
+	// secrets and secretNamespaces hold the distinct Secret names and namespaces that the class gives for the various CSI calls.
 	secrets, secretNamespaces map[string]bool
 }
 
-// readClass notes a StorageClass for the claims in the same files. It is not recorded, because they are.
+// readClass reads a StorageClass for the claims in the same files. The class is not stored, because each claim's record keeps the result.
 func (d *document) readClass() {
 	class := &storageClass{document: d, provisioner: child(d.node, "provisioner").Value}
 	for _, option := range child(d.node, "mountOptions").Content {

@@ -88,7 +88,7 @@ func (c *converter) convertPolicies() {
 func (d *document) readPolicy() {
 	var spec policySpec
 	d.read(d.Spec, "spec", &spec)
-	if d.mistyped { // a missing field means "all", so this is an error, which -force does not pass over
+	if d.mistyped { // an error even with -force, because a missing field means "all"
 		d.fail(0, "the policy could allow more than it was meant to")
 		return
 	}
@@ -138,7 +138,7 @@ func (d *document) directions(spec policySpec) (inbound, outbound bool) {
 	return inbound, outbound
 }
 
-// allow converts one rule to one for each of its peers.
+// allow converts a NetworkPolicy rule into one rule per peer.
 func (d *document) allow(direction policy.Direction, peers []policyPeer, ports []policyPort, guarded []*workload) (rules []*model.NetworkRule) {
 	add := func(r model.NetworkRule, others []*workload) {
 		listeners := guarded
@@ -199,7 +199,7 @@ func (d *document) peerRule(peer policyPeer) (r model.NetworkRule) {
 	return r
 }
 
-// selectorText writes a selector as policy.ParseLabels reads it. That of all, or a missing one, is "".
+// selectorText formats a selector in the syntax of policy.ParseLabels. A missing or match-all selector gives "".
 func (d *document) selectorText(line int, s *selector) string {
 	if s == nil {
 		return ""
@@ -234,7 +234,7 @@ func (d *document) selectorText(line int, s *selector) string {
 	return strings.Join(terms, ",")
 }
 
-// podsOf returns the known workloads that a peer's selectors match, and notes where their jobs are selected otherwise.
+// podsOf returns the known workloads that a peer's selectors match, and adds a note where the converted policy selects their jobs differently.
 func (d *document) podsOf(line int, peer policyPeer) (found []*workload) {
 	if peer.IPBlock != nil {
 		return nil
@@ -327,7 +327,7 @@ func namedPorts(name, protocol string, workloads []*workload) (numbers []int) {
 	return slices.Compact(numbers)
 }
 
-// noteAlwaysAllowed names the connections that the policy would stop in Kubernetes, but that no rule is asked about.
+// noteAlwaysAllowed reports the connections that the policy would block in Kubernetes, but that Steppe always allows.
 func (d *document) noteAlwaysAllowed(p *policy.Policy, guarded []*workload) {
 	if in := p.Rules.Inbound; in != nil && !slices.ContainsFunc(in.Allow, func(r *model.NetworkRule) bool {
 		return r.Namespace+r.NamespaceLabels+r.Job+r.Labels+r.CIDR == ""

@@ -59,7 +59,7 @@ func (s *store) blanks() map[string]string {
 func (d *document) record(sameJob bool) (*model.Variable, error) {
 	object := d.manifest()
 	if spec := plainAt(object, "spec"); sameJob && d.samePods && spec["template"] != nil {
-		spec["template"] = plainAt(d.managed, "spec")["template"] // another spelling would count as a new revision
+		spec["template"] = plainAt(d.managed, "spec")["template"] // a differently formatted template would count as a new revision
 	}
 	manifest, err := json.Marshal(object)
 	if err != nil {
@@ -74,8 +74,8 @@ func (d *document) recordOf(manifest []byte) (_ *model.Variable, err error) {
 	return row.Record(), err
 }
 
-// takeOver lets an object of the sources keep what a client of the Kubernetes API has left in last, its earlier form.
-// Otherwise the same file would give another job than under kubectl, which would replace the instances.
+// takeOver preserves the settings that a Kubernetes API client made in last, the object's previous version. Otherwise the same
+// file would produce a different job than it does with kubectl, and the instances would be replaced.
 func (d *document) takeOver(last *document) {
 	decoder := json.NewDecoder(bytes.NewReader(last.stored))
 	decoder.UseNumber()
@@ -89,7 +89,7 @@ func (d *document) takeOver(last *document) {
 	d.inherit(last, d.samePods)
 }
 
-// podGist returns the gist of what a workload's manifest says about its pods.
+// podGist returns the pod settings of a workload's manifest, normalized by gist for comparison.
 func podGist(manifest plainObject) any {
 	spec := plainAt(manifest, "spec")
 	if manifest["kind"] == "Pod" {
@@ -98,8 +98,8 @@ func podGist(manifest plainObject) any {
 	return gist([]any{spec["template"], spec["jobTemplate"]})
 }
 
-// gist returns a value without what clients of the Kubernetes API change when they pass it on: they add and remove empty
-// fields, and write numbers and quantities in their own way.
+// gist normalizes a value for comparison. It removes the differences that Kubernetes API clients introduce: empty fields, and
+// the formatting of numbers and quantities.
 func gist(value any) any {
 	switch v := value.(type) {
 	case plainObject:

@@ -29,7 +29,7 @@ type route struct {
 	upgrades bool
 	// httpsIfTLS is the value of HTTPS if some object asks for a certificate for the host.
 	httpsIfTLS string
-	// workload and endpoint are one of the places that it was given to, if any.
+	// workload and endpoint identify one of the backends that the route was assigned to, if any.
 	workload *workload
 	endpoint endpoint
 }
@@ -47,13 +47,13 @@ type hostname struct{ namespace, host string }
 // routeSet holds the routes of all objects, and what else is known about their hosts.
 type routeSet struct {
 	routes []*route
-	// closed are the routes that are not served, and whose requests no other may get.
+	// closed lists the routes that are not served, and whose requests must not fall through to another route.
 	closed []*route
 	// certificates has the hosts that ask for TLS, each with the path of its variable, or "" for an automatic one.
 	certificates map[hostname]string
 	// upgraded has the hosts whose HTTP an HTTPRoute redirects to HTTPS.
 	upgraded map[hostname]bool
-	// unguarded has the objects whose guards were refused, by the host and Service that they were to protect.
+	// unguarded holds the objects whose access restrictions could not be converted, keyed by the host and Service that they were to protect.
 	unguarded map[unguarded]*document
 	gateways  map[identity]*gateway
 }
@@ -69,7 +69,7 @@ func newRouteSet() routeSet {
 	}
 }
 
-// refusedSince reports whether one of the notes from an index on is a refusal.
+// refusedSince reports whether any note at or after the given index is a refusal.
 func (c *converter) refusedSince(index int) bool {
 	return slices.ContainsFunc(c.result.Notes[index:], func(n convert.Note) bool { return n.Verdict == refused })
 }
@@ -150,7 +150,7 @@ func (c *converter) placeRoutes() {
 	c.placeClosed(served)
 }
 
-// distinctRoutes returns the routes without those that an older one, or a rule in place of a default, makes useless.
+// distinctRoutes drops routes that an older route shadows, and default backends that an explicit rule shadows.
 func (c *converter) distinctRoutes() (routes []*route) {
 	first := map[string]*route{}
 	for _, fallback := range []bool{false, true} {
@@ -205,7 +205,7 @@ func (c *converter) settleTLS(r *route) {
 	}
 }
 
-// borrowService puts a redirect without a backend beside another route: one of its host, its object or its namespace.
+// borrowService attaches a redirect without a backend to the Service of another route with the same host, object or namespace.
 func (r *route) borrowService(routes []*route) bool {
 	for _, near := range []func(*route) bool{
 		func(o *route) bool { return o.host() == r.host() },

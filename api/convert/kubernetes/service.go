@@ -255,7 +255,7 @@ func (w *workload) announceAll(s *service) {
 	if has() {
 		return
 	}
-	if !w.all.editing { // a client of the API expects no name without a Service
+	if !w.all.editing { // Kubernetes API clients expect a DNS name only with a Service
 		w.note(w.pod.Containers[0].line(""), differs, "no port is known; if others connect to %q, add ports: [{containerPort: NUMBER}]", s.name)
 	}
 	if s.headless() || w.probed() {

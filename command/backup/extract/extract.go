@@ -126,7 +126,7 @@ func (x *extract) list(o *base.IO, runs []*backup.Run) error {
 	return nil
 }
 
-// choose returns the newest admitted backup of a volume. Volumes that have had a name one after the other count as one.
+// choose returns the newest backup of a volume that matches -at. Successive volumes with the same name count as one.
 func (x *extract) choose(runs []*backup.Run, name string) (backup.RunVolume, error) {
 	other := func(v backup.RunVolume) bool {
 		return v.Name != name && v.Namespace+"/"+v.Name != name && (len(name) < 8 || !strings.HasPrefix(v.ID, name))

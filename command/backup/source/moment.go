@@ -11,7 +11,7 @@ import (
 	records "github.com/steppe-project/steppe/model/backup"
 )
 
-// Moment chooses among backups. The zero value admits all, and so stands for the newest.
+// Moment selects backups by time or run ID. The zero value matches all backups, and so selects the newest.
 type Moment struct {
 	// RunID is set if one run was named. Otherwise Until is the latest time that is admitted, unless it is zero.
 	RunID string
@@ -75,7 +75,7 @@ func (m *Moment) Flag(fs *flag.FlagSet) {
 		})
 }
 
-// Admits reports whether a backup may be taken that is part of the given run, and has data of the instant at.
+// Admits reports whether a backup matches the Moment, given the backup's run and the time of its data.
 func (m Moment) Admits(runID string, at int64) bool {
 	if m.RunID != "" {
 		return runID == m.RunID
@@ -83,7 +83,7 @@ func (m Moment) Admits(runID string, at int64) bool {
 	return m.Until.IsZero() || !time.Unix(0, at).After(m.Until)
 }
 
-// Lists reports whether the moment is the time that a list shows for the instant at.
+// Lists reports whether the Moment equals the time at, as a list of backups displays it.
 func (m Moment) Lists(at int64) bool {
 	return !m.Until.IsZero() && records.IsListedAs(at, m.Until.UnixNano())
 }

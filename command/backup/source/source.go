@@ -1,5 +1,5 @@
-// Package source holds what the commands that name an address of backups share: their options, the reading of the key,
-// and the choice of a backup by time.
+// Package source holds code shared by the commands that take a backup destination: their options, reading the key, and choosing
+// a backup by time.
 package source
 
 import (
@@ -29,7 +29,7 @@ const (
 	maxBundleBytes = 1 << 20
 )
 
-// Options say how to open an address.
+// Options holds the settings for opening a backup destination.
 type Options struct {
 	KeyFile, Endpoint, Region, CACertFile string
 }
@@ -45,8 +45,8 @@ func (s *Options) KeyFlag(fs *flag.FlagSet) {
 	fs.StringVar(&s.KeyFile, "key-file", "", "The `file` with the key of the backups; - is standard input. Default: "+KeyVariable+", or else the command asks.")
 }
 
-// S3Flags registers the options for a bucket. In most commands -region and -ca-cert are the agent's, so the bucket's
-// have a prefix. It may be left out where these names are free.
+// S3Flags registers the options for a bucket. In most commands -region and -ca-cert refer to the agent, so the bucket's options
+// have the prefix "s3-". The unprefixed names also work where they are free.
 func (s *Options) S3Flags(fs *flag.FlagSet) {
 	fs.StringVar(&s.Endpoint, "endpoint", "", "The `URL` of an S3 service other than Amazon's; https://{bucket}.HOST for the "+
 		"virtual-hosted style. Default: AWS_ENDPOINT_URL.")
@@ -130,7 +130,7 @@ func readLine(r io.Reader) ([]byte, error) {
 	return line, nil
 }
 
-// Opened is an address that this machine has opened, with what it took.
+// Opened is a backup destination that this machine has opened, with the settings used to open it.
 type Opened struct {
 	*backup.Site
 	// Address is absolute.

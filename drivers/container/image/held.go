@@ -61,7 +61,7 @@ func (h *Holder) List() (map[string]int, error) {
 	}
 	counts := map[string]int{}
 	for _, d := range dirs {
-		if blobs, err := os.ReadDir(h.imageDir(d.Name())); err == nil { // an unreadable copy is no copy
+		if blobs, err := os.ReadDir(h.imageDir(d.Name())); err == nil { // an unreadable copy counts as missing
 			counts["sha256:"+d.Name()] = len(blobs)
 		}
 	}
@@ -158,7 +158,7 @@ func (h *Holder) Stage(digest string, names []string) (*Staged, error) {
 
 func (s *Staged) path(blob string) string { return filepath.Join(s.dir, fileOf(blob)) }
 
-// Close discards what Hold has not taken.
+// Close deletes the staged blobs, unless Hold has stored them.
 func (s *Staged) Close() error { return os.RemoveAll(s.dir) }
 
 // Reuse takes a blob from any held image that has an undamaged copy, and reports whether the blob is there now.
@@ -211,7 +211,7 @@ func (s *Staged) Add(blob string, in io.Reader) error {
 	return nil
 }
 
-// Hold moves the blobs to their lasting place, and returns when they are on disk.
+// Hold moves the blobs to their permanent location, and returns once they are on disk.
 func (s *Staged) Hold() error {
 	dir := s.holder.imageDir(s.Digest)
 	if err := durable.MkdirAll(dir, 0o700); err != nil {

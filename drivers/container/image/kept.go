@@ -10,20 +10,21 @@ import (
 	"github.com/steppe-project/steppe/internal/durable"
 )
 
-// The agent and the driver are two processes, and the driver runs only now and then. So the agent says in files which
-// images are more than a cache.
+// The agent and the driver are separate processes, and the driver is not always running. So the agent uses files to tell the
+// driver which images must not be garbage collected.
 
 const (
 	cachedDir   = "cached"
 	standbyFile = "standby"
-	// standbyLasts ends a list that nobody renews, as after its standby was dropped while this node was away.
+	// standbyLasts is when a list of standby images expires unless it is renewed, for example because the standby was dropped
+	// while this node was offline.
 	standbyLasts = 30 * 24 * time.Hour
 )
 
 func cachedMark(dir, digest string) string { return filepath.Join(dir, cachedDir, fileOf(digest)) }
 
-// MarkCached lets the Store treat a loaded image like a pulled one, because other nodes answer for it. It does nothing
-// for an image that this node holds, or has not unpacked.
+// MarkCached lets the Store garbage collect a loaded image like a pulled one, because other nodes keep copies. It does nothing
+// for an image that this node holds for the cluster, or has not unpacked.
 func (h *Holder) MarkCached(digest string) error {
 	if _, err := os.Stat(filepath.Join(h.dir, "images", fileOf(digest)+recordSuffix)); err != nil || h.Holds(digest) {
 		return nil
@@ -55,8 +56,8 @@ func (s *Store) standby() []string {
 	return strings.Fields(string(text))
 }
 
-// disposable returns the images that may go without being named. Those that an operator loaded may be the only copy,
-// so they stay unless the agent has said otherwise.
+// disposable returns the images that may be removed automatically. An image that an operator loaded may be the only copy, so it
+// is kept unless the agent has marked it as cached.
 func (s *Store) disposable() ([]*Image, error) {
 	all, err := s.List()
 	standby := s.standby()

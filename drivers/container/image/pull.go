@@ -21,7 +21,7 @@ type pull struct {
 	done, total atomic.Int64
 	image       *Image
 	err         error
-	loads       bool    // from an archive
+	loads       bool    // the image is loaded from an archive, not pulled
 	tenant      *Tenant // nil for the operator
 	repository  string  // empty for an archive
 	owner       string  // the namespace whose credentials are used; empty if the pull needs no job's credentials

@@ -17,7 +17,7 @@ import (
 // record is the stored form of an image. It is immutable: a change replaces the record.
 type record struct {
 	Digest   string
-	Manifest string `json:",omitempty"` // of this machine's platform, where Digest is an index
+	Manifest string `json:",omitempty"` // digest of this platform's manifest, if Digest refers to an index
 	// Names maps each name to the time it was assigned. If two records have the same name, the later one wins.
 	Names   map[string]time.Time `json:",omitempty"`
 	Created time.Time
@@ -47,7 +47,7 @@ type layerRef struct {
 // layer is a layer on disk.
 type layer struct {
 	size int64
-	pins int // pulls that need it and have no record yet
+	pins int // number of pulls that need the layer and have no image record yet
 	last time.Time
 	// repository is where this process fetched the layer from; empty if unknown.
 	repository string

@@ -18,7 +18,8 @@ import (
 // Packer writes a directory as a tar archive, with its devices and extended attributes.
 type Packer func(dir string, w io.Writer) error
 
-// Unheld returns the image that an operator loaded under a name before nodes kept blobs, or nil.
+// Unheld returns the image that an operator loaded under a name, if its original blobs were not kept, as with older nodes.
+// Otherwise it returns nil.
 func (h *Holder) Unheld(name string) *Image {
 	files := &Store{o: Options{Dir: h.dir}} // only for its paths: the driver's process has the open Store
 	records, _ := filepath.Glob(files.recordPath("*"))
@@ -102,7 +103,7 @@ func (s *Staged) create(kind types.MediaType, write func(io.Writer) error) (v1.D
 	return d, os.Rename(f.Name(), s.path(d.Digest.String()))
 }
 
-// packLayer turns overlayfs' marks of deleted files back into those of a layer's archive.
+// packLayer packs a layer as a tar archive, converting overlayfs whiteouts back to the whiteout files of the image format.
 func packLayer(dir string, pack Packer, w io.Writer) error {
 	r, packed := io.Pipe()
 	defer r.Close()

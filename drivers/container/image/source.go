@@ -30,7 +30,7 @@ func (s *Store) client(ctx context.Context, o registry.Options) (*registry.Clien
 	if o.Credentials == nil {
 		keys := registry.Keychain{Config: s.o.DockerConfig, Helper: s.o.CredentialHelper}
 		o.Credentials, o.CredentialsErr = keys.Find(ctx, o.Host, o.Repository)
-		if o.CredentialsErr != nil { // public images need none
+		if o.CredentialsErr != nil { // not fatal: public images need no credentials
 			s.o.Log.Warn("contacting a registry without credentials", "registry", o.Host, "error", o.CredentialsErr)
 		}
 	}
@@ -110,7 +110,7 @@ func explain(ctx context.Context, n Name, src *registry.Client, err, mirror erro
 	if mirror != nil {
 		err = fmt.Errorf("%w; %s %w", err, errtext.LastMirror, mirror)
 	}
-	if n.Host == "localhost" && !errors.Is(err, errFull) || n.Host == registry.DockerHub && !temporary { // as local builds are named
+	if n.Host == "localhost" && !errors.Is(err, errFull) || n.Host == registry.DockerHub && !temporary { // such names are used for locally built images
 		err = fmt.Errorf("%w. If no registry has this image, load it with steppe image load", err)
 	}
 	if temporary {

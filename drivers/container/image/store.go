@@ -31,7 +31,7 @@ type Options struct {
 	DockerConfig string
 	// CredentialHelper names a program docker-credential-<helper> to ask for any registry; "" = none.
 	CredentialHelper string
-	// Parallel is how many layers are fetched at a time for one namespace; 0 = four. All together get twice as many.
+	// Parallel is how many layers are fetched at a time for one namespace; 0 = four. The limit across all namespaces is twice that.
 	Parallel int
 	// Log may be nil.
 	Log *slog.Logger

@@ -165,8 +165,8 @@ func (c *Catalog) Qualified(vendor, class, id string) string {
 	return ""
 }
 
-// Identity returns a text that is equal for the names of one card, also in different catalogs. It is "" for a
-// qualified name that no file has.
+// Identity returns a key that is the same for all names of one physical device, even across catalogs. It returns "" if no file
+// defines the qualified name.
 func (c *Catalog) Identity(name string) string {
 	if d := c.devices[name]; d != nil {
 		return identity(d)
@@ -192,7 +192,8 @@ func distinct(all []*library.Device) []*library.Device {
 	return out
 }
 
-// identity is equal for the names of one card: they have the same device files or, lacking any, the same edits.
+// identity returns a key that is the same for all names of one physical device. It is based on the device files or, if there
+// are none, on the container edits.
 func identity(d *library.Device) string {
 	var nodes []string
 	for _, n := range d.ContainerEdits.DeviceNodes {

@@ -14,11 +14,11 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// Edits is what a task needs to use some devices.
+// Edits holds the changes to a container that a task needs to use some devices.
 type Edits struct {
-	// Spec has all of it, as a part of an OCI runtime configuration.
+	// Spec holds all edits, as a partial OCI runtime configuration.
 	Spec *specs.Spec
-	// Plain has the variables, and those mounts and device files that every driver understands.
+	// Plain holds the environment variables, and the mounts and device files that every driver supports.
 	Plain plugins.Reservation
 	// Partial is true if Plain lacks something, such as a hook.
 	Partial bool
@@ -53,7 +53,7 @@ func (c *Catalog) Edits(names []string) (*Edits, error) {
 	return e, nil
 }
 
-// check reports what the drivers cannot do, and files that are gone, as after an upgrade of the card's driver.
+// check returns an error for edits that the drivers do not support, and for files that are missing, for example after a GPU driver upgrade.
 func check(e *library.ContainerEdits) error {
 	if e.IntelRdt != nil || len(e.NetDevices) > 0 {
 		return errors.New("intelRdt and netDevices are not supported")
@@ -63,7 +63,7 @@ func check(e *library.ContainerEdits) error {
 		if n.Type == "p" {
 			return fmt.Errorf("%s is a pipe, which is not supported as a device: mount it", n.Path)
 		}
-		if n.Type == "" || n.Major == 0 { // otherwise its numbers are enough
+		if n.Type == "" || n.Major == 0 { // with a type and device numbers, the host's file is not needed
 			paths = append(paths, cmp.Or(n.HostPath, n.Path))
 		}
 	}
@@ -76,7 +76,7 @@ func check(e *library.ContainerEdits) error {
 		switch h.HookName {
 		case library.PoststopHook:
 			return errors.New("poststop hooks are not supported")
-		case library.StartContainerHook: // its path is one of the container
+		case library.StartContainerHook: // this hook's path is inside the container
 		default:
 			paths = append(paths, h.Path)
 		}
@@ -97,7 +97,7 @@ func isBind(kind string, options []string) bool {
 	return kind == "" || kind == "bind" || hasBindOption(options)
 }
 
-// flatten fills in Plain and Partial. It also gives every bind mount the option by which a runtime knows one.
+// flatten fills in Plain and Partial. It also adds the mount option that runtimes need to recognize each bind mount.
 func (e *Edits) flatten(all *library.ContainerEdits) {
 	e.Plain.Env = map[string]string{}
 	for _, kv := range e.Spec.Process.Env {

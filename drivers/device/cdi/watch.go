@@ -18,8 +18,8 @@ const (
 	recheckTime = 30 * time.Second
 )
 
-// Watch calls report at once, and again whenever files or their devices may have changed, until ctx ends. While
-// there is no file it only waits for the kernel's notice, unless the kernel refuses to give one.
+// Watch calls report at once, and again whenever files or their devices may have changed, until ctx ends. While there are no
+// CDI files it relies on inotify and does not poll, unless inotify is unavailable.
 func Watch(ctx context.Context, dirs []string, report func(*Catalog)) {
 	if len(dirs) == 0 {
 		report(Read(nil))
@@ -43,7 +43,7 @@ func Watch(ctx context.Context, dirs []string, report func(*Catalog)) {
 
 // watcher follows directories that need not exist yet.
 type watcher struct {
-	notices *fsnotify.Watcher // nil if the kernel has none to spare
+	notices *fsnotify.Watcher // nil if no inotify instance is available
 	dirs    []string
 }
 
@@ -115,7 +115,7 @@ func (w *watcher) wait(ctx context.Context, due <-chan time.Time) bool {
 	}
 }
 
-// concerns reports whether a path is in one of the directories, or on the way to one.
+// concerns reports whether a path is inside a watched directory, or is an ancestor of one.
 func (w *watcher) concerns(path string) bool {
 	return slices.ContainsFunc(w.dirs, func(dir string) bool { return subpath.Within(path, dir) || subpath.Within(dir, path) })
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// bridge is the bridge that networks are put on.
+// bridge describes the Linux bridge to which networks are attached.
 type bridge struct {
 	sharedState
 	index, mtu int
@@ -89,9 +89,9 @@ func unforwardedLinks() (remarks []string) {
 		return strings.TrimSpace(string(value)) == "0"
 	}
 	if isOff(forwarding) {
-		return nil // the first network turns it on for all links
+		return nil // creating the first network enables forwarding on all links
 	}
-	addrs, _ := netlink.AddrList(nil, netlink.FAMILY_V4) // an interrupted list is nearly complete
+	addrs, _ := netlink.AddrList(nil, netlink.FAMILY_V4) // an interrupted netlink dump is complete enough here
 	for _, a := range addrs {
 		if name := forwardingOf(a.Label); a.IP.IsGlobalUnicast() && a.Label != "lo" && isOff(name) {
 			remarks = append(remarks, fmt.Sprintf("forwarding is switched off on %s, so no packet from there reaches a container: run sysctl -w %s=1",
@@ -245,7 +245,7 @@ func (d *Driver) reserveAddress(n *network) (netip.Addr, error) {
 		}
 		n.record = &record{Address: addr}
 		if !slices.ContainsFunc(d.installed.Blocks, func(block netip.Prefix) bool { return block.Contains(addr) }) {
-			d.isUp = false // the lease is newer than the routes
+			d.isUp = false // force a new setup: the routes do not reflect the new lease yet
 		}
 		return addr, nil
 	}

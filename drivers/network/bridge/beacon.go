@@ -12,7 +12,8 @@ import (
 	"github.com/steppe-project/steppe/internal/netns"
 )
 
-// beaconID is the ID of the network that probes between machines begin and end in. Like trialID, it is invalid.
+// beaconID is the ID of the beacon: the network that sends and receives connectivity probes between machines. Like trialID, it
+// is deliberately invalid, so no real network can have it.
 const beaconID = "(beacon)"
 
 // beacon returns the address of the machine's beacon. It is invalid if there are no peers.

@@ -19,9 +19,9 @@ import (
 const (
 	// blockBits is the prefix length of a block of the cluster's network.
 	blockBits = 24
-	// blockProtocol marks the routes to blocks, since an operator's bridge may have others.
+	// blockProtocol tags our routes to address blocks, to distinguish them from other routes on an operator's bridge.
 	blockProtocol netlink.RouteProtocol = 83
-	// blockPatience is how long a network waits for another block, and leasePoll how often it looks.
+	// blockPatience is how long a new network waits for the node to lease another address block, and leasePoll is the polling interval.
 	blockPatience = 15 * time.Second
 	leasePoll     = 50 * time.Millisecond
 )
@@ -65,8 +65,8 @@ func (d *Driver) awaitLease(ctx context.Context, tried *lease) bool {
 	return true
 }
 
-// meshRules returns the bridge's part in the cluster's network. It keeps the blocks of networks that were made under an
-// earlier lease. The caller holds d.base.
+// meshRules returns the bridge's firewall settings for the cluster's network. They include the address blocks of networks
+// created under an earlier lease. The caller holds d.base.
 func (d *Driver) meshRules() firewall.Mesh {
 	l := d.lease()
 	m := firewall.Mesh{Blocks: slices.Clone(l.Blocks)}
@@ -156,7 +156,7 @@ func unroutedBlocks(bridge int, blocks []netip.Prefix) []string {
 		if err == nil && len(way) > 0 && way[0].LinkIndex == bridge {
 			continue
 		}
-		// Another program's route may only hide ours, which no repair would change.
+		// Check that our route is really gone. It may only be shadowed by another program's route, which a repair would not fix.
 		if routed, _ := routedBlocks(bridge); !slices.Contains(routed, block) {
 			out = append(out, fmt.Sprintf("the route to %s is gone", block))
 		}

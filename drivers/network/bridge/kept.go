@@ -10,15 +10,15 @@ import (
 	"github.com/steppe-project/steppe/internal/durable"
 )
 
-// keptFor is how long after a boot an address is held for a network that has not come back.
+// keptFor is how long after a reboot an address stays reserved for a network that has not been recreated.
 const keptFor = time.Hour
 
-// kept remembers over a boot which network has which address of the blocks. Without a leader, other nodes go on with
-// the addresses that they know, so their services and policies would otherwise mean another instance.
+// kept persists each network's cluster address across reboots. While there is no leader, other nodes keep using the addresses
+// that they know, so a reassigned address would make their services and policies refer to the wrong instance.
 //
 // Its directory has a file for each address, which holds the network's ID.
 type kept struct {
-	dir string // "" keeps nothing
+	dir string // if empty, nothing is persisted
 	// owners has the addresses of networks that did not exist when this process began. It is guarded by Driver.mu.
 	owners map[netip.Addr]string
 	until  time.Time
@@ -29,7 +29,7 @@ func (d *Driver) loadKept(dir string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.kept = kept{dir: dir, owners: map[netip.Addr]string{}, until: time.Now().Add(keptFor)}
-	entries, _ := os.ReadDir(dir) // it is made with the first address
+	entries, _ := os.ReadDir(dir) // the directory does not exist until the first address is saved
 	for _, e := range entries {
 		addr, _ := netip.ParseAddr(e.Name())
 		id, err := durable.ReadFile(filepath.Join(dir, e.Name()))
@@ -60,7 +60,7 @@ func (d *Driver) addressFor(id string, blocks []netip.Prefix) netip.Addr {
 	return addr
 }
 
-// keep records that a network has an address, if that is one of the blocks.
+// keep persists a network's address, if it lies in one of the node's address blocks.
 func (d *Driver) keep(id string, addr netip.Addr) {
 	if d.kept.dir == "" || id == trialID || !d.lease().contains(addr) {
 		return
@@ -81,7 +81,7 @@ func (d *Driver) forget(r *record) {
 	}
 	for _, addr := range []netip.Addr{r.Address, r.Alias} {
 		if addr.IsValid() {
-			_ = os.Remove(filepath.Join(d.kept.dir, addr.String())) // one that stays is held for a while after the next boot
+			_ = os.Remove(filepath.Join(d.kept.dir, addr.String())) // a leftover file only reserves its address briefly after the next boot
 		}
 	}
 }

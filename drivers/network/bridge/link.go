@@ -108,8 +108,8 @@ func (h *hostNamespace) join(id string, addr netip.Addr, b bridge, strict bool) 
 	return h.settle(addr, b)
 }
 
-// configureLink gives a network's interface its address and routes. One with an address of the cluster's network has no
-// neighbours, so that replies pass the machine, which has translated the address of a service.
+// configureLink sets the address and routes of a network's interface. An interface with a cluster address has no on-link
+// neighbours, so that replies go through the host, which must undo the NAT of service addresses.
 func configureLink(link netlink.Link, addr netip.Addr, b bridge, strict bool) error {
 	index, gateway := link.Attrs().Index, b.gateway().AsSlice()
 	toGateway := &netlink.Route{LinkIndex: index, Dst: ipnet.From(b.gateway(), addr.BitLen()), Scope: netlink.SCOPE_LINK}

@@ -18,7 +18,7 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// mesh is the machine's part in the cluster's network.
+// mesh holds this machine's state in the cluster's network.
 type mesh struct {
 	tunnel *tunnel.Tunnel
 	lease  atomic.Pointer[lease]
@@ -30,7 +30,7 @@ type mesh struct {
 	beaconMade bool
 }
 
-// lease is what a new process must know of the cluster's network before the agent has told it anything.
+// lease holds the cluster network settings that a restarted plugin needs before the agent's first update.
 type lease struct {
 	Range  netip.Prefix   `json:"range"`
 	Blocks []netip.Prefix `json:"blocks"`
@@ -61,7 +61,7 @@ func (d *Driver) SyncMesh(_ context.Context, u *plugins.MeshUpdate) (*plugins.Me
 	d.mesh.mu.Lock()
 	defer d.mesh.mu.Unlock()
 	was, next := d.lease(), lease{}
-	// A route that has appeared since the machine joined does not take it out again.
+	// Check only a new range, so that a conflicting route added later does not remove the machine from the network.
 	if u.Range.IsValid() && u.Range != was.Range {
 		if err := d.checkMeshRange(u.Range); err != nil {
 			return nil, err
@@ -70,7 +70,7 @@ func (d *Driver) SyncMesh(_ context.Context, u *plugins.MeshUpdate) (*plugins.Me
 	if len(u.Blocks) > 0 {
 		next = lease{Range: u.Range, Blocks: u.Blocks, InUse: u.InUse, Peers: d.mesh.tunnel.HasPeersAfter(u)}
 	}
-	// The tunnel exists only while the rules that guard it do.
+	// The tunnel must never exist without the firewall rules that protect it.
 	if was.Peers && (!next.Peers || next.Range != was.Range || next.Blocks[0] != was.Blocks[0]) {
 		if err := d.mesh.tunnel.Remove(was.Range); err != nil {
 			return nil, err
@@ -119,7 +119,7 @@ func (d *Driver) saveLease(l lease) error {
 	return d.files.write(d.files.lease(), l)
 }
 
-// refreshBase sets the bridge up again if its part in the cluster's network has changed.
+// refreshBase sets the bridge up again if its settings for the cluster's network have changed.
 func (d *Driver) refreshBase() error {
 	d.base.Lock()
 	defer d.base.Unlock()
@@ -186,7 +186,7 @@ func (d *Driver) addressed() map[string]*record {
 	return out
 }
 
-// assignAliases gives each network whose address is outside the blocks one inside them, as far as there is room.
+// assignAliases gives an alias address from the node's blocks to each network whose own address is outside them, while free addresses last.
 func (d *Driver) assignAliases(l lease) error {
 	var errs []error
 	records := d.addressed()

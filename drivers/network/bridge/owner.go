@@ -33,7 +33,7 @@ func portOwner(port int, proto string) string {
 		}
 		fds, err := os.ReadDir(process + "/fd")
 		if err != nil {
-			continue // it has ended
+			continue // the process has exited
 		}
 		seen += len(fds)
 		for _, fd := range fds {

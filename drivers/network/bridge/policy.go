@@ -16,11 +16,11 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// policy holds the guards of the machine's networks.
+// policy holds the network policy rules (guards) for this machine's networks.
 type policy struct {
 	// syncing serializes updates. It is taken before any other lock.
 	syncing sync.Mutex
-	// strict is set while there is a guard. Networks may then send only to the machine, whose rules see all their packets.
+	// strict is set while any policy applies. Networks must then send all traffic through the host, so that its firewall sees every packet.
 	strict atomic.Bool
 	// applied is the value of strict that all networks are known to follow, or nil. It is guarded by syncing.
 	applied *bool
@@ -37,7 +37,7 @@ var _ plugins.PolicyEnforcer = (*Driver)(nil)
 // SyncPolicy implements plugins.PolicyEnforcer.
 func (d *Driver) SyncPolicy(_ context.Context, u *plugins.PolicyUpdate) error {
 	if !isRoot() {
-		return nil // it has no networks to guard
+		return nil // there are no networks to protect
 	}
 	if err := checkPolicy(u); err != nil {
 		return err
@@ -93,7 +93,7 @@ func (d *Driver) savePolicy(u *plugins.PolicyUpdate) error {
 	return d.files.write(d.files.policy(), u)
 }
 
-// loadPolicy takes over the guards of an earlier process.
+// loadPolicy loads the policy rules that an earlier plugin process enforced.
 func (d *Driver) loadPolicy() {
 	var u plugins.PolicyUpdate
 	if d.files.read(d.files.policy(), &u) && checkPolicy(&u) == nil {
@@ -119,7 +119,7 @@ func (d *Driver) reconnect(id string) error {
 	return nil
 }
 
-// enforce brings the rules in line with the present networks, if there are guards.
+// enforce updates the firewall's policy rules for the current networks, if any policy applies.
 func (d *Driver) enforce() error {
 	if !d.policy.strict.Load() {
 		return nil
@@ -129,7 +129,7 @@ func (d *Driver) enforce() error {
 	return d.syncTable()
 }
 
-// syncTable gives the firewall the guards that have a network. The caller holds policy.mu.
+// syncTable installs the policy rules (guards) that apply to an existing network. The caller holds policy.mu.
 func (d *Driver) syncTable() error {
 	config := firewall.PolicyConfig{Bridge: cmp.Or(d.used().Bridge, d.settings().bridge)}
 	if d.lease().Peers {

@@ -30,7 +30,7 @@ const (
 	patienceFactor = 4
 	// probeAgain is the pause before a datagram is sent once more.
 	probeAgain = 50 * time.Millisecond
-	// probePort is that of the discard service.
+	// probePort is the port of the discard service.
 	probePort = 9
 )
 

@@ -51,8 +51,8 @@ func ownFrames(addr netip.Addr) []bpf.Instruction {
 	}
 }
 
-// toMachineOnly is a filter that drops the IPv4 frames for other networks on the bridge, and for all of them. It goes on
-// with the instruction after its last.
+// toMachineOnly is a BPF filter that drops IPv4 frames addressed to other containers on the bridge, including broadcast and
+// multicast. Other frames fall through to the instructions that follow it.
 func toMachineOnly(gateway netip.Addr) []bpf.Instruction {
 	mac := macAddress(gateway)
 	return []bpf.Instruction{
@@ -60,7 +60,8 @@ func toMachineOnly(gateway netip.Addr) []bpf.Instruction {
 		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: unix.ETH_P_IP, SkipTrue: 6},
 		bpf.LoadAbsolute{Off: frameDest, Size: 2},
 		bpf.JumpIf{Cond: bpf.JumpBitsSet, Val: groupBit, SkipTrue: 3},
-		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: uint32(binary.BigEndian.Uint16(mac)), SkipTrue: 3}, // an operator's bridge
+		// not a MAC that we assign, such as that of an operator's bridge
+		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: uint32(binary.BigEndian.Uint16(mac)), SkipTrue: 3},
 		bpf.LoadAbsolute{Off: frameDest + 2, Size: 4},
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: binary.BigEndian.Uint32(mac[2:]), SkipTrue: 1},
 		bpf.RetConstant{Val: uint32(netlink.TC_ACT_SHOT)},

@@ -13,7 +13,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/network/vip"
 )
 
-// private are the ranges in which a free subnet is suggested.
+// private lists the address ranges that are searched for a free subnet to suggest.
 var private = []netip.Prefix{
 	netip.MustParsePrefix("172.16.0.0/12"), netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("192.168.0.0/16"),
 }

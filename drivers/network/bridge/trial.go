@@ -43,7 +43,7 @@ type trials struct {
 	mu     sync.Mutex
 	last   trialResult
 	wanted bool
-	done   time.Time // zero before the first
+	done   time.Time // when the last trial ended; zero before the first
 	pause  time.Duration
 	digest string // digest of the other firewalls' rules before the last trial
 }
@@ -261,7 +261,7 @@ func hasTaskNetworks() bool {
 	})
 }
 
-// tryBeside probes a network on the bridge of another process.
+// tryBeside runs a self-test on a bridge that another process manages.
 func (d *Driver) tryBeside(b bridge) trialResult {
 	addr := lastFree(b.sharedState, func(a netip.Addr) bool {
 		_, err := netlink.LinkByName(hostLinkName(a))

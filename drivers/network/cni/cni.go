@@ -138,7 +138,7 @@ func (p *Provider) attach(ctx context.Context, r *plugins.NetworkRequest, args [
 	}
 	next.Status = nil
 	err = errors.Join(err, p.disconnect(context.WithoutCancel(ctx), next))
-	if !existed { // otherwise tasks may be running in it
+	if !existed { // keep a namespace that already existed: tasks may be running in it
 		err = errors.Join(err, netns.Remove(p.namespace(r.ID)))
 	}
 	return nil, err
@@ -171,8 +171,8 @@ func (p *Provider) connect(ctx context.Context, r *record, hasNamespace bool) er
 	return p.save(r)
 }
 
-// disconnect runs DEL and deletes the record. If DEL fails, the record of a complete network stays for another try.
-// That of an incomplete one does not: a conflist for which ADD fails often fails DEL too, and would do so for ever.
+// disconnect runs CNI DEL and deletes the record. If DEL fails, the record is kept for a retry, but only if ADD had succeeded.
+// A conflist that fails ADD often fails DEL too, and would be retried forever.
 func (p *Provider) disconnect(ctx context.Context, r *record) error {
 	list, err := r.list()
 	if err != nil {
@@ -180,7 +180,7 @@ func (p *Provider) disconnect(ctx context.Context, r *record) error {
 	}
 	path := p.namespace(r.ID)
 	if !netns.Exists(path) {
-		path = "" // the specification's way to say that it is gone
+		path = "" // in CNI, an empty path means that the namespace is gone
 	}
 	run := &runner{timeout: p.delTimeout, keepGoing: true}
 	err = p.library(r, run).DelNetworkList(ctx, list, r.runtime(path))
@@ -214,8 +214,7 @@ func (p *Provider) Check(ctx context.Context, id string) error {
 	return p.check(ctx, r)
 }
 
-// Detach implements plugins.NetworkAttacher. The namespace goes even if DEL fails, so that nothing answers at its
-// address.
+// Detach implements plugins.NetworkAttacher. It removes the namespace even if DEL fails, so that nothing answers at its address.
 func (p *Provider) Detach(ctx context.Context, id string) error {
 	if !validID(id) {
 		return nil
@@ -233,7 +232,7 @@ func (p *Provider) Detach(ctx context.Context, id string) error {
 		p.config.Logger.Error("DEL cannot be run for a network, so its address may stay reserved", "error", err)
 		err = remove(p.recordPath(id))
 	}
-	return errors.Join(err, remove(p.recordPath(id)+".new"), netns.Remove(p.namespace(id))) // a crash during save leaves the former
+	return errors.Join(err, remove(p.recordPath(id)+".new"), netns.Remove(p.namespace(id))) // a crash during save can leave the .new file behind
 }
 
 // Attached implements plugins.NetworkAttacher.

@@ -23,8 +23,8 @@ import (
 const (
 	// AttrNetwork is followed by the name of a network that can be used.
 	AttrNetwork = "network."
-	// AttrProblem is followed by the name of a network that cannot be used, or by that of a file that does not yield
-	// one. The value says why.
+	// AttrProblem is followed by the name of an unusable network, or of a file that defines no valid network. The attribute's
+	// value is the reason.
 	AttrProblem = "problem."
 )
 
@@ -68,7 +68,7 @@ func (p *Provider) scan() catalog {
 	return c
 }
 
-// readConflist also reads the older files that configure a single program.
+// readConflist reads a conflist, or a file in the older format that configures a single CNI plugin.
 func readConflist(path string) (*libcni.NetworkConfigList, error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -98,7 +98,7 @@ func readConflist(path string) (*libcni.NetworkConfigList, error) {
 	return &libcni.NetworkConfigList{Name: head.Name, CNIVersion: head.CNIVersion, Plugins: []*libcni.PluginConfig{single}}, nil
 }
 
-// usable returns what keeps a conflist from working, as far as that shows without running a program.
+// usable returns an error if a conflist cannot work, as far as that can be checked without running a CNI plugin.
 func (p *Provider) usable(list *libcni.NetworkConfigList) error {
 	if known := version.All.SupportedVersions(); !slices.Contains(known, list.CNIVersion) {
 		return fmt.Errorf(`its "cniVersion" is %.20q: write one that its programs know, such as "1.0.0"`, list.CNIVersion)

@@ -118,7 +118,7 @@ func (r *runner) ExecPlugin(ctx context.Context, path string, input []byte, env 
 	return nil, r.outcome(err)
 }
 
-// complaint returns a failed program's own words, on one line.
+// complaint returns a failed CNI program's error message, on one line.
 func complaint(exit error, stdout, stderr []byte) string {
 	var told types.Error
 	text := exit.Error() + ": " + cmp.Or(string(stderr), string(stdout), "it printed nothing")

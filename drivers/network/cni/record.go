@@ -28,7 +28,7 @@ const (
 
 var errDamaged = errors.New("the record of a network is damaged")
 
-// record is everything that DEL needs.
+// record is the persisted state of a network, with everything needed to run CNI DEL.
 type record struct {
 	ID       string
 	Conflist json.RawMessage
@@ -48,7 +48,8 @@ type mapping struct {
 	HostIP        string `json:"hostIP,omitempty"`
 }
 
-// mappings leaves out soft ports, because a CNI program would take them away from whoever listens there.
+// mappings converts ports to CNI port mappings. It leaves out soft (optional) ports, because a CNI program would take over such
+// a port even if another process listens on it.
 func mappings(ports []plugins.PublishedPort) []mapping {
 	var out []mapping
 	for _, p := range ports {

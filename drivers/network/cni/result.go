@@ -26,7 +26,7 @@ func statusOf(result types.Result) (*plugins.NetworkStatus, error) {
 		link := insideLink
 		if i := ip.Interface; i != nil && *i >= 0 && *i < len(r.Interfaces) && r.Interfaces[*i] != nil {
 			if r.Interfaces[*i].Sandbox == "" {
-				continue // the machine's end
+				continue // this interface is on the host's side
 			}
 			link = r.Interfaces[*i].Name
 		}

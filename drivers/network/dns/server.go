@@ -74,7 +74,7 @@ func Listen(addr netip.Addr, c Config) (*Server, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("name server: %w", err), udp.Close())
 	}
-	_ = udp.SetReadBuffer(readBuffer) // a smaller one works, too
+	_ = udp.SetReadBuffer(readBuffer) // on failure the default buffer size still works
 	s := &Server{
 		UDP: addrOf(udp.LocalAddr()).Port(), TCP: addrOf(tcp.Addr()).Port(), config: c, forward: newForwarder(c),
 		servers: []*dns.Server{{PacketConn: udp, UDPSize: maxDatagram},

@@ -21,7 +21,7 @@ const (
 	dockerUser = "DOCKER-USER"
 )
 
-// Outside stands for any other machine. It is reserved for documentation (RFC 5737).
+// Outside is a sample address that represents any other machine. It is reserved for documentation (RFC 5737).
 var Outside = netip.MustParseAddr("203.0.113.203")
 
 // container returns a sample container address.

@@ -12,15 +12,15 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// Mesh is the bridge's part in the cluster's network. The zero value has none.
+// Mesh holds the bridge's settings for the cluster's network. The zero value means that it is not part of that network.
 type Mesh struct {
 	// Blocks hold the addresses of networks on the bridge that are routed one by one, outside Config.Subnet.
 	Blocks []netip.Prefix
 	// Tunnel is the link to the blocks of other machines, which lie in Range. It is "" if there are none.
 	Tunnel string
 	Range  netip.Prefix
-	// Ingress is the source of the proxy's connections in the tunnel, by which guards know them. It is the last address
-	// of a block.
+	// Ingress is the source address of the ingress proxy's connections in the tunnel, by which policy rules recognize them. It
+	// is the last address of a block.
 	Ingress netip.Addr
 	// Aliases holds the address in Range under which other machines know a network, by the network's own address.
 	Aliases map[netip.Addr]netip.Addr
@@ -78,7 +78,7 @@ func icmpType(kind byte) []expr.Any {
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{kind}})
 }
 
-// dropRedirects keeps the networks on a bridge from being told to talk past the machine and its rules.
+// dropRedirects drops ICMP redirects, which would tell containers on the bridge to talk directly and bypass the host's rules.
 func dropRedirects(bridge string) rule {
 	const redirect = 5
 	return rule{ifname(expr.MetaKeyOIFNAME, expr.CmpOpEq, bridge), icmpType(redirect), verdict(expr.VerdictDrop, "")}
@@ -145,11 +145,11 @@ func addTunnelRules(c *nftables.Conn, t *nftables.Table, r Config) (sources []ru
 	chain("mesh-forged", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRaw,
 		rule{address(sourceAddr, m.Range), notFrom, notFromBridge, ifname(expr.MetaKeyIIFNAME, expr.CmpOpNeq, "lo"), drop})
 	chain("mesh-forward", nftables.ChainTypeFilter, nftables.ChainHookForward, beforePorts,
-		rule{from, to, setPassMark(), accept}, // this machine relays it
+		rule{from, to, setPassMark(), accept}, // traffic that this machine relays between two peers
 		rule{from, ifname(expr.MetaKeyOIFNAME, expr.CmpOpNeq, r.Bridge), isNewConnection(), drop},
 		// Only node ports lead from other networks into the tunnel.
 		rule{to, notFromBridge, isNewConnection(), translated(expr.CmpOpEq), drop})
-	// The tunnel passes firewalls in front of the machine, so it must not lead to the agent or other programs there.
+	// Tunnel traffic bypasses external firewalls, so it must not reach the agent or other programs on the host.
 	const echoRequest, prohibited = 8, 13
 	chain("mesh-machine", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityRaw,
 		rule{from, icmpType(echoRequest), setPassMark(), accept},
@@ -157,6 +157,6 @@ func addTunnelRules(c *nftables.Conn, t *nftables.Table, r Config) (sources []ru
 		rule{from, isNewConnection(), {&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: prohibited}}})
 	chain("mesh-segments", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, nftables.ChainPriorityMangle, rule{to, clampSegments()})
 	sources = append(sources, rule{to, sentBy(plugins.IngressUser), translate(expr.NATTypeSourceNAT, m.Ingress)})
-	// A source that is translated to itself is left alone by later chains.
+	// SNAT to the same source address keeps later chains from masquerading the packet.
 	return append(sources, rule{to, address(sourceAddr, m.Range), snatTo(sourceAddr)}, rule{to, {&expr.Masq{}}})
 }

@@ -153,7 +153,7 @@ func (r *foreignRule) decode(family nftables.TableFamily, list []byte) {
 	}
 }
 
-// understood are the expressions that packet.decide looks into.
+// understood lists the expression types that packet.decide evaluates.
 var understood = map[string]func() expr.Any{
 	"meta":      func() expr.Any { return &expr.Meta{} },
 	"payload":   func() expr.Any { return &expr.Payload{} },

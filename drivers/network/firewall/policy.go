@@ -20,14 +20,14 @@ import (
 
 const policyPrefix = tablePrefix + "policy-"
 
-// PolicyConfig is what the rules of guards depend on, apart from the members of their sets.
+// PolicyConfig holds the inputs of the network policy rules, except the members of their address sets.
 type PolicyConfig struct {
 	// Tunnel is "" if there is none.
 	Bridge, Tunnel string
 	Guards         []Guarded
 }
 
-// Guarded is a guard with the addresses of its networks.
+// Guarded is a set of policy rules (a guard) with the addresses of the networks that it applies to.
 type Guarded struct {
 	plugins.Guard
 	Addresses []netip.Addr
@@ -48,7 +48,8 @@ type Policy struct {
 	sets   [][]netip.Addr
 	// installed is false before the first Sync and after an error: the table is then replaced.
 	installed bool
-	// stamp is a hash of config, in the comment of one rule. It tells the table from an earlier one that a saved ruleset has brought back.
+	// stamp is a hash of config, stored in the comment of one rule. It distinguishes the current table from an older one
+	// restored from a saved ruleset.
 	stamp    string
 	handles  handles
 	verified uint32
@@ -66,7 +67,7 @@ func (p *Policy) set(n int) *nftables.Set {
 	return &nftables.Set{Table: p.table(), ID: uint32(2 + n), Name: fmt.Sprint("set-", n), KeyType: nftables.TypeIPAddr, KeyByteOrder: binaryutil.BigEndian}
 }
 
-// Sync makes the kernel follow a configuration. Without guards there is no table.
+// Sync installs a configuration in the kernel. If no policy applies, the table is removed.
 func (p *Policy) Sync(config PolicyConfig, sets [][]netip.Addr) error {
 	if len(config.Guards) == 0 {
 		config.Tunnel, sets = "", nil
@@ -93,7 +94,7 @@ func (p *Policy) changeMembers(was [][]netip.Addr) error {
 // replace swaps the whole table in one transaction, and carries the counters over.
 func (p *Policy) replace() error {
 	p.installed = false
-	described, _ := json.Marshal(p.config) // it has nothing that could fail
+	described, _ := json.Marshal(p.config) // these types always encode successfully
 	p.stamp = fmt.Sprintf("%x", sha256.Sum256(described))
 	counts := map[string]uint64{}
 	for _, g := range p.config.Guards {
@@ -173,7 +174,7 @@ func (p *Policy) compare(c *nftables.Conn) error {
 		return nil
 	}
 	if t, err := c.ListTableOfFamily(p.table().Name, nftables.TableFamilyIPv4); err != nil || t.Flags != 0 {
-		return errChanged // dormant
+		return errChanged // the table is dormant (disabled)
 	}
 	rules, err := c.GetRules(p.table(), &nftables.Chain{Name: stampChain})
 	if err != nil || len(rules) != 1 {

@@ -116,13 +116,13 @@ func (p *Policy) addRules(c *nftables.Conn, counts map[string]uint64) error {
 	reply, related := rule{isReply(), accept}, rule{hasState(expr.CtStateBitRELATED), accept}
 	established := hasState(expr.CtStateBitESTABLISHED)
 	forward := []rule{reply, related}
-	if p.config.Tunnel != "" { // requests in flight outlive their route
+	if p.config.Tunnel != "" { // let established ingress connections finish after their route is removed
 		forward = append(forward, rule{ifname(expr.MetaKeyIIFNAME, expr.CmpOpEq, p.config.Tunnel), fromIngress(), established, accept})
 	}
 	chain("policy-forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter, append(forward, outbound, inbound)...)
 	chain("policy-input", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityFilter,
 		reply, related, rule{single(destAddr, Resolver), translated(expr.CmpOpNeq), accept}, outbound)
-	// The last packets of a closed socket have no user, so the machine's own connections are judged only at their start.
+	// The last packets of a closed socket have no UID, so the host's own connections are checked only when they start.
 	chain("policy-output", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter,
 		dropRedirects(p.config.Bridge), rule{hasState(expr.CtStateBitESTABLISHED | expr.CtStateBitRELATED), accept},
 		rule{sentBy(0), notSentByGroup(plugins.ErrandGroup), accept}, inbound)
@@ -133,8 +133,8 @@ func (p *Policy) addRules(c *nftables.Conn, counts map[string]uint64) error {
 	return errors.Join(errs...)
 }
 
-// ingressRules let the proxies of all machines in at some ports. A job can point a route at any address, so they may
-// not pass everywhere.
+// ingressRules admit the ingress proxies of all machines, but only on certain ports. A job can point a route at any address, so
+// admitting them everywhere would bypass the policies.
 func (p *Policy) ingressRules(ports []uint16) (rules []rule) {
 	for _, port := range ports {
 		allow := slices.Concat(protocol(unix.IPPROTO_TCP), toPort(port), verdict(expr.VerdictReturn, ""))
@@ -173,6 +173,6 @@ func (p *Policy) guardRules(g Guarded, d direction, refused uint64) []rule {
 			rules = append(rules, rule{peer, protocol(ports.Protocol), toPorts(ports.First, ports.Last), allow})
 		}
 	}
-	// A client whose address is not known here yet succeeds with its next packet, which a rejection would prevent.
+	// Drop instead of rejecting: a client whose address has not reached this node yet then succeeds when it retransmits.
 	return append(rules, rule{isNewConnection(), {&expr.Counter{Packets: refused}}}, rule{verdict(expr.VerdictDrop, "")})
 }

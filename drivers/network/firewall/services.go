@@ -421,7 +421,7 @@ var errChanged = errors.New("the table was changed")
 
 func (s *Services) compare(c *nftables.Conn, slots Slots) error {
 	if t, err := c.ListTableOfFamily(s.table.Name, s.table.Family); err != nil || t.Flags != 0 {
-		return errChanged // gone or dormant
+		return errChanged // the table is missing or dormant (disabled)
 	}
 	chains := map[string]string{}
 	if err := s.readChains(c, chains); err != nil || !maps.Equal(chains, s.chains) {

@@ -122,7 +122,7 @@ func chunked(change func(*nftables.Set, []nftables.SetElement) error, set *nftab
 
 // dropTable deletes a table, if it exists.
 func dropTable(c *nftables.Conn, t *nftables.Table) {
-	c.AddTable(t) // so that there is one to delete
+	c.AddTable(t) // add the table first, so that deleting it cannot fail
 	c.DelTable(t)
 }
 

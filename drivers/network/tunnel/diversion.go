@@ -11,8 +11,8 @@ import (
 	"github.com/steppe-project/steppe/drivers/network/firewall"
 )
 
-// Diversion describes another program's route that keeps the packets for addr from the link with the given name, or
-// returns "". addr lies in the range own. It asks the kernel, because VPNs use tables that come before the main one.
+// Diversion describes another program's route that diverts packets for addr away from the named link, or returns "". addr lies
+// in the range own. It asks the kernel for the route, because VPNs use routing tables that take precedence over the main one.
 func Diversion(addr netip.Addr, own netip.Prefix, name string) string {
 	routes, err := netlink.RouteGetWithOptions(addr.AsSlice(), &netlink.RouteGetOptions{FIBMatch: true})
 	if err != nil || len(routes) == 0 || routes[0].Type != unix.RTN_UNICAST {
@@ -37,7 +37,7 @@ func Diversion(addr netip.Addr, own netip.Prefix, name string) string {
 	return "" // our own route is missing, and is about to be repaired
 }
 
-// Problem describes the diversion that a probe has last found, for as long as it lasts.
+// Problem describes the conflicting route that a probe last found, for as long as that route exists.
 func (t *Tunnel) Problem() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()

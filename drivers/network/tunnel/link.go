@@ -17,11 +17,11 @@ import (
 const (
 	// overhead is what WireGuard adds to a packet over IPv6. Over IPv4 it leaves room for WireGuard's padding.
 	overhead = 80
-	// usualMTU is that of Ethernet, and the most that containers send.
+	// usualMTU is Ethernet's MTU, and the largest packet that containers send.
 	usualMTU = 1500
 	// leastMTU is the size of packet that every IPv4 machine accepts.
 	leastMTU = 576
-	// blackHoleMetric ranks the black hole behind the route to the link.
+	// blackHoleMetric gives the blackhole route a lower priority than the route through the tunnel's link.
 	blackHoleMetric = 1 << 16
 )
 
@@ -31,10 +31,10 @@ type link struct {
 	kernel     bool
 }
 
-// MTU returns the largest packet that the interface with the machine's address carries inside the tunnel.
+// MTU returns the largest packet that fits inside the tunnel, based on the MTU of the interface that has the machine's address.
 func MTU(s plugins.MeshSettings) int {
 	outer := usualMTU
-	addrs, _ := netlink.AddrList(nil, netlink.FAMILY_ALL) // without them the paths to the peers decide
+	addrs, _ := netlink.AddrList(nil, netlink.FAMILY_ALL) // on an error, the path MTUs to the peers still apply
 	for _, a := range addrs {
 		if !a.IP.Equal(s.Address.AsSlice()) {
 			continue
@@ -49,8 +49,8 @@ func MTU(s plugins.MeshSettings) int {
 	return max(outer-overhead, leastMTU)
 }
 
-// routeMTU returns the largest packet inside the tunnel that the kernel sends to an endpoint in one piece, or 0 if it
-// has no route. That includes what routers on the way have reported.
+// routeMTU returns the largest packet that the tunnel can carry to an endpoint without fragmentation, or 0 if there is no
+// route. It includes the results of path MTU discovery.
 func routeMTU(endpoint netip.AddrPort) int {
 	if !endpoint.IsValid() {
 		return 0
@@ -142,7 +142,7 @@ func openTUN(name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), tunDevice), nil
 }
 
-// removeLink removes the link, and then the black hole for a range if that is valid.
+// removeLink removes the link and then, if the given range is valid, its blackhole route.
 func removeLink(name string, addresses netip.Prefix) error {
 	l, err := netlink.LinkByName(name)
 	if err == nil {

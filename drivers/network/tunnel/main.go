@@ -19,14 +19,14 @@ import (
 const (
 	// mainArg is the first argument of the tunnel's process. The second is its UDP port.
 	mainArg = "__tunnel"
-	// The process inherits the TUN link, and a pipe for the reason why it cannot start.
+	// The process inherits the TUN device, and a pipe on which to report a startup error.
 	tunFD    = 3
 	reportFD = 4
 	// tunnelUser is the user and group of the process once it listens. Distributions and systemd assign it to nobody else.
 	tunnelUser = 60998
 )
 
-// Main turns this process into wireguard-go if it was started as that, and returns when the link is gone.
+// Main runs wireguard-go if this process was started as the tunnel helper, and returns when the link is gone.
 func Main(args []string) (handled bool) {
 	if len(args) != 3 || args[1] != mainArg {
 		return false
@@ -62,7 +62,7 @@ func start(portText string) (*device.Device, net.Listener, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("the tunnel's link: %w", err)
 	}
-	// Its log would repeat each lost packet without end. Probes tell what fails.
+	// Silence wireguard-go's log, which would report every lost packet. Probes diagnose failures instead.
 	wireguard := device.NewDevice(link, conn.NewDefaultBind(), device.NewLogger(device.LogLevelSilent, ""))
 	if err := wireguard.IpcSet("listen_port=" + portText); err != nil {
 		return nil, nil, err

@@ -19,18 +19,19 @@ import (
 // keepaliveInterval is shorter than the time for which NAT routers commonly remember a UDP flow.
 const keepaliveInterval = 25 * time.Second
 
-// peer is another machine, with what this one has learned of it.
+// peer is another machine in the network, with the state observed for it.
 type peer struct {
 	plugins.MeshPeer
 	key wgtypes.Key
-	// seenAt is where its last packets came from, but not before moved, when its Endpoint changed.
+	// seenAt is the source address of the peer's latest packets. It ignores packets from before moved, the time when the peer's
+	// Endpoint last changed.
 	seenAt    netip.AddrPort
 	moved     time.Time
 	handshake time.Time
-	// pathMTU is the largest packet that is known to reach it, or 0. measured is the time of the last attempt to find that.
+	// pathMTU is the largest packet known to reach the peer, or 0. measured is when it was last probed.
 	pathMTU  int
 	measured time.Time
-	// limit is the MTU of the routes to its blocks, or 0 if they have none of their own.
+	// limit is the MTU of the routes to the peer's address blocks, or 0 if they have no separate routes.
 	limit int
 }
 
@@ -42,8 +43,8 @@ func (p *peer) endpoint() netip.AddrPort {
 	return p.Endpoint
 }
 
-// merge applies an update to t.peers. It returns the IDs of the peers whose part of the device has to be written, and
-// the earlier versions of those that have changed or left. The caller holds t.mu.
+// merge applies an update to t.peers. It returns the IDs of the peers whose WireGuard configuration must be written, and the
+// previous versions of peers that changed or left. The caller holds t.mu.
 func (t *Tunnel) merge(u *plugins.MeshUpdate) (changed map[string]bool, gone []*peer) {
 	changed = map[string]bool{}
 	removed := u.Removed
@@ -155,7 +156,7 @@ func (t *Tunnel) configureAll() error {
 	}
 	config := wgtypes.Config{PrivateKey: &key}
 	if device.ListenPort != t.settings.Port {
-		if isTaken(t.settings.Port) { // the device would give up the port that works
+		if isTaken(t.settings.Port) { // switching to a port in use would also lose the working one
 			return portInUse(t.settings.Port)
 		}
 		config.ListenPort = &t.settings.Port
@@ -166,7 +167,7 @@ func (t *Tunnel) configureAll() error {
 		wanted[p.key] = p.Via == ""
 		p.limit = limits[p.Blocks[0]]
 		if p.pathMTU == 0 {
-			p.pathMTU = p.limit // an earlier process has measured it
+			p.pathMTU = p.limit // reuse the MTU that an earlier process measured
 		}
 		for _, block := range p.Blocks {
 			delete(limits, block)

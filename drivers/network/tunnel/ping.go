@@ -16,18 +16,18 @@ import (
 const (
 	// headers is the size of an echo request without data.
 	headers = 28
-	// A peer gets contactTries packets, each after contactWait, because the first has to wait for a handshake.
+	// A peer is pinged up to contactTries times, contactWait apart, because the first packet has to wait for a handshake.
 	contactTries = 4
 	contactWait  = 700 * time.Millisecond
-	// A size counts as too large once sizeTries packets were lost. Each gets at least sizeWait.
+	// A packet size counts as too large once sizeTries packets of that size were lost. The timeout for each is at least sizeWait.
 	sizeTries = 3
 	sizeWait  = 60 * time.Millisecond
 	// sizeStep is the multiple to which WireGuard pads packets.
 	sizeStep = 16
 )
 
-// ping returns the round trip to an address, and the size of the largest packet of at most most bytes that comes back.
-// Each is 0 if it could not be found. It calls answered after the first answer.
+// ping returns the round-trip time to an address, and the largest packet size that gets a reply, up to the limit "most". Each
+// is 0 if it could not be measured. It calls answered after the first reply.
 func ping(ctx context.Context, addr netip.Addr, most int, answered func()) (roundTrip time.Duration, mtu int) {
 	e, err := newEcho(addr)
 	if err != nil {
@@ -75,7 +75,7 @@ func newEcho(addr netip.Addr) (*echo, error) {
 	}
 	raw, err := conn.SyscallConn()
 	if err == nil {
-		// Packets are sent whole, also if they are larger than the MTU of their route.
+		// Send packets unfragmented, even if they exceed their route's MTU.
 		var failure error
 		err = raw.Control(func(fd uintptr) {
 			failure = unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_PROBE)
@@ -99,7 +99,7 @@ func (e *echo) send(size int) error {
 	return err
 }
 
-// try returns the round trip of the first of some packets that is answered in time, or 0.
+// try sends several packets, and returns the round-trip time of the first that is answered in time, or 0.
 func (e *echo) try(size, tries int, wait time.Duration) time.Duration {
 	buffer := make([]byte, size)
 	for range tries {

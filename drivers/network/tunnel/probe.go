@@ -17,14 +17,15 @@ const (
 	probesAtOnce = 128
 	// A session is in use if its handshake is younger than sessionTime, after which WireGuard renews it.
 	sessionTime = 3 * time.Minute
-	// answerTime is what a probe leaves of its caller's time, to return the results that it has.
+	// answerTime is how long before its caller's deadline a probe stops, so that it can still return partial results.
 	answerTime = 500 * time.Millisecond
 	// remeasureAfter is how long a path's MTU is trusted.
 	remeasureAfter = 10 * time.Minute
 )
 
-// Probe tests the tunnels to the peers with the given IDs, or to all if there are none. It also tests the way to their
-// beacons from this machine's, whose network namespace is at the path beacon.
+// Probe tests the tunnels to the peers with the given IDs, or to all if there are none. It also tests the
+// container-to-container path, from this machine's beacon to theirs. The argument beacon is the path of the local beacon's
+// network namespace.
 func (t *Tunnel) Probe(ctx context.Context, ids []string, beacon string) []plugins.MeshLink {
 	t.mu.Lock()
 	if len(ids) == 0 {
@@ -138,7 +139,7 @@ func (t *Tunnel) measure(ctx context.Context, id string, answered func()) time.D
 		p.measured = time.Time{}
 		return roundTrip
 	}
-	// A packet that the kernel has split up on its way arrives too, but wireguard-go cannot send such packets in batches.
+	// Cap at the route's MTU: fragmented packets arrive too, but wireguard-go cannot send them in batches.
 	p.pathMTU = min(mtu, cmp.Or(routeMTU(cmp.Or(t.peers[p.Via], p).endpoint()), mtu))
 	if err := t.updateLimit(p); err != nil {
 		t.log.Warn("cannot limit the size of packets for a node", "node", id, "error", err)
@@ -171,8 +172,8 @@ func (t *Tunnel) measureDue() {
 	})
 }
 
-// greet makes a new device shake hands with the peers that the last one had sessions with. They would otherwise go on
-// with their old keys for 15 s. The caller holds t.mu.
+// greet makes a new WireGuard device start handshakes with the peers that the previous device had sessions with. They would
+// otherwise keep using their old session keys for 15 s. The caller holds t.mu.
 func (t *Tunnel) greet() {
 	var addrs []netip.Addr
 	for _, p := range t.peers {

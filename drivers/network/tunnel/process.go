@@ -26,21 +26,23 @@ const (
 	crashFile = "tunnel-crash.log"
 	// processPatience bounds the wait for a process that starts or was killed.
 	processPatience = 10 * time.Second
-	// leastLife is how long a process must have run to be replaced at once. Reconcile replaces the others.
+	// leastLife is how long a process must have run to be restarted immediately when it exits. One that exits sooner is
+	// restarted by Reconcile.
 	leastLife = time.Second
 )
 
 // process is a running wireguard-go.
 type process struct {
 	pid, port int
-	// watch is an idle connection to its control socket, which ends with the process. ended is then closed.
+	// watch is an idle connection to the process's control socket, used to detect its exit. ended is closed when that happens.
 	watch *net.UnixConn
 	ended chan struct{}
 }
 
 func (t *Tunnel) socket() string { return filepath.Join(socketDir, t.name+".sock") }
 
-// ensureProcess finds or starts the process for the link. One of another version or port is replaced. The caller holds t.mu.
+// ensureProcess finds or starts the wireguard-go process for the link. A process with a different version or port is replaced.
+// The caller holds t.mu.
 func (t *Tunnel) ensureProcess() error {
 	if t.process == nil && t.attach() == nil {
 		device, err := t.read()
@@ -51,7 +53,7 @@ func (t *Tunnel) ensureProcess() error {
 	if t.process != nil && t.process.port == t.settings.Port {
 		return nil
 	}
-	if t.process != nil && t.process.port != 0 && isTaken(t.settings.Port) { // it goes on at the port that works
+	if t.process != nil && t.process.port != 0 && isTaken(t.settings.Port) { // the new port is in use, so keep the process on its current port
 		return portInUse(t.settings.Port)
 	}
 	t.stopProcess()
@@ -69,7 +71,7 @@ func (t *Tunnel) ensureProcess() error {
 func isThisProgram(pid int) bool {
 	own, err := os.Stat(self)
 	if err != nil {
-		return true // it cannot be replaced either
+		return true // without our own executable, the process could not be replaced anyway
 	}
 	other, err := os.Stat(fmt.Sprintf("/proc/%d/exe", pid))
 	return err == nil && os.SameFile(own, other)
@@ -108,9 +110,9 @@ func (t *Tunnel) spawn() error {
 	if err != nil {
 		return fmt.Errorf("starting the tunnel's process: %w", err)
 	}
-	go func() { _ = cmd.Wait() }() // the watch notices its end
+	go func() { _ = cmd.Wait() }() // only reaps; the watch connection detects the exit
 
-	_ = outcome.SetReadDeadline(time.Now().Add(processPatience)) // pipes support it
+	_ = outcome.SetReadDeadline(time.Now().Add(processPatience)) // cannot fail: pipes support deadlines
 	failure, err := io.ReadAll(outcome)
 	if err != nil {
 		return errors.Join(fmt.Errorf("the tunnel's process does not start: %w", err), cmd.Process.Kill())
@@ -150,7 +152,7 @@ func peerPID(conn *net.UnixConn) (int, error) {
 
 func (t *Tunnel) replaceAtEnd(p *process) {
 	began := time.Now()
-	_, _ = io.Copy(io.Discard, p.watch) // any outcome is the end of the connection
+	_, _ = io.Copy(io.Discard, p.watch) // returns when the connection closes; the error is irrelevant
 	p.watch.Close()
 	close(p.ended)
 	t.mu.Lock()
@@ -177,10 +179,10 @@ func (t *Tunnel) stopProcess() {
 	t.process = nil
 	select {
 	case <-p.ended:
-		return // its ID may be another's by now
+		return // the PID may have been reused by now
 	default:
 	}
-	_ = unix.Kill(p.pid, unix.SIGKILL) // it may have just ended
+	_ = unix.Kill(p.pid, unix.SIGKILL) // the process may have just exited
 	select {
 	case <-p.ended:
 	case <-time.After(processPatience):
@@ -188,10 +190,10 @@ func (t *Tunnel) stopProcess() {
 	}
 }
 
-// removeProcess ends the process, also that of an earlier plugin, and removes its files. The caller holds t.mu.
+// removeProcess stops the wireguard-go process, even one started by an earlier plugin process, and removes its files. The caller holds t.mu.
 func (t *Tunnel) removeProcess() error {
 	if t.process == nil {
-		_ = t.attach() // usually there is none
+		_ = t.attach() // usually fails, because no process is running
 	}
 	t.stopProcess()
 	for _, path := range []string{t.socket(), filepath.Join(t.dir, crashFile)} {

@@ -43,7 +43,8 @@ func tryBeacon(ctx context.Context, from string, blocks []netip.Prefix) string {
 	return ""
 }
 
-// reach needs both TCP and ICMP, because firewalls often let only ping through, and some reject with a TCP reset.
+// reach succeeds only if both TCP and ICMP get through. Either alone could mislead: firewalls often allow only ping, and some
+// reject with a TCP reset.
 func reach(ctx context.Context, addr netip.Addr) error {
 	if err := knock(ctx, addr); err != nil {
 		return err

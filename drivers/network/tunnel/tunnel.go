@@ -43,15 +43,15 @@ type Tunnel struct {
 	mu       sync.Mutex
 	settings plugins.MeshSettings
 	peers    map[string]*peer
-	relayed  map[string]*peer // the peers with a Via
-	// configured is false before the first Sync and after an error: the device then gets all peers.
+	relayed  map[string]*peer // peers that are reached through another peer (Via is set)
+	// configured is false before the first Sync and after an error. All peers are then written to the device again.
 	configured bool
 	link       link
 	process    *process // nil with the kernel's WireGuard
 	control    *wgctrl.Client
 	lastRead   time.Time
 	measuring  bool
-	diverted   string // the ID of the last peer whose packets were found to miss the link
+	diverted   string // ID of the last peer whose packets another route diverted from the link
 }
 
 // New returns the tunnel of the agent whose networks are kept in dir. It does not change the kernel's state.
@@ -114,7 +114,7 @@ func (t *Tunnel) Sync(u *plugins.MeshUpdate) error {
 // ensure creates whatever is missing, and describes it. The caller holds t.mu.
 func (t *Tunnel) ensure() (made []string, err error) {
 	if t.ctx.Err() != nil {
-		return nil, nil // the link now belongs to a successor
+		return nil, nil // a newer plugin process owns the link now
 	}
 	was := t.link
 	t.link, made, err = ensureLink(t.name, t.settings)
@@ -123,7 +123,7 @@ func (t *Tunnel) ensure() (made []string, err error) {
 	}
 	if t.link != was {
 		t.configured = false
-		t.closeControl() // the kernel may have just loaded its module
+		t.closeControl() // reconnect: the kernel may have just loaded the WireGuard module
 	}
 	if !t.link.kernel {
 		if err := t.ensureProcess(); err != nil {
@@ -166,7 +166,7 @@ func (t *Tunnel) Reconcile() ([]string, error) {
 	return repaired, err
 }
 
-// Remove takes the link, its process and the routes to a range away, also those of an earlier process.
+// Remove deletes the link and the routes to a range, and stops wireguard-go, even if an earlier plugin process created them.
 func (t *Tunnel) Remove(addresses netip.Prefix) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -197,7 +197,7 @@ func (t *Tunnel) closeControl() {
 	}
 }
 
-// client returns the client that configures both kinds of link. The caller holds t.mu.
+// client returns the client that configures the link, for both kernel WireGuard and wireguard-go. The caller holds t.mu.
 func (t *Tunnel) client() (*wgctrl.Client, error) {
 	if t.control != nil {
 		return t.control, nil

@@ -16,7 +16,7 @@ import (
 	"github.com/steppe-project/steppe/internal/ipnet"
 )
 
-// IsLink reports whether a link is that of some agent's balancer.
+// IsLink reports whether a link belongs to the balancer of any agent.
 func IsLink(name string) bool { return strings.HasPrefix(name, firewall.ServicesLink) }
 
 // Present reports whether the balancer's link is there. It is made first and removed last.

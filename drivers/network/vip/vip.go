@@ -164,7 +164,7 @@ func (b *Balancer) apply(touched map[netip.AddrPort]bool) ([]string, error) {
 	return repaired, err
 }
 
-// Remove takes rules, route and link away, also those of an earlier process.
+// Remove deletes the balancer's rules, route and link, even if an earlier process created them.
 func (b *Balancer) Remove() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -239,7 +239,7 @@ const (
 	maxWeight      = 65535
 )
 
-// weigh gives each target slots by its weight, at least one.
+// weigh assigns slots to each target in proportion to its weight, and at least one.
 func weigh(group []plugins.Endpoint) []netip.AddrPort {
 	weights := map[netip.AddrPort]int{}
 	for _, e := range group {

@@ -24,7 +24,7 @@ func (s *Scope) LimitCores(list string) {
 	s.cores = list
 }
 
-// cpuset is a controller's name.
+// cpuset is the name of the cgroup controller that restricts cores.
 const cpuset = "cpuset"
 
 // setCores applies the list from LimitCores. On v1 a new cpuset has no cores or memory nodes, and no process can

@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// freezerArg is the first argument of the process that keeps groups frozen.
+// freezerArg is the first argument of the helper process that keeps cgroups frozen.
 const freezerArg = "__freezer"
 
 // The lines that the freezer process prints. Any other is an error.
@@ -27,10 +27,10 @@ const (
 	saidThawed  = "thawed after "
 )
 
-// freezePoll is how often groups are asked whether all their processes have stopped.
+// freezePoll is the interval for checking whether all processes of the cgroups are frozen.
 const freezePoll = 500 * time.Microsecond
 
-// ErrFreezeTimeout means that groups were thawed because their time was over.
+// ErrFreezeTimeout means that the cgroups were thawed because the time limit expired.
 var ErrFreezeTimeout = errors.New("the tasks have been paused for as long as they may be")
 
 // Freezable returns the directory by which a task can be frozen, or "" if it has no process in a scope of the tree.
@@ -43,7 +43,7 @@ func (t *Tree) Freezable(allocID, task string) string {
 	return ""
 }
 
-// Thaw lets a task go on, should it be frozen.
+// Thaw resumes a task if it is frozen.
 func (t *Tree) Thaw(allocID, task string) {
 	for _, reserved := range []bool{false, true} {
 		if dir := t.Scope(allocID, task, reserved).KillDir(); dir != "" {
@@ -52,10 +52,10 @@ func (t *Tree) Thaw(allocID, task string) {
 	}
 }
 
-// WhileFrozen runs do while the groups in dirs are frozen, and returns for how long they were. After limit they are
-// thawed, the context of do ends, and the error is ErrFreezeTimeout.
+// WhileFrozen calls do while the cgroups in dirs are frozen, and returns how long they were frozen. If limit expires, they are
+// thawed, do's context is canceled, and the error is ErrFreezeTimeout.
 //
-// A process of its own freezes and thaws, so that no task stays frozen if the caller is killed or hangs.
+// A separate helper process freezes and thaws, so that no task stays frozen if the caller is killed or hangs.
 func (t *Tree) WhileFrozen(ctx context.Context, dirs []string, limit time.Duration, do func(context.Context) error) (time.Duration, error) {
 	cmd := exec.Command("/proc/self/exe", append([]string{freezerArg, limit.String()}, dirs...)...)
 	cmd.Args[0] = os.Args[0]
@@ -71,12 +71,12 @@ func (t *Tree) WhileFrozen(ctx context.Context, dirs []string, limit time.Durati
 	if err := cmd.Start(); err != nil {
 		return 0, fmt.Errorf("start the process that pauses tasks: %w", err)
 	}
-	defer cmd.Wait()      // what it has printed tells more
-	apart, _ := t.Apart() // without it, a service manager may kill it with the agent, whose next start thaws
+	defer cmd.Wait()      // the helper's output is more informative than its exit status
+	apart, _ := t.Apart() // optional: if the helper is killed with the agent, the next start thaws
 	for _, file := range apart {
 		_ = os.WriteFile(file, []byte(strconv.Itoa(cmd.Process.Pid)), 0o644)
 	}
-	_, _ = in.Write([]byte{0}) // a failure shows in its output
+	_, _ = in.Write([]byte{0}) // a failure shows in the helper's output
 	lines := bufio.NewScanner(out)
 	if !lines.Scan() || lines.Text() != saidFrozen {
 		thaw(dirs)
@@ -114,7 +114,7 @@ func outcome(line string) (time.Duration, error) {
 	return 0, errors.New(line)
 }
 
-// FreezerMain is the process of WhileFrozen, if the arguments say so.
+// FreezerMain runs the helper process of WhileFrozen, if the command line asks for it.
 func FreezerMain(args []string) (handled bool) {
 	if len(args) < 3 || args[1] != freezerArg {
 		return false
@@ -131,7 +131,7 @@ func FreezerMain(args []string) (handled bool) {
 	return true
 }
 
-// holdFrozen keeps groups frozen until the standard input ends, and returns the line that says how that went.
+// holdFrozen keeps cgroups frozen until standard input is closed, and returns the result line to print.
 func holdFrozen(dirs []string, limit time.Duration) string {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
 	defer stop()
@@ -166,8 +166,8 @@ func holdFrozen(dirs []string, limit time.Duration) string {
 	}
 }
 
-// freeze asks for groups to be frozen, and reports whether they are. Version 1 may need to be asked again. A group
-// that is gone counts as frozen.
+// freeze requests that cgroups be frozen, and reports whether they are. On cgroup v1 the request may have to be repeated. A
+// cgroup that is gone counts as frozen.
 func freeze(dirs []string) (done bool, err error) {
 	done = true
 	for _, dir := range dirs {

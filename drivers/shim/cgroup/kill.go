@@ -37,7 +37,7 @@ func killFrozen(dir string) {
 	for _, pid := range readPIDs(dir) {
 		_ = unix.Kill(pid, unix.SIGKILL)
 	}
-	// A frozen process does not die, and a task may have frozen groups of its own.
+	// Thaw every cgroup: a frozen process cannot die, and a task may have frozen child cgroups of its own.
 	for _, group := range subtree(dir) {
 		_ = set(group, "freezer.state", "THAWED")
 	}

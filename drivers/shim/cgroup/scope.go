@@ -85,7 +85,7 @@ func (s *Scope) Create() error {
 	return errors.Join(s.setProcesses(), s.setCores())
 }
 
-// JoinFiles are the files a process writes itself into to be in the scope.
+// JoinFiles returns the files to which a process writes its PID to join the scope.
 func (s *Scope) JoinFiles() []string {
 	var files []string
 	for _, c := range append([]string{"", cpuset}, controllersV1...) {

@@ -77,7 +77,7 @@ func (s *Scope) usageV2(u *Usage) {
 		u.Kernel = mem["kernel_stack"] + mem["pagetables"] + mem["percpu"] + mem["vmalloc"] + mem["slab"]
 	}
 	u.MaxUsage = readNumber(dir, "memory.peak")
-	if u.MaxUsage < 0 && u.Usage >= 0 { // before Linux 5.19, the highest reading stands in
+	if u.MaxUsage < 0 && u.Usage >= 0 { // before Linux 5.19 there is no peak counter, so use the highest reading
 		u.MaxUsage = max(s.peak.Load(), u.Usage)
 		s.peak.Store(u.MaxUsage)
 	}

@@ -13,13 +13,13 @@ import (
 const (
 	// reapWait is how long a parent is given to reap its killed children.
 	reapWait = 50 * time.Millisecond
-	// starvedWait is how long all generations together get while they only wait for the processor.
+	// starvedWait is the total time allowed, across all levels of the process tree, for processes that are runnable but waiting for a CPU.
 	starvedWait = 2 * time.Second
 	// maxRounds bounds the searches for processes that keep forking.
 	maxRounds = 16
 )
 
-// Leader is a Command whose process leads a session. It is killed with all that it has started.
+// Leader is a Command whose process is a session leader. Killing it also kills all of its descendants.
 type Leader interface {
 	// Pid returns the ID of the running process.
 	Pid() int
@@ -37,7 +37,7 @@ func kill(cmd Command, reaped bool) {
 		}
 		killFamily(leader.Pid(), family)
 	}
-	_ = cmd.Kill() // it may have ended
+	_ = cmd.Kill() // the command may have exited
 }
 
 // killLeaves kills the processes without children, generation by generation.
@@ -70,7 +70,7 @@ func killLeaves(leader int, family map[int]int) {
 
 // runnable reports whether a process runs, or waits for the processor.
 func runnable(pid int) bool {
-	stat, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat") // it may have ended
+	stat, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat") // the process may have exited
 	return bytes.HasPrefix(stat[bytes.LastIndexByte(stat, ')')+1:], []byte(" R"))
 }
 
@@ -83,7 +83,7 @@ func killFamily(leader int, family map[int]int) {
 		for pid := range family {
 			if !stopped[pid] {
 				stopped[pid], more = true, true
-				_ = unix.Kill(pid, unix.SIGSTOP) // it may have ended
+				_ = unix.Kill(pid, unix.SIGSTOP) // the process may have exited
 			}
 		}
 	}
@@ -96,7 +96,7 @@ func killFamily(leader int, family map[int]int) {
 // their descendants.
 func findFamily(leader int, family map[int]int) {
 	parents := map[int]int{}
-	entries, _ := os.ReadDir("/proc") // without it only the leader is killed
+	entries, _ := os.ReadDir("/proc") // on an error, only the session leader is killed
 	for _, e := range entries {
 		pid, err := strconv.Atoi(e.Name())
 		if err != nil {
@@ -106,7 +106,7 @@ func findFamily(leader int, family map[int]int) {
 		var state string
 		var parent, group, session int
 		if _, err := fmt.Sscan(string(stat[bytes.LastIndexByte(stat, ')')+1:]), &state, &parent, &group, &session); err != nil {
-			continue // it has ended
+			continue // the process has exited
 		}
 		parents[pid] = parent
 		if session == leader {

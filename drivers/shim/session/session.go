@@ -73,7 +73,7 @@ func run(ctx context.Context, cmd Command, opts *plugins.ExecOptions, reaped boo
 
 // attached are the streams of a running command.
 type attached struct {
-	outputs []*os.File     // our ends
+	outputs []*os.File     // our ends of the command's output streams
 	copiers sync.WaitGroup // goroutines that copy the outputs
 	stdin   *os.File       // our end, nil for none
 	resized chan struct{}  // closed to end the resizer

@@ -59,7 +59,7 @@ func findUser(name string) (*user.User, error) {
 	return &user.User{Username: f[0], Uid: f[2], Gid: f[3], HomeDir: f[len(f)-2]}, nil
 }
 
-// findGroups lists a user's group ids. A local user may be in groups of a directory too.
+// findGroups lists a user's group IDs. Even a local user may belong to groups from a directory service such as LDAP.
 func findGroups(entry *user.User) ([]string, error) {
 	ids, err := entry.GroupIds()
 	if err != nil || entry.Username == DefaultUser || entry.Uid == "0" { // spare the most common users a call of getent

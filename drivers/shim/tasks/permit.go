@@ -41,7 +41,7 @@ func Permit(c *plugins.TaskConfig, f footprint.Footprint, allowed footprint.Perm
 	return v, errors.Join(errs...)
 }
 
-// warnOfExemption tells the operator in the agent's log, and returns the text for the task's events.
+// warnOfExemption logs that a task keeps a privilege only through an exemption, and returns the text for the task's events.
 func warnOfExemption(c *plugins.TaskConfig, take footprint.Take) string {
 	slog.Warn("a job from before the upgrade takes more than this node allows",
 		"namespace", c.Namespace, "job", c.JobID, "task", c.Name, "takes", take.Setting, "needs", take.Needs.Setting())

@@ -188,8 +188,8 @@ func (s *Set) awaitStart(ctx context.Context, id string) error {
 	}
 }
 
-// DestroyTask implements plugins.TaskRunner. A new agent may call it while the start that its predecessor asked for
-// is still under way. That run would otherwise appear afterwards, and keep the next one from starting.
+// DestroyTask implements plugins.TaskRunner. It first waits for any start in progress, which a previous agent may have
+// requested. Otherwise that run would appear afterwards, and block the next start.
 func (s *Set) DestroyTask(ctx context.Context, id string, force bool) error {
 	if err := s.awaitStart(ctx, id); err != nil {
 		return err
@@ -213,7 +213,7 @@ func (s *Set) DestroyTask(ctx context.Context, id string, force bool) error {
 	}
 	errs = append(errs, t.Scope.Remove(), t.Shim.Remove())
 	if err := errors.Join(errs...); err != nil {
-		return err // the task stays known, so that this can be repeated
+		return err // the task stays registered, so that the call can be retried
 	}
 	s.mu.Lock()
 	delete(s.tasks, id)

@@ -1,6 +1,6 @@
 //go:build linux
 
-// Package archive turns the files of a volume into a tar archive, and an archive that nobody has vouched for into files.
+// Package archive exports the files of a volume as a tar archive, and safely unpacks untrusted archives.
 package archive
 
 import (
@@ -36,8 +36,9 @@ var typeFlags = map[uint32]byte{
 	tree.TypeFIFO: tar.TypeFifo, tree.TypeChar: tar.TypeChar, tree.TypeBlock: tar.TypeBlock,
 }
 
-// Export writes a tree that does not change. If the tree is one file, that gets the given name. Holes become zeros,
-// because some programs silently garble tar's sparse files. Only a complete archive has tar's end mark.
+// Export writes a tar archive of a file tree, which must not change meanwhile. A tree that is a single file gets the given
+// name. Holes are written as zeros, because some programs silently corrupt tar's sparse files. The end-of-archive marker is
+// written only on success.
 func Export(ctx context.Context, source tree.Source, fileName string, w io.Writer) (Summary, error) {
 	var sum Summary
 	buffered := bufio.NewWriterSize(w, bufferBytes)

@@ -39,15 +39,15 @@ type Options struct {
 	Strip int
 	// Top has the owner and mode of the top directory, if the archive has no entry for that.
 	Top tree.Entry
-	// Room is called before so many bytes are written, and may refuse them with ENOSPC. It may be nil.
+	// Room, if not nil, is called before size bytes are written, and may refuse the write with ENOSPC.
 	Room func(size int64) error
 }
 
 // Import unpacks a tar archive, which may be compressed with gzip or zstd, into an empty directory to which nobody else
 // writes. It returns nil only if the archive was whole and the files are durable.
 //
-// It writes nothing outside of dir, and leaves out with a warning what would give privileges: devices, and extended
-// attributes other than users' and ACLs.
+// It writes nothing outside dir. It skips, with a warning, anything that could grant privileges: devices, and extended
+// attributes other than user.* and ACLs.
 func Import(ctx context.Context, r io.Reader, dir string, options Options) (Summary, error) {
 	w, err := untar.New(dir)
 	if err != nil {
@@ -90,7 +90,7 @@ type importer struct {
 	sum     Summary
 }
 
-// omission counts what was left out for one reason.
+// omission counts the entries or attributes that were skipped for one reason.
 type omission struct {
 	first string
 	count int
@@ -148,7 +148,7 @@ func (im *importer) pathOf(name string) (string, error) {
 	return result, nil
 }
 
-// entryOf returns nil for an entry that is to be passed over.
+// entryOf converts a tar header to an entry, or returns nil if the entry is to be skipped.
 func (im *importer) entryOf(h *tar.Header) (e *tree.Entry, err error) {
 	if h.Uid < 0 || h.Gid < 0 || int64(max(h.Uid, h.Gid)) >= math.MaxUint32 {
 		return nil, invalid("%q in the archive has the owner %d:%d, which Linux does not allow", im.last, h.Uid, h.Gid)
@@ -189,7 +189,7 @@ func (im *importer) entryOf(h *tar.Header) (e *tree.Entry, err error) {
 func (im *importer) xattrsOf(h *tar.Header) (xattrs []tree.Xattr) {
 	for _, key := range seq.SortedKeys(h.PAXRecords) {
 		if kind, ok := strings.CutPrefix(key, "SCHILY.acl."); ok && h.PAXRecords[xattrPrefix+"system.posix_acl_"+kind] == "" {
-			if strings.Contains(h.PAXRecords[key], "mask:") { // others say no more than the mode
+			if strings.Contains(h.PAXRecords[key], "mask:") { // an ACL without a mask adds nothing to the file mode
 				im.omit("ACLs in the form of text (make the archive with --xattrs and without --acls)", im.last)
 			}
 		}

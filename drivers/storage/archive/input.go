@@ -23,7 +23,7 @@ const (
 	magicOffset = 257
 )
 
-// decompress returns the tar archive in r, and a function that frees what reading it takes.
+// decompress returns a reader for the tar archive in r, and a function that frees the decompressor.
 func decompress(r *bufio.Reader) (io.Reader, func(), error) {
 	head, err := r.Peek(magicOffset + len("ustar"))
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -33,11 +33,11 @@ func decompress(r *bufio.Reader) (io.Reader, func(), error) {
 	switch {
 	case len(head) == 0:
 		return nil, nil, invalid("the archive is empty")
-	case len(head) > magicOffset && string(head[magicOffset:]) == "ustar": // whatever its first name looks like
+	case len(head) > magicOffset && string(head[magicOffset:]) == "ustar": // plain tar, even if its first file name looks like a compression header
 	case begins("\x1f\x8b"):
 		z, err := gzip.NewReader(r)
 		return z, func() {}, err
-	case begins("\x28\xb5\x2f\xfd"), begins("\x50\x2a\x4d\x18"): // pzstd begins with a frame to skip
+	case begins("\x28\xb5\x2f\xfd"), begins("\x50\x2a\x4d\x18"): // pzstd output begins with a skippable frame
 		z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxZstdWindow))
 		return z, z.Close, err
 	case begins("BZh"), begins("\xfd7zXZ\x00"):
@@ -50,8 +50,8 @@ func decompress(r *bufio.Reader) (io.Reader, func(), error) {
 	return r, func() {}, nil
 }
 
-// wholeReader makes the end of its input an error. archive/tar takes an archive that ends between two entries for a
-// whole one, and never reads past a real end mark.
+// wholeReader turns EOF into an error, to detect truncation. archive/tar accepts an archive that ends between two entries, and
+// never reads past the end marker of a complete one.
 type wholeReader struct{ io.Reader }
 
 func (r wholeReader) Read(p []byte) (int, error) {
@@ -60,12 +60,12 @@ func (r wholeReader) Read(p []byte) (int, error) {
 		err = io.ErrUnexpectedEOF
 	}
 	if n > 0 && errors.Is(err, io.ErrUnexpectedEOF) {
-		err = nil // the next call reports it, if there is one
+		err = nil // if there is a next Read, it reports the error
 	}
 	return n, err
 }
 
-// readTrailer reads what follows the end mark, because the checksum of a compression comes last.
+// readTrailer reads the data after the end-of-archive marker, so that the compression's trailing checksum is verified.
 func readTrailer(r io.Reader, buffer []byte) error {
 	for total := 0; total <= maxTrailingBytes; {
 		n, err := r.Read(buffer)
@@ -73,7 +73,7 @@ func readTrailer(r io.Reader, buffer []byte) error {
 		switch {
 		case !tree.AllZero(buffer[:n]):
 			return invalid("more data follows the end of the archive; import one archive at a time")
-		case errors.Is(err, io.EOF), errors.Is(err, gzip.ErrHeader): // bsdtar pads outside of the compression
+		case errors.Is(err, io.EOF), errors.Is(err, gzip.ErrHeader): // bsdtar adds its padding after the compressed stream
 			return nil
 		case err != nil:
 			return err

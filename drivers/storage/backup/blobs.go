@@ -17,8 +17,8 @@ const (
 	imagesRepository = "images"
 	// pieceBytes is the size of the pieces into which a blob is cut.
 	pieceBytes = 8 << 20
-	// wholeName is the object that says that a blob need not be stored again. It is written last, and removed when damage
-	// is found. Readers ignore it.
+	// wholeName names the marker object that shows that a blob is completely stored. It is written last, and removed when
+	// damage is found. Readers ignore it.
 	wholeName = "whole"
 )
 
@@ -41,7 +41,7 @@ func (b Blob) pieces() int { return int((b.Size + pieceBytes - 1) / pieceBytes) 
 type Blobs struct {
 	store  Store
 	sealer *sealer
-	listed map[string]bool // nil before the first list
+	listed map[string]bool // nil until the store has been listed
 }
 
 // Blobs returns the site's blobs.
@@ -49,7 +49,7 @@ func (s *Site) Blobs() *Blobs {
 	return &Blobs{store: Sub(s.store, imagesRepository), sealer: newSealer(s.KeyOf(imagesRepository))}
 }
 
-// folder hides the digest, which would tell which public layers the cluster runs.
+// folder returns a blob's folder name. The name hides the digest, which would reveal which public layers the cluster runs.
 func (s *Blobs) folder(b Blob) string { return fmt.Sprintf("%x", s.sealer.idOf([]byte(b.Digest))) }
 
 func (s *Blobs) piece(b Blob, i int) string { return path.Join(s.folder(b), strconv.Itoa(i)) }
@@ -76,7 +76,7 @@ func (s *Blobs) Has(ctx context.Context, b Blob) (bool, error) {
 	return s.listed[s.mark(b)], nil
 }
 
-// Save stores a blob. It only counts as stored if in had exactly its content.
+// Save stores a blob. It marks the blob as complete only if the data read matches the blob's digest.
 func (s *Blobs) Save(ctx context.Context, b Blob, in io.Reader) error {
 	if s.listed == nil || s.listed[s.mark(b)] {
 		if err := s.doubt(ctx, b); err != nil {

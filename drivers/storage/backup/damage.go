@@ -13,7 +13,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
-// How many names a Damage holds, and how many of them its message has.
+// Limits on the names that a Damage stores, and on those that its error message lists.
 const (
 	maxDamagedFiles = 10_000
 	namesInMessage  = 5
@@ -21,12 +21,12 @@ const (
 
 // Damage is the error for a backup of which a part cannot be read. It matches ErrDamaged.
 type Damage struct {
-	// Objects has the damaged objects by their names in the repository, and for each whether it is missing.
+	// Objects maps the repository name of each damaged object to whether it is missing entirely.
 	Objects map[string]bool
 	// Files holds the first paths whose content is affected, in the order of the tree. FileCount counts all.
 	Files     []string
 	FileCount int
-	// Gaps holds, for each lost stretch of the list of files, the last path before it. Nothing of it can be restored.
+	// Gaps holds, for each lost section of the file list, the last path before it. Files in those sections cannot be restored.
 	Gaps []string
 }
 
@@ -105,11 +105,11 @@ type visitor struct {
 	visit func(ctx context.Context, b block) error
 }
 
-// walk goes through a backup. It goes on after damage, and returns all of that in the end, or nil.
+// walk visits the content of a backup. It continues past damage, and returns all damage found, or nil.
 func (r *Repository) walk(ctx context.Context, h *head, v visitor) (*Damage, error) {
 	var damage Damage
 	var current string // the path that the blocks belong to, if they are wanted
-	var affected bool  // it is in the list
+	var affected bool  // the current file is already listed as damaged
 	var missing int64  // the bytes of that file after its last block so far
 	last := &tree.Entry{Path: "."}
 	for next, err := range r.records(ctx, h) {
@@ -155,7 +155,7 @@ func (r *Repository) walk(ctx context.Context, h *head, v visitor) (*Damage, err
 	return &damage, nil
 }
 
-// blockError is how a visitor tells a damaged block from a failure of its own.
+// blockError is the error with which a visitor reports a damaged block, as opposed to a failure of its own.
 type blockError struct{ error }
 
 func (e blockError) Unwrap() error { return e.error }

@@ -16,8 +16,8 @@ import (
 
 // Dir returns the store in a directory.
 //
-// Until Create has marked the directory, it refuses every call that Create does not need. So a disk that is not
-// mounted is an error, and is neither taken for one without backups nor replaced by the disk below its mount point.
+// Until Create has written its marker, the store refuses every call that Create does not need. So an unmounted disk causes an
+// error: it is not mistaken for an empty store, and no backups are written to the bare mount point.
 func Dir(path string) Store { return dirStore(filepath.Clean(path)) }
 
 type dirStore string
@@ -53,7 +53,7 @@ func (d dirStore) Put(ctx context.Context, name string, data []byte) error {
 		err = durable.WriteFile(file, data, 0o600)
 	}
 	if err != nil {
-		_ = os.Remove(file + ".new") // what was written must not keep a disk full
+		_ = os.Remove(file + ".new") // remove the partial file, so that it does not keep the disk full
 	}
 	if durable.OutOfSpace(err) {
 		return fmt.Errorf("the disk of %s is full; make room there, or keep fewer backups: %w", string(d), err)
@@ -143,6 +143,6 @@ func (d dirStore) Delete(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	// A head must be gone for good before its packs go.
+	// Sync, because the deletion of a backup's head must be durable before its packs are deleted.
 	return durable.SyncDir(filepath.Dir(file))
 }

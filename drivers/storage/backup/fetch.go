@@ -25,17 +25,17 @@ const (
 	wantedBytes  = 96
 )
 
-// wanted is a block with the file that it is for.
+// wanted is a block to read, with the file that it belongs to.
 type wanted struct {
 	block
 	path  string
-	size  int64 // of the file
+	size  int64 // size of the whole file
 	order int
 }
 
-// span is what one request reads.
+// span is the byte range of a pack that one request reads.
 type span struct {
-	blocks     []wanted // of one pack, by offset
+	blocks     []wanted // all from the same pack, sorted by offset
 	start, end int64
 }
 
@@ -57,7 +57,7 @@ func newFetcher(r *Repository, use func(wanted, []byte) error) *fetcher {
 	return &fetcher{Repository: r, use: use, lostPacks: map[packID]error{}, lostBlocks: map[block]error{}}
 }
 
-// add has a block read, by the next flush at the latest.
+// add queues a block, which is read by the next flush at the latest.
 func (f *fetcher) add(ctx context.Context, w wanted) error {
 	w.order = len(f.plan)
 	f.plan = append(f.plan, w)
@@ -126,7 +126,7 @@ func (f *fetcher) read(ctx context.Context, sealer *sealer, s span) error {
 	}
 	var data []byte
 	for _, w := range s.blocks {
-		rest := sealed[min(int64(w.offset)-s.start, int64(len(sealed))):] // the pack may be cut
+		rest := sealed[min(int64(w.offset)-s.start, int64(len(sealed))):] // the pack may be truncated
 		data, err = sealer.openBlock(data[:0], w.id, rest[:min(int(w.length), len(rest))])
 		if err == nil {
 			err = f.use(w, data)
@@ -142,8 +142,8 @@ func (f *fetcher) read(ctx context.Context, sealer *sealer, s span) error {
 	return nil
 }
 
-// run walks a backup with a visitor that adds blocks, and reads them. If some are lost, a second walk finds their
-// files, for which name repeats the answers of the visitor's enter.
+// run walks a backup with a visitor that queues blocks, and reads them. If blocks are lost, a second walk finds the affected
+// files. For that walk, name must return the same paths as the visitor's enter did.
 func (f *fetcher) run(ctx context.Context, h *head, v visitor, name func(*tree.Entry) (string, error)) (*Damage, error) {
 	damage, err := f.walk(ctx, h, v)
 	if err == nil {

@@ -20,7 +20,7 @@ const (
 	keyPrefix     = "STEPPE"
 )
 
-// Key opens a site, or one repository. It is comparable.
+// Key is the encryption key of a site or of one repository. Keys can be compared with ==.
 type Key struct{ secret [keyBytes]byte }
 
 // NewKey returns a random key.
@@ -41,7 +41,7 @@ func KeyFrom(b []byte) (Key, error) {
 // Bytes returns the secret.
 func (k Key) Bytes() []byte { return k.secret[:] }
 
-// String returns the secret in the form that people keep.
+// String returns the secret as text, for users to save or write down.
 func (k Key) String() string {
 	sum := sha256.Sum256(k.secret[:])
 	letters := base32.StdEncoding.EncodeToString(slices.Concat(k.secret[:], sum[:checksumBytes]))
@@ -81,7 +81,7 @@ func ParseKey(text string) (Key, error) {
 	return Key{}, errors.New("the backup key has a typing mistake: its checksum does not match")
 }
 
-// For returns the key of a repository, which tells nothing about k or the keys of other repositories.
+// For derives the key of a repository from k. The result reveals nothing about k or the keys of other repositories.
 func (k Key) For(repository string) Key { return Key{k.sum([]byte("repository " + repository))} }
 
 func (k Key) sum(data []byte) [sha256.Size]byte {

@@ -25,7 +25,7 @@ const (
 	maxPartBytes   = 1 << 20
 )
 
-// record is an entry or, if that is nil, a block of the entry before it.
+// record is one item of a manifest: a tree entry or, if the entry is nil, a block of the preceding entry.
 type record struct {
 	entry *tree.Entry
 	block block
@@ -125,12 +125,12 @@ func readRecord(part *bytes.Buffer) (record, error) {
 	return record{entry: e}, nil
 }
 
-// manifestWriter stores a manifest, and notes its parts in a head.
+// manifestWriter stores a manifest in parts, and lists those parts in the backup's head.
 type manifestWriter struct {
 	store  Store
 	sealer *sealer
 	head   *head
-	// present has the pack of each part that need not be stored again, and sizes the size of that pack.
+	// present maps each manifest part that is already stored to its pack. sizes holds the sizes of those packs.
 	present map[string]string
 	sizes   map[string]int64
 	part    []byte

@@ -25,10 +25,10 @@ func (id packID) String() string { return hex.EncodeToString(id[:]) }
 
 // block says where one piece of a file is stored.
 type block struct {
-	index          uint64 // counts blockBytes from the start of the file
+	index          uint64 // position in the file, in units of blockBytes
 	id             blockID
 	pack           packID
-	offset, length uint32 // of its sealed form
+	offset, length uint32 // location of the sealed block within its pack
 }
 
 const blockRecordBytes = 64
@@ -81,22 +81,22 @@ func packSizes(ctx context.Context, s Store) (map[string]int64, error) {
 type packWriter struct {
 	store  Store
 	sealer *sealer
-	// sizes receives the size of each pack, and stored their sum.
+	// sizes records the size of each stored pack, and stored is the sum of those sizes.
 	sizes  map[string]int64
 	stored int64
 
 	id            packID
 	filling, sent []byte
-	note          []byte     // the records of the blocks in filling
-	upload        chan error // nil if none is under way
+	note          []byte     // lists the blocks of the pack being filled, for resuming
+	upload        chan error // nil if no upload is in progress
 }
 
-// add appends a sealed block, and notes its place in b.
+// add appends a sealed block to the current pack, and records its location in b.
 func (w *packWriter) add(ctx context.Context, b *block, sealed []byte) error {
 	if len(w.filling) == 0 {
 		w.id = newPackID()
 	}
-	if len(w.filling)+len(sealed) > blockBytes { // from here on, growing step by step would only make garbage
+	if len(w.filling)+len(sealed) > blockBytes { // grow the buffer once; growing it gradually would create garbage
 		w.filling = slices.Grow(w.filling, packBytes+2*blockBytes-len(w.filling))
 	}
 	b.pack, b.offset, b.length = w.id, uint32(len(w.filling)), uint32(len(sealed))
@@ -152,8 +152,8 @@ func (w *packWriter) flush(ctx context.Context) error {
 	return w.wait()
 }
 
-// A file's blocks lie in the packs of all the backups that changed it, and in each pack in ascending order. So a
-// reader keeps a window into several packs, and widens those that it reads on from.
+// A file's blocks are spread over the packs of all backups that changed the file, in ascending order within each pack. So a
+// reader buffers a window of several packs, and enlarges the windows that it reads sequentially.
 const (
 	maxWindows     = 8
 	minWindowBytes = 64 << 10
@@ -180,7 +180,7 @@ func newPackReader(r *Repository) *packReader {
 	return &packReader{store: r.store, sealer: newSealer(r.key), lost: map[packID]error{}}
 }
 
-// isDamage reports whether an error of a read is the object's fault, rather than that of the way to it.
+// isDamage reports whether a read failed because the object is damaged, and not because the store could not be reached.
 func isDamage(err error) bool { return errors.Is(err, ErrDamaged) || errors.Is(err, fs.ErrNotExist) }
 
 // read returns a block's content and its sealed form, which are valid until the next call.

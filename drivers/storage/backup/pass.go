@@ -16,9 +16,9 @@ const (
 	maxWorkers = 4
 	// maxQueued bounds the records that wait for an earlier block.
 	maxQueued = 64
-	// Handing a block to another goroutine only pays from this size on.
+	// minParallelBytes is the smallest block that is worth handing to another goroutine.
 	minParallelBytes = 32 << 10
-	// The blocks that are found again anywhere in the tree are limited in number and so to the larger ones.
+	// maxLargeBlocks limits how many blocks are deduplicated across the whole tree. Because of this limit, only large blocks are tracked.
 	maxLargeBlocks = 1 << 15
 	minLargeBytes  = 16 << 10
 )
@@ -47,11 +47,11 @@ func (l *largeBlocks) find(id blockID) (block, bool) {
 	return b, ok
 }
 
-// worker has what it takes to hash and seal one block.
+// worker holds the buffers and state needed to hash and seal one block.
 type worker struct {
 	sealer       *sealer
 	data, sealed []byte
-	// block is the outcome. It has a place if it is stored already; otherwise sealed is to be stored.
+	// block is the result. Its location is set if the data is already stored; otherwise the caller must store sealed.
 	block block
 	busy  sync.WaitGroup
 }
@@ -64,7 +64,7 @@ func newWorkers(k Key) []*worker {
 	return workers
 }
 
-// process deals with the block at an index, where the previous manifest had old.
+// process hashes the block at the given index, and seals it unless it is already stored. old is the previous manifest's block at that index.
 func (w *worker) process(index uint64, old block, s *saver) {
 	id := w.sealer.idOf(w.data)
 	w.block = old
@@ -80,13 +80,13 @@ func (w *worker) process(index uint64, old block, s *saver) {
 	w.block.index, w.block.id = index, id
 }
 
-// queued is a record of the new manifest, or a block that a worker is still at.
+// queued is a record of the new manifest, or a block that a worker is still processing.
 type queued struct {
 	record
 	worker *worker
 }
 
-// pass reads a tree once. It stores the blocks that are new against a manifest, and makes the next manifest.
+// pass reads a tree once. It stores the blocks that the previous manifest lacks, and builds the next manifest.
 type pass struct {
 	*saver
 	source tree.Source
@@ -175,7 +175,7 @@ func (s *saver) report(done int64) {
 	s.Progress(done, s.expected)
 }
 
-// changedError is about a file that is no longer as it was listed.
+// changedError reports that a file changed after it was listed.
 type changedError string
 
 func (e changedError) Error() string {

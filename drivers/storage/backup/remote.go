@@ -46,7 +46,7 @@ type reply struct {
 	More    bool     `json:",omitempty"`
 }
 
-// errorKinds are the errors that keep their identity across a connection.
+// errorKinds are the errors that errors.Is still matches after they were sent over a connection.
 var errorKinds = map[string]error{"missing": fs.ErrNotExist, "damaged": ErrDamaged, "no backups": ErrNoBackups, "full": syscall.ENOSPC}
 
 type remoteError struct {
@@ -109,7 +109,7 @@ func Serve(ctx context.Context, s Store, conn io.ReadWriter) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var reads errgroup.Group
 	reads.SetLimit(parallelReads)
-	defer reads.Wait() // a connection that cannot be written to also fails the next read
+	defer reads.Wait() // errors are ignored: a failed write also fails the next read
 	defer cancel()
 	var writing sync.Mutex
 	respond := func(req request, body []byte) error {
@@ -193,7 +193,7 @@ type remoteStore struct {
 	broken  error
 }
 
-// remoteCall has its outcome once done is closed.
+// remoteCall is a call in progress. Its result is valid once done is closed.
 type remoteCall struct {
 	id      uint64
 	done    chan struct{}
@@ -253,7 +253,7 @@ func (s *remoteStore) send(ctx context.Context, req request, body []byte) (*remo
 		defer context.AfterFunc(ctx, func() { s.hangUp(context.Cause(ctx)) })()
 	}
 	req.ID = c.id
-	// A stream that its peer has ended fails writes with io.EOF, and reading says why.
+	// Writing to a stream that the peer has closed fails with io.EOF. Ignore that, because the next read returns the real cause.
 	if err := writeMessage(s.conn, req, body); err != nil && !errors.Is(err, io.EOF) {
 		s.fail(err)
 	}

@@ -34,16 +34,16 @@ func NewRepository(s Store, k Key) *Repository { return &Repository{store: s, ke
 // Info describes a backup.
 type Info struct {
 	ID string
-	// At is the instant of the data, in unix nanoseconds.
+	// At is the point in time that the backup captures, in unix nanoseconds.
 	At int64
 	// Files counts all entries but directories, and Size the bytes of files. Stored is what this backup has added.
 	Files, Size, Stored int64
 }
 
-// Progress is told how many bytes of files are dealt with, and of how many; 0 if that is not known. It may be nil.
+// Progress is called with the number of file bytes processed and the total, which is 0 if unknown. It may be nil.
 type Progress func(done, size int64)
 
-// head is the object that makes a backup exist.
+// head is a backup's top-level object. The backup exists once its head is stored.
 type head struct {
 	Info
 	// Manifest lists the parts of the manifest in order. Each is a pack with one block.
@@ -75,13 +75,14 @@ func (r *Repository) List(ctx context.Context) ([]*Info, error) {
 // Prune deletes all backups but the given ones, and every pack that these do not need. It deletes nothing if it cannot
 // read one of them. After an interruption all remaining backups are whole, and the next Prune does the rest.
 //
-// It never rewrites a pack: Save stops using those that are mostly dead, and they go with the last backup that needs them.
+// It never rewrites a pack. Save stops using packs that hold mostly obsolete blocks, and they are deleted with the last backup
+// that needs them.
 func (r *Repository) Prune(ctx context.Context, keep []string) (freed int64, err error) {
 	return r.PruneSparing(ctx, keep, func(time.Time) bool { return false })
 }
 
-// PruneSparing is Prune for a repository whose last Save has failed. It leaves the packs that the next one can go on
-// from, if spare is true for the time at which they were stored.
+// PruneSparing is Prune for a repository whose last Save failed. It keeps the packs that the next Save can resume from, if
+// spare returns true for the time they were stored.
 func (r *Repository) PruneSparing(ctx context.Context, keep []string, spare func(stored time.Time) bool) (freed int64, err error) {
 	needed := map[string]bool{}
 	for _, id := range keep {
@@ -106,7 +107,7 @@ func (r *Repository) PruneSparing(ctx context.Context, keep []string, spare func
 			needed[damagedPrefix+pack] = true
 		}
 	}
-	// A pack outlives the heads that name it, and a mark of damage its pack.
+	// Delete heads before the packs they refer to, and packs before their damage marks.
 	stage := func(o Object) int {
 		return slices.IndexFunc([]string{headsPrefix, packsPrefix, damagedPrefix, ""}, func(prefix string) bool {
 			return strings.HasPrefix(o.Name, prefix)
@@ -114,7 +115,7 @@ func (r *Repository) PruneSparing(ctx context.Context, keep []string, spare func
 	}
 	slices.SortStableFunc(objects, func(a, b Object) int { return cmp.Compare(stage(a), stage(b)) })
 	for _, o := range objects {
-		if needed[o.Name] || checkName(o.Name) != nil { // such a name is somebody else's
+		if needed[o.Name] || checkName(o.Name) != nil { // an object with an invalid name was not written by this package
 			continue
 		}
 		if err := r.store.Delete(ctx, o.Name); err != nil {

@@ -16,22 +16,22 @@ import (
 
 // RestoreOptions are the settings of Extract.
 type RestoreOptions struct {
-	// Path limits it to one file or directory, which keeps its place below the directories that lead to it.
+	// Path limits the restore to one file or directory, which is restored at its full path, with its parent directories.
 	Path     string
 	Progress Progress
-	// MarkDamage has it note damaged packs as Verify does. Otherwise it writes nothing to the repository.
+	// MarkDamage makes Extract mark damaged packs, as Verify does. Otherwise Extract writes nothing to the repository.
 	MarkDamage bool
 	// Resume allows the directory to have what an interrupted Extract of the same backup has left. Blocks that are
 	// found there, by their checksums, are not fetched again.
 	Resume bool
-	// Room is called before so many bytes are written, and may refuse them. It may be nil.
+	// Room is called before size bytes are written, and can prevent the write by returning an error. It may be nil.
 	Room func(size int64) error
 }
 
 // Restored describes the outcome of Extract. Files and Size count what was restored.
 type Restored struct {
 	Info
-	// Warnings names what this user or this file system could not make as it was.
+	// Warnings lists what could not be restored exactly, for lack of permission or of file system support.
 	Warnings []string
 }
 
@@ -92,7 +92,7 @@ type extractor struct {
 	fetcher *fetcher
 	sealer  *sealer
 	writer  *tree.Writer
-	// renamed has a wanted name for each file whose first name is not wanted.
+	// renamed maps a hard-linked file's first path, if that is not being restored, to another of its paths that is.
 	renamed  map[string]string
 	total    int64
 	restored Info
@@ -103,19 +103,19 @@ type extractor struct {
 	file    *os.File
 	buffer  []byte
 
-	mu   sync.Mutex // for done, Room and Progress
+	mu   sync.Mutex // guards done, and the calls to Room and Progress
 	done int64
 }
 
 func (x *extractor) wants(name string) bool { return name == x.Path || tree.Below(name, x.Path) }
 
-// survey finds the size of what is wanted, and its hard links to what is not.
+// survey computes the total size of the selected files, and finds their hard links to files that are not selected.
 func (x *extractor) survey(ctx context.Context, r *Repository, h *head) error {
 	x.total, x.renamed = 0, map[string]string{}
 	found := false
 	for next, err := range r.records(ctx, h) {
 		if errors.Is(err, ErrDamaged) {
-			found = true // it may have been there, and the extraction will say what is lost
+			found = true // the path may be in the damaged part; extraction reports the loss
 			continue
 		}
 		if err != nil {
@@ -137,7 +137,7 @@ func (x *extractor) survey(ctx context.Context, r *Repository, h *head) error {
 	return nil
 }
 
-// addDirectories makes the directories ahead of their turn, for the files that are renamed into them.
+// addDirectories creates directories early, because renamed files may need them before the manifest lists them.
 func (x *extractor) addDirectories(ctx context.Context, r *Repository, h *head) error {
 	for next, err := range r.records(ctx, h) {
 		if e := next.entry; e != nil && e.IsDir() && (x.wants(e.Path) || tree.Below(x.Path, e.Path)) {
@@ -150,7 +150,7 @@ func (x *extractor) addDirectories(ctx context.Context, r *Repository, h *head) 
 	return nil
 }
 
-// place returns an entry as it is to be made, or nil if it is not wanted.
+// place returns the entry as it should be created on disk, or nil if it is not being restored.
 func (x *extractor) place(listed *tree.Entry) *tree.Entry {
 	e := *listed
 	switch {
@@ -181,7 +181,7 @@ func (x *extractor) enter(listed *tree.Entry) (string, error) {
 	return e.Path, err
 }
 
-// name returns what enter has returned for an entry.
+// name returns the path that an entry was restored to, or "" if it was skipped. The result is the same as that of enter.
 func (x *extractor) name(listed *tree.Entry) (string, error) {
 	if e := x.place(listed); e != nil {
 		return e.Path, x.unlinked[e.Path]
@@ -206,7 +206,7 @@ func (x *extractor) add(e *tree.Entry) (err error) {
 func (x *extractor) addParents(name string) {
 	if dir := path.Dir(name); dir != "." {
 		x.addParents(dir)
-		// One that exists keeps its metadata, and a failure shows when the entry is added.
+		// An existing directory keeps its metadata. Errors can be ignored here, because adding the entry itself then fails.
 		_, _ = x.writer.Add(&tree.Entry{Path: dir, Mode: tree.TypeDir | 0o700, UID: uint32(os.Getuid()), GID: uint32(os.Getgid())})
 	}
 }
@@ -237,7 +237,7 @@ func (x *extractor) visit(ctx context.Context, b block) error {
 	return x.fetcher.add(ctx, w)
 }
 
-// holds reports whether a part of the current file is the block with an id. If not, it leaves zeros there.
+// holds reports whether a range of the current file already contains the block with the given id. If not, it zeroes the range.
 func (x *extractor) holds(id blockID, offset, length int64) (bool, error) {
 	if start, _ := tree.NextData(x.file, offset, offset+length); start == offset+length {
 		return false, nil
@@ -254,7 +254,7 @@ func (x *extractor) holds(id blockID, offset, length int64) (bool, error) {
 	return false, err
 }
 
-// write is the fetcher's use.
+// write is the fetcher's callback. It writes a fetched block to its file.
 func (x *extractor) write(w wanted, data []byte) error {
 	offset, length := w.extent()
 	if length == 0 || int64(len(data)) != length {
@@ -266,7 +266,7 @@ func (x *extractor) write(w wanted, data []byte) error {
 	return x.writer.WriteAt(w.path, data, offset)
 }
 
-// advance counts bytes as done, and asks for room.
+// advance adds bytes to the progress count, and checks that there is disk space.
 func (x *extractor) advance(done, room int64) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()

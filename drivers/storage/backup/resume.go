@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Each full pack is followed by a note that lists its blocks. If the backup fails, no manifest names them, and the
-// notes let the next one use them all the same.
+// After each full pack, a note object is stored that lists the pack's blocks. A failed backup has no manifest, so the notes are
+// what lets the next backup reuse its blocks.
 
 const (
 	notesPrefix = "unfinished/"
@@ -22,7 +22,7 @@ const (
 
 func noteName(pack string) string { return notesPrefix + NewID(time.Now()) + "." + pack }
 
-// parseNote returns the pack that an object is the note of, and when that was stored.
+// parseNote returns the pack that a note object describes, and when the pack was stored.
 func parseNote(name string) (pack string, at time.Time, ok bool) {
 	rest, isNote := strings.CutPrefix(name, notesPrefix)
 	id, pack, _ := strings.Cut(rest, ".")
@@ -60,7 +60,7 @@ func (s *saver) loadNotes(ctx context.Context) (notedBlocks, error) {
 		readers.Go(func() error {
 			blocks, err := s.readNote(ctx, o.Name, s.sizes[pack])
 			if isDamage(err) {
-				return nil // its blocks are stored again
+				return nil // skip the note; the blocks it lists are simply stored again
 			}
 			mu.Lock()
 			defer mu.Unlock()

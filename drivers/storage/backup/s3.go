@@ -29,11 +29,12 @@ import (
 
 const (
 	defaultStallTimeout = 20 * time.Second
-	// s3CallTimeout ends a transfer that trickles. It is shorter than callTimeout, so that the cause reaches a node.
+	// s3CallTimeout aborts a very slow transfer. It is shorter than callTimeout, so that a node gets the S3 error before its
+	// own call times out.
 	s3CallTimeout = 8 * time.Minute
-	// patientStalls is for how many stall timeouts a request is repeated: five minutes by default.
+	// patientStalls is how long a request is retried, as a multiple of the stall timeout: five minutes by default.
 	patientStalls = 15
-	// firstAttempts applies until the service has answered at all, so that a mistyped endpoint is reported soon.
+	// firstAttempts limits the attempts until the service has answered once, so that a mistyped endpoint is reported quickly.
 	firstAttempts = 5
 	// idleConnections is above the number of requests that a restore makes at a time.
 	idleConnections = 64
@@ -52,7 +53,7 @@ type S3Options struct {
 	StallTimeout time.Duration `json:",omitempty"`
 }
 
-// S3FromEnv reads the usual AWS_* variables. Of AWS_CA_BUNDLE, which names a file, callers take care.
+// S3FromEnv reads the usual AWS_* variables, except AWS_CA_BUNDLE. That names a file, which callers must read themselves.
 func S3FromEnv() S3Options {
 	env := func(name string) string { return strings.TrimSpace(os.Getenv(name)) }
 	return S3Options{
@@ -106,7 +107,7 @@ func openS3(address string, o S3Options) (*s3Store, error) {
 		Region:       o.Region,
 		Transport:    transport,
 		BucketLookup: lookup,
-		MaxRetries:   1, // its retries do not cover the reading of an answer, and those of call do
+		MaxRetries:   1, // call retries instead, which also covers reading the response
 	})
 	if err != nil {
 		return nil, fmt.Errorf("the endpoint %s: %w", endpoint.Host, err)
@@ -151,17 +152,17 @@ type watchedConn struct {
 }
 
 func (c *watchedConn) Read(p []byte) (int, error) {
-	_ = c.SetDeadline(time.Now().Add(c.stall)) // it fails only if Read does
+	_ = c.SetDeadline(time.Now().Add(c.stall)) // if this fails, so does the Read
 	return c.outcome(c.Conn.Read(p))
 }
 
 func (c *watchedConn) Write(p []byte) (int, error) {
-	_ = c.SetDeadline(time.Now().Add(c.stall)) // it fails only if Write does
+	_ = c.SetDeadline(time.Now().Add(c.stall)) // if this fails, so does the Write
 	return c.outcome(c.Conn.Write(p))
 }
 
-// outcome keeps a stall as the cause. net/http closes the connection when one direction fails, and may then report the
-// error of the other.
+// outcome reports every error after a stall as a timeout. net/http closes the connection when one direction fails, and might
+// otherwise report the resulting error of the other direction.
 func (c *watchedConn) outcome(n int, err error) (int, error) {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		c.stalled.Store(true)
@@ -172,7 +173,7 @@ func (c *watchedConn) outcome(n int, err error) (int, error) {
 	return n, err
 }
 
-// call repeats a request while the service stumbles, and explains its failure.
+// call retries a request after transient errors, and adds the likely cause to the final error.
 func (s *s3Store) call(ctx context.Context, what string, request func(context.Context) error) error {
 	limited, cancel := context.WithTimeout(ctx, s3CallTimeout)
 	defer cancel()
@@ -209,7 +210,7 @@ func (s *s3Store) Put(ctx context.Context, name string, data []byte) error {
 	if err := checkName(name); err != nil {
 		return err
 	}
-	// Buckets with object lock insist on MD5. With both sums given, the body goes as it is, which every service takes.
+	// Buckets with object lock require MD5. With both checksums given, the body is sent without extra encoding, which every service accepts.
 	weak, strong := md5.Sum(data), sha256.Sum256(data)
 	options := minio.PutObjectOptions{DisableContentSha256: true}
 	return s.call(ctx, "writing "+s.prefix+name, func(ctx context.Context) error {
@@ -283,7 +284,7 @@ func (s *s3Store) list(ctx context.Context, prefix string, limit int) ([]Object,
 				break
 			}
 		}
-		return ctx.Err() // the iterator just ends with its context, and a part of a list must not pass for all of it
+		return ctx.Err() // the iterator stops silently on cancellation, leaving the list incomplete
 	})
 	return objects, err
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// mayPass reports whether a request that has failed is worth another try.
+// mayPass reports whether a request's error may be transient, so that a retry is worthwhile.
 func mayPass(err error) bool {
 	var untrusted *tls.CertificateVerificationError
 	if errors.As(err, &untrusted) || errors.Is(err, http.ErrSchemeMismatch) {

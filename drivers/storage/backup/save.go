@@ -12,26 +12,26 @@ import (
 )
 
 const (
-	// maxBases is how many of the newest backups are tried as the one to start from.
+	// maxBases is how many of the newest backups are tried as the base of an incremental backup.
 	maxBases = 3
-	// minLiveShare says that the blocks of a pack are stored anew once less than a third of it is needed. So the newest
-	// backup keeps at most three times its size, and moving blocks costs at most half of what has died.
+	// minLiveShare makes Save repack the blocks of a pack once less than a third of the pack is needed. So the newest backup
+	// occupies at most three times its size, and repacking copies at most half as many bytes as have become obsolete.
 	minLiveShare = 3
 )
 
 // Input is what Save reads.
 type Input struct {
-	// Live is the tree while it is written to, or nil. Save reads it first, so that little is left for the instant.
+	// Live is the tree while tasks still write to it, or nil. Save reads it first, so that little is left to read from Quiet.
 	Live tree.Source
-	// Quiet returns the tree as of one instant, and that instant. Save opens only files that are not unchanged
-	// against known. It calls Quiet again if it has to start over, and has then done with the earlier tree.
+	// Quiet returns a consistent view of the tree, and the time of that view. Save opens only the files that may have changed
+	// since known. If Save has to start over, it calls Quiet again and no longer uses the earlier tree.
 	Quiet func(known tree.Listing) (tree.Source, time.Time, error)
 	// Scratch is a directory with room for the list of files.
 	Scratch  string
 	Progress Progress
 }
 
-// SaveDir backs up a directory to which nobody writes. It needs to write to the one above.
+// SaveDir backs up a directory that is not being written to. It needs write access to the parent directory.
 func (r *Repository) SaveDir(ctx context.Context, dir string) (*Info, error) {
 	return r.Save(ctx, Input{
 		Quiet:   func(tree.Listing) (tree.Source, time.Time, error) { return tree.Dir(dir), time.Now(), nil },
@@ -43,7 +43,7 @@ func (r *Repository) SaveDir(ctx context.Context, dir string) (*Info, error) {
 // as damaged. After a failure there is no new backup, and the next Save uses the packs that were stored.
 func (r *Repository) Save(ctx context.Context, in Input) (*Info, error) {
 	info, err := r.save(ctx, in)
-	if errors.Is(err, ErrDamaged) { // that is marked now, so another try avoids it
+	if errors.Is(err, ErrDamaged) { // the damaged pack is marked now, so a retry avoids it
 		return r.save(ctx, in)
 	}
 	return info, err
@@ -77,7 +77,7 @@ func (r *Repository) save(ctx context.Context, in Input) (*Info, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer func() {
 		cancel()
-		_ = s.packs.wait() // one is under way only after another failure
+		_ = s.packs.wait() // an upload is still running only if the save has already failed
 	}()
 
 	base, err := s.loadBase(ctx, ids)
@@ -119,7 +119,7 @@ func nextID(ids []string) string {
 	return id
 }
 
-// loadBase returns the manifest of the newest backup that has a whole one, or an empty one.
+// loadBase returns the newest undamaged manifest, or an empty manifest if there is none.
 func (s *saver) loadBase(ctx context.Context, ids []string) (*spool, error) {
 	for try := 1; ; try++ {
 		s.parts, s.large = map[string]string{}, newLargeBlocks()
@@ -257,7 +257,7 @@ func (i *Info) count(e *tree.Entry) {
 	}
 }
 
-// mostlyDead returns the packs of which a manifest needs too little.
+// mostlyDead returns the packs of which a manifest uses so little that they should be repacked.
 func (s *saver) mostlyDead(final *spool) (map[packID]bool, error) {
 	live := map[packID]int64{}
 	for b, err := range final.blocksIn(0, final.blocks.size) {
@@ -273,7 +273,8 @@ func (s *saver) mostlyDead(final *spool) (map[packID]bool, error) {
 	return dead, nil
 }
 
-// move copies a block into a new pack. It comes from the old one, because the instant no longer has unchanged files.
+// move copies a block into a new pack. It reads the block from the old pack, because unchanged files cannot be opened in the
+// tree that Quiet returned.
 func (s *saver) move(ctx context.Context, reader *packReader, b *block, mostlyDead map[packID]bool, damage *Damage) error {
 	if moved, ok := s.large.find(b.id); ok && !mostlyDead[moved.pack] {
 		moved.index = b.index

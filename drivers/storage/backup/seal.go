@@ -11,7 +11,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// ErrDamaged is what errors about altered, cut, swapped or missing objects match.
+// ErrDamaged matches every error about an altered, truncated, swapped or missing object.
 var ErrDamaged = errors.New("damaged")
 
 // sealer compresses and encrypts data, and binds it to a name. Each goroutine needs its own. It allocates its large
@@ -26,8 +26,8 @@ type sealer struct {
 
 func newSealer(k Key) *sealer {
 	secret := k.sum([]byte("encryption"))
-	block, _ := aes.NewCipher(secret[:])           // the size is right
-	aead, _ := cipher.NewGCMWithRandomNonce(block) // the cipher is AES
+	block, _ := aes.NewCipher(secret[:])           // cannot fail: the key size is valid
+	aead, _ := cipher.NewGCMWithRandomNonce(block) // cannot fail: the cipher is AES
 	return &sealer{aead: aead, idKey: Key{k.sum([]byte("block id"))}}
 }
 
@@ -35,7 +35,7 @@ func newSealer(k Key) *sealer {
 func (s *sealer) seal(dst, name, data []byte) []byte {
 	if s.encoder == nil {
 		s.encoder, _ = zstd.NewWriter(nil, // the options are valid
-			zstd.WithEncoderLevel(zstd.SpeedFastest), // it shares its node with the tasks, and the default saves only a few percent
+			zstd.WithEncoderLevel(zstd.SpeedFastest), // leave CPU for the tasks; the default level saves only a few percent
 			zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(blockBytes), zstd.WithEncoderCRC(false), zstd.WithLowerEncoderMem(true))
 	}
 	s.packed = s.encoder.EncodeAll(data, s.packed[:0])
@@ -59,7 +59,7 @@ func (s *sealer) open(dst, name, sealed []byte) ([]byte, error) {
 	return data, nil
 }
 
-// putJSON stores a value as an object, and returns the size of that.
+// putJSON stores a value as a JSON object, and returns the object's size.
 func (s *sealer) putJSON(ctx context.Context, store Store, name string, value any) (int64, error) {
 	text, err := json.Marshal(value)
 	if err != nil {

@@ -76,7 +76,7 @@ type RunVolume struct {
 	At                  int64
 	Files, Size, Stored int64
 	Problem             string `json:",omitempty"`
-	// Set is the same for the volumes that were saved as of one instant, during a pause of the length Paused.
+	// Set is the same for volumes that were saved at the same point in time. Paused is how long their tasks were paused for that.
 	Set    string        `json:",omitempty"`
 	Paused time.Duration `json:",omitempty"`
 }
@@ -117,7 +117,7 @@ func listIDs(ctx context.Context, s Store, prefix string) ([]string, error) {
 	return ids, nil
 }
 
-// Site is everything at one address. Its methods may be called concurrently.
+// Site holds all backups at one address: a bucket prefix or a directory. Its methods may be called concurrently.
 type Site struct {
 	store Store
 	key   Key
@@ -148,7 +148,7 @@ func Create(ctx context.Context, s Store, k Key) (*Site, error) {
 	if err := s.Put(ctx, markerName, append(text, '\n')); err != nil {
 		return nil, err
 	}
-	return OpenSite(ctx, s, k) // shows that what is written can be read
+	return OpenSite(ctx, s, k) // verifies that the new site can be read back
 }
 
 // Probe tells without a key whether a store has a site.
@@ -180,7 +180,7 @@ func OpenSite(ctx context.Context, s Store, k Key) (*Site, error) {
 	if m == markerOf(k) {
 		return site, nil
 	}
-	// Damage to this one small file must not lock anybody out.
+	// Try the key on the owner object too, so that a damaged marker does not make the site unusable.
 	err = site.sealer().getJSON(ctx, s, ownerName, &Owner{})
 	switch {
 	case err == nil:

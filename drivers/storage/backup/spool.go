@@ -12,8 +12,8 @@ import (
 	"github.com/steppe-project/steppe/drivers/storage/tree"
 )
 
-// spool holds a manifest in two local files without names. An entry is added after its blocks, because only then is
-// it known whether they are complete, and so whether its Version may be relied on.
+// spool holds a manifest in two unnamed temporary files. An entry is added after its blocks, because only then is it known
+// whether the blocks are complete, and so whether the entry's Version can be trusted.
 type spool struct {
 	entries, blocks *spoolFile
 }
@@ -73,7 +73,7 @@ func (s *spool) addEntry(e *tree.Entry) error {
 	return s.entries.write(binary.BigEndian.AppendUint64(record, uint64(s.blocks.size)))
 }
 
-// finish comes between writing and reading.
+// finish must be called after the last write and before the first read.
 func (s *spool) finish() error {
 	return scratchError(errors.Join(s.entries.buffer.Flush(), s.blocks.buffer.Flush()))
 }

@@ -84,7 +84,7 @@ func checkPrefix(prefix string) error {
 	return checkName(name)
 }
 
-// Sub returns the part of a store below a prefix. No name leads out of it.
+// Sub returns the part of a store below a prefix. No object name can escape the prefix.
 func Sub(s Store, prefix string) Store {
 	return &subStore{parent: s, prefix: strings.TrimSuffix(prefix, "/") + "/"}
 }

@@ -35,7 +35,7 @@ import (
 // FileName is the name of an image in its directory.
 const FileName = "image"
 
-// An image has spareBytes and a quarter more than its size, for metadata and for the blocks that a snapshot keeps.
+// An image is larger than its volume by a quarter plus spareBytes, to hold metadata and the blocks that a snapshot keeps.
 const spareBytes = 384 << 20
 
 func fileBytes(sizeMB int) int64 { return int64(sizeMB)<<20/4*5 + spareBytes }
@@ -43,11 +43,11 @@ func fileBytes(sizeMB int) int64 { return int64(sizeMB)<<20/4*5 + spareBytes }
 // Image is the directory of an image.
 type Image string
 
-// locks order the changes of each image's mount and size. A task may start while a copy is made or put in place.
+// locks serialize mounting and resizing of each image, because a task may start while the volume is being copied or replaced.
 var locks keylock.Set[Image]
 
 func (i Image) lock() (unlock func()) {
-	unlock, _ = locks.Lock(context.Background(), i) // only a context can make it fail
+	unlock, _ = locks.Lock(context.Background(), i) // cannot fail: the context is never canceled
 	return unlock
 }
 
@@ -82,7 +82,7 @@ func Supported() error {
 	return err
 }
 
-// program finds a program of btrfs-progs, also if PATH lacks the administrator's directories.
+// program finds a btrfs-progs binary, even if PATH lacks the sbin directories.
 func program(name string) (string, error) {
 	for _, candidate := range []string{name, "/usr/sbin/" + name, "/sbin/" + name, "/usr/bin/" + name} {
 		if path, err := exec.LookPath(candidate); err == nil {
@@ -124,7 +124,7 @@ func (i Image) Create(ctx context.Context, sizeMB int, prepare func(data string)
 	if err := draft.allocate(fileBytes(sizeMB)); err != nil {
 		return err
 	}
-	// The disk below has its own redundancy or none, so second copies of the metadata would only cost time.
+	// Redundancy is left to the underlying disk, so duplicating the metadata would only cost time.
 	if err := run(ctx, "mkfs.btrfs", "--quiet", "--nodiscard", "--metadata", "single", draft.file()); err != nil {
 		return err
 	}
@@ -207,7 +207,7 @@ func (i Image) Mount() error {
 // Unmount unmounts the image, if it is mounted. Its data is on disk afterwards.
 func (i Image) Unmount() error { return i.Unmounted(func() error { return nil }) }
 
-// Unmounted is Unmount, and then calls do while the image cannot be mounted. That is when its file can be renamed.
+// Unmounted unmounts the image and calls do while blocking new mounts, so that do can safely rename the image file.
 func (i Image) Unmounted(do func() error) error {
 	defer i.lock()()
 	if i.mounted() {
@@ -215,7 +215,8 @@ func (i Image) Unmounted(do func() error) error {
 		if err != nil {
 			return err
 		}
-		// Another mount namespace may keep the file system alive. A broken one must still be removable.
+		// Sync explicitly, because another mount namespace may keep the file system mounted. Ignore errors, so that a broken
+		// file system can still be removed.
 		_ = unix.Syncfs(int(f.Fd()))
 		_ = f.Close()
 		if err := unmount(i.mountPoint()); err != nil {
@@ -289,7 +290,7 @@ func (i Image) Limit(ctx context.Context, sizeMB int) error {
 	})
 }
 
-// raise calls apply unless the file system has a note that this has been done for at least that size.
+// raise calls apply, unless a note file in the image shows that it was already called for this size or a larger one.
 func (i Image) raise(name string, sizeMB int, apply func() error) error {
 	defer i.lock()()
 	if !i.mounted() {

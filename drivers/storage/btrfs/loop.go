@@ -46,7 +46,7 @@ func openLoop(path string) (device *os.File, err error) {
 		if device = findLoop(file); device != nil {
 			return nil
 		}
-		// The device keeps this open file, and with it the lock.
+		// The loop device keeps the file open, so the lock is held for as long as the device exists.
 		if err := unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB); errors.Is(err, unix.EWOULDBLOCK) {
 			return unix.EBUSY
 		} else if err != nil {
@@ -61,7 +61,7 @@ func openLoop(path string) (device *os.File, err error) {
 	return device, nil
 }
 
-// findLoop opens the device that has a file, or returns nil. A mount in another namespace can keep one alive.
+// findLoop opens the loop device backed by a file, or returns nil. A mount in another namespace can keep such a device alive.
 func findLoop(file *os.File) *os.File {
 	var st unix.Stat_t
 	if unix.Fstat(int(file.Fd()), &st) != nil {

@@ -72,8 +72,8 @@ func Dial(socket string) (*Client, error) {
 	return c, nil
 }
 
-// connect goes through a descriptor, because a socket's address holds only 107 bytes. It follows no link, which a
-// plugin in a container could point at another socket of the machine.
+// connect dials the socket through a file descriptor, because a socket address holds only 107 bytes. It does not follow
+// symlinks, since a plugin in a container could point one at another socket of the machine.
 func connect(ctx context.Context, socket string) (net.Conn, error) {
 	fd, err := unix.Open(socket, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -109,7 +109,7 @@ func (c *Client) Probe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if ready := resp.GetReady(); ready != nil && !ready.GetValue() { // a plugin that says nothing is ready
+	if ready := resp.GetReady(); ready != nil && !ready.GetValue() { // a plugin that omits the field counts as ready
 		return model.Errorf(model.CodeUnavailable, "Probe: the plugin is not ready yet")
 	}
 	return nil

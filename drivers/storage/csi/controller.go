@@ -59,7 +59,7 @@ func (c *Client) requested(v *model.CSIVolume) (out []*spec.VolumeCapability) {
 	return out
 }
 
-// capacityRange returns nil for no bounds, because a range must have one.
+// capacityRange returns nil if neither bound is set, because CSI requires a range to have at least one.
 func capacityRange(least, most int64) *spec.CapacityRange {
 	if least == 0 && most == 0 {
 		return nil
@@ -167,7 +167,7 @@ func (c *Client) Expand(ctx context.Context, v *model.CSIVolume) (*model.CSIVolu
 	}
 	req := &spec.ControllerExpandVolumeRequest{VolumeId: v.ExternalID,
 		CapacityRange: capacityRange(v.RequestedCapacityMin, v.RequestedCapacityMax), Secrets: v.Secrets}
-	if all := c.requested(v); len(all) == 1 { // with several, it is not known whether the volume has a file system
+	if all := c.requested(v); len(all) == 1 { // with several capabilities, the volume may or may not have a file system
 		req.VolumeCapability = all[0]
 	}
 	resp, err := call(ctx, "ControllerExpandVolume", CallTimeout, c.controller.ControllerExpandVolume, req, Sensitive(v.Secrets, v.MountOptions))
@@ -177,8 +177,7 @@ func (c *Client) Expand(ctx context.Context, v *model.CSIVolume) (*model.CSIVolu
 	return &model.CSIVolume{Capacity: resp.GetCapacityBytes(), GrowsOnNode: resp.GetNodeExpansionRequired()}, nil
 }
 
-// Attach gives a node access to a volume, and returns the publish context. It does nothing if the controller has no
-// part in that.
+// Attach gives a node access to a volume, and returns the publish context. It does nothing if the controller does not support attaching.
 func (c *Client) Attach(ctx context.Context, v *model.CSIVolume, a *model.CSIAttachment) (map[string]string, error) {
 	if !c.can(spec.ControllerServiceCapability_RPC_PUBLISH_UNPUBLISH_VOLUME) {
 		return nil, nil
@@ -186,7 +185,7 @@ func (c *Client) Attach(ctx context.Context, v *model.CSIVolume, a *model.CSIAtt
 	options := cmp.Or(a.MountOptions, v.MountOptions)
 	resp, err := call(ctx, "ControllerPublishVolume", CallTimeout, c.controller.ControllerPublishVolume, &spec.ControllerPublishVolumeRequest{
 		VolumeId: v.ExternalID, NodeId: a.ExternalNodeID, VolumeCapability: c.controllerCapability(a.AccessMode, a.AttachmentMode, options),
-		// This does not follow a.Writes, which can change while the volume stays attached.
+		// Use the access mode and not a.Writes, which can change while the volume stays attached.
 		Readonly: model.OnlyReads(a.AccessMode) && c.can(spec.ControllerServiceCapability_RPC_PUBLISH_READONLY),
 		Secrets:  v.Secrets, VolumeContext: v.Context,
 	}, Sensitive(v.Secrets, options))
@@ -198,7 +197,7 @@ func (c *Client) Detach(ctx context.Context, v *model.CSIVolume, a *model.CSIAtt
 	if !c.can(spec.ControllerServiceCapability_RPC_PUBLISH_UNPUBLISH_VOLUME) {
 		return nil
 	}
-	if a.ExternalNodeID == "" { // the plugin would detach all nodes
+	if a.ExternalNodeID == "" { // with an empty ID, the plugin would detach the volume from all nodes
 		return model.Errorf(model.CodeInvalid, "ControllerUnpublishVolume: the plugin's id of node %s is not known", a.NodeName)
 	}
 	_, err := call(ctx, "ControllerUnpublishVolume", CallTimeout, c.controller.ControllerUnpublishVolume,

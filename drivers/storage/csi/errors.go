@@ -53,11 +53,11 @@ func meaning(code codes.Code) (model.Code, string) {
 	return model.CodeInternal, "the plugin failed"
 }
 
-// explain turns the error of a call into one for users.
+// explain converts the error of a plugin call into a user-facing error.
 func explain(name string, err error, hide []string) error {
 	s := status.Convert(err)
 	code, words := meaning(s.Code())
-	message := strings.Join(strings.Fields(Redact(s.Message(), hide)), " ") // an event is one line
+	message := strings.Join(strings.Fields(Redact(s.Message(), hide)), " ") // event messages must be a single line
 	switch {
 	case strings.Contains(message, errNoListener.Error()):
 		message = errNoListener.Error()
@@ -98,7 +98,7 @@ func Redact(message string, hide []string) string {
 	return strings.NewReplacer(pairs...).Replace(message)
 }
 
-// unlessGone drops the error of a call that was to remove something which does not exist.
+// unlessGone ignores a not-found error from a call that removes something.
 func unlessGone(err error) error {
 	if model.CodeOf(err) == model.CodeNotFound {
 		return nil

@@ -83,7 +83,7 @@ func (c *Client) Unpublish(ctx context.Context, m *Mount) error {
 	return unlessGone(err)
 }
 
-// Unstage undoes Stage, in the way of Unpublish.
+// Unstage undoes Stage. Like Unpublish, it also succeeds if the plugin does not know the volume.
 func (c *Client) Unstage(ctx context.Context, m *Mount) error {
 	_, err := call(ctx, "NodeUnstageVolume", CallTimeout, c.node.NodeUnstageVolume,
 		&spec.NodeUnstageVolumeRequest{VolumeId: m.VolumeID, StagingTargetPath: m.Staging}, nil)

@@ -1,7 +1,7 @@
 // Package host is the storage provider whose volumes are directories of the machine.
 //
-// A volume is DIR/ID/data. DIR/ID is closed to the machine's users, so that the volume
-// itself can be open to whichever user a task runs as.
+// A volume is the directory DIR/ID/data. The machine's users cannot enter DIR/ID, so the volume itself can safely be writable
+// by any user that a task runs as.
 //
 //	serve.Storage(host.New(dir))
 package host

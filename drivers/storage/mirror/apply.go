@@ -15,11 +15,11 @@ import (
 // for what other tasks have written.
 const maxSyncs = 128
 
-// applier changes a tree as records say.
+// applier applies records to a tree.
 type applier struct {
 	path string
 	root *tree.Root
-	// open holds the entries that have yet to get their metadata: directories, and last perhaps that of file.
+	// open holds the entries whose metadata is not set yet: directories, possibly followed by the entry of the open file.
 	open []*tree.Entry
 	file *os.File
 	// unsynced holds the paths that have changed, unless syncAll is set.
@@ -62,7 +62,7 @@ func (a *applier) apply(r record) error {
 		return err
 	}
 	a.file = file
-	a.syncAll = a.syncAll || !r.entry.IsDir() && !r.entry.HasData() // only those can be synced by themselves
+	a.syncAll = a.syncAll || !r.entry.IsDir() && !r.entry.HasData() // only directories and regular files can be synced individually
 	if r.entry.LinkTo == "" {
 		a.open = append(a.open, r.entry)
 	}
@@ -100,11 +100,11 @@ func (a *applier) update(e *tree.Entry) (err error) {
 	return a.file.Truncate(e.Size)
 }
 
-// leaveFor completes the open entries that are not above path.
+// leaveFor completes the open entries that are not ancestors of path.
 func (a *applier) leaveFor(path string) error {
 	if file := a.file; file != nil {
 		a.file = nil
-		if !a.syncAll { // the disk can begin while more arrives
+		if !a.syncAll { // start writeback now, while more data arrives
 			_ = unix.SyncFileRange(int(file.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE)
 		}
 		if err := file.Close(); err != nil {

@@ -9,13 +9,13 @@ import (
 	"github.com/steppe-project/steppe/internal/durable"
 )
 
-// Prepared is a pass of one instant that a copy has on disk, but does not hold yet.
+// Prepared is a point-in-time pass that a copy has written to disk but not committed yet.
 type Prepared struct {
 	Dir           string
 	Before, After state
 }
 
-// commit stores the state after a pass. held is the instant that the copy had before it.
+// commit stores the copy's state after a pass. held is the point in time that the copy had before the pass.
 func (c *Copy) commit(next state, held int64) error {
 	if c.Commit == nil || next.At == held {
 		return c.save(next)
@@ -29,8 +29,8 @@ func (c *Copy) commit(next state, held int64) error {
 	return c.Commit(p)
 }
 
-// CommitAll makes several copies hold their prepared passes. Writing the file at note decides that for all of them.
-// Calls with one note must not overlap, and FinishCommit must come before any other use of those copies.
+// CommitAll atomically commits the prepared passes of several copies. Writing the file at note is the commit point. Calls with
+// the same note must not overlap, and FinishCommit must run before any other use of those copies.
 func CommitAll(note string, passes []Prepared) error {
 	text, err := json.Marshal(passes)
 	if err := errors.Join(err, FinishCommit(note)); err != nil {

@@ -13,17 +13,16 @@ import (
 
 func parent(p string) string { return path.Dir(p) }
 
-// reading is the state of a tree during a round.
+// reading says whether a tree can change while a round reads it.
 type reading int
 
 const (
-	live    reading = iota // it is being written to
-	settled                // nobody writes to it
-	hurried                // nobody writes to it, and somebody waits for the round's end
+	live    reading = iota // the tree is being written to
+	settled                // the tree has no writers
+	hurried                // the tree's writers are waiting for the round to end
 )
 
-// diff is one round. It compares a tree with the index of an earlier state, and writes the records that lead from
-// that to the tree, and the new index.
+// diff runs one round. It compares a tree with the index of an earlier state, and writes the differences as records, along with the new index.
 type diff struct {
 	ctx      context.Context
 	reading  reading
@@ -33,8 +32,8 @@ type diff struct {
 	summer   *summer
 	progress func(done int64)
 
-	// pending holds the directories above the current entry, and that entry. The first sent of them have been sent.
-	// The receiver needs the directories of each change, to restore their times.
+	// pending holds the current entry's parent directories, followed by the entry. pending[:sent] has already been sent. The
+	// receiver needs the parent directories of each change, to restore their modification times.
 	pending []record
 	sent    int
 	buffer  []byte
@@ -64,7 +63,7 @@ func (d *diff) run(from tree.Walker) error {
 	return d.out.Flush()
 }
 
-// leaveFor drops the pending entries that are not above path.
+// leaveFor drops the pending entries that are not ancestors of path.
 func (d *diff) leaveFor(path string) {
 	for n := len(d.pending); n > 0; n-- {
 		if e := d.pending[n-1].entry; e.IsDir() && tree.Below(path, e.Path) {
@@ -98,7 +97,7 @@ func (d *diff) remove() error {
 	d.old.nextEntry()
 	d.leaveFor(path)
 	if n := len(d.pending); n == 0 || d.pending[n-1].entry.Path != parent(path) {
-		return nil // it goes with its directory
+		return nil // the entry is removed along with its directory
 	}
 	return d.send(record{kind: kindRemove, entry: &tree.Entry{Path: path}})
 }
@@ -151,7 +150,7 @@ func differs(old, e *tree.Entry) bool {
 	if old == nil || e.LinkTo == "" {
 		return old == nil || !old.SameMetadata(e)
 	}
-	// A regular file is updated in place, so its other names follow. Other kinds are made anew.
+	// A regular file is updated in place, so its hard links see the change. Other file types are recreated.
 	return old.LinkTo != e.LinkTo || old.Type() != tree.TypeRegular || e.Type() != tree.TypeRegular
 }
 
@@ -162,11 +161,11 @@ func (d *diff) visitFile(f *tree.Found, old *tree.Entry, kind byte) error {
 		return err
 	}
 	if d.reading == hurried {
-		f.Version = tree.Version{} // to keep it true, the round would have to wait for the disk
+		f.Version = tree.Version{} // a reliable Version would make the round wait for the disk
 	}
 	file, err := f.Open()
 	if errors.Is(err, fs.ErrNotExist) && d.reading == live {
-		f.Version = tree.Version{} // it stays as a hole until the next round, because other names may link to it
+		f.Version = tree.Version{} // keep the file as a hole until the next round: hard links may refer to it
 	} else if err != nil {
 		return err
 	}
@@ -220,7 +219,7 @@ func (d *fileDiff) read(f *os.File) error {
 
 // compare sends the runs of changed blocks in a chunk.
 func (d *fileDiff) compare(chunk []byte, offset int64) error {
-	run := 0 // where the changed blocks before the current one begin
+	run := 0 // start of the current run of changed blocks
 	for at := 0; at < len(chunk); at += blockBytes {
 		changed, err := d.changed(chunk[at:at+blockBytes], (offset+int64(at))/blockBytes)
 		if err == nil && !changed {
@@ -260,7 +259,7 @@ func (d *fileDiff) sendData(data []byte, offset int64) error {
 	return d.send(record{kind: kindData, offset: offset, length: length, data: data[:length]})
 }
 
-// zeroBefore sends holes for the old blocks before a number, which have not been found in the file.
+// zeroBefore sends holes for the old index's blocks below a block number, because the file no longer has data there.
 func (d *fileDiff) zeroBefore(number int64) error {
 	for d.old.number < number {
 		first := d.old.number

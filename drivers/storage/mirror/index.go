@@ -12,10 +12,10 @@ import (
 	"github.com/steppe-project/steppe/drivers/storage/tree"
 )
 
-// An index is a key followed by entries, each after the byte 1, and ends with the byte 0. An entry that has data is
-// followed by the number plus one and the sum of each block that is not all zeros, and by the number 0.
+// An index consists of a key, the entries, each preceded by the byte 1, and a final byte 0. An entry with data is followed by a
+// pair (block number + 1, checksum) for each block that is not all zeros, and then by the number 0.
 
-// sumKey is secret from tasks, so that they cannot write a block that has the sum of another.
+// sumKey is the key for block checksums. It is kept secret from tasks, so that they cannot craft a collision.
 type sumKey [16]byte
 
 type sum [16]byte
@@ -51,7 +51,7 @@ func (s *summer) of(block []byte) (sum, bool) {
 	return s.out, true
 }
 
-// indexWriter writes an index. A failure shows in close.
+// indexWriter writes an index. Write errors are reported by close.
 type indexWriter struct {
 	w      *bufio.Writer
 	inFile bool

@@ -15,8 +15,8 @@ import (
 	"github.com/steppe-project/steppe/drivers/storage/tree"
 )
 
-// Instant sends a tree that is being written to, and then what has changed, as it is during a pause. Those blocks go
-// to the local disk first, so that the network has no part in the length of the pause.
+// Instant sends a consistent copy of a tree that is in use. It first sends the live tree, then pauses the writers and reads
+// what has changed. Those blocks are spooled to the local disk, so that network speed does not affect the length of the pause.
 func (s *Sender) Instant(ctx context.Context, from *tree.Directory, writers tree.Writers) error {
 	if s.cramped {
 		return fmt.Errorf("the disk of %s has no room for the changes of a pause: free space there, or move the volume: %w", s.dir, unix.ENOSPC)
@@ -43,7 +43,8 @@ func (s *Sender) Instant(ctx context.Context, from *tree.Directory, writers tree
 	return err
 }
 
-// pausedRound has the records and the index of changes, or of the whole tree if that is nil.
+// pausedRound holds the records and index written during a pause. They cover the changed part of the tree, or the whole tree if
+// changes is nil.
 type pausedRound struct {
 	*Sender
 	changes     *tree.Changes
@@ -51,12 +52,12 @@ type pausedRound struct {
 }
 
 func (r *pausedRound) close() {
-	_ = r.spool.Close() // both accept nil
+	_ = r.spool.Close() // closing a nil file is safe
 	_ = r.next.Close()
 }
 
 func (r *pausedRound) read(ctx context.Context, from tree.Walker, c *tree.Changes) (err error) {
-	r.close() // what an earlier try has made
+	r.close() // discard the files of an earlier attempt
 	if r.spool, err = tree.TempFile(r.dir); err != nil {
 		return err
 	}
@@ -95,7 +96,7 @@ func (r *pausedRound) completeIndex() error {
 			from = fresh
 		}
 		if e := from.entry; from == fresh || !r.changes.Replaces(e.Path) {
-			_ = to.entry(e) // a failure shows in close
+			_ = to.entry(e) // close reports any error
 			from.copyBlocks(to)
 			if !e.IsDir() {
 				r.Files++

@@ -21,31 +21,31 @@ type Copy struct {
 	Dir string
 	// Data is the directory of the tree. Only root may be able to reach it.
 	Data string
-	// Commit is set for a copy that must hold the same instant as others. It has CommitAll called for all of them.
+	// Commit is set if this copy must be committed atomically with others. The function must arrange a call of CommitAll for all of them.
 	Commit func(Prepared) error
 
 	// step is called between the changes on disk, so that tests can fail there.
 	step func() error
 }
 
-// state is what a copy knows of itself.
+// state is the persistent metadata of a copy.
 type state struct {
 	Version int
-	// ID is the pass that the tree with all of its journal is the result of.
+	// ID identifies the pass that the tree matches once the whole journal is applied.
 	ID passID
-	// At is the instant that the tree holds, or 0 if it is not whole.
+	// At is the point in time that the tree represents, or 0 if the copy is incomplete.
 	At int64
-	// Journaled is the length of the journal's complete rounds. They are applied once Committed is set, and the tree
-	// then holds At. Applied is the length of those that are done.
+	// Journaled is the length of the journal's complete rounds. They are applied once Committed is set, which brings the tree
+	// to the time At. Applied is the length of the rounds applied so far.
 	Journaled, Applied int64
 	Committed          bool
-	// Growth is the room that the journal's rounds add to the tree.
+	// Growth is the additional disk space that applying the journal needs.
 	Growth int64
 }
 
 // Received describes a pass.
 type Received struct {
-	// At is the instant that the copy holds now, in unix nanoseconds, or 0 if it is not whole.
+	// At is the point in time that the copy now represents, in unix nanoseconds, or 0 if the copy is incomplete.
 	At       int64
 	Warnings []string
 }
@@ -66,7 +66,7 @@ func (c *Copy) load() (s state, err error) {
 	}
 	text, err := durable.ReadFile(c.statePath())
 	if err != nil || json.Unmarshal(text, &s) != nil {
-		return state{}, err // without a state the copy is not whole
+		return state{}, err // a copy without a stored state counts as incomplete
 	}
 	if s.Version != version {
 		return s, fmt.Errorf("the copy in %s has format %d, which this version of Steppe does not know", c.Dir, s.Version)
@@ -83,7 +83,7 @@ func (c *Copy) save(s state) error {
 	return durable.WriteFile(c.statePath(), text, 0o600)
 }
 
-// Settle applies a committed journal. It returns the instant that Data holds, or 0 if there is no whole copy.
+// Settle applies a committed journal. It returns the point in time that Data represents, or 0 if there is no complete copy.
 func (c *Copy) Settle() (at int64, err error) {
 	s, err := c.load()
 	if err == nil && s.Committed {
@@ -95,7 +95,8 @@ func (c *Copy) Settle() (at int64, err error) {
 	return s.At, nil
 }
 
-// replay applies the journal. It notes each round as done, because a round can only be repeated on its own result.
+// replay applies the journal. It saves its progress after each round, because repeating a round is only safe while no later
+// round has been applied.
 func (c *Copy) replay(s *state) (warnings []string, err error) {
 	journal, err := os.Open(c.journalPath())
 	if err != nil {
@@ -218,7 +219,7 @@ func (c *Copy) dropJournal(s *state) error {
 	return os.RemoveAll(c.journalPath())
 }
 
-// receiveInPlace writes a pass into a tree that is not whole.
+// receiveInPlace writes a pass directly into an incomplete tree, without the journal.
 func (c *Copy) receiveInPlace(records *recordReader, s *state) ([]string, error) {
 	if err := c.save(state{}); err != nil {
 		return nil, err
@@ -250,14 +251,14 @@ func (c *Copy) receiveInPlace(records *recordReader, s *state) ([]string, error)
 	}
 }
 
-// receiveJournaled adds a pass to the journal, and applies that if the pass is of one instant.
+// receiveJournaled appends a pass to the journal, and applies the journal if the pass is a consistent point-in-time copy.
 func (c *Copy) receiveJournaled(records *recordReader, s *state) ([]string, error) {
 	next, err := c.journal(records, *s)
 	if err == nil && next.Committed {
 		err = tree.CheckRoom(c.Data, next.Growth)
 	}
 	if err != nil {
-		_ = os.Truncate(c.journalPath(), s.Journaled) // the next pass does so too
+		_ = os.Truncate(c.journalPath(), s.Journaled) // best effort: the next pass truncates the journal too
 		if durable.OutOfSpace(err) {
 			_ = c.dropJournal(s)
 		}
@@ -310,7 +311,7 @@ func (c *Copy) journal(records *recordReader, s state) (state, error) {
 	}
 }
 
-// Invalidate marks the copy as not whole. It comes before the copy is removed.
+// Invalidate marks the copy as incomplete. Call it before removing the copy.
 func (c *Copy) Invalidate() error {
 	if err := os.Remove(c.statePath()); errors.Is(err, fs.ErrNotExist) {
 		return nil

@@ -32,13 +32,13 @@ import (
 const version = 1
 
 const (
-	// blockBytes is the unit of change. It is the page of PostgreSQL.
+	// blockBytes is the unit in which changes are detected. It equals PostgreSQL's page size.
 	blockBytes = 8 << 10
 	// runBytes is the most data in a record.
 	runBytes = 1 << 20
 	// bufferBytes is the size of the buffers of connections and files.
 	bufferBytes = 256 << 10
-	// entryBytes is the room that is reckoned for a new entry.
+	// entryBytes is the estimated disk space for a new entry.
 	entryBytes = 4 << 10
 )
 
@@ -50,14 +50,14 @@ const (
 
 // The kinds of records. Entries come in the order of a listing, each after all directories above it.
 const (
-	kindRemove = 'R' // an entry, which goes with all that is below it
-	kindCreate = 'C' // an entry, which takes the place of whatever has its path
-	kindUpdate = 'U' // an entry, which is a directory or a file with data both before and after
-	kindRename = 'M' // an entry with the new path of the file at its LinkTo; these have a round of their own
+	kindRemove = 'R' // removes an entry and everything below it
+	kindCreate = 'C' // creates an entry, replacing anything at its path
+	kindUpdate = 'U' // updates an existing directory or regular file in place
+	kindRename = 'M' // renames the file at LinkTo to the entry's path; sent in a separate round
 	kindData   = 'D' // an offset in the last entry, a length, and that many bytes
 	kindZero   = 'Z' // an offset and a length of a hole in the last entry
-	kindEnd    = 'E' // the end of a round; its length is the room that the round adds to the tree
-	kindFinish = 'F' // the end of a pass; its offset is the instant or 0, and its data is the id
+	kindEnd    = 'E' // ends a round; length is the disk space that the round adds
+	kindFinish = 'F' // ends a pass; offset is its point in time or 0, and data is the pass ID
 )
 
 var errProtocol = errors.New("the copy's stream or journal is damaged")
@@ -80,7 +80,7 @@ func writeRecord(w *bufio.Writer, r record) error {
 		head = binary.BigEndian.AppendUint64(head, uint64(r.offset))
 		head = binary.BigEndian.AppendUint64(head, uint64(r.length))
 	}
-	_, _ = w.Write(head) // the next write fails too
+	_, _ = w.Write(head) // if this fails, the next write reports the error
 	_, err := w.Write(r.data)
 	return err
 }
@@ -90,7 +90,7 @@ type recordReader struct {
 	r      *bufio.Reader
 	buffer []byte
 	last   *tree.Entry // nil at the start of a round
-	size   int64       // of the last entry, if it takes data
+	size   int64       // size of the last entry, if data records may follow it
 	dirs   []string    // the directories above the next entry
 }
 
@@ -162,7 +162,7 @@ func (rr *recordReader) checkEntry(r record) error {
 	return nil
 }
 
-// unexpected keeps the end of a stream from passing for a success.
+// unexpected turns io.EOF into a real error, so that a truncated stream is not mistaken for a complete one.
 func unexpected(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF

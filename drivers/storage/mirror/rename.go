@@ -31,7 +31,7 @@ type blockSum struct {
 	sum    sum
 }
 
-// vanished returns the large files of the index that the tree lacks, by inode. It leaves out those with other names.
+// vanished returns, by inode, the large files that are in the index but no longer in the tree. It skips files with several hard links.
 func (s *Sender) vanished(from *tree.Directory) (map[uint64]*renamed, error) {
 	byPath := map[string]*renamed{}
 	budget := int64(maxRenamedBytes)
@@ -98,7 +98,7 @@ func (s *Sender) sendRenames(ctx context.Context, from *tree.Directory) error {
 	}
 	w := bufio.NewWriter(s.conn)
 	for _, r := range found {
-		_ = writeRecord(w, record{kind: kindRename, entry: &tree.Entry{Path: r.to, LinkTo: r.entry.Path}}) // a failure shows in Flush
+		_ = writeRecord(w, record{kind: kindRename, entry: &tree.Entry{Path: r.to, LinkTo: r.entry.Path}}) // Flush reports any error
 	}
 	return errors.Join(writeRecord(w, record{kind: kindEnd}), w.Flush())
 }
@@ -114,7 +114,7 @@ func renameInIndex(to *indexWriter, from *indexReader, found []*renamed) error {
 		if len(found) > 0 && (from.entry == nil || tree.Compare(found[0].to, from.entry.Path) < 0) {
 			e := *found[0].entry
 			e.Path, e.Version = found[0].to, tree.Version{}
-			_ = to.entry(&e) // a failure shows in close
+			_ = to.entry(&e) // close reports any error
 			for _, b := range found[0].sums {
 				to.block(b.number, b.sum)
 			}
@@ -122,7 +122,7 @@ func renameInIndex(to *indexWriter, from *indexReader, found []*renamed) error {
 			continue
 		}
 		if dirs[from.entry.Path] {
-			from.entry.ModTime = math.MinInt64 // renaming changes it, so the next round must set it
+			from.entry.ModTime = math.MinInt64 // a rename changes the modification time, so the next round must set it
 		}
 		if !former[from.entry.Path] {
 			_ = to.entry(from.entry)

@@ -21,10 +21,11 @@ import (
 	"github.com/steppe-project/steppe/internal/durable"
 )
 
-// keptIndexes is enough for a standby and a move, each with a pass whose end is in doubt.
+// keptIndexes is how many indexes are kept: two each for a standby and a move, because the sender may not know whether the last
+// pass was completed.
 const keptIndexes = 4
 
-// A disk counts as full with less than a fullShare of its size and than fullBytes free, or with less than fullInodes.
+// A disk counts as full if its free space is below both 1/fullShare of its size and fullBytes, or if fewer than fullInodes inodes are free.
 const (
 	fullShare  = 50
 	fullBytes  = 64 << 20
@@ -43,9 +44,9 @@ type Sender struct {
 	conn    *counter
 	answers *bufio.Reader
 	key     sumKey
-	base    passID   // of the receiver's copy before this pass
-	index   *os.File // of what the receiver has been sent
-	starts  []int64  // of the entries in index and of its end, after a round with a watch
+	base    passID   // the state of the receiver's copy before this pass
+	index   *os.File // describes everything sent to the receiver so far
+	starts  []int64  // offsets of index's entries and end; set after a round with a watch
 }
 
 type counter struct {
@@ -101,7 +102,8 @@ func Begin(conn io.ReadWriter, dir string) (*Sender, error) {
 	return s, nil
 }
 
-// isFull reports whether a disk may lack the room for an index. That is a main reason to move a volume.
+// isFull reports whether a disk may be too full for an index. Sending must still work then, since a full disk is a common
+// reason to move a volume.
 func isFull(dir string) bool {
 	var st unix.Statfs_t
 	if unix.Statfs(dir, &st) != nil || st.Blocks == 0 {
@@ -147,7 +149,7 @@ func (s *Sender) fetchIndex() error {
 	s.index = f
 	from := newIndexReader(s.answers)
 	for ; from.entry != nil; from.nextEntry() {
-		from.entry.Version = tree.Version{} // it is of the other machine
+		from.entry.Version = tree.Version{} // the receiver's Versions mean nothing on this machine
 		if err := to.entry(from.entry); err != nil {
 			return err
 		}
@@ -217,13 +219,13 @@ func (s *Sender) send(ctx context.Context, from *tree.Directory, walker tree.Wal
 	}
 	next, err := s.round(ctx, walker, readIndex(s.index), how, s.conn, s.Progress)
 	if err == nil {
-		_ = s.index.Close() // it has only been read since it was flushed
+		_ = s.index.Close() // no data can be lost: the file was already flushed
 		s.index = next
 	}
 	return err
 }
 
-// Live sends a tree that is being written to. That shortens a later round, but is of no one instant.
+// Live sends a tree that is being written to. The result is not consistent, but leaves less for a later round to send.
 func (s *Sender) Live(ctx context.Context, from *tree.Directory) error {
 	return s.send(ctx, from, from, live)
 }
@@ -287,6 +289,6 @@ func (s *Sender) Sent() int64 { return s.conn.written }
 
 // Close frees what the pass holds.
 func (s *Sender) Close() {
-	_ = s.index.Close() // it accepts nil
+	_ = s.index.Close() // closing a nil file is safe
 	_ = os.Remove(filepath.Join(s.dir, "draft"))
 }

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// kernel is the machine. Tests replace it, because few machines that run them have an NFS server.
+// kernel abstracts the system calls for NFS mounts. Tests replace it, because few test machines have an NFS server.
 type kernel interface {
 	// mount, flush and unmount may block for as long as the server hangs.
 	mount(options []option, attributes int) (detachedMount, error)
@@ -26,7 +26,7 @@ type kernel interface {
 	hasStatd() bool
 }
 
-// detachedMount has no mount point yet. Closing it without one unmounts it.
+// detachedMount is a mount that has no mount point yet. Closing it before it is attached unmounts it.
 type detachedMount interface {
 	attach(target string) error
 	close()
@@ -128,8 +128,8 @@ func (linux) flush(target string) error {
 		defer unix.Close(fd)
 		return unix.Syncfs(fd)
 	}
-	// An export that squashes root may be closed to the agent. A reconfiguration that changes nothing also writes
-	// everything back. If even that fails, the export is gone from the server, and takes no more writes.
+	// With root_squash, the agent may be unable to open the export. A no-op reconfiguration also flushes all writes. If that
+	// fails too, the export no longer exists on the server, so nothing can be flushed.
 	fd, err = unix.Fspick(unix.AT_FDCWD, target, unix.FSPICK_CLOEXEC|unix.FSPICK_SYMLINK_NOFOLLOW)
 	if err == nil {
 		defer unix.Close(fd)

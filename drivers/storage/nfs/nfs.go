@@ -26,13 +26,13 @@ import (
 
 // timeouts are shorter in tests.
 type timeouts struct {
-	// ping is the time that a server has to answer a call that does nothing.
+	// ping is how long a server has to answer a no-op RPC.
 	ping time.Duration
 	// mount is how long one call waits for the kernel to mount an export.
 	mount time.Duration
 	// silence is how long a server may be silent before an unmount is forced. It covers a restart of the server.
 	silence time.Duration
-	// flush is the time that a server which answers has to take a mount's last writes.
+	// flush is how long a responsive server has to accept a mount's pending writes.
 	flush time.Duration
 	// busy is how long an unmount is repeated while the mount is in use.
 	busy time.Duration
@@ -118,8 +118,8 @@ func checkIsNFS(m *mountinfo.Info) error {
 	return nil
 }
 
-// open has the kernel mount the export without a mount point. A mount that is finished too late therefore never
-// appears anywhere, and is only closed.
+// open mounts the export without attaching it to a mount point. A mount that completes after the timeout therefore never
+// becomes visible, and only needs to be closed.
 func (c *client) open(ctx context.Context, id string, req *request, p *peer) (detachedMount, error) {
 	stuck := plugins.Recoverable(fmt.Errorf("the server %s has not finished the mount in time: check the server and the disk of the export", req.server))
 	release, err := c.mounting.Lock(ctx, id)
@@ -168,7 +168,7 @@ func (c *client) negotiate(ctx context.Context, req *request, p *peer) (detached
 			return m, nil
 		case errors.Is(err, unix.EPROTONOSUPPORT):
 		case errors.Is(err, unix.ENOENT), errors.Is(err, unix.EACCES), errors.Is(err, unix.EPERM):
-			// Version 3 may have the export: its paths do not start at the root of version 4.
+			// NFSv3 may still find the export, because its paths are not relative to the NFSv4 root.
 			if refusal == nil {
 				refusal = err
 			}

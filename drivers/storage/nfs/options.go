@@ -38,11 +38,11 @@ var attributeFlags = map[string]struct{ clear, set int }{
 	"atime":       {clear: unix.MOUNT_ATTR__ATIME},
 }
 
-// fstabFlags say when and by whom a line of fstab is mounted. Steppe mounts a volume when a task needs it and tries
-// again by itself, so they ask for nothing more.
+// fstabFlags control when and by whom an fstab entry is mounted. They need no action, because Steppe mounts a volume on demand
+// and retries by itself.
 var fstabFlags = []string{"defaults", "auto", "noauto", "nouser", "nofail", "_netdev", "fg", "bg", "retry", "comment"}
 
-// refusedFlags have their reasons as values.
+// refusedFlags maps each unsupported flag to the reason why it is refused.
 var refusedFlags = map[string]string{
 	"suid":      "volumes are always mounted with nosuid",
 	"dev":       "volumes are always mounted with nodev",
@@ -150,7 +150,7 @@ func has(options []option, names ...string) bool {
 type transport struct {
 	// proto is a netid such as "tcp6"; "" for TCP over either version of IP.
 	proto string
-	// port is 0 if the server's rpcbind tells it.
+	// port is 0 if it must be looked up with the server's rpcbind.
 	port uint16
 }
 

@@ -24,7 +24,7 @@ const (
 
 var errSilent = errors.New("it does not answer")
 
-// peer is the address of a server that is worth asking.
+// peer is a server address to try mounting from.
 type peer struct {
 	addr netip.Addr
 	// local is the address that the server sees, if it is known.

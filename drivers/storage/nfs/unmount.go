@@ -21,8 +21,9 @@ type removal struct {
 	err  error
 }
 
-// UnmountVolume implements plugins.VolumeMounter. It first has the server take all that was written. If the server
-// stays silent, the mount is removed by force. For a writable mount one call then fails to say so, and the next succeeds.
+// UnmountVolume implements plugins.VolumeMounter. It first flushes pending writes to the server. If the server does not
+// respond, the mount is removed by force. For a writable mount, one call then returns an error to report that, and the next
+// call succeeds.
 func (c *client) UnmountVolume(ctx context.Context, id, target string) error {
 	c.mu.Lock()
 	r := c.removals[target]
@@ -51,8 +52,8 @@ func (c *client) UnmountVolume(ctx context.Context, id, target string) error {
 	return nil
 }
 
-// isUnmounting reports whether an abandoned unmount of the target still runs. One that has ended is forgotten, or the
-// next unmount would take its outcome for its own.
+// isUnmounting reports whether an abandoned unmount of the target is still running. It forgets a finished unmount, so that the
+// next one does not return the stale result.
 func (c *client) isUnmounting(target string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -140,7 +141,7 @@ func (c *client) answers(m *mountinfo.Info) bool {
 	}
 	_, err := c.ping(context.Background(), netip.AddrPortFrom(addr, t.port), nfsProgram, 4)
 	if errors.Is(err, unix.ECONNREFUSED) && m.FSType == "nfs" {
-		// The mount table does not show a port that rpcbind has told.
+		// The mount table does not show the port if it was looked up with rpcbind.
 		_, err = c.ping(context.Background(), netip.AddrPortFrom(addr, c.rpcbindPort), rpcbindProgram, 2)
 	}
 	return err == nil
@@ -166,7 +167,7 @@ func (c *client) unmount(m *mountinfo.Info, flags int) error {
 	go func() {
 		deadline := time.Now().Add(c.timeouts.busy)
 		for {
-			// A process that the agent is starting holds the agent's descriptors for a moment.
+			// Retry on EBUSY: a child process that the agent is starting briefly holds the agent's file descriptors.
 			err := c.kernel.unmount(m.Mountpoint, flags)
 			if !errors.Is(err, unix.EBUSY) || time.Now().After(deadline) {
 				done <- err

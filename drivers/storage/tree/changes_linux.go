@@ -13,18 +13,18 @@ import (
 
 var errDisturbed = errors.New("something that was not paused has changed the tree")
 
-// Changes is the part of a tree that may differ from what a Watch has seen. With each entry it has the directories
-// above it and all of its hard links, so that it can be copied like a tree of its own.
+// Changes is the part of a tree that may have changed since a Watch's last walk. It includes each entry's parent directories
+// and hard links, so that it can be copied like a separate tree.
 type Changes struct {
 	watch *Watch
-	// deep has the paths that may lead to another inode now. All that is below them counts as changed.
+	// deep holds the paths that may now refer to a different inode. Everything below them counts as changed.
 	deep map[string]bool
-	// before has the position in the watch's walk of each entry that the part had then.
+	// before maps each changed entry that the watch's last walk saw to its position in that walk.
 	before map[string]int
 	marked map[uint64]bool
 	// paths is what Walk visits, in order. None is below a deep one.
 	paths []string
-	err   error // of reading the watch's list
+	err   error // error from reading the watch's list
 }
 
 func (c *Changes) gather(ctx context.Context, inodes []uint64, names []dirName) error {
@@ -34,7 +34,8 @@ func (c *Changes) gather(ctx context.Context, inodes []uint64, names []dirName) 
 		}
 	}
 	c.paths = slices.DeleteFunc(slices.Collect(maps.Keys(c.deep)), c.belowDeep)
-	// What was at these paths, and what is there now, may have other names that gain or lose the content.
+	// Both the old and the new files at these paths may have hard links elsewhere. Include those, because a different link may
+	// now be the one that carries the content.
 	for _, top := range c.paths {
 		for i := c.search(top); i < len(c.watch.seen) && ctx.Err() == nil; i++ {
 			if name := c.pathAt(i); name != top && !Below(name, top) {
@@ -100,16 +101,16 @@ func (c *Changes) belowDeep(name string) bool {
 	return false
 }
 
-// Replaces reports whether an entry of the watch's walk belongs to the part.
+// Replaces reports whether an entry from the watch's last walk is in the changed part of the tree.
 func (c *Changes) Replaces(name string) bool {
 	_, ok := c.before[name]
 	return ok
 }
 
-// Positions returns, in order, where in the watch's walk the entries came that the part had then.
+// Positions returns the sorted positions that the changed entries had in the watch's last walk.
 func (c *Changes) Positions() []int { return slices.Sorted(maps.Values(c.before)) }
 
-// earlier is the Listing of those entries.
+// earlier lists the changed entries as the watch's last walk saw them.
 func (c *Changes) earlier(yield func(*Entry, error) bool) {
 	for _, position := range c.Positions() {
 		if e, err := c.watch.entry(position); !yield(e, err) || err != nil {
@@ -118,7 +119,7 @@ func (c *Changes) earlier(yield func(*Entry, error) bool) {
 	}
 }
 
-// Walk is Directory.Walk for the part as it is now.
+// Walk is like Directory.Walk, but visits only the changed part of the tree.
 func (c *Changes) Walk(ctx context.Context, visit func(*Found) error) error {
 	w := &walker{Directory: c.watch.from, ctx: ctx, visit: visit, device: c.watch.device, linked: map[inode]firstName{}}
 	root := NewRoot(w.path)
@@ -146,7 +147,8 @@ func (c *Changes) Walk(ctx context.Context, visit func(*Found) error) error {
 	return nil
 }
 
-// merge returns the listing of a whole tree, given that of the watch's walk and the present one of the part.
+// merge combines the listing from the watch's last walk with the current listing of the changed part, and returns the listing
+// of the whole tree.
 func (c *Changes) merge(whole, part Listing) Listing {
 	return func(yield func(*Entry, error) bool) {
 		next, stop := iter.Pull2(part)

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A file that changes twice within a tick of the kernel's clock keeps its ctime. The longest tick is 10 ms, but
-// some file systems store whole or even seconds.
+// A second change within one tick of the kernel's clock does not update a file's ctime. The longest tick is 10 ms, but some
+// file systems have a resolution of one or two seconds.
 const (
 	clockTick  = 25 * time.Millisecond
 	coarseTick = 2 * time.Second
@@ -25,7 +25,7 @@ const (
 type Directory struct {
 	warnings
 	path  string
-	begun time.Time // of a snapshot
+	begun time.Time // when the snapshot was requested, if this is a snapshot
 }
 
 // Dir returns the tree at path, whose last element must not be a link.
@@ -81,7 +81,7 @@ func (d *Directory) Has(path string) bool {
 	return root.Type(path) != 0
 }
 
-// failure describes an error. A name that has become something else counts as removed.
+// failure adds context to an error. A path that was replaced by another kind of file counts as removed.
 func (d *Directory) failure(op, path string, err error) error {
 	if vanished(err) {
 		err = unix.ENOENT
@@ -120,7 +120,7 @@ func (f *Found) ReadXattrs(earlier *Entry) (err error) {
 	return nil
 }
 
-// Open opens a regular file such that every write which the reader may miss changes the file's Version.
+// Open opens a regular file. It guarantees that any write that the reader misses will change the file's Version.
 func (f *Found) Open() (*os.File, error) {
 	file, err := f.Peek()
 	if err != nil || f.Version == (Version{}) || !f.tree.begun.IsZero() {
@@ -132,7 +132,7 @@ func (f *Found) Open() (*os.File, error) {
 	return file, nil
 }
 
-// Peek opens a regular file without waiting for the disk. What is read must not be remembered under the Version.
+// Peek opens a regular file without waiting for the disk. It lacks Open's guarantee, so the data must not be cached under the file's Version.
 func (f *Found) Peek() (*os.File, error) {
 	fd, err := openRegular(f.dir, f.name, unix.O_RDONLY, f.Version.Inode)
 	if err != nil {
@@ -146,9 +146,10 @@ func (f *Found) Peek() (*os.File, error) {
 	return os.NewFile(uintptr(fd), filepath.Join(f.tree.path, f.Path)), nil
 }
 
-// watchWrites closes two gaps in what ctime tells. A write sets it before it copies its data, so this waits for
-// writes under way, by a seek that takes the inode's lock. And a write to a mapped page only sets it if the page
-// was clean. Starting the writeback protects the pages again, so there is no need to wait for its end.
+// watchWrites handles two cases in which ctime misses a change. First, a write sets ctime before it copies its data, so this
+// waits for writes in progress, with a seek that takes the inode's lock. Second, a write to a mapped page sets ctime only if
+// the page was clean, so this starts writeback. That write-protects the pages at once, so there is no need to wait for it to
+// finish.
 func watchWrites(f *os.File) error {
 	fd := int(f.Fd())
 	_, _ = unix.Seek(fd, 0, unix.SEEK_DATA) // fails in a file without data
@@ -168,7 +169,7 @@ func watchWrites(f *os.File) error {
 
 func fileSystem(fd int) uint32 {
 	var st unix.Statfs_t
-	_ = unix.Fstatfs(fd, &st) // an unknown type is treated with the most care
+	_ = unix.Fstatfs(fd, &st) // on error the type is unknown, which callers treat conservatively
 	return uint32(st.Type)
 }
 
@@ -180,7 +181,7 @@ type inode struct {
 
 type firstName struct {
 	path    string
-	missing uint32 // the names that are yet to come
+	missing uint32 // number of hard links not seen yet
 }
 
 type walker struct {
@@ -321,7 +322,7 @@ func nanoseconds(t unix.StatxTimestamp) int64 { return Nanoseconds(t.Sec, int64(
 func readLink(dir int, name string) (string, error) {
 	var buf [unix.PathMax]byte
 	n, err := unix.Readlinkat(dir, name, buf[:])
-	if errors.Is(err, unix.EINVAL) { // it is no link any more
+	if errors.Is(err, unix.EINVAL) { // the file is no longer a symlink
 		err = unix.ENOENT
 	}
 	if err != nil {

@@ -94,7 +94,7 @@ func (d *decoder) text() []byte {
 	return text
 }
 
-// List keeps entries in a file that has no name.
+// List keeps entries in an unnamed temporary file.
 type List struct {
 	file *os.File
 	w    *bufio.Writer

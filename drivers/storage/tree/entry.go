@@ -39,7 +39,7 @@ const (
 	MaxPathBytes = 32 << 10
 )
 
-// EntryBytes is the room on a disk that is reckoned for a new entry.
+// EntryBytes is the estimated disk space for a new entry.
 const EntryBytes = 4 << 10
 
 // Entry describes one name in a tree.
@@ -94,10 +94,10 @@ func (e *Entry) Type() uint32 { return e.Mode & TypeMask }
 // IsDir reports whether the entry is a directory.
 func (e *Entry) IsDir() bool { return e.Type() == TypeDir }
 
-// HasData reports whether the entry is a regular file, and the first name of it.
+// HasData reports whether the entry is a regular file, and not a hard link to an earlier entry.
 func (e *Entry) HasData() bool { return e.Type() == TypeRegular && e.LinkTo == "" }
 
-// Unchanged reports whether a file certainly has the content that it had as known, which may be nil.
+// Unchanged reports whether a file certainly has the same content as the earlier entry known, which may be nil.
 func (e *Entry) Unchanged(known *Entry) bool {
 	return e.sameVersion(known) && e.HasData() && known.HasData() && e.Size == known.Size
 }

@@ -37,7 +37,7 @@ func NextData(f *os.File, offset, size int64) (start, end int64) {
 	if errors.Is(err, syscall.ENXIO) {
 		return size, size
 	}
-	if err != nil { // the file system does not tell
+	if err != nil { // the file system cannot report holes
 		return min(offset, size), size
 	}
 	end, err = f.Seek(start, seekHole)
@@ -49,7 +49,7 @@ func NextData(f *os.File, offset, size int64) (start, end int64) {
 
 // WriteSparse writes to a part of a file that is still a hole, and leaves out the pages that have only zeros.
 func WriteSparse(f *os.File, data []byte, offset int64) error {
-	start := 0 // of the bytes that are yet to be written
+	start := 0 // offset of the first byte not written yet
 	for at := 0; at < len(data); {
 		end := min(at+pageBytes-int((offset+int64(at))%pageBytes), len(data))
 		if AllZero(data[at:end]) {

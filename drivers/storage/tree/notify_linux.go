@@ -30,7 +30,7 @@ const (
 	maxEventBytes = 1 << 10
 )
 
-// dirName is a name in the directory with an inode.
+// dirName identifies a directory entry by its name and the directory's inode.
 type dirName struct {
 	dir  uint64
 	name string
@@ -45,7 +45,7 @@ type notifier struct {
 
 	mu     sync.Mutex
 	buffer []byte
-	// inodes has those that have changed, by their file handles; 0 for one that is gone.
+	// inodes maps the file handle of each changed file to its inode number, or to 0 if the file was deleted.
 	inodes map[string]uint64
 	names  map[dirName]bool
 	// err is set once a change may have been missed.
@@ -81,7 +81,7 @@ func newNotifier(path string) (*notifier, error) {
 func (n *notifier) subscribe() (err error) {
 	switch fileSystem(n.root) {
 	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC:
-	default: // it may be changed by another machine, or below a layer
+	default: // network and layered file systems can change without an event
 		return errors.New("it is not ext4, XFS or btrfs")
 	}
 	handle, _, err := unix.NameToHandleAt(n.root, "", unix.AT_EMPTY_PATH)
@@ -98,7 +98,7 @@ func (n *notifier) subscribe() (err error) {
 	return unix.FanotifyMark(n.fd, unix.FAN_MARK_ADD|unix.FAN_MARK_FILESYSTEM, nameEvents|inodeEvents|unix.FAN_ONDIR, n.root, ".")
 }
 
-// close accepts nil.
+// close is safe to call on a nil notifier.
 func (n *notifier) close() {
 	if n == nil {
 		return
@@ -131,7 +131,7 @@ func (n *notifier) drain(ctx context.Context) {
 		}
 		if err != nil {
 			n.err = err
-			_ = unix.FanotifyMark(n.fd, unix.FAN_MARK_FLUSH|unix.FAN_MARK_FILESYSTEM, 0, n.root, ".") // or the queue would grow
+			_ = unix.FanotifyMark(n.fd, unix.FAN_MARK_FLUSH|unix.FAN_MARK_FILESYSTEM, 0, n.root, ".") // unsubscribe, or the event queue would keep growing
 		}
 		if size < len(n.buffer)-maxEventBytes {
 			return
@@ -150,12 +150,12 @@ func (n *notifier) note(event []byte) error {
 		info := rest[:order.Uint16(rest[2:])]
 		rest = rest[len(info):]
 		end := 20 + order.Uint32(info[12:])
-		handle := info[16:end] // its type and its bytes
+		handle := info[16:end] // the file handle's type and bytes
 		inode, seen := n.inodes[string(handle)]
 		if !seen {
 			var err error
 			inode, err = n.inodeOf(unix.NewFileHandle(int32(order.Uint32(handle)), handle[4:]))
-			// A file that is gone has lost all of its names, and those have events of their own.
+			// A deleted file can be ignored, because the removal of each of its links causes a separate event.
 			if err != nil && !errors.Is(err, unix.ESTALE) && !errors.Is(err, unix.ENOENT) {
 				return fmt.Errorf("a changed file cannot be looked up: %w", err)
 			}
@@ -190,11 +190,11 @@ func (n *notifier) inodeOf(handle unix.FileHandle) (uint64, error) {
 func heldBy(pid int) (inodes []uint64, err error) {
 	dir := "/proc/" + strconv.Itoa(pid)
 	mappings, err := os.ReadFile(dir + "/maps")
-	if err != nil || len(mappings) == 0 { // only its first thread may have ended
+	if err != nil || len(mappings) == 0 { // the main thread may have exited while other threads still run
 		return nil, cmp.Or(err, errors.New("it is ending"))
 	}
 	for line := range strings.Lines(string(mappings)) {
-		// One that is read-only now may have been writable.
+		// Include read-only shared mappings, because they may have been writable earlier.
 		if fields := strings.Fields(line); len(fields) > 4 && strings.HasSuffix(fields[1], "s") {
 			inode, err := strconv.ParseUint(fields[4], 10, 64)
 			if err != nil {
@@ -210,7 +210,7 @@ func heldBy(pid int) (inodes []uint64, err error) {
 	for _, f := range files {
 		info, err := os.ReadFile(dir + "/fdinfo/" + f.Name()) // unlike stat, this does not wait for a file server
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // closing it was an event
+			continue // the file was closed meanwhile, which causes an event
 		}
 		inode, writable, unknown := parseFileInfo(string(info))
 		if err := cmp.Or(err, unknown); err != nil {

@@ -16,7 +16,7 @@ const (
 	keepMaxInodes = 600_000
 )
 
-// roomStep is how much is written between two looks at the free space.
+// roomStep is how many bytes are written between two checks of the free space.
 const roomStep = 4 << 20
 
 // noRoom is an error that counts as ENOSPC.
@@ -46,7 +46,7 @@ func CheckRoom(dir string, size int64) error {
 // Room stops a writer before it fills a disk.
 type Room struct {
 	Dir     string
-	checked int64 // what may still be written without another look
+	checked int64 // bytes that may be written before free space is checked again
 }
 
 // Take is called before size bytes are written.

@@ -65,11 +65,11 @@ func (r *Root) locate(path string) (dir int, name string, err error) {
 			level++
 		}
 	}
-	r.closeFrom(level) // the caller may remove what is below
+	r.closeFrom(level) // the caller may remove the deeper directories
 	return dir, name, nil
 }
 
-// at calls do with the place of a path, and describes its error.
+// at calls do with the parent directory and base name of a path, and adds context to its error.
 func (r *Root) at(op, path string, do func(dir int, name string) error) error {
 	dir, name, err := r.locate(path)
 	if err == nil {
@@ -81,8 +81,8 @@ func (r *Root) at(op, path string, do func(dir int, name string) error) error {
 	return nil
 }
 
-// openRegular opens a regular file, which must have the given inode unless that is 0. It looks first, because merely
-// opening a device or a FIFO has effects.
+// openRegular opens a regular file, which must have the given inode unless that is 0. It checks the file type first, because
+// merely opening a device or a FIFO has side effects.
 func openRegular(dir int, name string, flags int, inode uint64) (int, error) {
 	handle, err := unix.Openat(dir, name, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -98,7 +98,7 @@ func openRegular(dir int, name string, flags int, inode uint64) (int, error) {
 	}
 	path := "/proc/self/fd/" + strconv.Itoa(handle)
 	fd, err := unix.Open(path, flags|unix.O_NOATIME|unix.O_CLOEXEC, 0)
-	if errors.Is(err, unix.EPERM) { // only the owner may spare the atime
+	if errors.Is(err, unix.EPERM) { // only the file's owner may use O_NOATIME
 		return unix.Open(path, flags|unix.O_CLOEXEC, 0)
 	}
 	return fd, err
@@ -203,8 +203,8 @@ func (r *Root) Rename(path, newName string) error {
 	})
 }
 
-// SetMetadata gives a file the owner, attributes, mode and time of e. It comes after the content, whose change would
-// undo some of them. What this user or this file system cannot set becomes a warning.
+// SetMetadata gives a file the owner, attributes, mode and time of e. Call it after writing the content, because a write resets
+// some of them. Metadata that this user or file system cannot set causes a warning.
 func (r *Root) SetMetadata(e *Entry) error {
 	return r.at("set the owner, mode and attributes of", e.Path, func(dir int, name string) error {
 		var st unix.Stat_t

@@ -33,10 +33,11 @@ type Staged struct {
 	known   Listing
 	// onDemand is set if files that have a Version are only copied when they are opened.
 	onDemand bool
-	// live lists the tree of the last round before the pause. paused lists changes, or the whole tree if that is nil.
+	// live lists the tree as of the last round before the pause. paused lists what the pause read: the changed part, or the
+	// whole tree if changes is nil.
 	live, paused *List
 	changes      *Changes
-	// recopied has the paths whose copies a pause has touched, which matters if it is tried again.
+	// recopied holds the paths whose copies were modified during a pause. It is needed if the pause is retried.
 	recopied map[string]bool
 }
 
@@ -83,7 +84,7 @@ func (s *Staged) Entries(context.Context) Listing {
 func (s *Staged) Open(e *Entry) (*os.File, error) {
 	if !s.onDemand || e.Version == (Version{}) {
 		f, err := os.Open(s.copyOf(e))
-		if errors.Is(err, fs.ErrNotExist) { // callers must not take it for a file that has been removed
+		if errors.Is(err, fs.ErrNotExist) { // callers must not mistake this error for a deleted file
 			return nil, fmt.Errorf("%q was not staged", e.Path)
 		}
 		return f, err
@@ -114,7 +115,7 @@ func (s *Staged) Open(e *Entry) (*os.File, error) {
 
 // Close removes the copies.
 func (s *Staged) Close() error {
-	_ = s.live.Close() // they have no names, so nothing can be lost
+	_ = s.live.Close() // the lists are temporary files, so errors do not matter
 	_ = s.paused.Close()
 	return os.RemoveAll(s.scratch)
 }
@@ -146,7 +147,7 @@ func (s *Staged) liveRound(ctx context.Context, watch *Watch) (err error) {
 }
 
 func (s *Staged) pausedRound(ctx context.Context, c *Changes) (err error) {
-	_ = s.paused.Close() // of an earlier try
+	_ = s.paused.Close() // discard the list of an earlier attempt
 	s.changes = c
 	r := &stageRound{Staged: s, hurried: true}
 	if c == nil {
@@ -178,7 +179,7 @@ func (r *stageRound) visit(ctx context.Context, f *Found) error {
 	}
 	previous, err := r.previous.Find(f.Path)
 	if err != nil || r.removed[f.LinkTo] {
-		f.Version = Version{} // it lacks its attributes
+		f.Version = Version{} // the entry is incomplete: its xattrs were not read
 		return err
 	}
 	if r.recopied[f.Path] {
@@ -192,12 +193,12 @@ func (r *stageRound) visit(ctx context.Context, f *Found) error {
 	}
 	if r.hurried {
 		r.recopied[f.Path] = true
-		f.Version = Version{} // to keep it true, the pause would have to wait for the disk
+		f.Version = Version{} // a reliable Version would make the pause wait for the disk
 	}
 	from, err := f.Open()
 	if errors.Is(err, fs.ErrNotExist) {
 		r.removed[f.Path] = true
-		f.Version = Version{} // the watch must not take it for copied
+		f.Version = Version{} // so that the watch does not treat the file as copied
 		return nil
 	}
 	if err != nil {

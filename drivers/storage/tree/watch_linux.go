@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// A round that took longer than longRound may have left much to do, so another comes before the pause.
+	// After a round that took longer than longRound, many changes may have accumulated, so another round runs before the pause.
 	longRound     = time.Second
 	maxLiveRounds = 3
 )
@@ -23,11 +23,11 @@ const (
 // Pause runs read while nobody writes to a tree. It may call read again if a writer got in the way.
 type Pause func(ctx context.Context, read func(context.Context) error) error
 
-// Writers is what a copy needs of those who write to a tree. Only Pause is required.
+// Writers lets a copy pause and inspect the processes that write to a tree. Only Pause is required.
 type Writers struct {
 	Pause Pause
-	// Processes lists those that Pause stops. With it, a pause reads only what has changed, if the tree has at least
-	// MinWatched entries. WalksAll is told why such a pause walks the whole tree after all.
+	// Processes returns the PIDs that Pause stops. If it is set and the tree has at least MinWatched entries, only changed
+	// files are read during a pause. WalksAll is called with the reason if the whole tree must be walked anyway.
 	Processes  func() ([]int, error)
 	MinWatched int
 	WalksAll   func(why error)
@@ -35,8 +35,9 @@ type Writers struct {
 	Agree func(ctx context.Context, yes bool) (bool, error)
 }
 
-// CatchUp runs round, which copies a tree that is being written to, until little is left for a pause. changed reports
-// whether anything is. Trees that share a pause keep in step, so that changes do not pile up in one while it waits.
+// CatchUp repeats round, which copies a tree that is being written to, until little is left to copy during a pause. changed
+// reports whether the tree has changed again. Trees that share a pause run their rounds in lockstep, so that changes do not
+// pile up in one tree while it waits for the others.
 func (w Writers) CatchUp(ctx context.Context, round func() error, changed func(context.Context) bool) error {
 	if w.Agree == nil {
 		w.Agree = func(_ context.Context, yes bool) (bool, error) { return yes, nil }
@@ -64,7 +65,7 @@ type Watch struct {
 	scratch string
 	writers Writers
 
-	// notifier is nil, or doubt is set, if the watch cannot tell.
+	// If notifier is nil or doubt is set, the watch does not know what has changed.
 	notifier *notifier
 	doubt    error
 	list     *List
@@ -89,7 +90,7 @@ func (d *Directory) Watch(scratch string, writers Writers) *Watch {
 // Close forgets the last walk.
 func (w *Watch) Close() {
 	w.notifier.close()
-	_ = w.list.Close() // it has no name, so nothing can be lost
+	_ = w.list.Close() // the list is a temporary file, so errors do not matter
 	*w = *w.from.Watch(w.scratch, w.writers)
 }
 
@@ -143,8 +144,8 @@ func (w *Watch) Changed(ctx context.Context) bool {
 	return c == nil || len(c.paths) > 1
 }
 
-// Read is for a pause. It calls read with what has changed, or with nil if the whole tree must be walked. The second
-// may follow the first.
+// Read must be called while the writers are paused. It calls read with the changes, or with nil if the whole tree must be
+// walked. A call with changes may be followed by a call with nil.
 func (w *Watch) Read(ctx context.Context, read func(*Changes) error) error {
 	c, doubt := w.changes(ctx)
 	if c != nil {
@@ -162,7 +163,8 @@ func (w *Watch) Read(ctx context.Context, read func(*Changes) error) error {
 	return read(nil)
 }
 
-// changes returns nil if the watch cannot tell, with the reason unless it was not meant to.
+// changes returns what has changed since the last walk, or nil if that is unknown. The error then gives the reason, unless
+// change tracking was not enabled.
 func (w *Watch) changes(ctx context.Context) (*Changes, error) {
 	if w.notifier == nil || w.doubt != nil {
 		return nil, w.doubt
@@ -171,7 +173,7 @@ func (w *Watch) changes(ctx context.Context) (*Changes, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Open files come before events, so that a file which is closed in between is among one or the other.
+	// List open files before reading events, so that a file closed in between appears in at least one of the two.
 	held := slices.Clone(w.unsure)
 	for _, pid := range pids {
 		inodes, err := heldBy(pid)

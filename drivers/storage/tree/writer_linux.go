@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Writer builds a tree from entries that nobody has vouched for. Until it is closed, only its user can enter the tree.
+// Writer builds a tree from untrusted entries. Until it is closed, only the process's user can enter the tree.
 type Writer struct {
 	root *Root
 	// added holds each entry followed by its length, so that Close can go backwards, from files to their directories.
@@ -43,8 +43,8 @@ func NewWriter(dir string) (*Writer, error) {
 	return newWriter(dir, dir, false)
 }
 
-// ResumeWriter goes on with the tree at path, to which an earlier Writer has added some of the same entries. Regular
-// files keep their content. Only its user may be able to enter the directory above path.
+// ResumeWriter continues the tree at path, to which an earlier Writer added some of the same entries. Regular files keep their
+// content. The parent directory of path must be accessible only to the process's user.
 func ResumeWriter(path string) (*Writer, error) {
 	info, err := os.Lstat(path)
 	switch {
@@ -108,7 +108,7 @@ func (w *Writer) Add(e *Entry) (*os.File, error) {
 	record := AppendEntry(w.buffer.AvailableBuffer(), e)
 	record = binary.BigEndian.AppendUint32(record, uint32(len(record)))
 	w.size += int64(len(record))
-	_, _ = w.buffer.Write(record) // a failure shows in Close
+	_, _ = w.buffer.Write(record) // Close reports any error
 	return f, nil
 }
 
@@ -139,7 +139,7 @@ func (w *Writer) WriteAt(path string, data []byte, offset int64) error {
 		return err
 	}
 	err = WriteSparse(f, data, offset)
-	if len(data) >= chunkBytes { // the disk can begin while more arrives, and Close reports its errors
+	if len(data) >= chunkBytes { // start writeback while more data arrives; Close reports any error
 		_ = unix.SyncFileRange(int(f.Fd()), offset, int64(len(data)), unix.SYNC_FILE_RANGE_WRITE)
 	}
 	return errors.Join(err, f.Close())

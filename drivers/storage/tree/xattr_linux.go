@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pathAt returns a path for calls that take no directory descriptor. Only its last element can be a task's link.
+// pathAt returns a path for system calls that take no directory descriptor. Only its last element can be a symlink made by a task.
 func pathAt(dir int, name string) string {
 	if dir == unix.AT_FDCWD {
 		return name
@@ -29,7 +29,7 @@ func sized(get func([]byte) (int, error)) ([]byte, error) {
 		if err == nil {
 			return buf[:size], nil
 		}
-		if !errors.Is(err, unix.ERANGE) { // or else it has just grown
+		if !errors.Is(err, unix.ERANGE) { // ERANGE means that the value has just grown, so retry
 			return nil, err
 		}
 	}
@@ -97,7 +97,7 @@ func (r *Root) writeXattrs(path string, e *Entry) (err error) {
 	return nil
 }
 
-// refused reports whether this user or this file system cannot do something at all.
+// refused reports whether an error means that the user lacks permission, or that the file system does not support the operation.
 func refused(err error) bool {
 	return errors.Is(err, unix.EPERM) || errors.Is(err, unix.EACCES) || errors.Is(err, unix.ENOTSUP) ||
 		errors.Is(err, unix.EINVAL) || errors.Is(err, unix.E2BIG) || errors.Is(err, unix.ERANGE)

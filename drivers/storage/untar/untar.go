@@ -170,7 +170,7 @@ func (w *Writer) create(e *tree.Entry) (*os.File, error) {
 		parent := &tree.Entry{Path: path.Dir(e.Path), Mode: tree.TypeDir | 0o755, UID: e.UID, GID: e.GID, ModTime: e.ModTime}
 		_, err = w.create(parent)
 		if err == nil {
-			err = w.directories.Add(parent) // its own entry may still come, and then wins
+			err = w.directories.Add(parent) // a later tar entry for this directory overrides this metadata
 		}
 	default:
 		return f, err

@@ -34,7 +34,7 @@ func (*dirs) ConfigSchema(context.Context) (*plugins.Spec, error) {
 	return &plugins.Spec{Object: map[string]*plugins.Spec{"root": plugins.Attr("root", "string", true)}}, nil
 }
 
-// SetConfig gets that block, which the agent has checked against the schema.
+// SetConfig receives the plugin's config block, which the agent has checked against the schema.
 func (d *dirs) SetConfig(_ context.Context, c *plugins.Config) error {
 	var text bytes.Buffer
 	if _, err := msgp.UnmarshalAsJSON(&text, c.Msgpack); err != nil {

@@ -46,7 +46,7 @@ func (s *shared) SetConfig(_ context.Context, c *plugins.Config) error {
 	return nil
 }
 
-// path checks the id, because the author of a volume's file can choose it.
+// path returns a volume's directory. It validates the id, which users can choose in the volume's specification.
 func (s *shared) path(id string) (string, error) {
 	if id == "" || id[0] == '.' || strings.Contains(id, "/") {
 		return "", fmt.Errorf("%q is not the id of a volume", id)

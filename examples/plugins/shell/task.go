@@ -43,7 +43,7 @@ func (t *task) running() bool {
 	}
 }
 
-// signal reaches the script and its children.
+// signal sends a signal to the script and its children.
 func (t *task) signal(s syscall.Signal) {
 	if t.running() {
 		_ = syscall.Kill(-t.pid, s) // it may just have ended

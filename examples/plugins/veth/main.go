@@ -185,7 +185,7 @@ func (v *veth) Detach(ctx context.Context, id string) error {
 	return err
 }
 
-// Attached lets the agent find the networks of allocations that are gone.
+// Attached lists the existing networks, so that the agent can find those whose allocation is gone.
 func (v *veth) Attached(context.Context) (ids []string, err error) {
 	numbers, err := v.numbers()
 	for id := range numbers {

@@ -34,7 +34,7 @@ func Check(data []byte) error {
 
 // header is the decoded header of a value.
 type header struct {
-	size  int // of the header itself
+	size  int // size of the header itself
 	data  int // bytes of payload that follow
 	items int // values that follow: elements, or keys and values
 	pairs bool

@@ -1,7 +1,6 @@
 package tree
 
-// Of returns a tree of rows that are in order, built bottom up: much faster
-// than one put for each.
+// Of builds a tree from sorted rows. It works bottom up, which is much faster than inserting them one by one.
 func Of[T any](rows []*T, order Order[T], epoch uint64) Tree[T] {
 	if len(rows) == 0 {
 		return Tree[T]{}
@@ -13,7 +12,7 @@ func Of[T any](rows []*T, order Order[T], epoch uint64) Tree[T] {
 	return Tree[T]{root: build(rows, order, height, epoch), size: len(rows)}
 }
 
-// build builds a subtree of that height, its children of equal size.
+// build builds a subtree of the given height, whose children are of equal size.
 func build[T any](rows []*T, order Order[T], height int, epoch uint64) *node[T] {
 	n := &node[T]{epoch: epoch}
 	if height == 1 {

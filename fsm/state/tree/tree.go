@@ -168,7 +168,7 @@ func (t *Tree[T]) Row(like *T, order Order[T]) *T {
 	return t.Marked(order.mark(like), func(row *T) int { return order.Compare(row, like) })
 }
 
-// Put inserts row, or replaces the row equal to it, which it returns (nil: there was none).
+// Put inserts row, or replaces an equal row. It returns the replaced row, or nil.
 func (t *Tree[T]) Put(row *T, order Order[T], epoch uint64) *T {
 	e := entry[T]{row, order.mark(row)}
 	if t.root == nil {
@@ -254,7 +254,7 @@ func (n *node[T]) split(i int, e entry[T], kid *node[T], epoch uint64) (entry[T]
 	return median, right
 }
 
-// Remove takes the row equal to row out. It must be there.
+// Remove deletes the row that equals row, which must exist.
 func (t *Tree[T]) Remove(row *T, order Order[T], epoch uint64) {
 	root := t.root.remove(order.mark(row), func(other *T) int { return order.Compare(other, row) }, epoch)
 	if root.n == 0 {
@@ -403,7 +403,7 @@ func (n *node[T]) ascend(within func(row *T) bool, yield func(*T) bool) bool {
 		if n.kids != nil && !n.kids[i].ascend(within, yield) {
 			return false
 		}
-		within = nil // all rows further right satisfy it
+		within = nil // all rows further right satisfy the predicate
 		if i < n.n && !yield(n.items[i]) {
 			return false
 		}
@@ -425,7 +425,7 @@ func (n *node[T]) descend(beyond func(row *T) bool, yield func(*T) bool) bool {
 		if n.kids != nil && !n.kids[i].descend(beyond, yield) {
 			return false
 		}
-		beyond = nil // no row further left satisfies it
+		beyond = nil // no row further left satisfies the predicate
 		i--
 		if i < 0 {
 			return true

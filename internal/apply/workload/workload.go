@@ -122,7 +122,7 @@ func inFormOf(w *kubernetes.Workload, source string) []byte {
 	return nil
 }
 
-// finished reports whether a batch job has run to its end. A suspended one has no instances, and has not.
+// finished reports whether a batch job has run to completion. A suspended job has no instances, but is not finished.
 func finished(job *model.Job) bool {
 	return rollout.IsBatch(job) && job.Status == model.JobStatusDead &&
 		slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return g.Count > 0 })

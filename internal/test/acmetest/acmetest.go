@@ -29,7 +29,7 @@ import (
 	"github.com/miekg/dns"
 )
 
-// The beginnings of the paths of Pebble's requests.
+// The URL path prefixes of Pebble's endpoints.
 const (
 	NewAccount  = "/sign-me-up"
 	Account     = "/my-account/"
@@ -41,7 +41,7 @@ const (
 	Certificate = "/certZ/"
 )
 
-// Lifetime is that of the certificates, in seconds: 90 days.
+// Lifetime is the validity of issued certificates, in seconds: 90 days.
 const Lifetime = 90 * 24 * 3600
 
 // Config says where an Authority listens and validates.

@@ -47,7 +47,7 @@ func New(t testing.TB, servers, clients int) *Cluster {
 	return c
 }
 
-// addServer adds a server that is not started. expect is 0 for one that joins.
+// addServer adds a server without starting it. expect is 0 for a server that joins an existing cluster.
 func (c *Cluster) addServer(expect int) *faults.Agent {
 	c.next++
 	first := ""
@@ -102,7 +102,7 @@ func (c *Cluster) healthy(n int) error {
 	return err
 }
 
-// leader is the server that leads as the others see it, nil when they see none.
+// leader returns the server that the others report as the leader, or nil.
 func (c *Cluster) leader() *faults.Agent {
 	for _, s := range c.Servers {
 		if !s.Up() {

@@ -1,10 +1,9 @@
-// Package chaos has a cluster of real agents suffer faults at random while it is
-// written to and read from, and checks afterwards that nobody could have told.
+// Package chaos injects random faults into a cluster of real agents while clients read and write, and then checks that no
+// client saw an inconsistency.
 //
-// Contract: a Cluster is servers and clients of package faults, each in a network
-// namespace of its own. An Injector does one fault after the other to it, chosen
-// by a seed; a Workload of clients registers and reads jobs through all servers
-// and records what it saw; watchers look at state hashes and tasks meanwhile.
+// Contract: a Cluster consists of servers and clients from package faults, each in its own network namespace. An Injector
+// injects faults one at a time, chosen by a seed. A Workload registers and reads jobs through all servers, and records the
+// results. Meanwhile, watchers check state hashes and tasks.
 //
 // What is checked:
 //
@@ -18,9 +17,8 @@
 //   - servers at the same index have the same state hash.
 //   - tasks keep their processes, and none is left at the end.
 //
-// A violation leaves the history as text and porcupine's drawing of it in files,
-// whose paths are printed with the seed. Real processes do not replay exactly: the
-// seed repeats the faults, not their timing to the packet.
+// On a violation, the history is saved as text and as porcupine's visualization, and the paths are printed with the seed. A run
+// cannot be replayed exactly: the seed reproduces the faults, but not their precise timing.
 //
 // Example:
 //

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Kind is what an operation is.
+// Kind is the type of an operation.
 type Kind uint8
 
 // Kinds of operation.
@@ -32,8 +32,8 @@ type Outcome uint8
 // Outcomes.
 const (
 	OK       Outcome = iota
-	Conflict         // a compare-and-set that was refused for its index
-	Unknown          // no answer, or one that leaves open what happened
+	Conflict         // a compare-and-set that failed because the index did not match
+	Unknown          // no response, or an error that leaves the outcome unknown
 )
 
 // String is the outcome in words.
@@ -46,12 +46,12 @@ type Op struct {
 	Key    string
 	// Value is what was written or read; 0 is a register that does not exist.
 	Value int
-	// Index is the register's index: of a write's answer, or as read.
+	// Index is the register's index, as returned by the write or read.
 	Index uint64
 	// Expect is the index that a CAS asks for, 0 = does not exist.
 	Expect  uint64
 	Outcome Outcome
-	// Call and Return are since the history's beginning.
+	// Call and Return are the operation's start and end, relative to the start of the history.
 	Call, Return time.Duration
 	// Server is the server that answered the last attempt. Life and LifeAtTheEnd count its restarts, at the call
 	// and at the return.
@@ -78,7 +78,7 @@ func (o Op) String() string {
 	return s
 }
 
-// History is what all callers saw.
+// History records the operations of all callers, with their results.
 type History struct {
 	begin time.Time
 
@@ -89,7 +89,7 @@ type History struct {
 // NewHistory returns an empty history whose clock starts now.
 func NewHistory() *History { return &History{begin: time.Now()} }
 
-// Now is the history's time.
+// Now returns the time since the history started.
 func (h *History) Now() time.Duration { return time.Since(h.begin) }
 
 func (h *History) add(op Op) {
@@ -107,7 +107,7 @@ func (h *History) Ops() []Op {
 	return ops
 }
 
-// text is the history of one key.
+// text formats the history of one key.
 func text(ops []Op, key string) string {
 	var b strings.Builder
 	for _, o := range ops {

@@ -16,7 +16,7 @@ type Injector struct {
 	r *rand.Rand
 	w *Workload
 
-	// Log tells each fault with its time; Count counts by kind.
+	// Log lists each fault with its time. Count is the number of faults by kind.
 	Log   []string
 	Count map[string]int
 	// Led holds the times at which a fault hit the leader.
@@ -56,14 +56,14 @@ var ServerFaults = []Fault{
 	{"hand over", (*Injector).handOver},
 }
 
-// Do does one fault of that kind.
+// Do injects one fault of the given kind.
 func (i *Injector) Do(f Fault, lasting time.Duration) {
 	i.Count[f.Name]++
 	i.say("%s for %v", f.Name, lasting.Round(time.Millisecond))
 	f.do(i, lasting)
 }
 
-// Any does one fault at random.
+// Any injects one randomly chosen fault.
 func (i *Injector) Any(faults []Fault) { i.Do(faults[i.r.IntN(len(faults))], i.lasting()) }
 
 // lasting returns a random duration for a fault, mostly about as long as an election.
@@ -124,7 +124,7 @@ func (i *Injector) end(d time.Duration) {
 func (i *Injector) freeze(a *faults.Agent, d time.Duration) {
 	i.say("freeze %s", a.Name)
 	if d > time.Second {
-		i.led(a) // shorter ones may pass unnoticed
+		i.led(a) // a shorter freeze may not cause an election
 	}
 	a.Freeze()
 	time.Sleep(d)

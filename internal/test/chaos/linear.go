@@ -23,7 +23,7 @@ type cell struct {
 // step is an operation, annotated with facts derived from the whole history.
 type step struct {
 	Op
-	expect int    // CAS: the value that has the index Expect
+	expect int    // for a CAS: the value that was written at index Expect
 	known  uint64 // the index of the value written, 0 when nobody ever saw it
 	hidden bool   // a conflict may be due to a write that nobody observed
 }
@@ -69,7 +69,7 @@ func apply(r cell, s step) (bool, any) {
 		case r.value == s.expect:
 			return write(r, s)
 		default:
-			return s.Outcome == Unknown, r // it was refused, and nobody was told
+			return s.Outcome == Unknown, r // the CAS failed, which fits only if the caller got no clear response
 		}
 	case Read, Linear:
 		return r.value == s.Value, r
@@ -86,8 +86,8 @@ func write(r cell, s step) (bool, any) {
 	return true, cell{s.Value, max(r.index, s.known)}
 }
 
-// indexes maps the values of one register to their indexes, and complains about
-// values with two, which were written twice, and about indexes with two values.
+// indexes maps the values of one register to their log indexes. It reports a value with two indexes, which was written twice,
+// and an index with two values.
 func indexes(ops []Op) (byValue map[int]uint64, byIndex map[uint64]int, err error) {
 	byValue = map[int]uint64{}
 	byIndex = map[uint64]int{0: 0}
@@ -148,8 +148,7 @@ type Violation struct {
 	Info porcupine.LinearizationInfo
 }
 
-// CheckLinear looks for an order of the operations of every key. undecided counts
-// the keys for which the search took too long.
+// CheckLinear checks that each key's history is linearizable. undecided counts the keys for which the search timed out.
 func CheckLinear(ops []Op) (bad []Violation, keys, undecided int) {
 	byKey := map[string][]Op{}
 	for _, o := range ops {
@@ -171,8 +170,7 @@ func CheckLinear(ops []Op) (bad []Violation, keys, undecided int) {
 	return bad, len(byKey), undecided
 }
 
-// CheckStale checks that stale reads of a server never go back while its process
-// lives.
+// CheckStale checks that a server's stale reads never go back in time, unless the server has restarted.
 func CheckStale(ops []Op) error {
 	type place struct {
 		server, key string

@@ -16,8 +16,7 @@ import (
 	"github.com/steppe-project/steppe/internal/test/faults"
 )
 
-// Keep writes what is needed to understand a violation into a new directory that
-// stays, and returns its path.
+// Keep saves the files needed to debug a violation in a new directory that outlives the test, and returns its path.
 func Keep(bad []Violation, ops []Op, faults []string) (string, error) {
 	dir, err := os.MkdirTemp("", "steppe-chaos-")
 	if err != nil {
@@ -43,7 +42,7 @@ type HashWatch struct {
 
 	mu       sync.Mutex
 	byIndex  map[uint64]string
-	compared int // readings of an index that had been read elsewhere
+	compared int // number of hashes compared with another one of the same index
 	errs     []error
 }
 
@@ -75,7 +74,7 @@ func (h *HashWatch) look(ctx context.Context, a *faults.Agent) {
 	defer cancel()
 	got, err := a.API.Cluster().StateHash(ctx)
 	if err != nil {
-		return // it is down, or far away
+		return // the server is down or too slow to reach
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -30,7 +30,7 @@ var ClientFaults = []Fault{
 	}},
 	{"kill a client agent and its drivers", func(i *Injector, d time.Duration) {
 		a := i.client()
-		drivers := a.Drivers() // first, because on a busy machine the search outlasts the node's lease
+		drivers := a.Drivers() // before the kill: on a busy machine, the node's lease could expire meanwhile
 		a.Signal(syscall.SIGKILL)
 		i.killDrivers(a, drivers)
 		time.Sleep(d / 2)
@@ -131,7 +131,7 @@ func (c *Cluster) serverID(a *faults.Agent) (string, error) {
 	return "", fmt.Errorf("%s is no server of %+v", a.Name, conf)
 }
 
-// Report tells what a soak did and saw.
+// Report summarizes the faults and results of a soak test.
 func Report(inj *Injector, ops []Op, hashes int) string {
 	var b strings.Builder
 	b.WriteString("faults:\n")

@@ -25,8 +25,8 @@ const (
 	// not widen the search forever.
 	keysAtATime = 3
 	keyLife     = 2 * time.Second
-	// callLimit bounds one request. It is shorter than a server waits for a leader:
-	// callers that give up are what makes outcomes unknown.
+	// callLimit is the timeout of one request. It is shorter than a server's wait for a leader, so that some requests time out
+	// and have unknown outcomes.
 	callLimit = 2 * time.Second
 	// maxAttempts limits the retries of a write with one idempotency token.
 	maxAttempts = 4
@@ -49,7 +49,7 @@ type Workload struct {
 	seen    map[string]uint64
 }
 
-// Begin starts the callers. End must follow.
+// Begin starts the workload's clients. The caller must call End.
 func (c *Cluster) Begin(seed uint64) *Workload {
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &Workload{
@@ -146,7 +146,7 @@ func (w *Workload) write(op *Op, r *rand.Rand) {
 		if op.Index, op.Outcome, op.Note = w.put(a, op, token); op.Outcome != Unknown {
 			break
 		}
-		time.Sleep(20 * time.Millisecond) // a dead server refuses at once
+		time.Sleep(20 * time.Millisecond) // avoid a busy loop: a dead server refuses connections at once
 	}
 	op.Return = w.history.Now()
 }
@@ -172,7 +172,7 @@ func (w *Workload) put(a *faults.Agent, op *Op, token string) (uint64, Outcome, 
 	case err == nil:
 		return 0, Unknown, "an answer without an index"
 	case op.Kind == CAS && model.CodeOf(err) == model.CodeConflict,
-		op.Kind == CAS && strings.Contains(err.Error(), "Enforcing job modify index"): // the released version sends no code
+		op.Kind == CAS && strings.Contains(err.Error(), "Enforcing job modify index"): // the released version sends no error code, so match the text
 		return 0, Conflict, ""
 	}
 	return 0, Unknown, err.Error()
@@ -204,8 +204,8 @@ func (w *Workload) read(op *Op, r *rand.Rand) {
 	}
 }
 
-// CheckKept reads every register once more: the last acknowledged write, or a
-// later one, must be there, and no value in two versions.
+// CheckKept reads every register once more. Each must hold the last acknowledged write or a later one, and no value may appear
+// in two job versions.
 func (w *Workload) CheckKept(a *faults.Agent) error {
 	newest := map[string]uint64{}
 	for _, o := range w.history.Ops() {

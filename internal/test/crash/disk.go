@@ -64,7 +64,7 @@ func (c *content) truncate(size int64) {
 type inode struct {
 	dir       bool
 	now, kept content
-	pending   []Op // since the last fsync
+	pending   []Op // changes since the last fsync
 	names     map[string]*inode
 	keptNames map[string]*inode
 }
@@ -83,7 +83,7 @@ type change struct {
 // Disk simulates a file system. It tracks every change, and can tell which of them would survive a power loss.
 type Disk struct {
 	root    *inode
-	changes [][]change // of names, oldest first; those of one call belong together
+	changes [][]change // unsynced directory changes, oldest first, grouped by system call
 }
 
 // NewDisk returns a Disk with one empty directory.
@@ -113,7 +113,7 @@ func (d *Disk) Apply(o *Op) error {
 	node := d.find(o.Path)
 	if o.Failed {
 		if o.Call == "sync" && node != nil && !node.dir {
-			node.pending = nil // Linux may drop what it could not write
+			node.pending = nil // after a failed fsync, Linux may drop the unwritten data
 		}
 		return nil
 	}
@@ -167,7 +167,7 @@ func set(names map[string]*inode, name string, node *inode) {
 	names[name] = node
 }
 
-// sync makes durable what an inode has: a file's bytes, or a directory's names.
+// sync makes a file's content or a directory's entries durable.
 func (d *Disk) sync(n *inode) {
 	if !n.dir {
 		n.kept, n.pending = n.now.clone(), nil

@@ -1,10 +1,9 @@
-// Package crash is the matrix of crashes: every system call by which a server, a
-// client or a task's shim changes its files × what can go wrong there.
+// Package crash tests crash safety. It injects every kind of fault at every system call by which a server, a client or a task's
+// shim changes its files.
 //
-// A scripted workload (Work) runs in a process of its own, whose changing system
-// calls below its data directory are handed to the test one by one (seccomp user
-// notification). Each is a fault point. The workload says what it was acknowledged;
-// those words are in the same order as the calls.
+// A scripted workload (Work) runs in its own process. The test intercepts each system call that changes a file in its data
+// directory, using seccomp user notification. Each such call is a fault point. The workload prints which writes were
+// acknowledged, and those lines are recorded in order with the calls.
 //
 //	workload ──system call──► Watch: let it pass │ kill │ half of it, then kill │ EIO │ ENOSPC
 //	    │                        │
@@ -26,8 +25,8 @@
 //     A name survives only by an fsync of its directory: the strictest reading of
 //     POSIX; the file systems in use keep more.
 //
-// Invariants that Judge checks: what was acknowledged is there exactly once, what
-// was not tried is not, or the fresh process refuses in words; and it works on.
+// Judge checks these invariants: every acknowledged write is present exactly once, no write appears that was never attempted,
+// and the restarted process keeps working. Alternatively, the process may refuse to start with a clear error message.
 //
 // Example:
 //

@@ -19,7 +19,7 @@ var calls = map[int]string{
 	unix.SYS_FSYNC: "fsync", unix.SYS_FDATASYNC: "fdatasync",
 	unix.SYS_RENAMEAT: "renameat", unix.SYS_RENAMEAT2: "renameat2",
 	unix.SYS_UNLINKAT: "unlinkat", unix.SYS_MKDIRAT: "mkdirat",
-	// Refused as if the kernel did not have them: callers fall back on writes.
+	// These calls fail as if the kernel lacked them, so callers fall back to ordinary writes.
 	unix.SYS_COPY_FILE_RANGE: "copy_file_range", unix.SYS_SENDFILE: "sendfile", unix.SYS_SPLICE: "splice",
 }
 
@@ -31,8 +31,7 @@ func nameOf(nr int) string {
 	return legacyCalls[nr]
 }
 
-// listenerFD is where a watched process finds the socket on which it hands over
-// its listener.
+// listenerFD is the descriptor of the socket over which a watched process sends its seccomp listener.
 const listenerFD = 3
 
 // submit installs a seccomp filter that lets the parent process intercept the system calls of this process and its
@@ -67,7 +66,7 @@ func submit() error {
 	return unix.Close(int(fd))
 }
 
-// receive takes over the listener of a watched process.
+// receive gets the seccomp listener from a watched process.
 func receive(socket *os.File) (int, error) {
 	oob := make([]byte, unix.CmsgSpace(4))
 	var n int
@@ -103,7 +102,7 @@ func firstOf(errs ...error) error {
 	return nil
 }
 
-// notice is struct seccomp_notif, a system call that waits.
+// notice is struct seccomp_notif: an intercepted system call that is waiting for a reply.
 type notice struct {
 	id    uint64
 	pid   uint32
@@ -139,7 +138,7 @@ func next(listener int) (n notice, ok bool, err error) {
 		switch err := ioctl(listener, unix.SECCOMP_IOCTL_NOTIF_RECV, unsafe.Pointer(&n)); err {
 		case nil:
 			return n, true, nil
-		case unix.ENOENT, unix.EINTR: // its caller died
+		case unix.ENOENT, unix.EINTR: // the process that made the system call has died
 		default:
 			return n, false, err
 		}

@@ -38,7 +38,7 @@ var (
 	serverName   = regexp.MustCompile(`\bs[123]\b`)
 )
 
-// kindOf is what kind of file path is.
+// kindOf returns the kind of file that path names.
 func kindOf(path string) string {
 	path = snapshotName.ReplaceAllString(path, "SNAPSHOT")
 	path = spoolName.ReplaceAllString(path, "restore-N")
@@ -55,14 +55,14 @@ type Cell struct {
 // Matrix holds the results of all faults of a workload, by fault point and kind.
 type Matrix struct {
 	Work  *Work
-	Cells map[string]map[Kind]*Cell // by point
+	Cells map[string]map[Kind]*Cell // by fault point
 	// Refusals counts, by error message, how often a restarted process refused to open the damaged data.
 	Refusals map[string]int
 	// Unmet counts runs that ended before their fault point.
 	Unmet int
 
 	mu     sync.Mutex
-	looked map[string]*look // by image
+	looked map[string]*look // cached results, by disk image
 	dir    string
 }
 
@@ -149,7 +149,7 @@ func (m *Matrix) Reference(ctx context.Context) (*Recording, error) {
 	return rec, err
 }
 
-// differs tells where the files below dir are not the image's.
+// differs describes how the files below dir differ from the image.
 func (img Image) differs(dir string) error {
 	left := len(img)
 	return errors.Join(filepath.WalkDir(dir, func(path string, e os.DirEntry, err error) error {
@@ -206,8 +206,7 @@ func (m *Matrix) look(ctx context.Context, dir string) ([]string, error) {
 	return Look(ctx, m.Work, dir)
 }
 
-// Inject runs the workload with a fault and judges what it left. A run without
-// that fault point counts as unmet.
+// Inject runs the workload with a fault and checks the data that it left. A run that never reaches the fault point is counted in Unmet.
 func (m *Matrix) Inject(ctx context.Context, f Fault) error {
 	dir, err := os.MkdirTemp(m.dir, "run-")
 	if err != nil {
@@ -339,7 +338,7 @@ func (m *Matrix) Failures() []string {
 	return out
 }
 
-// text is a cell of the table.
+// text formats the cell for the Markdown table.
 func (c *Cell) text() string {
 	switch {
 	case c == nil:

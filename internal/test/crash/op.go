@@ -14,8 +14,7 @@ import (
 
 // Op is one change to a file system, or a progress line that the workload printed.
 type Op struct {
-	// Call is what it does: create, mkdir, write, truncate, sync, rename, unlink,
-	// or said.
+	// Call is the kind of operation: create, mkdir, write, truncate, sync, rename, unlink, or said for a progress line.
 	Call string
 	// Path is relative to the data directory. To is the new path of a rename.
 	Path, To string
@@ -29,7 +28,7 @@ type Op struct {
 	Failed bool
 }
 
-// Point names the fault point: which kind of file, which change.
+// Point returns the name of the fault point, which consists of the kind of file and the kind of change.
 func (o *Op) Point() string { return kindOf(o.Path) + " " + o.Call }
 
 // maxData bounds what is read of a process's memory for one call.
@@ -161,7 +160,7 @@ func decodeUnlink(pid int, dir, name uint64, isDir bool, root string) (o Op, our
 	}
 	info, err := os.Lstat(path)
 	if err != nil || info.IsDir() != isDir {
-		return o, false, nil // it will fail by itself
+		return o, false, nil // the system call will fail anyway, and change nothing
 	}
 	if entries, err := os.ReadDir(path); isDir && (err != nil || len(entries) > 0) {
 		return o, false, nil
@@ -198,7 +197,7 @@ func fdLink(pid int, fd uint64) string { return fmt.Sprintf("/proc/%d/fd/%d", pi
 func fdPath(pid int, fd uint64) string {
 	path, err := os.Readlink(fdLink(pid, fd))
 	if err != nil {
-		return "" // closed, or its process died
+		return "" // the descriptor was closed, or its process died
 	}
 	return path
 }
@@ -217,7 +216,7 @@ func atPath(pid int, dir, name uint64) (string, error) {
 	return filepath.Join(base, text), err
 }
 
-// position is where a write without an offset goes.
+// position returns the file offset that a write without an explicit offset uses.
 func position(pid int, fd uint64) (int64, error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/fdinfo/%d", pid, int32(fd)))
 	if err != nil {

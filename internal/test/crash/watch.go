@@ -15,10 +15,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Kind is what goes wrong.
+// Kind is the type of an injected fault.
 type Kind string
 
-// The kinds; see the package's comment. None lets everything pass.
+// The kinds of fault; see the package comment. None injects no fault.
 const (
 	None       Kind = "none"
 	Kill       Kind = "kill"
@@ -30,7 +30,7 @@ const (
 	PowerMixed Kind = "power-mixed"
 )
 
-// Fault is one thing that goes wrong, at the change with number At.
+// Fault is a fault to inject at the file system change with number At.
 type Fault struct {
 	At   int
 	Kind Kind
@@ -47,8 +47,7 @@ type Recording struct {
 	Ops []Op
 	// Reached is the operation at which the fault was injected, or nil if the run never got there.
 	Reached *Op
-	// Exit is the workload's exit code, -1 when it was killed; Text is what it
-	// said last on its standard error.
+	// Exit is the workload's exit code, or -1 if it was killed. Text is the end of its standard error.
 	Exit int
 	Text string
 }
@@ -87,7 +86,7 @@ func (r *Recording) Points() []string {
 	return slices.Compact(out)
 }
 
-// watch is a run under way.
+// watch holds the state of a workload run in progress.
 type watch struct {
 	root     string
 	fault    Fault
@@ -111,7 +110,7 @@ func Watch(ctx context.Context, w *Work, dir string, f Fault) (*Recording, error
 	cmd, out, text := command(ctx, w, dir, "run")
 	cmd.ExtraFiles = []*os.File{theirs}
 	err = cmd.Start()
-	_ = theirs.Close() // the process has its own
+	_ = theirs.Close() // the child process has its own copy of the socket
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +120,7 @@ func Watch(ctx context.Context, w *Work, dir string, f Fault) (*Recording, error
 		err = run.serve()
 	}
 	if err != nil {
-		_ = cmd.Process.Kill() // the first error is the one that tells
+		_ = cmd.Process.Kill() // best effort: the earlier error is the one to report
 	}
 	werr := cmd.Wait()
 	if err != nil {
@@ -151,7 +150,7 @@ func (w *watch) serve() error {
 			continue
 		}
 		if err != nil {
-			// Its process may have died while it was looked at.
+			// The calling process may have died while its system call was being inspected.
 			if unix.Kill(int(n.pid), 0) == nil && alive(int(n.pid)) {
 				return err
 			}
@@ -170,10 +169,10 @@ func alive(pid int) bool {
 	return err == nil && i > 0 && i+2 < len(text) && text[i+2] != 'Z' && text[i+2] != 'X'
 }
 
-// errGone ends the watch over a process that was killed here.
+// errGone stops watching a process that the test itself has killed.
 var errGone = errors.New("killed")
 
-// judge decides about one call: it passes (0), or fails.
+// judge decides the result of one intercepted call. It returns 0 to let the call proceed, or an errno to make it fail.
 func (w *watch) judge(n notice) (syscall.Errno, error) {
 	switch nameOf(int(n.nr)) {
 	case "copy_file_range", "sendfile", "splice":
@@ -238,7 +237,7 @@ func writeAt(path string, data []byte, off int64) error {
 
 func word(b []byte) uint64 { return binary.NativeEndian.Uint64(b) }
 
-// lastLines keeps the end of what a process said.
+// lastLines returns the end of the output of a process.
 func lastLines(text string) string {
 	const room = 4000
 	return text[max(0, len(text)-room):]

@@ -25,14 +25,14 @@ type Work struct {
 	// Most, if not 0, limits slow workloads to about this many randomly chosen faults of each kind. Every fault
 	// point is still tried at least once.
 	Most int
-	// Judge compares what was acknowledged with what is there.
+	// Judge compares the acknowledged writes (said) with the data found after the fault (seen).
 	Judge func(said, seen []string) error
 }
 
 // Works are all workloads.
 var Works = []*Work{Server, Migrate, Cluster, Client, Shim}
 
-// What the process of a workload finds in its environment.
+// The environment variables that configure a workload's process.
 const (
 	envWork = "STEPPE_CRASH_WORK"
 	envDir  = "STEPPE_CRASH_DIR"
@@ -42,8 +42,7 @@ const (
 // exitRefused is the exit code of a process that ended with a clear error message instead of crashing.
 const exitRefused = 3
 
-// Main takes over the process when it is to run a workload; a test's TestMain
-// calls it.
+// Main runs a workload instead of the tests, if the process was started for that. Call it from TestMain.
 func Main() {
 	name := os.Getenv(envWork)
 	if name == "" {
@@ -86,7 +85,7 @@ func command(ctx context.Context, w *Work, dir, mode string) (cmd *exec.Cmd, out
 	// System calls must not be interrupted while they wait for the watching process.
 	cmd.Env = append(os.Environ(), envWork+"="+w.Name, envDir+"="+dir, envMode+"="+mode, "GODEBUG=asyncpreemptoff=1")
 	cmd.Stdout, cmd.Stderr = out, text
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // it hangs: where?
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // on timeout, dump the goroutines to show where it hangs
 	cmd.WaitDelay = time.Second
 	return cmd, out, text
 }
@@ -97,8 +96,8 @@ type Refusal struct{ Text string }
 // Error implements error.
 func (r *Refusal) Error() string { return r.Text }
 
-// Look opens dir with a fresh process, and returns the lines in which that reported what it found. The error is a
-// *Refusal if the process declined with a clear message. Any other error is a test failure.
+// Look opens dir with a fresh process, and returns the lines in which the process reported its findings. The error is a
+// *Refusal if the process refused to start with a clear message. Any other error is a test failure.
 func Look(ctx context.Context, w *Work, dir string) ([]string, error) {
 	cmd, out, text := command(ctx, w, dir, "look")
 	err := cmd.Run()
@@ -116,7 +115,7 @@ func Look(ctx context.Context, w *Work, dir string) ([]string, error) {
 // words matches the terms that make an error message useful to an operator. Every refusal must contain one.
 var words = regexp.MustCompile(`damaged|does not hold|no space left|disk is full|input/output error|is missing|are missing`)
 
-// clear tells whether an error's text is one for operators, not a crash's.
+// clear reports whether a text is a helpful error message for operators, and not the output of a crash.
 func clear(text string) bool {
 	return words.MatchString(text) && !strings.Contains(text, "goroutine ")
 }

@@ -134,8 +134,8 @@ func lookClient(dir string, say func(string, ...any)) error {
 	return s.close()
 }
 
-// judgeClient checks that of every allocation the newest acknowledged version is
-// there, or a later one that was tried; and both of its records.
+// judgeClient checks that each allocation is stored, with both of its records, in the newest acknowledged version or in a later
+// one that was attempted.
 func judgeClient(said, seen []string) error {
 	acked := map[string]int{}
 	tried := map[string][]int{}

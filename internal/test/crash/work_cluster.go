@@ -38,7 +38,7 @@ type cluster struct {
 	next    int
 }
 
-// addr is where server i listens, or did last; "" before it was started.
+// addr returns the current or last address of server i, or "" if it was never started.
 func (c *cluster) addr(i int) string {
 	if a := c.addrs[i].Load(); a != nil {
 		return *a
@@ -162,7 +162,7 @@ func runCluster(dir string, say func(string, ...any)) (err error) {
 	if err := c.puts(6); err != nil {
 		return err
 	}
-	c.servers[leader].archive() // the log is compacted: the one away needs the snapshot
+	c.servers[leader].archive() // compacts the log, so that the stopped server needs the snapshot
 	if err := c.start(away); err != nil {
 		return err
 	}
@@ -175,7 +175,7 @@ func runCluster(dir string, say func(string, ...any)) (err error) {
 	return c.puts(2)
 }
 
-// lookCluster starts all servers again; two must suffice if one refuses.
+// lookCluster restarts all servers. If one refuses to start, the other two must be enough.
 func lookCluster(dir string, say func(string, ...any)) (err error) {
 	c := &cluster{dir: dir, say: say, next: 1_000_000}
 	var refusals []error
@@ -208,5 +208,5 @@ func lookCluster(dir string, say func(string, ...any)) (err error) {
 		say("have %d", n)
 	}
 	say("term %d", c.servers[i].Leadership().Term)
-	return c.put(3) // on a busy machine a leader may lose its place as soon as it has it
+	return c.put(3) // retry: on a busy machine, a new leader may lose leadership at once
 }

@@ -25,11 +25,11 @@ import (
 // compaction and removal of old snapshots, a restore, and restarts.
 var Server = &Work{Name: "server", Run: runServer, Look: lookServer, Judge: judgeServer}
 
-// patience bounds each step of a workload.
+// patience is the timeout for each step of a workload.
 const patience = 20 * time.Second
 
 const (
-	// largeBytes is a body that needs many pages.
+	// largeBytes is the size of a write that spans many disk pages.
 	largeBytes = 300 << 10
 	// segmentBytes is a small segment size, so that the log starts a new file every few writes.
 	segmentBytes = 4 << 10
@@ -81,18 +81,18 @@ func (l *ledger) list() []int {
 	return append([]int{}, l.have...)
 }
 
-// server is a consensus host that runs.
+// server is a running consensus host.
 type server struct {
 	*consensus.Host
 	ledger *ledger
 	end    context.CancelFunc
 	done   chan error
-	next   int // number to write
+	next   int // the next number to write
 	mu     sync.Mutex
 	say    func(string, ...any)
 }
 
-// startServer opens the log in dir and leads.
+// startServer opens the log in dir and waits until the server is the leader.
 func startServer(dir, backend string, say func(string, ...any)) (*server, error) {
 	s := &server{ledger: &ledger{}, done: make(chan error, 1), say: say}
 	var err error
@@ -111,7 +111,7 @@ func startServer(dir, backend string, say func(string, ...any)) (*server, error)
 	return s, s.lead()
 }
 
-// lead founds the cluster if there is none and waits until s leads it.
+// lead bootstraps the cluster if necessary, and waits until s is its leader.
 func (s *server) lead() error {
 	for began := time.Now(); ; {
 		if _, err := s.Bootstrap([]consensus.Peer{{ID: "s1", Addr: "alone", Expect: 1}}); err != nil {
@@ -140,7 +140,7 @@ func (s *server) stop() error {
 	return <-s.done
 }
 
-// put writes numbers, at the same time.
+// put writes several numbers concurrently.
 func (s *server) put(count, size int) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
@@ -178,7 +178,7 @@ func (s *server) archive() *bytes.Buffer {
 	return &b
 }
 
-// openServer opens a data directory and starts the server in it; raft is its log's.
+// openServer opens a data directory and starts the server in it. raft is the directory of the server's log.
 func openServer(dir string, say func(string, ...any)) (d *datadir.Dir, raft string, s *server, err error) {
 	if d, err = datadir.Open(dir); err != nil {
 		return nil, "", nil, err
@@ -202,7 +202,7 @@ func runServer(dir string, say func(string, ...any)) error {
 	saved := s.archive()
 	s.put(8, 200)
 	s.put(1, largeBytes)
-	for range 2 { // the first is reaped, the log is compacted
+	for range 2 { // so that the first snapshot is deleted and the log is compacted
 		s.put(2, 200)
 		s.archive()
 	}
@@ -291,7 +291,7 @@ type remembered struct {
 	id     string
 	term   int
 	pasts  []past
-	before past // of the archive
+	before past // the history contained in the snapshot archive
 }
 
 func remember(said []string) *remembered {
@@ -327,8 +327,8 @@ func remember(said []string) *remembered {
 	return r
 }
 
-// judgeServer checks that everything acknowledged is there once, that terms and
-// identity did not go back, and that the server works on.
+// judgeServer checks that every acknowledged write is present exactly once, that the Raft term did not decrease, that the
+// server's ID is unchanged, and that the server still works.
 func judgeServer(said, seen []string) error {
 	want, got := remember(said), remember(seen)
 	var have []int

@@ -190,7 +190,7 @@ func (p *plugin) ControllerUnpublishVolume(ctx context.Context, r *csi.Controlle
 	if v == nil {
 		return &csi.ControllerUnpublishVolumeResponse{}, nil
 	}
-	// Without a node, the call is for all.
+	// A request without a node ID applies to all nodes.
 	affected := func(m *mount) bool { return r.NodeId == "" || m.Node == r.NodeId }
 	live := s.liveMounts(v)
 	if i := slices.IndexFunc(live, affected); i >= 0 {
@@ -230,7 +230,7 @@ func (*plugin) ControllerExpandVolume(ctx context.Context, r *csi.ControllerExpa
 	return &csi.ControllerExpandVolumeResponse{CapacityBytes: v.Capacity, NodeExpansionRequired: true}, nil
 }
 
-// page returns the ids from the one that token names, and the token of the next page.
+// page returns one page of ids, starting at token, and the token of the next page.
 func page(ids []string, token string, size int32) (found []string, next string, err error) {
 	const prefix = "from:"
 	first, ok := strings.CutPrefix(token, prefix)

@@ -110,7 +110,7 @@ func (p *plugin) checkSecrets(req any) error {
 	return nil
 }
 
-// record appends a line to a file of the shared directory. A plugin that cannot do so would let tests pass wrongly.
+// record appends a line to a file in the shared directory. Errors must not be ignored, because a missing line could let a test pass wrongly.
 func (p *plugin) record(file, format string, args ...any) {
 	f, err := os.OpenFile(filepath.Join(p.root, file), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
 	if err != nil {

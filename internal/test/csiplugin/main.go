@@ -13,7 +13,7 @@
 //	-attach=false      has no ControllerPublishVolume
 //	-stage=false       has no NodeStageVolume
 //
-// A volume's parameters become its context, which later calls must bring. Tests read these files of the directory:
+// A volume's parameters become its volume context, which later calls must pass back. Tests read these files in the directory:
 //
 //	violations         one line for each; a test fails unless it is missing
 //	calls              one line for each call about a volume: time, node, call, volume, status code
@@ -97,7 +97,7 @@ func (p *plugin) serve(endpoint string) error {
 	if p.mode != "controller" {
 		csi.RegisterNodeServer(server, p)
 	}
-	_ = os.Remove(socket) // a process that was killed has left it
+	_ = os.Remove(socket) // a killed process may have left the socket behind
 	listener, err := net.Listen("unix", socket)
 	if err != nil {
 		return err

@@ -68,7 +68,7 @@ func publishDevice(s *state, v *volume, m *mount) error {
 	if isMounted(m.Path) {
 		return nil
 	}
-	releaseDevice(s, v, m) // that of an attempt that has failed
+	releaseDevice(s, v, m) // a failed attempt may have left a loop device
 	image, err := openImage(s, v)
 	if err != nil {
 		return err
@@ -98,7 +98,7 @@ func publishDevice(s *state, v *volume, m *mount) error {
 	return bind(m.Device, m.Path, false)
 }
 
-// releaseDevice frees the loop device of a mount, if that still has the volume's image.
+// releaseDevice frees a mount's loop device, if the device is still backed by the volume's image.
 func releaseDevice(s *state, v *volume, m *mount) {
 	var image unix.Stat_t
 	if m.Device == "" || unix.Stat(filepath.Join(s.volumeDir(v.ID), "image"), &image) != nil {

@@ -19,7 +19,7 @@ import (
 
 type accessMode = csi.VolumeCapability_AccessMode_Mode
 
-// state is the storage system's memory, which all processes of the plugin share.
+// state is the simulated storage system's data, which all processes of the plugin share.
 type state struct {
 	Volumes   map[string]*volume
 	Snapshots map[string]*snapshot
@@ -80,7 +80,7 @@ func (p *plugin) lock(ctx context.Context) (*state, error) {
 		return nil, err
 	}
 	s := &state{Volumes: map[string]*volume{}, Snapshots: map[string]*snapshot{}, Nodes: map[string]*node{}, root: p.root, locked: f}
-	// The caller may have died while the call was waiting, and its successor may have gone on.
+	// Check ctx after getting the lock: the caller may have died meanwhile, and its replacement may have made newer calls.
 	if err := errors.Join(unix.Flock(int(f.Fd()), unix.LOCK_EX), ctx.Err()); err != nil {
 		s.unlock()
 		return nil, err
@@ -170,7 +170,7 @@ func onlyReads(m accessMode) bool {
 	return m == csi.VolumeCapability_AccessMode_MULTI_NODE_READER_ONLY || m == csi.VolumeCapability_AccessMode_SINGLE_NODE_READER_ONLY
 }
 
-// complete reports whether there are capabilities, and each has its type and mode.
+// complete reports whether there is at least one capability, and each has an access type and an access mode.
 func complete(all ...*csi.VolumeCapability) bool {
 	return len(all) > 0 && !slices.ContainsFunc(all, func(c *csi.VolumeCapability) bool {
 		return c.GetAccessType() == nil || c.GetAccessMode().GetMode() == csi.VolumeCapability_AccessMode_UNKNOWN

@@ -21,7 +21,7 @@
 // and the conditions [container] (the exec driver works here), [cgroup1], [exists:PATH], and
 // [keepsmemory] (the kernel keeps memory for tasks that have memory_max).
 //
-// As root, each script runs in a network namespace of its own. An agent's ports are chosen when it is first started and are $PORT_HTTP,
-// $PORT_RPC, $PORT_SERF of the last one; nobody listens on $PORT_FREE. Nothing sleeps; what has to happen is
-// waited for, generously.
+// As root, each script runs in its own network namespace. An agent's ports are chosen when it first starts. $PORT_HTTP,
+// $PORT_RPC and $PORT_SERF are those of the latest agent, and $PORT_FREE is an unused port. Scripts do not sleep: they wait for
+// conditions, with generous timeouts.
 package e2e

@@ -20,7 +20,7 @@ import (
 // Patience is a generous timeout for things that take milliseconds on an idle machine.
 const Patience = 30 * time.Second
 
-// stacksBytes bounds what is shown of the goroutines of an agent that hangs.
+// stacksBytes limits the size of the goroutine dump shown for a hung agent.
 const stacksBytes = 512 << 10
 
 // Agent is one agent of a site, running or not.
@@ -40,13 +40,13 @@ type Agent struct {
 	// read.
 	Faults []string
 
-	boot   int // how often its machine has booted anew, see PowerFails
+	boot   int // number of simulated reboots; see PowerFails
 	secure bool
 	site   *Site
 	bin    string // the site's own link to the binary
 	conf   string
 	cmd    *exec.Cmd
-	done   chan error // gets the process' end once
+	done   chan error // receives the process's exit result once
 }
 
 // Agent adds an agent with a configuration in HCL; name, address, data directory
@@ -174,7 +174,7 @@ func (a *Agent) command(inside bool, args ...string) *exec.Cmd {
 	if inside && a.boot > 0 {
 		run = append([]string{"unshare", "--mount", "sh", "-ec", `mount --bind "$0" /proc/sys/kernel/random/boot_id; exec "$@"`, a.bootPath()}, run...)
 	}
-	// Not ip netns exec, which hides the control groups.
+	// Use nsenter, because ip netns exec hides the control groups.
 	return exec.Command("nsenter", append([]string{"--net=/run/netns/" + space}, run...)...)
 }
 
@@ -203,8 +203,7 @@ func (a *Agent) Start(args ...string) {
 	go func() { done <- cmd.Wait() }()
 }
 
-// Fails starts the agent, which must end by itself with an error, and returns
-// what it said.
+// Fails starts the agent, expects it to exit with an error, and returns its output.
 func (a *Agent) Fails(args ...string) string {
 	a.site.t.Helper()
 	if err := os.Remove(a.logPath()); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -223,10 +222,10 @@ func (a *Agent) Fails(args ...string) string {
 	return a.Log(4000)
 }
 
-// PID is the agent's process.
+// PID returns the agent's process ID.
 func (a *Agent) PID() int { return a.cmd.Process.Pid }
 
-// Signal signals the agent and waits for its end.
+// Signal sends a signal to the agent and waits for it to exit.
 func (a *Agent) Signal(sig syscall.Signal) {
 	a.site.t.Helper()
 	if err := a.cmd.Process.Signal(sig); err != nil {
@@ -279,7 +278,7 @@ func (a *Agent) logPath() string { return filepath.Join(a.site.dir, a.Name, "age
 // Log is the end of the agent's log, at most max bytes.
 func (a *Agent) Log(max int) string {
 	b, err := os.ReadFile(a.logPath())
-	if errors.Is(err, os.ErrNotExist) { // init or join has started it
+	if errors.Is(err, os.ErrNotExist) { // the agent was started by the init or join command
 		b, err = os.ReadFile(filepath.Join(a.DataDir, "agent.log"))
 	}
 	if err != nil {
@@ -326,7 +325,7 @@ func (a *Agent) Nodes(n int) error {
 	return nil
 }
 
-// Leader is the name of the agent that leads as a sees it.
+// Leader returns the name of the leader, as reported by this agent.
 func (a *Agent) Leader() (*Agent, error) {
 	addr, err := a.API.Cluster().Leader(short())
 	if err != nil {

@@ -47,7 +47,7 @@ func Main(m *testing.M) int {
 	return m.Run()
 }
 
-// outsideVar names the machine's network namespace to a test process that has left it.
+// outsideVar is the environment variable that tells an isolated test process where the host's network namespace is.
 const outsideVar = "STEPPE_FAULTS_OUTSIDE"
 
 // apart runs this test binary again in a new network namespace.
@@ -81,8 +81,7 @@ func provide(ready string) error {
 	return buildAt(Root, Binary)
 }
 
-// buildAt builds the program of the source tree at root, static as it is released: the
-// demo puts it into an image.
+// buildAt builds the binary from the source tree at root. It links statically, like a release, because the demo puts the binary into an image.
 func buildAt(root, out string, flags ...string) error {
 	build := exec.Command("go", "build", "-buildvcs=false", "-tags=seccomp,netgo,osusergo,runc_nocriu,steppe_faults",
 		`-ldflags=-s -w -linkmode external -extldflags "-static"`, "-o", out)
@@ -106,9 +105,8 @@ func PreviousCommit() string {
 	return cmp.Or(os.Getenv("STEPPE_PREVIOUS"), FirstRelease)
 }
 
-// Previous builds the program of PreviousCommit.
-// It skips the test where the history is not to be had, as in a shallow clone or a source
-// archive.
+// Previous builds the binary of PreviousCommit. It skips the test if the Git history is unavailable, as in a shallow clone or a
+// source archive.
 func Previous(t testing.TB) string {
 	t.Helper()
 	commit := PreviousCommit()
@@ -118,7 +116,7 @@ func Previous(t testing.TB) string {
 	if err != nil {
 		t.Skipf("commit %s is not in this clone: %v", commit, err)
 	}
-	// Go's build cache knows a package by its directory, so that stays the same.
+	// Always build in the same directory, because Go's build cache is keyed by path.
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		cache = scratch
@@ -128,7 +126,7 @@ func Previous(t testing.TB) string {
 	if text, err := exec.Command("sh", "-c", script, "sh", commit, tree, Root).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, text)
 	}
-	// Optimizing the generated codecs is most of a build's time.
+	// Turn optimization off, because optimizing the generated codecs takes most of the build time.
 	out := filepath.Join(scratch, "previous")
 	if err := buildAt(tree, out, "-gcflags=./...=-N -l -dwarf=false"); err != nil {
 		t.Fatal(err)
@@ -137,7 +135,7 @@ func Previous(t testing.TB) string {
 	return out
 }
 
-// Use puts another binary in the agent's place; its next start runs that.
+// Use replaces the agent's binary, from its next start on.
 func (a *Agent) Use(binary string) {
 	a.site.t.Helper()
 	err := os.Remove(a.bin)

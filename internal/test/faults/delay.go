@@ -57,7 +57,7 @@ func (s *Site) Delay(a *Agent, by, jitter time.Duration) (undo func()) {
 		s.t.Helper()
 		s.all([][]string{{"-n", hub, "link", "set", "v" + a.Name, "master", "br0"}})
 		close(stop)
-		err := errors.Join(taps[0].Close(), taps[1].Close()) // the interfaces go with them
+		err := errors.Join(taps[0].Close(), taps[1].Close()) // closing the tap files also removes their interfaces
 		wg.Wait()
 		if err != nil {
 			s.t.Error(err)
@@ -66,7 +66,7 @@ func (s *Site) Delay(a *Agent, by, jitter time.Duration) (undo func()) {
 	}
 }
 
-// all runs iproute2 for each, and fails the test when one fails.
+// all runs several ip commands, and fails the test if one of them fails.
 func (s *Site) all(commands [][]string) {
 	s.t.Helper()
 	for _, args := range commands {
@@ -76,13 +76,13 @@ func (s *Site) all(commands [][]string) {
 	}
 }
 
-// frame is one on its way.
+// frame is an Ethernet frame that is being delayed.
 type frame struct {
 	due  time.Time
 	data []byte
 }
 
-// relay carries frames from one tap to another, each after its time, until stop.
+// relay copies frames from one tap to another, delaying each, until it is stopped.
 func relay(t testing.TB, from io.Reader, to io.Writer, by, jitter time.Duration, stop <-chan struct{}) {
 	way := make(chan frame, onTheWay)
 	var wg sync.WaitGroup
@@ -92,7 +92,7 @@ func relay(t testing.TB, from io.Reader, to io.Writer, by, jitter time.Duration,
 		for f := range way {
 			time.Sleep(time.Until(f.due))
 			if _, err := to.Write(f.data); err != nil && !stopped(stop) {
-				t.Logf("a frame is lost: %v", err) // as when the other end is down
+				t.Logf("a frame is lost: %v", err) // for example because the other interface is down
 			}
 		}
 	})
@@ -111,7 +111,7 @@ func relay(t testing.TB, from io.Reader, to io.Writer, by, jitter time.Duration,
 		}
 		select {
 		case way <- f:
-		default: // lost
+		default: // the queue is full, so drop the frame
 		}
 	}
 }

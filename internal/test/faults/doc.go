@@ -1,10 +1,8 @@
-// Package faults runs real agents as real processes and does to them what
-// happens to machines: kill -9, cut cables, full disks, broken input.
+// Package faults runs real agent processes and injects machine faults: kill -9, network partitions, full disks and malformed input.
 //
-// Contract: a Site holds the agents of one test. Its agents stand on loopback
-// addresses of their own, or, when root, each in a network namespace of its own
-// behind a bridge in a further one, so that nothing of the machine's network is
-// touched and sites never meet. All waiting is polling with a generous deadline.
+// Contract: a Site holds the agents of one test. Each agent gets its own loopback address or, as root, its own network
+// namespace, connected to a bridge in a further namespace. So tests do not touch the machine's network, and sites are isolated
+// from each other. All waiting is polling with a generous deadline.
 //
 // Invariants:
 //   - whatever a test does, at its end no process, mount, namespace, control

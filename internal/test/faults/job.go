@@ -66,8 +66,7 @@ func (a *Agent) Allocs(job string) ([]*model.AllocListStub, error) {
 	return out, err
 }
 
-// Running counts a job's running allocations by node, if there are count of
-// them in all.
+// Running returns the number of a job's running allocations on each node. It fails unless their total is count.
 func (a *Agent) Running(job string, count int) (map[string]int, error) {
 	allocs, err := a.Allocs(job)
 	if err != nil {
@@ -87,9 +86,8 @@ func (a *Agent) Running(job string, count int) (map[string]int, error) {
 	return nodes, nil
 }
 
-// AwaitRunning waits until count allocations of a job run, each with a process
-// that Tasks finds: a task counts as running before it has replaced its shim.
-// It returns how many run on which node.
+// AwaitRunning waits until count allocations of a job are running, and returns how many run on each node. It also waits until
+// Tasks finds their processes, because a task is reported as running before its program has been exec'd.
 func (a *Agent) AwaitRunning(job string, count int) (nodes map[string]int) {
 	a.site.t.Helper()
 	a.site.Await(fmt.Sprintf("job %s runs", job), Patience, func() (err error) {

@@ -25,7 +25,7 @@ func (s *Site) Lose(a *Agent, percent int, from ...*Agent) {
 	s.rules(a, from, fmt.Sprintf("numgen random mod 100 < %d drop", percent))
 }
 
-// Clear ends what Drop and Lose began at an agent's machine.
+// Clear removes the rules that Drop and Lose installed on an agent's machine.
 func (s *Site) Clear(a *Agent) {
 	s.t.Helper()
 	if err := s.nft(a, "add table "+table+"\ndelete table "+table+"\n"); err != nil {
@@ -91,5 +91,5 @@ func (a *Agent) SetClock(offset time.Duration) {
 	}
 }
 
-// Tag is the site's name, which no other has.
+// Tag returns the site's unique name.
 func (s *Site) Tag() string { return s.tag }

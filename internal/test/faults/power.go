@@ -38,7 +38,7 @@ func (a *Agent) PowerOff() {
 		pids := a.machinePIDs()
 		for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
 			for _, pid := range pids {
-				_ = syscall.Kill(pid, signal) // it may have ended; the next round tells
+				_ = syscall.Kill(pid, signal) // it may have exited; the next iteration checks
 			}
 		}
 		if len(pids) > 0 {
@@ -49,7 +49,7 @@ func (a *Agent) PowerOff() {
 	a.reap()
 	for _, path := range slices.Backward(s.Mounts()) {
 		if strings.HasPrefix(path, a.DataDir+"/") {
-			_ = syscall.Unmount(path, syscall.MNT_DETACH) // it may have gone with another one
+			_ = syscall.Unmount(path, syscall.MNT_DETACH) // it may already have been unmounted along with another mount
 		}
 	}
 	a.newBoot()
@@ -88,5 +88,5 @@ func (a *Agent) newBoot() {
 	}
 }
 
-// bootPath is the file that takes the place of the kernel's.
+// bootPath returns the file that stands in for the kernel's boot_id.
 func (a *Agent) bootPath() string { return filepath.Join(a.site.dir, a.Name, "boot_id") }

@@ -71,7 +71,7 @@ func alive(dir string) bool {
 	return !strings.HasPrefix(rest, "Z") && !strings.HasPrefix(rest, "X")
 }
 
-// role tells what a process of the binary is by its arguments.
+// role determines from its arguments what kind of Steppe process a process is.
 func role(dir string) (kind, driver string) {
 	b, err := os.ReadFile(filepath.Join(dir, "cmdline"))
 	if err != nil {
@@ -99,9 +99,8 @@ func role(dir string) (kind, driver string) {
 	return "shim", ""
 }
 
-// environment reads a process's environment, nil if it is gone. In the middle of
-// an exec the kernel shows an empty one, for milliseconds; kernel threads, which
-// have none, have no executable either.
+// environment reads a process's environment, or returns nil if the process is gone. During an exec, the environment appears
+// empty for a few milliseconds. Kernel threads always have an empty environment, and are recognized by having no executable.
 func environment(dir string) []byte {
 	for range 50 {
 		env, err := os.ReadFile(filepath.Join(dir, "environ"))

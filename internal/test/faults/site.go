@@ -36,7 +36,7 @@ const (
 type Site struct {
 	t      testing.TB
 	kind   Kind
-	tag    string // part of every name
+	tag    string // unique name, used in the names of all the site's resources
 	dir    string
 	key    string // the region's encryption key
 	second byte   // the second byte of the loopback addresses
@@ -44,7 +44,7 @@ type Site struct {
 	agents []*Agent
 }
 
-// sites counts sites of this process, for addresses.
+// sites counts the sites of this process, so that each gets different addresses.
 var sites atomic.Uint32
 
 // NewSite returns a site without agents, which is removed when the test ends.
@@ -141,7 +141,7 @@ func (s *Site) makeHub() {
 	}
 }
 
-// plug makes a namespace with a link to the hub, whose end there gets some settings.
+// plug creates a network namespace, links it to the hub, and applies the given settings to the hub's end of the link.
 func (s *Site) plug(name, addr, gateway string, settings ...string) {
 	s.t.Helper()
 	hub, own := s.space("hub"), s.space(name)
@@ -173,7 +173,7 @@ func (s *Site) cable(a *Agent, state string) {
 	}
 }
 
-// dial opens connections from where the test stands: the hub, or this machine.
+// dial opens a connection from the hub's namespace if the site has one, and otherwise from this machine.
 func (s *Site) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	d := net.Dialer{Timeout: 5 * time.Second}
 	if s.kind == Loopback {
@@ -182,8 +182,7 @@ func (s *Site) dial(ctx context.Context, network, address string) (net.Conn, err
 	return inSpace("/run/netns/"+s.space("hub"), func() (net.Conn, error) { return d.DialContext(ctx, network, address) })
 }
 
-// inSpace calls open on a thread that is in another network namespace: a socket
-// stays in the one it was made in.
+// inSpace calls open on a thread in another network namespace. A socket stays in the namespace in which it was created.
 func inSpace[T any](path string, open func() (T, error)) (c T, err error) {
 	there, err := os.Open(path)
 	if err != nil {
@@ -210,7 +209,7 @@ func inSpace[T any](path string, open func() (T, error)) (c T, err error) {
 	return c, err
 }
 
-// close ends and removes everything, and complains about what it could not.
+// close stops and removes everything that belongs to the site, and reports what it could not clean up.
 func (s *Site) close() {
 	if s.t.Failed() {
 		s.t.Log(s.logs())

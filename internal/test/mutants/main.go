@@ -1,8 +1,8 @@
-// Command mutants plants known faults in the code, one at a time, and sees that a
-// test or the simulator finds each: a check that finds nothing checks nothing.
+// Command mutants does mutation testing. It plants known bugs in the code, one at a time, and checks that a test or the
+// simulator catches each.
 //
-// Contract: the source is not touched (the compiler is given an overlay); a mutant
-// whose text no longer stands in its file is an error, not a success.
+// Contract: the source is not modified, because the compiler is given an overlay. It is an error if the text that a mutant
+// replaces is no longer in its file.
 //
 // Example:
 //
@@ -66,8 +66,7 @@ func (m mutant) text(root string) (string, error) {
 	return strings.Replace(string(b), m.old, m.with, 1), nil
 }
 
-// run tells whether the tests fail with the fault in place; one that does not
-// compile is an error.
+// run reports whether the tests fail with the mutant applied. A mutant that does not compile is an error.
 func (m mutant) run() (found bool, err error) {
 	text, err := m.text(".")
 	if err != nil {

@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	// joinPause is between two attempts to join.
+	// joinPause is the delay between two attempts to join the cluster's network.
 	joinPause = 10 * time.Millisecond
 	tunnelMTU = 1420
 )
 
-// Seen is what a node has got of the catalogue.
+// Seen summarizes the catalogue updates that a node has received.
 type Seen struct {
 	// Peers counts the nodes in the cluster's network, as long as none changes or leaves.
 	Peers int
@@ -43,7 +43,7 @@ type peer struct {
 	advanced chan struct{}
 }
 
-// newPeer also adds to the node's description what a real agent says of its abilities.
+// newPeer creates a peer, and adds the attributes to the node by which a real agent announces its capabilities.
 func newPeer(n *model.Node, i int) *peer {
 	n.Attributes[model.AttrServices] = "1"
 	n.Attributes[model.AttrLevel] = strconv.Itoa(int(feature.Newest))
@@ -54,7 +54,7 @@ func newPeer(n *model.Node, i int) *peer {
 	return &peer{row: row, advanced: make(chan struct{})}
 }
 
-// join asks for a block until that succeeds.
+// join requests an address block, and retries until it gets one.
 func (n *Node) join(ctx context.Context) {
 	r := &msg.MeshJoinRequest{NodeProof: msg.NodeProof{NodeID: n.desc.ID, SecretID: n.desc.SecretID}, Peer: n.peer.row, Blocks: 1}
 	for wake.Sleep(ctx, joinPause) {
@@ -68,7 +68,7 @@ func (n *Node) join(ctx context.Context) {
 
 // Apply implements session.Catalog.
 func (p *peer) Apply(u *msg.CatalogUpdate) {
-	encoded, _ := u.MarshalMsg(nil) // it has just been decoded
+	encoded, _ := u.MarshalMsg(nil) // cannot fail: the update has just been decoded
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if u.Full {
@@ -102,7 +102,7 @@ func (p *peer) nextAddress() string {
 	return p.last.String()
 }
 
-// Seen needs Config.Network.
+// Seen returns what the node has received of the catalogue. It requires Config.Network.
 func (n *Node) Seen() Seen {
 	n.peer.mu.Lock()
 	defer n.peer.mu.Unlock()

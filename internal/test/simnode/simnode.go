@@ -1,5 +1,5 @@
-// Package simnode simulates the nodes of real servers, for benchmarks. Each is production's session on a connection
-// of its own, and its tasks run as soon as they are assigned. They are no members of gossip.
+// Package simnode simulates nodes that connect to real servers, for benchmarks. Each node runs the production session code on
+// its own connection, and reports tasks as running as soon as they are assigned. The nodes do not take part in gossip.
 //
 // Example:
 //
@@ -34,7 +34,7 @@ const TaskName = "t"
 
 // Config describes a Fleet.
 type Config struct {
-	// Servers are RPC addresses, and Key is the region's.
+	// Servers are the servers' RPC addresses, and Key is the region's encryption key.
 	Servers []string
 	Key     []byte
 	Nodes   int
@@ -98,12 +98,12 @@ func (r reach) Addrs() []string { return r.addrs }
 // At implements session.Servers.
 func (r reach) At(addr string) rpc.Caller { return paced{r.pool.At(addr), r.gate} }
 
-// New makes nodes, and starts none.
+// New creates the nodes without starting them.
 func New(c Config) (*Fleet, error) {
 	f := &Fleet{}
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	log := c.Logger
-	// One certificate for all: a real node makes its own once, not per connection.
+	// All nodes share one certificate. That is realistic enough, because a real node creates its certificate only once, not per connection.
 	security, err := port.FromKey(c.Key, uuid.NewString(), model.DefaultRegion)
 	if err != nil {
 		return nil, err
@@ -149,7 +149,7 @@ func describe(i int) *model.Node {
 // Start opens the sessions of some nodes at once.
 func (f *Fleet) Start(nodes ...*Node) {
 	for _, n := range nodes {
-		f.wg.Go(func() { _ = n.session.Run(f.ctx) }) // it ends with ctx only
+		f.wg.Go(func() { _ = n.session.Run(f.ctx) }) // Run returns only when ctx is canceled
 		if n.peer != nil {
 			f.wg.Go(func() { n.join(f.ctx) })
 		}
@@ -165,7 +165,7 @@ func (f *Fleet) Stop() {
 	}
 }
 
-// apply runs what is assigned.
+// apply simulates running the allocations assigned to the node.
 func (n *Node) apply(_ context.Context, a *msg.NodeAssign) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()

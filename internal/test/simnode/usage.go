@@ -9,7 +9,7 @@ import (
 	"github.com/steppe-project/steppe/model/usage"
 )
 
-// ReportUsage has some nodes send made-up figures of themselves and their tasks, as often as real ones do.
+// ReportUsage makes some nodes send fake resource usage for themselves and their tasks, as often as real nodes do.
 func (f *Fleet) ReportUsage(taskMB float32, nodes ...*Node) {
 	for _, n := range nodes {
 		f.wg.Go(func() { n.reportUsage(f.ctx, taskMB) })

@@ -63,7 +63,7 @@ func Disk(t testing.TB, size string) string {
 	return dir
 }
 
-// Age lets so much time pass that what has been written can no longer change within the same tick of the clock.
+// Age sleeps until the file system clock has ticked, so that a later write changes a file's timestamps.
 func Age() { time.Sleep(30 * time.Millisecond) }
 
 // Describe returns a line for each file, with all that a copy must keep.
@@ -112,7 +112,7 @@ func Equal(t testing.TB, dir, want string) {
 	}
 }
 
-// names are few, so that they change their type, and sort differently by path and by name.
+// names is a short list, so that the same name is reused for different file types. The names sort differently as paths than as single names.
 var names = []string{"a", "a.b", "a-", "b", "\xff\n", "c c"}
 
 // Values of extended attributes that the kernel interprets: an ACL with user 1234, and CAP_NET_RAW.

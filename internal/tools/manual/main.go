@@ -1,7 +1,5 @@
-// Manual writes the reference pages that are facts of the code: a page for each
-// noun of the command line, and the table of the HTTP routes. It also writes
-// the site's sidebar from the overview. A test checks that what is in the
-// repository is what the code says.
+// Manual generates the reference pages from the code: a page for each top-level command, and the table of HTTP routes. It also
+// generates the site's sidebar from the overview. A test checks that the committed pages are up to date.
 //
 //	go generate ./internal/tools/manual
 package main

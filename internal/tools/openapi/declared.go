@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// declaration has what a handler's source does not show. Types are written as in package httpapi.
+// declaration holds the facts about an operation that cannot be inferred from its handler's source. Types are written as in package httpapi.
 type declaration struct {
 	// inner names the function that does the work, if the route has a wrapper around it.
 	inner        string
@@ -20,7 +20,7 @@ type declaration struct {
 }
 
 const (
-	// These are the answer of a route that has none, and of one that is not one JSON value.
+	// none marks a route without a response body, and stream a route whose response is not a single JSON value.
 	none   = "none"
 	stream = "stream"
 
@@ -29,8 +29,8 @@ const (
 	archive     = "application/octet-stream"
 )
 
-// declarations are by method and path. An operation that needs one and has none is an error, and a test compares real
-// answers with the result.
+// declarations is keyed by method and path. A missing declaration is an error if the operation needs one. A test compares real
+// responses with the generated description.
 func declarations() map[string]declaration {
 	all := map[string]declaration{
 		"GET /v1/allocation/{id}":       {answer: publicAlloc},
@@ -113,7 +113,7 @@ func declareResources(all map[string]declaration) {
 	}
 }
 
-// paged are the lists that take a prefix and a filter, and come in pages.
+// paged holds the list endpoints that support a prefix, a filter and pagination.
 var paged = strings.Fields(`/v1/jobs /v1/jobs/statuses /v1/allocations /v1/evaluations /v1/deployments /v1/nodes /v1/node/pools /v1/namespaces /v1/quotas
 	/v1/network/policies /v1/vars /v1/volumes /v1/plugins /v1/scaling/policies /v1/acl/policies /v1/acl/roles /v1/acl/tokens
 	/v1/acl/auth-methods /v1/acl/binding-rules`)
@@ -155,7 +155,7 @@ func (s *source) eval(expression string) (types.Type, error) {
 	scope := types.NewPackage("declared", "declared")
 	for _, level := range append([]*types.Package{s.Types}, s.Types.Imports()...) {
 		for _, p := range level.Imports() {
-			scope.Scope().Insert(types.NewPkgName(token.NoPos, scope, p.Name(), p)) // the first of a name stays
+			scope.Scope().Insert(types.NewPkgName(token.NoPos, scope, p.Name(), p)) // if two packages have the same name, the first wins
 		}
 	}
 	result, err := types.Eval(s.Fset, scope, token.NoPos, expression)

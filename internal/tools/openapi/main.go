@@ -133,7 +133,7 @@ func pathParameters(matches [][]string) []object {
 	return out
 }
 
-// operationID is such as getJobByIdSummary.
+// operationID returns an operation's ID, such as getJobByIdSummary.
 func operationID(method, path string) string {
 	id := strings.ToLower(method)
 	for _, w := range word.FindAllString(strings.TrimPrefix(path, "/v1"), -1) {
@@ -145,7 +145,7 @@ func operationID(method, path string) string {
 	return id
 }
 
-// description is the work on one file.
+// description holds the state of generating one OpenAPI file.
 type description struct {
 	*source
 	schemas *schemas
@@ -208,7 +208,7 @@ var shared = [][3]string{
 	{"reverse", "boolean", "List in the opposite order."},
 }
 
-// How many of shared apply to all routes, and to all reads. The rest applies to lists that come in pages.
+// These say how many entries of shared apply to all routes, and how many to all reads. The remaining entries apply only to paginated lists.
 const (
 	sharedByAll   = 2
 	sharedByReads = 5

@@ -22,7 +22,7 @@ var ownEncodings = map[string]object{
 	"usage.Values":  {"type": "array", "items": object{"type": []string{"number", "null"}}},
 }
 
-// shortName is such as model.Job.
+// shortName returns a type's name with its package, such as model.Job.
 func shortName(t types.Type) string {
 	return types.TypeString(t, (*types.Package).Name)
 }
@@ -52,7 +52,7 @@ func (s *schemas) anyOf(list []types.Type, nullable bool) object {
 	return object{"anyOf": all}
 }
 
-// member returns the schema of a field, which is null if it is nil.
+// member returns the schema of a field, which allows null if the field can be nil.
 func (s *schemas) member(t types.Type) object {
 	schema := s.of(t)
 	switch t.Underlying().(type) {
@@ -113,13 +113,13 @@ func (s *schemas) ofNamed(t *types.Named) object {
 	}
 	name = strings.TrimPrefix(name, "model.")
 	if s.named[name] == nil {
-		s.named[name] = object{} // it may refer to itself
+		s.named[name] = object{} // placeholder, in case the type is recursive
 		s.named[name] = s.of(t.Underlying())
 	}
 	return ref("schemas", name)
 }
 
-// addFields adds the fields of a struct. Its own hide those of the structs that it embeds.
+// addFields adds the fields of a struct. Direct fields shadow those of embedded structs.
 func (s *schemas) addFields(properties object, t *types.Struct) {
 	own := object{}
 	for i := range t.NumFields() {

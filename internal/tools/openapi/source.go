@@ -29,16 +29,16 @@ type source struct {
 
 // handler is what the source of a handler says about its requests and answers.
 type handler struct {
-	parameters map[string]string // of the query, with their JSON types
+	parameters map[string]string // query parameters, with their JSON types
 	body       types.Type
 	rawBody    string // the media type of a body that is not JSON
 	answers    []types.Type
 	nullable   bool // the answer may be null
-	blocks     bool // it sets the headers of a read
+	blocks     bool // the handler sets the response headers of a blocking query
 	paged      bool
 	websocket  bool
-	writes     bool // it writes the answer itself
-	succeeds   bool // it does not only refuse
+	writes     bool // the handler writes the response itself
+	succeeds   bool // the handler can return something other than an error
 	// unclearBody and unclearAnswer are set if the source does not show their types.
 	unclearBody, unclearAnswer bool
 }
@@ -188,7 +188,7 @@ func (s *source) readAnswer(h *handler, e ast.Expr) {
 	if call, ok := e.(*ast.CallExpr); ok {
 		name, body := s.callee(call)
 		if name == "emptyList" || strings.HasPrefix(types.ExprString(call), "missing(") {
-			return // these stand in for servers that lack the feature
+			return // skip the placeholder responses for servers that lack the feature
 		}
 		if body != nil {
 			s.readAnswers(h, body)
@@ -198,7 +198,7 @@ func (s *source) readAnswer(h *handler, e ast.Expr) {
 	h.unclearAnswer = true
 }
 
-// typeOfAnswer takes a literal of a map with constant keys for a struct.
+// typeOfAnswer returns the type of a response. It treats a map literal with constant keys as a struct.
 func (s *source) typeOfAnswer(e ast.Expr) types.Type {
 	t := s.TypesInfo.TypeOf(e)
 	if results, ok := t.(*types.Tuple); ok {
@@ -221,7 +221,7 @@ func (s *source) typeOfAnswer(e ast.Expr) types.Type {
 	return types.NewStruct(fields, tags)
 }
 
-// isUnclear reports whether a type says nothing of a value, or of the elements of a list.
+// isUnclear reports whether a type, or its element type, is too general to give a schema.
 func isUnclear(t types.Type) bool {
 	switch t := types.Unalias(t).(type) {
 	case *types.Pointer:

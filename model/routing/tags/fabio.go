@@ -13,8 +13,8 @@ import (
 
 const (
 	fabioPrefix = "urlprefix-"
-	// fabioWeight is that of a tag without a weight. Every route has one, because Fabio shares a prefix among the
-	// services that ask for it.
+	// fabioWeight is the default weight of a Fabio tag. Every route gets a weight, because Fabio balances a prefix across all
+	// services that register it.
 	fabioWeight = 100
 )
 
@@ -138,7 +138,7 @@ func fabioAllow(route *model.Route, s settings) error {
 	return nil
 }
 
-// fabioShare turns a fraction of the requests into the weight that gets it beside one service without a weight.
+// fabioShare converts a fraction of the requests to a weight, assuming one other service with the default weight.
 func (r *reader) fabioShare(route *model.Route, s settings) error {
 	const most = 0.9999
 	share, err := strconv.ParseFloat(cmp.Or(s.take("weight"), "0"), 64)

@@ -10,11 +10,11 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 )
 
-// closedReason is short and the same for all, because a route is shown to more people than a refusal is.
+// closedReason is deliberately short and generic, because more users can see a route than the details of its refusal.
 const closedReason = "its labels or tags are refused"
 
-// Closed returns a closed route for each host and path that can be read from the tags of a refused service. A part of
-// a rule that is not understood counts as true, so that none of the rule's requests reaches a broader route.
+// Closed returns a blocking route for each host and path that can be parsed from the tags of a refused service. An unsupported
+// part of a rule is treated as matching everything, so that none of the rule's requests falls through to a broader route.
 func Closed(s Service) (routes []Route) {
 	s.steps = cmp.Or(s.steps, new(int))
 	all, seen := parse(s.Tags), map[string]int{}
@@ -38,7 +38,7 @@ func Closed(s Service) (routes []Route) {
 	return routes
 }
 
-// requested returns what a tag matches if it is a rule, and its priority if it may have a guard.
+// requested returns the matches of a tag that is a routing rule, and also its priority if the rule may have access checks.
 func requested(tag string, all settings) (matches []match, priority int) {
 	if isFabio(tag) {
 		m, port := fabioMatch(strings.Fields(tag)[0][len(fabioPrefix):])
@@ -63,8 +63,9 @@ func requested(tag string, all settings) (matches []match, priority int) {
 	return matches, priority
 }
 
-// Bypass refuses a service if one of its open routes would get requests that Traefik gave to a guarded one of all.
-// Traefik prefers the higher priority or the longer rule, and the ingress the closer host and the longer path.
+// Bypass refuses a service if one of its unguarded routes would get requests that Traefik sent to a guarded route in the list
+// all. That can happen because Traefik prefers the higher priority or the longer rule, while the ingress prefers the more
+// specific host and the longer path.
 func Bypass(routes, all []Route) *Refusal {
 	for _, open := range routes {
 		if open.Guarded() || open.Redirect != nil || open.priority == 0 {
@@ -81,7 +82,7 @@ func Bypass(routes, all []Route) *Refusal {
 	return nil
 }
 
-// takesFrom reports whether the ingress gives a some requests that b matches too.
+// takesFrom reports whether the ingress sends route a some requests that route b also matches.
 func takesFrom(a, b *model.Route) bool {
 	covers := func(outer, inner *model.Route) bool {
 		_, found := below(inner.Path, outer.Path)
@@ -97,7 +98,7 @@ func takesFrom(a, b *model.Route) bool {
 	})
 }
 
-// Misspelt reports whether a tag or the key of a label looks like Traefik's, but does not begin as those do.
+// Misspelt reports whether a tag or label key looks meant for Traefik, but lacks the exact prefix.
 func Misspelt(tag string) bool {
 	key, _, _ := strings.Cut(strings.ToLower(tag), "=")
 	inside := func(part string) bool { return strings.Contains(key, part) }

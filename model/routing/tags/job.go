@@ -34,8 +34,8 @@ func asks(tag string) bool {
 	return !strings.EqualFold(strings.TrimSpace(key), "traefik.enable") || !strings.EqualFold(strings.TrimSpace(value), "false")
 }
 
-// Middlewares collects the definitions in the tags of the jobs of one namespace. Two different definitions of one
-// name refuse its users, unless the user's own job defines it.
+// Middlewares collects the middleware definitions from the tags of one namespace's jobs. If a name has two different
+// definitions, services that use it are refused, unless their own job defines it.
 func Middlewares(jobs []*model.Job) *Definitions {
 	d := &Definitions{}
 	for _, j := range jobs {
@@ -60,8 +60,8 @@ func expand(j *model.Job, g *model.TaskGroup, t *model.Task, s *model.Service, t
 	return expanded
 }
 
-// withOwnName puts the service's name and virtual port where a URL has the address of its instance. That is how an
-// authentication server refers to itself in the middleware that it offers.
+// withOwnName replaces the instance's address in a URL with the service's name and virtual port. An authentication server uses
+// its instance address to refer to itself in the middleware that it defines.
 func withOwnName(j *model.Job, g *model.TaskGroup, t *model.Task, s *model.Service, tag string) string {
 	if !strings.Contains(tag, "://${NOMAD_") {
 		return tag
@@ -77,10 +77,10 @@ func withOwnName(j *model.Job, g *model.TaskGroup, t *model.Task, s *model.Servi
 	return tag
 }
 
-// Entries returns an entry for each host that the tags of a job's services ask for, without Namespace, JobID and
-// Number. Its Host is empty if it is to be below the cluster's domain. The entries of a refused service have a Problem,
-// and close its paths; if none can be read, it has one entry without a host. Services with route blocks are skipped.
-// The notes say what works differently here.
+// Entries returns an entry for each host in the tags of a job's services, with Namespace, JobID and Number unset. Host is empty
+// if a name is to be generated under the cluster's domain. The entries of a refused service have a Problem and block its paths;
+// if no path can be parsed, it gets one entry without a host. Services with route blocks are skipped. The notes describe
+// differences from Traefik or Fabio.
 func Entries(j *model.Job, shared *Definitions) (entries []*routing.Entry, notes []string) {
 	common := Service{Middlewares: []*Definitions{Middlewares([]*model.Job{j}), shared}, Timeout: routing.LongTimeout, steps: new(int)}
 	var readings []*reading
@@ -113,7 +113,7 @@ func Entries(j *model.Job, shared *Definitions) (entries []*routing.Entry, notes
 	return entries, notes
 }
 
-// reading is what the tags of one service of a job ask for.
+// reading holds the result of parsing the tags of one service of a job.
 type reading struct {
 	name, port string
 	service    Service
@@ -159,7 +159,7 @@ func entriesOf(service, port string, routes []Route) []*routing.Entry {
 	return entries
 }
 
-// readService reads the tags of a job's service, and checks what a job's validation checks for route blocks.
+// readService parses the tags of a job's service, and validates the routes in the same way as route blocks.
 func readService(j *model.Job, g *model.TaskGroup, t *model.Task, s *model.Service, service Service) ([]Route, []string, *Refusal) {
 	name, final := j.ServiceName(g, t, s)
 	service.Names, service.Tags = []string{name}, expand(j, g, t, s, s.Tags)
@@ -182,9 +182,9 @@ func readService(j *model.Job, g *model.TaskGroup, t *model.Task, s *model.Servi
 	return routes, notes, refusal
 }
 
-// spareCanaries keeps a route's requests from canaries whose tags do not ask for it.
+// spareCanaries excludes canaries from a route if their canary tags do not declare it.
 func spareCanaries(routes []Route, canary Service) (notes []string) {
-	theirs, _, _ := Read(canary) // tags that are refused ask for nothing
+	theirs, _, _ := Read(canary) // invalid canary tags count as declaring no routes
 	wanted := map[string]bool{}
 	for _, r := range theirs {
 		wanted[matchKey(r.Route)] = true

@@ -15,11 +15,11 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 )
 
-// maxMiddlewares limits those of one router, with the members of its chains.
+// maxMiddlewares limits the middlewares of one router, including the members of its chains.
 const maxMiddlewares = 64
 
-// maxSteps limits how often a middleware or one of its options is applied to a route. A short rule can have a thousand
-// alternatives, and the leader reads the tags of any job.
+// maxSteps limits the total work of applying middlewares and their options to routes. A short rule can expand to a thousand
+// alternatives, and the leader parses the tags of every job.
 const maxSteps = 50_000
 
 // middleware is a definition that a router uses.
@@ -71,7 +71,7 @@ func (r *reader) resolve(names []string) ([]middleware, error) {
 type builder struct {
 	*reader
 	c *candidate
-	// target is what the instance gets in place of the route's path.
+	// target replaces the route's path in requests to the instance.
 	target string
 	// redirects are further routes, for paths below the candidate's.
 	redirects []*model.Route
@@ -210,7 +210,7 @@ func (b *builder) forwardAuth(s settings) error {
 		return second("forwardauth")
 	}
 	b.c.ForwardAuth = &model.RouteForwardAuth{URL: s.take("address"), CopyHeaders: list(s.take("authresponseheaders"))}
-	s.take("trustforwardheader") // the cluster's trusted proxies decide that
+	s.take("trustforwardheader") // ignored: the cluster's TrustedProxies setting applies instead
 	for _, key := range []string{"authrequestheaders", "maxresponsebodysize", "tls.insecureskipverify"} {
 		if s.takeBelow(key) {
 			b.note("%s of forwardauth has no effect", key)
@@ -331,8 +331,8 @@ func (b *builder) headers(s settings) error {
 	return b.transportSecurity(s)
 }
 
-// cors takes the options of headers that are about other origins. If they list none, or a single one that a route's
-// cors block cannot express, they are left to become fixed headers.
+// cors consumes the CORS options of a headers middleware. If they list no origin, or a single origin that a route's cors block
+// cannot express, they are left to become fixed headers.
 func (b *builder) cors(s settings) error {
 	rest := maps.Clone(s)
 	c := &model.RouteCORS{
@@ -342,7 +342,7 @@ func (b *builder) cors(s settings) error {
 	if len(c.Origins) == 0 {
 		return nil
 	}
-	rest.take("addvaryheader") // it is always sent
+	rest.take("addvaryheader") // ignored: the Vary header is always sent
 	credentials, credentialsErr := rest.takeBool("accesscontrolallowcredentials")
 	seconds, secondsErr := rest.takeInt("accesscontrolmaxage")
 	c.Credentials = credentials
@@ -359,7 +359,7 @@ func (b *builder) cors(s settings) error {
 	return err
 }
 
-// transportSecurity reads the options of headers that keep browsers on HTTPS.
+// transportSecurity reads the options of a headers middleware that keep browsers on HTTPS, such as HSTS.
 func (b *builder) transportSecurity(s settings) error {
 	s.take("forcestsheader") // the header is always sent, and browsers ignore it over HTTP
 	seconds, secondsErr := s.takeInt("stsseconds")

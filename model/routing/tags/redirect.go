@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// marker stands for the rest of a request's path, and someHost for the names of a wildcard, when a redirect's
-	// pattern is tried out.
+	// marker and someHost are placeholders for testing a redirect pattern: marker for the rest of a request's path, and
+	// someHost for a name that a wildcard matches.
 	marker   = "/rest.of/the-path"
 	someHost = "some-host.invalid"
 	// maxPattern and maxPaths limit a redirect's pattern, and the paths that it lists as alternatives.
@@ -23,8 +23,8 @@ func complexRedirect() error {
 	return errors.New("the regex is more than a host and literal paths with an optional (.*) at the end: simplify it, or let the service redirect")
 }
 
-// redirectRegex learns where a pattern leads by trying it on the URLs that it can match. A pattern for a part of the
-// router's paths gives further routes.
+// redirectRegex infers a redirect's target by running its pattern on sample URLs. A pattern that matches only some of the
+// router's paths produces additional routes.
 func (b *builder) redirectRegex(s settings) error {
 	pattern, replacement := s.take("regex"), s.take("replacement")
 	permanent, err := s.takeBool("permanent")
@@ -66,7 +66,7 @@ func (b *builder) redirectRegex(s settings) error {
 	return nil
 }
 
-// tryRedirect returns where the pattern sends a route's requests. It returns nil if they stay, or only move to HTTPS.
+// tryRedirect returns where the pattern redirects a route's requests. It returns nil if they are not redirected, or only to HTTPS.
 func (b *builder) tryRedirect(re *regexp.Regexp, replacement string, route *model.Route, whole bool) (*model.RouteRedirect, error) {
 	host := someHost
 	if len(route.Hosts) > 0 && !strings.HasPrefix(route.Hosts[0], "*") {
@@ -99,8 +99,8 @@ func (b *builder) tryRedirect(re *regexp.Regexp, replacement string, route *mode
 	return &model.RouteRedirect{To: to, DropPath: !keepsPath}, nil
 }
 
-// redirectedPaths returns the paths that a pattern for URLs names, or none if it is not that simple. open is set if
-// it also matches everything below them.
+// redirectedPaths returns the literal paths in a URL pattern, or none if the pattern is too complex. open is set if the pattern
+// also matches everything below those paths.
 func redirectedPaths(pattern string) (paths []string, open bool) {
 	if len(pattern) > maxPattern {
 		return nil, false

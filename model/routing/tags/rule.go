@@ -31,7 +31,7 @@ func (m match) route() *model.Route {
 	return r
 }
 
-// and returns what matches both.
+// and returns the intersection of two matches.
 func (m match) and(other match) (match, error) {
 	if m.host != "" && other.host != "" || m.path != "" && other.path != "" {
 		return m, errors.New("&& joins two hosts or two paths: use || for alternatives")

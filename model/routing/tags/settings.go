@@ -27,7 +27,7 @@ type setting struct {
 	twice bool
 }
 
-// settings are by lower-case key.
+// settings maps lower-case keys to their values.
 type settings map[string]setting
 
 // parse returns Traefik's tags, without the prefix of their keys.
@@ -39,7 +39,7 @@ func parse(tags []string) settings {
 		}
 		key, value, _ := strings.Cut(tag, "=")
 		key = strings.TrimSpace(key)[len(traefikPrefix):]
-		// A tag that lacks its equals sign must not have its value quoted as a part of the key.
+		// If a tag lacks its equals sign, cut off the value, so that messages do not quote it as part of the key.
 		if end := strings.IndexAny(key, ": \t\n"); end >= 0 {
 			key = key[:end] + "..."
 		}
@@ -52,7 +52,7 @@ func parse(tags []string) settings {
 	return all
 }
 
-// take removes a key and returns its value, so that the keys that nothing understood remain.
+// take removes a key and returns its value, so that only unsupported keys remain at the end.
 func (s settings) take(key string) string {
 	value := s[key].value
 	delete(s, key)
@@ -68,7 +68,7 @@ func (s settings) takeBelow(key string) bool {
 	return len(s) < before
 }
 
-// takeBool is take for true or false. A missing key is false.
+// takeBool is like take, for a boolean. A missing key is false.
 func (s settings) takeBool(key string) (bool, error) {
 	if _, found := s[key]; !found {
 		return false, nil
@@ -80,7 +80,7 @@ func (s settings) takeBool(key string) (bool, error) {
 	return on, nil
 }
 
-// takeInt is take for a number. A missing key is 0.
+// takeInt is like take, for an integer. A missing key is 0.
 func (s settings) takeInt(key string) (int, error) {
 	if _, found := s[key]; !found {
 		return 0, nil
@@ -92,7 +92,8 @@ func (s settings) takeInt(key string) (int, error) {
 	return n, nil
 }
 
-// takeList is take for names with commas between them. An empty name may have stood for a guard.
+// takeList is like take, for a comma-separated list of names. An empty name is an error, because it may come from an unset
+// variable that was meant to name an authentication middleware.
 func (s settings) takeList(key string) ([]string, error) {
 	_, found := s[key]
 	value := s.take(key)
@@ -131,7 +132,7 @@ func (s settings) unambiguous() error {
 	return nil
 }
 
-// understood returns an error if a key has not been taken.
+// understood returns an error if any key remains that take has not consumed.
 func (s settings) understood() error {
 	if len(s) == 0 {
 		return nil

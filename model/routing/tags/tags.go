@@ -19,7 +19,7 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 )
 
-// Service is a service with tags, and what is known about its surroundings.
+// Service is a service with its tags, and the context needed to interpret them.
 type Service struct {
 	// Names are those by which a router can refer to the service, besides the ones that its tags define.
 	Names []string
@@ -33,7 +33,7 @@ type Service struct {
 	ExposedByDefault bool
 	// NeedsRule leaves out the routers without a rule, which otherwise get a name below the cluster's domain.
 	NeedsRule bool
-	// Timeout is that of the routes which lead to an instance.
+	// Timeout is the timeout for routes that forward to an instance.
 	Timeout time.Duration
 
 	// steps counts the work for all services of a job; see maxSteps.
@@ -42,15 +42,15 @@ type Service struct {
 
 // EntryPoint is an address at which Traefik listened.
 type EntryPoint struct {
-	// Port is 80 or 443 if the ingress takes its place, or 0 if only its name can tell.
+	// Port is 80 or 443 if the ingress replaces this entry point, or 0 if the port must be guessed from its name.
 	Port int
-	// Private says why not everybody may have reached it, as in "it is not published".
+	// Private says why the entry point may not have been publicly reachable, such as "it is not published".
 	Private string
-	// Default is set if routers without entry points used only those that have it.
+	// Default marks a default entry point. If any is marked, routers that name no entry point used only the marked ones.
 	Default bool
-	// Redirects is set if it sent all requests to HTTPS.
+	// Redirects is set if the entry point redirected all requests to HTTPS.
 	Redirects bool
-	// Middlewares applied to all of its routers.
+	// Middlewares were applied to all routers of the entry point.
 	Middlewares []string
 }
 
@@ -74,7 +74,7 @@ type Refusal struct {
 	Problem string
 }
 
-// Read returns the routes that a service's tags ask for, and notes on what works differently here.
+// Read returns the routes that a service's tags declare, and notes on how they behave differently from Traefik or Fabio.
 func Read(s Service) (routes []Route, notes []string, refusal *Refusal) {
 	s.steps = cmp.Or(s.steps, new(int))
 	r := &reader{Service: s}
@@ -135,7 +135,7 @@ func matchKey(r *model.Route) string {
 	return fmt.Sprintf("%q %q %t %q", r.Hosts, r.Path, r.Exact, r.MatchHeaders)
 }
 
-// merge makes one route of the candidates that match alike, and then one of those that differ only in their host.
+// merge combines candidates that match the same requests into one route, and then combines routes that differ only in their host.
 func (r *reader) merge() ([]Route, error) {
 	alike := map[string][]*candidate{}
 	var order []string
@@ -191,8 +191,8 @@ func same(a, b Route) bool {
 	return reflect.DeepEqual(x, y)
 }
 
-// choose returns the candidate that stands for all that match alike, with HTTPS set. It returns nil if they only
-// redirect to HTTPS, since the service did not answer those requests.
+// choose picks one of several candidates that match the same requests, and sets its HTTPS mode. It returns nil if they only
+// redirect to HTTPS, since such requests never reached the service.
 func (r *reader) choose(list []*candidate) (*candidate, error) {
 	slices.SortStableFunc(list, func(a, b *candidate) int { return cmp.Compare(b.priority, a.priority) })
 	var secure, plain *candidate
@@ -229,7 +229,7 @@ func (r *reader) choose(list []*candidate) (*candidate, error) {
 	return secure, nil
 }
 
-// notePrefixes warns where a prefix matched more paths than it does here.
+// notePrefixes warns about prefixes that matched more paths in the original proxy than in the ingress.
 func (r *reader) notePrefixes(routes []Route) {
 	for _, route := range routes {
 		r.origin = route.Origin
@@ -245,7 +245,7 @@ func (r *reader) notePrefixes(routes []Route) {
 // prefixPath returns a prefix without its final slash.
 func prefixPath(path string) string { return cmp.Or(strings.TrimSuffix(path, "/"), "/") }
 
-// below returns the rest of path if prefix consists of its first segments.
+// below returns the rest of path after prefix, if prefix matches whole leading segments.
 func below(path, prefix string) (rest string, found bool) {
 	rest, found = strings.CutPrefix(path, strings.TrimSuffix(prefix, "/"))
 	return rest, found && (rest == "" || rest[0] == '/')

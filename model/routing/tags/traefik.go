@@ -94,7 +94,7 @@ func (r *reader) routers(routers map[string]settings, backends map[string]backen
 	return nil
 }
 
-// remaining judges the keys outside routers, services and middlewares.
+// remaining checks the keys that belong to no router, service or middleware.
 func (r *reader) remaining(all settings) error {
 	for _, key := range seq.SortedKeys(all) {
 		first, _, nested := strings.Cut(key, ".")
@@ -198,7 +198,7 @@ func (r *reader) router(s settings, backends map[string]backend) error {
 		r.note("priority only decides among routers that match alike: otherwise the longest path wins")
 	}
 	base.priority = cmp.Or(base.given, length)
-	s.take("rulesyntax") // both are read
+	s.take("rulesyntax") // ignored: the parser accepts the syntax of both Traefik 2 and 3
 	if s.takeBelow("observability") {
 		r.note("observability has no effect")
 	}
@@ -270,7 +270,7 @@ func (r *reader) tls(s settings) (bool, error) {
 	if domains {
 		r.note("tls.domains has no effect: each host gets a certificate of its own")
 	}
-	resolver := s.takeBelow("tls.certresolver") // the cluster's ACME account takes its place
+	resolver := s.takeBelow("tls.certresolver") // the cluster's ACME account replaces the certificate resolver
 	tls, err := s.takeBool("tls")
 	return tls || domains || resolver, err
 }
@@ -305,7 +305,7 @@ func (r *reader) version1(all settings) error {
 	if current {
 		return nil
 	}
-	// A segment inherits the keys that have no segment, and those may guard it.
+	// In Traefik 1, a segment inherits the keys without a segment. Refuse such a mix, because the inherited keys may include authentication.
 	routers := maps.Clone(all).takeNamed("http.routers.")
 	if shared := routers[defaultRouter]; len(routers) > 1 && shared != nil {
 		return errors.New("keys of Traefik 1 with and without a segment are mixed: give each key a segment, as in traefik.web.frontend.rule")
@@ -325,7 +325,7 @@ func splitVersion1(key string) (segment, option string, found bool) {
 	return segment, option, known(option)
 }
 
-// frontend adds the keys that mean the same as an option of Traefik 1.
+// frontend adds the modern keys that are equivalent to a Traefik 1 option.
 func (r *reader) frontend(all settings, segment, option string, s setting) error {
 	router, service := "http.routers."+segment+".", "http.services."+segment+".loadbalancer."
 	middleware := func(kind, key string, s setting) {

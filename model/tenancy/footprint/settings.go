@@ -76,19 +76,19 @@ var drivers = map[string]*driver{
 
 // containerHarmless lists the container settings that need no access to the node, grouped by the reason.
 const containerHarmless = "" +
-	// They act inside the container. Its tmpfs and /dev/shm count as its memory.
+	// These settings affect only the inside of the container. Its tmpfs and /dev/shm count toward its memory.
 	`command args entrypoint work_dir working_dir hostname labels dns_servers dns_search_domains dns_options extra_hosts
 	tmpfs shm_size readonly_rootfs init interactive tty group_add termination_log ` +
 	// The runtime accepts only sysctls of namespaces that the task does not share with the node.
 	`sysctl ` +
-	// They only narrow what the task has. pids_limit is kept within the agent's.
+	// These settings only restrict the task further. pids_limit is capped at the agent's limit.
 	`run_as_non_root cap_drop cpu_hard_limit cpu_cfs_period cpuset_cpus pids_limit disable_log_collection ` +
-	// They use the ports and volumes that the group was granted.
+	// These settings use only the ports and volumes that the group was granted.
 	`ports port_map volume_path volume_path.volume volume_path.path volume_path.destination volume_path.read_only
 	volume_path.files volume_path.from_image ` +
 	// The image store decides which namespace may use an image.
 	`image load force_pull image_pull_timeout auth_soft_fail auth auth.username auth.password auth.email auth.server_address auth.tls_verify ` +
-	// The driver refuses them, or they have no effect.
+	// The driver refuses these settings, or they have no effect.
 	`userns_mode userns runtime storage_opt volume_driver isolation mac_address ipv4_address ipv6_address network_aliases socket
 	advertise_ipv6_address init_path memory_swap memory_reservation memory_swappiness
 	logging logging.type logging.driver logging.config logging.options healthchecks healthchecks.disable`
@@ -269,7 +269,7 @@ func memoryLimit(r *reading, name string, value any) {
 		return
 	case err == nil && n > 0 && n < 1<<40:
 		r.MemoryMB = int64(math.Ceil(n))
-	default: // -1, or known on the node only
+	default: // the value is -1, or is only known on the node
 		r.MemoryMB = Unlimited
 	}
 	r.MemoryCause = name + " = " + v
@@ -282,7 +282,7 @@ func oomScore(r *reading, name string, value any) {
 	}
 }
 
-// IsPriorityLimit reports whether a ulimit lets a task run before others.
+// IsPriorityLimit reports whether a ulimit lets a task raise its scheduling priority.
 func IsPriorityLimit(name string) bool {
 	name = strings.TrimPrefix(strings.ToLower(name), "rlimit_")
 	return name == "rtprio" || name == "nice"
@@ -294,7 +294,7 @@ func ulimits(r *reading, name string, value any) {
 	}
 }
 
-// controlGroups reads a map of controllers to groups, whose limits replace the task's.
+// controlGroups reads a map from controllers to cgroups, whose limits replace the task's own.
 func controlGroups(r *reading, name string, value any) {
 	var overrides, memory bool
 	for _, item := range items(value) {
@@ -302,7 +302,7 @@ func controlGroups(r *reading, name string, value any) {
 		overrides = overrides || !ok || len(block) > 0
 		memory = memory || !ok
 		for controller, group := range block {
-			// A group is a path, which can lead to the hierarchy of any controller.
+			// Check the cgroup's path too, because it can point into any controller's hierarchy.
 			memory = memory || strings.Contains(controller+text(group), "memory") || r.unknown(controller+text(group))
 		}
 	}

@@ -12,7 +12,7 @@ import (
 // rule is a compiled constraint on a group of devices.
 type rule struct {
 	text     string
-	target   string // without ${ and }
+	target   string // the target, with the surrounding ${ and } removed
 	operator string
 	right    string
 	match    match.Func

@@ -147,7 +147,7 @@ func isComparison(operator string) bool {
 	return false
 }
 
-// setMatcher looks for all or any of a comma-separated list in another.
+// setMatcher checks whether a comma-separated list contains all, or any, of the items of another such list.
 func setMatcher(right string, all bool) Func {
 	want := splitSet(right)
 	return func(v string) bool {

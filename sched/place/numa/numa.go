@@ -147,9 +147,9 @@ func precedence(a Ask) int {
 type search struct {
 	asks  []Ask
 	order []int      // indexes into asks, in assignment order
-	free  [][]uint16 // by memory node
+	free  [][]uint16 // free cores, by NUMA node
 	rest  []uint16   // cores still free after the asks that require a NUMA node
-	got   [][]uint16 // by ask
+	got   [][]uint16 // assigned cores, by index into asks
 	tries int
 }
 

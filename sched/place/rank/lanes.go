@@ -28,7 +28,7 @@ type Lanes struct {
 	ties   []uint64  // tie-breaker of the best candidate
 	final  []float64 // final score of the best candidate
 	dirty  bool      // spread and final must be recomputed
-	leader int32     // lane with the best candidate; not valid while dirty
+	leader int32     // the lane with the best candidate; invalid while dirty is set
 	// winner is the tournament tree, stored in an array: winner[1] is the leader, and winner[n] is the better of
 	// winner[2n] and winner[2n+1]. It is only maintained while treeValid is set.
 	winner    []int32

@@ -25,7 +25,7 @@ type tally struct {
 	*Block
 	ids     map[string]int32
 	values  []spreadValue
-	ratings []float64 // by value
+	ratings []float64 // rating of each attribute value, by value id
 	count   float64   // the group's desired count
 	named   int       // number of values that have a target
 	least   int32     // lowest instance count among the values that have room
@@ -59,7 +59,7 @@ func (t *tally) valueID(text string) int32 {
 			t.named++
 		}
 		t.values, t.ratings = append(t.values, spreadValue{share: share}), append(t.ratings, 0)
-		t.stale = true // it may change the share of the other values without a target
+		t.stale = true // a new value may change the share of the others that have no target
 	}
 	return id
 }

@@ -18,7 +18,7 @@ const (
 	maxWarnings         = 20
 )
 
-// findings collects what is wrong with a definition, and what has no effect.
+// findings collects a CRD's errors, and warnings about settings that have no effect.
 type findings struct {
 	errs     field.ErrorList
 	warnings []string

@@ -1,4 +1,4 @@
-// Package custom reads CustomResourceDefinitions, and holds custom resources to their schemas.
+// Package custom reads CustomResourceDefinitions, and validates custom resources against their schemas.
 package custom
 
 import (

@@ -25,10 +25,10 @@ type Schema struct {
 	Written *spec.Schema
 
 	properties          map[string]*Schema
-	items, values, not  *Schema // values is for those of a map
+	items, values, not  *Schema // values is the schema of a map's values
 	allOf, anyOf, oneOf []*Schema
 	defaults            map[string][]byte // the JSON of the properties' defaults
-	enum                map[string]bool   // by their JSON
+	enum                map[string]bool   // the allowed values, as JSON
 	pattern             func() (*regexp.Regexp, error)
 }
 
@@ -41,7 +41,7 @@ func ParseSchema(raw jsontree.Map) (*Schema, error) {
 	return NewSchema(root), nil
 }
 
-// NewSchema takes a schema without references.
+// NewSchema builds a Schema from an OpenAPI schema, which must not contain references.
 func NewSchema(w spec.Schema) *Schema {
 	s := &Schema{
 		Written: &w, properties: map[string]*Schema{}, defaults: map[string][]byte{}, enum: map[string]bool{},
@@ -106,7 +106,7 @@ func (s *Schema) Prune(object jsontree.Map) (unknown []*field.Path) {
 	return unknown
 }
 
-// prune is told by keep that value is an item of a list that preserves unknown fields.
+// prune removes unknown fields recursively. keep is true if value is an item of a list that preserves unknown fields.
 func (s *Schema) prune(path *field.Path, value any, keep bool, unknown *[]*field.Path) {
 	keep = keep || s.is(openapi.PreserveUnknown)
 	if list, ok := value.([]any); ok && s.items != nil {
@@ -134,7 +134,7 @@ func (s *Schema) prune(path *field.Path, value any, keep bool, unknown *[]*field
 	}
 }
 
-// names returns the keys of an object that have a schema, or all, in order. Sorting is most of the work on the others.
+// names returns an object's keys in sorted order: either all, or only those that have a schema, which avoids the cost of sorting the rest.
 func (s *Schema) names(object jsontree.Map, all bool) (names []string) {
 	for name := range object {
 		if all || s.property(name) != nil {
@@ -159,7 +159,7 @@ func (s *Schema) fill(value any, budget *int) bool {
 	case jsontree.Map:
 		for name, data := range s.defaults {
 			if _, has := v[name]; !has {
-				v[name], _, _ = jsontree.Parse(data) // it was encoded from a tree
+				v[name], _, _ = jsontree.Parse(data) // cannot fail, because this package encoded the data
 				*budget -= len(name) + len(data)
 			}
 		}

@@ -15,10 +15,11 @@ import (
 
 const (
 	maxSchemaDepth = 48
-	// maxAlternatives bounds the schemas that one value is held to, through allOf, anyOf, oneOf and not.
+	// maxAlternatives limits the schemas that one value is validated against through allOf, anyOf, oneOf and not.
 	maxAlternatives = 100
 
-	// constraints may stand anywhere in a schema, and structure only outside of allOf, anyOf, oneOf and not.
+	// The keywords in constraints are allowed anywhere in a schema. Those in structure are allowed only outside of allOf,
+	// anyOf, oneOf and not.
 	constraints = `type format title description example externalDocs enum pattern required properties items allOf anyOf oneOf not multipleOf
 		minimum maximum exclusiveMinimum exclusiveMaximum minLength maxLength minItems maxItems uniqueItems minProperties maxProperties`
 	structure = "default nullable additionalProperties " + celRules + " " + openapi.PreserveUnknown + " " + openapi.IntOrString + " " +

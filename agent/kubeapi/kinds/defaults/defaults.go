@@ -1,7 +1,7 @@
 // Package defaults fills in the values that Kubernetes gives to fields that a manifest leaves out, and takes them out
 // again. One description serves both directions, so they cannot disagree.
 //
-// A default says what the converter does without the field. Where that differs from Kubernetes, as for the pull
+// Each default matches how Steppe's converter treats a missing field. Where that differs from Kubernetes, as for the pull
 // policy of the tag latest, the converter's value is shown.
 package defaults
 
@@ -48,7 +48,7 @@ func pointer[T comparable](d direction, field **T, standard T) {
 	}
 }
 
-// whole is for a list, a map or a pointer to a struct that is a default only with all of its content.
+// whole handles a list, map or struct pointer that counts as a default only if its entire content matches.
 func whole[T any](d direction, field *T, standard T) {
 	var zero T
 	if d == fill && equality.Semantic.DeepEqual(*field, zero) {

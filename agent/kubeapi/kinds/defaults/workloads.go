@@ -12,7 +12,7 @@ import (
 
 const history = 10
 
-// template also gives a selector to a workload from steppe apply, which needs none.
+// template handles the defaults of a pod template. It also supplies a selector for workloads from steppe apply, which may omit it.
 func (d direction) template(t *corev1.PodTemplateSpec, selector **metav1.LabelSelector) {
 	if len(t.Labels) > 0 && (d == strip || *selector == nil) {
 		whole(d, selector, &metav1.LabelSelector{MatchLabels: maps.Clone(t.Labels)})

@@ -5,7 +5,7 @@ import "reflect"
 // Edit is a change that a client has made to an object. The client saw another form of it than the one that is
 // stored: with defaults, with numbers for strings, and without zero values and unknown fields.
 type Edit struct {
-	// Written is the stored form, and Shown what became of it for the client.
+	// Written is the stored form of the object, and Shown the form that the client saw.
 	Written, Shown any
 	// Next is the client's result, and Bare is Next without the fields that equal their defaults.
 	Next, Bare any
@@ -50,7 +50,7 @@ func (e Edit) list(next []any, f Field) []any {
 	for i, from := range match(next, shown, f.MergeKey) {
 		bare := item(e.Bare, i)
 		if bare == nil {
-			bare = next[i] // the list is a default only as a whole
+			bare = next[i] // items are not stripped, because only the whole list can be a default
 		}
 		out[i] = Edit{item(e.Written, from), item(shown, from), next[i], bare}.result(Field{Type: element(f.Type)})
 	}

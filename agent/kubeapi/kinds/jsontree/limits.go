@@ -15,7 +15,7 @@ const (
 	maxDepth = 128
 	// MaxMergedItems bounds the lists that strategic patches merge, which takes more than linear time.
 	MaxMergedItems = 2000
-	// maxListBytes bounds the Go values of all lists. An item of two bytes may stand for a structure of hundreds.
+	// maxListBytes limits the decoded size of all lists, because a two-byte item can decode to a struct of hundreds of bytes.
 	maxListBytes = 16 << 20
 	// The time to parse a quantity grows with the number of digits that it stands for.
 	maxNumberLength   = 100

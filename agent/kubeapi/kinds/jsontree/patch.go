@@ -9,10 +9,10 @@ import (
 	"strings"
 )
 
-// Patches work on trees here, because the usual library works on text. It keeps a copy of that for each level of
-// nesting, and takes quadratic time in the keys of an object.
+// Patches are applied to decoded trees. The usual library works on JSON text, which it copies for each level of nesting, and
+// takes quadratic time in the keys of an object.
 
-// Errors of Patch that are about the patch alone.
+// Errors that Patch returns if the patch itself is invalid.
 var (
 	ErrOperation = errors.New("each operation of a JSON patch needs a known op, a path, and the value or from that its op takes")
 	ErrCopies    = errors.New("the patch copies too much")
@@ -40,7 +40,8 @@ func Merge(target, patch any) any {
 	return object
 }
 
-// Patch applies a JSON patch (RFC 6902) that may copy so many bytes. It changes both trees. No error quotes a value.
+// Patch applies a JSON patch (RFC 6902), with a limit on the bytes that it may copy. It modifies both the document and the
+// patch. Its errors never quote a value.
 func Patch(target any, operations []any, copyBytes int) (any, error) {
 	p := &patcher{root: Map{"": target}, copyBytes: copyBytes}
 	for i, item := range operations {
@@ -55,7 +56,7 @@ func Patch(target any, operations []any, copyBytes int) (any, error) {
 }
 
 type patcher struct {
-	root      Map // has the document under "", which is how every pointer begins
+	root      Map // holds the document under "", the first segment of every JSON pointer
 	copyBytes int
 }
 
@@ -75,7 +76,7 @@ func (p *patcher) apply(operation Map) error {
 		return p.replace(path, value)
 	case op == "test":
 		have, _ := p.get(path)             // as in Kubernetes, a missing value equals null
-		want, _, _ := Parse(Encode(value)) // which turns 1.0 into 1
+		want, _, _ := Parse(Encode(value)) // the round trip normalizes numbers, such as 1.0 to 1
 		if !reflect.DeepEqual(have, want) && !reflect.DeepEqual(have, value) {
 			return errors.New("the test failed")
 		}
@@ -157,7 +158,7 @@ func (p *patcher) parent(path []string) (object Map, list []any, key string) {
 	return At(value), list, path[len(path)-1]
 }
 
-// replace also sets a key that an object lacks, as Kubernetes does.
+// replace implements the replace operation. As in Kubernetes, it also sets a key that does not exist yet.
 func (p *patcher) replace(path []string, value any) error {
 	object, list, key := p.parent(path)
 	switch i, ok := position(key, len(list)); {
@@ -197,7 +198,7 @@ func (p *patcher) remove(path []string) error {
 	return nil
 }
 
-// deeper reports whether a tree has more than so many levels.
+// deeper reports whether a tree is nested more deeply than the given number of levels.
 func deeper(value any, levels int) bool {
 	switch v := value.(type) {
 	case Map:

@@ -44,7 +44,7 @@ func ParseMap(data []byte) (object Map, repeated []error, err error) {
 	return object, repeated, err
 }
 
-// Stored decodes a JSON object that has been accepted before, and so is not measured again.
+// Stored decodes a JSON object that has been accepted before, and so skips the limit checks.
 func Stored(data []byte) (object Map, err error) {
 	err = kjson.UnmarshalCaseSensitivePreserveInts(data, &object)
 	if object == nil {
@@ -55,7 +55,7 @@ func Stored(data []byte) (object Map, err error) {
 
 // Encode returns a tree's JSON, with sorted keys.
 func Encode(value any) []byte {
-	data, _ := json.Marshal(value) // every tree has one
+	data, _ := json.Marshal(value) // encoding a tree cannot fail
 	return data
 }
 
@@ -89,7 +89,7 @@ func Clone(value any) any {
 	return decoded
 }
 
-// At follows keys, and returns the object there, or nil.
+// At returns the object at a path of keys, or nil.
 func At(value any, keys ...string) Map {
 	object, _ := value.(Map)
 	for _, key := range keys {
@@ -123,7 +123,7 @@ func Only(object Map, keys ...string) Map {
 // Keys returns a map's keys in order.
 func Keys[V any](m map[string]V) []string { return seq.SortedKeys(m) }
 
-// Ensure is At, but adds the objects that are missing.
+// Ensure is like At, but creates missing objects along the path.
 func Ensure(object Map, keys ...string) Map {
 	for _, key := range keys {
 		if At(object, key) == nil {

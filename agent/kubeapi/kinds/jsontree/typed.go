@@ -20,7 +20,7 @@ func Of(object any) Map { return At(of(reflect.ValueOf(object))) }
 
 func of(v reflect.Value) any {
 	if Opaque(v.Type()) {
-		data, _ := json.Marshal(v.Interface()) // it was decoded
+		data, _ := json.Marshal(v.Interface()) // cannot fail, because the value came from a decoder
 		value, _, _ := Parse(data)
 		return value
 	}
@@ -35,7 +35,7 @@ func of(v reflect.Value) any {
 		object := make(Map, v.Len())
 		for key, value := range v.Seq2() {
 			if object[key.String()] = of(value); object[key.String()] == nil {
-				object[key.String()] = "" // no bytes
+				object[key.String()] = "" // an empty byte slice
 			}
 		}
 		return object
@@ -155,8 +155,8 @@ func coerceOpaque(value any, t reflect.Type) any {
 	return value
 }
 
-// Respell writes the quantities of a tree of the type t as clients are shown them, in place, so that 0.5 equals 500m.
-// The tree must have passed Measure.
+// Respell rewrites the quantities in a tree of type t to their canonical form, in place, so that 0.5 equals 500m. The tree must
+// have passed Measure.
 func Respell(value any, t reflect.Type) any {
 	if t == nil || value == nil {
 		return value

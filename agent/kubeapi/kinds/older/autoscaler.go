@@ -6,7 +6,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 )
 
-// carried begins the annotations in which autoscaling/v1 keeps the fields of later versions.
+// carried is the prefix of the annotations in which autoscaling/v1 keeps the fields of later versions.
 const carried = "autoscaling.alpha.kubernetes.io/"
 
 // UpgradeAutoscaler gives a HorizontalPodAutoscaler the form of autoscaling/v2.
@@ -18,7 +18,7 @@ func UpgradeAutoscaler(object jsontree.Map) {
 	annotations := jsontree.At(object, "metadata", "annotations")
 	for _, key := range []string{"metrics", "behavior"} {
 		text, _ := annotations[carried+key].(string)
-		// One that cannot be read stays, and the converter refuses it.
+		// An annotation that cannot be parsed is kept, so that the converter rejects it.
 		if value, _, err := jsontree.Parse([]byte(text)); err == nil {
 			spec[key] = value
 			delete(annotations, carried+key)
@@ -41,7 +41,7 @@ func UpgradeAutoscaler(object jsontree.Map) {
 	}
 }
 
-// lowerKeys gives keys a small first letter, which those in Kubernetes' annotation of the behavior lack.
+// lowerKeys lowercases the first letter of each key, because Kubernetes capitalizes the keys in its behavior annotation.
 func lowerKeys(value any) {
 	for _, item := range jsontree.Items(value) {
 		lowerKeys(item)
@@ -78,7 +78,7 @@ func upgradeMetric(source jsontree.Map) {
 func DowngradeAutoscaler(object jsontree.Map) {
 	spec, status := jsontree.At(object, "spec"), jsontree.At(object, "status")
 	metrics, _ := take(spec, "metrics").([]any)
-	// Only the first metric can leave the list without changing its order.
+	// Only the first metric can move to v1's CPU field, or converting back would change the order of the list.
 	if len(metrics) > 0 && cpuPercent(metrics[0], "target") != nil {
 		spec["targetCPUUtilizationPercentage"] = cpuPercent(metrics[0], "target")
 		metrics = metrics[1:]

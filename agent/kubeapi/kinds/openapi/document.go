@@ -68,8 +68,7 @@ func parameter(name, in string) jsontree.Map {
 	return jsontree.Map{"name": name, "in": in, "required": in == "path", "schema": jsontree.Map{"type": "string"}}
 }
 
-// V2 returns the protobuf of a document that describes no kind. Clients insist on one, but validate nothing against
-// a kind that it lacks.
+// V2 returns an OpenAPI v2 document without any kinds, as protobuf. Clients require the document, but skip validation for kinds that it lacks.
 func V2() []byte {
 	const swagger, info, title, version = 1, 2, 1, 2 // field numbers
 	add := func(message []byte, field protowire.Number, value string) []byte {

@@ -28,7 +28,7 @@ const (
 	components    = "#/components/schemas/"
 )
 
-// Kubernetes keeps the following in comments, which reflection does not see.
+// Kubernetes declares the following properties in source comments, so reflection cannot find them.
 const (
 	// atomicTypes and atomicFields have one manager, and are replaced as a whole.
 	atomicTypes = `LabelSelector OwnerReference SecretReference FileKeySelector ObjectFieldSelector ResourceFieldSelector ConfigMapKeySelector
@@ -65,7 +65,7 @@ func (s Schemas) AddType(kind schema.GroupVersionKind, object any) string {
 	return name
 }
 
-// AddSchema adds a kind whose schema need not have the fields that all objects have, and returns its name.
+// AddSchema adds a kind's schema, and returns its name. The schema may omit apiVersion, kind and metadata.
 func (s Schemas) AddSchema(kind schema.GroupVersionKind, root spec.Schema) string {
 	root = s.complete(root, true)
 	root.Extensions = maps.Clone(root.Extensions)
@@ -111,7 +111,7 @@ func Anything() spec.Schema {
 	return out
 }
 
-// Of returns the schema of a Go type. That of a struct of Kubernetes is a reference to one that it adds.
+// Of returns the schema of a Go type. For a Kubernetes struct, it adds the schema to the set and returns a reference to it.
 func (s Schemas) Of(t reflect.Type) spec.Schema {
 	switch t = jsontree.Base(t); t.Kind() {
 	case reflect.String:
@@ -195,9 +195,9 @@ func (s Schemas) field(f jsontree.Field) spec.Schema {
 	case slices.Contains(strings.Fields(atomicFields), f.Owner.Name()+"."+f.Name):
 		out.AddExtension(MapType, "atomic")
 	case f.Name == "protocol" && (f.Owner.Name() == "ContainerPort" || f.Owner.Name() == "ServicePort"):
-		out.Default = "TCP" // it is part of a key
+		out.Default = "TCP" // the protocol is part of a list's merge key, so it needs a default
 	case f.Name == "name" && f.Owner.Name() == "LocalObjectReference":
-		out.Default = "" // so is this, and charts leave it empty
+		out.Default = "" // also part of a merge key, and Helm charts leave it empty
 	case out.Items == nil:
 	case keys != nil:
 		out.AddExtension(ListType, "map")

@@ -51,7 +51,7 @@ type Handlers struct {
 	cfg Config
 
 	mu    sync.Mutex
-	at    time.Time // when basis was taken
+	at    time.Time // when the cached basis was computed
 	basis *fleet.Basis
 	waits map[model.GroupKey][]string
 }

@@ -38,7 +38,7 @@ const (
 
 // Handlers answers the calls of this package.
 type Handlers struct {
-	ID, Addr, Region   string // of this server
+	ID, Addr, Region   string // this server's id, address and region
 	Store              *state.Store
 	Host               *consensus.Host
 	Members, Federated func() []gossip.Member
@@ -207,7 +207,7 @@ func (h *Handlers) readmit(ctx context.Context, cmd *fsm.JoinAgent, r *join.Retu
 		return err
 	}
 	if h.isRaftMember(node.ID) {
-		// The server starts without its log. It must not vote before it has caught up.
+		// Remove the server from Raft. It restarts with an empty log, and must not vote before it has caught up.
 		return h.Host.RemoveServer(ctx, node.ID)
 	}
 	return nil

@@ -1,4 +1,4 @@
-// Package liveness decides which nodes are down: a pure component.
+// Package liveness is the leader component that decides which nodes are down. It has no I/O or clock of its own.
 //
 //	renewal ──► lease until renewal + TTL
 //	                │ over

@@ -22,7 +22,7 @@ type serverLoads map[string]serverLoad
 
 // serverLoad is a server's latest report.
 type serverLoad struct {
-	addr     string // its RPC address, or empty if it takes no more nodes for now
+	addr     string // the server's RPC address; empty if it accepts no more nodes for now
 	sessions int
 	at       time.Time
 }

@@ -16,7 +16,7 @@ const maxNamed = 20
 // once, when it is committed, with all its nodes on one line.
 type statusLogger struct {
 	log  *slog.Logger
-	held int // nodes that the brake holds
+	held int // number of nodes that the mass-loss brake keeps from being marked down
 }
 
 // reset starts from the current state without logging it, because the previous leader already has.

@@ -14,7 +14,7 @@ const (
 // surge detects a burst of registrations, as when a server fails and all its nodes reconnect to the others. Nodes
 // that are still queued for their handshake have not failed, and must not be marked down.
 type surge struct {
-	since time.Time // when count began
+	since time.Time // start of the period that count covers
 	count int
 	until time.Time // when the surge counts as over
 }

@@ -62,8 +62,8 @@ func (t *Routes) beginArchive(ctx context.Context, down *archiveStream, op strin
 	return conn, v, err
 }
 
-// checkArchiveAccess asks for what a job needs to mount the volume. An import that does more than such a job could
-// also needs the permission to define the volume.
+// checkArchiveAccess requires the permissions that a job would need to mount the volume. An import that changes more than such
+// a job could also requires the permission to create or register the volume.
 func checkArchiveAccess(who *acl.Principal, v *model.HostVolume, op string) error {
 	if who.Management {
 		return nil
@@ -78,7 +78,7 @@ func checkArchiveAccess(who *acl.Principal, v *model.HostVolume, op string) erro
 		return !strings.HasSuffix(c.AccessMode, "reader-only")
 	})
 	switch {
-	case v.PluginID == "": // the directory itself is replaced, at a path of the operator's
+	case v.PluginID == "": // the import replaces the directory itself, at a path the operator chose
 		return rpc.Can(acl.Namespace, acl.HostVolumeRegister).Check(who, v.Namespace)
 	case !writable:
 		return rpc.Can(acl.Namespace, acl.HostVolumeCreate).Check(who, v.Namespace)
@@ -93,7 +93,7 @@ func (t *Routes) exportVolume(ctx context.Context, down *archiveStream) error {
 	}
 	defer conn.Close()
 	for {
-		part := make([]byte, archivePartBytes) // messages within a process are not copied
+		part := make([]byte, archivePartBytes) // a new buffer each time: in-process messages are not copied
 		n, err := conn.Read(part)
 		if errors.Is(err, io.EOF) {
 			break
@@ -132,7 +132,7 @@ func (t *Routes) importVolume(ctx context.Context, down *archiveStream) error {
 	return down.Send(&msg.ArchiveAnswer{Result: result})
 }
 
-// feedArchive passes an archive on to the node. That is told of its end only if the caller has said so.
+// feedArchive forwards an uploaded archive to the node. It tells the node that the archive is complete only if the caller has marked its end.
 func feedArchive(down *archiveStream, conn *msg.CopyConn, cancel context.CancelCauseFunc) {
 	for {
 		silence := time.AfterFunc(maxImportSilence, func() {

@@ -56,7 +56,7 @@ func (t *Routes) findImage(ctx context.Context, r *msg.ImageInspectRequest) (*ms
 		out, err := msg.ClientImageInspect.Call(soon, t.cfg.Server.ReadyNode(id), ask)
 		cancel()
 		switch {
-		case err != nil: // an older node, or one that is away
+		case err != nil: // the node is too old for this call, or unreachable
 		case len(out.Images) > 0:
 			return out, nil
 		case answered == "":
@@ -80,7 +80,7 @@ func (t *Routes) findImage(ctx context.Context, r *msg.ImageInspectRequest) (*ms
 	return msg.ClientImageInspect.Call(ctx, t.cfg.Server.ReadyNode(answered), ask)
 }
 
-// containerNodes are a few nodes on which a namespace may run containers.
+// containerNodes returns a few nodes on which a namespace may run containers.
 func containerNodes(snap *state.Snapshot, namespace string) ([]string, error) {
 	ns := snap.Namespace(namespace)
 	if ns == nil {

@@ -9,9 +9,8 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 )
 
-// relay returns a handler that proxies a stream to a node in both directions. The function of returns the
-// allocation or node that the first message names. The node ends the stream: a caller that has closed its sending
-// side still receives responses.
+// relay returns a handler that proxies a stream to a node in both directions. The callback "of" returns the allocation or node
+// that the first message names. The node ends the stream: a caller that has closed its sending side still receives responses.
 func relay[In, Out any](t *Routes, m rpc.StreamMethod[In, Out], of func(*In) (allocID, nodeID string),
 ) func(context.Context, *rpc.Stream[Out, In]) error {
 	return func(ctx context.Context, down *rpc.Stream[Out, In]) error {

@@ -126,8 +126,7 @@ func namedNode(r *msg.NodeStatsRequest) (allocID, nodeID string) { return "", r.
 
 func fileNode(r *msg.AllocFileRequest) (allocID, nodeID string) { return r.AllocID, "" }
 
-// call returns a handler that forwards a call to a node. The function of returns the allocation or node that the
-// request names.
+// call returns a handler that forwards a call to a node. The callback "of" returns the allocation or node that the request names.
 func call[Req, Resp any](t *Routes, m rpc.Method[Req, Resp], of func(*Req) (allocID, nodeID string),
 ) func(context.Context, *Req) (*Resp, error) {
 	return func(ctx context.Context, r *Req) (*Resp, error) {

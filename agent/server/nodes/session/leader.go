@@ -43,7 +43,7 @@ func (s *session) registerAgain() {
 	}
 }
 
-// reregister registers until the leader has the newest description.
+// reregister repeats the node's registration until the leader has the node's newest description.
 func (s *session) reregister() {
 	for {
 		s.mu.Lock()

@@ -29,8 +29,8 @@ const (
 // stream is the server's end of a node's stream.
 type stream = rpc.Stream[msg.NodeDown, msg.NodeUp]
 
-// session is one connected node. Besides the handler's goroutine, which waits for
-// the end, one receives, and one sends while there is something to send.
+// session is the connection of one node. It uses up to three goroutines: the handler, which waits for the session to end, a
+// receiver, and a sender that runs only while messages are queued.
 type session struct {
 	hub    *Hub
 	id     string // the node's ID
@@ -298,7 +298,8 @@ func (s *session) take() []msg.NodeDown {
 	return out
 }
 
-// policyIndex returns NodeAssign.PolicyIndex. A node that gets no catalogue would wait for it in vain.
+// policyIndex returns the value for NodeAssign.PolicyIndex. It is 0 for a node that does not receive the catalogue, because
+// that node would wait forever for the network policies.
 func (s *session) policyIndex(snap *state.Snapshot) uint64 {
 	if !s.follows || !snap.HasNetworkPolicies() {
 		return 0

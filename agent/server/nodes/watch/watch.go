@@ -36,7 +36,7 @@ import (
 const (
 	// maxQueries bounds what one node watches.
 	maxQueries = 1 << 17
-	// messageBytes is where answers are cut into several messages.
+	// messageBytes is the size at which answers are split into several messages.
 	messageBytes = 8 << 20
 	// catchUpTime bounds the wait for the leader's newest changes.
 	catchUpTime = 2 * time.Second
@@ -187,7 +187,7 @@ func (w *watcher) serve(ctx context.Context, ups <-chan *msg.WatchUp) (*msg.Watc
 		if failed, err := w.answer(); err != nil {
 			return nil, err
 		} else if failed {
-			again = time.After(retryPause) // the key may arrive
+			again = time.After(retryPause) // retry: the missing decryption key may still arrive
 		}
 		select {
 		case up := <-ups:
@@ -204,7 +204,7 @@ func (w *watcher) topics() []state.Topic {
 	snap := w.cfg.Store.Snapshot()
 	set := map[state.Topic]bool{state.TopicTable(state.TableACLPolicies): true}
 	for _, q := range w.queries {
-		if a := snap.Alloc(q.AllocID); a == nil { // this server may be behind the one that assigned it
+		if a := snap.Alloc(q.AllocID); a == nil { // this server may lag behind the one that assigned the allocation
 			set[state.TopicKey(state.TableAllocs, q.AllocID)] = true
 		} else if q.Namespace == "" {
 			q.Namespace = a.Namespace

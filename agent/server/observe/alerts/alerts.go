@@ -65,7 +65,7 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Handlers answers the writes of receivers and silences, and sends notifications. Package query answers reads.
+// Handlers serves the RPCs that change receivers and silences, and sends notifications. Package query serves the reads.
 type Handlers struct {
 	cfg    Config
 	writer proposal.Writer

@@ -8,7 +8,7 @@ import (
 	"github.com/steppe-project/steppe/model/backup"
 )
 
-// closedAfter is how long a volume may go unsaved only because it is being moved or restored.
+// closedAfter is how long a move or restore may keep a volume from being backed up before an alert is raised.
 const closedAfter = 15 * time.Minute
 
 // backups applies the rules for the backups of a namespace's volumes, or for those of the cluster if namespace is empty.
@@ -47,7 +47,8 @@ func (p *pass) backups(namespace string) report {
 	return rep
 }
 
-// volumeBackups makes one alert of each kind for a namespace, because a node that is down fails all of its volumes.
+// volumeBackups raises one alert of each kind per namespace instead of per volume, because one node that is down fails the
+// backups of all its volumes.
 func (p *pass) volumeBackups(namespace string) report {
 	var failed, damaged []*backup.Volume
 	after := closedAfter

@@ -21,11 +21,11 @@ import (
 )
 
 const (
-	// A message waits until no alert has joined it for groupPause, but for groupLimit at most. groupPause is
-	// longer than a tick of the rules.
+	// Alerts are batched: a message is sent once no alert has been added for groupPause, or after groupLimit at the latest.
+	// groupPause is longer than the interval at which the rules run.
 	groupPause = 7 * time.Second
 	groupLimit = 30 * time.Second
-	// messagePause is the least time between two messages to a receiver. Slack takes one a second.
+	// messagePause is the minimum time between two messages to a receiver. Slack accepts one per second.
 	messagePause = time.Second
 	// The pause after a failure doubles from firstRetry to lastRetry. A receiver may ask for up to longestRetry.
 	firstRetry   = 5 * time.Second
@@ -44,7 +44,8 @@ func (h *Handlers) LeaderTask() loop.Task {
 	couriers := map[string]running{}
 	run := func(ctx context.Context) error {
 		snap := h.cfg.Store.Snapshot()
-		// A copy of another cluster must not speak for the original, least of all with its heartbeat.
+		// A cluster restored from another cluster's snapshot must not send notifications in the original's name. Its heartbeats
+		// would hide an outage of the original.
 		held := snap.SchedulerConfig().RestoreHold
 		for name, c := range couriers {
 			if r := snap.Receiver(name); held || r == nil || r.ModifyIndex != c.index {
@@ -64,7 +65,7 @@ func (h *Handlers) LeaderTask() loop.Task {
 	return loop.Task{Run: run, Tables: []state.Table{state.TableReceivers, state.TableConfig}, Close: wg.Wait}
 }
 
-// serve works for one receiver until ctx ends.
+// serve sends the notifications or heartbeats of one receiver until ctx ends.
 func (h *Handlers) serve(ctx context.Context, r *alert.Receiver) {
 	if r.Kind == alert.Heartbeat {
 		h.beat(ctx, r)
@@ -91,14 +92,14 @@ func (h *Handlers) serve(ctx context.Context, r *alert.Receiver) {
 	}
 }
 
-// dueTo returns a function that tells the status of an alert that is due to a receiver.
+// dueTo returns a function that gives, for an alert, the status that still has to be sent to the receiver, taking silences into account.
 func dueTo(snap *state.Snapshot, r *alert.Receiver, now time.Time) func(*alert.Alert) string {
 	silenced := func(a *alert.Alert) bool { return alert.SilencedUntil(a, snap.Silences(), now.UnixNano()) > 0 }
 	return func(a *alert.Alert) string { return a.Due(r, silenced) }
 }
 
-// nextMessage returns the message that is to be sent now. If there is none, it returns how long to wait at most, or
-// 0 if only a change can bring one.
+// nextMessage returns the message to send now. If there is none, it returns how long to wait before checking again, or 0 to
+// wait for a change of the state.
 func nextMessage(snap *state.Snapshot, r *alert.Receiver, now time.Time) (*notify.Message, time.Duration) {
 	type event struct {
 		alert  *alert.Alert
@@ -117,7 +118,7 @@ func nextMessage(snap *state.Snapshot, r *alert.Receiver, now time.Time) (*notif
 	}
 	if len(events) == 0 {
 		if snap.Count(state.TableSilences) > 0 {
-			return nil, collectEvery // one may expire
+			return nil, collectEvery // check again later: a silence may expire
 		}
 		return nil, 0
 	}
@@ -188,7 +189,7 @@ func (h *Handlers) confirm(ctx context.Context, r *alert.Receiver, m *notify.Mes
 	}
 }
 
-// beat requests the URL of a heartbeat at its interval.
+// beat requests a heartbeat receiver's URL at the configured interval.
 func (h *Handlers) beat(ctx context.Context, r *alert.Receiver) {
 	for ctx.Err() == nil {
 		began := time.Now()
@@ -208,7 +209,7 @@ func (h *Handlers) leads(ctx context.Context) bool {
 	return err == nil
 }
 
-// send makes one attempt. Its errors hold no secret.
+// send makes one delivery attempt. Its errors contain no secrets.
 func (h *Handlers) send(ctx context.Context, r *alert.Receiver, m *notify.Message) error {
 	opened, err := h.cfg.Secrets.OpenReceiver(ctx, *r)
 	if err != nil {
@@ -236,8 +237,8 @@ func (h *Handlers) record(ctx context.Context, r *alert.Receiver, failure error)
 	}
 }
 
-// gist returns the words of a problem without the IDs and times in a receiver's answer, which would make each attempt a
-// write. A status code of three digits stays.
+// gist strips IDs and timestamps from a receiver's error text. Otherwise every failed attempt would look like a new problem,
+// and cause a write to the state. Three-digit status codes are kept.
 func gist(problem string) []string {
 	words := strings.FieldsFunc(problem, func(r rune) bool { return strings.ContainsRune(` ,"()`, r) })
 	return slices.DeleteFunc(words, func(word string) bool { return len(word) != len("500") && strings.ContainsFunc(word, unicode.IsDigit) })

@@ -17,12 +17,12 @@ const (
 	loopCrashes = 3
 	loopWindow  = 10 * time.Minute
 	loopCalm    = 5 * time.Minute
-	// steadyAfter is how long a task that has crashed must run before its instance counts again.
+	// steadyAfter is how long a task must run after a crash before its instance counts as available again.
 	steadyAfter = 5 * time.Second
 	// An instance that has not failed gets pullTime to start its tasks, and bootTime to pass its checks.
 	pullTime = 15 * time.Minute
 	bootTime = 5 * time.Minute
-	// shortID is the length of an ID in a command.
+	// shortID is the length to which IDs are shortened in suggested commands.
 	shortID = 8
 )
 
@@ -35,10 +35,10 @@ type groupState struct {
 	ordinals []groupState
 }
 
-// instance is equal in an allocation and its replacements.
+// instance is the key that an allocation shares with its replacements.
 type instance struct{ name, node string }
 
-// instances finds crash loops, kills for lack of memory, and the groups of a service that have no instance.
+// instances finds crash loops, OOM kills, and groups of a service job that have no available instance.
 func (l *jobLook) instances(job *model.Job, waiting []string) {
 	groups := map[string]*groupState{}
 	counts := map[string]int{}
@@ -123,7 +123,8 @@ func (p *pass) crashesOf(a *model.Allocation) crashes {
 				c.killed, c.killedTask = e.Time, task
 			}
 		}
-		// A task keeps few events, and downloads or hooks add some to each start.
+		// A task keeps only a few events, and downloads or hooks add some on each start, so recent failures may have been
+		// dropped from the list.
 		if recent > 0 && len(st.Events) >= model.MaxTaskEvents && st.Restarts > uint64(recent) && p.within(st.Events[0].Time, loopWindow) {
 			recent++
 		}
@@ -183,7 +184,7 @@ func (l *jobLook) loop(job *model.Job, a *model.Allocation) {
 	if culprit == nil || !down && !l.within(worst.last, loopCalm) {
 		return
 	}
-	if worst.killed == worst.last { // the pause before the next attempt may be longer than eventMemory
+	if worst.killed == worst.last { // keep the OOM alert: the restart delay may exceed eventMemory
 		l.add(finding{kind: alert.OutOfMemory, holdsOnly: true})
 	}
 	l.add(finding{
@@ -203,7 +204,7 @@ func lastStart(a *model.Allocation) (started int64) {
 	return started
 }
 
-// passes reports whether an allocation has checks that count, and has met them all.
+// passes reports whether an allocation has at least one check that is not ignored, and all such checks pass.
 func passes(a *model.Allocation) (has bool) {
 	for _, s := range a.Services {
 		for _, c := range s.Checks {
@@ -243,7 +244,7 @@ func (l *jobLook) weigh(g *groupState, a *model.Allocation, c crashes) {
 	}
 }
 
-// outage finds a group of a service that has no instance to serve.
+// outage reports a group of a service job that has no available instance.
 func (l *jobLook) outage(job *model.Job, g *model.TaskGroup, state *groupState) {
 	if state.available {
 		return
@@ -253,7 +254,7 @@ func (l *jobLook) outage(job *model.Job, g *model.TaskGroup, state *groupState) 
 		cause: fmt.Sprintf("group %q has no instance that works", g.Name), next: command("explain", job.Namespace, job.ID),
 	}
 	if !state.placed {
-		f.after = unplacedAfter // a new job gets the time for nodes to join
+		f.after = unplacedAfter // for a new job, allow time for nodes to join
 	}
 	if a := state.troubled; a != nil {
 		f.cause += fmt.Sprintf(": %s: %s", a.Name, l.whyDown(a))
@@ -274,14 +275,15 @@ func (p *pass) whyDown(a *model.Allocation) string {
 	return cmp.Or(a.FailingCheck(), standing.OfAlloc(standing.Stub(a)).String())
 }
 
-// ordinals finds an instance of a stateful group that is down. Unlike in other groups, the rest may not do its work.
+// ordinals reports an instance of a stateful group that is down. Unlike in other groups, the remaining instances may be unable
+// to take over its work.
 func (l *jobLook) ordinals(job *model.Job, g *groupState) {
 	for _, state := range g.ordinals {
 		if state.available {
 			continue
 		}
 		a := state.troubled
-		if a == nil || state.starting || !g.available { // the last is an outage
+		if a == nil || state.starting || !g.available { // a group with no available instance is reported as an outage
 			l.add(finding{kind: alert.InstanceDown, holdsOnly: true})
 			continue
 		}

@@ -13,31 +13,31 @@ import (
 	"github.com/steppe-project/steppe/model/standing"
 )
 
-// How long the problems of jobs must last.
+// How long a job's problem must last before it raises an alert.
 const (
-	// memoryAfter lets a task that was killed once come back, so that its alert is no critical one.
+	// memoryAfter gives a task time to restart after a single OOM kill, so that the alert is not critical.
 	memoryAfter   = 30 * time.Second
 	outageAfter   = time.Minute
 	unplacedAfter = 5 * time.Minute
-	// deploymentAfter is longer than outageAfter, so that a deployment which leaves no instance is one alert.
+	// deploymentAfter is longer than outageAfter, so that a failed deployment that takes down all instances raises only one alert.
 	deploymentAfter = 90 * time.Second
-	// failureAfter lets a failed run be rescheduled.
+	// failureAfter allows time for a failed run to be rescheduled before an alert is raised.
 	failureAfter = 15 * time.Second
 )
 
 const (
-	// eventMemory is how long a kill for lack of memory, or a deployment that was reverted, keeps its alert.
+	// eventMemory is how long the alert for an OOM kill or a reverted deployment keeps firing.
 	eventMemory = 10 * time.Minute
-	// restPerAlloc slows the looks at large jobs: one of 100,000 allocations is read every 20 seconds.
+	// restPerAlloc limits how often large jobs are checked: a job with 100,000 allocations is read every 20 seconds.
 	restPerAlloc = 200 * time.Microsecond
 )
 
 // precedence orders the findings of a job from causes to symptoms.
 var precedence = []string{alert.RunFailed, alert.OutOfMemory, alert.CrashLoop, alert.Unplaced, alert.DeploymentFailed, alert.InstanceDown, alert.NoInstances}
 
-// oneForJob chooses the alert that a job gets, if any. One fault has many symptoms, so a job that has an alert gets a
-// second one only if the first is a warning and the job has since lost all instances of a group, or if a
-// stateful instance is down beside a failed deployment, whose alert lasts until the next version.
+// oneForJob chooses which alert to raise for a job, if any. One fault has many symptoms, so a job gets a second alert in only
+// two cases. Either the first is a warning, and a group has since lost all its instances. Or a stateful instance is down, and
+// the first is for a failed deployment, which fires until the next job version.
 func oneForJob(present, ripe []finding, firing []*alert.Alert) []finding {
 	if len(ripe) == 0 {
 		return nil
@@ -56,12 +56,12 @@ func oneForJob(present, ripe []finding, firing []*alert.Alert) []finding {
 	case len(firing) > 0:
 		return nil
 	case ripe[0].kind == alert.CrashLoop:
-		return present[:1] // which is the lack of memory, if that is the reason
+		return present[:1] // this is the OOM finding, if OOM kills cause the crash loop
 	}
 	return ripe[:1]
 }
 
-// jobLook is the working state of one look at a job and its launches.
+// jobLook is the working state for checking the alert rules on one job and its child jobs.
 type jobLook struct {
 	*pass
 	report
@@ -117,7 +117,7 @@ func (p *pass) job(job *model.Job, firing []*alert.Alert) report {
 	slices.SortFunc(l.findings, func(a, b finding) int { return slices.Index(precedence, a.kind) - slices.Index(precedence, b.kind) })
 	if outage := l.find(alert.NoInstances); outage != nil && !outage.holdsOnly {
 		for i := range l.findings {
-			// they outlast the outage, and would hide the next one
+			// These two kinds are not raised to critical: they keep firing after the outage, and would suppress the alert for the next one.
 			if kind := l.findings[i].kind; kind != alert.DeploymentFailed && kind != alert.InstanceDown {
 				l.findings[i].severity = alert.Critical
 			}
@@ -127,8 +127,8 @@ func (p *pass) job(job *model.Job, firing []*alert.Alert) report {
 	return l.report
 }
 
-// placements finds work that cannot be placed. It returns the groups that wait for something else, such as another
-// job, which is no fault.
+// placements reports instances that cannot be placed. It returns the groups that are only waiting for something else, such as
+// another job, and so need no alert.
 func (l *jobLook) placements(job *model.Job) (waiting []string) {
 	for e := range l.snap.BlockedEvals(job.Namespace, job.ID) {
 		for _, g := range job.TaskGroups {
@@ -172,7 +172,7 @@ func (l *jobLook) deployments(job *model.Job) {
 		l.add(f)
 	}
 	if a := firingOf(l.firing, alert.DeploymentFailed); a != nil && !known && a.JobVersion == job.Version {
-		l.add(finding{kind: alert.DeploymentFailed, holdsOnly: true}) // the deployment was collected, and nothing has changed
+		l.add(finding{kind: alert.DeploymentFailed, holdsOnly: true}) // the failed deployment was garbage collected; keep its alert
 	}
 }
 
@@ -181,7 +181,7 @@ func (l *jobLook) whyFailed(job *model.Job, d *model.Deployment) string {
 	var culprit *model.Allocation
 	var cause string
 	for a := range l.snap.AllocsByDeployment(d.ID) {
-		// One that was judged unhealthy says more than one that has only just started.
+		// Prefer an allocation that was marked unhealthy: it explains the failure better than one that has only just started.
 		if a.Healthy() || culprit != nil && (culprit.Unhealthy() || !a.Unhealthy()) {
 			continue
 		}
@@ -198,8 +198,8 @@ func (l *jobLook) whyFailed(job *model.Job, d *model.Deployment) string {
 	return ""
 }
 
-// trouble returns an allocation's newest failure since a time, or else why it is not healthy. It reads the events,
-// because they still tell after a revert has stopped the allocation.
+// trouble returns an allocation's newest failure since the given time, or else why it is not healthy. It reads the task events,
+// because they still show the failure after a revert has stopped the allocation.
 func trouble(a *model.Allocation, since int64) string {
 	var failure, verdict string
 	for _, task := range seq.SortedKeys(a.TaskStates) {

@@ -16,21 +16,21 @@ import (
 
 const (
 	downAfter = time.Minute
-	// plannedAfter replaces downAfter for a machine whose agent was told to end, so that it can reboot.
+	// plannedAfter replaces downAfter for a machine whose agent was stopped on purpose, so that a reboot raises no alert.
 	plannedAfter = 15 * time.Minute
 	// diskAfter is short, because a disk that fills up may soon keep the leader from writing the alert.
 	diskAfter = 10 * time.Second
-	// clockAfter outlasts the time between two comparisons of the servers' clocks.
+	// clockAfter is longer than the interval at which the servers' clocks are compared.
 	clockAfter = 15 * time.Second
-	// removedHold is how long an alert lasts whose server is no member any more.
+	// removedHold is how long an alert keeps firing after its server has been removed from the cluster.
 	removedHold = 15 * time.Minute
-	// A certificate is about to expire in the last quarter of its life, but not before expiryNotice is left.
+	// A certificate counts as expiring once it is in the last quarter of its lifetime and has at most expiryNotice left.
 	expiryNotice = 14 * 24 * time.Hour
 	expiryShare  = 4
 	expiryAfter  = time.Minute
-	// renewalAfter outlasts the first four attempts. A renewal begins weeks before it is needed.
+	// renewalAfter delays the alert past the first four renewal attempts. That is safe, because renewal begins weeks before expiry.
 	renewalAfter = 15 * time.Minute
-	// stuckAfter lets a receiver of logs restart.
+	// stuckAfter is long enough for a log receiver to restart without raising an alert.
 	stuckAfter = 5 * time.Minute
 )
 
@@ -80,7 +80,7 @@ func (p *pass) machine(id string, firing []*alert.Alert) report {
 	}
 	switch {
 	case lost || server.Down:
-		hold(alert.DiskFull) // nothing is known about its disk
+		hold(alert.DiskFull) // the disk's state is unknown, so keep any existing alert
 	case server.Disk != "":
 		rep.findings = append(rep.findings, finding{
 			kind: alert.DiskFull, severity: alert.Critical, after: diskAfter,
@@ -103,7 +103,7 @@ func isLost(n *model.Node) bool {
 	return n != nil && (n.Status == model.NodeStatusDown || n.Status == model.NodeStatusDisconnected)
 }
 
-// patienceFor returns how long a machine may be down. Its node may be nil.
+// patienceFor returns how long a machine may be down before an alert is raised. The node may be nil.
 func patienceFor(n *model.Node) time.Duration {
 	if n != nil && (n.SchedulingEligibility == model.NodeIneligible || n.Attributes[model.AttrRestartGrace] != "") {
 		return plannedAfter
@@ -111,7 +111,7 @@ func patienceFor(n *model.Node) time.Duration {
 	return downAfter
 }
 
-// shippedLogs finds the problems of the logs that a node, which may be nil, sends to its receiver.
+// shippedLogs finds problems with a node's log shipping. The node may be nil.
 func shippedLogs(n *model.Node) (found []finding) {
 	if n == nil {
 		return nil
@@ -140,8 +140,8 @@ func wrongClock(ahead time.Duration) finding {
 	}
 }
 
-// tunnels finds the ready nodes that a node, which may be nil, does not reach. If both ends of a tunnel report it, the
-// one with more failures gets the alert, because a closed port is likely its own.
+// tunnels finds the ready nodes that a node, which may be nil, cannot reach. If both ends of a tunnel report a failure, the
+// node with more failures gets the alert, because the blocked port is probably on that node.
 func (p *pass) tunnels(n *model.Node) []finding {
 	if n == nil || n.Status != model.NodeStatusReady {
 		return nil
@@ -172,8 +172,7 @@ func nodeStatus(n *model.Node) string {
 	return "steppe node status " + word(n.ID[:min(len(n.ID), shortID)])
 }
 
-// certificate applies the rules for the certificate of a route's host. Those of the ingress's own authority are
-// renewed without anybody's help.
+// certificate applies the rules for the certificate of a route's host. Certificates from the ingress's own CA are renewed automatically.
 func (p *pass) certificate(host string) report {
 	c := p.snap.Certificate(host)
 	if c == nil || c.UnusedSince != 0 {
@@ -213,7 +212,7 @@ func (p *pass) certificate(host string) report {
 		f.cause += ": write a new one to its variable"
 	}
 	rep.findings = append(rep.findings, f)
-	if f.kind == alert.CertificateEnds && c.Problem != "" { // the renewal must not be reported as recovered
+	if f.kind == alert.CertificateEnds && c.Problem != "" { // keep the renewal alert firing, or it would look resolved
 		rep.findings = append(rep.findings, finding{kind: alert.RenewalFailed, holdsOnly: true})
 	}
 	return rep

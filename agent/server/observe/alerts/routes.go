@@ -14,19 +14,20 @@ import (
 )
 
 const (
-	// A route fails while errorShare of its answers are errors. It gets an alert once it has failed for failingFor within
-	// errorWindow, with leastErrors in all, so that neither one burst nor one request of a quiet site raises it.
+	// A route is failing while at least errorShare of its responses are errors. It raises an alert once it has been failing for
+	// failingFor within errorWindow, with at least leastErrors errors in total. So neither a short burst nor one error on a
+	// quiet site raises an alert.
 	errorShare  = 0.05
 	failingFor  = time.Minute
 	errorWindow = 5 * time.Minute
 	leastErrors = 5
-	// From criticalShare on, the alert is critical.
+	// criticalShare is the share of errors at which the alert becomes critical.
 	criticalShare = 0.5
-	// errorCalm is how long a route must not fail before its problem is over.
+	// errorCalm is how long a route must go without failing before it counts as recovered.
 	errorCalm = 2 * time.Minute
 )
 
-// answers are the rates of a route at one tick.
+// answers holds a route's rates of responses and of errors at one tick.
 type answers struct {
 	at          time.Time
 	all, errors float64
@@ -34,10 +35,10 @@ type answers struct {
 
 func (a answers) failing() bool { return a.errors > 0 && a.errors >= errorShare*a.all }
 
-// errorLog has the answers of a job's routes, each since its first failure within errorWindow.
+// errorLog holds the response rates of each of a job's routes, starting at the route's first failure within errorWindow.
 type errorLog map[usage.RouteID][]answers
 
-// noteErrors asks for a look at the jobs whose routes fail.
+// noteErrors schedules a check of the jobs whose routes are failing.
 func (r *Rules) noteErrors(rates map[usage.RouteID]usage.RouteRates) {
 	for id, now := range rates {
 		if !(answers{all: now.Requests, errors: now.Errors}).failing() {
@@ -98,7 +99,7 @@ func (r *Rules) hasOutage(p *pass, key string) bool {
 
 // routeErrors judges the history of one route, which begins with a failure.
 func routeErrors(id usage.RouteID, history []answers) (f finding, found bool) {
-	var sum answers // with the time of the last failure
+	var sum answers // sum.at is the time of the last failure
 	var failed time.Duration
 	for _, a := range history {
 		sum.all += a.all * tick.Seconds()

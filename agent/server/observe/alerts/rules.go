@@ -22,14 +22,15 @@ import (
 )
 
 const (
-	// tick is the time between two looks at the subjects that have changed or have a problem.
+	// tick is the interval between checks of the subjects (jobs, machines and so on) that have changed or have a problem.
 	tick = 5 * time.Second
 	// clearAfter is how long a problem must be gone before its alert ends. It also gives a new leader the time to
 	// hear from the other servers.
 	clearAfter = time.Minute
-	// maxRows stops new alerts about jobs and hosts. Those about machines are bounded by the size of the cluster.
+	// maxRows is the number of stored alerts at which no more are raised for jobs and hosts. Alerts about machines are exempt,
+	// because the cluster's size bounds them.
 	maxRows = 20_000
-	// An alert that has ended is kept for keepEnded. Beyond the newest maxEnded, it is kept for keepAtLeast.
+	// An ended alert is kept for keepEnded, or only for keepAtLeast if it is not among the newest maxEnded.
 	keepEnded   = 24 * time.Hour
 	keepAtLeast = 10 * time.Minute
 	maxEnded    = 2000
@@ -51,10 +52,10 @@ const (
 	backupKey  = "backup/" // followed by a namespace, or by nothing for the cluster
 )
 
-// sharingKinds are the kinds that wait for feature.Sharing. An older leader would end their alerts.
+// sharingKinds are the alert kinds that are raised only once feature.Sharing is active, because an older leader would end such alerts.
 var sharingKinds = []string{alert.InstanceDown, alert.RouteErrors, alert.NoCertificate, alert.RenewalFailed, alert.LogsStuck, alert.LogsLost}
 
-// finding is a problem that a rule sees in one look at a subject.
+// finding is a problem that a rule detects while checking a subject, such as a job or a machine.
 type finding struct {
 	kind, severity, cause, next string
 	// after is how long the problem must last before an alert begins.
@@ -65,7 +66,7 @@ type finding struct {
 	event int64
 }
 
-// report is the result of one look at a subject.
+// report is the result of checking the rules on one subject.
 type report struct {
 	// about has the fields that all alerts about the subject share.
 	about alert.Alert
@@ -73,7 +74,7 @@ type report struct {
 	findings []finding
 	// gone says why the subject needs no alerts any more. Its alerts then end at once.
 	gone string
-	// again asks for another look after this time, even without a change. rest is the least time until that look.
+	// again requests another check after this time, even if nothing changes. rest is the minimum time until the next check.
 	again, rest time.Duration
 }
 
@@ -102,10 +103,11 @@ type Rules struct {
 	logger            *slog.Logger
 	subjects          map[string]*tracked
 	next, nextCollect time.Time
-	// passed has, by ID, the last start of the allocations whose checks have passed and then failed. The state shows
-	// that they had passed only if a deployment has judged them.
+	// passed maps the IDs of allocations whose checks passed and later failed to their last start time. The state records the
+	// earlier success only for allocations whose health a deployment has evaluated.
 	passed map[string]int64
-	// lost has the nodes that were lost since the last step. Their stateful allocations change only later.
+	// lost lists the nodes that were lost since the last step. They are tracked because the status of their stateful
+	// allocations changes only later.
 	lost []string
 }
 
@@ -167,7 +169,7 @@ func (r *Rules) Observe(changes []state.Change) {
 	}
 }
 
-// note asks for a look at the subject of a row.
+// note schedules a check of the subject that a row of the state belongs to.
 func (r *Rules) note(row any) {
 	switch row := row.(type) {
 	case *model.Job:
@@ -262,8 +264,8 @@ type pass struct {
 	passed   map[string]int64
 	rates    map[usage.RouteID]usage.RouteRates
 	standbys map[string][]*model.HostVolume // see withStandby
-	room     int                            // for more rows
-	waiting  int                            // alerts that have found no room
+	room     int                            // how many more alerts may be stored
+	waiting  int                            // alerts that were not raised because of maxRows
 	begins   []*alert.Alert
 	ends     []fsm.AlertEnd
 }
@@ -279,7 +281,7 @@ func (r *Rules) look(p *pass, key string) {
 	case jobKey:
 		namespace, id, _ := strings.Cut(name, "/")
 		job := p.snap.Job(namespace, id)
-		if job != nil && job.ParentID != "" && !job.IsTemplate() { // a launch is judged with its parent
+		if job != nil && job.ParentID != "" && !job.IsTemplate() { // a child job is checked as part of its parent
 			r.note(job)
 			job = nil
 		}
@@ -367,7 +369,7 @@ func (p *pass) begin(t *tracked, rep *report, firing []*alert.Alert) {
 	}
 }
 
-// withTime sets a key of a map that may be nil. Most subjects never need one.
+// withTime sets a key in a map, and allocates the map if it is nil. Most subjects never need the map.
 func withTime(times map[string]time.Time, key string, at time.Time) map[string]time.Time {
 	if times == nil {
 		times = map[string]time.Time{}
@@ -406,7 +408,7 @@ func firingOf(firing []*alert.Alert, kind string) *alert.Alert {
 	return seq.Find(slices.Values(firing), func(a *alert.Alert) bool { return a.Kind == kind })
 }
 
-// word quotes a name for a shell, if that is needed, so that a next step can be pasted.
+// word shell-quotes a name if needed, so that a suggested command can be pasted.
 func word(name string) string {
 	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:"
 	if strings.Trim(name, plain) == "" {
@@ -415,7 +417,7 @@ func word(name string) string {
 	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
 }
 
-// command returns a command line about something in a namespace.
+// command returns a CLI command to suggest for an object in a namespace.
 func command(name, namespace, argument string) string {
 	if namespace != model.DefaultNamespace {
 		name += " -namespace " + word(namespace)

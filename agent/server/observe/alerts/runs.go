@@ -9,8 +9,8 @@ import (
 	"github.com/steppe-project/steppe/model/standing"
 )
 
-// A failed run that no schedule repeats counts for at most runMemory. It counts for at least runNotice, so that the
-// success of a run beside it does not hide it.
+// A failed run of a job that is not periodic is reported for at most runMemory. It is reported for at least runNotice, so that
+// the success of a concurrent run does not hide it.
 const (
 	runMemory = 24 * time.Hour
 	runNotice = time.Minute
@@ -19,7 +19,7 @@ const (
 // launches looks at the children of a periodic or parameterized job.
 func (l *jobLook) launches(parent *model.Job) {
 	var children []*model.Job
-	var last *model.Job // the newest that has ended by itself
+	var last *model.Job // the newest child job that finished without being stopped
 	for child := range l.snap.JobsByParent(parent.Namespace, parent.ID) {
 		l.rest += restPerAlloc
 		if child.Stop {
@@ -46,13 +46,13 @@ func (l *jobLook) launches(parent *model.Job) {
 			l.instances(last, nil) // it may have run out of memory before it succeeded
 		}
 	case firingOf(l.firing, alert.RunFailed) != nil:
-		l.add(finding{kind: alert.RunFailed, holdsOnly: true}) // the run was collected, and none has succeeded since
+		l.add(finding{kind: alert.RunFailed, holdsOnly: true}) // the failed run was garbage collected, and none has succeeded since
 	}
 }
 
-// unscheduled judges a batch job, or the dispatched runs of one.
+// unscheduled checks a batch job that is not periodic, or its dispatched runs, for failures.
 func (l *jobLook) unscheduled(jobs ...*model.Job) {
-	var worst run // the failed one that has ended last
+	var worst run // the failed run that ended most recently
 	var succeeded int64
 	for _, job := range jobs {
 		if job.Status != model.JobStatusDead {

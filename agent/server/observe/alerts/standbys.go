@@ -11,13 +11,13 @@ import (
 	"github.com/steppe-project/steppe/model/alert"
 )
 
-// A standby is behind once it is older than behindIntervals of its intervals, and than behindAfter.
+// A standby counts as lagging once its age exceeds both behindAfter and behindIntervals times its copy interval.
 const (
 	behindIntervals = 3
 	behindAfter     = 5 * time.Minute
 )
 
-// promotedFor is for how long an automatic promotion is an alert.
+// promotedFor is how long the alert about a standby's automatic promotion keeps firing.
 const promotedFor = time.Hour
 
 // standby applies the rules for the standby of a volume.
@@ -52,7 +52,7 @@ func (p *pass) standbyAge(v *model.HostVolume, s *model.VolumeStandby) report {
 		rep.again = limit - age
 		return rep
 	case s.Problem == "" && (s.At == 0 || v.Policy.StandbyEvery() == 0):
-		return rep // a first copy takes its time, and a volume without settings follows the interval of another
+		return rep // a first copy may be slow; a volume with no interval uses another volume's
 	case s.At != 0:
 		cause = fmt.Sprintf("its standby on node %s is of %s: %s",
 			s.NodeName, time.Unix(0, s.At).UTC().Format("2006-01-02 15:04 UTC"), cmp.Or(s.Problem, "the renewal is still under way"))
@@ -74,8 +74,8 @@ func (p *pass) withStandby(nodeID string) []*model.HostVolume {
 	return p.standbys[nodeID]
 }
 
-// standbyHint ends the cause of a machine that is down. It names no volume, because readers of the machine's alerts may
-// have no access to its namespace.
+// standbyHint returns a hint about standbys, to append to the cause in a machine-down alert. It names no volume, because
+// readers of that alert may have no access to the volume's namespace.
 func (p *pass) standbyHint(nodeID string) string {
 	count := len(p.withStandby(nodeID))
 	if count == 0 {
@@ -96,7 +96,7 @@ func (l *jobLook) noteStranded(a *model.Allocation) {
 	}
 }
 
-// mentionStandby adds the standby of a stranded volume to the findings that its promotion would end.
+// mentionStandby mentions the standby of a volume on a lost node in the findings that promoting the standby would resolve.
 func (l *jobLook) mentionStandby() {
 	v := l.stranded
 	if v == nil {

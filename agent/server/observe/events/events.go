@@ -38,7 +38,7 @@ const (
 	// HeartbeatInterval is the time between heartbeats on an idle stream. Proxies close connections that are
 	// silent for longer.
 	HeartbeatInterval = 30 * time.Second
-	// viewerHeartbeat replaces it on a stream without payloads, so that a viewer soon notices a dead connection.
+	// viewerHeartbeat replaces HeartbeatInterval on a stream without payloads, so that a viewer soon notices a dead connection.
 	viewerHeartbeat = 5 * time.Second
 	// maxBatch bounds the events of one message: 256 allocations are about a
 	// megabyte.
@@ -49,7 +49,7 @@ const (
 	catchUp = 5 * time.Second
 )
 
-// tables are those whose changes are events.
+// tables lists the state tables whose changes produce events.
 var tables = []state.Table{
 	state.TableJobs, state.TableAllocs, state.TableEvals, state.TableNodes, state.TableDeployments, state.TableNodePools, state.TableRegistrations,
 	state.TableACLPolicies, state.TableACLRoles, state.TableACLTokens, state.TableACLMethods, state.TableACLBindings, state.TableVariables,
@@ -172,7 +172,7 @@ type envelope struct {
 // bareEvent is an event without its payload.
 type bareEvent struct {
 	*model.Event
-	Payload *struct{} `json:",omitempty"` // hides that of Event
+	Payload *struct{} `json:",omitempty"` // shadows Event.Payload
 }
 
 // encode returns the JSON of a batch, in the form that the subscriber asked for.
@@ -249,7 +249,7 @@ func mayRead(who *acl.Principal, e *model.Event) bool {
 // maySubscribe refuses a subscription that names a topic which the caller may not read, since it would never get
 // an event. Wildcard subscriptions are filtered by mayRead instead.
 func maySubscribe(who *acl.Principal, req *msg.EventStreamRequest) (err error) {
-	viewer := req.NoPayload && who.Kind == acl.KindToken // it also learns from the stream that its token has ended
+	viewer := req.NoPayload && who.Kind == acl.KindToken // viewers also use the stream to learn that their token is no longer valid
 	if !who.Management && len(who.Rules) == 0 && who.Workload == nil && !viewer {
 		return rpc.Denied(who, "the right to read a topic")
 	}

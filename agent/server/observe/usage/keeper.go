@@ -1,5 +1,5 @@
-// Package usage keeps what groups and nodes use, and the traffic of routes. Every server runs it, and nothing of it
-// goes through Raft.
+// Package usage records the resource usage of groups and nodes, and the traffic of routes. It runs on every server, and none of
+// its data goes through Raft.
 //
 //	node ─ report ─► its server ─ in batches ─► the other servers
 //
@@ -36,15 +36,15 @@ import (
 )
 
 const (
-	// fresh is how long a report counts. It may wait a step to be passed on and another for its successor, and one
-	// report may be lost.
+	// fresh is how long a node's report stays valid. It allows one usage.Step for forwarding, one until the next report, and
+	// one for a lost report.
 	fresh = 3*usage.Step + usage.Step/2
 	// warmUp is how long it takes until every node's report has reached a new server.
 	warmUp = 2*usage.Step + usage.Step/2
 	// shareInterval is how long a report waits to be passed on. It is short, because the leader's autoscaler is
 	// waiting for it.
 	shareInterval = usage.Step / 5
-	// peerPatience keeps a server that hangs from delaying the next step.
+	// peerPatience is the timeout for calls to other servers, so that a hung server does not delay the next step.
 	peerPatience = usage.Step / 3
 )
 
@@ -59,18 +59,18 @@ type Config struct {
 type Keeper struct {
 	cfg Config
 	now func() time.Time
-	// warm is set once all nodes can have been heard.
+	// warm is set once every node has had time to report.
 	warm atomic.Bool
 
-	// Reports have a lock of their own, so that nodes do not wait for a reader of much history.
+	// Reports have their own lock, so that a large history query does not block the nodes' reports.
 	reportsMu sync.Mutex
 	reports   map[string]*report // by node
-	unshared  map[string]*report // those that nodes sent here since the last batch
+	unshared  map[string]*report // reports from nodes that are not yet forwarded to the other servers
 
 	mu      sync.RWMutex
 	series  map[msg.UsageKey]*series
-	full    int // how many series have a whole day
-	demands int // how many tasks have a demand
+	full    int // number of series that keep a whole day of history
+	demands int // number of tasks whose resource demand is tracked
 }
 
 // report is a node's checked report. It is never changed.
@@ -136,7 +136,7 @@ func (k *Keeper) fromPeer(_ context.Context, r *msg.UsageShareRequest) (*msg.Emp
 	return &msg.Empty{}, nil
 }
 
-// accept keeps what a report says about the node's own tasks, unless a newer report has come by another way.
+// accept stores the samples of a report that belong to the node's own tasks, unless a newer report has already arrived by another path.
 func (k *Keeper) accept(nodeID string, in usage.Report, at time.Time) *report {
 	snap := k.cfg.Store.Snapshot()
 	r := &report{Report: usage.Report{Node: in.Node.Checked()}, at: at}
@@ -150,7 +150,7 @@ func (k *Keeper) accept(nodeID string, in usage.Report, at time.Time) *report {
 		}
 		seen[[2]string{a.ID, t.Task}] = true
 		values := t.Values.Checked()
-		values[usage.Instances] = usage.Gap() // the server counts them
+		values[usage.Instances] = usage.Gap() // the server counts the instances itself
 		r.Tasks = append(r.Tasks, usage.TaskSample{AllocID: a.ID, Task: t.Task, Values: values})
 	}
 	k.reportsMu.Lock()
@@ -169,7 +169,7 @@ func given(a *model.Allocation, task string) *model.AllocatedTaskResources {
 	return a.AllocatedResources.Tasks[task]
 }
 
-// freshReports returns the reports that still count, by node, and drops the others.
+// freshReports returns the reports that have not expired, by node, and drops the others.
 func (k *Keeper) freshReports(now time.Time) map[string]*report {
 	k.reportsMu.Lock()
 	defer k.reportsMu.Unlock()

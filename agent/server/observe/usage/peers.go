@@ -12,7 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model/usage"
 )
 
-// seriesAtOnce keeps a message of a copy below 8 MB.
+// seriesAtOnce bounds the series per message when history is copied between servers, to keep a message below 8 MB.
 const seriesAtOnce = 128
 
 // share passes the reports that arrived here to the other servers. It does not try again, because the next batch
@@ -68,7 +68,7 @@ func (k *Keeper) load(list []msg.UsageSeries) {
 		if k.series[in.Key] != nil {
 			continue
 		}
-		// A series that is brief there must not take the room of one that has a whole day.
+		// A series that has only a short history on the other server must not use up one of the limited slots for full-day series.
 		s := k.create(in.Key, len(in.Contents.Minutes.Values) > 0)
 		if s == nil {
 			return

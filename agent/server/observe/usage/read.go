@@ -76,7 +76,7 @@ func reportsOf(reports map[string]*report, allocs []*model.Allocation) map[strin
 	return out
 }
 
-// checkJobQuery refuses a query for groups or routes that has no answer.
+// checkJobQuery refuses a query for groups or routes that cannot be answered.
 func checkJobQuery(snap *state.Snapshot, q *msg.UsageQuery) error {
 	if err := q.Window.Validate(); err != nil || q.ID == "" {
 		return err
@@ -91,7 +91,7 @@ func checkJobQuery(snap *state.Snapshot, q *msg.UsageQuery) error {
 	return nil
 }
 
-// selects reports whether a query asks for a series of a job, and its caller may see that.
+// selects reports whether a job's series matches a query, and the caller may read it.
 func selects(q *msg.UsageQuery, who *acl.Principal, key msg.UsageKey) bool {
 	namespace := q.RequestNamespace()
 	asked := (namespace == model.AllNamespaces || key.Namespace == namespace) && (q.ID == "" || key.JobID == q.ID)
@@ -163,7 +163,7 @@ func (k *Keeper) nodes(_ context.Context, q *msg.UsageQuery) (*msg.UsageResponse
 	return out, nil
 }
 
-// sumOfNodes leaves out Instances, because counting those takes longer than all the rest.
+// sumOfNodes adds up the usage of nodes. It leaves out Instances, because counting them takes longer than everything else.
 func sumOfNodes(snap *state.Snapshot, reports map[string]*report) *usage.Node {
 	used, capacity := usage.NewSample(), usage.NewSample()
 	for id, r := range reports {
@@ -192,7 +192,7 @@ func (k *Keeper) keys(snap *state.Snapshot, present map[msg.UsageKey]*sum, wante
 	return slices.Compact(keys)
 }
 
-// history returns a window of one of so many series in an answer.
+// history returns a time window of one series. among is the number of series in the response, which share maxPoints equally.
 func (k *Keeper) history(key msg.UsageKey, now time.Time, w usage.Window, among int) usage.Series {
 	room := max(1, maxPoints/among)
 	w.Points = min(cmp.Or(w.Points, room), room)

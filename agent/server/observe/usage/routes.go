@@ -14,10 +14,11 @@ import (
 	"github.com/steppe-project/steppe/model/usage"
 )
 
-// allRoutes is the Route in the key of the sum of a group's routes. The address of a route has a slash.
+// allRoutes is the Route value in the key of the series that sums all routes of a group. It cannot collide with a real route,
+// whose address contains a slash.
 const allRoutes = "all"
 
-// acceptRoutes keeps what a report says about routes that exist, each once.
+// acceptRoutes stores a report's route samples, skipping duplicates and routes that do not exist.
 func (r *report) acceptRoutes(snap *state.Snapshot, in *usage.IngressReport) {
 	if in == nil {
 		return
@@ -59,8 +60,8 @@ func routesOf(snap *state.Snapshot, job *model.Job, group string) []usage.RouteI
 	return out
 }
 
-// allHeard reports whether every node that may get requests has said how many. A node that is down gets none that
-// anybody could learn of.
+// allHeard reports whether every node that may receive requests has reported its request counts. Nodes that are down are
+// skipped, because their counts cannot be obtained.
 func allHeard(snap *state.Snapshot, reports map[string]*report) bool {
 	for n := range snap.Nodes(state.Range{}) {
 		serves := n.Attributes[routing.AttrHTTPPort] != "" || n.Attributes[routing.AttrHTTPSPort] != ""
@@ -72,7 +73,7 @@ func allHeard(snap *state.Snapshot, reports map[string]*report) bool {
 	return true
 }
 
-// ingressReports returns the reports that say something about requests.
+// ingressReports returns the reports that contain request statistics.
 func ingressReports(reports map[string]*report) []*report {
 	return slices.DeleteFunc(slices.Collect(maps.Values(reports)), func(r *report) bool { return r.Ingress == nil })
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/steppe-project/steppe/model/usage"
 )
 
-// maxProblemBytes bounds the text that a node gives in place of a reading.
+// maxProblemBytes bounds the error text that a node sends in place of a metric's value.
 const maxProblemBytes = 300
 
-// checkedReadings returns the readings that are of the node's own allocations, and of metrics that their groups name.
+// checkedReadings keeps only the readings that belong to the node's own allocations, and to metrics that their groups declare.
 func checkedReadings(snap *state.Snapshot, nodeID string, in []usage.Reading) (out []usage.Reading) {
 	seen := map[[2]string]bool{}
 	for _, r := range in {

@@ -11,17 +11,17 @@ import (
 	"github.com/steppe-project/steppe/model/usage"
 )
 
-// These bounds keep the history below 100 MB. A series of a day takes up to 62 kB, a brief one 2.5 kB, and a demand
-// 0.7 kB.
+// These bounds keep the history below 100 MB. A full-day series takes up to 62 kB, a short series 2.5 kB, and a task's demand
+// statistics 0.7 kB.
 const (
-	// fullSeries is how many groups, routes and nodes have a day of history. Further ones have a brief one.
+	// fullSeries is how many groups, routes and nodes get a full day of history. The rest get only a short history.
 	fullSeries = 850
-	// maxSeries is how many have any history, and maxDemands how many tasks can get advice.
+	// maxSeries bounds the total number of series, and maxDemands the number of tasks that can get resource recommendations.
 	maxSeries  = 12_000
 	maxDemands = 12_000
 )
 
-// series is what a server remembers of a group, route or node.
+// series is the usage history of a group, route or node.
 type series struct {
 	history *usage.History
 	demands []*demand
@@ -38,7 +38,7 @@ type sum struct {
 	// requested and busiest are set for groups. busiest has, by task, the highest CPU and memory of any instance.
 	requested usage.Values
 	busiest   map[string]usage.Values
-	// unused is set for a route without requests. It gets no series before its first one.
+	// unused is set for a route without requests. A route gets no series until its first request.
 	unused bool
 }
 
@@ -48,7 +48,7 @@ func groupKey(snap *state.Snapshot, a *model.Allocation) (key msg.UsageKey, ok b
 	if job == nil || a.CreateIndex < job.CreateIndex {
 		return key, false
 	}
-	// Each launch is a job of its own, and a schedule would use up the series within hours.
+	// Count child jobs under their parent. With a series for each child, a periodic job would reach the limit on series within hours.
 	if job.ParentID != "" {
 		if parent := snap.Job(job.Namespace, job.ParentID); parent != nil {
 			job = parent
@@ -137,7 +137,8 @@ func (k *Keeper) record(now time.Time) {
 	}
 }
 
-// create adds an empty series, of a whole day if that is wanted and has room. It returns nil if there are too many.
+// create adds an empty series. It keeps a full day of history if that is requested and the limit allows. create returns nil if
+// there are too many series.
 func (k *Keeper) create(key msg.UsageKey, full bool) *series {
 	if len(k.series) >= maxSeries {
 		return nil
@@ -151,7 +152,7 @@ func (k *Keeper) create(key msg.UsageKey, full bool) *series {
 	return s
 }
 
-// demandOf returns a task's demand, a new one at first, or nil if there are too many.
+// demandOf returns a task's demand statistics, creating them on first use. It returns nil if too many tasks are tracked.
 func (k *Keeper) demandOf(s *series, task string) *usage.Demand {
 	if i := slices.IndexFunc(s.demands, func(d *demand) bool { return d.task == task }); i >= 0 {
 		return &s.demands[i].Demand
@@ -176,10 +177,10 @@ func (k *Keeper) addDemand(s *series, task string, asked request, now time.Time,
 	}
 }
 
-// request is what a task asks for.
+// request holds the CPU and memory that a task requests.
 type request struct{ mhz, memoryMB int }
 
-// requestOf returns what the job's current version asks for a task; nothing if it has no such task.
+// requestOf returns a task's requested resources in the job's current version, or zero if the job has no such task.
 func requestOf(snap *state.Snapshot, key msg.UsageKey, task string) request {
 	group := snap.Job(key.Namespace, key.JobID).Group(key.Group)
 	if group == nil {
@@ -188,7 +189,7 @@ func requestOf(snap *state.Snapshot, key msg.UsageKey, task string) request {
 	for _, t := range group.Tasks {
 		switch {
 		case t.Name != task || t.Resources == nil:
-		case t.Resources.Cores > 0: // it has no cpu to correct
+		case t.Resources.Cores > 0: // a task with reserved cores has no cpu setting to give advice on
 			return request{memoryMB: t.Resources.MemoryMB}
 		default:
 			return request{t.Resources.CPU, t.Resources.MemoryMB}
@@ -206,8 +207,8 @@ func exists(snap *state.Snapshot, key msg.UsageKey) bool {
 	return job != nil && job.CreateIndex == key.Created
 }
 
-// sweep drops the series of what has been purged or has not run for a day, and the demands of tasks whose request
-// has changed.
+// sweep drops the series of jobs and nodes that were purged or have not run for a day, and the demand statistics of tasks whose
+// requested resources have changed.
 func (k *Keeper) sweep(snap *state.Snapshot, now time.Time) {
 	k.full = 0
 	k.demands = 0
@@ -224,7 +225,7 @@ func (k *Keeper) sweep(snap *state.Snapshot, now time.Time) {
 	}
 }
 
-// current reports whether the task still asks for what it did while it was measured.
+// current reports whether the task's requested resources are unchanged since its demand was measured.
 func (d *demand) current(snap *state.Snapshot, key msg.UsageKey) bool {
 	return requestOf(snap, key, d.task) == request{d.CPU, d.MemoryMB}
 }

@@ -34,8 +34,8 @@ import (
 	"github.com/steppe-project/steppe/model/usage"
 )
 
-// interval is the time between two looks at a group. With a sample's way to the leader, it lets the count follow a
-// step of load within 30 seconds.
+// interval is the time between two checks of a group. Including the time that a sample takes to reach the leader, the count
+// reacts to a change of load within 30 seconds.
 const interval = 5 * time.Second
 
 // Usage gives the newest samples, from memory.
@@ -69,7 +69,7 @@ type Autoscaler struct {
 	statuses map[model.NamespacedID][]*autoscale.Status
 }
 
-// job is what is remembered of a job with autoscaled groups.
+// job is the autoscaler's in-memory state for a job with autoscaled groups.
 type job struct {
 	created uint64
 	groups  map[string]*group
@@ -111,7 +111,7 @@ func (a *Autoscaler) Forget() {
 	clear(a.statuses)
 }
 
-// autoscaled reports whether there is something to do for a job, which may be nil.
+// autoscaled reports whether the autoscaler has to manage a job, which may be nil.
 func autoscaled(j *model.Job) bool {
 	return j != nil && !j.Stop && slices.ContainsFunc(j.TaskGroups, (*model.TaskGroup).Autoscaled)
 }
@@ -164,7 +164,7 @@ func (a *Autoscaler) queriesOf(id model.NamespacedID) []string {
 	return nil
 }
 
-// look decides on the groups of one job.
+// look makes the scaling decisions for the groups of one job.
 func (a *Autoscaler) look(id model.NamespacedID, snap *state.Snapshot, now time.Time) []fsm.Command {
 	spec := snap.Job(id.Namespace, id.ID)
 	if !autoscaled(spec) {

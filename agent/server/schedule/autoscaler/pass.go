@@ -18,10 +18,10 @@ import (
 	"github.com/steppe-project/steppe/sched/disruption"
 )
 
-// patience is how long a problem lasts before it is recorded. Samples may be missing for less after a restart.
+// patience is how long a problem must last before it is recorded, so that the short gap in samples after a restart is not reported.
 const patience = time.Minute
 
-// group is what is remembered of an autoscaled group.
+// group is the autoscaler's in-memory state for one group.
 type group struct {
 	history *autoscale.History
 	// problem identifies the present problem, which began at since. recorded is the last one that became an event.
@@ -52,7 +52,7 @@ func newGroup(events []*model.ScalingEvent) *group {
 	return g
 }
 
-// pass is one look at a job.
+// pass is the working state for one round of scaling decisions on a job.
 type pass struct {
 	Config
 	snap    *state.Snapshot
@@ -105,7 +105,8 @@ func (p *pass) decide(g *model.TaskGroup, memory *group) *autoscale.Status {
 	return status
 }
 
-// note takes the group's present problem, or "", and reports whether it has lasted and is not recorded yet.
+// note tracks the group's current problem, which is "" for none. It reports whether the problem has lasted long enough to be
+// recorded, and is not recorded yet.
 func (g *group) note(problem string, now time.Time) bool {
 	if problem != g.problem || g.since.IsZero() {
 		g.problem = problem
@@ -130,8 +131,7 @@ func readyAmong(instances []instance) int {
 	return n
 }
 
-// restrain takes back as much of a decision as the cluster does not allow, and adds the reason. It returns a word
-// that identifies the obstacle, or "".
+// restrain limits a scaling decision to what the cluster allows, and adds the reason. It returns a word that identifies the obstacle, or "".
 func (p *pass) restrain(g *model.TaskGroup, instances []instance, d *autoscale.Decision) string {
 	holdAt := func(count int, format string, args ...any) {
 		d.Count = count
@@ -156,7 +156,8 @@ func (p *pass) restrain(g *model.TaskGroup, instances []instance, d *autoscale.D
 		holdAt(count, "quota %q allows only %d", quota, count)
 		return "quota"
 	}
-	// The highest indexes stop first, whether the others are ready or not.
+	// Scaling down stops the highest indexes first, even if the remaining instances are not ready. So keep the count high
+	// enough to leave ready ones.
 	if count := keepReady(instances, d.Count); count > d.Count {
 		holdAt(count, "%d stay, because instances with lower indexes are not ready", count)
 	}
@@ -167,7 +168,7 @@ func (p *pass) restrain(g *model.TaskGroup, instances []instance, d *autoscale.D
 	return ""
 }
 
-// keepReady returns the lowest count that leaves as many ready instances as are wanted, or all that there are.
+// keepReady returns the lowest count that keeps the wanted number of ready instances, or all ready instances if there are fewer.
 func keepReady(instances []instance, wanted int) int {
 	spare := readyAmong(instances) - wanted
 	count := len(instances)
@@ -182,8 +183,7 @@ func keepReady(instances []instance, wanted int) int {
 	return count
 }
 
-// keepBudget returns the lowest count from wanted on at which the group's disruption budget holds, or that stops no
-// available instance.
+// keepBudget returns the lowest count, not below wanted, that either satisfies the group's disruption budget or stops no available instance.
 func (p *pass) keepBudget(g *model.TaskGroup, instances []instance, wanted int) int {
 	if g.DisruptionBudget == nil {
 		return wanted

@@ -29,7 +29,7 @@ import (
 const (
 	pollInterval = 10 * time.Second
 	queryTimeout = 5 * time.Second
-	// resultLife is how long a result counts if the next one is late.
+	// resultLife is how long a query result stays valid if the next one is late.
 	resultLife = 3*pollInterval + queryTimeout
 	// queriesAtOnce bounds the load on Prometheus, and with maxResponseBytes the memory for its answers.
 	queriesAtOnce    = 16
@@ -38,7 +38,7 @@ const (
 	maxValue = 1e100
 )
 
-// PrometheusConfig says where queries go. Jobs have no say in that.
+// PrometheusConfig names the Prometheus server to query. Jobs cannot override it.
 type PrometheusConfig struct {
 	// URL is the server's base URL, and may have a user and password. Without it, all queries fail.
 	URL string
@@ -47,8 +47,7 @@ type PrometheusConfig struct {
 	Headers           map[string]string
 }
 
-// Prometheus polls the queries of scaling blocks. Its errors reach whoever may read a job, so they do not have the
-// server's address.
+// Prometheus polls the queries of scaling blocks. Its errors omit the server's address, because anyone who may read a job can see them.
 type Prometheus struct {
 	cfg  PrometheusConfig
 	now  func() time.Time
@@ -223,7 +222,7 @@ func parseAnswer(status int, body []byte) (float64, error) {
 	var answer struct {
 		Status, Error string
 		Warnings      []string
-		IsPartial     bool // of VictoriaMetrics
+		IsPartial     bool // set by VictoriaMetrics
 		Data          struct {
 			ResultType string
 			Result     json.RawMessage
@@ -256,7 +255,7 @@ func parseAnswer(status int, body []byte) (float64, error) {
 		return 0, errMalformed
 	}
 	value, err := parseValue(point[1])
-	// Prometheus has this prefix on its remarks about the query. Other warnings are about sources that have not answered.
+	// Warnings with this prefix are only remarks about the query. Any other warning means that a data source did not answer.
 	missing := func(warning string) bool { return !strings.HasPrefix(warning, "PromQL ") }
 	if err == nil && (answer.IsPartial || slices.ContainsFunc(answer.Warnings, missing)) {
 		err = errPartial
@@ -264,7 +263,7 @@ func parseAnswer(status int, body []byte) (float64, error) {
 	return value, err
 }
 
-// errPartial comes with a value that may be too low.
+// errPartial is returned along with a value that is based on incomplete data, and so may be too low.
 var errPartial = errors.New("the answer is partial")
 
 var errMalformed = errors.New("the answer is not one of Prometheus' query API; see the servers' autoscaling block")

@@ -18,7 +18,7 @@ import (
 // because the load may be why they fail.
 const startup = 5 * time.Minute
 
-// instance is one of the names that a group's count asks for.
+// instance is one of a group's Count instances, whether or not it has an allocation.
 type instance struct {
 	alloc *model.Allocation // nil if it has none
 	state autoscale.State   // Measured if it should have a sample
@@ -46,7 +46,7 @@ func (p *pass) instance(a *model.Allocation) instance {
 	in := instance{alloc: a, state: autoscale.Measured, ready: ready}
 	proven := runs && (a.Healthy() || p.now.Sub(started) >= startup)
 	switch {
-	case a.ClientStatus == model.ClientUnknown: // it may still take load
+	case a.ClientStatus == model.ClientUnknown: // the instance may still be serving requests
 		in.state = autoscale.Missing
 	case !ready && !proven:
 		in.state = autoscale.Unready
@@ -112,8 +112,8 @@ func (p *pass) sample(m *model.ScalingMetric, in instance) (autoscale.Sample, st
 	return autoscale.Sample{Value: latest.Scraped[i].Value}, ""
 }
 
-// resourceSample adds up the processor or memory of an instance's running tasks, and what they were given. For a
-// task with cores that is the MHz of those cores. It returns false if one of the tasks was not measured.
+// resourceSample adds up the CPU or memory usage of an instance's running tasks, and the amounts allocated to them. Reserved
+// cores are counted in MHz. It returns false if one of the tasks was not measured.
 func resourceSample(m *model.ScalingMetric, a *model.Allocation, latest *usage.Instance) (autoscale.Sample, bool) {
 	var sample autoscale.Sample
 	found := false

@@ -140,7 +140,7 @@ func hasCSIVolume(a *model.Allocation) bool {
 }
 
 func (t *blockedTable) free(class string, index uint64) {
-	t.freedAt[class] = max(t.freedAt[class], index) // a reset reads nodes in the order of their ids
+	t.freedAt[class] = max(t.freedAt[class], index) // Reset reads nodes in ID order, so indexes arrive out of order
 	t.freed[class] = struct{}{}
 }
 

@@ -114,7 +114,7 @@ func (b *Broker) Reset(snap *state.Snapshot) {
 			// worthwhile only if an evaluation is blocked.
 			b.blocked.readHistory(snap)
 			for job := range snap.Jobs(state.Range{}) {
-				if job.HasStatefulGroup() { // its priority may have been lowered meanwhile
+				if job.HasStatefulGroup() { // its priority may have been lowered, making its allocations preemptible
 					b.blocked.allAt = max(b.blocked.allAt, job.JobModifyIndex)
 				}
 			}

@@ -15,7 +15,7 @@ type place uint8
 const (
 	placeFresh      place = iota // observed, but not queued until the next step, which knows the time
 	placeDelayed                 // waiting for its WaitUntil or retry backoff
-	placeWaiting                 // the next evaluation of its job (jobQueue.head)
+	placeWaiting                 // queued as its job's next evaluation (jobQueue.head)
 	placeRunning                 // delivered to a worker
 	placeBlocked                 // nothing could be placed; waits for a change
 	placeSuperseded              // to be canceled: a newer one of the job does its work

@@ -216,7 +216,7 @@ func (v *View) apply(c *state.Change) {
 	Follow(v.fleet, c)
 }
 
-// becomes turns a reservation into the new allocation if both have the same node and resources. They nearly always
+// becomes replaces a reservation with the committed allocation, if both have the same node and resources. They nearly always
 // do, and then the fleet needs no update.
 func (v *View) becomes(a *model.Allocation) bool {
 	h, ok := v.reserved[a.ID]

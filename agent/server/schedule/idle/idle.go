@@ -33,10 +33,9 @@ import (
 )
 
 const (
-	// interval is the time between two looks at the groups.
+	// interval is the time between two checks for idle groups.
 	interval = 3 * time.Second
-	// maxInterval is the longest time between two looks in which no request can be missed. Nodes report a request
-	// for a minute.
+	// maxInterval is the longest gap between two checks that is sure not to miss a request. Nodes keep reporting a request for a minute.
 	maxInterval = 20 * time.Second
 )
 
@@ -53,12 +52,12 @@ type Config struct {
 // Handlers stop and start groups.
 type Handlers struct {
 	cfg Config
-	// deciding is held from the decision to stop groups to its commit. So a call to wake them comes either early
-	// enough to prevent that, or late enough to undo it.
+	// deciding is held from the decision to stop groups until it is committed. So a wake call either arrives in time to prevent
+	// the stop, or runs after the commit and undoes it.
 	deciding sync.RWMutex
 
 	mu sync.Mutex
-	// needed has, for each running group that may be idle, the last time at which it may have been needed.
+	// needed holds, for each running group with an idle timeout, the latest time at which it may have been in use.
 	needed map[routing.Group]time.Time
 	looked time.Time
 }
@@ -153,7 +152,7 @@ func (h *Handlers) command(job *model.Job, group string, idle bool, message stri
 	return proposal.Of(&fsm.SetIdle{Group: group, Idle: idle, Message: message, Eval: eval})
 }
 
-// propose needs no check of the feature level, because no job has an idle time below it.
+// propose commits cmds. It need not check the feature level, because jobs cannot have an idle timeout until that level is active.
 func (h *Handlers) propose(ctx context.Context, cmds []fsm.Command) error {
 	if len(cmds) == 0 {
 		return nil

@@ -11,7 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 )
 
-// candidates returns the groups that may be idle, or are.
+// candidates returns the groups that are allowed to become idle, or already are.
 func candidates(snap *state.Snapshot) map[routing.Group]*model.TaskGroup {
 	out := map[routing.Group]*model.TaskGroup{}
 	for e := range snap.Routes() {
@@ -22,8 +22,9 @@ func candidates(snap *state.Snapshot) map[routing.Group]*model.TaskGroup {
 	return out
 }
 
-// neededBy says why groups must run whatever their requests. Other jobs and forward authentication reach a group
-// past its routes, so they could not start it. A reason names nothing of another namespace.
+// neededBy returns the groups that must keep running even without requests, each with the reason. Other jobs and forward
+// authentication connect to a group directly instead of through its routes, so they could not wake it. The reasons reveal no
+// names from other namespaces.
 func neededBy(snap *state.Snapshot, groups map[routing.Group]*model.TaskGroup, now time.Time) map[routing.Group]string {
 	out := map[routing.Group]string{}
 	authServices := map[string]bool{}
@@ -70,8 +71,8 @@ func addDependencies(reasons map[routing.Group]string, snap *state.Snapshot, job
 	}
 }
 
-// deploying reports whether an update of a group is under way, or has failed and left older instances. The group
-// would come back with the version that failed.
+// deploying reports whether an update of a group is under way, or has failed and left older instances running. If such a group
+// were stopped as idle, it would restart with the failed version.
 func deploying(snap *state.Snapshot, job *model.Job, group string) bool {
 	older := func(a *model.Allocation) bool {
 		return a.TaskGroup == group && !a.Terminal() && a.JobVersion != job.Version

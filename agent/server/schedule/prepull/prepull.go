@@ -101,7 +101,7 @@ func (p *Puller) follow(ctx context.Context) {
 	}
 }
 
-// note begins the pulls of a new deployment, and gives up those of one that has ended.
+// note starts the image pulls of a new deployment, and cancels the pulls of a deployment that has ended.
 func (p *Puller) note(ctx context.Context, id string, d *model.Deployment) {
 	cancel, known := p.pulls[id]
 	switch {
@@ -197,7 +197,7 @@ func (p *Puller) PullOn(ctx context.Context, nodeID string, a *model.Allocation,
 	return err
 }
 
-// PullDigest is like PullOn for a given digest, or for the task's tag if that is empty. It returns what the node has got.
+// PullDigest is like PullOn, but pulls the given digest, or the task's tag if the digest is empty. It returns the digest that the node pulled.
 func (p *Puller) PullDigest(ctx context.Context, nodeID string, a *model.Allocation, t *model.Task, digest string) (string, error) {
 	n := p.cfg.Store.Snapshot().Node(nodeID)
 	if n == nil || n.Status != model.NodeStatusReady {

@@ -57,7 +57,7 @@ func trialsOf(snap *state.Snapshot, g group) trials {
 	}
 	for _, a := range newest {
 		if system && (a.ServerTerminal() || snap.Node(a.NodeID) == nil) {
-			continue // nothing replaces it
+			continue // this system allocation will get no replacement
 		}
 		for _, c := range a.TemplateChanges(snap.Alloc) {
 			if a.Index() < wanted.Count || stillThreatens(snap, a, c, oldest) {

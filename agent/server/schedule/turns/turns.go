@@ -127,7 +127,7 @@ func (h *Handlers) restartTurn(ctx context.Context, st *rpc.Stream[msg.Empty, ms
 	}
 	t := h.queues.join(g, r, limit)
 	defer h.queues.leave(g, t)
-	_, err = h.holder(r) // it may have ended before the watch began
+	_, err = h.holder(r) // the allocation may have ended before the watch began
 	for granted := t.granted; err == nil; {
 		select {
 		case <-granted:

@@ -211,7 +211,7 @@ func (s *simulation) write(ctx context.Context) error {
 	return nil
 }
 
-// wanted tells whether a job is to be run or scaled.
+// wanted reports whether the what-if question runs or scales a job.
 func (s *simulation) wanted(namespace, id string) bool {
 	return slices.ContainsFunc(s.question.Jobs, func(j *model.Job) bool {
 		return cmp.Or(j.Namespace, model.DefaultNamespace) == namespace && cmp.Or(j.ID, j.Name) == id

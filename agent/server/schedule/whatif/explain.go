@@ -45,8 +45,8 @@ func (h *Handlers) explain(ctx context.Context, r *msg.ExplainRequest) (*msg.Exp
 	return resp, nil
 }
 
-// enter waits for the caller's turn, and returns the newest state with its QueryMeta. With stale
-// set, it does not verify leadership first. The caller must call the returned function when it is done.
+// enter waits for a free forecast slot, and returns the newest state with its QueryMeta. With stale set, it does not verify
+// leadership first. The caller must call the returned function when it is done.
 func (h *Handlers) enter(ctx context.Context, stale bool) (basis *fleet.Basis, meta msg.QueryMeta, leave func(), err error) {
 	if !stale {
 		if _, err := h.cfg.Proposer.ReadIndex(ctx); err != nil {

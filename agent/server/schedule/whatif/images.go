@@ -33,8 +33,8 @@ func (h *Handlers) explainImages(snap *state.Snapshot, e *insight.Explanation) {
 	}
 }
 
-// warnOfImages names the jobs that would lack an image: those that the scenario places, and those whose image it takes
-// away, such as an idle one.
+// warnOfImages warns about jobs whose image would be unavailable. It checks the jobs that the scenario places, and other jobs,
+// such as idle ones, whose image is on the lost nodes.
 func (s *simulation) warnOfImages(end *state.Snapshot) {
 	lost := seq.Map(s.answer.Lost, func(n *insight.NodeRef) string { return n.ID })
 	placed := map[model.NamespacedID]bool{}
@@ -57,7 +57,7 @@ func (s *simulation) warnOfImages(end *state.Snapshot) {
 	s.answer.Warnings = append(s.answer.Warnings, warnings...)
 }
 
-// warnOfLostData adds to a plan's warnings the data that ends with the instances which it stops or replaces.
+// warnOfLostData adds warnings to a plan about data that is lost when the plan stops or replaces instances.
 func (h *Handlers) warnOfLostData(ctx context.Context, snap *state.Snapshot, resp *msg.JobPlanResponse) {
 	if h.cfg.Images == nil {
 		return

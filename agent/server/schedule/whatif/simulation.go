@@ -124,7 +124,7 @@ func (s *simulation) close() {
 	s.timeline.close()
 }
 
-// now is the time since the beginning.
+// now returns the virtual time elapsed since the simulation began.
 func (s *simulation) now() time.Duration { return s.w.Now().Sub(s.began) }
 
 // run advances the virtual clock until nothing more changes, or the horizon or a work limit is reached.
@@ -306,7 +306,7 @@ func (s *simulation) propose(ctx context.Context, cmds ...fsm.Command) error {
 	return nil
 }
 
-// next is when something happens next; zero for never.
+// next returns the time of the next simulated event, or zero if there is none.
 func (s *simulation) next() time.Time {
 	at := s.nodes.next()
 	for _, l := range s.loops {

@@ -53,8 +53,8 @@ func (s *simulation) checkSize(like []*model.Node) error {
 	return nil
 }
 
-// eachGrowth visits the groups that the question runs or scales, with the instances that they gain.
-// It passes over what admission will refuse.
+// eachGrowth visits the groups that the question runs or scales, with the number of instances that each gains. It skips changes
+// that admission will refuse.
 func (s *simulation) eachGrowth(nodes int64, visit func(g *model.TaskGroup, count int64)) {
 	for _, job := range s.question.Jobs {
 		if job == nil || job.IsTemplate() {
@@ -94,7 +94,7 @@ func (s *simulation) eachGrowth(nodes int64, visit func(g *model.TaskGroup, coun
 	}
 }
 
-// instanceSize is about what one instance reserves, and at least 1 of each.
+// instanceSize estimates the CPU and memory that one instance reserves. Both are at least 1.
 func instanceSize(g *model.TaskGroup) place.Amounts {
 	var size place.Amounts
 	for _, t := range g.Tasks {

@@ -14,7 +14,7 @@ import (
 const (
 	// viewIdleTime is how long an unused view of the fleet is kept. The view pins an old snapshot in memory.
 	viewIdleTime = time.Minute
-	// maxWorlds bounds a caller's concurrent forecasts, because each takes a core. There is one more for other callers.
+	// maxWorlds bounds one caller's concurrent forecasts, because each takes a core. One extra slot is kept for other callers.
 	maxWorlds = 2
 )
 
@@ -60,7 +60,7 @@ func (s *Source) drop(after time.Duration) {
 	}
 }
 
-// Close forgets the view at once. The source can still be asked.
+// Close drops the cached view at once. The Source remains usable.
 func (s *Source) Close() {
 	s.mu.Lock()
 	timer := s.timer

@@ -30,7 +30,7 @@ func newWorld(store *state.Store, basis *fleet.Basis, now time.Time) *World {
 	return &World{Store: fork, now: now, machine: fsm.NewAt(fork, fork.MaxLevel()), view: fleet.NewOn(fork, basis)}
 }
 
-// Close ends the world.
+// Close releases the World's resources.
 func (w *World) Close() {
 	w.view.Close()
 	w.leave()

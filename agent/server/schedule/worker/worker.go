@@ -64,7 +64,7 @@ type Workers struct {
 	cfg Config
 	// decide is sched.Process; tests put a faulty one here.
 	decide func(sched.State, *model.Evaluation, sched.Env) sched.Result
-	memory sync.Pool // of *rank.Pool, one for each decision in progress
+	memory sync.Pool // holds a *rank.Pool for each scheduling decision in progress
 
 	count   atomic.Int64
 	resized chan struct{}

@@ -33,7 +33,7 @@ const (
 	resetFile = "acl-bootstrap-reset"
 	// startTimeout bounds an attempt to start access control, and the wait for a new cluster's feature level.
 	startTimeout = 5 * time.Second
-	// startInterval is how often the leader looks for tokenFile, and whether the old agents are gone.
+	// startInterval is how often the leader checks for tokenFile, and whether any agents are still too old to enforce access control.
 	startInterval = 2 * time.Second
 	// maxNamed is the most agent names that a message for the operator lists.
 	maxNamed = 20

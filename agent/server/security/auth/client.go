@@ -105,7 +105,7 @@ func (c *Client) ask(ctx context.Context, secret string, patience time.Duration)
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	resp, err := msg.AuthResolve.Call(ctx, c.Servers, &msg.AuthResolveRequest{Secret: secret})
-	if model.CodeOf(err) == model.CodeNotFound { // an old server
+	if model.CodeOf(err) == model.CodeNotFound { // the server is too old to support access control
 		resp = &msg.AuthResolveResponse{}
 		err = nil
 	}

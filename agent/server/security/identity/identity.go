@@ -70,7 +70,7 @@ func (s *Signer) Sign(ctx context.Context, r *msg.IdentityRequest) (*msg.Identit
 		c.Audience = jwt.Audience{model.APIAudience}
 	}
 	if w.TTL > 0 {
-		c.Expiry = jwt.NewNumericDate(now.Add(w.TTL + time.Second - 1)) // whole seconds, rounded up
+		c.Expiry = jwt.NewNumericDate(now.Add(w.TTL + time.Second - 1)) // the expiry is rounded up to whole seconds
 	}
 	token, err := s.sign(ctx, ActiveKey(snap), c)
 	return &msg.IdentityResponse{Token: token, TTL: w.TTL}, err
@@ -129,7 +129,7 @@ func (s *Signer) sign(ctx context.Context, k *model.SigningKey, c claims) (strin
 	return jwt.Signed(signer).Claims(c).Serialize()
 }
 
-// IsToken tells a task's token from the secret of an ACL token, by its form.
+// IsToken reports whether a secret has the format of a task's identity token rather than that of an ACL token.
 func IsToken(text string) bool { return strings.Count(text, ".") == 2 }
 
 // Verify returns the task that a token stands for. The error is CodeDenied.

@@ -13,7 +13,7 @@ import (
 
 const (
 	rsaBits     = 2048
-	rsaExponent = 65537 // the one that crypto/rsa generates
+	rsaExponent = 65537 // the public exponent that crypto/rsa uses
 )
 
 // NewKey generates a key for an algorithm, encoded as model.SigningKey describes.

@@ -29,7 +29,7 @@ func sealsBackup(snap *state.Snapshot, keyID string) bool {
 	return c != nil && SealedWith(c.Sealed) == keyID
 }
 
-// resealBackup does for the secrets of backups what reseal does for those of access control.
+// resealBackup re-encrypts the secrets of backups with the cluster's current key.
 func (h *Handlers) resealBackup(ctx context.Context) error {
 	now := h.cfg.Store.Snapshot().BackupConfig()
 	if now == nil || !h.outdated(ctx, SealedWith(now.Sealed)) {

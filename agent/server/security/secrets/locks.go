@@ -18,7 +18,7 @@ func lockID(r *msg.VariableRequest) string {
 	return r.Lock.ID
 }
 
-// checkLockUnchanged refuses a request whose Lock asks for something that only acquiring can do.
+// checkLockUnchanged refuses a request whose Lock field asks for a change that is only allowed when acquiring the lock.
 func (h *Handlers) checkLockUnchanged(r *msg.VariableRequest) error {
 	if r.Lock == nil {
 		return nil
@@ -28,7 +28,7 @@ func (h *Handlers) checkLockUnchanged(r *msg.VariableRequest) error {
 		return model.Errorf(model.CodeInvalid, "variable %q is not locked: use lock-acquire to lock it, or leave out Lock", r.Path)
 	}
 	if held == nil || held.ID != r.Lock.ID {
-		return nil // apply answers with a conflict
+		return nil // the state machine will report a conflict
 	}
 	asked := model.VariableLock{TTL: cmp.Or(r.Lock.TTL, held.TTL.String()), LockDelay: cmp.Or(r.Lock.LockDelay, held.Delay.String())}
 	ttl, delay, err := asked.Times()
@@ -55,7 +55,7 @@ func (h *Handlers) acquire(ctx context.Context, r *msg.VariableRequest) (*msg.Va
 	if err != nil || resp.Conflict {
 		return resp, err
 	}
-	// A repeated idempotency token gets the first answer, and that lock may be gone.
+	// A retry with the same idempotency token gets the first attempt's response, but that lock may have ended since.
 	snap, lock := h.cfg.Store.Snapshot(), resp.Variable.Lock
 	if lock == nil || snap.Lock(v.Namespace, v.Path).Refuses(lock.ID) != "" {
 		resp.Variable.Lock = nil
@@ -86,8 +86,8 @@ func (h *Handlers) checkHolder(ctx context.Context, r *msg.VariableRequest) erro
 	return cmp.Or(model.ValidateVariablePath(r.Path), h.checkLockUnchanged(r))
 }
 
-// renew writes no items: existing clients send those with which they acquired the lock. It has no request ID,
-// because a remembered answer would renew nothing.
+// renew extends a lock. It ignores the request's items, because existing clients resend the items with which they acquired the
+// lock. It uses no request ID, because a deduplicated request would not extend the lock.
 func (h *Handlers) renew(ctx context.Context, r *msg.VariableRequest) (*msg.VariableResponse, error) {
 	if err := h.checkHolder(ctx, r); err != nil {
 		return nil, err

@@ -17,7 +17,7 @@ func (h *Handlers) SealReceiver(ctx context.Context, r alert.Receiver) (alert.Re
 	if err != nil {
 		return alert.Receiver{}, err
 	}
-	r.Sealed = k.sealText("receiver "+r.Name, r.Secret+"\n"+r.URL) // a secret has no line break
+	r.Sealed = k.sealText("receiver "+r.Name, r.Secret+"\n"+r.URL) // unambiguous, because a secret cannot contain a newline
 	r.URL, r.Secret = "", ""
 	return r, nil
 }
@@ -38,7 +38,7 @@ func sealsReceivers(snap *state.Snapshot, keyID string) bool {
 	return seq.Any(snap.Receivers(), func(r *alert.Receiver) bool { return SealedWith(r.Sealed) == keyID })
 }
 
-// resealReceivers does for the secrets of receivers what reseal does for those of access control.
+// resealReceivers re-encrypts the secrets of alert receivers with the cluster's current key.
 func (h *Handlers) resealReceivers(ctx context.Context) error {
 	for r := range h.cfg.Store.Snapshot().Receivers() {
 		if !h.outdated(ctx, SealedWith(r.Sealed)) {

@@ -70,7 +70,7 @@ type Handlers struct {
 	signing  sync.Mutex    // held while the active signing key changes
 
 	mu     sync.Mutex // held while a key is chosen and distributed to the servers
-	safeID string     // the key that a majority had in the Raft configuration safeAt
+	safeID string     // ID of the key that a majority of the Raft configuration safeAt has stored
 	safeAt []consensus.Server
 	unused *key // a generated key that is not active yet; reused, so that failed attempts leave only one file
 }

@@ -15,8 +15,8 @@ func sealsTrash(snap *state.Snapshot, keyID string) bool {
 	return seq.Any(snap.Trash(model.AllNamespaces), func(i *trash.Item) bool { return i.Variable != nil && i.Variable.KeyID == keyID })
 }
 
-// ResealItem encrypts the secrets of an item, which it changes, with the cluster's present key. That also proves that
-// they can be read. ctx may have further keys from WithKey, separated by spaces.
+// ResealItem re-encrypts the secrets of a trash item in place with the cluster's current key, which also proves that they can
+// be decrypted. ctx may carry further keys from WithKey, separated by spaces.
 func (h *Handlers) ResealItem(ctx context.Context, item *trash.Item) error {
 	if o := item.Object; o != nil && o.Sealed != "" {
 		old, now, err := h.keyPair(ctx, SealedWith(o.Sealed))

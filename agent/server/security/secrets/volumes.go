@@ -49,7 +49,7 @@ func sealsVolumes(snap *state.Snapshot, keyID string) bool {
 	})
 }
 
-// resealVolumes does for the secrets of CSI volumes what reseal does for those of access control.
+// resealVolumes re-encrypts the secrets of CSI volumes with the cluster's current key.
 func (h *Handlers) resealVolumes(ctx context.Context) error {
 	for v := range h.cfg.Store.Snapshot().CSIVolumes(state.Range{}) {
 		if v.SealedSecrets == "" || !h.outdated(ctx, SealedWith(v.SealedSecrets)) {

@@ -51,7 +51,7 @@ type Host interface {
 	SaveSnapshot(ctx context.Context, w io.Writer) (consensus.ArchiveMeta, error)
 }
 
-// Secrets seals and opens the key and the credentials.
+// Secrets encrypts and decrypts the backup key and the destination's credentials.
 type Secrets interface {
 	SealBackup(ctx context.Context, plain string) (string, error)
 	OpenBackup(ctx context.Context, sealed string) (string, error)
@@ -85,7 +85,7 @@ type Handlers struct {
 
 	// writing is held while a record is read, changed and proposed.
 	writing sync.Mutex
-	// reading is shared by verifications and restores. Pruning is left to the next run while it is.
+	// reading is read-locked by verifications and restores. While it is held, pruning is postponed to the next backup run.
 	reading           sync.RWMutex
 	saving, verifying atomic.Bool
 	progress          sync.Map // by volume ID: *backup.Progress
@@ -120,7 +120,7 @@ var (
 	errReplaced = model.Errorf(model.CodeConflict, "the address of backups was changed meanwhile")
 )
 
-// onHold is errOnHold with what ends the hold.
+// onHold returns the error for a backup attempted while the cluster is paused after a restore. It says how to end the pause.
 func onHold(snap *state.Snapshot) error {
 	return conflict("no backups are written while %s", snap.HoldText())
 }
@@ -156,7 +156,7 @@ func (h *Handlers) configured(ctx context.Context) (*state.Snapshot, *backup.Con
 	return snap, snap.BackupConfig(), err
 }
 
-// update changes the configuration, provided that it still has the address of seen.
+// update changes the backup configuration, unless its destination is no longer the one in seen.
 func (h *Handlers) update(ctx context.Context, seen *backup.Config, change func(*backup.Config)) (*msg.BackupConfigResponse, error) {
 	h.writing.Lock()
 	defer h.writing.Unlock()
@@ -172,7 +172,7 @@ func (h *Handlers) update(ctx context.Context, seen *backup.Config, change func(
 		change(&next)
 		out, err := h.writer.Propose(ctx, "", &fsm.PutBackupConfig{Config: next})
 		if model.CodeOf(err) == model.CodeConflict && h.cfg.Store.Snapshot().BackupConfig() != now {
-			continue // it was sealed with a new key meanwhile
+			continue // retry: the configuration was re-encrypted with a new key meanwhile
 		}
 		next.ModifyIndex = out.Index
 		return &msg.BackupConfigResponse{WriteMeta: msg.WriteMeta{Index: out.Index}, Config: public(&next)}, err

@@ -9,8 +9,8 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
-// earlierRuns returns the readable runs, the oldest first. It moves those that this cluster made before its time was
-// set back to just before now. They would otherwise pass for the newest, be restored, and crowd out the true ones.
+// earlierRuns returns the readable backup runs, oldest first. Runs that this cluster made before its clock was set back are
+// redated to just before now. Otherwise they would look newest, be chosen for restores, and cause newer runs to be pruned.
 func (r *run) earlierRuns(ctx context.Context, now time.Time) ([]*engine.Run, error) {
 	runs, err := readableRuns(ctx, r.site)
 	ahead := seq.Select(runs, func(run *engine.Run) bool { return run.ClusterID == r.clusterID() && run.Started > now.UnixNano() })
@@ -27,7 +27,7 @@ func (r *run) earlierRuns(ctx context.Context, now time.Time) ([]*engine.Run, er
 		run.Started, run.Ended = run.Started-by, max(run.Ended-by, 0)
 		run.ID = engine.NewID(time.Unix(0, run.Started))
 		for i := range run.Volumes {
-			if v := &run.Volumes[i]; v.At > now.UnixNano() { // it is by the node's clock, which may have been right
+			if v := &run.Volumes[i]; v.At > now.UnixNano() { // At comes from the node's clock, which may have been correct
 				v.At -= by
 			}
 		}

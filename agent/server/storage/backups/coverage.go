@@ -42,7 +42,7 @@ func command(name, namespace string, args ...string) string {
 	return "steppe " + name + " " + strings.Join(args, " ")
 }
 
-// nameOf returns what selects a volume in a command.
+// nameOf returns the argument that identifies a volume in a CLI command.
 func nameOf(snap *state.Snapshot, v *model.HostVolume) string {
 	if len(snap.VolumesNamed(v.Namespace, v.Name)) > 1 {
 		return v.ID[:min(len(v.ID), shortID)]
@@ -68,8 +68,7 @@ func dataPaths(g *model.TaskGroup) (out []string) {
 	return out
 }
 
-// mountsLoosely reports whether a group mounts a volume's path, and may be placed on a node that lacks it, as far as
-// its volumes go.
+// mountsLoosely reports whether a group bind-mounts a volume's path, but claims no volume that would keep it on that node.
 func mountsLoosely(a *model.Allocation, g *model.TaskGroup, v *model.HostVolume) bool {
 	return len(a.Volumes) == 0 && !a.Job.OnEveryNode() && slices.ContainsFunc(dataPaths(g), func(p string) bool { return overlap(p, v.HostPath) })
 }
@@ -134,7 +133,7 @@ func volumeOn(snap *state.Snapshot, namespace, name, nodeID string) *model.HostV
 // uncovered lists the data that backups do not include.
 func uncovered(snap *state.Snapshot) []backup.Uncovered {
 	var out []backup.Uncovered
-	paths := map[string][]string{} // by node: those that are included, or listed as a volume
+	paths := map[string][]string{} // by node: paths that are backed up, or already listed as a volume
 	for v := range snap.Volumes(state.Range{}) {
 		node := v.NodeID
 		if saved := snap.BackupVolume(v.ID); saved != nil && saved.Restore != nil && saved.Restore.LostNodeID != "" {
@@ -271,7 +270,7 @@ func volumesToInclude(snap *state.Snapshot, namespace string, in backup.Inclusio
 	return nil, model.Errorf(model.CodeNotFound, "no volume %.128q: see steppe volume list. For a path, write NODE:/PATH", in.Volume)
 }
 
-// pathToInclude returns the volume that has a path of a node, which is new unless there is one.
+// pathToInclude returns the existing volume at a path of a node, or else a new one.
 func (h *Handlers) pathToInclude(ctx context.Context, snap *state.Snapshot, namespace string, in backup.Inclusion) ([]model.HostVolume, error) {
 	dir, n, ns := path.Clean(in.Path), snap.Node(in.NodeID), snap.Namespace(namespace)
 	switch {
@@ -297,7 +296,7 @@ func (h *Handlers) pathToInclude(ctx context.Context, snap *state.Snapshot, name
 		return nil, model.Errorf(model.CodeNotFound, "%s:%s is not included", n.Name, dir)
 	}
 	v := newRecord(namespace, pathName(dir), dir, n)
-	if snap.Volume(v.ID) != nil { // a restore has taken it to another node
+	if snap.Volume(v.ID) != nil { // a restore has moved the volume with this ID to another node
 		v.ID = proposal.RandomID()
 	}
 	if err := h.checkPath(ctx, v); err != nil {

@@ -46,8 +46,8 @@ func runImage(img *images.Image) engine.RunImage {
 	return engine.RunImage{Digest: img.Digest, Name: img.String(), Blobs: seq.Map(img.Blobs, func(b images.Blob) engine.Blob { return engine.Blob(b) })}
 }
 
-// saveImages stores the blobs that the address lacks, and adds the images that are whole there to the run's record.
-// An image that no node holds any more is no failure, because no retry helps; it is listed as not covered.
+// saveImages uploads the blobs that the backup destination lacks, and adds the fully stored images to the run's record. An
+// image that is on no node any more is listed as not covered instead of failing the run, because a retry would not help.
 func (r *run) saveImages(ctx context.Context, record *engine.Run) (failure error) {
 	blobs := r.site.Blobs()
 	for _, img := range loadedImages(r.cfg.Store.Snapshot()) {
@@ -82,7 +82,7 @@ func (h *Handlers) markImage(ctx context.Context, digest, savedTo string) error 
 	return err
 }
 
-// pruneImages also keeps what a failed run has stored of the present images, so that the next one goes on from there.
+// pruneImages deletes unneeded image blobs. It keeps the blobs that a failed run stored for current images, so that the next run can resume.
 func (r *run) pruneImages(ctx context.Context, kept []*engine.Run) error {
 	needed := seq.Map(loadedImages(r.cfg.Store.Snapshot()), runImage)
 	for _, run := range kept {
@@ -94,8 +94,8 @@ func (r *run) pruneImages(ctx context.Context, kept []*engine.Run) error {
 	return r.site.Blobs().Prune(ctx, needed)
 }
 
-// verifyImages reads the images of the newest run, and checks that those of older runs have all of their objects. It
-// notes the runs with damage, and returns the damage of the newest, or why it could not go on.
+// verifyImages reads the images of the newest backup run, and checks that all objects of older runs' images exist. It marks
+// damaged runs. The error describes the newest run's damage, or why verification could not continue.
 func (h *Handlers) verifyImages(ctx context.Context, s *site, found *findings) (damage error) {
 	blobs, verdicts := s.Blobs(), map[engine.Blob]error{}
 	for i, run := range slices.Backward(found.runs) {
@@ -108,7 +108,7 @@ func (h *Handlers) verifyImages(ctx context.Context, s *site, found *findings) (
 			if !errors.Is(err, engine.ErrDamaged) {
 				return err
 			}
-			found.damaged[backupName{engine.StateRepository, run.State}] = true // which marks the run
+			found.damaged[backupName{engine.StateRepository, run.State}] = true // this marks the whole run as damaged
 			if err := h.markImage(ctx, img.Digest, ""); err != nil {
 				return err
 			}
@@ -120,7 +120,8 @@ func (h *Handlers) verifyImages(ctx context.Context, s *site, found *findings) (
 	return damage
 }
 
-// checkImage looks at each blob that has no verdict yet. It goes on after damage, so that one run repairs all of it.
+// checkImage checks each blob of an image that has not been checked yet. It continues past damage, so that one backup run can
+// repair all of it.
 func checkImage(ctx context.Context, blobs *engine.Blobs, img engine.RunImage, read bool, verdicts map[engine.Blob]error) (damage error) {
 	for _, b := range img.Blobs {
 		if _, seen := verdicts[b]; !seen {

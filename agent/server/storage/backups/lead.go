@@ -12,7 +12,7 @@ import (
 // longestSleep bounds the wait for a due time, because the cluster's clock can jump.
 const longestSleep = time.Minute
 
-// step does what is due, and returns when it wants to be called again: 0 for only after a change.
+// step performs the work that is due, and returns the delay until its next call, or 0 to wait for a state change.
 type step func(ctx context.Context, snap *state.Snapshot, c *backup.Config) (again time.Duration, err error)
 
 // LeaderTasks restore, save and verify for one term.

@@ -17,11 +17,11 @@ import (
 	"github.com/steppe-project/steppe/model/backup"
 )
 
-// silenceLimit ends an operation whose nodes have sent nothing for so long. It is a little above the limit of a
-// before_backup command, whose own error says more.
+// silenceLimit is the timeout for an operation whose nodes send nothing. It is slightly longer than the timeout of a
+// before_backup command, so that the command's more useful error is reported.
 const silenceLimit = 65 * time.Minute
 
-// part is one volume's part in an operation.
+// part is the work on one volume within an operation.
 type part struct {
 	start      *msg.CopyStart
 	repository string
@@ -40,9 +40,9 @@ type operation struct {
 	consent func() error
 
 	silence *time.Timer
-	// calls counts the nodes' calls that wait for the store. A bucket that is being retried is no silence of theirs.
+	// calls counts the nodes' calls that are waiting for the store, so that time spent retrying a bucket does not count towards silenceLimit.
 	calls atomic.Int32
-	// full is set if the store has had no room.
+	// full is set if the store ran out of space.
 	full atomic.Bool
 }
 
@@ -96,7 +96,7 @@ func (o *operation) run(ctx context.Context) error {
 				fetched()
 				return consent()
 			})
-			if failures[i] != nil && !swapping.Load() { // after the consent, the outcome of each part must be known
+			if failures[i] != nil && !swapping.Load() { // once nodes may swap in the data, wait for every part's outcome
 				cancel(failures[i])
 			}
 		})
@@ -138,7 +138,7 @@ func (o *operation) runPart(ctx context.Context, p *part, consent func() error) 
 	return result, plainly(v.NodeName, err)
 }
 
-// servedStore tells an operation of a node's calls.
+// servedStore wraps the store that a node uses, and reports each call to the operation.
 type servedStore struct {
 	engine.Store
 	of *operation

@@ -16,8 +16,8 @@ import (
 	"github.com/steppe-project/steppe/model/copies"
 )
 
-// presence returns a function that tells whether a node is at work in this cluster. Its status alone does not say that
-// on hold, when the other cluster's nodes are still ready. The function accepts nil.
+// presence returns a function that reports whether a node, which may be nil, is active in this cluster. During the pause after
+// a restore it also checks gossip, because the original cluster's nodes still appear ready.
 func (h *Handlers) presence(snap *state.Snapshot) func(*model.Node) bool {
 	alive := map[string]bool{}
 	for _, m := range h.cfg.Members() {
@@ -93,7 +93,7 @@ func unplaced(snap *state.Snapshot) map[string][]*model.HostVolume {
 	return out
 }
 
-// heirOf returns the node that gets the volumes of a lost node, or nil. They stay together, because jobs need several.
+// heirOf returns the node that receives all volumes of a lost node, or nil. They stay together, because a job may need several of them.
 func heirOf(snap *state.Snapshot, lostID string, volumes []*model.HostVolume, nodes []*model.Node, released bool) *model.Node {
 	chosen := map[string]bool{lostID: true}
 	for v := range snap.Volumes(state.Range{}) {
@@ -120,7 +120,8 @@ func heirOf(snap *state.Snapshot, lostID string, volumes []*model.HostVolume, no
 // place gives the volumes of a restored cluster to its nodes.
 func (r *restorer) place(ctx context.Context, c *backup.Config) error {
 	waiting := unplaced(r.cfg.Store.Snapshot())
-	// Namesakes first, so that the others go to the nodes that are then the emptiest.
+	// First assign volumes to nodes with the same name as their lost node, so that the remaining volumes go to the nodes that
+	// are emptiest afterwards.
 	for _, released := range slices.Compact([]bool{false, c.Recovery.ReleasedAt != 0}) {
 		for _, lostID := range seq.SortedKeys(waiting) {
 			snap, volumes := r.cfg.Store.Snapshot(), waiting[lostID]

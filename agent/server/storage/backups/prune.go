@@ -13,8 +13,8 @@ import (
 	"github.com/steppe-project/steppe/model/cron"
 )
 
-// prune deletes the runs that the retention does not keep, and then the backups that no remaining run names. It returns
-// the runs that remain, also with an error. Whatever it leaves undone, the next run does.
+// prune deletes the runs that the retention policy does not keep, and then the backups that no remaining run references. It
+// returns the remaining runs, even with an error. The next run finishes an incomplete prune.
 func (r *run) prune(ctx context.Context, known []*engine.Run, own *engine.Run) ([]*engine.Run, error) {
 	if r.agesInDoubt(known) || !r.reading.TryLock() {
 		return known, nil
@@ -22,7 +22,7 @@ func (r *run) prune(ctx context.Context, known []*engine.Run, own *engine.Run) (
 	defer r.reading.Unlock()
 	runs, err := r.site.Runs(ctx)
 	if err != nil {
-		return known, err // a damaged record may name backups that no other does
+		return known, err // stop: a damaged record may be the only reference to some backups
 	}
 	if !slices.ContainsFunc(runs, func(other *engine.Run) bool { return other.ID == own.ID }) {
 		return known, errors.New("the address does not list the backup that was just stored")
@@ -38,7 +38,7 @@ func (r *run) prune(ctx context.Context, known []*engine.Run, own *engine.Run) (
 	slices.Reverse(keep)
 	var kept []*engine.Run
 	for i, run := range runs {
-		if keep[i] || run.ID == own.ID { // another run is newer than this one if a clock was wrong
+		if keep[i] || run.ID == own.ID { // always keep this run: after a clock error, others may look newer
 			kept = append(kept, run)
 			continue
 		}

@@ -17,8 +17,8 @@ import (
 	"github.com/steppe-project/steppe/model/backup"
 )
 
-// beginRecovery has a cluster that has just restored the state of a run get the volumes of that run. It only reads the
-// address, which still belongs to the cluster that made the backup.
+// beginRecovery starts restoring a backup run's volumes, after the cluster has restored that run's state. It only reads the
+// backup destination, which still belongs to the original cluster.
 func (h *Handlers) beginRecovery(ctx context.Context, next backup.Config, in *backup.Setup) (*msg.BackupSetupResponse, error) {
 	snap := h.cfg.Store.Snapshot()
 	if !snap.SchedulerConfig().RestoreHold || snap.BackupConfig().Recovering() {
@@ -94,7 +94,7 @@ func (h *Handlers) Release(ctx context.Context, r *msg.BackupReleaseRequest) (*m
 	return out, nil
 }
 
-// takeOver makes a restored cluster the owner of its address.
+// takeOver makes a restored cluster the owner of its backup destination.
 func (h *Handlers) takeOver(ctx context.Context, c *backup.Config, r backup.Release, result *backup.ReleaseResult) error {
 	const instead = "To release the cluster without taking the address over, run steppe backup disable first"
 	s, err := h.open(ctx, c)
@@ -163,14 +163,14 @@ func (h *Handlers) releaseWarnings(snap *state.Snapshot) (out []string) {
 	return slices.Compact(out)
 }
 
-// delaysScheduling reports whether a volume's data is still to come, and jobs can reach its path without a claim, so
-// that closing the volume does not keep them away.
+// delaysScheduling reports whether scheduling must wait for a volume's restore. That is so if jobs can mount its path without
+// claiming the volume, because closing the volume then does not block them.
 func delaysScheduling(snap *state.Snapshot, row *backup.Volume) bool {
 	v := snap.Volume(row.ID)
 	return v != nil && v.PluginID == "" && row.Restore.Pending() && row.Restore.Phase != backup.Missing
 }
 
-// resume ends the hold of a released cluster once the paths are back.
+// resume ends the scheduling pause once the operator has released the cluster and the host paths are restored.
 func (r *restorer) resume(ctx context.Context) error {
 	snap := r.cfg.Store.Snapshot()
 	if seq.Any(snap.BackupVolumes(), func(row *backup.Volume) bool { return delaysScheduling(snap, row) }) {
@@ -179,7 +179,8 @@ func (r *restorer) resume(ctx context.Context) error {
 	members := seq.Map(r.cfg.Members(), func(m gossip.Member) string { return m.ID })
 	end := &fsm.EndRecovery{}
 	for n := range snap.Nodes(state.Range{}) {
-		// The restored state also records who had joined the other cluster. The first server has joined nothing.
+		// Ignore join records from before this cluster was created: they came with the restored state. Check members too,
+		// because the first server has no join record.
 		joined := snap.Joined(n.ID)
 		if (joined == nil || joined.JoinTime < snap.ClusterMetadata().CreateTime) && !slices.Contains(members, n.ID) {
 			end.NodeIDs = append(end.NodeIDs, n.ID)

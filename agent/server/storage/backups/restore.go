@@ -25,7 +25,7 @@ var (
 	mayMount       = rpc.Can(acl.HostVolume, acl.MountReadOnly, acl.MountReadWrite)
 )
 
-// restoreRequest is a request with what it has been found to be about.
+// restoreRequest is a restore request together with the volume and backups that it resolves to.
 type restoreRequest struct {
 	backup.RestoreRequest
 	who       *acl.Principal
@@ -34,7 +34,7 @@ type restoreRequest struct {
 	// live is the volume that exists, or nil. sources have the backups to choose from, those of live first.
 	live    *model.HostVolume
 	sources []*backup.Volume
-	// runID is set if the request has been found to stand for that run.
+	// runID is set if the request resolves to a specific backup run.
 	runID string
 }
 
@@ -76,7 +76,8 @@ func (h *Handlers) requestRestore(ctx context.Context, r *msg.BackupRestoreReque
 	return out, err
 }
 
-// discardTime bounds the wait for nodes to remove what they have fetched. Without an answer, their sweep does it.
+// discardTime bounds the wait for nodes to delete the data that they fetched. A node that does not answer deletes it in its own
+// periodic cleanup.
 const discardTime = 3 * time.Second
 
 // discard tells nodes that restores will not be tried again.
@@ -100,7 +101,7 @@ func (h *Handlers) discard(ctx context.Context, snap *state.Snapshot, rows []*ba
 	}
 }
 
-// lookTime bounds the question to a node whether a path is free.
+// lookTime is the timeout for asking a node whether a path is free.
 const lookTime = 10 * time.Second
 
 // occupied reports whether a volume that is not open on the node v.NodeID may replace data there. A path keeps its
@@ -110,7 +111,7 @@ func (h *Handlers) occupied(ctx context.Context, q *restoreRequest, v *model.Hos
 		return false
 	}
 	if v.External() {
-		return true // only its plugin knows the path
+		return true // assume so: only the volume's plugin knows its path
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookTime)
 	defer cancel()
@@ -152,8 +153,8 @@ func (q *restoreRequest) find() error {
 	return nil
 }
 
-// admission returns a function that tells whether the request allows a backup. An ID or a time from the list of runs
-// stands for that run, although its volumes were saved a little later.
+// admission returns a predicate for the backups that match the request. An ID or time from the list of runs selects that run's
+// backups, although its volumes were saved slightly later.
 func (q *restoreRequest) admission() func(backup.Point) bool {
 	ofVolume := slices.ContainsFunc(q.sources, func(v *backup.Volume) bool {
 		return slices.ContainsFunc(v.Points, func(p backup.Point) bool { return backup.IsListedAs(p.At, q.At) })
@@ -245,7 +246,8 @@ func (q *restoreRequest) newVolume(source *backup.Volume) (v model.HostVolume, e
 		v.Parameters = nil
 	}
 	v.ID, v.Name, v.PluginID, v.Static, v.Policy, v.Epoch = proposal.RandomID(), q.As, model.VolumePlugin, false, nil, 0
-	// Policies grant volumes by name, and a new name must not open data that the old one keeps from the caller.
+	// ACL policies grant access to volumes by name. Check the old name too, or restoring under a new name would expose data
+	// that the caller may not read.
 	return v, mayMount.Check(q.who, source.Name)
 }
 
@@ -292,7 +294,8 @@ func (h *Handlers) namedNode(q *restoreRequest, v *model.HostVolume) (*model.Nod
 	return n, nil
 }
 
-// nodeForNew prefers the node that the backup is from. Only a volume whose path Steppe chooses goes elsewhere unasked.
+// nodeForNew chooses the node for a new volume, preferring the one that the backup came from. It picks another by itself only
+// if Steppe chooses the volume's path.
 func (h *Handlers) nodeForNew(q *restoreRequest, v *model.HostVolume) (*model.Node, error) {
 	if q.NodeID != "" {
 		return h.namedNode(q, v)
@@ -312,7 +315,7 @@ func (h *Handlers) nodeForNew(q *restoreRequest, v *model.HostVolume) (*model.No
 	return emptiest(q.snap, nodes), nil
 }
 
-// pending returns the restore that the request's volume is in, or nil.
+// pending returns the unfinished restore of the request's volume, or nil.
 func (q *restoreRequest) pending() *backup.Restore {
 	if q.live == nil || !recordOf(q.snap, q.live).Restore.Pending() {
 		return nil
@@ -320,7 +323,7 @@ func (q *restoreRequest) pending() *backup.Restore {
 	return recordOf(q.snap, q.live).Restore
 }
 
-// planCancel ends a restore in place. The node then gets no consent to swap the data.
+// planCancel cancels an in-place restore, so that the node is not allowed to swap in the restored data.
 func planCancel(q *restoreRequest, plan *backup.RestorePlan) (fsm.Body, error) {
 	switch {
 	case q.Skip || q.As != "" || q.At != 0 || q.PointID != "" || q.NodeID != "":

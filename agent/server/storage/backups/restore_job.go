@@ -68,7 +68,7 @@ func (h *Handlers) requestJobRestore(ctx context.Context, r *msg.BackupRestoreJo
 	return out, err
 }
 
-// jobRestore is a request with what it has been found to be about.
+// jobRestore is a request to restore a job's volumes, together with the volumes that it resolves to.
 type jobRestore struct {
 	backup.JobRestoreRequest
 	who       *acl.Principal
@@ -186,7 +186,7 @@ func runsAt(allocs []*model.Allocation, v *model.HostVolume) bool {
 	return slices.ContainsFunc(allocs, func(a *model.Allocation) bool { return a.NodeID == v.NodeID })
 }
 
-// chooseRun makes an ID or a time from the list of one volume stand for that backup's run, for all volumes.
+// chooseRun resolves the ID or time of one volume's backup to its backup run, so that all volumes are restored from that run.
 func (j *jobRestore) chooseRun() {
 	runID := ""
 	for _, q := range j.volumes {
@@ -206,8 +206,8 @@ func (j *jobRestore) chooseRun() {
 	}
 }
 
-// chooseNodes gives the request's node to the volumes that have none. If there is no such volume, all get it, and
-// their plans say why it cannot be.
+// chooseNodes assigns the requested node to the volumes that have no active node. If all have one, it assigns the node to all
+// of them, so that their plans report why that is not possible.
 func (j *jobRestore) chooseNodes(present func(*model.Node) bool) {
 	homeless := seq.Select(j.volumes, func(q *restoreRequest) bool { return q.live == nil || !present(j.snap.Node(q.live.NodeID)) })
 	if len(homeless) == 0 {

@@ -22,14 +22,14 @@ import (
 )
 
 const (
-	// restoreLook is the time between two looks at the nodes while a restore is pending.
+	// restoreLook is the interval for checking the nodes while a restore is pending.
 	restoreLook = time.Second
 	// A restore that has failed is tried again after firstRestoreRetry, which doubles up to lastRestoreRetry.
 	firstRestoreRetry = 2 * time.Second
 	lastRestoreRetry  = 5 * time.Minute
 )
 
-// restorer carries out the restores that the state has, during one term.
+// restorer carries out the restores recorded in the state, during one leadership term.
 type restorer struct {
 	*Handlers
 	wake    chan struct{}
@@ -43,7 +43,8 @@ type attempt struct {
 	// settings has what the attempt depends on, by volume ID. If that changes, it is canceled and the next one need
 	// not wait.
 	settings map[string]setting
-	// config is the ModifyIndex of the configuration. New credentials and the release end the pause after a failure.
+	// config is the ModifyIndex of the backup configuration. A change, such as new credentials or the cluster's release, ends
+	// the retry backoff.
 	config uint64
 	count  int
 	cancel context.CancelFunc
@@ -97,7 +98,7 @@ func (r *restorer) step(ctx context.Context, snap *state.Snapshot, c *backup.Con
 		case lost != nil:
 			end := fsm.AdvanceRestore{Phase: backup.Failed, Problem: fmt.Sprintf("the restore of volume %q has failed: %s", lost.Name, lost.Restore.Problem)}
 			if v.Closed == model.VolumeRestoring {
-				end.Phase = backup.Missing // with its backup alone, the job would start on data of two times
+				end.Phase = backup.Missing // restoring only this volume would mix data from two points in time
 			}
 			failed = cmp.Or(failed, r.advance(ctx, row, v, end))
 		case slices.ContainsFunc(all, func(o *backup.Volume) bool { return !r.mayStart(snap, o) }):
@@ -125,7 +126,7 @@ func (r *restorer) mayStart(snap *state.Snapshot, row *backup.Volume) bool {
 	return row.Restore.Phase == backup.Waiting || row.Restore.Phase == backup.Running && v.Closed == model.VolumeRestoring
 }
 
-// whatIsLeft adds to the cause of an interrupted restore in place which data the volume has now.
+// whatIsLeft extends the error of an interrupted in-place restore to say which data the volume now contains.
 func whatIsLeft(cause string, r *backup.Restore) string {
 	if r.Swapping {
 		return cause + ". The volume has either its old data or the backup: check it, or restore it again"
@@ -205,7 +206,8 @@ func (r *restorer) start(ctx context.Context, c *backup.Config, snap *state.Snap
 	})
 }
 
-// ending returns what becomes of a volume's restore after an attempt. A closed volume only opens if all have their data.
+// ending returns the new state of a volume's restore after an attempt. A closed volume is reopened only if all volumes in the
+// attempt were restored.
 func (r *restorer) ending(t *target, failure error) fsm.AdvanceRestore {
 	snap := r.cfg.Store.Snapshot()
 	end := fsm.AdvanceRestore{Phase: backup.Failed, Problem: problem(failure)}
@@ -245,7 +247,7 @@ func (r *restorer) restore(ctx context.Context, c *backup.Config, targets []*tar
 	return op.run(ctx)
 }
 
-// proceed records that restores run. Unlike advance, it fails if one has ended since the caller's look at the state.
+// proceed marks restores as running. Unlike advance, it fails if one of them has ended since the caller read the state.
 func (r *restorer) proceed(ctx context.Context, swapping bool, targets ...*target) error {
 	for _, t := range targets {
 		next := &fsm.AdvanceRestore{Volume: fsm.EpochOf(t.volume), RestoreID: t.row.Restore.ID, Phase: backup.Running, Swapping: swapping}
@@ -284,8 +286,8 @@ func (r *restorer) prepare(ctx context.Context, c *backup.Config, t *target) err
 
 var errAwaitsRelease = errors.New("its path may be in use, so it is only replaced after steppe backup release")
 
-// checkUnused keeps a drill from replacing files that Steppe does not own. They may be the original cluster's, on a
-// shared file system.
+// checkUnused keeps a restore drill from overwriting files that Steppe does not own. On a shared file system they may belong to
+// the original cluster.
 func (r *restorer) checkUnused(ctx context.Context, v model.HostVolume) error {
 	if v.External() {
 		return errAwaitsRelease
@@ -300,7 +302,7 @@ func (r *restorer) checkUnused(ctx context.Context, v model.HostVolume) error {
 	return err
 }
 
-// systemEvals returns evaluations for the system jobs that may wait for a volume. Other jobs have a blocked one.
+// systemEvals returns evaluations for the system jobs that may be waiting for a volume. Other jobs already have a blocked evaluation.
 func (h *Handlers) systemEvals(snap *state.Snapshot, v *model.HostVolume) (out []*model.Evaluation) {
 	for j := range snap.Jobs(state.Range{Namespace: v.Namespace}) {
 		uses := func(g *model.TaskGroup) bool {

@@ -31,9 +31,9 @@ const (
 	// parallelVolumes bounds the sets of volumes that begin to be saved at a time, and the restores. All of their
 	// data passes through the leader.
 	parallelVolumes = 3
-	// nodeLook is the time between two looks at whether a volume that could not be saved is available again.
+	// nodeLook is the interval for checking whether a volume that could not be backed up is available again.
 	nodeLook = 10 * time.Second
-	// dueLook is the time between two looks at whether the next run is due while one waits for its volumes.
+	// dueLook is the interval for checking whether the next run is due, while the current run waits for its volumes.
 	dueLook = time.Second
 	// resumeWithin is for how long the data of a failed backup is kept for the next try.
 	resumeWithin = 7 * 24 * time.Hour
@@ -76,7 +76,7 @@ func owed(snap *state.Snapshot, v *model.HostVolume) bool {
 	return saved.Last() == nil || saved.Problem != ""
 }
 
-// saveIfDue makes a run when one is asked for or scheduled. After a failure it makes one that saves only what is owed.
+// saveIfDue starts a backup run when one is requested or scheduled. A retry after a failure saves only the volumes that the last run missed.
 func (h *Handlers) saveIfDue(ctx context.Context, snap *state.Snapshot, c *backup.Config) (time.Duration, error) {
 	if c.Settings.Disabled || snap.SchedulerConfig().RestoreHold {
 		return 0, nil
@@ -118,7 +118,7 @@ func (h *Handlers) saveIfDue(ctx context.Context, snap *state.Snapshot, c *backu
 			next.OverdueAt = overdueAfter(next.Settings, ended)
 		}
 		if next.Saving.OK() && !next.Verifying.OK() && next.Verifying.Next != 0 {
-			next.Verifying.Next = ended.UnixNano() // the run has stored damaged data again, which ends the alert
+			next.Verifying.Next = ended.UnixNano() // the run replaced the damaged data; verify now to clear the alert
 		}
 	})
 	return 0, err
@@ -143,12 +143,12 @@ func (h *Handlers) cancelRun(ctx context.Context, _ *msg.BackupStartRequest) (*m
 	})
 }
 
-// run is one backup of the cluster. If the next one is due while it waits for slow volumes, it makes that too, as a
-// further record to which the slow volumes then belong.
+// run is one backup of the cluster. If the next backup becomes due while slow volumes are still being saved, the same run
+// performs it under a new record, and the slow volumes move to that record.
 type run struct {
 	*Handlers
 	config *backup.Config
-	// partial is set if only the volumes that the last run owes are saved.
+	// partial is set if this run saves only the volumes that the last run missed.
 	partial bool
 	started time.Time
 
@@ -164,13 +164,13 @@ type run struct {
 	// busy has, for each volume that is being saved, whether it was begun for the first record.
 	busy     map[string]bool
 	finished chan []*outcome
-	full     atomic.Bool // the address has had no room
+	full     atomic.Bool // the backup destination ran out of space
 
 	failed            int
 	unsaved, unpruned error
 }
 
-// outcome is what became of one volume in a run.
+// outcome is the result of backing up one volume in a run.
 type outcome struct {
 	volume *model.HostVolume
 	// tried is set once the run has a result or an error for it.
@@ -236,7 +236,7 @@ func (r *run) beginRecord(ctx context.Context, now *backup.Config, started time.
 		return err
 	}
 	record := &engine.Run{ID: engine.NewID(started), ClusterID: r.clusterID(), Started: started.UnixNano()}
-	// The state comes first, so that every volume that it has is among those saved below.
+	// Save the state first, so that every volume in the saved state is among those backed up below.
 	if record.State, r.unsaved = r.saveState(ctx); r.unsaved != nil {
 		r.unsaved = fmt.Errorf("the cluster's state was not saved: %w", r.unsaved)
 		if len(runs) == 0 {
@@ -260,7 +260,7 @@ func (r *run) awaitVolumes(ctx context.Context) error {
 			if err == nil {
 				err = r.recordRuns(ctx, r.config, runs, r.outcomes)
 			}
-			if err != nil && !errors.Is(err, syscall.ENOSPC) { // only the pruning at the end makes room
+			if err != nil && !errors.Is(err, syscall.ENOSPC) { // continue when out of space: only the final pruning frees any
 				return err
 			}
 		}
@@ -284,16 +284,16 @@ func (r *run) awaitVolumes(ctx context.Context) error {
 	return nil
 }
 
-// nextIsDue reports whether the run is to begin another record. Only the volumes of the first record are a reason for
-// that, or the run might never end and prune.
+// nextIsDue reports whether the run should start the record of the next backup. It does so only while volumes of the first
+// record are still being saved; otherwise the run might never end and prune.
 func (r *run) nextIsDue(c *backup.Config) bool {
 	now := r.cfg.Now()
 	slow := now.Sub(time.Unix(0, r.record.Started)) > slowAfter && slices.Contains(slices.Collect(maps.Values(r.busy)), true)
 	return slow && c != nil && (c.Saving.Requested > r.requested || now.UnixNano() >= slotAfter(c.Settings, r.record.Started))
 }
 
-// storeRecord stores the record as it is now, unless it is that of a retry which has gained nothing. It returns the
-// runs that the address has then.
+// storeRecord stores the run's current record, unless the run is a retry that saved nothing new. It returns the runs that are
+// then at the backup destination.
 func (r *run) storeRecord(ctx context.Context) (runs []*engine.Run, stored bool, err error) {
 	snap := r.cfg.Store.Snapshot()
 	r.outcomes = slices.DeleteFunc(r.outcomes, func(o *outcome) bool { return o.err != nil && snap.Volume(o.volume.ID) == nil })
@@ -312,8 +312,8 @@ func (r *run) storeRecord(ctx context.Context) (runs []*engine.Run, stored bool,
 	return append(slices.Clip(r.earlier), r.record), true, nil
 }
 
-// spares returns which packs of failed backups stay in a repository, by the time at which they were stored. None do
-// if they would keep the address full.
+// spares decides, by their upload time, which packs of failed backups are kept in a repository. None are kept if the
+// destination would stay full.
 func (r *run) spares(repository string) func(time.Time) bool {
 	failed := slices.ContainsFunc(r.outcomes, func(o *outcome) bool { return o.err != nil && engine.VolumeRepository(o.volume.ID) == repository })
 	return func(stored time.Time) bool { return failed && !r.full.Load() && r.started.Sub(stored) < resumeWithin }

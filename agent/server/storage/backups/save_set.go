@@ -93,7 +93,7 @@ func (r *run) saveInTurn(ctx context.Context, set []*model.HostVolume) ([]*part,
 	defer cancel()
 	admit, endTransfer := r.turns.transfer(ctx, set[0].Namespace)
 	defer endTransfer()
-	// A command may take an hour, so its set only takes a place when the node first uses the store.
+	// A before_backup command may take an hour, so a set that has one takes a transfer slot only when the node first uses the store.
 	if !slices.ContainsFunc(set, func(v *model.HostVolume) bool { return v.Policy != nil && len(v.Policy.BeforeBackup) > 0 }) {
 		if err := admit(); err != nil {
 			return nil, err
@@ -139,7 +139,7 @@ func backupParts(snap *state.Snapshot, set []*model.HostVolume) (parts []*part, 
 		v := snap.Volume(before.ID)
 		switch {
 		case v == nil || v.State != model.VolumeReady:
-			err = errors.New("it is being deleted") // its node would take it for one whose first use is yet to come
+			err = errors.New("it is being deleted") // its node would mistake it for a volume that has not been used yet
 		case len(parts) > 0 && v.NodeID != parts[0].start.Volume.NodeID:
 			err = errors.New("it is on another node than the others now")
 		default:
@@ -158,7 +158,7 @@ func backupParts(snap *state.Snapshot, set []*model.HostVolume) (parts []*part, 
 	return parts, nil
 }
 
-// checkStored makes sure that a run names no backup that does not exist, because the ones before it would be pruned.
+// checkStored verifies that a backup exists before a run records it. Otherwise older, good backups would be pruned in favor of a missing one.
 func checkStored(ctx context.Context, s *site, v *model.HostVolume, id string) error {
 	if _, ok := engine.TimeOf(id); !ok {
 		return fmt.Errorf("node %s has not named its backup", v.NodeName)

@@ -14,10 +14,10 @@ const (
 	// firstRetry is the pause after a failure. It doubles with each further one, up to lastRetry.
 	firstRetry = 30 * time.Second
 	lastRetry  = time.Hour
-	// Backups are overdue when the slot after a missed one has come, within these bounds after the missed one.
+	// After a missed backup, backups count as overdue at the next scheduled time, but no sooner than leastGrace and no later than mostGrace.
 	leastGrace = 15 * time.Minute
 	mostGrace  = 6 * time.Hour
-	// never is the time of a slot that a schedule does not have, in unix nanoseconds.
+	// never stands for "no next scheduled time", in unix nanoseconds.
 	never = 1 << 62
 )
 
@@ -73,7 +73,7 @@ func scheduleVerification(c *backup.Config, now time.Time) {
 	}
 }
 
-// backoff returns the pause after so many failures in a row.
+// backoff returns the retry delay after the given number of consecutive failures.
 func backoff(attempts int, first, last time.Duration) time.Duration {
 	if attempts == 0 {
 		return 0
@@ -86,7 +86,7 @@ func retryAt(a backup.Activity) int64 {
 	return a.Ended + int64(backoff(a.Attempts, firstRetry, lastRetry))
 }
 
-// conclude records the end of a turn that began with the activity as in before.
+// conclude records the result of a backup or verification in a. before is the value that a had when the work began.
 func conclude(a *backup.Activity, before backup.Activity, started, ended time.Time, failed int, err error) {
 	a.Served, a.Started, a.Ended = before.Requested, started.UnixNano(), ended.UnixNano()
 	a.Problem, a.Failed = problem(err), failed

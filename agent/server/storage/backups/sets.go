@@ -73,7 +73,7 @@ func writersOf(snap *state.Snapshot, volumes []*model.HostVolume) (out []writer)
 	return out
 }
 
-// setsOf divides volumes into sets, such that those which share a writer are in one. A set is on one node.
+// setsOf groups volumes into sets, so that volumes written by the same instance are in the same set. All volumes of a set are on one node.
 func setsOf(snap *state.Snapshot, volumes []*model.HostVolume) (sets [][]*model.HostVolume) {
 	neighbours := map[string][]*model.HostVolume{}
 	for _, w := range writersOf(snap, volumes) {

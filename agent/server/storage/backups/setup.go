@@ -20,10 +20,10 @@ import (
 )
 
 const (
-	// maxAddress and maxAccess limit the bytes of an address, and of all that is needed to reach it.
+	// maxAddress limits the bytes of a backup destination's address, and maxAccess those of its credentials and connection settings.
 	maxAddress = 1024
 	maxAccess  = 512 << 10
-	// trialTime bounds the trial of an address, for which an operator waits.
+	// trialTime is the timeout for testing a backup destination, while an operator waits.
 	trialTime = 2 * time.Minute
 )
 
@@ -70,7 +70,7 @@ func checkAccess(a backup.Access) error {
 	return nil
 }
 
-// mayReplace refuses to give up an address by accident, or while it is needed.
+// mayReplace refuses to replace the backup destination by accident, or while it is still needed.
 func mayReplace(snap *state.Snapshot, in *backup.Setup) error {
 	now := snap.BackupConfig()
 	switch {
@@ -87,7 +87,7 @@ func mayReplace(snap *state.Snapshot, in *backup.Setup) error {
 	return nil
 }
 
-// setUp stores an address once it has been written to and read.
+// setUp stores a backup destination after a test write and read have succeeded.
 func (h *Handlers) setUp(ctx context.Context, r *msg.BackupSetupRequest) (*msg.BackupSetupResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, trialTime)
 	defer cancel()
@@ -114,7 +114,7 @@ func (h *Handlers) setUp(ctx context.Context, r *msg.BackupSetupRequest) (*msg.B
 		return nil, err
 	}
 	secret := credentials{Key: cmp.Or(in.Key, engine.NewKey().String()), Access: in.Access}
-	if next.Sealed, err = h.seal(ctx, secret); err != nil { // first, so that no address is marked with a key that is then lost
+	if next.Sealed, err = h.seal(ctx, secret); err != nil { // encrypt first, so the destination is never tied to a key that gets lost
 		return nil, err
 	}
 	s, runs, err := h.adopt(ctx, next.Destination, secret, in)
@@ -134,7 +134,7 @@ func (h *Handlers) setUp(ctx context.Context, r *msg.BackupSetupRequest) (*msg.B
 	return out, nil
 }
 
-// install proposes the configuration of a new address, and records the runs that it has.
+// install proposes the configuration of a new backup destination, and records the runs already stored there.
 func (h *Handlers) install(ctx context.Context, next backup.Config, runs []*engine.Run,
 	command func(backup.Config) fsm.Body) (*msg.BackupSetupResponse, error) {
 	h.writing.Lock()
@@ -153,7 +153,7 @@ func (h *Handlers) install(ctx context.Context, next backup.Config, runs []*engi
 	return &msg.BackupSetupResponse{WriteMeta: msg.WriteMeta{Index: out.Index}, Result: backup.SetupResult{Config: public(&next)}}, nil
 }
 
-// adopt makes this cluster the owner of an empty address, or of one whose key was given. It returns the runs there.
+// adopt makes this cluster the owner of a backup destination that is empty, or whose key was given. It returns the runs stored there.
 func (h *Handlers) adopt(ctx context.Context, at backup.Destination, secret credentials, in *backup.Setup) (*site, []*engine.Run, error) {
 	how := engine.Create
 	if in.Key != "" {
@@ -227,12 +227,12 @@ func (h *Handlers) change(ctx context.Context, r *msg.BackupChangeRequest) (*msg
 		}
 		if sealed != "" {
 			c.Sealed, c.Destination.Endpoint = sealed, endpoint
-			c.Saving.Attempts, c.Verifying.Attempts = 0, 0 // what has failed is tried again at once
+			c.Saving.Attempts, c.Verifying.Attempts = 0, 0 // reset the backoff, so that failed work is retried at once
 		}
 	})
 }
 
-// reconnect opens the address with the changed credentials, and takes it over if that is asked for.
+// reconnect opens the backup destination with the changed credentials, and takes ownership of it if requested.
 func (h *Handlers) reconnect(ctx context.Context, now *backup.Config, in *backup.Change) (sealed, endpoint string, err error) {
 	secret, err := h.unseal(ctx, now)
 	if err != nil {

@@ -40,13 +40,13 @@ func (h *Handlers) unseal(ctx context.Context, c *backup.Config) (out credential
 	return out, json.Unmarshal([]byte(plain), &out)
 }
 
-// site is an open address. Its connection, if it has one, ends with the context that it was opened with.
+// site is an opened backup destination. Its connection, if it has one, closes when the context that opened it ends.
 type site struct {
 	*engine.Site
 	at backup.Destination
 }
 
-// open opens the configured address until ctx ends.
+// open opens the configured backup destination until ctx ends.
 func (h *Handlers) open(ctx context.Context, c *backup.Config) (*site, error) {
 	secret, err := h.unseal(ctx, c)
 	if err != nil {
@@ -106,7 +106,7 @@ func (h *Handlers) store(ctx context.Context, at backup.Destination, a backup.Ac
 	}
 	m, err := h.machine(at.MachineID)
 	if err != nil {
-		m, err = h.machine(at.MachineName) // a repaired machine has a new ID, and the key shows whether it has the backups
+		m, err = h.machine(at.MachineName) // a repaired machine has a new ID; the key check catches a wrong match
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", at, err)
@@ -186,7 +186,7 @@ func ServeDirectory(ctx context.Context, stream *rpc.Stream[msg.CopyMessage, msg
 	return engine.Serve(ctx, engine.Dir(first.Start.Volume.HostPath), msg.NewCopyConn(stream))
 }
 
-// displacedError says that another cluster writes to the address.
+// displacedError reports that another cluster now writes to the backup destination.
 type displacedError struct {
 	at    backup.Destination
 	owner engine.Owner
@@ -209,7 +209,7 @@ func (h *Handlers) clusterID() string {
 	return ""
 }
 
-// claim makes this cluster the owner of an address.
+// claim makes this cluster the owner of a backup destination.
 func (h *Handlers) claim(ctx context.Context, s *site) error {
 	var servers []string
 	for _, m := range h.cfg.Members() {

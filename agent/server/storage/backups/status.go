@@ -33,7 +33,7 @@ func mayRead(who *acl.Principal, snap *state.Snapshot, v *backup.Volume) bool {
 
 func isDamaged(p backup.Point) bool { return p.Damaged }
 
-// view returns a record as answers have it.
+// view converts a volume's backup record to the form used in API responses.
 func (h *Handlers) view(snap *state.Snapshot, v backup.Volume) *backup.Volume {
 	now := snap.Volume(v.ID)
 	v.Record, v.Deleted = nil, now == nil
@@ -57,7 +57,7 @@ func byName(a, b *backup.Volume) int {
 }
 
 func (h *Handlers) status(ctx context.Context, _ *msg.StatusRequest) (*msg.BackupStatusResponse, error) {
-	saving, verifying := h.saving.Load(), h.verifying.Load() // first, so that work which has ended shows in the state
+	saving, verifying := h.saving.Load(), h.verifying.Load() // read before the state, so that finished work is visible in it
 	snap, err := h.current(ctx)
 	if err != nil {
 		return nil, err
@@ -148,5 +148,5 @@ func nodeAndPath(text string) (node, dir string, ok bool) {
 	return node, path.Clean(dir), path.IsAbs(dir)
 }
 
-// shortID is the least length of an ID's beginning, so that a mistyped name selects no other volume.
+// shortID is the minimum length of an ID prefix, so that a mistyped name does not match another volume's ID.
 const shortID = 8

@@ -17,7 +17,7 @@ const (
 	maxTransfers = 8
 )
 
-// turns decides when the sets of a run begin. Namespaces take turns, and none can use up the places of another.
+// turns decides when each set of volumes in a run may start. Namespaces take turns, and none can use up another's concurrency slots.
 type turns struct {
 	quick *semaphore.Weighted
 	// queued is held by the one set of a namespace that waits for quick.

@@ -18,7 +18,7 @@ import (
 func (h *Handlers) verifyIfDue(ctx context.Context, snap *state.Snapshot, c *backup.Config) (time.Duration, error) {
 	last, started := c.Verifying, h.cfg.Now()
 	if last.Requested <= last.Served {
-		// Another cluster that prunes the address would make whole backups look damaged.
+		// If another cluster is pruning the destination, intact backups would look damaged.
 		if last.Next == 0 || c.Settings.Disabled || c.Displaced || snap.SchedulerConfig().RestoreHold {
 			return 0, nil
 		}
@@ -52,8 +52,8 @@ func (h *Handlers) verifyIfDue(ctx context.Context, snap *state.Snapshot, c *bac
 	return 0, err
 }
 
-// findings are those of one verification. Only damage that a new backup makes up for is a failure, because nothing
-// repairs an older backup, and the alert would last for months.
+// findings holds the results of one verification. Only damage that a new backup can fix counts as a failure: older backups
+// cannot be repaired, so their alert would fire for months.
 type findings struct {
 	// newest has the damage of the newest backups of included volumes, by volume ID.
 	newest  map[string]string
@@ -106,7 +106,7 @@ func (h *Handlers) verify(ctx context.Context, c *backup.Config, found *findings
 	return cmp.Or(h.verifyImages(ctx, s, found), damage)
 }
 
-// check notes the damaged backups of a repository. It returns the damage of the newest one, or why it could not go on.
+// check records the damaged backups of a repository. The error describes the newest backup's damage, or why checking could not continue.
 func (f *findings) check(ctx context.Context, s *site, name string, backups map[string][]string) (damage error) {
 	for i, id := range slices.Backward(backups[name]) {
 		newest := i == len(backups[name])-1

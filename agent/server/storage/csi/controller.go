@@ -11,7 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// callTimeout bounds a call to a node. It is above the node's own limit for its plugin, whose error says more.
+// callTimeout bounds a call to a node. It is longer than the node's own plugin timeout, so that the node's more useful error is reported.
 const callTimeout = 3 * time.Minute
 
 type nodeMethod = rpc.Method[msg.ClientCSIRequest, msg.ClientCSIResponse]
@@ -90,7 +90,7 @@ func (h *Handlers) callNode(ctx context.Context, nodeID string, m nodeMethod, r 
 	return m.Call(ctx, h.cfg.Node(nodeID), &r)
 }
 
-// provision has a controller make a volume, and fills in what it answers.
+// provision asks a CSI controller to create a volume, and fills in the volume from the response.
 func (h *Handlers) provision(ctx context.Context, c *controller, v *model.CSIVolume, diskName string) error {
 	if err := c.require(c.can.SupportsCreateDelete, "create volumes: make the volume in the storage system, and use steppe volume register"); err != nil {
 		return err

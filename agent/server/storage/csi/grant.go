@@ -60,7 +60,7 @@ func judge(snap *state.Snapshot, alloc *model.Allocation, c *model.VolumeClaim) 
 	return out, err
 }
 
-// waitingFor says what stands between the attachment a, which may be nil, and the one that is wanted.
+// waitingFor explains why the attachment a, which may be nil, is not yet in the wanted state.
 func waitingFor(snap *state.Snapshot, v *model.CSIVolume, a, wanted *model.CSIAttachment) string {
 	because := func(text, problem string) string {
 		if problem == "" {

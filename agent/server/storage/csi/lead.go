@@ -29,7 +29,7 @@ func (h *Handlers) LeaderTask() loop.Task {
 	}, state.TableCSIVolumes)
 }
 
-// slot is where one step runs at a time: an attachment, or with an empty nodeID the volume itself.
+// slot identifies an attachment or, with an empty nodeID, the volume itself. Only one step runs per slot at a time.
 type slot struct {
 	volume model.NamespacedID
 	nodeID string
@@ -44,7 +44,7 @@ type attempt struct {
 	retryAt time.Time
 }
 
-// outcome is the end of a step.
+// outcome is the result of a finished step.
 type outcome struct {
 	slot slot
 	err  error
@@ -114,7 +114,7 @@ func (l *leader) markAll() {
 	}
 }
 
-// observe marks the volumes that changes concern.
+// observe marks the volumes that the changes affect, so that they are planned again.
 func (l *leader) observe(changes []state.Change) {
 	all := false
 	for i := range changes {
@@ -224,7 +224,7 @@ func (l *leader) start(ctx context.Context, now time.Time, volume model.Namespac
 		attempts[at.nodeID] = a
 		switch {
 		case a.cancel != nil && a.action == doRelease && s.action != doRelease:
-			a.cancel() // a node that has gone silent must not hold up its fence, or an operator
+			a.cancel() // an unresponsive node must not delay fencing or a forced detach
 		case a.cancel != nil:
 		case a.retryAt.After(now):
 			l.wakeAt(volume, a.retryAt)

@@ -10,7 +10,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// endedFence is the fence of a node that has itself reported the end of all tasks that used a volume.
+// endedFence is the fencing delay for a node that has already reported the end of all tasks that used a volume.
 const endedFence = time.Second
 
 // action is a kind of step.
@@ -24,7 +24,7 @@ const (
 	// doWrite only writes the step's attachment.
 	doWrite  action = "write"
 	doAttach action = "attach"
-	// doRelease and doReleaseWriters ask the node to confirm that it has let go.
+	// doRelease and doReleaseWriters ask the node to confirm that it has released the volume.
 	doRelease        action = "release"
 	doReleaseWriters action = "release writers"
 	doDetach         action = "detach"
@@ -126,7 +126,7 @@ func inState(a *model.CSIAttachment, next string) *model.CSIAttachment {
 	return &changed
 }
 
-// begin records a new attachment, unless another node is in the way or the plugin has not named the node yet.
+// begin records a new attachment, unless an attachment on another node conflicts, or the plugin has not reported its ID for this node yet.
 func (p *planner) begin(u *user) {
 	n := p.snap.Node(u.alloc.NodeID)
 	if n == nil || n.Status != model.NodeStatusReady {
@@ -171,7 +171,7 @@ func (p *planner) adjust(a *model.CSIAttachment, users []user) {
 	next := *a
 	next.Writes = writes
 	switch {
-	case p.volume.NeedsAttach && !a.Controlled: // the controller came after the node's plugin
+	case p.volume.NeedsAttach && !a.Controlled: // the controller plugin was registered after the node plugin
 		next = *inState(a, model.Attaching)
 		next.Controlled = true
 		p.add(doWrite, &next)
@@ -202,7 +202,7 @@ func (p *planner) fence(a *model.CSIAttachment) time.Duration {
 	return fence
 }
 
-// release asks a node to let go. If it cannot be asked, its fence decides.
+// release asks a node to release the volume. If the node is unreachable, the attachment's fencing delay decides when it counts as released.
 func (p *planner) release(a *model.CSIAttachment) {
 	var at time.Time
 	var problem string

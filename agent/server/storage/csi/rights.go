@@ -15,7 +15,7 @@ import (
 // maxSnapshotPages bounds the search for a snapshot in a plugin's list.
 const maxSnapshotPages = 100
 
-// holdings has the external IDs of a plugin's volumes, divided by whether a caller has them.
+// holdings holds the external IDs of a plugin's volumes, split into the caller's own and those of others.
 type holdings struct{ own, foreign []string }
 
 // holdingsOf counts as the caller's own the volumes of the request's namespace, and of those where it may write volumes.

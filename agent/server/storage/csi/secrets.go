@@ -7,8 +7,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// open returns a volume with its secrets. Those of its variable come first, so that a changed password takes effect.
-// The volume keeps a sealed copy, with which it can still be detached and deleted once that variable is gone.
+// open returns a volume with its secrets decrypted. Secrets from its variable take precedence, so that a changed password takes
+// effect. The volume keeps an encrypted copy, so it can still be detached and deleted after the variable is gone.
 func (h *Handlers) open(ctx context.Context, v model.CSIVolume) (*model.CSIVolume, error) {
 	opened, err := h.cfg.Secrets.OpenVolume(ctx, v)
 	if err != nil || v.SecretsFrom == "" {

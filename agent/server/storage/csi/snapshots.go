@@ -88,7 +88,7 @@ func (h *Handlers) createSnapshot(ctx context.Context, r *msg.CSISnapshotRequest
 		return nil, err
 	}
 	defer unlock()
-	// A plugin takes one snapshot for a name, so a repeated request must bring the same one.
+	// Plugins deduplicate snapshots by name, so a retried request must generate the same name.
 	asked.Name = cmp.Or(asked.Name, "steppe-"+proposal.ID("snapshot", cmp.Or(r.RequestID, proposal.RandomID())))
 	asked.ExternalSourceVolumeID = v.ExternalID
 	asked.Secrets = merged(opened.Secrets, asked.Secrets)

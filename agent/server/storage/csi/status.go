@@ -59,7 +59,7 @@ func detail(snap *state.Snapshot, p *model.CSIPlugin, byNode map[string]*model.C
 		byNode = map[string]*model.CSIInfo{}
 	}
 	byNode[n.ID] = info
-	listed := len(p.Allocations) > 0 && p.Allocations[len(p.Allocations)-1].ID == info.AllocID // a monolith comes twice
+	listed := len(p.Allocations) > 0 && p.Allocations[len(p.Allocations)-1].ID == info.AllocID // a monolith plugin is seen twice, as controller and as node
 	if a := snap.Alloc(info.AllocID); a != nil && !listed {
 		p.Allocations = append(p.Allocations, a.Stub(false, false))
 	}

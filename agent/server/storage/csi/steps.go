@@ -89,7 +89,7 @@ func (h *Handlers) control(ctx context.Context, s step, m nodeMethod) (publishCo
 	return out.PublishContext, nil
 }
 
-// release asks the attachment's node to confirm that it has let go. That needs no secrets.
+// release asks the attachment's node to confirm that it has released the volume. The call needs no secrets.
 func (h *Handlers) release(ctx context.Context, s step) error {
 	v := *s.volume
 	v.SealedSecrets, v.SecretsFrom = "", ""
@@ -128,7 +128,7 @@ func (h *Handlers) performOnVolume(ctx context.Context, s step) error {
 	return errors.Join(err, unrecorded)
 }
 
-// createNear makes a pending volume where the node of its first user reaches it.
+// createNear creates a pending volume in a topology that the node of its first allocation can reach.
 func (h *Handlers) createNear(ctx context.Context, v *model.CSIVolume, nodeID string) error {
 	snap := h.cfg.Store.Snapshot()
 	var plugin *model.CSIInfo

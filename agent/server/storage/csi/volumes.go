@@ -116,7 +116,7 @@ func (h *Handlers) createNew(ctx context.Context, v *model.CSIVolume) error {
 	if v.ExternalID != "" {
 		return model.Errorf(model.CodeInvalid, "volume %q has an external_id, so it exists already: use steppe volume register", v.ID)
 	}
-	// A plugin answers a name that it knows with the volume that it has, and may change that volume.
+	// Given a name that it already knows, a plugin returns the existing volume, and may modify it.
 	if seq.Any(snap.CSIVolumes(state.Range{}), func(o *model.CSIVolume) bool { return o.PluginID == v.PluginID && o.Name == v.Name }) {
 		return model.Errorf(model.CodeConflict, "plugin %s has a volume with the name %q already: give volume %q another name", v.PluginID, v.Name, v.ID)
 	}
@@ -186,7 +186,7 @@ func (h *Handlers) update(ctx context.Context, now, asked *model.CSIVolume) (*mo
 	v := new(*now)
 	v.SealedSecrets = ""
 	v.Secrets = asked.Secrets
-	if len(asked.Secrets) == 0 { // they are never returned, so a client that read the volume has none to send
+	if len(asked.Secrets) == 0 { // the API never returns secrets, so a read-modify-write client sends none
 		opened, err := h.cfg.Secrets.OpenVolume(ctx, *now)
 		if err != nil {
 			return nil, err
@@ -210,7 +210,7 @@ func (h *Handlers) update(ctx context.Context, now, asked *model.CSIVolume) (*mo
 	if err := h.validate(ctx, v); err != nil {
 		return nil, err
 	}
-	// The size of a registered volume is not known, so there a larger request counts.
+	// A registered volume's size is unknown, so expand it whenever the requested capacity has grown.
 	if tooSmall(v) || v.Capacity == 0 && now.RequestedCapacityMin > 0 && v.RequestedCapacityMin > now.RequestedCapacityMin {
 		return v, h.expand(ctx, v)
 	}
@@ -336,7 +336,7 @@ func (h *Handlers) destroy(ctx context.Context, v *model.CSIVolume, secrets map[
 	return nil
 }
 
-// detach takes a volume from a node without waiting for that node's word.
+// detach detaches a volume from a node without waiting for the node's confirmation.
 func (h *Handlers) detach(ctx context.Context, r *msg.CSIVolumeIDRequest) (*msg.WriteMeta, error) {
 	snap := h.cfg.Store.Snapshot()
 	v := snap.CSIVolume(r.RequestNamespace(), r.ID)

@@ -111,7 +111,7 @@ func (a *adoption) take(ctx context.Context, n *model.Node, name, digest string)
 	return a.propose(ctx, &fsm.RemoveImage{Digest: put.Digest, Names: []string{former}})
 }
 
-// successorOf returns the digest of the image that was repacked from the one that a task runs, or else that one's own.
+// successorOf returns the digest of the repacked version of a task's image, or the original digest if it was not repacked.
 func successorOf(snap *state.Snapshot, ref, digest string, n *model.Node) string {
 	if !isLocal(ref) || !understands(n) {
 		return digest

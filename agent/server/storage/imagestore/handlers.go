@@ -22,7 +22,7 @@ import (
 	"github.com/steppe-project/steppe/model/images"
 )
 
-// shortDigest is the least length of a digest's beginning that selects an image.
+// shortDigest is the minimum length of a digest prefix that selects an image.
 const shortDigest = len("sha256:") + 12
 
 type loadStream = rpc.Stream[msg.ImagesResponse, msg.ImageLoadPart]
@@ -80,8 +80,8 @@ func (s *Store) importOn(ctx context.Context, n *model.Node, from *loadStream) (
 	return to.Recv()
 }
 
-// Record makes an image that a node holds the cluster's, and has a second node copy it. If that copy fails, the record
-// says why, and the leader goes on trying.
+// Record registers an image on a node as a cluster image, and has a second node copy it. If the copy fails, the record stores
+// the reason, and the leader keeps retrying.
 func (s *Store) Record(ctx context.Context, n *model.Node, i msg.ImportedImage) error {
 	put := &fsm.PutImage{
 		Digest: i.Image.Digest, Names: seq.Map(i.Names, images.Canonical), Blobs: i.Blobs, Ports: i.Image.Ports, Volumes: i.Image.Volumes,
@@ -106,7 +106,7 @@ func (s *Store) current(ctx context.Context) (*state.Snapshot, error) {
 
 func (s *Store) recorded(ctx context.Context, r *msg.ImageRecordedRequest) (*msg.BoolResponse, error) {
 	if !s.loading.TryLock() {
-		return &msg.BoolResponse{Value: true}, nil // its record may be on its way
+		return &msg.BoolResponse{Value: true}, nil // the image's record may not be committed yet
 	}
 	defer s.loading.Unlock()
 	snap, err := s.current(ctx)
@@ -163,8 +163,7 @@ func status(who *acl.Principal, snap *state.Snapshot, img *images.Image, jobs ma
 	return out
 }
 
-// removals returns what removing a name or a digest takes from which image. A name also selects the nameless
-// images that had it.
+// removals returns the changes to images that removing a name or digest causes. A name also matches untagged images that once had it.
 func removals(snap *state.Snapshot, r *msg.ImageRemoveRequest) (out []*fsm.RemoveImage) {
 	name := images.Canonical(r.Name)
 	for img := range snap.Images() {

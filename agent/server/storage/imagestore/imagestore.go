@@ -73,12 +73,12 @@ type Store struct {
 	writer proposal.Writer
 	wake   chan struct{}
 
-	// loading is shared by loads, and held alone while a node deletes blobs. Otherwise a node could be recorded as the
-	// holder of what it has just deleted.
+	// loading is read-locked by image loads, and write-locked while a node deletes blobs. Otherwise a node could be recorded as
+	// holding blobs that it has just deleted.
 	loading sync.RWMutex
 	// copying is held, by digest, while an image's holders are changed.
 	copying keylock.Set[string]
-	// surveys has, by node ID, the survey at which the node last said what it holds.
+	// surveys holds, by node ID, the node's last report of the images that it stores.
 	surveys sync.Map
 	// unprepared says, by images.JobKey, why a standby's node lacks an image.
 	unprepared atomic.Pointer[map[string]string]

@@ -30,7 +30,7 @@ const (
 	slowestRate = 256 << 10
 )
 
-// survey is a node's last answer about what it holds. readySince is its StatusUpdatedAt at that time.
+// survey is a node's last report of the images that it stores. readySince is the node's StatusUpdatedAt at that time.
 type survey struct {
 	at         time.Time
 	readySince int64
@@ -49,7 +49,7 @@ func (s *Store) keep(ctx context.Context) error {
 	return cmp.Or(failure, silence)
 }
 
-// collect gives up the images that have no name, and that no job can run any more.
+// collect deletes the images that have no name, and that no job can run any more.
 func (s *Store) collect(ctx context.Context) error {
 	snap := s.cfg.State.Snapshot()
 	used := sync.OnceValue(func() map[string]map[model.NamespacedID]bool { return users(snap) })
@@ -65,7 +65,7 @@ func (s *Store) collect(ctx context.Context) error {
 	return nil
 }
 
-// reachable returns the nodes that can hold images and have said what they hold. The error is that of one that has not.
+// reachable returns the nodes that can store images and have reported their inventory. The error comes from a node that has not reported.
 func (s *Store) reachable(ctx context.Context) ([]*model.Node, error) {
 	snap := s.cfg.State.Snapshot()
 	holders := map[string]bool{}
@@ -98,7 +98,7 @@ func (s *Store) reachable(ctx context.Context) ([]*model.Node, error) {
 // survey corrects the records by what a node has on its disk. It may have lost images, or have come back with them
 // under a new ID.
 func (s *Store) survey(ctx context.Context, n *model.Node) error {
-	before := s.cfg.State.Snapshot() // a later state may have loads that the answer lacks
+	before := s.cfg.State.Snapshot() // read first: a later state may list images loaded after the node's answer
 	held, err := s.askHeld(ctx, &msg.ImagesHeldRequest{NodeID: n.ID})
 	if err != nil {
 		return err
@@ -119,7 +119,7 @@ func (s *Store) survey(ctx context.Context, n *model.Node) error {
 	return nil
 }
 
-// mend completes a holder's copy, or else takes the node off the record.
+// mend repairs a node's incomplete copy of an image, or else removes the node from the image's holders.
 func (s *Store) mend(ctx context.Context, img *images.Image, n *model.Node) error {
 	s.cfg.Logger.Warn("a node lacks a part of a loaded image that it should hold", "node", n.Name, "image", img.String())
 	if s.hold(ctx, img, n) == nil {
@@ -151,7 +151,7 @@ func ranked(snap *state.Snapshot, img *images.Image, nodes []*model.Node) []*mod
 	return slices.SortedFunc(slices.Values(nodes), func(a, b *model.Node) int { return cmp.Compare(ranks[a], ranks[b]) })
 }
 
-// tend has the best nodes hold an image. With trim, the other holders then delete it.
+// tend copies an image to the best-ranked nodes. With trim, the other holders then delete their copies.
 func (s *Store) tend(ctx context.Context, digest string, nodes []*model.Node, trim bool) error {
 	unlock, err := s.copying.Lock(ctx, digest)
 	if err != nil {

@@ -39,8 +39,8 @@ func containerNodes(snap *state.Snapshot) []*model.Node {
 	}))
 }
 
-// Digest returns the image that a task of an allocation must run on a node, or "" if its name decides there. That is
-// the one that instances of the same job version run, or else the loaded image that the version names.
+// Digest returns the digest of the image that a task must run on a node, or "" if the node resolves the name itself. It prefers
+// the digest that instances of the same job version run, and then the loaded image that the version names.
 func Digest(snap *state.Snapshot, a *model.Allocation, t *model.Task, nodeID string) string {
 	if t.Config["image"] == nil {
 		return ""
@@ -99,7 +99,7 @@ func users(snap *state.Snapshot) map[string]map[model.NamespacedID]bool {
 	return out
 }
 
-// IsSaved reports whether the present address of backups has an image.
+// IsSaved reports whether an image is stored at the current backup destination.
 func IsSaved(snap *state.Snapshot, img *images.Image) bool {
 	c := snap.BackupConfig()
 	return c != nil && img.SavedTo == c.Destination.String()

@@ -29,13 +29,14 @@ const (
 	pullTimeout = 30 * time.Minute
 )
 
-// standbys has the nodes of standbys get and keep the images of the jobs that would start there. It lasts one term.
+// standbys pre-pulls images onto the nodes that have standby volumes, for the jobs that would start there after a promotion. It
+// lives for one leadership term.
 type standbys struct {
 	*Store
 	nodes map[string]*standbyNode
 }
 
-// standbyNode is what a node has been asked to keep.
+// standbyNode tracks the images that a node has been asked to keep.
 type standbyNode struct {
 	pulls map[need]*pull
 	// told is false while the node's list of digests is out of date.
@@ -78,7 +79,7 @@ func needs(snap *state.Snapshot) map[string]map[need]*pull {
 				}
 				key := need{job: images.JobKey(u.Job), jobIndex: u.Job.JobModifyIndex, group: u.Group.Name, task: t.Name, digest: Digest(snap, a, t, nodeID)}
 				out[nodeID][key] = &pull{alloc: a, task: t}
-				if snap.Image(key.digest) == nil { // the next version of the job will ask the node for the tag
+				if snap.Image(key.digest) == nil { // also pull the tag, which the job's next version will need on the node
 					key.digest = ""
 					out[nodeID][key] = &pull{alloc: a, task: t}
 				}

@@ -23,7 +23,7 @@ import (
 // silenceLimit is how long a holder may send nothing before the next one is tried.
 const silenceLimit = time.Minute
 
-// checked is a blob that ends with an error instead of io.EOF unless it was whole. fault is that error.
+// checked reads a blob, and returns an error instead of io.EOF if the blob is not intact. fault holds that error.
 type checked struct {
 	in    io.Reader
 	blob  images.Blob
@@ -101,7 +101,7 @@ func (s *Store) ReadBlob(ctx context.Context, img *images.Image, blob images.Blo
 		s.surveys.Delete(n.ID) // it may have lost its copy
 	}
 	slices.Sort(faults)
-	if snap.BackupConfig() != nil { // whatever SavedTo says: a restored state is older than its run's images
+	if snap.BackupConfig() != nil { // ignore SavedTo: a restored state predates its own backup's images
 		fault, err := readFrom(ctx, s.cfg.Saved, blob, consume)
 		if fault == nil || ctx.Err() != nil {
 			return cmp.Or(err, fault)

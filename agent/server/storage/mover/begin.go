@@ -115,7 +115,7 @@ func (m *Mover) beginForDrain(ctx context.Context, set *copies.Set) {
 		return
 	}
 	if last == nil || last.Phase != model.MoveFailed || !last.Drain || last.StartedAt < n.DrainStrategy.StartedAt.UnixNano() {
-		last = new(model.VolumeMove) // not of this drain
+		last = new(model.VolumeMove) // the last move was not part of this drain
 	}
 	pause := failedPause
 	if last.StoppedAt != 0 {

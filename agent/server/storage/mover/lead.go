@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// lookPause is the least time between two looks at all volumes.
+	// lookPause is the minimum time between two scans of all volumes.
 	lookPause = 50 * time.Millisecond
 	// maxBackoff is the longest pause after failures.
 	maxBackoff = 5 * time.Minute
@@ -46,7 +46,7 @@ func (m *Mover) LeaderTask() loop.Task {
 	}
 }
 
-// look starts what is due.
+// look starts the tasks that are due.
 func (l *leader) look(ctx context.Context) {
 	l.snap, l.next = l.cfg.Store.Snapshot(), time.Time{}
 	defer func() { l.snap = nil }()
@@ -110,7 +110,7 @@ func (l *leader) start(ctx context.Context, k kind, volumes []*model.HostVolume,
 	})
 }
 
-// startOnSet runs a task, if it is due, on a volume and those that stay with it.
+// startOnSet runs a task, if it is due, on a volume and the volumes that must stay on the same node.
 func (l *leader) startOnSet(ctx context.Context, k kind, v *model.HostVolume, work func(context.Context, *copies.Set)) {
 	if l.due(k, v.ID) {
 		set := copies.Together(l.snap, v)
@@ -132,11 +132,11 @@ func (l *leader) startStandby(ctx context.Context, v *model.HostVolume, standby 
 	if n != nil && n.Status == model.NodeStatusDown && v.Policy != nil && v.Policy.AutoPromote {
 		l.startOnSet(ctx, kindPromote, v, l.promoteIfFenced)
 	}
-	if standby != nil && l.tasks.paused(kindStandby, v.ID).IsZero() { // a new leader keeps to the old one's rhythm
+	if standby != nil && l.tasks.paused(kindStandby, v.ID).IsZero() { // a new leader continues the previous leader's schedule
 		age := l.cfg.Now().Sub(time.Unix(0, standby.At))
 		l.tasks.rest(kindStandby, []*model.HostVolume{v}, time.Now().Add(v.Policy.StandbyEvery()-max(age, 0)))
 	}
-	if every := v.Policy.StandbyEvery(); every > 0 { // it may have become shorter
+	if every := v.Policy.StandbyEvery(); every > 0 { // the interval may have been shortened
 		l.tasks.hasten(kindStandby, v.ID, max(every, recheckPause))
 	}
 	if standby != nil && restoredAfter(l.snap.BackupVolume(v.ID), standby.At) { // a promotion would undo the restore

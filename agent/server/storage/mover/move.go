@@ -256,7 +256,7 @@ func (a *attempt) finish(ctx context.Context) error {
 	if err != nil {
 		return cause(ctx, err)
 	}
-	// The switch ends the move, and with it the context.
+	// Use a detached context: switching the volumes ends the move, which cancels ctx.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopSlack)
 	defer cancel()
 	_, err = a.propose(ctx, &fsm.SwitchVolumes{Volumes: switched, NodeID: a.to.ID, MoveID: a.move.ID, StoppedAt: stoppedAt})

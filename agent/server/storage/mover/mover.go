@@ -4,7 +4,7 @@
 //	        ▲                                                                              │         changes the node
 //	        └──────────────── any failure: open the volumes, resume the tasks ◄────────────┘
 //
-// A standby is the first step, repeated for ever. Its promotion is the last two.
+// Keeping a standby repeats the first step indefinitely. Promoting it performs the last two steps.
 //
 // Invariants:
 //
@@ -75,7 +75,7 @@ type Mover struct {
 	cfg             Config
 	writer          proposal.Writer
 	tasks           tasks
-	whole, renewals *keylock.Pool // by namespace, of which one gets half
+	whole, renewals *keylock.Pool // concurrency limits; one namespace may use at most half
 }
 
 // New makes a Mover.
@@ -113,7 +113,7 @@ func (m *Mover) requested(ctx context.Context, namespace, id string) (*state.Sna
 	return snap, v, m.writer.Gate(&fsm.BeginMove{})
 }
 
-// acquire takes a place for the namespace of a set of volumes.
+// acquire takes a concurrency slot for the namespace of a set of volumes.
 func acquire(ctx context.Context, places *keylock.Pool, set []*model.HostVolume) (release func(), err error) {
 	release, err = places.Acquire(ctx, set[0].Namespace)
 	return release, cause(ctx, err)

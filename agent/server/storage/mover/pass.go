@@ -53,7 +53,7 @@ func (m *Mover) pass(ctx context.Context, v *model.HostVolume, to *model.Node, h
 	sender.OnProgress = progress
 	rate := maxRate
 	if how.Mode == msg.SendStopped {
-		rate = math.MaxInt // the job is down meanwhile
+		rate = math.MaxInt // no rate limit, because the job is down during this pass
 	}
 	var (
 		first   sync.Once
@@ -77,7 +77,7 @@ func (m *Mover) pass(ctx context.Context, v *model.HostVolume, to *model.Node, h
 	return result, failure
 }
 
-// passTogether makes a pass for each of some volumes of one node. Afterwards all copies hold the new instant, or none.
+// passTogether runs a copy pass for several volumes of one node. Afterwards either all copies are at the new point in time, or none is.
 func (m *Mover) passTogether(ctx context.Context, volumes []*model.HostVolume, to *model.Node, mode string) ([]*msg.CopyResult, error) {
 	how := msg.CopyStart{Mode: mode, Set: proposal.RandomID(), SetSize: len(volumes)}
 	results := make([]*msg.CopyResult, len(volumes))

@@ -16,14 +16,14 @@ import (
 	"github.com/steppe-project/steppe/model/copies"
 )
 
-// A standby is not promoted by itself if it was more than staleIntervals of its intervals, and staleAfter, behind
-// when its node was lost. Only an operator can decide to lose that much.
+// A standby is not promoted automatically if, when the volume's node was lost, it lagged by more than both staleAfter and
+// staleIntervals copy intervals. Only an operator may accept losing that much data.
 const (
 	staleIntervals = 10
 	staleAfter     = 10 * time.Minute
 )
 
-// justPromoted is for how long another promotion counts as a repeated command, which must not move the volume on.
+// justPromoted is how long after a promotion a second one is treated as an accidental repeat, which must not move the volume again.
 const justPromoted = 10 * time.Minute
 
 func (m *Mover) handlePromote(ctx context.Context, r *msg.VolumePromoteRequest) (*msg.VolumePromoteResponse, error) {
@@ -66,7 +66,8 @@ func (m *Mover) handlePromote(ctx context.Context, r *msg.VolumePromoteRequest) 
 
 func instant(unixNano int64) string { return time.Unix(0, unixNano).UTC().Format(time.RFC3339) }
 
-// doubt says why an operator who promotes the standbys of a node that answers may not mean a move; nil if there is no reason.
+// doubt checks a promotion whose source node is still reachable, and which would therefore become a move. It returns an error
+// if the operator probably does not intend that.
 func (m *Mover) doubt(snap *state.Snapshot, set *copies.Set) error {
 	for _, v := range set.Volumes {
 		row := snap.VolumeCopies(v.ID)
@@ -126,7 +127,7 @@ func fenced(snap *state.Snapshot, set *copies.Set) bool {
 	return set.Unfenced() == nil
 }
 
-// wholeStandbys returns the node that has a whole standby of each volume, and the instant of the oldest.
+// wholeStandbys returns the node that has a complete standby of each volume, and the time of the oldest standby.
 func wholeStandbys(basis *fleet.Basis, set *copies.Set) (to *model.Node, at int64, err error) {
 	nodeID := standbyNode(basis.Snapshot, set)
 	for _, v := range set.Volumes {
@@ -172,7 +173,7 @@ func (m *Mover) seizeAndPromote(ctx context.Context, set *copies.Set, p *copies.
 	return m.promote(ctx, set, p, false)
 }
 
-// promote makes the standbys the volumes. The caller has claimed them.
+// promote turns the standby copies into the active volumes. The caller has claimed the volumes.
 func (m *Mover) promote(ctx context.Context, set *copies.Set, p *copies.Promotion, automatic bool) (index uint64, err error) {
 	to := m.cfg.Store.Snapshot().Node(p.NodeID)
 	if to == nil {

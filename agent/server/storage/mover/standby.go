@@ -68,7 +68,7 @@ func (m *Mover) standbyTarget(ctx context.Context, set *copies.Set) (to *model.N
 		return nil, set.Obstacle, nil
 	}
 	if err := m.absent(v.NodeID, v.NodeName); err != nil {
-		return to, err.Error(), nil // the standby may be all that is left
+		return to, err.Error(), nil // keep the standby: it may be the only remaining copy
 	}
 	if copies.TooOld(snap.Node(v.NodeID)) {
 		return to, "node " + v.NodeName + " needs a newer agent", nil
@@ -131,10 +131,10 @@ func (m *Mover) assign(ctx context.Context, set *copies.Set, to *model.Node, why
 	return nil
 }
 
-// renew brings the standbys of a set to a new instant, and records the result.
+// renew updates the standbys of a set to the current data, and records the result.
 func (m *Mover) renew(ctx context.Context, set *copies.Set, to *model.Node) error {
 	snap := m.cfg.Store.Snapshot()
-	// One without a standby has been deleted.
+	// A volume without a standby has been deleted, so skip it.
 	volumes := seq.Select(set.Volumes, func(v *model.HostVolume) bool { return snap.VolumeCopies(v.ID).Standby != nil })
 	if len(volumes) == 0 {
 		return nil

@@ -101,7 +101,7 @@ func groupRefusal(board *place.Board, set *copies.Set, u copies.User, live []*mo
 	return ""
 }
 
-// replicaLoad makes a node that has another replica count as fuller than any other.
+// replicaLoad is a penalty that ranks a node which already has another replica behind all other nodes.
 const replicaLoad = 1 << 16
 
 // isReplica reports whether two volumes belong to different instances of one per_alloc block.

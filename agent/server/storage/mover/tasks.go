@@ -118,7 +118,7 @@ func (t tasks) rest(k kind, volumes []*model.HostVolume, until time.Time) {
 	}
 }
 
-// hasten ends a rest within the given time. A pause after a failure stays.
+// hasten shortens a pause so that it ends within the given time. It does not shorten the backoff after a failure.
 func (t tasks) hasten(k kind, volumeID string, within time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

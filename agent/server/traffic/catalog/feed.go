@@ -166,7 +166,7 @@ func (f *Feed) add(changes []state.Change, parts []*msg.CatalogUpdate) bool {
 	for _, u := range parts {
 		f.recent, f.rows = append(f.recent, u), f.rows+rowsOf(u)
 		if len(u.Instances) > 0 {
-			f.whole = nil // the index of the allocations' table would outdate it with every report
+			f.whole = nil // invalidate explicitly: the allocations' index changes with every report
 		}
 	}
 	for f.rows > keptRows {

@@ -16,7 +16,7 @@ import (
 // instanceTables are a part of the catalogue only while there is a policy.
 var instanceTables = []state.Table{state.TableAllocs, state.TableNamespaces}
 
-// demand is what the policies need to know of instances.
+// demand tracks which information about instances the network policies need.
 type demand struct {
 	policies int
 	// How many policies read each label of instances, and of namespaces.
@@ -31,7 +31,8 @@ func demandOf(snap *state.Snapshot) *demand {
 	return d
 }
 
-// count adds 1 or -1 for a policy, which may be nil. It reports whether the demand is another one afterwards.
+// count adds a policy to the counters (by = 1) or removes it (by = -1). The policy may be nil. It reports whether the needed
+// information has changed.
 func (d *demand) count(p *policy.Policy, by int) (changed bool) {
 	if p == nil {
 		return false
@@ -50,8 +51,8 @@ func (d *demand) count(p *policy.Policy, by int) (changed bool) {
 	return changed
 }
 
-// follow takes in changes, and reports whether the instances that were sent still hold. It looks at every step,
-// because a follower may have got the full catalogue between two changes that cancel each other.
+// follow applies state changes, and reports whether the instance data already sent is still valid. It checks each change
+// separately, because a follower may have received the full catalogue between two changes that cancel out.
 func (d *demand) follow(changes []state.Change) bool {
 	for i := range changes {
 		switch c := &changes[i]; c.Table {

@@ -23,13 +23,13 @@ const (
 	backdate = time.Hour
 )
 
-// authority is the ingress's own certificate authority, with its key opened.
+// authority is the ingress's own certificate authority, with its key decrypted.
 type authority struct {
 	pair
-	sealed string // the key as the state has it
+	sealed string // the encrypted key, as stored in the state
 }
 
-// loadAuthority opens the authority. It makes a new one if there is none that can sign a further certificate.
+// loadAuthority decrypts the ingress's CA. It creates a new one if there is none that can still sign certificates.
 func (p *pass) loadAuthority(ctx context.Context) error {
 	var next routing.Authority
 	if stored := p.snap.IngressAuthority(); stored != nil {

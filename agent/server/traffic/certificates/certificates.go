@@ -81,13 +81,14 @@ func (h *Handlers) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.CertificateRetry, h.retry)
 }
 
-// The owners to which sealed keys are bound. An order's key has the owner of the certificate that it becomes.
+// Owner labels that bind each encrypted key to its purpose. An order's key uses the label of the resulting certificate.
 const authorityOwner = "the ingress's authority"
 
 func hostOwner(host string) string         { return "certificate " + host }
 func accountOwner(directory string) string { return "ACME account " + directory }
 
-// secrets leaves out what it cannot open. The leader replaces such a key, and the node asks again.
+// secrets returns the ingress's secrets to a node, and omits keys that cannot be decrypted. The leader replaces such a key, and
+// the node asks again.
 func (h *Handlers) secrets(ctx context.Context, r *msg.IngressSecretsRequest) (*msg.IngressSecretsResponse, error) {
 	snap := h.cfg.Store.Snapshot()
 	if err := identity.CheckNode(snap, r.NodeProof); err != nil {
@@ -114,7 +115,7 @@ func (h *Handlers) secrets(ctx context.Context, r *msg.IngressSecretsRequest) (*
 			continue
 		}
 		if v, err := h.cfg.Secrets.Open(ctx, sealed); err == nil {
-			lines, _ := routing.ParseUsers(v) // route status reports the other lines
+			lines, _ := routing.ParseUsers(v) // invalid lines are reported by route status
 			resp.Users[name] = &routing.Users{Lines: lines, Index: v.ModifyIndex}
 		}
 	}

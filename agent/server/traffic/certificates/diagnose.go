@@ -87,7 +87,7 @@ func diagnoseNodes(host, challenge string, addresses []netip.Addr, nodes map[net
 		host, list(addresses))
 }
 
-// nodesByAddress prefers ready nodes, because a replaced machine can hand its address on.
+// nodesByAddress indexes nodes by address. Ready nodes win, because a new machine may reuse the address of the one it replaced.
 func nodesByAddress(snap *state.Snapshot) map[netip.Addr]*model.Node {
 	nodes := map[netip.Addr]*model.Node{}
 	for n := range snap.Nodes(state.Range{}) {

@@ -22,7 +22,7 @@ const (
 	longestRetryAfter = 7 * day
 )
 
-// directory is what the workers share under one set of settings.
+// directory holds the state for talking to the ACME server, which workers with the same settings share.
 type directory struct {
 	url, email string
 	digest     string
@@ -34,7 +34,7 @@ type directory struct {
 func newDirectory(s *routing.Settings) *directory {
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if s.DirectoryCA != "" {
-		// The system's roots stay, or a forgotten setting would break a later change to Let's Encrypt.
+		// Keep trusting the system's roots. Otherwise a leftover custom CA setting would break a later switch to Let's Encrypt.
 		if config.RootCAs, _ = x509.SystemCertPool(); config.RootCAs == nil {
 			config.RootCAs = x509.NewCertPool()
 		}
@@ -116,8 +116,8 @@ func (a *attempt) signIn(ctx context.Context) error {
 	return err
 }
 
-// accountKey opens the account's key, or stores a new one. That is done before the directory hears of the key, so
-// that a repeated registration finds the same account.
+// accountKey decrypts the ACME account's key, or stores a new one. The key is stored before it is registered, so that a retried
+// registration finds the same account.
 func (a *attempt) accountKey(ctx context.Context) (row routing.Account, err error) {
 	owner := accountOwner(a.directory.url)
 	if stored := a.cfg.Store.Snapshot().ACMEAccount(a.directory.url); stored != nil {

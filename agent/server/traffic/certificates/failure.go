@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// defaultLimit is how long a rate limit lasts if the directory does not say.
+	// defaultLimit is how long a rate limit is assumed to last if the ACME server does not say.
 	defaultLimit = time.Hour
-	// longestOutagePause bounds the pause after a failure that no limit counts, such as a lost connection.
+	// longestOutagePause bounds the backoff after a failure that counts against no rate limit, such as a lost connection.
 	longestOutagePause = time.Hour
 	lookupTimeout      = 5 * time.Second
 	// maxDetail bounds what a Problem quotes from the directory.
@@ -27,7 +27,7 @@ const (
 
 var errInvalidOrder = errors.New("the order has failed or expired")
 
-// challengeError is a validation that the directory tried, and that failed.
+// challengeError reports a challenge that the ACME server failed to validate.
 type challengeError struct {
 	kind    string
 	problem acme.Problem
@@ -45,7 +45,7 @@ func backoff(failures int) time.Duration {
 	return pauses[min(failures, len(pauses))-1]
 }
 
-// failure is what an attempt's error means for the host.
+// failure classifies the error of a failed ACME attempt for a host.
 type failure struct {
 	problem string
 	// final is set if the order cannot be resumed.
@@ -110,7 +110,7 @@ func (a *attempt) classify(ctx context.Context, err error) failure {
 	case errors.Is(err, errInvalidOrder):
 		return failure{problem: "the certificate authority issued no certificate: " + detail, final: true}
 	case problem.Type == acme.ProblemTypeRateLimited || a.last.status == http.StatusTooManyRequests:
-		// No field says what a limit applies to, so this goes by Let's Encrypt's wording.
+		// ACME errors have no field for a rate limit's scope, so infer it from Let's Encrypt's wording.
 		f := failure{limit: a.last.retryAfter, accountWide: a.account.Location == "" || strings.Contains(detail, "new orders")}
 		if f.limit == 0 {
 			f.limit = defaultLimit
@@ -139,7 +139,7 @@ func (a *attempt) classify(ctx context.Context, err error) failure {
 		final: a.refused()}
 }
 
-// explainChallenge adds to the directory's words what the cluster can find out about the name.
+// explainChallenge extends the ACME server's error with the cluster's own diagnosis of the host name.
 func (a *attempt) explainChallenge(ctx context.Context, e *challengeError) string {
 	advice := "a CAA record of the domain forbids this certificate authority: add one that allows it"
 	if e.problem.Type != acme.ProblemTypeCAA {

@@ -14,8 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 )
 
-// keyring remembers for one piece of work which sealing keys are available, because asking other servers for a
-// missing one takes seconds.
+// keyring caches, for one operation, which encryption keys are available, because asking other servers for a missing key takes seconds.
 type keyring struct {
 	secrets Secrets
 	known   map[string]bool
@@ -76,7 +75,7 @@ func (k *keyring) generate(ctx context.Context, owner string) (crypto.Signer, st
 	return key, sealed, err
 }
 
-// open returns a private key that was sealed.
+// open decrypts a private key.
 func (k *keyring) open(ctx context.Context, owner, sealed string) (crypto.Signer, error) {
 	text, err := k.secrets.OpenText(ctx, owner, sealed)
 	if err != nil {

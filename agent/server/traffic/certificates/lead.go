@@ -26,15 +26,15 @@ const (
 	batchBytes = 4 << 20
 	// longestSleep bounds the wait for the next due time, because the cluster's clock can jump.
 	longestSleep = 10 * time.Minute
-	// keyPatience is how long a sealing key must be missing before it counts as lost. Replacing everything because
-	// another server was slow to answer would spend rate limits, and end the trust in the authority.
+	// keyPatience is how long an encryption key must be missing before it counts as lost. Replacing all certificates just
+	// because another server was slow would use up rate limits, and replace the CA that clients trust.
 	keyPatience = 10 * time.Second
 	// keepUnused is how long a certificate from ACME outlives its routes, and keepOrder how long an open order does.
 	keepUnused = 30 * day
 	keepOrder  = time.Hour
 )
 
-// leader is what the leader remembers during one term. All of it can be made again from the state.
+// leader holds the in-memory state of one leadership term. All of it can be rebuilt from the state store.
 type leader struct {
 	*Handlers
 	wake      chan struct{}
@@ -81,7 +81,7 @@ type pass struct {
 	*leader
 	snap     *state.Snapshot
 	settings *routing.Settings
-	digest   string // of the settings
+	digest   string // digest of the ACME settings
 	now      time.Time
 	keys     *keyring
 	limit    int64 // the end of a rate limit on the whole account
@@ -196,7 +196,7 @@ func (p *pass) lost(ctx context.Context, id string) bool {
 	return p.reached(p.missing[id].Add(keyPatience).UnixNano())
 }
 
-// settle makes a row what it should be now, except for what only an order can do.
+// settle brings a certificate's row up to date, except for changes that need an ACME order.
 func (p *pass) settle(ctx context.Context, row *routing.Certificate, w wish) error {
 	row.UnusedSince = 0
 	ordered := p.ordered(row.Host, w)
@@ -213,7 +213,7 @@ func (p *pass) settle(ctx context.Context, row *routing.Certificate, w wish) err
 			return err
 		}
 	}
-	// A certificate from a variable that is no longer named bridges the time until the order is done.
+	// If routes no longer name the certificate's variable, keep serving that certificate until the ACME order completes.
 	unnamed := row.Source == routing.SourceVariable && w.variable == "" && !ordered
 	if unnamed || !p.servable(ctx, row, w) {
 		if row.Trusted() {
@@ -235,7 +235,7 @@ func (p *pass) ordered(host string, w wish) bool {
 	return p.settings.Email != "" && w.variable == "" && !routing.IsWildcard(host) && orderable(p.settings, host)
 }
 
-// whyNotOrdered returns the Problem of a host that has neither a variable nor orders. Mostly, that is no problem.
+// whyNotOrdered returns the Problem text for a host that gets its certificate neither from a variable nor from ACME. It is usually empty.
 func (p *pass) whyNotOrdered(row *routing.Certificate) string {
 	switch {
 	case row.Source == routing.SourceACME && p.settings.Email == "":
@@ -262,7 +262,7 @@ func (p *pass) servable(ctx context.Context, row *routing.Certificate, w wish) b
 	return true
 }
 
-// settleProgress forgets what earlier settings caused.
+// settleProgress clears the order state left from earlier ACME settings.
 func (p *pass) settleProgress(ctx context.Context, row *routing.Certificate) {
 	progress := &row.Progress
 	if progress.Directory != p.settings.DirectoryURL() || progress.OrderKey != "" && !p.keys.opens(ctx, progress.OrderKey) {
@@ -284,7 +284,7 @@ func closeOrder(row *routing.Certificate) {
 	row.Challenge = nil
 }
 
-// digestOf identifies the settings whose change can mend a failed order.
+// digestOf hashes the settings that, when changed, may fix a failed order.
 func digestOf(s *routing.Settings) string {
 	sum := sha256.Sum256([]byte(s.DirectoryURL() + "\n" + s.Email + "\n" + s.DirectoryCA))
 	return hex.EncodeToString(sum[:8])
@@ -301,7 +301,7 @@ func accountLimit(snap *state.Snapshot) (until int64) {
 	return until
 }
 
-// retire removes the row of a host without routes, unless a new deployment would then spend rate limits.
+// retire removes the certificate of a host without routes, unless redeploying the host would then need a new, rate-limited order.
 func (p *pass) retire(ctx context.Context, stored *routing.Certificate) error {
 	row := *stored
 	row.Challenge = nil
@@ -326,7 +326,7 @@ func (p *pass) retire(ctx context.Context, stored *routing.Certificate) error {
 }
 
 func (p *pass) reseal(ctx context.Context, owner, text string) (string, error) {
-	// The snapshot of the pass is too old for this, since the first sealing may have made the key.
+	// Use a fresh snapshot: the first encryption in this pass may have created the key.
 	return p.keys.reseal(ctx, p.cfg.Store.Snapshot().VariableKeyID(), owner, text)
 }
 
@@ -338,7 +338,7 @@ func (p *pass) resealRow(ctx context.Context, row *routing.Certificate) (err err
 	return err
 }
 
-// resealAccounts reseals the account that is in use. One whose key is lost is replaced by its next order.
+// resealAccounts re-encrypts the key of the ACME account in use. An account whose key is lost is replaced at its next order.
 func (p *pass) resealAccounts(ctx context.Context) error {
 	stored := p.snap.ACMEAccount(p.settings.DirectoryURL())
 	if stored == nil {

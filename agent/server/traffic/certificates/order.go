@@ -31,7 +31,7 @@ const (
 // errSuperseded ends an attempt whose host or settings have changed.
 var errSuperseded = errors.New("the order is no longer wanted")
 
-// attempt is one worker's conversation with the directory about one host.
+// attempt is one worker's exchange with the ACME server for one host.
 type attempt struct {
 	*Handlers
 	directory  *directory
@@ -41,7 +41,7 @@ type attempt struct {
 	client     *acme.Client
 	account    acme.Account
 	order      acme.Order
-	key        crypto.Signer // of the order
+	key        crypto.Signer // the private key of the ordered certificate
 	sealedKey  string
 	validating string // the authorization whose challenge this attempt has presented
 }
@@ -91,7 +91,7 @@ func (a *attempt) change(ctx context.Context, change func(*routing.Certificate))
 	})
 }
 
-// obtain takes the host's order, from whatever status it has, to a certificate in the state.
+// obtain drives the host's ACME order from its current status until the certificate is stored.
 func (a *attempt) obtain(ctx context.Context, row *routing.Certificate) error {
 	if err := a.signIn(ctx); err != nil {
 		return err
@@ -152,7 +152,7 @@ func (a *attempt) open(ctx context.Context, row *routing.Certificate) (err error
 	}
 	order, err := a.client.NewOrder(ctx, a.account, request(replaces))
 	if err != nil && replaces != "" && a.refused() {
-		// Another account ordered that certificate, or an order that was never stored already replaces it.
+		// Retry without naming the old certificate: another account ordered it, or an order that was never stored already replaces it.
 		order, err = a.client.NewOrder(ctx, a.account, request(""))
 	}
 	if err != nil {
@@ -213,7 +213,7 @@ func (a *attempt) initiate(ctx context.Context, authzURL string, c acme.Challeng
 		return err
 	}
 	refusal := *a.last
-	authz, _ := a.client.GetAuthorization(ctx, a.account, authzURL) // without an answer, the refusal stands
+	authz, _ := a.client.GetAuthorization(ctx, a.account, authzURL) // if this fails, the original error is reported
 	if slices.ContainsFunc(authz.Challenges, func(c acme.Challenge) bool { return c.Status != acme.StatusPending }) {
 		return nil
 	}
@@ -238,7 +238,7 @@ func choose(offered []acme.Challenge, alpn bool) (acme.Challenge, error) {
 	return acme.Challenge{}, acme.Problem{Type: acme.ProblemTypeRejectedIdentifier, Detail: "it offers neither the http-01 nor the tls-alpn-01 challenge"}
 }
 
-// present gives a challenge to all nodes, since the directory may ask any of them.
+// present distributes a challenge to all nodes, because the ACME server may contact any of them.
 func (a *attempt) present(ctx context.Context, c acme.Challenge) error {
 	index, err := a.change(ctx, func(row *routing.Certificate) {
 		row.Challenge = &routing.Challenge{Type: c.Type, Token: c.Token, KeyAuthorization: c.KeyAuthorization}
@@ -279,7 +279,7 @@ func (a *attempt) finalize(ctx context.Context) error {
 // whyInvalid returns the error of an order that has failed.
 func (a *attempt) whyInvalid(ctx context.Context) error {
 	for _, url := range a.order.Authorizations {
-		authz, _ := a.client.GetAuthorization(ctx, a.account, url) // the order's own error will do
+		authz, _ := a.client.GetAuthorization(ctx, a.account, url) // if this fails, the order's own error is used
 		for _, c := range authz.Challenges {
 			if c.Error != nil {
 				return &challengeError{kind: c.Type, problem: *c.Error}
@@ -313,7 +313,7 @@ func (a *attempt) download(ctx context.Context) error {
 		row.Directory = a.directory.url
 		planRenewal(row, chains[0].RenewalInfo, now)
 		row.RenewAt = cmp.Or(row.RenewAt, twoThirds(row))
-		// A wrong clock or window must not cause one order after another.
+		// Enforce a minimum delay, so that a wrong clock or renewal window cannot cause a loop of orders.
 		row.RenewAt = max(row.RenewAt, now.Add(min(time.Hour, issued.leaf.NotAfter.Sub(now)/2)).UnixNano())
 		row.Progress = routing.Progress{Directory: row.Progress.Directory, Settings: row.Progress.Settings, ALPN: row.Progress.ALPN}
 		row.Challenge = nil

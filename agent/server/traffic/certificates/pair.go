@@ -77,7 +77,7 @@ func encodeCertificate(der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
-// install makes the pair the one that a row serves.
+// install stores the pair in a row, as the certificate to serve.
 func (p *pair) install(row *routing.Certificate, source, sealedKey string) {
 	row.Source = source
 	row.Issuer = issuerName(p.leaf)

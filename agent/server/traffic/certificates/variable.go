@@ -22,7 +22,7 @@ const (
 	minCurveBits = 256
 )
 
-// parsed is a variable's pair, or the reason why it has none.
+// parsed is the certificate and key read from a variable, or the error from parsing them.
 type parsed struct {
 	pair *pair
 	err  error
@@ -69,7 +69,7 @@ func (p *pass) readVariable(ctx context.Context, w wish) (*pair, error) {
 	result, known := p.parsed[sealed]
 	if !known {
 		if !p.keys.has(ctx, sealed.KeyID) {
-			p.wakeAt(p.now.Add(keyPatience).UnixNano()) // importing a key changes no table
+			p.wakeAt(p.now.Add(keyPatience).UnixNano()) // poll, because importing a key triggers no state change
 			return nil, errors.New("it cannot be decrypted until steppe var key import restores the key of the variables")
 		}
 		v, err := p.cfg.Secrets.Open(ctx, sealed)

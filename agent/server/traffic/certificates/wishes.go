@@ -10,10 +10,10 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 )
 
-// wish is what the routes of one host say about its certificate.
+// wish holds the certificate settings that the routes of one host ask for.
 type wish struct {
 	namespace string
-	// variable is the first one that a route names, and ignored a different one that another route names.
+	// variable is the first certificate variable that a route names. ignored is a conflicting one named by another route.
 	variable, ignored string
 }
 

@@ -21,7 +21,7 @@ const (
 
 // worker is the goroutine that talks to the directory about one host.
 type worker struct {
-	digest  string // of the settings that it works with
+	digest  string // digest of the ACME settings that the worker uses
 	started time.Time
 	cancel  context.CancelFunc
 	done    chan struct{}
@@ -35,7 +35,7 @@ type workers struct {
 
 // dispatch stops the work that is no longer wanted, and starts what is due.
 func (p *pass) dispatch(ctx context.Context, wanted map[string]wish) {
-	snap := p.cfg.Store.Snapshot() // with what this pass wrote
+	snap := p.cfg.Store.Snapshot() // a fresh snapshot, which includes this pass's writes
 	busy := 0
 	for host, w := range p.workers.byHost {
 		select {
@@ -51,7 +51,7 @@ func (p *pass) dispatch(ctx context.Context, wanted map[string]wish) {
 		}
 	}
 	if snap.SchedulerConfig().RestoreHold {
-		return // a copy of another cluster would spend the original's rate limits, and finish its orders
+		return // a restored copy would use up the original's rate limits and finish its orders
 	}
 	var due []*routing.Certificate
 	for row := range snap.Certificates() {
@@ -68,7 +68,7 @@ func (p *pass) dispatch(ctx context.Context, wanted map[string]wish) {
 	}
 }
 
-// current reports whether a row's certificate is from the directory that now gets its orders.
+// current reports whether a row's certificate was issued by the currently configured ACME server.
 func current(row *routing.Certificate) bool {
 	return row.Source == routing.SourceACME && row.Directory == row.Progress.Directory
 }
@@ -115,7 +115,7 @@ func (p *pass) start(ctx context.Context, host string) {
 		defer close(w.done)
 		defer cancel()
 		if err := a.run(ctx); err != nil && ctx.Err() == nil {
-			// The state has no pause for the host, so the worker keeps its place for that long.
+			// The backoff could not be stored, so sleep here to keep the host from being retried at once.
 			a.cfg.Logger.Warn("cannot record the result of a certificate order", "host", host, "error", err)
 			wake.Sleep(ctx, time.Minute)
 		}

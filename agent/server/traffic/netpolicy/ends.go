@@ -25,7 +25,7 @@ type end struct {
 	node               *model.Node
 	advertised, tunnel netip.Addr
 
-	// The other fields are zero for an address.
+	// The remaining fields are zero if the end is only an address.
 	job   *model.Job
 	group *model.TaskGroup
 	// self is set even if End.Instance is not, because the group is outside the network.
@@ -57,7 +57,7 @@ func (v *View) allocEnd(a *model.Allocation) *end {
 	return v.locate(e)
 }
 
-// locate gives an end the address of a live instance. Without one, it assumes one that an instance could have.
+// locate sets an end's address to that of a live instance. If none runs, it picks an address that an instance could have.
 func (v *View) locate(e *end) *end {
 	for a := range v.snap.AllocsByJob(e.namespace, e.job.ID) {
 		if e.alloc == nil && a.TaskGroup == e.group.Name && a.ClientStatus == model.ClientRunning {
@@ -75,7 +75,7 @@ func (v *View) locate(e *end) *end {
 		}
 	}
 	if len(known) > 0 {
-		e.Address, _ = netip.ParseAddr(known[0]) // an invalid one matches no range
+		e.Address, _ = netip.ParseAddr(known[0]) // an invalid address matches no range
 	} else if e.Instance != nil {
 		e.Address = v.network().Addr().Next().Next()
 	}
@@ -95,13 +95,13 @@ func (v *View) inNetwork(a *model.Allocation, address string) string {
 	return address
 }
 
-// resolve finds what a name stands for. A name that is both a job's and a service's is the service only at the end that
-// is connected to, as it would be for a program.
+// resolve finds the endpoints that a name refers to. A name shared by a job and a service means the service at the destination,
+// as it would for a program, and the job at the source.
 func (v *View) resolve(namespace, text string, d policy.Direction) ([]*end, error) {
 	if address, err := netip.ParseAddr(strings.Trim(text, "[]")); err == nil {
 		return v.byAddress(address.Unmap().WithZone(""))
 	}
-	if v.mayRead(namespace) { // a child's ID has a slash too
+	if v.mayRead(namespace) { // a child job's ID also contains a slash
 		if ends := v.byName(namespace, text, d); len(ends) > 0 {
 			return ends, nil
 		}
@@ -221,8 +221,8 @@ func (v *View) byAddress(address netip.Addr) ([]*end, error) {
 	return []*end{e}, nil
 }
 
-// behind returns the port at which instances listen if port is the virtual one of the end's service. It is 0 if that is
-// dynamic, and no instance runs.
+// behind translates a virtual port of the end's service to the port on which its instances listen. The result is 0 if that port
+// is dynamic and no instance runs.
 func (e *end) behind(port uint16) (listens uint16, virtual bool) {
 	if e.service == "" {
 		return port, false
@@ -271,7 +271,7 @@ func (e *end) declares(port uint16) bool {
 	return virtual || slices.ContainsFunc(e.ports(), func(p model.Port) bool { return insidePort(p) == int(port) })
 }
 
-// published returns the end's own port if port is only the number under which a node offers that, and otherwise 0.
+// published translates a port published on a node to the port inside the end's network. It returns 0 if port is not such a host port.
 func (e *end) published(port uint16) uint16 {
 	if e.Instance == nil || e.declares(port) {
 		return 0

@@ -67,7 +67,7 @@ func splitPort(text string) (string, policy.Ports, error) {
 	return text[:colon], ports[0], nil
 }
 
-// explaining is an explanation that is being put together.
+// explaining holds the working state while an explanation is built.
 type explaining struct {
 	*View
 	out *policy.Explanation
@@ -109,7 +109,7 @@ func (x *explaining) keep(c *policy.Connection) {
 	x.out.Allowed = x.out.Allowed && c.Allowed()
 }
 
-// judge asks the policies of one end.
+// judge evaluates the network policies of one end of the connection.
 func (x *explaining) judge(own, other *end, d policy.Direction, c *policy.Connection) policy.Verdict {
 	out := policy.Verdict{Namespace: own.namespace, Name: own.name, Allowed: true}
 	if out.Open = x.whyOpen(own, other, d); out.Open != "" {
@@ -130,7 +130,7 @@ func (x *explaining) judge(own, other *end, d policy.Direction, c *policy.Connec
 	return out
 }
 
-// whyOpen says why no rule of an end is asked, or returns "".
+// whyOpen explains why no policy rules are evaluated for an end, or returns "".
 func (v *View) whyOpen(own, other *end, d policy.Direction) string {
 	switch {
 	case own.self == nil:

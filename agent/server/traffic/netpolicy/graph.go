@@ -39,7 +39,7 @@ func (v *View) Graph(namespace string) *policy.Graph {
 	return g
 }
 
-// openPorts returns the ports on which one end consents to connections with the other, in order and without overlaps.
+// openPorts returns the ports on which one end's policies allow connections with the other, sorted and without overlaps.
 func (v *View) openPorts(own, other *end, d policy.Direction) []policy.Ports {
 	if own.Instance == nil {
 		return allPorts
@@ -76,7 +76,7 @@ func merge(ports []policy.Ports) []policy.Ports {
 	return out
 }
 
-// intersect takes two lists that are merged.
+// intersect returns the intersection of two port lists, each of which must already be merged.
 func intersect(a, b []policy.Ports) []policy.Ports {
 	var out []policy.Ports
 	for len(a) > 0 && len(b) > 0 {

@@ -13,7 +13,7 @@ import (
 
 // nodeAt returns the node that has an address, preferably a ready one, or nil.
 func (v *View) nodeAt(address netip.Addr) (found *model.Node) {
-	if address.IsLoopback() { // every node has it
+	if address.IsLoopback() { // loopback addresses do not identify a node
 		return nil
 	}
 	text := address.String()
@@ -30,7 +30,7 @@ func (v *View) nodeAt(address netip.Addr) (found *model.Node) {
 func (v *View) callsFrom(e *end, n *model.Node) *end {
 	e.node = n
 	if p := v.snap.MeshPeer(n.ID); p != nil && v.snap.MeshConfig().InUse() {
-		e.advertised, _ = netip.ParseAddr(p.Address) // an invalid one matches no range
+		e.advertised, _ = netip.ParseAddr(p.Address) // an invalid address matches no range
 		e.tunnel = p.NodeAddress()
 	}
 	return e
@@ -44,7 +44,7 @@ func (e *end) matches(r *policy.Rule, d policy.Direction, c *policy.Connection) 
 	return r.Allows(e.End, c.Protocol, c.Port)
 }
 
-// entrance is an instance to which a port of a node leads, with the port at which it listens.
+// entrance is an instance that a node's port forwards to, with the port on which the instance listens.
 type entrance struct {
 	*end
 	port uint16
@@ -115,7 +115,7 @@ func (x *explaining) addThrough(from, at *end, to entrance, asked policy.Ports) 
 	if from.group != nil && from.self.AllocID == "" {
 		x.note("the way to a node's port depends on the caller's node: name an allocation of %s to be sure", from.name)
 	}
-	if from.Instance != nil && home != nil && home.ID == at.node.ID { // its own node translates the address before any rule
+	if from.Instance != nil && home != nil && home.ID == at.node.ID { // the caller's own node applies NAT before any policy rule
 		x.add(from, to.end, policy.Ports{Protocol: asked.Protocol, First: to.port})
 		return
 	}

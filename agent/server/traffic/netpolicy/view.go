@@ -72,7 +72,8 @@ func (v *View) groupsOf(namespace string) []*end {
 	return v.groups[namespace]
 }
 
-// Outside says why policies cannot guard one of a group's tasks, or returns "". whole is true if they guard none.
+// Outside explains why network policies cannot apply to one of a group's tasks, or returns "". whole is true if they apply to
+// none of its tasks.
 func Outside(g *model.TaskGroup) (why string, whole bool) {
 	if mode := g.NamedNetwork(); mode != "" {
 		return "it uses the network " + mode, true

@@ -104,7 +104,7 @@ func (a *authenticator) token(ctx context.Context, host name.Registry, user auth
 	if _, ok := errors.AsType[*url.Error](err); ok || ctx.Err() != nil {
 		return nil, c.unreachable(ctx, err)
 	}
-	if err != nil { // its text may quote the answer, which may hold secrets
+	if err != nil { // drop the error text: it may quote a response that contains secrets
 		return nil, &Error{Kind: Garbage, Host: c.o.Host, Text: "its token service " + redacted(realm) + " gives no token"}
 	}
 	return &authn.Bearer{Token: cmp.Or(token.AccessToken, token.Token)}, nil
@@ -122,9 +122,8 @@ func (r replay) RoundTrip(*http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: http.StatusUnauthorized, Header: r.header, Body: http.NoBody, Request: r.request}, nil
 }
 
-// realmAlias stands for a token service at a private address. transport.Exchange refuses those,
-// but self-hosted registries have them: GitLab's is at another port of the same machine.
-// Link-local addresses stay refused.
+// realmAlias is a placeholder host for a token service at a private address. transport.Exchange refuses private addresses, but
+// self-hosted registries such as GitLab's use them. Link-local addresses are still refused.
 const realmAlias = "token-service.invalid"
 
 func aliasRealm(base http.RoundTripper, challenge *transport.Challenge, realm *url.URL) (http.RoundTripper, *transport.Challenge) {

@@ -96,8 +96,8 @@ func (c *Client) Manifest(ctx context.Context, reference string) (*Manifest, err
 	return m, err
 }
 
-// Digest asks what a tag stands for with a HEAD request, which Docker Hub does not count as a pull.
-// It is "" if the registry does not say.
+// Digest resolves a tag to a digest with a HEAD request, which Docker Hub does not count as a pull. It returns "" if the
+// registry sends no digest.
 func (c *Client) Digest(ctx context.Context, tag string) (digest string, err error) {
 	err = c.retry(ctx, func() error {
 		_, header, err := c.read(ctx, http.MethodHead, "manifests/"+tag, accepted)

@@ -10,8 +10,8 @@
 //   - Errors contain no secrets.
 //   - The caller, who knows the digest, must verify blobs and manifests.
 //
-// Challenges and tokens are handled by go-containerregistry's transport and authn. Its
-// package remote is not used, because it starts a blob again that broke off.
+// Challenges and tokens are handled by go-containerregistry's transport and authn. Its package remote is not used, because it
+// restarts an interrupted blob download instead of resuming it.
 //
 // Example:
 //

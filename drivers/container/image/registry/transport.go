@@ -57,7 +57,7 @@ func NewTransport(o TransportOptions) (*http.Transport, error) {
 	}, nil
 }
 
-// proxyRefusal names the proxy in its refusals, which net/http reports by their status alone.
+// proxyRefusal adds the proxy's name to the error when a proxy refuses a connection. net/http reports only the status.
 func proxyRefusal(_ context.Context, proxy *url.URL, _ *http.Request, r *http.Response) error {
 	if r.StatusCode == http.StatusOK {
 		return nil
@@ -65,7 +65,7 @@ func proxyRefusal(_ context.Context, proxy *url.URL, _ *http.Request, r *http.Re
 	return fmt.Errorf("the proxy %s answers %d %s; check HTTPS_PROXY and NO_PROXY of the agent", proxy.Host, r.StatusCode, http.StatusText(r.StatusCode))
 }
 
-// trust adds the authorities of a PEM file to those of the machine.
+// trust adds the CA certificates of a PEM file to the system's.
 func trust(conf *tls.Config, file string) error {
 	pem, err := os.ReadFile(file)
 	if err != nil {

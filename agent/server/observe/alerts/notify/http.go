@@ -22,14 +22,14 @@ import (
 	"github.com/steppe-project/steppe/model/alert"
 )
 
-// The limits of the services' texts. They count characters, of which a text never has more than bytes.
+// Message size limits of the notification services. The services count characters, so applying the limits to bytes is safe.
 const (
-	slackLimit   = 3000 // of a section
+	slackLimit   = 3000 // per section block
 	discordLimit = 2000
 	ntfyLimit    = 4000 // from 4,096 bytes on, a message becomes an attachment
-	// suppressEmbeds is Discord's flag against previews of links.
+	// suppressEmbeds is the Discord flag that disables link previews.
 	suppressEmbeds = 1 << 2
-	// maxHeaders limits an answer's headers.
+	// maxHeaders limits the size of a response's headers.
 	maxHeaders = 64 << 10
 )
 
@@ -78,12 +78,12 @@ func advice(status int) string {
 	return ""
 }
 
-// retryAfter reads seconds, which Discord may send with a fraction, or a date.
+// retryAfter parses a Retry-After value: a date, or a number of seconds, which Discord may send with a fraction.
 func retryAfter(value string) time.Duration {
 	if at, err := http.ParseTime(value); err == nil {
 		return time.Until(at)
 	}
-	after, _ := time.ParseDuration(value + "s") // 0 for anything else
+	after, _ := time.ParseDuration(value + "s") // 0 if the value is not a number
 	return after
 }
 
@@ -128,7 +128,7 @@ func newRequest(ctx context.Context, r *alert.Receiver, m *Message) (*http.Reque
 		password, _ := user.Password()
 		req.SetBasicAuth(user.Username(), password)
 	}
-	if r.Kind == alert.Discord { // without it, Discord confirms messages that it does not save
+	if r.Kind == alert.Discord { // without wait=true, Discord confirms even messages it fails to save
 		query := req.URL.Query()
 		query.Set("wait", "true")
 		req.URL.RawQuery = query.Encode()
@@ -171,7 +171,7 @@ func sign(key []byte, id, stamp string, body []byte) string {
 	return "v1," + base64.StdEncoding.EncodeToString(mac.Sum(nil))
 }
 
-// slack uses plain text, in which only these three characters have a meaning.
+// slack formats a message for Slack as plain text, in which only three characters need escaping.
 func slack(m *Message) ([]byte, error) {
 	escape := strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;").Replace
 	section := func(text string) map[string]any {
@@ -184,10 +184,11 @@ func slack(m *Message) ([]byte, error) {
 	})
 }
 
-// codeBlock is the message for services that have no plain text. Only backticks could end the block.
+// codeBlock wraps the message in a code block, for services without a plain text mode. Only backticks need escaping, because
+// they could end the block.
 func codeBlock(m *Message, limit int) string {
 	const fence = "```"
-	escape := strings.NewReplacer("`", "\u02cb").Replace // it looks the same
+	escape := strings.NewReplacer("`", "\u02cb").Replace // U+02CB looks like a backtick
 	head := fence + "\n" + escape(m.title()) + "\n\n"
 	return head + m.body(limit-len(head)-len(fence)-1, escape) + "\n" + fence
 }

@@ -35,12 +35,12 @@ var mailPorts = map[string]string{startTLS: "587", implicitTLS: "465", withoutTL
 
 const (
 	mailLimit = 100 << 10
-	// maxReplies limits all that a mail server may say in one session.
+	// maxReplies limits the total bytes read from a mail server in one session.
 	maxReplies = 256 << 10
-	// closing is the code with which a mail server ends the session, whatever it was asked.
+	// closing is the SMTP reply code with which a server ends the session. It may answer any command.
 	closing = 421
-	// scanTime is how long a server may take to accept a message that it has got (RFC 5321, 4.5.3.2.6). Giving up
-	// earlier would deliver the message again with each retry.
+	// scanTime is how long a mail server may take to confirm a message after receiving it (RFC 5321, 4.5.3.2.6). A shorter
+	// timeout would deliver a duplicate with each retry.
 	scanTime = 10 * time.Minute
 )
 
@@ -86,7 +86,7 @@ func converse(ctx context.Context, conn net.Conn, deadline time.Time, s *session
 	return describe(ctx, err)
 }
 
-// quote describes a reply, whose text may repeat the login.
+// quote formats an SMTP reply for an error message, and redacts any credentials that the reply echoes.
 func (s *session) quote(reply *textproto.Error) string {
 	user := s.url.User.Username()
 	secrets := []string{s.url.Hostname()}
@@ -161,7 +161,7 @@ func (s *session) data(c *smtp.Client, conn net.Conn) error {
 	if _, err := w.Write(letter(s.receiver, s.message)); err != nil {
 		return err
 	}
-	if s.message.Status != Test { // somebody waits for a test, and it is not repeated
+	if s.message.Status != Test { // not for test messages: a user is waiting, and they are not retried
 		_ = conn.SetDeadline(time.Now().Add(scanTime))
 	}
 	switch err := w.Close(); {
@@ -254,7 +254,7 @@ func domainOf(text string) string {
 	return address[strings.LastIndex(address, "@")+1:]
 }
 
-// letter is the message with its headers.
+// letter returns the complete email, with its headers.
 func letter(r *alert.Receiver, m *Message) []byte {
 	var b bytes.Buffer
 	for _, field := range [][2]string{
@@ -272,7 +272,7 @@ func letter(r *alert.Receiver, m *Message) []byte {
 	}
 	b.WriteString("\r\n")
 	w := quotedprintable.NewWriter(&b)
-	_, _ = io.WriteString(w, m.body(mailLimit, verbatim)+"\n") // a buffer takes all
+	_, _ = io.WriteString(w, m.body(mailLimit, verbatim)+"\n") // writing to a buffer cannot fail
 	_ = w.Close()
 	return b.Bytes()
 }

@@ -33,16 +33,16 @@ const Timeout = 15 * time.Second
 // Test is the status of a test message, which has no alerts.
 const Test = "test"
 
-// Message reports one status of some alerts.
+// Message is a notification about alerts that share the same status.
 type Message struct {
-	// ID is the same in each attempt.
+	// ID stays the same when the delivery is retried.
 	ID     string
 	Region string
 	Status string
 	Alerts []*alert.Alert
 }
 
-// RetryError is the error of a receiver that has asked for a pause.
+// RetryError is returned when a receiver asks for a delay before the next attempt.
 type RetryError struct {
 	Err   error
 	After time.Duration
@@ -51,14 +51,14 @@ type RetryError struct {
 // Error returns the text of Err.
 func (e *RetryError) Error() string { return e.Err.Error() }
 
-// PartialError is the error of a mail server that has taken a message for only some of its recipients. The message
-// must not be sent again, or those would get it twice.
+// PartialError is returned when a mail server accepts a message for only some of its recipients. The message must not be
+// retried, or those recipients would get it twice.
 type PartialError string
 
 // Error names the recipients that were refused.
 func (e PartialError) Error() string { return string(e) }
 
-// Send sends a message to a receiver whose secrets are open. A heartbeat ignores the message.
+// Send sends a message to a receiver, whose secrets must already be decrypted. A heartbeat receiver ignores the message.
 func Send(ctx context.Context, r *alert.Receiver, m *Message) error {
 	if r.Kind == alert.Email {
 		return sendMail(ctx, r, m)
@@ -71,7 +71,7 @@ func Send(ctx context.Context, r *alert.Receiver, m *Message) error {
 	return sendHTTP(ctx, r, m)
 }
 
-// tlsConfig trusts the receiver's own authorities, or else the machine's.
+// tlsConfig returns a configuration that trusts the receiver's CA certificates, or the system's if it has none.
 func tlsConfig(r *alert.Receiver) *tls.Config {
 	c := &tls.Config{}
 	if r.CA != "" {
@@ -81,7 +81,7 @@ func tlsConfig(r *alert.Receiver) *tls.Config {
 	return c
 }
 
-// reason returns a receiver's own words in parentheses, or "" if it gave none.
+// reason returns the receiver's error text in parentheses, or "" if it sent none.
 func reason(answer string, secrets []string) string {
 	if said := redact.Answer(answer, secrets); said != "" {
 		return " (" + said + ")"
@@ -89,8 +89,8 @@ func reason(answer string, secrets []string) string {
 	return ""
 }
 
-// describe says what went wrong with a connection. The errors of Go's libraries name the address, which is secret, and
-// the local port, which would make each failure a new one.
+// describe says what went wrong with a connection. It avoids Go's own error texts, which contain the secret address, and the
+// local port, which would make each failure look like a new problem.
 func describe(ctx context.Context, err error) error {
 	var (
 		name      *net.DNSError

@@ -20,8 +20,8 @@ import (
 // Limits of a receiver.
 const (
 	maxName      = 64
-	maxSecret    = 2048 // also of the URL
-	maxList      = 50   // of recipients, and of namespaces
+	maxSecret    = 2048 // also limits the URL's length
+	maxList      = 50   // limits the lists of recipients and of namespaces
 	maxAddress   = 254
 	maxCA        = 64 << 10
 	minInterval  = 10 * time.Second
@@ -36,7 +36,7 @@ func invalid(format string, args ...any) error {
 	return model.Errorf(model.CodeInvalid, format, args...)
 }
 
-// Prepare validates what a user has written of a receiver, and fills in its kind, name and other defaults.
+// Prepare validates a receiver submitted by a user, and fills in its kind, name and other defaults.
 func Prepare(in alert.Receiver) (alert.Receiver, error) {
 	r := alert.Receiver{
 		Name: in.Name, Kind: in.Kind, Namespaces: in.Namespaces, Severity: in.Severity, From: in.From, To: in.To, Interval: in.Interval,
@@ -79,7 +79,7 @@ func Needs(r *alert.Receiver) feature.Level {
 	return feature.Alerts
 }
 
-// authorities returns the certificates of a PEM text. They are not sealed, so it refuses a text that also has a key.
+// authorities returns the certificates in a PEM text. They are stored unencrypted, so it refuses a text that also contains a key.
 func authorities(text string, u *url.URL) (string, error) {
 	switch {
 	case text == "":
@@ -102,7 +102,7 @@ func authorities(text string, u *url.URL) (string, error) {
 	return string(out), nil
 }
 
-// kindOf returns the kind of receiver that a URL must be, or "".
+// kindOf infers the kind of receiver from a URL. It returns "" if the URL does not determine the kind.
 func kindOf(u *url.URL) string {
 	switch host := strings.ToLower(u.Hostname()); {
 	case mailPorts[u.Scheme] != "":

@@ -22,7 +22,8 @@ const (
 	perMessage = 500
 )
 
-// MostAlerts returns how many alerts a message to a receiver may have. PagerDuty resolves each by its own key.
+// MostAlerts returns how many alerts one message to a receiver may contain. PagerDuty needs a message per alert, because it
+// resolves each alert by its own key.
 func MostAlerts(r *alert.Receiver) int {
 	if r.Kind == alert.PagerDuty {
 		return 1
@@ -30,7 +31,7 @@ func MostAlerts(r *alert.Receiver) int {
 	return perMessage
 }
 
-// telegram marks the whole text as preformatted, because it finds mentions, commands and links even in plain text.
+// telegram marks the whole text as preformatted, because Telegram detects mentions, commands and links even in plain text.
 func telegram(query url.Values, m *Message) ([]byte, error) {
 	head := m.title() + "\n\n"
 	text := head + m.body(telegramLimit-len(head), verbatim)
@@ -45,7 +46,8 @@ func telegram(query url.Values, m *Message) ([]byte, error) {
 	return json.Marshal(request)
 }
 
-// teams is an Adaptive Card. Unlike a TextBlock, a TextRun has no Markdown, but it has functions such as {{DATE()}}.
+// teams formats a message as an Adaptive Card for Microsoft Teams. Unlike a TextBlock, a TextRun does not interpret Markdown,
+// but it does evaluate functions such as {{DATE()}}.
 func teams(m *Message) ([]byte, error) {
 	escape := strings.NewReplacer("{", "{\u200b").Replace
 	paragraph := func(text, weight string) any {

@@ -15,7 +15,7 @@ import (
 // maxTitle limits the bytes of a title.
 const maxTitle = 200
 
-// critical reports whether the message tells of the beginning of a critical alert.
+// critical reports whether the message announces that a critical alert has started firing.
 func (m *Message) critical() bool {
 	return m.Status == alert.Firing && slices.ContainsFunc(m.Alerts, func(a *alert.Alert) bool { return a.Severity == alert.Critical })
 }
@@ -92,7 +92,8 @@ func (m *Message) body(limit int, escape func(string) string) string {
 	return strings.TrimSpace(strings.Join(entries, ""))
 }
 
-// shortened joins as many entries as fit into limit bytes, and counts the others. detailed replaces the first.
+// shortened joins as many entries as fit into limit bytes, followed by a count of the rest. The text in detailed replaces the
+// first entry if it fits.
 func shortened(entries []string, detailed string, limit int) string {
 	const rest = "... and %d more: steppe alert list -all"
 	limit -= len(rest) + 8

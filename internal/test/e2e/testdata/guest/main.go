@@ -1,4 +1,4 @@
-// Command guest is what the image of the tests holds: one static program.
+// Command guest is the static program in the tests' container image.
 package main
 
 import (
@@ -28,7 +28,7 @@ func main() {
 
 func run(verb string, args []string) error {
 	switch verb {
-	case "serve": // PORT: answer what is heard once the other side has ended; "end" ends it, with code 7
+	case "serve": // PORT: read to EOF, then echo the input; "end" exits with code 7
 		return serve(args[0])
 	case "page": // PORT: answer HTTP requests with their path
 		page := func(w http.ResponseWriter, r *http.Request) { fmt.Fprintln(w, "page", r.URL.Path) }
@@ -69,7 +69,7 @@ func run(verb string, args []string) error {
 	return fmt.Errorf("no verb %s", verb)
 }
 
-// httpd takes the options of busybox's web server that the tutorial uses, and logs as that does.
+// httpd imitates busybox's web server, with its log format and the options that the tutorial uses.
 func httpd() error {
 	flag.Bool("f", false, "")
 	flag.Bool("v", false, "")

@@ -1,6 +1,6 @@
-// Command caller asks a task's API socket for a path with its token, a wrong one and none, and
-// prints the statuses. For a path below /api it asks as a pod does.
-// Without an argument it waits, if the socket is there at its start.
+// Command caller requests a path from the task's API socket three times, with the task's token, a wrong token and no token, and
+// prints the statuses. For a path below /api it connects as a pod does. Without an argument it just keeps running, provided
+// that the socket exists when it starts.
 package main
 
 import (
@@ -25,7 +25,7 @@ func status(path, token string) (code int) {
 	return code
 }
 
-// podStatus asks the Kubernetes API with the service account's files, and spoils the token with a suffix.
+// podStatus calls the Kubernetes API with the service account's files. A suffix can be appended to the token to make it invalid.
 func podStatus(path, suffix string) (code int) {
 	dir := os.Getenv("NOMAD_SECRETS_DIR")
 	if dir == "/secrets" { // in a container

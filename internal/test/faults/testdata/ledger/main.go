@@ -1,5 +1,5 @@
-// Command ledger is a database on two volumes. A POST adds a row to its log and then to its data, and a GET reports
-// what it has. Its release is the last byte of its own file, so that a wrong image shows.
+// Command ledger is a test database on two volumes. A POST appends a row to its log and then to its data file, and a GET
+// reports their content. Its release number is the last byte of its own binary, so that tests can detect a wrong image.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Command secret gives up root as a database does, and runs if its file, environment and argument agree.
+// Command secret drops root privileges, as databases do, and keeps running if the secret in its file, environment and argument is the same.
 package main
 
 import (

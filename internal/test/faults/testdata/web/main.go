@@ -1,5 +1,5 @@
-// Command web is the service of the tests, and its client. It answers with its allocation's
-// id by HTTP and UDP, and asks other services when it is told to.
+// Command web is both the service and the client in the tests. It replies with its allocation's id over HTTP and UDP, and calls
+// other services on request.
 //
 //	web PORT [RESOLVER]
 package main
@@ -27,7 +27,7 @@ import (
 const maxInFlight = 2
 
 func main() {
-	if len(os.Args) == 1 { // as a probe
+	if len(os.Args) == 1 { // when run as a health probe, just succeed
 		return
 	}
 	if len(os.Args) > 2 {
@@ -65,7 +65,7 @@ func main() {
 			http.Error(w, "sick", http.StatusServiceUnavailable)
 		}
 	})
-	http.HandleFunc("/sick", func(http.ResponseWriter, *http.Request) { // returns when a check has failed
+	http.HandleFunc("/sick", func(http.ResponseWriter, *http.Request) { // makes health checks fail, and returns once one has
 		before := failed.Load()
 		for sick.Store(true); failed.Load() == before; {
 			time.Sleep(time.Millisecond)
@@ -103,13 +103,13 @@ func main() {
 		wg.Wait()
 		json.NewEncoder(w).Encode(answers)
 	})
-	if os.Getenv("ABRUPT") != "" { // a signal ends it with its requests
+	if os.Getenv("ABRUPT") != "" { // no graceful shutdown: a signal aborts open requests
 		log.Fatal(http.ListenAndServe(address, nil))
 	}
 	serve(address)
 }
 
-// serve ends as nginx does: it refuses new connections at its signal, and answers those that it has.
+// serve shuts down gracefully, like nginx: on a signal it refuses new connections and finishes the open ones.
 func serve(address string) {
 	stop := make(chan os.Signal, 1)
 	signal.Notify(stop, syscall.SIGTERM, syscall.SIGINT)
@@ -119,7 +119,7 @@ func serve(address string) {
 	}
 	go func() {
 		<-stop
-		for hasBacklog(listener.(*net.TCPListener)) { // closing would reset them
+		for hasBacklog(listener.(*net.TCPListener)) { // closing the listener would reset the queued connections
 			time.Sleep(time.Millisecond)
 		}
 		listener.Close()
@@ -138,7 +138,7 @@ func serve(address string) {
 	open.Wait()
 }
 
-// hasBacklog reports whether connections wait to be accepted, as they do at a starved process.
+// hasBacklog reports whether connections are waiting to be accepted, which happens when the process is starved of CPU.
 func hasBacklog(l *net.TCPListener) (waiting bool) {
 	raw, err := l.SyscallConn()
 	if err != nil {
@@ -151,7 +151,7 @@ func hasBacklog(l *net.TCPListener) (waiting bool) {
 	return waiting
 }
 
-// ask looks the name up, and makes a new connection.
+// ask sends one request to a service, with a fresh DNS lookup and a new connection.
 func ask(network, address string, patience time.Duration) ([]byte, error) {
 	if network == "tcp" {
 		client := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}

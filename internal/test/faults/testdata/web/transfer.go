@@ -50,7 +50,7 @@ func handleTransfers() {
 			go next.pull(to, r.FormValue("pause"))
 		}
 	})
-	// /pulled has the bytes so far, and the longest wait for some since the last call.
+	// /pulled reports the bytes downloaded so far, and the longest stall since the last call.
 	http.HandleFunc("/pulled", func(w http.ResponseWriter, _ *http.Request) {
 		t := current.Load()
 		json.NewEncoder(w).Encode(map[string]any{"Bytes": t.bytes.Load(), "Stall": t.stall.Swap(0), "Failure": t.failure.Load()})
