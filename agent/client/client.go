@@ -347,12 +347,6 @@ func (c *Client) describe() {
 // Node returns the current description of the node. Callers must not modify it.
 func (c *Client) Node() *model.Node { return c.description.current() }
 
-// proof identifies this node in its requests to the servers.
-func (c *Client) proof() msg.NodeProof {
-	n := c.Node()
-	return msg.NodeProof{NodeID: n.ID, SecretID: n.SecretID}
-}
-
 // NodeID is the node's id, which never changes.
 func (c *Client) NodeID() string { return c.description.current().ID }
 

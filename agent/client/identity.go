@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/steppe-project/steppe/agent/client/db"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/model"
 )
@@ -77,4 +78,10 @@ func (c *Client) openState() error {
 	}
 	c.store = store
 	return nil
+}
+
+// proof identifies this node in its requests to the servers.
+func (c *Client) proof() msg.NodeProof {
+	n := c.Node()
+	return msg.NodeProof{NodeID: n.ID, SecretID: n.SecretID}
 }
