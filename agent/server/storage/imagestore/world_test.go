@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -24,6 +25,7 @@ const web = "localhost/web:1"
 
 // fakeNode holds images that consist of one blob, which has the image's digest.
 type fakeNode struct {
+	mu      sync.Mutex // the leader surveys a node while it copies from it
 	held    map[string]string
 	standby []string
 	full    bool
@@ -32,7 +34,15 @@ type fakeNode struct {
 
 func digestOf(content string) string { return fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(content))) }
 
+func (n *fakeNode) blob(digest string) string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.held[digest]
+}
+
 func (n *fakeNode) list(_ context.Context, r *msg.ImagesHeldRequest) (*msg.ImagesHeldResponse, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	delete(n.held, r.Drop)
 	if r.SetStandby {
 		n.standby = r.Standby
@@ -49,7 +59,7 @@ func (n *fakeNode) send(_ context.Context, st *rpc.Stream[msg.ImagePart, msg.Ima
 	if err != nil {
 		return err
 	}
-	return st.Send(&msg.ImagePart{Data: []byte(n.held[r.Digest])})
+	return st.Send(&msg.ImagePart{Data: []byte(n.blob(r.Digest))})
 }
 
 func (n *fakeNode) receive(_ context.Context, st *rpc.Stream[msg.ImageWants, msg.ImagePart]) error {
@@ -57,7 +67,7 @@ func (n *fakeNode) receive(_ context.Context, st *rpc.Stream[msg.ImageWants, msg
 	if err != nil || n.full {
 		return errors.New("the disk is full")
 	}
-	if digestOf(n.held[first.Offer.Digest]) == first.Offer.Digest {
+	if digestOf(n.blob(first.Offer.Digest)) == first.Offer.Digest {
 		return st.Send(&msg.ImageWants{})
 	}
 	if err := st.Send(&msg.ImageWants{Blobs: first.Offer.Blobs}); err != nil {
@@ -70,7 +80,9 @@ func (n *fakeNode) receive(_ context.Context, st *rpc.Stream[msg.ImageWants, msg
 		case part.Again:
 			content = ""
 		case part.End:
+			n.mu.Lock()
 			n.held[first.Offer.Digest] = content
+			n.mu.Unlock()
 			return nil
 		default:
 			content += string(part.Data)
