@@ -204,8 +204,8 @@ func authorize(who *acl.Principal, r *msg.ObjectsWriteRequest) error {
 			refusal, written[job.Namespace] = cmp.Or(refusal, msg.JobRegister.Needs.Check(who, job.Namespace)), true
 		}
 	}
-	if len(r.Namespaces) > 0 {
-		refusal = cmp.Or(refusal, msg.NamespaceUpsert.Needs.Check(who, ""))
+	if len(r.Namespaces) > 0 && !who.Management {
+		refusal = rpc.Denied(who, "a management token")
 	}
 	for _, b := range r.Bases {
 		if !written[b.Namespace] {
