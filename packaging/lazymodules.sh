@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Prints a file for go's -modfile with which two libraries do their set-up on first use, and not at the start of every
-# process. Only the Compose converter needs them. Their changed copies are in bin/.modules. A build without this file
-# behaves the same, but starts more slowly.
+# Prints a file for go's -modfile with which a few libraries do their set-up on first use, and not at the start of every
+# process. Their changed copies are in bin/.modules. A build without this file behaves the same, but starts more slowly.
+# GODEBUG=inittrace=1 shows what each package costs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 go=${GO:-go}
-dir=bin/.modules/$(cat go.mod go.sum packaging/lazymodules.sh | cksum | cut -d' ' -f1)
+dir=bin/.modules/$(cat go.mod go.sum internal/lazy/lazy.go packaging/lazymodules.sh | cksum | cut -d' ' -f1)
 
 # copy MODULE NAME replaces a module by a copy in $draft/NAME.
 copy() {
@@ -22,6 +22,16 @@ edit() {
     echo "lazymodules: $2 matches nothing in $1: adapt $0 to the library's new version" >&2
     exit 1
   fi
+}
+
+# lazy_regexps FILE [USER...] turns the expressions that a file declares into those of internal/lazy.
+# The users are the package's other files that match with them.
+lazy_regexps() {
+  local file
+  sed "s/^package lazy/$(grep '^package ' "$draft/$1")/" internal/lazy/lazy.go >"$draft/$(dirname "$1")/lazy.go"
+  for file; do
+    edit "$file" 's/regexp\.MustCompile\(/Regexp(/; s/^[[:space:]]"regexp"/_ "regexp"/; s/\.(MatchString|FindString)/().\1/g'
+  done
 }
 
 if [ ! -d "$dir" ]; then
@@ -49,12 +59,19 @@ func NewCompiler() *Compiler {
 }
 GO
 
-  # It compiles ten large regular expressions.
+  # It parses a schema from YAML.
+  copy sigs.k8s.io/structured-merge-diff/v6 merge
+  edit merge/typed/parser.go 's/^var ssParser = (.*)/var ssParser = sync.OnceValue(func() *Parser { return \1 })/'
+  edit merge/typed/parser.go 's/ssParser\./ssParser()./; s/^import \(/import ("sync"/'
+
+  # These compile many or large regular expressions.
   copy github.com/distribution/reference reference
-  sed 's/^package lazy/package reference/' internal/lazy/lazy.go >"$draft/reference/lazy.go"
-  edit reference/regexp.go 's/regexp\.MustCompile\(/Regexp(/; s/^[[:space:]]"regexp"/_ "regexp"/'
-  edit reference/normalize.go 's/Regexp\./Regexp()./'
-  edit reference/reference.go 's/Regexp\./Regexp()./'
+  lazy_regexps reference/{regexp,normalize,reference}.go
+  copy github.com/minio/minio-go/v7 minio
+  lazy_regexps minio/pkg/s3utils/utils.go
+  copy github.com/google/go-cmp cmp
+  lazy_regexps cmp/cmp/options.go
+  lazy_regexps cmp/cmp/internal/function/func.go
 
   [ -d "$dir" ] || mv "$draft" "$dir" # another build may have been faster
 fi

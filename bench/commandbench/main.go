@@ -21,6 +21,10 @@ func main() {
 	if _, err := os.Stat(*released); err == nil {
 		binaries["last release"] = *released
 	}
+	for name, path := range binaries {
+		binaries[name] = install(path)
+		defer os.Remove(binaries[name])
+	}
 	elapsed, processor := map[string][]time.Duration{}, map[string][]time.Duration{}
 	for range *rounds {
 		for name, path := range binaries {
@@ -38,6 +42,16 @@ func main() {
 		fmt.Printf("| version, elapsed, %s | %.2f ms |\n", name, medianMilliseconds(elapsed[name]))
 		fmt.Printf("| version, processor, %s | %.2f ms |\n", name, medianMilliseconds(processor[name]))
 	}
+}
+
+// install copies a binary as a package manager does, and returns the copy's path. How a file was written decides the size
+// of its pages in the cache, which changes the time of a start by up to a third.
+func install(path string) string {
+	installed := path + ".timed"
+	if out, err := exec.Command("install", path, installed).CombinedOutput(); err != nil {
+		log.Fatalf("cannot copy %s: %v: %s", path, err, out)
+	}
+	return installed
 }
 
 func medianMilliseconds(times []time.Duration) float64 {

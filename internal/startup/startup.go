@@ -6,6 +6,7 @@ package startup
 
 import (
 	"os"
+	"runtime"
 	"runtime/debug"
 	"strings"
 )
@@ -15,8 +16,11 @@ const commandGCPercent = 200
 
 func init() {
 	// For the agent and its helper programs, memory matters more than a few milliseconds.
-	resident := len(os.Args) > 1 && (os.Args[1] == "agent" || strings.HasPrefix(os.Args[1], "__"))
-	if !resident && os.Getenv("GOGC") == "" {
+	if len(os.Args) > 1 && (os.Args[1] == "agent" || strings.HasPrefix(os.Args[1], "__")) {
+		return
+	}
+	runtime.MemProfileRate = 0 // only agents serve profiles
+	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(commandGCPercent)
 	}
 }
