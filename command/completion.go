@@ -78,7 +78,8 @@ _steppe_words() {
   esac
 }
 _steppe() {
-  local cur="${COMP_WORDS[COMP_CWORD]}" line="${COMP_WORDS[*]:1:COMP_CWORD-1}" words=""
+  local cur="${COMP_WORDS[COMP_CWORD]}" line="" words="" i
+  for ((i = 1; i < COMP_CWORD; i++)); do line="${line:+$line }${COMP_WORDS[i]}"; done
   COMPREPLY=($(printf '%s' "${COMP_LINE:0:$COMP_POINT}" | "${COMP_WORDS[0]}" __complete 2>/dev/null))
   [ ${#COMPREPLY[@]} -eq 0 ] || return 0
   until words="$(_steppe_words "$line")"; do

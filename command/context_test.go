@@ -19,7 +19,7 @@ func echoAgent(t *testing.T, name string) string {
 		case token == "bad":
 			http.Error(w, "ACL token not found", http.StatusForbidden)
 		case r.URL.Path == "/v1/acl/token/self":
-			fmt.Fprintf(w, `{"AccessorID": "a", "SecretID": %q, "Type": %[1]q}`, token)
+			fmt.Fprintf(w, `{"AccessorID": "a", "SecretID": %q, "Type": %q}`, token, strings.Replace(token, "s3cret", "client", 1))
 		default:
 			fmt.Fprintf(w, `[{"ID": "%s/%s/%s"}, {"ID": "$(date)"}]`, name, r.URL.Query().Get("namespace"), token)
 		}

@@ -57,12 +57,12 @@ var (
 	KeyInstall = keyChange(keyStep{op: "install", done: "Installed on %d agents", do: api.Cluster.InstallKey},
 		"Make all agents accept a new key",
 		"This is the first step of changing the key. Agents accept the new key, but do not send with it yet. "+
-			"Next, run keyring use, and then keyring remove for the old key.")
+			"Next, run keyring use, and then keyring delete for the old key.")
 	KeyUse = keyChange(keyStep{op: "use", done: "Used by %d agents"},
 		"Have all agents send with an installed key",
 		"This is the second step of changing the key. "+
 			"Without -force, it is refused while any agent has not confirmed that it has the key, because that agent would be cut off.")
-	KeyRemove = keyChange(keyStep{op: "remove", done: "Removed from %d agents", do: api.Cluster.RemoveKey},
+	KeyRemove = keyChange(keyStep{op: "delete", done: "Removed from %d agents", do: api.Cluster.RemoveKey},
 		"Remove an unused key from all agents",
 		"This is the last step of changing the key. From then on, an agent that has only the removed key is refused. "+
 			"Also set encrypt to the new key in your configuration files, because new agents need it.")
