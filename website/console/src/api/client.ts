@@ -1,5 +1,7 @@
 // Requests to the agent that served the page. This is the only file that knows the token.
 
+import { toasts } from '../lib/toasts.svelte';
+
 export type Params = Record<string, string | number | boolean | null | undefined>;
 
 /** ApiError is a refusal of the agent. Its status is 0 if there was no answer. */
@@ -78,6 +80,10 @@ export async function request(address: string, { method, body, signal, secret = 
   if (!response.ok) {
     const text = (await response.text()).trim();
     throw new ApiError(response.status, text || `The agent answered with status ${response.status}.`);
+  }
+  const warning = response.headers.get('X-Steppe-Warning');
+  if (warning) {
+    toasts.failed(warning);
   }
   return response;
 }
