@@ -727,8 +727,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "ID")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.Namespace, bts, err = msgp.ReadStringBytes(bts)
@@ -736,8 +735,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "Namespace")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.EvalID, bts, err = msgp.ReadStringBytes(bts)
@@ -745,8 +743,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "EvalID")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.Index, bts, err = msgp.ReadIntBytes(bts)
@@ -754,8 +751,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "Index")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.Name, bts, err = msgp.ReadStringBytes(bts)
@@ -763,8 +759,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "Name")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.NodeID, bts, err = msgp.ReadStringBytes(bts)
@@ -772,8 +767,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "NodeID")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.NodeName, bts, err = msgp.ReadStringBytes(bts)
@@ -781,8 +775,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "NodeName")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.JobID, bts, err = msgp.ReadStringBytes(bts)
@@ -790,8 +783,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "JobID")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.JobVersion, bts, err = msgp.ReadUint64Bytes(bts)
@@ -799,8 +791,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "JobVersion")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.TaskGroup, bts, err = msgp.ReadStringBytes(bts)
@@ -808,8 +799,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "TaskGroup")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.JobRef, bts, err = msgp.ReadUint32Bytes(bts)
@@ -817,8 +807,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "JobRef")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.JobValue, bts, err = msgp.ReadBytesBytes(bts, z.JobValue)
@@ -826,8 +815,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "JobValue")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.ResourcesRef, bts, err = msgp.ReadUint32Bytes(bts)
@@ -835,8 +823,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "ResourcesRef")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.ResourcesValue, bts, err = msgp.ReadBytesBytes(bts, z.ResourcesValue)
@@ -844,8 +831,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "ResourcesValue")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.MetricsRef, bts, err = msgp.ReadUint32Bytes(bts)
@@ -853,8 +839,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "MetricsRef")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.MetricsValue, bts, err = msgp.ReadBytesBytes(bts, z.MetricsValue)
@@ -862,8 +847,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "MetricsValue")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.DesiredStatus, bts, err = msgp.ReadStringBytes(bts)
@@ -871,8 +855,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "DesiredStatus")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.DesiredDescription, bts, err = msgp.ReadStringBytes(bts)
@@ -880,8 +863,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "DesiredDescription")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		if msgp.IsNil(bts) {
@@ -900,8 +882,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				return
 			}
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.ClientStatus, bts, err = msgp.ReadStringBytes(bts)
@@ -909,8 +890,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "ClientStatus")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.ClientDescription, bts, err = msgp.ReadStringBytes(bts)
@@ -918,8 +898,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "ClientDescription")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		var zb0002 uint32
@@ -962,8 +941,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			}
 			z.TaskStates[za0001] = za0002
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.DeploymentID, bts, err = msgp.ReadStringBytes(bts)
@@ -971,8 +949,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "DeploymentID")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		if msgp.IsNil(bts) {
@@ -991,8 +968,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				return
 			}
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.FollowupEvalID, bts, err = msgp.ReadStringBytes(bts)
@@ -1000,8 +976,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "FollowupEvalID")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.PreviousAllocation, bts, err = msgp.ReadStringBytes(bts)
@@ -1009,8 +984,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "PreviousAllocation")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.NextAllocation, bts, err = msgp.ReadStringBytes(bts)
@@ -1018,8 +992,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "NextAllocation")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		if msgp.IsNil(bts) {
@@ -1038,8 +1011,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				return
 			}
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		if msgp.IsNil(bts) {
@@ -1058,8 +1030,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				return
 			}
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		var zb0003 uint32
@@ -1080,8 +1051,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				return
 			}
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.PreemptedByAllocation, bts, err = msgp.ReadStringBytes(bts)
@@ -1089,8 +1059,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "PreemptedByAllocation")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.CreateIndex, bts, err = msgp.ReadUint64Bytes(bts)
@@ -1098,8 +1067,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "CreateIndex")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.ModifyIndex, bts, err = msgp.ReadUint64Bytes(bts)
@@ -1107,8 +1075,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "ModifyIndex")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.AllocModifyIndex, bts, err = msgp.ReadUint64Bytes(bts)
@@ -1116,8 +1083,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "AllocModifyIndex")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.CreateTime, bts, err = msgp.ReadInt64Bytes(bts)
@@ -1125,8 +1091,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "CreateTime")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.ModifyTime, bts, err = msgp.ReadInt64Bytes(bts)
@@ -1134,8 +1099,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "ModifyTime")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.ReportOrder, bts, err = msgp.ReadUint64Bytes(bts)
@@ -1143,8 +1107,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "ReportOrder")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.UnknownSince, bts, err = msgp.ReadInt64Bytes(bts)
@@ -1152,8 +1115,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "UnknownSince")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		var zb0004 uint32
@@ -1185,8 +1147,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				}
 			}
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		var zb0005 uint32
@@ -1218,8 +1179,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				}
 			}
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		var zb0006 uint32
@@ -1251,8 +1211,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				}
 			}
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		z.Suspended, bts, err = msgp.ReadStringBytes(bts)
@@ -1260,8 +1219,7 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "Suspended")
 			return
 		}
-		zb0001--
-		if zb0001 == 0 {
+		if zb0001--; zb0001 == 0 {
 			break
 		}
 		for ; zb0001 > 0; zb0001-- {
