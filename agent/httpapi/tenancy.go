@@ -168,7 +168,12 @@ func (s *Server) putNamespace(q *request) (any, error) {
 	if err := q.namedBody(n, &n.Name); err != nil {
 		return nil, err
 	}
-	return q.written(msg.NamespaceUpsert.Call(q.r.Context(), q.servers(), &msg.NamespaceUpsertRequest{WriteOptions: q.writeOptions(), Tenant: n}))
+	dropRules, err := q.flag("drop_rules")
+	if err != nil {
+		return nil, err
+	}
+	r := &msg.NamespaceUpsertRequest{WriteOptions: q.writeOptions(), Tenant: n, DropRules: dropRules}
+	return q.written(msg.NamespaceUpsert.Call(q.r.Context(), q.servers(), r))
 }
 
 func (s *Server) putQuota(q *request) (any, error) {

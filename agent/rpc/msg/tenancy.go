@@ -35,6 +35,8 @@ type NamespacesResponse struct {
 type NamespaceUpsertRequest struct {
 	WriteOptions
 	Tenant *tenancy.Namespace
+	// DropRules says that the client knows rules such as NoRoot, so that a Tenant without them is meant to remove them.
+	DropRules bool `msg:",omitempty"`
 }
 
 // QuotasResponse lists quotas.

@@ -34,6 +34,10 @@ func (h *Handlers) namespaceApply(ctx context.Context, r *msg.NamespaceUpsertReq
 	kept := map[string]string{}
 	if r.Tenant != nil {
 		if now := h.cfg.Store.Snapshot().Namespace(r.Tenant.Name); now != nil {
+			if now.Capabilities.RestrictsContent() && !r.Tenant.Capabilities.RestrictsContent() && !r.DropRules {
+				return nil, model.Errorf(model.CodeConflict, "this would remove the rules of namespace %q on hosts, registries, backends, exports and root, "+
+					"which older clients do not know: upgrade the command line and this agent, or add ?drop_rules=true to remove them", now.Name)
+			}
 			maps.Copy(kept, now.Meta)
 		}
 	}
