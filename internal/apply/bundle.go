@@ -172,8 +172,9 @@ func (s *Set) read(ctx context.Context, paths []string) (*Bundle, error) {
 	if err := cmp.Or(all.convert(ctx, convert.Kubernetes, s.manifests, options), storage.failure(!b.converts), all.parse(o)); err != nil {
 		return nil, err
 	}
-	if len(all.jobs)+len(all.Variables)+len(all.Policies)+len(all.Notes) == 0 {
-		return nil, model.Errorf(model.CodeInvalid, "%s holds no job file, Kubernetes manifest or Compose file", strings.Join(paths, ", "))
+	if len(all.jobs)+len(all.Variables)+len(all.Policies)+len(all.Notes) == 0 && !(b.prunesAll() && b.setGiven) {
+		return nil, model.Errorf(model.CodeInvalid,
+			"%s holds no job file, Kubernetes manifest or Compose file; to empty a set, apply with -set NAME -prune -force", strings.Join(paths, ", "))
 	}
 	slices.SortStableFunc(all.Notes, func(x, y convert.Note) int { return cmp.Or(cmp.Compare(x.File, y.File), cmp.Compare(x.Line, y.Line)) })
 	return all, all.order()

@@ -84,7 +84,8 @@ func (c *Container) KeepVolumes(ctx context.Context, o *Session, index *ImageInd
 	}
 	if !known && index.pull && !index.quiet {
 		index.quiet = true // print lookup failures only for the first name tried
-		o.warn("the volumes of %s cannot be read. If it has a VOLUME, use -v to keep that data through updates", c.Image)
+		o.warn("the volumes of %s cannot be read: no node has the image, or your token has no host_volume rule. "+
+			"If it has a VOLUME, use -v to keep that data through updates", c.Image)
 	}
 	if running || len(c.kept) > 0 {
 		if losses, err = c.tryVolumes(ctx, o, name, present); err != nil {

@@ -109,11 +109,7 @@ func (j *joint) write(ctx context.Context, steps []*Step) error {
 		return j.write(ctx, steps[half:])
 	}
 	if err != nil {
-		what := steps[0].What
-		if len(steps) > 1 {
-			what += fmt.Sprintf(", with %d further steps", len(steps)-1)
-		}
-		return interrupted(what, err)
+		return fmt.Errorf("a transaction of %d steps failed: %w; run the command again to see what is left", len(steps), err)
 	}
 	j.bases = out.Bases
 	for i, st := range seq.Select(steps, func(st *Step) bool { return len(st.part.Jobs) > 0 }) {

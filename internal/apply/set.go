@@ -214,6 +214,11 @@ func (s *Set) variable(ctx context.Context, v *model.Variable) error {
 	s.rewritten = append(s.rewritten, v)
 	st := s.add(action, "variable", v.Namespace, v.Path, variableWrite(v.Namespace, v.Path, v.Items, &have.ModifyIndex))
 	st.Diff, st.index = keysDiff(have.Items, v.Items), have.ModifyIndex
+	for _, key := range seq.SortedKeys(have.Items) {
+		if _, stays := v.Items[key]; !stays {
+			s.o.warn("%s loses its key %q, which the files do not have; steppe var revert brings it back", st.What, key)
+		}
+	}
 	return nil
 }
 
