@@ -35,7 +35,8 @@ type budget struct {
 }
 
 func (b *budget) step() string {
-	switch b.steps++; {
+	b.steps++
+	switch {
 	case b.steps > maxSteps:
 		panic(fmt.Errorf("the template takes more than %d steps", maxSteps))
 	case b.made > maxMade:
@@ -74,7 +75,8 @@ func room(count, each int) {
 func size(value any) (total int) {
 	var add func(v reflect.Value, depth int)
 	add = func(v reflect.Value, depth int) {
-		switch total += wordBytes; v.Kind() {
+		total += wordBytes
+		switch v.Kind() {
 		case reflect.String:
 			total += v.Len()
 		case reflect.Pointer, reflect.Interface:

@@ -330,7 +330,8 @@ func (s *Set) claim(l *JobFile, have *model.Job) error {
 // since its image may be available by now. A batch job is not, because it may be unsafe to repeat.
 func unchanged(ctx context.Context, st *Step, job *model.Job) error {
 	allocs, _, err := st.Client.Jobs().Allocations(ctx, job.ID, false, &api.Query{Namespace: job.Namespace})
-	switch st.Verb = VerbUnchanged; {
+	st.Verb = VerbUnchanged
+	switch {
 	case err != nil || standing.OfJob(job, allocs).Word != standing.Failed:
 	case job.Type == model.JobTypeService:
 		st.Verb, st.Job = VerbStart, job

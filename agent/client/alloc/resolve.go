@@ -143,7 +143,8 @@ func (v *resolver) service(in string, s *model.Service) *serviceSpec {
 	if len(s.Connect) > 0 {
 		out.note("connect: connections are direct, without mutual TLS or intentions")
 	}
-	switch out.owner = task; {
+	out.owner = task
+	switch {
 	case v.envs[task] != nil && v.envs[task].Err() != nil:
 		out.err = v.envs[task].Err()
 	case strings.Contains(out.Name+out.Address, "${"):

@@ -291,7 +291,8 @@ func (t *task) resources() {
 	}
 	memory, limit := t.amounts(r, "memory", mebibyte)
 	memory = max(leastMemory, cmp.Or(memory, min(limit, unstatedMemory), unstatedMemory))
-	switch b.Set("memory", memory); {
+	b.Set("memory", memory)
+	switch {
 	case limit == 0 || limit > memory:
 		t.config.Set("memory_hard_limit", cmp.Or(limit, noMemoryLimit))
 	case limit < memory:
