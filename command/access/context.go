@@ -71,7 +71,7 @@ func editContext(create bool) func(*flag.FlagSet) action {
 					}
 				}
 				if c.Token != "" && !before.IsAt(c.Address) {
-					o.Say("The token was for the earlier address, and is removed. Log in again: steppe login -context %s", name)
+					o.Say("The token was for the earlier address, and is removed. Log in again: steppe login -with-token -context %s", name)
 					c.Token = ""
 				}
 				all.Named[name] = c
@@ -148,8 +148,8 @@ func deleteContext(_ context.Context, o *base.IO, args []string) error {
 
 // shownContext is a context without its token.
 type shownContext struct {
-	Name              string
-	Current, LoggedIn bool
+	Name                string
+	Current, TokenSaved bool
 	base.Context
 }
 
@@ -157,7 +157,7 @@ func describeContext(o *base.IO, all *base.Contexts, name string) shownContext {
 	c := all.Named[name]
 	cfg := o.WithSaved(api.Config{Address: c.Address, Token: c.Token})
 	c.Address, c.Token = cmp.Or(cfg.Address, api.DefaultAddress), ""
-	return shownContext{Name: name, Current: name == all.InUse(), LoggedIn: cfg.Token != "", Context: c}
+	return shownContext{Name: name, Current: name == all.InUse(), TokenSaved: cfg.Token != "", Context: c}
 }
 
 func listContexts(_ context.Context, o *base.IO, _ []string, data base.DataOptions) error {
@@ -173,8 +173,8 @@ func listContexts(_ context.Context, o *base.IO, _ []string, data base.DataOptio
 	if done, err := o.Data(data, list); done {
 		return err
 	}
-	o.Table([]string{"Name", "Current", "Address", "Namespace", "Logged In"}, base.Rows(list, func(c shownContext) []string {
-		return []string{c.Name, base.YesNo(c.Current), c.Address, base.Dash(c.Namespace), base.YesNo(c.LoggedIn)}
+	o.Table([]string{"Name", "Current", "Address", "Namespace", "Token Saved"}, base.Rows(list, func(c shownContext) []string {
+		return []string{c.Name, base.YesNo(c.Current), c.Address, base.Dash(c.Namespace), base.YesNo(c.TokenSaved)}
 	}))
 	return nil
 }
@@ -197,6 +197,6 @@ func showContext(_ context.Context, o *base.IO, args []string, data base.DataOpt
 		return err
 	}
 	o.Fields("Name", c.Name, "Current", base.YesNo(c.Current), "Address", c.Address, "Namespace", base.Dash(c.Namespace), "Region", base.Dash(c.Region),
-		"CA Certificate", base.Dash(c.CACert), "Client Certificate", base.Dash(c.ClientCert), "Logged In", base.YesNo(c.LoggedIn))
+		"CA Certificate", base.Dash(c.CACert), "Client Certificate", base.Dash(c.ClientCert), "Token Saved", base.YesNo(c.TokenSaved))
 	return nil
 }

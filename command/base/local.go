@@ -119,7 +119,7 @@ func (o *IO) explainSavedToken(err error) {
 		return
 	}
 	if o.ContextName != "" {
-		o.Say("To give the context a valid token: steppe login -context %s", Clean(o.ContextName))
+		o.Say("To give the context a valid token: steppe login -with-token -context %s", Clean(o.ContextName))
 	} else if dir, err := UserDir(); err == nil {
 		o.Say("That token is saved in %s. Put a valid one there, or set STEPPE_TOKEN, which takes precedence.", filepath.Join(dir, credentialsFile))
 	}

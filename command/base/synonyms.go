@@ -19,6 +19,7 @@ var synonyms = map[string]map[string]string{
 	"alloc fs":      {"follow": "f"},
 	"alloc exec":    {"interactive": "i", "tty": "t", "container": "task"},
 	"alloc signal":  {"signal": "s"},
+	"apply":         {"remove-orphans": "prune"},
 	"node list":     {"q": "quiet"},
 	"image delete":  {"f": "force"},
 	"volume delete": {"f": "force"},

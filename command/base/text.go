@@ -3,6 +3,7 @@ package base
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -72,7 +73,11 @@ func Closest(word string, candidates []string) string {
 	best := ""
 	dist := maxDistance + 1
 	for _, c := range candidates {
-		if d := levenshtein.Distance(word, c, nil); d < dist && d < len(c) {
+		d := levenshtein.Distance(word, c, nil)
+		if d == 2 && slices.Equal(slices.Sorted(strings.SplitSeq(word, "")), slices.Sorted(strings.SplitSeq(c, ""))) {
+			d = 1 // swapped letters are one slip
+		}
+		if d < dist && d < len(c) {
 			best, dist = c, d
 		}
 	}

@@ -23,6 +23,9 @@ func TestAge(t *testing.T) {
 }
 
 func TestClosest(t *testing.T) {
+	if got := Closest("lsit", []string{"init", "list"}); got != "list" {
+		t.Errorf("closest to lsit = %q, want list", got)
+	}
 	names := []string{"run", "status", "stop", "job run", "job status"}
 	for word, want := range map[string]string{
 		"rnu": "run", "stauts": "status", "stopp": "stop", "job rn": "job run", "xyzzy": "", "": "", "s": "",

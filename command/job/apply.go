@@ -59,6 +59,7 @@ func (a *applier) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&a.options.Prune, "prune", false, "Remove the set's jobs, variables and network policies that the files do not have.")
 	fs.BoolVar(&a.options.DryRun, "dry-run", false, "Show the difference, and change nothing.")
 	fs.BoolVar(&a.json, "json", false, "Print the report, the steps and any problems as JSON.")
+	fs.Bool("f", false, base.Unlisted) // kubectl's: the file that follows is an ordinary argument
 	fs.BoolVar(&a.yes, "yes", false, "Prune without asking at a terminal.")
 }
 
