@@ -197,10 +197,7 @@ func (p *process) blockedFor() string {
 			list = append(list, "group "+g.Name+" "+m.Waits[0])
 		}
 	}
-	if n := len(list) - maxReasons; n > 0 {
-		list = append(list[:maxReasons], fmt.Sprintf("and %d more", n))
-	}
-	return strings.Join(list, "; ")
+	return strings.Join(seq.Abridge(list, maxReasons), "; ")
 }
 
 // maxReasons limits how many reasons a blocked evaluation's description lists.

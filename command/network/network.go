@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/mesh"
 )
 
@@ -79,12 +80,5 @@ const mostListed = 20
 
 // listed joins the first items, and counts the others.
 func listed(items []string, separator string) string {
-	var shown []string
-	for _, item := range items[:min(len(items), mostListed)] {
-		shown = append(shown, base.Clean(item))
-	}
-	if len(items) > mostListed {
-		shown = append(shown, fmt.Sprintf("and %d more", len(items)-mostListed))
-	}
-	return strings.Join(shown, separator)
+	return strings.Join(seq.Map(seq.Abridge(items, mostListed), base.Clean), separator)
 }

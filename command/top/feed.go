@@ -208,10 +208,7 @@ func readChanges(stream io.Reader, changed chan<- struct{}, heard func()) {
 		if bytes.Equal(line, []byte("{}")) {
 			continue
 		}
-		select {
-		case changed <- struct{}{}:
-		default:
-		}
+		wake.Signal(changed)
 	}
 }
 

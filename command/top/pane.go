@@ -12,6 +12,7 @@ import (
 
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/wake"
 )
 
 const (
@@ -106,10 +107,7 @@ func (p *pane) Write(data []byte) (int, error) {
 			p.dropped++
 		}
 	}
-	select {
-	case p.written <- struct{}{}:
-	default:
-	}
+	wake.Signal(p.written)
 	return len(data), nil
 }
 

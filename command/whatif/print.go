@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/why"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/insight"
 )
 
@@ -47,8 +48,8 @@ func (p *printer) nodes(what string, list []*insight.NodeRef) {
 	for _, n := range list {
 		names = append(names, base.Clean(n.Name))
 	}
-	if len(names) > maxNodes && !p.verbose {
-		names = append(names[:maxNodes], fmt.Sprintf("and %d more", len(list)-maxNodes))
+	if !p.verbose {
+		names = seq.Abridge(names, maxNodes)
 	}
 	p.o.Print("%s: %d (%s)", what, len(list), strings.Join(names, ", "))
 }

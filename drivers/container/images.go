@@ -12,6 +12,7 @@ import (
 
 	"github.com/steppe-project/steppe/drivers/container/image"
 	"github.com/steppe-project/steppe/drivers/shim/tasks"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -179,7 +180,7 @@ func (d *Driver) LoadImage(ctx context.Context, archive io.Reader) ([]*plugins.I
 		return nil, errNoLoader
 	}
 	loaded, err := l.Load(ctx, archive)
-	return publicAll(loaded), err
+	return seq.Map(loaded, public), err
 }
 
 // Images implements plugins.ImageKeeper.
@@ -189,7 +190,7 @@ func (d *Driver) Images(context.Context) ([]*plugins.Image, error) {
 		return nil, err
 	}
 	all, err := images.List()
-	return publicAll(all), err
+	return seq.Map(all, public), err
 }
 
 // PruneImages implements plugins.ImageKeeper.
@@ -199,7 +200,7 @@ func (d *Driver) PruneImages(_ context.Context, p *plugins.ImagePrune) (*plugins
 		return nil, err
 	}
 	removed, freed, err := images.Prune(p.Names, p.UnusedFor)
-	return &plugins.ImagePruned{Images: publicAll(removed), Freed: freed}, err
+	return &plugins.ImagePruned{Images: seq.Map(removed, public), Freed: freed}, err
 }
 
 func public(i *image.Image) *plugins.Image {
@@ -207,12 +208,4 @@ func public(i *image.Image) *plugins.Image {
 		Digest: i.Digest, Names: i.Names, Size: i.Size, Created: i.Created, LastUsed: i.LastUsed, Tasks: i.Users,
 		Ports: i.Config.ExposedPorts, Volumes: i.Config.Volumes, VolumesKnown: true,
 	}
-}
-
-func publicAll(list []*image.Image) []*plugins.Image {
-	out := make([]*plugins.Image, len(list))
-	for n, i := range list {
-		out[n] = public(i)
-	}
-	return out
 }

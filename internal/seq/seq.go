@@ -3,6 +3,7 @@ package seq
 
 import (
 	"cmp"
+	"fmt"
 	"iter"
 	"maps"
 	"slices"
@@ -55,3 +56,11 @@ func Map[T, U any](list []T, convert func(T) U) []U {
 
 // SortedKeys returns the keys of a map in ascending order.
 func SortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
+
+// Abridge returns at most limit texts, followed by "and N more" if there are others.
+func Abridge(texts []string, limit int) []string {
+	if len(texts) <= limit {
+		return texts
+	}
+	return append(texts[:limit:limit], fmt.Sprintf("and %d more", len(texts)-limit))
+}

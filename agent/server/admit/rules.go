@@ -87,12 +87,7 @@ func destinations(job *model.Job) (list []string) {
 	return list
 }
 
-func firstViolations(list []string) []string {
-	if len(list) <= maxViolations {
-		return list
-	}
-	return append(list[:maxViolations], fmt.Sprintf("and %d more", len(list)-maxViolations))
-}
+func firstViolations(list []string) []string { return seq.Abridge(list, maxViolations) }
 
 // hostViolations adds the violations that a namespace's own check cannot find: hosts in service tags, and hosts that other
 // namespaces have reserved. Tags count even while the ingress ignores them, because that setting can change.

@@ -1,7 +1,6 @@
 package liveness
 
 import (
-	"fmt"
 	"log/slog"
 
 	"github.com/steppe-project/steppe/fsm/state"
@@ -92,9 +91,5 @@ func status(n *model.Node) string {
 
 // names returns the names of the first maxNamed nodes, followed by a count of the rest.
 func names(nodes []*model.Node) []string {
-	out := seq.Map(nodes[:min(len(nodes), maxNamed)], func(n *model.Node) string { return n.Name })
-	if more := len(nodes) - maxNamed; more > 0 {
-		out = append(out, fmt.Sprintf("and %d more", more))
-	}
-	return out
+	return seq.Abridge(seq.Map(nodes, func(n *model.Node) string { return n.Name }), maxNamed)
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -109,11 +110,8 @@ func (h *Handlers) oldAgents(snap *state.Snapshot) error {
 		return nil
 	}
 	slices.Sort(old)
-	if len(old) > maxNamed {
-		old = append(old[:maxNamed], fmt.Sprintf("and %d more", len(old)-maxNamed))
-	}
 	return model.Errorf(model.CodeConflict, "access control stays off while older agents would answer everybody; upgrade or remove these: %s",
-		strings.Join(old, ", "))
+		strings.Join(seq.Abridge(old, maxNamed), ", "))
 }
 
 // awaitLevel gives a leader that was just elected the time to activate the feature level.
