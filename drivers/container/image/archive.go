@@ -165,7 +165,9 @@ func openArchive(ctx context.Context, dir string, in io.Reader, budget *diskBudg
 		switch h.Typeflag {
 		case tar.TypeReg:
 			file := filepath.Join(dir, strconv.Itoa(n))
-			if err := spool(file, r, h.Size, budget); err != nil {
+			if err := spool(file, r, h.Size, budget); errors.Is(err, io.ErrUnexpectedEOF) {
+				return nil, fmt.Errorf("the archive is cut off in %.100q: save or copy it again", name)
+			} else if err != nil {
 				return nil, err
 			}
 			a.files[name] = file

@@ -41,6 +41,7 @@ func TestLoad(t *testing.T) {
 		"docker":          {tarOf(t, docker...), ""},
 		"docker, padded":  {append(gzipped(tarOf(t, docker...)), make([]byte, 700)...), ""},
 		"empty":           {tarOf(t), "the archive has no images"},
+		"cut off":         {tarOf(t, file{name: "large", body: strings.Repeat("x", 2000)})[:1000], "is cut off"},
 		"garbage":         {[]byte(strings.Repeat("garbage!", 100)), "not an image archive"},
 		"without a layer": {tarOf(t, docker[2:]...), "the archive lacks 1/layer.tar"},
 		"damaged":         {tarOf(t, slices.Concat(docker[:1], []file{{name: "2/layer.tar", body: string(tarOf(t))}}, docker[2:])...), "is damaged"},
