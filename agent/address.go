@@ -57,8 +57,8 @@ func resolve(cfg *config.Config) (endpoints, error) {
 	return e, nil
 }
 
-// announced returns the address to advertise: the configured one, or else the bound one, or for a wildcard the
-// machine's outward address.
+// announced returns the address to advertise: the configured one if there is one, and otherwise the bind address. If the bind
+// address is a wildcard, it uses the machine's outward-facing address.
 func announced(configured, bound string) (string, error) {
 	if configured != "" {
 		return configured, nil

@@ -32,7 +32,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Agent is one process of the cluster.
+// Agent is the Steppe process of one machine. It acts as a server, a client or both.
 type Agent struct {
 	cfg  *config.Config
 	logs *Logs
@@ -230,8 +230,8 @@ func (a *Agent) httpURL() string {
 	return "http://" + a.ends.http.advertise
 }
 
-// handOver is how long a leader that is shutting down waits for another server to take over. An election that has
-// begun goes on without it.
+// handOver is how long a leader that is shutting down waits for another server to take over. After that it exits, and the
+// remaining servers finish any election that has begun.
 const handOver = 80 * time.Millisecond
 
 // farewell returns the agent component that transfers Raft leadership at shutdown, after the agent's own last writes.

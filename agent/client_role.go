@@ -60,14 +60,14 @@ const (
 	twinPoll     = 10 * time.Millisecond
 )
 
-// runClient runs the client role, unless its data directory is a copy of a living agent's.
+// runClient runs the client role. It refuses to if the data directory was copied from another agent that is still alive.
 func (a *Agent) runClient(ctx context.Context) error {
 	for began := time.Now(); !a.gossip.JoinAttempted() && time.Since(began) < twinPatience; {
 		if !wake.Sleep(ctx, twinPoll) {
 			return a.cl.client.Close() // close the state file, so that the next agent in this process can open it
 		}
 	}
-	if a.srv == nil { // Raft detects a duplicate server by itself
+	if a.srv == nil { // check clients only: Raft itself detects a duplicate server
 		if twin := a.gossip.DuplicateAddr(); twin != "" {
 			return errors.Join(a.copied(twin), a.dir.Write(repair.CopyFile, twin))
 		}
@@ -94,8 +94,8 @@ func (a *Agent) announceUnserved(ctx context.Context) {
 	}
 }
 
-// copied returns the error for a data directory that was copied from another agent. The error persists while that
-// agent is down, because both would run the same tasks.
+// copied returns the error for a data directory that was copied from another agent. The agent keeps refusing to start even
+// while the other one is down, because both would run the same tasks once it returns.
 func (a *Agent) copied(other string) error {
 	return model.Errorf(model.CodeConflict, "the data directory %s is a copy of the data directory of the agent at %s, and both would run the same tasks: "+
 		"for a node of its own run steppe reset here, then join again; if the other agent is gone for good, remove the file %s there instead",

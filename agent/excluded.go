@@ -16,8 +16,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// An agent that learns that it was removed from its cluster, or replaced in a recovery, writes a marker file and
-// restarts. The file determines its behavior from then on, even after a reboot.
+// When an agent learns that it was removed from its cluster, or that the cluster was recovered without it, it records that in a
+// file and restarts. The file determines its behavior from then on, even after a reboot.
 
 // Restarts returns a channel that signals when the caller should stop the agent and create a new one.
 func (a *Agent) Restarts() <-chan struct{} { return a.restarts }
@@ -26,9 +26,9 @@ func (a *Agent) restart() {
 	wake.Signal(a.restarts)
 }
 
-// applyExclusion runs before the server and client roles are created, and applies the marker files of an excluded
-// agent. If the cluster was recovered without this server, the agent continues without its server role, and its node
-// joins the recovered cluster. If the node was removed, it forgets its tasks.
+// applyExclusion checks for the files that record that the cluster has excluded this agent. It runs before the server and
+// client roles are created. If the cluster was recovered without this server, the agent continues without its server role, and
+// its node joins the recovered cluster. If the node was removed, it forgets its tasks.
 func (a *Agent) applyExclusion() (err error) {
 	if a.cfg.Server.Enabled && admin.Marked(a.cfg.DataDir, admin.SupersededFile) {
 		if a.successor, err = a.dir.Read(admin.SupersededFile); err != nil {
@@ -81,8 +81,8 @@ func (a *Agent) noteRecovery(retired []string, successor string) {
 	}
 }
 
-// restartWith writes a marker file and restarts the agent. If that fails it writes an empty file, which fits on a
-// full disk.
+// restartWith writes the file that records why the cluster has excluded this agent, and restarts the agent. If the write fails,
+// it creates an empty file instead, which works even on a full disk.
 func (a *Agent) restartWith(name, text string) {
 	if a.dir.Write(name, text) != nil {
 		if err := os.WriteFile(filepath.Join(a.dir.Path(), name), nil, 0o600); err != nil {
@@ -101,7 +101,8 @@ func (a *Agent) noteRemoval() {
 	}
 }
 
-// noteReadmission clears the removal marker after a successful certificate renewal.
+// noteReadmission deletes the file that marks this agent as removed. It is called after a certificate renewal, which shows that
+// the cluster accepts the agent again.
 func (a *Agent) noteReadmission() error {
 	if !a.removed.Load() {
 		return nil

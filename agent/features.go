@@ -9,8 +9,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// checkOutdated checks whether the cluster's feature level is too new for this binary. The leader does not add
-// such a server, so the log and the health check tell the operator why.
+// checkOutdated checks whether the cluster's feature level (the version of the data that its servers write) is too new for this
+// binary. The leader does not add such a server, so the log and the health check tell the operator why.
 func (a *Agent) checkOutdated() {
 	why := ""
 	for _, m := range a.members() {
@@ -47,7 +47,7 @@ func preemption(p *config.Preemption) model.PreemptionConfig {
 	return out
 }
 
-// initialSettings are the settings that the configuration starts a cluster with.
+// initialSettings returns the settings for a new cluster, taken from the agent's configuration.
 func initialSettings(c *config.Config) control.DefaultSettings {
 	p, s := c.Autopilot, c.Server.DefaultScheduler
 	return control.DefaultSettings{

@@ -29,7 +29,7 @@ func (f *httpAgent) Self() map[string]any {
 		"BindAddr": a.cfg.BindAddr, "LogLevel": strings.ToUpper(a.cfg.LogLevel), "DevMode": a.cfg.Dev, "Files": a.cfg.Files,
 		"Ports":   map[string]int{"HTTP": a.cfg.Ports.HTTP, "RPC": a.cfg.Ports.RPC, "Serf": a.cfg.Ports.Serf, "WAN": a.cfg.Ports.WAN},
 		"Version": map[string]string{"Version": version.Number, "Revision": version.Commit, "VersionPrerelease": ""},
-		// With the UI enabled, API clients would print links to it.
+		// Always report the UI as disabled. Otherwise Nomad API clients would print links to it.
 		"ACL": map[string]bool{"Enabled": a.guard.On()}, "UI": map[string]bool{"Enabled": false},
 		"Server": map[string]any{"Enabled": a.cfg.Server.Enabled, "BootstrapExpect": a.cfg.Server.BootstrapExpect,
 			"NonVotingServer": a.cfg.Server.NonVoting, "RedundancyZone": a.cfg.Server.RedundancyZone, "UpgradeVersion": a.cfg.Server.UpgradeVersion},
@@ -189,7 +189,7 @@ func (f *httpAgent) Servers() []string {
 	return seq.Map((*Agent)(f).liveServers(), func(m gossip.Member) string { return m.Meta.RPCAddr })
 }
 
-// trouble returns what keeps the agent from working, or "".
+// trouble returns the reason why the agent is not working, or "" if it is.
 func (a *Agent) trouble() string {
 	if why := a.excluded(); why != "" {
 		return a.name + ": " + why

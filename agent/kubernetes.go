@@ -17,7 +17,7 @@ func (a *Agent) kubernetes() http.Handler {
 	return relay.New(a.servers(), a.log.With("component", "http"))
 }
 
-// serveRelayed answers a request that a client has passed on.
+// serveRelayed answers a Kubernetes API request that a client agent has forwarded to this server.
 func (a *Agent) serveRelayed(ctx context.Context, st *rpc.Stream[msg.RelayData, msg.RelayData]) error {
 	return relay.Serve(ctx, st, a.srv.front, a.log.With("component", "http"))
 }

@@ -13,7 +13,7 @@ import (
 // binaries built with the tag steppe_faults read it.
 const featureEnv = "STEPPE_FAULTS_FEATURE_LEVEL"
 
-// newestLevel is the newest feature level of this binary, or what a test wants.
+// newestLevel returns the newest feature level that this binary supports, unless a test has overridden it.
 func newestLevel() feature.Level {
 	if n, err := strconv.Atoi(os.Getenv(featureEnv)); err == nil {
 		return feature.Level(n)

@@ -20,19 +20,18 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// localRoutes are the routes of the HTTP API that the administrator's socket has. Jobs and
-// allocations are those of this machine.
+// localRoutes are the HTTP API routes that the local administrator's Unix socket serves. They show only this machine's jobs and allocations.
 var localRoutes = []string{
 	"GET /v1/allocations", "GET /v1/allocation/{id}", "GET /v1/jobs", "GET /v1/job/{id}", "GET /v1/job/{id}/allocations",
 	"GET /v1/client/fs/", "GET /v1/client/allocation/{id}/exec",
 	"GET /v1/agent/members", "/v1/agent/servers", "/v1/agent/join",
 }
 
-// localWait limits a blocking query on the administrator's socket. It is short because such a query sees a fixed copy
-// of the allocations.
+// localWait limits a blocking query on the administrator's socket. It is short because the query runs on a one-time copy of the
+// allocations, and so would never see a change.
 const localWait = "1s"
 
-// serveLocal serves the administrator's socket. The agent works without one.
+// serveLocal serves the local administrator's Unix socket. If the socket cannot be opened, the agent continues without it.
 func (a *Agent) serveLocal(ctx context.Context) error {
 	l, err := admin.Listen(a.dir.Path())
 	if err != nil {

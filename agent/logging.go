@@ -77,7 +77,7 @@ func (b *lineBuffer) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// NewLogs writes to w in the configured form.
+// NewLogs creates the agent's logger, which writes to w in the configured format.
 func NewLogs(cfg *config.Config, w io.Writer) (*Logs, error) {
 	l := &Logs{monitors: map[*monitor]struct{}{}}
 	if err := l.SetLevel(cfg.LogLevel); err != nil {
@@ -112,7 +112,7 @@ func newHandler(w io.Writer, level slog.Leveler, asJSON, source bool) slog.Handl
 // Logger is the root logger.
 func (l *Logs) Logger() *slog.Logger { return slog.New(&fanout{logs: l, out: l.out}) }
 
-// Monitor sends lines of at least the level until ctx ends.
+// Monitor streams the log lines at or above the given level until ctx ends.
 func (l *Logs) Monitor(ctx context.Context, level string, asJSON bool) (<-chan []byte, error) {
 	lv, err := parseLevel(level)
 	if err != nil {

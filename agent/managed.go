@@ -24,9 +24,9 @@ func (a *Agent) checkCertified() error {
 	return nil
 }
 
-// checkFounding stops a server set up by init or join from bootstrapping a second cluster, whose management token
-// the first caller could claim. Bootstrapping is allowed only while the file with the operator's token exists,
-// which init writes and the bootstrap removes.
+// checkFounding keeps a server that was set up by `steppe init` or `steppe join` from accidentally bootstrapping a new cluster,
+// in which the first caller could claim the management token. Bootstrapping is allowed only while the file with the operator's
+// token exists. `steppe init` writes that file, and the bootstrap removes it.
 func (a *Agent) checkFounding() error {
 	if a.srv.host.Bootstrapped() || a.cfg.Dev || !a.cfg.Managed() {
 		return nil

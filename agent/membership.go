@@ -59,9 +59,9 @@ func (a *Agent) newGossip() error {
 func (a *Agent) openGossip() (err error) {
 	var remembered []string
 	join := a.joinAddrs()
-	if len(join) > 0 { // without join addresses, the agent waits for the others to find it
+	if len(join) > 0 { // peers from the last run supplement the configured join addresses
 		remembered = a.rememberedPeers()
-	} else if a.cert.Own.Load() != nil { // otherwise the first server would wait for the others to retry
+	} else if a.cert.Own.Load() != nil { // the first server has no join addresses, so it joins its earlier peers
 		join = a.rememberedPeers()
 	}
 	if a.successor != "" {
@@ -110,8 +110,8 @@ func (a *Agent) belong() {
 	}
 }
 
-// announce gossips this agent's metadata if it has changed: its cluster, the feature level, or the service
-// instances that it does not serve.
+// announce gossips this agent's metadata if it has changed: its cluster ID, its feature level, or the set of its service
+// instances that are listed as ready but do not work.
 func (a *Agent) announce() {
 	a.announcing.Lock()
 	defer a.announcing.Unlock()
@@ -127,7 +127,7 @@ func (a *Agent) announce() {
 	}
 	if err := a.gossip.SetMeta(m); err != nil {
 		a.log.Warn("cannot announce the agent's new state over gossip", "error", err)
-		a.announced = gossip.Meta{Cluster: m.Cluster} // some members may have heard it, so announce again next time
+		a.announced = gossip.Meta{Cluster: m.Cluster} // the update may have spread partly, so force a new one next time
 		return
 	}
 	a.announced = m

@@ -27,7 +27,7 @@ func newRegistry() (*prometheus.Registry, error) {
 	}
 	conf := armon.DefaultConfig("nomad")
 	conf.EnableHostname, conf.EnableRuntimeMetrics = false, false
-	// memberlist misreads the first bytes of a message as its length, so this metric is always 2.2 billion.
+	// Drop this metric, which is always 2.2 billion because memberlist misreads the first bytes of a message as its length.
 	conf.BlockedPrefixes = []string{"nomad.memberlist.size.local"}
 	if _, err := armon.NewGlobal(conf, sink); err != nil {
 		return nil, err

@@ -15,8 +15,7 @@ import (
 )
 
 const (
-	// addressSettle is the wait for a change of several steps, such as a new DHCP lease with its routes, to
-	// finish.
+	// addressSettle is how long to wait after an address change, so that related changes, such as the routes of a new DHCP lease, can finish.
 	addressSettle = 200 * time.Millisecond
 	// addressPoll is the polling interval, for when netlink notifications are unavailable or lost.
 	addressPoll = 5 * time.Second
@@ -56,8 +55,8 @@ func (a *Agent) AwaitMove(ctx context.Context, reread func() (*config.Config, er
 	}
 }
 
-// vacate prepares to stop after an address was lost. It replaces the dead connections from that address, because
-// the servers must be told that the node is away.
+// vacate prepares the agent to stop after the machine has lost its address. Connections from that address are dead, so it opens
+// new ones, which are needed to tell the servers that the agent is restarting.
 func (a *Agent) vacate() {
 	a.pool.Redial()
 	if err := a.gossip.Vacate(); err != nil {
@@ -65,8 +64,8 @@ func (a *Agent) vacate() {
 	}
 }
 
-// successor finds a lost address and a new one of the same family to replace it. A link that is only temporarily
-// down has no replacement.
+// successor finds an address that the machine has lost, and a new one of the same IP family that replaces it. If an interface
+// is only temporarily down, there is no new address, so nothing is found.
 func successor(lost, before, outward []netip.Addr) (from, to netip.Addr, ok bool) {
 	for _, from := range lost {
 		for _, to := range outward {
@@ -83,7 +82,7 @@ func successor(lost, before, outward []netip.Addr) (from, to netip.Addr, ok bool
 func moveObstacle(reread func() (*config.Config, error), lost []netip.Addr) string {
 	cfg, err := reread()
 	if err != nil {
-		return "its configuration files have faults: a restart of the agent names them" // the error may quote a key
+		return "its configuration files have faults: a restart of the agent names them" // omit the error itself, which may quote a secret key
 	}
 	ends, err := resolve(cfg)
 	if err != nil {
@@ -108,8 +107,8 @@ func (e endpoints) addresses() []netip.Addr {
 	return out
 }
 
-// usedAddresses adds the node's IPv4 addresses to the agent's. Its IPv6 addresses may be temporary
-// ones, which change every day.
+// usedAddresses returns the agent's addresses plus the node's IPv4 addresses. The node's IPv6 addresses are left out, because
+// they may be temporary ones that change every day.
 func (a *Agent) usedAddresses() []netip.Addr {
 	out := a.ends.addresses()
 	if a.cl == nil {

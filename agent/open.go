@@ -39,10 +39,10 @@ func (a *Agent) closed() bool {
 		(time.Since(a.started) < openPatience || len(servers) == 0 || a.srv != nil && a.srv.host.Leadership().Addr == "")
 }
 
-// openPatience is how long an agent that expects access control waits for it before it warns.
+// openPatience is how long an agent that expects access control waits for it to be turned on, before warning that the agent is unprotected.
 const openPatience = 15 * time.Second
 
-// sayOpen logs openWarning once, if there is one.
+// sayOpen logs a warning, once, if other machines can use this agent without access control.
 func (a *Agent) sayOpen(ctx context.Context) error {
 	text := a.openWarning()
 	if text == "" && wake.Sleep(ctx, openPatience) {

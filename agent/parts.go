@@ -13,7 +13,7 @@ import (
 type part struct {
 	name string
 	run  func(ctx context.Context) error
-	// early parts are cancelled as soon as shutdown begins, so that their waits overlap.
+	// If early is set, the part is cancelled as soon as shutdown begins instead of in turn, so that it stops in parallel with the others.
 	early  bool
 	cancel context.CancelFunc
 	done   chan struct{}

@@ -23,7 +23,7 @@ const (
 
 func (a *Agent) peersPath() string { return filepath.Join(a.dir.Path(), repair.PeersFile) }
 
-// rememberedPeers are the gossip addresses of the last run.
+// rememberedPeers returns the gossip addresses of the peers that the agent saved during its last run.
 func (a *Agent) rememberedPeers() []string {
 	b, err := os.ReadFile(a.peersPath())
 	if err != nil && !errors.Is(err, os.ErrNotExist) {

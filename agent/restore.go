@@ -68,9 +68,9 @@ func (a *Agent) mergeState(ctx context.Context, s *state.Store, live *state.Snap
 	return nil
 }
 
-// adoptState prepares a snapshot's state for restoring. If it comes from another cluster, scheduling is paused,
-// because that cluster may still run the same jobs. All of this is in the state that Raft installs, so no server ever
-// acts on the snapshot as it was saved.
+// adoptState prepares a snapshot's state for restoring. If the snapshot comes from another cluster, it pauses scheduling,
+// because that cluster may still run the same jobs. The changes are made before Raft installs the state, so no server ever acts
+// on the unmodified snapshot.
 func (a *Agent) adoptState(ctx context.Context, r io.Reader) (io.WriterTo, error) {
 	s, err := a.loadState(ctx, r)
 	if err != nil {

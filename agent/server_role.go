@@ -41,7 +41,7 @@ type serverRole struct {
 	front    http.Handler // the Kubernetes API
 }
 
-// router tells the transport who leads.
+// router tells the RPC transport which server is the leader.
 type router struct{ a *Agent }
 
 // Leader implements rpc.Router.
@@ -266,7 +266,7 @@ func (a *Agent) sayWaits(peers []consensus.Peer) {
 	seen := 0
 	for _, p := range peers {
 		if p.Bootstrapped {
-			return // that server's cluster will add this one
+			return // that server already has a cluster, which will add this server
 		}
 		if p.Expect > 0 && !p.NonVoter {
 			seen++

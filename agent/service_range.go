@@ -45,7 +45,7 @@ func RouteInto(p netip.Prefix) (to netip.Prefix, found bool, err error) {
 	return to, found, err
 }
 
-// applies reports whether the kernel consults the table of a route for the addresses that it shares with p.
+// applies reports whether the kernel consults a route's routing table for the addresses where the route overlaps p.
 func applies(r *netlink.Route, p netip.Prefix) bool {
 	if r.Table == unix.RT_TABLE_MAIN {
 		return true

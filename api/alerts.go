@@ -14,8 +14,8 @@ type Alerts struct{ c *Client }
 // Alerts returns the API for alerts.
 func (c *Client) Alerts() Alerts { return Alerts{c} }
 
-// SilenceRequest asks to silence the alerts that match all of its fields that are set. Without any, it silences the
-// request's namespace.
+// SilenceRequest asks to silence the alerts that match all of its non-empty fields. If it sets no field to match by, it
+// silences all alerts of the request's namespace.
 type SilenceRequest struct {
 	// AlertID may be a prefix.
 	AlertID, JobID, NodeID, Kind string
@@ -45,7 +45,7 @@ func (a Alerts) RemoveReceiver(ctx context.Context, name string) error {
 	return err
 }
 
-// Test sends a test to a receiver, or to all if name is empty, and returns each outcome.
+// Test sends a test notification to a receiver, or to all receivers if name is empty, and returns each outcome.
 func (a Alerts) Test(ctx context.Context, name string) ([]alert.TestResult, error) {
 	out, err := put[[]alert.TestResult](ctx, a.c, "/v1/alerts/test", params("receiver", name), nil)
 	return *out, err

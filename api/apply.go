@@ -16,13 +16,13 @@ type Upload struct {
 	Set string `json:",omitempty"`
 	// Vars are the variables of job files, and the whole environment of Compose files.
 	Vars map[string]string `json:",omitempty"`
-	// Prune and Force are the options of steppe apply. Prune needs Set.
+	// Prune and Force are the -prune and -force options of steppe apply. Prune requires the Set field.
 	Prune, Force bool
 	// Digest is the digest of an earlier plan. If it is set, apply fails with a conflict when the plan has changed.
 	Digest string `json:",omitempty"`
 }
 
-// UploadedFile has its content either as text or as the bytes that were saved.
+// UploadedFile is one file of an upload. Its content is given either as text or as raw bytes.
 type UploadedFile struct {
 	// Name is a relative path with slashes.
 	Name       string
@@ -81,20 +81,20 @@ type ApplyStep struct {
 	Kind, Namespace, Name string
 	// Note is a remark on the step.
 	Note string
-	// Keys lists what changes of a variable, a network policy or a namespace, one a line, each after +, - or +/-.
+	// Keys lists the changes to a variable, network policy or namespace, one per line, each prefixed with +, - or +/-.
 	Keys string
-	// Plan is set in a plan, for a job that is registered in a namespace that exists.
+	// Plan is the scheduler's dry run for a job that the step registers. It is set only when planning, and only if the job's namespace exists.
 	Plan *JobPlan
 	Done bool
 }
 
-// Uploads is the API that converts, plans and applies files. Faults in the files are Problems of the result, not errors.
+// Uploads is the API that converts, plans and applies files. Mistakes in the files are reported in the result's Problems, not as Go errors.
 type Uploads struct{ c *Client }
 
 // Uploads returns the API for files.
 func (c *Client) Uploads() Uploads { return Uploads{c} }
 
-// Convert returns the job files and the report, without steps.
+// Convert returns the converted job files and the conversion report, without planning any changes to the cluster.
 func (u Uploads) Convert(ctx context.Context, in *Upload, q *Query) (*ApplyResult, error) {
 	return put[ApplyResult](ctx, u.c, "/v1/apply/convert", q, in)
 }
@@ -104,7 +104,7 @@ func (u Uploads) Plan(ctx context.Context, in *Upload, q *Query) (*ApplyResult, 
 	return put[ApplyResult](ctx, u.c, "/v1/apply/plan", q, in)
 }
 
-// Apply takes the steps, unless there are problems. It does not wait for the jobs to run.
+// Apply makes the changes that the files call for, unless the files have problems. It does not wait for the jobs to run.
 func (u Uploads) Apply(ctx context.Context, in *Upload, q *Query) (*ApplyResult, error) {
 	return put[ApplyResult](ctx, u.c, "/v1/apply", q, in)
 }

@@ -41,8 +41,8 @@ func (c Cluster) SetAutopilotConfig(ctx context.Context, conf *AutopilotConfigur
 // AutopilotHealth is the health of the servers as the leader sees it.
 type AutopilotHealth struct {
 	Healthy bool
-	// FailureTolerance is how many voters may fail without loss of quorum. OptimisticFailureTolerance is how many
-	// servers may fail if standbys have time to take their places.
+	// FailureTolerance is how many voters may fail without loss of quorum. OptimisticFailureTolerance is how many servers may
+	// fail if there is time to promote non-voters in their place.
 	FailureTolerance           int
 	OptimisticFailureTolerance int
 	Leader                     string // a server id, like the elements of Voters and ReadReplicas
@@ -109,7 +109,7 @@ type Features struct {
 	}
 	Servers []struct {
 		ID, Name, Status string
-		Understands      int // 0: not known
+		Understands      int // the highest feature level that the server supports; 0 if unknown
 		Member, Holds    bool
 	}
 }

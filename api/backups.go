@@ -48,12 +48,12 @@ func (b Backups) Runs(ctx context.Context) ([]*backup.Run, error) {
 	return withoutMeta(get[[]*backup.Run](ctx, b.c, "/v1/backup/runs", nil))
 }
 
-// Volumes lists the backups of the volumes with a name or the beginning of an ID, or of all if volume is empty.
+// Volumes lists the backups of the volumes whose name or ID prefix is volume, or of all volumes if it is empty.
 func (b Backups) Volumes(ctx context.Context, volume string, q *Query) ([]*backup.Volume, error) {
 	return withoutMeta(get[[]*backup.Volume](ctx, b.c, "/v1/backup/volumes", with(q, "volume", volume)))
 }
 
-// Include includes a volume or a path in backups, or leaves it out. It returns the volumes concerned.
+// Include sets whether backups include a volume or a host path. It returns the affected volumes.
 func (b Backups) Include(ctx context.Context, in *backup.Inclusion, q *Query) ([]*model.HostVolume, error) {
 	out, err := put[[]*model.HostVolume](ctx, b.c, "/v1/backup/include", q, in)
 	return *out, err

@@ -5,11 +5,11 @@ import "context"
 // AllocCheck is a health check with its newest result.
 type AllocCheck struct {
 	ID, Check, Group, Task, Service string
-	Mode                            string // healthiness, or readiness where updates ignore it
+	Mode                            string // "healthiness", or "readiness" for a check that deployments ignore
 	Status                          string // success, failure or pending
 	Health                          string // passing, warning, critical or pending
 	Output                          string
-	StatusCode                      int   // of an http check
+	StatusCode                      int   // the response status, for an HTTP check
 	Timestamp                       int64 // unix seconds
 }
 

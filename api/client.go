@@ -47,8 +47,7 @@ type Config struct {
 	Namespace string
 	Token     string
 	TLS       TLSConfig
-	// Dial opens connections, nil = directly. It serves agents that are reached
-	// through a tunnel or in another network namespace.
+	// Dial, if set, opens the connections. Use it for agents that are reached through a tunnel or are in another network namespace.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Stale lets any server answer reads, even without a leader, so results may be out of date. It does not affect
 	// writes.
@@ -95,7 +94,7 @@ type Client struct {
 
 // New checks the configuration; nothing is contacted yet.
 func New(cfg Config) (*Client, error) {
-	// A token that was read from a file may have a byte order mark and the end of its line.
+	// Trim the byte order mark and trailing newline that a token read from a file may have.
 	cfg.Token = strings.TrimSpace(strings.TrimPrefix(cfg.Token, "\ufeff"))
 	if strings.ContainsFunc(cfg.Token, unicode.IsControl) {
 		return nil, model.Errorf(model.CodeInvalid, "the token has a line break or another control character inside: give its secret alone")
@@ -181,7 +180,7 @@ func (t TLSConfig) Load() (*tls.Config, error) {
 
 // Query are the options of a read. The zero value is fine.
 type Query struct {
-	Namespace string // "" = the client's
+	Namespace string // "" means the client's namespace
 	Stale     bool
 	// Index and Wait make a blocking query: it returns when the answer's index
 	// is above Index, or after Wait (at most 5 minutes).
@@ -202,7 +201,7 @@ type Meta struct {
 	KnownLeader bool
 	LastContact time.Duration
 	NextToken   string
-	// Warning says what a successful write of a variable could not bring about.
+	// Warning is set if a variable was written, but a follow-up failed, such as updating the jobs that mount it.
 	Warning string
 }
 
@@ -272,8 +271,8 @@ func (c *Client) send(ctx context.Context, method, path string, q *Query, body i
 	return resp, nil
 }
 
-// RoundTrip implements http.RoundTripper for a proxy. It sends a request to the agent, whatever host that names, and
-// adds the client's token and options.
+// RoundTrip implements http.RoundTripper for a proxy. It sends a request to the agent, ignoring the host in the request's URL,
+// and adds the client's token and options.
 func (c *Client) RoundTrip(r *http.Request) (resp *http.Response, err error) {
 	out := r.Clone(r.Context())
 	if out.URL, err = url.Parse(c.target(r.URL.RequestURI(), nil)); err != nil {
@@ -330,11 +329,11 @@ func answerError(resp *http.Response) error {
 	return model.Errorf(cmp.Or(model.Code(resp.Header.Get(CodeHeader)), CodeOfStatus(resp.StatusCode)), "%s", msg)
 }
 
-// CodeHeader carries the model.Code of an error. The status cannot, because existing clients
-// expect 500 for errors of many kinds.
+// CodeHeader carries the model.Code of an error. The HTTP status cannot carry it, because existing clients expect 500 for
+// errors of many kinds.
 const CodeHeader = "X-Steppe-Error-Code"
 
-// CodeOfStatus returns the code of an error without CodeHeader, as proxies and older agents send it.
+// CodeOfStatus derives an error code from an HTTP status. It is for responses that lack CodeHeader, such as those of proxies and older agents.
 func CodeOfStatus(status int) model.Code {
 	switch status {
 	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusMethodNotAllowed, http.StatusNotImplemented:

@@ -34,7 +34,7 @@ func (a Allocations) Stop(ctx context.Context, id string, noShutdownDelay bool) 
 	return out.EvalID, err
 }
 
-// Restart restarts a task ("" = those that run) or all tasks in place.
+// Restart restarts one task, or all tasks, in place. An empty task name means the tasks that are currently running.
 func (a Allocations) Restart(ctx context.Context, id, task string, all bool) error {
 	return a.c.write(ctx, "/v1/client/allocation/"+esc(id)+"/restart", nil, map[string]any{"TaskName": task, "AllTasks": all})
 }
@@ -368,22 +368,21 @@ type Brake struct {
 	MinNodes   int
 	Rate       int   // nodes marked down per minute; negative means none
 	ReleasedAt int64 // unix ns
-	// ReleasedUntil is the time, in unix ns, until which that release keeps the brake off.
+	// ReleasedUntil is the time, in unix ns, until which the brake cannot engage again after the release at ReleasedAt.
 	ReleasedUntil int64
 }
 
-// Brake reads the state of the mass-loss brake.
+// Brake reads the state of the mass-loss brake, which delays rescheduling when many nodes vanish at once.
 func (c Cluster) Brake(ctx context.Context) (*Brake, error) {
 	return withoutMeta(getObject[Brake](ctx, c.c, "/v1/operator/brake", nil))
 }
 
-// ReleaseBrake marks the nodes that the brake is holding as down at once. It fails if there are none.
+// ReleaseBrake immediately marks as down the vanished nodes whose rescheduling the mass-loss brake is delaying. It fails if there are none.
 func (c Cluster) ReleaseBrake(ctx context.Context) error {
 	return c.c.write(ctx, "/v1/operator/brake/release", nil, nil)
 }
 
-// StateHash is the digest of one server's state at an index. Servers that have
-// applied the same log have the same.
+// StateHash is the digest of one server's state at an index. Servers that have applied the same log have the same digest.
 type StateHash struct {
 	ServerID string
 	Index    uint64
@@ -424,7 +423,7 @@ func (c Cluster) GC(ctx context.Context) error {
 	return c.c.write(ctx, "/v1/system/gc", nil, nil)
 }
 
-// Search finds ids by prefix in a context ("all" = every one).
+// Search finds ids by prefix. The search context names the kind of object to search, or is "all" for every kind.
 func (c Cluster) Search(ctx context.Context, prefix, context string) (map[string][]string, error) {
 	var out struct{ Matches map[string][]string }
 	_, err := c.c.Put(ctx, "/v1/search", nil, map[string]string{"Prefix": prefix, "Context": context}, &out)

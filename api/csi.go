@@ -18,7 +18,7 @@ type CSI struct{ c *Client }
 // CSI returns the API for CSI and NFS volumes.
 func (c *Client) CSI() CSI { return CSI{c} }
 
-// CSIVolumesResult has volumes as they were written.
+// CSIVolumesResult is the response to a write of CSI volumes. It holds them as they were stored.
 type CSIVolumesResult struct {
 	Volumes  []*model.CSIVolumeStatus
 	Warnings string
@@ -44,7 +44,7 @@ func withSecrets(q *Query, secrets map[string]string) *Query {
 	return out
 }
 
-// Volumes lists volumes, without their allocations. The parameters plugin_id and node_id select some.
+// Volumes lists volumes, without their allocations. The query parameters plugin_id and node_id filter the list.
 func (v CSI) Volumes(ctx context.Context, q *Query) ([]*model.CSIVolumeStatus, Meta, error) {
 	return get[[]*model.CSIVolumeStatus](ctx, v.c, "/v1/volumes", with(q, "type", model.VolumeTypeCSI))
 }
@@ -54,12 +54,13 @@ func (v CSI) Volume(ctx context.Context, id string, q *Query) (*model.CSIVolumeS
 	return getObject[model.CSIVolumeStatus](ctx, v.c, csiPath(id), q)
 }
 
-// Create has the plugin make a volume. A volume that exists is updated, and expanded if its least capacity has grown.
+// Create has the plugin create a volume. If the volume exists, it is updated instead, and expanded if its requested minimum
+// capacity has grown.
 func (v CSI) Create(ctx context.Context, volume *model.CSIVolume) (written *model.CSIVolumeStatus, warnings string, err error) {
 	return v.put(ctx, csiPath(volume.ID)+"/create", volume)
 }
 
-// Register records a volume that its storage system has already. Like Create, it updates one that is known.
+// Register adds a volume that already exists in its storage system. If the volume is already registered, it is updated.
 func (v CSI) Register(ctx context.Context, volume *model.CSIVolume) (written *model.CSIVolumeStatus, warnings string, err error) {
 	return v.put(ctx, csiPath(volume.ID), volume)
 }

@@ -23,7 +23,7 @@ const (
 
 // Exec describes a command to run in a task, and its streams.
 type Exec struct {
-	Task    string // "" = the only one
+	Task    string // may be "" if the allocation has only one task
 	Command []string
 	// Action names an action of the task, which runs instead of Command.
 	Action string
@@ -107,7 +107,8 @@ func (a Allocations) execSocket(ctx context.Context, id string, e *Exec) (*webso
 	if err != nil {
 		return nil, err
 	}
-	_ = conn.WriteJSON(map[string]any{"command": e.Command, "user": e.User, "work_dir": e.WorkDir, "env": e.Env}) // the reader reports a failure
+	// if this write fails, the next read reports the error
+	_ = conn.WriteJSON(map[string]any{"command": e.Command, "user": e.User, "work_dir": e.WorkDir, "env": e.Env})
 	return conn, nil
 }
 

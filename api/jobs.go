@@ -126,7 +126,7 @@ type JobCheck struct {
 	DryRun bool
 }
 
-// CheckedJob is a job of a JobCheck, with the options of Register that change it.
+// CheckedJob is a job of a JobCheck, with those registration options that affect the stored job.
 type CheckedJob struct {
 	Job                                           *model.Job
 	PreserveCounts, PreserveResources, KeepScaled bool
@@ -246,7 +246,7 @@ type Dispatch struct {
 	Payload          []byte
 	Meta             map[string]string
 	IDPrefixTemplate string `json:"IdPrefixTemplate"`
-	Priority         int    // 0 = the job's
+	Priority         int    // 0 means the job's own priority
 	Token            string `json:"-"` // idempotency token: dispatches with the same token create one child job
 }
 

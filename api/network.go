@@ -19,8 +19,8 @@ func (n Network) Status(ctx context.Context) (*mesh.Status, error) {
 	return withoutMeta(getObject[mesh.Status](ctx, n.c, "/v1/network", nil))
 }
 
-// Set replaces the settings, and returns the stored ones. It fails with a conflict unless their ModifyIndex still
-// equals that of c. It tests no link.
+// Set replaces the settings, and returns the stored ones. It fails with a conflict unless their ModifyIndex still equals that
+// of c. It does not test the connectivity between nodes.
 func (n Network) Set(ctx context.Context, c mesh.Config) (*mesh.Config, error) {
 	return put[mesh.Config](ctx, n.c, "/v1/network", params("cas", strconv.FormatUint(c.ModifyIndex, 10)), c)
 }

@@ -11,7 +11,7 @@ func (n Network) Policies(ctx context.Context, q *Query) ([]*policy.Policy, erro
 	return withoutMeta(get[[]*policy.Policy](ctx, n.c, "/v1/network/policies", q))
 }
 
-// Policy reads a network policy. An empty namespace is the client's, here and in the other calls.
+// Policy reads a network policy. Here and in the other policy calls, an empty namespace means the client's namespace.
 func (n Network) Policy(ctx context.Context, namespace, name string) (*policy.Policy, error) {
 	return withoutMeta(getObject[policy.Policy](ctx, n.c, "/v1/network/policy/"+esc(name), &Query{Namespace: namespace}))
 }
@@ -39,7 +39,8 @@ func (n Network) PolicyStatus(ctx context.Context, namespace, name string) (*pol
 	return withoutMeta(getObject[policy.Status](ctx, n.c, "/v1/network/policy-status/"+esc(name), &Query{Namespace: namespace}))
 }
 
-// Explain says whether policies allow a connection. The ends are those of steppe explain, such as "web" and "db:5432".
+// Explain says whether network policies allow a connection. Source and destination are written as for steppe explain, such as
+// "web" and "db:5432".
 func (n Network) Explain(ctx context.Context, from, to string) (*policy.Explanation, error) {
 	return withoutMeta(getObject[policy.Explanation](ctx, n.c, "/v1/network/explain", params("from", from, "to", to)))
 }

@@ -26,7 +26,8 @@ type Object struct {
 	Job string `json:",omitempty"`
 	// Memo holds facts about the object that the converter saved for later conversions.
 	Memo map[string]string `json:",omitempty"`
-	// WaitsFor, in a Commit, says what a workload lacks. Its job is written by whoever brings that.
+	// WaitsFor, in a Commit, names what a workload refers to that does not exist yet. The workload's job is written later, by
+	// the request that supplies the missing object.
 	WaitsFor string `json:",omitempty"`
 }
 
@@ -35,7 +36,7 @@ type StoredObject struct {
 	Object
 	// Waiting says why a workload's job has not been written from its manifest yet.
 	Waiting string `json:",omitempty"`
-	// Managed is set if a client of the Kubernetes API has written it.
+	// Managed is set if the object was written through the Kubernetes API.
 	Managed     bool
 	ModifyIndex uint64
 }
@@ -43,7 +44,8 @@ type StoredObject struct {
 // ObjectList has the objects of a namespace that the caller may read, oldest first. The PersistentVolumes of the whole
 // cluster are among them, with an empty Namespace.
 type ObjectList struct {
-	// Basis is missing if the caller may not read the namespace's jobs.
+	// Basis is a fingerprint of the namespace's objects, by which a later write detects that they have changed. It is nil if
+	// the caller may not read the namespace's jobs.
 	Basis   *kube.Basis `json:",omitempty"`
 	Objects []StoredObject
 	// Commits is set if the cluster is new enough for Objects.Commit.
@@ -55,20 +57,20 @@ type ObjectList struct {
 type ObjectsWrite struct {
 	// Bases holds the Basis of each ObjectList that was used to convert the jobs.
 	Bases []kube.Basis
-	// Put replaces the objects of these names. New ones count as created in this order.
+	// Put lists the objects to create or replace. New objects count as created in this order.
 	Put    []Object
 	Delete []ObjectRef
 
 	Jobs  []ObjectJob
 	Purge []model.NamespacedID
-	// Variables are those of ConfigMaps and Secrets, or in a Commit any.
+	// Variables lists the variables to write. Write accepts only those of ConfigMaps and Secrets, while Commit accepts any.
 	Variables      []ObjectVariable
 	Policies       []policy.Policy
 	DeletePolicies []model.NamespacedID
 
 	// The other fields are for Commit.
 
-	// Namespaces are created or replaced. One with a ModifyIndex must still have it.
+	// Namespaces are created or replaced. If one has a ModifyIndex, it must match that of the stored namespace.
 	Namespaces []*tenancy.Namespace `json:",omitempty"`
 	// Custom objects are merged as by a server-side apply. A definition must precede the objects of its kind.
 	Custom []kube.Custom `json:",omitempty"`
@@ -93,19 +95,20 @@ type ObjectJob struct {
 type ObjectVariable struct {
 	Namespace, Path string
 	Items           map[string]string
-	// CAS, if set, is the modify index that it must have, or 0 if it must not exist.
+	// CAS, if set, is the modify index that the stored variable must have, or 0 if the variable must not exist.
 	CAS *uint64 `json:",omitempty"`
 }
 
 // ObjectsWritten is the answer to an ObjectsWrite.
 type ObjectsWritten struct {
-	// Stale is set if nothing was written, because a basis or something with a given index has changed.
+	// Stale is set if nothing was written because the request was based on outdated data: one of its fingerprints (Bases) or
+	// modify indexes no longer matches.
 	Stale bool
 	// Bases holds the request's bases, updated to the state after the write.
 	Bases []kube.Basis
 	// Jobs has the answers to the request's Jobs.
 	Jobs []*Registered
-	// Custom has create, update, delete or unchanged for each of its Custom objects.
+	// Custom holds the outcome for each of the request's Custom objects: create, update, delete or unchanged.
 	Custom []string `json:",omitempty"`
 	// Warnings are about the parts of the request other than its jobs.
 	Warnings []string
@@ -121,7 +124,8 @@ func (o Objects) Write(ctx context.Context, w *ObjectsWrite) (*ObjectsWritten, e
 	return put[ObjectsWritten](ctx, o.c, "/v1/objects", nil, w)
 }
 
-// Commit is Write for a whole plan of steppe apply. An agent that would ignore a part of it answers model.CodeNotFound.
+// Commit is like Write, but takes all changes of one steppe apply. An agent that is too old to support all of them answers
+// model.CodeNotFound instead of ignoring some.
 func (o Objects) Commit(ctx context.Context, w *ObjectsWrite) (*ObjectsWritten, error) {
 	return put[ObjectsWritten](ctx, o.c, "/v1/apply/commit", nil, w)
 }

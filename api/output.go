@@ -19,13 +19,13 @@ type Output struct {
 	Lines  int64  // read the last Lines lines of both streams together
 	Bytes  int64  // read the last Bytes bytes of each stream
 	Cursor string // resume after the frame that had this cursor
-	Follow bool   // until the task has ended for good
+	Follow bool   // keep streaming until the task has ended and will not restart
 }
 
 // OutputFrame is a piece of a task's output. One without chunks is a heartbeat.
 type OutputFrame struct {
 	Chunks []OutputChunk
-	Cursor string // the place after this frame
+	Cursor string // the position after this frame, from which to resume
 	End    bool   // this is the last frame
 }
 

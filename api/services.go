@@ -43,7 +43,7 @@ func (s Services) Status(ctx context.Context, name, job string, q *Query) (*insi
 	return getObject[insight.Catalog](ctx, s.c, "/v1/services/status", with(q, "name", name, "job", job))
 }
 
-// Delete takes an instance out of the catalogue. Its tasks go on.
+// Delete removes an instance from the service catalogue. Its tasks keep running.
 func (s Services) Delete(ctx context.Context, name, id string, q *Query) (Meta, error) {
 	return s.c.Delete(ctx, "/v1/service/"+esc(name)+"/"+esc(id), q, nil)
 }

@@ -17,10 +17,10 @@ import (
 // Standings is the API for compact status lists of jobs, allocations and nodes, which are cheap enough to fetch after every change.
 type Standings struct{ c *Client }
 
-// Standings returns the API for short lists with status words.
+// Standings returns the API for compact lists of jobs, allocations and nodes, each with a one-word status.
 func (c *Client) Standings() Standings { return Standings{c} }
 
-// JobFilter selects one job, or the launches of a parent. Its zero value selects all jobs but launches.
+// JobFilter selects one job, or the child jobs of a periodic or parameterized job. Its zero value selects all jobs except child jobs.
 type JobFilter struct{ JobID, ParentID string }
 
 // AllocFilter selects the allocations that match all of its fields that are set.
@@ -43,8 +43,8 @@ func (s Standings) Allocations(ctx context.Context, f AllocFilter, q *Query) ([]
 		return nil, Meta{}, err
 	}
 	defer resp.Body.Close()
-	// With encoding/json, decoding 10,000 rows is two thirds of top's work for its first screen. This decoder, which is
-	// to become encoding/json/v2, needs half the time and begins while the answer arrives.
+	// With encoding/json, decoding 10,000 rows takes two thirds of the time that steppe top needs for its first screen. This
+	// decoder, the future encoding/json/v2, takes half as long and starts while the response is still arriving.
 	var rows []*standing.AllocRow
 	if err := jsonv2.UnmarshalRead(resp.Body, &rows); err != nil {
 		return nil, Meta{}, answerFault(ctx, path, err)
@@ -68,21 +68,23 @@ func (a ACL) Permissions(ctx context.Context, variable string, q *Query) (*acl.P
 	return withoutMeta(getObject[acl.Permissions](ctx, a.c, "/v1/acl/permissions", with(q, "variable", variable)))
 }
 
-// RemedyRequest names a job and the steps of one of the remedies in its explanation.
+// RemedyRequest names a job and the steps of a remedy: a change, suggested in the job's placement explanation, that would let
+// its waiting instances be placed.
 type RemedyRequest struct {
 	JobID string
 	Steps []*insight.Step
 }
 
-// Remedied is a job with the steps of a remedy applied.
+// Remedied is a job after applying a remedy, which is a suggested change that lets its waiting instances be placed.
 type Remedied struct {
 	// Job is nil if no step changes it.
 	Job *model.Job
-	// Rest are the steps that change nodes or other jobs.
+	// Rest lists the steps that were not applied, because they change nodes or other jobs.
 	Rest []*insight.Step
 }
 
-// Remedy returns a job with the steps of a remedy applied. It writes nothing: plan and register the result.
+// Remedy returns a job as it would be after a suggested change that lets its waiting instances be placed. It writes nothing:
+// the caller must plan and register the result.
 func (j Jobs) Remedy(ctx context.Context, r *RemedyRequest, q *Query) (*Remedied, error) {
 	return put[Remedied](ctx, j.c, "/v1/explain/remedy", q, r)
 }

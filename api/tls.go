@@ -38,7 +38,7 @@ func explainTLS(err error) error {
 	return err
 }
 
-// plainToTLS is net/http's answer to a caller that does not encrypt.
+// plainToTLS is the response of net/http to a plain HTTP request on a TLS port.
 const plainToTLS = "Client sent an HTTP request to an HTTPS server."
 
 // explainAnswer replaces net/http's own error for plain HTTP on a TLS port with advice.

@@ -33,7 +33,7 @@ func (t Trash) List(ctx context.Context, q *Query) ([]trash.Entry, Meta, error) 
 	return get[[]trash.Entry](ctx, t.c, "/v1/trash", q)
 }
 
-// Undo brings an item back, as a write with the caller's rights. It fails with CodeConflict if the name is taken.
+// Undo restores a deleted item, which needs the same permissions as writing it. It fails with CodeConflict if the name is in use.
 func (t Trash) Undo(ctx context.Context, ref trash.Ref) (*trash.Restored, error) {
 	path, q := trashRequest(ref)
 	return put[trash.Restored](ctx, t.c, path, q, nil)
@@ -50,7 +50,8 @@ func trashRequest(ref trash.Ref) (path string, q *Query) {
 	return "/v1/trash/" + esc(ref.Kind) + "/" + esc(ref.Name), with(&Query{Namespace: ref.Namespace}, "deleted", strconv.FormatUint(ref.Index, 10))
 }
 
-// Take is like Undo, but takes the item out of a snapshot's archive. A variable of another cluster needs its key among keys.
+// Take is like Undo, but restores the item from a snapshot archive. To restore a variable of another cluster, keys must include
+// that cluster's encryption key.
 func (t Trash) Take(ctx context.Context, ref trash.Ref, archive io.Reader, keys ...string) (*trash.Restored, error) {
 	q := with(&Query{Namespace: ref.Namespace}, "kind", ref.Kind, "name", ref.Name)
 	return askAboutArchive[trash.Restored](ctx, t.c, "/v1/operator/snapshot/take", q, archive, strings.Join(keys, " "))

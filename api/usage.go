@@ -15,7 +15,7 @@ type UsageAPI struct{ c *Client }
 // Usage returns the API for usage.
 func (c *Client) Usage() UsageAPI { return UsageAPI{c} }
 
-// Groups lists the groups of all jobs, or those of one job with their instances and advice.
+// Groups lists the resource usage of all jobs' groups. For a single job, it also includes the instances and sizing advice.
 func (u UsageAPI) Groups(ctx context.Context, job string, w usage.Window, q *Query) ([]*usage.Group, error) {
 	return withoutMeta(get[[]*usage.Group](ctx, u.c, "/v1/usage/groups", with(within(q, w), "job", job)))
 }
@@ -42,7 +42,7 @@ func (u UsageAPI) SumOfNodes(ctx context.Context, q *Query) (*usage.Node, error)
 	return nodes[0], nil
 }
 
-// Tasks asks an allocation's node for the history of its tasks.
+// Tasks asks an allocation's node for the resource usage history of its tasks.
 func (u UsageAPI) Tasks(ctx context.Context, allocID string, w usage.Window, q *Query) ([]*usage.Task, error) {
 	return withoutMeta(get[[]*usage.Task](ctx, u.c, "/v1/usage/allocation/"+url.PathEscape(allocID), within(q, w)))
 }

@@ -46,7 +46,7 @@ func (v Variables) List(ctx context.Context, q *Query) ([]*model.Variable, Meta,
 	return get[[]*model.Variable](ctx, v.c, "/v1/vars", q)
 }
 
-// Get reads a variable. Meta is set with CodeNotFound too, so that a caller can wait for one.
+// Get reads a variable. Meta is set even if the error is CodeNotFound, so that a caller can use a blocking query to wait for the variable.
 func (v Variables) Get(ctx context.Context, path string, q *Query) (*model.Variable, Meta, error) {
 	return v.call(ctx, http.MethodGet, path, q, nil)
 }
@@ -65,7 +65,7 @@ func (v Variables) History(ctx context.Context, path string, q *Query) ([]*model
 func (v Variables) Put(ctx context.Context, in *model.Variable, cas *uint64, q *Query) (*model.Variable, Meta, error) {
 	sent := *in
 	sent.Namespace = cmp.Or(in.Namespace, v.c.values(q).Get("namespace"), model.DefaultNamespace)
-	if err := sent.Validate(); err != nil { // JSON would replace bytes that are not UTF-8
+	if err := sent.Validate(); err != nil { // validate here, because JSON encoding would silently replace invalid UTF-8
 		return nil, Meta{}, err
 	}
 	body, err := json.Marshal(&sent)
@@ -125,7 +125,7 @@ func (v Variables) ImportKey(ctx context.Context, key string) error {
 }
 
 const (
-	// VariableKeyHeader carries the key of an uploaded snapshot's variables.
+	// VariableKeyHeader carries the key that decrypts the variables of an uploaded snapshot.
 	VariableKeyHeader = "X-Steppe-Variable-Key"
 	// NoVariableKey is passed instead of a key to restore a snapshot anyway, leaving its variables unreadable.
 	NoVariableKey = "none"

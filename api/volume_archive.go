@@ -36,7 +36,7 @@ func (e *VolumeExport) Summary() *VolumeArchive {
 	return summary
 }
 
-// Export reads a volume as of one instant.
+// Export streams a consistent, point-in-time archive of a volume.
 func (v Volumes) Export(ctx context.Context, namespace, id string) (*VolumeExport, error) {
 	resp, err := v.c.Do(ctx, http.MethodGet, "/v1/volume/host/"+esc(id)+"/archive", &Query{Namespace: namespace}, nil)
 	if err != nil {

@@ -26,11 +26,11 @@ func (v Volumes) CancelMove(ctx context.Context, namespace, id string) error {
 	return err
 }
 
-// PromoteOptions qualifies a promotion.
+// PromoteOptions are the options for promoting a volume's standby copy on another node to be the volume.
 type PromoteOptions struct {
 	// DryRun only says what would happen.
 	DryRun bool
-	// AcceptLoss allows a promotion that loses the writes since the standby's last renewal.
+	// AcceptLoss allows failing over to the standby copy even though the writes since its last refresh are lost.
 	AcceptLoss bool
 	// Force promotes the standby as it is, even though the volume's node is reachable. Use it after that node has lost its disk, for example.
 	Force bool

@@ -13,7 +13,7 @@ type Volumes struct{ c *Client }
 // Volumes returns the API for host volumes.
 func (c *Client) Volumes() Volumes { return Volumes{c} }
 
-// VolumeResult is a volume as it was written.
+// VolumeResult is the response to a write of a host volume. It holds the volume as it was stored.
 type VolumeResult struct {
 	Volume   *model.HostVolume
 	Warnings string
@@ -29,7 +29,7 @@ func (v Volumes) Get(ctx context.Context, id string, q *Query) (*model.HostVolum
 	return getObject[model.HostVolume](ctx, v.c, "/v1/volume/host/"+esc(id), q)
 }
 
-// Create makes a volume, or changes the one of its ID.
+// Create creates a volume, or updates the existing volume with the same ID.
 func (v Volumes) Create(ctx context.Context, volume *model.HostVolume) (*VolumeResult, error) {
 	return v.put(ctx, "/v1/volume/host/create", volume)
 }

@@ -116,8 +116,8 @@ complete -c steppe -f -n __steppe_has_names -a '$__steppe_names'
 	return b.String()
 }
 
-// completeNames prints the names that complete a command line. The scripts pass that on standard input, because it may
-// contain a token.
+// completeNames prints the names that complete a command line. The completion scripts pass the line on standard input rather
+// than as arguments, because it may contain a token.
 func completeNames(tree []*base.Command, in io.Reader, out io.Writer) {
 	text, _ := io.ReadAll(in)
 	line := strings.NewReplacer(`"`, "", "'", "", "\\\n", "", "\n", "").Replace(string(text))

@@ -17,8 +17,8 @@ func machineCommands() []*base.Command {
 	return []*base.Command{agent.Agent, agent.Recover, cluster.Init, cluster.Join, cluster.Reset, cluster.Uninstall, doctor.Doctor}
 }
 
-// runHelper runs the one program that an agent starts from this package rather than from agent/reexec, because it is
-// the code of steppe apply. ok is false if arg does not name it.
+// runHelper runs the helper process that arg names, and returns ok false if there is none. There is only one such helper. It
+// lives here rather than with the others in agent/reexec because it needs the code of steppe apply.
 func runHelper(arg string, in io.Reader, out, errOut io.Writer) (code int, ok bool) {
 	if arg != upload.Program {
 		return 0, false

@@ -8,7 +8,7 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 )
 
-// OtherNames maps the spellings that work, but that help does not show, to their commands.
+// OtherNames maps hidden aliases, which work but do not appear in help, to their commands.
 var OtherNames = map[string]string{
 	"acl auth-method info":           "acl auth-method status",
 	"acl binding-rule info":          "acl binding-rule status",
@@ -36,7 +36,7 @@ var OtherNames = map[string]string{
 	"var status":                     "var get",
 }
 
-// otherVerbs work after every noun that has the verb which they stand for.
+// otherVerbs are aliases of subcommands. Each works under every command that has the subcommand which it stands for.
 var otherVerbs = map[string]string{
 	"ls":   "list",
 	"show": "status", "info": "status", "get": "status", "describe": "status", "inspect": "status",
@@ -58,8 +58,8 @@ func lookUp(tree []*base.Command, words []string) *base.Command {
 	return nil
 }
 
-// meanings has the words of other tools, with what does the same here. The first that exists is suggested: after a noun
-// as its verb, and otherwise as a command.
+// meanings maps command words of other tools to their equivalents in Steppe. The first equivalent that exists is suggested: as
+// a subcommand if the word followed a noun such as "job", and otherwise as a top-level command.
 var meanings = map[string][]string{
 	"rm delete del remove destroy purge":     {"delete", "job delete", "logout", "stop", "force-leave"},
 	"ls list get jobs apps":                  {"list", "job list", "status"},
@@ -88,8 +88,8 @@ var meanings = map[string][]string{
 	"svc":                                    {"service"},
 }
 
-// byMeaning returns the command that does what a word does elsewhere, if it follows noun, which may be "". If the word
-// is known, a command that is merely spelled like it would mislead.
+// byMeaning returns Steppe's equivalent of another tool's command word that was typed after noun, which may be "". For such a
+// known word, suggesting a command that is merely spelled alike would mislead.
 func byMeaning(noun, word string, names []string) (name string, known bool) {
 	for words, candidates := range meanings {
 		if !slices.Contains(strings.Fields(words), word) {
@@ -122,7 +122,7 @@ func suggest(noun string, words, names []string) string {
 	}
 	typed := strings.TrimSpace(noun + " " + words[0])
 	endings := slices.Compact(slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !strings.HasSuffix(name, " "+typed) }))
-	if len(endings) == 1 { // as "node drain" for "drain"
+	if len(endings) == 1 { // for example, suggest "node drain" for "drain"
 		return endings[0]
 	}
 	return base.Closest(typed, names)

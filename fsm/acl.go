@@ -75,7 +75,7 @@ func (c *PutACL) apply(x *tx) (result, error) {
 	if err := x.checkACL(c.Row); err != nil {
 		return nil, err
 	}
-	if once := c.Row.OneTime; once != nil { // keeping one per token bounds the table's size
+	if once := c.Row.OneTime; once != nil { // keep one one-time token per ACL token, to bound the table
 		x.dropACL(acl.OneTimeTokens, func(r acl.Row) bool { return r.OneTime.AccessorID == once.AccessorID })
 	}
 	x.Put(next.Value)

@@ -30,7 +30,7 @@ func (c *SettleAddresses) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// move changes the range. Addresses that lie within the new one stay.
+// move changes the range of virtual addresses. Assigned addresses that lie within the new range are kept.
 func (c *SettleAddresses) move(x *tx) error {
 	p, err := model.ParseServiceRange(c.Range)
 	if err != nil {
@@ -68,7 +68,7 @@ func AddressesDue(snap *state.Snapshot, now int64) bool {
 	return len(marked)+len(expired) > 0 || len(missing) > 0 && room
 }
 
-// surveyAddresses compares the addresses with the jobs and registrations that name services.
+// surveyAddresses compares the assigned virtual addresses with those that jobs and service registrations need.
 func surveyAddresses(snap *state.Snapshot, now int64) (missing []model.ServiceAddress, marked, expired []*model.ServiceAddress) {
 	named := map[[2]string]bool{}
 	want := func(list []model.ServiceAddress) {
@@ -103,7 +103,8 @@ func surveyAddresses(snap *state.Snapshot, now int64) (missing []model.ServiceAd
 	return missing, marked, expired
 }
 
-// sweepAddresses marks and frees addresses, and returns the missing ones.
+// sweepAddresses marks unreferenced virtual addresses as unused, and frees those that have been unused for long enough. It
+// returns the entries that still need an address.
 func (x *tx) sweepAddresses() []model.ServiceAddress {
 	missing, marked, expired := surveyAddresses(&x.Snapshot, x.time)
 	for _, a := range marked {

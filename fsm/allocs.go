@@ -44,7 +44,7 @@ func (c *UpdateAllocs) apply(x *tx) (result, error) {
 		if up.NetworkStatus != nil {
 			next.NetworkStatus = up.NetworkStatus
 			if level < feature.Policies {
-				up.NetworkStatus.Addresses = nil // older servers drop the field
+				up.NetworkStatus.Addresses = nil // older servers drop this field, and all replicas must match
 			}
 		}
 		if catalog {

@@ -16,7 +16,7 @@ import (
 // descScaledToZero is the status description of a deployment that scaling has left with no instances to deploy.
 const descScaledToZero = "Cancelled because the job was scaled to no instances"
 
-// withCount returns a copy of a job in which one group has another count.
+// withCount returns a copy of a job with one group's count changed.
 func withCount(job *model.Job, group string, count int) *model.Job {
 	next := *job
 	next.TaskGroups = slices.Clone(job.TaskGroups)

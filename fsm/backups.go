@@ -254,8 +254,8 @@ func (c *BeginRecovery) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// EndRecovery forgets the nodes of the cluster that a backup was made in, and resumes scheduling. It fails with
-// conflict unless an operator has released the cluster. No value.
+// EndRecovery finishes a recovery from backup: it removes the nodes of the original cluster, and resumes scheduling. It fails
+// with conflict unless an operator has allowed the recovered cluster to resume. It returns no value.
 type EndRecovery struct {
 	NodeIDs []string
 	Evals   []*model.Evaluation

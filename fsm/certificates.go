@@ -7,13 +7,13 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 )
 
-// PutCertificates writes and removes certificates, all or none. It sets their KeyIndex. No value.
+// PutCertificates atomically writes and removes certificates, and sets their KeyIndex. It returns no value.
 type PutCertificates struct {
 	Put    []*routing.Certificate
 	Delete []CertificateVersion
 }
 
-// CertificateVersion names a certificate as the leader read it.
+// CertificateVersion identifies the version of a certificate that the leader read.
 type CertificateVersion struct {
 	Host        string
 	ModifyIndex uint64

@@ -30,7 +30,7 @@ func (c *RewindClock) apply(x *tx) (result, error) {
 
 //msgp:ignore redating
 
-// redating corrects the times of rows.
+// redating is a transaction that corrects the timestamps in stored rows after the clock was wrong.
 type redating struct {
 	*tx
 	by      int64

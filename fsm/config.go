@@ -33,8 +33,9 @@ func (c *SchedulerConfig) apply(x *tx) (result, error) {
 	return &ConfigResult{Updated: true}, nil
 }
 
-// OnHold puts scheduling on hold in a scratch store that is about to be restored into another cluster, and returns
-// the resulting state. It also writes that cluster's own metadata, so that the next such restore is detected too.
+// OnHold pauses scheduling in a temporary store that is about to be restored into a different cluster, and returns the
+// resulting state. It also writes the target cluster's metadata, so that the next restore of a foreign snapshot is detected
+// too.
 func OnHold(scratch *state.Store, cluster *model.ClusterMetadata) *state.Snapshot {
 	x := scratch.Begin(scratch.Snapshot().Index())
 	config := *x.SchedulerConfig()

@@ -81,9 +81,9 @@ func (x *tx) putClaimedVolume(v model.CSIVolume, jobID string) {
 	x.Put(&next)
 }
 
-// DeleteCSIVolume forgets a CSI volume, if it exists. With Begin it only closes the volume to new claims, so that
-// its plugin can remove the data. It fails with conflict while an allocation holds the volume or, without Force,
-// while it is attached. No value.
+// DeleteCSIVolume removes a CSI volume's record, if it exists. With Begin it only blocks new claims, so that the plugin can
+// delete the data. It fails with conflict while an allocation holds the volume. Unless Force is set, it also fails while the
+// volume is attached. It returns no value.
 type DeleteCSIVolume struct {
 	Namespace, ID string
 	Begin, Force  bool

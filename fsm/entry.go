@@ -51,7 +51,7 @@ type Body interface {
 
 // NewCommand encodes a command. It fails when a value in it has no msgpack form.
 func NewCommand(body Body) (Command, error) {
-	if KindOf(body) == 0 { // every server would stop at it
+	if KindOf(body) == 0 { // an unknown kind in the log would halt every server
 		return Command{}, model.Errorf(model.CodeInternal, "command %T is missing from the table of kinds", body)
 	}
 	b, err := body.MarshalMsg(nil)

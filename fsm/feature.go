@@ -31,7 +31,7 @@ func (c *RegisterJob) needs() feature.Level {
 	return c.Job.FeatureLevel()
 }
 
-// needs returns feature.Autoscaling for a condition that older servers would not check.
+// needs returns feature.Autoscaling if the command has a precondition that older servers would ignore.
 func (c *ScaleJob) needs() feature.Level {
 	if c.IfCount != nil {
 		return feature.Autoscaling
@@ -75,8 +75,8 @@ func Needs(b Body) feature.Level {
 	return need
 }
 
-// gate refuses a command that needs a higher feature level than the cluster's. A FeatureLevel command is checked
-// against the level that it activates, or the first level could never be reached.
+// gate refuses a command that needs a higher feature level than the cluster has activated. A FeatureLevel command is checked
+// against the level that it activates; otherwise no cluster could activate its first level.
 func (x *tx) gate(kind Kind, cmd command) error {
 	need := kinds[kind].level
 	have := x.FeatureLevel()

@@ -36,7 +36,8 @@ type tx struct {
 	*state.Txn
 	index uint64
 	time  int64 // unix ns
-	// pruner is the Set of the WriteObjects that is being applied.
+	// pruner is the Set field of the current WriteObjects command: the name of the group of files being applied. It is recorded
+	// on items that are moved to the trash.
 	pruner string
 }
 

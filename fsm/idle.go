@@ -7,10 +7,10 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 )
 
-// SetIdle stops a group until its next request, or starts it again, and records that as a scaling event. The group
-// keeps its count and its share of the quota, and the job its version. An autoscaled group goes back to its minimum.
-// The command does nothing if the group is
-// already in that state or cannot be idle, and it stops nothing if the job has changed since Eval was made. No value.
+// SetIdle scales a group to zero until a request arrives for it, or starts it again, and records a scaling event. The group's
+// configured count, its quota usage and the job's version do not change, except that an autoscaled group returns to its minimum
+// count. The command does nothing if the group is already in that state or cannot be idle. It stops nothing if the job has
+// changed since Eval was created. It returns no value.
 type SetIdle struct {
 	Group   string
 	Idle    bool

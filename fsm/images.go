@@ -117,13 +117,14 @@ func (x *tx) reviveImages(saved []*images.Image, to *model.Job) {
 	}
 }
 
-// pinImage gives an image a name that holds only for the version of the job that was just written.
+// pinImage adds a name to an image. The name resolves to this image only for the job version that was just written.
 func (x *tx) pinImage(img images.Image, n images.Name, job *model.Job) {
 	img.Names = withName(img.Names, images.Name{Ref: n.Ref, Arch: n.Arch, Since: x.index, Until: x.index, Job: images.JobKey(job)})
 	x.putImage(img)
 }
 
-// TrackImage records where an image is. Empty and nil fields change nothing, nor does an unknown digest. No value.
+// TrackImage records where an image is stored. Empty and nil fields are ignored, and the command does nothing if the digest is
+// unknown. It returns no value.
 type TrackImage struct {
 	Digest                string
 	AddHolder, DropHolder string  `msg:",omitempty"`

@@ -123,8 +123,9 @@ func (x *tx) putJob(next, now *model.Job) {
 	x.derivePolicies(next)
 }
 
-// firstVersion returns the version number for a new job. It is 0, unless a purged job of the same name still has
-// allocations, which must not be mistaken for instances of the new one, or Undelete has brought back its versions.
+// firstVersion returns the version number for a new job, which is normally 0. It is higher if a purged job of the same name
+// still has allocations, so that they are not mistaken for the new job's. It is also higher if Undelete has restored earlier
+// versions.
 func (x *tx) firstVersion(namespace, id string) uint64 {
 	version := uint64(0)
 	for v := range x.JobVersions(namespace, id) {

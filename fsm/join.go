@@ -43,7 +43,7 @@ func (c *WithdrawJoinToken) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// JoinAgent uses a token and binds the agent's id to its key. Fails with denied. No value.
+// JoinAgent redeems a join token and binds the agent's ID to its key. It can fail with the code denied, and returns no value.
 type JoinAgent struct {
 	Digest string
 	Agent  join.Agent

@@ -13,26 +13,28 @@ import (
 
 //msgp:ignore DiskUse
 
-// DiskUse says whether the leader accepts a command while its disk runs full.
+// DiskUse classifies commands by whether the leader still accepts them when its disk is nearly full.
 type DiskUse int
 
 const (
-	// Tracks is for commands that follow existing work. They are refused once space is scarce.
+	// Tracks is for commands that record the progress of existing workloads. They are refused once disk space is scarce.
 	Tracks DiskUse = iota
-	// Adds is for commands with which users add work or data. They are refused first.
+	// Adds is for commands with which users add workloads or data. They are the first to be refused as the disk fills up.
 	Adds
-	// Frees is for commands that free space, or that must go on meanwhile. They are accepted as long as writes succeed.
+	// Frees is for commands that free disk space, or that must keep working on a nearly full disk. They are accepted as long as
+	// writes succeed.
 	Frees
 )
 
 // DiskUse returns the class of the kind's commands.
 func (k Kind) DiskUse() DiskUse { return kinds[k].disk }
 
-// kind describes one kind of command. The first two fields only name types: see blank.
+// kind describes one kind of command. The first two fields are sample values that are used only for their types; see blank.
 type kind struct {
 	command command
 	result  result // nil if the command has no result
-	// level introduced the command. An older server would stop at it, so it is refused until the cluster has that level.
+	// level is the feature level that introduced the command. An older server would halt on it, so it is refused until the
+	// cluster has activated that level.
 	level feature.Level
 	disk  DiskUse
 }
@@ -47,7 +49,7 @@ func KindOf(body Body) Kind {
 	case !isWrite:
 		return kindByType[reflect.TypeOf(body)]
 	case len(write.Put) == 0:
-		return KindDeleteObjects // a full disk accepts it
+		return KindDeleteObjects // this kind is accepted even when the disk is nearly full
 	}
 	return KindWriteObjects
 }
@@ -78,7 +80,7 @@ const (
 	KindPutCSIVolume     Kind = 142
 	KindWriteObjects     Kind = 220
 	KindDeleteObjects    Kind = 221
-	KindRewindClock      Kind = 230 // only its entry may be dated before the previous one
+	KindRewindClock      Kind = 230 // the only command whose log entry may go back in time
 )
 
 // kinds lists all commands by their numbers in the log. Each family has a block of ten.

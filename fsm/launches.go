@@ -72,7 +72,7 @@ type LaunchJob struct {
 	ParentID  string
 	ID        string            // the child's
 	Schedule  uint64            // the slot's schedule (state.Launches.Schedule); 0 for an operator's launch
-	Slot      int64             // unix s
+	Slot      int64             // scheduled launch time, in Unix seconds
 	Eval      *model.Evaluation // apply fills in the child
 }
 
@@ -136,8 +136,8 @@ func (x *tx) recordSlot(parent *model.Job, c *LaunchJob, fresh bool) (skip bool,
 	return why != "", nil
 }
 
-// describeSkip sets the job's StatusDescription to when and why its latest slot was skipped, or clears it if why is
-// empty.
+// describeSkip sets a periodic job's StatusDescription to when and why its latest scheduled run was skipped. An empty why
+// clears the description.
 func (x *tx) describeSkip(parent *model.Job, why string, slot int64) {
 	text := ""
 	if why != "" {
@@ -159,7 +159,7 @@ func (x *tx) parentJob(namespace, id string) (*model.Job, error) {
 	return nil, model.Errorf(model.CodeNotFound, "job not found")
 }
 
-// launch writes a child with its evaluation.
+// launch writes a child of a periodic or parameterized job, together with its evaluation.
 func (x *tx) launch(child *model.Job, eval *model.Evaluation) (result, error) {
 	if eval == nil {
 		return nil, model.Errorf(model.CodeInvalid, "a launch needs an evaluation")
@@ -180,8 +180,8 @@ func (x *tx) launch(child *model.Job, eval *model.Evaluation) (result, error) {
 	return &Launched{JobID: child.ID, JobCreateIndex: child.CreateIndex, EvalID: done.EvalID, EvalCreateIndex: done.EvalCreateIndex}, nil
 }
 
-// updateLaunches maintains a periodic job's Launches row. A new or re-enabled schedule starts at the entry's time, so
-// earlier slots are not caught up.
+// updateLaunches maintains a periodic job's Launches row. A new or re-enabled schedule starts at the log entry's time, so runs
+// that would have been due earlier are not launched.
 func (x *tx) updateLaunches(next, now *model.Job) {
 	row := x.Launches(next.Namespace, next.ID)
 	if next.Periodic == nil {

@@ -35,7 +35,7 @@ func (c *SetMesh) apply(x *tx) (result, error) {
 	}
 	next.ModifyIndex = now.ModifyIndex
 	if next == now && now.ModifyIndex != 0 {
-		return &now, nil // a write would send every node the whole catalogue again
+		return &now, nil // skip the write, which would resend all services to every node
 	}
 	if next.Range != now.Range {
 		if now.Active() {
@@ -51,9 +51,10 @@ func (c *SetMesh) apply(x *tx) (result, error) {
 	return &next, nil
 }
 
-// JoinMesh stores a node's end of the tunnel, and leases blocks to it until it has Blocks of them, and at least one.
-// Peer.Blocks is ignored. It fails with invalid, with not_found or denied for a node that is unknown or revoked, and
-// with conflict if the network is off, the key is another node's or the range is used up. No value.
+// JoinMesh stores a node's WireGuard peer settings, and leases address blocks to the node until it has Blocks of them (at least
+// one). Peer.Blocks is ignored. It fails with invalid for bad input, not_found for an unknown node, and denied for a revoked
+// one. It fails with conflict if the cluster network is off, another node has the key, or no addresses are left. It returns no
+// value.
 type JoinMesh struct {
 	Peer   mesh.Peer
 	Blocks int
@@ -118,5 +119,5 @@ func (c *JoinMesh) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// leaveMesh takes a node out of the network, and frees its blocks.
+// leaveMesh removes a node from the cluster network, and frees its address blocks.
 func leaveMesh(x *state.Txn, nodeID string) { x.Delete(&mesh.Peer{NodeID: nodeID}) }

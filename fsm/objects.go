@@ -18,7 +18,7 @@ type WriteObjects struct {
 	// Put holds the objects to store. Each one's ModifyIndex must match the row it replaces, or be 0 if the object must not exist yet.
 	Put    []kube.Object
 	Delete []kube.Ref
-	// Set is recorded in the items that go to the trash. It needs feature level Sharing.
+	// Set names the group of files being applied, and is recorded on items that are moved to the trash. It needs feature level Sharing.
 	Set string `msg:",omitempty"`
 }
 
@@ -30,7 +30,7 @@ type Step struct {
 
 // ObjectsResult is the result of WriteObjects.
 type ObjectsResult struct {
-	// Stale is set if nothing was written, because a basis or an object has changed.
+	// Stale is set if nothing was written, because an object or other state that the write was computed from has changed since it was read.
 	Stale bool
 	// Jobs has the results of the steps that change a job, in their order.
 	Jobs []JobResult
@@ -107,7 +107,7 @@ func (x *tx) putObject(next *kube.Object) error {
 		return model.Errorf(model.CodeNotFound, "%s %q is in nonexistent namespace %q", key.Kind, key.Name, key.Namespace)
 	}
 	if other := x.ObjectOfJob(key.Namespace, next.Job); other != nil && other.Key != key {
-		x.discardObject(other) // steppe apply has replaced its job with one of another kind
+		x.discardObject(other) // the job now belongs to an object of another kind
 	}
 	x.Put(next)
 	return nil

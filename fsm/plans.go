@@ -31,7 +31,7 @@ type planApply struct {
 	*tx
 	plan     *model.Plan
 	job      *model.Job   // the plan's job version; nil if it is gone
-	versions []*model.Job // job and, from feature level Again, the current version
+	versions []*model.Job // the plan's job version, plus the current one from feature.Again on
 	deploy   string       // the deployment's id, or ""
 	replaced map[string]string
 	order    []string // keys of replaced, in insertion order
@@ -39,8 +39,8 @@ type planApply struct {
 	out      *model.PlanResult
 	refused  map[string]string      // reasons for refusal, by placement ID
 	nodes    map[string]*model.Node // nodes of the accepted placements, by placement ID
-	spared   map[string]bool        // refused gang placements, whose predecessors keep running
-	volumes  *claims.Ledger         // nil until a placement asks for one
+	spared   map[string]bool        // refused all-or-nothing placements; the old allocations keep running
+	volumes  *claims.Ledger         // nil until a placement requests a volume
 }
 
 func (c *ApplyPlan) apply(x *tx) (result, error) {
@@ -168,7 +168,7 @@ func (p *planApply) refusal(g *model.PlanGroup, pl *model.Placement) string {
 	}
 	for _, id := range pl.Preempts {
 		if victim := p.Alloc(id); victim == nil || victim.ServerTerminal() {
-			return refusedVictimGone // another placement may have taken the victim's resources
+			return refusedVictimGone // another placement may have taken the resources to be preempted
 		}
 	}
 	if why := p.volumeRefusal(g, pl, node); why != "" {

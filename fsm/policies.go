@@ -93,7 +93,7 @@ func (x *tx) admitPolicies(job *model.Job) error {
 	return RequireNetwork(&x.Snapshot, "a network_policy block")
 }
 
-// putPolicy writes a policy unless it is stored already, because every change goes to every node.
+// putPolicy writes a network policy only if it differs from the stored one, because every write is sent to every node.
 func (x *tx) putPolicy(next *policy.Policy) {
 	now := x.NetworkPolicy(next.Namespace, next.Name)
 	if samePolicy(now, next) {
@@ -200,7 +200,7 @@ func (x *tx) releasePolicies(job *model.Job) {
 	if !x.HasNetworkPolicies() {
 		return
 	}
-	for _, g := range job.TaskGroups { // a child's instances may outlast the parent's policy
+	for _, g := range job.TaskGroups { // a child job may still run after its parent's policy is gone
 		if p := policy.OfGroup(job.Namespace, job.ID, g); p != nil && x.stillRuns(job.Namespace, job.ID, g.Name) {
 			x.putPolicy(p)
 		}

@@ -50,7 +50,7 @@ func SameCluster(a, b *state.Snapshot) bool {
 // snapshot is from another cluster, and one of its volumes has the same name as a different volume in this cluster.
 func (w Rewind) Merge(scratch *state.Store) error {
 	saved := scratch.Snapshot()
-	// Raft skips an index for a restore, so no entry has this one.
+	// Raft skips one index when it restores a snapshot, so no log entry will use this index.
 	index := max(saved.Index(), w.Live.Index()) + 1
 	r := &rewinder{Rewind: w, tx: &tx{Txn: scratch.Begin(index), index: index, time: w.Time}, saved: saved}
 	// After servers were recovered from old disks, a snapshot may be ahead of its cluster.
@@ -83,7 +83,7 @@ func (r *rewinder) carry(tables ...state.Table) {
 }
 
 func (r *rewinder) carryRows(changes []state.Change) {
-	for _, c := range changes { // first, because a name in a unique index may have passed to another row
+	for _, c := range changes { // do this first: a unique name may have moved to another row
 		if c.Before != nil && (r.past || c.After != nil) {
 			r.Delete(c.Before)
 		}
@@ -95,8 +95,8 @@ func (r *rewinder) carryRows(changes []state.Change) {
 	}
 }
 
-// keepAccess keeps all of access control, since an old policy, login method or signing key would let somebody in just as
-// an old token would.
+// keepAccess keeps the running cluster's access control data during a restore. Restoring an old token, policy, login method or
+// signing key could give back access that was revoked.
 func (r *rewinder) keepAccess() {
 	if r.past {
 		r.carryRows(seq.Select(state.Diff(r.saved, r.Live, state.TableConfig), func(c state.Change) bool {
@@ -231,7 +231,8 @@ func (r *rewinder) evaluate(id model.NamespacedID) {
 	r.putEval(r.Rewind.Eval(id, r.Job(id.Namespace, id.ID)))
 }
 
-// jobsWithVolumes returns the jobs that have claimed a volume of the running cluster, in either state.
+// jobsWithVolumes returns the jobs that claim one of the running cluster's volumes, either in the live state or in the snapshot
+// being restored.
 func (r *rewinder) jobsWithVolumes() (ids []model.NamespacedID) {
 	seen := map[model.NamespacedID]bool{}
 	for _, snap := range []*state.Snapshot{r.saved, r.Live} {

@@ -88,15 +88,15 @@ func (x *tx) retryConflicts() {
 	}
 }
 
-// jobsOf returns the jobs of entries that are ordered by job.
+// jobsOf returns the distinct job IDs of route entries, which must be sorted by job.
 func jobsOf(entries []*routing.Entry) []model.NamespacedID {
 	return slices.Compact(seq.Map(entries, func(e *routing.Entry) model.NamespacedID {
 		return model.NamespacedID{Namespace: e.Namespace, ID: e.JobID}
 	}))
 }
 
-// putRoutes stores a job's route blocks, followed by tagged. It writes only the rows that differ, because every
-// change goes to every node, and reports whether there were any.
+// putRoutes stores the routes from a job's route blocks, followed by those from its service tags (tagged), and reports whether
+// anything changed. It writes only rows that differ, because every write is sent to every node.
 func (x *tx) putRoutes(namespace, id string, tagged []*routing.Entry) (changed bool) {
 	var entries []*routing.Entry
 	job := x.Job(namespace, id)
@@ -133,7 +133,7 @@ func (x *tx) putRoutes(namespace, id string, tagged []*routing.Entry) (changed b
 	return changed
 }
 
-// completeRoute fills in what depends on the rest of the state.
+// completeRoute fills in the fields of a route that depend on other cluster state.
 func (x *tx) completeRoute(e *routing.Entry) {
 	if v := x.Variable(e.Namespace, e.UsersVariable()); v != nil {
 		e.UsersIndex = v.ModifyIndex

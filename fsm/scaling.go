@@ -75,8 +75,8 @@ func (c *ScaleJob) apply(x *tx) (result, error) {
 	return out, err
 }
 
-// scale gives one group a count, unless it has that count already. That makes a new job version, except for an
-// autoscaled group. The parameter at is the group's index. It fails if the quota does not allow that count.
+// scale sets the count of the group at index at, if it differs. That creates a new job version, unless the group is autoscaled.
+// It fails if the count exceeds the quota.
 func (x *tx) scale(now *model.Job, at, count int) (*model.Job, error) {
 	group := now.TaskGroups[at]
 	if group.Count == count {
@@ -160,8 +160,7 @@ func (x *tx) noteOrigin(job *model.Job, before *model.TaskGroup) {
 	}
 }
 
-// revertOrigins forgets the counts from before scaling for those scaling actions that a revert to the given
-// version undoes.
+// revertOrigins drops the saved pre-scaling counts of the groups whose scaling is undone by reverting the job to the given version.
 func (x *tx) revertOrigins(to *model.Job) {
 	origins := x.origins(to)
 	maps.DeleteFunc(origins, func(group string, o model.CountOrigin) bool {

@@ -27,7 +27,7 @@ func StoredUnder(s *state.Snapshot, quota string) (sum tenancy.Stored) {
 	return sum
 }
 
-// addPlannedVolumes adds, by their names, the volumes that a job would make.
+// addPlannedVolumes adds the volumes that a job would create to planned, keyed by name.
 func addPlannedVolumes(s *state.Snapshot, job *model.Job, planned map[string]*model.VolumeRequest) {
 	for _, g := range job.TaskGroups {
 		count := g.Count

@@ -11,9 +11,9 @@ import (
 	"github.com/steppe-project/steppe/model/trash"
 )
 
-// UpsertNamespace creates or changes a namespace. Its rules apply to jobs that are registered or launched
-// afterwards. It fails with invalid if its quota or default node pool does not exist, and with conflict if its
-// jobs do not fit a newly assigned quota, or it is closed while the network is not on. No value.
+// UpsertNamespace creates or changes a namespace. Its rules apply to jobs that are registered or launched afterwards. It fails
+// with invalid if its quota or default node pool does not exist. It fails with conflict if its jobs exceed a newly assigned
+// quota, or if Closed is set while the cluster network is off. It returns no value.
 type UpsertNamespace struct{ Namespace *tenancy.Namespace }
 
 // needs returns the feature level for the fields that older servers would drop.

@@ -114,7 +114,7 @@ func (c *EraseTrash) apply(x *tx) (result, error) {
 // Undelete restores a deleted item. It fails with not_found if the item is no longer in the trash, with conflict if
 // CheckUndelete fails, and with any error from recreating the item's content. Value: *trash.Entry.
 type Undelete struct {
-	// Item is from the trash or, if its Index is 0, from a snapshot.
+	// Item is the item to restore. It comes from the trash, unless its Index is 0, which means that it comes from a snapshot.
 	Item trash.Item
 	// Register registers the item's job after its earlier versions are restored. It has already passed admission.
 	Register *RegisterJob

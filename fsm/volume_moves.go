@@ -14,8 +14,8 @@ import (
 // and replaces the allocation.
 const DescVolumeMoved = "alloc is being migrated"
 
-// BeginMove begins the move of volumes to a node. Without a NodeID it only records the Problem that keeps a drain from
-// moving them. It fails with conflict if one of them is moving or closed. No value.
+// BeginMove starts moving volumes to a node. If NodeID is empty, it only records Problem, the reason why a drain cannot move
+// them. It fails with conflict if a volume is already moving or is closed to new claims. It returns no value.
 type BeginMove struct {
 	ID        string
 	VolumeIDs []string
@@ -64,7 +64,7 @@ type AdvanceMove struct {
 	Problem string
 	// Failed records one more failed attempt.
 	Failed bool
-	// Copied and Size are the progress of the current pass.
+	// Copied and Size are the progress of the current round of copying.
 	Copied, Size int64
 }
 
@@ -84,7 +84,7 @@ func (c *AdvanceMove) apply(x *tx) (result, error) {
 
 var errMoveEnded = model.Errorf(model.CodeConflict, "the move has ended or was cancelled")
 
-// moving returns the records of the volumes that a move is still moving.
+// moving returns the records of the volumes for which the given move is still in progress.
 func (x *tx) moving(moveID string) (rows []model.VolumeCopies) {
 	for row := range x.AllVolumeCopies() {
 		if row.Move.Active() && row.Move.ID == moveID {
@@ -149,7 +149,7 @@ type VolumeEpoch struct {
 	Epoch      uint64
 }
 
-// EpochOf returns the VolumeEpoch of a volume.
+// EpochOf returns a volume's VolumeEpoch. The epoch increases each time a copy on another node takes over as the volume.
 func EpochOf(v *model.HostVolume) VolumeEpoch {
 	return VolumeEpoch{ID: v.ID, NodeID: v.NodeID, Epoch: v.Epoch}
 }
@@ -207,7 +207,7 @@ func (x *tx) relocate(v model.HostVolume, n *model.Node) error {
 		if !a.ServerTerminal() {
 			next := *a
 			next.DesiredStatus, next.DesiredDescription = model.DesiredStop, DescVolumeMoved
-			next.DesiredTransition.NoShutdownDelay = new(true) // its tasks have stopped already, or write to outdated data
+			next.DesiredTransition.NoShutdownDelay = new(true) // stop at once: any task still running writes to the outdated copy
 			x.touch(&next)
 			x.Put(&next)
 		}

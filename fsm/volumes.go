@@ -105,8 +105,8 @@ func (p *planApply) claimant(g *model.PlanGroup, pl *model.Placement) *claims.In
 	return &claims.Instance{Job: job, Group: group, Index: pl.Index, Requests: requests}
 }
 
-// volumeRefusal repeats the verifier's volume check, because the verifier does not see the claims of plans in
-// flight.
+// volumeRefusal checks a placement's volumes again during apply, because the plan verifier cannot see the claims of plans that
+// are not yet committed.
 func (p *planApply) volumeRefusal(g *model.PlanGroup, pl *model.Placement, n *model.Node) string {
 	if in := p.claimant(g, pl); in != nil {
 		return p.volumes.Refusal(in, n)
@@ -134,8 +134,8 @@ func (p *planApply) claim(g *model.PlanGroup, pl *model.Placement, n *model.Node
 // maxDiskSources bounds Allocation.DiskFrom.
 const maxDiskSources = 16
 
-// diskSources returns the allocations that may have the sticky disk for a, newest first. There can be several,
-// because a predecessor that never started may not have taken the disk over.
+// diskSources returns the earlier allocations that may hold the sticky disk data for the given allocation, newest first. There
+// can be several, because a predecessor that never started may not have taken the disk over.
 func (p *planApply) diskSources(a *model.Allocation) []*model.DiskSource {
 	g := a.Job.Group(a.TaskGroup)
 	if !g.KeepsDisk() {

@@ -292,7 +292,7 @@ type AllocationMetric struct {
 	// Remedies are changes that would let the placement succeed, smallest first.
 	Remedies []string `json:",omitempty"`
 	Waits    []string `msg:",omitempty" json:",omitempty"` // what the group is waiting for, such as unmet dependencies
-	Gang     string   `msg:",omitempty" json:",omitempty"` // for a gang: how many of its instances fit
+	Gang     string   `msg:",omitempty" json:",omitempty"` // for an all-or-nothing group: how many of its instances fit
 	// Kept lists the jobs whose disruption budgets prevented instances from being stopped.
 	Kept []NamespacedID `msg:",omitempty" json:",omitempty"`
 }

@@ -38,7 +38,8 @@ func ClientStatusCanAdvance(from, to string) bool {
 // mark an allocation unknown, with a plan. They do so to pending allocations too, so the node may answer that
 // it is still pending.
 //
-// That answer needs a feature level. The argument is optional because released programs call this in both forms.
+// The change from unknown to pending needs feature.Pending. level is variadic only for compatibility: released programs call
+// this function both with and without it.
 func ClientStatusReportable(from, to string, level ...feature.Level) bool {
 	if from == ClientUnknown && to == ClientPending {
 		return len(level) > 0 && level[0] >= feature.Pending

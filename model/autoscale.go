@@ -89,8 +89,8 @@ const (
 	DefaultTolerance  = 0.1
 )
 
-// ScalingPace says how fast the count may change in one direction. Job files get the defaults filled in, so that
-// zero means zero.
+// ScalingPace says how fast the count may change in one direction. Defaults are filled in when a job file is parsed, so a zero
+// here means zero, not the default.
 type ScalingPace struct {
 	// Window is how long the metrics must keep recommending a change before it is made.
 	Window time.Duration
@@ -108,7 +108,7 @@ type ScalingLimit struct {
 	Per       time.Duration
 }
 
-// AllMetrics returns the policy's metrics, with the short forms written out first. p may be nil.
+// AllMetrics returns the policy's metrics, starting with those given by shorthand fields, which it expands. p may be nil.
 func (p *ScalingPolicy) AllMetrics() []*ScalingMetric {
 	if p == nil {
 		return nil

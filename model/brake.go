@@ -10,16 +10,16 @@ import (
 const (
 	BrakeThreshold = 0.3
 	BrakeMinNodes  = 3
-	// BrakeRate is six nodes a minute: one in ten seconds.
+	// BrakeRate is the default number of nodes that are marked down per minute when many vanish together.
 	BrakeRate = 6
 )
 
-// brakeReleaseTime is how long the brake stays off after an operator releases it, since the leader may notice some
-// of the vanished nodes only later.
+// brakeReleaseTime is how long the mass-loss brake (the rate limit on marking nodes down) stays off after an operator releases
+// it. It must last a while, since the leader may notice some of the vanished nodes only later.
 const brakeReleaseTime = 10 * time.Minute
 
-// BrakeReleasedUntil returns until when the mass-loss brake stays off because an operator released it, or zero if
-// it was never released.
+// BrakeReleasedUntil returns the time until which an operator has turned off the mass-loss brake, which limits how fast nodes
+// are marked down when many vanish together. It returns zero if no operator ever did.
 func BrakeReleasedUntil(m MassLossConfig) time.Time {
 	if m.ReleasedAt == 0 {
 		return time.Time{}

@@ -13,7 +13,7 @@ const DefaultServiceRange = "240.96.0.0/16"
 // AttrServices is the attribute of nodes whose agent registers services and runs checks.
 const AttrServices = "steppe.services"
 
-// AttrServicesSearch is the attribute of nodes whose name server follows MetaSearch.
+// AttrServicesSearch is a node attribute that is set if the node's DNS server supports per-job search domains (see MetaSearch).
 const AttrServicesSearch = "steppe.services.search"
 
 // MetaSearch is a job meta key that holds a comma-separated list of search domains. When a container of the job
@@ -155,7 +155,7 @@ func (n *ServiceNetwork) Prefix() netip.Prefix {
 	if n == nil {
 		return netip.Prefix{}
 	}
-	p, _ := netip.ParsePrefix(n.Range) // checked before it was stored
+	p, _ := netip.ParsePrefix(n.Range) // cannot fail: the range was validated before it was stored
 	return p
 }
 

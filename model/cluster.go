@@ -19,8 +19,8 @@ type SchedulerConfiguration struct {
 	Rebalance                     *RebalanceConfig `msg:",omitempty" json:",omitempty"` // nil: off
 	CreateIndex                   uint64
 	ModifyIndex                   uint64
-	// NodeLimitForFeasibilityChecks is kept for clients that compare what they set with what
-	// they read. It has no effect: the scheduler rates every node.
+	// NodeLimitForFeasibilityChecks has no effect, because the scheduler scores every node. It is stored only so that API
+	// clients read back the value that they set.
 	NodeLimitForFeasibilityChecks uint `msg:",omitempty" json:",omitempty"`
 	// RestoreHold is set when the state was restored from another cluster's snapshot. Until an operator releases
 	// it, the servers start nothing and mark nothing as lost.
@@ -34,10 +34,10 @@ const RestoreHoldText = "scheduling is on hold, because the state was restored f
 // MassLossConfig configures the mass-loss brake, which slows the replacement of allocations when many nodes vanish
 // together. A zero field means the default; see BrakeSettings.
 type MassLossConfig struct {
-	Threshold  float64 // fraction of nodes that must vanish to engage it, up to 1
+	Threshold  float64 // fraction of nodes (up to 1) that must vanish to start rate limiting
 	MinNodes   int     // minimum number of vanished nodes
 	Rate       int     // nodes marked down per minute while engaged; negative for none
-	ReleasedAt int64   // when an operator last released it, in unix ns
+	ReleasedAt int64   // when an operator last lifted the rate limit, in unix ns
 }
 
 // RebalanceConfig controls the moving of running services to better nodes. A zero field means the default; see

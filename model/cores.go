@@ -11,7 +11,7 @@ import (
 // NUMA affinities of a task's cores.
 const (
 	NUMANone    = "none"
-	NUMAPrefer  = "prefer"  // all on one NUMA node, if the chosen machine has enough free there
+	NUMAPrefer  = "prefer"  // use one NUMA node if the chosen machine has one with enough free cores
 	NUMARequire = "require" // all on one NUMA node
 )
 

@@ -17,9 +17,9 @@ const (
 // csi_plugin blocks use.
 const NFSPlugin = "steppe-nfs"
 
-// AttrMountPlugin is followed by the name of a plugin that mounts CSI volumes without being a task: NFSPlugin, or a
-// storage plugin in plugin_dir. The value lists what the plugin can do, separated by commas. If the plugin does not
-// work on the node, the value is PluginBroken followed by the reason.
+// AttrMountPlugin is a node attribute prefix, followed by the name of a plugin that mounts CSI volumes but does not run as a
+// task: NFSPlugin, or a storage plugin in plugin_dir. The value is a comma-separated list of the plugin's capabilities. If the
+// plugin does not work on the node, the value is PluginBroken followed by the reason.
 const AttrMountPlugin = "steppe.storage.mount."
 
 // The words in the value of an AttrMountPlugin attribute.
@@ -131,7 +131,7 @@ func (n *Node) PluginIDs() []string {
 	return slices.Compact(ids)
 }
 
-// mountPlugin describes the plugin of an AttrMountPlugin attribute as if it spoke CSI.
+// mountPlugin converts a node's AttrMountPlugin attribute to a CSIInfo, so that non-CSI storage plugins can be treated like CSI plugins.
 func (n *Node) mountPlugin(id string) *CSIInfo {
 	value := n.Attributes[AttrMountPlugin+id]
 	if value == "" {

@@ -75,7 +75,7 @@ type CSIVolume struct {
 	// SecretsFrom is the path of a variable whose items take the place of the secrets.
 	SecretsFrom string `msg:",omitempty" json:",omitempty"`
 	State       string
-	// Problem says why a volume that a job creates on first use is not made or expanded yet.
+	// Problem says why the volume has not been created or expanded yet. It applies to volumes that a job creates on first use.
 	Problem string `json:",omitempty"`
 	// GrowsOnNode is set once the plugin has reported that an expansion needs a step on the node too. Nodes then expand the
 	// volume after every mount.
@@ -207,7 +207,7 @@ func (a *CSIAttachment) Excludes(o *CSIAttachment) bool {
 	return a.Writes && o.Writes && (HasOneWriter(a.AccessMode) || HasOneWriter(o.AccessMode))
 }
 
-// WaitingForVolume begins the message of a task's event that says why its CSI volume is not mounted yet.
+// WaitingForVolume is the prefix of the task event message that explains why a CSI volume is not mounted yet.
 const WaitingForVolume = "Waiting for volume"
 
 // CSIVolumeStatus is a volume with what is derived from its plugin and its allocations. It has no secrets.

@@ -11,7 +11,7 @@ import (
 // maxExact is the largest whole number up to which a float64 is exact.
 const maxExact = 1 << 53
 
-// realNumber returns a number of the decoded tree, unless it is too large for a float64.
+// realNumber converts a decoded number to a float64, unless it is too large for one.
 func realNumber(src any) (float64, bool) {
 	switch v := src.(type) {
 	case int64:

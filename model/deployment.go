@@ -43,7 +43,7 @@ type Deployment struct {
 	ModifyIndex        uint64
 	CreateTime         int64
 	ModifyTime         int64
-	HealthIndex        uint64 `json:"-"` // index of the last change that may allow the next step of the update
+	HealthIndex        uint64 `json:"-"` // log index of the last change that may let the rollout proceed
 }
 
 // DeploymentState is one group's progress.
@@ -69,7 +69,7 @@ type DeploymentState struct {
 // Pulling reports whether the group, which may be nil, waits for its new images.
 func (s *DeploymentState) Pulling() bool { return s != nil && len(s.PullOn) > 0 }
 
-// DeploymentLevel returns the feature level from which the job's updates are deployments.
+// DeploymentLevel returns the lowest feature level at which updates of this job are rolled out as deployments.
 func (j *Job) DeploymentLevel() feature.Level {
 	if j.Type == JobTypeSystem {
 		return feature.SystemDeployments
@@ -164,7 +164,7 @@ func NewDeployment(id string, job *Job, now time.Time, waits func(g *TaskGroup) 
 			s.DesiredCanaries = min(u.Canary, g.Count)
 		}
 		if job.Type == JobTypeSystem && s.ProgressDeadline > 0 {
-			s.ProgressDeadline += u.Stagger // each step may wait out the stagger
+			s.ProgressDeadline += u.Stagger // each rollout step may also wait for the stagger delay
 		}
 		s.ResetDeadline(now)
 		d.TaskGroups[g.Name] = s

@@ -118,9 +118,9 @@ func (s *DeploymentState) SetSize(nodes, canary int) bool {
 	return news
 }
 
-// ResizeDeployment copies the group sizes from a plan's deployment to d, for system jobs only. row
-// returns the writable copy of d, and is called only if a size differs. No feature gate is needed:
-// system jobs have no deployments below feature.SystemDeployments.
+// ResizeDeployment copies the group sizes from a plan's deployment to d, for system jobs only. The callback row returns a
+// writable copy of d, and is called only if a size differs. No feature level check is needed, since system jobs have no
+// deployments below feature.SystemDeployments.
 func ResizeDeployment(d, plan *Deployment, job *Job, row func(id string) *Deployment) {
 	if job.Type != JobTypeSystem {
 		return

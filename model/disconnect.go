@@ -11,10 +11,10 @@ import (
 // Values of disconnect.reconcile. They choose between an allocation that has reconnected and its
 // replacement.
 const (
-	ReconcileBestScore       = "best_score"       // the one whose node scores higher
-	ReconcileLongestRunning  = "longest_running"  // the one that has run longer
-	ReconcileKeepOriginal    = "keep_original"    // the allocation that has reconnected
-	ReconcileKeepReplacement = "keep_replacement" // the allocation that replaced it
+	ReconcileBestScore       = "best_score"       // keep the allocation whose node scores higher
+	ReconcileLongestRunning  = "longest_running"  // keep the allocation that has run longer
+	ReconcileKeepOriginal    = "keep_original"    // keep the allocation that has reconnected
+	ReconcileKeepReplacement = "keep_replacement" // keep the replacement allocation
 )
 
 // AttrUnknown marks nodes whose agents report on unknown allocations after reconnecting. Allocations on other nodes
@@ -73,8 +73,8 @@ func (s *PlanStop) StillHolds(a *Allocation, node *Node) bool {
 	return s.ClientStatus != ClientUnknown || nodeDown(node) && !a.ServerTerminal()
 }
 
-// OriginalIsBack reports whether the replacement of previous is no longer needed: its node is up again, and
-// previous is unknown or this plan would mark it so.
+// OriginalIsBack reports whether the allocation previous no longer needs a replacement, because its node is up again. It
+// applies only if previous has the status unknown, or this plan would give it that status.
 func (p *Plan) OriginalIsBack(previous *Allocation, node func(id string) *Node) bool {
 	if previous == nil {
 		return false

@@ -65,7 +65,7 @@ type Evaluation struct {
 	ModifyIndex          uint64
 	CreateTime           int64 // unix ns
 	ModifyTime           int64
-	Gang                 string `msg:",omitempty" json:",omitempty"` // for a max-partial trigger: the gang whose max_partial expires at WaitUntil
+	Gang                 string `msg:",omitempty" json:",omitempty"` // all-or-nothing group whose max_partial expires at WaitUntil
 }
 
 // Terminal reports whether the evaluation has reached a final status.

@@ -123,7 +123,7 @@ func asksFiles(g *TaskGroup) bool {
 	})
 }
 
-// asksIdentity reports whether a task of the group gets a token.
+// asksIdentity reports whether a task of the group gets a workload identity token.
 func asksIdentity(g *TaskGroup) bool {
 	return g != nil && slices.ContainsFunc(g.Tasks, func(t *Task) bool { return len(t.ExposedIdentities()) > 0 })
 }

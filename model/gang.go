@@ -4,7 +4,7 @@ import (
 	"fmt"
 )
 
-// GangFitsText says how many instances of a gang fit.
+// GangFitsText returns a message that says how many instances of an all-or-nothing group (a gang) can be placed.
 func GangFitsText(count, fit int) string {
 	return fmt.Sprintf("gang of %d: %d of %d fit", count, fit, count)
 }

@@ -26,7 +26,7 @@ func (g *TaskGroup) IdleTime() time.Duration {
 	return longest
 }
 
-// IsIdle reports whether a group is stopped until its next request. The job may be nil.
+// IsIdle reports whether a group is scaled to zero until a request arrives for one of its routes. The job may be nil.
 func (j *Job) IsIdle(group string) bool { return j != nil && slices.Contains(j.Idle, group) }
 
 // AllIdle reports whether the job runs nothing only because its groups are idle.

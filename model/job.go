@@ -77,7 +77,8 @@ type Job struct {
 	// agent's permission for privileged access to a node. Older versions, and those derived from them, keep the
 	// access they had.
 	Confined bool `msg:",omitempty" json:",omitempty"`
-	// Idle names the groups that are stopped until their next request. Like Status, it is no part of a version.
+	// Idle names the groups that are scaled to zero until a request arrives for them. Like Status, it can change without
+	// creating a new job version.
 	Idle []string `msg:",omitempty" json:",omitempty"`
 }
 
@@ -330,7 +331,7 @@ type Consul struct {
 	Partition string
 }
 
-// Vault is accepted with a warning: templates read their secrets from variables.
+// Vault is the vault block. It is accepted with a warning, because templates read secrets from Steppe's variables instead of from Vault.
 type Vault struct {
 	Policies             []string
 	Role                 string

@@ -56,7 +56,7 @@ func DispatchID(parent, prefix string, unix int64, random string) string {
 	return parent + "/dispatch-" + prefix + strconv.FormatInt(unix, 10) + "-" + random
 }
 
-// PeriodicID returns the id of the child for a slot (unix s) of the schedule.
+// PeriodicID returns the ID of the child job for a scheduled launch time, given in Unix seconds.
 func PeriodicID(parent string, slot int64) string {
 	return parent + "/periodic-" + strconv.FormatInt(slot, 10)
 }
@@ -175,7 +175,7 @@ func SameSchedule(was, is *Job) bool {
 	return a != nil && b != nil && a.Enabled && !was.Stop && a.Spec == b.Spec && a.TimeZone == b.TimeZone && reflect.DeepEqual(a.Specs, b.Specs)
 }
 
-// IsChild reports whether a job is one launch of a schedule or a dispatch.
+// IsChild reports whether a job was created by a periodic launch or a dispatch of a parent job.
 func (j *Job) IsChild() bool {
 	return j != nil && j.ParentID != "" && !j.IsTemplate() && (j.Type == JobTypeBatch || j.Type == JobTypeSysbatch)
 }
@@ -187,7 +187,7 @@ func (j *Job) IsFinishedChild() bool { return j.IsChild() && j.Status == JobStat
 // evaluations were created. The job's status cannot tell, because every new evaluation makes it pending. Only a
 // new version or a forced reschedule runs such a child again.
 func (j *Job) ChildIsOver(allocs []*Allocation, evals []*Evaluation) bool {
-	end := j.JobModifyIndex + 1 // evaluations made before this index belong to the run
+	end := j.JobModifyIndex + 1 // evaluations created before this index predate the job's end
 	for _, a := range allocs {
 		forced := a.DesiredTransition.ForceReschedule
 		if !a.ClientTerminal() || forced != nil && *forced && a.NextAllocation == "" {

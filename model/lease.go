@@ -10,8 +10,8 @@ const (
 	// long enough for an agent to restart without losing its tasks. It is short enough to replace a
 	// lost node's allocations within ten seconds, even without gossip.
 	LeaseTTL = 2750 * time.Millisecond
-	// manySessions is the number of sessions above which a server's nodes renew less often. Waking up
-	// for renewals would be most of that server's work.
+	// manySessions is the number of connected nodes above which a server has its nodes renew their leases less often. Otherwise
+	// handling renewals would be most of that server's work.
 	manySessions = 1024
 	// manyNodes is the size of a region above which leases last twice as long. The renewals of ten
 	// thousand nodes would otherwise take more than a core.
@@ -109,8 +109,8 @@ func (h *HeldLease) Sent(seq uint64, at time.Time) {
 	}
 }
 
-// Confirmed records that the servers confirmed all renewals up to seq. They last for ttl, or for
-// the session's length if ttl is 0. It tells whether From has advanced.
+// Confirmed records that the servers confirmed all lease renewals up to seq. They last for ttl or, if ttl is 0, for the lease
+// length announced for the session. It reports whether From has advanced.
 func (h *HeldLease) Confirmed(seq uint64, ttl time.Duration) bool {
 	if ttl <= 0 {
 		ttl = h.sessionTTL
@@ -209,12 +209,12 @@ func (g *TaskGroup) StopDuration() time.Duration {
 const (
 	// MaxRestartGrace limits how long the servers wait for an agent that announced a planned stop.
 	MaxRestartGrace = 24 * time.Hour
-	// AttrRestartGrace is the attribute in which the leader stores the grace period of a node that is away. It is
-	// an attribute because servers of all versions store those identically.
+	// AttrRestartGrace is the node attribute in which the leader stores how long to wait for a node that announced a planned
+	// stop. It is an attribute rather than a field so that servers of all versions store it identically.
 	AttrRestartGrace = "unique.steppe.restart_grace"
 )
 
-// RestartGrace returns how long the servers wait for a node; 0 unless it is away.
+// RestartGrace returns how long the servers wait for a node that announced a planned stop. It is 0 for any other node.
 func (n *Node) RestartGrace() time.Duration {
 	if n == nil || n.Status != NodeStatusAway {
 		return 0

@@ -9,7 +9,7 @@ import (
 
 // Kinds of networks that only some nodes provide. The mode of such a network is "KIND/NAME".
 const (
-	// NetworkCNI is a network that a conflist describes.
+	// NetworkCNI is a network that is defined by a CNI .conflist file.
 	NetworkCNI = "cni"
 	// NetworkPlugin is the network of a plugin in plugin_dir.
 	NetworkPlugin = "plugin"
@@ -17,17 +17,17 @@ const (
 
 // Prefixes of node attributes.
 const (
-	// AttrNetworkMode is followed by the mode of a named network that works on the node.
+	// AttrNetworkMode, followed by a mode such as "cni/NAME", is the node attribute that marks that network as working.
 	AttrNetworkMode = "steppe.network.mode."
-	// AttrNetworkModeProblem is followed by the mode of a named network that does not work, and says why. For a
-	// conflist that cannot be read, the file's name stands in for the network's.
+	// AttrNetworkModeProblem, followed by a mode such as "cni/NAME", is the node attribute that says why that network does not
+	// work. For an unreadable CNI .conflist file, NAME is the file's name.
 	AttrNetworkModeProblem = "unique.steppe.network.mode_problem."
 )
 
 // maxNetworkName limits the NAME of a mode, in bytes.
 const maxNetworkName = 128
 
-// SplitNetworkMode returns the kind and name of a named network. Both are "" for any other mode.
+// SplitNetworkMode splits a mode of the form "cni/NAME" or "plugin/NAME" into kind and name. Both are "" for any other mode.
 func SplitNetworkMode(mode string) (kind, name string) {
 	kind, name, found := strings.Cut(mode, "/")
 	if !found || kind != NetworkCNI && kind != NetworkPlugin {

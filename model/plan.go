@@ -34,9 +34,9 @@ type PlanGroup struct {
 	Placements []*Placement
 	// InPlace lists the allocations that are updated to the plan's job version without a restart.
 	InPlace    []*InPlaceUpdate
-	OfPrevious bool   // placements run the job version of the allocation Like, or else of their predecessor
+	OfPrevious bool   // use the job version of allocation Like or, if unset, of the replaced one
 	Like       string `msg:",omitempty"` // the id of an allocation, or ""
-	Together   bool   `msg:",omitempty"` // a gang: the placements of all PlanGroups with this name succeed or fail together
+	Together   bool   `msg:",omitempty"` // all placements of PlanGroups with this name succeed or fail together
 }
 
 // Placement is one new allocation.
@@ -54,7 +54,7 @@ type Placement struct {
 // InPlaceUpdate moves a running allocation to the plan's job version.
 type InPlaceUpdate struct {
 	ID        string
-	Resources *AllocatedResources // nil for the group's; set if it keeps its own ports or cores
+	Resources *AllocatedResources // nil means the group's resources; set to keep its own ports or cores
 }
 
 // PlanStop ends one allocation. ClientStatus is set (to lost or unknown) only
@@ -97,7 +97,8 @@ func (plan *Plan) CheckCurrent(now *Evaluation, supersedes bool) error {
 		// A restore or a purge has replaced the state that the plan was made on.
 		return Errorf(CodeConflict, "evaluation %s of the plan is gone or final", plan.EvalID)
 	case supersedes && plan.Eval != nil && plan.Eval.ModifyIndex != now.ModifyIndex:
-		// The evaluation was handed out again, and the second decision may not see this plan.
+		// The evaluation was given to a scheduler worker again, and that run may not see this plan. Reject the plan, so that
+		// the work is not done twice.
 		return Errorf(CodeConflict, "evaluation %s was changed after it was handed out", plan.EvalID)
 	}
 	return nil
@@ -117,10 +118,9 @@ func (plan *Plan) JobVersionFor(job *Job, g *PlanGroup, p *Placement, alloc func
 	return previous.Job
 }
 
-// RefusedPlacements maps the ids of placements that cannot be made to the reason. The function fault returns the
-// reason for a single placement, or "". One refusal in a gang refuses the whole gang. If wide is true, refusing a
-// placement that preempts also refuses the others on its node, because they may rely on the room that it would
-// have freed.
+// RefusedPlacements returns the reason for each rejected placement, by ID. The callback fault returns the reason for a single
+// placement, or "". If one placement of an all-or-nothing group (a gang) is rejected, all are. If wide is true, rejecting a
+// placement that preempts also rejects the others on its node, because they may need the resources that it would have freed.
 func (plan *Plan) RefusedPlacements(fault func(g *PlanGroup, p *Placement) string, wide bool) map[string]string {
 	r := &planRefusals{why: make(map[string]string), nodes: make(map[string]string), gangs: make(map[string]string)}
 	eachPlacement(plan, func(g *PlanGroup, p *Placement) {
@@ -143,7 +143,7 @@ func (plan *Plan) RefusedPlacements(fault func(g *PlanGroup, p *Placement) strin
 	return r.why
 }
 
-// planRefusals holds the reasons found so far, by placement, node and gang.
+// planRefusals holds the reasons for rejection found so far, by placement, by node and by all-or-nothing group (gang).
 type planRefusals struct{ why, nodes, gangs map[string]string }
 
 func (r *planRefusals) refuse(g *PlanGroup, p *Placement, why string) {

@@ -39,9 +39,8 @@ func (n *Node) Readdressed(have *AllocatedResources, g *TaskGroup) *AllocatedRes
 	return &next
 }
 
-// successor returns the address that has replaced an old address of a host network. It returns "" if the node still
-// has the old one, or has no other. The loopback address, which a machine without a link falls back to, never
-// counts.
+// successor returns the node's new address on a host network, given its old one. It returns "" if the node still has the old
+// address, or has no replacement. It never returns loopback, which a machine falls back to when its link is down.
 func (n *Node) successor(network, address string) string {
 	old, err := netip.ParseAddr(address)
 	if err != nil || old.IsUnspecified() || old.IsLoopback() || n.NodeResources == nil {

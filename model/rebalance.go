@@ -3,8 +3,8 @@ package model
 // Defaults of RebalanceConfig.
 const (
 	DefaultRebalanceMoves = 10
-	// DefaultRebalanceGain is a tenth of the range of scores without preferences. An instance gains
-	// about that much on a node whose utilization differs by a sixth.
+	// DefaultRebalanceGain is the default score improvement that justifies a move. It is a tenth of the score range for jobs
+	// without affinities or spreads, and corresponds to a difference of about a sixth in node utilization.
 	DefaultRebalanceGain = 0.1
 )
 

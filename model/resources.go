@@ -159,8 +159,8 @@ type PortMapping struct {
 // For reports whether a task may use the port, because it belongs to the group or to that task.
 func (p *PortMapping) For(task string) bool { return p.Task == "" || p.Task == task }
 
-// KeepPorts returns the resources for an in-place update: grant, with the ports that the allocation
-// already holds. It changes neither argument.
+// KeepPorts returns the resources for an in-place update: the newly assigned resources (grant), with the ports that the
+// allocation already has (held). It changes neither argument.
 func KeepPorts(grant, held *AllocatedResources) *AllocatedResources {
 	if held == nil || len(held.Shared.Ports) == 0 || len(grant.Shared.Ports) > 0 {
 		return grant

@@ -40,7 +40,7 @@ type Route struct {
 	// Weight splits requests among routes that match the same requests. Such routes conflict unless all have a weight.
 	Weight int `msg:",omitempty" json:",omitempty"`
 
-	// StripPrefix removes Path from the request's path, and Rewrite replaces it.
+	// StripPrefix removes the prefix Path from the request's path. Rewrite replaces that prefix instead.
 	StripPrefix bool   `msg:",omitempty" json:",omitempty"`
 	Rewrite     string `msg:",omitempty" json:",omitempty"`
 	// Redirect makes the ingress respond with a redirect instead of forwarding to the service.
@@ -116,7 +116,7 @@ type RouteBasicAuth struct {
 // RouteForwardAuth asks another server about each request. A status of 2xx lets the request pass, and any other
 // response goes to the client.
 type RouteForwardAuth struct {
-	// URL names a service of the job's namespace if its host has no dot.
+	// URL is the address of the authentication server. A host without a dot refers to a service in the job's namespace.
 	URL string
 	// CopyHeaders are copied from the authentication server's response to the request. A client cannot set them.
 	CopyHeaders []string `msg:",omitempty" json:",omitempty"`

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Service announces an address in the catalogue.
+// Service is a service block, which registers a task's or group's address in the service catalogue.
 type Service struct {
 	Name              string
 	Tags              []string
@@ -28,8 +28,8 @@ type Service struct {
 	Provider          string
 	Cluster           string
 	Kind              string
-	// VirtualPort is the port at the virtual address. The default is the port's `to`, else its
-	// static number, else 80.
+	// VirtualPort is the port on the service's virtual IP address. It defaults to the port's `to` value, then to its static
+	// number, then to 80.
 	VirtualPort int `msg:",omitempty" json:",omitempty"`
 	// Headless makes the service's DNS name resolve to one address per instance.
 	Headless bool `msg:",omitempty" json:",omitempty"`
@@ -41,7 +41,7 @@ type Service struct {
 	Routes []*Route `msg:",omitempty" json:",omitempty"`
 }
 
-// ServiceWeights weigh connections and SRV records.
+// ServiceWeights are an instance's weights for load balancing and DNS SRV records.
 type ServiceWeights struct {
 	Passing int
 	Warning int
@@ -123,8 +123,8 @@ func (j *Job) ServiceName(g *TaskGroup, t *Task, s *Service) (name string, final
 	return j.Expand(g, t, s.Name)
 }
 
-// Expand fills in the variables that depend only on the job. final is false if text contains other variables. t is
-// nil for a text of the group.
+// Expand interpolates the variables in text that depend only on the job. final is false if other variables remain. t is nil if
+// the text belongs to the group rather than a task.
 func (j *Job) Expand(g *TaskGroup, t *Task, text string) (expanded string, final bool) {
 	if !strings.Contains(text, "${") {
 		return text, true
@@ -142,7 +142,7 @@ func (j *Job) Expand(g *TaskGroup, t *Task, text string) (expanded string, final
 	return expanded, !strings.Contains(expanded, "${")
 }
 
-// ServiceNames returns the final names of the job's services, sorted, each once.
+// ServiceNames returns the sorted, distinct names of the job's services, omitting names with variables that only a node can fill in.
 func (j *Job) ServiceNames() []string {
 	if j == nil {
 		return nil

@@ -20,8 +20,8 @@ const (
 	// maxRulesSize limits the total size of a job's constraints, affinities and spreads, including their patterns.
 	// Job-level ones count once for each group.
 	maxRulesSize = 1_000_000
-	// Decoding inflates JSON: a two-byte object can become a struct of a thousand bytes, and any value takes
-	// sixteen.
+	// These limits bound the memory needed to decode JSON: a two-byte object can become a struct of a thousand bytes, and any
+	// value takes sixteen.
 	maxJSONObjects = 100_000
 	maxJSONValues  = 1_000_000
 )
@@ -79,7 +79,7 @@ func (g *TaskGroup) CheckBlocks() error {
 	return nil
 }
 
-// CheckConstraintsSize refuses constraints outside a job that are too large to be compiled.
+// CheckConstraintsSize returns an error if standalone constraints, which are not part of a job, are too large to compile.
 func CheckConstraintsSize(constraints []*Constraint) error {
 	return (&Job{TaskGroups: []*TaskGroup{{Constraints: constraints}}}).checkRules()
 }
@@ -106,13 +106,13 @@ func (j *Job) checkRules() error {
 	return rules.err
 }
 
-// rulesSize adds up placement rules. It stops measuring at the limit.
+// rulesSize adds up the sizes of constraints, affinities and spreads. It stops once the limit is exceeded.
 type rulesSize struct {
 	total int
 	err   error
 }
 
-// ruleSize is the base size of a rule, without its text, in the units of PatternSize.
+// ruleSize is the fixed cost of one constraint, affinity or spread, excluding its text, in the units of PatternSize.
 const ruleSize = 10
 
 func (r *rulesSize) add(constraints []*Constraint, affinities []*Affinity, spreads []*Spread) {
@@ -139,8 +139,8 @@ func (r *rulesSize) addRule(operator, value string) {
 	r.err = err
 }
 
-// PatternSize returns about how many steps the program of a regular expression has, without
-// compiling it, or an error above MaxPatternSize. Faults of syntax are left to the compiler.
+// PatternSize estimates the number of instructions that a regular expression compiles to, without compiling it. It returns an
+// error if that exceeds MaxPatternSize. Syntax errors are not reported here.
 func PatternSize(pattern string) (int, error) {
 	size := MaxPatternSize + 1
 	if len(pattern) <= maxPatternBytes {
@@ -174,7 +174,7 @@ func programSize(tree *syntax.Regexp) int {
 // JSONCount is the number of objects and values in a JSON text.
 type JSONCount struct{ Objects, Values int }
 
-// CountJSON counts without decoding. Keys are not values.
+// CountJSON counts the objects and values in a JSON text without decoding it. Object keys are not counted.
 func CountJSON(data []byte) JSONCount {
 	var count JSONCount
 	eachJSONMark(data, func(_ int, mark byte) bool {

@@ -78,8 +78,8 @@ func markedLost(a *Allocation, stops []*PlanStop) bool {
 	return slices.ContainsFunc(stops, func(s *PlanStop) bool { return s != nil && s.ID == a.ID && s.ClientStatus == ClientLost })
 }
 
-// WithoutPartitioned subtracts from a new deployment the ordinals that a partition keeps at an
-// older version. It modifies d, which may be nil. It returns nil if nothing is left to deploy.
+// WithoutPartitioned excludes from a new deployment the stateful instances that the partition setting keeps on an older
+// version. It modifies d, which may be nil. It returns nil if nothing is left to deploy.
 func (d *Deployment) WithoutPartitioned(job *Job, allocs iter.Seq[*Allocation]) *Deployment {
 	if d == nil || !job.HasStatefulGroup() {
 		return d
@@ -110,8 +110,8 @@ func (d *Deployment) WithoutPartitioned(job *Job, allocs iter.Seq[*Allocation]) 
 	return d
 }
 
-// OrdinalsComplete reports whether all ordinals that a deployment replaces run its version, and
-// are healthy. Groups that are not stateful are complete.
+// OrdinalsComplete reports whether all stateful instances that a deployment must replace are healthy and run its version.
+// Groups that are not stateful count as complete.
 func (d *Deployment) OrdinalsComplete(job *Job, allocs iter.Seq[*Allocation]) bool {
 	want := make(map[string]int)
 	for _, g := range job.TaskGroups {
@@ -130,7 +130,7 @@ func (d *Deployment) OrdinalsComplete(job *Job, allocs iter.Seq[*Allocation]) bo
 	return !seq.Any(maps.Values(want), func(n int) bool { return n > 0 })
 }
 
-// OrdinalWaits returns the reasons why ordinals wait, from the evaluation's StatusDescription.
+// OrdinalWaits returns the reasons why instances of stateful groups are waiting, parsed from the evaluation's StatusDescription.
 func (e *Evaluation) OrdinalWaits() []string {
 	text, ok := strings.CutPrefix(e.StatusDescription, OrdinalWaitPrefix)
 	if !ok {

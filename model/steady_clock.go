@@ -2,22 +2,20 @@ package model
 
 import "time"
 
-// SteadyClock records the jumps of the cluster clock that a server has observed. That clock follows
-// the machines' clocks, which somebody may set. A jump must not count as time that a node was down.
-// The zero value trusts the clock.
+// SteadyClock records the jumps of the cluster's clock that a server has observed, such as when an operator sets a machine's
+// time. That keeps a jump from counting as time that a node was down. The zero value assumes no jumps.
 type SteadyClock struct {
-	// From is the cluster's time when the server began to watch.
+	// From is the cluster time at which the server began to watch for clock jumps.
 	From time.Time
-	// Jumps are the moments when the clock gained more than the time that passed.
+	// Jumps lists the occasions on which the clock jumped forward.
 	Jumps []ClockJump
 }
 
 // MinClockJump is the smallest forward jump that is detected. ClockJump.By may include up to that much earlier drift.
 const MinClockJump = time.Second
 
-// ClockJump is a jump of the cluster clock by By, ending at At. The clock never showed the times in
-// between. So a timestamp less than a second before At was taken after the jump, and truncated to
-// seconds.
+// ClockJump is a forward jump of the cluster clock by the duration By, to the time At. Since the times in between were skipped,
+// a timestamp less than a second before At must have been taken after the jump and truncated to seconds.
 type ClockJump struct {
 	At time.Time
 	By time.Duration

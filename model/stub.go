@@ -22,7 +22,7 @@ type JobListStub struct {
 	JobModifyIndex    uint64
 	SubmitTime        int64
 	Meta              map[string]string `json:",omitempty"`
-	// Idle is set if all groups are stopped until their next request.
+	// Idle is set if all of the job's groups are scaled to zero until a request arrives.
 	Idle bool `msg:",omitempty" json:",omitempty"`
 }
 
@@ -173,7 +173,7 @@ func hostPart(addr string) string {
 	return addr
 }
 
-// Stub returns the evaluation as lists of related ones show it.
+// Stub returns the short form of the evaluation that is used in lists of related evaluations.
 func (e *Evaluation) Stub() *EvaluationStub {
 	return &EvaluationStub{
 		ID: e.ID, Priority: e.Priority, Type: e.Type, TriggeredBy: e.TriggeredBy, Namespace: e.Namespace, JobID: e.JobID,

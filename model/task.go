@@ -133,7 +133,7 @@ type TaskCSIPluginConfig struct {
 	HealthTimeout       time.Duration
 }
 
-// Secret is fetched from a provider (parsed; refused at submit).
+// Secret is a secret block, which names an external provider. It is parsed, but jobs that use it are rejected on submission.
 type Secret struct {
 	Name     string
 	Provider string

@@ -11,9 +11,8 @@ import (
 // MaxChangedVariables limits the variables that a TemplateChange names.
 const MaxChangedVariables = 8
 
-// TemplateChange is a change of variables that has reached a task's templates, after which the task has not yet
-// become healthy. It counts against the group's max_parallel. If it fails, the group's other instances keep their
-// previous values.
+// TemplateChange is a variable update that was rendered into a task's templates, and since which the task has not become
+// healthy yet. It counts against the group's max_parallel. If it fails, the group's other instances keep their previous values.
 type TemplateChange struct {
 	Variables []ChangedVariable
 	// Failure says why the task did not become healthy. It is empty while the change is in progress.
@@ -58,11 +57,11 @@ func (c *TemplateChange) With(changed []ChangedVariable) *TemplateChange {
 	return &TemplateChange{Variables: all[:min(len(all), MaxChangedVariables)]}
 }
 
-// maxInheritance limits the search through predecessors that never reported their tasks.
+// maxInheritance limits how many previous allocations TemplateChanges follows while looking for one that has reported its task states.
 const maxInheritance = 8
 
-// TemplateChanges returns an allocation's unconfirmed template changes by task, or nil if it has none. Until its
-// node has reported, an allocation has those of its predecessor, because it starts with the same values.
+// TemplateChanges returns, by task, the template updates after which the task has not become healthy yet, or nil. Until its
+// node first reports, an allocation inherits its predecessor's, because it starts with the same values.
 func (a *Allocation) TemplateChanges(find func(id string) *Allocation) map[string]*TemplateChange {
 	for i := 0; i < maxInheritance && a != nil && len(a.TaskStates) == 0 && a.PreviousAllocation != ""; i++ {
 		a = find(a.PreviousAllocation)

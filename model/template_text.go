@@ -2,7 +2,7 @@ package model
 
 import "strings"
 
-// TemplatesContain reports whether one of the job's templates has a text, such as the quoted path of a variable.
+// TemplatesContain reports whether any of the job's templates contains a substring, such as the quoted path of a variable.
 func (j *Job) TemplatesContain(text string) bool {
 	for _, g := range j.TaskGroups {
 		for _, t := range g.Tasks {

@@ -38,7 +38,7 @@ func (c *dependencyChecker) add(p Path, message, hint string) {
 	c.problems = append(c.problems, Problem{Path: string(p), Message: message, Hint: hint})
 }
 
-// list checks the blocks of a group, or of the job (nil).
+// list validates the depends_on blocks of a group, or those of the job itself if the group is nil.
 func (c *dependencyChecker) list(p Path, g *TaskGroup, list []*Dependency) {
 	if len(list) > MaxDependencies {
 		c.add(p, fmt.Sprintf("%d depends_on blocks are too many", len(list)), fmt.Sprintf("at most %d", MaxDependencies))

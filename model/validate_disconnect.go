@@ -4,8 +4,7 @@ import (
 	"time"
 )
 
-// MaxLostAfter limits lost_after. A group that wants to wait longer sets replace = false alone, and
-// waits for ever.
+// MaxLostAfter limits lost_after. To wait longer, a group can set replace = false and omit lost_after, which waits indefinitely.
 const MaxLostAfter = 31 * 24 * time.Hour
 
 // DisconnectProblem is a validation error in a disconnect policy. Attr names an attribute of the disconnect block

@@ -275,7 +275,7 @@ func (v *validator) inside(p Path, file string) {
 var signals = strings.Fields(`HUP INT QUIT ILL TRAP ABRT IOT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CLD
 	CONT STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO POLL PWR SYS`)
 
-// realTimeSignal matches the 31 real-time signals, counted from either end.
+// realTimeSignal matches the names of the 31 real-time signals, written relative to RTMIN or RTMAX.
 var realTimeSignal = lazy.Regexp(`^RT(MIN(\+([12]?\d|30))?|MAX(-([12]?\d|30))?)$`)
 
 func validSignal(name string) bool {

@@ -134,7 +134,8 @@ func (v *Variable) Validate() error {
 	return nil
 }
 
-// hostInPath maps the characters of a host that a path cannot contain to ones that a host cannot contain.
+// hostInPath replaces the characters of a registry host that are not allowed in a variable path. The replacements never occur
+// in hosts, so different hosts get different paths.
 var hostInPath = strings.NewReplacer(":", "~", "[", "_", "]", "_")
 
 // RegistryLoginPath returns the path of the login for a registry, "host[:port]".

@@ -43,12 +43,12 @@ func (l *VariableLock) Times() (ttl, delay time.Duration, err error) {
 	return ttl, delay, nil
 }
 
-// HeldLock is the state's record of a variable's lock. It has no deadline: each leader measures the time by its own
-// monotonic clock, from when it first sees a ModifyIndex.
+// HeldLock is the stored record of a variable's lock. It stores no deadline: each leader times the lock with its own monotonic
+// clock, starting when it first sees the lock's current ModifyIndex.
 type HeldLock struct {
 	Namespace, Path, ID string
 	TTL, Delay          time.Duration
-	// Expired means that the TTL has passed and the delay is running.
+	// Expired means that the TTL has passed, and the lock cannot be acquired until its LockDelay is over.
 	Expired     bool
 	ModifyIndex uint64
 }
@@ -65,8 +65,8 @@ func (l *HeldLock) Public(withID bool) *VariableLock {
 	return out
 }
 
-// Refuses returns why a caller with this lock ID, or none, may not write the variable, or "" if it may. l is nil
-// for a variable without a lock.
+// Refuses returns why a caller with the given lock ID, which may be empty, cannot write the variable. It returns "" if the
+// write is allowed. l is nil for a variable without a lock.
 func (l *HeldLock) Refuses(id string) string {
 	switch {
 	case id == "" && l == nil:

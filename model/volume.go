@@ -37,7 +37,7 @@ const (
 	// AttrVolumesDir is the node attribute with the directory in which it creates volumes. Agents without volume
 	// support do not set it.
 	AttrVolumesDir = "unique.storage.volumes_dir"
-	// AttrStoragePlugin is followed by the name of a storage plugin in the node's plugin_dir.
+	// AttrStoragePlugin is a node attribute prefix. It is followed by the name of a storage plugin in the node's plugin_dir.
 	AttrStoragePlugin = "steppe.storage.plugin."
 )
 
@@ -69,7 +69,7 @@ type HostVolume struct {
 	OnFirstUse bool `json:",omitempty"`
 	// KeptBy names the sticky and stateful instances that are pinned to this volume.
 	KeptBy []string `json:",omitempty"`
-	// The next four need feature level Copies.
+	// This field and the next three need feature level Copies.
 	Policy *VolumePolicy `msg:",omitempty" json:",omitempty"`
 	// SizeMB is the size limit of a volume that is a file system image, and 0 for other volumes.
 	SizeMB int `msg:",omitempty" json:",omitempty"`
@@ -111,7 +111,7 @@ type VolumeClaim struct {
 	SizeMB int `msg:",omitempty" json:",omitempty"`
 	// Standby is set if the volume has a standby on another node, which may take over while this node is down.
 	Standby bool `msg:",omitempty" json:",omitempty"`
-	// ManualPromotion is set if only an operator promotes that standby.
+	// ManualPromotion is set if only an operator can fail the volume over to its standby copy.
 	ManualPromotion bool `msg:",omitempty" json:",omitempty"`
 	// PluginID is set for a CSI volume. Then Name is its id, ID is "namespace/id", and HostPath is empty.
 	PluginID       string `msg:",omitempty" json:",omitempty"`

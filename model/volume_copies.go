@@ -32,7 +32,7 @@ type VolumePolicy struct {
 	MaxPause        time.Duration `msg:",omitempty" json:",omitempty"`
 	Standby         bool          `msg:",omitempty" json:",omitempty"`
 	StandbyInterval time.Duration `msg:",omitempty" json:",omitempty"`
-	// AutoPromote promotes the standby once the volume's node is lost and its tasks are fenced.
+	// AutoPromote fails over to the standby copy automatically, once the volume's node is lost and has had time to stop its own tasks.
 	AutoPromote bool `msg:",omitempty" json:",omitempty"`
 	// SetBy is the job whose volume block has these settings; "" if an operator set them.
 	SetBy string `msg:",omitempty" json:",omitempty"`
@@ -79,7 +79,8 @@ func (r *VolumeRequest) Policy(jobID string) *VolumePolicy {
 	return p
 }
 
-// asksCopies reports whether a volume block of the group has a policy, or asks for an image.
+// asksCopies reports whether a volume block of the group sets a VolumePolicy (backups, standby copies), or requests a volume
+// backed by a disk image.
 func asksCopies(g *TaskGroup) bool {
 	if g == nil {
 		return false
@@ -103,8 +104,8 @@ func (v *HostVolume) BackedUp() bool {
 	return v.Managed()
 }
 
-// PathIn returns where a managed volume has its data on a node with the given AttrVolumesDir. The data of an image
-// is below its mount point, so that it is missing rather than empty while the image is not mounted.
+// PathIn returns the data directory of a Steppe-created volume on a node whose volumes are in volumesDir. For a disk-image
+// volume it is a subdirectory of the mount point, so that it is missing rather than empty while the image is not mounted.
 func (v *HostVolume) PathIn(volumesDir string) string {
 	if v.SizeMB > 0 {
 		return path.Join(volumesDir, v.ID, "mount", "data")
@@ -126,13 +127,13 @@ func (v HostVolume) MovedTo(n *Node) HostVolume {
 // Phases of a VolumeMove.
 const (
 	MoveCopying  = "copying"  // the data is copied while the job keeps running
-	MoveStopping = "stopping" // the volume is closed and its tasks are suspended for the last pass
+	MoveStopping = "stopping" // no new claims, and tasks are stopped for the final round of copying
 	MoveDone     = "done"
 	MoveFailed   = "failed"
 )
 
-// VolumeMove is a move or promotion of a volume, under way or ended. Volumes that move together have the same ID.
-// Times are unix nanoseconds.
+// VolumeMove describes an ongoing or finished move of a volume to another node, or a failover to its standby copy. Volumes that
+// move together have the same ID. Times are Unix nanoseconds.
 type VolumeMove struct {
 	ID               string
 	Phase            string
@@ -144,7 +145,7 @@ type VolumeMove struct {
 	// requested the promotion.
 	AsOf      int64 `msg:",omitempty" json:",omitempty"`
 	Automatic bool  `msg:",omitempty" json:",omitempty"`
-	// Copied and Size are the progress of the current pass in bytes, for all volumes of the move.
+	// Copied and Size are the progress of the current round of copying, in bytes, summed over all volumes of the move.
 	Copied, Size int64 `msg:",omitempty" json:",omitempty"`
 	// Problem says what the move waits for, or why it failed.
 	Problem   string `msg:",omitempty" json:",omitempty"`
@@ -166,7 +167,7 @@ type VolumeStandby struct {
 	At int64 `msg:",omitempty" json:",omitempty"`
 	// Paused is how long the volume's writers were paused to make that copy.
 	Paused time.Duration `msg:",omitempty" json:",omitempty"`
-	// Problem is why the last pass failed; "" if it did not. Since is when the standby was first wanted.
+	// Problem is why the last refresh of the standby copy failed, or "" if it succeeded. Since is when the copy was first requested.
 	Problem string `msg:",omitempty" json:",omitempty"`
 	Since   int64
 }

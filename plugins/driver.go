@@ -147,7 +147,7 @@ type Config struct {
 // Topology describes the machine's processors, for drivers that compute shares.
 type Topology struct {
 	NodeIDs   []uint32
-	Distances [][]uint32 // square, len(NodeIDs) each way
+	Distances [][]uint32 // square matrix with len(NodeIDs) rows and columns
 	Cores     []Core
 	// OverrideTotalMHz and WithheldMHz come from the agent's configuration.
 	OverrideTotalMHz uint64
@@ -307,8 +307,8 @@ type Resources struct {
 	Networks    []TaskNetwork
 }
 
-// TaskNetwork is a network granted to the task itself rather than to its group,
-// the older form that some drivers still read. Ports use Label and Value alone.
+// TaskNetwork is a network assigned to a single task rather than its group. It is an older form that some drivers still read.
+// Its ports set only Label and Value.
 type TaskNetwork struct {
 	Device, CIDR, IP        string
 	MBits                   int

@@ -28,9 +28,9 @@ type ImagePull struct {
 	// Digest, if set, is the digest of the image that other instances of the same job version run. This instance
 	// must run it too, even if the tag has moved.
 	Digest string
-	// AskLogin tells the driver that it may ask the agent for the cluster's registry credentials. If it would have
-	// to contact a registry and the task has no credentials, it may return an Image with one name and no Digest.
-	// It is then called again, without AskLogin and with any login for that registry.
+	// AskLogin lets the driver request the cluster's registry credentials when it must contact a registry and the task has
+	// none. To do so, it returns an Image with one name and no Digest. The agent then calls again, with AskLogin unset and with
+	// the login for that registry, if any.
 	AskLogin bool
 	// Username and Password are the cluster's login for the image's registry, if there is one. They must not be
 	// written to disk or logged.
@@ -52,18 +52,18 @@ type Image struct {
 	// Size is the total size of the image's files, in bytes. Images may share layers.
 	Size              int64
 	Created, LastUsed time.Time
-	// Tasks are the ids of the tasks that use it.
+	// Tasks are the IDs of the tasks that use the image.
 	Tasks []string
 	// Ports are the ports of the image's EXPOSE instructions, such as "80/tcp".
 	Ports []string
-	// Volumes are the paths of its VOLUME instructions. Older drivers report none, and leave VolumesKnown false.
+	// Volumes are the paths of the image's VOLUME instructions. Older drivers report none, and leave VolumesKnown false.
 	Volumes      []string
 	VolumesKnown bool
 }
 
 // ImagePrune selects the images to remove.
 type ImagePrune struct {
-	// Names or digests to remove; empty = whatever no task uses.
+	// Names lists the image names or digests to remove. If it is empty, all unused images are removed.
 	Names []string
 	// UnusedFor keeps images that were used within this time.
 	UnusedFor time.Duration

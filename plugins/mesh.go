@@ -23,7 +23,7 @@ type MeshSettings struct {
 	Range netip.Prefix
 	// Blocks are this machine's address blocks. While there are none, the plugin only validates Range.
 	Blocks []netip.Prefix
-	// InUse gives new networks their addresses from Blocks.
+	// InUse makes new allocation networks take their addresses from Blocks, the subnets leased to this machine.
 	InUse bool
 	// Address is where peers reach this machine, at the UDP port Port.
 	Address netip.Addr
@@ -36,7 +36,7 @@ type MeshSettings struct {
 	Keepalive bool
 }
 
-// MeshUpdate has the settings, and all peers or a change to them.
+// MeshUpdate carries this machine's cluster network settings, together with either the full list of peers or an incremental change.
 type MeshUpdate struct {
 	MeshSettings
 	// Full replaces all peers.
@@ -50,7 +50,7 @@ type MeshUpdate struct {
 type MeshPeer struct {
 	ID        string
 	PublicKey string
-	// Endpoint is invalid if the peer is behind a NAT, and so has to make the first contact.
+	// Endpoint is the peer's tunnel address. It is unset if the peer is behind a NAT, and so must initiate the connection.
 	Endpoint netip.AddrPort
 	// Via is the ID of a peer that relays all packets from and to this one, or "".
 	Via    string
@@ -59,7 +59,7 @@ type MeshPeer struct {
 	MTU int
 }
 
-// MeshStatus is what the other machines and the servers need to know of this one.
+// MeshStatus is the state of this machine's tunnel, as reported to the servers and the other machines.
 type MeshStatus struct {
 	// MTU is the largest packet that this machine's link carries inside the tunnel.
 	MTU int
@@ -78,7 +78,7 @@ type MeshLink struct {
 	ID       string
 	Endpoint netip.AddrPort
 	Via      string
-	// Handshake is zero if there has been none.
+	// Handshake is the time of the last WireGuard handshake, or zero if there has been none.
 	Handshake time.Time
 	// RoundTrip is 0 if the peer has not answered, and Problem then says why. If both are set, the tunnel works, but the
 	// networks at its two ends cannot reach each other.

@@ -104,9 +104,9 @@ type NetworkStatus struct {
 	ID string
 	// Path is the path of the network namespace, for setns(2).
 	Path string
-	// Interface, Address and Gateway are seen from inside; empty when isolated.
+	// Interface, Address and Gateway are as seen from inside the namespace. They are empty for an isolated (loopback-only) network.
 	Interface, Address, Gateway string
-	// DNS are the name servers that work from inside; nil when isolated, but see HostDNS.
+	// DNS holds the name servers to use inside the namespace. It is nil for an isolated network, unless NetworkRequest.HostDNS was set.
 	DNS *DNSConfig
 	// Chosen are the host ports that the plugin chose, by label.
 	Chosen map[string]int

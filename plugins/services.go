@@ -21,9 +21,9 @@ const (
 	// The services of a Compose project have the tag ProjectTag+name, and its search domain is name+ProjectDomain.
 	// The name server uses both to resolve Compose's container names.
 	ProjectTag, ProjectDomain = "project-", "_default"
-	// NetworkTag is the prefix of a tag on the service NAME.PROJECT_default. The name of a Compose network
-	// follows, with dots replaced by underscores. For containers on that network, the service also answers for
-	// NAME if no job declares that.
+	// NetworkTag is a service tag prefix, followed by a Compose network's name with dots replaced by underscores. If the
+	// service NAME.PROJECT_default has this tag, containers on that network can also resolve it as plain NAME, unless a job
+	// declares a service with that name.
 	NetworkTag = "network-"
 	// TagAllPorts makes a service also forward the ports that it does not list, to an endpoint that is on this machine or is Direct.
 	TagAllPorts = "all-ports"
@@ -114,7 +114,7 @@ type Endpoint struct {
 	Instance     string
 	// Tags are the service's tags that are valid DNS labels.
 	Tags []string
-	// Direct says that Target has the instance's own address in the cluster's network, where all its ports work.
+	// Direct is true if Target uses the instance's own address in the cluster's network, at which all of its ports are reachable.
 	Direct bool
 	// Alias is the address that other machines use for the instance. It is set if Target is valid only on this machine.
 	Alias netip.Addr

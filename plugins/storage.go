@@ -15,9 +15,9 @@ type Storage interface {
 	DeleteVolume(ctx context.Context, id string) error
 }
 
-// VolumeMounter is optional for a Storage plugin whose volumes can be reached from several machines. Jobs use them
-// in volume blocks of type "csi". What CreateVolume returns for such a volume need not be a path: it becomes
-// SharedVolume.ID. DeleteVolume still gets the id that CreateVolume got, and may be called on another machine.
+// VolumeMounter is an optional interface for Storage plugins whose volumes are accessible from several machines. Jobs use them
+// in volume blocks of type "csi". For such a volume, CreateVolume's result need not be a path; it is passed back as
+// SharedVolume.ID. DeleteVolume receives the same id as CreateVolume, and may be called on another machine.
 //
 // Both calls are idempotent. The host makes one call at a time for a volume.
 type VolumeMounter interface {
@@ -48,7 +48,7 @@ type StorageCapabilities struct {
 type SharedVolume struct {
 	// ID is the storage system's name of the volume.
 	ID string
-	// AccessMode is that of the volume block, such as "single-node-writer".
+	// AccessMode is the access mode from the job's volume block, such as "single-node-writer".
 	AccessMode string
 	ReadOnly   bool
 	FSType     string

@@ -53,8 +53,8 @@ func (p *process) applyStop(s *reconcile.Stop) {
 	}
 }
 
-// subjectToBudget reports whether a stop removes a duplicate instance of a group with a disruption budget. Stateful
-// groups are exempt, because an ordinal must never run twice.
+// subjectToBudget reports whether a stop removes a duplicate instance of a group with a disruption budget. Stateful groups are
+// exempt, because two copies of a stateful instance must never run at once.
 func (p *process) subjectToBudget(s *reconcile.Stop) bool {
 	return reconcile.IsDuplicate(s.Description) && !s.Alloc.IsStateful() && p.budgets.Of(s.Alloc.Namespace, s.Alloc.JobID, s.Alloc.TaskGroup) != nil
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
-// gang places all missing instances of a gang or none of them. If the gang has been partial for longer than
-// max_partial, it stops the remaining instances.
+// gang schedules an all-or-nothing group: it places either all missing instances or none. If the group has been incomplete for
+// longer than max_partial, it stops the remaining instances.
 func (p *process) gang(g *reconcile.Group) {
 	s := g.Gang
 	placed := !s.Broken && g.Whole() && p.placeTogether(g)
@@ -44,8 +44,8 @@ func (p *process) gang(g *reconcile.Group) {
 	}
 }
 
-// placeTogether tries all placements of a gang on a fork of the board, and undoes them unless all succeed.
-// Instances that are being replaced are freed first, because they all stop at once.
+// placeTogether tries all placements of an all-or-nothing group on a scratch copy of the nodes' free resources, and discards
+// them unless all succeed. The resources of instances being replaced are freed first, because they all stop at once.
 func (p *process) placeTogether(g *reconcile.Group) bool {
 	if len(g.Places) == 0 {
 		return true
@@ -77,8 +77,7 @@ func (p *process) placeTogether(g *reconcile.Group) bool {
 	return false
 }
 
-// attempt starts a trial. The returned function undoes all later changes, except for the recorded placement
-// failures.
+// attempt checkpoints the scheduling state. The returned function rolls back all later changes, except for the recorded placement failures.
 func (p *process) attempt() (undo func()) {
 	was := *p
 	stops := len(p.plan.Stops)
@@ -98,8 +97,8 @@ func (p *process) attempt() (undo func()) {
 	}
 }
 
-// disband stops the remaining instances of a gang. Freeing their resources wakes the blocked evaluation, which
-// places the gang again once all of it fits.
+// disband stops the remaining instances of an incomplete all-or-nothing group. Freeing their resources wakes the blocked
+// evaluation, which places the group again once all of it fits.
 func (p *process) disband(g *reconcile.Group, why string) {
 	for _, a := range g.Gang.Live {
 		p.stop(&reconcile.Stop{Alloc: a, Description: why}, "")
@@ -111,10 +110,9 @@ func (p *process) disband(g *reconcile.Group, why string) {
 	}
 }
 
-// partialTimers returns the delayed evaluations that fire when a gang has been incomplete for max_partial. They
-// are the state's only record of when the gang became incomplete. Only those created after the newest placement
-// count, because that placement completed the gang. If the gang became complete without a placement, these
-// evaluations were marked as finished.
+// partialTimers returns the delayed evaluations that fire when an all-or-nothing group has been incomplete for max_partial.
+// They are the only record of when it became incomplete. Those older than the newest placement are ignored, because that
+// placement made the group complete. If it became complete without a placement, they were marked as finished instead.
 func (p *process) partialTimers(group string) []*model.Evaluation {
 	placed := uint64(0)
 	for _, a := range p.allocs {
@@ -127,7 +125,7 @@ func (p *process) partialTimers(group string) []*model.Evaluation {
 	})
 }
 
-// partialFor returns how long a gang is known to have been running with instances missing.
+// partialFor returns how long an all-or-nothing group is known to have been running with instances missing.
 func (p *process) partialFor(g *reconcile.Group) time.Duration {
 	since := p.env.Now
 	for _, e := range p.partialTimers(g.Group.Name) {
@@ -138,7 +136,7 @@ func (p *process) partialFor(g *reconcile.Group) time.Duration {
 	return p.env.Now.Sub(since)
 }
 
-// awaitWhole schedules an evaluation for the time when an incomplete gang exceeds max_partial, unless one exists.
+// awaitWhole schedules an evaluation for the time when an all-or-nothing group will have been incomplete for max_partial, unless one exists.
 func (p *process) awaitWhole(g *reconcile.Group) {
 	since := p.env.Now.Add(-p.partialFor(g))
 	at := since.Add(g.Group.Gang.MaxPartial)
@@ -152,7 +150,7 @@ func (p *process) awaitWhole(g *reconcile.Group) {
 	e.Gang, e.StatusDescription = g.Group.Name, model.GangWaitsText(g.Group.Name, g.Gang.Present, g.Gang.Size)
 }
 
-// completeTimers marks the evaluations that time a gang's max_partial as complete, once no instance is missing.
+// completeTimers marks the delayed evaluations that enforce an all-or-nothing group's max_partial as complete, once no instance is missing.
 func (p *process) completeTimers(group string) {
 	for _, e := range p.partialTimers(group) {
 		if e.Status == model.EvalPending && e.ID != p.eval.ID {

@@ -258,8 +258,8 @@ func (p *process) recordNoFeasibleNode(g *reconcile.Group) {
 	a := p.ask(g.Group)
 	p.recordUnplaced(g.Group.Name, a, a.check, 1, explain.Remedies)
 	if w := p.waits[g.Group.Name]; w != nil && w.Kind == reconcile.ToStart {
-		// When the wait ends, a deployment may begin and lost instances of an older version get replaced, so the
-		// job needs an evaluation at that point.
+		// Record the dependency wait, so that the job is evaluated again when it ends. A deployment may then begin, and lost
+		// instances of an older version may be replaced.
 		p.eval.FailedTGAllocs[g.Group.Name].Waits = w.For
 	}
 	p.eval.QueuedAllocations[g.Group.Name] = 0

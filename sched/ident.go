@@ -19,8 +19,8 @@ func newIDSource(seed uint64, eval *model.Evaluation, index uint64) *idSource {
 // evalSeed derives a different seed for each evaluation.
 func evalSeed(seed uint64, eval *model.Evaluation) uint64 { return fnv1a(eval.ID) ^ seed }
 
-// jobSeed returns a seed that is the same for all evaluations of a job, so that a forecast names the nodes that are
-// later chosen. It differs between jobs, so that concurrent jobs do not all pick the same nodes.
+// jobSeed returns a random seed that is the same for all evaluations of a job, so that a dry run picks the same nodes as the
+// real run. It differs between jobs, so that concurrent jobs do not all pick the same nodes.
 func jobSeed(eval *model.Evaluation) uint64 { return fnv1a(eval.Namespace, eval.JobID) }
 
 // fnv1a returns the FNV-1a hash of the parts, separated by zero bytes.

@@ -70,8 +70,8 @@ func PriorityOf(state State, a *model.Allocation) int {
 	return priority
 }
 
-// preemptionLimit returns how many instances of an allocation's group a drain would move at once. It is 0 for a
-// gang, because losing one instance ends them all.
+// preemptionLimit returns how many instances of an allocation's group a drain would move at once. It is 0 for an all-or-nothing
+// group (a gang), because losing one instance ends them all.
 func preemptionLimit(a *model.Allocation) int {
 	if a.Job != nil {
 		for _, g := range a.Job.TaskGroups {

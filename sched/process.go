@@ -89,7 +89,7 @@ type process struct {
 	plan   *model.Plan
 	asks   map[askKey]*ask
 	failed []*place.Checker // checkers of the groups that could not be fully placed
-	// gangShortfalls describes, for each gang that did not fit, how much of it would.
+	// gangShortfalls describes, for each all-or-nothing group that did not fit, how many of its instances would.
 	gangShortfalls []string
 	// filled is the set of groups that got at least one placement.
 	filled map[string]bool
@@ -218,7 +218,7 @@ func (p *process) settings() place.Settings { return Settings(p.eval, p.env) }
 // ask returns the compiled requirements of a group of the current job version. They are cached.
 func (p *process) ask(g *model.TaskGroup) *ask { return p.askOf(p.job, g) }
 
-// askOf is ask for a group of any version of the job.
+// askOf returns the compiled placement requirements of a group in any version of the job.
 func (p *process) askOf(job *model.Job, g *model.TaskGroup) *ask {
 	key := askKey{job.Version, g.Name}
 	a := p.asks[key]

@@ -33,15 +33,15 @@ type Allocations interface {
 // exist.
 type State interface {
 	Allocations
-	// Index of the newest entry the view contains.
+	// Index returns the index of the newest log entry that the view includes.
 	Index() uint64
 	Job(namespace, id string) *model.Job
 	// EvalsByJob returns all evaluations of a job. The scheduler mainly uses it to reuse a delayed or blocked
 	// evaluation instead of creating another.
 	EvalsByJob(namespace, id string) []*model.Evaluation
 	Node(id string) *model.Node
-	// Fleet returns the columnar index of all nodes and their resource use, at exactly the same log index. The
-	// scheduler forks it before placing anything.
+	// Fleet returns the columnar index of all nodes and their resource use, at exactly the same log index. The scheduler makes
+	// a private copy of it before placing anything.
 	Fleet() *place.Fleet
 }
 
@@ -58,13 +58,12 @@ type Env struct {
 	Overrides *model.NodePoolSchedulerConfiguration
 	// Preempt is set once all servers support preemption. Config still decides which job types use it.
 	Preempt bool
-	// Terse skips computing remedies for failed placements. It is meant for trial runs.
+	// Terse skips computing suggested fixes for failed placements. It is meant for dry runs.
 	Terse bool
 	// Deploys is set if updates of services use deployments. Deployment is the job's newest one, or nil.
 	Deploys    bool
 	Deployment *model.Deployment
-	// Pulls makes an update wait until nodes have pulled its images. Forecasts leave it unset, to show what happens
-	// after the pull.
+	// Pulls makes an update wait until nodes have pulled its images. Dry runs leave it unset, to show what happens after the pull.
 	Pulls bool
 	// AwaitsTied makes the scheduler mark an instance on a down node as unknown instead of lost, if a volume pins
 	// it to that node.
@@ -77,6 +76,6 @@ type Env struct {
 // Result is the outcome of Process. Plan.Eval is the updated evaluation, and is set even if the plan is empty.
 type Result struct {
 	Plan *model.Plan
-	// Waits explains to users why ordinals of stateful groups are waiting.
+	// Waits explains to users why instances of stateful groups are waiting.
 	Waits []string
 }

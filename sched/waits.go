@@ -49,11 +49,10 @@ func (p *process) scheduleFollowUps(out *reconcile.Output) {
 	p.eval.NextEval = next.ID
 }
 
-// maxWaits limits how many waiting ordinals an evaluation's description lists.
+// maxWaits limits how many waiting stateful instances an evaluation's description lists.
 const maxWaits = 8
 
-// describeOrdinalWaits puts the reasons why ordinals of stateful groups are waiting into the evaluation's
-// description.
+// describeOrdinalWaits puts the reasons why instances of stateful groups are waiting into the evaluation's description.
 func (p *process) describeOrdinalWaits(out *reconcile.Output) {
 	var waits []string
 	for _, g := range out.Groups {
@@ -167,7 +166,7 @@ func (p *process) block() {
 	// Copy the failures, so that the blocked evaluation can explain its wait even after the original evaluation is garbage collected.
 	blocked.FailedTGAllocs, blocked.QueuedAllocations = p.eval.FailedTGAllocs, p.eval.QueuedAllocations
 	for _, e := range p.plan.NewEvals {
-		if e.Status == model.EvalComplete { // a completed gang timer, which must not end the wait of other groups
+		if e.Status == model.EvalComplete { // a finished max_partial timer must not cancel the blocked evaluation
 			e.BlockedEval = blocked.ID
 		}
 	}

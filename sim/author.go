@@ -21,26 +21,26 @@ type authorConfig struct {
 	name  string
 	jobs  []string // the IDs of the jobs that it owns
 	write writeFunc
-	// state is the newest committed state.
+	// state returns the newest committed state.
 	state func() *state.Snapshot
 	// node returns the id of some node.
 	node func() string
-	// over tells whether the faults have ended. The author stops then.
+	// over reports whether fault injection has ended, at which point the simulated user stops.
 	over func() bool
 	// mark is the meta key that holds each job version's unique marker.
 	mark string
 	// volumesAndServices adds volumes and services to the jobs.
 	volumesAndServices bool
-	// autoscaling makes the author change the counts of services as the autoscaler would.
+	// autoscaling makes the simulated user change the counts of services, as the autoscaler would.
 	autoscaling bool
 }
 
 // author is a user who registers and stops jobs, and operates nodes and deployments, while faults
 // happen. It makes one write at a time, and records the acknowledged ones for the checks.
 type author struct {
-	// marks holds the marks of each job's acknowledged versions, in order.
+	// marks holds, for each job, the unique meta values that identify its acknowledged versions, in order.
 	marks map[string][]string
-	// stopped are the jobs that it has stopped.
+	// stopped is the set of jobs that this simulated user has stopped.
 	stopped map[string]bool
 
 	*engine.Engine
@@ -53,7 +53,7 @@ func newAuthor(e *engine.Engine, cfg authorConfig) *author {
 	return &author{Engine: e, cfg: cfg, marks: map[string][]string{}, stopped: map[string]bool{}}
 }
 
-// begin starts the author, which acts until the faults end.
+// begin starts the simulated user, which makes random writes until fault injection ends.
 func (u *author) begin() { u.After(u.Between(0, time.Second), u.act) }
 
 func (u *author) write(handle func(ctx context.Context, to rpc.Caller, rid string) error, done func(error)) {
@@ -131,7 +131,7 @@ func (u *author) deregister(id string, purge bool, next func()) {
 	})
 }
 
-// scale gives an autoscaled group another count.
+// scale changes the count of an autoscaled group.
 func (u *author) scale(id string, next func()) {
 	job := u.cfg.state().Job(model.DefaultNamespace, id)
 	if job == nil {

@@ -91,8 +91,8 @@ func (r *runner) misses() bool {
 	return false
 }
 
-// found records that the fate of the i-th task is now known. An allocation that is still running need not wait for
-// its dependencies.
+// found records that the runner now knows whether the i-th task survived the reboot. An allocation that is still running need
+// not wait for its dependencies.
 func (r *runner) found(i int) {
 	if !r.tasks[i].missed {
 		return

@@ -35,7 +35,7 @@ type checks struct {
 	*watch.Watch
 	index  uint64
 	hashes *watch.Hashes
-	// excused are the allocations whose tasks a fault has hit, so they may restart.
+	// excused is the set of allocations that were hit by an injected fault, so a restart of their tasks is not a violation.
 	excused   map[string]bool
 	loseplans float64
 	brake     watch.Brake

@@ -53,7 +53,7 @@ func (d *disk) flush() {
 	d.soon = nil
 }
 
-// putAlloc writes an assignment at once.
+// putAlloc persists an allocation that was assigned to the node, without deferring the write.
 func (d *disk) putAlloc(a *msg.AssignedAlloc) {
 	d.flush()
 	d.allocs[a.Alloc.ID] = a
@@ -80,7 +80,7 @@ func (d *disk) putTask(allocID, name string, r diskRecord, now bool) {
 	}
 }
 
-// putBoot writes the boot record, deferred.
+// putBoot queues a write of the boot record, which is lost if the agent crashes first.
 func (d *disk) putBoot(r *db.BootRecord) {
 	d.soon = append(d.soon, func() { d.boot = r })
 	if len(d.soon) == 1 {

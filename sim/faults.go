@@ -14,7 +14,7 @@ type fault struct {
 	start    func(w *world) (undo func())
 }
 
-// faults are all kinds of failure.
+// faults lists all kinds of failure that the simulator can inject.
 var faults = []fault{
 	{"server crash", 6, 100 * time.Millisecond, 20 * time.Second, func(w *world) func() { return crashServer(w, w.pickServer()) }},
 	{"leader crash", 6, 100 * time.Millisecond, 20 * time.Second, func(w *world) func() { return crashServer(w, w.ledger.leader) }},
@@ -133,7 +133,7 @@ var faults = []fault{
 func (w *world) pickServer() *server { return w.servers[w.Rand.IntN(len(w.servers))] }
 func (w *world) pickNode() *node     { return w.nodes[w.Rand.IntN(len(w.nodes))] }
 
-// kinds are the faults that may happen to a run.
+// kinds returns the kinds of fault that are enabled for this run.
 func (w *world) kinds() []fault {
 	var out []fault
 	for _, f := range faults {

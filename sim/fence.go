@@ -22,7 +22,7 @@ func (n *node) takeUpLease() {
 	}
 }
 
-// renew sends a renewal.
+// renew sends a lease renewal to the node's server.
 func (n *node) renew(ss *session) {
 	n.seq++
 	n.held.Sent(n.seq, n.ticks())
@@ -64,9 +64,8 @@ func (c *checks) fenced(before, after *model.Node) {
 // resumeGrace is how long a resumed or restarted agent may take to stop the tasks that it must stop.
 const resumeGrace = 15 * time.Second
 
-// apart checks that a replacement does not start while the allocation that a disconnected node had to stop is
-// still running, unless that node had no agent to stop it. In a stateful group, no two instances of the same name
-// may run at once.
+// apart checks that a replacement does not overlap with an allocation that a disconnected node was required to stop. A node
+// whose agent was not running is excused. It also checks that no two stateful instances with the same name run at once.
 func (c *checks) apart(n *node, r *runner) {
 	for _, o := range c.w.nodes {
 		if o != n && (!o.running() || !o.leased || c.w.Now.Sub(o.steady) < resumeGrace) {

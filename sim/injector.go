@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// faultAftermath is how long a fault still counts as active after it began or was mended.
+// faultAftermath is how long a fault still counts as active after it began or was undone.
 const faultAftermath = 5 * time.Second
 
-// injector starts random faults during a run, and mends them all at the end.
+// injector starts random faults during a run, and undoes them all at the end.
 type injector struct {
 	// count is how often each kind happened.
 	count map[string]int
@@ -47,7 +47,7 @@ func (h *injector) run(until time.Time, calm func()) {
 	h.w.After(h.w.Between(5*time.Second, 8*time.Second), one)
 }
 
-// inject starts the fault that a weighted roll selects.
+// inject starts one fault, chosen at random by weight.
 func (h *injector) inject(roll int) {
 	i := slices.IndexFunc(h.kinds, func(f fault) bool {
 		roll -= f.weight

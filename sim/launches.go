@@ -19,7 +19,7 @@ const (
 	scheduleRecovery = 2 * time.Minute
 	// maxSlotDelay is how late a periodic launch may be made or skipped when there are no faults. It allows for a leader election.
 	maxSlotDelay = 15 * time.Second
-	// launchWindow is how long every slot is checked after the schedules have recovered.
+	// launchWindow is the period, after periodic jobs have recovered from the faults, during which every scheduled launch must happen.
 	launchWindow = 40 * time.Second
 	// hangupInterval is the time between checks of whether the periodic schedules have recovered.
 	hangupInterval = 2 * time.Second
@@ -35,14 +35,14 @@ type launchConfig struct {
 	state func() *state.Snapshot
 	// clock returns the leader's view of the cluster's time, or false if there is no leader.
 	clock func() (time.Time, bool)
-	// launched tells whether a job was ever launched for a slot.
+	// launched reports whether a periodic job was ever launched for a scheduled time.
 	launched func(parent string, slot time.Time) bool
 	// mark is the meta key that holds each job version's unique marker.
 	mark string
 }
 
-// launchUser registers, dispatches, forces and stops template jobs while faults happen. Afterwards
-// it checks that the schedules recover in time, and then launch every slot. Finally it stops the
+// launchUser is a simulated user that registers, dispatches, force-launches and stops periodic and parameterized jobs while
+// faults happen. Afterwards it checks that the schedules recover in time, and then miss no launch. Finally it stops the
 // periodic jobs, so that the cluster can settle.
 type launchUser struct {
 	*engine.Engine
@@ -148,7 +148,7 @@ func (u *launchUser) periodic(yield func(*model.Job, *cron.Schedule)) {
 	}
 }
 
-// undecided describes an overdue slot without a decision, or returns "".
+// undecided describes an overdue periodic run that was neither launched nor skipped, or returns "".
 func (u *launchUser) undecided(now time.Time) (out string) {
 	u.periodic(func(job *model.Job, schedule *cron.Schedule) {
 		row := u.cfg.state().Launches(job.Namespace, job.ID)
@@ -161,7 +161,7 @@ func (u *launchUser) undecided(now time.Time) (out string) {
 	return out
 }
 
-// await waits until every due slot has been launched or skipped.
+// await waits until every periodic run that is due has been launched or skipped.
 func (u *launchUser) await(until time.Time) {
 	now, led := u.cfg.clock()
 	why := u.undecided(now)
@@ -181,7 +181,7 @@ func (u *launchUser) await(until time.Time) {
 	}
 }
 
-// checkSlots checks that every slot since a time was launched, and stops the periodic jobs.
+// checkSlots checks that every periodic run scheduled since a given time was launched, and then stops the periodic jobs.
 func (u *launchUser) checkSlots(since time.Time) {
 	if now, led := u.cfg.clock(); led {
 		u.periodic(func(job *model.Job, schedule *cron.Schedule) {

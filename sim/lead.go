@@ -22,14 +22,14 @@ import (
 const (
 	// evalsAtHand is the size of the workers' queue. It is small, so that priorities and order matter.
 	evalsAtHand = 4
-	// stepPause is how long a component needs to notice a change, at most.
+	// stepPause is the longest delay before one of the leader's control loops notices a change.
 	stepPause = 3 * time.Millisecond
 	// backoffMin and backoffMax bound the delay after a failed proposal, as in loop.Runner.
 	backoffMin = 20 * time.Millisecond
 	backoffMax = 2 * time.Second
 )
 
-// lead is the set of components that a server runs while it is the leader. Its Life lasts for one term.
+// lead is the set of control loops that a server runs while it is the leader. Its Life lasts for one Raft term.
 type lead struct {
 	s       *server
 	life    *engine.Life
@@ -59,14 +59,14 @@ func newLead(s *server) *lead {
 	cfg.Node = 4 * time.Minute
 	moves := workload.Rebalancing(w.cfg.Seed)
 	without := []string{
-		"autoscaler", "alerts", // simulated nodes report no usage
-		"initial", "locks", // there are neither agent files nor variables
+		"autoscaler", "alerts", // left out, because simulated nodes report no usage
+		"initial", "locks", // left out, because the simulation has no agent files or variables
 	}
 	if moves == nil {
-		without = append(without, "rebalance") // this seed never turns it on
+		without = append(without, "rebalance") // rebalancing is never enabled with this random seed
 	}
 	if !workload.WithVolumesAndServices(w.cfg.Seed) {
-		without = append(without, "addresses") // this seed has no services
+		without = append(without, "addresses") // jobs have no services with this random seed
 	}
 	all := components.List(components.Config{
 		Broker: broker.NewQueue(l.evals), Liveness: s.leases, GC: cfg, ClusterID: w.ID(), ServiceRange: workload.ServiceRange(w.cfg.Seed),
@@ -89,7 +89,7 @@ func (l *lead) end() {
 	_ = l.view.Run(over) // running with a canceled context closes the view
 }
 
-// poke schedules a step of each component, after a change to the state.
+// poke schedules a step of each of the leader's control loops, after a change to the state.
 func (l *lead) poke() {
 	for _, c := range l.loops {
 		c.poke()
@@ -128,7 +128,7 @@ func (l *lead) work() {
 	}
 }
 
-// looper is an event-driven version of loop.Runner for one component.
+// looper is an event-driven version of loop.Runner, which runs one of the leader's control loops.
 type looper struct {
 	l       *lead
 	c       loop.Component
@@ -169,7 +169,7 @@ func (p *looper) poke() {
 	p.l.life.After(p.l.s.w.Between(0, stepPause), func() { p.poked = false; p.step() })
 }
 
-// step observes, decides and proposes once.
+// step runs one iteration of the control loop: it reads the state, and proposes the resulting commands.
 func (p *looper) step() {
 	if p.busy {
 		p.missed = true
@@ -226,7 +226,7 @@ func (p *looper) settle(cmds []fsm.Command, got proposed, wake time.Time) {
 	}
 }
 
-// wakeAt sets the component's alarm, on its server's clock.
+// wakeAt schedules the control loop's next step for a time on its server's clock.
 func (p *looper) wakeAt(at time.Time) {
 	p.alarm++
 	if at.IsZero() {

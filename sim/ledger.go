@@ -18,9 +18,9 @@ const (
 	// after one is lost.
 	electionMin = 500 * time.Millisecond
 	electionMax = 1500 * time.Millisecond
-	// pulse is how often the ledger checks connectivity between the servers.
+	// pulse is how often the simulated Raft checks connectivity between the servers.
 	pulse = 50 * time.Millisecond
-	// installAfter is how many entries a server must be behind to get a snapshot instead.
+	// installAfter is how many log entries a server must be behind to be sent a snapshot instead of the entries.
 	installAfter = 200
 )
 
@@ -74,7 +74,7 @@ func (l *ledger) majority(s *server) bool {
 	return s.running() && n > len(l.w.servers)/2
 }
 
-// beat runs once per pulse. It deposes and elects leaders, and replicates the log.
+// beat is the periodic tick of the simulated Raft. It deposes and elects leaders, and replicates the log.
 func (l *ledger) beat() {
 	w := l.w
 	for _, s := range w.servers {
@@ -185,7 +185,7 @@ func (l *ledger) propose(s *server, cmds []fsm.Command, done func(proposed)) {
 	s.life.After(p.ready.Sub(w.Now), func() { l.flush(s) })
 }
 
-// flush commits what is ready at the leader, in order.
+// flush commits the leader's pending proposals that are ready, in order.
 func (l *ledger) flush(s *server) {
 	if s != l.leader || s.term != l.term || !l.majority(s) {
 		return

@@ -115,8 +115,8 @@ func (n *node) startAgent() {
 	n.life.After(0, n.sendReports)
 }
 
-// forget is called before an agent loses its state. It excuses restarts of tasks that are being stopped, because
-// the next agent cannot know why they were.
+// forget is called before an agent loses its state. It tells the checks to allow restarts of tasks that are being stopped,
+// because the next agent cannot know why they were stopped.
 func (n *node) forget() {
 	for _, id := range slices.Sorted(maps.Keys(n.runners)) {
 		r := n.runners[id]
@@ -439,7 +439,7 @@ func (n *node) exit(p *proc, code int) {
 	}
 }
 
-// newDisk is an empty disk.
+// newDisk returns an empty simulated disk for the node.
 func (n *node) newDisk() *disk {
 	return newDisk(func(f func()) { n.life.After(n.w.Between(0, 100*time.Millisecond), f) })
 }

@@ -128,7 +128,7 @@ func (r *runner) retake(i int, in *instance) {
 	}
 }
 
-// unclear cleans up after a start that was in progress when the agent died.
+// unclear cleans up after a task start that was in progress when the agent died.
 func (r *runner) unclear(i int, in *instance) {
 	_, s := r.core.Task(i)
 	s.Phase = task.Starting
@@ -149,7 +149,7 @@ func (r *runner) newID(name string) string {
 	return fmt.Sprintf("%s/%s/%d", r.id, name, r.n.starts)
 }
 
-// settle lets the core act on the current state, and schedules its next wake-up.
+// settle lets the allocation's state machine (alloc.Core) act on the current state, and schedules its next wake-up.
 func (r *runner) settle() {
 	if r.ended || r.n.runners[r.id] != r {
 		return
@@ -170,14 +170,14 @@ func (r *runner) settle() {
 	}
 }
 
-// see hands an observation to the core.
+// see passes an observed event to the allocation's state machine (alloc.Core).
 func (r *runner) see(i int, o task.Observed) {
 	r.core.Observe(r.order(), i, o, r.n.w.Now, r.carry)
 	r.found(i)
 	r.settle()
 }
 
-// carry performs an effect that the core asked for.
+// carry performs a side effect that the allocation's state machine (alloc.Core) requested.
 func (r *runner) carry(e alloc.Effect) {
 	in := r.tasks[e.Task]
 	t, now := r.core.Task(e.Task)
@@ -263,7 +263,7 @@ func (r *runner) abandonStart(i int, in *instance) {
 	}
 }
 
-// spawn simulates the driver: it creates the process, or fails if the driver is sick.
+// spawn simulates the driver: it creates the process, or fails if a driver fault is being injected.
 func (r *runner) spawn(i int, in *instance) {
 	w, n := r.n.w, r.n
 	t, s := r.core.Task(i)

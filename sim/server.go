@@ -18,8 +18,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// server is one simulated server. It shares the ledger's log, but has its own state, handlers and leader
-// components, which end with its process.
+// server is one simulated server. It shares the simulated Raft log with the others, but has its own state, handlers and leader
+// control loops, which end with its process.
 type server struct {
 	w    *world
 	name string
@@ -169,7 +169,7 @@ func (s *server) apply(index uint64) []fsm.Outcome {
 	return outcomes
 }
 
-// changed lets sessions and components know of new state.
+// changed notifies the node sessions and the leader's control loops of new state.
 func (s *server) changed() {
 	s.life.After(0, s.distribute)
 	if s.lead != nil {

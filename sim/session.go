@@ -22,7 +22,7 @@ const (
 	noticeMax = 12 * time.Second
 	// retryPause is the pause before a call to the leader is retried.
 	retryPause = 100 * time.Millisecond
-	// maxOutbox is small, so that slow nodes are resynchronised.
+	// maxOutbox limits the updates queued for a node. It is small, so that the simulation exercises the resync of slow nodes.
 	maxOutbox = 8
 )
 
@@ -276,7 +276,7 @@ func (ss *session) wantFull() {
 	ss.kick()
 }
 
-// kick schedules the sending of the outbox.
+// kick schedules sending the queued updates to the node.
 func (ss *session) kick() {
 	if ss.sending || ss.closed {
 		return

@@ -26,7 +26,7 @@ type tenantUser struct {
 	refused int // jobs that exceeded a quota
 }
 
-// newTenantUser returns a user that marks its job versions under the meta key mark.
+// newTenantUser returns a simulated user that tags each job version with a unique value, under the meta key given by mark.
 func newTenantUser(e *engine.Engine, write writeFunc, mark string) *tenantUser {
 	return &tenantUser{Engine: e, write: write, mark: mark}
 }

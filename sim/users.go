@@ -8,7 +8,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 )
 
-// markKey is the meta key under which each job version carries a unique marker.
+// markKey is the job meta key whose unique value identifies each job version that a simulated user writes.
 const markKey = "mark"
 
 // truth is the newest committed state.

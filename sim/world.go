@@ -31,7 +31,7 @@ type Report struct {
 	Events, Entries, Writes, Placements, Launches, Preempted int
 	After                                                    [3]int // groups started, updated and stopped in dependency order
 	Admitted, Refused                                        int    // jobs in namespaces with a quota
-	Downs, Held, Fenced                                      int    // nodes marked down, nodes that the brake delayed, tasks stopped when a lease expired
+	Downs, Held, Fenced                                      int    // nodes marked down, nodes delayed by the rate limit, tasks stopped on lease expiry
 	Faults                                                   map[string]int
 	Counts                                                   map[string]int // deployments by final status, and other events by name
 	Matrix                                                   Matrix         // which features were used during which faults

@@ -1,6 +1,6 @@
-// Package admin is the Unix socket by which a machine's administrator reaches its agent without a
-// token, also when no server answers. It also names the files that tell why the cluster has shut
-// the agent out.
+// Package admin provides the Unix socket through which a machine's administrator reaches the local agent. It needs no token,
+// and works even when no server answers. The package also names the files that record why an agent was excluded from its
+// cluster.
 //
 // Invariants:
 //
@@ -35,7 +35,7 @@ const File = api.LocalSocket
 
 // These HTTP routes are served only on the admin socket.
 const (
-	// StandingPath is the route that returns the agent's Standing as JSON.
+	// StandingPath is the HTTP path that returns the agent's health (type Standing) as JSON.
 	StandingPath = "/v1/local/standing"
 	// LeavePath makes the agent leave the cluster permanently, stop its tasks and exit.
 	LeavePath = "/v1/local/leave"
@@ -110,7 +110,7 @@ func (l *listener) Accept() (net.Conn, error) {
 		if admits(conn) {
 			return conn, nil
 		}
-		_ = conn.Close() // nothing was written
+		_ = conn.Close() // nothing was written, so a close error does not matter
 	}
 }
 
@@ -128,7 +128,7 @@ func admits(conn *net.UnixConn) bool {
 	return outsideTasks(fmt.Sprintf("/proc/%d", peer.Pid), "/proc/self")
 }
 
-// taskGroup matches the control group of a task: ALLOC.TASK below a folder of the agents.
+// taskGroup matches the path of a task's cgroup, which is named ALLOC.TASK and lies below an agent's parent cgroup.
 var taskGroup = lazy.Regexp(`/nomad(\.slice)?/.*[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\.[^/\n]*`)
 
 // outsideTasks reports whether a process belongs to no task. If the agent itself runs in a task, that task is

@@ -5,10 +5,10 @@ import (
 	"path/filepath"
 )
 
-// Marker files of an agent that its cluster has excluded.
+// Files whose presence in the data directory records that the cluster has excluded this agent.
 const (
-	// SupersededFile marks the state of a server whose cluster was recovered without it. It holds the
-	// gossip address of a server of the recovered one.
+	// SupersededFile exists if the cluster was recovered without this server, which makes the server's state obsolete. It holds
+	// the gossip address of a server in the recovered cluster.
 	SupersededFile = "server/superseded"
 	// RemovedFile marks a client that was purged, or whose certificate was revoked.
 	RemovedFile = "removed"

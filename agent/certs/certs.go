@@ -36,19 +36,21 @@ import (
 )
 
 const (
-	// renewEvery is the interval between certificate renewals. It is far below a certificate's lifetime, and a fixed
-	// interval works even if the machine's date is wrong.
+	// renewEvery is the interval between certificate renewals. It is far shorter than a certificate's lifetime. Unlike renewing
+	// near the expiry date, a fixed interval works even if the machine's clock is wrong.
 	renewEvery = time.Hour
 	lookEvery  = 2 * time.Second // how often to check the files, and to retry a failed renewal
 	// renewCutOff is the renewal interval of a client that has no session with a server.
 	renewCutOff = 10 * time.Second
-	// firstLook is the first wait after the start. It doubles up to lookEvery.
+	// firstLook is the delay before the certificates are first checked after the agent starts. The delay then doubles up to lookEvery.
 	firstLook = 50 * time.Millisecond
-	// StampFile holds the last stamp with which this server signed its gossip.
+	// StampFile holds the timestamp that this server last put into its signed gossip. The next one must be higher, even if the
+	// clock was set back.
 	StampFile = "gossip-stamp"
 )
 
-// Keeper holds an agent's certificates: the operator's, its own from the cluster's CA and, on a server, the CA itself.
+// Keeper holds an agent's certificates: those that the operator configured, the one that the cluster's CA issued to the agent
+// and, on a server, the CA itself.
 type Keeper struct {
 	Config            *config.Config
 	ID, Name          string
@@ -64,7 +66,7 @@ type Keeper struct {
 	OnRemoval func()
 	OnRenewal func() error
 
-	// Open sets these.
+	// These fields are set by Open.
 	Dir      trust.Dir
 	Security *port.Security
 
@@ -74,7 +76,7 @@ type Keeper struct {
 	Store       *state.Store   // nil unless the agent is a server
 	Client      *client.Client // nil unless the agent is a client
 
-	// Others only read these.
+	// Only the Keeper writes these fields. Other code may read them.
 	Own     atomic.Pointer[port.Own]      // nil if the agent has no certificate from the cluster's CA
 	CA      atomic.Pointer[authority.Own] // nil on a client
 	Seal    *gossip.Seal
@@ -82,12 +84,13 @@ type Keeper struct {
 
 	mu        sync.Mutex // serializes certificate changes
 	httpCerts atomic.Pointer[tls.Config]
-	// theirs and ours are the fileMarks of the tls block's files and of the agent's own certificate. They are taken
-	// before the files are first read, so that a change during the agent's start is noticed.
+	// theirs is the fingerprint (see fileMarks) of the files named in the tls block, and ours that of the agent's own
+	// certificate. Both are taken before the files are first read, so that a change during the agent's start is noticed.
 	theirs, ours string
 }
 
-// Stage returns how far the agent has moved from the shared key to the cluster's own CA.
+// Stage returns the agent's progress in the migration from authenticating with the shared gossip key to using certificates from
+// the cluster's CA.
 func (k *Keeper) Stage() port.Stage {
 	if own := k.Own.Load(); own != nil {
 		return own.Stage
@@ -95,7 +98,7 @@ func (k *Keeper) Stage() port.Stage {
 	return port.StageShared
 }
 
-// Identity returns what the agent's certificate says of it.
+// Identity returns the agent's identity as stated in its certificate.
 func (k *Keeper) Identity() authority.Identity {
 	if k.Config.Server.Enabled {
 		return authority.Identity{ID: k.ID, Role: join.Server, Region: k.Config.Region}
@@ -194,16 +197,16 @@ func (k *Keeper) sealGossip(own *port.Own, ca *authority.Own) error {
 		if p == nil {
 			continue
 		}
-		if err := p.SetSeal(seal); err != nil && model.CodeOf(err) != model.CodeUnavailable { // after a timeout, the update still spreads
+		if err := p.SetSeal(seal); err != nil && model.CodeOf(err) != model.CodeUnavailable { // ignore a timeout: gossip still spreads the update
 			return err
 		}
 	}
 	return nil
 }
 
-// demoted implements gossip.Seal.Demoted: it reports whether a former server has rejoined as a client. A client has
-// no cluster state to check, so it always returns true. That is safe, because a forged demotion misleads a client no
-// more than a forged failure report does.
+// demoted implements gossip.Seal.Demoted: it reports whether a former server has rejoined as a client. If this agent is itself
+// a client, it has no cluster state to check, and always returns true. That is safe: falsely claiming that a server was demoted
+// does no more harm than falsely claiming that it has failed.
 func (k *Keeper) demoted(id string) bool {
 	if k.Store == nil {
 		return true
@@ -298,7 +301,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 			_ = k.Reload() // Reload logs its own errors
 		}
 		var err error
-		if ours != k.ours { // steppe join has readmitted this agent
+		if ours != k.ours { // the certificate on disk has changed: `steppe join` readmitted this agent
 			k.ours = ours
 			k.mu.Lock()
 			err = k.Load()
@@ -364,7 +367,7 @@ func (k *Keeper) renew(ctx context.Context) error {
 	k.Refusal.Store(nil)
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	// A client that was down during `operator secure` catches up with the server's stage here.
+	// Adopt the server's stage of the migration to certificates, in case this client was down during `operator secure`.
 	next := port.Own{CA: own.CA, Stage: max(stage, k.Stage()), Leaf: tls.Certificate{Certificate: chain, PrivateKey: own.Leaf.PrivateKey}}
 	err = k.sealGossip(&next, nil)
 	k.useCertificate(next)
@@ -421,7 +424,7 @@ func (k *Keeper) RenewNow(ctx context.Context, _ *msg.NodeStatsRequest) (*msg.Em
 	return &msg.Empty{}, k.renew(ctx)
 }
 
-// sweepRest is the minimum time between rechecks of all connections, which matters while many nodes join.
+// sweepRest is the minimum time between two checks of all connections for revoked certificates. It limits the work while many nodes join.
 const sweepRest = 200 * time.Millisecond
 
 // WatchRevocations ends the connections of clients whose certificates are revoked.

@@ -123,7 +123,8 @@ func (e *Enroller) admit(ctx context.Context, r trust.Request, shown *x509.Certi
 	return authority.Identity{ID: r.ID, Role: t.Role, Region: t.Region}, nil
 }
 
-// replaceNodes gives a machine that has joined again the volumes of its earlier nodes.
+// replaceNodes handles a machine that rejoins as a new node. It asks the leader to transfer the volumes of the machine's old
+// nodes to the new one.
 func (e *Enroller) replaceNodes(ctx context.Context, r trust.Request, from string) (*join.Returned, error) {
 	out, err := msg.NodeReplace.Call(ctx, e.Leader, &msg.NodeReplaceRequest{AgentID: r.ID, From: from, Return: *r.Return})
 	if err != nil {

@@ -32,7 +32,7 @@ func (k *Keeper) HTTPTLS() (*tls.Config, error) {
 	}, nil
 }
 
-// loadHTTP reads the HTTP listener's certificates; on failure the last ones stay.
+// loadHTTP reads the HTTP listener's certificates. On failure, the previous certificates stay in use.
 func (k *Keeper) loadHTTP() error {
 	t := k.Config.TLS
 	pair, err := tls.LoadX509KeyPair(t.CertFile, t.KeyFile)
@@ -92,7 +92,7 @@ func (k *Keeper) OwnTLS() (conf *tls.Config, required bool) {
 	return conf, own.Stage == port.StageOwn
 }
 
-// Open sets Security from the operator's certificates or the gossip keys. It comes before every other method.
+// Open sets Security from the operator's certificates or the gossip keys. It must be called before any other method.
 func (k *Keeper) Open() (err error) {
 	k.Dir = trust.Dir(k.DataDir.Path())
 	k.theirs, k.ours = k.certificateMarks()

@@ -96,7 +96,7 @@ type Client struct {
 	reports    *report.Queue
 	session    *session.Session
 	lease      *session.Lease
-	spent      *db.LeaseRecord // the lease without the restart grace period, for spendGrace; or nil
+	spent      *db.LeaseRecord // the lease minus its restart grace period, which spendGrace saves; may be nil
 	gate       *coldstart.Gate
 	gc         *gc.Collector
 	host       *stats.Host
@@ -104,8 +104,8 @@ type Client struct {
 	waker      *routes.Waker
 	sampler    *usage.Sampler
 	builtIn    func(driver string) bool
-	streams    *keylock.Pool // for file and log streams
-	execSlots  *keylock.Pool // for exec sessions and forwarded connections
+	streams    *keylock.Pool // limits concurrent file and log streams
+	execSlots  *keylock.Pool // limits concurrent exec sessions and forwarded connections
 	started    chan struct{} // closed when the first session is established
 	startup    sync.Once
 	retired    atomic.Bool
@@ -293,7 +293,7 @@ func (c *Client) remember(name string, data []byte) error {
 	return c.store.Write(ctx, op)
 }
 
-// blocks returns the plugin blocks, with the client's chroot_env added to that of exec.
+// blocks returns the plugin configuration blocks. It adds the client's chroot_env to the exec driver's block.
 func (c *Config) blocks() map[string]driverset.Block {
 	out := make(map[string]driverset.Block, len(c.Plugins)+1)
 	maps.Copy(out, c.Plugins)

@@ -21,8 +21,7 @@ import (
 
 // Config configures a client. Start from DefaultConfig, which has the defaults named below.
 type Config struct {
-	// Region, Datacenter, Name, NodePool, NodeClass and Meta are the node's.
-	// Name defaults to the host's name.
+	// Region, Datacenter, Name, NodePool, NodeClass and Meta describe the node. Name defaults to the hostname.
 	Region, Datacenter, Name, NodePool, NodeClass string
 	Meta                                          map[string]string
 	// NodeID is the node's permanent id. If it is empty, one is generated and kept in StateDir. An agent passes
@@ -84,7 +83,7 @@ type Config struct {
 	MaxDynamicPort     int // default 32000
 	NodeMaxAllocs      int // 0 = no limit
 	MaxKillTimeout     time.Duration
-	RestartGrace       time.Duration // how long the servers wait after a planned stop; 0 = not at all
+	RestartGrace       time.Duration // how long servers keep the allocations after a planned agent stop; 0 = not at all
 	GC                 GC
 	// PublishNode and PublishAllocs add metrics of the machine, and of each task, to Collector.
 	PublishNode, PublishAllocs bool
@@ -95,8 +94,8 @@ type Config struct {
 	// Peer returns what gossip knows about another node: whether its agent is alive, and a bit mask of its service
 	// instances that do not work (see Client.Unserved). It may be nil.
 	Peer func(nodeID string) (alive bool, unserved uint64)
-	// ServerReserve returns the directory of this agent's server, and how much of its disk reserve it has
-	// released. It may be nil.
+	// ServerReserve returns the data directory of this agent's server, and how many bytes the server has freed from the disk
+	// space that it reserves for emergencies. It may be nil.
 	ServerReserve func() (dir string, released uint64)
 	Logger        *slog.Logger
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// assembleCSI prepares the node's CSI volumes. found holds the storage plugins of plugin_dir that mount such volumes.
+// assembleCSI sets up the node's support for CSI volumes. found holds the storage plugins from plugin_dir that can mount such volumes.
 func (c *Client) assembleCSI(found map[string]csi.Direct) (err error) {
 	mounter := nfs.New()
 	direct := map[string]csi.Direct{}

@@ -142,7 +142,7 @@ func sameDrivers(a, b map[string]*model.DriverInfo) bool {
 	})
 }
 
-// ServesTLS tells API clients that call nodes directly to use https.
+// ServesTLS marks the node as serving TLS, so that API clients that call it directly use https.
 func (c *Client) ServesTLS() {
 	c.description.mu.Lock()
 	defer c.description.mu.Unlock()

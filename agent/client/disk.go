@@ -15,7 +15,7 @@ const (
 	diskInterval = 30 * time.Second
 	// diskPatience limits the time for adding up the files of tasks.
 	diskPatience = 10 * time.Second
-	// diskChange is the smallest change worth reporting, as a fraction of the disk: one part in this many.
+	// diskChange sets the smallest change in capacity worth reporting: 1/diskChange of the disk.
 	diskChange = 20
 )
 

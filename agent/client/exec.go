@@ -26,7 +26,7 @@ const (
 	maxExecSessions = 4096
 	// forwardChunkBytes is the most data of a forwarded connection in one message.
 	forwardChunkBytes = 32 << 10
-	// execUserTimeout bounds the wait for a server to allow the user of a command.
+	// execUserTimeout limits the wait for a server to confirm that an exec command may run as the requested user.
 	execUserTimeout = 5 * time.Second
 )
 
@@ -80,8 +80,8 @@ func (c *Client) exec(ctx context.Context, st *rpc.Stream[msg.ExecOutput, msg.Ex
 	return ignoreDisconnect(taskexec.Run(ctx, d, live.ID, start, st.Recv, st.Send))
 }
 
-// checkExecUser asks a server whether the allocation's namespace allows the user. If no server answers, only a caller
-// who may run commands on the node itself can choose one.
+// checkExecUser asks a server whether the allocation's namespace allows exec commands to run as this user. If no server
+// answers, only callers with permission to run commands on the node itself may choose a user.
 func (c *Client) checkExecUser(ctx context.Context, a *model.Allocation, user string) error {
 	if user == "" {
 		return nil
@@ -90,7 +90,7 @@ func (c *Client) checkExecUser(ctx context.Context, a *model.Allocation, user st
 	defer cancel()
 	_, err := atServer(c, msg.ExecCheckUser)(ctx, &msg.ExecUserRequest{NodeProof: c.proof(), AllocID: a.ID, User: user})
 	switch {
-	case err == nil, rpc.IsUnknownMethod(err): // older servers have no such rules
+	case err == nil, rpc.IsUnknownMethod(err): // older servers do not restrict users, so allow it
 		return nil
 	case model.CodeOf(err) == model.CodeInvalid:
 		return err
@@ -254,10 +254,10 @@ func mayEnter(ctx context.Context, a *msg.AssignedAlloc, task string, isolation 
 			if g.Name == a.Alloc.TaskGroup && t.Name == task {
 				described := tenancy.FootprintTask(g, t)
 				if isolation == plugins.FSImage {
-					described.Driver = footprint.Container // other container drivers use the same settings
+					described.Driver = footprint.Container // treat any image-based driver like the built-in one: the settings match
 				}
 				if slices.Contains(footprint.ParsePermissions(node.Attributes[footprint.Attribute(t.Driver)]), footprint.HostPID) {
-					described.Defaults = map[string]string{"pid_mode": "host"} // the agent's default_pid_mode
+					described.Defaults = map[string]string{"pid_mode": "host"} // this agent is configured with default_pid_mode = "host"
 				}
 				open = open || footprint.Of(described).Has(footprint.Machine, footprint.Processes)
 			}

@@ -27,7 +27,7 @@ const lookupTimeout = 3 * time.Second
 // heldImages holds the blobs of the images that this node stores for the cluster.
 type heldImages struct {
 	*image.Holder
-	// receiving lets the instances of a job share one transfer. Its keys are digests.
+	// receiving locks by image digest, so that instances which need the same image share one download.
 	receiving keylock.Set[string]
 }
 

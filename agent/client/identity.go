@@ -29,7 +29,7 @@ func prepareDirs(c *Config) error {
 	for _, d := range []struct {
 		path string
 		mode os.FileMode
-	}{{c.AllocDir, 0o711}, {c.StateDir, 0o700}} { // in this order, so that a shared parent gets the mode that lets tasks pass through
+	}{{c.AllocDir, 0o711}, {c.StateDir, 0o700}} { // AllocDir first, so that a shared parent is created traversable for tasks
 		if err := durable.MkdirAll(d.path, d.mode); err != nil {
 			return model.Errorf(model.CodeInvalid, "the client's directory cannot be used: %w", err)
 		}

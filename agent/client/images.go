@@ -16,10 +16,10 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// imageDriver returns the driver that keeps the node's images. It runs at least until release is called.
+// imageDriver returns the driver that stores the node's images. The driver's process keeps running at least until release is called.
 func (c *Client) imageDriver(ctx context.Context) (k plugins.ImageKeeper, release func(), err error) {
 	var why error
-	for _, name := range container.Names { // a third-party plugin may have taken some of these names
+	for _, name := range container.Names { // try every name: a third-party plugin may have overridden some of them
 		d, err := c.drivers.Get(ctx, name)
 		if err != nil {
 			why = errors.Join(why, err)
@@ -70,8 +70,8 @@ func (c *Client) pullImage(ctx context.Context, st *rpc.Stream[msg.ImagePullRepo
 	return st.Send(&msg.ImagePullReport{Done: got.Size, Total: got.Size, Image: imageOf(got)})
 }
 
-// withoutSecret refuses an image name that contains a user and password, before it can end up in a log. A digest
-// also follows an @, but has no slash after it.
+// withoutSecret rejects an image name that contains user:password@, so that the password cannot end up in a log. Unlike the @
+// of a digest, that @ is followed by a slash later in the name.
 func withoutSecret(ref string) error {
 	if i := strings.LastIndexByte(ref, '@'); i >= 0 && strings.Contains(ref[i:], "/") {
 		return model.Errorf(model.CodeInvalid,

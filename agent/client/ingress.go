@@ -23,7 +23,7 @@ import (
 // certificatesFile holds the ingress's certificates, in the state directory.
 const certificatesFile = "ingress-certificates"
 
-// Ingress says where the node serves routes. A port of 0 is turned off.
+// Ingress configures where the node's ingress proxy listens. A port of 0 is disabled.
 type Ingress struct {
 	Address   string
 	HTTPPort  int
@@ -86,7 +86,7 @@ func (c *Client) applyAssignment(ctx context.Context, a *msg.NodeAssign) error {
 	return c.allocs.Apply(ctx, a)
 }
 
-// describeIngress adds the ingress's ports and problem to a node's attributes.
+// describeIngress adds the ingress proxy's ports, and its current error if any, to a node's attributes.
 func (c *Client) describeIngress(attrs map[string]string) {
 	if port := c.cfg.Ingress.HTTPPort; port != 0 {
 		attrs[routing.AttrHTTPPort] = strconv.Itoa(port)

@@ -37,7 +37,7 @@ func (c *Client) inspectImage(ctx context.Context, r *msg.ImageInspectRequest) (
 		want.Password = r.Login.Password
 	}
 	if !r.Pull {
-		// The digest keeps the driver from checking whether a tag has moved.
+		// Ask for the local image by digest, so that the driver does not check the registry for a newer image with this tag.
 		here, err := k.Images(ctx)
 		if err != nil {
 			return nil, err

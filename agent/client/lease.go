@@ -46,7 +46,7 @@ func (c *Client) openLease() *session.Lease {
 	}
 	return session.NewLease(from, ttl, sinceBoot, func(from time.Time, ttl time.Duration) {
 		if !c.allocs.Fenced() {
-			return // no allocation has stop_on_client_after
+			return // no need to save the lease: no allocation has stop_on_client_after
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), keepTimeout)
 		defer cancel()
@@ -56,8 +56,9 @@ func (c *Client) openLease() *session.Lease {
 	})
 }
 
-// lastConfirmed converts the saved time of the last renewal to the sinceBoot clock. After a reboot it has to rely
-// on the wall clock. Without a record the lease counts from now, since no allocation can depend on an earlier one.
+// lastConfirmed converts the saved time of the last lease renewal to the sinceBoot clock. After a reboot it has to rely on the
+// wall clock. If nothing was saved, the lease counts from now, which is safe because the lease is saved whenever an allocation
+// depends on it.
 func lastConfirmed(r *db.LeaseRecord, boot string, now, calendar time.Time) time.Time {
 	switch {
 	case r == nil:
@@ -68,8 +69,8 @@ func lastConfirmed(r *db.LeaseRecord, boot string, now, calendar time.Time) time
 	return now.Add(-max(calendar.Sub(r.At), 0))
 }
 
-// awayPatience limits the wait for the servers to confirm a planned stop. A server that has received the request
-// still forwards it after that.
+// awayPatience limits how long a stopping agent waits for the servers to confirm its announced restart. A server that has
+// received the announcement still forwards it after this timeout.
 const awayPatience = 150 * time.Millisecond
 
 // announceRestart tells the servers not to replace this node's allocations while the agent restarts.
@@ -112,6 +113,6 @@ func (c *Config) peer(nodeID string) (alive bool, unserved uint64) {
 	return c.Peer(nodeID)
 }
 
-// Unserved returns a bit mask of this node's service instances that the catalogue lists as ready although they are
-// not, which can happen without a leader. changed receives a value when the mask changes.
+// Unserved returns a bit mask of this node's service instances that the catalogue wrongly lists as ready. That can happen while
+// there is no leader to update the catalogue. changed receives a value when the mask changes.
 func (c *Client) Unserved() (mask uint64, changed <-chan struct{}) { return c.catalog.Unserved() }

@@ -10,7 +10,7 @@ import (
 	"github.com/steppe-project/steppe/model/alert"
 )
 
-// offsetsFile records how far logs were shipped, in the state directory.
+// offsetsFile is the file in the state directory that records how much of each log has been shipped.
 const offsetsFile = "log-offsets"
 
 // assembleShipper creates the log shipper, if a receiver is configured.
@@ -62,7 +62,7 @@ func (c *Client) loggingTasks() []logship.Task {
 	return tasks
 }
 
-// describeShipper adds the problem of log shipping to a node's attributes.
+// describeShipper adds the log shipper's current error, if any, to a node's attributes.
 func (c *Client) describeShipper(attrs map[string]string) {
 	if c.shipper == nil {
 		return

@@ -11,7 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Limits of the metadata that is set at run time. Every server stores it for every node.
+// Limits on the node metadata that is set at run time. They are needed because every server stores the metadata of every node.
 const (
 	maxMetaKey   = 128
 	maxMetaBytes = 16 << 10

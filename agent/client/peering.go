@@ -12,7 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model/mesh"
 )
 
-// meshKeyFile holds the node's private key for the cluster's network, in the state directory.
+// meshKeyFile is the file in the state directory that holds the node's private WireGuard key.
 const meshKeyFile = "network-key"
 
 func (c *Client) assemblePeering(node msg.NodeProof) {

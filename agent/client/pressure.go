@@ -16,8 +16,8 @@ const (
 	pressureInterval = 2 * time.Second
 	// evictPause is the least time between two measurements of the allocations' files.
 	evictPause = 5 * time.Second
-	// A disk is full when less than one part in fullShare is free, unless that is still as much as
-	// ampleBytes or ampleInodes: 5 % of a large disk is plenty.
+	// A disk counts as full when less than 1/fullShare of it is free. It is never full while ampleBytes or ampleInodes remain,
+	// because 5 % of a large disk is plenty.
 	fullShare   = 20
 	ampleBytes  = 10 << 30
 	ampleInodes = 500_000
@@ -63,8 +63,8 @@ func sameDisk(a, b string) bool {
 	return unix.Stat(a, &x) == nil && unix.Stat(b, &y) == nil && x.Dev == y.Dev
 }
 
-// problem says that the disk of dir is full, or returns "". The text has no figure that changes,
-// because each new text is a write to the servers' log.
+// problem returns a message if the disk of dir is full, and otherwise "". The message has no changing numbers, because each new
+// message causes a write to the Raft log.
 func (s space) problem(dir string, wasFull bool) string {
 	const remedy = "free space there, or make the disk larger"
 	switch {
@@ -118,7 +118,7 @@ func (c *Client) watchPressure(ctx context.Context) error {
 		pause = pressureInterval
 		began := time.Now()
 		if c.relieve(ctx) {
-			pause = max(evictPause, 4*time.Since(began)) // counting many files is slow
+			pause = max(evictPause, 4*time.Since(began)) // scale the pause with the measuring time, which is long with many files
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// networkPatience is how long a pass of the sampler waits for an allocation whose network is being changed.
+// networkPatience is how long the resource usage sampler waits for an allocation whose network is being changed.
 const networkPatience = 20 * time.Millisecond
 
 // assembleUsage creates the resource usage sampler.

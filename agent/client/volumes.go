@@ -54,7 +54,7 @@ func (c *Client) applyVolume(ctx context.Context, r *msg.ClientVolumeRequest) (*
 }
 
 func (c *Client) deleteVolume(ctx context.Context, v *model.HostVolume) error {
-	for _, r := range c.allocs.All() { // the servers consider a lost allocation ended, but it may still be running here
+	for _, r := range c.allocs.All() { // check locally too: an allocation that the servers consider lost may still run
 		a := r.Assigned().Alloc
 		if r.EndedAt().IsZero() && slices.ContainsFunc(a.Volumes, func(claim *model.VolumeClaim) bool { return claim.HostPath == v.HostPath }) {
 			return errors.New("allocation " + a.Name + " still uses it")
@@ -144,7 +144,7 @@ func (c *Client) fetchDisk(ctx context.Context, allocID, from string, read func(
 		return model.Errorf(model.CodeUnavailable, "%v", err)
 	}
 	defer st.Close()
-	_ = st.Send(&msg.DiskRequest{NodeProof: c.proof(), AllocID: allocID, From: from}) // a failure shows in Recv
+	_ = st.Send(&msg.DiskRequest{NodeProof: c.proof(), AllocID: allocID, From: from}) // if this fails, Recv returns the error
 	return read(&msg.PartReader{Next: func() ([]byte, error) {
 		part, err := st.Recv()
 		if err != nil {

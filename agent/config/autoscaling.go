@@ -8,8 +8,8 @@ import (
 	"golang.org/x/net/http/httpguts"
 )
 
-// Autoscaling says where the leader sends the queries of scaling blocks. Prometheus and Headers may hold secrets, so
-// no message quotes them.
+// Autoscaling says where the leader sends the metric queries of scaling blocks. The fields Prometheus and Headers may hold
+// secrets, so they must never appear in logs or errors.
 type Autoscaling struct {
 	// Prometheus is the base URL of the Prometheus HTTP API. If it is not set, jobs with scaling queries are refused.
 	Prometheus string            `hcl:"prometheus,optional"`

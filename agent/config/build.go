@@ -74,13 +74,13 @@ func (b *builder) body(items []*hcltree.Item, t reflect.Type, place hcl.Range) *
 	return out
 }
 
-// firstOf tells whether no earlier item has the key.
+// firstOf reports whether an item is the first one with its key.
 func firstOf(items []*hcltree.Item, i int) bool {
 	return !slices.ContainsFunc(items[:i], func(it *hcltree.Item) bool { return it.Key == items[i].Key })
 }
 
-// asWritten adds an item as the block or attribute that it was written as. Decoding the body later rejects it if
-// it does not belong there.
+// asWritten adds an item to the body as a block or as an attribute, whichever form the file uses. If that form is wrong,
+// decoding the body reports the error later.
 func (b *builder) asWritten(out *hclsyntax.Body, it *hcltree.Item) {
 	if it.Block || len(it.Labels) > 0 {
 		inner := &hclsyntax.Body{Attributes: hclsyntax.Attributes{}, SrcRange: it.Value.Place, EndRange: it.Value.Place}

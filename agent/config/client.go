@@ -14,7 +14,7 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// maxCore is the greatest number of a processor core that lists may name.
+// maxCore is the highest CPU core number that a list of cores may contain.
 const maxCore = 1<<13 - 1
 
 func (k *checker) client() {
@@ -87,10 +87,10 @@ func (k *checker) client() {
 
 // Settings beyond these limits were most likely meant in another unit.
 const (
-	leastMB    = 16       // up to this, GB were probably meant
-	mostMemory = 32 << 20 // above this, bytes were probably meant
+	leastMB    = 16       // a value this small was probably meant as GB
+	mostMemory = 32 << 20 // a larger value was probably meant as bytes
 	mostDisk   = 500 << 20
-	leastMHz   = 16 // up to this, cores were probably meant
+	leastMHz   = 16 // a value this small was probably meant as a number of cores
 )
 
 // units warns about amounts that were probably meant in another unit.
@@ -167,7 +167,8 @@ func (k *checker) plugins() {
 	}
 }
 
-// ranges checks a list such as "22,8000-8100". The code that later parses it skips invalid entries silently.
+// ranges validates a list such as "22,8000-8100". Mistakes must be caught here, because the code that later parses the list
+// silently skips invalid entries.
 func (k *checker) ranges(path, list string, least, most int) {
 	if list == "" {
 		return

@@ -17,7 +17,7 @@ import (
 type Config struct {
 	// Region is the region's name: letters, digits, dashes. Default "global".
 	Region string `hcl:"region,optional"`
-	// Datacenter is where the machine stands. Default "dc1".
+	// Datacenter is the name of the machine's datacenter. Default "dc1".
 	Datacenter string `hcl:"datacenter,optional"`
 	// Name is unique in the region. Default: the host's name.
 	Name string `hcl:"name,optional"`
@@ -45,15 +45,14 @@ type Config struct {
 	SyslogFacility string `hcl:"syslog_facility,optional"`
 	// EnableDebug serves pprof under /debug/pprof. Default false (dev: true).
 	EnableDebug bool `hcl:"enable_debug,optional"`
-	// LeaveOnInterrupt leaves the cluster for good on SIGINT. Default false.
+	// LeaveOnInterrupt makes the agent leave the cluster permanently on SIGINT. Default false.
 	LeaveOnInterrupt bool `hcl:"leave_on_interrupt,optional"`
-	// LeaveOnTerminate leaves the cluster for good on SIGTERM. Default false.
+	// LeaveOnTerminate makes the agent leave the cluster permanently on SIGTERM. Default false.
 	LeaveOnTerminate bool `hcl:"leave_on_terminate,optional"`
 	// DisableUpdateCheck is accepted but has no effect, because Steppe never checks for updates.
 	DisableUpdateCheck bool `hcl:"disable_update_check,optional"`
-	// Encrypt is the region's key: 32 bytes in base64, the same on every
-	// agent, server or client. Gossip and RPC are then encrypted and authenticated.
-	// server.encrypt is the same attribute's older place. Default none.
+	// Encrypt is the region's shared key: 32 bytes in base64, the same on every server and client. If it is set, gossip and RPC
+	// are encrypted and authenticated. It can also be set as server.encrypt. Default none.
 	Encrypt string `hcl:"encrypt,optional"`
 	// HTTPHeaders are added to every HTTP answer.
 	HTTPHeaders map[string]string `hcl:"http_api_response_headers,optional"`
@@ -114,7 +113,7 @@ type Addresses struct {
 // route's address for 0.0.0.0.
 type Advertise struct {
 	HTTP string `hcl:"http,optional"`
-	// RPC is for agents of all regions: federated servers reach each other there.
+	// RPC must be reachable from all regions, because the servers of federated regions connect to it too.
 	RPC  string `hcl:"rpc,optional"`
 	Serf string `hcl:"serf,optional"`
 	WAN  string `hcl:"wan,optional"`
@@ -133,7 +132,7 @@ type Server struct {
 	// NumSchedulers is the number of parallel scheduler workers, 0..64. The default,
 	// and 0, mean the number of cores.
 	NumSchedulers *int `hcl:"num_schedulers,optional"`
-	// EnabledSchedulers is accepted when it lists all types (the default).
+	// EnabledSchedulers exists for Nomad compatibility. It is valid only if it lists all scheduler types, which is the default.
 	EnabledSchedulers []string `hcl:"enabled_schedulers,optional"`
 	// Encrypt is the older location of the top-level encrypt attribute.
 	Encrypt string `hcl:"encrypt,optional"`
@@ -147,20 +146,19 @@ type Server struct {
 	// RetryJoinWAN are addresses of servers in other regions, as host or host:port with the WAN port. Each is
 	// tried until it has answered. One server per region is enough, because it tells the others. Default none.
 	RetryJoinWAN []string `hcl:"retry_join_wan,optional"`
-	RaftProtocol int      `hcl:"raft_protocol,optional"` // 3, the only one
+	RaftProtocol int      `hcl:"raft_protocol,optional"` // only version 3 is supported
 	// NonVoting servers replicate the log and answer requests, but never vote. Default false.
 	NonVoting bool `hcl:"non_voting_server,optional"`
-	// RedundancyZone is this server's zone. While autopilot's EnableRedundancyZones is on, the servers of a zone
-	// share one vote. Default none.
+	// RedundancyZone is this server's zone. While autopilot's EnableRedundancyZones is on, only one server of each zone is a
+	// Raft voter. Default none.
 	RedundancyZone string `hcl:"redundancy_zone,optional"`
 	// UpgradeVersion replaces the binary's version in upgrade migrations while autopilot's EnableCustomUpgrades is
 	// on. Default none.
 	UpgradeVersion string `hcl:"upgrade_version,optional"`
-	// FeatureActivation is "automatic" or "manual". While a server with "manual" is alive, new feature levels are
-	// activated only by an operator. Default automatic.
+	// FeatureActivation is "automatic" (the default) or "manual". It controls how the cluster moves to a new feature level, the
+	// version of the data that servers may write. While any live server has "manual", only an operator can raise the level.
 	FeatureActivation string `hcl:"feature_activation,optional"`
-	// HeartbeatGrace is added to a node's lease before it is declared lost.
-	// Default 0s; at most 1h.
+	// HeartbeatGrace is extra time after a node's lease has expired before the node is declared lost. Default 0s; at most 1h.
 	HeartbeatGrace string `hcl:"heartbeat_grace,optional"`
 	// MinHeartbeatTTL is the minimum duration of a node's lease. Default 2.75s.
 	MinHeartbeatTTL      string  `hcl:"min_heartbeat_ttl,optional"`
@@ -173,7 +171,7 @@ type Server struct {
 	BatchEvalGCThreshold string  `hcl:"batch_eval_gc_threshold,optional"` // default 24h
 	DeploymentGC         string  `hcl:"deployment_gc_threshold,optional"` // default 1h
 	TrashGCThreshold     string  `hcl:"trash_gc_threshold,optional"`      // default 168h
-	// StateLimitMB bounds the jobs, variables and objects that users store. The default follows the machine's memory.
+	// StateLimitMB limits the total size of the jobs, variables and objects that users store. The default depends on the machine's memory.
 	StateLimitMB int `hcl:"state_limit_mb,optional"`
 	// EventBufferSize is the number of change batches kept for the event stream.
 	EventBufferSize int `hcl:"event_buffer_size,optional"`
@@ -182,8 +180,8 @@ type Server struct {
 	// DiskReserveMB is the disk space in MiB that a server reserves, and releases when the disk is full so that
 	// operators can still act. It is 1 to 16384, capped at a sixteenth of the file system. Default 64.
 	DiskReserveMB int `hcl:"disk_reserve_mb,optional"`
-	// ServiceRange holds the virtual addresses of services. Default: the range that the cluster
-	// has, else model.DefaultServiceRange.
+	// ServiceRange is the IP range for the virtual addresses of services. It defaults to the cluster's current range or, if
+	// there is none, to model.DefaultServiceRange.
 	ServiceRange string `hcl:"service_range,optional"`
 	// OIDCIssuer is the URL at which other systems find the keys that verify workload identities.
 	OIDCIssuer string `hcl:"oidc_issuer,optional"`
@@ -203,7 +201,7 @@ type Server struct {
 	DefaultScheduler   *Scheduler `hcl:"default_scheduler_config,block"`
 }
 
-// ServerJoin is the newer form of the join attributes.
+// ServerJoin is the server_join block, the newer alternative to attributes such as retry_join and start_join.
 type ServerJoin struct {
 	RetryJoin     []string `hcl:"retry_join,optional"`
 	StartJoin     []string `hcl:"start_join,optional"`
@@ -286,7 +284,7 @@ type Client struct {
 	CNIConfigDir string `hcl:"cni_config_dir,optional"`
 	// CNIPath lists the directories of CNI programs, separated by colons. Default /opt/cni/bin:/usr/lib/cni.
 	CNIPath string `hcl:"cni_path,optional"`
-	// BindWildcard publishes the ports that name no host network at all addresses of the machine.
+	// BindWildcard publishes ports on all of the machine's addresses, unless they set host_network.
 	BindWildcard bool `hcl:"bind_wildcard_default_host_network,optional"`
 	// BridgeNetworkHairpin lets a container reach itself by its published port. Default true.
 	BridgeNetworkHairpin *bool `hcl:"bridge_network_hairpin_mode,optional"`

@@ -26,9 +26,8 @@ func (c *Config) WantsWAN() bool {
 		c.Addresses.WAN != "" || c.Advertise.WAN != "" || len(c.Server.RetryJoinWAN) > 0)
 }
 
-// WantsSerfPort reports whether gossip must bind its configured port instead of falling back to a free one. A
-// client may fall back, because nobody needs to know its port in advance, and existing client configurations set
-// none.
+// WantsSerfPort reports whether gossip must bind its configured port instead of falling back to a free one. A client may fall
+// back, because nobody needs to know its port in advance, and Nomad client configurations do not set a gossip port.
 func (c *Config) WantsSerfPort() bool {
 	_, _, noPort := net.SplitHostPort(c.Advertise.Serf)
 	return c.Server.Enabled || c.written("ports.serf") || c.Ports.Serf != DefaultSerfPort || noPort == nil

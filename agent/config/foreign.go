@@ -36,8 +36,8 @@ func (c *Config) foreign() map[string][]*Foreign {
 	}
 }
 
-// checkForeign checks the Nomad blocks that Steppe does not use. It returns a warning for each that enables nothing,
-// and a problem for each that enables something.
+// checkForeign checks the Nomad blocks that Steppe does not use, such as vault and consul. A block that enables a feature is an
+// error, and any other is a warning.
 func (c *Config) checkForeign() (warnings []string, problems []Problem) {
 	blocks := c.foreign()
 	for _, name := range seq.SortedKeys(blocks) {
@@ -68,7 +68,7 @@ func wants(block string, body hcl.Body) string {
 	names, known := switches[block]
 	if set("enabled") {
 		names = []string{"enabled"}
-	} else if !known || block == "consul" && !slices.ContainsFunc(names, set) { // Consul is on unless it is switched off
+	} else if !known || block == "consul" && !slices.ContainsFunc(names, set) { // Consul is on by default, so any setting counts as using it
 		names = seq.SortedKeys(attrs)
 	}
 	for _, name := range names {

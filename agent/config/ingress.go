@@ -2,7 +2,7 @@ package config
 
 import "net/netip"
 
-// Ingress says where the node serves the cluster's routes.
+// Ingress configures where the node's ingress proxy listens for traffic to the cluster's services.
 type Ingress struct {
 	Enabled bool `hcl:"enabled,optional"`
 	// Address is the address to listen on. Default: all (dev: loopback).

@@ -122,8 +122,8 @@ func checkDepth(path string, src []byte) error {
 	return nil
 }
 
-// decodeOver decodes body onto c. gohcl overwrites repeated blocks by position,
-// so those are taken out first and joined afterwards.
+// decodeOver decodes body on top of the values in c. gohcl would overwrite c's repeated blocks by position, so they are removed
+// first, and merged with the new ones afterwards.
 func decodeOver(body hcl.Body, c *Config) hcl.Diagnostics {
 	kept := *c
 	c.Plugins = nil
@@ -246,7 +246,7 @@ type sourceError struct {
 
 func (e *sourceError) Error() string { return e.text }
 
-// WithoutSource returns an error that is fit for the log: it quotes no line of a file, which may contain a key.
+// WithoutSource returns the error without its quoted source lines, which may contain a secret key. The result is safe to log.
 func WithoutSource(err error) error {
 	if e, ok := errors.AsType[*sourceError](err); ok {
 		return fmt.Errorf("configuration: %v: %s", e.diags[0].Subject, e.diags[0].Summary)

@@ -13,8 +13,8 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
-// Logs says where the node ships the output of its tasks. Ship and Headers may hold secrets, so no message quotes
-// them.
+// Logs says where the node ships the output of its tasks. The fields Ship and Headers may hold secrets, so they must never
+// appear in logs or errors.
 type Logs struct {
 	// Ship is the receiver's URL. Without it, nothing is shipped.
 	Ship      string            `hcl:"ship,optional"`
@@ -28,7 +28,7 @@ type Logs struct {
 	AllocLabel bool `hcl:"alloc_label,optional"`
 }
 
-// receivers maps the schemes of Ship to their defaults: a port for syslog, and a path for the others.
+// receivers maps each URL scheme of Logs.Ship to its default: a port for syslog, and a path for the others.
 var receivers = map[string]struct {
 	port, path string
 	tls        bool

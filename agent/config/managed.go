@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// ManagedMark begins the first line of the file that steppe init or steppe join has written. It is
-// a comment, so that older versions read the file too.
+// ManagedMark begins the first line of a configuration file that steppe init or steppe join has written. It is an HCL comment,
+// so that older versions can still parse the file.
 const ManagedMark = "# Written by steppe init or steppe join."
 
 // IsManaged tells whether steppe init or steppe join wrote a file.

@@ -9,8 +9,8 @@ import (
 	"github.com/steppe-project/steppe/internal/lazy"
 )
 
-// innerLinks matches the links that lead only to this machine's own containers and virtual
-// machines: Steppe's, Docker's, and those of similar programs.
+// innerLinks matches the names of network interfaces that lead only to this machine's own containers and virtual machines, such
+// as the bridges of Steppe and Docker.
 var innerLinks = lazy.Regexp(
 	`^(steppe\d+|stsvc-.*|docker\d+|docker_gwbridge|br-[0-9a-f]{12}|podman\d+|cni\d+|cni-podman\d+|nomad|virbr\d+|lx[cd]br\d+|incusbr\d+)$`)
 

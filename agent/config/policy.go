@@ -25,8 +25,7 @@ const (
 	maxPattern      = 128
 )
 
-// ParsePolicy reads the rules of an ACL policy. Existing policies are HCL 1 or JSON, as existing agent files are.
-// name is used as the file name in error positions.
+// ParsePolicy reads the rules of an ACL policy, written in HCL 1 or JSON as in Nomad. name is used as the file name in error positions.
 func ParsePolicy(name string, src []byte) (acl.Rules, error) {
 	if len(src) > maxPolicyBytes {
 		return nil, fmt.Errorf("%s: a policy has at most %d KB: use wildcards, or split it", name, maxPolicyBytes>>10)
@@ -54,8 +53,8 @@ func ParsePolicy(name string, src []byte) (acl.Rules, error) {
 	return p.rules, nil
 }
 
-// readPolicy parses a policy as JSON or HCL 1. It never evaluates HCL 2 expressions, because it runs on the
-// leader.
+// readPolicy parses a policy as JSON or HCL 1. It runs on the leader, so it never evaluates HCL 2 expressions, which could be
+// arbitrarily expensive.
 func readPolicy(name string, src []byte) ([]*hcltree.Item, hcl.Diagnostics) {
 	fault := func(at hcl.Range, text string) hcl.Diagnostics {
 		return hcl.Diagnostics{{Severity: hcl.DiagError, Summary: "Invalid syntax", Detail: text, Subject: &at}}
@@ -75,7 +74,7 @@ func readPolicy(name string, src []byte) ([]*hcltree.Item, hcl.Diagnostics) {
 			open = open[:max(len(open)-1, 0)]
 		}
 		if last.Type == hclsyntax.TokenEqual && (t.Type == hclsyntax.TokenEOF || t.Type == hclsyntax.TokenCBrace) {
-			return nil, fault(last.Range, "a value is missing") // HCL 1 would drop the attribute
+			return nil, fault(last.Range, "a value is missing") // the HCL 1 parser would silently drop the attribute
 		}
 		last = t
 	}

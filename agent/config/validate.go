@@ -224,7 +224,7 @@ func isAddress(s string) bool {
 		}
 		host = h
 	}
-	ip, _, _ := strings.Cut(strings.Trim(host, "[]"), "%") // fe80::1%eth0
+	ip, _, _ := strings.Cut(strings.Trim(host, "[]"), "%") // strip an IPv6 zone, as in fe80::1%eth0
 	return net.ParseIP(ip) != nil || isName(host, "._-")
 }
 
@@ -299,7 +299,7 @@ func (k *checker) server() (warnings []string) {
 	return warnings
 }
 
-// defaultBridgeSubnet is the range that the bridge of a node has without a setting.
+// defaultBridgeSubnet is the subnet of a node's bridge if none is configured.
 const defaultBridgeSubnet = "172.26.64.0/20"
 
 func (k *checker) serviceRange() {
@@ -315,7 +315,7 @@ func (k *checker) serviceRange() {
 	}
 }
 
-// Ways to activate feature levels.
+// The values of server.feature_activation.
 const (
 	FeatureAutomatic = "automatic"
 	FeatureManual    = "manual"
@@ -365,7 +365,7 @@ func (k *checker) unsupported() {
 	}
 }
 
-// durations checks every time given as text.
+// durations validates all settings that hold a duration as a string.
 func (k *checker) durations() {
 	s, cl := k.c.Server, k.c.Client
 	if least, most := k.c.ACL.Bounds(); least > most {

@@ -18,7 +18,8 @@ import (
 // can take together.
 const heartbeatsEnded = 3 * transportTimeout
 
-// absentFollowers lets replication wait for followers that do not answer. The zero value is ready.
+// absentFollowers makes Raft replication to an unresponsive follower wait until the follower answers a heartbeat. The zero
+// value is ready to use.
 type absentFollowers struct {
 	mu     sync.Mutex
 	next   map[raft.ServerID]*heartbeatResult // only has followers that a goroutine is waiting for
@@ -48,7 +49,7 @@ func (a *absentFollowers) settle(id raft.ServerID, retry bool) {
 	close(result.done)
 }
 
-// await returns when the follower answers a heartbeat, when heartbeats to it have ended, or at close.
+// await blocks until the follower answers a heartbeat, Raft stops sending it heartbeats, or close is called.
 func (a *absentFollowers) await(id raft.ServerID) {
 	for {
 		result := a.nextHeartbeat(id)
@@ -61,7 +62,7 @@ func (a *absentFollowers) await(id raft.ServerID) {
 				return
 			}
 		case <-time.After(heartbeatsEnded):
-			a.heartbeatEnded(id, true) // forgets the follower
+			a.heartbeatEnded(id, true) // removes the follower's map entry, and wakes other waiters
 			return
 		}
 	}
@@ -98,8 +99,8 @@ func isHeartbeat(req *raft.AppendEntriesRequest) bool {
 	return req.PrevLogEntry == 0 && req.PrevLogTerm == 0 && len(req.Entries) == 0 && req.LeaderCommitIndex == 0
 }
 
-// InstallSnapshot implements raft.Transport. Raft backs off after a failed snapshot as it does after failed
-// replication, so this failure also waits until the follower answers a heartbeat.
+// InstallSnapshot implements raft.Transport. On failure, it waits for the follower to answer a heartbeat before it returns.
+// Repeated failures would make Raft back off, and delay the follower's recovery.
 func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest,
 	resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	err := t.addressedTransport.InstallSnapshot(id, target, args, resp, data)

@@ -11,10 +11,9 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Raft sends messages to addresses, and any server that listens there answers. A wiped server
-// would vote under its old id, and one cluster could overwrite the log of another. So each message
-// names its recipient in a deprecated field. Raft ignores that field when the header has an
-// address. A pre-vote has no such field, but it changes no state.
+// Raft sends messages to addresses, and whichever server listens there answers. So a wiped server could vote under its old id,
+// and one cluster could overwrite the log of another. To prevent that, each message names its recipient in a deprecated field,
+// which Raft ignores when the header has an address. Pre-votes lack that field, which is harmless because they change no state.
 
 // raftTransport is the underlying transport that carries Raft's messages.
 type raftTransport interface {
@@ -33,8 +32,8 @@ type addressedTransport struct {
 	locator locator
 }
 
-// addressMark is the prefix that marks the deprecated field as naming a recipient. Other versions write a plain
-// address there.
+// addressMark is the prefix of the recipient's name, which is carried in a deprecated field of Raft messages. It distinguishes
+// the name from the plain address that other versions put there.
 const addressMark = "for\x00"
 
 // address encodes the recipient's id and the sender's cluster ("" if unknown).
@@ -100,7 +99,8 @@ func (t *addressedTransport) TimeoutNow(id raft.ServerID, target raft.ServerAddr
 	return t.raftTransport.TimeoutNow(id, t.resolve(id, target), args, resp)
 }
 
-// RequestVote implements raft.Transport. It copies the request, which all calls of an election share.
+// RequestVote implements raft.Transport. It sets the recipient on a copy of the request, because Raft shares one request among
+// all calls of an election.
 func (t *addressedTransport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	own := *args
 	own.Candidate = t.address(id)

@@ -58,7 +58,7 @@ func (h *Host) SaveSnapshot(ctx context.Context, w io.Writer) (ArchiveMeta, erro
 	if err != nil {
 		return ArchiveMeta{}, model.Errorf(model.CodeUnavailable, "take a snapshot: %w", err)
 	}
-	defer rc.Close() // it was only read
+	defer rc.Close() // read-only, so a close error does not matter
 	meta := ArchiveMeta{
 		Format: archiveFormat, Index: sm.Index, Term: sm.Term, Size: sm.Size,
 		Created: h.cfg.Now().UTC(), Server: h.cfg.ID, Version: int(sm.Version),
@@ -73,7 +73,7 @@ func (h *Host) SaveSnapshot(ctx context.Context, w io.Writer) (ArchiveMeta, erro
 func (h *Host) takeSnapshot(ctx context.Context) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	before := h.Space().Level
 	f, err := h.snapshot(ctx)
-	if err != nil && ctx.Err() == nil && h.Space().Level != before { // the disk was full and the reserve has been released, so try again
+	if err != nil && ctx.Err() == nil && h.Space().Level != before { // the disk was full, and reserved space has now been freed, so retry
 		f, err = h.snapshot(ctx)
 	}
 	if err == nil {
@@ -283,8 +283,7 @@ func (h *Host) RestoreSnapshot(ctx context.Context, r io.Reader) (ArchiveMeta, e
 	})
 }
 
-// adopt lets Config.Adopt rewrite the state in the spool file, and returns the resulting size, including the
-// header.
+// adopt lets Config.Adopt rewrite a snapshot's state in its temporary file. It returns the resulting size, including the header.
 func (h *Host) adopt(ctx context.Context, spool *os.File) (size int64, err error) {
 	const header = int64(headerBytes)
 	if size, err = spool.Seek(0, io.SeekEnd); err != nil || h.cfg.Adopt == nil {
@@ -321,7 +320,7 @@ func (h *Host) unpack(ctx context.Context, r io.Reader, load StateReader, use fu
 		return meta, model.Errorf(model.CodeUnavailable, "restore: %w", err)
 	}
 	defer func() {
-		_ = spool.Close() // a scratch file
+		_ = spool.Close() // a temporary file, so a close error does not matter
 		if rerr := os.Remove(spool.Name()); rerr != nil && err == nil {
 			err = fmt.Errorf("restore: %w", rerr)
 		}

@@ -20,7 +20,7 @@ type proposal struct {
 	cmds []fsm.Command
 	size int
 	done chan result     // buffered: the batcher never waits
-	hung <-chan struct{} // see batcher.abandon
+	hung <-chan struct{} // closed if the disk hangs, so that the caller stops waiting
 }
 
 // result is the outcome of a proposal.
@@ -44,13 +44,13 @@ type batcher struct {
 
 	mu       sync.Mutex
 	open     error         // returned to new proposals; nil while they are accepted
-	hung     chan struct{} // given to new proposals; abandon closes and replaces it
+	hung     chan struct{} // shared with new proposals; closed and replaced when the disk hangs
 	queue    []*proposal
 	bytes    int
 	commands int
 	wake     chan struct{} // has a token while the queue may be non-empty
 
-	turn    chan struct{} // has a token while gather or pause collects slots
+	turn    chan struct{} // a lock that gather and pause hold while they acquire slots
 	slots   chan struct{} // one token per entry given to raft
 	flight  chan flight
 	stamped int64 // timestamp of the last entry; only gather uses it
@@ -115,7 +115,7 @@ func (b *batcher) propose(ctx context.Context, cmds []fsm.Command) ([]fsm.Outcom
 		out, err := p.wait(ctx)
 		if err != nil {
 			if i > 0 && !errors.Is(err, ErrUnknownOutcome) && ctx.Err() == nil {
-				// Some of the commands have already been applied.
+				// Earlier commands of this call have been applied, so report an unknown outcome rather than a clean failure.
 				err = unknown("a part of the commands failed", err)
 			}
 			return nil, err
@@ -246,8 +246,8 @@ func (b *batcher) take() []*proposal {
 	return batch
 }
 
-// acquireSlot waits for a slot for the next entry. If little is queued, it waits until no entry is in flight, so
-// that the batch can grow. It returns false if ctx is done.
+// acquireSlot waits until another log entry may be submitted to Raft. If little is queued, it waits until no entry is in
+// flight, so that the batch can grow. It returns false if ctx is done.
 func (b *batcher) acquireSlot(ctx context.Context) bool {
 	b.mu.Lock()
 	free := 1
@@ -262,7 +262,7 @@ func (b *batcher) acquireSlot(ctx context.Context) bool {
 	return true
 }
 
-// takeSlots takes n slots, or none if ctx is done first.
+// takeSlots acquires n of the slots that limit the log entries in flight. If ctx is done first, it acquires none.
 func (b *batcher) takeSlots(ctx context.Context, n int) bool {
 	select {
 	case b.turn <- struct{}{}:
@@ -295,8 +295,8 @@ func (b *batcher) pause(ctx context.Context) (resume func(), err error) {
 	return func() { b.releaseSlots(maxEntriesInFlight) }, nil
 }
 
-// gather builds entries and submits them to Raft until ctx is done. It acquires a slot before it reads the queue,
-// so that the entry includes everything that arrived during the wait.
+// gather builds log entries and submits them to Raft until ctx is done. It first waits until Raft may take another entry, and
+// only then reads the queue, so that the entry includes everything that arrived during the wait.
 func (b *batcher) gather(ctx context.Context) {
 	defer close(b.flight)
 	for {
@@ -354,14 +354,14 @@ func (b *batcher) stamp(rewinds bool) {
 	switch {
 	case rewinds:
 		b.stamped = b.wall().UnixNano()
-	case b.stamped-now > int64(MaxClockStep/2): // another leader has rewound the time since
+	case b.stamped-now > int64(MaxClockStep/2): // another leader has set the cluster's time back since our last entry
 		b.stamped = max(now, b.last()+1)
 	default:
 		b.stamped = max(now, b.stamped+1, b.last()+1)
 	}
 }
 
-// settle waits for each submitted entry and delivers the outcomes to the callers. It returns after gather has.
+// settle waits for each submitted entry and delivers the outcomes to the callers. It returns only after gather has returned.
 func (b *batcher) settle() {
 	for f := range b.flight {
 		err := awaitOr(f.future, b.ended)

@@ -7,7 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// logCache keeps the newest entries in memory. Raft's own cache is bounded by their number only.
+// logCache keeps the newest log entries in memory, limited by count and by size. Raft's own cache limits only the count, so
+// large entries could use too much memory.
 type logCache struct {
 	raft.LogStore
 
@@ -48,7 +49,7 @@ func (c *logCache) StoreLogs(logs []*raft.Log) error {
 		if n := len(c.entries); n > 0 && c.entries[n-1].Index+1 != l.Index {
 			c.entries, c.bytes = nil, 0
 		}
-		own := *l // l is embedded in a future, and keeping it would keep the outcomes in memory too
+		own := *l // copy: l is part of a Raft future, whose results the cache must not keep alive
 		c.entries, c.bytes = append(c.entries, &own), c.bytes+cap(l.Data)
 	}
 	drop := 0

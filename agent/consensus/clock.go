@@ -34,7 +34,7 @@ type Clock struct {
 	then   time.Duration
 	steady model.SteadyClock
 	seen   time.Duration // Elapsed when steady was last updated
-	ahead  int64         // expected offset from Elapsed, not counting a gain below jumpThreshold
+	ahead  int64         // expected cluster time minus Elapsed, ignoring gains below jumpThreshold
 	most   int64         // the largest value of ahead since the last jump
 	led    bool          // the result of Leads at the last call of Now
 	term   uint64        // term of the last applied entry
@@ -43,8 +43,8 @@ type Clock struct {
 const (
 	// slewing sets how fast a clock that is ahead is corrected: it loses 1/slewing of the elapsed time.
 	slewing = 10
-	// jumpThreshold is the smallest gain that is recorded as a jump; it is less than a lease. maxJumps is how many
-	// jumps are remembered.
+	// jumpThreshold is the smallest forward step of the clock that is recorded as a jump. It is shorter than a node's lease.
+	// maxJumps is how many jumps are remembered.
 	jumpThreshold = model.MinClockJump
 	maxJumps      = 64
 )
@@ -100,9 +100,9 @@ func (c *Clock) possibleSlew(elapsed time.Duration) int64 {
 	return int64(max(elapsed-c.seen, 0)) / slewing
 }
 
-// Applied records the timestamp and term of an applied entry, so that a follower knows about past jumps when it
-// becomes the leader. The leader's clock may have been slewing since the previous entry, which a follower cannot
-// see, so Applied assumes that it was.
+// Applied records the timestamp and term of an applied entry, so that a follower knows about past clock jumps when it becomes
+// the leader. A follower cannot tell whether the leader's clock has been running slow to correct itself since the previous
+// entry, so Applied assumes that it has.
 func (c *Clock) Applied(at int64, term uint64) {
 	elapsed := c.Elapsed()
 	c.mu.Lock()

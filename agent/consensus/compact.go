@@ -26,13 +26,12 @@ const (
 	quietDeletes = 64 << 10
 )
 
-// logUnit returns the size of a segment. It is also the least amount of space that is worth freeing with a
-// snapshot.
+// logUnit returns the size of one segment file of the log. A snapshot is worth taking only if it frees at least that much space.
 func logUnit(space *diskspace.Space) int64 {
 	return min(segments.DefaultBytes, max(space.Total()/diskShare, minUnit))
 }
 
-// compactor bounds the log and the snapshots by bytes. Raft counts entries only.
+// compactor limits the size of the log and the snapshots in bytes. Raft itself limits only the number of entries.
 type compactor struct {
 	*Host
 	seen, tried, saved int64 // Config.Deleted at the last check, the last attempt and the last successful snapshot
@@ -56,7 +55,7 @@ func (c *compactor) compact(ctx context.Context) {
 		return
 	}
 	newest, older := c.sizes()
-	keep := max(unit, newest) // a follower that is further behind catches up faster from the snapshot
+	keep := max(unit, newest) // keep no more log than the snapshot's size: past that, the snapshot is faster
 	if c.Space().Level != diskspace.Ample {
 		keep = 0
 	}
@@ -72,7 +71,7 @@ func (c *compactor) compact(ctx context.Context) {
 		c.saved = deleted
 	case ctx.Err() == nil && c.Space().Level != diskspace.Ample && c.dropOlderSnapshot():
 	default:
-		c.retry = time.Now().Add(compactRetry) // raft has logged why
+		c.retry = time.Now().Add(compactRetry) // Raft has already logged the error
 	}
 }
 

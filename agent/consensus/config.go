@@ -18,7 +18,7 @@ const (
 	// commands to share one disk write, and small enough to replicate in milliseconds. A larger command gets an
 	// entry of its own.
 	MaxEntryBytes = 512 << 10
-	// MaxEntryCommands bounds the commands of one entry, and so the outcomes that wait for it.
+	// MaxEntryCommands limits the commands in one log entry, and so the number of results that are pending on it.
 	MaxEntryCommands = 4096
 	// maxQueueBytes and maxQueueCommands limit the queue of proposals; further ones are rejected as unavailable. A
 	// slow disk needs about a second to write a full queue.
@@ -44,11 +44,11 @@ const (
 	transportTimeout = 5 * time.Second
 	// transportConns is how many idle connections per server are kept.
 	transportConns = 3
-	// barrierTimeout bounds catching up as a new leader.
+	// barrierTimeout limits how long a new leader may take to apply the entries of earlier terms.
 	barrierTimeout = 2 * time.Minute
 	// membershipTimeout limits how long a membership change may wait to start.
 	membershipTimeout = 10 * time.Second
-	// restoreTimeout bounds replacing the state by an operator's snapshot.
+	// restoreTimeout limits how long restoring an operator's snapshot may take.
 	restoreTimeout = 10 * time.Minute
 )
 
@@ -126,9 +126,9 @@ type Config struct {
 	Probe bool
 	// Timing may be left zero.
 	Timing Timing
-	// Now stamps entries; nil means time.Now.
+	// Now supplies the timestamps of log entries; nil means time.Now.
 	Now func() time.Time
-	// BeforeLeading, if set, runs after this server was elected and before it stamps an entry.
+	// BeforeLeading, if set, runs after this server was elected and before it timestamps its first log entry.
 	BeforeLeading func(context.Context)
 	// Logger receives the log messages of both Raft and the Host.
 	Logger *slog.Logger

@@ -21,9 +21,9 @@ const spacePause = 250 * time.Millisecond
 // failStopLog handles write errors of the log. It keeps the last one, because Raft passes on
 // only its text.
 //
-// A full disk is temporary: the reserve is released first, then entries are refused. Any other
-// error ends the server. After a failed fsync the kernel drops the data and reports that only
-// once, so later writes could build on entries that the next start will not find.
+// A full disk is treated as temporary: the reserved disk space is freed first, and after that entries are rejected. Any other
+// error stops the server. After a failed fsync the kernel drops the data and reports that only once, so later writes could
+// build on entries that are not on disk.
 type failStopLog struct {
 	raft.LogStore
 	fatal   func(error)

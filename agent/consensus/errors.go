@@ -9,8 +9,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// ErrUnknownOutcome marks (errors.Is) the failure of a proposal that may yet be
-// applied.
+// ErrUnknownOutcome matches, with errors.Is, the error of a proposal that seems to have failed but may still be applied.
 var ErrUnknownOutcome = errors.New("the outcome is unknown: the change may yet be applied")
 
 var (

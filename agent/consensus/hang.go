@@ -15,10 +15,9 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Raft sends heartbeats from goroutines that never touch the disk, so a leader whose disk
-// hangs stays the leader. It cannot transfer the leadership either: its main loop waits
-// for the write. So such a server stands aside: it sends and takes no raft messages, the
-// others elect a leader, and it forwards requests there until the write returns.
+// Raft sends heartbeats from goroutines that never touch the disk, so a leader whose disk hangs would stay the leader. It
+// cannot transfer the leadership either, because its main loop is blocked on the write. So such a server stops sending and
+// accepting Raft messages. The others elect a new leader, and this server forwards requests to it until the write returns.
 
 const (
 	// hangTicks is how many times the pending writes are checked during one Timing.Hang.
@@ -110,7 +109,7 @@ func (h *Host) probeDisk(ctx context.Context) {
 			_, err = f.WriteString("\n")
 			err = errors.Join(err, f.Close())
 		}
-		if err != nil { // the disk does respond; only errors of the log's own writes have consequences
+		if err != nil { // an error is not a hang, so only log it
 			h.cfg.Logger.Debug("the probe of the disk failed", "error", err)
 		}
 	})

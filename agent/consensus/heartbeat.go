@@ -6,9 +6,9 @@ import (
 
 // SetHeartbeatHandler implements raft.Transport.
 //
-// Raft handles heartbeats outside its main loop, so that a slow disk does not delay them. That is safe only for a
-// heartbeat that changes no state. A candidate would record the old leader, never forget it, and refuse every vote.
-// So all other heartbeats go through the main loop.
+// Raft handles heartbeats outside its main loop, so that a slow disk does not delay them. That is safe only on a follower that
+// already has a leader in this term. A candidate would record the old leader permanently, and then refuse every vote. So in all
+// other cases the heartbeat is passed to the main loop.
 func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	t.addressedTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
 		req, ok := rpc.Command.(*raft.AppendEntriesRequest)

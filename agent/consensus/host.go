@@ -51,7 +51,7 @@ type leadership struct {
 	changed chan struct{}
 }
 
-// catchUp is the result of a new leader's barrier.
+// catchUp is the result of a new leader's wait for all entries of earlier terms to be applied (a Raft barrier).
 type catchUp struct {
 	term uint64
 	err  error
@@ -92,7 +92,7 @@ func Open(cfg Config) (*Host, error) {
 		return nil, errors.Join(err, h.store.close())
 	}
 	name := ""
-	if !fresh { // on a fresh server, a stored name is left over from an interrupted bootstrap
+	if !fresh { // a fresh server ignores any name left by an interrupted bootstrap
 		name = storedName(h.store.stable)
 	}
 	h.name.Store(&name)
@@ -140,8 +140,8 @@ func (h *Host) start(alone, fresh bool) error {
 	rc.ShutdownOnRemove = false
 	rc.NoLegacyTelemetry = true
 	if !alone && !fresh {
-		// A restarted server has forgotten its leader, and must not vote until that leader's lease has expired;
-		// see lease.
+		// A restarted server has forgotten its leader. Wait until that leader's read lease has expired, so that this server
+		// cannot help elect another one while it is valid; see lease.
 		time.Sleep(h.lease.length)
 	}
 	r, err := h.newRaft(rc)
@@ -242,8 +242,8 @@ func (h *Host) Propose(ctx context.Context, cmds ...fsm.Command) ([]fsm.Outcome,
 // Now returns the cluster's time; see Clock.
 func (h *Host) Now() time.Time { return h.clock.Now() }
 
-// RewindClock is called after Config.Now was corrected backwards. The time stays no earlier than the newest log entry.
-// A leader's time does not move, because the cluster has acted on it.
+// RewindClock is called after Config.Now was corrected backwards. On a follower, the cluster time moves back, but no further
+// than the newest log entry. On the leader it does not move, because the cluster has already acted on it.
 func (h *Host) RewindClock() {
 	if !h.Leadership().Self {
 		h.clock.Rewind()
@@ -281,7 +281,7 @@ func (h *Host) publish(l Leadership) {
 //	   ▲                      │                               │
 //	   └──────────────── deposed ◄────────────────────────────┘
 func (h *Host) watch(ctx context.Context) {
-	var ready, catching uint64 // the terms in which the barrier was completed and started
+	var ready, catching uint64 // the last terms whose Raft barrier has completed (ready) and started (catching)
 	for {
 		disk := h.hang.state.Load()
 		if disk.aside != nil {
@@ -291,7 +291,7 @@ func (h *Host) watch(ctx context.Context) {
 			term := h.raft.CurrentTerm()
 			switch {
 			case ready == term:
-				h.batch.gate(disk.hung) // before publishing, because a watcher may propose at once
+				h.batch.gate(disk.hung) // accept proposals before announcing leadership: watchers may propose at once
 				h.publish(Leadership{Self: true, Term: term, ID: h.cfg.ID, Addr: h.cfg.Addr})
 			case catching != term:
 				catching = term
@@ -315,7 +315,7 @@ func (h *Host) watch(ctx context.Context) {
 			if done.err == nil {
 				ready = done.term
 			} else {
-				catching = 0 // leadership was lost; if not, the next iteration retries
+				catching = 0 // the barrier failed; the next iteration retries if this server still leads
 			}
 		case <-ctx.Done():
 			return
@@ -328,7 +328,7 @@ func (h *Host) deny(term uint64) {
 	h.batch.gate(errNotLeader)
 	addr, id := h.raft.LeaderWithID()
 	if string(id) == h.cfg.ID {
-		addr, id = "", "" // elected, but not ready to lead
+		addr, id = "", "" // this server is elected but not ready yet, so report no leader
 	}
 	h.publish(Leadership{Term: term, ID: string(id), Addr: string(addr)})
 }

@@ -32,7 +32,7 @@ type lease struct {
 	acked chan struct{} // closed at the next answer; nil while nobody waits
 }
 
-// leaseOf returns the length of the lease for a heartbeat timeout.
+// leaseOf returns the duration of the leader's read lease, given Raft's heartbeat timeout.
 func leaseOf(heartbeat time.Duration) time.Duration { return heartbeat * 7 / 10 }
 
 // ack records that follower id accepted this server as the leader of term, in reply to a message that was sent at
@@ -55,7 +55,7 @@ func (l *lease) ack(id raft.ServerID, term uint64, sent time.Time) {
 	}
 }
 
-// forbid disables the lease for the rest of term.
+// forbid stops the leader from relying on its read lease for the rest of term.
 func (l *lease) forbid(term uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -14,9 +14,9 @@ const (
 
 // locator decides where a server is when gossip and Raft's configuration disagree.
 //
-// Gossip alone cannot tell a server that moved from a second one that runs on a copy of its data
-// directory: a restarted agent believes whichever of the two it hears of first. So a server stays
-// at its configured address for as long as it answers there.
+// Gossip alone cannot tell a server that moved from a clone that runs on a copy of its data directory: a restarted agent
+// believes whichever it hears of first. So the address in the Raft configuration is used for as long as the server answers
+// there.
 type locator struct {
 	// answers reports whether the server with this id is listening at addr. It may block for a long time.
 	answers func(id, addr string) bool

@@ -98,7 +98,7 @@ func (a *adapter) Snapshot() (raft.FSMSnapshot, error) {
 
 // Restore implements raft.FSM.
 func (a *adapter) Restore(rc io.ReadCloser) error {
-	defer rc.Close() // raft closes it too; nothing was written
+	defer rc.Close() // closing twice is harmless: it is read-only, and Raft closes it too
 	header := make([]byte, headerBytes)
 	if _, err := io.ReadFull(rc, header); err != nil {
 		return fmt.Errorf("snapshot header: %w", err)

@@ -51,7 +51,7 @@ func (h *Host) Bootstrap(peers []Peer) (founded bool, err error) {
 	}
 	err = h.bootstrap(conf)
 	if errors.Is(err, raft.ErrCantBootstrap) {
-		return false, h.rename("") // it has joined a cluster in the meantime
+		return false, h.rename("") // this server has joined a cluster meanwhile, so drop the new name
 	}
 	if err != nil {
 		return false, model.Errorf(model.CodeUnavailable, "found the cluster: %w", err)
@@ -232,7 +232,7 @@ const handOverTimeout = 5 * time.Second
 // Raft gives up after one election timeout, although the target may already be a candidate and win a moment later.
 func (h *Host) HandOver(ctx context.Context, id string) error {
 	if id == h.cfg.ID && h.Leadership().Self {
-		return nil // this also covers a request that was retried at the new leader
+		return nil // already the leader, as when the request is retried after a transfer
 	}
 	err := h.TransferLeadership(ctx, id)
 	if model.CodeOf(err) != model.CodeUnavailable {
@@ -273,8 +273,8 @@ func (h *Host) Leave(ctx context.Context) error {
 	return err
 }
 
-// AutopilotRaft is the Raft handle with which autopilot changes the membership. Leadership transfers through it disable
-// the lease.
+// AutopilotRaft is the Raft handle with which autopilot changes the membership. A leadership transfer through it also disables
+// the leader's read lease, which would no longer be safe.
 type AutopilotRaft struct {
 	*raft.Raft
 	host *Host
@@ -346,7 +346,7 @@ func timeoutOf(ctx context.Context) time.Duration {
 func parseUint(s string) uint64 {
 	n, err := strconv.ParseUint(s, 10, 64)
 	if err != nil {
-		return 0 // raft has no such entry yet
+		return 0 // Raft does not report this value yet
 	}
 	return n
 }

@@ -35,14 +35,14 @@ func nameAfter(former string) string {
 func storedName(s raft.StableStore) string {
 	v, err := s.Get(keyCluster)
 	if err != nil {
-		return "" // a missing key may be an error, and a damaged name is learned again from the cluster
+		return "" // treat a missing or damaged name as unset; it is learned from the cluster
 	}
 	return string(v)
 }
 
-// Cluster returns the name of this server's cluster, which was chosen at random at bootstrap. The name keeps two
-// clusters from merging, in which the one with the shorter log would lose its data. It is "" before the server has
-// joined a cluster, and in clusters created by versions without names.
+// Cluster returns the name of this server's cluster, which was chosen at random at bootstrap. Comparing names prevents two
+// clusters from merging, which would erase the data of the one with the shorter log. The name is "" before the server has
+// joined a cluster, and in clusters that were created before names were introduced.
 func (h *Host) Cluster() string {
 	if !h.Bootstrapped() {
 		return ""

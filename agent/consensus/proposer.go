@@ -33,8 +33,8 @@ type Proposer interface {
 
 // Leadership is one server's view of who currently leads.
 type Leadership struct {
-	// Self is true when this server leads and has applied everything its
-	// predecessors committed: leader components may run.
+	// Self is true when this server is the leader and has applied everything that earlier leaders committed. Only then may the
+	// leader's control loops run.
 	Self bool
 	// Term is the Raft term.
 	Term uint64
@@ -46,9 +46,8 @@ type Leadership struct {
 	Changed <-chan struct{}
 }
 
-// Machine is the replicated state machine; *fsm.FSM is one. Apply, Snapshot and
-// Restore are called by one goroutine at a time; a snapshot's WriteTo runs
-// beside later Applies.
+// Machine is the replicated state machine, implemented by *fsm.FSM. Apply, Snapshot and Restore are never called concurrently.
+// A snapshot's WriteTo may run concurrently with later calls of Apply.
 type Machine interface {
 	// Apply applies one entry and returns one outcome per command. An outcome
 	// with a fsm.FatalError stops the host.

@@ -15,8 +15,8 @@ var ErrNeverMember = model.Errorf(model.CodeInvalid, "this server has never belo
 type Recovery struct {
 	// Servers is the cluster's last membership known to this server.
 	Servers []Server
-	// Index and Term identify the newest entry in the log or snapshot. Any later entries on the lost servers are
-	// lost.
+	// Index and Term identify the newest entry in this server's log or snapshot. Later entries that only the failed servers had
+	// cannot be recovered.
 	Index, Term uint64
 	// Voter reports whether this server was a voter. A non-voter's log may be behind.
 	Voter bool

@@ -44,9 +44,9 @@ type durableSnapshots struct {
 	fatal func(error)
 }
 
-// snapshotSink writes one snapshot. If the disk is full, it releases the reserve for the next attempt. If Close
-// fails, it deletes the snapshot: Raft's sink may already have renamed it into place, and the next start would
-// load a state that the cluster never had, such as an operator's snapshot whose restore failed.
+// snapshotSink writes one snapshot. If the disk is full, it frees the reserved disk space for the next attempt. If Close fails,
+// it deletes the snapshot, because Raft's sink may already have renamed it into place. The next start would then load a state
+// that the cluster never had, such as an operator's snapshot whose restore failed.
 type snapshotSink struct {
 	raft.SnapshotSink
 	store durableSnapshots

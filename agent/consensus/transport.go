@@ -13,8 +13,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// transport wraps a Raft transport. It records the followers' acknowledgements for the lease, and lets the Host
-// send messages to its own Raft instance.
+// transport wraps a Raft transport. It records the followers' acknowledgements, which renew the leader's read lease, and lets
+// the Host send messages to its own Raft instance.
 type transport struct {
 	*addressedTransport
 	acked   func(id raft.ServerID, term uint64, sent time.Time)
@@ -116,11 +116,11 @@ func (t *transport) receive(rpc raft.RPC) {
 	t.pass(rpc)
 }
 
-// install makes Raft install a leader's snapshot, unless this server already has everything in it. In that case
-// Raft would go back to the snapshot's state and forget servers that were added since.
+// install makes Raft install a leader's snapshot. It skips a snapshot whose contents this server already has, because
+// installing it would roll the state back and make Raft forget servers that were added since.
 //
-// Raft first gets a heartbeat from that leader. Once it has answered, it is a follower and leaves the log and the
-// state alone until the next message, which is not delivered before install returns.
+// To make that check safe, install first passes Raft a heartbeat from the leader. Once Raft has answered, it is a follower, and
+// changes neither log nor state until the next message. No message is delivered before install returns.
 func (t *transport) install(rpc raft.RPC, req *raft.InstallSnapshotRequest) {
 	heard, ok := t.ask(&raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term}, nil)
 	if !ok {
@@ -190,8 +190,8 @@ func (t *transport) Close() error {
 // interrupt aborts the calls to other servers that are in progress.
 func (t *transport) interrupt() {
 	t.absent.close()
-	// After a rejection, Raft stops reading a pipeline's responses. A send that is blocked on the full pipeline
-	// then blocks forever, even if its connection is closed, and Raft's shutdown would wait for it.
+	// Close the pipelines explicitly. After a rejection, Raft stops reading a pipeline's responses, so a send on the full
+	// pipeline blocks forever, even if its connection is closed. Raft's shutdown would wait for that send.
 	for p := range t.pipelines.Range {
 		_ = p.(raft.AppendPipeline).Close()
 	}

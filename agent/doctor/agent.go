@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	// dialPatience bounds one connection to another agent, and peerPatience all checks of it.
+	// dialPatience is the timeout for connecting to another agent. peerPatience is the timeout for all checks of that agent together.
 	dialPatience = 2500 * time.Millisecond
 	peerPatience = 12 * time.Second
 	pingTries    = 3
@@ -37,7 +37,7 @@ const (
 	clockFailure = 10 * time.Second
 )
 
-// The checks between agents.
+// Names of the checks that test the connections between agents.
 const (
 	checkRPC      = "rpc"
 	checkGossip   = "gossip"
@@ -53,7 +53,7 @@ type Agent struct {
 	Pool     *rpc.Pool
 	Servers  rpc.Caller
 	Now      func() time.Time
-	// Trouble returns what keeps the agent from working, or "".
+	// Trouble returns the reason why the agent is not working, or "" if it is.
 	Trouble  func() string
 	Client   *client.Client // nil unless the agent is a client
 	AllocDir string
@@ -98,8 +98,8 @@ func (a *Agent) Check(ctx context.Context, options msg.WriteOptions) []api.Findi
 	return findings
 }
 
-// checkPeers checks the connections to other agents. For each kind of check it returns the faults found, or one
-// finding that there are none.
+// checkPeers checks the connections to other agents. For each kind of check it returns one finding per problem, or a single
+// passing finding if there is no problem.
 func (a *Agent) checkPeers(ctx context.Context, options msg.WriteOptions, peers []gossip.Member) []api.Finding {
 	request := msg.ProbeRequest{WriteOptions: options, From: a.ID}
 	faults := make([][]msg.ProbeFault, len(peers)+1)
@@ -157,7 +157,7 @@ func untried(name string, err error) []msg.ProbeFault {
 	return []msg.ProbeFault{{Check: checkServices, Minor: true, Message: fmt.Sprintf("not tried with %s: %v", name, err)}}
 }
 
-// checkPeer checks that this agent can reach another agent and, if that is a node, that it can reach this one.
+// checkPeer checks that this agent can reach another agent. If the other agent is a client node, it also checks the reverse direction.
 func (a *Agent) checkPeer(ctx context.Context, m gossip.Member, request msg.ProbeRequest) []msg.ProbeFault {
 	ctx, cancel := context.WithTimeout(ctx, peerPatience)
 	defer cancel()
@@ -246,8 +246,8 @@ type peerPort struct {
 	minor        bool
 }
 
-// remedy returns advice on which ports to open when the agent named from cannot reach this port of the agent named
-// to.
+// remedy returns advice on which firewall ports to open when this port is unreachable. The arguments from and to are the names
+// of the connecting agent and of the port's owner.
 func (p peerPort) remedy(from, to string) string {
 	switch {
 	case p.protocol == "udp": // the reply goes to the same UDP port, so either firewall may be the cause

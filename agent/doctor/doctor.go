@@ -1,7 +1,7 @@
 //go:build linux
 
-// Package doctor checks whether this machine can run containers, and whether its agent reaches the others. The agent
-// and the command line share it, so that steppe doctor finds the same with and without an agent.
+// Package doctor checks whether this machine can run containers, and whether its agent can reach the other agents. Both the
+// agent and the CLI use it, so `steppe doctor` gives the same results whether or not an agent is running.
 package doctor
 
 import (
@@ -60,7 +60,7 @@ func (m Machine) Check(ctx context.Context) []api.Finding {
 	return []api.Finding{kernel(unix.ByteSliceToString(name.Release[:])), cgroups("/sys/fs/cgroup"), mount, network, firewall, appArmor(), seLinux()}
 }
 
-// Found makes a finding.
+// Found builds the result of one check.
 func Found(check, result, format string, args ...any) api.Finding {
 	return api.Finding{Check: check, Result: result, Message: fmt.Sprintf(format, args...)}
 }

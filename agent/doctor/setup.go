@@ -25,7 +25,7 @@ func Setup(cfg *config.Config, dataDir string) []api.Finding {
 	return append(findings, ports(cfg)...)
 }
 
-// dataDirectory looks at the file system of dir or, as long as that does not exist, of its nearest parent.
+// dataDirectory checks the file system that holds dir. If dir does not exist yet, it uses the nearest existing parent.
 func dataDirectory(dir string, runsTasks bool) api.Finding {
 	const check = "data"
 	var fs unix.Statfs_t
@@ -94,8 +94,8 @@ func ClosedToClients(address string, ports ...int) string {
 	return strings.Join(closed, "; ")
 }
 
-// listensAt returns the interface and the address at which other machines reach a port. The address
-// is invalid if they do not.
+// listensAt returns the interface and the address at which other machines reach a port. The address is invalid if the port is
+// not reachable from other machines.
 func listensAt(bind, defaultBind, advertise string) (string, netip.Addr) {
 	if host, _, err := net.SplitHostPort(advertise); err == nil {
 		advertise = host

@@ -58,7 +58,7 @@ func tryTunnels(ctx context.Context, servers rpc.Caller, self, token string) []a
 	return findings
 }
 
-// linkProbe asks nodes to test their links.
+// linkProbe asks nodes to test their WireGuard tunnels to other nodes.
 type linkProbe struct {
 	servers rpc.Caller
 	options msg.QueryOptions
@@ -99,7 +99,8 @@ func (p linkProbe) try(ctx context.Context, from *mesh.NodeStatus, peers ...*mes
 	return findings
 }
 
-// acrossNAT returns the IDs of the nodes that a NAT separates from the agent self, while the network is on.
+// acrossNAT returns the IDs of the nodes that a NAT separates from the agent with ID self. It returns nil if the cluster's
+// overlay network is off.
 func acrossNAT(ctx context.Context, servers rpc.Caller, self, token string) map[string]bool {
 	ctx, cancel := context.WithTimeout(ctx, dialPatience)
 	defer cancel()

@@ -24,8 +24,8 @@ const (
 	// handoffQueue limits the messages that are received but not yet handled. It is sized for a burst of changes
 	// in a fleet of ten thousand.
 	handoffQueue = 8192
-	// failedMemory and leftMemory are how long members that are gone are
-	// remembered; maxGone bounds their number, the oldest go first.
+	// failedMemory and leftMemory are how long failed members, and members that have left, are remembered. At most maxGone of
+	// them are kept; the oldest are dropped first.
 	failedMemory = 72 * time.Hour
 	leftMemory   = time.Hour
 	maxGone      = 10_000
@@ -47,8 +47,9 @@ const (
 // The terms of the sum are the time until a probe fails, the time that the member has to refute the suspicion, and the time for
 // gossip to spread the failure. website/docs/node-loss.md has the resulting times.
 //
-// The defaults of a WAN pool, in brackets, tolerate round trips of a second and lossy links. They are slower, but
-// requests between regions try the next server anyway, so nobody waits for gossip.
+// The values in brackets are the defaults for a WAN pool, which tolerate lossy links and round trips of a second. They detect
+// failures more slowly. That does no harm, because a failed request to another region is retried at the next server without
+// waiting for gossip.
 type Timing struct {
 	// Probe is how often a member is probed, ProbeTimeout how long a direct
 	// answer may take before others are asked to probe, too. Defaults 400 ms and
@@ -96,8 +97,8 @@ type Config struct {
 	ID string
 	// WAN selects the pool of the servers of all regions, instead of the pool of all agents in one region.
 	WAN bool
-	// LAN is set only for a WAN pool, and is the same server's pool for its own region. The WAN pool also answers on
-	// that pool's port, and takes over the joins that turn out to reach another region.
+	// LAN is set only for a WAN pool, and is the same server's pool for its own region. The WAN pool also answers on the LAN
+	// pool's port. If the LAN pool tries to join an address in another region, the WAN pool joins it instead.
 	LAN *Pool
 	// SharePort makes a WAN pool use only the port of the LAN pool. Bind and Advertise must then be that pool's
 	// addresses.
@@ -117,13 +118,15 @@ type Config struct {
 	// agent is alone or knows no server. A WAN pool tries each until it answers, because they may belong to
 	// different regions.
 	RetryJoin []string
-	// Remembered are peer addresses from the last run, which are tried like RetryJoin. They never start a
-	// federation, because another region may have taken over the address.
+	// Remembered are peer addresses from the agent's last run, which are tried like RetryJoin. If one now belongs to another
+	// region, this agent does not federate with it, because the address may simply have been reused.
 	Remembered []string
-	// Retired are the ids of clusters that are known to have been replaced by a recovery.
+	// Retired lists the former ids of clusters that an operator has recovered after a loss of quorum. Servers that still use
+	// such an id are rejected.
 	Retired []string
-	// OnRecovery, if set, is called when this agent learns that a recovery has replaced a cluster. It gets all
-	// retired IDs and the gossip address of the server that reported it. It must not call the pool.
+	// OnRecovery, if set, is called when this agent learns that the cluster was recovered under a new ID after a loss of
+	// quorum. It gets all former IDs, and the gossip address of the server that reported the recovery. It must not call the
+	// pool.
 	OnRecovery func(retired []string, addr string)
 	// Timing may be left zero.
 	Timing Timing

@@ -1,6 +1,5 @@
-// Package gossip is membership: one memberlist pool of all agents of a region,
-// servers and clients alike, and one of the servers of all regions (WAN), both
-// encrypted when a key is given.
+// Package gossip tracks cluster membership with memberlist. One pool holds all agents of a region, both servers and clients. A
+// second pool, the WAN pool, holds the servers of all regions. Both are encrypted if a key is configured.
 //
 // Contract and invariants:
 //

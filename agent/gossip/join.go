@@ -14,8 +14,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Join contacts agents (host:port; names are resolved) and returns how many
-// answered. It is an error when none did. A server federates with a server of another region.
+// Join contacts the given agents (host:port; names are resolved) and returns how many answered. It returns an error if none
+// did. If a server joins a server of another region, the two regions become federated.
 func (p *Pool) Join(ctx context.Context, addrs []string) (int, error) {
 	n := 0
 	var errs []error
@@ -65,10 +65,10 @@ func await(ctx context.Context, outcomes <-chan joinOutcome) joinOutcome {
 func (p *Pool) explainJoin(addr string, err error) error {
 	hint := ""
 	text := fmt.Sprint(err)
-	switch { // memberlist does not preserve error types
+	switch { // match on the text, because memberlist does not preserve error types
 	case strings.Contains(text, otherPool):
 		hint = p.explainPool(text)
-	case strings.Contains(text, errOtherCluster.Error()): // needs no hint
+	case strings.Contains(text, errOtherCluster.Error()): // this error explains itself, so add no hint
 	case strings.Contains(text, "EOF"), strings.Contains(text, "reset by peer"), strings.Contains(text, "decrypt"), strings.Contains(text, "encrypt"):
 		hint = ": the agent there closed the connection; it may belong to another cluster or region (its encrypt key or region differs), " +
 			"or one of the two missed a change of the key (then set encrypt there to the present key and remove the file keyring of its data directory)"
@@ -106,7 +106,7 @@ func (p *Pool) explainPool(text string) string {
 type joinOutcome struct {
 	addr      string
 	joined    int
-	federated bool // the address is of another region
+	federated bool // the address belongs to another region
 	err       error
 }
 
@@ -133,16 +133,17 @@ func (p *Pool) lost() bool {
 	return p.alone() || !p.table.any(func(m *Member) bool { return m.Meta.Server && m.Status == StatusAlive })
 }
 
-// retryJoin tries addrs and returns those that should be tried again. Within a region, one successful join yields
-// the full member list. Being contacted by others does not, so it is no reason to skip the join.
+// retryJoin tries to join addrs, and returns those that should be tried again. Within a region one success is enough, because
+// it yields the full member list. The join is needed even if other agents have already contacted this one, since that does not
+// yield the full list.
 func (p *Pool) retryJoin(ctx context.Context, addrs []string, again time.Duration) (left []string) {
-	moved := p.elsewhere.Swap(false) // set by an earlier join; one such answer is reason enough to retry
+	moved := p.elsewhere.Swap(false) // a peer still knew this agent's old address, so the join must be repeated
 	outcomes := p.joinAll(addrs)
 	var errs []error
 	for range addrs {
 		o := await(ctx, outcomes)
 		if o.federated {
-			continue // this agent's own region has not answered yet
+			continue // another region answered; keep looking for this agent's own
 		}
 		if o.err == nil && !p.cfg.WAN {
 			if !p.lost() && !moved {
@@ -169,7 +170,7 @@ func (p *Pool) candidates() []string {
 	return slices.DeleteFunc(slices.Compact(addrs), func(addr string) bool { return p.isSelf(addr) || p.federatedWith(addr) })
 }
 
-// federatedWith reports whether addr is of another region that has a living server in the WAN pool.
+// federatedWith reports whether addr belongs to another region that has a live server in the WAN pool.
 func (p *Pool) federatedWith(addr string) bool {
 	region, ok := p.regions.Load(addr)
 	return ok && p.wan.Load().table.any(func(m *Member) bool { return m.Meta.Region == region && m.Status == StatusAlive })
@@ -195,9 +196,9 @@ func (p *Pool) isSelf(addr string) bool {
 	return addr == p.Addr() || addr == p.cfg.Bind || addr == p.cfg.Advertise
 }
 
-// rejoin tries to contact some failed members. Gossip alone would not find them after a partition heals, because
-// each side considers the other dead. A server also tries the join addresses that have no live member: after a
-// full restart, it may have found only a server that did not know them either.
+// rejoin tries to contact some failed members. Gossip alone would not find them after a partition heals, because each side
+// considers the other dead. A server also tries the configured join addresses at which it knows no live member, because after a
+// restart of all servers they may have formed separate groups.
 func (p *Pool) rejoin(ctx context.Context) {
 	var failed []string
 	for _, m := range p.Members() {

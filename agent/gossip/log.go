@@ -14,7 +14,7 @@ import (
 // sink passes memberlist's log lines on to slog.
 type sink struct {
 	log   *slog.Logger
-	lines ratelog.Lines // rate-limited, because a foreign agent sends several packets a second
+	lines ratelog.Lines // rate-limited: an agent of another cluster sends several packets a second
 	// oneWayUntil suppresses warnings about members that answer only over TCP until this time. It needs no lock, because the
 	// log package serializes Write.
 	oneWayUntil time.Time
@@ -31,9 +31,9 @@ var prefixes = []struct {
 	{"[DEBUG] ", slog.LevelDebug}, {"[INFO] ", slog.LevelInfo}, {"[WARN] ", slog.LevelWarn}, {"[ERR] ", slog.LevelError}, {"[ERROR] ", slog.LevelError},
 }
 
-// meanings translates memberlist's log lines about foreign agents. The field "came" is used if that agent contacted
-// this one, and the field "asked" if this one contacted it ("" if Join reports the error anyway). memberlist reports
-// these cases only in its log.
+// meanings maps memberlist's log lines about agents of other clusters or regions to clearer messages. memberlist reports these
+// cases only in its log. The field "came" is used if the other agent contacted this one. The field "asked" is used if this
+// agent made the contact, and is "" if Join reports the error anyway.
 var meanings = []struct{ text, came, asked string }{
 	{"no installed keys could decrypt the message",
 		"an agent of another cluster was refused: its encrypt key differs (or one of the two missed a change of the key)",
@@ -72,7 +72,7 @@ const (
 	onlyTCP    = "Was able to connect to "
 )
 
-// oneWayPause is the time between two warnings about onlyTCP.
+// oneWayPause is the minimum time between two warnings that a peer is reachable only over TCP, not UDP.
 const oneWayPause = 24 * time.Hour
 
 // Write implements io.Writer; the log package calls it once per line.

@@ -36,8 +36,8 @@ type Meta struct {
 	// migrations. Both may be empty.
 	Zone    string
 	Upgrade string
-	// Level is the newest feature level that the server supports, or 0 for agents that predate feature levels.
-	// Active is the level active in its state, or 0 while unknown.
+	// Level is the newest feature level (version of the replicated data) that the server supports, or 0 for agents that predate
+	// feature levels. Active is the level that its cluster uses, or 0 while unknown.
 	Level  int
 	Active int
 	// Cluster is the ID of the server's cluster, or "" while it has none. Agents that know servers of one cluster
@@ -46,8 +46,8 @@ type Meta struct {
 	Cluster string
 	// Superseded is true for a former server whose cluster was recovered without it.
 	Superseded bool
-	// Holds is true for a server whose operator wants feature levels to be
-	// activated by hand.
+	// Holds is true for a server with feature_activation = "manual", which keeps the cluster from enabling new features
+	// automatically after an upgrade.
 	Holds bool
 	// Guarded is true for a server whose cluster has access control on. It is used only for warnings.
 	Guarded bool
@@ -82,14 +82,15 @@ type Member struct {
 	Addr   string
 	Status Status
 	Meta   Meta
-	// Since is when the status was reached, by the local clock.
+	// Since is when the member entered its current status, by the local clock.
 	Since time.Time
 
 	leaving time.Time // when the member announced that it is leaving
 	pruned  bool
 }
 
-// Leaving tells whether a living member would count as left if it failed now.
+// Leaving reports whether a live member's departure has recently been announced. If it stops responding now, it counts as left
+// instead of failed.
 func (m Member) Leaving() bool {
 	return m.Status == StatusAlive && time.Since(m.leaving) < intentMemory
 }
@@ -109,7 +110,7 @@ const (
 	EventReap   EventType = "reap"   // failed or left for so long that it is forgotten
 )
 
-// Event is a change of one member; Member is its state after it.
+// Event is a change of one member. Its Member field is the member's state after the change.
 type Event struct {
 	Type   EventType
 	Member Member

@@ -98,7 +98,7 @@ func (p *Pool) foreign(m Meta) error {
 // It is checked only at a merge, because the metadata of existing members may be stale, as after a recovery gave
 // the cluster a new ID.
 func (p *Pool) rival(id string, m Meta) (err error) {
-	if m.Cluster == "" || p.Retired(m) { // NotifyAlive keeps a retired server out
+	if m.Cluster == "" || p.Retired(m) { // NotifyAlive already rejects servers from before a cluster recovery
 		return nil
 	}
 	p.table.any(func(o *Member) bool {

@@ -62,8 +62,8 @@ func (p *Pool) ForceLeave(id string) error {
 	return nil
 }
 
-// Dismiss is like ForceLeave, but accepts a member of any status. One that gossip still considers alive becomes
-// Leaving. An unknown ID is ignored.
+// Dismiss is like ForceLeave, but accepts a member of any status. A member that is still alive is marked as leaving, so that it
+// counts as left once it stops responding. An unknown ID is ignored.
 func (p *Pool) Dismiss(id string, prune bool) {
 	p.departed(id, nil)
 	p.table.change(id, func(m *Member) EventType {

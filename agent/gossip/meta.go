@@ -36,7 +36,7 @@ const (
 	flagSuperseded
 )
 
-// Encode returns the wire form. CodeInvalid when the names are too long.
+// Encode returns the wire form of the metadata. It fails with CodeInvalid if the names are too long.
 func (m Meta) Encode() ([]byte, error) {
 	b := []byte{metaVersion}
 	b = msgp.AppendArrayHeader(b, metaFields)
@@ -93,7 +93,7 @@ func DecodeMeta(b []byte) (Meta, error) {
 		}
 	}
 	texts := []*string{&m.Name, &m.Region, &m.Datacenter, &m.RPCAddr, &m.HTTPAddr, &m.Build, &m.WANAddr, &m.Zone, &m.Upgrade}
-	for _, p := range texts[:min(int(n)-3, len(texts))] { // three integer fields came first
+	for _, p := range texts[:min(int(n)-3, len(texts))] { // n also counts the three integer fields read above
 		if *p, b, err = msgp.ReadStringBytes(b); err != nil {
 			return m, fmt.Errorf("meta: %w", err)
 		}

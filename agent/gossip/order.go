@@ -16,7 +16,7 @@ func ServersFirst(x, y Member) int {
 	return 1
 }
 
-// WithoutReplaced drops the earlier ids of machines that have joined again under the same name and address.
+// WithoutReplaced filters out the old members of machines that have rejoined with a new id but the same name and address.
 func WithoutReplaced(all []Member) []Member {
 	rank := func(m Member) int {
 		if m.Leaving() {

@@ -15,7 +15,8 @@ func (p *Pool) Ping(m Member) error {
 	return err
 }
 
-// WriteLabel writes this pool's label to a connection, so that the member does not log it as foreign when it closes.
+// WriteLabel writes this pool's memberlist label to a connection. Without the label, the peer would log the connection as
+// coming from another cluster.
 func (p *Pool) WriteLabel(conn net.Conn) error {
 	return memberlist.AddLabelHeaderToStream(conn, p.cfg.label())
 }

@@ -26,8 +26,8 @@ type Pool struct {
 	ring  *memberlist.Keyring              // nil when not encrypted
 	queue *memberlist.TransmitLimitedQueue // Steppe's own broadcasts
 
-	transport *transport           // nil with Config.Transport
-	wan       atomic.Pointer[Pool] // see Config.LAN
+	transport *transport           // nil if Config.Transport is set
+	wan       atomic.Pointer[Pool] // the WAN pool that also answers on this pool's port; see Config.LAN
 	regions   sync.Map             // the region behind each address that a join federated with
 
 	seal    atomic.Pointer[Seal]
@@ -36,12 +36,12 @@ type Pool struct {
 	telling sync.Mutex // serializes metadata updates
 
 	now     atomic.Pointer[Meta]
-	meta    atomic.Pointer[[]byte] // the value of now, encoded
+	meta    atomic.Pointer[[]byte] // the encoded form of the current metadata (field now)
 	members atomic.Int64           // the number of live members, for the broadcast queue
 	leaving atomic.Bool
 	tried   atomic.Bool
 	self    atomic.Pointer[string] // address of this agent, once it is known
-	twin    atomic.Pointer[string] // see DuplicateAddr
+	twin    atomic.Pointer[string] // where peers saw another agent with this ID; see DuplicateAddr
 	// elsewhere is set if a peer of the last join knows this agent at another address. That peer accepts the new
 	// address only once the old one has failed, so the join must be repeated.
 	elsewhere atomic.Bool
@@ -49,7 +49,7 @@ type Pool struct {
 	cancel    context.CancelFunc
 	joins     sync.WaitGroup
 	stop      func() error
-	lines     ratelog.Lines // rate-limits log lines about foreign agents, which recur several times a second
+	lines     ratelog.Lines // rate-limits the frequent log lines about agents of other clusters
 }
 
 // New binds the port and creates a pool with this agent as its only member. The caller must then call Run or
@@ -212,7 +212,7 @@ func (p *Pool) Leave(ctx context.Context) error {
 		p.departed(p.cfg.ID, sent)
 		select {
 		case <-sent:
-		case <-deadline.C: // members that were not told will see a failure
+		case <-deadline.C: // stop waiting; members that missed the leave will see this agent as failed
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -287,7 +287,7 @@ func (p *Pool) NotifyAlive(n *memberlist.Node) error {
 		err = fmt.Errorf("it belongs to region %q, this agent to %q", m.Region, p.cfg.Meta.Region)
 	}
 	if err == nil && n.Name == p.cfg.ID {
-		return nil // memberlist must see an outdated description of this agent in order to refute it
+		return nil // accept: memberlist must see stale data about this agent to refute it
 	}
 	if err == nil {
 		p.learnRecovery(n, m)

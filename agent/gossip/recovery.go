@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// retired holds the clusters that a recovery has replaced. Their servers may still have a majority
-// among themselves, so no agent may follow them.
+// retired holds the former ids of clusters that an operator has recovered after a loss of quorum. Servers that still use such
+// an id may regain a majority and elect their own leader, so no agent may follow them.
 type retired struct {
 	mu  sync.Mutex
 	ids []string

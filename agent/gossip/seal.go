@@ -8,8 +8,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Seal signs a server's metadata, which any client could otherwise forge, because all hold the gossip key. A stamp
-// and a signature follow the encoded Meta, where older versions ignore them.
+// Seal signs a server's gossip metadata. Any client could otherwise forge it, because all agents have the gossip key. A
+// timestamp and the signature are appended to the encoded Meta, where older versions ignore them.
 type Seal struct {
 	// Sign is nil on a client.
 	Sign func(statement []byte) ([64]byte, error)
@@ -17,8 +17,7 @@ type Seal struct {
 	Stamp uint64
 	// Check verifies a signature. It is nil while servers with unsigned metadata are still accepted.
 	Check func(statement []byte, signature [64]byte) bool
-	// Demoted tells whether a former server may now describe itself as a client, which cannot sign.
-	// If it is nil, none may.
+	// Demoted reports whether a former server may now gossip unsigned metadata as a client. If it is nil, no former server may.
 	Demoted func(id string) bool
 }
 

@@ -129,8 +129,8 @@ type Subscription struct {
 	closed  bool
 }
 
-// subscribe returns a subscription that begins with a join of every living
-// member and the last event of every other.
+// subscribe returns a subscription whose first events describe the current state: a join event for each live member, and the
+// latest event for each other member.
 func (t *table) subscribe() *Subscription {
 	s := &Subscription{table: t, ready: make(chan struct{}, 1), pending: make(map[string]Event)}
 	t.mu.Lock()

@@ -91,7 +91,7 @@ func (t *transport) listen() {
 	})
 }
 
-// receiver is the transport that takes traffic with a label.
+// receiver returns the transport of the pool that handles traffic with the given label.
 func (t *transport) receiver(label string) *transport {
 	if wan := t.wan.Load(); wan != nil && label == wanLabel {
 		return wan
@@ -100,7 +100,7 @@ func (t *transport) receiver(label string) *transport {
 }
 
 func (t *transport) routePacket(p *memberlist.Packet) {
-	_, label, _ := memberlist.RemoveLabelHeaderFromPacket(p.Buf) // memberlist reports a broken label
+	_, label, _ := memberlist.RemoveLabelHeaderFromPacket(p.Buf) // ignore the error: memberlist reports a malformed label later
 	to := t.receiver(label)
 	select {
 	case to.packets <- p:
@@ -119,7 +119,7 @@ func (t *transport) routeStream(c net.Conn) {
 	case label != to.label && (label == wanLabel || strings.HasPrefix(label, regionLabel)):
 		t.refuse(c, label)
 	default:
-		header, _ := memberlist.AddLabelHeaderToPacket(nil, label) // streams have the same header
+		header, _ := memberlist.AddLabelHeaderToPacket(nil, label) // the label header of a stream is the same as that of a packet
 		select {
 		case to.streams <- &replayed{c, io.MultiReader(bytes.NewReader(header), rest)}:
 			return
@@ -129,7 +129,7 @@ func (t *transport) routeStream(c net.Conn) {
 	_ = c.Close()
 }
 
-// replayed is a stream whose label is read a second time, by memberlist.
+// replayed is a connection whose label has already been read. It replays those bytes, so that memberlist can read them too.
 type replayed struct {
 	net.Conn
 	all io.Reader
@@ -144,7 +144,7 @@ func (t *transport) StreamCh() <-chan net.Conn { return t.streams }
 // PacketCh implements memberlist.Transport.
 func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 
-// Shutdown implements memberlist.Transport; ctx has ended.
+// Shutdown implements memberlist.Transport. It only releases the port, because the transport's context has already been cancelled.
 func (t *transport) Shutdown() error {
 	if t.unbind == nil {
 		return nil

@@ -50,12 +50,12 @@ func every(path, doc string, h Handler) Route {
 	return get(path, doc, h).with(http.MethodPut, h).with(http.MethodDelete, h)
 }
 
-// absentRoutes are stubs for features that Steppe lacks but that existing clients query.
+// absentRoutes are stubs for features that Steppe lacks but that Nomad API clients query.
 func (s *Server) absentRoutes() []Route {
 	var all []Route
 	for _, part := range [][]Route{s.neverRoutes(), s.claimRoutes(), s.otherVolumeRoutes(), s.laterRoutes()} {
 		for _, r := range here(part...) {
-			all = append(all, r.needs(rpc.Public)) // the answers are constants
+			all = append(all, r.needs(rpc.Public)) // no token is needed, because the responses are constants
 		}
 	}
 	return all

@@ -21,10 +21,10 @@ type Agent interface {
 	// Members are the agents of the region, as gossip has them.
 	Members() []*msg.Member
 	Membership
-	// Reload reads certificates anew.
+	// Reload rereads the agent's certificates.
 	Reload() error
 	Scheduling
-	// Health is ok or a reason, by role ("server", "client").
+	// Health returns the health of each role ("server", "client"), with the reason if it is unhealthy.
 	Health() map[string]Health
 	// Monitor streams log lines at or above level until ctx ends. If the reader is too slow, lines are dropped and it gets a notice.
 	Monitor(ctx context.Context, level string, json bool) (<-chan []byte, error)
@@ -32,14 +32,15 @@ type Agent interface {
 
 // Scheduling reads and changes a server's scheduler workers.
 type Scheduling interface {
-	// Schedulers returns the server's id, its number of workers and their types; zero without the role.
+	// Schedulers returns the server's id, its number of scheduler workers and their types. It returns zero values if the agent
+	// is not a server.
 	Schedulers() (id string, count int, types []string)
 	// SetSchedulers changes the number of workers and their types until the agent exits. A nil argument keeps that
 	// setting.
 	SetSchedulers(count *int, types []string) error
 }
 
-// Membership changes who belongs to the region.
+// Membership adds agents to the region and removes them.
 type Membership interface {
 	// Join contacts agents of this region or, if wan is true, servers of other regions. It returns how many answered.
 	Join(ctx context.Context, addrs []string, wan bool) (int, error)
@@ -56,7 +57,7 @@ type Membership interface {
 type Health struct {
 	OK      bool   `json:"ok"`
 	Message string `json:"message"`
-	// Warning is a danger that does not keep the agent from working.
+	// Warning describes a problem that does not keep the agent from working.
 	Warning string `json:"warning,omitempty"`
 	// Pending describes the step of startup that has not finished yet.
 	Pending string `json:"pending,omitempty"`
@@ -225,7 +226,7 @@ func (s *Server) setSchedulers(q *request) (any, error) {
 		return nil, err
 	}
 	if body.Count != nil && *body.Count < 0 {
-		return nil, bad("Invalid request") // existing clients match the whole text
+		return nil, bad("Invalid request") // Nomad API clients match this exact text
 	}
 	if body.Count == nil && body.Types == nil {
 		return nil, bad("missing num_schedulers or enabled_schedulers")
@@ -260,7 +261,7 @@ func (s *Server) monitor(q *request) (any, error) {
 	for l := range lines {
 		data := l
 		if !plain {
-			l = levelOfLine().ReplaceAll(l, []byte("$1 [$2]")) // the form that existing clients read
+			l = levelOfLine().ReplaceAll(l, []byte("$1 [$2]")) // put the level in brackets, as Nomad API clients expect
 			if data, err = json.Marshal(struct{ Data []byte }{l}); err != nil {
 				return nil, errDone
 			}

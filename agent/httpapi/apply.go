@@ -72,7 +72,7 @@ func (s *Server) serveUpload(mode upload.Mode) Handler {
 	}
 }
 
-// runUpload starts the process for an upload, and answers its calls until it ends.
+// runUpload starts a child process that handles the uploaded files, and serves that process's API calls until it exits.
 func (q *request) runUpload(ctx context.Context, r *upload.Request) (json.RawMessage, error) {
 	private, err := os.MkdirTemp("/dev/shm", "steppe-upload-") // in memory, because files may have secrets
 	if err != nil {
@@ -116,7 +116,8 @@ func (q *request) runUpload(ctx context.Context, r *upload.Request) (json.RawMes
 	return outcome.Result, nil
 }
 
-// serveAsCaller answers a call of the upload's process as if the request's caller had made it.
+// serveAsCaller serves an API call from the child process that handles an upload. The call has the permissions of the user who
+// sent the upload.
 func (q *request) serveAsCaller(w http.ResponseWriter, r *http.Request) {
 	r.Header = http.Header{"X-Nomad-Token": {q.query.AuthToken}}
 	r.RemoteAddr = q.r.RemoteAddr

@@ -121,12 +121,12 @@ type serverHealth struct {
 	NonVoter                               bool   `json:",omitempty"`
 }
 
-// zoneVersions are a zone's servers by version in the API's form.
+// zoneVersions is the API form of a redundancy zone's servers, grouped by version.
 type zoneVersions struct {
 	TargetVersionVoters, TargetVersionNonVoters, OtherVersionVoters, OtherVersionNonVoters []string
 }
 
-// upgradeHealth is a migration in the API's form.
+// upgradeHealth is the API form of the status of an autopilot upgrade migration.
 type upgradeHealth struct {
 	Status, TargetVersion string
 	zoneVersions

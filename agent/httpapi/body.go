@@ -19,9 +19,9 @@ import (
 const (
 	largeBodyBytes   = 256 << 10
 	largeBodyObjects = 2000
-	maxLargeBodies   = 3 // one caller gets two
-	// largeBodyTime limits the wait for a slot for a large body, and then the upload, so that a stalled client does
-	// not block others for long.
+	maxLargeBodies   = 3 // a single caller may use at most two of these
+	// largeBodyTime is how long a request with a large body may wait to be processed. The upload then gets the same time again,
+	// so that a stalled client does not block others for long.
 	largeBodyTime = time.Minute
 )
 
@@ -57,7 +57,7 @@ func (q *request) releaseLargeBody() {
 	}
 }
 
-// takeTurn acquires a slot for the request's caller, or fails with 429 if it gets none within patience.
+// takeTurn acquires a slot in a concurrency limit for the request's caller. It fails with 429 if none becomes free within patience.
 func (q *request) takeTurn(slots *keylock.Pool, patience time.Duration, what string) (release func(), err error) {
 	ctx, cancel := context.WithTimeout(q.r.Context(), patience)
 	defer cancel()

@@ -96,8 +96,8 @@ func (t *connTable) assign(c net.Conn, token string) (victim net.Conn) {
 	return victim
 }
 
-// knownToken returns the accessor of a request's token; "" if the agent does not know it. Tasks
-// count by their address, because a job can have any number of identities.
+// knownToken returns the accessor of a request's token, by which its connections are limited. It returns "" for an unknown
+// token, and for a task's token: tasks are limited by address, because a job can have any number of identities.
 func (s *Server) knownToken(r *http.Request) string {
 	g, ok := s.cfg.Guard.(interface{ Peek(string) *acl.Principal })
 	if secret := (&request{r: r}).token(); ok && secret != "" {

@@ -90,7 +90,7 @@ func (s *Server) getCSIVolume(q *request) (any, error) {
 	return out.Volumes[0], nil
 }
 
-// csiVolumeBody is a volume in a request. Old clients name its one capability at the top level.
+// csiVolumeBody is a CSI volume in a request body. Old clients send a single capability as top-level fields instead of a list.
 type csiVolumeBody struct {
 	model.CSIVolume
 	AccessMode, AttachmentMode string
@@ -127,7 +127,7 @@ func putCSIVolumes(m rpc.Method[msg.CSIVolumeRequest, msg.CSIVolumeResponse]) Ha
 	}
 }
 
-// changeCSIVolume sends r for the volume in the path.
+// changeCSIVolume sends the request r to the servers, for the volume that the URL path names.
 func (q *request) changeCSIVolume(m rpc.Method[msg.CSIVolumeIDRequest, msg.WriteMeta], r msg.CSIVolumeIDRequest) (any, error) {
 	r.WriteOptions = q.writeOptions()
 	r.ID = q.r.PathValue("id")
@@ -211,7 +211,7 @@ func (s *Server) createCSISnapshots(q *request) (any, error) {
 			snapshot.Secrets = secrets
 		}
 		r := &msg.CSISnapshotRequest{WriteOptions: q.writeOptions(), Snapshot: snapshot}
-		r.RequestID = "" // as in putCSIVolumes
+		r.RequestID = "" // one request id cannot cover the several writes of this loop
 		out, err := msg.CSISnapshotCreate.Call(q.r.Context(), q.servers(), r)
 		if err != nil {
 			return nil, beforeCSI(err)

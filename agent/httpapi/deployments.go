@@ -187,7 +187,7 @@ func (s *Server) setAllocHealth(q *request) (any, error) {
 	}))
 }
 
-// unblockDeployment always fails, because no deployment waits for another region.
+// unblockDeployment always fails. Steppe has no multi-region deployments, so no deployment is ever blocked.
 func (s *Server) unblockDeployment(q *request) (any, error) {
 	if _, err := s.getDeployment(q); err != nil {
 		return nil, err

@@ -49,7 +49,7 @@ func (q *request) execStart(id string) (start *msg.ExecStart, handshake bool, er
 	switch {
 	case start.Action != "" && setup:
 		return nil, false, bad("an action runs as its job defines it: leave out setup")
-	case start.Action != "": // existing clients send a placeholder as the command
+	case start.Action != "": // ignore the command: with an action, Nomad clients send a placeholder
 		start.JobID = q.r.PathValue("id")
 		start.Group = q.param("group")
 	case setup:

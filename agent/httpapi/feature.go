@@ -5,7 +5,7 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 )
 
-// featureLevel is a level that this binary or the cluster knows.
+// featureLevel describes one feature level (version of the replicated data) that this binary or the cluster knows.
 type featureLevel struct {
 	Level      int
 	Name, Text string
@@ -35,7 +35,8 @@ func (s *Server) features(q *request) (any, error) {
 	}{out.Active, out.ActivatedAt, out.Understands, out.Possible, orEmpty(out.Lacking), orEmpty(out.Held), levels, orEmpty(out.Servers)}, nil
 }
 
-// activateFeature activates the level of the body, or the newest possible one.
+// activateFeature raises the cluster's feature level to the one in the request body. If the body names none, it uses the newest
+// possible level.
 func (s *Server) activateFeature(q *request) (any, error) {
 	var body struct{ Level *int }
 	if err := q.body(&body, true); err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// Guard is access control. Most routes leave it to the RPC methods that they call.
+// Guard performs access control. Most routes do not check permissions themselves, and rely on the RPC methods that they call to do so.
 type Guard interface {
 	rpc.Guard
 	// Throttle counts a request. It returns the size limit for its body (0 for no limit), and how long a caller that
@@ -86,7 +86,7 @@ func (q *request) guarded(h Handler) (out any, err error) {
 	if !q.route.Stream {
 		return h(q)
 	}
-	_ = pass.Hold(func(ctx context.Context) error { // the response has begun, so a lost permission just ends it
+	_ = pass.Hold(func(ctx context.Context) error { // if the permission is revoked mid-stream, the response simply ends
 		q.r = q.r.WithContext(ctx)
 		out, err = h(q)
 		return nil

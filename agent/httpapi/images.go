@@ -13,9 +13,10 @@ import (
 )
 
 const (
-	// MaxImageBytes bounds an archive of images, which is streamed and never held.
+	// MaxImageBytes limits the size of an uploaded image archive. It can be this large because the archive is streamed, and
+	// never held in memory.
 	MaxImageBytes = 256 << 30
-	// archivePartBytes is the most that one message carries of an archive.
+	// archivePartBytes is the most archive data in one message.
 	archivePartBytes = 256 << 10
 )
 
@@ -169,7 +170,7 @@ type loadStream = rpc.Stream[msg.ImageLoadPart, msg.ImagesResponse]
 func (q *request) beginLoad(m rpc.StreamMethod[msg.ImageLoadPart, msg.ImagesResponse], caller rpc.Caller, nodeID string) (*loadStream, error) {
 	st, err := m.Open(q.r.Context(), caller)
 	if err == nil {
-		_ = st.Send(&msg.ImageLoadPart{Start: &msg.ImageLoadStart{WriteOptions: q.writeOptions(), NodeID: nodeID}}) // a failure shows in Recv
+		_ = st.Send(&msg.ImageLoadPart{Start: &msg.ImageLoadStart{WriteOptions: q.writeOptions(), NodeID: nodeID}}) // if this fails, Recv returns the error
 	}
 	return st, err
 }

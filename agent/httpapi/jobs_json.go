@@ -15,7 +15,7 @@ import (
 	"github.com/steppe-project/steppe/model/jobdiff"
 )
 
-// jobReply answers a job plan. Placements, Stops, Replaced, DataLoss and Note are Steppe's own.
+// jobReply is the response to a job plan request. Placements, Stops, Replaced, DataLoss and Note are Steppe's additions to Nomad's format.
 type jobReply struct {
 	Annotations        *model.PlanAnnotations
 	FailedTGAllocs     map[string]*model.AllocationMetric

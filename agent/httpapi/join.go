@@ -52,7 +52,7 @@ func (s *Server) secure(q *request) (any, error) {
 	return msg.Secure.Call(q.r.Context(), q.servers(), &msg.SecureRequest{WriteOptions: q.writeOptions(), Prepare: prepare})
 }
 
-// introduce answers with a join token in the field where existing clients expect a JWT.
+// introduce responds with a join token, in the field where Nomad API clients expect a JWT.
 func (s *Server) introduce(q *request) (any, error) {
 	var body struct {
 		TTL                time.Duration

@@ -22,7 +22,8 @@ func isKubernetes(r *http.Request) bool {
 	return false
 }
 
-// serveKubernetes applies the limits of every route, and leaves permissions to Config.Kubernetes.
+// serveKubernetes serves a Kubernetes API request under the same limits as all other routes. Permissions are checked by the
+// Config.Kubernetes handler.
 func (s *Server) serveKubernetes(w http.ResponseWriter, r *http.Request) {
 	if s.cfg.Kubernetes == nil {
 		kubestatus.Write(w, http.StatusNotFound, "this agent does not offer the Kubernetes API")

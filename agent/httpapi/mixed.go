@@ -72,7 +72,8 @@ func (c *mixedConn) Write(p []byte) (int, error) { return c.chosen().Write(p) }
 // Close implements net.Conn.
 func (c *mixedConn) Close() error { return c.chosen().Close() }
 
-// CloseWrite lets net/http deliver a refusal before an unread body resets the connection.
+// CloseWrite half-closes the connection. net/http needs it to deliver an error response when the request body is unread; a full
+// close would reset the connection and lose the response.
 func (c *mixedConn) CloseWrite() error {
 	if half, ok := c.chosen().(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()

@@ -172,7 +172,7 @@ func (q *request) addParts(req *msg.ObjectsWriteRequest, body *objectsBody) {
 	}
 }
 
-// nameForAudit lists what a request changes. The audit log cuts a long list short.
+// nameForAudit lists the objects that a request changes, for the audit log, which truncates a long list.
 func nameForAudit(req *msg.ObjectsWriteRequest) {
 	var names []string
 	add := func(namespace, kind, name string) {

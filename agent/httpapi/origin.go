@@ -31,8 +31,8 @@ func (q *request) checkOrigin() error {
 		"name it as Access-Control-Allow-Origin in the agent's http_api_response_headers", cmp.Or(origin, "another origin"))
 }
 
-// checkHost refuses a page that may have pointed its own name at this agent (DNS rebinding). The browser then takes the
-// agent for the page's origin, and lets the page read and write.
+// checkHost guards against DNS rebinding: it rejects requests from a web page whose domain may have been pointed at this agent.
+// The browser would treat the agent as the page's own origin, and let the page use the API.
 func (q *request) checkHost() error {
 	local, _ := q.r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	if local == nil || !fromPlainPage(q.r) {
@@ -52,7 +52,7 @@ func (q *request) checkHost() error {
 		"use its IP address or https, or name that origin as Access-Control-Allow-Origin in the agent's http_api_response_headers", q.r.Host)
 }
 
-// fromPlainPage reports whether a browser may have sent a request for a page without TLS. Only such a page can be rebound.
+// fromPlainPage reports whether a request may come from a web page that was loaded over plain HTTP. DNS rebinding works only for such pages.
 func fromPlainPage(r *http.Request) bool {
 	page, program := cmp.Or(r.Header.Get("Origin"), r.Referer()), r.UserAgent()
 	switch {
@@ -65,7 +65,7 @@ func fromPlainPage(r *http.Request) bool {
 	case r.Header.Get("Upgrade") != "": // a websocket from a web page always has an Origin header
 		return false
 	}
-	// A page may change the values of these two headers, but cannot remove them.
+	// Recognize a browser by Accept-Language and User-Agent. A web page may change their values, but cannot remove them.
 	_, hasLanguage := r.Header["Accept-Language"]
 	return hasLanguage || strings.HasPrefix(program, "Mozilla/") && !strings.Contains(program, "PowerShell")
 }
@@ -109,7 +109,7 @@ func (q *request) restsOnLogin() bool {
 	if err != nil || anybody.Management {
 		return false
 	}
-	if q.r.Header.Get("Upgrade") != "" { // the token comes in the first message
+	if q.r.Header.Get("Upgrade") != "" { // a websocket sends its token later, in its first message
 		return len(anybody.Rules) == 0
 	}
 	return strings.HasPrefix(q.r.URL.Path, "/v1/acl/") && q.r.URL.Path != "/v1/acl/bootstrap"

@@ -21,7 +21,7 @@ func (q *request) outputRequest() (*msg.OutputRequest, error) {
 		if err != nil {
 			return nil, bad("since: %q is not a time such as 2006-01-02T15:04:05Z", text)
 		}
-		req.Since = int64(since.Sub(time.Unix(0, 0))) // saturates where UnixNano overflows
+		req.Since = int64(since.Sub(time.Unix(0, 0))) // unlike UnixNano, Sub saturates instead of overflowing
 	}
 	if req.Lines, err = q.number("lines"); err != nil {
 		return nil, err

@@ -18,11 +18,11 @@ import (
 // cannot interrupt a library function. So the file is evaluated in a separate process.
 const (
 	parserArg = "__parse"
-	// maxParses is how many such processes run at once. One caller gets one.
+	// maxParses is how many job file parser processes may run at once. A single caller may use only one.
 	maxParses = 2
-	// parseWait is how long a request waits for its turn. An ordinary file takes 30 ms.
+	// parseWait is how long a request waits until a parser process may start. Parsing an ordinary file takes 30 ms.
 	parseWait = 10 * time.Second
-	// parserLifetime ends a process whose own watchdog has failed.
+	// parserLifetime is the time after which a parser process is killed, in case its own watchdog has failed.
 	parserLifetime = time.Minute
 )
 

@@ -22,7 +22,7 @@ func (s *Server) profile(q *request) (any, error) {
 	}
 	conf, _ := s.cfg.Agent.Self()["config"].(map[string]any)
 	if id := q.param("server_id"); !slices.Contains([]string{"", fmt.Sprint(conf["Name"]), fmt.Sprint(conf["Name"], ".", conf["Region"])}, id) {
-		return nil, model.Errorf(model.CodeInternal, "unknown Nomad server %s", id) // the words that existing clients know
+		return nil, model.Errorf(model.CodeInternal, "unknown Nomad server %s", id) // the exact text that Nomad API clients expect
 	}
 	if q.param("node_id") != "" {
 		return nil, bad("an agent profiles only itself: leave out node_id, and call the node's own address")

@@ -38,7 +38,7 @@ type request struct {
 	route *Route
 	query msg.QueryOptions
 	began time.Time
-	// releaseBody frees the request's slot for a large body. It is nil if there is none.
+	// releaseBody frees the request's slot in the limit on concurrent large bodies. It is nil if the request holds none.
 	releaseBody func()
 }
 
@@ -83,8 +83,8 @@ func (q *request) flag(name string) (bool, error) {
 	return b, nil
 }
 
-// strict reports whether deleting an object that does not exist is an error. Existing clients expect success;
-// package api asks for the error.
+// strict reports whether deleting an object that does not exist is an error. Nomad API clients expect success, while Steppe's
+// own client (package api) asks for the error.
 func (q *request) strict() bool { return q.param("strict") == "true" }
 
 func (q *request) number(name string) (int64, error) {
@@ -179,7 +179,7 @@ func (q *request) body(v any, optional bool) error {
 	return nil
 }
 
-// statusError is an answer with a status of its own.
+// statusError is an error that specifies its HTTP status code.
 type statusError struct {
 	status int
 	text   string
@@ -279,7 +279,7 @@ func (q *request) writeLongList(list reflect.Value) {
 		}
 		piece := bytes.TrimSuffix(b.Bytes(), []byte("]\n"))
 		if from > 0 {
-			piece[0] = ',' // in place of the bracket
+			piece[0] = ',' // replace the opening bracket, so that the pieces form one array
 		}
 		if _, err := q.w.Write(piece); err != nil {
 			return // the reader is gone
@@ -339,7 +339,7 @@ func asBadRequest(err error) error {
 	return err
 }
 
-// jsonFault adds the line to a JSON error.
+// jsonFault adds the line number to a JSON error.
 func jsonFault(raw []byte, err error) string {
 	var syntax *json.SyntaxError
 	var typ *json.UnmarshalTypeError

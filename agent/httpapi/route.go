@@ -14,15 +14,15 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Handler answers one request: a value to be sent as JSON, or an error. A
-// handler that has written the answer itself returns errDone, or errBroken.
+// Handler answers one request. It returns a value to send as JSON, or an error. A handler that has written the response itself
+// returns errDone, or errBroken if it failed partway.
 type Handler func(*request) (any, error)
 
 // Route is one path of the API.
 type Route struct {
 	Path    string // net/http pattern without method
 	Methods map[string]Handler
-	Doc     string // a sentence for the reference
+	Doc     string // a one-sentence description for the API reference
 	// FaultStatus, if set, replaces 400 and 409 for invalid and conflicting writes, on routes where existing
 	// clients expect another status (500 for jobs).
 	FaultStatus int
@@ -32,7 +32,7 @@ type Route struct {
 	Needs, WriteNeeds rpc.Needs
 	// Stream marks answers that are not one JSON body.
 	Stream bool
-	// socket marks a stream that a websocket can carry too.
+	// socket is true if the streamed response can also be read over a websocket.
 	socket bool
 }
 
@@ -41,7 +41,7 @@ func get(path, doc string, h Handler) Route {
 	return Route{Path: path, Doc: doc, Methods: map[string]Handler{http.MethodGet: h}}
 }
 
-// put is a write: PUT and POST are the same.
+// put returns a route for a write. It treats PUT and POST alike.
 func put(path, doc string, h Handler) Route {
 	return Route{Path: path, Doc: doc, Methods: map[string]Handler{http.MethodPut: h, http.MethodPost: h}}
 }

@@ -1,7 +1,6 @@
-// Package httpapi serves the HTTP API: one table of routes onto RPC methods,
-// with blocking queries, pagination, streams and the errors that existing
-// clients expect. It holds no state of its own and any agent serves it: requests
-// go through a Caller, which answers in process, or reaches a server.
+// Package httpapi serves the HTTP API. One table maps its routes to RPC methods, with the blocking queries, pagination, streams
+// and errors that Nomad API clients expect. The package keeps no state, so any agent can serve it: requests go through a
+// Caller, which either handles them in process or sends them to a server.
 //
 // Invariants:
 //   - every route is in Server.table, with its methods and its documentation line, but for those of Kubernetes;
@@ -38,13 +37,13 @@ import (
 // Limits of the listener. Each is there so that no client can hold up others.
 const (
 	MaxBodyBytes      = 10 << 20         // a job is rarely over 1 MB
-	MaxSnapshotBytes  = 16 << 30         // a snapshot is streamed, never held
+	MaxSnapshotBytes  = 16 << 30         // can be large: a snapshot is streamed, never held in memory
 	MaxHeaderBytes    = 64 << 10         // tokens and filters are short
 	ReadHeaderTimeout = 10 * time.Second // a silent client is disconnected
 	IdleTimeout       = 2 * time.Minute
 	StreamWriteLimit  = 40 * time.Second       // timeout for writing one frame of a stream
-	ShutdownGrace     = 130 * time.Millisecond // enough for many commits, and lets an agent exit within 300 ms
-	lastAnswers       = 20 * time.Millisecond  // for sending errors to requests that outlast the grace
+	ShutdownGrace     = 130 * time.Millisecond // time for writes in progress to commit; an agent still exits within 300 ms
+	lastAnswers       = 20 * time.Millisecond  // extra time to send errors to requests that outlast ShutdownGrace
 )
 
 // Local gives access to this agent's own node. It is nil unless the agent is a client.
@@ -83,10 +82,10 @@ type Config struct {
 	TLS      *tls.Config
 	// OwnTLS is used only if TLS is nil. It may be nil itself.
 	OwnTLS OwnTLS
-	// MaxConnsPerIP bounds the open connections of one address; when it is
-	// reached the longest idle one is closed, or the new one refused. 0 = no bound.
+	// MaxConnsPerIP limits the open connections from one address; 0 means no limit. At the limit, the longest idle connection
+	// is closed. If none is idle, the new one is refused.
 	MaxConnsPerIP int
-	// TaskConns are the connections to the tasks' sockets; it may be nil. They need a Guard.
+	// TaskConns delivers the connections that tasks make to their API sockets. It may be nil. If it is set, Guard must be set too.
 	TaskConns <-chan net.Conn
 }
 

@@ -18,7 +18,7 @@ func (s *Server) serviceRoutes() []Route {
 		get("/v1/service/{name}", "List a service's ready instances; `choose` picks some, the same ones for the same key.", func(q *request) (any, error) {
 			return s.registrations(q, &msg.ServiceQuery{Name: q.r.PathValue("name"), Choose: q.param("choose")})
 		}),
-		// GET and PUT return a constant, as in 0.1.0, so the route is public. The servers authorize a DELETE.
+		// The route needs no permission here: GET and PUT only return a constant, and the servers check the permission for a DELETE.
 		get("/v1/service/{name}/{id}", "DELETE takes an instance out of the catalogue.", none).
 			with(http.MethodPut, none).with(http.MethodDelete, s.deleteRegistration).needs(rpc.Public),
 		get("/v1/job/{id}/services", "List a job's ready service instances.", func(q *request) (any, error) {

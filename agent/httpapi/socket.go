@@ -23,13 +23,13 @@ const (
 	maxSocketMessage = 1 << 20
 	// maxCloseReason is what a close frame has room for, in bytes.
 	maxCloseReason = 123
-	// farewell is how long the last messages may take to reach a client.
+	// farewell is how long a closing websocket waits for its last messages to reach the client.
 	farewell = 2 * time.Second
 	// slowReader is how long the last messages may take to reach a client after a normal end. Closing early is
 	// harmful: the client's next heartbeat would cause a TCP reset, which discards the output that it has not read
 	// yet.
 	slowReader = 24 * time.Hour
-	// socketBuffer holds a message of output in one piece.
+	// socketBuffer is the websocket's buffer size, large enough to hold a typical output message.
 	socketBuffer = 4 << 10
 )
 
@@ -202,7 +202,7 @@ func (k *socket) watch() {
 
 // hungUp tells whether the other side has closed a connection, without reading it.
 func hungUp(c net.Conn) bool {
-	if t, ok := c.(interface{ NetConn() net.Conn }); ok { // TLS
+	if t, ok := c.(interface{ NetConn() net.Conn }); ok { // unwrap a TLS connection
 		c = t.NetConn()
 	}
 	s, ok := c.(syscall.Conn)

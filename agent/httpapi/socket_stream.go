@@ -12,8 +12,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// orSocket lets a stream be read through a websocket too. A browser has only six HTTP/1 connections to a host for all
-// of its windows, and streams would take them all.
+// orSocket lets a streamed response also be read over a websocket. A browser allows only six HTTP/1 connections per host across
+// all its windows, and plain streams would use them all up.
 func (r Route) orSocket() Route {
 	r.socket = true
 	r.Doc += " As a websocket, it sends the answer in binary messages; with `ws_handshake`, a first message gives `version` 1 and the `auth_token`."

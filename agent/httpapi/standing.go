@@ -16,7 +16,7 @@ func (s *Server) standingRoutes() []Route {
 	}
 }
 
-// wholeList refuses the parameters that ask for a part of a list.
+// wholeList rejects query parameters that ask for only part of a list. It is for routes that always return the whole list.
 func (q *request) wholeList() error {
 	if q.query.Filter != "" || q.query.Prefix != "" || q.query.PerPage != 0 {
 		return bad("this list comes whole: filter, prefix and per_page apply to /v1/jobs, /v1/allocations and /v1/nodes")

@@ -19,7 +19,7 @@ func (s *Server) usageRoutes() []Route {
 	}
 }
 
-// window returns the part of a history that the request asks for.
+// window returns the time range of the resource usage history that the request asks for.
 func (q *request) window() (usage.Window, error) {
 	var w usage.Window
 	points, err := q.number("points")

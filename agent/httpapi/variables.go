@@ -105,7 +105,8 @@ func (q *request) variableRequest() (*msg.VariableRequest, error) {
 	return r, nil
 }
 
-// variableMethod returns the method that a PUT asks for with its parameters.
+// variableMethod picks the RPC method for a PUT of a variable: a lock operation if a query parameter such as lock-acquire asks
+// for one, and otherwise a plain write.
 func (q *request) variableMethod() (rpc.Method[msg.VariableRequest, msg.VariableResponse], error) {
 	method := msg.VariablePut
 	for name, m := range map[string]rpc.Method[msg.VariableRequest, msg.VariableResponse]{

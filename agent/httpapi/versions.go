@@ -88,7 +88,7 @@ func (s *Server) revertJob(q *request) (any, error) {
 	var body struct {
 		JobID               string
 		JobVersion          uint64
-		VersionTag          string // instead of JobVersion
+		VersionTag          string // selects the version by its tag instead of by JobVersion
 		EnforcePriorVersion *uint64
 	}
 	if err := q.body(&body, false); err != nil {
@@ -145,7 +145,7 @@ func (s *Server) tagVersion(q *request) (any, error) {
 	return q.writeTag(req)
 }
 
-// untagVersion takes the name of a version away.
+// untagVersion removes a tag from a job version.
 func (s *Server) untagVersion(q *request) (any, error) {
 	return q.writeTag(&msg.JobTagRequest{WriteOptions: q.writeOptions(), JobID: q.r.PathValue("id"), Tag: q.r.PathValue("tag"), Remove: true})
 }

@@ -30,7 +30,8 @@ func nextAnswer(st *archiveStream) (*msg.ArchiveAnswer, error) {
 	return answer, err
 }
 
-// exportVolume answers with a tar archive, and describes it in a trailer. A failure on the way breaks the connection.
+// exportVolume responds with the volume as a tar archive, followed by a summary in an HTTP trailer. If the export fails
+// partway, the connection is aborted.
 func (s *Server) exportVolume(q *request) (any, error) {
 	st, err := msg.VolumeExport.Open(q.r.Context(), q.servers())
 	if err != nil {

@@ -1,8 +1,8 @@
 // Package ingress runs a node's proxy as the process "steppe __ingress", and is the agent's handle on it.
 //
-// The agent opens the ports and passes them, with the routing table, through a Unix socket in the state directory.
-// The process has no privileges and outlives the agent. A new binary gets the listening sockets of its predecessor,
-// which stops accepting, finishes its requests, and ends with its last websocket.
+// The agent opens the ports and passes them, with the routing table, through a Unix socket in the state directory. The proxy
+// process has no privileges and outlives the agent. On an upgrade, the new process inherits the listening sockets. The old one
+// stops accepting, finishes its requests, and exits when its last websocket closes.
 //
 // Invariants:
 //

@@ -55,7 +55,7 @@ func (r *Runner) launch(ctx context.Context) (*process, error) {
 		return nil, err
 	}
 	defer control.Close()
-	// Connect first: if the agent dies now, the process sees this connection end, and ends too.
+	// Connect before starting the proxy. If the agent then dies, the proxy sees this connection close, and exits too.
 	watch, err := dial(ctx, r.config.Dir, newSocket)
 	if err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ func (r *Runner) launch(ctx context.Context) (*process, error) {
 		p.state, _, err = exchange(ctx, watch, request{Op: opStart, Start: start}, nil)
 	}
 	if err != nil {
-		_ = child.Kill() // it may have ended
+		_ = child.Kill() // ignore the error: the process may already have exited
 		p.await(child, r.config.Want)
 		return nil, fmt.Errorf("%w (its output is in %s)", err, filepath.Join(p.dir, crashFile))
 	}
@@ -83,7 +83,7 @@ func (r *Runner) launch(ctx context.Context) (*process, error) {
 	return p, nil
 }
 
-// prepareDir creates the directories, and returns the user that the proxy becomes, or 0.
+// prepareDir creates the proxy's directories. It returns the uid that the proxy should switch to, or 0 for none.
 func (r *Runner) prepareDir() (user int, err error) {
 	logs := filepath.Join(r.config.Dir, logDir)
 	if err := os.MkdirAll(logs, 0o700); err != nil || os.Geteuid() != 0 {
@@ -158,7 +158,7 @@ func environment() []string {
 func (r *Runner) setApart(pid int) {
 	scoreFile := fmt.Sprintf("/proc/%d/oom_score_adj", pid)
 	if score, _ := os.ReadFile(scoreFile); bytes.HasPrefix(score, []byte("-")) {
-		_ = os.WriteFile(scoreFile, []byte("0"), 0o644) // raising it fails only if the process has ended
+		_ = os.WriteFile(scoreFile, []byte("0"), 0o644) // raising the OOM score fails only if the process has exited
 	}
 	if r.config.Attached || os.Geteuid() != 0 {
 		return
@@ -172,7 +172,7 @@ func (r *Runner) setApart(pid int) {
 	}
 }
 
-// adopt finds the proxies that an earlier agent left, once.
+// adopt takes over the proxy processes that an earlier run of the agent left running. Only its first call has an effect.
 func (r *Runner) adopt(ctx context.Context) error {
 	if r.adopted {
 		return nil

@@ -23,7 +23,7 @@ import (
 const (
 	// controlFD is the descriptor on which the process inherits its control socket.
 	controlFD = 3
-	// confinedVariable is set once the process has passed confine.
+	// confinedVariable is an environment variable that marks the proxy process as already sandboxed (see confine).
 	confinedVariable = "STEPPE_INGRESS_CONFINED"
 )
 
@@ -49,7 +49,7 @@ type server struct {
 	ports    map[listener]openPort
 	retiring bool
 	began    time.Time
-	// serving is set once there is a table. ending gets a value when the process is to end.
+	// serving is set once the proxy has received a routing table. A send on ending makes the process exit.
 	serving atomic.Bool
 	ending  chan struct{}
 }
@@ -141,7 +141,8 @@ func tuneCollector() {
 	}
 }
 
-// watchParent ends the process with the agent that started it, if it is attached or has not been given any work.
+// watchParent waits for the agent that started the proxy to exit. The proxy then exits too if Attached is set, or if it never
+// received a routing table.
 func (s *server) watchParent(parent *net.UnixConn) {
 	s.announce(parent)
 	if s.Attached || !s.serving.Load() {
@@ -204,7 +205,7 @@ func (s *server) answer(conn *net.UnixConn) bool {
 		r.Age = time.Since(s.began)
 	}
 	err = send(conn, r, socket)
-	if req.Op == opRetire { // after the reply, because the process may end at once
+	if req.Op == opRetire { // retire only after replying, because the process may exit at once
 		s.endWhenDrained()
 	}
 	return err == nil && req.Op == opWatch && conn.SetDeadline(time.Time{}) == nil

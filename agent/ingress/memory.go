@@ -22,8 +22,9 @@ func fitMachine(p *proxy.Proxy) {
 	limitGarbage(memory/6, 0)
 }
 
-// limitGarbage keeps garbage from multiplying what the bounds allow. A fixed soft limit would make the collector spin once
-// the requests need as much, so it follows their memory, and is set again after each collection.
+// limitGarbage sets Go's soft memory limit, so that garbage cannot multiply the proxy's memory use. A fixed limit would make
+// the garbage collector run constantly once live data reached it. So after each collection the limit is set to 1.5 times the
+// live memory, and no lower than least.
 func limitGarbage(least, current uint64) {
 	used := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
 	metrics.Read(used)

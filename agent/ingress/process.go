@@ -114,13 +114,13 @@ func (p *process) await(child *os.Process, want func(routing.Group)) {
 			want(group)
 		}
 	}
-	_, err := io.Copy(io.Discard, p.watch) // a line that is too long ends the scanner, but not the process
+	_, err := io.Copy(io.Discard, p.watch) // keep reading: the scanner also stops at a long line, not only on exit
 	if errors.Is(err, net.ErrClosed) {
 		return
 	}
 	p.watch.Close()
 	if child != nil {
-		_, _ = child.Wait() // the reason for a crash is in its output
+		_, _ = child.Wait() // the exit status is not needed: a crash is explained in the process's output
 	}
 	_ = os.Remove(filepath.Join(p.dir, p.socketName())) // if this fails, the next agent removes the socket
 	close(p.gone)
@@ -158,6 +158,6 @@ func (p *process) kill() {
 	defer handle.Release()
 	args, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", p.pid))
 	if strings.HasSuffix(string(args), "\x00"+mainArg+"\x00"+p.dir+"\x00") {
-		_ = handle.Kill() // it may have ended
+		_ = handle.Kill() // ignore the error: the process may already have exited
 	}
 }

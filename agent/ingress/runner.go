@@ -33,7 +33,8 @@ type Config struct {
 	// Attached makes the proxy end with the agent, even if that crashes.
 	Attached bool
 	Logger   *slog.Logger
-	// Want, if set, is called for a group that has a request and may be idle. It must not block.
+	// Want, if set, is called when a request arrives for a task group that may have been scaled to zero, so that it is started.
+	// It must not block.
 	Want func(routing.Group)
 	// Program is the absolute path of the binary to run, if it is not this one.
 	Program string
@@ -41,8 +42,8 @@ type Config struct {
 
 // Status is the state of a node's ingress.
 type Status struct {
-	// Draining has the sorted IDs of the instances that left the table, or whose route did, and that still have
-	// requests in flight. Upgraded connections do not count.
+	// Draining has the sorted IDs of the instances that are no longer routed to but still have requests in flight. Upgraded
+	// connections do not count.
 	Draining []string
 	// Problem says why the ingress does not fully work, and what to do.
 	Problem string
@@ -54,7 +55,7 @@ type Runner struct {
 	build    string
 	current  atomic.Pointer[process] // changed only with mu held
 	watchers sync.WaitGroup
-	// counted are all processes as of the last Sync, for Counts, which must not wait for mu.
+	// counted lists all proxy processes as of the last Sync. It lets Counts read them without waiting for mu.
 	counted atomic.Pointer[[]*process]
 
 	mu           sync.Mutex
@@ -62,7 +63,7 @@ type Runner struct {
 	closed       bool
 	predecessors []*process
 	yield        map[int]string
-	// holders names the programs that had a port at the last attempt to open it.
+	// holders names, by port, the other program that was using the port when the proxy last tried to open it.
 	holders map[int]string
 	// portProblems are from the last attempt to open the ports, and handoverProblem from the last Sync.
 	portProblems    []string
@@ -79,9 +80,10 @@ func New(c Config) *Runner {
 	return &Runner{config: c, build: buildOf(c.Program), holders: map[int]string{}}
 }
 
-// Sync makes the proxy serve t, and returns once it does. It starts the proxy with the first route, adopts one that
-// outlived an earlier agent, replaces one of another binary as soon as t has all its secrets, and lets it end when t
-// has no entries. yield maps the ports that jobs have to a phrase such as `job "traefik"`; the proxy gives those up.
+// Sync makes the proxy serve the routing table t, and returns once it does. It starts the proxy when the first route appears,
+// and lets it exit when t is empty. It adopts a proxy left by an earlier agent run. A proxy from a different binary is replaced
+// once t has all its secrets. yield lists the ports that the proxy must release because jobs use them, each with a phrase such
+// as `job "traefik"`.
 func (r *Runner) Sync(ctx context.Context, t *routing.Table, yield map[int]string) (Status, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -94,7 +96,8 @@ func (r *Runner) Sync(ctx context.Context, t *routing.Table, yield map[int]strin
 	r.yield = yield
 	r.handoverProblem = ""
 	err := r.serve(ctx, t)
-	// Predecessors need the table for their last requests, and to tell which instances are draining.
+	// Also update the old proxies that are shutting down. They need the table for their last requests, and to tell which
+	// instances are draining.
 	r.eachPredecessor(ctx, func(p *process) error { return p.update(ctx, t) })
 	r.counted.Store(new(slices.Clone(r.all())))
 	return r.status(), cmp.Or(err, ctx.Err())
@@ -173,8 +176,8 @@ func (r *Runner) retireCurrent() {
 	}
 }
 
-// retire makes a process close its ports, and end after its last request. It takes no context, because a process
-// that was not told would go on accepting.
+// retire tells a proxy process to close its ports, and to exit after its last request. It takes no context, because cancelling
+// it would leave the process accepting connections.
 func (r *Runner) retire(p *process) {
 	p.expected.Store(true)
 	r.predecessors = append(r.predecessors, p)

@@ -68,14 +68,15 @@ func (c changes[K, V]) apply(old map[K]*V, whole bool) map[K]*V {
 	return next
 }
 
-// numbered is a table whose entries have numbers, as both sides remember it.
+// numbered is a routing table with a number for each entry. The agent and the proxy both keep one, so that updates can refer to
+// entries by number.
 type numbered struct {
 	routing.Table
 	entries map[int]*routing.Entry
 	last    int
 }
 
-// updateTo returns the update that leads to a table, and the state after it. n is nil if the state is not known.
+// updateTo returns the update that turns n into the given table, and the resulting state. n is nil if the proxy's current table is unknown.
 func (n *numbered) updateTo(t *routing.Table) (*update, *numbered) {
 	u := &update{Whole: n == nil, Redirecting: t.Redirecting, TrustedProxies: t.TrustedProxies, AccessLog: t.AccessLog}
 	if n == nil {
@@ -97,7 +98,7 @@ func (n *numbered) updateTo(t *routing.Table) (*update, *numbered) {
 	return u, next
 }
 
-// renumber makes entries agree with Entries. An entry that stays keeps its number.
+// renumber rebuilds the numbered entries from the table's Entries. An entry that was already present keeps its number.
 func (n *numbered) renumber() {
 	numbers := make(map[*routing.Entry]int, len(n.entries))
 	for number, e := range n.entries {

@@ -14,7 +14,8 @@ import (
 	"github.com/steppe-project/steppe/agent/ingress/proxy"
 )
 
-// Operations. Each has a connection of its own, and the proxy handles one at a time, in order.
+// The operations that the agent can request from the proxy. Each request uses its own connection, and the proxy handles them
+// one at a time, in order.
 const (
 	opStart    = "start" // the first request; its connection is then used as for opWatch
 	opWatch    = "watch" // stays open, so that each side notices if the other exits; see announce
@@ -22,7 +23,7 @@ const (
 	opUpdate   = "update"
 	opListen   = "listen" // the request carries a listening socket
 	opUnlisten = "unlisten"
-	opSocket   = "socket" // the reply has a socket
+	opSocket   = "socket" // the reply carries one of the proxy's listening sockets
 	opRetire   = "retire"
 	opMetrics  = "metrics"
 )

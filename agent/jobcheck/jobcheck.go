@@ -40,8 +40,8 @@ var decoders = sync.OnceValue(func() map[string]*host.Decoder {
 	return out
 })
 
-// replaceable is a built-in driver name that an external plugin with a different schema also uses, so its config
-// errors are only cautions.
+// replaceable is the name of a built-in driver that an external plugin with a different schema may replace. So errors in its
+// config are reported only as warnings.
 const replaceable = "podman"
 
 // Findings holds problems, which keep a task from starting, and cautions, which might.
@@ -67,8 +67,8 @@ func (f *Findings) outOfTime(p model.Path) bool {
 	return f.cut
 }
 
-// Drivers checks the tasks of a canonical job. offered reports whether a node has a
-// driver that is not built in; nil means that nobody can be asked.
+// Drivers checks the tasks of a canonicalized job. offered reports whether some node has a driver that is not built in. It is
+// nil if there is no cluster to ask.
 func Drivers(j *model.Job, offered func(driver string) bool) Findings {
 	f := Findings{deadline: time.Now().Add(maxTime)}
 	for _, g := range j.TaskGroups {

@@ -8,7 +8,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// The variables that nodes set, without NOMAD_: for every task, and for every port.
+// The names, without the prefix NOMAD_, of the environment variables that a node sets for every task and for every port.
 const (
 	taskVariables = `ALLOC_ID ALLOC_IP SHORT_ALLOC_ID ALLOC_NAME ALLOC_INDEX TASK_NAME GROUP_NAME JOB_ID JOB_NAME JOB_PARENT_ID DC REGION
 		NAMESPACE PARENT_CGROUP ALLOC_DIR TASK_DIR SECRETS_DIR CPU_LIMIT CPU_CORES MEMORY_LIMIT MEMORY_MAX_LIMIT`

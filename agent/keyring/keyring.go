@@ -35,8 +35,8 @@ import (
 // KeyBytes is the length of a key.
 const KeyBytes = 32
 
-// MaxKeys limits the size of a ring. A rotation needs two keys and an interrupted one a few more, but each key
-// costs a decryption attempt for every message from a foreign agent.
+// MaxKeys limits the size of a keyring. A rotation needs two keys, and an interrupted one a few more. The limit is low because
+// a message from an agent of another cluster is tried with every key.
 const MaxKeys = 8
 
 // File is where the ring is kept, in the data directory.
@@ -65,8 +65,7 @@ type Store interface {
 
 // Ring is the keys of one agent. Safe for concurrent use.
 //
-// Each agent keeps its own ring. The ring is not replicated, because the key encrypts
-// replication.
+// Each agent stores its own keyring. It cannot be replicated through Raft, because Raft's own traffic is encrypted with these keys.
 type Ring struct {
 	store  Store
 	notice string

@@ -22,7 +22,8 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// access is a verb on a resource. An empty name stands for its collection, and an empty namespace for all.
+// access is an operation to authorize: a verb on a resource. An empty name means the whole collection, and an empty namespace
+// means all namespaces.
 type access struct {
 	res                                *kinds.Resource
 	verb, namespace, name, subresource string
@@ -58,7 +59,7 @@ func (q *request) check(a access) error {
 	key := a.res.Key(a.namespace, a.name)
 	switch {
 	case a.name == "" && key.VariablePath() != "" && hasVariableRule(who, a.namespace, capability):
-		return nil // each object is checked by its name
+		return nil // allowed for now; each object is checked by name later
 	case a.name == "" && key.Group == "" && key.Kind == "Namespace" && capability == acl.Read:
 		return nil
 	case key.Group == "" && key.Kind == "Pod" && capability == acl.Destroy && who.May(acl.Namespace, a.namespace, acl.AllocLifecycle):
@@ -173,7 +174,7 @@ func userOf(who *acl.Principal) authenticationv1.UserInfo {
 }
 
 func (q *request) reviewAccess(a *authorizationv1.ResourceAttributes) authorizationv1.SubjectAccessReviewStatus {
-	if a == nil { // a path such as /version
+	if a == nil { // non-resource paths, such as /version, are always allowed
 		return authorizationv1.SubjectAccessReviewStatus{Allowed: true}
 	}
 	all := q.resources(q.snap)

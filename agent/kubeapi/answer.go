@@ -39,7 +39,7 @@ func (q *request) begin(code int) {
 		warnings = append(warnings[:maxWarnings], fmt.Sprintf("%d more warnings are left out", more))
 	}
 	for _, text := range warnings {
-		// Helm prints the warnings of a whole chart, so each names its object.
+		// Add the object's name to each warning, because Helm prints the warnings of a whole chart together.
 		if q.res != nil && q.name != "" {
 			text = q.res.Kind + " " + q.name + ": " + text
 		}
@@ -111,7 +111,7 @@ func (q *request) convertError(err error) *apierrors.StatusError {
 	return apierrors.NewInternalError(err)
 }
 
-// invalid returns the error for an object that is refused. kubectl prints only its causes, each after its field.
+// invalid returns the error for an object that fails validation. The details go into the status's causes, because kubectl prints only those.
 func (q *request) invalid(refusal translate.Refusal) *apierrors.StatusError {
 	e := failure(http.StatusUnprocessableEntity, metav1.StatusReasonInvalid, fmt.Sprintf("%s %q is invalid: %s", q.res.Kind, q.name, refusal))
 	e.ErrStatus.Details = &metav1.StatusDetails{Group: q.res.Group, Kind: q.res.Kind, Name: q.name}

@@ -42,7 +42,7 @@ type collector struct {
 	snap     *state.Snapshot
 	failures []error
 	spent    map[string]time.Duration // time spent deleting, by namespace
-	// refused has the objects that stay, because deleting them would give a job another volume.
+	// refused holds the objects that were not deleted, because deleting them would switch a job to a different volume.
 	refused map[kube.Key]refusal
 }
 

@@ -16,7 +16,7 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// contentFinalizer keeps a namespace or a definition until the collector has deleted its objects.
+// contentFinalizer keeps a namespace or a CRD from being removed until the garbage collector has deleted its objects.
 const contentFinalizer = "steppe.io/content"
 
 func (q *request) delete() error {
@@ -138,7 +138,7 @@ func (q *request) beginDeletion(current kinds.Object, policy metav1.DeletionProp
 		return false, err
 	}
 	if len(next.Finalizers) == 0 {
-		return !q.is("Pod"), q.remove() // clients expect a pod as the answer
+		return !q.is("Pod"), q.remove() // for a pod, clients expect the deleted object rather than a Status
 	}
 	next.DeleteTime = time.Now().UnixNano()
 	return false, q.putRow("delete", next)
@@ -168,7 +168,7 @@ func (q *request) finalizersFor(row *kube.Object, policy metav1.DeletionPropagat
 	return finalizers, nil
 }
 
-// putRow stores a row whose manifest has not changed.
+// putRow saves a change to an object's stored record, such as its finalizers, that leaves the manifest as it is.
 func (q *request) putRow(verb string, row kube.Object) error {
 	write := q.newWrite(verb)
 	write.Put = []msg.ObjectPut{{Object: row}}

@@ -49,7 +49,7 @@ func (q *request) serveDiscovery() error {
 	if q.r.Method != http.MethodGet {
 		return failure(http.StatusMethodNotAllowed, metav1.StatusReasonMethodNotAllowed, q.r.URL.Path+" can only be read")
 	}
-	if err := q.catchUp(); err != nil { // a client that has just defined a kind expects to find it
+	if err := q.catchUp(); err != nil { // sync with the leader: a client that just created a CRD expects to see it
 		return err
 	}
 	all, path := q.resources(q.snap), strings.Trim(q.r.URL.Path, "/")
@@ -86,7 +86,7 @@ func pathOf(r *kinds.Resource) string {
 	return "apis/" + r.APIVersion()
 }
 
-// groupsOf lists the groups apart from the core one. Each prefers the version of its first resource.
+// groupsOf lists the API groups other than the core group. A group's preferred version is that of its first resource.
 func groupsOf(resources []*kinds.Resource) (groups []metav1.APIGroup) {
 	for _, r := range resources {
 		v := metav1.GroupVersionForDiscovery{GroupVersion: r.APIVersion(), Version: r.Version}

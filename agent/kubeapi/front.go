@@ -64,7 +64,7 @@ type Front struct {
 // New returns a handler for the Kubernetes API.
 func New(cfg Config) *Front { return &Front{cfg: cfg, turns: newTurns()} }
 
-// request is one call of the API. The collector makes calls without w and r.
+// request is one Kubernetes API call. The fields w and r are nil for the garbage collector's internal calls.
 type request struct {
 	*Front
 	ctx  context.Context
@@ -75,13 +75,15 @@ type request struct {
 	res *kinds.Resource
 	// snap is the state that the request works on.
 	snap       *state.Snapshot
-	party      string // see findParty
+	party      string // the key for concurrency limits: a namespace or a caller; see findParty
 	unattended bool   // the request comes from the garbage collector, not from a user
 	dryRun     bool
 	warnings   []string
-	// writer, if set, takes the writes of a call that the leader makes for one of its own handlers.
+	// writer, if set, receives the request's writes in place of the usual RPC. The leader sets it when one of its own handlers
+	// makes the request.
 	writer msg.ObjectsWriter
-	// replaced is the variable that the jobs of a ConfigMap or Secret were converted with, if that is no longer stored.
+	// replaced is the previous version of the variable that stores a ConfigMap's or Secret's values, if it has just been
+	// overwritten. The existing jobs were generated from that version.
 	replaced *model.SealedVariable
 }
 
@@ -176,7 +178,7 @@ func (q *request) reach(index uint64) error {
 // viewOf returns a view.Reader for a snapshot. The reader makes no RPCs, as watches require.
 func (q *request) viewOf(snap *state.Snapshot) *view.Reader { return q.viewConfig().At(snap) }
 
-// view returns a reader of the request's state, with current usage.
+// view returns a reader that presents the request's state snapshot as Kubernetes objects, including current resource usage.
 func (q *request) view() *view.Reader {
 	cfg := q.viewConfig()
 	cfg.Context, cfg.Servers = q.ctx, q.cfg.Servers

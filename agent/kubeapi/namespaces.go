@@ -41,7 +41,7 @@ func (q *request) labelledNamespace(next kinds.Object) (*tenancy.Namespace, erro
 	return &ns, err
 }
 
-// namespaceToDelete returns the row of a namespace that the collector can empty, and makes one if it has none.
+// namespaceToDelete checks that the namespace may be deleted, and returns its stored Kubernetes object. If there is none, it builds one.
 func (q *request) namespaceToDelete(current kinds.Object) (*kube.Object, error) {
 	if q.name == model.DefaultNamespace {
 		return nil, apierrors.NewForbidden(q.res.GroupResource(), q.name, errors.New("this namespace may not be deleted"))
@@ -56,8 +56,8 @@ func (q *request) namespaceToDelete(current kinds.Object) (*kube.Object, error) 
 	return &kube.Object{Key: q.key(), UID: string(current.GetUID()), Manifest: manifest}, err
 }
 
-// foreignContent names something in a namespace that kubectl does not show, and must therefore not delete, with the way
-// to remove it. It returns "" if there is nothing.
+// foreignContent looks for something in a namespace that is invisible to kubectl, and that deleting the namespace with kubectl
+// must therefore not destroy. It returns a description with advice on how to remove it, or "" if there is nothing.
 func foreignContent(snap *state.Snapshot, namespace string) string {
 	all := state.Range{Namespace: namespace}
 	for job := range snap.Jobs(all) {

@@ -15,7 +15,8 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// PlanCustom adds to a plan of steppe apply the rows that a client of this API would write for its custom objects.
+// PlanCustom adds the writes for custom objects to a `steppe apply` plan. They are the same writes that applying the objects
+// through the Kubernetes API would make.
 func (f *Front) PlanCustom(ctx context.Context, snap *state.Snapshot, plan *msg.ObjectsWriteRequest) (verbs, warnings []string, err error) {
 	resources := f.resources(snap)
 	for _, o := range plan.Custom {
@@ -29,7 +30,7 @@ func (f *Front) PlanCustom(ctx context.Context, snap *state.Snapshot, plan *msg.
 				plan.Put, plan.Delete = append(plan.Put, w.Put...), append(plan.Delete, w.Delete...)
 				verb = w.Op
 				if o.Kind == kube.DefinitionKind && len(w.Put) > 0 {
-					defined, _ := kinds.Defined(&w.Put[0].Object) // save has checked it
+					defined, _ := kinds.Defined(&w.Put[0].Object) // cannot fail: save has validated the CRD
 					resources = append(defined, resources...)
 				}
 				return &msg.ObjectsWriteResponse{}, nil
@@ -51,9 +52,9 @@ func (f *Front) PlanCustom(ctx context.Context, snap *state.Snapshot, plan *msg.
 	return verbs, warnings, nil
 }
 
-// applyCustom merges a manifest into the request's object or, without one, deletes that.
+// applyCustom merges a manifest into the request's object. If manifest is empty, it deletes the object instead.
 func (q *request) applyCustom(manifest string) error {
-	needed := acl.Read // the leader checks the rows that are written
+	needed := acl.Read // read access is enough here: the leader authorizes the writes later
 	if manifest == "" {
 		needed = acl.Destroy
 	}
@@ -81,7 +82,8 @@ func (q *request) applyCustom(manifest string) error {
 	return err
 }
 
-// LaterJobs returns the jobs that the end of a stored workload's wait would register.
+// LaterJobs takes a stored workload that is waiting for something, such as a missing ConfigMap. It returns the jobs that will
+// be registered once the wait is over.
 func (f *Front) LaterJobs(ctx context.Context, snap *state.Snapshot, row kube.Object) ([]msg.JobRegisterRequest, error) {
 	var write msg.ObjectsWriteRequest
 	q := &request{Front: f, ctx: ctx, snap: snap}

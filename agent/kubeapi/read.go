@@ -30,8 +30,8 @@ type selection struct {
 	fields fields.Selector
 }
 
-// selection reads the request's selectors. A selector of one name makes the request one about that object, for which a
-// caller may have a permission that it lacks for others.
+// selection parses the request's label and field selectors. If they select a single name, the request is treated as one for
+// that object, so that permission for that object alone is enough.
 func (q *request) selection() (s selection, err error) {
 	s.res = q.res
 	if s.labels, err = labels.Parse(q.param("labelSelector")); err != nil {
@@ -58,7 +58,7 @@ func (s selection) matches(o kinds.Object) bool {
 	return (s.labels.Empty() || s.labels.Matches(labels.Set(o.GetLabels()))) && (s.fields.Empty() || s.fields.Matches(view.Fields(s.res, o)))
 }
 
-// names returns the names that the caller may read, and that may be in a selection.
+// names returns the names of the objects that might match the selectors, limited to those that the caller may read.
 func (q *request) names(reader *view.Reader, s selection) (names []view.Name, err error) {
 	err = q.viewing(func() error {
 		defer reader.Trim()

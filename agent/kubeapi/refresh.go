@@ -15,7 +15,7 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// refreshPath ends the path of a ConfigMap or Secret for a POST that older command lines send after var put. Discovery does not list it.
+// refreshPath is a URL suffix for a ConfigMap or Secret. Older Steppe CLIs POST to it after `var put`. API discovery does not list it.
 const refreshPath = "refresh"
 
 func (q *request) refresh() error {
@@ -29,7 +29,8 @@ func (q *request) refresh() error {
 	return q.send(http.StatusOK, metav1.Status{TypeMeta: coreType("Status"), Status: metav1.StatusSuccess})
 }
 
-// Follow updates the jobs of a ConfigMap or Secret whose variable was written. before is its earlier value, or nil.
+// Follow updates the jobs that use a ConfigMap or Secret, after the Steppe variable that holds its values was written. before
+// is the variable's earlier value, or nil.
 func (f *Front) Follow(ctx context.Context, key kube.Key, before *model.SealedVariable, writer msg.ObjectsWriter) error {
 	q := (&collector{Front: f, ctx: ctx, snap: f.cfg.Store.Snapshot()}).requestFor(key)
 	q.writer, q.replaced, q.party = writer, before, key.Namespace
@@ -44,7 +45,7 @@ func (f *Front) Follow(ctx context.Context, key kube.Key, before *model.SealedVa
 	return q.attempt(q.follow)
 }
 
-// follow brings the jobs that use a ConfigMap or Secret in line with the keys that its variable has now.
+// follow updates the jobs that use a ConfigMap or Secret to match its current set of keys.
 func (q *request) follow() error {
 	if due, err := q.refreshIsDue(); !due {
 		return err
@@ -56,7 +57,8 @@ func (q *request) follow() error {
 	return err
 }
 
-// needs reports whether a workload waits for the request's ConfigMap or Secret, or has the keys of its replaced variable in its job.
+// needs reports whether a workload must be converted again after the request's ConfigMap or Secret has changed. That is so if
+// the workload was waiting for it, or if its job's templates refer to keys of the previous version.
 func (q *request) needs(o *kube.Object) bool {
 	job := q.snap.Job(q.namespace, o.Job)
 	return strings.Contains(o.Waiting, strconv.Quote(q.name)) || q.replaced != nil && job != nil && job.TemplatesContain(`"`+q.replaced.Path+"/")

@@ -26,7 +26,7 @@ func (f *Front) Revive(ctx context.Context, now, withValues *state.Snapshot, ite
 	c := &collector{Front: f, ctx: ctx, snap: now}
 	q := c.requestFor(key)
 	row := cmp.Or(item.Object, &kube.Object{Key: key})
-	if row.DeleteTime != 0 { // its finalizers have done their work
+	if row.DeleteTime != 0 { // the finalizers already ran at the deletion, so do not restore them
 		row.Finalizers = nil
 	}
 	row.DeleteTime, row.Waiting = 0, ""
@@ -53,7 +53,7 @@ func (q *request) revive(row *kube.Object, withValues *state.Snapshot, item *tra
 	if !row.Key.Converted() {
 		return nil
 	}
-	if item.Object == nil { // a plain variable matters only to the workloads that wait for it
+	if item.Object == nil { // a variable with no Kubernetes object affects only workloads that wait for it
 		if due, err := q.refreshIsDue(); !due {
 			return err
 		}

@@ -95,7 +95,7 @@ func (q *request) commit(write *msg.ObjectsWriteRequest) (err error) {
 // edit is a pending write of one object.
 type edit struct {
 	kinds.Record
-	old      *kube.Object // nil if there is no row
+	old      *kube.Object // the stored object; nil if there is none
 	rescales bool
 }
 
@@ -181,7 +181,7 @@ func (q *request) checkWritable(current kinds.Object) error {
 		return translate.Refusal{{Field: "metadata.name",
 			Text: fmt.Sprintf("must be no more than %d characters, to fit the path of its variable", len(q.name)-over)}}
 	}
-	if q.res.Namespaced && q.snap.Namespace(q.namespace) == nil && q.writer == nil { // a plan may create it
+	if q.res.Namespaced && q.snap.Namespace(q.namespace) == nil && q.writer == nil { // not checked for a `steppe apply` plan, which may create the namespace
 		return apierrors.NewNotFound(schema.GroupResource{Resource: "namespaces"}, q.namespace)
 	}
 	for _, holder := range []*kube.Object{q.snap.Object(namespaceKey(q.namespace)), definitionOf(q.snap, q.res)} {
@@ -192,7 +192,7 @@ func (q *request) checkWritable(current kinds.Object) error {
 	return nil
 }
 
-// viewOnly returns the refusal to change an object that has no row. current may be nil.
+// viewOnly returns the error for an attempt to change an object that is derived from Steppe's state rather than stored. current may be nil.
 func (q *request) viewOnly(current kinds.Object) error {
 	text := fmt.Sprintf("%s show Steppe's own state, and cannot be written", q.res.Plural)
 	if claim, ok := current.(*corev1.PersistentVolumeClaim); ok {
@@ -240,7 +240,7 @@ func (q *request) editOf(next, current kinds.Object) (e edit, err error) {
 
 // unchanged reports whether an edit is a no-op, and so needs no Raft log entry.
 func (q *request) unchanged(e edit, current kinds.Object) (bool, error) {
-	if e.old == nil || e.rescales || e.old.Waiting != "" { // a variable that it waits for may exist by now
+	if e.old == nil || e.rescales || e.old.Waiting != "" { // retry a waiting workload: the variable that it needs may exist by now
 		return false, nil
 	}
 	same := bytes.Equal(e.old.Manifest, e.Row.Manifest) || q.res.Role == kinds.Converted && kube.SameManifest(e.old.Manifest, e.Row.Manifest)
@@ -255,7 +255,7 @@ func (q *request) unchanged(e edit, current kinds.Object) (bool, error) {
 	return err == nil && maps.Equal(have.Values, e.Values) && have.LastApplied == e.LastApplied, err
 }
 
-// writeOf returns the request for an edit, with everything that it entails.
+// writeOf builds the write request for an edit, including the changes to jobs and variables that follow from it.
 func (q *request) writeOf(verb string, e edit, next kinds.Object) (*msg.ObjectsWriteRequest, error) {
 	write, key := q.newWrite(verb), q.key()
 	change := translate.Change{Key: key, Next: &e.Row, Source: e.Row.Manifest, Rescales: e.rescales}
@@ -277,7 +277,8 @@ func (q *request) writeOf(verb string, e edit, next kinds.Object) (*msg.ObjectsW
 	return write, err
 }
 
-// variableWrite returns the write that gives the variable of the request's object these items, or deletes it.
+// variableWrite returns the write for the Steppe variable that holds a ConfigMap's or Secret's values. The write either sets
+// the given items or deletes the variable.
 func (q *request) variableWrite(items map[string]string) []msg.VariableRequest {
 	path, index := q.key().VariablePath(), uint64(0)
 	if v := q.snap.Variable(q.namespace, path); v != nil {
@@ -295,7 +296,7 @@ func (q *request) translate(change translate.Change, write *msg.ObjectsWriteRequ
 	return err
 }
 
-// preview returns what a dry run answers: the object as it would be shown. kubectl diff compares it with the current.
+// preview returns the response to a dry run: the object as it would look after the write. kubectl diff compares it with the live object.
 func (q *request) preview(e edit, next, current kinds.Object) (kinds.Object, error) {
 	if err := e.Row.Follow(e.old); err != nil || current == nil {
 		return next, err

@@ -16,7 +16,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// replicasOf returns the address of a workload's spec.replicas, or nil if its kind has none.
+// replicasOf returns a pointer to a workload's spec.replicas field, or nil if its kind has none.
 func replicasOf(o kinds.Object) **int32 {
 	switch w := o.(type) {
 	case *appsv1.Deployment:
@@ -130,8 +130,8 @@ func (q *request) rescale(revise revision) (*autoscalingv1.Scale, error) {
 	return scaleOf(workload), nil
 }
 
-// setCount scales a workload's job as steppe job scale does, which needs no permission to change anything else. Where
-// that cannot be done, as while canaries start, it writes the workload.
+// setCount scales a workload's job as `steppe job scale` does, which needs only the permission to scale. If that is not
+// possible, for example while canaries are starting, it updates the whole workload instead.
 func (q *request) setCount(workload kinds.Object, count int32) (kinds.Object, error) {
 	next := kinds.Copy(workload)
 	*replicasOf(next) = &count

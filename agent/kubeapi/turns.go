@@ -32,7 +32,7 @@ const (
 type turns struct {
 	// callers allows one write at a time per caller and namespace, so that one caller cannot fill the later queues.
 	callers keylock.Set[[3]string]
-	// namespaces keeps concurrent writes from invalidating one another.
+	// namespaces serializes the writes within each namespace, so that they do not invalidate one another.
 	namespaces                     keylock.Set[string]
 	writes, views, answers, events *keylock.Pool
 }
@@ -53,7 +53,7 @@ func (q *request) findParty() string {
 	return rpc.Party(q.who())
 }
 
-// takeTurn acquires a slot for the request's party.
+// takeTurn acquires a slot in the concurrency limit of the request's namespace or caller (see findParty).
 func (q *request) takeTurn(slots *keylock.Pool, what string) (release func(), err error) {
 	if err := q.ctx.Err(); err != nil {
 		return nil, err

@@ -37,7 +37,7 @@ type watchLine struct {
 	Object any             `json:"object"`
 }
 
-// watcher follows the log for one watch.
+// watcher turns applied Raft log entries into the events of one watch request.
 type watcher struct {
 	*request
 	selection selection
@@ -71,7 +71,7 @@ func (q *request) watch() error {
 		err = apierrors.NewResourceExpired(fmt.Sprintf("too old resource version: the changes since %s are no longer kept", kinds.Version(from)))
 	}
 	if err != nil && q.ctx.Err() == nil {
-		_ = w.write(watch.Error, q.statusOf(err)) // the watch ends either way
+		_ = w.write(watch.Error, q.statusOf(err)) // if this write fails, the watch is ending anyway
 	}
 	return nil
 }
@@ -193,7 +193,7 @@ func (w *watcher) sendEvent(e event, version string) error {
 	}, w.out.line)
 }
 
-// finishRound flushes the events, after a bookmark if one is due. It fails if the watch must not go on.
+// finishRound adds a bookmark event if one is due, and flushes the events to the client. It returns an error if the watch must end.
 func (w *watcher) finishRound(due bool) error {
 	if w.res.Custom != nil && definitionOf(w.replay.Snapshot(), w.res) == nil {
 		return w.unknownResource()
@@ -211,7 +211,7 @@ func (w *watcher) finishRound(due bool) error {
 	return w.out.flush()
 }
 
-// eventsOf compares the objects that one log entry has touched.
+// eventsOf returns the watch events of one log entry, by comparing each affected object before and after it.
 func (w *watcher) eventsOf(earlier, later *view.Reader, changes []state.Change) (events []event, err error) {
 	for _, name := range view.Touched(w.res, earlier, later, changes) {
 		if w.namespace != "" && name.Namespace != w.namespace || w.name != "" && name.Name != w.name || !w.visible(name) {
@@ -229,7 +229,7 @@ func (w *watcher) eventsOf(earlier, later *view.Reader, changes []state.Change) 
 	return events, nil
 }
 
-// compare returns the events of one object.
+// compare returns the watch events for the change between an object's old and new versions.
 func (w *watcher) compare(earlier, later *view.Reader, name view.Name) (events []event, err error) {
 	defer earlier.Trim()
 	defer later.Trim()

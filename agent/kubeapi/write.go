@@ -17,7 +17,7 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// maxBodyBytes leaves room for an object's base64 and its managedFields, as in Kubernetes.
+// maxBodyBytes limits a request body. As in Kubernetes, it leaves room for base64-encoded values and for managedFields.
 const maxBodyBytes = 2 * kube.MaxObjectBytes
 
 // revision computes the object to store from the current one, which is nil if there is none. It may be called again after a concurrent change.
@@ -71,7 +71,7 @@ func (q *request) patch() error {
 }
 
 func (q *request) patchType() types.PatchType {
-	kind, _, _ := mime.ParseMediaType(q.r.Header.Get("Content-Type")) // Patch refuses an empty type
+	kind, _, _ := mime.ParseMediaType(q.r.Header.Get("Content-Type")) // on error the type is empty, which Patch rejects
 	return types.PatchType(kind)
 }
 

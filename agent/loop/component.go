@@ -14,7 +14,7 @@ import (
 type Component interface {
 	// Name is for logs and metrics: short, lower case.
 	Name() string
-	// Reads names the tables whose changes the component wants. Constant.
+	// Reads lists the tables whose changes the component observes. It must always return the same list.
 	Reads() []state.Table
 	// Reset discards all state and starts from snap. It is called when leadership begins, and again if the
 	// component fell behind the change feed.
@@ -53,9 +53,9 @@ type Proposer interface {
 // Clock tells the time that components see.
 type Clock interface{ Now() time.Time }
 
-// OnHold marks a component that keeps running while scheduling is paused after a snapshot restore; all others
-// wait. It must read state.TableConfig, and is reset when the pause ends.
+// OnHold is implemented by control loops that keep running while scheduling is paused after a snapshot restore. All others
+// wait. Such a loop must list state.TableConfig in Reads, and is reset when the pause ends.
 type OnHold interface{ RunsOnHold() }
 
-// Woken marks a component with an input besides the state. It steps when the channel receives.
+// Woken is implemented by control loops that have an input besides the state. Their Step is also called whenever the channel receives a value.
 type Woken interface{ Woken() <-chan struct{} }

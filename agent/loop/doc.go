@@ -1,10 +1,8 @@
 // Package loop runs control loops on the leader.
 //
-// A Component is pure: it observes committed changes and decides on commands.
-// The Runner is its shell: one goroutine per component subscribes to the store's
-// feed, coalesces changes, steps, proposes, and steps again after failures. It
-// runs while this server leads; every term of leadership begins with Reset, so a
-// component keeps nothing across terms.
+// A Component does no I/O: it observes committed changes and decides on commands. The Runner does the I/O for it. One goroutine
+// per component subscribes to the store's changes, batches them, calls Step, proposes the commands, and retries after failures.
+// It runs while this server leads. Every term of leadership begins with Reset, so a component keeps nothing across terms.
 //
 // Work that needs I/O, such as calling other agents or writing files, is a Task.
 // RunTasks repeats it on changes, by interval and after errors.

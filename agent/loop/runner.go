@@ -22,8 +22,8 @@ const (
 	// minNap is the shortest sleep before a wake time, so that a component that asks to be woken in the past does not
 	// cause a busy loop.
 	minNap = time.Millisecond
-	// maxDrain bounds how many batches of changes are observed before a step, so
-	// that a component under endless changes still decides.
+	// maxDrain limits how many batches of changes are observed before Step is called, so that a constant stream of changes
+	// cannot postpone Step forever.
 	maxDrain = 64
 )
 
@@ -62,8 +62,8 @@ type Runner struct{ cfg Config }
 // New makes a Runner.
 func New(cfg Config) *Runner { return &Runner{cfg: cfg} }
 
-// Run runs the components until ctx ends (nil), or the source is closed. Call it
-// when leadership begins, with a ctx that ends with it.
+// Run runs the control loops until ctx ends, in which case it returns nil, or until the source is closed. Call it when this
+// server becomes the leader, with a ctx that ends when it stops leading.
 func (r *Runner) Run(ctx context.Context, components ...Component) error {
 	g, gctx := errgroup.WithContext(ctx)
 	for _, c := range components {
@@ -90,7 +90,7 @@ func (r *Runner) runOne(ctx context.Context, c Component) error {
 			err = l.loop(ctx)
 			sub.Close()
 		}
-		if err == nil { // scheduling was paused or resumed after a snapshot restore
+		if err == nil { // scheduling was paused or resumed, so reset the component and go on
 			continue
 		}
 		if !errors.Is(err, state.ErrLagged) {
@@ -116,19 +116,19 @@ func (r *Runner) awaitRelease(ctx context.Context) error {
 	return nil
 }
 
-// looper is one component's run between two resets.
+// looper drives one Component from one call of its Reset to the next.
 type looper struct {
 	Config
 	c       Component
 	sub     *state.Subscription
-	held    bool          // scheduling was on hold at the reset
+	held    bool          // at the last Reset, scheduling was paused after a snapshot restore
 	backoff time.Duration // zero unless the last proposal failed or was refused
 }
 
 // loop steps the component until ctx ends or the change feed fails. It returns nil when the pause after a snapshot
 // restore begins or ends.
 func (l *looper) loop(ctx context.Context) error {
-	due := true // the reset counts as a change
+	due := true // always step once after a reset
 	var wake time.Time
 	for {
 		began := time.Now()

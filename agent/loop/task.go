@@ -46,8 +46,8 @@ type Task struct {
 	Level slog.Level
 }
 
-// Continuous returns a task for work that paces itself: run returns when ctx ends, or when there is nothing to do.
-// In the second case it is called again after one of the tables has changed.
+// Continuous returns a Task for a function that has its own loop. run must return when ctx ends. It may also return when it has
+// nothing to do, and is then called again after one of the tables has changed.
 func Continuous(run func(ctx context.Context), tables ...state.Table) Task {
 	return Task{Tables: tables, Run: func(ctx context.Context) error {
 		run(ctx)

@@ -67,7 +67,8 @@ func document(format string, unmarshal func([]byte, any) error) any {
 	})
 }
 
-// plain converts YAML's times and map keys to strings. The methods of a time would escape the rendering's limits.
+// plain converts the times and map keys in decoded YAML to strings. Templates must not get a time.Time, because calls of its
+// methods would bypass the resource limits of rendering.
 func plain(v any) any {
 	switch v := v.(type) {
 	case interface{ Format(string) string }:
@@ -136,8 +137,8 @@ func merge(under, over map[string]any) map[string]any {
 	return out
 }
 
-// scratch is a template's key-value store. It is a function so that printing it reveals no internals of the
-// rendering.
+// scratch is a template's key-value store. It is a function type rather than a struct, so that a template that prints it cannot
+// see the renderer's internal state.
 type scratch func() *run
 
 func (s scratch) String() string    { return "scratch" }

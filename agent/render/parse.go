@@ -1,5 +1,5 @@
-// Package render is the language of template blocks: text/template with the functions that
-// job files know. The command line parses with it, and nodes render.
+// Package render implements the language of template blocks: text/template with the functions of Nomad's templates. The CLI
+// uses it to check templates, and nodes use it to render them.
 //
 // Invariants:
 //
@@ -114,7 +114,7 @@ func (t *Template) locate(err error) *Error {
 	if message == "unexpected EOF" && len(open) > 0 {
 		return t.fault(open[len(open)-1], "this block has no end", "close it with "+t.left+" end "+t.right)
 	}
-	// The shortest prefix that gives the same error ends with the faulty action.
+	// Find the faulty action by binary search: it is at the end of the shortest prefix of the template that gives the same error.
 	i, _ := slices.BinarySearchFunc(starts, err.Error(), func(end int, want string) int {
 		if _, err := t.parse(t.text[:end]); err != nil && err.Error() == want {
 			return 1
@@ -223,7 +223,7 @@ func action(at parse.Pos, function string) parse.Node {
 	return &parse.ActionNode{NodeType: parse.NodeAction, Pos: at, Pipe: pipe}
 }
 
-// builtins are the functions of text/template that allocate nothing, and so are not replaced.
+// builtins are the functions of text/template that allocate nothing, and so need no replacement that enforces memory limits.
 var builtins = []string{"and", "or", "not", "index", "slice", "lt", "le", "gt", "ge"}
 
 // refused maps unsupported functions of other template tools to advice on what to use instead.

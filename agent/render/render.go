@@ -67,7 +67,7 @@ func (t *Template) Render(in Input) (Result, error) {
 	r.set = r.bind(t, r.functions())
 	text, err := r.execute(r.set, rootName, nil)
 	if len(r.result.Missing) > 0 {
-		return Result{Missing: r.result.Missing}, nil // an error may be just a consequence of the missing values
+		return Result{Missing: r.result.Missing}, nil // report the missing values instead of any error, which they may have caused
 	}
 	r.result.Text = text
 	return r.result, placed(err)
@@ -162,7 +162,7 @@ func (r *run) functions() functions {
 	return all
 }
 
-// sockaddr runs a template of go-sockaddr within this rendering's bounds.
+// sockaddr evaluates a go-sockaddr template under this rendering's resource limits.
 func (r *run) sockaddr(words ...string) (string, error) {
 	known := printers()
 	for _, more := range []functions{addresses.SourceFuncs, addresses.SortFuncs, addresses.FilterFuncs, addresses.HelperFuncs} {
@@ -180,8 +180,8 @@ func (r *run) sockaddr(words ...string) (string, error) {
 	return text, placed(err)
 }
 
-// moment is a time in Unix nanoseconds. Templates do not get a time.Time, whose methods would escape the
-// rendering's limits.
+// moment is a time in Unix nanoseconds. Templates do not get a time.Time, because calls of its methods would bypass the
+// resource limits of rendering.
 type moment int64
 
 func (m moment) Time() moment   { return m }

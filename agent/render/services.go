@@ -11,7 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// instance has the fields of both Consul's and Nomad's services.
+// instance is a service instance as templates see it. It has the fields of both Consul's and Nomad's service entries.
 type instance struct {
 	ID, Name, Address         string
 	Port                      int

@@ -16,7 +16,8 @@ import (
 	"unicode"
 )
 
-// printers replaces built-in functions of text/template with versions that are metered and handle variable items.
+// printers replaces built-in functions of text/template with versions that count against the resource limits, and that can
+// print the values of Steppe variables.
 func printers() functions {
 	return functions{
 		"print": fmt.Sprint, "println": fmt.Sprintln, "printf": printf,

@@ -13,7 +13,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// item is one value of a variable. An absent one is nil, which is false and prints nothing.
+// item is one value of a Steppe variable. A missing value is a nil item, which is false in conditions and prints as nothing.
 type item struct {
 	key, value string
 	meta       metadata
@@ -37,7 +37,7 @@ func metadataOf(v *model.Variable) metadata {
 	return metadata{v.Namespace, v.Path, v.CreateIndex, v.ModifyIndex, moment(v.CreateTime), moment(v.ModifyTime)}
 }
 
-// items is a variable as nomadVar gives it.
+// items is the map of a variable's values that the template function nomadVar returns.
 type items map[string]*item
 
 func itemsOf(v *model.Variable) items {
@@ -175,10 +175,11 @@ func safe[T any](r *run, list func(string) []T) func(string) []T {
 	}
 }
 
-// wholeItem is the item that a key refers to when the key is the whole path of a variable.
+// wholeItem is the name of the item to read when a Consul-style key names only a variable, and no item within it.
 const wholeItem = "value"
 
-// splitKey maps a/b/c to item c of variable a/b. All datacenters (@dc) have the same variables.
+// splitKey maps the Consul-style key a/b/c to item c of variable a/b. It ignores a datacenter suffix (@dc), because all
+// datacenters share the same variables.
 func splitKey(key string) (variable, name string) {
 	_, key = splitName(key)
 	if !strings.Contains(key, "/") {
@@ -201,7 +202,7 @@ func (r *run) key(key string) (found *item, answered bool) {
 	return nil, answered
 }
 
-// pair is a key below a prefix; Key lacks the prefix.
+// pair is one key-value entry from listing a prefix. Its Key is relative to that prefix.
 type pair struct{ Path, Key, Value string }
 
 func (r *run) ls(prefix string) []pair   { return r.pairs(prefix, false) }
@@ -240,7 +241,8 @@ type secret struct {
 	Renewable     bool
 }
 
-// static returns an error for a secret that needs one of Vault's dynamic secrets engines, or a version.
+// static returns an error if a Vault path asks for something that Steppe cannot provide: a dynamic secrets engine, or a
+// specific version of a secret.
 func static(name string, arguments int) error {
 	parts := strings.Split(strings.Trim(name, "/"), "/")
 	store := parts[0] == "secret" || parts[0] == "secrets" || parts[0] == "kv"
@@ -270,7 +272,7 @@ func (r *run) secret(name string, arguments ...string) (*secret, error) {
 		"metadata": map[string]any{"version": v.ModifyIndex, "created_time": moment(v.ModifyTime).Format("2006-01-02T15:04:05Z")}}
 	switch {
 	case short != name:
-	// The path of a Vault KV version 2 secret may omit /data/.
+	// The path of a Vault KV version 2 secret may omit /data/, so also detect version 2 by the template's use of .Data.data.
 	case strings.Contains(r.text, ".Data.data.") || strings.Contains(r.text, ".Data.data "):
 		second = merge(data, second)
 	default:

@@ -1,5 +1,5 @@
-// Package repair works on an agent from outside, whatever state it is in: its files and processes, and its seat among
-// the servers. The commands reset, uninstall and join use it.
+// Package repair manipulates an agent from outside its process, whatever state it is in: its files, its processes and its Raft
+// membership. The commands reset, uninstall and join use it.
 package repair
 
 import (
@@ -39,7 +39,7 @@ const (
 	CopyFile = "copy-of"
 	// GuardedFile marks the data directory of an agent that has seen access control enabled.
 	GuardedFile = "acl-enabled"
-	// RetiredFile lists the clusters that a recovery has replaced.
+	// RetiredFile lists the IDs that the cluster had before it was recovered from a loss of quorum.
 	RetiredFile = "retired-clusters"
 	// PeersFile has the gossip addresses of some other agents.
 	PeersFile = "peers"
@@ -88,10 +88,11 @@ func (m Machine) Volumes() []string {
 	})
 }
 
-// volumeHomes are the ids of the volumes that have their data, a copy or set-aside data in VolumesDir.
+// volumeHomes returns the ids of the volumes that have anything in VolumesDir: current data, a copy, or old data that was kept
+// after a replacement.
 func (m Machine) volumeHomes() []string {
 	var ids []string
-	entries, _ := os.ReadDir(m.VolumesDir()) // it is made with the first volume
+	entries, _ := os.ReadDir(m.VolumesDir()) // the directory does not exist until the first volume is created
 	for _, e := range entries {
 		if uuid.Validate(e.Name()) == nil {
 			ids = append(ids, e.Name())
@@ -114,7 +115,7 @@ func uuidsIn(path string) []string {
 func (m Machine) Past() (past join.Return, intact bool) {
 	past.VolumesDir = m.VolumesDir()
 	if _, err := os.Stat(m.path(CopyFile)); err == nil {
-		return past, false // the directory is a copy, so all of this belongs to the original
+		return past, false // the data directory was cloned, so its identity belongs to another agent
 	}
 	past.Volumes = m.Volumes()
 	past.Volumes = past.Volumes[:min(len(past.Volumes), trust.MaxVolumes)]
@@ -130,7 +131,7 @@ func (m Machine) Past() (past join.Return, intact bool) {
 	return past, false
 }
 
-// agents finds the running agent by its lock, which it holds even when the file was deleted.
+// agents finds the running agent's process by the lock file that it holds open. That works even if the file has been deleted.
 func (m Machine) agents() []leftover.Process {
 	lock := filepath.Join(withoutLinks(m.Config.DataDir), lockFile)
 	return leftover.Processes(func(p leftover.Process) bool { return p.Is("agent") && p.Holds(lock) })
@@ -148,7 +149,7 @@ func (m Machine) StopAgent(ctx context.Context, leaving bool) error {
 	return leftover.End(ctx, m.agents(), syscall.SIGTERM, stopPatience)
 }
 
-// ForgetMembership removes the certificate, the keys and a server's state. The node stays as it is.
+// ForgetMembership removes the agent's certificate, its keys and any server state. It leaves the client's state and tasks untouched.
 func (m Machine) ForgetMembership() error {
 	// Remove the certificate first: without it, an agent set up by init or join refuses to start.
 	return m.remove(trust.AgentFile, trust.CAFile, trust.StageFile, "server", keyring.File, PeersFile, admin.File, RetiredFile)
@@ -174,7 +175,7 @@ func (m Machine) KeepVariableKeys() error {
 
 // KeptVariableKeys lists the files that KeepVariableKeys has written.
 func (m Machine) KeptVariableKeys() []string {
-	files, _ := filepath.Glob(m.path(variableKeys + ".key")) // the pattern is valid
+	files, _ := filepath.Glob(m.path(variableKeys + ".key")) // Glob fails only for an invalid pattern
 	return files
 }
 
@@ -196,7 +197,7 @@ func (m Machine) ForgetNode(ctx context.Context) error {
 	return errors.Join(err, m.remove("client", "alloc", idFile, lockFile, formatFile, CopyFile, GuardedFile, certs.StampFile, admin.RemovedFile))
 }
 
-// ForgetTasks stops the tasks of a client that does not run, and keeps it from starting them again.
+// ForgetTasks stops the tasks of a client agent that is not running, and makes sure that the agent will not restart them.
 func (m Machine) ForgetTasks(ctx context.Context) error {
 	c := m.Config.Client
 	err := leftover.Remove(ctx, leftover.Client{StateDir: m.stateDir(), AllocDir: m.AllocDir(), CSIDir: m.CSIDir(),
@@ -233,10 +234,12 @@ func (m Machine) Become(id string) error {
 // Reinstate lets a server run again after the cluster was recovered without it.
 func (m Machine) Reinstate() error { return m.remove(admin.SupersededFile) }
 
-// Settled deletes the record of the earlier node. Call it once the cluster has transferred that node's volumes.
+// Settled deletes the saved identity of the node that this machine was before a reset. Call it once the cluster has transferred
+// that node's volumes to the new node.
 func (m Machine) Settled() error { return m.remove(formerFile) }
 
-// DeleteVolumes deletes the data of the volumes that the agent has made, with copies and set-aside data.
+// DeleteVolumes deletes the data of the volumes that the agent has created, including their copies and old data that was kept
+// after a replacement.
 func (m Machine) DeleteVolumes(ctx context.Context) error {
 	var errs []error
 	for _, id := range m.volumeHomes() {

@@ -14,7 +14,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Seat is a stopped agent's place among the servers.
+// Seat describes the Raft membership of a stopped server.
 type Seat struct {
 	ID, Addr string
 	Pool     *rpc.Pool
@@ -22,7 +22,7 @@ type Seat struct {
 	Others  []string
 	Servers []consensus.Server // the Raft configuration; nil if the log cannot be read
 	HasLog  bool
-	Fault   error // why it cannot connect to the cluster, if it cannot
+	Fault   error // why the stopped agent cannot connect to the cluster; nil if it can
 }
 
 // DepartPatience bounds the call that removes this server from the Raft configuration.
@@ -31,8 +31,9 @@ const DepartPatience = 5 * time.Second
 // electionPause is the interval between polls of a server that knows no leader yet.
 const electionPause = 100 * time.Millisecond
 
-// awaitLeader returns the given server once it reports a leader other than this agent, which may have been killed a
-// moment ago. It returns nil if the server does not answer.
+// awaitLeader waits until the given server reports a leader other than this agent, and then returns that server. The wait is
+// needed because this agent may have been the leader until it was killed a moment ago. It returns nil if the server does not
+// answer.
 func (s *Seat) awaitLeader(ctx context.Context, server rpc.Caller) rpc.Caller {
 	for {
 		leader, err := msg.StatusLeader.Call(ctx, server, &msg.StatusRequest{})

@@ -43,8 +43,9 @@ type conn struct {
 	lanes lanes
 }
 
-// newConn returns a connection that dials on first use. A connection through a tunnel needs no keep-alive, because
-// the outer connection has one. It also has no idle timeout, because it can be dialed only once.
+// newConn returns a connection that dials on first use. A connection to a node runs inside a stream that the node has opened
+// (its tunnel). It needs no keep-alive, because the outer connection has one. It also has no idle timeout, because it cannot be
+// dialed again.
 func newConn(addr string, tunnel bool, dial func(context.Context) (net.Conn, error)) (*conn, error) {
 	c := &conn{addr: addr, tunnel: tunnel}
 	opts := []grpc.DialOption{
@@ -169,7 +170,7 @@ func (c *conn) invoke(ctx context.Context, spec Spec, hopped bool, req, resp any
 	return fromStatus(ctx, err, trailer)
 }
 
-// streamDesc describes every stream: both directions flow.
+// streamDesc is the gRPC descriptor for all streams, which are always bidirectional.
 var streamDesc = grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
 
 // Open implements Caller.

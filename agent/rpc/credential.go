@@ -12,7 +12,7 @@ import (
 const (
 	tokenKey     = "steppe-token-bin"
 	addressKey   = "steppe-from-bin"
-	principalKey = "steppe-principal-bin" // through a tunnel, instead of the token
+	principalKey = "steppe-principal-bin" // the user's resolved permissions, sent to nodes instead of the token
 )
 
 // Credential is the token and address of a user. It is sent with every call whose context carries it.
@@ -73,7 +73,7 @@ func (c *conn) credit(ctx context.Context) context.Context {
 	return ctx
 }
 
-// vouched returns the principal that a server has sent through this node's tunnel, or nil.
+// vouched returns the user identity and permissions that a server has attached to its call to this node, or nil.
 func vouched(ctx context.Context) *acl.Principal {
 	if PeerOf(ctx).Addr != (tunnelAddr{}).String() {
 		return nil

@@ -19,17 +19,16 @@ import (
 // codeKey is the trailer that carries an error's model.Code exactly.
 const codeKey = "steppe-code"
 
-// codeNotHere is the error code of a server that has no tunnel to the requested node.
+// codeNotHere is the error code of a server to which the requested node is not connected.
 const codeNotHere = "not_here"
 
 // codeWrongRegion is the error code of a server that received a call meant for another region.
 const codeWrongRegion = "wrong_region"
 
-// ErrNotSent marks (errors.Is) a failure that happened before a request left
-// this process: it provably was not applied.
+// ErrNotSent matches, with errors.Is, a failure that happened before the request left this process. Such a request was certainly not applied.
 var ErrNotSent = errors.New("request was not sent")
 
-// errNotHere is the answer of a server without a tunnel to the asked node.
+// errNotHere is returned by a server to which the requested node is not connected.
 var errNotHere = errors.New("node is not connected to this server")
 
 // errWrongRegion is returned by a server that received a call meant for another region.

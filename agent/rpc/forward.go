@@ -61,7 +61,7 @@ func follow[T any](
 		select {
 		case <-changed:
 			wait.Stop()
-			// Pause briefly even so, because leadership may be flapping.
+			// Pause briefly even after a change of leader, because leadership may be flapping.
 			backoff = forwardBackoffMin
 			time.Sleep(backoff/2 + rand.N(backoff/2))
 		case <-wait.C:
@@ -81,8 +81,8 @@ func mayRepeat(spec Spec, err error) bool {
 	return spec.retriable() && model.CodeOf(err) == model.CodeUnavailable
 }
 
-// atLeader calls the given function with a connection to the leader. When the leader is superseded meanwhile and does
-// not answer soon, the call is given up: a stopped or cut-off leader must not hold its callers.
+// atLeader calls the given function with a connection to the leader. If that server loses the leadership and does not answer
+// soon, the call is abandoned, so that a frozen or partitioned leader cannot block its callers.
 func (s *Server) atLeader(
 	ctx context.Context, spec Spec, addr string, changed <-chan struct{}, do func(context.Context, *conn) error,
 ) error {
@@ -105,8 +105,8 @@ func (s *Server) atLeader(
 	return err
 }
 
-// deposed returns true once addr has not been the leader for deposedGrace, or another server has been for
-// succeededGrace. It returns false when stop is closed.
+// deposed blocks until the server at addr has lost the leadership for deposedGrace, or another server has been the leader for
+// succeededGrace, and then returns true. It returns false if stop is closed first.
 func (s *Server) deposed(stop <-chan struct{}, addr string, changed <-chan struct{}) bool {
 	var grace <-chan time.Time // nil while addr leads
 	for {

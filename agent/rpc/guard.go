@@ -58,7 +58,7 @@ func (s *Server) admitPeer(ctx context.Context, spec Spec, req Message) error {
 		return nil
 	case needs.Who == WhoServer:
 		return errNoServer
-	case peer.AgentID == "" || s.cfg.Guard == nil: // operator-made certificates name no node, so the node's secret identifies it
+	case peer.AgentID == "" || s.cfg.Guard == nil: // no node ID in the certificate; the node's secret is checked instead
 		return nil
 	}
 	var about any = req
@@ -112,8 +112,8 @@ func (p *Pass) check() (err error) {
 	return p.guard.Judge(p.Context, who, p.needs, p.req)
 }
 
-// Finish writes the result of an audited request to the audit log, at most once. A node skips requests that came
-// through its tunnel, because the server records those.
+// Finish writes the result of an audited request to the audit log, at most once. A node skips requests that a server forwarded
+// to it, because the server records those.
 func (p *Pass) Finish(result error) {
 	if p.needs.audited && p.vouched == nil && model.CodeOf(result) != model.CodeNotLeader && !p.noted.Swap(true) {
 		p.guard.Record(p.Context, p.who.Load(), p.action, p.req, result)
@@ -202,7 +202,7 @@ func (s *Server) guardStream(ctx context.Context, h *handler, w Wire, bare func(
 	if err != nil {
 		return err
 	}
-	if h.spec.Forward == Leader { // no rechecks: a snapshot restore may replace the token that started it
+	if h.spec.Forward == Leader { // check the token only once: a snapshot restore may remove it mid-stream
 		return bare(p, guarded)
 	}
 	guarded.pass = p

@@ -22,12 +22,12 @@ import (
 // or if the peer does not support lanes, each call uses its own stream.
 var laneMethod = StreamMethod[lane.Frame, lane.Frame]{Name: "Agent.Lane", Inside: true, Needs: Public}
 
-// lanes holds a connection's lane and the state of the attempts to open it.
+// lanes holds a connection's lane (the stream that small calls share) and the state of the attempts to open it.
 type lanes struct {
 	mu      sync.Mutex
 	open    *lane.Caller
 	opening bool
-	not     time.Time // after a failure, do not try to open a lane before this time
+	not     time.Time // after a failure, do not reopen the shared stream before this time
 }
 
 // suits reports whether a call may use the lane (the stream that small calls share). It must be a call that the
@@ -95,7 +95,7 @@ func payload(req any) ([]byte, error) {
 	return b, err
 }
 
-// lane returns the connection's lane. If there is none, it returns nil and starts opening one.
+// lane returns the stream that the connection's small calls share. If there is none, it returns nil and starts opening one.
 func (c *conn) lane() *lane.Caller {
 	c.lanes.mu.Lock()
 	defer c.lanes.mu.Unlock()
@@ -106,7 +106,7 @@ func (c *conn) lane() *lane.Caller {
 	return c.lanes.open
 }
 
-// runLane opens a lane and runs it until it ends.
+// runLane opens the stream that small calls share, and runs it until it ends.
 func (c *conn) runLane() {
 	l, err := c.openLane()
 	c.lanes.mu.Lock()
@@ -127,7 +127,7 @@ func (c *conn) runLane() {
 	})
 }
 
-// openLane starts the stream and waits for the peer to confirm that the lane is open.
+// openLane starts the stream that small calls share, and waits for the peer to confirm that it is open.
 func (c *conn) openLane() (*lane.Caller, error) {
 	w, err := c.open(context.Background(), methodPrefix+laneMethod.Name)
 	if err != nil {
@@ -146,7 +146,7 @@ func (c *conn) openLane() (*lane.Caller, error) {
 	return lane.NewCaller(st, clientIdle), nil
 }
 
-// laneStream is the calling end of a lane's stream.
+// laneStream is the client side of the stream that small calls share.
 type laneStream struct {
 	*Stream[lane.Frame, lane.Frame]
 	wire *clientWire
@@ -155,10 +155,10 @@ type laneStream struct {
 // Done implements lane.CallerStream.
 func (s laneStream) Done() <-chan struct{} { return s.wire.st.Context().Done() }
 
-// serveLane answers the calls of a lane.
+// serveLane answers the calls that arrive on a lane, a stream that many small calls share.
 func (s *Server) serveLane(ctx context.Context, st *Stream[lane.Frame, lane.Frame]) error {
 	l := lane.Answerer{Stream: st, Ending: s.ending, Answer: s.answerCall, Go: func(f func()) {
-		s.running.add() // Recv may outlast the handler, so the server waits for it (see splice)
+		s.running.add() // Recv may block past the handler's return, so Run must wait for it
 		go func() {
 			defer s.running.done()
 			f()
@@ -167,7 +167,7 @@ func (s *Server) serveLane(ctx context.Context, st *Stream[lane.Frame, lane.Fram
 	return l.Serve(ctx)
 }
 
-// answerCall answers one call of a lane.
+// answerCall answers one call that arrived on a shared stream (see package lane).
 func (s *Server) answerCall(ctx context.Context, c lane.Call) lane.Call {
 	s.Requests.Add(1)
 	data, err := s.callOf(ctx, c)
@@ -187,7 +187,7 @@ func (s *Server) answerCall(ctx context.Context, c lane.Call) lane.Call {
 	return out
 }
 
-// failure converts a lane's Failed answer to an error.
+// failure converts an answer of kind lane.Failed to an error.
 func failure(ctx context.Context, c lane.Call) error {
 	var trailer metadata.MD
 	if c.Name != "" {

@@ -8,13 +8,13 @@ const (
 	MaxMessageBytes = 64 << 20
 	// maxErrorBytes limits the text of an error that is sent over the network, because it must fit in a header block.
 	maxErrorBytes = 32 << 10
-	// maxHeaderBytes bounds a header block: an error text, percent-encoded.
+	// maxHeaderBytes limits a block of gRPC headers. It is large enough for a long, percent-encoded error message.
 	maxHeaderBytes = 256 << 10
 
-	// maxStreamsPerConn bounds concurrent calls of one connection. Blocking
-	// queries of a follower's clients all share its connection to the leader.
+	// maxStreamsPerConn limits the concurrent calls on one connection. It is high because a follower forwards the blocking
+	// queries of all its clients over one connection to the leader.
 	maxStreamsPerConn = 100_000
-	// readyTimeout bounds waiting for a connection before a call moves on.
+	// readyTimeout is how long a call waits for a connection before it fails or tries another server.
 	readyTimeout = 3 * time.Second
 	// pingInterval and pingTimeout are HTTP/2 keep-alive, which also notices a
 	// stopped process. gRPC allows clients no shorter interval than 10 s.
@@ -27,10 +27,10 @@ const (
 	// allocated only during a write.
 	connBuffer  = 4 << 10
 	writeBuffer = 16 << 10
-	// laneCallBytes is the largest request that is sent over a lane. A larger one would delay the other calls, so
-	// it gets its own stream.
+	// laneCallBytes is the largest request that is sent over the stream that small calls share. A larger one would delay the
+	// other calls, so it gets its own stream.
 	laneCallBytes = 64 << 10
-	// laneAgain is how long to wait before trying again to open a lane to a peer that refused one.
+	// laneAgain is the delay before retrying to open the stream that small calls share, after a peer has refused it.
 	laneAgain = 30 * time.Second
 	// clientIdle is how long a pooled connection may be idle before it is closed.
 	clientIdle = time.Minute
@@ -48,8 +48,8 @@ const (
 	// succeededGrace replaces deposedGrace once a new leader is known. A leader that handed over needs only
 	// milliseconds to answer.
 	succeededGrace = 100 * time.Millisecond
-	// shutdownGrace bounds waiting for running handlers when serving ends. It is short
-	// because streams and blocking queries never end by themselves; their callers go on elsewhere.
+	// shutdownGrace limits the wait for running handlers at shutdown. It is short because streams and blocking queries never
+	// end by themselves, and their callers reconnect to another server.
 	shutdownGrace = 25 * time.Millisecond
 	// writeGraces is how many shutdownGrace periods a stopping server waits for a write that it has forwarded to
 	// another server.

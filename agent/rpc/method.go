@@ -28,11 +28,11 @@ type StaleReader interface {
 	AllowsStale() bool
 }
 
-// Spec is a method without its types.
+// Spec describes an RPC method, without its request and response types.
 type Spec struct {
 	// Name is "Noun.Verb", unique in the process.
 	Name string
-	// Forward says who answers.
+	// Forward says whether any server or only the leader may answer.
 	Forward Forward
 	// Idempotent methods may be retried when the first attempt's outcome is unknown. LeaderOrStale methods are
 	// always idempotent.
@@ -60,7 +60,7 @@ func (s Spec) of(req Message) Spec {
 	return s
 }
 
-// retriable reports whether the call may be repeated with unknown outcome.
+// retriable reports whether the call may be retried when it is unknown whether the first attempt took effect.
 func (s Spec) retriable() bool { return s.Idempotent || s.Forward == LeaderOrStale }
 
 // Method is a call with one request and one response.

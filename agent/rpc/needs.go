@@ -21,7 +21,7 @@ type Needs struct {
 	audited, unaudited bool
 }
 
-// Who is a kind of caller.
+// Who is the kind of caller that a method admits.
 type Who string
 
 // The kinds of caller. Nodes and servers are known by their certificate, all others by a token.
@@ -44,9 +44,10 @@ const (
 	// ScopeObject is the namespace or node pool of the job, allocation, deployment or pool that the request is about:
 	// see ObjectRequest.
 	ScopeObject
-	// ScopeList acts like ScopeRequest for a single namespace, and like ScopeRows for the namespace "*".
+	// ScopeList requires the capability in the request's namespace, like ScopeRequest. For the namespace "*", the handler
+	// checks each returned row instead, as with ScopeRows.
 	ScopeList
-	// ScopeRows is any namespace. The handler checks each row that it returns.
+	// ScopeRows accepts the capability in any namespace. The handler must then check each row that it returns.
 	ScopeRows
 )
 
@@ -62,7 +63,7 @@ var (
 	Management = Needs{Who: WhoManagement}
 	// NodeOnly admits agents acting for their own node; see NodeRequest. No HTTP route may call such a method.
 	NodeOnly = Needs{Who: WhoNode}
-	// ServerOnly admits agents without RoleClient. No HTTP route may call such a method.
+	// ServerOnly admits any agent whose certificate does not identify it as a client. No HTTP route may call such a method.
 	ServerOnly = Needs{Who: WhoServer}
 )
 

@@ -24,13 +24,13 @@ type Peer struct {
 	// without encryption. Any agent could mint a certificate with any name, so Name must not be used for
 	// authorization.
 	Name string
-	// Region is that of the agent, as its certificate says; "" without encryption,
-	// with an operator's certificates, or for an agent of an earlier version.
+	// Region is the region named in the peer's certificate. It is "" if the connection is unencrypted, if the operator supplied
+	// the certificates, or if the peer runs an older version.
 	Region string
-	// Role is the peer's role if its certificate comes from an authority whose key clients do not have, and
-	// otherwise RoleAny.
+	// Role says whether the peer is a server or a client. It is RoleAny if the certificate cannot prove that, because clients
+	// hold the key of its CA too.
 	Role Role
-	// AgentID is the agent that the cluster's own authority vouches for, else "".
+	// AgentID is the peer's agent ID if its certificate comes from the cluster's own CA, and otherwise "".
 	AgentID string
 }
 

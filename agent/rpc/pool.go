@@ -202,8 +202,8 @@ func (s *Servers) warm(left []string) {
 	}
 }
 
-// try runs do on servers in turn until one was reached. A call that may be
-// repeated also moves on when the server answers that it cannot serve now.
+// try calls the function do on one server after another until one is reachable. If the call is safe to retry, it also moves on
+// when a server reports that it is temporarily unavailable.
 func (s *Servers) try(spec Spec, do func(*conn) error) error {
 	err := error(&notSent{cause: model.Errorf(model.CodeUnavailable, "no servers are known")})
 	all := s.candidates()

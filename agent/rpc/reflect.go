@@ -13,8 +13,8 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// This file encodes messages that have no generated codec, by reflection. The result is what
-// generated code reads and writes, so a type can gain or lose its codec between versions.
+// This file uses reflection to encode the messages that have no generated msgpack codec. The wire format is identical to that
+// of generated code, so adding or removing a type's codec does not break compatibility between versions.
 
 // coded is a message with a codec of its own.
 type coded interface {

@@ -23,7 +23,8 @@ import (
 // reimplementing those.
 var tunnelMethod = StreamMethod[tunnelFrame, tunnelFrame]{Name: "Agent.Tunnel", Inside: true, Needs: NodeOnly}
 
-// tunnelFrame is one message of a tunnel: an array of node id, secret, data.
+// tunnelFrame is one message of a tunnel, the stream that a node opens so that servers can call it. It is encoded as an array
+// of node id, secret and data.
 type tunnelFrame struct {
 	nodeID string
 	secret string
@@ -62,7 +63,7 @@ func (f *tunnelFrame) Msgsize() int {
 	return 1 + 3*msgp.BytesPrefixSize + len(f.nodeID) + len(f.secret) + len(f.data)
 }
 
-// NodeHello identifies the node that opens a tunnel.
+// NodeHello identifies a node when it opens its tunnel, the stream through which servers call it.
 type NodeHello struct {
 	NodeID string
 	// Secret is the node's secret ID, which authenticates it.
@@ -209,7 +210,7 @@ func (c *tunnelConn) SetReadDeadline(time.Time) error { return os.ErrNoDeadline 
 // SetWriteDeadline implements net.Conn.
 func (c *tunnelConn) SetWriteDeadline(time.Time) error { return os.ErrNoDeadline }
 
-// tunnelAddr is the address of both ends.
+// tunnelAddr is the placeholder net.Addr for both ends of a node's tunnel.
 type tunnelAddr struct{}
 
 // Network implements net.Addr.

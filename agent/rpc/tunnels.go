@@ -43,7 +43,7 @@ type Tunnels struct {
 	where map[string]string // node id to the server that last had its tunnel
 }
 
-// maxWhere limits the size of the where cache, which is cleared when it is full.
+// maxWhere limits the cache of which server each node is connected to. The cache is cleared when it is full.
 const maxWhere = 100_000
 
 // tunnel is the tunnel of one connected node.
@@ -202,8 +202,8 @@ func (l *lazyConn) Open(ctx context.Context, spec Spec) (Wire, error) {
 // servers. Calls to a node that is not connected fail with CodeUnavailable.
 func (s *Server) Node(nodeID string) Caller { return nodeCaller{srv: s, nodeID: nodeID} }
 
-// ReadyNode is like Node, for a node that has a session. Its tunnel may open a moment after the session, so calls
-// wait for it.
+// ReadyNode is like Node, but for a node that is known to have registered. The stream through which servers call a node may
+// open a moment after its registration, so calls wait for it.
 func (s *Server) ReadyNode(nodeID string) Caller {
 	return nodeCaller{srv: s, nodeID: nodeID, until: time.Now().Add(tunnelWait)}
 }
@@ -235,8 +235,8 @@ func (n nodeCaller) Open(ctx context.Context, spec Spec) (Wire, error) {
 	})
 }
 
-// atNode runs do with the node's local tunnel, or with one other server after
-// another until one has the tunnel.
+// atNode calls the function do with a connection to the node. If the node is not connected to this server, it tries the other
+// servers in turn until it finds the one that the node is connected to.
 func atNode[T any](ctx context.Context, n nodeCaller, do func(context.Context, Caller) (T, error)) (T, error) {
 	var zero T
 	t := n.srv.cfg.Tunnels
@@ -263,7 +263,7 @@ func atNode[T any](ctx context.Context, n nodeCaller, do func(context.Context, C
 	return zero, &notSent{cause: model.Errorf(model.CodeUnavailable, "node %s is not connected to any server", n.nodeID)}
 }
 
-// guess orders servers, the one that last had the node's tunnel first.
+// guess orders the servers to try, starting with the one that the node was last connected to.
 func (t *Tunnels) guess(nodeID string, servers []string) []string {
 	t.heard.Lock()
 	last := t.where[nodeID]

@@ -14,8 +14,8 @@ import (
 // server must be down to trigger an alert.
 const removalMemory = 20 * time.Minute
 
-// removedServers remembers the dead servers that autopilot has removed. A server without a vote is removed at once,
-// and would otherwise look as if it had left.
+// removedServers remembers the dead servers that autopilot has removed, so that alerts can report them. A dead non-voter is
+// removed at once, and would otherwise look as if it had left on purpose.
 type removedServers struct{ at sync.Map } // by ID: the time of the removal
 
 func (r *removedServers) add(id string) { r.at.Store(id, time.Now()) }

@@ -16,8 +16,8 @@ const (
 	probeTimeout = time.Second
 	// probesUntilOff is how many attempts in a row must go unanswered before a machine counts as powered off.
 	probesUntilOff = 5
-	// probeMemory is how long the results for a node are kept after its last probe. A node that is away is probed
-	// every second.
+	// probeMemory is how long the results for a node are kept after its last probe. A node whose agent has announced a restart
+	// is probed every second.
 	probeMemory = 5 * probeTimeout
 )
 

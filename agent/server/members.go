@@ -147,8 +147,8 @@ func (s *Server) Nudge() {
 	}
 }
 
-// reach returns a caller for an agent of this region. Servers are called on their RPC port, clients through their
-// tunnel.
+// reach returns a caller for an agent of this region. Servers are called on their RPC port. Clients are called through the
+// stream that they have opened to a server.
 func (s *Server) reach(m gossip.Member) rpc.Caller {
 	switch {
 	case m.ID == s.cfg.ID:

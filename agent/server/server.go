@@ -158,9 +158,9 @@ type Deps struct {
 	Now func() time.Time
 	// Wall is the clock that Host reads; nil means the machine's clock.
 	Wall *timekeeper.Wall
-	// LeaderTasks, if set, returns further work for each of this server's terms.
+	// LeaderTasks, if set, returns additional tasks to run each time this server becomes the leader.
 	LeaderTasks func() []loop.Task
-	// Front, if set, returns the Kubernetes API, which is made after the server.
+	// Front, if set, returns the Kubernetes API front end. It is a function because the front end is created after the server.
 	Front func() objects.Front
 	// PlanRestore says what restoring the state of a snapshot would change.
 	PlanRestore operator.Planner
@@ -271,7 +271,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	return s, nil
 }
 
-// withDefaults fills in the ages that are not set.
+// withDefaults fills in the garbage collection ages that are not set.
 func withDefaults(c control.GCConfig) control.GCConfig {
 	d := control.DefaultGC()
 	return control.GCConfig{
@@ -340,7 +340,7 @@ func (s *Server) followVariable(ctx context.Context, key kube.Key, before *model
 	return s.deps.Front().Follow(ctx, key, before, s.objects.Write)
 }
 
-// admitIn returns a caller for admission handlers that work on a forecast's copy of the state.
+// admitIn returns a caller for admission handlers that work on the private copy of the state that a dry run uses.
 func (s *Server) admitIn(w *whatif.World) rpc.Caller {
 	srv := rpc.NewServer(rpc.Config{Logger: s.deps.Logger})
 	s.admissionIn(w).Register(srv)

@@ -74,7 +74,8 @@ func (s *Server) newPuller() *prepull.Puller {
 	})
 }
 
-// newImageStore makes the store of loaded images. Backups and pulls use it too, so it reaches them only when it runs.
+// newImageStore creates the store of the images that users load into the cluster. The backup handlers and the puller depend on
+// the store in turn, so it looks them up lazily, in closures.
 func (s *Server) newImageStore() *imagestore.Store {
 	return imagestore.New(imagestore.Config{
 		State: s.deps.Store, Host: s.deps.Host, Node: s.deps.RPC.Node, ReadyNode: s.deps.RPC.ReadyNode, Logger: s.deps.Logger,
@@ -134,7 +135,7 @@ func (s *Server) pipeline(ctx context.Context, g *errgroup.Group) {
 	for _, c := range all {
 		now := s.deps.Now
 		if _, isLocks := c.(*control.Locks); isLocks {
-			// The cluster's time follows jumps of the machine's clock, which would end locks early. time.Now is monotonic.
+			// Use the monotonic time.Now. The cluster's time follows jumps of the machine's clock, which would make locks expire early.
 			now = time.Now
 		}
 		runner := loop.New(loop.Config{Source: s.deps.Store, Proposer: s.deps.Host, Clock: clock(now), Logger: s.deps.Logger, OnStep: s.metrics.step})

@@ -38,7 +38,7 @@ type answer struct {
 	Grant *Grant
 	Code  model.Code
 	Error string
-	// Removed is set if the error is a Removed.
+	// Removed is set if the error has the type Removed: the cluster has purged or revoked this client.
 	Removed bool `json:",omitempty"`
 }
 
@@ -114,7 +114,7 @@ func (d Dir) Join(ctx context.Context, addr string, t join.Ticket, id, name stri
 	return d.Rejoin(ctx, addr, "", t, Request{ID: id, Name: name})
 }
 
-// joinKey is the key of the join that is under way.
+// joinKey returns the private key for the join that is in progress.
 func (d Dir) joinKey() (tls.Certificate, error) {
 	if show, err := tls.LoadX509KeyPair(d.Path(JoinFile), d.Path(JoinFile)); err == nil {
 		return show, nil
@@ -136,8 +136,8 @@ func (d Dir) NewID() (string, error) {
 	return uuid.NewSHA1(uuid.Nil, key.Certificate[0]).String(), nil
 }
 
-// Rejoin is Join for a machine that may have been a member before. It dials from the IP address
-// from if it can, because the servers recognize an earlier node by its address.
+// Rejoin is like Join, for a machine that may have been a member before. If possible it uses from as its source IP address,
+// because the servers recognize an earlier node by its address.
 func (d Dir) Rejoin(ctx context.Context, addr, from string, t join.Ticket, r Request) (*Grant, error) {
 	show, err := d.joinKey()
 	if err != nil {
@@ -152,11 +152,12 @@ func (d Dir) Rejoin(ctx context.Context, addr, from string, t join.Ticket, r Req
 	return grant, err
 }
 
-// Joined ends a join: the next one makes a new key.
+// Joined marks the join as finished, so that the next join generates a new private key.
 func (d Dir) Joined() error { return os.RemoveAll(d.Path(JoinFile)) }
 
-// Renew gets a new certificate from the server at addr, even if the current one has expired, and returns it with
-// that server's stage. On a server, it also stores any server keys that were missing.
+// Renew gets a new certificate from the server at addr, even if the current one has expired. It also returns how far that
+// server has migrated from the shared key to the cluster's own CA. On a server, Renew also stores any server keys that were
+// missing.
 func (d Dir) Renew(ctx context.Context, addr, from string, own *port.Own) (chain [][]byte, stage port.Stage, err error) {
 	grant, err := ask(ctx, addr, from, authority.Pin(own.CA), own.Leaf, Request{})
 	if err != nil {

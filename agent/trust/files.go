@@ -48,7 +48,7 @@ const (
 	// KeysDir holds the server keys, below the data directory.
 	KeysDir = "server/keys"
 
-	// AuthorityKey is the name of the authority among the server keys.
+	// AuthorityKey is the name under which the certificate authority is stored among the server keys.
 	AuthorityKey = "authority"
 )
 
@@ -75,7 +75,7 @@ func (d Dir) write(name string, text []byte, mode fs.FileMode) error {
 	if err := durable.WriteFile(d.Path(name), text, mode); err != nil {
 		return err
 	}
-	return os.Chmod(d.Path(name), mode) // whatever the umask
+	return os.Chmod(d.Path(name), mode) // set the mode explicitly, so that the umask does not affect it
 }
 
 func (d Dir) writePair(name string, pair tls.Certificate) error {
@@ -108,7 +108,7 @@ func (d Dir) Load() (*port.Own, error) {
 	return own, err
 }
 
-// Save keeps the agent's certificate.
+// Save stores the agent's certificate.
 func (d Dir) Save(leaf tls.Certificate, stage port.Stage) error {
 	if err := d.write(StageFile, []byte(strconv.Itoa(int(stage))), 0o600); err != nil {
 		return err
@@ -169,7 +169,7 @@ func (d Dir) Accept(g *Grant, stage port.Stage) error {
 	return d.Save(tls.Certificate{Certificate: g.Chain, PrivateKey: g.key}, stage)
 }
 
-// Authority reads the authority with its key; nil on a client.
+// Authority reads the certificate authority with its private key. It returns nil on a client.
 func (d Dir) Authority() (*authority.Own, error) {
 	name := filepath.Join(KeysDir, AuthorityKey)
 	text, err := d.read(name)
@@ -199,7 +199,7 @@ func (d Dir) ServerKeys() (map[string][]byte, error) {
 	return keys, err
 }
 
-// AddServerKeys keeps keys. Names consist of small letters, digits and dashes.
+// AddServerKeys stores keys that only servers hold. Their names consist of lowercase letters, digits and dashes.
 func (d Dir) AddServerKeys(keys map[string][]byte) error {
 	for name, key := range keys {
 		if !keyName(name) {
@@ -226,9 +226,10 @@ type Grant struct {
 	Gossip, WAN []string
 	// NetworkPort is the UDP port of the cluster's network, or 0 while that is off.
 	NetworkPort int `json:",omitempty"`
-	// NetworkRange is the range of its addresses, or "" while it is off.
+	// NetworkRange is the address range of the cluster's network, or "" while that network is off.
 	NetworkRange string `json:",omitempty"`
-	// Returned is the result of taking over the machine's earlier nodes (Request.Return). Older servers leave it out.
+	// Returned is the result of taking over the nodes that this machine was registered as before (see Request.Return). Older
+	// servers leave it out.
 	Returned *join.Returned `json:",omitempty"`
 
 	key crypto.PrivateKey

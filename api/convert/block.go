@@ -59,7 +59,7 @@ func (b *Block) AddBefore(next *Block, name string, label ...string) *Block {
 	return added
 }
 
-// One returns the block of a name, which is added when it is missing.
+// One returns the child block with the given name, and adds it if it is missing.
 func (b *Block) One(name string) *Block {
 	if i := slices.IndexFunc(b.blocks, func(c *Block) bool { return c.head == name }); i >= 0 {
 		return b.blocks[i]

@@ -26,7 +26,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Source is a file. Relative paths in it count from the directory of Name.
+// Source is an input file. Relative paths in it are resolved against the directory of Name.
 type Source struct {
 	Name string
 	Data []byte
@@ -44,13 +44,14 @@ type Options struct {
 	Plugins func() []*model.CSIPlugin
 	// Stored, if set, looks up the cluster's volumes of a name.
 	Stored func(VolumeQuery) Stored
-	// Network, if set, tells whether the cluster's network is on, which policies need. Otherwise it counts as off.
+	// Network, if set, tells whether the cluster's network is on, which network policies require. If it is nil, the network counts as off.
 	Network func() Network
-	// NoKubernetesAPI says that the cluster is too old to serve that API.
+	// NoKubernetesAPI says that the cluster is too old to serve the Kubernetes API.
 	NoKubernetesAPI bool
 	// Waits lets a workload wait for an object, key or port that is missing, instead of being refused.
 	Waits bool
-	// Defined, if set, tells whether the cluster has the definition of a kind. Definitions and their objects are then kept.
+	// Defined, if set, tells whether the cluster has a CustomResourceDefinition for a kind. Setting it also makes the
+	// conversion keep such definitions and their custom objects.
 	Defined func(apiVersion, kind string) bool
 	// OlderRoutes, if set, reports whether the cluster is too old to support compression and CORS on routes.
 	OlderRoutes func() bool

@@ -15,7 +15,7 @@ const (
 // EnableNetwork is the advice shown for settings that cannot be converted while the network is off.
 const EnableNetwork = "run steppe network enable"
 
-// NetworkIs reports whether the cluster's network is in a state.
+// NetworkIs reports whether the cluster's network is in the given state.
 func (o Options) NetworkIs(state Network) bool {
 	if o.Network == nil {
 		return state == NetworkOff
@@ -23,7 +23,7 @@ func (o Options) NetworkIs(state Network) bool {
 	return o.Network() == state
 }
 
-// Policy is a network policy without its Owner, and where it comes from.
+// Policy is a converted network policy, with its location in the source files. Its Owner is not set yet.
 type Policy struct {
 	policy.Policy
 	From Place

@@ -13,7 +13,7 @@ type VolumeQuery struct {
 	Namespace, Name string
 	// PerAlloc asks for NAME[0], NAME[1] and so on.
 	PerAlloc bool
-	// WantsCSI is set if the files ask for a CSI or NFS volume. The answer must then not overlook a host volume.
+	// WantsCSI is set if the files ask for a CSI or NFS volume. The answer must then also report any existing host volume of that name.
 	WantsCSI bool
 }
 
@@ -21,11 +21,12 @@ type VolumeQuery struct {
 // host and CSI volumes without a note.
 type Stored struct {
 	Host bool
-	// CSI has at least PluginID, and for NFS ExternalID. It is nil if there is no such volume.
+	// CSI is the cluster's CSI or NFS volume of that name, or nil if there is none. At least its PluginID is set, and for NFS
+	// also its ExternalID.
 	CSI *model.CSIVolume
 }
 
-// Existing returns the volumes that the cluster has of a name; none if there is no cluster to ask.
+// Existing returns the cluster's volumes with a given name. It returns none if the conversion runs without a cluster.
 func (o Options) Existing(q VolumeQuery) Stored {
 	if o.Stored == nil {
 		return Stored{}
@@ -33,8 +34,8 @@ func (o Options) Existing(q VolumeQuery) Stored {
 	return o.Stored(q)
 }
 
-// PluginFor returns the id of the cluster's plugin that has this id, or else reports it as its provider. It returns
-// "" if there is none.
+// PluginFor returns the id of the cluster's CSI plugin that matches a name. It compares the name first with the plugins' ids,
+// and then with the provider names that they report. It returns "" if none matches.
 func (o Options) PluginFor(name string) string {
 	if o.Plugins == nil || name == "" {
 		return ""

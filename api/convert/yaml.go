@@ -88,7 +88,7 @@ func AliasBytes(s Source) int {
 // expansion counts the bytes and values that a file's aliases have added so far.
 type expansion struct {
 	bytes, values int
-	// line is that of the outermost alias that is being followed, else 0.
+	// line is the line number of the outermost YAML alias that is being expanded, or 0.
 	line int
 }
 
@@ -131,7 +131,7 @@ func valuesAtMost(text []byte) int {
 	return count
 }
 
-// jsonEscape finds the escapes of JSON; the YAML parser lacks the slash and surrogate pairs.
+// jsonEscape matches JSON escape sequences. They need special handling because the YAML parser supports neither \/ nor surrogate pairs.
 var jsonEscape = lazy.Regexp(`(?i)\\ud[89ab][0-9a-f]{2}\\ud[c-f][0-9a-f]{2}|\\.`)
 
 func yamlEscape(escape []byte) []byte {

@@ -148,7 +148,7 @@ func (d *decoder) nested(tree map[string]any, in instance, f *field, p model.Pat
 	d.positions.alias(p.Index(in.typ, count[in.typ]), in.at)
 	d.positions.alias(p.Attr(in.typ), in.at)
 	count[in.typ]++
-	if f.json == keyTasks { // a task of the job becomes a group of its own
+	if f.json == keyTasks { // a task written directly in the job block becomes a group of its own
 		group := p.Label("group", in.labels[0])
 		d.positions.set(group, in.at)
 		path = group.Label("task", in.labels[0])

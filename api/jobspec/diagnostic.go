@@ -123,7 +123,7 @@ func (s *sources) line(at hcl.Range) (sourceLine, bool) {
 	return sourceLine{text: strings.TrimRight(string(src[start:end]), "\r"), offset: start}, true
 }
 
-// clip keeps the part of a long line around the marker.
+// clip shortens a long source line to the part around the error position.
 func clip(text string, start, width int) (string, int, int) {
 	start = max(0, min(start, len(text)))
 	if len(text) > maxShownLine {
@@ -135,7 +135,7 @@ func clip(text string, start, width int) (string, int, int) {
 	return text, start, min(width, len(text)-start)
 }
 
-// indent is as wide as the text before start; tabs stay tabs.
+// indent returns whitespace as wide as the text before start, to align the error marker. Tabs are kept as tabs.
 func indent(text string, start int) string {
 	return strings.Map(func(r rune) rune {
 		if r == '\t' {

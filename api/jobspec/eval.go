@@ -61,8 +61,8 @@ func (e *evaluator) warn(at hcl.Range, format string, args ...any) {
 	}
 }
 
-// rewriter prepares an expression: references that only the node can resolve
-// become the text that the node will find.
+// rewriter prepares an expression for evaluation. It turns references that only the node can resolve into literal ${...} text,
+// which the node interpolates later.
 type rewriter struct {
 	e         *evaluator
 	ctx       *hcl.EvalContext
@@ -140,7 +140,7 @@ func (r *rewriter) declares(scope, name string) bool {
 	return false
 }
 
-// ofNode reports whether a reference is one that nodes fill in.
+// ofNode reports whether a reference is interpolated by the node at run time.
 func ofNode(t hcl.Traversal) bool {
 	root := t.RootName()
 	return strings.HasPrefix(root, "NOMAD_") || len(t) > 1 && slices.Contains([]string{"attr", "node", "meta", "env", "device", "secret"}, root)

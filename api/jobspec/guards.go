@@ -18,7 +18,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// The functions below estimate a result before it is made. They use floats, which do not overflow.
+// The functions below estimate the size of an HCL function's result before it is computed, so that oversized results can be
+// refused. They use floats, which do not overflow.
 
 // Limits of single functions.
 const (
@@ -41,7 +42,7 @@ func elementsWithinLimit(count float64) error {
 	return nil
 }
 
-// text returns a known string, else "".
+// text returns the content of a value that is a known string, and "" for any other value.
 func text(v cty.Value) string {
 	if v.Type() != cty.String || v.IsNull() || !v.IsKnown() {
 		return ""
@@ -74,7 +75,7 @@ func checkBcrypt(args []cty.Value) error {
 	return nil
 }
 
-// printedSize is about the length of a value in a formatted text.
+// printedSize estimates the length of a value when it is formatted as text.
 func printedSize(v cty.Value) float64 {
 	size := hclmeter.SizeOf(v)
 	return float64(size.TextBytes + 8*(1+size.Elements))
@@ -84,8 +85,8 @@ func printedSize(v cty.Value) float64 {
 // patterns here it is compiled lazily, because most processes parse no jobs.
 var formatVerb = lazy.Regexp(`%[-+# 0]*([0-9]*)(?:\.([0-9]*))?(?:\[([0-9]+)\])?([a-zA-Z%])`)
 
-// formattedSize returns the length of a formatted text whose arguments have these sizes.
-// values are those that each argument can have.
+// formattedSize estimates the length of the text that a format string produces. sizes holds the printed size of each argument,
+// and values the values that each argument can take.
 func formattedSize(format string, sizes []float64, values [][]cty.Value) (float64, error) {
 	if err := elementsWithinLimit(float64(strings.Count(format, "%"))); err != nil {
 		return 0, err
@@ -179,7 +180,8 @@ func checkReplace(args []cty.Value) error {
 	return textWithinLimit(float64(strings.Count(text(args[0]), text(args[1]))) * textSize(args[2]))
 }
 
-// checkRegexReplace counts the matches only where the worst case, one at each byte, would be too large.
+// checkRegexReplace estimates the size of a regex replacement's result. It counts the actual matches only if the worst case, a
+// match at every byte, would be too large.
 func checkRegexReplace(args []cty.Value) error {
 	if _, err := model.PatternSize(text(args[1])); err != nil {
 		return err
@@ -193,7 +195,7 @@ func checkRegexReplace(args []cty.Value) error {
 	if err != nil {
 		return nil // the function itself reports the bad pattern
 	}
-	references := strings.Count(replacement, "$") // each is at most as long as the match
+	references := strings.Count(replacement, "$") // each $ reference expands to at most the length of the match
 	size := 0.0
 	pattern.ReplaceAllStringFunc(subject, func(match string) string {
 		size += float64(len(replacement)) + float64(references)*float64(len(match))
@@ -202,7 +204,7 @@ func checkRegexReplace(args []cty.Value) error {
 	return textWithinLimit(size)
 }
 
-// checkSetProduct counts each element of an argument once for every row that it is in.
+// checkSetProduct estimates the size of setproduct's result. Each element of an argument counts once for every combination that contains it.
 func checkSetProduct(args []cty.Value) error {
 	rows := 1.0
 	perRow := 1.0
@@ -267,7 +269,7 @@ func checkYAML(args []cty.Value) error {
 	return checkAliases(text)
 }
 
-// checkAliases measures a YAML text with its aliases written out.
+// checkAliases checks the size that a YAML text has once its aliases are expanded.
 func checkAliases(text string) error {
 	aliases := len(yamlAlias().FindAllStringIndex(text, maxAliases+1))
 	if aliases == 0 {
@@ -292,7 +294,7 @@ func measureYAML(n *yaml.Node, depth int, size *hclmeter.Size) error {
 	switch {
 	case depth > model.MaxNesting:
 		return fmt.Errorf("with its aliases written out the YAML nests deeper than %d levels", model.MaxNesting)
-	case size.Elements > 2*hclmeter.MaxElements: // keys are counted too
+	case size.Elements > 2*hclmeter.MaxElements: // twice the limit, because this count includes map keys
 		return fmt.Errorf("with its aliases written out the YAML has more than %d elements", hclmeter.MaxElements)
 	case size.TextBytes > hclmeter.MaxTextBytes:
 		return fmt.Errorf("with its aliases written out the YAML has more than %d MiB of text", hclmeter.MaxTextBytes>>20)

@@ -31,8 +31,7 @@ type Options struct {
 	// AllowFS lets file() and its like read files, relative to the job file's
 	// directory. Never for a file that came over the network.
 	AllowFS bool
-	// Strict makes a value for a variable that is not declared an error; else
-	// it is a warning. (In Env such values are always passed over.)
+	// Strict makes it an error, instead of a warning, to give a value for an undeclared variable. Such values in Env are always ignored.
 	Strict bool
 	// Calling, if set, receives the function call being evaluated, such as "join() at web.hcl:4:9", and "" between
 	// calls. A caller that times out can name the call in its error.
@@ -201,8 +200,7 @@ func arrange(tree map[string]any) {
 	}
 }
 
-// inherit hands vault and secrets of the group, else of the job, to the tasks
-// that have none of their own.
+// inherit gives tasks that have no vault or secret blocks of their own those of their group, or else those of the job.
 func inherit(group, job map[string]any) {
 	tasks, _ := group["Tasks"].([]any)
 	for inner, key := range map[string]string{keyVault: "Vault", keySecret: "Secrets"} {

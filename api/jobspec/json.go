@@ -67,7 +67,7 @@ func rawDepth(data []byte) int {
 	return deepest
 }
 
-// comment is the name of a property that HCL's rules for JSON pass over.
+// comment is the name of the property that HCL-JSON treats as a comment and ignores.
 const comment = "//"
 
 // jsonShape is the part of a schema that is needed to convert HCL-JSON.
@@ -151,7 +151,7 @@ func (s *jsonShape) isBlock(expr hcl.Expression) bool {
 	if !s.isMap && !s.free {
 		return true
 	}
-	if s.labels > 0 { // labels lead to lists of bodies
+	if s.labels > 0 { // a labelled block is an object that maps each label to a list of bodies
 		pairs, _ := hcl.ExprMap(expr)
 		return len(pairs) > 0 && !slices.ContainsFunc(pairs, func(p hcl.KeyValuePair) bool { return !isList(p.Value) })
 	}
@@ -238,7 +238,7 @@ func (c *jsonConverter) bare(expr hcl.Expression, otherwise hclsyntax.Expression
 	return x
 }
 
-// blocks reads a property as one block or several, after its labels.
+// blocks converts a JSON property to one or more blocks. The outer levels of its value are the block's labels.
 func (c *jsonConverter) blocks(body *hclsyntax.Body, name string, expr hcl.Expression, at hcl.Range, shape *jsonShape, labels []string, labelAt []hcl.Range) {
 	if list, diags := hcl.ExprList(expr); !diags.HasErrors() {
 		for _, e := range list {
@@ -248,7 +248,7 @@ func (c *jsonConverter) blocks(body *hclsyntax.Body, name string, expr hcl.Expre
 	}
 	pairs, diags := hcl.ExprMap(expr)
 	if diags.HasErrors() {
-		if v, _ := expr.Value(nil); !v.IsNull() { // null is no block
+		if v, _ := expr.Value(nil); !v.IsNull() { // null means that the block is absent
 			c.e.diags.add(expr.Range(), "", "the block %q must be an object", name)
 		}
 		return

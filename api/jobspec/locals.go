@@ -42,7 +42,7 @@ func (l *locals) evaluate() *hcl.EvalContext {
 	return ctx
 }
 
-// maxChain bounds how many local values may depend on one another in a row.
+// maxChain limits the length of a chain of local values in which each refers to the next.
 const maxChain = 1000
 
 // need evaluates a local value after those it refers to.

@@ -23,7 +23,7 @@ type Range struct {
 // Positions maps the path in a validation problem to its location in the job file.
 type Positions struct {
 	ranges  map[string]hcl.Range
-	aliases map[string]hcl.Range // further paths by which problems name a place
+	aliases map[string]hcl.Range // alternative paths that validation problems may use for a location
 	sources *sources
 }
 
@@ -63,7 +63,7 @@ func (p Positions) elements(path model.Path, expr hclsyntax.Expression) {
 	}
 }
 
-// literalKey returns a map's key that needs no evaluation; "" for others.
+// literalKey returns a map key if it is a literal that needs no evaluation, and "" otherwise.
 func literalKey(expr hclsyntax.Expression) string {
 	if k, ok := expr.(*hclsyntax.ObjectConsKeyExpr); ok {
 		expr = k.Wrapped
@@ -92,7 +92,7 @@ func (p Positions) written(path string) (hcl.Range, bool) {
 	return hcl.Range{}, false
 }
 
-// Find returns the place of a path, or of the nearest block around it.
+// Find returns the source location of a path, or of the nearest enclosing block.
 func (p Positions) Find(path string) (Range, bool) {
 	at, ok := p.find(path)
 	return Range{
@@ -137,7 +137,7 @@ func (p Positions) Annotate(problems []model.Problem) error {
 	return d.err(p.sources)
 }
 
-// attributeOf returns the last name of a path when it is an argument's.
+// attributeOf returns the last element of a path, if that element names an argument rather than a block.
 func attributeOf(path string) string {
 	name := path[strings.LastIndexByte(path, '.')+1:]
 	if strings.ContainsAny(name, "[]#") {
@@ -146,5 +146,5 @@ func attributeOf(path string) string {
 	return name
 }
 
-// Paths returns all paths with a place, sorted.
+// Paths returns all paths that have a source location, sorted.
 func (p Positions) Paths() []string { return seq.SortedKeys(p.ranges) }

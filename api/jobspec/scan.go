@@ -22,7 +22,7 @@ func (e *evaluator) scan(src []byte, filename string, lex lexer) bool {
 	return ok
 }
 
-// tokens is scan for a caller that needs the tokens.
+// tokens checks a text against the parsing limits like scan, and also returns its tokens.
 func (e *evaluator) tokens(src []byte, filename string, lex lexer) (hclsyntax.Tokens, bool) {
 	if len(src) > MaxSourceBytes {
 		e.diags.add(hcl.Range{Filename: filename}, "", "the file is %d bytes long; at most %d are accepted", len(src), MaxSourceBytes)

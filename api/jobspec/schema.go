@@ -38,11 +38,11 @@ func (k kind) isMap() bool {
 type field struct {
 	json string // key in the tree that model.BuildJob reads
 	kind kind
-	// single lets a list of strings be written as its only element.
+	// single allows a plain string in place of a list of one string.
 	single bool
 	// percent marks a number that is a percentage, although its name suggests another unit.
 	percent bool
-	// filled refuses an empty value, where that would silently mean "any".
+	// filled makes an empty value an error. It is for fields in which empty would silently mean "any".
 	filled bool
 	bits   int    // size of an integer
 	block  *block // schema of the body, for the block kinds
@@ -62,7 +62,7 @@ const (
 	keyVault  = "@vault"  // vault block of a job or group
 	keySecret = "@secret" // secret blocks of a job or group
 	keyPorts  = "@ports"  // port blocks, static and dynamic
-	keyLabel  = "@label"  // label that is no field of the model
+	keyLabel  = "@label"  // a block label that has no field in the model
 )
 
 // requiredArguments lists what the decoder insists on, by model type.
@@ -148,7 +148,7 @@ func (b *builder) field(f reflect.StructField) *field {
 	case reflect.Float64:
 		out.kind = kindFloat
 	case reflect.Pointer:
-		if t.Elem().Kind() == reflect.Bool { // false differs from unset
+		if t.Elem().Kind() == reflect.Bool { // a *bool is an ordinary argument; the pointer tells false from unset
 			out.kind = kindBool
 			break
 		}

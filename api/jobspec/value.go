@@ -79,7 +79,7 @@ func asInteger(v cty.Value, f *field) (any, error) {
 		switch f.bits {
 		case 64:
 			return nil, fmt.Errorf("%s is out of range", shown(c))
-		case 8: // weights, which are refused above 100 in any case
+		case 8: // 8-bit fields are weights, so report their real range
 			least, most = -100, 100
 		}
 		return nil, fmt.Errorf("%s is out of range (%d to %d)", shown(c), least, most)
@@ -169,8 +169,8 @@ func schemaless(v cty.Value) (any, error) {
 	return nil, fmt.Errorf("cannot be a %s", v.Type().FriendlyName())
 }
 
-// nestedSchemaless makes a map within a map a list of one map: existing drivers expect
-// the same of config { auth { ... } } and config { auth = { ... } }. Maps within a list stay maps.
+// nestedSchemaless wraps each map that is nested in a map in a one-element list, because existing drivers expect the same form
+// for config { auth { ... } } and config { auth = { ... } }. Maps inside a list are not wrapped.
 func nestedSchemaless(v cty.Value) (any, error) {
 	if t := v.Type(); v.IsNull() || !t.IsMapType() && !t.IsObjectType() {
 		return schemaless(v)

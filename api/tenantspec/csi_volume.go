@@ -59,7 +59,8 @@ func readTree(name string, src []byte) ([]*hcltree.Item, error) {
 	return items, nil
 }
 
-// lacksValue returns the line of an attribute without a value at the end of a body, or 0. HCL 1 would drop it.
+// lacksValue returns the line number of an attribute that has no value and is the last in its body, or 0. The HCL 1 parser
+// would silently drop such an attribute.
 func lacksValue(name string, src []byte) int {
 	tokens, _ := hclsyntax.LexConfig(src, name, hcl.InitialPos)
 	tokens = slices.DeleteFunc(tokens, func(t hclsyntax.Token) bool {
@@ -74,8 +75,8 @@ func lacksValue(name string, src []byte) int {
 	return 0
 }
 
-// CSIVolume reads a CSI or NFS volume from HCL 1, HCL 2 or JSON. A block and a map are the same. No error quotes
-// the value of a secret or of a mount flag.
+// CSIVolume reads a CSI or NFS volume from HCL 1, HCL 2 or JSON. Blocks and maps are interchangeable. Errors never quote the
+// value of a secret or of a mount flag.
 func CSIVolume(name string, src []byte) (*model.CSIVolume, error) {
 	items, err := readTree(name, textfile.Decode(src))
 	if err != nil {
@@ -142,7 +143,7 @@ func (r *treeReader) fail(at hcl.Range, format string, args ...any) {
 	}
 }
 
-// keyOf makes plugin_id and PluginID the same, because files in JSON have either.
+// keyOf normalizes a key so that plugin_id and PluginID compare equal, because JSON files use either form.
 func keyOf(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "")) }
 
 // repeatable lists the blocks that a body may have several of.

@@ -74,8 +74,8 @@ func read[T any](name string, src []byte, fromHCL func(string, []byte) (*T, erro
 	v := new(T)
 	err := decodeJSON(name, src, v)
 	if err != nil && json.Valid(src) {
-		// Both JSON forms failed. Only the API's has capitalized keys, so report the error of the form that was
-		// meant.
+		// Report the error for the JSON form that the author meant, if both forms fail. Capitalized keys indicate the API's
+		// form rather than HCL's.
 		if v, hclErr := fromHCL(name, src); hclErr == nil || !bytes.Contains(src, []byte(`"Name"`)) {
 			return v, hclErr
 		}
@@ -181,7 +181,8 @@ func namespaceOf(name string, src []byte) (*tenancy.Namespace, error) {
 	return n, err
 }
 
-// allowList makes a list that is written as [] allow nothing. To the API, an empty list is no rule.
+// allowList converts a list so that an explicit [] in the file allows nothing. That needs special handling, because the API
+// takes an empty list to mean no restriction.
 func allowList(list []string) []string {
 	if list != nil && len(list) == 0 {
 		return []string{"none"}

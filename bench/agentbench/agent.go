@@ -237,8 +237,8 @@ func copyFile(from, to string) error {
 		return err
 	}
 	_, err = io.Copy(out, in)
-	// A file that was just written is cached in large folios, which are mapped whole. Dropping it
-	// from the cache gives the figures of a machine that has booted.
+	// Drop the copied file from the page cache, to measure memory as on a freshly booted machine. A file that was just written
+	// is cached in large folios, which are mapped whole.
 	return errors.Join(err, out.Sync(), unix.Fadvise(int(out.Fd()), 0, 0, unix.FADV_DONTNEED), out.Close())
 }
 

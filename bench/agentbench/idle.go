@@ -27,8 +27,8 @@ func serve() error {
 	return server.ListenAndServe()
 }
 
-// fromZero measures how long requests wait for an idle group. Each round begins when the container driver has
-// stopped too, and then starts groups in turn: the first, one with a check, and one with many requests.
+// fromZero measures how long requests wait for a group that was scaled to zero. Each round waits until the container driver has
+// stopped too, and then wakes three groups in turn: a plain one, one with a health check, and one that gets many requests.
 func (m *measurer) fromZero(ctx context.Context) error {
 	if ok, err := m.prepareContainers(ctx); !ok {
 		return err
@@ -100,7 +100,7 @@ func (m *measurer) awaitIdle(ctx context.Context, jobs []*model.Job) error {
 	return m.awaitProcesses(ctx, lasting)
 }
 
-// visit sends requests to the ingress at once, and returns the time until the last has been served.
+// visit sends concurrent requests to the ingress, and returns the time until the last has been served.
 func visit(ctx context.Context, host string, requests int) (time.Duration, error) {
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	errs := make([]error, requests)

@@ -116,7 +116,7 @@ func push(ref string, files map[string][]byte, config v1.Config) error {
 	return remote.Write(tag, image)
 }
 
-// containers measures the container driver beside podman with the same images.
+// containers benchmarks the container driver against podman, with the same images.
 func (m *measurer) containers(ctx context.Context) error {
 	if ok, err := m.prepareContainers(ctx); !ok {
 		return err
@@ -185,7 +185,7 @@ func (m *measurer) steppe(ctx context.Context, args ...string) error {
 	return run1(ctx, m.agent.bin, append(args, "-address", m.agent.http)...)
 }
 
-// podman times a command of podman, if it is here, and removes its containers.
+// podman times a podman command, if podman is installed, and removes the containers that it created.
 func (m *measurer) podman(ctx context.Context, rounds int, args func() []string) ([]time.Duration, error) {
 	if _, err := exec.LookPath("podman"); err != nil {
 		fmt.Println("| podman | not installed | | |")

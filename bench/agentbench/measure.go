@@ -51,7 +51,7 @@ func (m *measurer) sleeper(driver string, count int) *model.Job {
 	group.EphemeralDisk.SizeMB = taskDiskMB
 	task := model.NewTask(group)
 	task.Name, task.Driver = "t", driver
-	// sleep as the first process of a pid namespace ignores signals.
+	// Set a kill timeout, because sleep ignores the stop signal when it is process 1 of a PID namespace.
 	task.KillTimeout = killTimeout
 	task.Config = map[string]any{"command": "/bin/sleep", "args": []string{"3600"}}
 	if driver == container {
@@ -261,7 +261,7 @@ func (m *measurer) perTask(ctx context.Context, driver string) error {
 	if driver == container {
 		target = perContainerMB
 	}
-	// A process that returns the garbage of its start meanwhile must not hide what the others gain.
+	// Count no decrease: a process that frees its startup garbage meanwhile must not cancel out the growth of the others.
 	agent, drivers, shims := max(0, all.agent-one.agent)/n, max(0, all.drivers-one.drivers)/n, max(0, all.shims-one.shims)/n
 	row(fmt.Sprintf("%s, PSS per further task, of %d (agent %.2f, drivers %.2f, shims %.2f)", driver, m.size.extra,
 		agent, drivers, shims), agent+drivers+shims, target, "MB")

@@ -65,7 +65,7 @@ func (m *measurer) templates(ctx context.Context) error {
 	return m.rotation(ctx, container)
 }
 
-// rotation fails unless the readers of a variable, and no others, restart once.
+// rotation changes a variable, and fails unless the tasks that read it restart exactly once and no others restart.
 func (m *measurer) rotation(ctx context.Context, driver string) error {
 	readers, others := m.reader(driver, m.size.tasks, 2, "rotated"), m.reader(driver, 5, 1, "steady")
 	for _, job := range []*model.Job{readers, others} {

@@ -83,7 +83,8 @@ func compareRestores(name string, backups int, grow func(dir string)) {
 	check(errors.Join(os.RemoveAll(volume), os.RemoveAll(restored)))
 }
 
-// measurePause prints the longer pause of the first two backups of a volume, beside a busy loop for each processor.
+// measurePause backs up a volume twice while a busy loop runs on each processor, and prints the longer of the two times for
+// which its writers were paused.
 func measurePause() {
 	volume := filepath.Join(work, "volume")
 	writeMany(volume, *unchanged)

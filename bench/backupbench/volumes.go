@@ -61,7 +61,7 @@ func writeMany(dir string, count int) {
 	}
 }
 
-// writeOddities adds owners, modes, times, links, a hole and an extended attribute.
+// writeOddities adds special cases to a test volume: unusual owners, modes and times, links, a sparse file and an extended attribute.
 func writeOddities(dir string) {
 	file := filepath.Join(dir, "odd", "sparse")
 	writeFile(file, newPrograms(), 5000)
@@ -71,7 +71,7 @@ func writeOddities(dir string) {
 	))
 }
 
-// fingerprint covers the content and metadata of a tree, and whether its odd file has a hole.
+// fingerprint summarizes the content and metadata of a directory tree, including whether the sparse test file still has its hole.
 func fingerprint(dir string) string {
 	sum := sha256.New()
 	source := tree.Dir(dir)

@@ -27,13 +27,13 @@ const (
 	smallCluster   = 10
 	// changePause is the time between two replacements of an instance.
 	changePause = time.Second / 3
-	// browserScript drives the console. It prints rows like ours.
+	// browserScript drives the web console. It prints table rows in the same format as this program.
 	browserScript = "website/console/bench/measure.js"
 	// targetViewer is the target for the server CPU load per viewer, in percent of a core.
 	targetViewer = 5
 )
 
-// viewing measures the console and top.
+// viewing benchmarks the web console and the steppe top command.
 type viewing struct {
 	*measurer
 	// agent is a follower, which has to ask the leader before it answers.
@@ -64,7 +64,7 @@ func (m *measurer) viewers(ctx context.Context) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	changing.Go(func() { fail(v.change(ctx)) })
-	wake.Sleep(ctx, usage.Step) // all nodes report their usage
+	wake.Sleep(ctx, usage.Step) // wait until all nodes have reported their usage
 	if m.keep {
 		fmt.Fprintf(os.Stderr, "the console is at %s/ui/ until Ctrl-C\n", v.address())
 		<-ctx.Done()

@@ -8,7 +8,7 @@ import (
 	"github.com/steppe-project/steppe/model/mesh"
 )
 
-// joining measures what it costs that a node registers and joins the cluster's network, until all others know it.
+// joining measures the cost of a node registering and joining the cluster's network, until all other nodes know of it.
 func (m *measurer) joining(ctx context.Context) error {
 	err := await(ctx, "the network is on", func() error { // the servers first have to raise the feature level
 		_, err := m.cluster.servers[0].api.Network().Set(ctx, mesh.Config{Mode: mesh.On})

@@ -54,8 +54,8 @@ type options struct {
 const (
 	// nodesMemory is the heap size at which the simulated nodes' garbage is collected.
 	nodesMemory = 12 << 30
-	// nodesTouched is the memory that is faulted in at the start. Without garbage collection, every allocation
-	// would otherwise cause a page fault. That is a tenth of a storm's cost, and real nodes do not pay it.
+	// nodesTouched is the memory that is faulted in at the start. With garbage collection off, every heap allocation would
+	// otherwise cause a page fault. Those faults are a tenth of the cost of a reconnect storm, and real nodes do not have them.
 	nodesTouched = 6 << 30
 )
 

@@ -141,7 +141,7 @@ func (m *measurer) rest(ctx context.Context) error {
 // write is one accepted write of the prober.
 type write struct{ sent, done time.Time }
 
-// prober writes all the time, through whichever server runs.
+// prober sends writes continuously, through whichever server is running.
 type prober struct {
 	mu     sync.Mutex
 	writes []write
@@ -177,8 +177,8 @@ func (m *measurer) probe(ctx context.Context, through []*server) *prober {
 	return p
 }
 
-// end stops the prober. Among the writes sent after the given time, first is when the earliest one was accepted;
-// stall is the slowest write that was sent after that.
+// end stops the prober. It ignores writes sent before at. first is the time when the first remaining write was accepted, and
+// stall is the longest latency of any write sent after first.
 func (p *prober) end(at time.Time) (first time.Time, stall time.Duration) {
 	p.cancel()
 	p.wg.Wait()
@@ -219,7 +219,7 @@ func (m *measurer) storm(ctx context.Context, name string) error {
 	}
 	settled := m.allFresh(ctx, at)
 	took := time.Since(at)
-	time.Sleep(5 * time.Second) // writes after the storm count, too
+	time.Sleep(5 * time.Second) // keep measuring writes for a while after the nodes have reconnected
 	first, stall := p.end(at)
 	if settled != nil {
 		return settled

@@ -32,7 +32,7 @@ type terminal struct {
 	cmd *exec.Cmd
 }
 
-// openTop returns when the list fills the screen.
+// openTop starts steppe top, and returns once its list fills the screen.
 func (v *viewing) openTop(ctx context.Context, list string) (*terminal, error) {
 	master, slave, err := session.OpenTerminal()
 	if err != nil {
@@ -73,7 +73,7 @@ func (t *terminal) await(text string) error {
 	return nil
 }
 
-// discard reads what top draws until it ends, which shows as an error.
+// discard reads and drops the output of steppe top until the process exits, which makes the read fail.
 func (t *terminal) discard() { _, _ = io.Copy(io.Discard, t.File) }
 
 func (t *terminal) quit() error {
@@ -94,7 +94,8 @@ func (v *viewing) top(list string) viewer {
 	}
 }
 
-// topTimes measures the first screen of each list, and the key that costs most: the one that reverses the order.
+// topTimes measures how long steppe top takes to draw the first screen of each list, and to handle the slowest key, which
+// reverses the sort order.
 func (v *viewing) topTimes(ctx context.Context) error {
 	for _, list := range []string{"jobs", "instances", "nodes"} {
 		var firsts, redraws []time.Duration

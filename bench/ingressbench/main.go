@@ -49,14 +49,14 @@ type bench struct {
 type subject struct {
 	name, program string
 	pid, routes   int
-	// port is for HTTP, and the next one for HTTPS.
+	// port is the HTTP port. HTTPS uses port+1.
 	port int
 }
 
 func (s subject) proc() string { return fmt.Sprint("/proc/", s.pid) }
 
 func main() {
-	runtime.LockOSThread() // the peers are killed when the thread that started them ends
+	runtime.LockOSThread() // the other proxies are killed when the thread that started them ends
 	var b bench
 	flag.StringVar(&b.program, "bin", "bin/steppe", "the binary whose proxy is measured")
 	flag.StringVar(&b.released, "released", "", "the binary of the last release, which is measured too if it exists")
@@ -91,7 +91,7 @@ func (b *bench) run(ctx context.Context) (err error) {
 		return err
 	}
 	took := map[string][]float64{}
-	for range b.rounds { // in turns, so that a slow minute of the machine hits all alike
+	for range b.rounds { // alternate between the proxies, so that machine load affects all alike
 		for _, kind := range []string{plain, secure, http2} {
 			for _, s := range subjects {
 				if s.routes > 1 && kind != plain {
@@ -122,8 +122,8 @@ func dropFromCache(path string) error {
 	return errors.Join(f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close())
 }
 
-// idleMemory prints what the proxy takes after its first request. It must be the only process of its binary, or the
-// others would share its pages.
+// idleMemory prints the proxy's memory use after its first request. No other process may run the same binary, because shared
+// pages would lower the figure.
 func (b *bench) idleMemory(ctx context.Context, s subject) error {
 	wake.Sleep(ctx, settleTime)
 	if err := awaitAnswer(ctx, s); err != nil {

@@ -46,7 +46,7 @@ events {}
 http { access_log off; keepalive_requests 100000000; %s }
 `
 
-// nginxProxy sets the same headers as the other two.
+// nginxProxy configures nginx to set the same headers as Steppe's ingress and Traefik.
 const nginxProxy = `
 upstream app { server ` + backend + `; keepalive 64; keepalive_requests 100000000; }
 server {

@@ -91,7 +91,7 @@ func (g *group) stop() {
 	}
 }
 
-// fill places n allocations, as plans of a thousand on ten thousand nodes.
+// fill places n allocations on ten thousand nodes, in plans of a thousand allocations each.
 func (g *group) fill(ctx context.Context, n int) (time.Duration, error) {
 	const perPlan, nodes, perJob = 1000, 10_000, 10_000
 	began := time.Now()

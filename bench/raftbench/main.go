@@ -1,6 +1,5 @@
-// Command raftbench measures what the servers' consensus does through gRPC: servers
-// as processes of their own with a durable log and the real state machine, and
-// writers of commands of a kilobyte in this process.
+// Command raftbench measures Raft writes through gRPC. Each server is a separate process with a durable log and the real state
+// machine. Writers in this process send commands of one kilobyte.
 //
 //	go run ./bench/raftbench                        one server, 64 writers
 //	go run ./bench/raftbench -servers 3
@@ -89,7 +88,7 @@ func measure(ctx context.Context, o options) (err error) {
 
 func ms(d time.Duration) float64 { return d.Seconds() * 1e3 }
 
-// rawAppend is the median of appending a kilobyte to a file and syncing it.
+// rawAppend returns the median time to append a kilobyte to a file and sync it.
 func rawAppend(dir string) (time.Duration, error) {
 	path := filepath.Join(dir, "raw")
 	f, err := os.Create(path)

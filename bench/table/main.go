@@ -1,5 +1,5 @@
-// Command table runs benchmarks and writes their figures into bench/README.md.
-// bench/run.sh starts it. A part that fails keeps its rows and fails the run.
+// Command table runs benchmarks and writes their figures into bench/README.md. bench/run.sh starts it. If a benchmark fails,
+// its old rows stay in the file and the command fails.
 package main
 
 import (

@@ -11,7 +11,7 @@ const (
 	buildAgentbench = "CGO_ENABLED=0 go build -o bin/agentbench ./bench/agentbench"
 	// isolated runs a command in a network namespace of its own.
 	isolated = `unshare --net sh -c 'ip link set lo up && exec "$@"' sh `
-	// The agent is isolated because containers get a bridge.
+	// The agent runs in its own network namespace, because it creates a bridge for containers.
 	agentbench = isolated + "bin/agentbench {,-quick} -only "
 )
 
@@ -27,7 +27,7 @@ func metric(name, unit string) string {
 // cell finds a figure in the tables of agentbench and fleet, by the start of its name.
 func cell(name, unit string) string { return `^\| ` + name + `[^|]*\| # ` + unit + ` \|` }
 
-// ingressRows compares the ingress with its peers under one kind of load.
+// ingressRows compares the ingress with the other proxies under one kind of load.
 func ingressRows(kind string, timesNginx float64) []row {
 	ours := cell(kind+", Steppe", "µs")
 	return []row{

@@ -17,7 +17,7 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// maxFile bounds what is read; the servers have tighter limits.
+// maxFile limits the size of an input file. The servers have tighter limits.
 const maxFile = 1 << 20
 
 // Commands returns the commands of this package.
@@ -26,7 +26,7 @@ func Commands() []*base.Command {
 		bindingCommands(), contextCommands(), []*base.Command{login, logout})
 }
 
-// action is the work of a command, whose options it has captured.
+// action is the function that runs a command. It is a closure over the command's options.
 type action func(ctx context.Context, o *base.IO, args []string) error
 
 // runner is a command that is written as one function: it declares options and returns the action.
@@ -93,7 +93,7 @@ func (e *editor[T]) then(change func(context.Context, *base.IO, *T) error) {
 	e.changes = append(e.changes, change)
 }
 
-// on adds a change for when an option is given.
+// on registers a change to the object that is applied only if the named option is given.
 func (e *editor[T]) on(name string, change func(*T)) {
 	e.then(func(_ context.Context, _ *base.IO, row *T) error {
 		if base.Given(e.fs, name) {

@@ -85,7 +85,8 @@ func editContext(create bool) func(*flag.FlagSet) action {
 	}
 }
 
-// checkContext makes the paths of a context absolute, and checks that a client can be made of it.
+// checkContext makes the file paths in a CLI context (saved connection settings) absolute, and checks that an API client can be
+// created from it.
 func checkContext(_ context.Context, _ *base.IO, c *base.Context) (err error) {
 	if c.Address == "" {
 		return errors.New("a context needs -address, such as https://prod.example.com:4646")

@@ -126,7 +126,7 @@ func (l *loginOptions) browse(ctx context.Context, o *base.IO, a api.ACL, method
 	return a.CompleteAuth(ctx, req)
 }
 
-// awaitCallback returns the parameters of the first request that has the login's state.
+// awaitCallback waits for the browser's redirect, and returns the parameters of the first request that carries this login's OAuth state.
 func awaitCallback(ctx context.Context, ln net.Listener, state string) (url.Values, error) {
 	got, ended := make(chan url.Values, 1), make(chan struct{})
 	srv := &http.Server{ReadHeaderTimeout: 10 * time.Second, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -144,7 +144,7 @@ func awaitCallback(ctx context.Context, ln net.Listener, state string) (url.Valu
 	defer func() {
 		soon, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		_ = srv.Shutdown(soon) // browsers keep spare connections open
+		_ = srv.Shutdown(soon) // may time out, because browsers keep spare connections open
 		<-ended
 	}()
 	select {

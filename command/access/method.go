@@ -55,7 +55,7 @@ func methodOptions(e *editor[acl.AuthMethod]) {
 	})
 }
 
-// readOption reads an option that is its value, @FILE, or - for standard input.
+// readOption resolves an option's value, which is literal text, @FILE for a file's content, or - for standard input.
 func readOption(o *base.IO, value string) (string, error) {
 	if path, ok := strings.CutPrefix(value, "@"); ok || value == "-" {
 		return readText(o, path)

@@ -133,7 +133,7 @@ func bootstrap(fs *flag.FlagSet) action {
 		} else if err != nil {
 			return err
 		}
-		if err := tokens.show(o, data, t); err != nil { // a wrong template must not lose the only token
+		if err := tokens.show(o, data, t); err != nil { // if the template fails, print the token plainly so that it is not lost
 			return errors.Join(err, tokens.show(o, new(base.DataOptions), t))
 		}
 		return nil

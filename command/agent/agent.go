@@ -101,7 +101,7 @@ func (r *run) reloadLog(out *logOutput, logs *agent.Logs) {
 }
 
 func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
-	hangups := make(chan os.Signal, 1) // from here on SIGHUP does not end the process
+	hangups := make(chan os.Signal, 1) // once this is registered, SIGHUP no longer ends the process
 	signal.Notify(hangups, syscall.SIGHUP)
 	defer signal.Stop(hangups)
 	ignored, err := checkOthers(r.fs)
@@ -116,7 +116,7 @@ func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
 		return startInBackground(ctx, o, cfg)
 	}
 	if r.dev {
-		if !cfg.Client.Enabled { // generated configurations write enabled = false and count on -dev
+		if !cfg.Client.Enabled { // generated configurations set enabled = false and expect -dev to override it
 			cfg.Client.Enabled = true
 			o.Say("Warning: -dev runs a client although client.enabled is false; for a server alone, leave -dev out")
 		}

@@ -10,9 +10,9 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// devDirs gives a dev agent a new directory below each configured one. A dev agent stops all tasks and removes all
-// state that it finds, and the configured directories may hold another agent's. The returned function removes the new
-// directories, also after an error.
+// devDirs gives a dev agent a new directory below each configured one. That protects another agent that uses the configured
+// directories, because a dev agent stops all tasks and removes all state that it finds. Call the returned function to remove
+// the new directories, even after an error.
 func devDirs(cfg *config.Config) (remove func(), err error) {
 	var made []string
 	remove = func() {

@@ -43,7 +43,7 @@ func openLog(cfg *config.Config, stderr io.Writer) (out *logOutput, err error) {
 	return out, nil
 }
 
-// Write takes one entry.
+// Write writes one log entry to all outputs.
 func (o *logOutput) Write(entry []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

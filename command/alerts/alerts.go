@@ -58,7 +58,7 @@ func everywhere(o *base.IO) *api.Query {
 	return &api.Query{Namespace: cmp.Or(o.Client.Config().Namespace, model.AllNamespaces)}
 }
 
-// show prints up to limit alerts: first those that fire, and among them the critical ones.
+// show prints up to limit alerts. Firing alerts come first, starting with the critical ones.
 func show(o *base.IO, alerts []*alert.Alert, limit int, verbose bool) {
 	rank := func(a *alert.Alert) int {
 		if !a.Fires() {
@@ -98,8 +98,8 @@ func status(a *alert.Alert) string {
 // inSummary limits the alerts that Summary shows.
 const inSummary = 5
 
-// Summary prints the alerts that fire and the receivers that fail, if there are any. It is an addition to another
-// command's output, so it says nothing if the caller may not read them or the servers do not know alerts.
+// Summary prints the firing alerts and the notification receivers that are failing, if there are any. It only supplements
+// another command's output, so it prints nothing if the caller may not read them or the servers are too old to have alerts.
 func Summary(ctx context.Context, o *base.IO, verbose bool) {
 	if alerts, _, err := o.Client.Alerts().List(ctx, false, everywhere(o)); err == nil && len(alerts) > 0 {
 		o.Title("Alerts")
@@ -112,7 +112,7 @@ func Summary(ctx context.Context, o *base.IO, verbose bool) {
 }
 
 func warnOfReceivers(ctx context.Context, o *base.IO) {
-	receivers, _, _ := o.Client.Alerts().Receivers(ctx, nil) // only operators may read them
+	receivers, _, _ := o.Client.Alerts().Receivers(ctx, nil) // error ignored: only operators may read receivers
 	for _, r := range receivers {
 		if r.Problem != "" {
 			o.Say("Warning: receiver %s of alerts is %s. To try again: steppe alert test %[1]s", base.Clean(r.Name), base.Clean(health(r)))

@@ -171,7 +171,7 @@ func (t *traffic) accept(ctx context.Context, d listener) error {
 			return err
 		}
 		all.Go(func() {
-			defer conn.Close() // only after printing the error: the peer may kill this program at once
+			defer conn.Close() // close only after printing the error: the local client may then kill this process
 			if err := t.carry(ctx, conn.(*net.TCPConn), d.port); err != nil && ctx.Err() == nil {
 				t.say(err.Error())
 			}

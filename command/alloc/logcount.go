@@ -10,12 +10,12 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// tailCount is the number of lines in Docker's --tail 5. Because -tail alone takes no value, that word may instead be
-// the beginning of an allocation's id, or a task.
+// tailCount is the line count in Docker's syntax --tail 5. It is ambiguous, because -tail is also valid without a value, so the
+// next word could instead be an allocation ID prefix or a task name.
 type tailCount struct {
 	word     string
 	attached bool // as in --tail=5
-	dashes   bool // the option has two
+	dashes   bool // the option was written with two dashes
 }
 
 // Rewrite implements base.Rewriter.
@@ -26,7 +26,7 @@ func (l *logs) Rewrite(args []string) []string {
 		if arg == "--" {
 			break
 		}
-		if name != "-tail" && name != "--tail" || arg == "-tail=0" || arg == "-tail=1" { // those two are false and true
+		if name != "-tail" && name != "--tail" || arg == "-tail=0" || arg == "-tail=1" { // -tail=0 and -tail=1 mean false and true, not line counts
 			continue
 		}
 		if !attached && i+1 < len(args) {
@@ -63,9 +63,9 @@ func (l *logs) takeCount(ctx context.Context, o *base.IO, args []string) ([]stri
 	return args, nil
 }
 
-// countIsName reports whether the word after -tail names what to read.
+// countIsName reports whether the word after -tail is the name of an allocation, job or task, rather than a line count.
 func (l *logs) countIsName(ctx context.Context, o *base.IO, args []string) bool {
-	// With two dashes a short number is a count, even if some allocation's id happens to begin with it.
+	// After --tail (two dashes), a short number is a line count, even if an allocation's ID happens to begin with it.
 	const shortestID = 4
 	switch {
 	case len(args) != 2:

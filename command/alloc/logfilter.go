@@ -18,8 +18,8 @@ var (
 
 const resetColour = "\x1b[0m"
 
-// logFilter makes one stream of a task safe to show. Colours pass, but end with their line. Other
-// control characters are spelled out, and no line can begin like a note.
+// logFilter makes one output stream of a task safe to show on a terminal. Colour codes are kept, but reset at the end of each
+// line. Other control characters are escaped, and a line cannot imitate the prefix of Steppe's own messages.
 type logFilter struct {
 	held     []byte // an incomplete UTF-8 character or colour sequence
 	marked   int    // how much of noteMark the line begins with; -1 if it begins otherwise
@@ -70,7 +70,7 @@ func (f *logFilter) appendRune(out []byte, r rune, encoded []byte) []byte {
 			out = fmt.Appendf(out, `\x%02x`, b)
 		}
 		return out
-	// The line cannot look like a note any more, or the character is invisible.
+	// Nothing to track: the line can no longer match the prefix of Steppe's own messages, or the character is invisible.
 	case f.marked < 0 || unicode.Is(unicode.Cf, r):
 	case r != rune(noteMark[f.marked]):
 		f.marked = -1

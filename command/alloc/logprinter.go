@@ -20,8 +20,7 @@ const (
 	stampLayout = "2006-01-02T15:04:05.000000000Z"
 )
 
-// printer writes the output of several tasks. With a prefix or a time it writes
-// whole lines.
+// printer writes the output of several tasks. If it adds prefixes or timestamps, it buffers output and writes only whole lines.
 type printer struct {
 	o    *base.IO
 	logs *logs
@@ -128,7 +127,7 @@ func (p *printer) flush(src *source) {
 	}
 }
 
-// appendLine appends a line with its prefix and time, and empties it.
+// appendLine appends a buffered line to the output, with its prefix and timestamp, and clears the line's buffer.
 func (p *printer) appendLine(text []byte, src *source, label string, line *api.OutputChunk) []byte {
 	if p.logs.json {
 		return appendJSON(text, src, line)
@@ -156,7 +155,7 @@ func (p *printer) write(stderr bool, data []byte) {
 	}
 }
 
-// appendJSON appends a line as an object, and empties it.
+// appendJSON appends a buffered line to the output as a JSON object, and clears the line's buffer.
 func appendJSON(text []byte, src *source, line *api.OutputChunk) []byte {
 	object := map[string]string{"AllocID": src.alloc.ID, "Task": src.task, "Stream": "stdout", "Line": strings.TrimSuffix(string(line.Data), "\n")}
 	if line.Stderr {

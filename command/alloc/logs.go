@@ -18,7 +18,7 @@ import (
 
 // Logs is "alloc logs".
 var Logs = &base.Command{
-	Name: "alloc logs", Synopsis: "Print or follow what tasks wrote", Args: "JOB|ALLOC [TASK]", MinArgs: 1, MaxArgs: 3, // with the number after -tail
+	Name: "alloc logs", Synopsis: "Print or follow what tasks wrote", Args: "JOB|ALLOC [TASK]", MinArgs: 1, MaxArgs: 3, // 3 allows for a number after -tail
 	Local: base.LocalTasks,
 	Long: `Prints the standard output and error of an allocation's tasks, or of all instances of a job, ` +
 		`in the order in which they were written. A task's standard error is printed to standard error, unless -stderr is given. ` +

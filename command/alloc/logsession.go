@@ -176,7 +176,7 @@ func (s *logSession) past(ctx context.Context, sources []*source) error {
 	return errors.Join(errs...)
 }
 
-// watch follows the tasks, and those that come later, until nothing more can come.
+// watch streams the output of the tasks, including tasks that start later, until all have ended and no more will start.
 func (s *logSession) watch(ctx context.Context, first []*model.AllocListStub, sources []*source) error {
 	var readers sync.WaitGroup
 	defer readers.Wait()

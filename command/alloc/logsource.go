@@ -30,7 +30,7 @@ type source struct {
 	request api.Output // its cursor advances as output is read
 	opened  bool
 	said    string      // the last printed reason why the task has not started
-	unread  bool        // following was given up
+	unread  bool        // streaming this task's output failed and was given up
 	over    atomic.Bool // the allocation has ended
 	done    atomic.Bool // following has ended
 

@@ -51,7 +51,7 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	current := standing.OfAlloc(standing.Stub(a))
 	if current.Word != a.ClientStatus {
-		a.ClientDescription = "" // it describes the API's status, not the one shown
+		a.ClientDescription = "" // it describes the API's raw status, which differs from the status shown
 	}
 	id := func(id string) string { return base.ShortID(id, s.Verbose) }
 	fields := []string{
@@ -103,7 +103,7 @@ func refused(ctx context.Context, o *base.IO, a *model.Allocation) []string {
 	ctx, cancel := context.WithTimeout(ctx, refusedPatience)
 	defer cancel()
 	r, err := o.Client.Network().Refused(ctx, a.ID)
-	if err != nil || r.Inbound+r.Outbound == 0 { // older agents do not count
+	if err != nil || r.Inbound+r.Outbound == 0 { // older agents do not count dropped packets
 		return nil
 	}
 	return []string{"Refused Packets", fmt.Sprintf("%d inbound, %d outbound (steppe explain FROM TO:PORT says why)", r.Inbound, r.Outbound)}
@@ -126,7 +126,7 @@ func ports(o *base.IO, a *model.Allocation) {
 	o.Table([]string{"Label", "Address", "To"}, rows)
 }
 
-// csiVolumes prints the allocation's CSI and NFS volumes, and whether its node has them yet.
+// csiVolumes prints the allocation's CSI and NFS volumes, and whether they are attached to its node yet.
 func csiVolumes(ctx context.Context, o *base.IO, a *model.Allocation) {
 	var rows [][]string
 	for _, c := range a.Volumes {
@@ -144,7 +144,7 @@ func csiVolumes(ctx context.Context, o *base.IO, a *model.Allocation) {
 
 func attachmentState(ctx context.Context, o *base.IO, a *model.Allocation, id string) string {
 	v, _, err := o.Client.CSI().Volume(ctx, id, &api.Query{Namespace: a.Namespace})
-	if err != nil { // the token may not read volumes
+	if err != nil { // the token may lack permission to read volumes
 		return "unknown: " + err.Error()
 	}
 	problem := v.Problem

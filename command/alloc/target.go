@@ -34,7 +34,7 @@ func named(a *model.Allocation, args []string, option string) (string, error) {
 	return taskOf(a, task)
 }
 
-// taskArgument returns the second argument or the option, which must agree.
+// taskArgument returns the task name from the second argument or from the option. If both are given, they must agree.
 func taskArgument(args []string, option string) (string, error) {
 	if len(args) < 2 {
 		return option, nil
@@ -52,7 +52,7 @@ func taskText(task string) string {
 	return fmt.Sprintf("Task %q", base.Clean(task))
 }
 
-// taskOf returns the task of that name, or the only one for "".
+// taskOf returns the named task. If the name is "", it returns the allocation's only task.
 func taskOf(a *model.Allocation, task string) (string, error) {
 	names := tasks(a)
 	id := base.ShortID(a.ID, false)
@@ -133,7 +133,7 @@ func allocOf(ctx context.Context, o *base.IO, name, group string, isJob bool) (*
 	return a, err
 }
 
-// rank prefers an allocation that runs, and has the task if one is named.
+// rank scores an allocation for selection. It prefers allocations that are running and that have the named task, if any.
 func rank(a *model.AllocListStub, task string) int {
 	if a.ClientStatus == model.ClientRunning && (task == "" || a.TaskStates[task] != nil) {
 		return 1
@@ -141,7 +141,8 @@ func rank(a *model.AllocListStub, task string) int {
 	return 0
 }
 
-// mainTask returns the only task that has not ended, as after init containers; else "".
+// mainTask returns the name of the only task that has not ended, such as the main container after its init containers. It
+// returns "" unless there is exactly one.
 func mainTask(a *model.Allocation) string {
 	left := slices.DeleteFunc(tasks(a), func(name string) bool { return a.TaskStates[name] != nil && a.TaskStates[name].Successful() })
 	if len(left) != 1 {

@@ -45,8 +45,8 @@ func progress(p *backup.Progress) string {
 	return p.Doing
 }
 
-// follow calls look until that reports the end, and shows the progress of the volumes that it returns: in place on
-// a terminal, and otherwise as one line for each.
+// follow polls the function look until it reports that the work is done, and shows the progress of the volumes that it returns.
+// A terminal is redrawn in place; other output gets one line per volume.
 func follow(ctx context.Context, o *base.IO, look func(context.Context) (volumes []*backup.Volume, ended bool, err error)) error {
 	screen, said := o.Screen(), map[string]bool{}
 	if o.Live {

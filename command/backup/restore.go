@@ -75,7 +75,7 @@ func (r *restore) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	r.DryRun = false
 	if !r.Skip {
-		r.PointID = plan.Restore.Point.ID // a newer backup may have been made while the user was asked
+		r.PointID = plan.Restore.Point.ID // pin the confirmed backup: a newer one may have been made during the prompt
 	}
 	// Ctrl-C must not abandon the request, or the restore could begin after the attempt to cancel it.
 	asking, stop := outlast(ctx)

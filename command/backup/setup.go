@@ -18,7 +18,7 @@ import (
 	"github.com/steppe-project/steppe/model/cron"
 )
 
-// AccessOf returns the settings for a bucket as the API takes them.
+// AccessOf converts the settings of an S3 bucket to the form that the API takes.
 func AccessOf(s engine.S3Options) backup.Access {
 	return backup.Access{
 		Endpoint: s.Endpoint, Region: s.Region, CACert: s.CACert, AccessKeyID: s.AccessKeyID, SecretAccessKey: s.SecretAccessKey, SessionToken: s.SessionToken,
@@ -140,7 +140,7 @@ func (s *set) Run(ctx context.Context, o *base.IO, _ []string) error {
 		if s.credentials && (s3.AccessKeyID == "" || s3.SecretAccessKey == "") {
 			return model.Errorf(model.CodeInvalid, "-credentials needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 		}
-		if !s.credentials { // the variables may be meant for another bucket
+		if !s.credentials { // ignore the AWS environment variables, which may be meant for another bucket
 			s3 = engine.S3Options{Endpoint: s.Endpoint, Region: s.Region, CACert: s3.CACert}
 		}
 		s.Access = new(AccessOf(s3))
@@ -297,7 +297,7 @@ func (c *inclusion) Run(ctx context.Context, o *base.IO, args []string) error {
 }
 
 func warnOfUntiedJobs(ctx context.Context, o *base.IO, v *model.HostVolume) {
-	records, _ := o.Client.Backups().Volumes(ctx, v.ID, nil) // the token may not read them
+	records, _ := o.Client.Backups().Volumes(ctx, v.ID, nil) // error ignored: the token may lack permission to read backups
 	if len(records) != 1 || len(records[0].UntiedJobs) == 0 {
 		return
 	}

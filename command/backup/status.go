@@ -156,7 +156,7 @@ func damaged(v *backup.Volume) string {
 	return "its backup of " + stamp(v.DamagedPoints[0].At) + " is damaged"
 }
 
-// showBackups prints a list whose last column has notes, and leaves that out if there are none.
+// showBackups prints a table whose last column holds notes. It omits that column if no row has a note.
 func showBackups(o *base.IO, empty string, header []string, rows [][]string) {
 	last := len(header) - 1
 	if !slices.ContainsFunc(rows, func(row []string) bool { return row[last] != "" }) {
@@ -283,7 +283,7 @@ func (l *list) runs(ctx context.Context, o *base.IO) error {
 	return nil
 }
 
-// damagedByRun counts the damaged backups of volumes that each run has.
+// damagedByRun counts the damaged volume backups in each backup run.
 func damagedByRun(ctx context.Context, o *base.IO) (map[string]int, error) {
 	volumes, err := o.Client.Backups().Volumes(ctx, "", &api.Query{Namespace: model.AllNamespaces})
 	if err != nil && model.CodeOf(err) != model.CodeDenied {
@@ -331,7 +331,7 @@ var verifyCommand = &base.Command{
 	New:     func() base.Runner { return &work{verify: true} },
 }
 
-// work asks for a run or a verification, and follows it.
+// work requests a backup or a verification, and shows its progress.
 type work struct{ verify, detach bool }
 
 func (w *work) Flags(fs *flag.FlagSet) {

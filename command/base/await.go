@@ -19,7 +19,7 @@ import (
 const (
 	// startingFor is the age up to which an agent's process counts as starting.
 	startingFor = 15 * time.Second
-	// nodePatience bounds the wait for the node of an agent that answers.
+	// nodePatience is how long to wait for an agent's node to be ready, once the agent's API answers.
 	nodePatience = 5 * time.Second
 	// execPatience is the time allowed for a shell to start an agent that was launched just before this command.
 	execPatience = 100 * time.Millisecond
@@ -28,12 +28,12 @@ const (
 	clockTicks = time.Second / 100
 )
 
-// AwaitAgent waits for an agent at the default address that is just starting, and for a dev agent's node.
-// Without such a process it returns at once. The request that follows reports what is still wrong.
+// AwaitAgent waits for a local agent that is just starting to answer at the default address. For a dev agent it also waits for
+// the node. It returns at once if no agent process is starting. It reports no error, because the command's next request will.
 func (o *IO) AwaitAgent(ctx context.Context) { o.awaitAgent(ctx, os.DirFS("/proc")) }
 
 func (o *IO) awaitAgent(ctx context.Context, proc fs.FS) {
-	// At another address, a process that starts here is probably not the agent that is meant.
+	// Wait only for the default address. With any other, an agent that is starting on this machine is probably not the one being called.
 	if address := addressKey(o.Client.Config().Address); strings.Replace(address, "https:", "http:", 1) != api.DefaultAddress {
 		return
 	}
@@ -84,7 +84,7 @@ func startingAgent(proc fs.FS) (starting, dev bool) {
 
 // startTime returns when a process started, counted from the boot. See proc_pid_stat(5).
 func startTime(proc fs.FS, pid string) (time.Duration, bool) {
-	const field = 22 - 3 // the fields after the name begin with the third
+	const field = 22 - 3 // starttime is field 22, and the fields after the name start at field 3
 	stat, _ := fs.ReadFile(proc, pid+"/stat")
 	fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
 	if len(fields) <= field {

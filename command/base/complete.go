@@ -38,8 +38,8 @@ var nameLists = map[string]struct{ path, field string }{
 	"acl auth-method": {"/v1/acl/auth-methods", "Name"},
 }
 
-// Complete returns the names that begin with prefix and can follow args, which are the words after the command's name.
-// It asks the cluster that those words select, and returns nothing after any error.
+// Complete returns the object names for shell completion that begin with prefix. args are the words typed after the command's
+// name; their options select the cluster to ask. It returns nothing after any error.
 func (c *Command) Complete(args []string, prefix string) []string {
 	o := &IO{Err: io.Discard, client: api.FromEnv()}
 	fs := flag.NewFlagSet(c.Name, flag.ContinueOnError)
@@ -67,7 +67,7 @@ func (c *Command) Complete(args []string, prefix string) []string {
 	ctx, cancel := context.WithTimeout(context.Background(), completionTime)
 	defer cancel()
 	for _, noun := range nouns {
-		// Other users choose these names, and the shell inserts them without quotes.
+		// Drop names that are unsafe in a shell: other users choose these names, and the shell inserts them without quotes.
 		names := slices.DeleteFunc(o.names(ctx, noun), func(name string) bool { return !strings.HasPrefix(name, prefix) || !IsPlainName(name) })
 		if len(names) > 0 {
 			slices.Sort(names)
@@ -77,7 +77,7 @@ func (c *Command) Complete(args []string, prefix string) []string {
 	return nil
 }
 
-// IsPlainName reports whether a name is one word to a shell, and no option.
+// IsPlainName reports whether a name is safe to insert in a shell command line: it is a single word, and does not look like an option.
 func IsPlainName(name string) bool {
 	special := func(r rune) bool {
 		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("-_./", r)
@@ -85,7 +85,7 @@ func IsPlainName(name string) bool {
 	return name != "" && name[0] != '-' && !strings.ContainsFunc(name, special)
 }
 
-// nounsAt reads from Args what an argument may name, the likeliest first.
+// nounsAt returns the kinds of object that an argument may name, the likeliest first. It derives them from the command's Args text.
 func (c *Command) nounsAt(position int) (nouns []string) {
 	form, _, _ := strings.Cut(c.Args, " | ")
 	words := strings.Fields(form)

@@ -11,7 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// NoContext is the name that stands for the settings without any context.
+// NoContext is the context name that means: use no saved context.
 const NoContext = "default"
 
 const contextsFile = "contexts.json"
@@ -35,7 +35,7 @@ type Contexts struct {
 	Named   map[string]Context
 }
 
-// Get returns a context. NoContext is the empty one.
+// Get returns the named context. For the name NoContext it returns an empty context.
 func (all *Contexts) Get(name string) (Context, error) {
 	c, ok := all.Named[name]
 	if !ok && name != NoContext {
@@ -64,7 +64,7 @@ func ReadContexts() (*Contexts, error) {
 	return all, err
 }
 
-// ChangeContexts changes the user's contexts, and returns their file.
+// ChangeContexts modifies the user's saved contexts, and returns the path of the file that stores them.
 func ChangeContexts(change func(*Contexts) error) (path string, err error) {
 	dir, err := UserDir()
 	if err != nil {
@@ -81,8 +81,8 @@ func ChangeContexts(change func(*Contexts) error) (path string, err error) {
 	})
 }
 
-// useContext fills in the settings that neither options nor the environment have set. A context is used only for its own
-// address.
+// useContext fills in, from the selected CLI context, the settings that neither options nor the environment have set. The
+// context is ignored if the command connects to a different address than the context's.
 func (o *IO) useContext(fs *flag.FlagSet) error {
 	cfg := &o.client
 	named := cmp.Or(o.ContextName, os.Getenv("STEPPE_CONTEXT"))
@@ -117,13 +117,14 @@ func (o *IO) useContext(fs *flag.FlagSet) error {
 	return nil
 }
 
-// forgetEnvironment drops the connection settings that no option has set, because they describe another cluster.
+// forgetEnvironment clears the connection settings that came from the environment rather than from options, because they
+// describe another cluster.
 func forgetEnvironment(fs *flag.FlagSet) {
 	for name := range shared {
 		switch f := fs.Lookup(name); {
 		case Given(fs, name):
 		case isBool(f):
-			_ = f.Value.Set("false") // neither of these can fail
+			_ = f.Value.Set("false") // neither this Set nor the one below can fail
 		default:
 			_ = f.Value.Set("")
 		}
@@ -135,7 +136,7 @@ func (o *IO) contextToken(address string) string {
 	if o.ContextName == "" {
 		return ""
 	}
-	all, _ := ReadContexts() // useContext has reported a damaged file
+	all, _ := ReadContexts() // error ignored: useContext has already reported a damaged file
 	if c := all.Named[o.ContextName]; c.IsAt(address) {
 		return c.Token
 	}
@@ -151,7 +152,8 @@ func (o *IO) Login() string {
 	return saved().Tokens[addressKey(address)]
 }
 
-// SaveLogin saves a token in the command's context, or else for its address, and returns the file. "" forgets the token.
+// SaveLogin saves a token in the CLI context that the command uses or, without a context, under the agent's address. It returns
+// the path of the file. An empty token deletes the saved one.
 func (o *IO) SaveLogin(token string) (path string, err error) {
 	address := o.Client.Config().Address
 	if o.ContextName == "" {

@@ -111,7 +111,7 @@ func with(m map[string]string, key, value string) map[string]string {
 	return m
 }
 
-// SaveToken keeps the user's token for one address, and returns the file. "" forgets the token.
+// SaveToken saves the user's token for one address, and returns the path of the file. An empty token deletes the saved one.
 func SaveToken(address, token string) (path string, err error) {
 	dir, err := save(func(_ string, c *credentials) error {
 		c.Tokens = with(c.Tokens, addressKey(address), token)
@@ -129,7 +129,7 @@ func SaveAuthority(address string, pem []byte) (path string, err error) {
 		key := addressKey(address)
 		file := filepath.Join(dir, name)
 		if before := c.Authority[key]; before != "" && before != file {
-			delete(c.Tokens, key) // another cluster has the address now
+			delete(c.Tokens, key) // the address now belongs to another cluster, so drop the old token
 		}
 		c.Authority = with(c.Authority, key, file)
 		return durable.WriteFile(file, pem, 0o644)
@@ -149,7 +149,7 @@ func SaveDefault(address string, replace bool) error {
 	return err
 }
 
-// save changes the user's file. Under sudo it also changes that of the user who called sudo.
+// save modifies the user's credentials file. Under sudo it also modifies the file of the user who ran sudo.
 func save(change func(dir string, c *credentials) error) (dir string, err error) {
 	if dir, err = UserDir(); err != nil {
 		return "", err
@@ -185,7 +185,8 @@ func saveIn(dir string, change func(dir string, c *credentials) error) error {
 	})
 }
 
-// rewrite replaces a JSON file that only its owner may read. It calls content while no other command can write.
+// rewrite replaces a JSON file that only its owner may read. It calls content under a lock, so that no other command can write
+// the file meanwhile.
 func rewrite(path string, content func() (any, error)) error {
 	dir := filepath.Dir(path)
 	if err := os.MkdirAll(dir, 0o700); err != nil {

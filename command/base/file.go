@@ -34,7 +34,7 @@ func (o *IO) ReadFile(path string, most int64) ([]byte, error) {
 	return src, nil
 }
 
-// ReadKey reads the key of the variables from a file, or from standard input for "-".
+// ReadKey reads the key that encrypts the cluster's variables from a file, or from standard input for "-".
 func (o *IO) ReadKey(path string) (string, error) {
 	src, err := o.ReadFile(path, 4<<10)
 	key := strings.TrimSpace(string(textfile.Decode(src)))

@@ -133,7 +133,7 @@ func optionError(fs *flag.FlagSet, err error) string {
 	return Clean(text)
 }
 
-// cutWord returns what stands between a mark and the next colon.
+// cutWord returns the text between a given substring and the next colon.
 func cutWord(text, mark string) (string, bool) {
 	_, rest, ok := strings.Cut(text, mark)
 	word, _, end := strings.Cut(rest, ":")

@@ -64,15 +64,15 @@ var foreigners = []foreign{
 	{"node-limit-for-feasibility-checks=", "operator scheduler set-config", warned, "the scheduler rates every node"},
 }
 
-// foreigners returns the foreign options that apply to this command.
+// foreigners returns the options of other tools, such as Nomad or Docker, that this command recognizes but does not implement.
 func (c *Command) foreigners() []foreign {
 	return slices.DeleteFunc(slices.Clone(foreigners), func(f foreign) bool {
 		return !slices.Contains(strings.Split(f.commands, ","), cmp.Or(c.Alias, c.Name))
 	})
 }
 
-// foreignFlags registers the foreign options. Call the returned function after parsing, to warn about or reject
-// those that were used.
+// foreignFlags registers the options of other tools that Steppe recognizes but does not implement. Call the returned function
+// after parsing, to warn about or reject those that were used.
 func (c *Command) foreignFlags(fs *flag.FlagSet) func(*IO) error {
 	byName := map[string]foreign{}
 	for _, f := range c.foreigners() {
@@ -103,7 +103,7 @@ func (c *Command) foreignFlags(fs *flag.FlagSet) func(*IO) error {
 	}
 }
 
-// foreignHelp names the foreign options that a command accepts; "" for none.
+// foreignHelp lists the options of other tools that a command accepts but does not implement, or returns "" if there are none.
 func (c *Command) foreignHelp() string {
 	var parts []string
 	for _, f := range c.foreigners() {

@@ -10,8 +10,8 @@ import (
 // holdPatience is the timeout for checking whether scheduling is paused after a restore. It is short, because the answer is optional.
 const holdPatience = 2 * time.Second
 
-// OnHold reports whether scheduling is known to be on hold after a restore. The nodes of the original cluster are
-// then still listed as ready.
+// OnHold reports whether scheduling is known to be paused because another cluster's snapshot was restored. The nodes of the
+// original cluster are then still listed as ready.
 func (o *IO) OnHold(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, holdPatience)
 	defer cancel()

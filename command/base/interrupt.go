@@ -48,12 +48,12 @@ func saveTerminal(o *IO) (restore func()) {
 	fd := int(file.Fd())
 	before, err := term.GetState(fd)
 	if err != nil {
-		return func() {} // it is no terminal
+		return func() {} // not a terminal, so there is nothing to restore
 	}
 	return func() { _ = term.Restore(fd, before) }
 }
 
-// ReadLine reads an answer from standard input. Unlike a plain read it ends with ctx.
+// ReadLine reads a line from standard input. Unlike a plain read, it returns when ctx is cancelled.
 func (o *IO) ReadLine(ctx context.Context) (string, error) {
 	lines := make(chan string, 1)
 	go func() {

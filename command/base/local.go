@@ -92,7 +92,7 @@ func isThisMachine(address string) bool {
 	return ip.IsLoopback() || slices.ContainsFunc(addrs, func(a net.Addr) bool { return strings.HasPrefix(a.String(), ip.String()+"/") })
 }
 
-// saved returns the user's credentials. WithSaved reports a file that cannot be read.
+// saved returns the user's saved credentials. It ignores an unreadable file, because WithSaved reports that.
 func saved() *credentials {
 	dir, err := UserDir()
 	if err != nil {

@@ -14,6 +14,6 @@ func LockDir(dir string) (unlock func() error, err error) {
 	if err != nil {
 		return nil, err
 	}
-	_ = unix.Flock(int(f.Fd()), unix.LOCK_EX) // some network file systems cannot lock a directory
+	_ = unix.Flock(int(f.Fd()), unix.LOCK_EX) // error ignored: some network file systems cannot lock a directory
 	return f.Close, nil
 }

@@ -14,7 +14,7 @@ func LockDir(dir string) (unlock func() error, err error) {
 	if err != nil {
 		return nil, err
 	}
-	// Some network file systems cannot lock.
+	// Ignore the error, because some network file systems do not support locks.
 	_ = windows.LockFileEx(windows.Handle(f.Fd()), windows.LOCKFILE_EXCLUSIVE_LOCK, 0, 1, 0, new(windows.Overlapped))
 	return f.Close, nil
 }

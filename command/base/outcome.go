@@ -14,8 +14,8 @@ import (
 	"github.com/steppe-project/steppe/internal/textfile"
 )
 
-// An outcome is what -json prints for a command that changes something, and so has no data of its own to print. It takes
-// the place of standard output while the command runs.
+// An outcome is the JSON result that -json prints for a command that changes something instead of printing data. While the
+// command runs, the outcome replaces standard output and captures what is written there.
 type outcome struct {
 	mu      sync.Mutex // an interrupted command may still write
 	text    strings.Builder
@@ -42,7 +42,8 @@ func (o *IO) JobResult(id, namespace, evalID string) {
 	o.Result("Jobs", map[string]string{"ID": id, "Namespace": namespace, "EvalID": evalID})
 }
 
-// outcomeFlag gives -json to a command that neither has it nor says in foreigners why not.
+// outcomeFlag adds a -json option that prints the command's outcome. It skips commands that have their own -json, or that list
+// it among their unsupported options (see foreigners).
 func (c *Command) outcomeFlag(fs *flag.FlagSet, o *IO) {
 	const usage = "Print the outcome as JSON."
 	switch name := cmp.Or(c.Alias, c.Name); {
@@ -59,11 +60,12 @@ func (c *Command) outcomeFlag(fs *flag.FlagSet, o *IO) {
 // runsFile reports whether the command's -json may describe either its input or its output.
 func (c *Command) runsFile() bool { return c.Name == "run" || c.Name == "job run" }
 
-// chooseJSON makes run -json mean the output, unless the input is JSON.
+// chooseJSON resolves the ambiguous -json option of steppe run. If the input is JSON, the option describes the input. Otherwise
+// it asks for JSON output.
 func (o *IO) chooseJSON(fs *flag.FlagSet, input string) {
 	option := fs.Lookup("json").Value
 	if option.String() == "true" && !o.mayBeJSON(input) {
-		_ = option.Set("false") // that is a valid value
+		_ = option.Set("false") // cannot fail for a boolean option
 		o.wantsOutcome = !Given(fs, "output")
 	}
 }
@@ -76,16 +78,16 @@ func (o *IO) mayBeJSON(path string) bool {
 	} else {
 		info, err := os.Stat(path)
 		if err != nil || !info.Mode().IsRegular() {
-			return err == nil && !info.IsDir() // a pipe can be read only once
+			return err == nil && !info.IsDir() // a pipe can be read only once, so assume that it may be JSON
 		}
 		f, err := os.Open(path)
 		if err != nil {
-			return true // the command reports it
+			return true // the command reports the error when it opens the file itself
 		}
 		defer f.Close()
 		in.Reset(f)
 	}
-	head, _ := in.Peek(in.Size()) // the file may be shorter
+	head, _ := in.Peek(in.Size()) // error ignored: the file may be shorter than the buffer
 	return textfile.IsJSON(textfile.Decode(bytes.Clone(head)))
 }
 
@@ -95,7 +97,7 @@ func (c *Command) withOutcome(o *IO, run func() error) int {
 	r := &outcome{results: map[string][]any{}}
 	o.outcome, o.Out = r, r
 	o.outColor = false
-	if o.Live { // the user may be asked to confirm what was printed
+	if o.Live { // also show the output, because the user may be asked to confirm it
 		o.Out = io.MultiWriter(r, o.Err)
 	}
 	err := run()

@@ -20,7 +20,7 @@ func ComposeServices(meta map[string]string) []string {
 	return strings.FieldsFunc(meta[model.MetaServices], func(r rune) bool { return r == ',' })
 }
 
-// ServiceTask is name if the job runs a Compose service of that name, and else "".
+// ServiceTask returns name if the job runs a Compose service of that name, and "" otherwise.
 func ServiceTask(job *model.Job, name string) string {
 	if job != nil && slices.Contains(ComposeServices(job.Meta), name) {
 		return name
@@ -38,8 +38,9 @@ func (o *IO) jobsOfService(ctx context.Context, name string) []*model.JobListStu
 	})
 }
 
-// sayNamesakes mentions services of other projects that have the job's name, in case the user meant one of them.
-// The job id still wins, so that applying a second project does not break scripts for the first.
+// sayNamesakes mentions the services of other Compose projects that have the same name as the job, in case the user meant one
+// of them. The command still uses the job with that exact id, so that applying a second project does not break scripts for the
+// first.
 func (o *IO) sayNamesakes(ctx context.Context, job *model.Job) {
 	if job.Meta[SetMeta] == "" {
 		return

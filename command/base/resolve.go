@@ -69,8 +69,8 @@ func only[T any](what, name string, found []*T, row func(*T) []string) (*T, erro
 	return nil, Ambiguous(what, name, Rows(found, row))
 }
 
-// Job finds a job by its id, by a Compose service that only one job runs, or by a prefix that only
-// one job has. Namespace * looks everywhere.
+// Job finds a job by its id, by the name of a Compose service that only one job runs, or by a unique id prefix. The namespace
+// "*" searches all namespaces.
 func (o *IO) Job(ctx context.Context, id string) (*model.Job, error) {
 	if o.client.Namespace != model.AllNamespaces {
 		job, _, err := o.Client.Jobs().Get(ctx, id, nil)
@@ -174,7 +174,7 @@ func (o *IO) Node(ctx context.Context, id string) (*model.Node, error) {
 	return n, err
 }
 
-// Eval finds an evaluation by its id or a prefix of it, with its relations.
+// Eval finds an evaluation by its id or a prefix of it, and includes its related evaluations.
 func (o *IO) Eval(ctx context.Context, id string) (*model.Evaluation, error) {
 	e, err := byPrefix(ctx, o, "evaluation", id, o.Client.Evaluations().List, func(e *model.Evaluation) []string {
 		return []string{e.ID, e.JobID, e.TriggeredBy, e.Status}

@@ -50,7 +50,7 @@ func (r Resource[T]) Apply() Runner {
 	}}
 }
 
-// Store sends a resource to the servers and says so.
+// Store sends a resource to the servers and prints a confirmation.
 func (r Resource[T]) Store(ctx context.Context, o *IO, item *T) error {
 	if err := r.API(o.Client).Apply(ctx, item); err != nil {
 		return err
@@ -76,7 +76,7 @@ func (r Resource[T]) Delete() Runner {
 	}}
 }
 
-// Init makes the command that writes an example, by default to file.
+// Init returns the command that writes an example definition. The argument file is the default file name.
 func (r Resource[T]) Init(file, example string) func() Runner {
 	return Plain(func(_ context.Context, o *IO, args []string) error {
 		name := file
@@ -143,7 +143,7 @@ func (r Resource[T]) Status(show func(context.Context, *IO, *T) error, view View
 	}
 }
 
-// Inspect makes the command that prints one resource as data.
+// Inspect returns the command that prints one resource as JSON or through a template.
 func (r Resource[T]) Inspect(view View[T]) func() Runner {
 	return func() Runner {
 		var template string
@@ -154,7 +154,7 @@ func (r Resource[T]) Inspect(view View[T]) func() Runner {
 	}
 }
 
-// read returns a command on the resource that its argument names.
+// read returns a command that acts on the resource named by the command's argument.
 func (r Resource[T]) read(flags func(*flag.FlagSet), use func(context.Context, *IO, *T) error) Runner {
 	return verb{flags, func(ctx context.Context, o *IO, args []string) error {
 		item, _, err := r.API(o.Client).Get(ctx, args[0], nil)

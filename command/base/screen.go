@@ -15,7 +15,7 @@ const (
 	defaultRows    = 24
 )
 
-// Line is one line of a Screen: Tail follows Text, in a colour.
+// Line is one line of a Screen. Tail is printed after Text, in colour.
 type Line struct {
 	Text, Tail, Color string
 }

@@ -9,7 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// savesForSudoCaller is set where init and join run under sudo on behalf of a user.
+// savesForSudoCaller makes commands under sudo also save credentials for the user who ran sudo. It is true on Linux, where init
+// and join need root.
 const savesForSudoCaller = true
 
 // asUser accesses files with a user's permissions, so that symlinks in the home directory cannot redirect root's writes.

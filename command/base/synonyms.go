@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// sameAs begins the usage string of a second spelling of an option. Help leaves those out, and the manual lists them.
+// sameAs is the prefix of the usage string of an option that is an alias of another. Help omits such aliases, but the manual lists them.
 const sameAs = "The same as -"
 
-// synonyms has, for each command, the option names of Docker and kubectl, each with its name here.
+// synonyms maps, for each command, the option names of Docker and kubectl to Steppe's names for the same options.
 var synonyms = map[string]map[string]string{
 	"run":           {"env": "e", "volume": "v", "memory": "m", "publish": "p", "user": "u", "workdir": "w", "net": "network", "replicas": "count"},
 	"ps":            {"all": "a", "quiet": "q", "no-trunc": "verbose"},
@@ -29,7 +29,7 @@ func (c *Command) synonymFlags(fs *flag.FlagSet) {
 	for other, name := range synonyms[cmp.Or(c.Alias, c.Name)] {
 		fs.Var(fs.Lookup(name).Value, other, sameAs+name+".")
 	}
-	// Every command has these, unless it uses the name for something else.
+	// Every command gets these aliases, unless it uses the name for another option.
 	for other, name := range map[string]string{"d": "detach", "y": "yes", "n": "namespace"} {
 		if fs.Lookup(name) != nil && fs.Lookup(other) == nil {
 			fs.Var(synonym{fs, name}, other, Unlisted)
@@ -42,7 +42,7 @@ func (c *Command) synonymFlags(fs *flag.FlagSet) {
 	}
 }
 
-// synonym sets another option, so that Given finds that one.
+// synonym is an alias of an option. Setting it sets the original option, so that Given reports the original as given.
 type synonym struct {
 	fs   *flag.FlagSet
 	name string
@@ -73,8 +73,7 @@ type Rewriter interface {
 	Rewrite(args []string) []string
 }
 
-// Without returns the Command.New of a narrower form of c, which lacks some options. One that is written as name=value
-// has that value.
+// Without returns the Command.New of a variant of c that lacks the listed options. An option listed as name=value is fixed to that value.
 func (c *Command) Without(options ...string) func() Runner {
 	return func() Runner {
 		r := c.New()

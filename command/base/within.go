@@ -27,7 +27,8 @@ func (c *Command) RunWithin(ctx context.Context, client *api.Client, args []stri
 // Colored reports whether standard output may have colours.
 func (o *IO) Colored() bool { return o.outColor }
 
-// CurrentToken returns the token that a command would use if it started now. A login since then may have saved another.
+// CurrentToken returns the token that a command would use if it started now. That differs from this command's token if the user
+// has logged in since it started.
 func (o *IO) CurrentToken() string {
 	quiet := &IO{Err: io.Discard, ContextName: o.ContextName} // unreadable credentials were already reported at startup
 	return quiet.WithSaved(o.client).Token

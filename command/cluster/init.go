@@ -79,7 +79,7 @@ func (c *initCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 		return refuse("init takes the machine's address as an option: steppe init -advertise %s", args[0])
 	case example && option != "":
 		return refuse("-%s is for a new cluster, which takes no argument; steppe job init writes an example job", option)
-	case !example && option == "" && os.Geteuid() != 0: // scripts written for 0.1.0 expect job init here
+	case !example && option == "" && os.Geteuid() != 0: // in version 0.1.0 init meant job init, which old scripts still expect
 		o.Say("Without root this is steppe job init. For a cluster: sudo steppe init, or steppe init -data-dir DIR")
 		fallthrough
 	case example:

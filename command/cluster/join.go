@@ -127,7 +127,7 @@ func (c *joinCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	admitted, err := c.apply(ctx, addr, t)
 	if err != nil {
-		return cmp.Or(ctx.Err(), err) // after Ctrl-C, a failed request means nothing
+		return cmp.Or(ctx.Err(), err) // after Ctrl-C, report the cancellation instead of the request's error
 	}
 	if c.bind+c.advertise == "" && (c.before == nil || c.before.Advertise.Serf == "" && c.before.BindAddr == config.Default().BindAddr) {
 		c.advertise = routeTo(addr)
@@ -166,7 +166,7 @@ func (c *joinCmd) enter(ctx context.Context, o *base.IO, addr string, t join.Tic
 	// Skip the slow checks for a node whose tasks keep running, because the servers wait for it only briefly.
 	if !a.stays {
 		problems = c.examine(ctx)
-		if c.client && c.before == nil { // an earlier agent may have left its own routes into the range
+		if c.client && c.before == nil { // only on a first join: an earlier agent's own routes would look like an overlap
 			warnOfOverlap(o, a.grant.NetworkRange, c.obstacle)
 		}
 	}
@@ -202,7 +202,7 @@ func (c *joinCmd) ask(ctx context.Context, addr string, t join.Ticket, id string
 // routeTo returns the local address that is used to reach a server. It returns "" if the agent would choose the
 // same one itself, so that the address remains free to change.
 func routeTo(addr string) string {
-	conn, err := net.Dial("udp", addr) // sends nothing
+	conn, err := net.Dial("udp", addr) // dialing UDP sends nothing; it only selects a route
 	if err != nil {
 		return ""
 	}

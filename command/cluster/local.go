@@ -49,7 +49,7 @@ func (m *machine) tell(ctx context.Context, path string) error {
 	return err
 }
 
-// silentServer is the refusal for a running server that does not answer on its socket.
+// silentServer is the error message for a running server that does not answer on its socket.
 const silentServer = "the agent runs, but does not say whether the cluster can do without this server: stop the agent and run this again"
 
 // unfinished wraps the error of a command that has begun to change the machine. After Ctrl-C, it says what state

@@ -43,7 +43,7 @@ type machine struct {
 	name, region, dc, bind, advertise string
 	http, rpc, serf, wan              int
 	server, client, noStart           bool
-	email                             string // for ACME; only init has it
+	email                             string // the ACME contact address; set only by init
 
 	key             []byte
 	peers, wanPeers []string
@@ -217,7 +217,7 @@ func (m *machine) check() error {
 // text generates the configuration file, preserving the settings of an earlier one.
 func (m *machine) text() []byte {
 	header := ""
-	f, _ := m.settings() // inspect has reported a broken file
+	f, _ := m.settings() // error ignored: inspect has already reported a broken file
 	if f == nil {
 		f = hclwrite.NewEmptyFile()
 		header = config.ManagedMark + " Certificates are in data_dir, and renew by themselves.\n"
@@ -330,7 +330,7 @@ func (m *machine) withName() string {
 	return "with.hcl"
 }
 
-// finish marks the setup as complete, so that the command can no longer be repeated over it.
+// finish marks the setup as complete, so that running the command again can no longer overwrite its files.
 func (m *machine) finish() error {
 	return errors.Join(m.dir().Joined(), os.Remove(filepath.Join(m.configDir, unfinishedFile)))
 }
@@ -344,7 +344,7 @@ func (m *machine) localHost() (addr string, loopback bool) {
 	return net.JoinHostPort(ip.String(), strconv.Itoa(m.cfg.Ports.HTTP)), ip.IsLoopback()
 }
 
-// localURL returns what the machine's own commands use.
+// localURL returns the URL at which commands on this machine reach its agent.
 func (m *machine) localURL() string {
 	addr, loopback := m.localHost()
 	if loopback {

@@ -53,9 +53,11 @@ func (c *initCmd) checkNetworkFlags() error {
 	return nil
 }
 
-// planNetwork chooses the range before anything is changed, and has the network turned on once the agent works.
+// planNetwork chooses the address range of the cluster's network before anything on the machine is changed, and arranges for
+// the network to be turned on once the agent is running.
 func (c *initCmd) planNetwork(o *base.IO) error {
-	// No other machine can join at a loopback address, and several agents on this one cannot share its routes.
+	// Leave the network off by default if the agent binds to loopback: no other machine can join, and several agents on this
+	// machine cannot share the network's routes.
 	bound, _ := netip.ParseAddr(c.bind)
 	if !c.network.on || bound.IsLoopback() && !base.Given(c.flags, "network") && c.network.addresses == "" {
 		return nil
@@ -77,7 +79,7 @@ func (c *initCmd) planNetwork(o *base.IO) error {
 	return nil
 }
 
-// obstacle names what a range overlaps on this machine, or returns "".
+// obstacle describes what an address range conflicts with on this machine, or returns "" if it is free.
 func (m *machine) obstacle(p netip.Prefix) (string, error) {
 	for _, setting := range [][2]string{
 		{"service_range", cmp.Or(m.cfg.Server.ServiceRange, model.DefaultServiceRange)}, {"bridge_network_subnet", m.cfg.Client.BridgeNetworkSubnet},
@@ -103,13 +105,13 @@ func warnOfOverlap(o *base.IO, addresses string, obstacle func(netip.Prefix) (st
 	if err != nil {
 		return
 	}
-	if what, _ := obstacle(p); what != "" { // the agent reports routes that it cannot read
+	if what, _ := obstacle(p); what != "" { // error ignored: if the routes cannot be read, the agent reports that
 		o.Say("Warning: the range %s of the cluster's network overlaps %s. Until that is removed, this node stays outside the network, "+
 			"and its traffic to other nodes is in the clear, or fails if the route is a VPN's.", p, what)
 	}
 }
 
-// choose checks the range that was given, or else takes the first free one of privateRanges, if there is any.
+// choose validates the address range that the user gave. Without one, it takes the first free range of privateRanges, if any.
 func (n *firstNetwork) choose(obstacle func(netip.Prefix) (string, error)) error {
 	candidates := privateRanges
 	if n.addresses != "" {
@@ -131,8 +133,8 @@ func (n *firstNetwork) choose(obstacle func(netip.Prefix) (string, error)) error
 	return nil
 }
 
-// turnOn turns the network on, unless the cluster has settings for it already. A cluster of one machine has no
-// link to test.
+// turnOn turns the cluster's network on, unless it is already configured. It skips the connectivity test, because the cluster
+// has only one machine.
 func (n *firstNetwork) turnOn(ctx context.Context, o *base.IO, network api.Network) error {
 	status, err := network.Status(ctx)
 	if err != nil {

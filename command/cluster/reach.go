@@ -26,7 +26,7 @@ func (c *joinCmd) checkAdvertised(ctx context.Context, o *base.IO, dialled strin
 		return nil
 	}
 	host, rpcPort, _ := net.SplitHostPort(dialled)
-	if conn, err := net.Dial("udp", dialled); err == nil { // sends nothing
+	if conn, err := net.Dial("udp", dialled); err == nil { // dialing UDP sends nothing; it only selects a route
 		host = conn.RemoteAddr().(*net.UDPAddr).IP.String()
 		conn.Close()
 	}

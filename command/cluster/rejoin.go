@@ -36,7 +36,7 @@ type admission struct {
 func (m *machine) otherCluster(t join.Ticket) bool {
 	var last *pem.Block
 	for _, name := range []string{trust.CAFile, trust.AgentFile} {
-		rest, _ := os.ReadFile(m.dir().Path(name)) // either may be lost
+		rest, _ := os.ReadFile(m.dir().Path(name)) // error ignored: either file may be missing
 		for {
 			var block *pem.Block
 			if block, rest = pem.Decode(rest); block == nil {
@@ -135,8 +135,8 @@ func (c *joinCmd) apply(ctx context.Context, addr string, t join.Ticket) (a admi
 	return a, err
 }
 
-// retireOld stops the machine's previous agent and tasks, and then has the cluster hand over its volumes. In this
-// order no volume has two writers.
+// retireOld stops the machine's previous agent and tasks, and then has the cluster transfer the old node's volumes to the new
+// node. This order ensures that no volume has two writers.
 func (c *joinCmd) retireOld(ctx context.Context, o *base.IO, addr string, t join.Ticket, a *admission) (err error) {
 	m := repair.Machine{Config: c.cfg}
 	replaces := !c.packaged && !c.again
@@ -182,7 +182,7 @@ func (c *joinCmd) forgetMembership(o *base.IO, t join.Ticket, m repair.Machine) 
 		if err != nil {
 			return err
 		}
-		// A mount point cannot be renamed. That is acceptable, because the other servers have the state.
+		// The rename fails if the directory is a mount point. Going without a backup is acceptable, because the other servers have the state.
 		if os.Rename(c.dir().Path("server"), filepath.Join(aside, "server")) == nil {
 			o.Say("This server's earlier state is kept in %s. It is not needed once the cluster works.", aside)
 		}

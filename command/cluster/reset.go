@@ -103,7 +103,7 @@ func (r *reset) Run(ctx context.Context, o *base.IO, _ []string) error {
 	case r.uninstall:
 		o.Print("Steppe is removed from this machine, except for the program itself.")
 		if wasNode {
-			host, _ := os.Hostname() // only shown
+			host, _ := os.Hostname() // error ignored: the name is only displayed
 			o.Say("If the cluster goes on, it lists this node as down. To forget it, run there: steppe node delete %s", quoted(cmp.Or(r.cfg.Name, host)))
 		}
 	case r.cfg.Managed() || r.packaged || len(r.cfg.Files) == 0 || r.settingsLost():
@@ -152,7 +152,8 @@ func (r *reset) load(o *base.IO) error {
 	return r.checkOwner()
 }
 
-// checkOwner refuses a user other than the agent's, who could not change its files or would leave them unreadable.
+// checkOwner refuses to run as a different user than the agent's. Such a user could not change the agent's files, or would
+// leave them unreadable for the agent.
 func (m *machine) checkOwner() error {
 	info, err := os.Stat(m.dataDir)
 	if err != nil {

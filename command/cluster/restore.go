@@ -91,7 +91,7 @@ func (c *initCmd) restoreCluster(ctx context.Context, o *base.IO) error {
 	return nil
 }
 
-// load gives a new cluster the state, and has it fetch the volumes.
+// load restores the backed-up state into a new cluster, and has the cluster fetch the volumes' data.
 func (r *recovery) load(ctx context.Context, c *api.Client) error {
 	setup := &backup.Setup{Address: r.opened.Address, Access: backups.AccessOf(r.opened.S3), Key: r.opened.Key.String(), RunID: r.run.ID}
 	if err := c.Cluster().RestoreSnapshot(ctx, r.snapshot); err != nil {

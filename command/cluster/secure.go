@@ -127,7 +127,7 @@ func (s *secure) bootstrap(ctx context.Context, o *base.IO) error {
 	cfg := s.client.Config()
 	err := patiently(ctx, func() error { return isOperator(ctx, s.client) })
 	if model.CodeOf(err) == model.CodeUnavailable || ctx.Err() != nil {
-		return err // the saved token may be the only one
+		return err // the saved token may be the only valid one, so do not replace it
 	}
 	if err != nil {
 		s.token = uuid.NewString()

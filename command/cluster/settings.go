@@ -33,8 +33,8 @@ func (m *machine) configFiles() []string {
 	return out
 }
 
-// settings returns the file that an earlier init or join wrote, with the operator's changes and without
-// what ties it to a cluster. It is nil if there is none.
+// settings returns the configuration file that an earlier init or join wrote, or nil if there is none. It keeps the operator's
+// edits, but removes the settings that are specific to the old cluster.
 func (m *machine) settings() (*hclwrite.File, error) {
 	path := filepath.Join(m.configDir, configFile)
 	if m.configDir == "" || !config.IsManaged(path) {
@@ -69,7 +69,7 @@ func (m *machine) forgetCluster() error {
 	if err := os.Remove(filepath.Join(m.configDir, unfinishedFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	f, _ := m.settings() // no agent starts with a broken file, and join reports it
+	f, _ := m.settings() // error ignored: no agent can start with a broken file, and join reports it
 	if f == nil {
 		return nil
 	}

@@ -25,12 +25,12 @@ import (
 
 const (
 	unit          = "steppe.service"
-	unitFile      = "/etc/systemd/system/" + unit // written where no package has one
+	unitFile      = "/etc/systemd/system/" + unit // written only if no OS package provides a unit file
 	logFile       = "agent.log"
 	startPatience = time.Minute
 )
 
-// bySystemd reports whether the machine's unit reads this configuration.
+// bySystemd reports whether the machine's systemd unit runs the agent with this configuration.
 func (m *machine) bySystemd() bool {
 	return m.configDir == systemConfig && os.Geteuid() == 0 && exists("/run/systemd/system")
 }
@@ -49,7 +49,7 @@ func systemctl(args ...string) error {
 	return nil
 }
 
-// stopService ends the agent that the package has started. Its tasks go on.
+// stopService stops the agent that the OS package has started. Its tasks keep running.
 func (m *machine) stopService() error {
 	if !m.bySystemd() || systemctl("cat", unit) != nil {
 		return nil
@@ -146,7 +146,7 @@ func (m *machine) startDetached(binary string) (*process, error) {
 
 // ownClient returns a client of this machine's agent, with the operator's token.
 func (m *machine) ownClient() (*api.Client, error) {
-	// TLS also on loopback: another program may hold the port.
+	// Use TLS even on loopback, because another program could be listening on the port and would get the token.
 	addr, _ := m.localHost()
 	return api.New(api.Config{Address: "https://" + addr, Token: m.token, Dial: direct,
 		TLS: api.TLSConfig{CACert: m.dir().Path(trust.CAFile), ServerName: "localhost"}})

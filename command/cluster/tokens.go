@@ -97,7 +97,7 @@ func listAgents(o *base.IO, agents []*join.Agent, verbose bool) {
 	o.Table([]string{"ID", "Name", "Role", "Joined", "Token", "Revoked"}, rows)
 }
 
-// revoke returns a command that makes the call with its argument, and then says done.
+// revoke returns a command that passes its argument to the given API call, and then prints the message done.
 func revoke(call func(api.Cluster, context.Context, string) error, done string) func() base.Runner {
 	return base.Plain(func(ctx context.Context, o *base.IO, args []string) error {
 		if err := call(o.Client.Cluster(), ctx, args[0]); err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Table prints deployments as rows, or the text empty if there are none.
+// Table prints deployments as rows. If there are none, it prints the message in the argument empty.
 func Table(o *base.IO, list []*model.Deployment, empty string, verbose bool) {
 	var rows [][]string
 	for _, d := range list {

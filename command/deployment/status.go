@@ -98,7 +98,7 @@ func Health(s *model.AllocDeploymentStatus) string {
 	return text
 }
 
-// followWait is one blocking query's wait.
+// followWait is the timeout of one blocking query.
 const followWait = 60 * time.Second
 
 // follow shows a deployment until it has ended.
@@ -134,7 +134,7 @@ func follow(ctx context.Context, o *base.IO, d *model.Deployment) error {
 	}
 }
 
-// Conclude prints how a deployment ended; a failed one is an Exit.
+// Conclude prints how a deployment ended. If it failed, Conclude returns a base.Exit error.
 func Conclude(o *base.IO, d *model.Deployment) error {
 	if d.Status == model.DeploymentSuccessful {
 		o.Say("%s", o.Paint(base.Green, base.Clean(d.StatusDescription)))

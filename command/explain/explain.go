@@ -83,8 +83,8 @@ func (c *command) Run(ctx context.Context, o *base.IO, args []string) error {
 	return missing(e)
 }
 
-// service returns the service with exactly that name, unless a job has the name too. It ignores errors, which ask
-// reports afterwards.
+// service returns the service with exactly the given name, unless a job has that name too. It ignores errors, because the later
+// call of the ask method reports them.
 func (c *command) service(ctx context.Context, o *base.IO, name string) *insight.Service {
 	if c.evalOnly || name == "" {
 		return nil
@@ -266,7 +266,7 @@ func binding(b *insight.Binding) string {
 	return text
 }
 
-// chosen shows why instances are where they are.
+// chosen shows why instances were placed on their nodes.
 func (c *command) chosen(o *base.IO, e *insight.Explanation, g *insight.Group) {
 	is := "is on"
 	if e.AllocID != "" {

@@ -24,7 +24,7 @@ const (
 	// lastEvents and lastLines are the numbers of events and stderr lines shown for a failed task.
 	lastEvents = 4
 	lastLines  = 5
-	// tailBytes are read to find these lines, tailTime bounds how long that takes.
+	// tailBytes is how much of a failed task's stderr is read to find its last lines, and tailTime is the timeout for that read.
 	tailBytes = 4 << 10
 	tailTime  = 2 * time.Second
 )
@@ -146,7 +146,7 @@ func success(job *model.Job, p *rollout.Progress) string {
 	return fmt.Sprintf("Job %q runs: %d of %d%s", id, n[rollout.Running], p.Desired, version)
 }
 
-// partitions describes, for each partitioned group, the ordinal from which instances were updated.
+// partitions describes, for each stateful group with a partitioned update, the lowest instance index that was updated.
 func partitions(job *model.Job, p *rollout.Progress) string {
 	var out []string
 	for _, g := range job.TaskGroups {

@@ -159,8 +159,8 @@ func (f *Follower) deployment(ctx context.Context, e *model.Evaluation) (*model.
 	return nil, nil
 }
 
-// watch follows one of the job's lists, and wakes the loop when it changes. It also wakes it on an error, which the
-// loop's own read then encounters.
+// watch runs blocking queries on one of the job's lists, and wakes the main loop when the list changes. It also wakes the loop
+// on an error, so that the loop's own read hits and handles that error.
 func (f *Follower) watch(ctx context.Context, changed chan<- struct{}, list string) {
 	var index uint64
 	for ctx.Err() == nil {
@@ -230,7 +230,7 @@ func (f *Follower) Read(ctx context.Context) (*rollout.View, error) {
 	return v, nil
 }
 
-// waits asks what the groups of a blocked job wait for now. Without an answer it returns nil.
+// waits asks the servers what the groups of a blocked job are currently waiting for. It returns nil if the request fails.
 func (f *Follower) waits(ctx context.Context, v *rollout.View) map[string][]string {
 	if _, blocked := rollout.Missing(v); blocked == "" || v.Job == nil || !v.Job.HasDependencies() {
 		return nil

@@ -48,7 +48,7 @@ const (
 	maxNodes = 3
 )
 
-// entry is an image and where it is.
+// entry is an image together with the nodes that have it.
 type entry struct {
 	*api.Image
 	Nodes []string

@@ -21,7 +21,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// drivers run containers from images.
+// drivers lists the task drivers that run containers from images.
 var drivers = []string{"container", "docker", "podman"}
 
 // target holds the -node option, which selects the nodes that a command acts on.
@@ -65,12 +65,13 @@ func (t *target) nodes(ctx context.Context, o *base.IO) ([]*node, error) {
 	return out, nil
 }
 
-// probedAtOnce bounds the nodes that connected asks at a time.
+// probedAtOnce limits how many nodes the function connected probes concurrently.
 const probedAtOnce = 16
 
-// connected leaves out the nodes that a restored cluster only knows from the original one.
+// connected leaves out the nodes that are listed only because another cluster's snapshot was restored, and that are not
+// connected to this cluster.
 func connected(ctx context.Context, o *base.IO, nodes []*node) []*node {
-	_ = each(ctx, nodes, probedAtOnce, func(n *node) error { // each node keeps its error
+	_ = each(ctx, nodes, probedAtOnce, func(n *node) error { // error ignored: each node's error is stored in its entry
 		_, err := o.Client.Images().List(ctx, n.id)
 		return err
 	})

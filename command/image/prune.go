@@ -49,7 +49,7 @@ func (p *prune) Run(ctx context.Context, o *base.IO, args []string) error {
 		for _, names := range requests(args) {
 			got, err := o.Client.Images().Prune(ctx, n.id, names, p.unusedFor)
 			if len(names) > 0 && model.CodeOf(err) == model.CodeNotFound {
-				continue // other nodes may have it
+				continue // other nodes may have the image
 			}
 			mu.Lock()
 			if len(names) > 0 {

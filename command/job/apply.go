@@ -75,7 +75,7 @@ func (a *applier) Run(ctx context.Context, o *base.IO, args []string) error {
 		return a.run(ctx, o, set, args)
 	}
 	text := *o
-	text.Out = o.Err // standard output has only the result
+	text.Out = o.Err // keep standard output free for the result
 	err = a.run(ctx, &text, set, args)
 	return cmp.Or(err, o.PrintJSON(set.Result(err)))
 }

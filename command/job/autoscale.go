@@ -117,7 +117,7 @@ func (a *autoscaling) edit(g *model.TaskGroup, settings []string) error {
 			p.InFlight = a.given.InFlight
 			metric = model.MetricInFlight
 		}
-		// A metric block may hold the same target in its long form.
+		// Also remove metric blocks that set the same target in its long form.
 		p.Metrics = slices.DeleteFunc(p.Metrics, func(m *model.ScalingMetric) bool { return m.Name == metric && m.Task+m.Port+m.Query == "" })
 	}
 	if len(p.AllMetrics())+len(p.Schedules) == 0 {
@@ -127,7 +127,7 @@ func (a *autoscaling) edit(g *model.TaskGroup, settings []string) error {
 	if !(p.Requests >= 0 && p.InFlight >= 0 && p.Requests+p.InFlight <= math.MaxFloat64) { // JSON has no NaN or infinity
 		return model.Errorf(model.CodeInvalid, "-requests and -in-flight take a number, 0 or more")
 	}
-	// A disabled block does not bound the count, but a job must be registered with a count within its bounds.
+	// Clamp the count. It can be out of bounds if the scaling block was disabled, and registering the job would then fail.
 	g.Count = int(min(max(int64(g.Count), p.Min), p.Max))
 	return nil
 }
@@ -204,7 +204,7 @@ func (a *autoscaling) show(ctx context.Context, o *base.IO, job *model.Job, grou
 
 func showPolicy(o *base.IO, p *model.ScalingPolicy, s *autoscale.Status) {
 	metrics := s.Metrics
-	if len(metrics) == 0 { // nothing is measured while it is switched off
+	if len(metrics) == 0 { // autoscaling is off, so list the configured metrics without readings
 		metrics = seq.Map(p.AllMetrics(), autoscale.StatusOf)
 	}
 	var rows [][]string

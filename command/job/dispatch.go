@@ -65,7 +65,7 @@ func (d *dispatch) Run(ctx context.Context, o *base.IO, args []string) error {
 	return d.launched(ctx, o, out, job.Namespace)
 }
 
-// launched follows a newly launched child job, or reports that it already existed.
+// launched shows the progress of a newly created child job, or reports that it already existed.
 func (f *following) launched(ctx context.Context, o *base.IO, out *api.Launched, namespace string) error {
 	if f.detach || out.EvalID == "" {
 		o.Print("Job ID: %s", out.JobID)

@@ -40,7 +40,7 @@ func fileFlags(fs *flag.FlagSet, f *apply.FileOptions) {
 	fs.BoolVar(&f.Strict, "hcl2-strict", true, "A value for a variable that the file does not declare is an error; =false makes it a warning.")
 }
 
-// session lets the engine talk to the command's agent and user.
+// session gives package apply access to the command's API client and to the user's terminal.
 func session(o *base.IO) *apply.Session {
 	return &apply.Session{
 		Client: o.Client, Input: o.In,
@@ -49,7 +49,7 @@ func session(o *base.IO) *apply.Session {
 	}
 }
 
-// bare has the faults of a job file printed without a prefix, so that each line begins with its place.
+// bare makes the errors of a job file print without a prefix, so that each line begins with its file position.
 func bare(err error) error {
 	if faults, ok := errors.AsType[apply.Faults](err); ok {
 		return &base.Exit{Code: base.ExitError, Text: string(faults)}

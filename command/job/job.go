@@ -11,7 +11,7 @@ import (
 	"github.com/steppe-project/steppe/command/follow"
 )
 
-// following are the options of commands that cause an evaluation and follow it.
+// following holds the options of commands that cause an evaluation and then show its progress.
 type following struct{ detach, verbose bool }
 
 func (f *following) Flags(fs *flag.FlagSet) {

@@ -72,7 +72,7 @@ func (p *plan) Run(ctx context.Context, o *base.IO, args []string) error {
 	asJSON := p.file.JSON
 	p.file.JSON = false // -json selects the output here; the input format is detected
 	l, err := p.file.Load(session(o), args[0])
-	if err != nil && asJSON && args[0] != "-" { // API JSON with keys in lower case is not recognised
+	if err != nil && asJSON && args[0] != "-" { // retry as API JSON, which is not detected if its keys are in lower case
 		if forced, failed := (&apply.FileOptions{JSON: true}).Load(session(o), args[0]); failed == nil && forced.Job.ID != "" {
 			l = forced
 			err = nil
@@ -110,7 +110,7 @@ func (p *plan) Run(ctx context.Context, o *base.IO, args []string) error {
 	return err
 }
 
-// bundle is apply -dry-run with the exit codes of plan.
+// bundle runs the equivalent of steppe apply -dry-run, but with the exit codes of job plan.
 func (p *plan) bundle(ctx context.Context, o *base.IO, args []string) error {
 	if p.data.Template != "" {
 		return model.Errorf(model.CodeInvalid, "-t works only with a single job file: steppe convert writes job files")
@@ -140,15 +140,15 @@ func (p *plan) print(o *base.IO, job *model.Job, out *api.JobPlan, path string) 
 	options := map[string]bool{"-preserve-counts": p.keep.counts, "-preserve-resources": p.keep.resources, "-reset-counts": p.keep.reset}
 	args := append(slices.DeleteFunc(seq.SortedKeys(options), func(name string) bool { return !options[name] }), path)
 	same := ""
-	if len(p.file.Vars)+len(p.file.VarFiles) > 0 { // values may be secret, so they are not repeated
+	if len(p.file.Vars)+len(p.file.VarFiles) > 0 { // do not print the values, which may be secret
 		same = ", with the same -var and -var-file options"
 	}
 	o.Print("\nJob Modify Index: %d\nTo run just what is shown here%s:\n\n    steppe job run -check-index %[1]d %[3]s",
 		out.JobModifyIndex, same, strings.Join(args, " "))
 }
 
-// countLater corrects the plan's counts: instances that the first step leaves alone but a later step replaces are
-// no longer counted as ignored.
+// countLater corrects the plan's counts for a rolling update. The scheduler plans only the first step, and counts as ignored
+// the instances that later steps will replace.
 func countLater(out *api.JobPlan) {
 	first := map[string]bool{}
 	later := map[string]uint64{}
@@ -185,8 +185,7 @@ func (p *plan) replaced(o *base.IO, out *api.JobPlan) {
 	}
 }
 
-// changes reports whether instances are to be stopped or placed, also when not all of
-// them could be.
+// changes reports whether the plan would stop or place any instance, counting placements that would fail.
 func changes(out *api.JobPlan) bool {
 	if len(out.Placements)+len(out.Stops)+len(out.FailedTGAllocs) > 0 {
 		return true
@@ -201,7 +200,7 @@ func changes(out *api.JobPlan) bool {
 	return false
 }
 
-// rest returns a sentence on what happens to the instances that the first step does not replace.
+// rest returns a sentence on what happens to the instances that the first step of a rolling update does not replace.
 func rest(job *model.Job, out *api.JobPlan) string {
 	rolls := false
 	goesOn := false
@@ -229,8 +228,8 @@ func rest(job *model.Job, out *api.JobPlan) string {
 	return ""
 }
 
-// replacing reports whether the canaries of a group take the places of instances, as those of
-// system jobs do: they are counted as updates.
+// replacing reports whether a group's canaries replace existing instances instead of running beside them, as in system jobs.
+// The plan counts such canaries as updates.
 func replacing(job *model.Job, group string) bool {
 	return rollout.IsPerNode(job) && slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool {
 		u := job.DeploymentStrategy(g)

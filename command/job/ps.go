@@ -114,7 +114,7 @@ func (p *ps) rows(ctx context.Context, o *base.IO, allocs []*model.AllocListStub
 		}
 		id := version{a.Namespace, a.JobID, a.JobVersion}
 		if jobs[id] == nil {
-			// The allocation has the version that it runs, which need not be the job's newest.
+			// Read the job from the allocation, because it may run an older version than the job's newest.
 			whole, _, err := o.Client.Allocations().Get(ctx, a.ID, &api.Query{Namespace: a.Namespace})
 			if err == nil {
 				jobs[id] = whole.Job

@@ -127,7 +127,7 @@ func (r *restart) Run(ctx context.Context, o *base.IO, args []string) error {
 	return r.batches(ctx, o, job, allocs, absent, wait)
 }
 
-// notRunning returns the instances that were asked for and should run, but have no task to restart.
+// notRunning returns the selected instances that should be running, but have no running task to restart.
 func (r *restart) notRunning(job *model.Job, all []*model.AllocListStub) []*model.AllocListStub {
 	return slices.DeleteFunc(standing.Newest(all), func(a *model.AllocListStub) bool {
 		asked := len(r.groups) == 0 || slices.Contains(r.groups, a.TaskGroup)
@@ -198,7 +198,7 @@ func (r *restart) goOn(ctx context.Context, o *base.IO, answers *bufio.Reader) b
 func confirm(ctx context.Context, o *base.IO, answers *bufio.Reader, question string) bool {
 	o.Say("%s [y/N]", question)
 	answer := make(chan string, 1)
-	go func() { line, _ := answers.ReadString('\n'); answer <- line }() // a read of a terminal cannot be cancelled
+	go func() { line, _ := answers.ReadString('\n'); answer <- line }() // in a goroutine, because a terminal read cannot be cancelled
 	select {
 	case line := <-answer:
 		return strings.HasPrefix(strings.ToLower(strings.TrimSpace(line)), "y")
@@ -249,7 +249,7 @@ func (r *restart) inPlace(ctx context.Context, o *base.IO, job *model.Job, a *mo
 		restarts[task] = now.TaskStates[task].Restarts + 1
 	}
 	if len(r.tasks) == 0 && len(calls) > 0 {
-		calls = []string{""} // all at once, so that the node keeps their order
+		calls = []string{""} // restart all tasks in one call, so that the node keeps their start order
 	}
 	for _, task := range calls {
 		if err := o.Client.Allocations().Restart(ctx, a.ID, task, r.allTasks); err != nil {

@@ -85,7 +85,7 @@ func isRepository(arg string) bool {
 		}
 	}
 	last := path.Base(rest)
-	return strings.HasSuffix(last, ".git") && !strings.Contains(last, ":") // after a colon it is a tag
+	return strings.HasSuffix(last, ".git") && !strings.Contains(last, ":") // ".git" after a colon is part of an image tag
 }
 
 // isFile reports whether arg is a job file rather than an image. A missing file with a job file's extension counts
@@ -99,7 +99,7 @@ func isFile(arg string) bool {
 
 func (r *runAny) Run(ctx context.Context, o *base.IO, args []string) error {
 	if !isFile(args[0]) && isRepository(args[0]) {
-		// The address may contain a password, so it is not repeated.
+		// Leave the address out of the message, because it may contain a password.
 		return model.Errorf(model.CodeInvalid, "a git repository is no image. Build an image from it, and push that or use steppe image load. "+
 			"If it has job or Compose files, clone it and use steppe apply")
 	}
@@ -158,7 +158,7 @@ func (r *runAny) save(o *base.IO) error {
 // start registers the job, under the next free name if none was given.
 func (r *runAny) start(ctx context.Context, o *base.IO, images *apply.ImageIndex) error {
 	for name := range r.JobNames() {
-		if _, err := r.Parse(session(o), name); err != nil { // before the pull, which may take long
+		if _, err := r.Parse(session(o), name); err != nil { // validate before the image pull, which may take long
 			return err
 		}
 		losses, err := r.KeepVolumes(ctx, session(o), images, name)

@@ -61,7 +61,7 @@ func (s *scale) Run(ctx context.Context, o *base.IO, args []string) error {
 	return s.end(ctx, o, out, job.ID, job.Namespace)
 }
 
-// groupOf names the group, or the only one.
+// groupOf returns the name of the requested group or, if none was named, of the job's only group.
 func groupOf(job *model.Job, name string) (string, error) {
 	var names []string
 	for _, g := range job.TaskGroups {

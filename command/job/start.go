@@ -67,7 +67,7 @@ func notAnID(name string, job *model.Job) error {
 // change modifies a job, and returns the registration to follow, or nil if there is none.
 type change func(context.Context, *base.IO, *model.Job) (*api.Registered, error)
 
-// each changes all jobs before it follows them, since one may wait for another.
+// each changes all jobs before it shows the progress of any, because one job may wait for another.
 func (f *following) each(ctx context.Context, o *base.IO, jobs []*model.Job, do change) error {
 	var failures []error
 	changed := make([]*api.Registered, len(jobs))

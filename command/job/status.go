@@ -91,7 +91,7 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	o.Fields(append(fields, launches(job)...)...)
 	warnings := tenancy.Exemptions(job)
-	if ns, _, err := o.Client.Namespaces().Get(ctx, job.Namespace, nil); err == nil { // the token may not read it
+	if ns, _, err := o.Client.Namespaces().Get(ctx, job.Namespace, nil); err == nil { // the token may lack permission to read the namespace
 		warnings = append(warnings, ns.Warnings(job)...)
 	}
 	for _, text := range warnings {
@@ -144,7 +144,7 @@ func (s *status) details(ctx context.Context, o *base.IO, job *model.Job, list [
 	if err != nil {
 		return err
 	}
-	stopped := map[string]int{} // the summary counts them as complete
+	stopped := map[string]int{} // counted here, because the job summary lists stopped instances as complete
 	for _, a := range list {
 		if standing.OfAlloc(a).Word == standing.Stopped {
 			stopped[a.TaskGroup]++
@@ -296,7 +296,7 @@ func (s *status) evaluations(ctx context.Context, o *base.IO, evals []*model.Eva
 
 // actions lists what steppe action can run.
 func actions(o *base.IO, job *model.Job) {
-	const mostShown = 60 // an argument may be a whole script
+	const mostShown = 60 // truncate, because an argument may be a whole script
 	var rows [][]string
 	for _, a := range job.Actions() {
 		line := []rune(strings.Join(strings.Fields(strings.Join(a.CommandLine(), " ")), " "))

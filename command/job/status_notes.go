@@ -12,7 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model/standing"
 )
 
-// changes prints which instances are taking changed variables, and what to do when one has failed.
+// changes prints which instances are applying changed variables, and what to do if one of them has failed.
 func (s *status) changes(o *base.IO, job *model.Job, list []*model.AllocListStub) {
 	open := standing.OpenChanges(job, list)
 	if len(open) == 0 {
@@ -50,8 +50,8 @@ func placementNotes(ctx context.Context, o *base.IO, job *model.Job, list []*mod
 	}
 }
 
-// absentNotes names the nodes that are away or disconnected. Their instances count as running, although that is not
-// known.
+// absentNotes names the nodes that are disconnected or whose agent announced a planned stop. Their instances are shown as
+// running, although their real state is unknown.
 func absentNotes(live []*model.AllocListStub, nodes []*model.NodeListStub) []string {
 	count := map[string]int{}
 	for _, a := range live {
@@ -67,8 +67,8 @@ func absentNotes(live []*model.AllocListStub, nodes []*model.NodeListStub) []str
 	return notes
 }
 
-// crowdedNotes names the groups of a service that have all their instances on one node, although
-// another node has joined since. Nothing moves them by itself unless rebalancing is on.
+// crowdedNotes names the groups of a service job that have all their instances on one node, although another node has joined
+// since. The instances stay there unless rebalancing is on.
 func crowdedNotes(job *model.Job, live []*model.AllocListStub, nodes []*model.NodeListStub) []string {
 	var notes []string
 	for _, g := range job.TaskGroups {

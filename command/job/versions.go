@@ -83,7 +83,7 @@ func revertTarget(ctx context.Context, o *base.IO, job *model.Job, args []string
 				"Name one that steppe job history %[1]s lists", job.ID, job.Version)
 	}
 	o.Say("The last stable version of job %q is %d", base.Clean(job.ID), stable.Version)
-	// The choice is valid only if nobody else has changed the job since.
+	// Require that the job is unchanged since it was read, because the choice of version depends on that.
 	return &api.Revert{JobID: job.ID, JobVersion: stable.Version, EnforcePriorVersion: &job.Version}, nil
 }
 

@@ -41,7 +41,7 @@ type config struct {
 	Current    string  `yaml:"current-context"`
 }
 
-// entry has a name and one of the other fields.
+// entry is a named cluster, user or context of a kubeconfig file. Besides the name, only one field is set.
 type entry struct {
 	Name    string   `yaml:"name"`
 	Cluster *cluster `yaml:"cluster,omitempty"`

@@ -20,7 +20,7 @@ import (
 // maxLinks limits the symbolic links followed, to break cycles.
 const maxLinks = 40
 
-// mergeForUsers adds conf to the user's file, and under sudo to that of the user who called sudo.
+// mergeForUsers adds conf to the user's kubeconfig file. Under sudo it also adds it to the file of the user who ran sudo.
 func mergeForUsers(o *base.IO, conf *config) error {
 	inHome := filepath.Join(".kube", "config")
 	path := cmp.Or(filepath.SplitList(os.Getenv("KUBECONFIG"))...)
@@ -72,7 +72,8 @@ func mergeFile(path string, conf *config) error {
 	return replace(path, text)
 }
 
-// replace writes a file atomically. Unlike durable.WriteFile it picks an unused name, as the directory is the user's.
+// replace writes a file atomically. Unlike durable.WriteFile it picks an unused name for the temporary file, so that it
+// overwrites nothing else in the user's directory.
 func replace(path string, text []byte) error {
 	f, err := os.CreateTemp(filepath.Dir(path), ".steppe-") // with mode 0600
 	if err != nil {
@@ -151,7 +152,7 @@ func merge(text []byte, conf *config) ([]byte, error) {
 	return text, nil
 }
 
-// mergeField sets a field of root. Of a list it replaces only the entries with this name.
+// mergeField sets a field of root. If the field is a list, it replaces only the entries with the given name.
 func mergeField(root, key, value *yaml.Node, name string) error {
 	old := field(root, key.Value)
 	switch {

@@ -74,7 +74,7 @@ func advertise(ctx context.Context, o *base.IO, to *cluster) {
 	if _, err := o.Client.WithRegion("").Get(ctx, "/v1/agent/self", nil, &self); err == nil && isLocal(self.Member.Addr) {
 		u.Host = net.JoinHostPort(self.Member.Addr, u.Port())
 		roots := x509.NewCertPool()
-		authority, _ := base64.StdEncoding.DecodeString(to.Authority) // secureCluster has encoded it
+		authority, _ := base64.StdEncoding.DecodeString(to.Authority) // cannot fail: secureCluster encoded it
 		roots.AppendCertsFromPEM(authority)
 		if _, err := probe(ctx, u.String(), &tls.Config{RootCAs: roots, ServerName: to.ServerName}); err == nil {
 			to.Server = u.String()
@@ -84,7 +84,8 @@ func advertise(ctx context.Context, o *base.IO, to *cluster) {
 	o.Say("The address %s works only on this machine. To use the configuration elsewhere, give -address.", to.Server)
 }
 
-// isLocal reports whether an address is one of this machine. It is not if loopback leads to the agent through SSH.
+// isLocal reports whether an address belongs to this machine. The agent's address may not, even though it is reached on
+// loopback, if that is an SSH tunnel.
 func isLocal(address string) bool {
 	own, _ := net.InterfaceAddrs() // on an error, no address counts as local
 	return slices.ContainsFunc(own, func(a net.Addr) bool { return strings.HasPrefix(a.String(), address+"/") })
@@ -150,7 +151,7 @@ func secureCluster(ctx context.Context, address string, t api.TLSConfig) (*clust
 	case t.CAPath != "" || strings.Contains(string(certificates([]byte(t.MoreCAs))), string(root)):
 		to.Authority = base64.StdEncoding.EncodeToString(root)
 	}
-	return to, nil // without an authority, kubectl trusts the system's
+	return to, nil // without a CA in the kubeconfig, kubectl trusts the system's CAs
 }
 
 // certificates returns the certificates of a PEM file, and nothing else of it, such as a key.

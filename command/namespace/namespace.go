@@ -115,7 +115,7 @@ func warnOfViolations(ctx context.Context, o *base.IO, n *tenancy.Namespace) {
 	}
 }
 
-// warnOfServedHosts names the routes of other namespaces whose hosts this one has now reserved.
+// warnOfServedHosts warns about other namespaces' routes for host names that this namespace has now reserved.
 func warnOfServedHosts(ctx context.Context, o *base.IO, n *tenancy.Namespace) {
 	if n.Capabilities == nil || len(n.Capabilities.RouteHosts) == 0 {
 		return

@@ -17,7 +17,7 @@ const (
 	// joinPatience is how long the command waits for another node to join, counted from the most recent join.
 	joinPatience = 30 * time.Second
 	pollEvery    = 250 * time.Millisecond
-	// A link may fail at first, while the nodes still learn of each other.
+	// Links are tested in several rounds, because one may fail at first while the nodes are still learning of each other.
 	rounds     = 3
 	roundPause = time.Second
 	// writePatience bounds a change of the settings, which Ctrl-C does not interrupt.
@@ -50,7 +50,7 @@ func (c *enable) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&c.force, "force", false, "Turn the network on even if the test fails. Services are then out of reach between the nodes that failed.")
 }
 
-// wanted returns the current settings with those that were given.
+// wanted returns the current network settings, overridden by the options that were given.
 func (c *enable) wanted(now mesh.Config) mesh.Config {
 	if base.Given(c.flags, "range") {
 		now.Range = c.given.Range
@@ -112,7 +112,8 @@ func set(ctx context.Context, api cluster, c mesh.Config) (*mesh.Config, error) 
 	return api.Set(ctx, c)
 }
 
-// goBack turns the network off, or returns to the previous settings if it was on. It returns the command's error.
+// goBack undoes a failed change: it restores the previous settings if the network was on before, and otherwise turns it off. It
+// returns the command's error.
 func goBack(ctx context.Context, o *base.IO, api cluster, before, tried mesh.Config, cause error) error {
 	outcome := "The network stays on, with its previous settings."
 	if !before.InUse() {
@@ -130,7 +131,8 @@ func goBack(ctx context.Context, o *base.IO, api cluster, before, tried mesh.Con
 	return cause
 }
 
-// restore replaces the tried settings. The range changes in a step of its own, once the network is off.
+// restore replaces the settings that failed the test with the previous ones. The address range is changed in a separate step,
+// once the network is off.
 func restore(ctx context.Context, api cluster, before, tried mesh.Config) error {
 	first := before
 	first.Range, first.ModifyIndex = tried.Range, tried.ModifyIndex
@@ -212,7 +214,7 @@ func awaitNodes(ctx context.Context, api cluster) (*mesh.Status, error) {
 	}
 }
 
-// faults has a line for each node and each pair that does not work.
+// faults returns a line for each node that does not work, and for each pair of nodes that cannot reach each other.
 func faults(status *mesh.Status, s *survey) []string {
 	var lines []string
 	for _, n := range status.Nodes {
@@ -230,7 +232,7 @@ func faults(status *mesh.Status, s *survey) []string {
 	return lines
 }
 
-// sayUntested names the nodes that the test leaves out, and that do not make it fail.
+// sayUntested lists the nodes that the connectivity test skips. They do not make the test fail.
 func sayUntested(o *base.IO, status *mesh.Status) {
 	reasons := map[string]string{}
 	for _, n := range status.Uncovered.Nodes {

@@ -12,7 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model/mesh"
 )
 
-// Commands returns the commands of the noun network.
+// Commands returns the subcommands of steppe network.
 func Commands() []*base.Command {
 	return []*base.Command{enableCommand, disableCommand, statusCommand, policyListCommand, policyStatusCommand, policyDeleteCommand}
 }

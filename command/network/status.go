@@ -56,7 +56,7 @@ func showStatus(ctx context.Context, o *base.IO, api cluster, only string, data 
 	if only != "" {
 		status.Nodes = slices.DeleteFunc(status.Nodes, func(n *mesh.NodeStatus) bool { return n.ID != only })
 		status.Uncovered.Nodes = slices.DeleteFunc(status.Uncovered.Nodes, func(n *mesh.UncoveredNode) bool { return n.ID != only })
-		status.Uncovered.Jobs = status.Uncovered.Jobs[:0] // they are counted for the whole cluster
+		status.Uncovered.Jobs = status.Uncovered.Jobs[:0] // the job counts are for the whole cluster, so omit them for a single node
 	}
 	done, err := o.Data(data, struct {
 		*mesh.Status
@@ -97,7 +97,7 @@ func printNodes(o *base.IO, nodes []*mesh.NodeStatus) {
 	}))
 }
 
-// printLinks lists all pairs, or only those that fail.
+// printLinks lists the test results for all pairs of nodes, or only for the failing pairs.
 func printLinks(o *base.IO, s *survey, all bool, port int) {
 	o.Title("Links")
 	if len(s.Links)+len(s.Silent) == 0 {

@@ -155,7 +155,7 @@ func (s *survey) pairs() []link {
 
 func (s *survey) failing() []link { return slices.DeleteFunc(s.pairs(), link.works) }
 
-// silences has a line for each node that could not be asked.
+// silences returns a line for each node that could not be asked to test its links.
 func (s *survey) silences() []string {
 	var lines []string
 	for id, why := range s.Silent {
@@ -165,8 +165,8 @@ func (s *survey) silences() []string {
 	return lines
 }
 
-// remedy says where to open the port, or is "" if no pair fails without a known cause. If all failures involve nodes
-// that reach nobody, it names only those.
+// remedy advises on which nodes to open the network's port. It returns "" unless some link fails without a known cause. If
+// every failure involves a node that reaches no other node, it names only those nodes.
 func (s *survey) remedy(port int) string {
 	reaches := map[string]bool{}
 	for _, l := range s.pairs() {
@@ -193,7 +193,7 @@ func (s *survey) remedy(port int) string {
 		port, listed(seq.SortedKeys(suspects), ", "))
 }
 
-// summary counts the pairs that work.
+// summary counts the pairs of nodes that can reach each other.
 func (s *survey) summary() string {
 	tested := len(s.pairs())
 	text := fmt.Sprintf("Pairs of nodes that reach each other: %d of %d.", tested-len(s.failing()), tested)

@@ -27,7 +27,7 @@ func csiPlugins(o *base.IO, n *model.Node) {
 // csiVolumes prints the CSI and NFS volumes that are attached to the node.
 func csiVolumes(ctx context.Context, o *base.IO, n *model.Node) {
 	q := &api.Query{Namespace: model.AllNamespaces, Params: map[string]string{"node_id": n.ID}}
-	volumes, _, _ := o.Client.CSI().Volumes(ctx, q) // the token may not read them
+	volumes, _, _ := o.Client.CSI().Volumes(ctx, q) // error ignored: the token may lack permission to read volumes
 	var rows [][]string
 	for _, v := range volumes {
 		for _, a := range v.Attachments {

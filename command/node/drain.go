@@ -171,8 +171,8 @@ func limit(s *model.DrainSpec) string {
 type drainWatch struct {
 	o        *base.IO
 	id, name string
-	keeps    bool // system jobs stay
-	moves    bool // volumes move
+	keeps    bool // the drain leaves system jobs running
+	moves    bool // the drain also moves host volumes
 	volumes  drainVolumes
 	said     map[string]string // the state last printed for each instance
 	waiting  string

@@ -15,8 +15,8 @@ type drainVolumes struct {
 	o      *base.IO
 	nodeID string
 	said   map[string]string // by ID: the last line about each volume that has been on the node
-	left   []string          // the names of those that are still there
-	// unprotected names the volumes of any node whose standby is on this one, or is not whole yet.
+	left   []string          // the names of the volumes that are still on the node
+	// unprotected names the volumes, on any node, whose standby copy is on the draining node or is not complete yet.
 	unprotected []string
 }
 

@@ -70,7 +70,7 @@ func (s *status) list(ctx context.Context, o *base.IO) error {
 	return nil
 }
 
-// sayProblems prints a line for each node that is away or has a problem that keeps work off it.
+// sayProblems prints a line for each node whose agent announced a planned stop, or that has a problem which prevents placements on it.
 func sayProblems(o *base.IO, nodes []*model.NodeListStub) {
 	for _, n := range nodes {
 		if n.Status == model.NodeStatusAway {

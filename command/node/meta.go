@@ -50,7 +50,7 @@ func (m *metaRead) Run(ctx context.Context, o *base.IO, _ []string) error {
 	return nil
 }
 
-// idOf resolves a node's name or id prefix to its full id. It returns "" unchanged.
+// idOf resolves a node's name or id prefix to its full id. For an empty name it returns "".
 func idOf(ctx context.Context, o *base.IO, name string) (string, error) {
 	if name == "" {
 		return "", nil

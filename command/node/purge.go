@@ -33,7 +33,7 @@ func purge(ctx context.Context, o *base.IO, args []string) error {
 	}
 	o.Say("Node %s (%s) is forgotten", base.Clean(n.Name), base.ShortID(n.ID, false))
 	onNode := &api.Query{Namespace: model.AllNamespaces, Params: map[string]string{"node_id": n.ID}}
-	attached, _, _ := o.Client.CSI().Volumes(ctx, onNode) // the token may not read them
+	attached, _, _ := o.Client.CSI().Volumes(ctx, onNode) // error ignored: the token may lack permission to read volumes
 	for _, v := range attached {
 		if slices.ContainsFunc(v.Attachments, func(a *model.CSIAttachment) bool { return a.NodeID == n.ID && a.Exclusive() && a.Fence == 0 }) {
 			o.Say("Warning: volume %s stays attached to it, and its jobs wait. "+

@@ -120,8 +120,7 @@ func showAutopilotHealth(o *base.IO, h *api.AutopilotHealth, _ bool) {
 	}
 }
 
-// healthServers returns the table of the servers. Upgrade versions have a column where there are
-// any.
+// healthServers returns the table of the servers. It has a column for upgrade versions only if a server has one.
 func healthServers(servers []api.ServerHealth) (head []string, rows [][]string) {
 	head = []string{"Name", "Address", "Status", "Version", "Leader", "LastContact", "LastIndex", "Healthy", "Voter", "Zone"}
 	upgrades := slices.ContainsFunc(servers, func(s api.ServerHealth) bool { return s.UpgradeVersion != "" })

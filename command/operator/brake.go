@@ -35,8 +35,8 @@ func showBrake(o *base.IO, b *api.Brake, verbose bool) {
 	o.Section("Held Nodes", []string{"ID", "Name", "Since"}, rows)
 }
 
-// released describes when the brake was released and until when that applies. Both times are unix ns, or 0 for
-// never.
+// released describes when an operator released the mass-loss brake, which delays rescheduling when many nodes vanish, and until
+// when it stays off. Both times are unix ns, or 0 for never.
 func released(at, until int64, now time.Time) string {
 	switch {
 	case at == 0:

@@ -52,7 +52,7 @@ func sayMessages(o *base.IO, ring *api.Keyring) {
 	}
 }
 
-// KeyInstall, KeyUse and KeyRemove are the steps of a rotation.
+// KeyInstall, KeyUse and KeyRemove are the commands for the three steps of a gossip key rotation.
 var (
 	KeyInstall = keyChange(keyStep{op: "install", done: "Installed on %d agents", do: api.Cluster.InstallKey},
 		"Make all agents accept a new key",

@@ -33,7 +33,7 @@ func saveSnapshot(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	o.Say("Wrote %s (%s)", args[0], base.Bytes(n))
-	// Always print this, because a token for backups may not be allowed to see whether variables exist.
+	// Print this even if no variables are visible, because the token used for backups may lack permission to list them.
 	o.Say("The key of the variables is not in the file. A restore on other servers needs it: steppe var key export FILE")
 	return nil
 }
@@ -143,7 +143,7 @@ func releaseSnapshot(ctx context.Context, o *base.IO, _ []string) error {
 	return err
 }
 
-// keyOptions give the key of a snapshot's variables.
+// keyOptions are the options that supply the key to decrypt a snapshot's variables.
 type keyOptions struct {
 	file    string
 	without bool

@@ -167,7 +167,7 @@ func schemeProblems(nodes *routing.Nodes, u *url.URL, routes []*routing.Status) 
 	return out
 }
 
-// lookUp says where a host points. nodes is routing.Nodes.Addresses.
+// lookUp resolves a host in DNS and describes where it points. nodes holds the nodes' addresses, from routing.Nodes.Addresses.
 func lookUp(ctx context.Context, host string, nodes map[string]string, redirects bool) string {
 	if _, err := netip.ParseAddr(host); err == nil || host == "localhost" || strings.HasSuffix(host, ".localhost") {
 		return ""

@@ -36,7 +36,7 @@ func ingressStatus(ctx context.Context, o *base.IO, _ []string, data base.DataOp
 		return err
 	}
 	fields := settingsFields(s)
-	if err != nil { // the token may read the settings, but no job
+	if err != nil { // the token may read the settings but not the jobs, so print only the settings
 		o.Fields(fields...)
 		return nil
 	}

@@ -81,7 +81,8 @@ func status(ctx context.Context, o *base.IO, args []string, data base.DataOption
 	return nil
 }
 
-// find returns the routes of a job in the current namespace, else those of a host in any.
+// find returns the routes of the named job in the current namespace. Failing that, it takes the name as a host, and returns
+// that host's routes in all namespaces.
 func find(ctx context.Context, o *base.IO, name string) (*routing.List, error) {
 	all, _, err := o.Client.Ingress().Routes(ctx, name, nil)
 	if name != "" && err == nil && len(all.Routes) > 0 {
@@ -118,7 +119,7 @@ var retryCommand = &base.Command{
 func retry(ctx context.Context, o *base.IO, args []string) error {
 	host := hostOf(args[0])
 	q := &api.Query{}
-	if all, err := find(ctx, o, host); err == nil { // otherwise the servers say what is wrong
+	if all, err := find(ctx, o, host); err == nil { // on an error, carry on and let the servers report what is wrong
 		q.Namespace = cmp.Or(seq.Find(slices.Values(all.Routes), (*routing.Status).Served), all.Routes[0]).Namespace
 	}
 	if _, err := o.Client.Ingress().Retry(ctx, host, q); err != nil {
@@ -136,7 +137,7 @@ func OfJob(ctx context.Context, o *base.IO, job *model.Job) *routing.List {
 	}
 	all, _, err := o.Client.Ingress().Routes(ctx, job.ID, &api.Query{Namespace: job.Namespace})
 	if err != nil {
-		if hasBlocks { // with tags alone, the servers may be too old to ask
+		if hasBlocks { // stay silent for routes from tags only: the servers may be too old for routes
 			o.Say("The job's routes cannot be shown: %s", base.Clean(err.Error()))
 		}
 		return nil

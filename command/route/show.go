@@ -21,7 +21,7 @@ const announced = 10
 // expiresSoon is how long before expiry to warn about a certificate that the cluster cannot renew.
 const expiresSoon = 14 * 24 * time.Hour
 
-// Table prints routes, and below them what keeps any from working.
+// Table prints routes, followed by the problems that keep any of them from working.
 func Table(o *base.IO, all *routing.List) {
 	o.Table([]string{"URL", "Job", "Namespace", "Service", "Ready", "Access", "Certificate"}, seq.Map(all.Routes, func(s *routing.Status) []string {
 		return []string{base.Dash(s.URL), s.JobID, s.Namespace, target(s), readiness(s), access(s), certificateWord(s)}
@@ -29,7 +29,7 @@ func Table(o *base.IO, all *routing.List) {
 	printProblems(o, problems(all))
 }
 
-// Announce says where a job that has just been run is served. all may be nil.
+// Announce prints the URLs at which a job that has just been run is served. The argument all may be nil.
 func Announce(o *base.IO, all *routing.List) {
 	if all == nil {
 		return
@@ -82,7 +82,7 @@ func readiness(s *routing.Status) string {
 	return fmt.Sprintf("%d/%d", s.Ready, s.Instances)
 }
 
-// public is the access of a route that serves every request.
+// public is the access description of a route that has no access restrictions.
 const public = "public"
 
 // access says in a few words whom a route serves.

@@ -90,7 +90,7 @@ func info(ctx context.Context, o *base.IO, args []string, data base.DataOptions,
 	return nil
 }
 
-// Find returns the service of that name, else the only one whose name begins so.
+// Find returns the service with the given name, or else the only service whose name has that prefix.
 func Find(ctx context.Context, o *base.IO, name string) (*insight.Service, error) {
 	c, _, err := o.Client.Services().Status(ctx, name, "", nil)
 	if err == nil && len(c.Services) == 0 {

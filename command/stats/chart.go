@@ -22,7 +22,7 @@ var labels = []struct {
 	{usage.NetworkIn, "Network in"}, {usage.NetworkOut, "Network out"}, {usage.DiskRead, "Disk read"}, {usage.DiskWrite, "Disk write"},
 }
 
-// peak returns the highest value, or -1 if there are only gaps.
+// peak returns the highest value, or -1 if all samples are missing.
 func peak(values usage.Values) float64 {
 	top := -1.0
 	for _, v := range values {
@@ -33,7 +33,7 @@ func peak(values usage.Values) float64 {
 	return top
 }
 
-// chart draws a character for each value, from zero to the peak. A gap is blank.
+// chart draws one character for each value, scaled from zero to the highest value. A missing sample is blank.
 func chart(values usage.Values) string {
 	top := peak(values)
 	var b strings.Builder
@@ -73,7 +73,7 @@ func format(m usage.Metric, v float64) string {
 	return base.Bytes(int64(v)) + "/s"
 }
 
-// number writes a decimal only for a small value.
+// number formats a value, with a decimal place only if it is small.
 func number(v float64) string {
 	if v == 0 || v >= 10 {
 		return fmt.Sprintf("%.0f", v)
@@ -89,7 +89,7 @@ func figure(now usage.Figures, m usage.Metric) string {
 	return format(m, v)
 }
 
-// figureOf is figure, with the percentage of a whole if there is one.
+// figureOf formats a metric's value. If whole has a total for the metric, it appends the percentage of that total.
 func figureOf(now, whole usage.Figures, m usage.Metric) string {
 	v, ok := now[m.String()]
 	if !ok || whole[m.String()] <= 0 {
@@ -104,7 +104,7 @@ func (s *stats) span() string {
 	return "Last " + strings.Replace(text, "h0m", "h", 1)
 }
 
-// header names the columns of cells.
+// header returns the column headings for the values that the function cells returns.
 func (s *stats) header() []string { return []string{"CPU", s.span(), "Memory", s.span()} }
 
 // cells returns CPU and memory for a row of a list.

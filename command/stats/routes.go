@@ -20,7 +20,7 @@ func (s *stats) routes(ctx context.Context, o *base.IO, job string, q *api.Query
 	return routes, err
 }
 
-// printRoutes prints a row for each route. With sums, a group of several routes also gets one.
+// printRoutes prints a row for each route. If sums is set, a group that has several routes also gets a row with their totals.
 func (s *stats) printRoutes(o *base.IO, routes []*usage.Route, sums bool) {
 	type group struct{ namespace, job, name string }
 	count := map[group]int{}

@@ -70,7 +70,7 @@ func (s *stats) Run(ctx context.Context, o *base.IO, args []string) error {
 	return s.all(ctx, o)
 }
 
-// window asks for as many points as a chart has characters, or for all if they are printed as data.
+// window returns the range of usage history to request: one point for each character of a chart, or all points for -json and -t.
 func (s *stats) window(width int) usage.Window {
 	if s.JSON || s.Template != "" {
 		width = 0

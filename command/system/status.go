@@ -84,7 +84,7 @@ func (s *status) as(ctx context.Context, o *base.IO, c *base.Command, args []str
 	return r.Run(ctx, o, args)
 }
 
-// warn passes on the agent's warning. The command's own request reports an agent that does not answer.
+// warn prints the agent's warning, if it has one. It ignores an agent that does not answer, because the command's own request reports that.
 func warn(ctx context.Context, o *base.IO) {
 	var health struct{ Server, Client struct{ Warning string } }
 	_, _ = o.Client.Get(ctx, "/v1/agent/health", nil, &health)

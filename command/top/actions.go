@@ -27,7 +27,7 @@ import (
 	"github.com/steppe-project/steppe/model/standing"
 )
 
-// firstLogLines is how far back the logs of each task begin.
+// firstLogLines is how many past lines of each task's log are shown at first.
 const firstLogLines = "200"
 
 // An action is what a key does to the selected row.
@@ -93,7 +93,7 @@ var actions = []action{
 	{"d", "details", nil, func(kind, *row) string { return "" }, (*screen).details},
 }
 
-// refusal says why an action is not offered now, or is "".
+// refusal returns the reason why an action is not available now, or "" if it is available.
 func (s *screen) refusal(a action) string {
 	r := s.current()
 	switch {
@@ -144,7 +144,7 @@ func (s *screen) confirm(question string, r *row, c *base.Command, args ...strin
 		}
 		cmd := s.runInPane(r, c, args...)
 		s.pane.follow = true
-		s.pane.interrupts = c == job.Restart // the command itself restarts one instance after the other
+		s.pane.interrupts = c == job.Restart // job restart runs client-side, so closing the pane would stop it halfway
 		return cmd
 	}}
 }
@@ -196,7 +196,7 @@ func (s *screen) scale(r *row) tea.Cmd {
 		return c.Jobs().Get(ctx, r.job, &api.Query{Namespace: r.namespace})
 	}
 	return load(s, read, func(j *model.Job) tea.Cmd {
-		// The row of an instance does not always tell the type of its job.
+		// Check again here, because an instance's row does not always include its job's type.
 		s.notice = whyFixed(j.Type, j.ParentID)
 		if s.notice != "" {
 			return nil
@@ -236,7 +236,7 @@ type checkedScale struct{ base.Runner }
 
 func (c checkedScale) Run(ctx context.Context, o *base.IO, args []string) error {
 	err := c.Runner.Run(ctx, o, args)
-	if errtext.JobChanged.In(err) { // other conflicts have the same code
+	if errtext.JobChanged.In(err) { // match the text, because other conflicts have the same error code
 		return model.Errorf(model.CodeConflict, "the job has changed meanwhile, and was not scaled: try again")
 	}
 	return err
@@ -252,8 +252,8 @@ func (s *screen) shell(r *row) tea.Cmd {
 	})
 }
 
-// runShell hands the terminal to steppe exec. That is a process of its own because its read of the terminal cannot be
-// cancelled, and in this process would swallow the first key after the shell.
+// runShell hands the terminal to steppe exec, run as a separate process. Its read of the terminal cannot be cancelled, so in
+// this process it would swallow the first key pressed after the shell exits.
 func (s *screen) runShell(r *row, task string) tea.Cmd {
 	self, err := os.Executable()
 	if err != nil {
@@ -274,7 +274,7 @@ func (s *screen) runShell(r *row, task string) tea.Cmd {
 	})
 }
 
-// A session is a process that gets the terminal after a greeting, and keeps its own standard error.
+// A session is a child process that takes over the terminal after a greeting is printed. Its standard error is kept separate.
 type session struct {
 	cmd      *exec.Cmd
 	greeting string

@@ -50,10 +50,10 @@ type update struct {
 	unmeasured, err error
 }
 
-// A feed keeps the list of one scope current.
+// A feed keeps the displayed list of jobs, instances or nodes up to date.
 type feed struct {
 	updates chan update
-	// saved returns the token of the options, the environment or the last login.
+	// saved returns the token from the options, the environment or the last login.
 	saved     func() string
 	lastSaved string
 
@@ -81,7 +81,7 @@ func (f *feed) client() *api.Client {
 	return f.api
 }
 
-// useToken goes on with another token.
+// useToken makes the feed continue with a different token.
 func (f *feed) useToken(token string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -96,7 +96,7 @@ func (f *feed) useToken(token string) error {
 	return nil
 }
 
-// run follows the current scope until ctx ends, and begins again after each failure.
+// run keeps the selected list up to date until ctx ends, and starts over after each failure.
 func (f *feed) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		attempt, cancel := context.WithCancel(ctx)
@@ -124,7 +124,7 @@ func (f *feed) adoptLogin() {
 	}
 }
 
-// A watch is one attempt of a feed: it fetches a list, and again whenever the event stream tells of a change.
+// A watch is one attempt to keep a list up to date. It fetches the list, and fetches it again whenever the event stream reports a change.
 type watch struct {
 	client  *api.Client
 	scope   scope
@@ -196,7 +196,7 @@ func (w *watch) listen(ctx context.Context, index uint64, changed chan<- struct{
 	return err
 }
 
-// readChanges does not decode events, because any of them leads to the same fetch.
+// readChanges reads the event stream without decoding it, because every event has the same effect: the list is fetched again.
 func readChanges(stream io.Reader, changed chan<- struct{}, heard func()) {
 	lines := bufio.NewReader(stream)
 	for {
@@ -212,7 +212,8 @@ func readChanges(stream io.Reader, changed chan<- struct{}, heard func()) {
 	}
 }
 
-// fetch reads the list and sends it. The first one is sent before its usage is known, so that the screen fills sooner.
+// fetch reads the list and sends it to the screen. The first list is sent without waiting for resource usage figures, so that
+// the screen fills sooner.
 func (w *watch) fetch(ctx context.Context) (index uint64, err error) {
 	asking, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()

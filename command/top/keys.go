@@ -61,7 +61,7 @@ func (s *screen) press(k tea.KeyPressMsg) tea.Cmd {
 	return nil
 }
 
-// withoutAlt returns a key as it arrives alone, with its text.
+// withoutAlt returns a key press as it would be without the Alt modifier, including the text that it types.
 func withoutAlt(k tea.KeyPressMsg) tea.KeyPressMsg {
 	k.Mod &^= tea.ModAlt
 	switch {
@@ -214,13 +214,13 @@ func (s *screen) askToken() {
 // maxTyped bounds what a paste can put into a prompt. A signed token is the longest answer.
 const maxTyped = 4096
 
-// A prompt is a question on the last lines: for a text, for one of some choices, or for a confirmation.
+// A prompt is a question shown at the bottom of the screen. It asks for text, a choice or a confirmation.
 type prompt struct {
 	label, text string
 	secret      bool
 	choices     []string
 	confirm     bool
-	// typed is called at each change of the text, and done with the answer. Either may be nil.
+	// typed is called whenever the text changes. done is called with the final answer. Either may be nil.
 	typed func(string)
 	done  func(string) tea.Cmd
 }

@@ -105,7 +105,7 @@ func (s *screen) receive(u update) {
 		}
 	case s.denied():
 		s.data = update{}                                          // the token may no longer be allowed to see this data
-		if u.may == nil && s.pane != nil && s.pane.logsOf == nil { // logs can go on with another token
+		if u.may == nil && s.pane != nil && s.pane.logsOf == nil { // keep a log pane open, because it can continue with another token
 			s.closePane()
 		}
 	}
@@ -137,7 +137,7 @@ func (s *screen) arrange() {
 	s.moveTo(at)
 }
 
-// rearrange begins at the first row, after a change of the filter or the order.
+// rearrange moves the cursor to the first row after the filter or the sort order has changed.
 func (s *screen) rearrange() {
 	s.selected, s.cursor = "", 0
 	s.arrange()

@@ -42,7 +42,7 @@ type scope struct {
 // measuredJobs limits the number of jobs for which a list of instances shows usage, because each job needs an API call.
 const measuredJobs = 20
 
-// newest asks for as little history as possible.
+// newest is the usage window that requests only the latest sample.
 var newest = usage.Window{Since: usage.Step, Points: 1}
 
 // A use is CPU in MHz and memory in bytes. For a node, cpuTotal and memoryTotal are the machine's.
@@ -59,7 +59,7 @@ func (u uses) add(key string, now, total usage.Figures) {
 	u[key] = use{u[key].cpu + now[cpu], u[key].memory + now[memory], total[cpu], total[memory]}
 }
 
-// A list is an answer of the API.
+// A list holds the API's response for the list on the screen.
 type list interface {
 	usage(context.Context, *api.Client) (uses, error)
 	table(uses) *table
@@ -221,10 +221,10 @@ func (l nodeList) table(used uses) *table {
 	return t
 }
 
-// unmeasured sorts below every figure.
+// unmeasured is the sort value of a cell without a measurement. It sorts below every real value.
 var unmeasured = cell{text: "-", number: -1}
 
-// text makes a cell that sorts by its last number as a number, so that web[2] comes before web[10].
+// text returns a table cell whose last number is sorted numerically, so that web[2] comes before web[10].
 func text(s string) cell {
 	s = clean(s)
 	numbered := strings.TrimSuffix(s, "]")
@@ -238,7 +238,7 @@ func text(s string) cell {
 
 func count(n int) cell { return cell{text: strconv.Itoa(n), number: float64(n)} }
 
-// age sorts by the time itself, so that the order does not depend on when each row was made.
+// age returns a table cell that shows an age. It sorts by the timestamp, so that the order does not depend on when each row was built.
 func age(ns int64) cell {
 	return cell{text: base.Age(max(0, time.Since(time.Unix(0, ns)))), number: -float64(ns)}
 }

@@ -4,8 +4,8 @@ package top
 
 import "golang.org/x/sys/unix"
 
-// hasJobControl reports whether a shell has given this process a group of its own. The kernel does not stop the
-// group of a session's leader, as under ssh -t, and bubbletea would then wait for ever to be continued.
+// hasJobControl reports whether a shell has put this process in its own process group, so that Ctrl-Z can suspend it. The
+// kernel does not suspend the group of a session leader, as under ssh -t, and bubbletea would then wait forever to be resumed.
 func hasJobControl() bool {
 	session, err := unix.Getsid(0)
 	return err == nil && session != unix.Getpgrp()

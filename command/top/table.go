@@ -48,7 +48,8 @@ type cell struct {
 type row struct {
 	key, namespace, id string
 	job, group, parent string
-	// launches marks a periodic or parameterized job, running an allocation that runs or a job with one, and ended an allocation that is over.
+	// launches is set for a periodic or parameterized job. running is set for a running allocation, or a job that has one.
+	// ended is set for an allocation that has ended.
 	launches, running, ended bool
 	// fixed says why the row's job cannot be scaled, if that is known.
 	fixed    string
@@ -84,7 +85,7 @@ func (t *table) add(r row, cells ...cell) {
 	t.rows = append(t.rows, &r)
 }
 
-// namesakes returns the rows with the name of r. An instance shares it with its replacement.
+// namesakes returns the rows that have the same name as r. There can be several, because an instance and its replacement share a name.
 func (t *table) namesakes(r *row) []*row {
 	var found []*row
 	for _, other := range t.rows {
@@ -95,7 +96,7 @@ func (t *table) namesakes(r *row) []*row {
 	return found
 }
 
-// An order is the column that sorts a table. Figures sort from the largest, and words from the first.
+// An order is the column by which a table is sorted. Numbers sort in descending order, and text alphabetically.
 type order struct {
 	column   int
 	reversed bool

@@ -41,7 +41,8 @@ func run(ctx context.Context, o *base.IO, args []string) error {
 		return model.Errorf(model.CodeInvalid,
 			"top needs a terminal that it can draw on. In a script or a pipe, use steppe job status, steppe ps, steppe node status or steppe stats")
 	}
-	// A long list is many small objects at once. Collecting while they are made would delay the first screen by a sixth.
+	// Collect garbage less often. A long list allocates many small objects at once, and collecting meanwhile would delay the
+	// first screen by a sixth.
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	var running sync.WaitGroup
 	defer running.Wait()

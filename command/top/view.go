@@ -22,9 +22,9 @@ const (
 	paneFrame = 3
 	minWidth  = 20
 	minHeight = listFrame + 1
-	// tabsWidth is the width from which the title also names the other lists.
+	// tabsWidth is the minimum terminal width at which the title bar also shows the names of the other lists.
 	tabsWidth = 70
-	// marker shows the selected row also where the terminal has no attributes.
+	// marker points to the selected row, so that it is visible even on terminals without highlighting.
 	marker   = "> "
 	noMarker = "  "
 	// noticeable is the update delay at which the title starts to show the delay.
@@ -91,7 +91,8 @@ func (s *screen) render() string {
 	return strings.Join(lines, "\n")
 }
 
-// title has the lists or the pane's command on the left, and how current the screen is on the right.
+// title draws the title bar. The left side shows the names of the lists, or the command running in the pane. The right side
+// shows how fresh the data is.
 func (s *screen) title() string {
 	left := s.tabs()
 	if s.pane != nil {
@@ -123,7 +124,7 @@ func (s *screen) tabs() string {
 	return strings.Join(parts, "  ")
 }
 
-// extent says whose rows are listed, and how many.
+// extent describes the scope of the current list, and its number of rows.
 func (s *screen) extent() string {
 	text := ""
 	if s.scope.of != "" {
@@ -163,7 +164,7 @@ func (s *screen) state() string {
 	return s.styles.good.Render("live") + " " + at
 }
 
-// list draws the heads and the rows that are on the screen, and no others.
+// list draws the column headings and only the rows that are visible.
 func (s *screen) list() []string {
 	if len(s.rows) == 0 {
 		return []string{"", noMarker + s.whyEmpty()}
@@ -193,7 +194,7 @@ func (s *screen) list() []string {
 	return lines
 }
 
-// line joins the cells of a row. status is the style of that column, or nil.
+// line joins the cells of a row. status is the style for the status column, or nil.
 func (s *screen) line(cells []cell, widths []int, status *lipgloss.Style) string {
 	var b strings.Builder
 	for i, c := range cells {
@@ -225,7 +226,7 @@ func (s *screen) whyEmpty() string {
 	return "No " + kindNames[s.scope.kind] + "."
 }
 
-// unknownNamespace says that the list is of a namespace that the token does not know, or is "".
+// unknownNamespace returns a notice if the listed namespace is not among those that the token can see, and "" otherwise.
 func (s *screen) unknownNamespace() string {
 	name := s.feed.client().Config().Namespace
 	switch {
@@ -263,7 +264,7 @@ func hasRow(rows []*row, r *row) bool {
 	return slices.ContainsFunc(rows, func(other *row) bool { return other.key == r.key })
 }
 
-// message returns the lines above the keys. There is at least one.
+// message returns the lines shown above the key help at the bottom of the screen. It returns at least one line.
 func (s *screen) message() []string {
 	text, style := "", s.styles.plain
 	switch r := s.current(); {

@@ -10,11 +10,13 @@ import (
 	"strings"
 )
 
-// tableReads is how often a socket is looked for, because a table that changes while it is read can skip a row.
+// tableReads is how many times the kernel's socket table is searched for a socket, because a read can miss a row if the table
+// changes meanwhile.
 const tableReads = 3
 
-// peerCheck returns a test for connections from this user, from the caller of sudo, or from root, who can read this
-// process anyway. It admits all if the kernel does not list the listener's socket, as in some sandboxes.
+// peerCheck returns a function that accepts only connections from this user, from the user who ran sudo, or from root, who can
+// read this process's memory anyway. It accepts all connections if the kernel does not list the listener's socket, as in some
+// sandboxes.
 func peerCheck(listener net.Addr) func(net.Conn) bool {
 	if _, listed := socketOwner(listener, &net.TCPAddr{IP: net.IPv4zero}); !listed {
 		return func(net.Conn) bool { return true }
@@ -40,7 +42,7 @@ func socketOwner(local, remote net.Addr) (uid string, found bool) {
 				if !strings.Contains(line, from) {
 					continue
 				}
-				// A socket that its process has closed has no inode, and is listed as root's.
+				// Skip rows without an inode: those are closed sockets, which the kernel lists as owned by root.
 				row := strings.Fields(line)
 				if len(row) > inodeColumn && row[inodeColumn] != "0" && strings.HasSuffix(row[localColumn], from) && strings.HasSuffix(row[remoteColumn], to) {
 					return row[uidColumn], true

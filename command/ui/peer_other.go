@@ -4,7 +4,7 @@ package ui
 
 import "net"
 
-// peerCheck admits every connection, because the system does not say whose it is. The one-time code keeps others out.
+// peerCheck accepts every connection, because this OS does not tell which user opened it. The one-time login code keeps other users out.
 func peerCheck(net.Addr) func(net.Conn) bool {
 	return func(net.Conn) bool { return true }
 }

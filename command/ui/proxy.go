@@ -34,10 +34,10 @@ const (
 	howToLogIn = "This port belongs to steppe ui: open the address that it has printed, or press Enter in its terminal for a new one."
 )
 
-// peerKey is the context key of whether a connection's user may use the proxy.
+// peerKey is the context key for the flag that says whether a connection's user may use the proxy.
 type peerKey struct{}
 
-// proxy passes a browser's requests on to the agent, with the user's token in place of its own secret.
+// proxy forwards a browser's requests to the agent. It replaces the proxy's secret, which the browser sends, with the user's real token.
 type proxy struct {
 	client  *api.Client
 	forward *httputil.ReverseProxy
@@ -115,19 +115,19 @@ func isLoopback(host string) bool {
 	return name == "127.0.0.1" || name == "localhost" || name == "::1"
 }
 
-// isCrossOrigin is also true for a page of another port of this machine.
+// isCrossOrigin reports whether a request comes from a page of another origin, including another port of this machine.
 func isCrossOrigin(r *http.Request) bool {
 	origin, site := r.Header.Get("Origin"), r.Header.Get("Sec-Fetch-Site")
 	return origin != "" && origin != "http://"+r.Host || site != "" && site != "same-origin" && site != "none"
 }
 
-// fail answers as an agent would.
+// fail writes an error response in the same format as an agent.
 func fail(w http.ResponseWriter, status int, text string) {
 	w.Header().Set(api.CodeHeader, string(api.CodeOfStatus(status)))
 	http.Error(w, text, status)
 }
 
-// exchange answers as an agent does for a one-time token.
+// exchange handles the browser's one-time code, and responds as an agent does to the exchange of a one-time token.
 func (p *proxy) exchange(w http.ResponseWriter, r *http.Request) {
 	var in struct{ OneTimeSecretID string }
 	if json.NewDecoder(io.LimitReader(r.Body, maxLoginBytes)).Decode(&in) != nil || !p.useCode(in.OneTimeSecretID) {
@@ -136,13 +136,13 @@ func (p *proxy) exchange(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
-	_ = json.NewEncoder(w).Encode(map[string]any{"Token": map[string]string{"SecretID": p.secret}}) // a reader that is gone needs no answer
+	_ = json.NewEncoder(w).Encode(map[string]any{"Token": map[string]string{"SecretID": p.secret}}) // fails only if the browser has disconnected
 }
 
 // mayHaveToken reports whether the answer to a request can hold the secret of the caller's token.
 func mayHaveToken(r *http.Request) bool { return strings.Contains(r.URL.Path, "/v1/acl/") }
 
-// rewrite removes what is meant for the proxy. The client adds the agent's address and the token.
+// rewrite strips the parts of a request that are meant for the proxy. The API client then adds the agent's address and the token.
 func rewrite(r *httputil.ProxyRequest) {
 	for _, name := range []string{"X-Nomad-Token", "X-Steppe-Token", "Authorization", "Cookie", "Origin", "Referer", "Sec-Fetch-Site"} {
 		r.Out.Header.Del(name)

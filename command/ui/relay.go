@@ -18,18 +18,18 @@ const (
 	closeTimeout = 2 * time.Second
 )
 
-// handshake is the first message of a browser, which cannot send a token in a header.
+// handshake is the first websocket message from a browser. It carries the token, because browsers cannot set headers on websockets.
 type handshake struct {
 	Version   int    `json:"version"`
 	AuthToken string `json:"auth_token"`
 }
 
-// relay connects a browser's websocket to the agent, once its first message has shown the secret.
+// relay connects a browser's websocket to the agent, once the browser has sent the proxy's secret in its first message.
 func (p *proxy) relay(w http.ResponseWriter, r *http.Request) {
 	upgrader := websocket.Upgrader{CheckOrigin: func(*http.Request) bool { return true }} // ServeHTTP has checked the origin
 	browser, err := upgrader.Upgrade(w, r, nil)
 	if err != nil {
-		return // Upgrade has answered
+		return // Upgrade has already sent an error response
 	}
 	defer browser.Close()
 	var first handshake
@@ -42,7 +42,7 @@ func (p *proxy) relay(w http.ResponseWriter, r *http.Request) {
 	browser.SetReadLimit(maxMessageBytes)
 	_ = browser.SetReadDeadline(time.Time{})
 	query := r.URL.Query()
-	query.Del("ws_handshake") // the client sends the token as a header
+	query.Del("ws_handshake") // no handshake message is needed: the API client sends the token as a header
 	agent, err := p.client.Socket(r.Context(), r.URL.EscapedPath()+"?"+query.Encode(), nil)
 	if err != nil {
 		refuse(browser, err)
@@ -82,7 +82,7 @@ func refuse(browser *websocket.Conn, err error) {
 	deadline := time.Now().Add(closeTimeout)
 	_ = browser.SetWriteDeadline(deadline)
 	_ = browser.WriteJSON(map[string]any{"error": map[string]string{"code": string(model.CodeOf(err)), "message": err.Error()}})
-	const maxReason = 120 // a close frame holds little more
+	const maxReason = 120 // about the most text that fits in a websocket close frame
 	reason := err.Error()
 	reason = strings.ToValidUTF8(reason[:min(len(reason), maxReason)], "")
 	_ = browser.WriteControl(websocket.CloseMessage, websocket.FormatCloseMessage(websocket.CloseInternalServerErr, reason), deadline)

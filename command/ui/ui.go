@@ -37,7 +37,7 @@ To use it on a server, forward the port: ssh -t -L 4747:127.0.0.1:4747 SERVER st
 	New:     func() base.Runner { return &ui{} },
 }
 
-// headerTimeout disconnects a silent client.
+// headerTimeout is how long a client may take to send its request headers before it is disconnected.
 const headerTimeout = 10 * time.Second
 
 type ui struct {
@@ -87,7 +87,7 @@ func (u *ui) Run(ctx context.Context, o *base.IO, args []string) error {
 		case err := <-failed:
 			return err
 		case <-ctx.Done():
-			_ = srv.Close() // streams never end by themselves
+			_ = srv.Close() // Close, not Shutdown, because streams never end by themselves
 			<-failed
 			return nil
 		}

@@ -102,7 +102,7 @@ func revert(ctx context.Context, o *base.IO, args []string) error {
 	return nil
 }
 
-// chooseValue finds the value with the index in args, or else the one before the present one.
+// chooseValue finds the version of a variable whose index is given in args. Without an index it returns the previous version.
 func chooseValue(values []*model.Variable, args []string) (*model.Variable, error) {
 	path := values[0].Path
 	if len(args) == 0 {

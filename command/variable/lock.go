@@ -70,7 +70,7 @@ func (l *lock) Run(ctx context.Context, o *base.IO, args []string) error {
 	cmd.Stdout = o.Out
 	cmd.Stderr = o.Err
 	cmd.WaitDelay = time.Second
-	if base.Terminal(o.In) == nil { // a background process group is stopped when it reads the terminal
+	if base.Terminal(o.In) == nil { // never pass a terminal: reading it would suspend the background process group
 		cmd.Stdin = o.In
 	}
 	h, err := l.acquire(ctx, o, v)
@@ -91,7 +91,8 @@ func (l *lock) Run(ctx context.Context, o *base.IO, args []string) error {
 	return err
 }
 
-// variable builds the variable from the arguments, and returns the rest of them. Options win over the file's Lock.
+// variable builds the variable from the arguments, and returns the remaining arguments. Command-line options override the Lock
+// settings in a file.
 func (l *lock) variable(o *base.IO, args []string) (*model.Variable, []string, error) {
 	n := 1
 	if strings.HasPrefix(args[1], "@") {
@@ -123,7 +124,7 @@ func (l *lock) variable(o *base.IO, args []string) (*model.Variable, []string, e
 	return v, args, err
 }
 
-// acquire waits for the lock. It returns neither a holder nor an error after -early-return.
+// acquire waits for the lock. If it gives up because of -early-return, it returns a nil holder and a nil error.
 func (l *lock) acquire(ctx context.Context, o *base.IO, v *model.Variable) (*holder, error) {
 	vars := o.Client.Variables()
 	waiting := sync.OnceFunc(func() { o.Say("Waiting for the lock on %q", v.Path) })
@@ -189,7 +190,7 @@ type holder struct {
 	vars       api.Variables
 	held       *model.Variable
 	ttl, delay time.Duration
-	since      time.Time // when the last request that succeeded was sent; the servers count from a later time
+	since      time.Time // when the last successful request was sent; the servers' TTL starts later
 }
 
 // limits returns how long after the last renewal the command is asked to stop, and how long until it is killed. The last tenth
@@ -205,7 +206,8 @@ type renewal struct {
 	err  error
 }
 
-// renew reports renewals until ctx ends. It gives up on a slow request early enough to send another.
+// renew keeps renewing the lock until ctx ends, and reports each result. It abandons a slow request early enough to send
+// another before the lock expires.
 func (h *holder) renew(ctx context.Context, wait time.Duration, out chan<- renewal) {
 	for {
 		wake.Sleep(ctx, wait)
@@ -247,7 +249,7 @@ func (h *holder) run(ctx context.Context, cmd *exec.Cmd) error {
 	return h.supervise(ctx, group, renewals, ended)
 }
 
-// supervise waits for the command to end, and ends it at Ctrl-C or when the lock is in danger.
+// supervise waits for the command to exit. It stops the command on Ctrl-C, or when the lock is lost or about to expire.
 func (h *holder) supervise(ctx context.Context, group *processGroup, renewals <-chan renewal, ended <-chan error) error {
 	stopAfter, killAfter := limits(h.ttl, h.delay)
 	interrupted := ctx.Done()
@@ -291,7 +293,7 @@ func (h *holder) supervise(ctx context.Context, group *processGroup, renewals <-
 			default:
 				failure = r.err
 			}
-			if r.err == nil && lost != nil { // the command was told to stop, and must not linger
+			if r.err == nil && lost != nil { // renewed after all, but the command was told to stop, so limit its time
 				graceOver = cmp.Or(graceOver, time.After(stopGrace))
 			}
 		}

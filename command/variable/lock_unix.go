@@ -11,8 +11,8 @@ import (
 	"syscall"
 )
 
-// guardScript leads the command's process group, and kills it when its input closes. So the command does not
-// outlive this process, even if that is killed.
+// guardScript runs as the leader of the command's process group, and kills the group when its standard input closes. So the
+// command does not outlive this process, even if this process is killed.
 const guardScript = `trap '' TERM INT HUP QUIT TTIN TTOU; echo; read -r line; kill -s KILL 0`
 
 func shellCommand(line string) []string {
@@ -55,8 +55,8 @@ func startGroup(cmd *exec.Cmd) (*processGroup, error) {
 func (g *processGroup) stop() { g.signal(syscall.SIGTERM) }
 func (g *processGroup) kill() { g.signal(syscall.SIGKILL) }
 
-// signal also reaches a command that has made a group of its own, as timeout and interactive shells do. It fails
-// only for processes that have ended.
+// signal signals the process group. It also reaches a command that has moved to a group of its own, as timeout(1) and
+// interactive shells do. It can fail only for processes that have exited.
 func (g *processGroup) signal(s syscall.Signal) {
 	if g.command != nil && g.command.Signal(syscall.Signal(0)) == nil {
 		if own, err := syscall.Getpgid(g.command.Pid); err == nil && own == g.command.Pid {

@@ -10,7 +10,7 @@ func shellCommand(line string) []string {
 	return []string{cmp.Or(os.Getenv("COMSPEC"), "cmd"), "/C", line}
 }
 
-// processGroup is the command's own process. Windows has no signal that asks it to stop.
+// processGroup holds only the command's own process on Windows, which has no signal for asking a process to stop.
 type processGroup struct{ command *os.Process }
 
 func startGroup(cmd *exec.Cmd) (*processGroup, error) {

@@ -83,7 +83,7 @@ func (p *put) Run(ctx context.Context, o *base.IO, args []string) error {
 	if showValues || p.format != "json" {
 		return p.print(o, out)
 	}
-	// Without a terminal the output often goes to the log of a CI run, where no secret belongs.
+	// Print only the keys: without a terminal the output often goes to a CI log, which must not contain secrets.
 	keys := seq.SortedKeys(out.Items)
 	out.Items = nil
 	return o.PrintJSON(struct {

@@ -28,7 +28,7 @@ func invalid(format string, args ...any) error {
 
 func cleanPath(arg string) string { return strings.Trim(arg, " /") }
 
-// named adds path and namespace to "not found".
+// named adds the variable's path and namespace to a "not found" error.
 func named(o *base.IO, path string, err error) error {
 	if model.CodeOf(err) == model.CodeNotFound {
 		return model.Errorf(model.CodeNotFound, "variable %q not found in namespace %q", path, cmp.Or(o.Client.Config().Namespace, model.DefaultNamespace))
@@ -114,7 +114,7 @@ func (l *list) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	defer o.More(meta)
-	if l.format == "json" && q.PerPage > 0 { // existing scripts find the next token here
+	if l.format == "json" && q.PerPage > 0 { // existing scripts expect the next page's token in this output
 		return o.PrintJSON(map[string]any{"Data": all, "QueryMeta": meta})
 	}
 	if done, err := l.data(o, all); done {

@@ -24,7 +24,7 @@ func findHost(ctx context.Context, o *base.IO, text string) (*model.HostVolume, 
 	return found.host[0], nil
 }
 
-// commandFor returns the line of a volume command for a volume.
+// commandFor returns the command line that runs a steppe volume subcommand on the given volume.
 func commandFor(name string, v *model.HostVolume) string {
 	if v.Namespace != model.DefaultNamespace {
 		name += " -namespace " + base.Clean(v.Namespace)
@@ -65,7 +65,7 @@ func backupCell(v *model.HostVolume) string {
 	return "none"
 }
 
-// standbyCell is the age and the node of a volume's standby, for a table.
+// standbyCell returns the table cell for a volume's standby copy: its age, and the node that has it.
 func standbyCell(v *model.HostVolume) string {
 	switch s := v.Standby; {
 	case s == nil:

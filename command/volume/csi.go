@@ -76,7 +76,7 @@ func (p *pairs) secretFlag(fs *flag.FlagSet) {
 	p.flag(fs, "secret", "A secret for the plugin, as `KEY=VALUE`.")
 }
 
-// values parses the option. Package flag could, but its error would quote the secret.
+// values parses the KEY=VALUE pairs. That is not done during flag parsing, because package flag would quote a secret value in its error.
 func (p *pairs) values() (map[string]string, error) {
 	values := map[string]string{}
 	for _, pair := range p.given {
@@ -216,7 +216,7 @@ func listExternal(ctx context.Context, o *base.IO, p *model.CSIPlugin) error {
 		return nil
 	}
 	var rows [][]string
-	seen := map[string]bool{} // a faulty plugin may return one token for ever
+	seen := map[string]bool{} // a faulty plugin may return the same page token forever
 	for q := inNamespace(""); !seen[q.NextToken]; {
 		page, meta, err := o.Client.CSI().ExternalVolumes(ctx, p.ID, q)
 		if err != nil {
@@ -298,7 +298,8 @@ func detach(ctx context.Context, o *base.IO, args []string) error {
 	return nil
 }
 
-// attachmentOn looks for the node among the volume's attachments, because the cluster may have forgotten it.
+// attachmentOn finds a node among the volume's attachments. It does not use the cluster's node list, from which the node may
+// have been removed.
 func attachmentOn(v *model.CSIVolumeStatus, node string) (*model.CSIAttachment, error) {
 	found := slices.DeleteFunc(slices.Clone(v.Attachments), func(a *model.CSIAttachment) bool { return a.NodeName != node })
 	if len(found) == 0 && node != "" {

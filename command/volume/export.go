@@ -111,12 +111,13 @@ func findForArchive(ctx context.Context, o *base.IO, name, node string, exact bo
 	return found.host[0], nil
 }
 
-// noVolumeError tells a missing volume from a missing node.
+// noVolumeError is the error for a missing volume, which callers must distinguish from a missing node.
 type noVolumeError struct{ error }
 
 func (e noVolumeError) Unwrap() error { return e.error }
 
-// writeArchiveFile replaces a file only with a whole archive. A device or a pipe is written to as it is.
+// writeArchiveFile writes an archive to a path. A regular file is replaced only once the archive is complete. A device or a
+// pipe is written to directly.
 func writeArchiveFile(name string, write func(io.Writer) error) error {
 	if info, err := os.Lstat(name); err == nil && !info.Mode().IsRegular() {
 		target, err := filepath.EvalSymlinks(name)
@@ -148,7 +149,7 @@ func replaceFile(path, name string, write func(io.Writer) error) error {
 	return os.Rename(draft.Name(), path)
 }
 
-// compress lets write write to w, through the compression that a file's name calls for.
+// compress calls write with a writer that compresses into w. The file name's extension selects the compression.
 func compress(w io.Writer, name string, write func(io.Writer) error) (err error) {
 	var z io.WriteCloser
 	switch strings.ToLower(filepath.Ext(name)) {
@@ -191,7 +192,7 @@ func copyArchive(to io.Writer, from io.Reader) (err error) {
 			}
 		}
 		if err != nil {
-			_, _ = w.Write(make([]byte, padding)) // the failure at hand is the one to report
+			_, _ = w.Write(make([]byte, padding)) // error ignored, so that the original error is the one reported
 			_ = tar.NewWriter(w).WriteHeader(&tar.Header{Name: "THIS-ARCHIVE-IS-INCOMPLETE", Mode: 0o600, Size: tarBlockBytes})
 			if errors.Is(err, io.EOF) {
 				return io.ErrUnexpectedEOF

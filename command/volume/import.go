@@ -88,7 +88,7 @@ func openArchive(o *base.IO, file string) (io.ReadCloser, error) {
 	return os.Open(file)
 }
 
-// create makes the volume, unless that would leave two of one name, of which jobs could get the wrong one.
+// create creates the volume. It refuses if one with that name exists already, because jobs could then get the wrong one.
 func (im *importer) create(ctx context.Context, o *base.IO, name string) (*model.HostVolume, error) {
 	v := &model.HostVolume{Name: name}
 	if im.node != "" {

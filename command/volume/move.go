@@ -165,7 +165,8 @@ func awaitUsers(ctx context.Context, o *base.IO, v *model.HostVolume, jobs []str
 	return nil
 }
 
-// reviewWaiting removes the jobs that have been stopped or purged meanwhile. If tell is set, it names the others.
+// reviewWaiting drops from the jobs being waited for those that were stopped or purged meanwhile. If tell is set, it prints the
+// remaining ones.
 func reviewWaiting(ctx context.Context, o *base.IO, v *model.HostVolume, waiting map[string]bool, tell bool) {
 	for _, id := range seq.SortedKeys(waiting) {
 		job, _, err := o.Client.Jobs().Get(ctx, id, inNamespace(v.Namespace))

@@ -70,7 +70,7 @@ func (p *promote) Run(ctx context.Context, o *base.IO, args []string) error {
 	return awaitUsers(ctx, o, v, servicesOf(ctx, o, v, done.Jobs))
 }
 
-// plan asks what the promotion would do. It waits while the old node has not been given up.
+// plan asks the servers what failing over to the volume's standby copy would do. It waits until they have marked the old node as down.
 func (p *promote) plan(ctx context.Context, o *base.IO, v *model.HostVolume) (*copies.Promotion, error) {
 	said := false
 	for end := time.Now().Add(promotePatience); ; wake.Sleep(ctx, promotePause) {
@@ -114,7 +114,8 @@ func describePromotion(o *base.IO, p *copies.Promotion) {
 	}
 }
 
-// servicesOf returns those of the jobs that are services and want to run on a volume. A token that may not read jobs gets none.
+// servicesOf filters the given jobs down to the service jobs that should be running on a volume. It returns none if the token
+// may not read jobs.
 func servicesOf(ctx context.Context, o *base.IO, v *model.HostVolume, jobs []string) (out []string) {
 	for _, id := range jobs {
 		job, _, err := o.Client.Jobs().Get(ctx, id, inNamespace(v.Namespace))

@@ -36,7 +36,7 @@ var SnapshotDelete = &base.Command{
 	New:     func() base.Runner { return &snapshotDelete{} },
 }
 
-// printSnapshots never shortens an id, because a snapshot can only be named by its whole id.
+// printSnapshots prints snapshots with their full ids, because commands do not accept a prefix of a snapshot id.
 func printSnapshots(o *base.IO, list []*model.CSISnapshot) {
 	o.TableOr("No snapshots", []string{"Snapshot ID", "External Volume ID", "Size", "Created", "Ready"}, base.Rows(list, func(s *model.CSISnapshot) []string {
 		return []string{s.ID, s.ExternalSourceVolumeID, base.Bytes(s.SizeBytes), base.Time(time.Unix(s.CreateTime, 0)), base.YesNo(s.IsReady)}

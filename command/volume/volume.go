@@ -127,7 +127,7 @@ func (p *put) Flags(fs *flag.FlagSet) {
 	}
 	sizeFlag(fs, &p.sizeMB, "Make a host volume a file system image of this `size`, such as 10GiB. That about halves a database's rate of commits.")
 	fs.Func("nfs", "The NFS `export` that the volume is, as server:/path.", func(export string) error {
-		if export == "" { // an unset variable in a script must not make a host volume
+		if export == "" { // an empty -nfs, as from an unset shell variable, must not create a host volume
 			return model.Errorf(model.CodeInvalid, "write server:/path")
 		}
 		p.nfs = export
@@ -339,7 +339,7 @@ func (r *remove) Flags(fs *flag.FlagSet) {
 }
 
 func (r *remove) Run(ctx context.Context, o *base.IO, args []string) error {
-	found, err := find(ctx, o, r.kind, args[0], true) // a name such as "db" must not hit another volume's id
+	found, err := find(ctx, o, r.kind, args[0], true) // match exactly: a name such as "db" must not match a prefix of another volume's id
 	if err != nil {
 		return err
 	}

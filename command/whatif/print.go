@@ -208,7 +208,7 @@ func (p *printer) waiting(a *insight.Answer) {
 		if g.Why != nil {
 			metric := *g.Why
 			if len(g.Remedies) > 0 {
-				metric.Remedies = nil // the group's remedies, printed below, cover all pending instances
+				metric.Remedies = nil // omitted: the group's own suggestions, printed below, cover all pending instances
 			}
 			for _, l := range why.Lines(&metric) {
 				p.o.Print("  %s", base.Clean(l))

@@ -81,7 +81,7 @@ func waits(a *insight.Answer) bool {
 		slices.ContainsFunc(a.Allocs, func(f *insight.Fate) bool { return f.What == insight.FatePending })
 }
 
-// question reads the options.
+// question builds the what-if request from the command's options.
 func (c *command) question(o *base.IO) (*insight.Question, error) {
 	q := &insight.Question{Horizon: c.horizon}
 	for _, text := range c.lose {

@@ -30,11 +30,11 @@ func Lines(m *model.AllocationMetric) []string {
 	return out
 }
 
-// advicePatience bounds the request for remedies, which are optional.
+// advicePatience is the timeout of the request for suggestions on how to get instances placed, which are optional.
 const advicePatience = 5 * time.Second
 
-// Advised returns a job's placement failures with remedies that would let all missing instances be placed. An
-// evaluation's own remedies cover only one more instance.
+// Advised returns a job's placement failures with suggested changes that would let all missing instances be placed. The
+// suggestions stored in an evaluation make room for only one more instance.
 func Advised(ctx context.Context, c *api.Client, namespace, job string, reasons map[string]*model.AllocationMetric) map[string]*model.AllocationMetric {
 	ctx, cancel := context.WithTimeout(ctx, advicePatience)
 	defer cancel()

@@ -39,7 +39,7 @@ type Driver struct {
 	name     string
 	open     func(image.Options) (store, error)
 	appArmor *appArmor
-	// trialPause is shorter in tests.
+	// trialPause is the delay before a failed test mount is retried. Tests shorten it.
 	trialPause time.Duration
 
 	mu      sync.Mutex

@@ -17,8 +17,8 @@ import (
 // idLength is how many characters of the allocation ID make up the default hostname.
 const idLength = 12
 
-// defaultHostname returns the start of an allocation's ID. It keeps the dash if there are only digits, which resolvers
-// would read as an address.
+// defaultHostname returns the start of an allocation's ID. If that consists only of digits, it includes the ID's dash, because
+// resolvers would take a number for an IP address.
 func defaultHostname(allocID string) string {
 	name := strings.ReplaceAll(allocID, "-", "")
 	name = name[:min(len(name), idLength)]
@@ -47,7 +47,7 @@ func (p *planner) files() error {
 		p.spec.Env = append(p.spec.Env, "HOSTNAME="+hostname)
 	}
 	names := hostname
-	for _, entry := range p.t.extraHosts { // hostname -f takes the first name of the line
+	for _, entry := range p.t.extraHosts { // put the full name first, because hostname -f takes the line's first name
 		if full, own := strings.CutSuffix(entry, ":"+address); own && strings.HasPrefix(full, hostname+".") {
 			names = full + " " + names
 		}

@@ -28,8 +28,8 @@ func tenantOf(c *plugins.TaskConfig) *image.Tenant {
 	return &image.Tenant{Namespace: cmp.Or(c.Namespace, "default"), Exempt: !c.Confined}
 }
 
-// RecoverTask implements plugins.TaskRunner. If the task was started before images had owners, its namespace is
-// granted access to the image that it runs.
+// RecoverTask implements plugins.TaskRunner. If the task was started before image access was restricted by namespace, its
+// namespace is granted access to the image that it runs.
 func (d *Driver) RecoverTask(ctx context.Context, h *plugins.TaskHandle) error {
 	if err := d.Set.RecoverTask(ctx, h); err != nil {
 		return err

@@ -142,7 +142,7 @@ var mayRaiseLimits = sync.OnceValue(func() bool {
 	return err == nil && caps.Load() == nil && caps.Get(capability.EFFECTIVE, capability.CAP_SYS_RESOURCE) && !userns.RunningInUserNS()
 })
 
-// highestLimit is the highest hard limit that a task can get, and the reason for it.
+// highestLimit returns the highest hard rlimit that a task can get, and an explanation of what imposes that maximum.
 func highestLimit(resource int, mayRaise bool) (uint64, string) {
 	var own unix.Rlimit
 	if !mayRaise && unix.Getrlimit(resource, &own) == nil {

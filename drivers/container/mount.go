@@ -37,7 +37,7 @@ type mount struct {
 	make        bool
 	noCopy      bool // an empty volume does not get the image's files
 	shallow     bool // non-recursive: submounts of the source are left out
-	relabel     bool // asked for with z or Z
+	relabel     bool // SELinux relabeling was requested with the option z or Z
 	propagation int  // MS_SHARED, MS_SLAVE, MS_PRIVATE or 0
 	// data holds the tmpfs options, each preceded by a comma.
 	data string
@@ -145,7 +145,7 @@ func (m *mount) option(name string) error {
 		m.noCopy = true
 	case "bind", "rbind":
 		m.shallow = name == "bind"
-	case "", "defaults", "cached", "delegated", "consistent": // on Linux every mount is consistent
+	case "", "defaults", "cached", "delegated", "consistent": // Docker's consistency options have no effect on Linux
 	default:
 		return fmt.Errorf("unknown option %q", name)
 	}

@@ -311,7 +311,8 @@ func (t *taskConfig) readRest(b *settings.Block) error {
 	return nil
 }
 
-// unsupported maps the settings that are rejected, because a task would depend on them, to an alternative.
+// unsupported maps each rejected setting to a suggested alternative. These settings cannot simply be ignored, because a task
+// would depend on them.
 var unsupported = map[string]string{
 	"volume_driver":   "use a volume block of the group, and volume_mount",
 	"storage_opt":     "the group's ephemeral_disk says how much disk there is",
@@ -323,7 +324,7 @@ var unsupported = map[string]string{
 	"socket":          "there is no podman service; leave it out",
 }
 
-// harmless maps the settings that can safely be ignored to the reason, which is given in a warning.
+// harmless lists the settings that can safely be ignored, each with the reason that is shown in a warning.
 var harmless = map[string]string{
 	"advertise_ipv6_address": "the address that the group's network has is advertised",
 	"init_path":              "init = true runs the driver's built-in init",

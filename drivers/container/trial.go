@@ -56,7 +56,7 @@ func trial(imageDir, allocDir string) error {
 	return nil
 }
 
-// scratchDir makes a directory in dir or, as long as that does not exist, in its nearest parent.
+// scratchDir creates a temporary directory in dir or, if dir does not exist yet, in its nearest existing ancestor.
 func scratchDir(dir string) (string, error) {
 	scratch, err := os.MkdirTemp(dir, ".trial-")
 	if errors.Is(err, os.ErrNotExist) && filepath.Dir(dir) != dir {
@@ -87,7 +87,7 @@ var unsupportedFileSystems = map[uint32]string{
 	0x2fc12fc1:                 "ZFS before 2.2",
 }
 
-// mountRemedy explains the failure of a trial in dir.
+// mountRemedy explains why the test mount of an overlay in dir failed, and how to fix that.
 func mountRemedy(dir string, err error) string {
 	const move = "put the agent's data_dir on ext4, xfs or btrfs, or mount such a disk there"
 	switch {
@@ -157,7 +157,7 @@ func (d *Driver) fingerprint() *plugins.Fingerprint {
 		f.Attributes["driver."+name+".apparmor"] = plugins.Attribute{Bool: &confines}
 	}
 	if err != nil {
-		return f // not configured yet, so there is no directory for a trial
+		return f // not configured yet, so there is no directory for a test mount
 	}
 	if err := trial(conf.dataDir, conf.allocDir); err != nil {
 		f.Health, f.Description = plugins.Unhealthy, err.Error()

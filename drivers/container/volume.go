@@ -124,7 +124,8 @@ func (p *planner) imageVolumes(asked []*configs.Mount) (out []*configs.Mount) {
 	return out
 }
 
-// source registers a mount source for the launcher to stage, and returns the staging path.
+// source registers a host path that the container launcher first mounts at a temporary staging path. It returns that staging
+// path, for use as the mount's source.
 func (p *planner) source(s entry.Source) string {
 	i := p.spec.Image
 	s.At = filepath.Join(i.Dir, "mounts", fmt.Sprint(len(i.Sources)))

@@ -10,8 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Become changes the user of a Spec that Recall has filled in. The new user is looked up in the current files of
-// the container that process pid runs in. It keeps the groups of group_add, and a HOME that the image has set.
+// Become changes the user for a command in a running container, after Recall has loaded the container's saved settings. The new
+// user is looked up in the current files of the container that process pid runs in. The groups from group_add, and a HOME set
+// by the image, are kept.
 func (s *Spec) Become(user string, pid int) error {
 	root, err := unix.Open(fmt.Sprintf("/proc/%d/root", pid), unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {

@@ -77,7 +77,7 @@ type Spec struct {
 	// Filter is a compiled seccomp filter that the launcher loads and the container inherits. Config.Seccomp then
 	// denies the calls that are needed only to set up the container.
 	Filter []byte
-	// UserDevices are the paths of Config.Devices that belong to the task's user.
+	// UserDevices lists the paths of the devices in Config.Devices that the task's user should own.
 	UserDevices []string `json:",omitempty"`
 
 	home string // home directory of the image's user
@@ -222,7 +222,7 @@ func (s *Spec) prepareMounts(warn func(string)) error {
 	return nil
 }
 
-// mainProcess is Process with the task's input and output.
+// mainProcess is like Process, and also connects the task's standard input and output.
 func (s *Spec) mainProcess(report *shim.Report) (*libcontainer.Process, error) {
 	stdin, err := s.stdin()
 	if err != nil {
@@ -239,7 +239,7 @@ func (s *Spec) mainProcess(report *shim.Report) (*libcontainer.Process, error) {
 	return p, nil
 }
 
-// loadFilter puts all threads of this process under a filter.
+// loadFilter applies a seccomp filter to all threads of this process.
 func loadFilter(code []byte) error {
 	if len(code) == 0 {
 		return nil
@@ -267,7 +267,7 @@ func (s *Spec) stdin() (*os.File, error) {
 // until then a signal would reach the wrong program.
 const (
 	execPoll = 100 * time.Microsecond
-	execWait = 20 * time.Second // a task with a small share starts slowly on a busy machine
+	execWait = 20 * time.Second // long, because a task with few CPU shares starts slowly on a busy machine
 )
 
 // awaitExec waits until the process's name differs from before. If the process exits under its old name, the

@@ -15,9 +15,9 @@ const refused = "the kernel refused the program"
 // during its start.
 const outOfMemory = "OOM-killed"
 
-// knownErrors maps libcontainer's errors to messages for a job's author. The errors cross a process boundary as text,
-// so they are matched by substring (mark); others are passed on unchanged. A mark with common set is a generic
-// phrase, and matches only errors that also contain aboutCommand.
+// knownErrors maps libcontainer's errors to messages for a job's author. The errors cross a process boundary as text, so each
+// is recognized by the substring in the field mark. If common is set, that substring is too generic, and the error must also
+// contain aboutCommand. Errors that match no entry are passed on unchanged.
 var knownErrors = []struct {
 	mark   string
 	common bool
@@ -49,7 +49,7 @@ var knownErrors = []struct {
 	}},
 }
 
-// aboutCommand is in every error that libcontainer gives for its command.
+// aboutCommand is a substring of every libcontainer error that concerns the container's command.
 const aboutCommand = "exec: "
 
 func tooLittleMemory(s *Spec) string {

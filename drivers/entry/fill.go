@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Anonymous is a volume that only one task has.
+// Anonymous is an anonymous volume, which belongs to a single task.
 type Anonymous struct {
 	// Dir is the volume's path on the host. It is created if missing, as a file if the image has a file at the
 	// target.
@@ -23,8 +23,7 @@ type Anonymous struct {
 // Merge copies the image's files at Path into Dir. Names that already exist in Dir are kept.
 type Merge struct {
 	Path, Dir string
-	// Work is a staging path on the same file system as Dir, which no task can access. It exists once the merge is
-	// done.
+	// Work is a staging directory on the same file system as Dir, out of reach of any task. Its existence shows that the merge is done.
 	Work string
 }
 
@@ -62,7 +61,7 @@ func (v Anonymous) fill(root int, path string, finish func(draft string) error) 
 	return fillVolume(root, path, v.Dir, finish)
 }
 
-// fillFile makes the volume a copy of a file of the image, once.
+// fillFile initializes a single-file volume with a copy of the image's file, on first use only.
 func (v Anonymous) fillFile(f *os.File) error {
 	if _, err := os.Lstat(v.Dir); !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -50,8 +50,8 @@ func (s *Spec) prepareHooks(report *shim.Report) (done func(), err error) {
 	if err := os.WriteFile(filepath.Join(s.Root, "config.json"), bundle, 0o600); err != nil {
 		return nil, err
 	}
-	// Hooks run as root of the machine. So they get neither the job's labels, which could name another bundle, nor
-	// the job's PATH, which they would inherit without an environment of their own.
+	// Hooks run as root on the host, so the job must not influence them. Drop the job's labels, which could name another
+	// bundle. Also give each hook its own environment, or it would inherit the job's PATH.
 	s.Config.Labels = []string{"bundle=" + s.Root}
 	limit := hookGrace
 	var programs []string
@@ -67,7 +67,7 @@ func (s *Spec) prepareHooks(report *shim.Report) (done func(), err error) {
 	timer := time.AfterFunc(limit, func() {
 		report.Failed(fmt.Errorf("the container did not start: a hook of its devices (%s), or a child of it, has not ended within %v",
 			strings.Join(slices.Compact(programs), ", "), limit))
-		_ = unix.Kill(-os.Getpid(), unix.SIGKILL) // the launcher leads the process group of its hooks
+		_ = unix.Kill(-os.Getpid(), unix.SIGKILL) // kills the hooks too, which are in the launcher's process group
 	})
 	return func() { timer.Stop() }, nil
 }

@@ -41,7 +41,7 @@ func (s *Spec) moveInitInside(initProcess *shim.Init, groups map[string]string, 
 	}
 	env := s.Env
 	if !slices.ContainsFunc(env, func(kv string) bool { return strings.HasPrefix(kv, "HOME=") }) {
-		env = append(slices.Clone(env), "HOME="+s.home) // libcontainer adds it for the task
+		env = append(slices.Clone(env), "HOME="+s.home) // match the task's environment, to which libcontainer adds HOME
 	}
 	return initProcess.Follow(shim.InitTarget{PID: pid, UID: s.UID, GID: s.GID, Env: env, AppArmor: s.Config.AppArmorProfile})
 }

@@ -44,8 +44,8 @@ func (i *Image) mountByPaths(root, upper, work string) error {
 		return errOldOverlay
 	}
 	defer unix.Close(fs)
-	// Before Linux 6.5 any option is accepted here. It would be refused only when the
-	// file system is created, with a line in the kernel's log for every container.
+	// Detect old kernels with a bogus option: before Linux 6.5 any option is accepted here. An unsupported one would be refused
+	// only when the file system is created, which writes a line to the kernel's log for every container.
 	if unix.FsconfigSetFlag(fs, "no-such-option") == nil {
 		return errOldOverlay
 	}
@@ -84,8 +84,8 @@ func withKernelMessage(fs int, err error) error {
 	return err
 }
 
-// mountByNames uses mount(2), which takes at most a page of options:
-// each layer has a link with a short name, relative to the working directory.
+// mountByNames mounts the overlay with mount(2), whose options must fit in one page. To keep them short, it refers to each
+// layer by a short symbolic link, relative to the working directory.
 func (i *Image) mountByNames(root string) error {
 	names := make([]string, len(i.Layers))
 	for n, layer := range i.Layers {

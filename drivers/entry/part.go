@@ -29,7 +29,7 @@ type Part struct {
 	// Source (Source.At) or, if FromImage is set, a directory of the image.
 	Files     string
 	FromImage bool
-	// Covered are paths below the part that other mounts hide. They are not copied.
+	// Covered lists the paths below this mount that other mounts hide. They are not copied.
 	Covered []string
 	// Task is the task's name. It distinguishes tasks that copy to the same path.
 	Task string
@@ -43,10 +43,10 @@ const (
 	replacedDir = ownDir + "/replaced"
 )
 
-// copied records the checksum of the last copy of a file, and the part and task that made the copy.
+// copied records the last copy of a file into a volume: its checksum, and the volume path (Part) and task for which it was made.
 type copied struct{ Sum, Part, Task string }
 
-// copier copies changed files into a part. It never destroys data that a task has written.
+// copier copies changed files to a path inside a volume. It never destroys data that a task has written.
 type copier struct {
 	*Part
 	volume   *os.Root
@@ -118,7 +118,8 @@ func unlessSquashed(err error) error {
 
 func isWithin(name, dir string) bool { return dir == "." || subpath.Within(name, dir) }
 
-// update copies under the volume's lock, and records the copies last. A later start completes an interrupted one.
+// update copies the changed files while it holds the volume's lock. It records the copies only at the end, so that the next
+// container start completes an interrupted update.
 func (c *copier) update(image int) error {
 	if err := c.volume.MkdirAll(ownDir, 0o755); err != nil {
 		return err
@@ -136,7 +137,7 @@ func (c *copier) update(image int) error {
 		!errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%s: %w: delete it to have all files copied anew", copiesFile, err)
 	}
-	if _, err := c.volume.Lstat(c.Path); err != nil { // a part that was removed starts afresh
+	if _, err := c.volume.Lstat(c.Path); err != nil { // if the target path was deleted, copy everything again
 		maps.DeleteFunc(before, func(name string, _ copied) bool { return isWithin(name, c.Path) })
 	}
 	maps.Copy(c.copies, before)
@@ -226,7 +227,7 @@ func (c *copier) setAside(name string) error {
 // copyIfChanged copies a file or link that has changed since its last copy.
 func (c *copier) copyIfChanged(from *os.Root, source, name string) error {
 	last := c.copies[name]
-	if c.FromImage && last.Part != "" && !isWithin(c.Path, last.Part) { // a nested part owns this file, and its source is newer than the image
+	if c.FromImage && last.Part != "" && !isWithin(c.Path, last.Part) { // skip: a nested mount supplies this file, from a source newer than the image
 		return nil
 	}
 	sum, err := sumOf(from, source)
@@ -275,7 +276,7 @@ func (c *copier) draft(write func(*os.File) error) error {
 	return errors.Join(write(f), f.Close())
 }
 
-// readRegular refuses pipes and devices, which a task may have put in a file's place.
+// readRegular reads a regular file. It refuses pipes and devices, which a task may have put in the file's place.
 func readRegular(root *os.Root, name string, read func(io.Reader) error) error {
 	at, err := root.OpenFile(name, unix.O_PATH, 0)
 	if err != nil {

@@ -22,7 +22,7 @@ import (
 // reports the error.
 func (s *Spec) premount() {
 	if s.Config.RootPropagation != 0 {
-		return // its mounts are shared with the machine
+		return // leave it to libcontainer, since this container shares mounts with the host
 	}
 	root, err := unix.Open(s.Config.Rootfs, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {

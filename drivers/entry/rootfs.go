@@ -38,13 +38,13 @@ type Image struct {
 	Local *Merge
 	// Hidden lists mount points for which to warn if the mount hides files of the image.
 	Hidden []string
-	// Sources are host paths that the launcher stages before Config.Mounts refers to them.
+	// Sources are host paths that the launcher first mounts at staging paths, which Config.Mounts then uses as its sources.
 	Sources []Source
-	// Parts are paths inside volumes that the launcher stages for Config.Mounts.
+	// Parts are paths inside volumes that the launcher first mounts at staging paths, which Config.Mounts then uses as its sources.
 	Parts []Part
 	// Secrets, if set, is a directory whose root-owned files are chowned to User.
 	Secrets string
-	// Unrecorded names the environment variables that are not saved for Recall, because they may be secrets.
+	// Unrecorded names the environment variables that may be secrets, and so are not saved on disk for later exec commands (see Recall).
 	Unrecorded []string
 }
 
@@ -94,7 +94,7 @@ const openTries = 128
 func openInRoot(root int, path string, flags uint64) (*os.File, error) {
 	how := &unix.OpenHow{Flags: flags | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_MAGICLINKS}
 	fd, err := unix.Openat2(root, path, how)
-	// The kernel gives up on ".." when anything on the machine is mounted or renamed meanwhile.
+	// Retry: the kernel fails to resolve ".." with EAGAIN if anything on the machine is mounted or renamed meanwhile.
 	for try := 0; err == unix.EAGAIN && try < openTries; try++ {
 		fd, err = unix.Openat2(root, path, how)
 	}

@@ -82,7 +82,7 @@ func (s *Source) copy() (int, error) {
 	return fd, nil
 }
 
-// find opens the source with Base as the root, also for absolute symbolic links.
+// find opens the source, treating Base as the root directory. Even absolute symbolic links resolve inside Base.
 func (s *Source) find() (*os.File, error) {
 	base, err := unix.Open(s.Base, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {

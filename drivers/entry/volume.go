@@ -172,7 +172,7 @@ func copyTree(base, dir string) error {
 		}
 		return copyEntry(at, to)
 	})
-	for to, st := range dirs { // filling a directory has changed its time
+	for to, st := range dirs { // restore the directories' mtimes, which adding entries has changed
 		err = cmp.Or(err, setTimes(to, st))
 	}
 	return err

@@ -22,8 +22,8 @@ var defaultChroot = map[string]string{
 	"/usr": "/usr", "/run/resolvconf": "/run/resolvconf", "/run/systemd/resolve": "/run/systemd/resolve",
 }
 
-// hiddenEtc are secrets of the machine that the default chroot masks. An agent
-// that names its own chroot_env gets exactly what it names.
+// hiddenEtc lists the host's secret files, which the default chroot masks. They are not masked if the agent's configuration
+// sets its own chroot_env.
 var hiddenEtc = []string{
 	"/etc/shadow", "/etc/shadow-", "/etc/gshadow", "/etc/gshadow-", "/etc/sudoers", "/etc/sudoers.d", "/etc/ssh",
 	"/etc/ssl/private", "/etc/krb5.keytab", "/etc/nomad.d", "/etc/steppe", "/etc/steppe.d", "/etc/kubernetes",

@@ -159,8 +159,8 @@ func checkWorkDir(dir string, v *view) error {
 	return nil
 }
 
-// joinLast lists the v1 control groups that the task enters after libcontainer
-// has placed it: those that the job names, and the cores that the host manages.
+// joinLast lists the v1 cgroups that the task joins after libcontainer has set up its own: those that the job names, and the
+// cpuset that the agent manages.
 func (p *planner) joinLast(tree *cgroup.Tree) ([]string, error) {
 	var files []string
 	if len(p.t.groupsV1) > 0 && tree.Version() != cgroup.V1 {

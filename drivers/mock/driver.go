@@ -43,7 +43,7 @@ func (d *Driver) ConfigSchema(context.Context) (*plugins.Spec, error) {
 	return &plugins.Spec{Object: map[string]*plugins.Spec{
 		"fs_isolation":            plugins.WithDefault(plugins.Attr("fs_isolation", "string", false), `"none"`),
 		"shutdown_periodic_after": plugins.Attr("shutdown_periodic_after", "bool", false),
-		// Whole seconds: the time until, and between, changes of health.
+		// In whole seconds: the time until the driver's health first changes, and between later changes.
 		"shutdown_periodic_duration": plugins.Attr("shutdown_periodic_duration", "number", false),
 	}}, nil
 }
@@ -89,8 +89,8 @@ func (d *Driver) Capabilities(context.Context) (*plugins.Capabilities, error) {
 	}, nil
 }
 
-// Fingerprint implements plugins.Fingerprinter. With shutdown_periodic_after the
-// driver is healthy and undetected by turns.
+// Fingerprint implements plugins.Fingerprinter. If shutdown_periodic_after is set, the driver alternates between reporting
+// healthy and undetected.
 func (d *Driver) Fingerprint(ctx context.Context) (<-chan *plugins.Fingerprint, error) {
 	d.mu.Lock()
 	every := d.changeEvery

@@ -117,8 +117,8 @@ func (t *task) getenv(name string) string {
 	return "$" + strings.TrimPrefix(name, "$")
 }
 
-// repeat writes stdout_string again, stdout_repeat times. A recovered task has
-// written it all before.
+// repeat writes stdout_string again, stdout_repeat times. A recovered task writes nothing, because it is assumed to have
+// written its output already.
 func (t *task) repeat(fresh bool) {
 	defer close(t.printer)
 	n := t.conf.repeat

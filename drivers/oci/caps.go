@@ -85,8 +85,8 @@ func CapPermissions(allow []string) footprint.Permissions {
 	return out
 }
 
-// Caps is a request for capabilities. A task gets those in Default that are also in Allow, plus those in Add,
-// which must be allowed, minus those in Drop that Add does not name.
+// Caps is a request for Linux capabilities. A task starts from those that are in both Default and Allow. Those in Drop are
+// removed, and those in Add, which must be allowed, are added. A capability that Add names explicitly is never dropped.
 type Caps struct {
 	Default, Allow, Add, Drop []string
 }

@@ -63,14 +63,14 @@ var setupCalls = []string{
 // its filter at each start, which takes 8 ms for a whole profile with two architectures. So the large filter is
 // compiled once, and loaded before the container is created.
 type stages struct {
-	early []byte           // allows the profile's calls and setupCalls
-	late  *configs.Seccomp // denies only the setupCalls that the profile denies
+	early []byte           // the first filter: allows the profile's system calls and setupCalls
+	late  *configs.Seccomp // the second filter: denies those setupCalls that the profile denies
 }
 
 // staged caches the two-stage form of each profile in filters.
 var staged sync.Map
 
-// inStages splits a profile that Filter has returned.
+// inStages splits a seccomp profile from Filter into two filters (see stages).
 func inStages(profile *configs.Seccomp) (*stages, error) {
 	if s, ok := staged.Load(profile); ok {
 		return s.(*stages), nil
@@ -110,8 +110,8 @@ func stageFilter(spec *entry.Spec) error {
 	return nil
 }
 
-// loadContainer opens a task's container for further processes. These do not inherit the
-// early stage of its filter, so they get the whole profile instead of the late one.
+// loadContainer opens a task's container in order to execute more processes in it. These do not inherit the seccomp filter that
+// the launcher loaded, so they get the whole profile instead of only its second half (see stages).
 func loadContainer(dir string) (*libcontainer.Container, error) {
 	container, err := libcontainer.Load(dir, ContainerID)
 	if err != nil {
@@ -125,6 +125,6 @@ func loadContainer(dir string) (*libcontainer.Container, error) {
 	if err != nil {
 		return nil, err
 	}
-	*cfg.Seccomp = *whole // cfg is a shallow copy
+	*cfg.Seccomp = *whole // write through the pointer, because cfg is only a shallow copy
 	return container, nil
 }

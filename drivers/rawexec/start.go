@@ -110,8 +110,8 @@ func (d *Driver) plan(conf config, c *plugins.TaskConfig, t *taskConfig) (*tasks
 	return p, nil
 }
 
-// join lists the control groups that the task enters: its own, unless the job
-// names others, and the one with its cores on v1.
+// join lists the cgroups that the task enters: those that the job names, or else the task's own. On cgroup v1 it adds the
+// cpuset that holds the task's cores.
 func (d *Driver) join(scope *cgroup.Scope, t *taskConfig, c *plugins.TaskConfig) ([]string, error) {
 	if t.groupV2 != "" {
 		if d.Tree().Version() != cgroup.V2 {

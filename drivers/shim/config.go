@@ -42,8 +42,8 @@ type Config struct {
 	Rlimits []Rlimit
 	// OOMScoreAdj, if set, from -1000 to 1000.
 	OOMScoreAdj *int
-	// Logs, if set, makes the shim pump and rotate both output streams; else
-	// Stdout and Stderr are paths to open (empty = /dev/null).
+	// Logs, if set, makes the shim copy both output streams into rotated log files. Otherwise Stdout and Stderr are paths to
+	// open; empty means /dev/null.
 	Logs           *LogFiles
 	Stdout, Stderr string
 	// Files are written into Dir before the start, so that they can be mounted into the task.

@@ -38,7 +38,7 @@ func ReadProcess(pid int) (p Process, ok bool) {
 	if len(f) < 22 || open < 0 || end < open {
 		return Process{}, false
 	}
-	num := func(field int) int64 { // as numbered in proc(5), from 3
+	num := func(field int) int64 { // field is numbered as in proc(5); the first one after the name is 3
 		n, _ := strconv.ParseInt(f[field-3], 10, 64)
 		return n
 	}

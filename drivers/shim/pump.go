@@ -11,9 +11,9 @@ import (
 // pumpArg is the argument that makes the constructor in shim_main.c run the log copier in shim_logs_main.c.
 const pumpArg = "__logs"
 
-// StartPump starts a process that copies two FIFOs into log files as a shim does, and that outlives its caller.
-// The process joins the cgroups of the cgroup.procs files in join. It keeps the FIFO control open, and exits when
-// that is written to or removed.
+// StartPump starts a process that copies two FIFOs into log files as a shim does, and that outlives its caller. The argument
+// join lists the cgroup.procs files of the cgroups that it enters. The argument control names a third FIFO; the process exits
+// when that is written to or removed.
 func StartPump(logs LogFiles, control, stdout, stderr *os.File, join []string) error {
 	args := []string{"steppe", pumpArg, logs.Dir, logs.Name, strconv.Itoa(logs.MaxFiles), strconv.FormatInt(logs.MaxBytes, 10)}
 	cmd := &exec.Cmd{Path: selfExe, Args: append(args, join...), Dir: "/", Env: []string{}, ExtraFiles: []*os.File{control, stdout, stderr}}

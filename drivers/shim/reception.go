@@ -69,7 +69,7 @@ func threadReception(dir string, sig syscall.Signal) Reception {
 	call, err := os.ReadFile(dir + "/syscall")
 	number, _, _ := strings.Cut(strings.TrimSpace(string(call)), " ")
 	switch {
-	case err != nil, slices.Contains(signalWaits, number): // reading the file needs ptrace permission, and some kernels lack it
+	case err != nil, slices.Contains(signalWaits, number): // assume so on an error: the file needs ptrace permission, and may not exist
 		return Received
 	case number == "running":
 		return DroppedBusy

@@ -81,7 +81,7 @@ func makeControlDir(c *Config) error {
 	return nil
 }
 
-// process is a shim that has not yet reported.
+// process is a started shim that has not yet reported whether the task is running.
 type process struct {
 	pid     int
 	pidfd   int

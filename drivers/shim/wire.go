@@ -49,8 +49,8 @@ func (e *encoder) num(tag byte, v int64) { e.str(tag, strconv.FormatInt(v, 10)) 
 // payload.
 var launcherEnv = []string{"GOMAXPROCS=1", "GOGC=off"}
 
-// ownExe returns a path by which other processes can execute this program. Unlike with the shim's own path,
-// libcontainer can protect this file without copying it.
+// ownExe returns a path by which other processes can execute this program. libcontainer can protect the file at this path from
+// containers without copying it, which it cannot do for the path that the shim runs from.
 func ownExe() string { return "/proc/" + strconv.Itoa(os.Getpid()) + "/exe" }
 
 // encode returns the whole message, length included.

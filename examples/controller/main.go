@@ -150,7 +150,7 @@ func (c *controller) reconcile(ctx context.Context, key string) error {
 	return nil
 }
 
-// deploymentOf returns the Deployment that a Website asks for. The definition has validated the spec and filled in its defaults.
+// deploymentOf returns the desired Deployment for a Website. The spec has already been validated and defaulted by the CRD's schema.
 func deploymentOf(site *unstructured.Unstructured) *unstructured.Unstructured {
 	spec, _, _ := unstructured.NestedMap(site.Object, "spec")
 	labels := map[string]any{ownerLabel: site.GetName()}

@@ -27,7 +27,7 @@ func (s *Snapshot) BackupConfig() *backup.Config { return backupConfigSchema.get
 // HoldText returns the message that explains to users why scheduling is on hold (SchedulerConfiguration.RestoreHold).
 func (s *Snapshot) HoldText() string { return s.BackupConfig().HoldText() }
 
-// BackupRuns yields the runs that are kept, the oldest first.
+// BackupRuns yields the stored backup runs, oldest first.
 func (s *Snapshot) BackupRuns() iter.Seq[*backup.Run] { return backupRunSchema.all(s) }
 
 // BackupVolume returns the backups of the volume with an ID, or nil.

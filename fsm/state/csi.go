@@ -108,7 +108,7 @@ func (s *Snapshot) NodeAttachments(nodeID string) iter.Seq[*model.CSIAttachment]
 	return attachmentSchema.tree(s, attachmentsByNode).Scan(in, nil, false)
 }
 
-// ConflictingAttachment returns an attachment of the same volume to another node that excludes a, or nil.
+// ConflictingAttachment returns an attachment of the same volume to another node that cannot coexist with the given attachment, or nil.
 func (s *Snapshot) ConflictingAttachment(v *model.CSIVolume, a *model.CSIAttachment) *model.CSIAttachment {
 	for other := range s.CSIAttachments(v) {
 		if other.NodeID != a.NodeID && other.Excludes(a) {

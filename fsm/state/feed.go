@@ -176,7 +176,7 @@ func (s *Store) TrimFeed() {
 	s.feed.trim()
 }
 
-// Churn returns the store's churn so far.
+// Churn returns the estimated total size of the rows that have been replaced or deleted so far.
 func (s *Store) Churn() Churn {
 	s.feed.mu.Lock()
 	defer s.feed.mu.Unlock()
@@ -289,8 +289,8 @@ func (sub *Subscription) Poll() ([]Change, error) {
 	return out, nil
 }
 
-// pick appends the batch's changes to the subscribed tables. If there is only one run to return, its slice is
-// shared and not copied.
+// pick appends those changes in the batch that affect the subscribed tables. If the result is one contiguous range, it shares
+// the batch's slice instead of copying it.
 func (sub *Subscription) pick(out []Change, b *batch) []Change {
 	if len(out) == 0 && b.tables&^sub.tables == 0 {
 		return b.changes[:len(b.changes):len(b.changes)]

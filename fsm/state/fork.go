@@ -6,8 +6,7 @@ import "github.com/steppe-project/steppe/model/feature"
 // uses memory only for what is written. This lets dry runs use the same code as real changes.
 func (s *Store) Fork(snap *Snapshot) *Store {
 	s.writer.Lock()
-	// Start after every epoch that wrote a part of snap, so that the fork copies tree nodes before it changes
-	// them.
+	// Use a higher epoch (write generation) than any tree node in snap has, so that the new store copies shared nodes before changing them.
 	epoch := s.epoch
 	s.writer.Unlock()
 	f := &Store{Limits: s.Limits, epoch: epoch, tallies: make(map[jobRef]*tally), understands: s.understands, origin: snap}
@@ -20,8 +19,8 @@ func (s *Store) Fork(snap *Snapshot) *Store {
 // MaxLevel returns the highest feature level that this store can load.
 func (s *Store) MaxLevel() feature.Level { return s.understands }
 
-// initialTally returns the initial counts of allocations and evaluations for a job that has none yet. They are
-// zero, except in a forked store, which counts the job's rows in the snapshot that it started from.
+// initialTally returns the initial allocation and evaluation counts for a job that has none yet. They are normally zero. A
+// private copy of the store (see Fork) counts the job's rows in the snapshot that it started from.
 func (s *Store) initialTally(ref jobRef) *tally {
 	if s.origin == nil {
 		return &tally{}

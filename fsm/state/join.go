@@ -23,8 +23,8 @@ func (s *Snapshot) JoinToken(digest string) *join.Token { return joinTokenSchema
 // JoinTokens yields the tokens.
 func (s *Snapshot) JoinTokens() iter.Seq[*join.Token] { return joinTokenSchema.all(s) }
 
-// Joined returns an agent that a token admitted, or nil.
+// Joined returns the record of an agent that joined with a join token, or nil.
 func (s *Snapshot) Joined(id string) *join.Agent { return joinedSchema.get(s, id) }
 
-// AllJoined yields the agents that tokens admitted.
+// AllJoined yields the agents that joined with a join token.
 func (s *Snapshot) AllJoined() iter.Seq[*join.Agent] { return joinedSchema.all(s) }

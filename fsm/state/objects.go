@@ -77,7 +77,7 @@ func (s *Snapshot) ObjectOfRecord(namespace, path string) *kube.Object {
 	if len(path) < model.MaxVariablePath {
 		return s.Object(key)
 	}
-	// A long name is shortened in the path.
+	// Long names are shortened in the path, so search for the object whose name produces this path.
 	return seq.Find(s.ObjectsOfKind(key.Group, kind, namespace), func(o *kube.Object) bool { return kube.RecordPath(kind, o.Key.Name) == path })
 }
 

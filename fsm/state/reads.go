@@ -15,7 +15,8 @@ func (s *Snapshot) Job(namespace, id string) *model.Job {
 	return jobSchema.tree(s, byKey).Get(func(j *model.Job) int { return comparePair(j.Namespace, j.ID, namespace, id) })
 }
 
-// Idle reports whether a group is stopped until its next request. Its Count is then what it will start with.
+// Idle reports whether a group is scaled to zero until a request arrives for it. The group's Count is then the number of
+// instances that it will restart with.
 func (s *Snapshot) Idle(namespace, id, group string) bool { return s.Job(namespace, id).IsIdle(group) }
 
 // Jobs yields the jobs in the range by (namespace, id).

@@ -47,10 +47,10 @@ type Launches struct {
 	JobID     string
 	// Schedule identifies the current schedule by the index of the entry that set it.
 	Schedule uint64
-	// Slot is the time (Unix seconds) of the newest slot that was launched or skipped. Initially it is the time at
-	// which the schedule was set. Slots are handled in order, each once.
+	// Slot is the most recent scheduled run time (Unix seconds) that was launched or skipped. Initially it is the time at which
+	// the schedule was set. Run times are handled in order, each once.
 	Slot        int64
-	Skipped     uint64 // number of slots of this schedule that were skipped
+	Skipped     uint64 // number of runs of this schedule that were skipped
 	ModifyIndex uint64
 }
 
@@ -111,7 +111,7 @@ type allocRecord struct {
 	AllocModifyIndex      uint64
 	CreateTime            int64
 	ModifyTime            int64
-	ReportOrder           uint64 // from here on, trailing zero fields are omitted; see short
+	ReportOrder           uint64 // this and later fields are omitted if they are trailing zeros
 	UnknownSince          int64
 	Services              []*model.AllocService
 	Volumes               []*model.VolumeClaim
@@ -119,8 +119,8 @@ type allocRecord struct {
 	Suspended             string
 }
 
-// short encodes a record without its trailing zero fields from later versions. A state that does not use those
-// fields then has the same snapshot and hash as on older servers.
+// short encodes a record, omitting trailing fields that were added in later versions if they are zero. A state that does not
+// use those fields then has the same snapshot and hash as on older servers.
 type short struct{ *allocRecord }
 
 // MarshalMsg implements msgp.Marshaler.
@@ -139,7 +139,7 @@ func (s short) MarshalMsg(b []byte) ([]byte, error) {
 		const header = 2 // the array16 marker, followed by the number of fields
 		n := binary.BigEndian.Uint16(o[at+header-1:])
 		binary.BigEndian.PutUint16(o[at+header-1:], n-out)
-		o = o[:len(o)-int(out)] // a zero, an empty text or an empty list is one byte
+		o = o[:len(o)-int(out)] // each omitted field (0, "" or empty list) took one byte
 	}
 	return o, err
 }

@@ -12,8 +12,8 @@ type Replay struct {
 	pending []Change
 }
 
-// Replay begins at the state after the entry at index, which the store must have reached. It fails with ErrLagged if
-// the feed no longer has the changes since then. The caller must close it.
+// Replay returns a reader that steps through past states, starting just after the log entry at index, which the store must have
+// applied. It fails with ErrLagged if the change feed has dropped changes since then. The caller must close the reader.
 func (s *Store) Replay(index uint64, tables ...Table) (*Replay, error) {
 	sub, gapless := s.SubscribeFrom(index, tables...)
 	r := &Replay{store: s, sub: sub, at: s.Snapshot()}

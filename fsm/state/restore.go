@@ -221,7 +221,7 @@ func sortedFor[T any](rows []*T, ix *index[T], primary bool) []*T {
 	return tree.Sorted(held, ix.group)
 }
 
-// allocStage is the stage of the allocations, which are written as records.
+// allocStage collects the allocations during a restore, decoding them from their allocRecord form.
 type allocStage struct {
 	rowStage[model.Allocation]
 	reader *allocReader

@@ -82,7 +82,7 @@ func (s *Snapshot) RoutesOfHost(host string) iter.Seq[*routing.Entry] {
 	return routeSchema.tree(s, routesByHost).Scan(func(e *routing.Entry) int { return compareHosts(e.Host, host) }, nil, false)
 }
 
-// RoutesBelow yields the served routes that a wildcard covers, with those of the wildcard itself.
+// RoutesBelow yields the served routes whose hosts match a wildcard host, including the routes for the wildcard itself.
 func (s *Snapshot) RoutesBelow(wildcard string) iter.Seq[*routing.Entry] {
 	parent := parentDomain(wildcard)
 	return routeSchema.tree(s, routesByHost).Scan(func(e *routing.Entry) int { return strings.Compare(parentDomain(e.Host), parent) }, nil, false)

@@ -42,7 +42,7 @@ func allocsOf(what func(*model.Allocation) string, has func(*model.Allocation) b
 	}
 }
 
-// The tally hooks read tables, so setting them in the declarations would cause an initialization cycle.
+// The hooks that update per-job counts read the tables, so setting them in the table declarations would cause an initialization cycle.
 func init() {
 	jobSchema.after = (*Txn).tallyJob
 	evalSchema.after = (*Txn).tallyEval

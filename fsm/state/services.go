@@ -9,7 +9,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// The tables of the catalogue.
+// The tables of the service catalogue.
 const (
 	TableRegistrations    Table = "service_registrations"
 	TableServiceAddresses Table = "service_addresses"

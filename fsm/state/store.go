@@ -31,7 +31,7 @@ type Store struct {
 
 	understands feature.Level // highest feature level that Restore accepts
 
-	origin *Snapshot // in a fork, the snapshot that it started from
+	origin *Snapshot // for a private copy (see Fork), the snapshot it started from
 }
 
 // New returns a store with the rows that always exist: the namespace default,

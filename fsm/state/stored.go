@@ -19,8 +19,8 @@ type Limits struct {
 	Bytes int
 }
 
-// storedSums are running totals of what users store. Their bytes depend on the binary's version, so they are neither
-// hashed nor saved, and apply must not read them.
+// storedSums are running totals of the data that users store. The byte estimates differ between binary versions, so they are
+// neither hashed nor saved, and commands must not read them during apply, or replicas could diverge.
 type storedSums struct {
 	namespaces tree.Tree[storedIn]
 	bytes      int

@@ -19,8 +19,8 @@ const (
 	// maxSections bounds section numbers and ordinals. No stored format depends on it, so it can be raised, but every log entry
 	// copies 24 bytes per section. The current value leaves one section for each unused bit of tableSet.
 	maxSections = 88
-	// lastBaseSection is the last section that every server knows. Later ones stay out of
-	// hash and snapshot until they are used, so that older servers reach the same hash.
+	// lastBaseSection is the highest snapshot section number that all server versions know. Later sections are left out of the
+	// state hash and snapshots until they are used, so that older servers compute the same hash.
 	lastBaseSection = 25
 )
 
@@ -56,8 +56,8 @@ type schema[T any] struct {
 	pair    func(row *T) (namespace, name string) // the parts of the key; set by namespaced
 	indexes []index[T]                            // the first orders by key and is unique
 
-	// noun is what users call a row that they write, and puts the table into the plan of a restore. Derived and observed
-	// rows have none. Only one schema of a table sets it.
+	// noun is the user-facing name for this table's rows. Tables that have one are listed in the preview of a restore. It is
+	// empty for rows that users do not write themselves. Only one schema per table sets it.
 	noun string
 
 	after     func(x *Txn, before, after *T) // runs after each change of a row; may be nil
@@ -70,13 +70,13 @@ type schema[T any] struct {
 	codec   func(row *T) rowCodec
 }
 
-// called returns the schema with its noun set.
+// called returns the schema with noun, the user-facing name of its rows, set.
 func (sc schema[T]) called(noun string) schema[T] {
 	sc.noun = noun
 	return sc
 }
 
-// counted returns the schema with its rows counting towards what their namespace stores.
+// counted returns the schema, configured so that its rows count towards their namespace's storage usage.
 func (sc schema[T]) counted() schema[T] {
 	sc.after = countStored[T]
 	return sc

@@ -138,7 +138,7 @@ func (x *Txn) tallyJob(before, after *model.Job) {
 
 func (x *Txn) countJob(j *model.Job, by int64) {
 	x.tally(j.Namespace, j.ID)
-	if x.store.origin == nil { // a fork keeps no sums, since it would first have to count all jobs
+	if x.store.origin == nil { // private copies of the store skip this; they would have to count all jobs first
 		x.store.demand.Count(j, int(by))
 	}
 	if j.ParentID == "" {
@@ -155,8 +155,9 @@ func (x *Txn) countJob(j *model.Job, by int64) {
 	}
 }
 
-// Demand returns an upper bound on the demand of a namespace's jobs in a region, and its system jobs, which that
-// sum excludes. ok is false in a fork, where the caller must read the rows instead.
+// Demand returns an upper bound on the resources that a namespace's jobs request in a region. System jobs are left out of that
+// sum and returned separately. ok is false in a private copy of the store (see Fork), where the caller must read the jobs
+// instead.
 func (x *Txn) Demand(namespace, region string) (use tenancy.Use, system []*model.Job, ok bool) {
 	if x.store.origin != nil {
 		return use, nil, false

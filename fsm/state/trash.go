@@ -46,7 +46,7 @@ func (s *Snapshot) TrashedJobs() iter.Seq[*model.Job] {
 	}
 }
 
-// Inherited reports whether an item is from an earlier namespace of the same name, which may have been another team's.
+// Inherited reports whether a trash item comes from a deleted namespace of the same name, which may have belonged to another team.
 func (s *Snapshot) Inherited(item *trash.Item) bool {
 	ns := s.Namespace(item.Namespace)
 	return ns != nil && ns.CreateIndex > item.Index

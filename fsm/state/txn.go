@@ -66,8 +66,7 @@ func (x *Txn) Put(row any) { tableOf(row).put(x, row) }
 // PutVersion keeps a version of a job in the job_versions table.
 func (x *Txn) PutVersion(job *model.Job) { put(x, versionSchema, job) }
 
-// Delete removes the row with the same key; without one it does nothing. A
-// *model.Job is removed from the jobs table only; see DeleteVersion.
+// Delete removes the row with the same key, if there is one. A *model.Job is removed from the jobs table only; see DeleteVersion.
 func (x *Txn) Delete(row any) { tableOf(row).drop(x, row) }
 
 // DeleteVersion removes a version of a job from the job_versions table.

@@ -6,7 +6,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// TableVolumeCopies holds the moves and standbys of host volumes.
+// TableVolumeCopies tracks host volumes that are being moved, and their standby copies on other nodes.
 const TableVolumeCopies Table = "volume_copies"
 
 var volumeCopiesSchema = declare(keyed(TableVolumeCopies, 66, func(c *model.VolumeCopies) string { return c.VolumeID }))

@@ -56,7 +56,7 @@ func (s *Snapshot) Claimants(v *model.HostVolume) iter.Seq[*model.Allocation] {
 	})
 }
 
-// PolicyOwner returns the job whose volume block has a volume's policy, or nil.
+// PolicyOwner returns the job whose volume block set the volume's policy, or nil.
 func (s *Snapshot) PolicyOwner(v *model.HostVolume) *model.Job {
 	if v.Policy == nil || v.Policy.SetBy == "" {
 		return nil

@@ -17,18 +17,18 @@ import (
 const (
 	// maxCheckBytes keeps one admission check within the size limits of a request.
 	maxCheckBytes = 8 << 20
-	// maxRefusalsShown bounds the message when a rule refuses most jobs of a large set.
+	// maxRefusalsShown limits how many rejected jobs an error lists, since one rule may reject most jobs of a large apply.
 	maxRefusalsShown = 10
 )
 
-// rehearse has the leader check a write.
+// rehearse sends a write to the leader as a dry run.
 func (s *Set) rehearse(ctx context.Context, w api.ObjectsWrite) (*api.ObjectsWritten, error) {
 	w.DryRun = true
-	w.Bases = nil // another write in the namespace would only keep it from being checked
+	w.Bases = nil // drop the preconditions, so a concurrent write cannot abort the dry run
 	return s.o.Client.Objects().Commit(ctx, &w)
 }
 
-// check has the leader rehearse the plan, after dropping the optional steps that it would refuse.
+// check sends the plan to the leader as a dry run, after dropping the optional steps that the leader would reject.
 func (s *Set) check(ctx context.Context) error {
 	if !s.objects.commits {
 		return s.checkAdmission(ctx, s.bundle)
@@ -36,7 +36,7 @@ func (s *Set) check(ctx context.Context) error {
 	for _, st := range s.steps {
 		if st.excuse != "" && st.part != nil {
 			_, err := s.rehearse(ctx, *st.part)
-			s.excused(st, err) // other errors come again below
+			s.excused(st, err) // any other error is reported by the full check below
 		}
 	}
 	var refusal error
@@ -57,7 +57,7 @@ func (s *Set) check(ctx context.Context) error {
 	return fmt.Errorf("%w\n%s", refusal, NothingChanged)
 }
 
-// checkAdmission asks the servers whether they would take all jobs, before anything is written.
+// checkAdmission asks the servers whether they would accept all the jobs, before anything is written.
 func (s *Set) checkAdmission(ctx context.Context, b *Bundle) error {
 	var refusals []string
 	for _, batch := range s.checkBatches() {
@@ -110,8 +110,8 @@ func (s *Set) checkBatches() (batches [][]*Step) {
 	return batches
 }
 
-// portAdvice returns advice for a node port that the servers refused, where the user's file does not call it a node
-// port. It returns "" if there is none.
+// portAdvice returns a hint for when the servers reject a node port that the user's file declares under another term. It
+// returns "" if there is no hint.
 func (b *Bundle) portAdvice(refusal string) string {
 	match := errtext.NodePort().FindStringSubmatch(refusal)
 	if match == nil {

@@ -43,7 +43,7 @@ func (c *cluster) Records(namespace string) ([]*model.Variable, error) {
 	}), cmp.Or(err, c.err)
 }
 
-// storedRecords returns all records of a namespace, oldest first.
+// storedRecords returns the records of all Kubernetes objects applied in a namespace, oldest first.
 func (c *cluster) storedRecords(namespace string) ([]*model.Variable, error) {
 	if list, err := c.objects.list(c.ctx, namespace); err != nil {
 		return nil, err
@@ -158,7 +158,7 @@ func (s *Set) manifests(ctx context.Context, sources []convert.Source, o convert
 	return &r.Result, c.err
 }
 
-// decide gives a converted job the file that is to be written, or none.
+// decide chooses which job file, if any, to register for a job that was converted from a Kubernetes workload.
 func (s *Set) decide(c *cluster, r *kubernetes.Applied, j *convert.Job) {
 	w, record := r.Workloads[j], r.Affected[j]
 	now, edit := workload.State{}, &workload.Edit{Whole: true}
@@ -176,16 +176,17 @@ func (s *Set) decide(c *cluster, r *kubernetes.Applied, j *convert.Job) {
 	}
 }
 
-// decision is that on a workload's job. affected says that the workload is not in the files.
+// decision is the planned change to a Kubernetes workload's job. affected is true if the workload is not in the applied files,
+// but is affected by objects that are.
 type decision struct {
 	workload.Decision
 	affected bool
 }
 
-// state reads what the cluster has of the workload of a record.
+// state reads the cluster's current state of the Kubernetes workload that record describes.
 func (c *cluster) state(record *model.Variable) workload.State {
 	stored, q := c.items[keyOf(record.Namespace, record.Path)], &api.Query{Namespace: record.Namespace}
-	row, _ := kube.FromRecord(record) // the converter has just written it
+	row, _ := kube.FromRecord(record) // cannot fail: the converter has just produced this record
 	row.Memo, row.Waiting = stored, stored[kubernetes.RecordWaiting]
 	now := workload.State{Row: row}
 	job, _, err := c.client.Jobs().Get(c.ctx, row.Job, q)

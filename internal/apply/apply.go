@@ -30,23 +30,24 @@ import (
 
 // Options say how files are read and applied.
 type Options struct {
-	// Set names the set. The default is the name of the Compose project or of the directory.
+	// Set is the name under which the applied objects are tracked as a group, for pruning. It defaults to the name of the
+	// Compose project or of the directory.
 	Set                  string
 	Prune, DryRun, Force bool
 	Files                FileOptions
 	// Profiles, EnvFiles and Project are for Compose files.
 	Profiles, EnvFiles []string
 	Project            string
-	// Register says which settings of running jobs stay.
+	// Register holds the registration options, which say which settings of running jobs to preserve.
 	Register api.Register
 
-	converts bool        // the files are only converted, without the objects that the cluster has
-	setGiven bool        // the author has named the set
+	converts bool        // only convert the files, ignoring objects already in the cluster
+	setGiven bool        // the user specified Set explicitly
 	whole    bool        // the paths name all files of the set
 	upload   *api.Upload // set if the files came over HTTP
 }
 
-// NewSet begins an apply.
+// NewSet returns a Set, which plans and carries out one apply of a group of files.
 func NewSet(o *Session, options Options) *Set {
 	return &Set{options: &options, o: o, bundle: &Bundle{}, wanted: map[string]string{}, decided: map[string]decision{}, objects: newObjectIndex(o)}
 }
@@ -66,7 +67,7 @@ func (s *Set) Read(ctx context.Context, paths []string) (*Bundle, error) {
 	return s.read(ctx, paths)
 }
 
-// Plan finds the steps, and has the servers check them. It changes nothing.
+// Plan computes the steps that would make the cluster match the files, and has the servers validate them. It changes nothing.
 func (s *Set) Plan(ctx context.Context) ([]*Step, error) {
 	_, _ = s.objects.list(ctx, namespaceOf(s.o)) // if this fails, the steps are taken one by one, as with older servers
 	if err := s.compare(ctx, s.bundle); err != nil {
@@ -93,7 +94,7 @@ var notInSetName = lazy.Regexp(`[^a-zA-Z0-9_-]`)
 // maxSetName is short enough for a set's name to fit in a variable's path.
 const maxSetName = 100
 
-// NothingChanged ends a refusal that came before the first write.
+// NothingChanged is appended to the error message of an apply that failed before its first write.
 const NothingChanged = "Nothing was changed."
 
 func setOfDir(dir string) string {

@@ -46,7 +46,7 @@ func IsBundle(input *io.Reader, path string) bool {
 	}
 	var data []byte
 	if path == "-" {
-		data, _ = io.ReadAll(io.LimitReader(*input, convert.MaxSourceBytes)) // the next reader gets the error
+		data, _ = io.ReadAll(io.LimitReader(*input, convert.MaxSourceBytes)) // ignore the error: the next read of the input reports it
 		*input = io.MultiReader(bytes.NewReader(data), *input)
 	} else if !hasEnding(path, ".hcl", ".nomad") {
 		data, _ = readSource(nil, path, convert.MaxSourceBytes)
@@ -148,7 +148,7 @@ func (s *Set) read(ctx context.Context, paths []string) (*Bundle, error) {
 			return err == nil && feature.Level(features.Active) < feature.Sharing
 		})
 	}
-	if b.upload != nil { // its values replace the environment of this process
+	if b.upload != nil { // use the upload's values instead of this process's environment
 		options.Env = files.Vars
 	}
 	storage := &storageIndex{ctx: ctx, o: o}
@@ -166,7 +166,7 @@ func (s *Set) read(ctx context.Context, paths []string) (*Bundle, error) {
 		}
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(400))                             // parsing YAML and HCL makes mostly garbage
-	if err := all.convert(ctx, convert.Compose, s.project, options); err != nil { // Compose first, because the project's name determines the set's
+	if err := all.convert(ctx, convert.Compose, s.project, options); err != nil { // Compose first, because the set is named after the project
 		return nil, err
 	}
 	if err := cmp.Or(all.convert(ctx, convert.Kubernetes, s.manifests, options), storage.failure(!b.converts), all.parse(o)); err != nil {
@@ -234,7 +234,7 @@ func (b *Bundle) convert(ctx context.Context, format convert.Format, by converte
 		b.Namespaces, b.Variables = append(b.Namespaces, r.Namespaces...), append(b.Variables, r.Variables...)
 		b.Jobs, b.Notes = append(b.Jobs, r.Jobs...), append(b.Notes, r.Notes...)
 		b.Policies = append(b.Policies, r.Policies...)
-		if r.NamespaceLabels != nil { // only manifests have them
+		if r.NamespaceLabels != nil { // only Kubernetes manifests have namespace labels
 			b.NamespaceLabels = r.NamespaceLabels
 		}
 		for port, advice := range r.NodePortAdvice {
@@ -295,7 +295,7 @@ func Needs(job *model.Job) []string {
 	return keys
 }
 
-// order puts jobs after those that they depend on, and refuses two objects of one name.
+// order sorts jobs so that each follows its dependencies. It fails if two objects have the same name.
 func (b *Bundle) order() error {
 	left := map[string]*JobFile{}
 	paths := map[string]bool{}
@@ -319,7 +319,7 @@ func (b *Bundle) order() error {
 	var visit func(key string)
 	visit = func(key string) {
 		if l := left[key]; l != nil {
-			delete(left, key) // the servers refuse a cycle
+			delete(left, key) // break dependency cycles here; the servers reject them later
 			for _, need := range Needs(l.Job) {
 				visit(need)
 			}

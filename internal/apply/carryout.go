@@ -11,8 +11,9 @@ import (
 	"github.com/steppe-project/steppe/model/sets"
 )
 
-// Writes returns the finished plan as data, for api.Objects.Commit. It lacks what no transaction can have: jobs of other
-// regions, the restart of a failed service, and the markers of a project that version 0.1 applied.
+// Writes returns the finished plan as a request for api.Objects.Commit. It omits the steps that cannot be part of a
+// transaction: jobs in other regions, restarting a failed service, and creating the empty volumes that pin a project applied by
+// version 0.1 to its nodes.
 func (s *Set) Writes() api.ObjectsWrite {
 	w := requestOf(seq.Select(s.steps, s.joins))
 	if s.conversion != nil {
@@ -21,7 +22,7 @@ func (s *Set) Writes() api.ObjectsWrite {
 	return w
 }
 
-// CarryOut takes the steps of the plan, in one transaction if their size and the servers' version allow it.
+// CarryOut executes the plan's steps, in one transaction if their size and the servers' version allow it.
 func (s *Set) CarryOut(ctx context.Context) (err error) {
 	together := &joint{set: s, bases: s.Writes().Bases}
 	for _, st := range s.steps {
@@ -33,7 +34,7 @@ func (s *Set) CarryOut(ctx context.Context) (err error) {
 		return err
 	}
 	for _, st := range s.steps {
-		if st.Verb == VerbStart { // last, because it may have failed for want of a variable
+		if st.Verb == VerbStart { // restart last: the job may have failed because a variable was missing
 			if st.Registered, err = StartAgain(ctx, st.Client, st.Job); err != nil {
 				return interrupted(st.What, err)
 			}
@@ -48,7 +49,7 @@ func interrupted(what string, err error) error {
 	return fmt.Errorf("%s: %w; any earlier steps are done; run the command again to continue", what, err)
 }
 
-// excused leaves out an optional step if err is the refusal that it expects.
+// excused drops an optional step from the plan if err has the error code that the step tolerates.
 func (s *Set) excused(st *Step, err error) bool {
 	if err == nil || model.CodeOf(err) != st.excuse {
 		return false
@@ -64,7 +65,7 @@ func (s *Set) inOtherRegion(st *Step) bool {
 	return st.Client != nil && st.Client.Config().Region != s.o.Client.Config().Region
 }
 
-// joins reports whether a step is written in a transaction. Older servers have those only for manifests.
+// joins reports whether a step can be written as part of a transaction. Older servers support transactions only for Kubernetes manifests.
 func (s *Set) joins(st *Step) bool {
 	if st.part == nil || s.inOtherRegion(st) {
 		return false
@@ -74,7 +75,7 @@ func (s *Set) joins(st *Step) bool {
 	return s.objects.commits || len(st.part.Delete) > 0 || s.objects.inTable && s.conversion != nil && fits
 }
 
-// writeAlone takes a step with the route of its noun.
+// writeAlone executes one step outside a transaction, using the API endpoint for its type of object.
 func (s *Set) writeAlone(ctx context.Context, st *Step) (err error) {
 	client := s.o.Client
 	switch p := st.part; {
@@ -85,7 +86,7 @@ func (s *Set) writeAlone(ctx context.Context, st *Step) (err error) {
 	case p.Variables != nil:
 		return s.writeVariable(ctx, p.Variables[0])
 	case p.Policies != nil:
-		_, err = client.Network().PutPolicy(ctx, &p.Policies[0]) // its warnings would be about jobs that are yet to come
+		_, err = client.Network().PutPolicy(ctx, &p.Policies[0]) // ignore the warnings, which concern jobs not yet registered
 	case p.DeletePolicies != nil:
 		err = client.Network().DeletePolicy(ctx, st.namespace, st.name)
 	case p.Purge != nil:
@@ -111,7 +112,7 @@ func (s *Set) writeVariable(ctx context.Context, v api.ObjectVariable) (err erro
 	return err
 }
 
-// writeList changes the set's list with a check-and-set.
+// writeList updates the stored list of the objects that belong to this set, using check-and-set.
 func (s *Set) writeList(ctx context.Context, c *sets.Change) (err error) {
 	for range maxJointAttempts {
 		index := s.readList(ctx)

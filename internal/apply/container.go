@@ -25,13 +25,13 @@ type Container struct {
 	Image   string
 	Command []string
 	Parsing FileOptions // for the job file that is written
-	kept    []string    // the VOLUME paths of the image that get lasting volumes
+	kept    []string    // the image's VOLUME paths that get persistent volumes
 
 	Name, Memory, GPUs, User, WorkDir, Network, Hostname string
 	Ports, Env, EnvFiles, Volumes, Domains               []string
 	CPU, Count, DomainPort                               int
 	Privileged, Once, Init                               bool
-	Entrypoint                                           *string // nil: the image's
+	Entrypoint                                           *string // nil means use the image's entrypoint
 }
 
 // port is a port published with -p.
@@ -41,7 +41,7 @@ type port struct {
 	network      string // "" for the node's address
 }
 
-// AllGPUs is Docker's usual value of -gpus. It means one here, because a job is sized before its node is known.
+// AllGPUs is Docker's usual value of -gpus. Here it requests a single GPU, because a job's resources are fixed before its node is chosen.
 const AllGPUs = "all"
 
 // notName matches the characters that are not allowed in a generated job name.
@@ -49,7 +49,7 @@ var notName = lazy.Regexp(`[^a-zA-Z0-9_.-]+`)
 
 var variableName = lazy.Regexp(`^[a-zA-Z_][a-zA-Z0-9_.-]*$`)
 
-// JobName returns the job's name if -name does not say it: the image's, without registry and tag.
+// JobName returns the job name to use when -name is not given: the image's name without registry and tag.
 func (c *Container) JobName() string {
 	if c.Name != "" {
 		return c.Name
@@ -361,7 +361,7 @@ func (c *Container) JobNames() iter.Seq[string] {
 	}
 }
 
-// HasEnded reports whether a job's name is free for another container.
+// HasEnded reports whether a job has ended, so that its name can be reused for another container.
 func HasEnded(job *model.Job) bool { return job.Stop || job.Status == model.JobStatusDead }
 
 // Repeats reports whether the job that has the container's name must be purged first. Registering the same batch job

@@ -10,7 +10,7 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// isDefined reports whether the cluster serves a kind.
+// isDefined reports whether the cluster's API serves a Kubernetes kind.
 func (s *Set) isDefined(ctx context.Context, apiVersion, kind string) bool {
 	type resource struct{ Kind string }
 	var served struct{ Resources []resource }
@@ -20,12 +20,13 @@ func (s *Set) isDefined(ctx context.Context, apiVersion, kind string) bool {
 	return slices.Contains(served.Resources, resource{kind})
 }
 
-// addCustom adds the steps for definitions and their objects. Only the leader knows their schemas, so it says what changes.
+// addCustom adds the steps for CustomResourceDefinitions and custom resources. Only the leader knows their schemas, so a dry
+// run there determines what changes.
 func (s *Set) addCustom(ctx context.Context) error {
 	if len(s.custom) == 0 {
 		return nil
 	}
-	check := requestOf(seq.Select(s.steps, func(st *Step) bool { return st.Verb == VerbCreate })) // their namespaces
+	check := requestOf(seq.Select(s.steps, func(st *Step) bool { return st.Verb == VerbCreate })) // include the new namespaces that the objects may be in
 	check.Custom = s.custom
 	out, err := s.rehearse(ctx, check)
 	for i, o := range s.custom {
@@ -33,7 +34,7 @@ func (s *Set) addCustom(ctx context.Context) error {
 		if s.wanted[key] != "" {
 			return model.Errorf(model.CodeInvalid, "the files have the %s %q twice: rename or delete one", o.Kind, o.Name)
 		}
-		if o.Kind != kube.DefinitionKind { // pruning one would delete the objects of other sets too
+		if o.Kind != kube.DefinitionKind { // never prune a CRD: that would also delete objects applied by others
 			s.wanted[key] = "variable"
 		}
 		if err == nil {

@@ -16,7 +16,7 @@ import (
 // autoDomain is the value of -domain that asks for a name below the cluster's domain.
 const autoDomain = "auto"
 
-// hosts returns the names of -domain. There are none for autoDomain.
+// hosts returns the host names given with -domain, or none for autoDomain.
 func (c *Container) hosts() ([]string, error) {
 	hosts := seq.Map(strings.Fields(strings.ReplaceAll(strings.Join(c.Domains, ","), ",", " ")), model.CanonicalHost)
 	if slices.Equal(hosts, []string{autoDomain}) {
@@ -33,8 +33,8 @@ func (c *Container) hosts() ([]string, error) {
 	return hosts, nil
 }
 
-// ChooseDomainPort checks -domain, and sets the port that it leads to unless -domain-port does. exposed returns the
-// ports that an image declares.
+// ChooseDomainPort validates -domain and, unless -domain-port is given, chooses the container port to route to. exposed returns
+// the ports that an image declares.
 func (c *Container) ChooseDomainPort(exposed func(image string) (ports []int, known bool)) error {
 	if len(c.Domains) == 0 {
 		if c.DomainPort != 0 {
@@ -71,7 +71,8 @@ func (c *Container) ChooseDomainPort(exposed func(image string) (ports []int, kn
 	return nil
 }
 
-// service writes the service with the route of -domain. Its port is a number, which only the cluster's nodes reach.
+// service writes the job's service block, with a route for -domain. The service uses a numeric port, which is reachable only
+// from the cluster's nodes.
 func (c *Container) service(task *hclwrite.Body, name string) error {
 	if len(c.Domains) == 0 {
 		return nil

@@ -18,18 +18,18 @@ const askedNodes = 5
 type ImageIndex struct {
 	ctx   context.Context
 	o     *Session
-	pull  bool // a node may pull an image that none has
-	quiet bool // failures are not worth a message
+	pull  bool // allow pulling an image that no node has yet
+	quiet bool // do not report failures to the user
 
 	listed bool
-	denied error // the token may not list nodes
+	denied error // set if the token lacks permission to list nodes
 	nodes  []string
 	images []*api.Image
 	loaded []*images.Status
 	found  map[string]*api.Image
 }
 
-// Images returns an index of the cluster's images. With pull, a node may pull an image that none has.
+// Images returns an index of the cluster's images. If pull is true, looking up an image that no node has may make a node pull it.
 func (o *Session) Images(ctx context.Context, pull bool) *ImageIndex {
 	return &ImageIndex{ctx: ctx, o: o, pull: pull}
 }
@@ -46,7 +46,7 @@ func (x *ImageIndex) list() {
 		x.denied = err
 	}
 	if err == nil {
-		x.loaded, _ = x.o.Client.Images().Loaded(ctx) // older servers hold none
+		x.loaded, _ = x.o.Client.Images().Loaded(ctx) // ignore the error: older servers store no images
 	}
 	for _, n := range all {
 		if d := n.Drivers["docker"]; n.Status == model.NodeStatusReady && d != nil && d.Healthy && len(x.nodes) < askedNodes {
@@ -68,7 +68,7 @@ func (x *ImageIndex) find(ref string) *api.Image {
 	x.found[ref] = nil
 	name := images.Canonical(ref)
 	if slices.ContainsFunc(x.loaded, func(i *images.Status) bool { return i.Digest == name || slices.Contains(i.Names, name) }) {
-		x.found[ref], _ = x.o.Client.Images().Inspect(x.ctx, ref, false) // if this fails, the nodes may know it
+		x.found[ref], _ = x.o.Client.Images().Inspect(x.ctx, ref, false) // on failure, fall back to asking the nodes
 	}
 	if image := x.found[ref]; image != nil && image.VolumesKnown {
 		return image

@@ -22,8 +22,8 @@ func unguards(now, next *model.Job) bool {
 	})
 }
 
-// unguardingLast moves the steps that remove a guarded route to the end. If the route only moves to another job, a
-// broader route would otherwise serve its path in between.
+// unguardingLast moves the steps that remove an access-restricted route to the end. Otherwise, while such a route moves to
+// another job, a broader route could briefly serve its path without the restriction.
 func unguardingLast(steps []*Step) []*Step {
 	late := seq.Select(steps, func(st *Step) bool { return st.unguards })
 	return append(seq.Select(steps, func(st *Step) bool { return !st.unguards }), late...)

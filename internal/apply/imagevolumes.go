@@ -20,7 +20,7 @@ import (
 // maxJobInVolumeName leaves room for the path and the index in a volume's name.
 const maxJobInVolumeName = 40
 
-// imageVolumeName returns the name of the volume that keeps a VOLUME of a job's image.
+// imageVolumeName returns the name of the volume that persists one VOLUME path of a job's image.
 func imageVolumeName(job, dir string) string {
 	if len(job) > maxJobInVolumeName || !model.IsVolumeName(job+".") {
 		job = fmt.Sprintf("job-%08x", crc32.ChecksumIEEE([]byte(job)))
@@ -49,8 +49,8 @@ func (c *Container) mountVolumes(task *hclwrite.Body, name string) {
 	}
 }
 
-// FindVolumes sets c.kept to the image's VOLUME paths at which -v mounts nothing. If the image cannot be read, those of
-// the present job stay, so that a registry's outage detaches no data.
+// FindVolumes sets c.kept to the image's VOLUME paths that no -v option covers. If the image cannot be read, it keeps the
+// existing job's paths, so that a registry outage does not detach any data.
 func (c *Container) FindVolumes(index *ImageIndex, present []string) (known bool) {
 	c.kept = nil
 	if c.Once { // as with docker run --rm
@@ -64,8 +64,8 @@ func (c *Container) FindVolumes(index *ImageIndex, present []string) (known bool
 	return known
 }
 
-// KeepVolumes decides which VOLUME paths of the image get lasting volumes in the job with a name, and says so. It
-// returns the data that registering the job would lose.
+// KeepVolumes decides which of the image's VOLUME paths get persistent volumes in the named job, and tells the user. It returns
+// a description of the data that registering the job would lose.
 func (c *Container) KeepVolumes(ctx context.Context, o *Session, index *ImageIndex, name string) (losses []string, err error) {
 	have, _, err := o.Client.Jobs().Get(ctx, name, nil)
 	if err != nil && !notFound(err) && model.CodeOf(err) != model.CodeDenied {
@@ -79,7 +79,7 @@ func (c *Container) KeepVolumes(ctx context.Context, o *Session, index *ImageInd
 	}
 	running := have != nil && !HasEnded(have)
 	known := c.FindVolumes(index, present)
-	if running && c.Name == "" { // the caller goes on to the next name
+	if running && c.Name == "" { // the name is taken, so the caller will try the next one
 		return nil, nil
 	}
 	if !known && index.pull && !index.quiet {
@@ -108,7 +108,7 @@ func (c *Container) KeepVolumes(ctx context.Context, o *Session, index *ImageInd
 
 // noteEarlierData tells the user if a new container will reuse the volume of an earlier container with the same name.
 func noteEarlierData(ctx context.Context, o *Session, volume string) {
-	all, _, _ := o.Client.Volumes().List(ctx, nil) // the token may not list them
+	all, _, _ := o.Client.Volumes().List(ctx, nil) // ignore the error: the token may lack permission to list volumes
 	if slices.ContainsFunc(all, func(v *model.HostVolume) bool { return v.Name == volume }) {
 		o.note("That volume has the data of an earlier job of this name. To start empty, choose another -name, or delete the volume.")
 	}
@@ -138,7 +138,7 @@ func (c *Container) tryVolumes(ctx context.Context, o *Session, name string, pre
 		return nil, nil
 	}
 	c.kept = all
-	if denied { // the token may not plan at all, and the registration decides
+	if denied { // no permission to plan, so leave the checks to the registration
 		return nil, nil
 	}
 	return with.DataLoss, nil
@@ -152,7 +152,7 @@ func (c *Container) plan(ctx context.Context, o *Session, name string) (*api.Job
 	return o.Client.Jobs().Plan(ctx, l.Job, false, nil)
 }
 
-// NoteAnonymous names the VOLUME paths of a service's images for which its job file has no volume. It pulls no image.
+// NoteAnonymous tells the user about VOLUME paths in a service's images for which the job file mounts no volume. It pulls no image.
 func NoteAnonymous(ctx context.Context, o *Session, job *model.Job) {
 	if job.Type == model.JobTypeBatch || job.Type == model.JobTypeSysbatch {
 		return

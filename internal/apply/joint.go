@@ -27,7 +27,7 @@ type joint struct {
 	pending []*Step
 }
 
-// take adds a step to the pending transaction, or else writes it.
+// take adds a step to the pending transaction. A step that cannot join it is written on its own.
 func (j *joint) take(ctx context.Context, st *Step) error {
 	if st.first != nil {
 		if err := st.first(ctx); err != nil {
@@ -40,7 +40,7 @@ func (j *joint) take(ctx context.Context, st *Step) error {
 	case j.set.joins(st):
 		j.pending = append(j.pending, st)
 		return nil
-	case st.Verb == VerbRemove || st.kind == "job" || st.kind == "set": // new variables and policies only gain by coming first
+	case st.Verb == VerbRemove || st.kind == "job" || st.kind == "set": // keep these in order; new variables and policies may safely go first
 		if err := j.flush(ctx); err != nil {
 			return err
 		}
@@ -64,11 +64,11 @@ func (j *joint) flush(ctx context.Context) error {
 	return nil
 }
 
-// split divides steps into batches whose parts have at most limit bytes, unless a single one has more.
+// split divides steps into batches of at most limit encoded bytes. A step that is larger than that gets its own batch.
 func split(steps []*Step, limit int) (batches [][]*Step) {
 	room := 0
 	for _, st := range steps {
-		encoded, _ := json.Marshal(st.part) // sending the part reports the error
+		encoded, _ := json.Marshal(st.part) // any encoding error is reported when the step is sent
 		if len(encoded) > room {
 			batches = append(batches, nil)
 			room = limit
@@ -99,7 +99,7 @@ func requestOf(steps []*Step) (w api.ObjectsWrite) {
 	return w
 }
 
-// write sends one request, or several if the agent's limit for their size is lower than usual.
+// write sends the steps in one request, or splits them if the agent's request size limit is lower than usual.
 func (j *joint) write(ctx context.Context, steps []*Step) error {
 	out, err := j.send(ctx, new(requestOf(steps)))
 	if half := len(steps) / 2; half > 0 && tooLarge(err) {
@@ -150,7 +150,7 @@ func (j *joint) send(ctx context.Context, w *api.ObjectsWrite) (*api.ObjectsWrit
 	return nil, model.Errorf(model.CodeConflict, "somebody else has changed these jobs, variables or Kubernetes objects meanwhile")
 }
 
-// tooLarge reports whether a request exceeded the agent's limit for their size.
+// tooLarge reports whether an error means that the request exceeded the agent's size limit.
 func tooLarge(err error) bool {
 	return model.CodeOf(err) == model.CodeInvalid && errtext.BodyTooLarge.Begins(err)
 }

@@ -56,8 +56,7 @@ func (s *Set) purge(j *model.JobListStub) *Step {
 	return st
 }
 
-// leftOfProject handles a job in a Compose project's set that is not in the files. It may belong to another
-// project.
+// leftOfProject handles a job that carries this Compose project's set label but is not in its files. Such a job may belong to another project.
 func (s *Set) leftOfProject(ctx context.Context, b *Bundle, j *model.JobListStub) error {
 	job, _, err := s.o.Client.Jobs().Get(ctx, j.ID, &api.Query{Namespace: j.Namespace})
 	if err != nil {

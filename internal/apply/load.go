@@ -61,7 +61,7 @@ func (f *FileOptions) Load(o *Session, path string) (*JobFile, error) {
 	return l, nil
 }
 
-// inNamespace puts a job that names no namespace into the command's.
+// inNamespace moves a job that specifies no namespace into the namespace that the command was run with.
 func (l *JobFile) inNamespace(o *Session) {
 	if o.Client == nil { // a file is validated without servers
 		return
@@ -200,7 +200,7 @@ func (l *JobFile) Check(o *Session) error {
 	return Faults(strings.Join(lines, "\n"))
 }
 
-// Caution reports warnings with their places in the file.
+// Caution reports warnings with their positions in the job file.
 func (l *JobFile) Caution(o *Session, cautions []model.Problem) {
 	for _, c := range cautions {
 		text := c.String()
@@ -213,7 +213,7 @@ func (l *JobFile) Caution(o *Session, cautions []model.Problem) {
 	}
 }
 
-// nodesPatience bounds asking for the nodes' drivers.
+// nodesPatience is the timeout for querying which drivers the nodes have.
 const nodesPatience = 5 * time.Second
 
 // offered returns a function that reports whether any node has a driver. It queries the cluster lazily, and at

@@ -17,7 +17,7 @@ import (
 // HowToSave tells users how to copy data out of a container.
 const HowToSave = `steppe exec JOB tar -C PATH -c . >backup.tar ("From Compose" in the manual shows how to restore it)`
 
-// configTexts reads a list of a driver's config.
+// configTexts reads a list of strings from a task's driver config.
 func configTexts(t *model.Task, key string) []string {
 	list, _ := t.Config[key].([]any)
 	var texts []string
@@ -41,7 +41,7 @@ func (s *Set) ephemeralPaths(t *model.Task, assumed []string) []string {
 	return images.AnonymousPaths(t, declared)
 }
 
-// taskNamed is nil if there is no job, or its first group has no such task.
+// taskNamed returns the named task of the job's first group. It returns nil if the job is nil or has no such task.
 func taskNamed(job *model.Job, name string) *model.Task {
 	if job == nil {
 		return nil

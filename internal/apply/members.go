@@ -12,7 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model/sets"
 )
 
-// readList reads the set's list, and returns its modify index.
+// readList reads the stored list of objects that earlier applies of this set wrote, and returns its modify index.
 func (s *Set) readList(ctx context.Context) (index uint64) {
 	s.listed, s.unlisted = map[string]string{}, nil
 	if s.options.Set == "" { // an upload's set may be named after its files are read
@@ -30,8 +30,8 @@ func keysOnlyIn(own, other map[string]string) []string {
 	return seq.Select(seq.SortedKeys(own), func(key string) bool { return other[key] == "" })
 }
 
-// changeList adds the step that changes the set's list. Members join before they are written, and leave after they are
-// deleted, so that a plan of several transactions leaves none that a later prune would miss.
+// changeList adds the step that updates the stored list of this set's objects. Objects are listed before they are written and
+// unlisted after they are deleted, so that an interrupted apply never leaves an object that a later prune would miss.
 func (s *Set) changeList(c sets.Change, without string) {
 	if len(c.Add)+len(c.Remove) == 0 {
 		return
@@ -43,7 +43,7 @@ func (s *Set) changeList(c sets.Change, without string) {
 	s.excused(st, s.unlisted)
 }
 
-// readOtherLists sets s.elsewhere.
+// readOtherLists fills s.elsewhere, which maps an object's key to another applied set of files that also lists the object.
 func (s *Set) readOtherLists(ctx context.Context) error {
 	if s.elsewhere != nil {
 		return nil
@@ -66,7 +66,8 @@ func (s *Set) readOtherLists(ctx context.Context) error {
 	return err
 }
 
-// unwanted returns the set's listed variables that are no longer in the files and that no other set lists.
+// unwanted returns the variables that earlier applies of these files stored, that are no longer in the files, and that no other
+// applied set lists.
 func (s *Set) unwanted(ctx context.Context) ([]string, error) {
 	gone := slices.DeleteFunc(keysOnlyIn(s.listed, s.wanted), s.place.isNeighbours)
 	if len(gone) == 0 {
@@ -76,8 +77,9 @@ func (s *Set) unwanted(ctx context.Context) ([]string, error) {
 	return seq.Select(gone, func(key string) bool { return s.elsewhere[key] == "" }), err
 }
 
-// claimVariable refuses to change the ConfigMap or Secret of another set. One that both sets have gets a warning, and so
-// does any other variable, whose list may have outlived its jobs.
+// claimVariable checks whether a variable belongs to another applied set of files. Changing that set's ConfigMap or Secret is
+// an error, unless this set lists it too, which gives a warning. Other variables only give a warning, because the other set's
+// jobs may be gone.
 func (s *Set) claimVariable(ctx context.Context, v *model.Variable) error {
 	key, err := keyOf(v.Namespace, v.Path), s.readOtherLists(ctx)
 	other := s.elsewhere[key]
@@ -92,7 +94,7 @@ func (s *Set) claimVariable(ctx context.Context, v *model.Variable) error {
 	return nil
 }
 
-// warnOfReaders names the jobs that will still read a variable which the steps remove.
+// warnOfReaders warns about jobs that still read a variable which the plan deletes.
 func (s *Set) warnOfReaders(ctx context.Context) (err error) {
 	jobs := map[string][]*model.Job{}
 	for _, st := range s.steps {
@@ -106,7 +108,7 @@ func (s *Set) warnOfReaders(ctx context.Context) (err error) {
 		}
 		for _, job := range jobs[st.namespace] {
 			if own := s.stepOf("job", job.Namespace, job.ID); own != nil && own.part != nil {
-				job = own.Job // nil if it is removed
+				job = own.Job // nil if the plan removes the job
 			}
 			if job != nil && !job.Stop && (reads(job, st.name) || !isProjectJob(job) && job.TemplatesContain(`"`+st.name+"/")) {
 				s.o.warn("%s is removed, but the job %q still reads it, and its tasks may not start without it", st.What, job.ID)

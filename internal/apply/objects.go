@@ -19,14 +19,14 @@ type objectIndex struct {
 	// inTable is set once the servers have returned a list of objects. inVariables is set if they turn out to store objects as
 	// variables instead.
 	inTable, inVariables bool
-	commits              bool // the leader takes whole plans
+	commits              bool // the leader can commit a whole plan in one transaction
 }
 
 func newObjectIndex(o *Session) *objectIndex {
 	return &objectIndex{o: o, lists: map[string]*api.ObjectList{}}
 }
 
-// list returns the objects of a namespace, or nil if the cluster keeps their records as variables.
+// list returns a namespace's Kubernetes objects, or nil if the cluster stores such objects as variables instead.
 func (x *objectIndex) list(ctx context.Context, namespace string) (*api.ObjectList, error) {
 	if list := x.lists[namespace]; list != nil || x.inVariables {
 		return list, nil
@@ -43,7 +43,7 @@ func (x *objectIndex) list(ctx context.Context, namespace string) (*api.ObjectLi
 	return list, nil
 }
 
-// find returns the object of a record in a namespace that has been listed, or nil.
+// find returns the Kubernetes object that a record describes, or nil. Its namespace must already have been read with list.
 func (x *objectIndex) find(namespace, path string) *api.StoredObject {
 	list := x.lists[namespace]
 	if list == nil {

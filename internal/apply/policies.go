@@ -175,7 +175,7 @@ func policyLines(p *policy.Policy) map[string]bool {
 	return lines
 }
 
-// leftPolicies adds the steps for the set's policies that are no longer in the files. It follows the jobs' steps.
+// leftPolicies adds the steps for previously applied network policies that are no longer in the files. Call it after adding the jobs' steps.
 func (s *Set) leftPolicies(b *Bundle) error {
 	stored, err := b.network.policies()
 	if unlessAbsent(err) != nil && b.network.state() == convert.NetworkOn {
@@ -200,8 +200,8 @@ func (s *Set) leftPolicies(b *Bundle) error {
 	return nil
 }
 
-// outlives reports whether the policy of a Compose service would guard a job that it was not written for. No file
-// names such a policy, so removing it needs no -prune.
+// outlives reports whether the network policy generated for a Compose service would now apply to a job that it was not meant
+// for. Such a policy is not declared in any file, so it is removed even without -prune.
 func (s *Set) outlives(p *policy.Policy) bool {
 	st := s.stepOf("job", p.Namespace, p.Subject.Job)
 	if st == nil {
@@ -227,7 +227,7 @@ func (s *Set) label(have *tenancy.Namespace, labels map[string]string) {
 	}
 	have.Meta = meta
 	st := s.add(VerbUpdate, "namespace", "", have.Name, &api.ObjectsWrite{Namespaces: []*tenancy.Namespace{have}})
-	st.excuse = model.CodeDenied // a token for jobs can still apply the rest
+	st.excuse = model.CodeDenied // skip this step if denied, so a jobs-only token can apply the rest
 	st.without = fmt.Sprintf("namespace %q does not get its labels, so no network policy selects it by them", have.Name)
 	st.Diff = strings.Join(lines, "\n")
 }

@@ -32,7 +32,7 @@ type projectRecord struct {
 	set      string
 	name     string // the name used in its volumes' names
 	declared string // the name by Compose's rules, which other projects may have too
-	host     string // host and dir are where it was last applied from
+	host     string // machine that the project was last applied from, in dir
 	dir      string
 	// jobs maps each of the project's jobs to its DNS search domains. They are kept here because a job that is
 	// unchanged since version 0.1 applied it does not have them in its meta.
@@ -69,7 +69,7 @@ func readProjectRecord(v *model.Variable) *projectRecord {
 	return r
 }
 
-// projectPlace is the files' Compose project as located in the cluster: its record and its jobs.
+// projectPlace describes the cluster's side of the Compose project being applied: its stored record and its existing jobs.
 type projectPlace struct {
 	projectRecord
 	before map[string]string // the items of its record in the cluster
@@ -168,8 +168,8 @@ func (s *Set) reserveNames(st *Step) {
 	s.steps = slices.Insert(s.steps, first, &Step{Verb: VerbCreate, What: st.What, hidden: true, first: reserve})
 }
 
-// recordProject adds the step that writes the project's record. It comes before the jobs, so that
-// a second try finds the project where the first one put it.
+// recordProject adds the step that stores the Compose project's record. It precedes the job steps, so that a retry after a
+// failure identifies the same project.
 func (s *Set) recordProject(b *Bundle) {
 	if s.place == nil {
 		return
@@ -212,7 +212,7 @@ func (c *projectFinder) readRecords(ctx context.Context, client *api.Client) err
 	return unlessAbsent(err)
 }
 
-// readJobs returns the jobs of a namespace, without their launches.
+// readJobs returns the jobs of a namespace, excluding the children of periodic and parameterized jobs.
 func readJobs(ctx context.Context, client *api.Client, namespace string) ([]*model.Job, error) {
 	q := &api.Query{Namespace: namespace}
 	stubs, _, err := client.Jobs().List(ctx, q)

@@ -107,7 +107,7 @@ func (c *projectFinder) record(is func(*projectRecord) bool) *projectRecord {
 
 // isHere reports whether a project was last applied from these very files.
 func (c *projectFinder) isHere(r *projectRecord) bool {
-	if r.declared != c.outline.Name || r.host != c.host || c.host == uploadHost { // all uploads have the same few directories
+	if r.declared != c.outline.Name || r.host != c.host || c.host == uploadHost { // an upload's directory does not identify its project
 		return false
 	}
 	then, _ := os.Stat(r.dir)
@@ -149,7 +149,7 @@ func (c *projectFinder) bySet() (*projectPlace, error) {
 		}
 		return c.unrecorded(c.nameIn(c.set), c.set), nil
 	}
-	if r := c.record(c.isHere); r != nil { // a new set: its jobs are refused later, or taken over with -force
+	if r := c.record(c.isHere); r != nil { // -set is new: the existing jobs are rejected later, unless -force is given
 		p := c.known(r)
 		p.set, p.own = c.set, c.ofRecord(r.set, r)
 		return p, nil
@@ -221,7 +221,7 @@ func (c *projectFinder) moved() (found *projectRecord, doubted []string) {
 	return nil, doubted
 }
 
-// candidates returns the sets in which the project may run without a record.
+// candidates returns the names of the applied sets that may contain this Compose project's jobs although no project record says so.
 func (c *projectFinder) candidates() []string {
 	o := c.outline
 	sets := []string{o.Name, setOfDir(o.Dir)}

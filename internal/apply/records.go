@@ -14,13 +14,13 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// addRecords adds the steps that store the Kubernetes objects. A workload goes with its job. The others follow the
-// jobs, so that a second try after a failure in between still sees the changes.
+// addRecords adds the steps that store the Kubernetes objects. A workload is stored together with its job. Other objects are
+// stored after the jobs, so that a retry after a partial failure still sees them as changed.
 func (s *Set) addRecords() error {
 	for _, v := range slices.Concat(s.records, s.affected) {
 		d := s.decided[keyOf(v.Namespace, v.Items[kube.RecordJob])]
 		if d.Waiting != "" && !d.affected {
-			v.Items[setMeta] = s.name() // for whoever ends the wait
+			v.Items[setMeta] = s.name() // remember the set, for the later write that creates the job
 		}
 		o, err := kube.FromRecord(v)
 		if err != nil {

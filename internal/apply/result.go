@@ -45,7 +45,7 @@ func (s *Set) Result(failure error) *api.ApplyResult {
 	return r
 }
 
-// relative takes the directory of the upload out of a text.
+// relative strips the upload's directory from the file paths in a text.
 func (s *Set) relative(text string) string {
 	if s.options.upload == nil {
 		return text
@@ -53,8 +53,8 @@ func (s *Set) relative(text string) string {
 	return strings.ReplaceAll(text, uploadDir(s.options.upload.Set)+"/", "")
 }
 
-// messages splits a text into messages with their places. The parsers begin a message with
-// FILE:LINE:COLUMN, and may go on with the line of the file and a marker. That line is dropped, because it may have a secret.
+// messages splits parser output into messages with their source positions. Each message begins with FILE:LINE:COLUMN, and may
+// be followed by the quoted source line and a pointer into it. The quoted line is dropped, because it may contain a secret.
 func (s *Set) messages(text string) []api.FileMessage {
 	in := s.options.upload
 	names := []string{`[^\s:]+\.\w+`}

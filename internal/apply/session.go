@@ -11,16 +11,16 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Session is the engine's access to a cluster, and to whoever asked for the work.
+// Session holds what an apply needs from its caller: an API client, standard input, and callbacks for messages.
 type Session struct {
-	// Client has the rights of the author. It is nil if files are only validated.
+	// Client is the API client, with the requesting user's permissions. It is nil if files are only validated.
 	Client *api.Client
 	// Input is the content of the file "-".
 	Input io.Reader
-	// Note and Warn, if set, get each message at once. Its text is not safe for a terminal.
+	// Note and Warn, if set, are called with each message as it occurs. The text must be escaped before it is printed to a terminal.
 	Note, Warn func(text string)
 
-	mu   sync.Mutex // a conversion that the watchdog has given up may still add to said
+	mu   sync.Mutex // guards said, which a timed-out conversion may still append to
 	said []string
 }
 

@@ -21,7 +21,7 @@ import (
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
-// setMeta names a job's set.
+// setMeta is the job meta key that records which set (group of files applied together) a job came from.
 const setMeta = standing.SetMeta
 
 // Verb says what a step does.
@@ -41,13 +41,14 @@ const (
 type Step struct {
 	Verb       Verb
 	What, Diff string
-	unguards   bool // see the function of that name
+	unguards   bool // the step removes an access-restricted route
 	hidden     bool
 	done       bool
 
-	part  *api.ObjectsWrite           // what it writes, or nil
-	first func(context.Context) error // prepares the write with calls that no transaction can have
-	// excuse is the code of a refusal that only leaves the step out. without is the warning then, if it needs one.
+	part  *api.ObjectsWrite           // this step's share of the write request, or nil
+	first func(context.Context) error // runs before the write, for calls that cannot be in a transaction
+	// excuse is an error code that makes the apply skip this step instead of failing. The field without holds the warning to
+	// print in that case, if any.
 	excuse  model.Code
 	without string
 
@@ -77,17 +78,17 @@ type Set struct {
 	// The field listed has the keys of the variables that earlier applies of this set stored. The field wanted has
 	// those in the files.
 	listed, wanted map[string]string
-	elsewhere      map[string]string // the other set that lists a key; nil until it is needed
-	unlisted       error             // why the list cannot be read
+	elsewhere      map[string]string // maps a key to another set that lists it; loaded lazily
+	unlisted       error             // error from reading the stored list of the set's objects
 
 	objects         *objectIndex
 	conversion      *conversion       // the conversion of the Kubernetes manifests, or nil
-	affected        []*model.Variable // records of other files' workloads that begin or cease to wait
+	affected        []*model.Variable // workloads from other files that this apply blocks or unblocks
 	custom          []kube.Custom
 	earlierPolicies map[*convert.Policy]bool     // policies of other files that these objects change
 	records         []*model.Variable            // records of the Kubernetes objects in the files
 	recorded        map[string]map[string]string // the items of those records as stored in the cluster
-	decided         map[string]decision          // by the keys of the jobs
+	decided         map[string]decision          // planned change for each Kubernetes workload, by job key
 
 	place      *projectPlace     // the Compose project, if the files have one
 	endangered []string          // paths at which an update would lose data
@@ -114,7 +115,7 @@ func (st *Step) note() string {
 
 // compare computes the steps by comparing the files with the cluster. It changes nothing.
 func (s *Set) compare(ctx context.Context, b *Bundle) error {
-	if s.options.Set == "" { // a single job that is uploaded
+	if s.options.Set == "" { // an upload of a single job has no set name
 		return s.job(ctx, b.jobs[0])
 	}
 	if err := s.namespaces(ctx, b); err != nil {
@@ -222,7 +223,7 @@ func (s *Set) variable(ctx context.Context, v *model.Variable) error {
 	return nil
 }
 
-// variableWrite returns the part that writes a variable or, without items, deletes it.
+// variableWrite returns a request that writes a variable. If there are no items, the request deletes the variable.
 func variableWrite(namespace, path string, items map[string]string, cas *uint64) *api.ObjectsWrite {
 	return &api.ObjectsWrite{Variables: []api.ObjectVariable{{Namespace: namespace, Path: path, Items: items, CAS: cas}}}
 }
@@ -298,8 +299,8 @@ func (s *Set) registered(st *Step, out *api.Registered) {
 	}
 }
 
-// claim marks a job as a member of the set, unless the job that exists (have, or nil) belongs to another. A single job
-// that is uploaded joins no set.
+// claim labels a job as belonging to this set of files, unless the existing job (have, which may be nil) belongs to another
+// set. A job that is uploaded on its own gets no label.
 func (s *Set) claim(l *JobFile, have *model.Job) error {
 	a, job := s.options, l.Job
 	if a.Set == "" {
@@ -341,7 +342,7 @@ func unchanged(ctx context.Context, st *Step, job *model.Job) error {
 	return err
 }
 
-// left adds the step for an object that is no longer in the files, and returns it if it removes the object.
+// left adds the step for an object that is no longer in the files. It returns the step only if the object is to be deleted.
 func (s *Set) left(kind, namespace, name string, shown bool, remove *api.ObjectsWrite) *Step {
 	if !s.options.Prune {
 		if s.options.whole && shown {

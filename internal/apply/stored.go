@@ -25,7 +25,7 @@ type storageIndex struct {
 // "NAME[".
 type namespaceVolumes struct {
 	byName  map[string]convert.Stored
-	denied  bool // the token may not list them all
+	denied  bool // the token lacks permission to list all volumes
 	hasJobs bool
 }
 
@@ -82,7 +82,7 @@ func (x *storageIndex) stored(q convert.VolumeQuery) convert.Stored {
 	return all.byName[name]
 }
 
-// add records a host volume if csi is nil.
+// add records a CSI volume, or a host volume if csi is nil.
 func (all *namespaceVolumes) add(name string, csi *model.CSIVolume) {
 	if i := strings.IndexByte(name, '['); i >= 0 {
 		name = name[:i+1]
@@ -109,7 +109,7 @@ func (x *storageIndex) listVolumes(namespace string) *namespaceVolumes {
 	return all
 }
 
-// readJobs adds the volumes that the namespace's jobs mount, and that no list has.
+// readJobs adds the volumes that the namespace's jobs mount but that the volume listings did not include.
 func (x *storageIndex) readJobs(namespace string, all *namespaceVolumes) error {
 	jobs, err := readJobs(x.ctx, x.o.Client, namespace)
 	if err != nil {

@@ -110,8 +110,8 @@ func markers(job *model.Job) []*model.VolumeRequest {
 	return slices.DeleteFunc(job.TaskGroups[0].VolumeRequests(), func(v *model.VolumeRequest) bool { return !compose.IsMarker(v) || v.PerAlloc })
 }
 
-// placeMarkers creates the job's marker volumes, which tie it to a node, on the nodes where it has been writing data.
-// If they were created on first use, they could end up on any node.
+// placeMarkers creates the empty volumes that pin a job to a node, on the nodes where the job has been writing data. If they
+// were created on first use, they could end up on any node.
 func (u *upgrade) placeMarkers(job *model.Job) {
 	if len(markers(job)) == 0 {
 		return

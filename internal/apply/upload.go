@@ -99,7 +99,7 @@ func (s *Set) readFiles(ctx context.Context) error {
 	return nil
 }
 
-// topOf returns what steppe apply would be given: the only file, or the directory that has all of them.
+// topOf returns the path to apply for an upload: its only file, or the directory that contains all its files.
 func topOf(files []api.UploadedFile) string {
 	if len(files) == 1 {
 		return files[0].Name
@@ -111,7 +111,8 @@ func topOf(files []api.UploadedFile) string {
 	return top
 }
 
-// defaultSet names a set after the first of its jobs by name. One name for all uploads would put unrelated ones together.
+// defaultSet returns the default set name for an upload: the name of its alphabetically first job. A fixed default would group
+// unrelated uploads together.
 func defaultSet(b *Bundle) string {
 	if len(b.jobs) == 0 {
 		return "uploads"
@@ -144,7 +145,7 @@ func (s *Set) readImage(ctx context.Context) error {
 		if name, err = s.nameContainer(ctx, r); err != nil {
 			return err
 		}
-		if _, err := r.KeepVolumes(ctx, s.o, b.images, name); err != nil { // the job's step warns of losses
+		if _, err := r.KeepVolumes(ctx, s.o, b.images, name); err != nil { // data loss is reported later, when the job is planned
 			return err
 		}
 	} else {
@@ -200,7 +201,7 @@ func (s *Set) digest() string {
 	in := *s.options.upload
 	in.Digest = ""
 	sum := sha256.New()
-	_ = json.NewEncoder(sum).Encode(in) // neither can fail
+	_ = json.NewEncoder(sum).Encode(in) // neither encoding nor hashing can fail
 	fmt.Fprintf(sum, "%q %q\n", namespaceOf(s.o), s.options.Set)
 	for _, st := range s.shown {
 		fmt.Fprintf(sum, "%s %s %q %q %d\n", st.Verb, st.kind, st.namespace, st.name, st.index)

@@ -51,7 +51,7 @@ func serveUpload(in io.Reader) (*api.ApplyResult, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(r.Upload.Files) > 0 { // the options for an image name no file
+	if len(r.Upload.Files) > 0 { // an upload that only runs an image has no files
 		socket = "/" + upload.Socket
 		if err := upload.Confine(uploadDir(r.Upload.Set), r.Upload.Files); err != nil {
 			return nil, err
@@ -64,7 +64,7 @@ func serveUpload(in io.Reader) (*api.ApplyResult, error) {
 	return runUpload(client, &r)
 }
 
-// withoutDetails drops the large parts of a result, and says so.
+// withoutDetails drops the large parts of a result, and adds a message that they were omitted.
 func withoutDetails(r *api.ApplyResult) *api.ApplyResult {
 	r.Jobs, r.Report = r.Jobs[:0], r.Report[:0]
 	r.Policies = nil

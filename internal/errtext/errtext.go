@@ -1,7 +1,7 @@
 // Package errtext is the one place that recognizes errors by their text. Everywhere else, use model.CodeOf or errors.Is.
 //
-// Only a code and a text cross the borders between processes, and the other side may be any released version. So a
-// phrase of Steppe's that is listed here is part of a protocol: the error is built from it, and it is never reworded.
+// Errors cross process boundaries only as a code and a text, and the other side may be any released version. Steppe's own
+// phrases listed here are therefore part of the protocol: errors are built from them, and they must never be reworded.
 package errtext
 
 import (
@@ -17,7 +17,7 @@ type Phrase string
 // Pattern matches an error whose text has parts that the caller needs.
 type Pattern func() *regexp.Regexp
 
-// Agents send these.
+// Phrases in errors that agents return.
 const (
 	UnknownCall      Phrase = "unknown call"
 	UnknownToAgent   Phrase = "the agent does not know this call"
@@ -28,7 +28,7 @@ const (
 	Token            Phrase = "ACL token"
 )
 
-// The state machine stores these with the outcomes of requests, on which all versions must agree.
+// Phrases in errors that the state machine stores as request outcomes. They are replicated state, so all versions must use the same text.
 const (
 	ACLDisabled Phrase = "ACL support disabled"
 	ResetIndex  Phrase = "reset index:"
@@ -36,18 +36,18 @@ const (
 	NoAddress   Phrase = "gets no virtual address"
 )
 
-// These match the state machine's refusals that name a job of any namespace. The first group is what the caller
-// asked for, and the second is that job's namespace.
+// These patterns match state machine errors that mention a job, possibly of another namespace. The first capture group is what
+// the caller asked for, and the second is that job's namespace.
 var (
 	PortOfJob Pattern = lazy.Regexp(`^(.*? port \d+) (?:belongs to|is the node port of|is a static port of) .* in namespace "([^"]*)": ` +
 		`choose another port, or stop that job$`)
 	PoolWithJob Pattern = lazy.Regexp(`^(node pool ".*" has non-terminal jobs), such as .* in namespace "([^"]*)"$`)
 )
 
-// NodePort matches the state machine's refusal of a node port. Its group is the port.
+// NodePort matches the state machine's error for a rejected node port. Its capture group is the port.
 var NodePort Pattern = lazy.Regexp(`node port (\d+)`)
 
-// Plugins send these, whether they are built in or come from others.
+// Phrases in errors that plugins return, both built-in and third-party ones.
 const (
 	CommandNotFound Phrase = "command not found"
 	NotSupported    Phrase = "not support"
@@ -56,7 +56,7 @@ const (
 	LastMirror      Phrase = "its last mirror:"
 )
 
-// These are the system's errors, where a library or another agent passes on only their text.
+// Phrases of operating system errors, for cases where a library or another agent passes on only the text.
 const (
 	AddressInUse Phrase = "address already in use"
 	NoSuchFile   Phrase = "no such file or directory"

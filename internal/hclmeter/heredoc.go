@@ -11,7 +11,8 @@ import (
 const (
 	// linesPerPiece is the number of heredoc lines that the parser has to join between two dividers.
 	linesPerPiece = 100
-	// divider is the interpolation that temporarily overwrites the end of a line.
+	// divider is a dummy interpolation that temporarily overwrites the end of some heredoc lines, to avoid the HCL parser's
+	// quadratic time on long heredocs.
 	divider = "${0}"
 )
 
@@ -26,7 +27,7 @@ func ParseTokens(src []byte, tokens hclsyntax.Tokens, filename string, start hcl
 		return hclsyntax.ParseConfig(src, filename, start)
 	}
 	divided := bytes.Clone(src)
-	texts := map[int]string{} // by the position of the divider's number
+	texts := map[int]string{} // overwritten text, by the byte position of the 0 in its "${0}"
 	for _, at := range places {
 		offset := at - start.Byte
 		texts[at+len("${")] = string(src[offset : offset+len(divider)])

@@ -62,7 +62,8 @@ func (m *Meter) Evaluate(expr hclsyntax.Expression, ctx *hcl.EvalContext) (cty.V
 	return m.wrap(expr, asResult).Value(ctx)
 }
 
-// Body meters all attributes of a body and its blocks, for a decoder that evaluates them itself.
+// Body wraps all attribute expressions of a body and its blocks so that they count against the limits. It is for decoders that
+// evaluate the expressions themselves.
 func (m *Meter) Body(body *hclsyntax.Body) {
 	for _, attribute := range body.Attributes {
 		attribute.Expr = m.wrap(attribute.Expr, asResult)

@@ -55,7 +55,7 @@ func isCollection(value cty.Value) bool {
 	return value.IsKnown() && !value.IsNull() && value.CanIterateElements()
 }
 
-// shallowSize does not look into the elements of a collection.
+// shallowSize measures a value without descending into the elements of a collection.
 func shallowSize(value cty.Value) Size {
 	value, _ = value.Unmark()
 	switch {
@@ -73,7 +73,7 @@ func shallowSize(value cty.Value) Size {
 	return Size{}
 }
 
-// TextOutOfRange tells whether a value is a text that would become a number that is out of range.
+// TextOutOfRange reports whether a value is a string that would convert to an out-of-range number.
 func TextOutOfRange(value cty.Value) bool {
 	value, _ = value.Unmark()
 	if !value.IsKnown() || value.IsNull() || value.Type() != cty.String {

@@ -6,7 +6,7 @@ import (
 	"net/netip"
 )
 
-// Of converts a prefix, and keeps the bits of its address that lie beyond the mask.
+// Of converts a netip.Prefix to a net.IPNet, keeping the host bits of its address.
 func Of(p netip.Prefix) *net.IPNet { return From(p.Addr(), p.Bits()) }
 
 // From is like Of, for an address and the length of its mask.

@@ -1,5 +1,5 @@
-// Package keylock has locks and pools of slots that many callers share. Waiters take turns, a waiter whose context ends
-// is forgotten, and a key that nobody uses costs no memory.
+// Package keylock provides per-key locks and shared semaphores. Waiters are served in turn, a waiter leaves the queue when its
+// context ends, and unused keys take no memory.
 package keylock
 
 import (
@@ -15,11 +15,11 @@ type Set[Key comparable] struct {
 
 type lock struct {
 	held  chan struct{} // a channel serves its blocked senders in order
-	users int           // the holder and the waiters
+	users int           // number of callers that hold or wait for the lock
 }
 
-// Lock waits for the earlier callers with the same key, or returns the error of ctx. A free key is locked even if ctx
-// has ended.
+// Lock acquires the lock for a key, in order of arrival, or returns ctx's error if ctx ends while waiting. An uncontended lock
+// is acquired even if ctx has already ended.
 func (s *Set[Key]) Lock(ctx context.Context, key Key) (unlock func(), err error) {
 	l := s.use(key, 1)
 	unlock = func() {
@@ -40,7 +40,7 @@ func (s *Set[Key]) Lock(ctx context.Context, key Key) (unlock func(), err error)
 	}
 }
 
-// use changes the number of a key's users, and returns its lock.
+// use adjusts a key's reference count, and returns its lock.
 func (s *Set[Key]) use(key Key, change int) *lock {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -23,7 +23,8 @@ func NewPool(slots int) *Pool {
 	return &Pool{free: slots, held: map[string]int{}, waiters: map[string]*list.List{}}
 }
 
-// TryAcquire takes a slot if the party can have one now. Further calls of release do nothing.
+// TryAcquire takes a slot of the pool without waiting, if one is available to the caller identified by party. Calling release
+// more than once is harmless.
 func (p *Pool) TryAcquire(party string) (release func(), ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -33,7 +34,7 @@ func (p *Pool) TryAcquire(party string) (release func(), ok bool) {
 	return p.releaser(party), true
 }
 
-// Acquire waits for a slot, or returns the error of ctx. Further calls of release do nothing.
+// Acquire waits for a free slot of the pool, or returns ctx's error. Calling release more than once is harmless.
 func (p *Pool) Acquire(ctx context.Context, party string) (release func(), err error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err

@@ -7,7 +7,7 @@ import (
 	"net/http"
 )
 
-// Write answers with a Status object.
+// Write sends an HTTP error response in the form of a Kubernetes Status object.
 func Write(w http.ResponseWriter, code int, message string) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("X-Content-Type-Options", "nosniff")

@@ -45,7 +45,7 @@ func (f *File) Open() error {
 	if err != nil {
 		return err
 	}
-	_ = f.Close() // nothing is buffered
+	_ = f.Close() // ignore the error: no buffered data can be lost
 	f.file = file
 	return nil
 }
@@ -71,7 +71,8 @@ func (f *File) Close() error {
 	return f.file.Close()
 }
 
-// rotateIfDue asks the file system for the size each time, because other programs may truncate or move the file.
+// rotateIfDue rotates the file if it is too large or too old. It reads the size from the file system each time, because other
+// programs may truncate or move the file.
 func (f *File) rotateIfDue(more int, now time.Time) error {
 	if f.MaxBytes == 0 && f.MaxAge == 0 {
 		return nil
@@ -117,7 +118,8 @@ func (f *File) renameNumbered() error {
 	return nil
 }
 
-// renameDated also removes the oldest rotated files, but no other file of the directory.
+// renameDated rotates the file by adding the time to its name, and removes the oldest rotated files. Other files in the
+// directory are left alone.
 func (f *File) renameDated(now time.Time) error {
 	dir, name := filepath.Split(f.Path)
 	ext := filepath.Ext(name)

@@ -26,10 +26,10 @@ import (
 // startupTime is how long a process may take to start.
 const startupTime = 8 * time.Second
 
-// AfterStartup trims this process once, a few seconds from now.
+// AfterStartup releases the memory that this process needed only for starting. It does so once, a few seconds from now.
 func AfterStartup() { time.AfterFunc(startupTime, trim) }
 
-// trim ignores errors: where it fails, the process merely keeps its memory.
+// trim unmaps the program's unmodified pages. It ignores errors, since a failure only means that the process keeps that memory.
 func trim() {
 	smaps, _ := os.ReadFile("/proc/self/smaps")
 	pages := programPages(parseMappings(string(smaps)), reflect.ValueOf(AfterStartup).Pointer())

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// MaxInput is how many bytes of an answer are looked at, and maxOutput how many are shown.
+	// MaxInput is how many bytes of a response are examined, and maxOutput is how many are shown.
 	MaxInput  = 16 << 10
 	maxOutput = 250
 	// A secret of at least minSecret characters is masked even inside a longer word. A fragment of a secret is masked if it has
@@ -42,7 +42,7 @@ func OfRequest(req *http.Request) []string {
 	return secrets
 }
 
-// Answer returns the beginning of an answer as one line of printable text, without HTML and without the secrets.
+// Answer returns the beginning of a response body as one line of printable text, with HTML and the given secrets removed.
 func Answer(text string, secrets []string) string {
 	text = strings.TrimSpace(text[:min(len(text), MaxInput)])
 	if text == "" {

@@ -1,7 +1,7 @@
 // Package startup lets a short command end before the first garbage collection. Only package main imports it.
 //
-// Go first collects at 4 MB, which is about what the binary's packages allocate as they initialize. So the setting
-// cannot wait for main. Go initializes a package soon after its imports, so this one must keep to the standard library.
+// Go runs its first garbage collection at 4 MB, about what the binary's packages allocate during initialization, so tuning the
+// collector in main would be too late. This package must import only the standard library, so that it is initialized early.
 package startup
 
 import (

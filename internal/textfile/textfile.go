@@ -60,8 +60,8 @@ func wideEncoding(src []byte) encoding.Encoding {
 // IsJSON reports whether a decoded text is JSON rather than HCL.
 func IsJSON(src []byte) bool { return bytes.HasPrefix(bytes.TrimSpace(src), []byte("{")) }
 
-// BadEncoding refuses JSON that is not UTF-8: its parsers would replace the bytes
-// silently. The parsers of HCL refuse them, and Explain then says why.
+// BadEncoding rejects JSON that is not valid UTF-8, because JSON parsers would silently replace the bad bytes. HCL needs no
+// such check: its parsers reject them, and Explain gives the reason.
 func BadEncoding(name string, src []byte) hcl.Diagnostics {
 	if !IsJSON(src) {
 		return nil
@@ -106,8 +106,7 @@ func firstBadByte(name string, src []byte) hcl.Diagnostics {
 	return nil
 }
 
-// Explain replaces a parser's errors by one that names their cause, if that is a character
-// which is hard to see.
+// Explain replaces a parser's errors with a clearer one if they were caused by a character that is hard to see.
 func Explain(name string, src []byte, diags hcl.Diagnostics) hcl.Diagnostics {
 	find := strayInHCL
 	if IsJSON(src) {

@@ -13,7 +13,7 @@ import (
 // nobody is the user and group ID that the process drops privileges to.
 const nobody = 65534
 
-// Attributes returns what the process must be started with, so that it may change its root directory.
+// Attributes returns the process attributes that allow the upload helper to call chroot: a new user namespace, or nil when running as root.
 func Attributes() *syscall.SysProcAttr {
 	if os.Geteuid() == 0 {
 		return nil

@@ -22,9 +22,9 @@ import (
 )
 
 const (
-	// Program is the argument that starts the process.
+	// Program is the command-line argument that runs the binary as the helper process for uploads.
 	Program = "__apply"
-	// Socket is the API's socket in the process's first working directory.
+	// Socket is the name of the API socket in the helper process's initial working directory.
 	Socket = "api.sock"
 )
 
@@ -39,14 +39,14 @@ const (
 // Mode says whether the process converts, plans or applies the files.
 type Mode string
 
-// The modes.
+// The modes in which an upload can be processed.
 const (
 	Convert Mode = "convert"
 	Plan    Mode = "plan"
 	Apply   Mode = "apply"
 )
 
-// Request is the work of one process.
+// Request describes the upload that one helper process is to convert, plan or apply.
 type Request struct {
 	Mode              Mode
 	Region, Namespace string

@@ -23,7 +23,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// notComposed explains why HCL is refused: its strings are normalized, which changes their bytes.
+// notComposed is the explanation for refusing a value in HCL: HCL applies Unicode normalization to strings, which would change
+// the value's bytes.
 const notComposed = "has combining characters, which HCL would change"
 
 // WriteHCL writes a variable's file. It quotes every key, because a first key "for" would begin a loop.
@@ -121,7 +122,7 @@ func parseHCL(body hcl.Body, src []byte) (*model.Variable, hcl.Diagnostics) {
 	add := func(key string, expr hcl.Expression) {
 		value, more := expr.Value(nil)
 		if !more.HasErrors() && (value.Type() == cty.Number || value.Type() == cty.Bool) {
-			value = cty.StringVal(string(expr.Range().SliceBytes(src))) // as written: 007 is not 7
+			value = cty.StringVal(string(expr.Range().SliceBytes(src))) // keep the source text, so that 007 does not become 7
 		}
 		fault := ""
 		switch _, twice := v.Items[key]; {

@@ -30,7 +30,7 @@ func Every(ctx context.Context, d time.Duration, do func()) {
 	}
 }
 
-// Signal wakes the reader of a channel with a buffer of one. It never blocks: unread signals count as one.
+// Signal wakes the reader of a channel with a buffer of one. It never blocks: several unread signals are merged into one.
 func Signal(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:

@@ -89,7 +89,7 @@ func JobFileTime(bytes int) time.Duration { return timeFor(bytes, 128<<10) }
 // than JobFileTime, because services are compared in pairs.
 func ConversionTime(bytes int) time.Duration { return timeFor(bytes, 32<<10) }
 
-// timeFor adds BaseTime for each step of bytes.
+// timeFor returns the time limit for an input of the given size: BaseTime, plus another BaseTime per step bytes, up to maxTime.
 func timeFor(bytes, step int) time.Duration {
 	return min(BaseTime*time.Duration(1+bytes/step), maxTime)
 }
@@ -97,7 +97,7 @@ func timeFor(bytes, step int) time.Duration {
 // ErrMemory is the error of WithinMemory.
 var ErrMemory = fmt.Errorf("it takes more than %d MiB of memory", MaxMemory>>20)
 
-// WithinMemory is Run for work that may take any time.
+// WithinMemory is like Run, but enforces only the memory limit.
 func WithinMemory(work func() error) error {
 	workErr, err := run("", math.MaxInt64, MaxMemory, func(*Clock) (error, error) { return work(), nil })
 	if err != nil {
@@ -112,7 +112,8 @@ func run[T any](name string, timeLimit time.Duration, memoryLimit int64, work fu
 		err   error
 	}
 	before := memoryInUse()
-	// The collector works harder near the limit, so that garbage does not count.
+	// Set a soft memory limit so that the garbage collector runs before the watchdog's limit is reached, and garbage does not
+	// count against it.
 	usual := debug.SetMemoryLimit(before + memoryLimit*3/4)
 	defer debug.SetMemoryLimit(usual)
 	clock := &Clock{last: time.Now()}

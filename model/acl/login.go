@@ -35,7 +35,7 @@ const (
 	MethodOIDC = "OIDC"
 )
 
-// AuthMethod is an issuer whose users may log in.
+// AuthMethod configures an external identity provider whose users may log in.
 type AuthMethod struct {
 	Name            string
 	Type            string
@@ -50,7 +50,7 @@ type AuthMethod struct {
 	ModifyIndex     uint64
 }
 
-// AuthConfig says how an issuer's tokens are checked and which claims count.
+// AuthConfig says how an identity provider's tokens are validated, and which of their claims are used.
 type AuthConfig struct {
 	JWTValidationPubKeys []string
 	JWKSURL              string

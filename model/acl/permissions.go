@@ -18,12 +18,12 @@ type Permissions struct {
 	Namespaces map[string][]Capability
 	// Variables has, by namespace, the capabilities that the caller has for some path.
 	Variables map[string][]Capability
-	// Variable and HostVolume have the capabilities for the path and the name that were asked about.
+	// Variable and HostVolume hold the caller's capabilities for the variable path and the host volume name given in the request.
 	Variable, HostVolume                 []Capability
 	Node, Agent, Operator, Quota, Plugin []Capability
 }
 
-// Permissions lists the principal's capabilities in the given namespaces, and for the resources without names.
+// Permissions lists the caller's capabilities in the given namespaces, and for cluster-wide resources such as nodes and agents.
 func (p *Principal) Permissions(namespaces []string) *Permissions {
 	out := &Permissions{
 		Enabled: !p.Management || p.Kind != KindAnonymous, Anonymous: p.Kind == KindAnonymous, Management: p.Management, Name: p.Name,
@@ -37,7 +37,7 @@ func (p *Principal) Permissions(namespaces []string) *Permissions {
 	if p.Expires != 0 {
 		out.ExpirationTime = new(time.Unix(0, p.Expires).UTC())
 	}
-	paths := []string{JobVariables} // management tokens and workloads need no rule
+	paths := []string{JobVariables} // management tokens and workloads can access this path without a rule
 	for _, r := range p.Rules {
 		if r.Resource == Variables {
 			paths = append(paths, r.Path) // test each rule on its own pattern, for which it is the closest match

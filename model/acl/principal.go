@@ -38,8 +38,8 @@ type Workload struct {
 	Namespace, JobID, Group, Task string
 }
 
-// May reports whether the principal has a capability; "" stands for any. name is "" for
-// resources without names.
+// May reports whether the caller has a capability on a resource. An empty capability matches any. name is "" for resources that
+// are not selected by name.
 func (p *Principal) May(resource Resource, name string, c Capability) bool {
 	if p.Management || p.Workload != nil && resource == Namespace && c == ReadServices && name == p.Workload.Namespace {
 		return true

@@ -34,7 +34,7 @@ type Row struct {
 	OneTime *OneTimeToken `msg:",omitempty"`
 }
 
-// RowOf wraps a pointer to a row. Anything else gives the empty Row.
+// RowOf wraps a pointer to an ACL object in a Row. For any other value it returns the empty Row.
 func RowOf(v any) (r Row) {
 	r.Policy, _ = v.(*Policy)
 	r.Role, _ = v.(*Role)

@@ -178,8 +178,8 @@ func SilencedUntil(a *Alert, silences iter.Seq[*Silence], now int64) int64 {
 	return until
 }
 
-// Line returns a text as one line of at most limit bytes. Characters that do not print, such as line breaks, escape
-// codes and changes of the writing direction, are written as Go would quote them.
+// Line returns a text as one line of at most limit bytes. Non-printing characters, such as line breaks, escape codes and
+// bidirectional controls, are escaped as in a Go string literal.
 func Line(text string, limit int) string {
 	const more = "..."
 	var b strings.Builder

@@ -13,7 +13,7 @@ type Alert struct {
 	Severity string
 	// Subject names what has the problem, such as "job web".
 	Subject string
-	// Namespace is empty for an alert of the cluster.
+	// Namespace is empty for a cluster-wide alert.
 	Namespace string `msg:",omitempty"`
 	JobID     string `msg:",omitempty" json:",omitempty"`
 	// A machine that is both a node and a server has both IDs.
@@ -26,14 +26,14 @@ type Alert struct {
 	// EndedAt is 0 while the alert fires. EndReason is set if the alert ended for a reason other than recovery.
 	EndedAt   int64  `msg:",omitempty"`
 	EndReason string `msg:",omitempty" json:",omitempty"`
-	// SilencedUntil is filled in by lists, and is not stored.
+	// SilencedUntil is computed when alerts are listed, and is not stored.
 	SilencedUntil int64 `msg:",omitempty" json:",omitempty"`
 
 	// Key is equal in all alerts about one job, machine or host.
 	Key string `json:"-"`
 	// JobVersion is the job's version when the alert began.
 	JobVersion uint64 `msg:",omitempty" json:"-"`
-	// ToldBegin and ToldEnd name the receivers that have confirmed a notification.
+	// ToldBegin and ToldEnd name the receivers that have accepted the notification of the alert's start and end, respectively.
 	ToldBegin []string `msg:",omitempty" json:"-"`
 	ToldEnd   []string `msg:",omitempty" json:"-"`
 	// EndedSilent is set if a silence covered the alert when it ended.
@@ -51,12 +51,12 @@ type Receiver struct {
 	Namespaces []string `msg:",omitempty" json:",omitempty"`
 	// Severity, if set, is the lowest severity that is sent.
 	Severity string `msg:",omitempty" json:",omitempty"`
-	// From and To are the addresses of e-mail, each with or without a name.
+	// From and To are e-mail addresses, each with an optional display name.
 	From string   `msg:",omitempty" json:",omitempty"`
 	To   []string `msg:",omitempty" json:",omitempty"`
 	// Interval is the time between two heartbeats.
 	Interval time.Duration `msg:",omitempty" json:",omitempty"`
-	// CA has the authorities that sign the receiver's certificate, as PEM. Without it, the machine's are trusted.
+	// CA holds the PEM certificates for verifying the receiver's TLS certificate. If it is empty, the system's roots are used.
 	CA string `msg:",omitempty" json:",omitempty"`
 
 	// URL and Secret are write-only: the API never returns them. Secret is the signing key for a webhook, the token for ntfy,

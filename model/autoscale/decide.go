@@ -13,7 +13,7 @@ import (
 // be ten seconds old before the next one is taken, and must then reach the leader.
 const Lag = 25 * time.Second
 
-// Input is what a decision is made from.
+// Input holds the data from which the autoscaler decides a group's count.
 type Input struct {
 	// Policy must be valid.
 	Policy *model.ScalingPolicy
@@ -27,7 +27,8 @@ type Input struct {
 // Decision is the count that a group should have now.
 type Decision struct {
 	Count int
-	// Wanted is the count that the metrics call for, before windows, limits and bounds. Min is the minimum in force.
+	// Wanted is the count that the metrics call for, before stabilization windows, rate limits and min/max bounds are applied.
+	// Min is the minimum count that currently applies.
 	Wanted, Min int
 	// Reasons lists first why this count is recommended, and then what limits the change.
 	Reasons []string
@@ -77,7 +78,7 @@ func (d *Decision) consult(in Input) {
 	var highest *MetricStatus
 	for _, r := range in.Readings {
 		m := assess(in, r)
-		// An instance always uses some processor and memory, so these would never let the last one stop.
+		// A running instance always uses some CPU and memory, so without this special case those metrics would never allow scaling to zero.
 		if d.Min == 0 && SourceOf(r.Metric) == FromTasks && m.Value != nil && m.Wanted == 1 {
 			m.Wanted = 0
 		}

@@ -33,8 +33,8 @@ type change struct {
 	at   time.Time
 }
 
-// NewHistory returns the history for a group that has not been watched so far. Its scaling events, newest first,
-// let the limits hold across a change of leader.
+// NewHistory returns the history for a group that the autoscaler has not tracked yet. It is seeded from the group's scaling
+// events, newest first, so that rate limits still apply after a change of leader.
 func NewHistory(events []*model.ScalingEvent) *History {
 	h := &History{}
 	for _, e := range slices.Backward(events) {

@@ -10,7 +10,8 @@ import (
 // Source says where the readings of a metric come from.
 type Source int
 
-// The sources. Tasks and scrapes give a reading for each instance, routes and queries one for the whole group.
+// The sources of metrics. Task usage and scrapes give one reading per instance. Routes and Prometheus queries give one reading
+// for the whole group.
 const (
 	Unknown Source = iota
 	FromTasks
@@ -42,13 +43,13 @@ type State int
 
 // The states of an instance.
 const (
-	// Measured instances have a sample that counts.
+	// Measured instances have a usable sample.
 	Measured State = iota
-	// Unready ones are not placed, do not run or have never passed their checks. They take none of the load.
+	// Unready instances are not placed, are not running, or have never passed their checks. They take none of the load.
 	Unready
-	// Starting ones take load, but the samples do not show that yet.
+	// Starting instances already take load, but their samples do not show that yet.
 	Starting
-	// Missing ones should have a sample, and have none.
+	// Missing instances should have a sample, but have none.
 	Missing
 )
 
@@ -158,7 +159,7 @@ func assessTotal(in Input, r Reading, out *MetricStatus) {
 	case tolerated(in.Policy, ratio):
 	case r.Metric.Average != 0:
 		out.Wanted = instances(r.Total / out.Target)
-	case ratio > 1: // instances that are not ready cannot have lowered the value yet
+	case ratio > 1: // scale from the ready count: unready instances take no load yet
 		out.Wanted = max(in.Count, instances(ratio*float64(in.Ready)))
 	default:
 		out.Wanted = instances(ratio * float64(cmp.Or(in.Ready, in.Count)))

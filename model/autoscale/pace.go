@@ -53,7 +53,7 @@ func (h *History) allowed(pace model.ScalingPace, sign int, now time.Time) int {
 	return slices.Max(steps)
 }
 
-// longestPeriod returns how far back a policy's limits look.
+// longestPeriod returns the longest time window among a policy's rate limits.
 func longestPeriod(p *model.ScalingPolicy) time.Duration {
 	var longest time.Duration
 	for _, limit := range slices.Concat(UpPace(p).Limits, DownPace(p).Limits) {

@@ -84,9 +84,9 @@ func InForce(s *model.ScalingSchedule, now time.Time) (bool, error) {
 	return days[today] && from <= minute || days[yesterday] && minute < to, nil
 }
 
-// Scheduled returns the schedule with the highest minimum among those in force, or nil. p may be nil or disabled.
-// A schedule that this machine cannot read, as when it lacks the time zone, counts as in force: too many instances
-// do less harm than too few.
+// Scheduled returns the currently active scaling schedule with the highest minimum count, or nil. p may be nil or disabled. A
+// schedule that cannot be evaluated, for example because its time zone is unknown here, counts as active, since too many
+// instances do less harm than too few.
 func Scheduled(p *model.ScalingPolicy, now time.Time) *model.ScalingSchedule {
 	if p == nil || !p.Enabled {
 		return nil

@@ -16,7 +16,7 @@ type Status struct {
 	Count int
 	// Min takes the currently active schedule into account.
 	Min, Max int
-	// Wanted is the count that the metrics call for, before windows, limits and bounds.
+	// Wanted is the count that the metrics call for, before stabilization windows, rate limits and min/max bounds are applied.
 	Wanted  int
 	Reason  string
 	Metrics []*MetricStatus `json:",omitempty"`

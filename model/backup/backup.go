@@ -1,5 +1,5 @@
-// Package backup has the cluster's records of its backups, and the rule for which of them are kept. The data itself
-// is the concern of drivers/storage/backup.
+// Package backup defines the cluster's records of its backups, and the retention rules. The backup data itself is handled by
+// drivers/storage/backup.
 //
 // Contract and invariants:
 //

@@ -59,7 +59,7 @@ type Change struct {
 	TakeOver                                      bool           `json:",omitempty"`
 }
 
-// Apply returns the settings with the change.
+// Apply returns the settings that result from applying the change.
 func (c *Change) Apply(s Settings) Settings {
 	set(&s.Schedule, c.Schedule)
 	set(&s.TimeZone, c.TimeZone)
@@ -107,7 +107,7 @@ type Uncovered struct {
 type Inclusion struct {
 	Volume string `json:",omitempty"`
 	Path   string `json:",omitempty"`
-	// NodeID is needed with Path. With Volume, it selects one of several with that name.
+	// NodeID is required if Path is set. If Volume is set, it chooses among several volumes with that name.
 	NodeID  string `json:",omitempty"`
 	Exclude bool   `json:",omitempty"`
 }
@@ -145,7 +145,8 @@ type RestorePlan struct {
 	Job    string   `json:",omitempty"`
 }
 
-// JobRestoreRequest asks to restore the volumes that a job writes to, and all that share a writer with them.
+// JobRestoreRequest asks to restore the volumes that a job writes to. If another job also writes to one of them, the other
+// volumes that it writes to are restored too.
 type JobRestoreRequest struct {
 	Job string
 	// PointID selects a run, or a backup of one of the volumes. If it is empty, the newest backups are used, or the newest up
@@ -174,9 +175,9 @@ type Release struct {
 	DryRun bool `json:",omitempty"`
 }
 
-// ReleaseResult says what a Release does.
+// ReleaseResult is the result of a Release, which lets a cluster that was restored from a backup resume scheduling.
 type ReleaseResult struct {
-	// Held is false if the cluster was not on hold, so that nothing was done.
+	// Held is false if scheduling was not paused after a restore, in which case nothing was done.
 	Held bool
 	// Newer is the time of the newest backup at the destination, if an older one was restored.
 	Newer    int64    `json:",omitempty"`

@@ -113,10 +113,10 @@ type Point struct {
 	Set string `msg:",omitempty" json:",omitempty"`
 	// Paused is for how long the volume's writers were paused.
 	Paused time.Duration `msg:",omitempty" json:",omitempty"`
-	// RunID names the run that made the backup, and OtherCluster is as in that Run.
+	// RunID identifies the backup run that made this backup. OtherCluster has the same meaning as Run.OtherCluster.
 	RunID        string `msg:",omitempty" json:",omitempty"`
 	OtherCluster string `msg:",omitempty" json:",omitempty"`
-	// Damaged is set if the last verification found damage in it.
+	// Damaged is set if the last verification found this backup to be corrupt.
 	Damaged bool `msg:",omitempty" json:",omitempty"`
 }
 

@@ -44,7 +44,7 @@ type State interface {
 	CSIAttachment(namespace, volumeID, nodeID string) *model.CSIAttachment
 }
 
-// Instance is one instance of a group, with the volumes that it asks for.
+// Instance is one replica of a task group, with the volumes that it requests.
 type Instance struct {
 	Job      *model.Job
 	Group    *model.TaskGroup
@@ -73,7 +73,7 @@ func (in *Instance) Varies() bool {
 	return slices.ContainsFunc(in.Requests, func(r *model.VolumeRequest) bool { return r.IsCSI() || r.PerAlloc || r.Create || in.isSticky(r) })
 }
 
-// Ledger overlays the state with the claims that one scheduling decision on one job has added and freed.
+// Ledger is a view of the cluster's volume claims that includes the uncommitted claims and releases of one scheduling decision for one job.
 type Ledger struct {
 	state  State
 	known  map[string]*volumeSet
@@ -96,7 +96,7 @@ func (s *volumeSet) put(v *model.HostVolume) {
 	}
 }
 
-// New makes a ledger without bookings.
+// New returns a ledger that has no uncommitted volume claims yet.
 func New(s State) *Ledger {
 	return &Ledger{
 		state: s, known: map[string]*volumeSet{}, freed: map[string]bool{}, booked: map[string][]*model.Allocation{}, csi: map[string]*csiVolume{},
@@ -142,7 +142,7 @@ func record(namespace, name string, n *model.Node) *model.HostVolume {
 
 const needs = " needs volume "
 
-// IsRefusal reports whether a reason came from Refusal.
+// IsRefusal reports whether a reason for rejecting a node is about volumes, that is, whether Ledger.Refusal produced it.
 func IsRefusal(reason string) bool { return strings.Contains(reason, "]"+needs) }
 
 const (
@@ -222,7 +222,7 @@ func (l *Ledger) obstacle(in *Instance, r *model.VolumeRequest, n *model.Node) s
 	return "is on " + l.describeNode(all.byNode[all.first])
 }
 
-// own returns the volume that an instance is tied to, or nil.
+// own returns the volume that an instance is pinned to, or nil.
 func (s *volumeSet) own(in *Instance, r *model.VolumeRequest) *model.HostVolume {
 	if !in.isSticky(r) {
 		return nil
@@ -383,7 +383,7 @@ func (in *Instance) configure(v *model.HostVolume, r *model.VolumeRequest) (chan
 	if policy == nil && (v.Policy == nil || v.Policy.SetBy != owner) {
 		return changed
 	}
-	for _, g := range in.Job.TaskGroups { // another block of the job may have the settings
+	for _, g := range in.Job.TaskGroups { // another volume block for the same source may define the policy
 		for _, other := range g.VolumeRequests() {
 			if policy == nil && !other.IsCSI() && other.Source == r.Source {
 				policy = other.Policy(owner)

@@ -132,7 +132,7 @@ func (l *Ledger) csiObstacle(in *Instance, r *model.VolumeRequest, n *model.Node
 	return l.csiConflict(in, csiClaim(r, v), n.ID)
 }
 
-// csiMismatch returns why no node can give an instance the volume v, which may be nil, and what would help.
+// csiMismatch returns why an instance cannot use the CSI volume v on any node, and a suggested fix. v is nil if the volume does not exist.
 func (l *Ledger) csiMismatch(in *Instance, r *model.VolumeRequest, v *model.CSIVolume) (why, remedy string) {
 	id := r.SourceFor(in.Index)
 	rename := fmt.Sprintf("give the volume block another source, or stop using the old volume and run steppe volume deregister '%s'", id)
@@ -194,7 +194,8 @@ func (l *Ledger) otherVolumes(v *model.CSIVolume, nodeID string) int64 {
 	return int64(len(others))
 }
 
-// csiConflict returns which allocation keeps a claim from being made on a node, or "".
+// csiConflict describes the allocation whose claim on a CSI volume conflicts with a new claim on a node. It returns "" if there
+// is no conflict.
 func (l *Ledger) csiConflict(in *Instance, c *model.VolumeClaim, nodeID string) string {
 	for _, u := range l.csiVolume(in.Job.Namespace, c.Name).users {
 		if !l.counts(in, u.alloc, nodeID) {
@@ -213,7 +214,7 @@ func (l *Ledger) csiConflict(in *Instance, c *model.VolumeClaim, nodeID string) 
 	return ""
 }
 
-// bookCSI adds the claim for a request to a booking, with the volume's record if that is new or changes.
+// bookCSI adds a claim on the requested CSI volume to a Booking. If the volume's record is new or changed, it adds that too.
 func (l *Ledger) bookCSI(b *Booking, in *Instance, r *model.VolumeRequest, holder *model.Allocation, seed string) {
 	v := l.csiRecord(in, r)
 	if v == nil {
@@ -265,7 +266,7 @@ func (l *Ledger) csiRemedies(in *Instance, r *model.VolumeRequest, nodes iter.Se
 	return nil
 }
 
-// pluginRemedy says what to do if a volume's plugin works on none of the nodes that reach the volume, or else "".
+// pluginRemedy suggests a fix if a volume's plugin is not working on any node that can access the volume. Otherwise it returns "".
 func pluginRemedy(v *model.CSIVolume, nodes iter.Seq[*model.Node]) string {
 	var example *model.Node
 	anyNode := false

@@ -10,7 +10,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Validate rejects a volume that cannot be created or, if it has no PluginID, registered.
+// Validate checks a host volume's specification. A volume with a PluginID is to be created by that plugin. One without
+// registers an existing directory, and needs a node and a path.
 func Validate(v *model.HostVolume) error {
 	invalid := func(format string, args ...any) error {
 		return model.Errorf(model.CodeInvalid, "volume %q: %s", v.Name, fmt.Sprintf(format, args...))

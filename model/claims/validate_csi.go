@@ -18,7 +18,7 @@ const (
 	maxCSIList = 256
 )
 
-// ValidateCSI rejects a CSI volume that can be neither created nor registered.
+// ValidateCSI checks the specification of a CSI volume before it is created or registered.
 func ValidateCSI(v *model.CSIVolume) error {
 	why := csiProblem(v)
 	if why == "" && v.PluginID == model.NFSPlugin {

@@ -17,14 +17,14 @@ import (
 )
 
 const (
-	// AttrImages is set on nodes that can have image volumes.
+	// AttrImages is a node attribute that is set if the node supports volumes backed by a disk image file.
 	AttrImages = "steppe.storage.images"
-	// MinSizeMB and MaxSizeMB bound the size of an image.
+	// MinSizeMB and MaxSizeMB bound the size of a volume that is backed by a disk image file.
 	MinSizeMB = 64
 	MaxSizeMB = 16 << 20
 	// MaxStandbyInterval is the longest allowed interval between two updates of a standby.
 	MaxStandbyInterval = 24 * time.Hour
-	// maxCommandBytes bounds before_backup, which is stored with the volume.
+	// maxCommandBytes limits the length of the before_backup command, because it is stored with the volume.
 	maxCommandBytes = 4096
 )
 
@@ -39,7 +39,7 @@ type Change struct {
 	SizeMB          *int           `json:",omitempty"`
 }
 
-// ChangesPolicy reports whether the change has anything besides the size.
+// ChangesPolicy reports whether the change affects any setting other than the volume's size.
 func (c Change) ChangesPolicy() bool {
 	c.SizeMB = nil
 	return c != Change{}
@@ -112,7 +112,7 @@ func Check(p *model.VolumePolicy, sizeMB int) (out []Problem) {
 	return out
 }
 
-// Promotion says what promoting the standbys of some volumes does. Times are unix nanoseconds.
+// Promotion describes the effect of failing over some volumes to their standby copies on another node. Times are Unix nanoseconds.
 type Promotion struct {
 	// Volumes are the names of the volumes, and Jobs the IDs of the jobs that use them.
 	Volumes, Jobs []string
@@ -124,9 +124,9 @@ type Promotion struct {
 	Forced bool `json:",omitempty"`
 	// At is the time of the oldest standby's data, and Until is when the old node was declared lost.
 	At, Until int64
-	// Fenced is set if the old node stops the jobs by itself when it is cut off.
+	// Fenced is set if the old node stops these jobs by itself when it loses contact with the servers.
 	Fenced bool
-	// Wait says why the promotion is not possible yet; "" if it is.
+	// Wait says why the failover to the standby copies is not possible yet. It is "" if it is possible.
 	Wait string `json:",omitempty"`
 	// Warning says why the jobs may not start on the new node.
 	Warning string `json:",omitempty"`

@@ -47,7 +47,8 @@ type use struct {
 	names []string
 }
 
-// uses indexes by volume name the instances that the jobs ask for, and those that still run on the volume's node.
+// uses maps each volume name to the instances that use it. That includes both the instances that the jobs specify and those
+// still running on v's node.
 func uses(s State, v *model.HostVolume) map[string][]*use {
 	out := map[string][]*use{}
 	add := func(job *model.Job, g *model.TaskGroup, requests []*model.VolumeRequest, index int) {
@@ -82,8 +83,8 @@ func uses(s State, v *model.HostVolume) map[string][]*use {
 	return out
 }
 
-// Together returns the set that a volume belongs to. Volumes that Steppe did not make are not part of a set: they
-// stay where they are, and another node may have its own of the same name.
+// Together returns the volumes that must stay on the same node as the given one. Volumes that Steppe did not create are
+// excluded: they never move, and another node may have its own with the same name.
 func Together(s State, v *model.HostVolume) *Set {
 	set := &Set{Volumes: []*model.HostVolume{v}}
 	if !v.Managed() {
@@ -149,8 +150,8 @@ func (set *Set) Jobs() []string {
 	return seq.SortedKeys(ids)
 }
 
-// StandbyEvery returns the shortest interval that a volume of the set asks for, or 0 if none asks for a standby. All
-// of them then get one, since a job cannot start with only some of its volumes.
+// StandbyEvery returns the shortest interval at which any of these volumes wants its standby copy on another node refreshed, or
+// 0 if none wants one. It applies to all of them, since a job cannot start with only some of its volumes.
 func (set *Set) StandbyEvery() (every time.Duration) {
 	for _, v := range set.Volumes {
 		if own := v.Policy.StandbyEvery(); own > 0 {
@@ -183,7 +184,7 @@ func levelOf(n *model.Node) feature.Level {
 	return feature.Level(level)
 }
 
-// Refusal says why a node cannot take the volumes; "" if it can. It does not look at the jobs.
+// Refusal returns why the volumes cannot be placed on a node, or "" if they can. It does not check whether their jobs could run there.
 func (set *Set) Refusal(s State, n *model.Node) string {
 	first := set.Volumes[0]
 	ns := s.Namespace(first.Namespace)

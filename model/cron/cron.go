@@ -1,6 +1,6 @@
-// Package cron computes the launch times of periodic jobs. Like the rest of the model, it reads no clock: times are
-// arguments. Time zone data comes from the machine, or else from the binary, and may differ between servers. The
-// leader therefore records the slot it launches, and no other server recomputes it.
+// Package cron computes the launch times of periodic jobs. Like the rest of the model, it reads no clock: times are arguments.
+// Time zone data comes from the machine, or else from the binary, and may differ between servers. The leader therefore records
+// each launch time in the log, and no other server recomputes it.
 //
 // A slot is an instant, on a whole second, at which a job is launched. Daylight saving changes are handled as
 // follows:
@@ -38,7 +38,7 @@ const MaxSpecs = 64
 // MaxSpecBytes limits the length of an expression. It is ample for listing every minute and every hour.
 const MaxSpecBytes = 1024
 
-// Spec is one expression.
+// Spec is a parsed cron expression.
 type Spec struct {
 	expr   *cronexpr.Expression
 	fields *fields // a pointer keeps Spec comparable
@@ -46,8 +46,8 @@ type Spec struct {
 	hourly bool
 }
 
-// probe is where the search for an expression's first slot starts. The calendar repeats every 28 years, so an
-// expression without a slot between then and the library's last year never has one.
+// probe is the start time for checking whether a cron expression ever matches. The calendar repeats every 28 years, so an
+// expression with no match between probe and the library's last supported year never matches.
 var probe = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // Parse parses an expression. Its errors are meant for the job's author. An expression that never matches is an
@@ -171,17 +171,17 @@ func (s *Schedule) Last(after, until time.Time) time.Time {
 	return s.Next(time.Unix(max(low, after.Unix()), 0))
 }
 
-// Next returns the first slot after an instant in a zone, or the zero time.
+// Next returns the first launch time after an instant, in the given time zone, or the zero time if there is none.
 //
 // The expression is evaluated on the zone's wall-clock time, represented in UTC. The zone's offset is constant
 // between two clock changes, so the search proceeds from one change to the next.
 func (s *Spec) Next(after time.Time, zone *time.Location) time.Time {
 	at := after.In(zone)
-	from := wall(at) // the slot must be later than this wall-clock time
+	from := wall(at) // the launch must be later than this wall-clock time
 	for {
 		begin, end := at.ZoneBounds()
 		if !s.hourly && !begin.IsZero() {
-			// After the clocks were set back, skip the times that already had their slots.
+			// After the clocks were set back, skip the repeated wall-clock times, so that the job is not launched twice.
 			if shown := wall(begin.Add(-time.Second)); shown.After(from) {
 				from = shown
 			}

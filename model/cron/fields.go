@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/cronexpr"
 )
 
-// aliases are the short forms.
+// aliases defines the cron shorthands, such as @hourly.
 var aliases = map[string]string{
 	"@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *", "@monthly": "0 0 1 * *", "@weekly": "0 0 * * 0",
 	"@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@hourly": "0 * * * *",
@@ -133,7 +133,7 @@ func (f fields) withoutHours() string {
 	return strings.Join(slices.Concat(f[:at], f[at+1:]), " ")
 }
 
-// everyHour reports whether a field names all hours. It asks the library, so the notation does not matter.
+// everyHour reports whether a cron hour field matches all 24 hours. It evaluates the field with the cron library, so any notation works.
 func everyHour(field string) bool {
 	hours, err := cronexpr.Parse("0 " + field + " * * *")
 	if err != nil {

@@ -28,8 +28,8 @@ type Level int
 const (
 	// Base is the behaviour from before levels existed. It is assumed for servers and states that name no level.
 	Base Level = 1
-	// Seats stores the level itself in the state, and allows autopilot's settings for redundancy zones and custom
-	// upgrade versions: an older leader would promote every standby.
+	// Seats is the feature level that stores the level itself in the state, and allows autopilot's settings for redundancy
+	// zones and custom upgrade versions. An older leader would make every standby server a voter.
 	Seats Level = 2
 	// Order stores the sequence number of the newest report with each allocation, so that an older report that
 	// arrives late is ignored.
@@ -49,15 +49,15 @@ const (
 	// Preemption allows preempting instances of lower-priority jobs: older servers would stop them even if the
 	// placement that needs their resources is not made.
 	Preemption Level = 8
-	// Yields refuses a placement that relies on resources which a refused preemption in the same plan would have
-	// freed: older servers would keep it.
+	// Yields is the feature level from which a placement is rejected if it needs resources that a rejected preemption in the
+	// same plan would have freed. Older servers would accept that placement.
 	Yields Level = 9
 	// Dependencies allows depends_on: older servers would ignore the block and start all groups at once.
 	Dependencies Level = 10
 	// Stateful allows stateful groups: older servers would start a replacement while its predecessor still runs.
 	Stateful Level = 11
-	// Gangs allows gangs and max_run_duration: older servers would place part of a gang, and reschedule work that
-	// ran out of time.
+	// Gangs is the feature level that allows all-or-nothing groups (gangs) and max_run_duration. Older servers would place part
+	// of such a group, and reschedule tasks that ran out of time.
 	Gangs Level = 12
 	// Again retries the work that a plan did not achieve, in three cases.
 	//   - A plan is refused entirely if its evaluation changed after it was handed to a worker, since the next
@@ -66,7 +66,7 @@ const (
 	//   - Once the newest job version makes a group stateful, a plan for an earlier version cannot place an
 	//     instance name twice.
 	Again Level = 13
-	// Devices allows tasks to request devices: older servers would place them without.
+	// Devices is the feature level that allows tasks to request devices. Older servers would place such tasks without assigning any.
 	Devices Level = 14
 	// Unknown allows an instance on a lost node to stay unknown for a time: older servers would mark it lost, and
 	// never choose between it and its replacement.
@@ -74,8 +74,8 @@ const (
 	// History lets the leader decide which job versions are deleted: older servers keep six of each job, and do not
 	// know the field.
 	History Level = 16
-	// Promotions retries an evaluation that was in progress while the job's canaries were promoted. Its plan may
-	// place a name that a canary has now, which older servers would accept.
+	// Promotions is the feature level that retries an evaluation if the job's canaries were promoted while it was in progress.
+	// Its plan might duplicate the instance name of a promoted canary, and older servers would accept that.
 	Promotions Level = 17
 	// Budgets allows disruption budgets: older servers would ignore the block and stop too many instances.
 	Budgets Level = 18
@@ -90,21 +90,21 @@ const (
 	// Networks allows groups to have their own network: older servers would place them on nodes that use the host's
 	// network instead.
 	Networks Level = 22
-	// Holds guarantees that every leader waits for a node that is away, and for the operator after a restore: older
-	// servers would mark nodes down when their leases expire.
+	// Holds is the feature level at which every leader waits for a node that announced a planned stop, and pauses for the
+	// operator after a restore. Older servers would mark nodes down as soon as their leases expire.
 	Holds Level = 23
 	// Counts keeps the count that a scaled group was registered with, and the scheduler
 	// setting NodeLimitForFeasibilityChecks: older servers would drop both.
 	Counts Level = 24
-	// Services keeps the catalogue and virtual addresses: older servers have neither table.
+	// Services is the feature level that stores the service catalogue and virtual addresses. Older servers have neither table.
 	Services Level = 25
 	// Access stores tokens, policies and join tokens: older servers would serve every request unchecked.
 	Access Level = 26
-	// Variables keeps variables, and lets tasks have templates and artifacts: older servers would
-	// place them on nodes that start them without their files.
+	// Variables is the feature level that stores variables, and allows templates and artifacts. Older servers would place such
+	// tasks on nodes that start them without those files.
 	Variables Level = 27
-	// Volumes keeps volumes, and lets groups mount them and keep their disks: older servers
-	// would place them away from their data.
+	// Volumes is the feature level that stores volumes, and allows volume mounts and sticky disks. Older servers would place
+	// groups on nodes that lack their data.
 	Volumes Level = 28
 	// RSAKeys lets identities be signed with RS256: older servers would take the key for an Ed25519 key.
 	RSAKeys Level = 29
@@ -113,8 +113,9 @@ const (
 	// Rollouts stores template changes in progress, lets deployments wait for their images, and moves ports to a
 	// node's new address: older servers would drop or skip all three.
 	Rollouts Level = 31
-	// Boundaries marks new versions of jobs as confined, and lets namespaces limit ports: older
-	// servers would drop both, and not look into the config of tasks.
+	// Boundaries is the feature level that sets Job.Confined on new job versions, so that privileged access to a node needs the
+	// agent's permission. It also lets namespaces limit ports. Older servers would drop both settings, and would not inspect
+	// task configs.
 	Boundaries Level = 32
 	// Rejoin lets a node join again under its id by showing its secret: older servers would refuse it.
 	Rejoin Level = 33
@@ -134,19 +135,20 @@ const (
 	// Pending lets an unknown allocation become pending again when its node reports that no task has started: older
 	// servers would skip the report.
 	Pending Level = 39
-	// Copies keeps backups, moves, standbys and images of volumes: older servers have none of the tables, and would
-	// drop the settings of volumes.
+	// Copies is the feature level that adds volume backups, moves, standby copies and disk-image volumes. Older servers have
+	// none of these tables, and would drop the volumes' settings.
 	Copies Level = 40
-	// Mesh keeps the settings of the cluster's network and the nodes' leases: older servers have neither table.
+	// Mesh is the feature level that stores the cluster network's settings and the address blocks leased to nodes. Older
+	// servers have neither table.
 	Mesh Level = 41
-	// Policies allows network policies and closed namespaces, and stores all addresses of an allocation: older servers
-	// would leave everything open.
+	// Policies is the feature level that allows network policies and network-isolated (closed) namespaces, and stores all
+	// addresses of an allocation. Older servers would allow all traffic.
 	Policies Level = 42
 	// Objects keeps Kubernetes objects in a table, and gives tasks the files of a service account: older servers have
 	// no such table, and would drop the setting.
 	Objects Level = 43
-	// Keeping keeps deleted objects in a trash, records loaded images, and saves a job's volumes together: older
-	// servers have none of the tables, and would erase what is deleted.
+	// Keeping is the feature level that moves deleted objects to a trash, records loaded images, and backs up a job's volumes
+	// together. Older servers have none of these tables, and would delete objects permanently.
 	Keeping Level = 44
 	// Sharing allows compression and CORS in routes, more namespace rules, quotas on the number of objects, and more alerts and
 	// receiver settings: older servers would drop these, and admit jobs that they forbid.
@@ -241,8 +243,8 @@ type Server struct {
 // counts reports whether the server's level matters: it is a raft member, or may rejoin.
 func (s Server) counts() bool { return s.Member || s.Status == "alive" || s.Status == "failed" }
 
-// Common returns the highest level that all relevant servers support. The result is at most newest, and at least
-// the current level, now. lacking describes each server that supports less than newest.
+// Common returns the highest feature level that all relevant servers support, clamped between the parameters now (the current
+// level) and newest. The result lacking describes each server that does not support newest.
 func Common(now, newest Level, servers []Server) (level Level, lacking []string) {
 	level = newest
 	for _, s := range servers {

@@ -13,7 +13,7 @@ import (
 
 const digestPrefix = "sha256:"
 
-// IsDigest reports whether a text is a whole digest.
+// IsDigest reports whether a string is a complete, unabbreviated image digest.
 func IsDigest(text string) bool {
 	hex, ok := strings.CutPrefix(text, digestPrefix)
 	return ok && len(hex) == 64 && strings.Trim(hex, "0123456789abcdef") == ""
@@ -83,7 +83,7 @@ func Ref(job *model.Job, g *model.TaskGroup, t *model.Task) string {
 	return Canonical(ref)
 }
 
-// Refs yields the Ref of each task of a job that has one.
+// Refs yields the image reference (see Ref) of each task in a job, skipping tasks without an image.
 func Refs(job *model.Job) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for _, g := range job.TaskGroups {
@@ -96,7 +96,8 @@ func Refs(job *model.Job) iter.Seq[string] {
 	}
 }
 
-// Matches reports whether a Ref can stand for a canonical name. A ${...} in it matches any text.
+// Matches reports whether a task's image reference (see Ref) can resolve to a canonical image name. A ${...} in the reference
+// matches any text.
 func Matches(ref, name string) bool {
 	if !isOpen(ref) {
 		return ref == name
@@ -158,7 +159,7 @@ func Resolve(all iter.Seq[*Image], name string, job *model.Job, arch string) (fo
 	return found
 }
 
-// NamedBy yields the images that a job version can run on any node, with the name that leads to each.
+// NamedBy yields the loaded images that a job version's image references may resolve to on some node, each with the name that matched.
 func NamedBy(all iter.Seq[*Image], job *model.Job) iter.Seq2[*Image, Name] {
 	return func(yield func(*Image, Name) bool) {
 		var names []Name

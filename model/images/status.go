@@ -3,7 +3,7 @@ package images
 // Status describes a loaded image to users.
 type Status struct {
 	Digest string
-	// Names are its present names. FormerNames are those that it has lost to a later load or a removal.
+	// Names are the image's current names. FormerNames are names that were removed, or taken over by an image loaded later.
 	Names, FormerNames []string
 	// Size is the bytes of its blobs, and LoadedAt is in unix nanoseconds.
 	Size, LoadedAt int64

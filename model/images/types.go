@@ -7,7 +7,7 @@ package images
 
 //go:generate go tool msgp -file types.go -o codec_gen.go -tests=false -io=false
 
-// Copies is how many nodes hold each image, if that many are ready.
+// Copies is the number of nodes on which each loaded image is stored, provided that enough nodes are ready.
 const Copies = 2
 
 // Image is the record of a loaded image.
@@ -23,7 +23,7 @@ type Image struct {
 	Holders []string `msg:",omitempty"`
 	// SavedTo is the backup destination to which the image was saved, if any.
 	SavedTo string `msg:",omitempty"`
-	// Problem is why the last attempt to copy it to a further node failed.
+	// Problem is why the last attempt to copy the image to another node failed.
 	Problem string `msg:",omitempty"`
 	// Removed is set once the image is removed. The record stays until all holders have deleted their blobs.
 	Removed bool `msg:",omitempty"`

@@ -44,7 +44,7 @@ type Group struct {
 	Running int
 	Waiting int // instances that the pending evaluation is about to place
 	Missing int // instances that cannot be placed at the moment
-	// Fits is how many nodes would take one more instance.
+	// Fits is the number of nodes that could run one more instance.
 	Fits     int
 	Chosen   []*Choice
 	Excluded []*Exclusion

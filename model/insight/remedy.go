@@ -9,8 +9,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Remedy is a change that lets all missing instances of a group be placed; all of
-// its steps are needed.
+// Remedy is a suggested change that would let all missing instances of a group be placed. It works only if all of its steps are taken.
 type Remedy struct {
 	Text  string // the steps, described for users
 	Steps []*Step
@@ -26,11 +25,11 @@ const (
 	DoLimit      = "limit"      // raise the distinct_property limit of that constraint: From → To
 	DoPort       = "port"       // static port What becomes dynamic
 	DoDevice     = "device"     // lower request number Position of Task for device What: From → To
-	DoMemoryNode = "numa"       // cores of Task may be on several memory nodes: affinity becomes "prefer"
+	DoMemoryNode = "numa"       // let Task's cores span NUMA nodes: affinity becomes "prefer"
 	DoDatacenter = "datacenter" // What is added to the job's datacenters
 	DoPool       = "pool"       // the job's node_pool becomes What
 	DoDriver     = "driver"     // drivers What are enabled on Nodes
-	DoAllow      = "allow"      // the agents of Nodes get the settings What
+	DoAllow      = "allow"      // add the settings in What to the agents of Nodes
 	DoRepair     = "repair"     // repair a driver or the network on Nodes; What is the first node's problem
 	DoReady      = "ready"      // make Nodes accept new work again
 	DoAdd        = "add"        // add To nodes, like Nodes[0] or tailored to Size

@@ -10,7 +10,7 @@ type Catalog struct {
 	Services      []*Service
 }
 
-// Service is everything that the servers know of a service.
+// Service holds everything that the servers know about a service.
 type Service struct {
 	Namespace string
 	Name      string   // may contain variables until a node has interpolated them
@@ -42,7 +42,7 @@ type ServiceInstance struct {
 	VirtualAddress string `json:",omitempty"`
 }
 
-// ServiceProblem is a reason for missing endpoints, with its remedy.
+// ServiceProblem is a reason why a service lacks endpoints, with a suggested fix.
 type ServiceProblem struct {
 	Reason string
 	Remedy string

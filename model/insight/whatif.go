@@ -92,7 +92,7 @@ type Outcome struct {
 	Start                   int
 	Update                  int                     // instances updated in place
 	Pending                 int                     // desired, but not placed
-	Waited                  int                     // how many were already unplaced before
+	Waited                  int                     // instances that were already unplaced before the scenario
 	Why                     *model.AllocationMetric `json:",omitempty"`
 	Remedies                []*Remedy               `json:",omitempty"`
 }
@@ -135,7 +135,8 @@ type Fill struct {
 	On      string
 }
 
-// BrakeWord reports whether the mass-loss brake engages in the scenario.
+// BrakeWord reports whether the scenario loses so many nodes at once that the leader limits the rate at which it marks them
+// down (the mass-loss brake).
 type BrakeWord struct {
 	Engages   bool
 	Vanished  int

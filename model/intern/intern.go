@@ -25,8 +25,8 @@ func Node(n *model.Node) {
 	n.ComputedClass = canonical(n.ComputedClass)
 }
 
-// Like is Node for the case where a similar node is known, such as its previous registration. Maps that are equal
-// to other's are shared with it.
+// Like interns a node's strings as Node does, given a similar node, other, such as its previous registration. Maps that are
+// equal in both nodes are shared.
 func Like(n, other *model.Node) {
 	n.Attributes, n.Meta = same(n.Attributes, other.Attributes), same(n.Meta, other.Meta)
 }

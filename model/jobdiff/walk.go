@@ -276,7 +276,7 @@ func elements(v reflect.Value) []reflect.Value {
 	return out
 }
 
-// same reports whether two blocks of a list are to be compared with each other.
+// same reports whether two list elements are the old and new version of the same block, and so should be diffed against each other.
 func (c *comparison) same(x, y reflect.Value) bool {
 	label := model.LabelField(x.Type())
 	if _, named := x.Type().FieldByName("Name"); label == "" && named {

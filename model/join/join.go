@@ -36,7 +36,7 @@ type Options struct {
 	Node    Binding `json:",omitzero"`
 }
 
-// Binding is the name and the pool that a client's node must have. An empty field allows any.
+// Binding is the node name and node pool that a joining client is required to use. An empty field allows any value.
 type Binding struct{ Name, Pool string }
 
 // Check returns an error if a node's name or pool does not match the binding.
@@ -106,7 +106,7 @@ func (t *Token) Admits(a, before *Agent, now int64) error {
 	return model.Errorf(model.CodeDenied, "the join token %s: get a new one with steppe join-token create", why)
 }
 
-// Agent is an agent that a token admitted.
+// Agent is the record of an agent that joined the cluster with a join token.
 type Agent struct {
 	ID, Name, Role string
 	Key            string // digest of its public key

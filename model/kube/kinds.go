@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// The API groups that have converted kinds, apart from the core group.
+// The Kubernetes API groups, other than the core group, whose kinds are used in the conversion to Steppe jobs.
 const (
 	Apps        = "apps"
 	Batch       = "batch"
@@ -23,13 +23,13 @@ var convertedKinds = map[string]string{
 	"Gateway": Gateway, "HTTPRoute": Gateway,
 }
 
-// KeyOf returns the key of an object of a converted kind. ok is false for other kinds.
+// KeyOf returns the key of a Kubernetes object whose kind is used in the conversion to jobs. ok is false for other kinds.
 func KeyOf(namespace, kind, name string) (key Key, ok bool) {
 	group, ok := convertedKinds[kind]
 	return Key{namespace, group, kind, name}, ok
 }
 
-// Converted reports whether the object takes part in the conversion of its namespace to jobs.
+// Converted reports whether the object's kind is among those that are read when a namespace's Kubernetes objects are converted to jobs.
 func (k Key) Converted() bool {
 	group, ok := convertedKinds[k.Kind]
 	return ok && group == k.Group
@@ -58,10 +58,10 @@ func KeyOfVariable(namespace, path string) (key Key, ok bool) {
 // DefinitionKind is the Kind of a Custom that is a CustomResourceDefinition.
 const DefinitionKind = "CustomResourceDefinition.apiextensions.k8s.io"
 
-// Custom is a CustomResourceDefinition, or an object of a kind that one defines, as a file has it.
+// Custom is a CustomResourceDefinition or a custom resource, as read from a file.
 type Custom struct {
-	// Kind includes the group, as in Website.example.com. Namespace is ignored for a kind of the whole cluster.
+	// Kind includes the API group, as in Website.example.com. Namespace is ignored for cluster-scoped kinds.
 	Namespace, Kind, Version, Name string
-	// Manifest is its JSON. Without one, the object is deleted.
+	// Manifest is the object's JSON. An empty Manifest means that the object is to be deleted.
 	Manifest string
 }

@@ -47,8 +47,8 @@ type Object struct {
 	Job string `msg:",omitempty"`
 	// Memo caches facts that the converter looked up for the object, such as the ports of its images.
 	Memo map[string]string `msg:",omitempty"`
-	// Waiting says why a workload's job has not been written from this manifest yet, or what holds up the deletion of a
-	// namespace or definition. It is empty otherwise.
+	// Waiting says why a workload's job has not been registered from this manifest yet. For a namespace or
+	// CustomResourceDefinition, it says what blocks its deletion. It is empty if nothing is blocked.
 	Waiting string `msg:",omitempty"`
 	// Revisions are the pod templates that a workload has had, oldest first. The last is the current one.
 	Revisions []Revision `msg:",omitempty"`

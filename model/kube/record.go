@@ -13,14 +13,14 @@ import (
 // A record is a Kubernetes object stored as a variable. steppe apply stores objects this way below feature level Objects, and
 // older CLI versions support only this form.
 const (
-	// Records is the prefix of the records' paths, which end in KIND/NAME.
+	// Records is the path prefix of records, the variables that represent applied Kubernetes objects. It is followed by KIND/NAME.
 	Records = "steppe/kubernetes/"
 	// RecordManifest and RecordJob are keys of a record's items. The other items are the object's Memo.
 	RecordManifest = "manifest"
 	RecordJob      = "job"
 )
 
-// RecordPath returns the path of an object's record.
+// RecordPath returns the path of the variable that represents a Kubernetes object.
 func RecordPath(kind, name string) string {
 	path := Records + kind + "/" + name
 	if len(path) > model.MaxVariablePath {
@@ -29,7 +29,7 @@ func RecordPath(kind, name string) string {
 	return path
 }
 
-// Record returns the object as a record.
+// Record converts the Kubernetes object to its representation as a variable.
 func (o *Object) Record() *model.Variable {
 	items := map[string]string{RecordManifest: printable(string(o.Manifest))}
 	maps.Copy(items, o.Memo)
@@ -42,7 +42,7 @@ func (o *Object) Record() *model.Variable {
 	}
 }
 
-// FromRecord returns the object of a record, with its Key, Manifest, Job and Memo.
+// FromRecord is the inverse of Record: it converts a variable to a Kubernetes object, with Key, Manifest, Job and Memo set.
 func FromRecord(v *model.Variable) (*Object, error) {
 	var head struct {
 		Kind     string
@@ -60,8 +60,8 @@ func FromRecord(v *model.Variable) (*Object, error) {
 	return o, nil
 }
 
-// printable escapes the characters that JSON allows unescaped but YAML does not, since older command lines read a
-// manifest as YAML.
+// printable escapes the characters that JSON allows unescaped but YAML does not, since older versions of the CLI parse stored
+// manifests as YAML.
 func printable(text string) string {
 	var out strings.Builder
 	for _, r := range text {

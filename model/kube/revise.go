@@ -12,7 +12,7 @@ import (
 const (
 	// defaultHistory is Kubernetes' default for revisionHistoryLimit.
 	defaultHistory = 10
-	// maxHistoryBytes bounds the templates that an object keeps beside its current one.
+	// maxHistoryBytes limits the total size of the old pod templates in a workload's revision history.
 	maxHistoryBytes = 1 << 20
 )
 

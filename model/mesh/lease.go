@@ -9,7 +9,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Capacity returns the number of blocks in the range.
+// Capacity returns how many address blocks (subnets leased to nodes) fit in the network's range.
 func (c *Config) Capacity() int { return 1 << (BlockBits - c.Prefix().Bits()) }
 
 // FreeBlocks returns the n lowest address blocks that no peer has leased. It reads each peer once.
@@ -35,7 +35,7 @@ func (c *Config) FreeBlocks(peers iter.Seq[*Peer], n int) ([]string, error) {
 	return free, nil
 }
 
-// blockNumber counts the blocks that lie below the start of p.
+// blockNumber returns the number of the address block at which p starts, that is, how many blocks precede it.
 func blockNumber(p netip.Prefix) int {
 	start := p.Addr().As4()
 	return int(binary.BigEndian.Uint32(start[:]) >> (32 - BlockBits))

@@ -17,15 +17,15 @@ const (
 	DefaultPort  = 4650
 )
 
-// BlockBits is the prefix length of a block.
+// BlockBits is the prefix length of an address block, the subnet that is leased to a node.
 const BlockBits = 24
 
-// BlockSize is the number of allocations that fit in a block. Its second address is the node's own, the first is
-// for probes, and the last for the ingress.
+// BlockSize is the number of allocations that fit in a block, the subnet leased to a node. Three addresses are reserved: the
+// first for probes, the second for the node, and the last for the ingress.
 const BlockSize = 1<<(32-BlockBits) - 3
 
-// Node attributes. AttrSupported is set if the agent can join the network, and AttrProblem says why its part of the
-// network does not work. AttrUnreached has the IDs of some nodes whose tunnels do not answer it, with commas between them.
+// Node attributes for the cluster network. AttrSupported is set if the agent can join it. AttrProblem says why it does not work
+// on this node. AttrUnreached is a comma-separated list of some of the node IDs that this node cannot reach through WireGuard.
 const (
 	AttrSupported = "steppe.mesh"
 	AttrProblem   = "unique.steppe.mesh.problem"
@@ -41,7 +41,7 @@ const (
 	On    = "on"
 )
 
-// Config is the cluster's setting. A cluster that never had one has the mode Off.
+// Config holds the settings of the cluster network. If they were never set, the mode is Off.
 type Config struct {
 	Mode  string
 	Range string
@@ -73,7 +73,7 @@ type Peer struct {
 	Address string
 	// NAT is the source address that the servers see for the node's connections, if it is not one of the node's own addresses.
 	NAT string `msg:",omitempty" json:",omitempty"`
-	// MTU is the largest packet that the node's own link carries inside the tunnel.
+	// MTU is the largest packet size inside the tunnel that the node's own network link can carry.
 	MTU int
 	// Blocks are the address blocks that the node has leased, oldest first.
 	Blocks []string

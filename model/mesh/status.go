@@ -16,7 +16,7 @@ type Status struct {
 	Uncovered Uncovered
 }
 
-// NodeStatus is a node's place in the network. Blocks is empty if it has no lease.
+// NodeStatus is a node's state in the cluster network. Blocks is empty if no addresses are leased to it.
 type NodeStatus struct {
 	ID, Name, Status string
 	// Supported is set if the node's agent can join.
@@ -36,7 +36,7 @@ type Uncovered struct {
 	Jobs []*UncoveredJob
 }
 
-// UncoveredNode is a node that has not joined.
+// UncoveredNode is a node that has not joined the cluster network.
 type UncoveredNode struct{ ID, Name, Reason string }
 
 // UncoveredJob counts a job's running allocations that are outside the cluster's network for the same reason.
@@ -52,7 +52,7 @@ type Links struct {
 	Links  []Link
 }
 
-// NewNodeStatus describes a node. p is its row, or nil.
+// NewNodeStatus returns a node's state in the cluster network. p is its peer record, or nil if it has none.
 func NewNodeStatus(n *model.Node, p *Peer) *NodeStatus {
 	s := &NodeStatus{
 		ID: n.ID, Name: n.Name, Status: n.Status, Supported: n.Attributes[AttrSupported] != "", Problem: n.Attributes[AttrProblem],
@@ -92,8 +92,8 @@ func WhyAbsent(n *model.Node) string {
 	return "its agent cannot make networks, which needs root"
 }
 
-// WhyOutside says why some tasks of a group get no address even on a node that has joined. It returns "" if all get
-// one, or have no network at all.
+// WhyOutside says why some tasks of a group get no cluster network address, even on a node that has joined that network. It
+// returns "" if every task either gets an address or has no networking at all.
 func WhyOutside(g *model.TaskGroup) string {
 	if mode := g.NamedNetwork(); mode != "" {
 		return "it uses the network " + mode

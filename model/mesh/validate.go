@@ -19,7 +19,7 @@ const (
 const MaxBlocks = 16
 
 const (
-	// bridgeRange is the default subnet of every node's bridge, which stays in use beside the blocks.
+	// bridgeRange is the default subnet of every node's local bridge. It stays in use alongside the cluster network's addresses.
 	bridgeRange = "172.26.64.0/20"
 	keyBytes    = 32
 	maxPort     = 65535
@@ -83,7 +83,7 @@ func (c *Config) CheckServiceRange(services netip.Prefix) error {
 	return model.Errorf(model.CodeConflict, "the network's range %s overlaps the service_range %s: choose another range for one of them", c.Range, services)
 }
 
-// Validate checks what a node says about itself, except for its aliases.
+// Validate checks the peer settings that a node reports, except for Aliases; see ValidateAliases.
 func (p *Peer) Validate() error {
 	// Accept only the canonical base64 encoding, so that two nodes cannot use the same key with different spellings.
 	key, err := base64.StdEncoding.DecodeString(p.PublicKey)
@@ -105,7 +105,8 @@ func isHost(text string) bool {
 	return err == nil && ip.Zone() == "" && !ip.IsUnspecified() && !ip.IsMulticast()
 }
 
-// ValidateAliases checks that each alias is an address for allocations in the peer's blocks, and is used once.
+// ValidateAliases checks the aliases: cluster network addresses given to instances that were started without one. Each must be
+// unique, and be an allocation address in one of the peer's leased subnets.
 func (p *Peer) ValidateAliases() error {
 	used := map[string]bool{}
 	for _, own := range seq.SortedKeys(p.Aliases) { // sorted, so that every server reports the same error

@@ -6,7 +6,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// ClosedName is the name of the policy of a closed namespace.
+// ClosedName is the name of the network policy generated for a closed namespace, which blocks inbound connections from outside it.
 const ClosedName = "namespace/closed"
 
 // Key identifies the policy in the cluster.
@@ -37,7 +37,7 @@ func OfGroup(namespace, jobID string, g *model.TaskGroup) *Policy {
 	return &Policy{Namespace: namespace, Name: GroupName(jobID, g.Name), Subject: Subject{Job: jobID, Group: g.Name}, Rules: *g.NetworkPolicy}
 }
 
-// Closed returns the policy of a closed namespace.
+// Closed returns the network policy for a closed namespace. It allows inbound connections only from that namespace's own jobs.
 func Closed(namespace string) *Policy {
 	inbound := &model.NetworkRules{Allow: []*model.NetworkRule{{Job: Any}}}
 	return &Policy{Namespace: namespace, Name: ClosedName, Rules: model.NetworkPolicy{Inbound: inbound}}

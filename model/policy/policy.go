@@ -37,7 +37,7 @@ type Subject struct {
 	Labels  string `msg:",omitempty" json:",omitempty"`
 }
 
-// Instance is an allocation as selectors see it.
+// Instance holds the properties of an allocation that network policy selectors can match.
 type Instance struct {
 	AllocID   string
 	NodeID    string            `msg:",omitempty"`
@@ -94,7 +94,7 @@ func Keep(keep func(key string) bool, all ...map[string]string) map[string]strin
 // ServicePrefix and a job's ID form the name of the policy of a Compose service.
 const ServicePrefix = "compose."
 
-// OfService reports whether the policy stands for the networks of a Compose service.
+// OfService reports whether the policy was generated from the networks setting of a Compose service.
 func (p *Policy) OfService() bool {
 	return p.Subject.Job != "" && p.Name == ServicePrefix+p.Subject.Job
 }

@@ -10,7 +10,7 @@ type Status struct {
 	Warnings []string
 }
 
-// Selected is a live allocation that a policy's subject selects.
+// Selected is a live allocation that a network policy applies to.
 type Selected struct {
 	AllocID, Name, NodeName string
 	// Unguarded says why the policy is not enforced for the allocation, or is "".
@@ -30,7 +30,7 @@ type Explanation struct {
 type Connection struct {
 	From, To Verdict
 	Protocol string
-	// Port is the one at which To listens, or 0 if that is dynamic and not chosen yet.
+	// Port is the port on which the destination listens, or 0 if it is dynamic and not assigned yet.
 	Port uint16
 }
 

@@ -62,7 +62,7 @@ func parseRange(text string) (netip.Prefix, error) {
 
 // Selector matches instances.
 type Selector struct {
-	// Key is the same for selectors that were written alike.
+	// Key identifies the selector's content, so identical selectors have the same Key.
 	Key string
 
 	namespace, job, group, service string

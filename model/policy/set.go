@@ -9,7 +9,7 @@ import (
 // Direction says whether a connection is inbound or outbound for an instance.
 type Direction int
 
-// The directions.
+// The directions of network traffic that a policy can restrict.
 const (
 	Inbound Direction = iota
 	Outbound

@@ -13,7 +13,7 @@ import (
 const (
 	MaxName  = 253
 	MaxRules = 1024
-	// MaxPorts bounds a rule's ports, and also its exceptions.
+	// MaxPorts limits the length of a rule's list of ports, and also that of its Except list.
 	MaxPorts = 128
 	// MaxText bounds each name and selector.
 	MaxText = 1024

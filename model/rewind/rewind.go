@@ -9,7 +9,7 @@ const (
 	Keep   = "keep"       // the object stays as it is, although the snapshot differs
 )
 
-// MaxListed bounds the changes of one effect and kind that a Plan lists.
+// MaxListed limits how many changes a Plan lists in each category, such as "remove job".
 const MaxListed = 200
 
 // Plan lists what a restore changes, and what it leaves alone on purpose.

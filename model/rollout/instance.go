@@ -110,8 +110,8 @@ func lastEvent(st *model.TaskState) *model.TaskEvent {
 	return st.Events[len(st.Events)-1]
 }
 
-// trouble is a suffix for Instance.State: why a task ended and when it restarts, or else
-// the newest event of the allocation's tasks.
+// trouble returns a suffix for Instance.State that says why a task ended and when it restarts. If that does not apply, it gives
+// the newest task event.
 func trouble(a *model.AllocListStub) string {
 	newest := &model.TaskEvent{}
 	for _, st := range a.TaskStates {

@@ -41,7 +41,7 @@ type View struct {
 	Allocs []*model.AllocListStub
 	// Restarts is the result of RestartCounts at the beginning. Those restarts do not count as failures.
 	Restarts map[string]uint64
-	// Deployment is that of the evaluation's job version, or nil.
+	// Deployment is the deployment for the evaluation's job version, or nil.
 	Deployment *model.Deployment
 	// Waits lists what each group is waiting for now. If it is nil, the evaluation's own list is used.
 	Waits map[string][]string
@@ -82,7 +82,7 @@ const (
 	Running
 	Completed
 	Outdated     // runs an older version, and is to be replaced
-	Partitioned  // runs an older version, which the partition of its group lets it keep
+	Partitioned  // stays on an older version because of its group's partition setting
 	Failed       // failed, and will not be tried again
 	RetriedLater // failed, and will be tried again after more than maxRetryDelay
 	Stopping

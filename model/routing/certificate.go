@@ -17,7 +17,7 @@ const (
 type Certificate struct {
 	// Host equals an Entry's Host. The certificate for model.AnyHost is the default, for clients that request no known host.
 	Host string
-	// Source, Issuer, Chain, Key and the validity describe what nodes serve.
+	// Source, Issuer, Chain, Key and the validity period describe the certificate that nodes currently serve.
 	Source    string
 	Issuer    string
 	Chain     []byte // PEM
@@ -55,14 +55,14 @@ type Progress struct {
 	// Directory is the ACME directory that receives the orders. Settings is a digest of the settings in effect when they failed.
 	Directory string `msg:",omitempty"`
 	Settings  string `msg:",omitempty"`
-	// OrderURL is the open order, and OrderKey the key of the certificate that it will yield (PEM, sealed).
+	// OrderURL is the URL of the pending ACME order. OrderKey is the private key for the certificate being ordered (PEM, encrypted).
 	OrderURL string `msg:",omitempty"`
 	OrderKey string `msg:",omitempty"`
 	// ALPN is set if the next challenge is ChallengeALPN.
 	ALPN bool `msg:",omitempty"`
 	// Failures counts the attempts since the last success.
 	Failures int `msg:",omitempty"`
-	// LimitedUntil is the end of a rate limit. With AccountWide, it applies to all hosts.
+	// LimitedUntil is when a rate limit imposed by the ACME server ends. If AccountWide is set, the limit applies to all hosts.
 	LimitedUntil int64 `msg:",omitempty"`
 	AccountWide  bool  `msg:",omitempty"`
 }

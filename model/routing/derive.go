@@ -12,7 +12,7 @@ import (
 // Publishes reports whether a job's routes are served. A child of a periodic or parameterized job uses its parent's routes.
 func Publishes(j *model.Job) bool { return j != nil && !j.Stop && j.ParentID == "" }
 
-// Blocks returns an entry for each host of a job's route blocks, as AsWritten describes it.
+// Blocks returns one entry for each host of each of a job's route blocks, with only what the job itself specifies (see AsWritten).
 func Blocks(j *model.Job) []*Entry {
 	var entries []*Entry
 	for _, g := range j.TaskGroups {
@@ -57,7 +57,7 @@ func GeneratedHost(domain, namespace, service string) string {
 	return strings.NewReplacer(".", "-", "_", "-").Replace(strings.ToLower(label)) + "." + domain
 }
 
-// Collides reports whether two entries of one host match the same requests, and cannot share them.
+// Collides reports whether two routes of one host conflict: they match the same requests, and cannot split that traffic between them.
 func (e *Entry) Collides(other *Entry) bool {
 	a, b := e.Route, other.Route
 	if !matchAlike(a, b) || a.Weight > 0 && b.Weight > 0 {
@@ -110,7 +110,7 @@ func Provides(j *model.Job, g *model.TaskGroup, service string) bool {
 	return false
 }
 
-// SameRoute compares routes as they are stored, where an empty list equals none.
+// SameRoute reports whether two routes are equal. Empty and nil lists count as equal, since storage does not distinguish them.
 func SameRoute(a, b *model.Route) bool {
 	return a == b || reflect.DeepEqual(stored(a), stored(b))
 }

@@ -46,7 +46,7 @@ type Entry struct {
 // Target is a port of a service.
 type Target struct{ Service, Port string }
 
-// targets returns the entry's own target, followed by the earlier ones.
+// targets returns the service and port that the route leads to now, followed by those that it led to before (Earlier).
 func (e *Entry) targets() []Target { return append([]Target{{e.Service, e.Port}}, e.Earlier...) }
 
 // ACLScope is the namespace by which policies grant access to the entry.
@@ -75,15 +75,15 @@ func InForce(entries []*Entry) []*Entry {
 	})
 }
 
-// Selects reports whether a registration, which an instance of the given job has made in the entry's namespace,
-// serves the entry.
+// Selects reports whether a service registration is a backend of this route. The registration must come from the given job, in
+// the route's namespace.
 func (e *Entry) Selects(registrationID, jobID string) bool {
 	matches := func(t Target) bool { return t.registers(registrationID) }
 	return matches(Target{e.Service, e.Port}) || jobID == e.JobID && slices.ContainsFunc(e.Earlier, matches)
 }
 
-// registers reports whether a registration is for the target. Agents of every version end a registration's ID with the
-// service's name and port.
+// registers reports whether a service registration is for the target's service and port. It checks the suffix of the
+// registration's ID, which agents of all versions build from those two.
 func (t Target) registers(registrationID string) bool {
 	return strings.HasSuffix(registrationID, "-"+t.Service+"-"+t.Port)
 }
@@ -121,7 +121,7 @@ func Wildcard(host string) string {
 // IsWildcard reports whether a host stands for several names.
 func IsWildcard(host string) bool { return strings.HasPrefix(host, "*") }
 
-// privateDomains are reserved or customary for names that no public authority certifies.
+// privateDomains are domains that are reserved or commonly used for private names, for which no public CA issues certificates.
 const privateDomains = "localhost local internal test example invalid lan home corp arpa"
 
 // PublicHost reports whether a host looks like a name for which a public authority issues a certificate over HTTP.

@@ -7,8 +7,8 @@ type Group struct {
 	Namespace, JobID, Name string
 }
 
-// MayIdle reports whether a group is stopped when it has no requests, and started by the next one. One that an
-// operator has stopped or scaled to 0 is not. The job and the group may be nil.
+// MayIdle reports whether a group may be scaled to zero while it gets no requests, and restarted by the next one. It is false
+// if an operator has stopped the group or scaled it to 0. The job and the group may be nil.
 func MayIdle(j *model.Job, g *model.TaskGroup) bool {
 	return Publishes(j) && g != nil && g.Count > 0 && g.IdleTime() > 0
 }

@@ -50,7 +50,7 @@ type variant struct {
 	byValues map[string][]*Entry
 }
 
-// NewMatcher indexes the result of InForce.
+// NewMatcher builds a Matcher for the active routes, as returned by InForce.
 func NewMatcher(entries []*Entry) *Matcher {
 	m := &Matcher{names: map[string]*site{}, wildcards: map[string]*site{}}
 	for _, e := range entries {

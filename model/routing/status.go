@@ -35,9 +35,9 @@ type Status struct {
 	Local     int `json:",omitempty"`
 	// Foreign counts the Instances whose address belongs to another namespace. They get no requests.
 	Foreign int `json:",omitempty"`
-	// Idle is set while the service's group is stopped until its next request.
+	// Idle is set while the service's group is scaled to zero until a request arrives.
 	Idle bool `json:",omitempty"`
-	// UsersProblem says what is wrong in the variable of basic authentication.
+	// UsersProblem says what is wrong with the variable that holds the users for basic authentication.
 	UsersProblem string `json:",omitempty"`
 	// AuthDown is set if forward authentication asks a service that has no ready instance.
 	AuthDown bool `json:",omitempty"`
@@ -71,7 +71,7 @@ type Nodes struct {
 	HTTPSPort int
 	// Problems and Addresses are shown only to callers that may read nodes. Problems has at most a few examples.
 	Problems []NodeProblem `json:",omitempty"`
-	// Addresses maps the address of every node to the reason why it does not serve like the others, or to "".
+	// Addresses maps each node's address to the reason why its ingress does not serve routes like the other nodes, or to "" if it does.
 	Addresses map[string]string `json:",omitempty"`
 }
 

@@ -23,7 +23,8 @@ type Table struct {
 	Challenges map[string]*Challenge
 	Users      map[string]*Users
 
-	// Redirecting has the hosts whose Certificate redirects, also while their KeyPair is missing or has lapsed.
+	// Redirecting is the set of hosts for which HTTP is redirected to HTTPS because of their Certificate. A host stays in it
+	// even while its KeyPair is missing or expired.
 	Redirecting map[string]bool
 
 	// Owners is nil unless AsksOutside is true for some entry.

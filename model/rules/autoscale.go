@@ -18,7 +18,7 @@ import (
 const (
 	maxScalingMetrics   = 16
 	maxScalingSchedules = 16
-	maxScalingLimits    = 8 // in each direction
+	maxScalingLimits    = 8 // for each of scaling up and scaling down
 	maxScheduleDays     = 7
 	maxMetricLabels     = 16
 	maxMetricText       = 256 // bytes of a name, a path, a label or its value
@@ -241,7 +241,7 @@ func (c *checker) schedule(p model.Path, s *model.ScalingSchedule, policy *model
 	}
 }
 
-// pace checks an up or down block. The parameter mostPercent is the largest change that its direction can have.
+// pace checks a scaling policy's up or down block. mostPercent is the largest percentage change that is allowed in that direction.
 func (c *checker) pace(p model.Path, pace *model.ScalingPace, mostPercent int) {
 	if pace == nil {
 		return

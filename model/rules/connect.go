@@ -183,7 +183,7 @@ func (c *checker) noMesh() {
 	for _, g := range c.job.TaskGroups {
 		eachConnect(g, func(p model.Path, _ *model.Task, s *model.Service) {
 			first = cmp.Or(first, p)
-			k, _ := connectOf(s) // Problems reports the error
+			k, _ := connectOf(s) // ignored here, because Problems reports the same error
 			note("native", k.Native)
 			note("sidecar_task", k.SidecarTask != nil)
 			side := k.SidecarService

@@ -62,7 +62,7 @@ func (c *checker) idleRoute(p model.Path, r *model.Route) {
 	}
 }
 
-// idleLosses warns about what a group loses while it is idle.
+// idleLosses warns about what a group loses while it is scaled to zero for lack of requests.
 func (c *checker) idleLosses(p model.Path, g *model.TaskGroup) {
 	if g.IdleTime() == 0 {
 		return

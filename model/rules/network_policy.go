@@ -61,7 +61,7 @@ func (c *checker) networkRule(p model.Path, r *model.NetworkRule) {
 	}
 }
 
-// unguarded rejects a policy for a group that has a task on the machine's network.
+// unguarded rejects a network policy for a group with a task on the host network, where the policy cannot be enforced.
 func (c *checker) unguarded(p model.Path, g *model.TaskGroup) {
 	if len(g.Networks) > 0 && g.Networks[0] != nil && g.Networks[0].Isolated() {
 		return

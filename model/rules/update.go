@@ -45,7 +45,7 @@ func (c *checker) update(p model.Path, u *model.UpdateStrategy) {
 			c.rejectDeploymentSettings(p, u, "has no effect with max_parallel = 0, which replaces all instances at once", "max_parallel of at least 1")
 		}
 	default:
-		if c.job.Update == nil { // otherwise model.Validate reports it
+		if c.job.Update == nil { // if inherited from the job, model.Validate reports the error
 			c.add(p, c.job.Type+" jobs have no rolling updates", "delete the block")
 		}
 	}

@@ -126,7 +126,7 @@ func (c *checker) weakVolumes(p model.Path, g *model.TaskGroup) {
 			if v == nil {
 				continue
 			}
-			// A read-only CSI volume is mounted that way on the node.
+			// Read-only CSI volumes need no warning, because the node itself mounts them read-only.
 			if readOnly := v.ReadOnly || model.OnlyReads(v.AccessMode); readOnly && !v.IsCSI() || !readOnly && m.ReadOnly {
 				c.add(p.Label("task", t.Name), fmt.Sprintf("raw_exec cannot keep task %q from writing to volume %q",
 					t.Name, m.Volume), "exec and containers can")

@@ -1,13 +1,15 @@
-// Package sets has the lists of the variables and Kubernetes objects that belong to each set of steppe apply. Jobs and
-// network policies name their set themselves.
+// Package sets tracks which variables and Kubernetes objects belong to each set: the objects that one `steppe apply` manages
+// together. Jobs and network policies are not listed here, because each records its own set.
 package sets
 
 import "maps"
 
-// Lists is the path prefix of the variables that hold the lists. A list has an item NAMESPACE/PATH for each member.
+// Lists is the path prefix of the variables that list the objects managed by each `steppe apply` set. Each has one item,
+// NAMESPACE/PATH, per object.
 const Lists = "steppe/sets/"
 
-// Change adds and removes members. It names no others, so concurrent changes do not undo each other.
+// Change adds objects to and removes objects from the list that one `steppe apply` manages. It is a delta rather than a full
+// list, so concurrent changes do not overwrite each other.
 type Change struct {
 	Namespace, Name string
 	Add, Remove     []string

@@ -5,17 +5,17 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// OpenChange is a change of variables that has reached a task's templates, after which the task has not yet become
-// healthy.
+// OpenChange is a variable update that was rendered into a task's templates, and since which the task has not become healthy yet.
 type OpenChange struct {
 	*model.TemplateChange
 	Alloc *model.AllocListStub
 	Task  string
 }
 
-// OpenChanges lists the unconfirmed changes of variables in the newest allocation of each of the job's instances.
+// OpenChanges lists the variable updates after which a task has not become healthy yet. It looks at the newest allocation of
+// each of the job's instances.
 func OpenChanges(job *model.Job, allocs []*model.AllocListStub) []OpenChange {
-	// a replacement inherits the change, but shows it only after its first report
+	// skip allocations that have not reported yet: they do not show the change that they inherit from their predecessor
 	reported := seq.Select(allocs, func(a *model.AllocListStub) bool { return len(a.TaskStates) > 0 })
 	var out []OpenChange
 	for _, a := range Newest(reported) {

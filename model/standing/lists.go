@@ -9,7 +9,7 @@ import (
 // SetMeta is the meta key that names a job's set: the jobs and variables that one `steppe apply` manages.
 const SetMeta = "steppe.set"
 
-// NewJobRow returns the row of a job. summary and its newest deployment d may be nil.
+// NewJobRow returns a job's entry for listings. summary and d, the job's newest deployment, may be nil.
 func NewJobRow(job *model.Job, allocs []*model.AllocListStub, summary *model.JobSummary, d *model.Deployment) JobRow {
 	row := JobRow{
 		ID: job.ID, Namespace: job.Namespace, Name: job.Name, Type: job.Type, ParentID: job.ParentID, Set: job.Meta[SetMeta],
@@ -57,7 +57,7 @@ func images(job *model.Job) []string {
 	return out
 }
 
-// NewAllocRow returns the row of an allocation.
+// NewAllocRow returns an allocation's entry for listings.
 func NewAllocRow(a *model.AllocListStub) AllocRow {
 	row := AllocRow{
 		ID: a.ID, Name: a.Name, Namespace: a.Namespace, JobID: a.JobID, TaskGroup: a.TaskGroup, JobVersion: a.JobVersion,

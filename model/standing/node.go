@@ -14,10 +14,10 @@ import (
 // Draining is the status word of a node whose work is being moved off.
 const Draining = "draining"
 
-// UnreachedText is the problem of a node that has mesh.AttrUnreached.
+// UnreachedText is the problem message for a node that cannot reach some other nodes over the cluster network (mesh.AttrUnreached).
 const UnreachedText = "the tunnels to some nodes do not answer: see steppe network status"
 
-// OfNode returns the user-facing status of a node. A ready node has a cause if a part of it does not work.
+// OfNode returns the user-facing status of a node. For a ready node, Cause describes any component that is not working.
 func OfNode(n *model.Node) Standing {
 	if n.Status != model.NodeStatusReady {
 		return Standing{n.Status, n.StatusDescription}
@@ -80,7 +80,7 @@ func DriverProblems(drivers map[string]*model.DriverInfo) []string {
 	return lines
 }
 
-// NewNodeRow returns the row of a node that has the given allocations.
+// NewNodeRow returns a node's entry for listings, given its allocations.
 func NewNodeRow(n *model.Node, allocs iter.Seq[*model.Allocation]) NodeRow {
 	stub := n.Stub(false, true)
 	row := NodeRow{

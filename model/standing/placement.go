@@ -22,7 +22,7 @@ func PlacementReasons(m *model.AllocationMetric) []string {
 		out = append(out, "It "+w+".")
 	}
 	if len(out) > 0 && m.NodesEvaluated == 0 && len(m.Remedies) == 0 {
-		return out // no node was looked at
+		return out // the scheduler evaluated no nodes, so there is nothing to add
 	}
 	if m.NodesEvaluated == 0 && m.NodesInPool == 0 {
 		out = append(out, fmt.Sprintf("No node is in pool %q.", cmp.Or(m.NodePool, "-")))

@@ -35,9 +35,9 @@ type AllocRow struct {
 	NodeID, NodeName                      string
 	ClientStatus, DesiredStatus           string
 	Canary                                bool
-	// Healthy is nil until a deployment has a verdict.
+	// Healthy is nil until a deployment has judged the allocation healthy or unhealthy.
 	Healthy *bool
-	// Restarts is the sum over its tasks.
+	// Restarts is the total number of restarts of the allocation's tasks.
 	Restarts               int
 	CreateTime, ModifyTime int64
 	Standing               Standing

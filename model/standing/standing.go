@@ -28,10 +28,10 @@ const (
 	Stopped    = "stopped"    // it was told to end
 	Lost       = "lost"       // its node is gone
 	Restarting = "restarting" // it failed, and its node starts it again
-	Idle       = "idle"       // it is stopped until its next request
+	Idle       = "idle"       // scaled to zero until a request arrives
 )
 
-// String is the word and the cause in one line.
+// String returns the status and its cause as one line.
 func (s Standing) String() string {
 	if s.Cause == "" {
 		return s.Word
@@ -69,8 +69,8 @@ func OfTask(a *model.AllocListStub, task string) Standing {
 	return Standing{Word: st.State}
 }
 
-// lastEnd reads from a task's events how its last finished run ended. cause is the reason if it
-// ended by itself. told is set if it was killed, or stopped while it waited to restart.
+// lastEnd determines from a task's events how its last run ended. The result cause is the reason if the task exited by itself.
+// The result told is true if it was killed, or was stopped while waiting to restart.
 func lastEnd(st *model.TaskState) (cause string, told bool) {
 	killing, unhealthy := false, ""
 	for _, e := range st.Events {
@@ -150,7 +150,7 @@ func OfAlloc(a *model.AllocListStub) Standing {
 	if a.ClientStatus == model.ClientRunning && allTasksRun(a) {
 		return Standing{Word: model.ClientRunning} // fast path for the common case, to keep long lists cheap
 	}
-	causes := map[string]string{} // by status word: the cause of the first task that has one
+	causes := map[string]string{} // maps each task status to the first cause found for it
 	for _, task := range seq.SortedKeys(a.TaskStates) {
 		s := OfTask(a, task)
 		if s.Cause != "" && len(a.TaskStates) > 1 {
@@ -273,7 +273,7 @@ func mayBeTroubled(a *model.AllocListStub) bool {
 	return false
 }
 
-// runningStanding adds failing checks, outdated templates or missing volumes to the standing of a running job.
+// runningStanding returns the user-facing status of a running job, noting any failing checks, outdated templates or missing volumes.
 func runningStanding(job *model.Job, allocs []*model.AllocListStub, s Standing) Standing {
 	var waiting, unhealthy, outdated []string // a cause for each instance
 	total := 0
@@ -349,7 +349,7 @@ func instanceStanding(job *model.Job, allocs []*model.AllocListStub) Standing {
 	return Standing{JobWord(job.Type, job.Status, false), job.StatusDescription}
 }
 
-// JobWord is the status word of a job that has no failed or lost instance.
+// JobWord returns the user-facing status of a job that has no failed or lost instance.
 func JobWord(jobType, status string, stop bool) string {
 	switch dead := status == model.JobStatusDead; {
 	case !stop && dead && (jobType == model.JobTypeBatch || jobType == model.JobTypeSysbatch):

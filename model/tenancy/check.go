@@ -38,8 +38,8 @@ func (q *Quota) Fits(region string, a Amount) bool {
 type Ask struct {
 	Job    *model.Job
 	Facts  Facts
-	Before Amount // the demand of the job's previous version
-	Others Use    // the demand of the quota's other jobs
+	Before Amount // quota usage of the job's previous version
+	Others Use    // quota usage of all other jobs under the quota
 }
 
 // Check returns an error if the quota rejects a job, that is, if the job increases its demand for a resource and
@@ -108,7 +108,8 @@ func (q *Quota) CheckUse(before *Quota, region string, used Use) error {
 		q.Name, region, strings.Join(faults, "; "))
 }
 
-// maxAdvised limits how many groups remedy examines, because it runs while a log entry is applied.
+// maxAdvised limits how many groups are examined when suggesting a fix for an exceeded quota. That work must be short, because
+// it runs while a log entry is applied.
 const maxAdvised = 32
 
 // remedy suggests how to get a job admitted: by lowering the count of one group if that suffices, and by how much
@@ -179,7 +180,7 @@ func jobs(n int) string {
 	return fmt.Sprintf("%d jobs", n)
 }
 
-// maxNamed limits what an error lists.
+// maxNamed limits how many names an error message lists.
 const maxNamed = 5
 
 // Live describes the jobs that have not ended, for an error message: their number and the first few ids.

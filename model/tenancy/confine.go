@@ -12,12 +12,12 @@ import (
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
-// Footprint returns the access to its node that a task requires.
+// Footprint returns what a task needs access to on its node, such as the host network, devices, paths and capabilities.
 func Footprint(g *model.TaskGroup, t *model.Task) footprint.Footprint {
 	return footprint.Of(FootprintTask(g, t))
 }
 
-// FootprintTask describes a task of a group to footprint.Of.
+// FootprintTask converts a task to the input of footprint.Of, which determines the host access that the task needs.
 func FootprintTask(g *model.TaskGroup, t *model.Task) footprint.Task {
 	task := footprint.Task{Driver: t.Driver, Config: t.Config, User: t.User}
 	if len(g.Networks) > 0 && g.Networks[0] != nil {
@@ -26,7 +26,7 @@ func FootprintTask(g *model.TaskGroup, t *model.Task) footprint.Task {
 	return task
 }
 
-// admitsTasks applies the rules on drivers and networks to what the tasks really use.
+// admitsTasks checks the namespace's driver and network restrictions against the drivers and networks that the tasks effectively use.
 func (n *Namespace) admitsTasks(job *model.Job, g *model.TaskGroup) error {
 	c := n.Capabilities
 	for _, t := range g.Tasks {
@@ -66,7 +66,7 @@ func mainNames(drivers []string) []string {
 	return seq.Map(drivers, footprint.Driver)
 }
 
-// noPorts is the list of ports that allows none.
+// noPorts is the value of an allowed-ports list that forbids all ports.
 const noPorts = "none"
 
 // maxPort is the highest port of TCP and UDP.
@@ -98,7 +98,7 @@ func parsePorts(list string) (portRanges, error) {
 	return out, nil
 }
 
-// hasPort reports whether a valid list has a port.
+// hasPort reports whether a port list, which must be valid, contains a port.
 func hasPort(list string, port int) bool {
 	ranges, _ := parsePorts(list)
 	return slices.ContainsFunc(ranges, func(r [2]int) bool { return r[0] <= port && port <= r[1] })
@@ -166,8 +166,8 @@ func unlimitedTask(job *model.Job) string {
 	return ""
 }
 
-// Exemptions returns warnings for a job that is not Confined. They list the access to nodes that it has without
-// their agents' permission, and would lose when it is next changed.
+// Exemptions returns warnings for an older job that is exempt from agents' permission checks (Confined is false). They list the
+// host access that it has without permission, and would lose on its next update.
 func Exemptions(job *model.Job) []string {
 	if job.Confined {
 		return nil

@@ -130,7 +130,7 @@ func asksNothing(job *model.Job) bool {
 	return job.Stop || isBatch(job) && job.Status == model.JobStatusDead || job.IsTemplate()
 }
 
-// part holds the facts that determine how many instances of a group count.
+// part holds the facts that determine how many of a group's instances count against the quota.
 type part struct {
 	nodes   int // number of nodes, for a system job
 	perNode bool
@@ -178,7 +178,7 @@ func (u *Use) Add(job *model.Job, facts Facts) { u.Count(job, facts, 1) }
 // again exactly. It is higher than any limit; see MaxLimit.
 const maxDemand = 1 << 41
 
-// Boundless reports whether a used amount includes a task without a limit.
+// Boundless reports whether a quota usage figure includes a task that has no resource limit.
 func Boundless(used int64) bool { return used >= maxDemand }
 
 // Count adds a job's demand to the total if by is 1, and subtracts it if by is -1.
@@ -193,7 +193,7 @@ func (u *Use) Count(job *model.Job, facts Facts, by int) {
 	u.Jobs += by
 }
 
-// Child returns a copy of a periodic or parameterized job that looks like one of its launches.
+// Child returns a copy of a periodic or parameterized job that looks like one of its child jobs.
 func Child(job *model.Job) *model.Job {
 	child := *job
 	child.Periodic = nil

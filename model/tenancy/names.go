@@ -12,7 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
-// nothing is the only entry of a list of allowed names that allows none. An empty list is no rule.
+// nothing is the value that forbids every name when it is the sole entry of an allowlist. An empty allowlist allows everything.
 const nothing = "none"
 
 // allowed reports whether a list is empty, or has an entry that matches.
@@ -36,7 +36,7 @@ func (n *Namespace) rules() Capabilities {
 	return *n.Capabilities
 }
 
-// HostViolation says why the namespace's routes may not have a host, or returns "".
+// HostViolation returns why the namespace's routes may not use a host name, or "" if they may.
 func (n *Namespace) HostViolation(host string) string {
 	list := n.rules().RouteHosts
 	if allowed(list, func(pattern string) bool { return coversHost(pattern, host) }) {
@@ -91,7 +91,7 @@ func outsideHosts(s *model.Service) (hosts []string) {
 		}
 	}
 	for _, text := range urls {
-		if host := hostOf(text); !model.PlainName(host, MaxNameBytes, "-_") { // other names are services of the namespace
+		if host := hostOf(text); !model.PlainName(host, MaxNameBytes, "-_") { // a plain name without dots is a service in the namespace
 			hosts = append(hosts, host)
 		}
 	}
@@ -113,7 +113,7 @@ func hostOf(url string) string {
 	return host
 }
 
-// ImageViolation says why a task may not have its image, or returns "".
+// ImageViolation returns why the namespace forbids a task's image, or "" if it is allowed.
 func (n *Namespace) ImageViolation(t *model.Task) string {
 	list := n.rules().Registries
 	if len(list) == 0 || footprint.Driver(t.Driver) != footprint.Container {

@@ -38,7 +38,7 @@ const (
 const rootViolation = "a task that may start as root: give it a user other than 0 by number (runAsUser), " +
 	"or have the image's user checked with run_as_non_root = true in its config (runAsNonRoot)"
 
-// validatePodSecurity refuses a mistyped label, which would protect nothing.
+// validatePodSecurity rejects an invalid Pod Security label on the namespace, since a typo would silently disable the protection.
 func (n *Namespace) validatePodSecurity() error {
 	for _, key := range seq.SortedKeys(n.Meta) {
 		if !strings.HasPrefix(key, PodSecurityPrefix) {

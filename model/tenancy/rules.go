@@ -64,8 +64,8 @@ func (n *Namespace) Admits(job *model.Job) error {
 	return nil
 }
 
-// admitsNames checks a job that is not Confined. Like older servers, it only compares the driver names and network
-// modes as they are written.
+// admitsNames checks an older job, for which Confined is false, against the namespace's rules. Like older servers, it only
+// compares driver names and network modes literally.
 func (n *Namespace) admitsNames(job *model.Job, g *model.TaskGroup) error {
 	c := n.Capabilities
 	for _, t := range g.Tasks {

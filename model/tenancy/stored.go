@@ -4,7 +4,7 @@ import "github.com/steppe-project/steppe/model"
 
 // Stored measures the data that a namespace stores in the cluster, whether or not its jobs are running.
 type Stored struct {
-	// Bytes estimates the servers' memory for its job versions, variables, objects, policies and records of volumes.
+	// Bytes estimates the server memory used by the namespace's job versions, variables, objects, policies and volume records.
 	Bytes                       int
 	Objects, Variables, Volumes int
 	// VolumeMB adds up the volumes' sizes. Unsized counts those that can grow without a limit.
@@ -33,12 +33,12 @@ func StoredVolume(bytes, sizeMB int, nfs bool) Stored {
 	return s
 }
 
-// LimitsStored reports whether there is a limit on anything that Stored counts. r may be nil.
+// LimitsStored reports whether the quota limits any kind of stored data (see Stored). r may be nil.
 func (r *Resources) LimitsStored() bool {
 	return r != nil && (r.Objects != 0 || r.Variables != 0 || r.Volumes != 0 || r.VolumeSizeMB != 0 || r.StateMB != 0)
 }
 
-// SetStored fills in the amounts that Stored counts.
+// SetStored copies the usage figures for stored data from a Stored into the matching fields.
 func (r *Resources) SetStored(s Stored) {
 	r.Objects = s.Objects
 	r.Variables = s.Variables

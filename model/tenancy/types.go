@@ -31,9 +31,9 @@ type Capabilities struct {
 	DisabledTaskDrivers  []string
 	EnabledNetworkModes  []string
 	DisabledNetworkModes []string
-	// StaticPorts and NodePorts are the ports that jobs may ask for: a list such as
-	// "80,8000-8100", or "none". Without a list all static ports are allowed, and the node
-	// ports that the machine does not need. Both need feature level Boundaries.
+	// StaticPorts and NodePorts are the ports that jobs may request: a list such as "80,8000-8100", or "none". An empty
+	// StaticPorts allows all ports. An empty NodePorts allows all but those reserved for the machine. Both need feature level
+	// Boundaries.
 	StaticPorts string `msg:",omitempty" json:",omitempty"`
 	NodePorts   string `msg:",omitempty" json:",omitempty"`
 
@@ -41,11 +41,12 @@ type Capabilities struct {
 
 	// RouteHosts are the names and patterns, such as *.example.com, that routes may have. Other namespaces may not take them.
 	RouteHosts []string `msg:",omitempty" json:",omitempty"`
-	// OutsideBackends are the hosts, addresses and ranges that a service's address and forward authentication may name.
+	// OutsideBackends lists the external hosts, addresses and ranges that may be used as a service's address or as a forward
+	// authentication server.
 	OutsideBackends []string `msg:",omitempty" json:",omitempty"`
 	// Registries lists the allowed prefixes of image names. A prefix matches whole path segments.
 	Registries []string `msg:",omitempty" json:",omitempty"`
-	// NFSExports are the "server:/directory" at or below which volumes may lie.
+	// NFSExports lists the NFS locations, as "server:/directory", that volumes may use, including their subdirectories.
 	NFSExports []string `msg:",omitempty" json:",omitempty"`
 	// NoRoot refuses tasks that may start as root.
 	NoRoot bool `msg:",omitempty" json:",omitempty"`
@@ -91,7 +92,7 @@ type Resources struct {
 	DiskMB      int
 	Count       int // allocations
 
-	// These are the amounts of Stored, and need feature level Sharing.
+	// These fields measure stored data (see Stored), and need feature level Sharing.
 	Objects      int `msg:",omitempty" json:",omitempty"`
 	Variables    int `msg:",omitempty" json:",omitempty"`
 	Volumes      int `msg:",omitempty" json:",omitempty"`

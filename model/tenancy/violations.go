@@ -51,7 +51,8 @@ func (n *Namespace) Violations(job *model.Job) []string {
 	return slices.Compact(list)
 }
 
-// Warnings describes the Violations of a stored job, and those of a Pod Security level that only warns.
+// Warnings describes how an already registered job violates the namespace's rules. It includes violations of a Pod Security
+// level that is set to warn only.
 func (n *Namespace) Warnings(job *model.Job) (list []string) {
 	for _, text := range n.Violations(job) {
 		list = append(list, fmt.Sprintf("job %q runs on against a rule of its namespace, which its next change must follow: %s", job.ID, text))

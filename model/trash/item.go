@@ -26,7 +26,7 @@ type Ref struct {
 	Index uint64
 }
 
-// Entry describes an item without its content. Times are Unix nanoseconds.
+// Entry describes an item in the trash, without its content. Times are Unix nanoseconds.
 type Entry struct {
 	Ref
 	// ObjectKey names the item's Kubernetes object, such as the Deployment of a job.
@@ -36,11 +36,11 @@ type Entry struct {
 	Versions   int
 	Bytes      int
 	DeleteTime int64
-	// ExpireTime is only set in lists.
+	// ExpireTime is when the item will be erased. It is only set in list responses.
 	ExpireTime int64 `msg:",omitempty"`
 }
 
-// Item is an entry with its content.
+// Item is a deleted object in the trash: its Entry together with its content.
 type Item struct {
 	Entry
 	// Jobs are the versions of a job, newest first.
@@ -52,7 +52,8 @@ type Item struct {
 	Variable *model.SealedVariable        `msg:",omitempty"`
 	Tenant   *tenancy.Namespace           `msg:",omitempty"`
 	Object   *kube.Object                 `msg:",omitempty"`
-	// Set is the NAMESPACE/NAME of the set that has pruned it, and that it rejoins.
+	// Set is the NAMESPACE/NAME of the `steppe apply` set (files applied together) that pruned the item. A restored item
+	// belongs to that set again.
 	Set string `msg:",omitempty"`
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// The kinds of items, apart from those of Kubernetes.
+// The kinds of item in the trash, apart from Kubernetes objects.
 const (
 	Job       = "job"
 	Variable  = "variable"
@@ -29,7 +29,7 @@ const (
 	minBytes = 4 << 10
 )
 
-// Restored is the outcome of an undo.
+// Restored is the result of restoring an item from the trash.
 type Restored struct {
 	Entry Entry
 	// EvalID is set for a job that starts again.
@@ -56,12 +56,13 @@ func KindOf(key kube.Key) string {
 	return key.Kind + "." + key.Group
 }
 
-// Names reports whether r has the name and kind of a Kubernetes object. The kind's case and group are optional.
+// Names reports whether r refers to the Kubernetes object with the given key. The kind is matched case-insensitively, with or
+// without its API group.
 func (r Ref) Names(key kube.Key) bool {
 	return r.Name == key.Name && (strings.EqualFold(r.Kind, key.Kind) || strings.EqualFold(r.Kind, key.Kind+"."+key.Group))
 }
 
-// Matches reports whether a request means this entry, by its own name or that of its Kubernetes object.
+// Matches reports whether r refers to this trash entry, either by the entry's own name or by that of its Kubernetes object.
 func (e *Entry) Matches(r Ref) bool {
 	named := r.Kind == e.Kind && r.Name == e.Name || e.ObjectKey != nil && r.Names(*e.ObjectKey)
 	return named && (r.Index == 0 || r.Index == e.Index) && (e.Namespace == "" || e.Namespace == r.Namespace)

@@ -26,7 +26,7 @@ const (
 
 // Demand records the hourly usage of a task's busiest instance over the last day, since the task's resource request last changed.
 type Demand struct {
-	// CPU (MHz) and MemoryMB are the request. 0 means that there is none to give advice on.
+	// CPU (MHz) and MemoryMB are the resources that the task requests. No advice is given for a resource that is 0.
 	CPU, MemoryMB int
 	Hours         []Hour
 }
@@ -74,7 +74,7 @@ type Change struct {
 	Requested, Used, Advised int
 }
 
-// Advice returns nil if the request fits, or if too little is known.
+// Advice suggests better CPU and memory requests for the task. It returns nil if the requests match its usage, or if there is too little data.
 func (d *Demand) Advice(task string, now time.Time) *Advice {
 	var samples float64
 	var cpu, memory use

@@ -59,7 +59,7 @@ type History struct {
 // NewHistory returns an empty history that keeps a day of samples.
 func NewHistory() *History { return newHistory(time.Hour, int32(Kept/time.Minute)+1) }
 
-// NewBriefHistory returns an empty history that goes back only for the time Brief.
+// NewBriefHistory returns an empty history that keeps samples only for the duration Brief.
 func NewBriefHistory() *History { return newHistory(Brief, 0) }
 
 func newHistory(fine time.Duration, minutes int32) *History {
@@ -134,7 +134,7 @@ func (h *History) Contents() Contents {
 	return Contents{Steps: all(&h.steps, Step), Minutes: all(&h.minutes, time.Minute)}
 }
 
-// Load fills an empty history, as far as it has room.
+// Load fills an empty history with saved samples, as many as it has room for.
 func (h *History) Load(c Contents) {
 	load(&h.steps, Step, c.Steps)
 	load(&h.minutes, time.Minute, c.Minutes)
@@ -148,7 +148,7 @@ func load(rings *[metrics]ring, step time.Duration, s Series) {
 	first := slotOf(s.Start, step)
 	for m := range metrics {
 		values := s.Values[m.String()]
-		for i := range points { // absent metrics too, so that all rings cover the same time
+		for i := range points { // fill absent metrics with gaps, so all buffers cover the same time
 			v := Gap()
 			if i < len(values) {
 				v = values[i]

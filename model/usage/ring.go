@@ -1,6 +1,6 @@
 package usage
 
-// ring holds the values of up to limit consecutive slots of time.
+// ring is a ring buffer with one value for each of up to limit consecutive time intervals (slots).
 type ring struct {
 	// values stays nil while every slot equals the field same. That saves memory, since most tasks are never throttled and many
 	// never use a disk.
@@ -61,7 +61,7 @@ func (r *ring) push(v float32) {
 	if !stores {
 		return
 	}
-	if len(r.values) == cap(r.values) { // append would grow beyond the limit
+	if len(r.values) == cap(r.values) { // grow manually, since append could allocate more than limit
 		r.values = append(make([]float32, 0, min(2*r.held, r.limit)), r.values...)
 	}
 	r.values = append(r.values, v)

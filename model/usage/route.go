@@ -17,7 +17,7 @@ type Route struct {
 	Namespace, JobID, Group string
 	// Address is the host followed by the path. It is empty in the sum of a group's routes.
 	Address string `json:",omitempty"`
-	// Now is empty if the route is gone, or no node reports.
+	// Now holds the current figures. It is empty if the route was removed or no node reports on it.
 	Now     Figures
 	History Series
 }

@@ -43,7 +43,7 @@ const (
 	// Latency is the mean time to the end of an answer, and Latency95 its 95th percentile, both in milliseconds.
 	Latency
 	Latency95
-	// InFlight is the mean number of requests that wait for an instance or are answered by one.
+	// InFlight is the mean number of requests that are waiting for an instance or being served by one.
 	InFlight
 
 	metrics
@@ -72,7 +72,7 @@ type Series struct {
 // as that job's.
 type Group struct {
 	Namespace, JobID, Group string
-	// Now is empty if no instance is being measured.
+	// Now is the current usage. It is empty if no instance is being measured.
 	Now Figures
 	// Requested is the CPU and memory that the measured tasks were given.
 	Requested Figures
@@ -102,14 +102,14 @@ type Task struct {
 // Node is the usage of a whole machine, including what runs outside of Steppe.
 type Node struct {
 	ID, Name string
-	// Now is empty if the node does not report.
+	// Now is the current usage. It is empty if the node is not reporting.
 	Now Figures
 	// Capacity is the machine's CPU and memory.
 	Capacity Figures
 	History  Series
 }
 
-// Report is what a node has measured in one pass.
+// Report holds the usage that a node measured in one round of sampling.
 type Report struct {
 	Node  Values
 	Tasks []TaskSample

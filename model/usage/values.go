@@ -41,7 +41,7 @@ func (v Values) Checked() Values {
 	return s
 }
 
-// Add adds another sample to this one. A metric stays a gap only if it is one in both.
+// Add adds another sample to this one. A metric stays unmeasured (a gap) only if it is unmeasured in both.
 func (v Values) Add(other Values) {
 	for m, x := range other {
 		switch {

@@ -66,7 +66,7 @@ func NewDecoder(spec *plugins.Spec) (*Decoder, error) {
 	return &Decoder{spec: dec}, nil
 }
 
-// DecodeConfig is NewDecoder and Decode in one.
+// DecodeConfig is shorthand for NewDecoder followed by Decode.
 func DecodeConfig(spec *plugins.Spec, config map[string]any, vars map[string]string) ([]byte, error) {
 	d, err := NewDecoder(spec)
 	if err != nil {
@@ -156,7 +156,7 @@ func (d *Decoder) Check(config map[string]any, known func(name string) bool) (un
 	return unknown, nil
 }
 
-// source is config as JSON in the shape that the schema expects.
+// source returns config as JSON, in the shape that the schema expects.
 func (d *Decoder) source(config map[string]any) ([]byte, error) {
 	if config == nil {
 		config = map[string]any{}

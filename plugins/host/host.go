@@ -46,9 +46,9 @@ var ErrGone = errors.New("the plugin process does not run any more")
 
 // Options say how to run a plugin's process.
 type Options struct {
-	// Name for logs and errors.
+	// Name identifies the plugin in logs and errors.
 	Name string
-	// Path of the program, Args after its name, Env added to the agent's own.
+	// Path is the program to run, and Args are its arguments. Env is added to the agent's own environment.
 	Path string
 	Args []string
 	Env  []string

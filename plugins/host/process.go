@@ -26,7 +26,7 @@ import (
 )
 
 const (
-	// connBufferBytes are gRPC's buffers for the one connection to a plugin.
+	// connBufferBytes is the size of gRPC's buffers for the connection to a plugin.
 	connBufferBytes = 8 << 10
 	// attachPing is how long a process has to answer the first ping after a reattachment.
 	attachPing = 5 * time.Second
@@ -171,7 +171,7 @@ func clientConfig(o *Options, lines *lineLog) *plugin.ClientConfig {
 	}
 }
 
-// connect starts client and takes its connection.
+// connect starts a go-plugin client and obtains its gRPC connection.
 func connect(client *plugin.Client) (*Process, error) {
 	protocol, err := client.Client()
 	if err != nil {
@@ -184,7 +184,7 @@ func connect(client *plugin.Client) (*Process, error) {
 	return &Process{client: client, conn: rpc.Conn}, nil
 }
 
-// identify fills in the process's Reattach.
+// identify records the data that is needed to reattach to the process later.
 func (p *Process) identify(pid int, dir string) error {
 	ticks, err := startTicks(pid)
 	if err != nil {
@@ -211,13 +211,13 @@ func (p *Process) Conn() *grpc.ClientConn { return p.conn }
 // Done is closed when the process has ended.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
-// PID of the process.
+// PID returns the process ID.
 func (p *Process) PID() int { return p.reattach.PID }
 
 // Reattach returns the data with which this or another host can reconnect to the process.
 func (p *Process) Reattach() Reattach { return p.reattach }
 
-// Ping asks the plugin's health service.
+// Ping checks that the plugin responds, using its gRPC health service.
 func (p *Process) Ping(ctx context.Context) error {
 	r, err := grpc_health_v1.NewHealthClient(p.conn).Check(ctx, &grpc_health_v1.HealthCheckRequest{Service: plugin.GRPCServiceName})
 	if err != nil {

@@ -26,8 +26,8 @@ import (
 // forever.
 const drainTime = 200 * time.Millisecond
 
-// child implements go-plugin's runner for a process that this host starts. Its log goes to lines and bypasses
-// go-plugin, so that it is read the same way after a reattachment.
+// child implements go-plugin's runner for a process that this host starts. The process's stderr is logged directly instead of
+// through go-plugin, so that it is handled the same way after reattaching.
 type child struct {
 	ctx    context.Context // applies only to the start
 	cmd    *exec.Cmd
@@ -94,7 +94,7 @@ func (c *child) Start(context.Context) error {
 		return err
 	}
 	if c.ctx.Err() != nil {
-		// The context ended before there was a process to kill.
+		// The context was cancelled before the process existed, so nothing killed it then. Kill it now.
 		return errors.Join(c.ctx.Err(), c.Kill(c.ctx))
 	}
 	return nil
@@ -119,7 +119,7 @@ func (c *child) run(started chan<- error) {
 	started <- nil
 	c.exit = c.cmd.Wait()
 	deadline := time.Now().Add(drainTime)
-	// These pipes use the runtime's poller, so they support deadlines.
+	// Setting a deadline cannot fail, because these pipes use the runtime's poller.
 	_ = c.stdout.SetReadDeadline(deadline)
 	_ = c.stderr.SetReadDeadline(deadline)
 	c.logs.Wait()
@@ -177,7 +177,7 @@ func (c *child) release() { _ = c.stderr.SetReadDeadline(time.Now()) }
 // Stdout returns the process's standard output, which carries the handshake.
 func (c *child) Stdout() io.ReadCloser { return c.stdout }
 
-// Stderr returns an empty reader, because the real stream goes to lines.
+// Stderr returns an empty reader to go-plugin, because this package logs the real stream itself.
 func (c *child) Stderr() io.ReadCloser { return io.NopCloser(strings.NewReader("")) }
 
 // Name is the program's path.

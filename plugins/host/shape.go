@@ -38,7 +38,7 @@ func shapeBody(spec hcldec.Spec, body map[string]any) {
 	}
 }
 
-// shapeBlocks visits one block or a list of them.
+// shapeBlocks applies shapeBody to a single block, or to each block in a list.
 func shapeBlocks(nested hcldec.Spec, v any) {
 	switch v := v.(type) {
 	case map[string]any:

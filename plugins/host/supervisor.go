@@ -39,16 +39,16 @@ type SupervisorConfig struct {
 	// MinPort, MaxPort and Topology are passed to the plugin in SetConfig.
 	MinPort, MaxPort int
 	Topology         *plugins.Topology
-	// Build changes when the program does; a saved process of another build is
-	// stopped and a new one started.
+	// Build identifies the version of the plugin's program. If the process left by an earlier agent run has a different Build,
+	// it is stopped and replaced.
 	Build string
-	// Overlap starts and configures the new build's process while the old one shuts down. It is for a plugin that
-	// hands its work over.
+	// Overlap starts and configures the new build's process while the old one is still shutting down. It is for plugins that
+	// hand their work over to their successor.
 	Overlap bool
-	// Saved is the process of an earlier run, if there is one.
+	// Saved identifies the plugin process that an earlier run of the agent left running, if any.
 	Saved *Reattach
-	// Save persists the process's Reattach, or nil once there is no process. It is called before the process is
-	// used, and the process is stopped if it fails.
+	// Save persists the data for reattaching to the process, or nil once there is no process. It is called before the process
+	// is used. If Save fails, the process is stopped.
 	Save func(*Reattach) error
 }
 
@@ -87,7 +87,7 @@ type Supervisor struct {
 	changed chan struct{} // closed and replaced with every change
 	stopped bool
 
-	ending sync.WaitGroup // waits for a process of another build to stop
+	ending sync.WaitGroup // waits for an outdated plugin process to stop
 }
 
 // NewSupervisor returns a supervisor. Call Run to start the plugin.
@@ -197,7 +197,8 @@ func nextBackoff(d time.Duration) time.Duration {
 	return min(maxBackoff, d*2+rand.N(d/4+1))
 }
 
-// up returns a ready process: the saved one if it is still running and has this build, otherwise a new one.
+// up returns a ready plugin process. It reuses the one from an earlier agent run if that is still running and has the current
+// Build, and otherwise starts a new one.
 func (s *Supervisor) up(ctx context.Context) (*Instance, error) {
 	p, old := s.reattach(ctx)
 	reattached := p != nil
@@ -233,8 +234,8 @@ func (s *Supervisor) discard(ctx context.Context, p *Process) error {
 	return errors.Join(p.Stop(context.WithoutCancel(ctx)), s.config.Save(nil))
 }
 
-// reattach connects to the saved process on its first call. It returns the process as p if it has this build, and
-// as old otherwise.
+// reattach connects to the plugin process left by an earlier agent run, on the first call only. It returns the process as p if
+// it has the current Build, and as old otherwise.
 func (s *Supervisor) reattach(ctx context.Context) (p, old *Process) {
 	saved := s.config.Saved
 	s.config.Saved = nil
@@ -252,7 +253,7 @@ func (s *Supervisor) reattach(ctx context.Context) (p, old *Process) {
 	return nil, p
 }
 
-// retire stops a process of another build, if there is one.
+// retire stops a plugin process with an outdated Build, if there is one.
 func (s *Supervisor) retire(ctx context.Context, old *Process) {
 	if old == nil {
 		return
@@ -264,7 +265,7 @@ func (s *Supervisor) retire(ctx context.Context, old *Process) {
 	}
 }
 
-// configure makes a process ready.
+// configure sends a started plugin its configuration, so that it is ready for use.
 func (s *Supervisor) configure(ctx context.Context, p *Process) (*Instance, error) {
 	ctx, cancel := context.WithTimeout(ctx, configureTimeout)
 	defer cancel()
@@ -298,7 +299,7 @@ func (s *Supervisor) configure(ctx context.Context, p *Process) (*Instance, erro
 	return inst, nil
 }
 
-// watch returns the reason when the process exits or ctx ends. It kills a process that hangs.
+// watch blocks until the process exits or ctx ends, and returns the reason. It kills a process that hangs.
 func (s *Supervisor) watch(ctx context.Context, inst *Instance) error {
 	tick := time.NewTicker(pingInterval)
 	defer tick.Stop()

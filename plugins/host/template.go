@@ -120,8 +120,7 @@ func plainPercents(text string) string {
 
 var quoting = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`, "\r", `\r`, "$", `\u0024`, "%", `\u0025`)
 
-// oneLine writes a plain text of many lines as one quoted string. HCL takes quadratic time
-// to join the lines of a template.
+// oneLine rewrites a multi-line literal as a single quoted string, to avoid the quadratic time that HCL takes to join the lines of a template.
 func oneLine(text string) string {
 	if strings.Count(text, "\n") < 1000 || strings.Contains(text, "${") || strings.Contains(text, "%{") {
 		return text

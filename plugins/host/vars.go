@@ -10,7 +10,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// maxTypoDistance is how many letters may differ for a suggestion.
+// maxTypoDistance is the largest edit distance at which a variable name is suggested for a misspelled one.
 const maxTypoDistance = 3
 
 // scope is one level of the variables that a configuration uses.
@@ -36,7 +36,7 @@ func evalContext(traversals []hcl.Traversal, vars map[string]string, src []byte)
 	seen := map[string]bool{}
 	for _, t := range traversals {
 		if complaints == maxProblems {
-			break // locating a problem scans all of src
+			break // stop early, since locating each problem scans all of src
 		}
 		path, ok := segments(t)
 		name := strings.Join(path, ".")

@@ -150,8 +150,8 @@ func (d *Driver) TaskStats(ctx context.Context, id string, interval time.Duratio
 	return pump(ctx, stream, true, func(r *driver.TaskStatsResponse) *plugins.TaskUsage { return wire.FromUsage(r.GetStats()) })
 }
 
-// TaskEvents implements plugins.EventSource. If the driver refuses the call, the channel is closed and no error is
-// returned. Third-party plugins send no header before their first event, so waiting for one would block.
+// TaskEvents implements plugins.EventSource. It does not wait for the driver to accept the call, because third-party plugins
+// send no header until their first event. A refusal therefore shows up as a closed channel, not as an error.
 func (d *Driver) TaskEvents(ctx context.Context) (<-chan *plugins.TaskEvent, error) {
 	stream, err := d.client.TaskEvents(ctx, &driver.TaskEventsRequest{})
 	if err != nil {

@@ -14,8 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// execChunkBytes bounds one message of output of a streaming exec, well below
-// the 4 MiB that a client accepts.
+// execChunkBytes limits the size of one output message of a streaming exec. It is well below the 4 MiB that a gRPC client accepts.
 const execChunkBytes = 64 << 10
 
 func (s *driverServer) ExecTask(ctx context.Context, r *driver.ExecTaskRequest) (*driver.ExecTaskResponse, error) {

@@ -38,7 +38,7 @@ func (s *imageServer) Load(stream grpc.ClientStreamingServer[image.LoadRequest, 
 	return stream.SendAndClose(&image.LoadResponse{Images: wire.ToImages(images)})
 }
 
-// archiveReader reads what a client sends.
+// archiveReader reads the image archive that a client streams in chunks.
 type archiveReader struct {
 	stream grpc.ClientStreamingServer[image.LoadRequest, image.LoadResponse]
 	rest   []byte

@@ -11,7 +11,7 @@ import (
 // info (the default), warn or error.
 const LogLevelEnv = "STEPPE_LOG_LEVEL"
 
-// stderr is the descriptor that the host reads; go-plugin replaces os.Stderr.
+// stderr is the process's original standard error, which the host reads. It is saved here because go-plugin replaces os.Stderr.
 var stderr = os.Stderr
 
 // Logger writes what a plugin logs in the form that plugin hosts read: one JSON

@@ -69,7 +69,7 @@ func Greet(t testing.TB, path string, port int, name string) {
 		done.Go(func() {
 			buffer := make([]byte, 64)
 			for _, from, err := packets.ReadFrom(buffer); err == nil; _, from, err = packets.ReadFrom(buffer) {
-				_, _ = packets.WriteTo(fmt.Appendf(nil, "%s %s", name, hostOf(from)), from) // the client notices a lost reply
+				_, _ = packets.WriteTo(fmt.Appendf(nil, "%s %s", name, hostOf(from)), from) // a failed write shows up as a missing reply at the client
 			}
 		})
 		t.Cleanup(func() {

@@ -9,10 +9,10 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// suiteNode is the id of the node that the cases attach volumes to.
+// suiteNode is the ID of the node that the test cases attach volumes to.
 const suiteNode = "5b1f0a52-7c1e-4d0b-9a55-3f6e2c8d1a01"
 
-// sharedEnv is a storage plugin whose volumes belong to no machine.
+// sharedEnv is the test environment for a storage plugin whose volumes are shared between machines.
 type sharedEnv struct {
 	plugins.Storage
 	plugins.VolumeMounter
@@ -33,7 +33,7 @@ func sharedCases(t *testing.T, p plugins.Storage, attaches bool) {
 	t.Run("delete", e.caseDelete)
 }
 
-// create makes a volume and attaches it. The test's end undoes both.
+// create creates a volume and attaches it. Both are undone when the test ends.
 func (e *sharedEnv) create(t *testing.T, name string) *plugins.SharedVolume {
 	t.Helper()
 	id, err := e.CreateVolume(deadline(t), name, nil)

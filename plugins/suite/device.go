@@ -96,7 +96,7 @@ func caseReserve(t *testing.T, p plugins.Device) {
 	if first == nil || len(first.Env)+len(first.Mounts)+len(first.Devices) == 0 {
 		t.Fatal("the reservation gives the task nothing")
 	}
-	// An agent that has restarted reserves the devices of running tasks again.
+	// Reserving the same device twice must work, because a restarted agent reserves the devices of running tasks again.
 	if again, err := p.Reserve(deadline(t), healthy[:1]); err != nil || !reflect.DeepEqual(first, again) {
 		t.Errorf("a second Reserve gives %+v, the first gave %+v: %v", again, first, err)
 	}

@@ -35,8 +35,8 @@ type NetworkOptions struct {
 // have the same effect as the death of its process.
 type NewNetwork func(dir string) plugins.Network
 
-// NetworkMaker makes a network plugin that is ready for SetConfig, and cleans up with
-// t. If it has a method Crash(), that ends the plugin's process without warning.
+// NetworkMaker creates a network plugin that is ready for SetConfig, and registers its cleanup with t. The plugin may have a
+// Crash() method, which kills its process abruptly.
 type NetworkMaker func(t *testing.T, dir string) plugins.Network
 
 const (
@@ -185,8 +185,7 @@ func InProcessNetwork(newNetwork NewNetwork) NetworkMaker {
 	return func(t *testing.T, dir string) plugins.Network { return own(t, newNetwork(dir)) }
 }
 
-// ProxiedNetwork calls the plugin through server, wire and proxy over a connection in
-// memory.
+// ProxiedNetwork calls the plugin through the real gRPC client and server, over an in-memory connection.
 func ProxiedNetwork(newNetwork NewNetwork) NetworkMaker {
 	return func(t *testing.T, dir string) plugins.Network {
 		impl := own(t, newNetwork(dir))
@@ -215,7 +214,7 @@ func own(t *testing.T, n plugins.Network) *ownNetwork {
 	return out
 }
 
-// SyncServices implements plugins.ServiceBalancer as the proxy does.
+// SyncServices implements plugins.ServiceBalancer. Like the gRPC client, it returns errors.ErrUnsupported if the plugin is not a balancer.
 func (n *ownNetwork) SyncServices(ctx context.Context, u *plugins.ServiceUpdate) error {
 	if b, ok := n.Network.(plugins.ServiceBalancer); ok {
 		return b.SyncServices(ctx, u)

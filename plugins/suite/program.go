@@ -14,11 +14,11 @@ import (
 type Program struct {
 	// Name is a short label for the program.
 	Name string
-	// Missing: the program does not exist, so that its start must fail.
+	// Missing means that the program does not exist, so starting it must fail.
 	Missing bool
 	// Stdout and Stderr are written at once.
 	Stdout, Stderr string
-	// Greet writes the variable GREETING of the task's environment.
+	// Greet makes the program print its environment variable GREETING.
 	Greet bool
 	// Cat copies stdin to stdout until its end.
 	Cat bool
@@ -30,14 +30,14 @@ type Program struct {
 	ExitCode int
 	// OnSignal maps signals ("TERM", "USR1") to exit codes, or to Ignore.
 	OnSignal map[string]int
-	// Child leaves a child in the background that writes "tick" all the time.
+	// Child makes the program start a background process that prints "tick" continuously.
 	Child bool
 }
 
 // Ignore, as a value in Program.OnSignal, makes the program ignore the signal.
 const Ignore = -1
 
-// forever is longer than any case waits.
+// forever is a duration longer than any test case waits.
 const forever = 10 * time.Minute
 
 // Shell is the program as a POSIX shell script.

@@ -57,8 +57,8 @@ type Options struct {
 	ProcessBound bool
 }
 
-// Maker makes a driver that is ready for SetConfig, and cleans up with t. If it
-// has a method Crash(), that ends the driver's process without warning.
+// Maker creates a driver that is ready for SetConfig, and registers its cleanup with t. The driver may have a Crash() method,
+// which kills its process abruptly.
 type Maker func(t *testing.T) plugins.Driver
 
 // crasher is optionally implemented by a Maker's driver.
@@ -285,7 +285,7 @@ func (e *env) state(t *testing.T, id string) plugins.TaskState {
 	return s.State
 }
 
-// eventually polls until ok.
+// eventually polls until ok returns true.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(waitTimeout); !ok(); time.Sleep(10 * time.Millisecond) {

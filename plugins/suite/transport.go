@@ -85,8 +85,7 @@ func crash(p *host.Process) {
 // bufferBytes is the capacity of the in-memory connection.
 const bufferBytes = 1 << 20
 
-// Proxied calls the driver through server, wire and proxy over a connection in
-// memory.
+// Proxied calls the driver through the real gRPC client and server, over an in-memory connection.
 func Proxied(newDriver func() plugins.Driver) Maker {
 	return func(t *testing.T) plugins.Driver {
 		return proxy.NewDriver(connect(t, func(s *grpc.Server) { serve.RegisterDriver(s, newDriver()) }))

@@ -62,8 +62,8 @@ func FromConfig(p *base.SetConfigRequest) *plugins.Config {
 	}
 }
 
-// toTopology always sends a square matrix, because plugins index into it without bounds checks. Missing distances
-// become 0.
+// toTopology converts the CPU topology to protobuf. The distance matrix is padded with zeros to be square, because plugins
+// index into it without bounds checks.
 func toTopology(t *plugins.Topology) *base.ClientTopology {
 	if t == nil {
 		return nil

@@ -6,7 +6,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 )
 
-// ToImagePull converts a pull request.
+// ToImagePull converts a request to pull an image to its protobuf form.
 func ToImagePull(p *plugins.ImagePull) *image.PullRequest {
 	if p == nil {
 		return nil
@@ -14,7 +14,7 @@ func ToImagePull(p *plugins.ImagePull) *image.PullRequest {
 	return &image.PullRequest{Task: ToTaskConfig(p.Task), Ref: p.Ref, Digest: p.Digest, AskLogin: p.AskLogin, Username: p.Username, Password: p.Password}
 }
 
-// FromImagePull converts a pull request.
+// FromImagePull converts a request to pull an image from its protobuf form.
 func FromImagePull(p *image.PullRequest) *plugins.ImagePull {
 	if p == nil {
 		return nil

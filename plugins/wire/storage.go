@@ -16,7 +16,7 @@ func ToSharedVolume(v *plugins.SharedVolume) *storage.SharedVolume {
 	}
 }
 
-// FromSharedVolume never returns nil, so that plugins need not check.
+// FromSharedVolume converts a volume from its protobuf form. It never returns nil, so plugins need no nil check.
 func FromSharedVolume(v *storage.SharedVolume) *plugins.SharedVolume {
 	return &plugins.SharedVolume{
 		ID: v.GetId(), AccessMode: v.GetAccessMode(), ReadOnly: v.GetReadOnly(), FSType: v.GetFsType(), MountFlags: v.GetMountFlags(),

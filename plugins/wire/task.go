@@ -86,7 +86,7 @@ func FromIsolation(p *driver.NetworkIsolationSpec) *plugins.NetworkIsolation {
 	}
 }
 
-// toResources always sends the sub-messages, because drivers read them without a nil check.
+// toResources converts a task's resources to protobuf. It always includes the sub-messages, because drivers read them without a nil check.
 func toResources(r *plugins.Resources) *driver.Resources {
 	if r == nil {
 		return nil

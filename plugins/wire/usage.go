@@ -19,7 +19,7 @@ var (
 	}
 )
 
-// ToUsage converts one sample of task id.
+// ToUsage converts one resource usage sample of the task with the given id to protobuf.
 func ToUsage(id string, u *plugins.TaskUsage) *driver.TaskStats {
 	if u == nil {
 		return nil
@@ -32,7 +32,7 @@ func ToUsage(id string, u *plugins.TaskUsage) *driver.TaskStats {
 	}
 }
 
-// FromUsage converts one sample.
+// FromUsage converts one resource usage sample from protobuf.
 func FromUsage(p *driver.TaskStats) *plugins.TaskUsage {
 	if p == nil {
 		return nil

@@ -38,7 +38,7 @@ import (
 )
 
 const (
-	// MaxRemedies limits how many remedies are shown for a group.
+	// MaxRemedies limits how many suggested fixes are shown for a group that cannot be placed.
 	MaxRemedies = 6
 	// MaxChosen limits how many instances have their scores shown.
 	MaxChosen = 5
@@ -124,12 +124,12 @@ type decision struct {
 	env    sched.Env
 	eval   *model.Evaluation
 	plan   *model.Plan
-	waits  []string                       // why ordinals of stateful groups are waiting
+	waits  []string                       // why instances of stateful groups are waiting
 	allocs map[string][]*model.Allocation // non-terminal allocations, by group
 }
 
 func newDecision(s State, job *model.Job, env sched.Env) *decision {
-	env.Terse, env.Memory = true, new(rank.Pool) // trials run one at a time, so they can share buffers
+	env.Terse, env.Memory = true, new(rank.Pool) // dry runs are sequential, so they can share buffers
 	d := &decision{state: s, job: job, env: env, allocs: make(map[string][]*model.Allocation)}
 	d.eval = &model.Evaluation{
 		ID: "advice", Namespace: job.Namespace, JobID: job.ID, Type: job.Type, Priority: job.Priority,
@@ -433,7 +433,7 @@ func (d *decision) choices(out *insight.Group, ask *place.Ask) {
 	}
 }
 
-// ExplainAlloc explains why an allocation was placed on its node, with the scores from then and now.
+// ExplainAlloc explains why an allocation was placed on its node, with the node scores both at placement time and now.
 func ExplainAlloc(s State, a *model.Allocation, env sched.Env) *insight.Choice {
 	job := a.Job
 	if job == nil {

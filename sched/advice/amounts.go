@@ -114,14 +114,14 @@ func (s *search) amounts() {
 	}
 }
 
-// minReduction returns the smallest reduction of a dimension that lets the group fit in combination with the steps
-// in beside, or 0 if none does.
+// minReduction returns the smallest reduction of a resource request that lets the group fit when the other changes (beside) are
+// also applied. It returns 0 if no reduction is enough.
 func (s *search) minReduction(d *dimension, beside []*insight.Step) int64 {
 	return int64(least(int(d.slack()), func(n int) bool { return s.try(append(slices.Clone(beside), s.lower(d, int64(n))...)...) }))
 }
 
-// lowerTogether reduces several dimensions at once. It first tests all at their minimum, and then gives back as
-// much of each as it can.
+// lowerTogether searches for a reduction of several resource requests at once. It first tries them all at their minimum, and
+// then raises each again as far as the group still fits.
 func (s *search) lowerTogether(dims []*dimension) {
 	by := make(map[*dimension]int64)
 	for _, d := range dims {

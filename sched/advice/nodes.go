@@ -27,7 +27,7 @@ func (s *search) nodes() {
 			s.list = append(s.list, found{explain.CostNewNode, &insight.Remedy{Text: text}})
 		}
 		if len(tied) > 0 {
-			return // a new node would not have the volume
+			return // adding nodes cannot help, since they would lack the volume
 		}
 	}
 	if s.system() {
@@ -95,10 +95,9 @@ func sizeOf(n *model.Node) *insight.Size {
 // coreMHz is the core speed of hypothetical nodes.
 const coreMHz = 1000
 
-// addTailoredNodes is the last resort: it proposes new nodes built to the group's requirements. It proposes one
-// node for all missing instances if they may share it, and otherwise one node for each. If needed, the nodes also
-// get room for the job's other groups, which may be placed there first. If the search has found no other remedy,
-// the proposal is added even when it fails its test.
+// addTailoredNodes suggests, as a last resort, adding nodes built to the group's requirements: one node for all missing
+// instances if they may share it, and otherwise one each. If needed, the nodes also get room for the job's other groups, which
+// may be placed there first. If no other fix was found, it is suggested even when a dry run with those nodes fails.
 func (s *search) addTailoredNodes() {
 	own, all := s.ask.Needs(), s.needs()
 	for _, try := range []struct {

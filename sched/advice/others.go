@@ -16,8 +16,8 @@ type neighbour struct {
 	instances int // number of its instances on the nodes that are too full for the group
 }
 
-// otherJobs tests waiting for, scaling down or stopping the jobs that use the missing resources. It only considers
-// jobs of the same or lower priority, lowest first.
+// otherJobs checks whether the group would fit after waiting for, scaling down or stopping the jobs that use the resources it
+// lacks. It only considers jobs of the same or lower priority, lowest first.
 func (s *search) otherJobs() {
 	for _, n := range s.neighbours() {
 		step := insight.Step{Group: s.group.Name, Namespace: n.job.Namespace, JobID: n.job.ID, Priority: n.job.Priority}

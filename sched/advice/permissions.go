@@ -12,7 +12,7 @@ import (
 	"github.com/steppe-project/steppe/sched/place"
 )
 
-// permissions tests granting the missing permissions on nodes whose agent does not allow what a task needs.
+// permissions checks whether the group would fit if the nodes' agents granted the permissions that its tasks lack.
 func (s *search) permissions() {
 	if len(s.ask.Permissions(nil)) == 0 {
 		return

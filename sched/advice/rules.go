@@ -35,7 +35,7 @@ func rules(job *model.Job, g *model.TaskGroup) []rule {
 	return out
 }
 
-// constraints tests dropping each constraint on its own, and raising the limit of a distinct_property.
+// constraints checks whether the group would fit after dropping any single constraint, or raising the limit of a distinct_property.
 func (s *search) constraints() {
 	for _, r := range rules(s.job, s.group) {
 		if !s.try(r.step) {
@@ -67,8 +67,8 @@ func limitOf(c *model.Constraint) int {
 	return limit
 }
 
-// combinations is used when no single change helps. It tests pairs of changes, each in its most drastic form. Then
-// it applies all of those changes together, and removes the ones that are not needed.
+// combinations searches for several changes that together let the group fit, when no single change does. It first tries pairs,
+// with each change at its maximum extent. Then it applies all changes together, and drops those that are not needed.
 func (s *search) combinations() {
 	coarse := s.coarse()
 	for i := range coarse {
@@ -97,7 +97,7 @@ func (s *search) combinations() {
 
 func flat(list [][]*insight.Step) []*insight.Step { return slices.Concat(list...) }
 
-// coarse returns each possible change in its most drastic form.
+// coarse returns every change that might let the group fit, each at its maximum extent, such as a resource request lowered to its minimum.
 func (s *search) coarse() [][]*insight.Step {
 	var out [][]*insight.Step
 	for _, d := range s.dimensions() {

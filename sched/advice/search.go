@@ -16,15 +16,15 @@ import (
 )
 
 const (
-	// maxRuns and minRuns limit the scheduler runs for one group. Between them, the number is chosen so that about
-	// workRows nodes are checked in total, which takes about half a second. Placing or examining an instance costs
-	// about as much as checking placeRows nodes.
+	// maxRuns and minRuns bound the number of scheduler dry runs for one group. Within these bounds, the number is chosen to
+	// total about workRows node checks, or roughly half a second. Placing or examining one instance counts as placeRows node
+	// checks.
 	maxRuns, minRuns = 400, 16
 	workRows         = 2_000_000
 	placeRows        = 10
 )
 
-// found is a remedy with its cost.
+// found is a suggested fix for a failed placement, with the cost by which suggestions are ranked.
 type found struct {
 	cost   float64
 	remedy *insight.Remedy
@@ -75,8 +75,7 @@ func (d *decision) Remedies(group string) []*insight.Remedy {
 	return out
 }
 
-// Remedies returns the remedies for each group that a plan could not place. s must be the state that the plan was
-// made on.
+// Remedies returns suggested fixes for each group that a plan could not place. s must be the state that the plan was made on.
 func Remedies(s State, job *model.Job, plan *model.Plan, env sched.Env) map[string][]*insight.Remedy {
 	d := newDecision(s, job, env)
 	out := make(map[string][]*insight.Remedy)
@@ -133,7 +132,7 @@ func (s *search) shortestPrefix(nodes []*model.Node, cost float64, step func(nod
 	}
 }
 
-// maxNodes limits the nodes in one step: nobody would change more by hand.
+// maxNodes limits how many nodes one suggested change may name, since nobody would change more by hand.
 const maxNodes = 100
 
 // candidates returns the nodes that were rejected for the given kind of reason, and on which an instance would fit
@@ -197,7 +196,7 @@ func unready(n *model.Node) string {
 	return "it is not eligible"
 }
 
-// drivers tests enabling missing drivers on nodes.
+// drivers checks whether the group would fit if its missing drivers were enabled on some nodes.
 func (s *search) drivers() {
 	nodes := s.candidates(place.LacksDriver, func(n *model.Node) { addDrivers(n, s.job, s.group.Name) }, func(*model.Node) int { return 0 })
 	nodes = slices.DeleteFunc(nodes, func(n *model.Node) bool { return n.DriverProblem(s.ask.Drivers) != "" })
@@ -210,7 +209,7 @@ func (s *search) drivers() {
 	})
 }
 
-// repairs tests repairing nodes whose driver or network failed its self-test, or whose disk is full.
+// repairs checks whether the group would fit after repairing nodes that have a failed driver, a failed network or a full disk.
 func (s *search) repairs() {
 	problem := func(n *model.Node) string {
 		return cmp.Or(n.DriverProblem(s.ask.Drivers), n.LacksNetwork(s.group.NamedNetwork()), n.Attributes[model.AttrNetworkProblem], n.DiskProblem())
@@ -229,7 +228,7 @@ func (s *search) repairs() {
 	})
 }
 
-// memoryNodes tests relaxing a task's NUMA affinity from "require" to "prefer".
+// memoryNodes checks whether the group would fit if a task's NUMA affinity were relaxed from "require" to "prefer".
 func (s *search) memoryNodes() {
 	for _, t := range s.group.Tasks {
 		if t.Resources == nil || t.Resources.NUMA == nil || t.Resources.NUMA.Affinity != model.NUMARequire {
@@ -241,7 +240,7 @@ func (s *search) memoryNodes() {
 	}
 }
 
-// ports tests making each static port dynamic.
+// ports checks, for each static port, whether the group would fit if that port were dynamic.
 func (s *search) ports() {
 	for _, p := range s.ask.Ports {
 		if p.Value == 0 {
@@ -254,7 +253,7 @@ func (s *search) ports() {
 	}
 }
 
-// devices tests requesting fewer devices, or none.
+// devices checks whether the group would fit if it requested fewer devices, or none.
 func (s *search) devices() {
 	for _, t := range s.group.Tasks {
 		if t.Resources == nil {
@@ -274,7 +273,7 @@ func (s *search) devices() {
 	}
 }
 
-// otherLocations tests other datacenters and node pools.
+// otherLocations checks whether the group would fit in another datacenter or node pool.
 func (s *search) otherLocations() {
 	dcs, pools := make(map[string]bool), make(map[string]bool)
 	s.board().Survey(s.ask, func(o place.Outcome) {
@@ -329,8 +328,8 @@ func (s *search) count() {
 	}
 }
 
-// settled returns how many up-to-date instances exist, and the lowest count that keeps all of their indexes. Both
-// are 0 for a gang, because changing its count replaces all instances.
+// settled returns how many up-to-date instances exist, and the lowest count that keeps all of their indexes. Both are 0 for an
+// all-or-nothing group (a gang), because changing its count replaces all instances.
 func (s *search) settled() (runs, names int) {
 	for _, a := range s.allocs[s.group.Name] {
 		if s.group.Gang == nil && a.ClientStatus != model.ClientUnknown && !reconcile.Changed(a.Job, s.job, s.group.Name) {

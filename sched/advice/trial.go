@@ -14,7 +14,7 @@ import (
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
-// trial is a view of the state with the steps of a remedy applied.
+// trial is a view of the state with a suggested fix applied, on which the scheduler is run to test that fix.
 type trial struct {
 	State
 	job    *model.Job
@@ -165,7 +165,7 @@ func repair(n *model.Node, job *model.Job, group string) {
 		return
 	}
 	delete(n.Attributes, model.AttrDiskFull)
-	total, _ := strconv.ParseInt(n.Attributes["unique.storage.bytestotal"], 10, 64) // a full disk offers less than its real size
+	total, _ := strconv.ParseInt(n.Attributes["unique.storage.bytestotal"], 10, 64) // use the total size, since a node with a full disk advertises less
 	resources := *n.NodeResources
 	resources.Disk.DiskMB = max(resources.Disk.DiskMB, total>>20)
 	n.NodeResources = &resources

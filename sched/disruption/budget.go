@@ -43,8 +43,8 @@ func (b *Budget) Allowed() int { return b.Available - b.Keep }
 // WasAvailable reports whether an allocation was available when the budget was computed.
 func (b *Budget) WasAvailable(id string) bool { _, ok := b.since[id]; return ok }
 
-// Protects reports whether the budget forbids stopping an allocation: it is available, it is the only available one
-// with its name, and the group has none to spare.
+// Protects reports whether the disruption budget forbids stopping an allocation. That is so if it is the only available
+// allocation of its instance, and the group has no available instances to spare.
 func (b *Budget) Protects(a *model.Allocation) bool {
 	return b.WasAvailable(a.ID) && b.Allowed() <= 0 && b.named[a.Name]-b.taken[a.Name] <= 1
 }

@@ -26,14 +26,14 @@ import (
 )
 
 const (
-	// MaxRemedies limits how many remedies are shown.
+	// MaxRemedies limits how many suggested fixes for a failed placement are shown.
 	MaxRemedies = 5
 	// maxTrials limits how many changes are tested, since each test checks every node.
 	maxTrials = 32
 )
 
-// These costs order the remedies of this package and of sched/advice, cheapest first. Lowering an amount in the
-// job costs the fraction by which it is lowered. Other changes have a fixed cost that reflects their effort.
+// These costs rank the suggested fixes for a failed placement, here and in sched/advice, cheapest first. Lowering a resource
+// request costs the fraction by which it is lowered. Other changes have a fixed cost that reflects their effort.
 const (
 	CostReady      = 0.05 // making an existing node ready again
 	CostWait       = 0.9
@@ -43,7 +43,7 @@ const (
 	CostMemoryNode = 1.05
 	CostPort       = 1.1
 	CostConstraint = 1.2
-	CostDevice     = 1.22 // fewer devices; advice adds the fraction of devices given up
+	CostDevice     = 1.22 // fewer devices; package advice adds the fraction removed
 	CostScale      = 1.25 // scaling down another job
 	CostPeers      = 1.3
 	CostDriver     = 1.4
@@ -81,7 +81,7 @@ func Remedies(b *place.Board, a *place.Ask) []string {
 	s.fullDisk()
 	s.otherLocations()
 	out := s.ordered()
-	if tied := b.VolumeRemedies(a); len(tied) > 0 { // a new client would not have the volume
+	if tied := b.VolumeRemedies(a); len(tied) > 0 { // do not suggest a new node, which would lack the volume
 		out = append(out, tied...)
 		return out[:min(len(out), MaxRemedies)]
 	}
@@ -101,7 +101,7 @@ func OnNodes(b *place.Board, a *place.Ask) []string {
 	return append(s.ordered(), "give the exhausted nodes more room, or keep the job off them with a constraint")
 }
 
-// ordered returns the texts of the remedies found, cheapest first.
+// ordered returns the texts of the suggested fixes found so far, cheapest first.
 func (s *search) ordered() []string {
 	slices.SortStableFunc(s.found, func(x, y remedy) int { return cmp.Compare(x.cost, y.cost) })
 	var out []string
@@ -115,7 +115,7 @@ func (s *search) add(cost float64, format string, args ...any) {
 	s.found = append(s.found, remedy{cost, fmt.Sprintf(format, args...)})
 }
 
-// fits tests a modified ask. It returns the number of nodes on which it fits, and the name of one.
+// fits checks a modified set of placement requirements. It returns the number of nodes that meet them, and the name of one.
 func (s *search) fits(a *place.Ask) (int, string) {
 	n, on := s.fitsOn(a)
 	if n == 0 {
@@ -297,7 +297,7 @@ func (s *search) otherLocations() {
 	}
 }
 
-// newClient returns the remedy of last resort: to start a node that meets all of the ask's requirements.
+// newClient returns the suggestion of last resort: to start a node that meets all of the group's requirements.
 func (s *search) newClient() string {
 	need := s.ask.Needs()
 	var b strings.Builder

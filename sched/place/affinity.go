@@ -24,8 +24,8 @@ func (a *Ask) addAffinities(list []*model.Affinity) {
 	}
 }
 
-// affinityScore returns how much the ask prefers a node, from -1 to 1: the sum of the weights of the affinities
-// that the node and its devices meet, divided by the sum of all absolute weights. Affinities never exclude a node.
+// affinityScore returns how much the group prefers a node, from -1 to 1: the sum of the weights of the affinities that the node
+// and its devices meet, divided by the sum of all absolute weights. Affinities never exclude a node.
 func (a *Ask) affinityScore(n *model.Node) float64 {
 	met, all := 0.0, 0.0
 	for _, l := range a.affinities {
@@ -47,8 +47,8 @@ func (a *Ask) affinityScore(n *model.Node) float64 {
 	return met / all
 }
 
-// affinityScore is Ask.affinityScore for the node in row i of a chunk. It uses the score cached for the node's
-// class unless an affinity refers to an attribute that is unique to each node.
+// affinityScore returns the group's affinity score for the i-th node of a chunk. It uses the score cached for the node's class,
+// unless an affinity refers to a per-node attribute.
 func (k *Checker) affinityScore(c *chunk, i int) float64 {
 	switch {
 	case !k.ask.hasAffinities:

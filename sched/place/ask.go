@@ -29,7 +29,7 @@ type Ask struct {
 	Ports           []PortAsk
 	isolated        bool     // the group has a network of its own
 	bridged         bool     // the group or one of its containers is put on the node's bridge
-	named           string   // the mode of the group's network, if only some nodes provide it
+	named           string   // "cni/NAME" or "plugin/NAME" if the group uses such a network
 	Drivers         []string // sorted, without duplicates
 	Pool            string
 	DCs             []string // glob patterns; empty means all
@@ -40,10 +40,10 @@ type Ask struct {
 	distinct        []*distinct
 	affinities      []compiledAffinity
 	hasAffinities   bool // the group or its devices have affinities
-	affinityEscaped bool // an affinity refers to a unique attribute
+	affinityEscaped bool // an affinity reads a per-node attribute, so it cannot be cached by class
 	spreads         []*rank.Block
 	spreadBy        []operand // the attribute of each spread block
-	spreadEscaped   bool      // a spread refers to a unique attribute
+	spreadEscaped   bool      // a spread reads a per-node attribute, so it cannot be cached by class
 	mean            rank.Mean // the weight that affinities and spreads add to the mean score
 	volumes         claims.Instance
 }
@@ -182,8 +182,8 @@ func (a *Ask) inPool(pool string) bool {
 // ports, cores or devices.
 func (a *Ask) needsOwnGrant() bool { return len(a.Ports) > 0 || a.Cores > 0 || len(a.Devices) > 0 }
 
-// LimitsPeers reports whether the ask has a distinct_hosts or distinct_property constraint, so that one instance
-// restricts where others may run.
+// LimitsPeers reports whether the group has a distinct_hosts or distinct_property constraint, so that one instance restricts
+// where others may run.
 func (a *Ask) LimitsPeers() bool { return a.jobHosts || a.hosts || len(a.distinct) > 0 }
 
 // Constraints returns the text of each constraint that depends only on the node.
@@ -195,14 +195,14 @@ func (a *Ask) Constraints() []string {
 	return out
 }
 
-// WithoutConstraint returns a copy of the ask without entry i of Constraints.
+// WithoutConstraint returns a copy of the requirements without entry i of Constraints.
 func (a *Ask) WithoutConstraint(i int) *Ask {
 	next := *a
 	next.rules = slices.Delete(slices.Clone(a.rules), i, i+1)
 	return &next
 }
 
-// WithoutPeerLimits returns a copy of the ask without distinct_hosts and distinct_property.
+// WithoutPeerLimits returns a copy of the requirements without distinct_hosts and distinct_property.
 func (a *Ask) WithoutPeerLimits() *Ask {
 	next := *a
 	next.jobHosts = false
@@ -211,14 +211,14 @@ func (a *Ask) WithoutPeerLimits() *Ask {
 	return &next
 }
 
-// OncePerNode returns a copy of the ask that allows only one instance per node, as a system job does.
+// OncePerNode returns a copy of the requirements that allows only one instance per node, as for a system job.
 func (a *Ask) OncePerNode() *Ask {
 	next := *a
 	next.hosts = true
 	return &next
 }
 
-// WithoutDrivers returns a copy of the ask that requires no drivers.
+// WithoutDrivers returns a copy of the requirements that needs no drivers.
 func (a *Ask) WithoutDrivers() *Ask {
 	next := *a
 	next.Drivers = nil
@@ -228,7 +228,7 @@ func (a *Ask) WithoutDrivers() *Ask {
 // Isolated reports whether the group has a network of its own.
 func (a *Ask) Isolated() bool { return a.isolated }
 
-// WithoutNetwork returns a copy of the ask that does not require the node to support group networks.
+// WithoutNetwork returns a copy of the requirements that does not need the node to support group networks.
 func (a *Ask) WithoutNetwork() *Ask {
 	next := *a
 	next.isolated, next.bridged = false, false
@@ -236,28 +236,28 @@ func (a *Ask) WithoutNetwork() *Ask {
 	return &next
 }
 
-// WithoutDevice returns a copy of the ask without entry i of Devices.
+// WithoutDevice returns a copy of the requirements without entry i of Devices.
 func (a *Ask) WithoutDevice(i int) *Ask {
 	next := *a
 	next.Devices = slices.Delete(slices.Clone(a.Devices), i, i+1)
 	return &next
 }
 
-// WithoutPort returns a copy of the ask without entry i of Ports.
+// WithoutPort returns a copy of the requirements without entry i of Ports.
 func (a *Ask) WithoutPort(i int) *Ask {
 	next := *a
 	next.Ports = slices.Delete(slices.Clone(a.Ports), i, i+1)
 	return &next
 }
 
-// WithDatacenters returns a copy of the ask with different datacenters.
+// WithDatacenters returns a copy of the requirements with different datacenters.
 func (a *Ask) WithDatacenters(list ...string) *Ask {
 	next := *a
 	next.DCs = list
 	return &next
 }
 
-// WithPool returns a copy of the ask with a different node pool.
+// WithPool returns a copy of the requirements with a different node pool.
 func (a *Ask) WithPool(pool string) *Ask {
 	next := *a
 	next.Pool = pool

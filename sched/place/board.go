@@ -9,7 +9,7 @@ import (
 	"github.com/steppe-project/steppe/sched/place/rank"
 )
 
-// Settings configure how a Board chooses nodes and grants resources.
+// Settings configure how the scheduler chooses nodes and assigns resources.
 type Settings struct {
 	Seed uint64
 	// Ties is the seed for breaking ties between nodes with equal scores.
@@ -32,17 +32,18 @@ type Board struct {
 	fleet  *Fleet
 	set    Settings
 	rng    *rand.Rand
-	job    map[int32]int32            // number of the job's instances, by row
+	job    map[int32]int32            // number of the job's instances on each node, by node index
 	groups map[string]map[int32]int32 // number of each group's instances, by row
-	watch  []*Checker                 // checkers whose distinct_property counts are updated with the board's
-	moved  []int32                    // log of the rows whose instance count changed
+	watch  []*Checker                 // checkers whose distinct_property counts must follow each placement
+	moved  []int32                    // log of the nodes (by index) whose instance count changed
 
 	claims    *claims.Ledger
 	claimants map[string]bool // names of the instances that have volumes
 	nodePorts map[int]bool    // loaded when a group first asks for a port
 }
 
-// NewBoard returns a board that takes ownership of fork, which must be a result of Fleet.Fork.
+// NewBoard returns a scratch view of the nodes for trying out placements. It takes ownership of fork, which must be a private
+// copy made by Fleet.Fork.
 func NewBoard(fork *Fleet, set Settings) *Board {
 	return &Board{
 		fleet: fork, set: set, rng: newRand(set.Seed),
@@ -61,7 +62,7 @@ func (b *Board) Fork() *Board {
 	return f
 }
 
-// Fleet returns the board's nodes with its placements. Fork it before changing it.
+// Fleet returns the index of all nodes, including the tentative placements made so far. Copy it with Fork before changing it.
 func (b *Board) Fleet() *Fleet { return b.fleet }
 
 // Node returns the node with the given id, or nil. This is faster than a lookup in the state store.
@@ -74,13 +75,13 @@ func (b *Board) Node(id string) *model.Node {
 	return nil
 }
 
-// stamp identifies a revision of a board, to detect changes. The zero value matches no board.
+// stamp identifies a revision of a Board (the scheduler's scratch view of the nodes), to detect changes. The zero value matches no revision.
 type stamp struct{ writes, moves int }
 
 func (b *Board) stamp() stamp { return stamp{b.fleet.writes, 1 + len(b.moved)} }
 
-// Add records where an existing instance of the job runs. Its resources must already be counted in the fleet.
-// Terminal allocations are ignored.
+// Add records where an existing instance of the job runs. Its resources must already be counted as used on its node. Terminal
+// allocations are ignored.
 func (b *Board) Add(a *model.Allocation) {
 	if a.Terminal() {
 		return
@@ -119,7 +120,7 @@ func (b *Board) adjust(a *model.Allocation, sign int32) {
 	b.fleet.book(a.NodeID, b.fleet.demand(a.AllocatedResources), int64(sign))
 }
 
-// countInstance adds sign to the number of a group's instances on a row.
+// countInstance adds sign (1 or -1) to the number of a group's instances on a node.
 func (b *Board) countInstance(row int32, group string, sign int32) {
 	rows := b.groups[group]
 	if rows == nil {
@@ -141,7 +142,7 @@ func add(rows map[int32]int32, row, sign int32) {
 	}
 }
 
-// take reserves resources for one instance on the node in a row. The caller must have checked that it fits.
+// take reserves resources for one instance on a node. The caller must have checked that it fits.
 func (b *Board) take(row int32, a *Ask) *Choice {
 	c, i := b.fleet.at(row)
 	choice := &Choice{NodeID: c.id[i], Resources: b.grant(row, a)}

@@ -45,8 +45,8 @@ type verdict struct {
 	reason int32
 }
 
-// Checker decides whether nodes are feasible for one ask. The scheduler, the plan verifier and the remedies all use
-// it. Results that depend only on shared attributes are cached by computed node class.
+// Checker decides whether nodes meet one group's requirements (an Ask). It is used by the scheduler, the plan verifier and the
+// search for suggested fixes. Results that depend only on shared attributes are cached by computed node class.
 type Checker struct {
 	board     *Board
 	ask       *Ask
@@ -57,7 +57,7 @@ type Checker struct {
 	reasons   []reason // entry 0 means no reason
 	numbers   map[string]int32
 	recent    [kindFits + 1]int32 // the last reason used for each kind, which is usually the next one too
-	scanned   stamp               // the board's revision at the last scan
+	scanned   stamp               // revision of the placement state when all nodes were last checked
 	values    []map[string]int    // for each distinct_property, the number of instances by value
 }
 
@@ -68,7 +68,7 @@ type classOutcome struct {
 	verdict       verdict
 	example       *model.Node // any node of the class
 	inPool        bool
-	lane          int32   // 1 + the index of the Selector's rank lane for these nodes; 0 if not known yet
+	lane          int32   // 1 + index of these nodes' spread bucket (see rank.Lanes); 0 if unknown
 	affinityScore float64 // only valid if no affinity refers to a unique attribute
 	nodes         [kindFits + 1]int32
 }
@@ -80,7 +80,7 @@ type reason struct {
 	nodes int
 }
 
-// Checker returns a feasibility checker for a group's requirements. It stays up to date as the board changes.
+// Checker returns a feasibility checker for a group's requirements. It stays up to date as instances are placed and freed.
 func (b *Board) Checker(a *Ask) *Checker {
 	k := b.checker(a)
 	if len(a.distinct) > 0 {
@@ -89,7 +89,7 @@ func (b *Board) Checker(a *Ask) *Checker {
 	return k
 }
 
-// checker returns a Checker that is only valid until the board changes.
+// checker returns a Checker that is valid only until the next instance is placed or freed.
 func (b *Board) checker(a *Ask) *Checker {
 	k := &Checker{
 		board: b, ask: b.indexed(a), need: b.need(a), perNode: a.escaped || a.LimitsPeers(),
@@ -108,7 +108,7 @@ func (b *Board) checker(a *Ask) *Checker {
 	return k
 }
 
-// countInstance updates the distinct_property counts when the board's instance count changes.
+// countInstance updates the distinct_property counts when an instance is added to or removed from a node.
 func (k *Checker) countInstance(row int32, group string, sign int32) {
 	for i, d := range k.ask.distinct {
 		if d.job || group == k.ask.Group.Name {
@@ -123,7 +123,7 @@ func (k *Checker) countValue(i int, row int32, n int) {
 	}
 }
 
-// valueOf returns the value of distinct_property i on a row's node.
+// valueOf returns a node's value for the i-th distinct_property constraint.
 func (k *Checker) valueOf(i int, row int32) (string, bool) {
 	c, at := k.board.fleet.at(row)
 	if c.info[at] == nil {
@@ -147,7 +147,7 @@ func (k *Checker) reject(kind kind, text string) verdict {
 	return verdict{kind, n}
 }
 
-// checkRow runs the full feasibility check on one row.
+// checkRow runs the full feasibility check on the node with the given row index.
 func (k *Checker) checkRow(row int32) verdict {
 	c, i := k.board.fleet.at(row)
 	return k.check(c, i, row)
@@ -180,7 +180,7 @@ func (k *Checker) check(c *chunk, i int, row int32) verdict {
 	return verdict{kind: kindFits}
 }
 
-// scan checks all rows, counts the outcomes, and calls fits for those that fit.
+// scan checks all nodes, counts the outcomes, and calls fits for each node on which an instance fits.
 func (k *Checker) scan(fits func(row int32)) {
 	for _, o := range k.classes.All {
 		o.nodes = [kindFits + 1]int32{}
@@ -204,7 +204,7 @@ func (k *Checker) scan(fits func(row int32)) {
 	}
 }
 
-// class returns the cached results for the computed class of a row, and computes them on first use.
+// class returns the cached results for a node's computed class, and computes them on first use.
 func (k *Checker) class(c *chunk, i int) *classOutcome {
 	o := k.classes.Get(c.class[i])
 	if o == nil {
@@ -310,9 +310,8 @@ func (k *Checker) checkNode(row int32, n *model.Node) string {
 	return ""
 }
 
-// CheckNode returns why the ask may not run on a node, or "" if it may. It checks pool, datacenter, drivers,
-// constraints, networks, and distinct hosts and properties, but not free resources. If ready is set, the node must
-// also accept new work.
+// CheckNode returns why the group may not run on a node, or "" if it may. It checks pool, datacenter, drivers, constraints,
+// networks, and distinct hosts and properties, but not free resources. If ready is set, the node must also accept new work.
 func (k *Checker) CheckNode(nodeID string, ready bool) string {
 	row, ok := k.board.fleet.row(nodeID)
 	if !ok {

@@ -20,7 +20,7 @@ type Demand struct {
 	Devices []string
 }
 
-// DemandOf sums the resources of a grant. A nil grant has zero demand.
+// DemandOf sums the resources assigned to an allocation. It returns zero for nil.
 func DemandOf(grant *model.AllocatedResources) Demand {
 	var d Demand
 	if grant == nil {
@@ -43,7 +43,7 @@ func DemandOf(grant *model.AllocatedResources) Demand {
 	return d
 }
 
-// Equal reports whether two grants use the same resources of a node.
+// Equal reports whether two sets of allocated resources occupy the same resources on a node.
 func Equal(a, b *model.AllocatedResources) bool {
 	if a == b {
 		return true

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// Diff describes a difference between two fleets, or returns "" if there is none. It is used to check that an
-// incrementally updated fleet equals one built from scratch. The order of rows is ignored.
+// Diff describes a difference between two Fleets (indexes of nodes and their resource use), or returns "" if there is none. It
+// is used to check that an incrementally updated index equals one built from scratch. The order of nodes is ignored.
 func Diff(a, b *Fleet) string {
 	if a.nodes != b.nodes {
 		return fmt.Sprintf("%d nodes, not %d", a.nodes, b.nodes)

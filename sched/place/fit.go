@@ -24,8 +24,8 @@ const (
 	dimDevice       = "device "
 )
 
-// need is what must be free on a node. It is built either from an Ask, whose ports, cores and devices are still to
-// be chosen, or from an allocation's resources, where they are already assigned.
+// need is what must be free on a node. It is built either from a group's requirements, whose ports, cores and devices are still
+// to be chosen, or from an allocation's resources, where they are already assigned.
 type need struct {
 	cpu, memory, disk int64
 	cores             int // number of cores still to be chosen
@@ -52,7 +52,7 @@ func (d *Demand) need() need {
 		plain: len(d.Cores)+len(d.Ports)+len(d.Devices) == 0}
 }
 
-// fit returns the first dimension in which the row has too little free, or "" if the need fits.
+// fit returns the first resource of which a node has too little free, or "" if everything fits.
 func (c *chunk) fit(i int, n *need) string {
 	cpu := n.cpu
 	if n.cores > 0 {
@@ -105,7 +105,7 @@ func (c *chunk) fit(i int, n *need) string {
 	return ""
 }
 
-// fitGranted returns the dimension of the first granted port that is no longer available, or "".
+// fitGranted checks that already assigned ports are still available. It returns the resource name of the first that is not, or "".
 func fitGranted(info *nodeInfo, used []inuse.Port, granted []model.PortMapping) string {
 	for k, p := range granted {
 		if inuse.HasPort(used, p.HostIP, p.Value) || !info.has(p.HostIP) || isTaken(granted[:k], p.HostIP, p.Value) {

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// chunkRows is the number of nodes in a chunk, the unit of copy-on-write: small enough that a decision on one
-	// node copies little, large enough that a fork copies few pointers.
+	// chunkRows is the number of nodes in a chunk, the unit of copy-on-write. It is small enough that changing one node copies
+	// little, and large enough that cloning the whole index copies few pointers.
 	chunkRows = 32
 	// idShards is the number of shards in the index of node ids, so that adding a node copies only one small shard.
 	idShards = 256
@@ -24,16 +24,16 @@ const (
 // deleted.
 type Fleet struct {
 	index  uint64
-	edit   *owner // marks the chunks that this fleet alone may write
+	edit   *owner // copy-on-write tag: chunks that carry it can be modified in place
 	owns   bool   // whether any chunk is marked with edit
 	chunks []*chunk
 	last   int // number of rows of the last chunk that were ever used
 	ids    [idShards]*shard
 	free   []int32 // unused rows; never modified in place
 	nodes  int
-	writes int // counts modifications, for Board.stamp
+	writes int // counts modifications, so that cached results can be invalidated
 
-	cachedGrant  *model.AllocatedResources // the grant whose Demand is cached in the next field
+	cachedGrant  *model.AllocatedResources // the resources whose Demand is cached in the next field
 	cachedDemand Demand
 
 	volumes  claims.State
@@ -43,16 +43,16 @@ type Fleet struct {
 // NodePorts returns the ports that services reserve on every node.
 type NodePorts interface{ NodePorts() map[int]bool }
 
-// SetNodePorts sets the source of node ports, which must be the state at the fleet's index. They are never assigned
-// as dynamic ports. Conflicts with static ports are rejected earlier, at admission.
+// SetNodePorts sets where to read the services' node ports, so that they are never assigned as dynamic ports. The source must
+// be the state at the same log index as the Fleet. Conflicts with static ports are rejected earlier, at job submission.
 func (f *Fleet) SetNodePorts(s NodePorts) { f.services = s }
 
-// owner is a token whose address identifies a fleet. It must not be empty, because pointers to zero-size values may
-// be equal.
+// owner is a copy-on-write tag whose address identifies one Fleet. It must not be an empty struct, because pointers to
+// zero-size values may be equal.
 type owner struct{ _ byte }
 
-// chunk stores chunkRows rows by column. The columns that placements change are stored directly. The nodes' own
-// data changes far less often, so it is copied separately. Slices in a chunk are replaced, never modified, so a
+// chunk stores the data of chunkRows nodes, with one array per field. Fields that placements change are stored inline. The
+// nodes' own data changes far less often, so it is copied separately. Slices in a chunk are replaced, never modified, so a
 // shallow copy is enough.
 type chunk struct {
 	owner *owner
@@ -79,7 +79,7 @@ type nodeColumns struct {
 	disk    [chunkRows]int64      // MB
 }
 
-// ports returns the ports in use on a row.
+// ports returns the ports in use on one node of the chunk.
 func (c *chunk) ports(i int) []inuse.Port {
 	if c.exclusive[i] == nil {
 		return nil
@@ -194,7 +194,7 @@ func (f *Fleet) UpsertAlloc(before, after *model.Allocation) {
 	}
 }
 
-// Place counts a grant's resources as used on a node, as if an allocation had them.
+// Place counts the given resources as used on a node, as if an allocation had them.
 func (f *Fleet) Place(nodeID string, grant *model.AllocatedResources) {
 	f.book(nodeID, f.demand(grant), 1)
 }
@@ -204,8 +204,8 @@ func (f *Fleet) Remove(nodeID string, grant *model.AllocatedResources) {
 	f.book(nodeID, f.demand(grant), -1)
 }
 
-// demand returns the Demand of a grant. It caches the last result, since grants are immutable and shared by many
-// allocations.
+// demand returns the totals of an allocation's assigned resources. It caches the last result, since these values are immutable
+// and shared by many allocations.
 func (f *Fleet) demand(grant *model.AllocatedResources) *Demand {
 	if grant == nil || grant != f.cachedGrant {
 		f.cachedGrant, f.cachedDemand = grant, DemandOf(grant)
@@ -297,7 +297,7 @@ func (f *Fleet) writeNode(row int32) (*chunk, int) {
 	return c, i
 }
 
-// write returns the row's chunk, copied first when it is shared.
+// write returns a writable version of the chunk that holds a node's row, copying it first if another Fleet shares it.
 func (f *Fleet) write(row int32) (*chunk, int) {
 	n := row / chunkRows
 	c := f.chunks[n]

@@ -32,7 +32,7 @@ func (s *Selector) Metrics() *model.AllocationMetric {
 	return m
 }
 
-// Metrics returns the feasibility counts of all nodes on the board in its current state.
+// Metrics returns the feasibility counts of all nodes, taking the tentative placements so far into account.
 func (k *Checker) Metrics() *model.AllocationMetric {
 	if k.scanned != k.board.stamp() {
 		k.scan(nil)
@@ -130,7 +130,7 @@ func round(x float64) float64 { return math.Round(x*1e4) / 1e4 }
 // resources. escaped is set if feasibility also depends on something outside the class, so that a change to any
 // node may help.
 func (k *Checker) ClassEligibility() (classes map[string]bool, escaped bool) {
-	if k.scanned == (stamp{}) { // any earlier scan will do: it saw all classes, and a board's nodes never change
+	if k.scanned == (stamp{}) { // any earlier scan will do, since nodes do not change during an evaluation
 		k.scan(nil)
 	}
 	classes = make(map[string]bool, len(k.classes.All))

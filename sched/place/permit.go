@@ -16,8 +16,7 @@ func MissingPermission(reason string) (setting string, ok bool) {
 	return setting, ok
 }
 
-// Permissions lists the agent settings that the ask needs and a node lacks. For a nil node it lists all that the
-// ask needs.
+// Permissions lists the agent settings that the group's tasks need and a node lacks. For a nil node it lists all that they need.
 func (a *Ask) Permissions(n *model.Node) []string {
 	var out []string
 	for _, r := range a.rules {
@@ -46,7 +45,7 @@ func (a *Ask) addPermissions(t *model.Task) {
 	}
 }
 
-// WithoutPermissions returns a copy of the ask that ignores the permissions of nodes.
+// WithoutPermissions returns a copy of the requirements that ignores which permissions the nodes' agents grant.
 func (a *Ask) WithoutPermissions() *Ask {
 	next := *a
 	next.rules = slices.DeleteFunc(slices.Clone(a.rules), func(r *predicate) bool {

@@ -12,8 +12,8 @@ import (
 type Victim struct {
 	Alloc    *model.Allocation
 	Priority int // priority of the allocation's job
-	// Limit is how many instances of its group can be preempted at once without more disruption than a drain would
-	// cause. It is 0 if preempting one stops the others too, as in a gang.
+	// Limit is how many instances of the allocation's group can be preempted at once without more disruption than a drain would
+	// cause. It is 0 if preempting one stops the others too, as in an all-or-nothing group.
 	Limit int
 	// Budgeted is set if the allocation counts towards a disruption budget. After it is preempted, the budget may
 	// forbid preempting other instances of its group.
@@ -31,8 +31,8 @@ func (v *Victim) group() string {
 type Preemptor struct {
 	k       *Checker
 	victims func(nodeID string) []Victim
-	rows    map[int32][]Victim // the victims on each row where preemption would work; nil until computed
-	seen    int                // how many entries of Board.moved are reflected in rows
+	rows    map[int32][]Victim // allocations to preempt, by node index; nil until computed
+	seen    int                // how many node changes (Board.moved) the cache in rows reflects
 	gone    map[string]int     // victims so far, by group
 	taken   map[string]bool    // victims so far, by allocation id
 }
@@ -72,28 +72,28 @@ func (y *Preemptor) PlaceOn(nodeID string) (*Choice, []Victim) {
 	return y.take(row, victims), victims
 }
 
-// take frees the victims' resources and reserves them for an instance on the row.
+// take frees the preempted allocations' resources, and reserves them for an instance on that node.
 func (y *Preemptor) take(row int32, victims []Victim) *Choice {
 	for i := range victims {
 		y.free(&victims[i], -1)
 		y.gone[victims[i].group()]++
 		y.taken[victims[i].Alloc.ID] = true
 		if victims[i].Budgeted {
-			y.rows = nil // the budget has changed, so recompute all rows
+			y.rows = nil // a disruption budget changed, so recompute the victims of all nodes
 		}
 	}
 	return y.k.board.take(row, y.k.ask)
 }
 
-// free releases (sign -1) or restores (sign 1) a victim's resources. The victim belongs to another job, so the
-// board's instance counts are not changed.
+// free releases (sign -1) or restores (sign 1) a preemption victim's resources. The victim belongs to another job, so this
+// job's instance counts are not changed.
 func (y *Preemptor) free(v *Victim, sign int64) {
 	f := y.k.board.fleet
 	f.book(v.Alloc.NodeID, f.demand(v.Alloc.AllocatedResources), sign)
 }
 
-// refresh recomputes the victims of the rows that are unknown or have changed. With a distinct_property it
-// recomputes all rows, because one placement can change the feasibility of many nodes.
+// refresh recomputes the preemption victims of the nodes that have changed or were not examined yet. With a distinct_property
+// it recomputes all nodes, because one placement can change the feasibility of many.
 func (y *Preemptor) refresh() {
 	moved := y.k.board.moved[y.seen:]
 	y.seen += len(moved)
@@ -111,7 +111,7 @@ func (y *Preemptor) refresh() {
 	}
 }
 
-// best returns the row where preemption does the least harm, and its victims.
+// best returns the node on which preemption does the least harm, and the allocations to preempt there.
 func (y *Preemptor) best() (int32, []Victim) {
 	y.refresh()
 	found := int32(-1)
@@ -124,7 +124,7 @@ func (y *Preemptor) best() (int32, []Victim) {
 	return found, y.rows[found]
 }
 
-// harm measures the cost of preempting a row's victims. Its fields are compared in order.
+// harm measures the cost of preempting the chosen allocations on one node. Its fields are compared in order.
 type harm struct {
 	priority int // highest priority among the victims
 	beyond   int // number of victims beyond their group's Limit
@@ -157,8 +157,8 @@ func (h harm) less(o harm) bool {
 		cmp.Compare(h.sum, o.sum), cmp.Compare(h.tie, o.tie)) < 0
 }
 
-// victimsAt returns the allocations to preempt so that the ask fits on a row. It returns nil if the ask already
-// fits, or would not fit even then. The board is left unchanged.
+// victimsAt returns the allocations to preempt so that an instance fits on a node. It returns nil if the instance already fits,
+// or would not fit even with preemption. It leaves the node's free resources unchanged.
 func (y *Preemptor) victimsAt(row int32) []Victim {
 	if y.k.checkRow(row).kind != kindExhausted {
 		return nil
@@ -205,8 +205,8 @@ func (y *Preemptor) spare(row int32, freed []Victim) []Victim {
 	return going
 }
 
-// singleVictim returns one victim whose preemption alone makes the ask fit, or nil. It prefers the lowest priority,
-// then the smallest size.
+// singleVictim returns one allocation whose preemption alone makes room for the instance, or nil. It prefers the lowest
+// priority, then the smallest size.
 func (y *Preemptor) singleVictim(row int32, list []Victim) []Victim {
 	var best *Victim
 	for j := range list {

@@ -13,15 +13,15 @@ import (
 type Selector struct {
 	*Checker
 	lanes     *rank.Lanes
-	laneOf    []int32 // lane of each row, or -1 if not known yet; nil if there is only one lane
-	instances []int32 // number of the group's instances on each row
+	laneOf    []int32 // each node's spread bucket, or -1 if unknown; nil if there is only one
+	instances []int32 // number of the group's instances on each node
 	count     float64 // the group's desired count
-	// rowsByValue lists, for each distinct_property, the candidate rows that have each value.
+	// rowsByValue lists, for each distinct_property, the candidate nodes that have each value.
 	rowsByValue []map[string][]int32
 }
 
-// Select scores all nodes for an ask. While the selector is in use, the board must only be modified through it.
-// Call Close to release its buffers for reuse.
+// Select scores all nodes for a group's requirements, and returns a Selector to pick from them. While it is in use, all
+// placement changes must go through it. Call Close to release its buffers for reuse.
 func (b *Board) Select(a *Ask) *Selector {
 	rows := b.fleet.rows()
 	s := &Selector{Checker: b.Checker(a), instances: b.set.Memory.Rows(rows), count: max(1, float64(a.Group.Count))}
@@ -44,7 +44,7 @@ func (s *Selector) Close() {
 	s.lanes, s.instances, s.laneOf = nil, nil, nil
 }
 
-// fill counts the group's existing instances and collects all rows that fit as candidates.
+// fill counts the group's existing instances, and collects all nodes on which another one fits as candidates.
 func (s *Selector) fill() {
 	clear(s.instances)
 	s.lanes.Clear()
@@ -71,8 +71,8 @@ func (s *Selector) fill() {
 	s.lanes.Order()
 }
 
-// lane returns the index of the lane that a row belongs to, which is the set of nodes with the same values for all
-// spread attributes. It returns -1 if the row's node is not known.
+// lane returns the index of a node's lane: the bucket of nodes with the same values for all spread attributes. It returns -1 if
+// the node is not known.
 func (s *Selector) lane(row int32) int32 {
 	if s.laneOf == nil {
 		return 0
@@ -95,15 +95,15 @@ func (s *Selector) lane(row int32) int32 {
 	return s.laneOf[row]
 }
 
-// countInLane adds n instances to the lane of a row.
+// countInLane adds n instances to the spread counts for a node's attribute values.
 func (s *Selector) countInLane(row, n int32) {
 	if i := s.lane(row); i >= 0 {
 		s.lanes.Add(i, n)
 	}
 }
 
-// candidate returns a row with its score. If the ask has affinities or spreads, the score is the sum of the
-// per-node components only, and the lane adds the spread score.
+// candidate returns a node with its score. If the group has affinities or spreads, the score is only the sum of the per-node
+// components; rank.Lanes adds the spread score later.
 func (s *Selector) candidate(row int32) rank.Candidate {
 	c, i := s.board.fleet.at(row)
 	v := s.score(row, false)
@@ -168,8 +168,7 @@ func (s *Selector) book(row int32) *Choice {
 	return choice
 }
 
-// exhaust drops the candidates that share a distinct_property value with a row, once that value has reached its
-// limit.
+// exhaust drops the candidate nodes that share a distinct_property value with the given node, once that value has reached its limit.
 func (s *Selector) exhaust(row int32) {
 	for i, d := range s.ask.distinct {
 		v, ok := s.valueOf(i, row)
@@ -207,7 +206,7 @@ func (s *Selector) changed(nodeID string) {
 	}
 }
 
-// recount copies the board's instance count for a row into the selector and its lanes.
+// recount updates the selector's instance and spread counts for a node whose instances have changed.
 func (s *Selector) recount(row int32) {
 	n := s.board.groups[s.ask.Group.Name][row]
 	if more := n - s.instances[row]; more != 0 {
@@ -216,8 +215,7 @@ func (s *Selector) recount(row int32) {
 	}
 }
 
-// best finds the row with the highest score, counting the penalty of those in
-// avoid.
+// best finds the node with the highest score, after applying a penalty to the nodes in avoid.
 func (s *Selector) best(avoid []string) (int32, bool) {
 	var aside []rank.Candidate
 	found := rank.Candidate{}
@@ -256,7 +254,7 @@ func (s *Selector) avoided(row int32, avoid []string) bool {
 	return slices.Contains(avoid, c.id[i])
 }
 
-// refresh rechecks and rescores the node in a row whose resource use has changed.
+// refresh rechecks and rescores a node whose resource use has changed.
 func (s *Selector) refresh(row int32) {
 	if s.checkRow(row).kind == kindFits {
 		s.lanes.Put(s.lane(row), s.candidate(row))
@@ -265,22 +263,22 @@ func (s *Selector) refresh(row int32) {
 	}
 }
 
-// score is a row's score by component; final is their mean.
+// score is a node's placement score by component; final is their mean.
 type score struct {
 	packing  float64
 	peers    float64 // ≤ 0: penalty for other instances of the group on the node
 	penalty  float64 // ≤ 0: penalty for an earlier attempt that failed on the node
-	affinity float64 // from the ask's affinities
-	spread   float64 // from the ask's spread blocks
+	affinity float64 // from the group's affinities
+	spread   float64 // from the group's spread blocks
 	final    float64
 }
 
 // own returns the sum of the components that depend on the node alone.
 func (v *score) own() float64 { return v.packing + v.peers + v.affinity }
 
-// score rates a row as if the instance were placed on it. Components that do not apply are left out of the mean.
+// score rates a node as if the instance were placed on it. Components that do not apply are left out of the mean.
 //
-// If the ask has affinities or spreads, use fullScore to get the final value.
+// If the group has affinities or spreads, use fullScore to get the final value.
 func (s *Selector) score(row int32, avoided bool) score {
 	c, i := s.board.fleet.at(row)
 	cpu := s.need.cpu
@@ -306,8 +304,8 @@ func (s *Selector) score(row int32, avoided bool) score {
 	return out
 }
 
-// fullScore is score plus the spread component, which all rows of a lane share and which changes with every
-// placement.
+// fullScore is like score, but includes the spread component. That is shared by all nodes with equal spread attributes, and
+// changes with every placement.
 func (s *Selector) fullScore(row int32, avoided bool) score {
 	out := s.score(row, avoided)
 	if s.ask.mean > 0 {

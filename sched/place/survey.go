@@ -8,7 +8,7 @@ import (
 	"github.com/steppe-project/steppe/model/claims"
 )
 
-// Values of Outcome.Kind: the categories of reasons why an ask does not fit on a node.
+// Values of Outcome.Kind: the categories of reasons why an instance does not fit on a node.
 const (
 	OutOfPool       = "pool"
 	OutOfDatacenter = "datacenter"
@@ -25,12 +25,12 @@ const (
 // Outcome is the result of the feasibility check for one node.
 type Outcome struct {
 	Node   *model.Node
-	Kind   string // "" when the ask fits
+	Kind   string // "" if the instance fits on the node
 	Reason string // for an exhausted resource, the name of its dimension
 	Free   Amounts
 }
 
-// Survey calls visit for every node with whether the ask currently fits there and, if not, why.
+// Survey calls visit for every node, saying whether an instance of the group currently fits there and, if not, why.
 func (b *Board) Survey(a *Ask, visit func(Outcome)) {
 	k := b.checker(a)
 	for row := range int32(b.fleet.rows()) {
@@ -91,7 +91,7 @@ func (k *Checker) kindOf(n *model.Node, is kind, reason string) string {
 	return Constrained
 }
 
-// missingDrivers returns the ask's drivers that a node does not have.
+// missingDrivers returns the required drivers that a node does not have.
 func (a *Ask) missingDrivers(n *model.Node) []string {
 	return seq.Select(a.Drivers, func(d string) bool { return !hasDriver(n, d) })
 }
@@ -137,7 +137,7 @@ func (f *Fleet) VisitCapacities(visit func(Capacity)) {
 	}
 }
 
-// Reason returns why the ask currently does not fit on a node, or "" if it does.
+// Reason returns why an instance of the group currently does not fit on a node, or "" if it does.
 func (k *Checker) Reason(nodeID string) string {
 	row, ok := k.board.fleet.row(nodeID)
 	if !ok {

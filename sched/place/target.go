@@ -42,7 +42,7 @@ func parseOperand(text string) operand {
 	return o
 }
 
-// isUnique reports whether a target names something outside the computed class.
+// isUnique reports whether a constraint's target is a per-node property, which is not part of the computed node class.
 func isUnique(target string) bool {
 	for _, scope := range []string{"node.", "attr.", "meta."} {
 		if rest, ok := strings.CutPrefix(target, scope); ok {

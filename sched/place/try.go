@@ -5,14 +5,13 @@ import (
 	"github.com/steppe-project/steppe/sched/place/numa"
 )
 
-// Amounts are the resources of a node or an ask. CPU is in MHz, Memory and Disk in MB.
+// Amounts are the resources that a node has or an instance requests. CPU is in MHz, Memory and Disk in MB.
 type Amounts struct {
 	CPU, Memory, Disk int64
 	Cores             int
 }
 
-// CountFits counts the nodes on which an ask currently fits, and returns the one with the lowest id as an example. It
-// reserves nothing.
+// CountFits counts the nodes on which an instance currently fits, and returns the one with the lowest ID as an example. It reserves nothing.
 func (b *Board) CountFits(a *Ask) (nodes int, example *model.Node) {
 	k := b.checker(a)
 	k.scan(func(row int32) {
@@ -57,7 +56,7 @@ func (b *Board) CountUnready(a *Ask) (nodes int, example *model.Node, why string
 	return nodes, example, why
 }
 
-// FullDisk returns the node with the lowest id on which an ask would fit if its disk were not full, or nil.
+// FullDisk returns a node on which an instance would fit if the node's disk were not full, or nil. It picks the lowest ID.
 func (b *Board) FullDisk(a *Ask) (example *model.Node) {
 	k := b.checker(a)
 	for row := range int32(b.fleet.rows()) {
@@ -100,12 +99,12 @@ func (b *Board) left(row int32, dimension string) int64 {
 	return 0
 }
 
-// Needs returns the resources that the ask requests.
+// Needs returns the resources that one instance requests.
 func (a *Ask) Needs() Amounts {
 	return Amounts{CPU: a.CPU, Memory: a.Memory, Disk: a.Disk, Cores: a.Cores}
 }
 
-// WithoutNUMA returns a copy of the ask without its NUMA requirements, or nil if it has none.
+// WithoutNUMA returns a copy of the requirements without NUMA affinities, or nil if there are none.
 func (a *Ask) WithoutNUMA() *Ask {
 	next := *a
 	next.numaAsks = nil
@@ -115,7 +114,7 @@ func (a *Ask) WithoutNUMA() *Ask {
 	return &next
 }
 
-// With returns a copy of the ask that requests different amounts.
+// With returns a copy of the requirements with different resource amounts.
 func (a *Ask) With(n Amounts) *Ask {
 	next := *a
 	next.CPU = n.CPU

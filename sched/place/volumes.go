@@ -7,18 +7,18 @@ import (
 	"github.com/steppe-project/steppe/model/claims"
 )
 
-// anyIndex is the instance index of an Ask that is not for a specific instance. It stands for the first instance
-// that has no volume claims.
+// anyIndex is a placeholder instance index, for requirements that are not for a specific instance. It stands for the first
+// instance that has no volume claims.
 const anyIndex = -1
 
-// SetVolumes sets the source of volumes, which must be the state at the fleet's index. Without one, volumes exclude
-// no node.
+// SetVolumes sets where to read volumes from, which must be the state at the same log index as the Fleet. If it is not set,
+// placement ignores volumes.
 func (f *Fleet) SetVolumes(s claims.State) { f.volumes = s }
 
 // HasVolumes reports whether the group asks for volumes.
 func (a *Ask) HasVolumes() bool { return len(a.volumes.Requests) > 0 }
 
-// ForIndex returns the ask for the instance with the given index, which matters for per-instance volumes.
+// ForIndex returns the requirements of the instance with the given index. They differ between instances that have per-instance volumes.
 func (a *Ask) ForIndex(index int) *Ask {
 	if !a.HasVolumes() {
 		return a
@@ -28,7 +28,7 @@ func (a *Ask) ForIndex(index int) *Ask {
 	return &next
 }
 
-// WithoutVolumes returns the ask as it would be if the named volumes were on every node.
+// WithoutVolumes returns the requirements as they would be if the named volumes were available on every node.
 func (a *Ask) WithoutVolumes(names []string) *Ask {
 	next := *a
 	next.volumes.Requests = slices.DeleteFunc(slices.Clone(a.volumes.Requests), func(r *model.VolumeRequest) bool {
@@ -37,8 +37,8 @@ func (a *Ask) WithoutVolumes(names []string) *Ask {
 	return &next
 }
 
-// ledger returns the board's record of volume claims, which may be nil. It is created on first use, so that jobs
-// without volumes pay nothing.
+// ledger returns the volume claims of this scheduling decision, which may be nil. The ledger is created on first use, so that
+// jobs without volumes have no overhead.
 func (b *Board) ledger() *claims.Ledger {
 	if b.claims == nil && b.fleet.volumes != nil {
 		b.claims = claims.New(b.fleet.volumes)
@@ -46,7 +46,7 @@ func (b *Board) ledger() *claims.Ledger {
 	return b.claims
 }
 
-// indexed returns the ask with anyIndex replaced by a concrete instance index.
+// indexed returns the requirements with the placeholder anyIndex replaced by a concrete instance index.
 func (b *Board) indexed(a *Ask) *Ask {
 	if !a.HasVolumes() || a.volumes.Index != anyIndex {
 		return a
@@ -104,7 +104,7 @@ func (s *Selector) SetInstance(index int) bool {
 	return true
 }
 
-// VolumeRemedies suggests what to do about volumes that pin an ask to certain nodes.
+// VolumeRemedies suggests what to do about volumes that pin an instance to certain nodes.
 func (b *Board) VolumeRemedies(a *Ask) []string {
 	if !a.HasVolumes() || b.ledger() == nil {
 		return nil

@@ -67,7 +67,7 @@ func WaitingGroups(s State, job *model.Job, now time.Time) map[string]*Wait {
 	return out
 }
 
-// Kinds reduces waits to their kinds, the form that reconcile.Input takes.
+// Kinds reduces each group's dependency wait to just its kind, which is the form that reconcile.Input takes.
 func Kinds(waits map[string]*Wait) map[string]reconcile.Wait {
 	out := make(map[string]reconcile.Wait, len(waits))
 	for name, w := range waits {

@@ -38,8 +38,8 @@ func WaitAfterReboot(s Nodes, job *model.Job, group string, heard func(nodeID st
 	return w.For
 }
 
-// runsAgain is the version of meets for use after a reboot. It ignores the health that a deployment recorded before
-// the reboot, and instead requires the tasks to have run for min_healthy_time.
+// runsAgain reports whether an instance meets a dependency condition after a reboot. Unlike meets, it ignores the health that a
+// deployment recorded before the reboot, and requires the tasks to have run for min_healthy_time.
 func (r *reader) runsAgain(a *model.Allocation, job *model.Job, g *model.TaskGroup, condition string) (bool, time.Time) {
 	if isBatch(job) && a.ClientTerminal() {
 		return true, time.Time{} // it did start, which is all that the condition requires

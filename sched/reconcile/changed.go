@@ -26,7 +26,7 @@ func Changed(from, to *model.Job, group string) bool {
 		return true
 	}
 	if (a.Gang != nil || b.Gang != nil) && a.Count != b.Count {
-		return true // resizing a gang restarts all of it
+		return true // resizing an all-or-nothing group restarts all its instances
 	}
 	if !equal(from.Meta, to.Meta) || !equal(destructiveGroupFields(a), destructiveGroupFields(b)) || shortensStopDeadline(a, b) {
 		return true
@@ -52,8 +52,8 @@ func upstreams(g *model.TaskGroup) []any {
 	return all
 }
 
-// shortensStopDeadline reports whether, under the new group, the servers would assume that a lost node has stopped
-// an instance before a node that only knows the old group really has.
+// shortensStopDeadline reports whether an update shortens the time after which the servers assume that a lost node has stopped
+// an instance. A disconnected node would still use the old, longer time, so such an update cannot be made in place.
 func shortensStopDeadline(from, to *model.TaskGroup) bool {
 	if to.StopAfter() == 0 {
 		return false // the servers do not rely on the node to stop the instance

@@ -75,8 +75,7 @@ func (r *reconciler) markUnknown(out *Group, a *model.Allocation) {
 	}
 }
 
-// setDisconnected records a disconnected allocation in the slot. It supersedes the slot's earlier failed or lost
-// allocations.
+// setDisconnected records that this instance has a disconnected allocation, which supersedes its earlier failed or lost allocations.
 func (s *slot) setDisconnected(a *model.Allocation) {
 	s.disconnected = a
 	s.failed = nil
@@ -90,7 +89,7 @@ func (r *reconciler) waitsFor(g *model.TaskGroup, a *model.Allocation) bool {
 	return !g.DisconnectPolicy().Replace || n != nil && n.Status != model.NodeStatusDown
 }
 
-// reconcileDisconnected handles a slot whose only allocation is disconnected: it waits, or places a replacement.
+// reconcileDisconnected handles an instance whose only allocation is disconnected: it either waits or places a replacement.
 func (r *reconciler) reconcileDisconnected(out *Group, roll *rollout, i int, a *model.Allocation) {
 	if r.waitsFor(out.Group, a) {
 		if r.current(a) {

@@ -7,7 +7,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// gang fills in out.Gang, the summary of a gang's instances. It must run after the placements have been decided.
+// gang fills in out.Gang, the summary of an all-or-nothing group's instances. It must run after the placements have been decided.
 func (r *reconciler) gang(out *Group, roll *rollout, slots []slot, allocs []*model.Allocation) {
 	if out.Group.Gang == nil || len(slots) == 0 {
 		return
@@ -53,9 +53,8 @@ func (r *reconciler) gang(out *Group, roll *rollout, slots []slot, allocs []*mod
 	out.Gang = s
 }
 
-// cannotRestoreGang reports whether no instance of a gang is left and the ended instances of the old version are
-// too few to make up the whole gang. The old version could then never be placed completely, so replacements must
-// use the current one.
+// cannotRestoreGang reports whether an all-or-nothing group cannot be brought back on its old job version: no instance is left,
+// and replacing the ended ones would not reach the full count. Replacements must then use the current version.
 func (r *rollout) cannotRestoreGang(slots []slot) bool {
 	var ended []*model.Allocation
 	for _, s := range slots {
@@ -72,9 +71,9 @@ func (r *rollout) cannotRestoreGang(slots []slot) bool {
 	return len(ended) > 0 && len(ended) < min(r.group.Count, groupOf(newest(ended), r.group).Count)
 }
 
-// countCompleted marks completed instances as present if the running version of the gang is a batch job. That
-// includes an outdated version: the current one will repeat the work, but until it is placed no instance is
-// missing. An instance of a service that has ended is always missing, even if the job has become a batch job since.
+// countCompleted counts the completed instances of an all-or-nothing group as present, if the version that it runs is a batch
+// job. That holds even for an outdated version, until the current one is placed to repeat the work. An ended service instance
+// always counts as missing, even if the job has since become a batch job.
 func (r *reconciler) countCompleted(s *Gang, there []bool, allocs []*model.Allocation) {
 	if len(s.Live) == 0 {
 		return
@@ -98,10 +97,10 @@ func interchangeable(a, b *model.Allocation) bool {
 	return a.JobVersion == b.JobVersion || !Changed(a.Job, b.Job, a.TaskGroup)
 }
 
-// size returns the number of instances that make a gang whole. A running older version keeps its own count, even if
-// it was not a gang: if v1 runs with count 3 and v2 with count 5 does not fit, the size is 3. Several versions can
-// run at once when a group becomes a gang during an update. The newest of them decides, because that update never
-// finishes.
+// size returns how many instances an all-or-nothing group (a gang) needs to be complete. That is the count of the running
+// version, even if that version was not a gang: if v1 runs with count 3 and v2 with count 5 does not fit, the size is 3. If the
+// group became a gang in the middle of an update, several versions may be running. The newest of them decides, because that
+// update never finishes.
 func size(out *Group, live []*model.Allocation) int {
 	g := out.Group
 	if len(live) == 0 || len(out.InPlace) > 0 {

@@ -52,9 +52,9 @@ func (r *reconciler) group(g *model.TaskGroup, allocs []*model.Allocation) *Grou
 	return out
 }
 
-// older returns the allocation of this instance name (slot) if it has an older job version that the slot will
-// keep, or else nil. An ended allocation that the current version replaces does not count: otherwise this
-// evaluation would leave slots empty that the next one fills.
+// older returns this instance's allocation if it has an older job version that the instance will stay on, or else nil. An ended
+// allocation that the current version replaces does not count; otherwise this evaluation would skip placements that the next
+// one makes.
 func (s *slot) older(roll *rollout) *model.Allocation {
 	for _, a := range []*model.Allocation{s.live, s.fenced} {
 		if a != nil {
@@ -82,7 +82,7 @@ func only(a *model.Allocation, yes bool) *model.Allocation {
 // reconcileSlot decides what to do with one instance name of a group.
 func (r *reconciler) reconcileSlot(out *Group, roll *rollout, i int, s *slot) {
 	if s.fenced != nil && (s.live != nil || s.done != nil) {
-		r.end(s.fenced, "") // the slot has another allocation, so there is no need to wait
+		r.end(s.fenced, "") // the instance has another allocation, so do not wait for the lost one
 	}
 	if s.migrating != nil && s.live != nil {
 		r.end(s.migrating, DescMigrating)
@@ -139,7 +139,7 @@ func (r *reconciler) awaitFence(out *Group, a *model.Allocation) {
 	r.out.Later = append(r.out.Later, Followup{Alloc: a, At: r.goneAt(a), Description: DescFenced})
 }
 
-// canary reconciles one canary slot of a group that awaits promotion.
+// canary reconciles one canary instance of a group that awaits promotion.
 func (r *reconciler) canary(out *Group, roll *rollout, i int, s *slot) {
 	before := len(out.Places)
 	switch {
@@ -154,8 +154,8 @@ func (r *reconciler) canary(out *Group, roll *rollout, i int, s *slot) {
 	}
 }
 
-// classify puts an allocation into the right field of its slot, or stops it. It must be called oldest allocation
-// first.
+// classify files an allocation under its instance according to its state (live, failed, done and so on), or stops it. It must
+// be called for the oldest allocation first.
 func (r *reconciler) classify(out *Group, slots []slot, a *model.Allocation) {
 	i := a.Index()
 	wanted := i >= 0 && i < len(slots)
@@ -220,8 +220,8 @@ func stopUnconfirmed(a *model.Allocation) bool {
 	return a.ClientStatus == model.ClientLost || a.ServerTerminal() && !a.ClientTerminal()
 }
 
-// setFenced makes a slot wait for an allocation that may still run on a lost node. If there are two, the slot waits
-// for the one that stops later.
+// setFenced delays an instance's replacement until an allocation that may still run on a lost node has certainly stopped. If
+// there are two such allocations, it waits for the one that stops later.
 func (r *reconciler) setFenced(s *slot, a *model.Allocation) {
 	if s.fenced == nil {
 		s.fenced = a
@@ -247,8 +247,8 @@ func NeedsReplacement(a *model.Allocation) bool {
 	return false
 }
 
-// occupy makes a the live allocation of a slot. If the slot has one already, the better one is kept and the other
-// is stopped.
+// occupy records an allocation as the live one for its instance. If there already is one, the better of the two is kept and the
+// other is stopped.
 func (r *reconciler) occupy(out *Group, s *slot, a *model.Allocation) {
 	if s.live != nil && out.Group.DisconnectPolicy().Keeps() {
 		r.resolveReconnect(out, s, a, s.live)

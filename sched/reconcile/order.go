@@ -5,9 +5,8 @@ import (
 	"time"
 )
 
-// MaxStopStage limits how long a group of a stopped job keeps running for the groups that depend on it, counted
-// from their stop or their last status update. Most stop within their kill timeouts, and one that hangs must not
-// keep the rest of the job running.
+// MaxStopStage limits how long a group of a stopped job keeps running while it waits for its dependent groups to stop. It
+// counts from their stop or their last status update. The limit keeps one hung group from holding up the rest of the job.
 const MaxStopStage = 5 * time.Minute
 
 // deferForDependencies removes the new placements of a group that is waiting for its dependencies. Replacements are

@@ -17,7 +17,7 @@ const (
 	maxDelay = 24 * time.Hour
 )
 
-// rescheduleOK is the LastReschedule value of a tracker whose instance could be placed.
+// rescheduleOK is the value of RescheduleTracker.LastReschedule when the replacement was placed successfully.
 const rescheduleOK = "ok"
 
 // policyOf returns the reschedule policy of a group, or nil if failed instances are not replaced.

@@ -22,12 +22,12 @@ type rollout struct {
 	onNode       bool                // each replacement is placed on the node of the instance that it replaces
 	mode         mode                // what gates the next step
 	mixed        bool                // the group has instances of an older version
-	unrestorable bool                // a gang whose old version is incomplete and cannot be restored
+	unrestorable bool                // an all-or-nothing group that cannot be completed on its old version
 	moves        int                 // instances that are being migrated in this evaluation
 	old          []*model.Allocation // outdated instances to replace
-	template     *model.Allocation   // while the update is halted, empty slots get this allocation's version
+	template     *model.Allocation   // while the update is halted, missing instances get this one's job version
 	unhealthy    int                 // instances of the current version that are not healthy yet
-	incoming     int                 // instances of the current version that this evaluation tries to place in empty slots
+	incoming     int                 // missing instances that this evaluation places with the current version
 	starting     bool                // an unhealthy instance has not started yet
 	paused       bool                // an instance of the current version has failed
 	broken       bool                // an instance has failed and will not be rescheduled
@@ -35,8 +35,7 @@ type rollout struct {
 	healthyAt    time.Time           // when the last of the running instances will count as healthy
 }
 
-// update returns the group's update strategy, or nil if all instances are replaced at once, as for batch jobs and
-// gangs.
+// update returns the group's update strategy, or nil if all instances are replaced at once, as for batch jobs and all-or-nothing groups.
 func (r *rollout) update() *model.UpdateStrategy {
 	if r.batch || r.group.Gang != nil {
 		return nil
@@ -77,8 +76,8 @@ func (r *rollout) observe(a *model.Allocation) {
 	}
 }
 
-// noteOldVersion records an instance of an older version, and ignores nil. While the update is halted, empty slots
-// get the newest of these versions. That does not apply to a gang, whose instances are placed together.
+// noteOldVersion records an instance of an older job version, and ignores nil. While the update is halted, missing instances
+// are placed with the newest such version. That does not apply to all-or-nothing groups, whose instances are placed together.
 func (r *rollout) noteOldVersion(a *model.Allocation) {
 	if a == nil {
 		return
@@ -120,7 +119,7 @@ func (r *rollout) limitWithIncoming(most int, room func(most int) int) (limit in
 // Place.SpareAfter).
 func (r *rollout) replace(out *Group) (spares int) {
 	limit := len(r.old)
-	var lacking []int // for each spare, how many placements must fail before it is used
+	var lacking []int // for each extra replacement, how many placements must fail first
 	u := r.update()
 	switch {
 	case r.in.Waits[r.group.Name] == ToUpdate:
@@ -192,9 +191,9 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
-// StartedAt returns since when all tasks of an allocation that should be running have been running, or false if one
-// is not. The time is never later than the report of it, by the cluster's clock. The tasks are taken from the
-// allocation's own job version, since other versions may have different ones.
+// StartedAt returns the time since which all of an allocation's tasks that should run have been running, or false if one is
+// not. The result is capped at the time when the servers received the report. It uses the task list of the allocation's own job
+// version, since other versions may differ.
 func StartedAt(a *model.Allocation) (time.Time, bool) {
 	g := Find(a.Job, a.TaskGroup)
 	if a.ClientStatus != model.ClientRunning || g == nil {
@@ -243,7 +242,7 @@ func PassingSince(a *model.Allocation, healthCheck string) (time.Time, bool) {
 			if c.Unmet {
 				return time.Time{}, false
 			}
-			if !c.Ignored { // the node's clock may be ahead
+			if !c.Ignored { // cap at the report's time, since the node's clock may be ahead
 				since = later(since, time.Unix(0, min(c.Since, a.ModifyTime)).UTC())
 			}
 		}

@@ -7,16 +7,16 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// statefulGroup reconciles the ordinals of a stateful group.
+// statefulGroup reconciles a stateful group, whose instances each have a stable index (ordinal).
 //
 //   - Ordinals beyond the count are stopped, the highest first.
 //   - Free ordinals are placed, the lowest first, once all lower ones are healthy.
 //   - An instance that must migrate or be updated is stopped once its replacement would fit and the other instances
 //     are healthy. Its ordinal is then free.
 //
-// Other groups stop and replace an instance in one plan. Here the stop is a separate plan, because an ordinal must
-// never run twice. The placement follows once the node confirms that the instance has ended, or its lease has
-// expired. The state machine also refuses a second allocation for an ordinal.
+// Other groups stop and replace an instance in one plan. Here the stop is a separate plan, because two copies of a stateful
+// instance must never run at once. The placement follows once the node confirms that the instance has ended, or its lease has
+// expired. The state machine also rejects a second allocation for the same index.
 type statefulGroup struct {
 	*rollout
 	out       *Group
@@ -69,7 +69,7 @@ func (r *reconciler) stateful(g *model.TaskGroup, allocs []*model.Allocation) *G
 	return out
 }
 
-// wanted returns the ordinals below the group's count.
+// wanted returns the instances that should exist: those whose index is below the group's count.
 func (s *statefulGroup) wanted() []ordinal { return s.list[:max(0, s.group.Count)] }
 
 // classify assigns an allocation to its ordinal. It must be called oldest allocation first.
@@ -114,7 +114,7 @@ func (s *statefulGroup) classify(a *model.Allocation) {
 	o.migrating = o.live != nil && moving(o.live)
 }
 
-// finish stops an allocation and makes its ordinal wait until it has ended.
+// finish stops an allocation, and blocks a replacement with the same index until it has ended.
 func (s *statefulGroup) finish(o *ordinal, a *model.Allocation, description string) {
 	s.end(a, description)
 	o.ending = append(o.ending, a)
@@ -203,8 +203,8 @@ func (r *reconciler) awaitStop(a *model.Allocation) bool {
 	return true
 }
 
-// trackEnding counts an ordinal with ending allocations as a change in progress, and schedules an evaluation for
-// when those on lost nodes have certainly stopped.
+// trackEnding counts an instance whose allocations are still stopping as a change in progress. For allocations on lost nodes,
+// it schedules an evaluation for when they have certainly stopped.
 func (s *statefulGroup) trackEnding(o *ordinal) {
 	if len(o.ending) > 0 {
 		s.steps++
@@ -241,7 +241,7 @@ func (s *statefulGroup) needsReplacement(i int, a *model.Allocation) bool {
 	return i >= s.partition && !s.current(a) && (s.outdated(a) || !s.in.InPlace(a, s.in.Job, s.group))
 }
 
-// start places an instance for a free ordinal, unless the ordinal has to wait.
+// start places an instance for an index that has no running allocation, unless that index has to wait.
 func (s *statefulGroup) start(i int) {
 	o := &s.list[i]
 	if o.live != nil {
@@ -331,10 +331,9 @@ func resumes(a *model.Allocation) bool {
 	return NeedsReplacement(a) || IsUpdate(a.DesiredDescription)
 }
 
-// keepsVersion reports whether an instance's replacement runs the same old version. It does below the partition,
-// and until it is the ordinal's turn to be updated. An instance that failed, or was stopped because it was broken,
-// gets the new version, which may fix it. With the old version it would be stopped for the same reason again and
-// again.
+// keepsVersion reports whether an instance's replacement stays on the same old job version. It does if its index is below the
+// group's partition, or the update has not reached it yet. An instance that failed, or was stopped as unhealthy, gets the new
+// version instead, since the old one would keep failing in the same way.
 func (s *statefulGroup) keepsVersion(i int, a *model.Allocation) bool {
 	switch {
 	case s.current(a) || !s.resumable(a):
@@ -393,8 +392,8 @@ func (s *statefulGroup) advance() {
 	}
 }
 
-// step stops one instance for a migration or an update, if it is its turn and the number of changes in progress is
-// below the limit, most.
+// step stops one instance for a migration or an update, if it is next in order and the number of changes in progress is below
+// the limit in the parameter most.
 func (s *statefulGroup) step(i int, o *ordinal, most int) {
 	a := o.live
 	older := s.mode != halted && !s.pulling() && s.needsReplacement(i, a)
@@ -441,12 +440,12 @@ func (s *statefulGroup) step(i int, o *ordinal, most int) {
 
 func (s *statefulGroup) name(i int) string { return fmt.Sprintf("%s[%d]", s.group.Name, i) }
 
-// wait records, for users, why an ordinal is waiting.
+// wait records, for users, why a stateful instance is waiting.
 func (s *statefulGroup) wait(i int, why string) {
 	s.out.Waits = append(s.out.Waits, s.name(i)+" waits "+why)
 }
 
-// untilEnded describes the ending allocation that an ordinal is waiting for.
+// untilEnded describes the still-stopping allocation that blocks a stateful instance's replacement.
 func (s *statefulGroup) untilEnded(list []*model.Allocation) string {
 	a := list[len(list)-1]
 	node := a.NodeName

@@ -45,8 +45,8 @@ func (r *reconciler) stopOrdered(allocs []*model.Allocation, description string)
 	}
 }
 
-// ordered reports whether a group's instances are stopped one at a time. The current job decides; if it has no such
-// stateful group, any version that still runs can ask for it.
+// ordered reports whether a group's instances are stopped one at a time. The current job version decides. If the group is not
+// stateful there, it is ordered if any still-running version says so.
 func (r *reconciler) ordered(group string, allocs []*model.Allocation) bool {
 	if c := r.in.Job.Stateful(group); c != nil {
 		return c.Ordered

@@ -71,7 +71,7 @@ type systemGroup struct {
 	onlyOldFeasible []string
 }
 
-// classify records an allocation in its node's slot, or stops it. It must be called oldest allocation first.
+// classify records an allocation under its node according to its state, or stops it. It must be called for the oldest allocation first.
 func (f *systemGroup) classify(out *Group, n *nodeSlot, a *model.Allocation) {
 	g := f.group
 	if f.batch && n.skip && f.outdated(a) && !f.keepsOldVersion(a) {

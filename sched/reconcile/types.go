@@ -46,8 +46,8 @@ type Input struct {
 	Node   func(id string) *model.Node // returns nil if the node does not exist
 	Now    time.Time
 	Steady model.SteadyClock // accounts for jumps of the clock that Now comes from
-	// Restored is when a snapshot last replaced the state. No ordinal is placed until nodes have had time to stop
-	// the allocations that the snapshot does not contain.
+	// Restored is when a snapshot last replaced the state. No stateful instance is placed until nodes have had time to stop the
+	// allocations that the snapshot does not contain.
 	Restored time.Time
 	Eval     *model.Evaluation
 	// InPlace reports whether a running allocation's node is still feasible for the group in the given job version.
@@ -113,16 +113,16 @@ type Group struct {
 	NextStep         time.Time
 	NextStepIfPlaced time.Time
 	Counts           model.DesiredUpdates
-	Waits            []string // why ordinals of a stateful group are waiting
-	Gang             *Gang    // nil if the group is not a gang
+	Waits            []string // why instances of a stateful group are waiting
+	Gang             *Gang    // nil unless the group is all-or-nothing (has a gang block)
 }
 
-// Gang summarizes the instances of a gang. Its placements succeed together or not at all.
+// Gang summarizes the instances of an all-or-nothing group, whose placements succeed together or not at all.
 type Gang struct {
 	Live []*model.Allocation // instances that are running or pending
-	// Want is how many instances the gang should have after the placements; it is an older version's count if all
-	// placements are of that version. Stays counts the instances that are running or complete and are not being
-	// replaced. Missing counts those that would still have no allocation.
+	// Want is how many instances the group should have after the placements. If all placements use an older job version, it is
+	// that version's count. Stays counts the running or completed instances that are not being replaced. Missing counts those
+	// that would still have no allocation.
 	Want, Stays, Missing int
 	// Size is the count of the newest version among the live instances. Present is how many of that count are running
 	// or complete.
@@ -131,10 +131,10 @@ type Gang struct {
 	Broken bool
 }
 
-// Whole reports whether the gang is complete once all of the group's placements succeed.
+// Whole reports whether an all-or-nothing group will have all of its instances if all of its placements succeed.
 func (g *Group) Whole() bool { return g.Gang.Missing == 0 }
 
-// Partial reports whether some instances of the gang are running while others are missing.
+// Partial reports whether some instances of the all-or-nothing group are running while others are missing.
 func (g *Gang) Partial() bool { return len(g.Live) > 0 && g.Present < g.Size }
 
 // Place is one instance to place.

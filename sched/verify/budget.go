@@ -7,8 +7,8 @@ import (
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
-// decidedAt returns when a plan was made. Availability is judged as of that time, so that no instance counts that
-// the scheduler could not count.
+// decidedAt returns when a plan was made. Disruption budgets are checked as of that time, so that an instance does not count as
+// available here unless it could have for the scheduler.
 func decidedAt(plan *model.Plan) time.Time {
 	if plan.Eval == nil {
 		return time.Time{}

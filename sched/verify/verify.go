@@ -91,7 +91,7 @@ func (c *check) outOfDate() string {
 	for _, g := range c.plan.Groups {
 		places = places || len(g.Placements) > 0 || len(g.InPlace) > 0
 	}
-	for _, s := range c.plan.Stops { // a stop that makes way for a later update depends on the version too
+	for _, s := range c.plan.Stops { // a stop that prepares an update also needs the job version to be current
 		places = places || reconcile.IsUpdate(s.Description) && s.NextAllocation == ""
 	}
 	if !places {
@@ -244,8 +244,8 @@ func (c *check) round() bool {
 	return c.refuseBrokenGangs() || again
 }
 
-// refuseBrokenGangs refuses all placements of each gang that has a refused one, and reports whether it refused any
-// more.
+// refuseBrokenGangs rejects all placements of each all-or-nothing group in which one placement was rejected. It reports whether
+// it rejected any new ones.
 func (c *check) refuseBrokenGangs() bool {
 	broken := map[string]bool{}
 	for _, g := range c.plan.Groups {
@@ -292,8 +292,7 @@ func (c *check) version(g *model.PlanGroup) *model.Job {
 	return c.plan.JobVersionFor(c.job, g, g.Placements[0], c.state.Alloc)
 }
 
-// addPeers adds the job's existing instances to the board, if a distinct_hosts or distinct_property constraint
-// needs them.
+// addPeers records where the job's existing instances run, if a distinct_hosts or distinct_property constraint needs that.
 func (c *check) addPeers(board *place.Board, asks []*place.Ask) {
 	for _, a := range asks {
 		if a == nil || !a.LimitsPeers() {
@@ -306,7 +305,7 @@ func (c *check) addPeers(board *place.Board, asks []*place.Ask) {
 	}
 }
 
-// place reserves a placement's resources on the board, or returns why it does not fit.
+// place reserves a placement's resources in the verifier's scratch view of the nodes, or returns why it does not fit.
 func (c *check) place(board *place.Board, k *place.Checker, g *model.PlanGroup, p *model.Placement, shared *place.Demand) string {
 	switch {
 	case c.stale != "":

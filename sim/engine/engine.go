@@ -117,7 +117,7 @@ func (w *Engine) At(t time.Time, f func()) {
 	heap.Push(&w.queue, event{t, w.seq, f})
 }
 
-// After schedules f.
+// After schedules f to run after a delay in virtual time.
 func (w *Engine) After(d time.Duration, f func()) { w.At(w.Now.Add(d), f) }
 
 // Fail ends the run with an error.
@@ -135,7 +135,7 @@ func (w *Engine) Tracef(format string, args ...any) {
 	}
 }
 
-// Between is a random time between a and b.
+// Between returns a random duration between a and b.
 func (w *Engine) Between(a, b time.Duration) time.Duration {
 	return a + time.Duration(w.Rand.Int64N(int64(b-a)+1))
 }
@@ -243,7 +243,7 @@ func (s *Strand) finish() {
 	}
 }
 
-// end makes the strand's pending Await fail, so that its code unwinds.
+// end makes the coroutine's pending Await fail, so that its code unwinds.
 func (s *Strand) end() {
 	if !s.over {
 		s.over = true
@@ -251,7 +251,7 @@ func (s *Strand) end() {
 	}
 }
 
-// ErrCut is returned by Await when the strand's process has ended.
+// ErrCut is returned by Await when the simulated process that runs the coroutine has ended.
 var ErrCut = model.Errorf(model.CodeUnavailable, "the process has ended")
 
 // Await calls start and suspends the current strand (coroutine) until start's callback is called with a result.
@@ -287,7 +287,7 @@ func (l *Life) Over() bool { return l.over }
 // Paused reports whether the process is paused.
 func (l *Life) Paused() bool { return l.paused }
 
-// Cut reports whether the strand of ctx has been cancelled or has finished.
+// Cut reports whether the coroutine (Strand) that ctx belongs to has been cancelled or has finished.
 func Cut(ctx context.Context) bool {
 	s, _ := ctx.Value(strandKey{}).(*Strand)
 	return s == nil || s.over

@@ -6,14 +6,15 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// AtOnce is a window shorter than the interval at which an engaged mass-loss brake marks nodes down.
+// AtOnce is the window within which nodes count as marked down together. It is shorter than the interval that the leader must
+// keep between them when many nodes vanish.
 const AtOnce = 9 * time.Second
 
-// Brake checks the mass-loss brake by recording when nodes were marked down. Two may go down as soon as they are
-// lost, but a third must not follow shortly after.
+// Brake checks the rate limit on marking nodes down when many vanish together. Two may be marked down as soon as they are lost,
+// but a third must not follow shortly after.
 type Brake struct{ downs map[string]time.Time }
 
-// Down records that a node was marked down, and returns how many were within the last AtOnce.
+// Down records that a node was marked down, and returns how many nodes were marked down within the window AtOnce.
 func (b *Brake) Down(id string, now time.Time) int {
 	lately := 1
 	for _, at := range b.downs {

@@ -13,9 +13,9 @@ import (
 // answering is the longest delay between a server reading its state to answer a node, and the node acting on the answer.
 const answering = 10 * time.Second
 
-// Again checks that when an allocation starts after a reboot, the services that its group depends on are really
-// running. The result waits is true if it has such dependencies. The result why describes a violation, and is ""
-// if they are met now or were in a recent state that the servers may have answered from.
+// Again checks that when an allocation starts after a reboot, the services that its group depends on are really running. The
+// result waits is true if it has such dependencies. The result why describes a violation. It is "" if the dependencies are met
+// now, or were met in a recent state that the servers may have used.
 func (c *Watch) Again(id string, runs func(allocID string) bool) (waits bool, why string) {
 	waits, why = missing(c.store.Snapshot(), id, runs)
 	since := c.now().Add(-answering).UnixNano()
@@ -59,8 +59,8 @@ func missing(s *state.Snapshot, id string, runs func(string) bool) (waits bool, 
 	return waits, ""
 }
 
-// asks reports whether an allocation's own job version has a dependency that must be running. Only then does its
-// node ask the servers, which answer from the newest version.
+// asks reports whether an allocation's own job version has a dependency that must be running. Only then does its node ask the
+// servers for permission to start after a reboot. They answer based on the newest job version.
 func asks(a *model.Allocation) bool {
 	g := reconcile.Find(a.Job, a.TaskGroup)
 	return g != nil && slices.ContainsFunc(a.Job.DependenciesOf(g), func(d *model.Dependency) bool { return d.Asks() != model.ConditionCompleted })

@@ -53,8 +53,8 @@ func (c *Watch) expectRevert(e fsm.Entry) {
 	}
 }
 
-// version checks a new job version. Each write's marker appears only once, except in a revert, and a job never
-// reverts to the version that it already has.
+// version checks a new job version. The unique meta value of each user write must appear in only one version, except after a
+// revert. A job must never revert to the version that it already has.
 func (c *Watch) version(before, after *model.Job) {
 	mark := after.Meta[c.mark]
 	c.marks[mark]++
@@ -227,8 +227,8 @@ func well(a *model.Allocation) bool {
 	return runs
 }
 
-// Kept checks at the end of a run that each job is as its user last wrote it, or was reverted from that. marks
-// holds each job's markers in order.
+// Kept checks at the end of a run that each job is as its user last wrote it, or was reverted from that. marks holds, in order,
+// the unique meta values that identify each job's writes.
 func (c *Watch) Kept(marks map[string][]string, stopped map[string]bool) {
 	snap := c.store.Snapshot()
 	for _, id := range seq.SortedKeys(marks) {

@@ -11,27 +11,26 @@ import (
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
-// A gang that stays partial past max_partial counts as a violation only after both of these margins, because there
-// may be no leader, and plans may be lost.
+// An all-or-nothing group that stays incomplete past max_partial counts as a violation only after this many more log entries
+// and this much more time, because there may be no leader, and plans may be lost.
 const (
 	lateEntries = 300
 	lateTime    = 2 * time.Minute
 )
 
-// gangs holds the history of gangs that the state does not record.
+// gangs holds the history of all-or-nothing groups that the checks need and the state does not record.
 type gangs struct {
 	partial map[gangKey]since
 	placed  map[gangKey]int // placements per gang in the current log entry
 	touched map[gangKey]bool
-	// whole counts gang placements, and disbanded the instances that were stopped because their gang was
-	// incomplete.
+	// whole counts the placements of all-or-nothing groups, and disbanded the instances that were stopped because their group was incomplete.
 	whole, disbanded int
 	stopped          map[gangKey][]*model.Allocation // allocations that the current entry stopped because their gang was partial
 }
 
 type gangKey struct{ namespace, job, group string }
 
-// since is when a gang became partial.
+// since records when an all-or-nothing group became incomplete.
 type since struct {
 	index uint64
 	real  int64 // virtual time; see Watch.real
@@ -41,8 +40,8 @@ func newGangs() gangs {
 	return gangs{partial: map[gangKey]since{}, placed: map[gangKey]int{}, touched: map[gangKey]bool{}, stopped: map[gangKey][]*model.Allocation{}}
 }
 
-// gang records a change of a gang's allocation. An allocation that is stopped with an incomplete gang may be from
-// a version before the group became a gang.
+// gang records a change to an allocation of an all-or-nothing group. An allocation that is stopped because the group is
+// incomplete may be from a job version that had no gang block yet.
 func (c *Watch) gang(before, after *model.Allocation) {
 	key := gangKey{after.Namespace, after.JobID, after.TaskGroup}
 	if before != nil && !before.ServerTerminal() && after.ServerTerminal() {
@@ -64,8 +63,8 @@ func (c *Watch) gang(before, after *model.Allocation) {
 	}
 }
 
-// muster checks the gangs that an entry touched. A placement must make its gang complete, except for instances
-// that were lost after the decision.
+// muster checks the all-or-nothing groups that a log entry touched. A placement must make its group complete, except for
+// instances that were lost after the plan was made.
 func (c *Watch) muster() {
 	snap := c.store.Snapshot()
 	for key := range c.gangs.touched {
@@ -112,11 +111,10 @@ func pending(snap *state.Snapshot, key gangKey) bool {
 	return false
 }
 
-// roll is the membership of a gang. Its size is the group's count in the newest version that a live instance runs
-// or in the current job, whichever is less. The instances of an earlier version, gang or not, keep running until
-// they are replaced if they are complete, and otherwise get max_partial. An instance name is present if any of its
-// allocations is live, or has completed the work of the newest version. Canaries left from a version before the
-// group became a gang do not count.
+// roll is the membership of an all-or-nothing group (a gang). Its size is the smaller of two counts: the current job's, and
+// that of the newest version that a live instance runs. Instances of an earlier version keep running until they are replaced if
+// none of them is missing, and otherwise only for max_partial. An instance is present if any of its allocations is live, or has
+// completed the work of the newest version. Canaries from before the group became a gang do not count.
 type roll struct {
 	key               gangKey
 	live, there, size int
@@ -177,8 +175,8 @@ func completed(a *model.Allocation, of *model.Job) bool {
 		a.Job.CreateIndex == of.CreateIndex && !reconcile.Changed(a.Job, of, a.TaskGroup)
 }
 
-// lacksNothing reports whether a gang that an entry stops as partial was in fact complete, counting the stopped
-// instances and those that had completed at the time of the decision.
+// lacksNothing reports whether an all-or-nothing group that a log entry stops as incomplete was in fact complete. It counts the
+// stopped instances and those that had finished when the plan was made.
 func lacksNothing(snap *state.Snapshot, key gangKey, stopped []*model.Allocation) bool {
 	j := snap.Job(key.namespace, key.job)
 	now := reconcile.Find(j, key.group)
@@ -215,8 +213,8 @@ func lacksNothing(snap *state.Snapshot, key gangKey, stopped []*model.Allocation
 
 func (m *roll) partial() bool { return m.live > 0 && m.there < m.size }
 
-// unexplained describes an instance that is missing from a just-placed gang and was not lost after the decision,
-// or returns "".
+// unexplained describes an instance that is missing from a just-placed all-or-nothing group, and was not lost after the plan
+// was made. It returns "" if there is none.
 func (m *roll) unexplained(snap *state.Snapshot) string {
 	if !m.partial() {
 		return ""
@@ -234,7 +232,7 @@ func (m *roll) unexplained(snap *state.Snapshot) string {
 	return ""
 }
 
-// Torn describes a gang that is still partial at the end of a run, or returns "".
+// Torn describes an all-or-nothing group that is still incomplete at the end of a run, or returns "".
 func Torn(snap *state.Snapshot) string {
 	for j := range snap.Jobs(state.Range{}) {
 		for _, g := range j.TaskGroups {

@@ -21,7 +21,7 @@ func newLaunches() launches {
 	return launches{launched: map[string]bool{}, forced: map[string]bool{}, since: map[string]int64{}}
 }
 
-// Launched tells whether a periodic job was ever launched for a slot.
+// Launched reports whether a periodic job was ever launched for a scheduled time.
 func (c *Watch) Launched(parent string, slot time.Time) bool {
 	return c.launches.launched[model.PeriodicID(parent, slot.Unix())]
 }
@@ -29,7 +29,7 @@ func (c *Watch) Launched(parent string, slot time.Time) bool {
 // Launches returns the number of child jobs launched so far.
 func (c *Watch) Launches() int { return len(c.launches.launched) }
 
-// expect records an entry's forced launches, which belong to no slot of a schedule.
+// expect records the periodic launches that an operator forced in a log entry, since these match no scheduled time.
 func (c *Watch) expect(e fsm.Entry) {
 	for _, cmd := range e.Commands {
 		if cmd.Kind != fsm.KindLaunchJob {
@@ -50,8 +50,9 @@ func (c *Watch) parent(before, after *model.Job) {
 	}
 }
 
-// child checks a new child job. A slot is launched at most once, not early, and only if the schedule names it and
-// was set before it. With prohibit_overlap no other child is alive. An idempotency token has one child.
+// child checks a new child job. A periodic launch must happen at most once per scheduled time, never early, and only for a time
+// that matches a schedule set beforehand. With prohibit_overlap, no other child may be alive. An idempotency token may create
+// only one child.
 func (c *Watch) child(j *model.Job) {
 	l := &c.launches
 	if l.launched[j.ID] {

@@ -17,9 +17,9 @@ type ordinals struct {
 	starts, updates int
 }
 
-// Clash reports whether it is a violation if allocation a starts while a process of the allocation with the id
-// other is running. That is so if both have the same name in a stateful group, or if a replaces other and other's
-// disconnected node had to stop it. here says that both are on the same node.
+// Clash reports whether it is a violation for the allocation a to start while the allocation with the ID other still has a
+// running process. It is if both are the same instance of a stateful group. It also is if the new one replaces the old one, and
+// the old one's disconnected node was required to stop it. The parameter here is true if both are on the same node.
 func (c *Watch) Clash(a *model.Allocation, other, task string, here bool) bool {
 	o := c.Snapshot().Alloc(other)
 	if now := c.Snapshot().Alloc(a.ID); now != nil {

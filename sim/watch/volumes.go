@@ -42,8 +42,8 @@ func (w Writer) Excludes(o Writer) bool {
 	return w.Volume != "" && w.Volume == o.Volume && (w.Single || o.Single)
 }
 
-// writer checks a newly placed allocation that writes to a volume. It must be on the node where the volume was
-// first used, and no writer that it excludes may be wanted there.
+// writer checks a newly placed allocation that writes to a volume. It must be on the node where the volume was first used, and
+// no conflicting writer may be scheduled to run there.
 func (c *Watch) writer(a *model.Allocation) {
 	w := WriterOf(a, a.Job)
 	if w.Volume == "" {

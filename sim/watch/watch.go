@@ -95,7 +95,7 @@ type Watch struct {
 	seen        map[string]int    // counters of volumes and addresses
 }
 
-// New returns a Watch. Each job version carries a unique marker under the meta key mark. now is a monotonic clock.
+// New returns a Watch. mark is the job meta key whose unique value identifies each written job version. now is a monotonic clock.
 func New(mark string, now func() time.Time, fail func(format string, args ...any)) *Watch {
 	store := state.New()
 	c := &Watch{now: now, fail: fail, store: store, machine: fsm.New(store), mark: mark, marks: map[string]int{}, launches: newLaunches(),
@@ -329,7 +329,8 @@ func Undecided(store *state.Store, env sched.Env) string {
 			TriggeredBy: model.TriggerJobRegister, Status: model.EvalPending,
 		}
 		if j.Type == model.JobTypeSystem || j.Type == model.JobTypeSysbatch {
-			// An instance of a system job that has failed for good is not replaced until the next change.
+			// Use a trigger that does not replace failed instances, since a system job's permanently failed instance should
+			// stay failed until the next change.
 			e.TriggeredBy = model.TriggerRetryFailed
 		}
 		own := basis.Env(e, env.Now)
@@ -350,8 +351,8 @@ func Undecided(store *state.Store, env sched.Env) string {
 	return ""
 }
 
-// ViewDiff describes how the leader's incrementally updated view of the fleet differs from a freshly built one, or
-// returns "".
+// ViewDiff describes how the leader's incrementally updated index of nodes and their resource use differs from a freshly built
+// one, or returns "".
 func ViewDiff(view *fleet.View, store *state.Store) string {
 	kept, err := view.At(context.Background(), store.Snapshot().Index())
 	if err != nil {

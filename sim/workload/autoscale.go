@@ -5,7 +5,7 @@ import "github.com/steppe-project/steppe/model"
 // MaxAutoscaled is the highest count of an autoscaled group.
 const MaxAutoscaled = 8
 
-// WithAutoscaling reports whether the services of a seed are autoscaled.
+// WithAutoscaling reports whether services are autoscaled in the simulation run with this seed.
 func WithAutoscaling(seed uint64) bool { return seed%5 == 4 }
 
 // AddScaling lets the counts of a service change without a new version. No autoscaler runs in the simulator: the

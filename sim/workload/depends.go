@@ -10,8 +10,8 @@ import (
 // the list, so that none is refused for a cycle.
 var written = []string{"b1", "s1", "y1", "b2", "s2", "z1", "s3"}
 
-// precede gives some groups dependencies on groups of their own job or of other jobs. Its random draws come after
-// the job's earlier ones, which keeps those stable.
+// precede gives some groups dependencies on groups of their own job or of other jobs. It draws its random numbers after the
+// earlier steps of generating the job, so that it does not change their results for a given seed.
 func precede(dice *rand.Rand, j *model.Job) {
 	if len(j.TaskGroups) > 1 && chance(dice, 0.4) {
 		d := &model.Dependency{Name: j.TaskGroups[0].Name, Condition: condition(dice, j.ID)}

@@ -7,8 +7,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// unknown gives some groups a disconnect policy that keeps the allocations of lost nodes. Its random draws come
-// after the job's earlier ones, which keeps those stable.
+// unknown gives some groups a disconnect policy that keeps the allocations of lost nodes. It draws its random numbers after the
+// earlier steps of generating the job, so that it does not change their results for a given seed.
 func unknown(dice *rand.Rand, j *model.Job) {
 	for _, g := range j.TaskGroups {
 		if !chance(dice, 0.35) || g.Stateful != nil || g.Gang != nil {

@@ -7,8 +7,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// together turns some groups into gangs. Its random draws come after the job's earlier ones, which keeps those
-// stable.
+// together makes some groups all-or-nothing (gangs). It draws its random numbers after the earlier steps of generating the job,
+// so that it does not change their results for a given seed.
 func together(dice *rand.Rand, j *model.Job) {
 	if j.Type != model.JobTypeService && j.Type != model.JobTypeBatch || j.Periodic != nil || j.ParameterizedJob != nil {
 		return
@@ -31,8 +31,8 @@ func together(dice *rand.Rand, j *model.Job) {
 	}
 }
 
-// bound gives some batch groups a max_run_duration. Its random draws come after the job's earlier ones, which
-// keeps those stable.
+// bound gives some batch groups a max_run_duration. It draws its random numbers after the earlier steps of generating the job,
+// so that it does not change their results for a given seed.
 func bound(dice *rand.Rand, j *model.Job) {
 	if j.Type != model.JobTypeBatch && j.Type != model.JobTypeSysbatch {
 		return

@@ -10,9 +10,9 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 )
 
-// Levels activates the newest feature level as soon as there is a leader, since all simulated servers support it;
-// production waits for them to say so. Preempt enables preemption for all job types. Rebalance enables rebalancing
-// for most of the time.
+// Levels is a leader control loop that activates the newest feature level at once, since all simulated servers support it. (In
+// production, the leader waits for each server to report support.) Preempt enables preemption for all job types. Rebalance
+// enables rebalancing for most of the run.
 type Levels struct {
 	Preempt   bool
 	Rebalance *model.RebalanceConfig

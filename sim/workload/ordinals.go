@@ -7,8 +7,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// ordinals makes service groups stateful: most groups of job s2, and some of the others. Its random draws come
-// after the job's earlier ones, which keeps those stable.
+// ordinals makes service groups stateful: most groups of job s2, and some of the others. It draws its random numbers after the
+// earlier steps of generating the job, so that it does not change their results for a given seed.
 func ordinals(dice *rand.Rand, j *model.Job) {
 	if j.Type != model.JobTypeService {
 		return

@@ -7,8 +7,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// rollout gives a service random update strategies, and makes some versions crash. Its random draws come after the
-// job's earlier ones, which keeps those stable.
+// rollout gives a service random update strategies, and makes some versions crash. It draws its random numbers after the
+// earlier steps of generating the job, so that it does not change their results for a given seed.
 func rollout(dice *rand.Rand, j *model.Job) {
 	if j.Type != model.JobTypeService {
 		return

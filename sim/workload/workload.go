@@ -59,8 +59,7 @@ func Job(dice *rand.Rand, id string, meta map[string]string) *model.Job {
 	return j
 }
 
-// periodic gives a job a schedule of several launches a minute. Those whose id ends in an
-// even digit prohibit overlap, whatever the version.
+// periodic gives a job a schedule of several launches a minute. Jobs whose ID ends in an even digit set prohibit_overlap in every version.
 func periodic(dice *rand.Rand, j *model.Job) {
 	spec := []string{"*/7 * * * * * *", "*/10 * * * * * *", "3,21,40 * * * * * *"}[dice.IntN(3)]
 	j.Periodic = &model.PeriodicConfig{
@@ -79,8 +78,8 @@ func small(j *model.Job) {
 	}
 }
 
-// prefer gives a job random affinities and spreads. Its random draws come after the job's earlier ones, which
-// keeps those stable.
+// prefer gives a job random affinities and spreads. It draws its random numbers after the earlier steps of generating the job,
+// so that it does not change their results for a given seed.
 func prefer(dice *rand.Rand, j *model.Job) {
 	if j.Type != model.JobTypeService && j.Type != model.JobTypeBatch {
 		return

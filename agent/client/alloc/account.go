@@ -118,7 +118,7 @@ func writeAccountFile(r *Runner, taskName, name string, data []byte) error {
 	return r.dir.Write(taskName, allocdir.File{Path: path.Join(taskName, accountDir, name), Data: data, Mode: 0o644, UID: -1, GID: -1})
 }
 
-// Follow implements preparer. After the agent's restart, it listens where the task expects it.
+// Follow implements preparer. After an agent restart, it reopens the Kubernetes API port that the running task was given.
 func (s *serviceAccount) Follow(in *instance) {
 	var port accountPort
 	if !in.restored || !s.r.dir.Unseal(s.task, accountRecord, &port) { // a reboot loses the saved port, but also ends the task
@@ -181,7 +181,8 @@ func (a accountPort) listen() (l net.Listener, conf *tls.Config, err error) {
 	return l, &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}, err
 }
 
-// selfSigned makes a certificate for accountHost that outlasts any task, because clients read ca.crt only once.
+// selfSigned makes a certificate for accountHost that is valid for longer than any task runs. It cannot be rotated, because
+// clients read ca.crt only once.
 func selfSigned() (cert, key []byte, err error) {
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

@@ -43,7 +43,7 @@ func fetchArtifact(ctx context.Context, p *startPlan, b *hook.Build, index int, 
 	}
 	marks := allocdir.Private
 	if subpath.Within(a.RelativeDest, p.task.Name+"/"+allocdir.Secrets) {
-		marks = allocdir.Secrets // a reboot empties secrets/, so the marker must vanish with the files
+		marks = allocdir.Secrets // a reboot empties secrets/, so the .fetched file must vanish too
 	}
 	mark := filepath.Join(b.Dir.TaskPath(p.task.Name), marks, ".fetched-"+strconv.Itoa(index))
 	if _, err := os.Lstat(mark); err == nil {
@@ -72,7 +72,7 @@ func fetchArtifact(ctx context.Context, p *startPlan, b *hook.Build, index int, 
 		return err
 	}
 	defer dir.Close()
-	if err := unix.Syncfs(int(dir.Fd())); err != nil { // after a power loss, the marker must not exist without the files
+	if err := unix.Syncfs(int(dir.Fd())); err != nil { // flush first, so a power loss cannot leave a partial download marked as fetched
 		return err
 	}
 	return os.Mkdir(mark, 0o700)

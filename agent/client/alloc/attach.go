@@ -54,7 +54,7 @@ func (r *Runner) ensureAttached(ctx context.Context, b build) (*attach.Result, e
 	return h.result, nil
 }
 
-// attachLocked calls the providers. The caller holds the lock.
+// attachLocked has the providers set up the allocation's network and volumes. The caller holds the lock.
 func (r *Runner) attachLocked(of attach.Alloc) error {
 	if err := of.Group.CheckBlocks(); err != nil {
 		return err // an older version, which did not have this limit, placed the job
@@ -73,7 +73,7 @@ func (r *Runner) attachLocked(of attach.Alloc) error {
 	return err
 }
 
-// attachedEvent returns the event that passes the attachments to the runner's loop. The caller holds the lock.
+// attachedEvent returns an event that tells the runner's event loop which network and volumes were set up. The caller holds the lock.
 func (r *Runner) attachedEvent() event {
 	given, needs := r.attachments.result, r.attachments.needs
 	return event{task: -1, apply: func() {

@@ -11,24 +11,26 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// trial tracks a task's probation after its templates got changed variables: the period from the change until the
-// task has been healthy with the new values. The servers let the group's next instance apply the change once the
-// task's status report no longer lists it. Only the runner's loop touches a trial.
+// trial tracks a task from the moment that its templates get changed variables until it has proved healthy with the new values.
+// The task's status reports list the change during that time, and the servers make the group's next instance wait. Only the
+// runner's event loop accesses a trial.
 type trial struct {
 	change *model.TemplateChange // nil if no trial is in progress; copied on write
 	// since is when the task was restarted or signalled with the new values; zero while its files are being rendered.
 	since time.Time
-	// rejected is set when the change script has failed. The trial then fails although the process keeps running.
+	// rejected is set when the template's change script has failed. The variable change then counts as failed, although the
+	// process keeps running.
 	rejected bool
-	// release returns the leader's permission to apply the change (the "turn"), so that another instance can get it.
-	// It is nil if the task does not hold that permission.
+	// release gives back the leader's permission to apply the variable change, so that another instance can get it. It is nil
+	// if the task does not hold that permission.
 	release func()
 	// recorded closes when the servers have committed the change; nil when nobody waits for that.
 	recorded chan struct{}
 	// waiting is the message that says that the task is waiting for permission to apply a change; "" if it has not
 	// had to wait.
 	waiting string
-	// corrected is set when a variable was written again before the task had failed with it.
+	// corrected is set if the variable was rewritten while the task was still trying out the previous value. If the task then
+	// fails, it restarts without delay.
 	corrected bool
 }
 
@@ -39,9 +41,9 @@ func (r *Runner) strategy() *model.UpdateStrategy {
 	return a.Job.DeploymentStrategy(groupOf(a))
 }
 
-// admit waits for the leader's permission to apply changed variables to a task, and begins the task's trial. The
-// caller calls the returned function once the task has the new values. An allocation that is already on trial needs
-// no new permission, so it is the first to get a corrected value.
+// admit waits for the leader's permission to apply changed variables to a task, and starts tracking whether the task stays
+// healthy with them. Call the returned function once the task has the new values. An allocation that is still trying out an
+// earlier change needs no new permission, so it gets a corrected value first.
 func (r *Runner) admit(ctx context.Context, t *taskRun, changed []model.ChangedVariable) (acted func(error), err error) {
 	onTrial := false
 	if err := r.ask(ctx, func() { onTrial = r.onTrial() }); err != nil {
@@ -78,8 +80,8 @@ func (r *Runner) admit(ctx context.Context, t *taskRun, changed []model.ChangedV
 	}
 }
 
-// withTurnRelease wraps done, which returns a restart permission to the leader. done is called when the returned
-// function is called, or else when the runner ends.
+// withTurnRelease wraps done, which gives the permission to restart back to the leader. done runs when the returned function is
+// called, or at the latest when the runner ends.
 func (r *Runner) withTurnRelease(done func()) (release func()) {
 	ctx, release := context.WithCancel(context.Background())
 	r.wg.Go(func() {
@@ -110,7 +112,7 @@ func (r *Runner) noteWait(t *taskRun, changed []model.ChangedVariable) {
 func (r *Runner) templatesReported(t *taskRun, problem string, held bool) {
 	changed := problem != t.templateProblem
 	t.templateProblem = problem
-	if !held && t.trial.waiting != "" { // the variable was reverted
+	if !held && t.trial.waiting != "" { // the variable was reverted, so there is no change left to wait for
 		t.trial.waiting = ""
 		changed = true
 	}
@@ -119,8 +121,8 @@ func (r *Runner) templatesReported(t *taskRun, problem string, held bool) {
 	}
 }
 
-// noteTrial saves the state of a task's trial (see the type) and reports it to the servers. It adds text as a task
-// event unless that is empty.
+// noteTrial saves a task's progress in applying changed variables, and reports it to the servers. If text is not empty, it is
+// added as a task event.
 func (r *Runner) noteTrial(t *taskRun, text string) {
 	if text != "" {
 		t.note(task.Event(eventTemplate, time.Now(), text))
@@ -153,7 +155,7 @@ func (r *Runner) confirmed(u *model.AllocUpdate) {
 		if s := u.TaskStates[t.recorder.key]; s == nil || s.TemplateChange == nil {
 			continue
 		}
-		go r.post(event{task: -1, apply: func() { // post returns at the latest when the loop ends
+		go r.post(event{task: -1, apply: func() { // no goroutine leak: post returns when the event loop ends
 			if t.trial.recorded != nil {
 				close(t.trial.recorded)
 				t.trial.recorded = nil
@@ -162,9 +164,9 @@ func (r *Runner) confirmed(u *model.AllocUpdate) {
 	}
 }
 
-// variableChanged notes that a variable was written again while a task was proving healthy with its last change. The
-// new value may be a correction, so the task's restart delay is cut short. It does not block. If the runner's loop is
-// busy, the task gets the new value after its normal delay.
+// variableChanged records that a variable was rewritten before a task had proved healthy with the previous value. The new value
+// may be a fix, so the task's restart delay is cut short. The call does not block: if the runner's event loop is busy, the task
+// restarts after its normal delay.
 func (r *Runner) variableChanged(t *taskRun) {
 	select {
 	case r.events <- event{task: -1, apply: func() { t.trial.corrected = r.onTrial() }}:
@@ -273,7 +275,7 @@ func (r *Runner) failTrial(t *taskRun, why string) {
 	failed := *t.trial.change
 	failed.Failure = fmt.Sprintf("%.300s", why)
 	t.trial.change = &failed
-	t.trial.endTurn() // so that other instances can still restart when a service changes
+	t.trial.endTurn() // release the permission to restart, which other instances may need
 	r.noteTrial(t, fmt.Sprintf("The change of variable %.300s stops at this instance; %s", failed.Paths(), failed.Remedy(r.Assigned().Alloc.Namespace)))
 }
 

@@ -66,7 +66,7 @@ func (v *resolver) check(s *serviceSpec, need network.Need, block *model.Service
 		c.probe = strict(c.probe)
 	}
 	settings := c.ServiceCheck
-	settings.CheckRestart = nil // a nested pointer would print as its address
+	settings.CheckRestart = nil // hashed separately: a nested pointer would print as its address
 	sum := sha256.Sum256(fmt.Appendln(nil, s.ID, task, settings, c.CheckRestart, target))
 	c.id = v.unique(fmt.Sprintf("%x", sum[:16]))
 	return c
@@ -89,7 +89,7 @@ func strict(probe check.Probe) check.Probe {
 func (v *resolver) target(s *serviceSpec, need network.Need, c *model.ServiceCheck) (*network.Target, error) {
 	task := cmp.Or(c.TaskName, need.Task, s.owner)
 	port := cmp.Or(v.of.Expand(task, c.PortLabel), need.Port)
-	if c.Expose { // the check's port names a proxy listener, which Steppe does not have
+	if c.Expose { // Steppe has no proxy listener for exposed checks; use the service's port
 		port = cmp.Or(need.Port, port)
 	}
 	if port == "" {
@@ -106,7 +106,7 @@ func (v *resolver) target(s *serviceSpec, need network.Need, c *model.ServiceChe
 	case at.Path != "" && (c.Expose || need.Sidecar || number > 0 || at.Address == ""):
 		// Without a sidecar, a service that listens only on localhost is unreachable, so its check must fail.
 		return insideTarget(at, need.Sidecar || port != need.Port), nil
-	case at.Path != "" && v.of.Group.NamedNetwork() != "": // a node cannot reach its own macvlan allocations
+	case at.Path != "" && v.of.Group.NamedNetwork() != "": // probe from inside: a host cannot reach its own macvlan containers
 		return insideTarget(at, false), nil
 	case at.Address != "" && (at.Path != "" || at.HostPort == 0 || c.AddressMode == "driver" || advertise && c.AddressMode != "host"):
 		return &network.Target{Hosts: []string{at.Address}, Port: at.Port}, nil
@@ -137,8 +137,8 @@ func (r *Runner) runChecks(s *service) {
 		state, known := s.Checks[c.id]
 		if !known {
 			state.CheckState = model.CheckState{Name: c.Name, Status: cmp.Or(c.InitialStatus, model.CheckPending), Since: time.Now().UnixNano()}
-			// A new check of a ready service inherits its status. An in-place update reaches all instances at once,
-			// and pending checks would leave the service without a ready one.
+			// A check that is added to a ready service starts with the service's status instead of pending. An in-place update
+			// reaches all instances at once, so otherwise no instance would be ready.
 			if s.ready() {
 				state.Status = s.Service.Status
 			}

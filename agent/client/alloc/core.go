@@ -142,11 +142,11 @@ func (c *Core) step(o Order, t *coreTask, w intent, seen task.Observed, now time
 	if w.stop == causeLease && before.Phase != task.Dead {
 		next.Fenced = true
 	}
-	// unless it exited on its own, or was already stopping
+	// Mark the task as stopped by the servers, unless it exited on its own or was already stopping.
 	if w.stop == causeServer && !before.StopSeen && before.Phase != task.Dead && seen.Kind != task.Exited {
 		next.Dismissed = true
 	}
-	if overruns(w, before) && (seen.Kind != task.Exited || !next.Succeeded()) { // unless it finished in time
+	if overruns(w, before) && (seen.Kind != task.Exited || !next.Succeeded()) { // a task that has just succeeded does not count as timed out
 		next.Overran = true
 	}
 	if next == before && action.Verb == task.VerbNone && len(action.Events) == 0 {
@@ -233,7 +233,7 @@ func (c *Core) killAction(o Order, i int, now time.Time) task.Action {
 	return task.Action{Verb: task.VerbKill, Timeout: d.KillTimeout, Signal: d.KillSignal}
 }
 
-// desired translates a task's intent into the input of task.Step.
+// desired translates the decision to start or stop a task into the input of task.Step.
 func (c *Core) desired(o Order, t *coreTask, w intent, now time.Time) task.Desired {
 	d := task.Desired{
 		Start: w.start, Hold: o.holds(t.role), Stop: w.stop != causeNone, Fails: t.status.Overran || overruns(w, t.status),

@@ -130,7 +130,8 @@ func (p *startPlan) attachments() *attach.Task {
 	return &own
 }
 
-// holdSlot returns the function that releases the start slot which the caller holds.
+// holdSlot returns the function that releases the caller's slot in the limit on concurrent task starts. With CSI volumes, the
+// slot is also released automatically after slotPatience.
 func (p *startPlan) holdSlot() (release func()) {
 	if p.volumes == nil {
 		return p.release
@@ -142,7 +143,7 @@ func (p *startPlan) holdSlot() (release func()) {
 	}
 }
 
-// csiPlugin is the preparer of a task with a csi_plugin block.
+// csiPlugin sets up and monitors a task that has a csi_plugin block. It implements preparer.
 type csiPlugin struct {
 	noSteps
 	r *Runner

@@ -34,7 +34,7 @@ type Drivers interface {
 type Gate interface {
 	// Holds reports whether an allocation must wait.
 	Holds(allocID string) bool
-	// Open lets an allocation go on, because its tasks have survived the reboot.
+	// Open stops delaying an allocation. It is called when the allocation's tasks turn out to have survived the reboot.
 	Open(allocID string)
 }
 
@@ -93,8 +93,8 @@ type Deps struct {
 	Watcher *watch.Watcher
 	// RegistryLogin asks the servers for the credentials to pull a task's image. It may be nil.
 	RegistryLogin func(context.Context, *msg.RegistryLoginRequest) (*msg.RegistryLogin, error)
-	// FetchImage has the servers send a task's image. It returns the digest of an image that belongs to the cluster, also
-	// with an error, and fails with CodeNotFound for any other. It may be nil.
+	// FetchImage downloads a task's image from the servers. If the cluster stores the image, it returns the digest even when
+	// the download fails. If not, it fails with CodeNotFound. FetchImage may be nil.
 	FetchImage func(context.Context, *msg.ImageFetchRequest, func(plugins.ImageProgress)) (digest string, err error)
 	// FetchDisk streams the ephemeral disk of allocation from, which is on another node, into read.
 	FetchDisk func(ctx context.Context, allocID, from string, read func(io.Reader) error) error
@@ -106,7 +106,7 @@ type Deps struct {
 	Place  func(allocID, task string, reserved bool) error
 	Logger *slog.Logger
 
-	starts *keylock.Pool // by namespace
+	starts *keylock.Pool // limits concurrent task starts, by namespace
 	// assigned is set once the servers have sent this run of the agent its full set of allocations.
 	assigned *atomic.Bool
 	// digestOf returns the image digest that other instances of the same job version use for a task.

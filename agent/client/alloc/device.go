@@ -10,7 +10,7 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// taskDevices is the preparer of the devices that the scheduler has granted to a task.
+// taskDevices reserves the devices that the scheduler has assigned to a task. It implements preparer.
 type taskDevices struct {
 	noSteps
 	r *Runner

@@ -15,8 +15,8 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// diskWait is how long the sticky disk of an ended allocation is kept for a replacement that this node has not
-// heard of, because it is delayed or placed on another node.
+// diskWait is how long the sticky ephemeral disk of an ended allocation is kept while this node knows of no replacement. One
+// may still need the disk: it may be delayed, or placed on another node.
 const diskWait = 24 * time.Hour
 
 // inheritDisk takes over the sticky disk of the allocation that this one replaces. It runs before the allocation's
@@ -73,7 +73,7 @@ func (p *startPlan) takeDisk(ctx context.Context, from *model.DiskSource) error 
 		if model.CodeOf(err) != model.CodeUnavailable {
 			return err
 		}
-		wake.Sleep(ctx, retryPause) // until that node answers, or the servers mark it as down
+		wake.Sleep(ctx, retryPause) // retry until the disk's node answers or is marked as down
 	}
 	return ctx.Err()
 }

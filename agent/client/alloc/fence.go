@@ -7,7 +7,7 @@ import (
 	"github.com/steppe-project/steppe/model/claims"
 )
 
-// holdPause is how often an allocation that waits for the node's lease checks it again.
+// holdPause is the polling interval of an allocation that may not start until the servers have renewed the node's lease.
 const holdPause = 250 * time.Millisecond
 
 // fence applies stop_on_client_after. The servers replace the allocations of an unreachable node after some time, so

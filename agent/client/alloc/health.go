@@ -9,8 +9,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// health is the node's verdict on an allocation in its current deployment. A verdict is final; a new deployment
-// starts without one.
+// health records whether the node found an allocation healthy or unhealthy in its current deployment. The result is final until
+// a new deployment resets it.
 type health struct {
 	deployment string
 	since      time.Time // when this agent first saw the allocation in the deployment

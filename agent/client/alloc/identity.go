@@ -25,7 +25,7 @@ type token struct {
 
 func due(at time.Time) bool { return !at.IsZero() && !time.Now().Before(at) }
 
-// identities is the preparer of a task's identity blocks: their tokens, and the socket of the task API.
+// identities provides a task with the tokens of its identity blocks, and with the socket of the task API. It implements preparer.
 type identities struct {
 	noSteps
 	r      *Runner
@@ -51,7 +51,7 @@ func (ids *identities) Fetch(ctx context.Context, p *startPlan) error {
 	return nil
 }
 
-// await returns a new token, or the saved one while the servers are unreachable and it is still valid.
+// await gets a new token from the servers. If they are unreachable, it returns the saved token, provided that it is still valid.
 func (ids *identities) await(ctx context.Context, p *startPlan, name string) (token, error) {
 	for told := false; ctx.Err() == nil; told = true {
 		t, err := ids.sign(ctx, name)
@@ -110,7 +110,7 @@ func (ids *identities) saved(name string) (t token) {
 	return t
 }
 
-// savedEnv returns the environment variables of the identities, from the agent's copies.
+// savedEnv returns the environment variables that hold identity tokens, using the tokens that the agent has saved.
 func (ids *identities) savedEnv() map[string]string {
 	env := map[string]string{}
 	for _, w := range ids.task.ExposedIdentities() {
@@ -140,7 +140,7 @@ func (ids *identities) sign(ctx context.Context, name string) (token, error) {
 	return token{Text: resp.Token, Renew: asked.Add(resp.TTL / 2), Expires: asked.Add(resp.TTL)}, nil
 }
 
-// save writes the task's files and the agent's copy.
+// save writes a token to the task's files, and keeps a copy for the agent.
 func (ids *identities) save(w *model.WorkloadIdentity, t token) error {
 	if w.File {
 		if err := ids.r.dir.WriteSecret(ids.task.Name, w.Path(), []byte(t.Text)); err != nil {

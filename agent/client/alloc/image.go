@@ -22,7 +22,7 @@ const (
 	progressFirst = 500 * time.Millisecond
 )
 
-// imagePull is the preparer of a task's image. It does nothing for drivers without images.
+// imagePull pulls a task's image before the task starts. It implements preparer, and does nothing for drivers without images.
 type imagePull struct{ noSteps }
 
 // Install implements preparer. All instances of a job version run the same digest, even if the tag

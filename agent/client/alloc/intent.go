@@ -2,7 +2,7 @@ package alloc
 
 import "github.com/steppe-project/steppe/agent/client/task"
 
-// taskSummary is the part of a task that intents looks at.
+// taskSummary is the state of a task that the function intents needs to decide whether to start or stop it.
 type taskSummary struct {
 	name   string
 	role   role
@@ -68,7 +68,7 @@ type groupSummary struct {
 	mainsDead     bool
 	othersDead    bool // all tasks except poststop tasks have ended
 	anyStarted    bool
-	leaderAlive   bool // there is a leader and it has not ended
+	leaderAlive   bool // the group has a leader task, and that task has not ended
 	leaderEnded   bool
 	failed        string
 	failedPresent bool
@@ -142,9 +142,9 @@ func (v groupSummary) mayStop(m taskSummary) bool {
 	return !v.leaderAlive || m.status.Phase == task.Delaying
 }
 
-// poststop decides whether a poststop task should start. Such a task runs once all other tasks have ended, provided
-// that any task has started. A started poststop task counts too, because after the loss of the state file it may be
-// the only record.
+// poststop decides whether a poststop task should start. It runs once all other tasks have ended, but only if some task of the
+// group ever started. A started poststop task is also evidence of that, and may be the only evidence left after the state file
+// was lost.
 func (v groupSummary) poststop(w *intent) {
 	if !v.othersDead {
 		return

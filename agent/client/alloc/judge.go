@@ -18,9 +18,9 @@ const (
 	Update                 // the servers have changed the allocation
 )
 
-// Judge compares an assignment with the one that the node has, which is nil for none. stray is true if the
-// allocation's directory exists although the state file does not know it. Indexes are only compared for equality,
-// because restoring a snapshot can move them back.
+// Judge decides what to do with an assignment, by comparing it with the node's current version (nil if there is none). stray is
+// true if the allocation's directory exists but the state file has no record of it. Indexes are compared only for equality,
+// because restoring a snapshot can lower them.
 func Judge(have, next *msg.AssignedAlloc, stray bool) (Verdict, error) {
 	a := next.Alloc
 	if have == nil {
@@ -30,7 +30,7 @@ func Judge(have, next *msg.AssignedAlloc, stray bool) (Verdict, error) {
 		return Start, nil
 	}
 	if have.Alloc.IsCanary() != a.IsCanary() && groupOf(next) != nil {
-		return Update, nil // a promotion changes the tags of services without changing the index
+		return Update, nil // promoting a canary changes service tags, but not AllocModifyIndex
 	}
 	if have.Job != nil && groupOf(next) != nil && have.Job.Confined != next.Job.Confined {
 		return Update, nil // an older agent stored the job without this field

@@ -5,9 +5,9 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 )
 
-// owner tracks which cluster this node takes its assignments from. Servers of any other cluster are called foreign. A
-// newly founded cluster does not know the running allocations, and may yet be restored from a snapshot. So they keep
-// running until it assigns work to the node. stop_on_client_after still applies, because their own cluster may exist
+// owner tracks which cluster this node takes its assignments from. Servers of any other cluster are called foreign. Running
+// allocations are kept until foreign servers assign work to the node, because a newly created cluster may be about to be
+// restored from a snapshot that contains them. stop_on_client_after still applies, because the original cluster may still exist
 // and replace them.
 type owner struct {
 	cluster        string // the cluster that assigned the running allocations; "" if it had no id
@@ -43,7 +43,7 @@ func (s *Set) keepUnderForeignServers(a *msg.NodeAssign) {
 	s.foreignServers = true
 	s.deps.Foreign(true)
 	for _, r := range s.runners {
-		r.post(event{task: -1}) // the time without contact to its own servers may already exceed stop_on_client_after
+		r.post(event{task: -1}) // wake the runner: stop_on_client_after may already have expired
 	}
 	s.deps.Logger.Warn("the servers are of another cluster than the one that this node works for, and know none of its allocations: "+
 		"these run on until the new cluster places work here",

@@ -231,8 +231,8 @@ func (v *resolver) route(out *serviceSpec, s *model.Service, need network.Need) 
 	return nil
 }
 
-// locate finds a port by label or number, also in a network that the task's driver has created. advertise says
-// that the driver wants the address in that network to be advertised.
+// locate finds a port by label or number, including in a network that the task's driver has created. advertise is true if the
+// driver asks for the address in its network to be advertised.
 func (v *resolver) locate(task, port string) (at attach.Port, advertise bool, err error) {
 	if v.given.Locate == nil {
 		return at, false, fmt.Errorf("this node does not manage networks")

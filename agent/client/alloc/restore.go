@@ -64,8 +64,8 @@ func (r *Runner) restartInterrupted(ctx context.Context, t *taskRun) {
 	})
 }
 
-// disposeFirstStart destroys what a task's first start may have left. That start does not wait for its phase to reach
-// the disk, so a task that is recorded as waiting may be running.
+// disposeFirstStart destroys anything left over from a task's first start. The first start does not wait for the task's state
+// to be written to disk, so after a crash a task that is recorded as waiting may in fact be running.
 func (r *Runner) disposeFirstStart(ctx context.Context, t *taskRun) {
 	t.gone = make(chan struct{})
 	gone := t.gone

@@ -42,7 +42,7 @@ func (t *coreTask) inTurn() bool { return t.task.Meta["steppe.ordered"] == "true
 
 func (r role) sidecar() bool { return r == rolePrestartSidecar || r == rolePoststartSidecar }
 
-// endsBefore reports whether a task of this role must have ended if a task of the later role is running.
+// endsBefore reports whether tasks of role r always end before tasks of role later start.
 func (r role) endsBefore(later role) bool {
 	switch later {
 	case rolePoststop:

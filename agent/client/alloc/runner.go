@@ -48,7 +48,7 @@ type Runner struct {
 	built       bool // the directory that all tasks share has been prepared
 	attachments attachments
 	wg          sync.WaitGroup
-	evicted     atomic.Bool  // it is being stopped to make room on a full disk
+	evicted     atomic.Bool  // the allocation is being stopped to free space on a full disk
 	suspensions atomic.Int32 // callers of Suspend that have not resumed
 	moved       []movedPort  // ports whose address has changed since the agent last ran
 
@@ -57,7 +57,7 @@ type Runner struct {
 	core      *Core
 	tasks     []*taskRun // in the same order as core.tasks
 	startCtx  context.Context
-	haveState bool // it was restored from disk, so tasks may be running already
+	haveState bool // the allocation was restored from disk, so tasks may already be running
 	network   *model.AllocNetworkStatus
 	services  services
 	failure   string // why the node has failed the allocation; "" if the tasks' events explain it
@@ -87,7 +87,7 @@ type taskRun struct {
 	trial      trial
 	// templateProblem is why its templates cannot be rendered or written; "" if they can.
 	templateProblem  string
-	unknownSinceBoot bool // it ran before the reboot, and its driver has not yet said if it survived
+	unknownSinceBoot bool // the task ran before the reboot, and its driver has yet to say if it survived
 }
 
 // instance is one run of a task, from a start to the exit.
@@ -96,12 +96,12 @@ type instance struct {
 	handle   *plugins.TaskHandle
 	network  *plugins.NetworkOverride
 	pump     *logpump.Pump // copies its output to log files; nil if the driver does that itself
-	ended    chan struct{} // closed by the loop when it has exited
+	ended    chan struct{} // closed by the event loop when the process has exited
 	restored bool          // an earlier run of the agent started it
 	known    chan struct{} // closed once its driver has started or recovered it
-	unfollow func()        // stops watching its templates; may be nil
+	unfollow func()        // stops watching the task's templates; may be nil
 
-	// process is the driver process that has started or recovered it.
+	// process is the driver process that has started or recovered this run of the task.
 	process atomic.Pointer[driverset.Driver]
 }
 
@@ -171,8 +171,8 @@ func (r *Runner) newTaskID(name string) string {
 	return r.id + "/" + name + "/" + string(b[:])
 }
 
-// records returns the writes of the initial task records. They are saved with the assignment, so a restarted agent
-// knows that the tasks may have been started.
+// records returns the database operations that create the initial task records. They are committed together with the
+// assignment, so a restarted agent knows that the tasks may have been started.
 func (r *Runner) records() []db.Op {
 	ops := make([]db.Op, 0, len(r.tasks))
 	for _, t := range r.tasks {
@@ -236,8 +236,8 @@ func (r *Runner) forgottenByServers(as *msg.AssignedAlloc) bool {
 	return !r.EndedAt().IsZero() && !as.Alloc.Terminal()
 }
 
-// reportAgain sends the current status although it has not changed, because the servers have lost it. An ended
-// allocation has no loop, and its state no longer changes, so it reports directly.
+// reportAgain resends the unchanged status, because the servers have lost it. For an ended allocation it does so from the
+// calling goroutine, which is safe because the event loop has exited and the state no longer changes.
 func (r *Runner) reportAgain() {
 	if r.EndedAt().IsZero() {
 		r.post(event{task: -1, apply: func() { r.report(true) }})

@@ -31,13 +31,13 @@ func (p *startPlan) sealHandle(h *plugins.TaskHandle, caps *plugins.Capabilities
 	config.Env = nil
 	config.Msgpack = nil
 	if !caps.RotatesLogs {
-		bare.DriverState = nil // third-party drivers copy the configuration into it
+		bare.DriverState = nil // may hold secrets: third-party drivers copy the task config into it
 	}
 	return &bare, p.r.dir.Seal(p.task.Name, handleName, h)
 }
 
-// wholeHandle returns the full handle that sealHandle has encrypted. A reboot loses that copy, but then the task
-// is gone and the bare handle is enough.
+// wholeHandle decrypts the complete task handle that sealHandle saved. That copy is lost in a reboot, but so is the task, and
+// then the handle without secrets is enough.
 func wholeHandle(dir *allocdir.Dir, bare *plugins.TaskHandle) *plugins.TaskHandle {
 	var h plugins.TaskHandle
 	if bare.Config.Env == nil && dir.Unseal(bare.Config.Name, handleName, &h) && h.Config.ID == bare.Config.ID {
@@ -46,7 +46,7 @@ func wholeHandle(dir *allocdir.Dir, bare *plugins.TaskHandle) *plugins.TaskHandl
 	return bare
 }
 
-// secretsDir is the preparer of a task's secrets/ directory, which hook.Lay mounts.
+// secretsDir manages a task's secrets/ directory, which hook.Lay mounts. It implements preparer.
 type secretsDir struct {
 	noSteps
 	r    *Runner

@@ -54,7 +54,7 @@ type services struct {
 	told  map[string]bool // problems that have been reported as task events
 
 	live     map[string]*service // by registration id
-	dirty    bool                // reported must be rebuilt from live
+	dirty    bool                // the live map has changed, so the reported list must be rebuilt
 	reported []*model.AllocService
 	// leaving are services that are no longer reported, but that other nodes may still send connections to.
 	leaving []*service
@@ -74,8 +74,7 @@ type service struct {
 
 func (s *service) ready() bool { return s.Service != nil && check.Ready(s.Service.Status) }
 
-// owns reports whether this task runs the services that belong to the task named owner. An empty owner stands for all
-// main tasks.
+// owns reports whether this task is the one named owner, and so runs that owner's services. An empty owner matches every main task.
 func (t *coreTask) owns(owner string) bool {
 	return t.task.Name == owner || owner == "" && t.role == roleMain
 }

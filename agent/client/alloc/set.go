@@ -165,8 +165,8 @@ func (s *Set) apply(ctx context.Context, a *msg.NodeAssign) {
 			ops = append(ops, r.records()...)
 		}
 	}
-	// Stops are saved in the same write as the allocations that take over their ports. Otherwise an agent that is
-	// killed in between would run both.
+	// Save the stops in the same write as the new allocations that take over their ports. With two writes, a crash in between
+	// would leave both the old and the new allocations running.
 	if full {
 		for id := range s.runners {
 			if !named[id] {

@@ -35,10 +35,10 @@ type startPlan struct {
 	volumes  *attach.Task      // its CSI volumes; nil if the allocation has none
 	plugin   *attach.Task      // mounts and environment of a CSI plugin task; nil for other tasks
 	tokenEnv map[string]string // identity tokens, by environment variable
-	laid     *hook.Build       // see layOut
+	laid     *hook.Build       // the cached result of layOut, which creates the task's directory
 	driver   *driverset.Driver
 	config   *plugins.TaskConfig
-	release  func() // frees the start slot
+	release  func() // frees this task's slot in the limit on concurrent starts
 }
 
 // build is the part of an assignment that is needed to start a task.
@@ -71,8 +71,8 @@ func (r *Runner) start(ctx context.Context, t *taskRun) {
 	})
 }
 
-// run starts the task and posts the outcome to the loop. wait is cancelled when the start is abandoned, and covers
-// the preparation. call is for the driver, and lives longer because interrupting StartTask is unsafe.
+// run starts the task and posts the outcome to the event loop. The context wait covers the preparation, and is cancelled when
+// the start is abandoned. The context call covers the driver call, and lives longer because interrupting StartTask is unsafe.
 func (p *startPlan) run(wait, call context.Context) {
 	if err := p.prepare(wait); err != nil {
 		p.fail(task.SetupFailed, err)
@@ -109,8 +109,8 @@ func (p *startPlan) run(wait, call context.Context) {
 	})
 }
 
-// prepare gets everything that the driver needs to start the task. Without an error the caller holds
-// a start slot, and must release it.
+// prepare gets everything that the driver needs to start the task. On success the caller holds a slot in the limit on
+// concurrent starts, and must release it.
 func (p *startPlan) prepare(ctx context.Context) (err error) {
 	if err := p.awaitPredecessors(ctx); err != nil {
 		return err
@@ -187,7 +187,7 @@ func (p *startPlan) describe(ctx context.Context) (*driverset.Driver, *hook.Buil
 	return driver, b, nil
 }
 
-// layOut creates the task's directory, once, for the preparers that put files into it.
+// layOut creates the task's directory on its first call. It is for the preparation steps that put files there.
 func (p *startPlan) layOut(ctx context.Context) (*hook.Build, error) {
 	if p.laid != nil {
 		return p.laid, nil
@@ -235,7 +235,7 @@ func (r *Runner) buildOnce(a *model.Allocation, bound []int) error {
 	if err := r.dir.Build(); err != nil {
 		return plugins.Recoverable(err)
 	}
-	if !r.haveState { // after a restart of the agent, its own tasks may be using the ports
+	if !r.haveState { // skip the port check after an agent restart: the tasks may be using the ports
 		if err := checkPorts(a, bound); err != nil {
 			return err
 		}

@@ -28,7 +28,7 @@ func clientStatus(members []taskSummary) (status, description string) {
 	switch {
 	case dead && failed:
 		return model.ClientFailed, "Failed tasks"
-	case dead && fenced: // it has neither failed nor finished
+	case dead && fenced: // stopped by stop_on_client_after, so neither failed nor complete
 		return model.ClientLost, "Stopped by its node, which had no contact with the servers"
 	case dead:
 		return model.ClientComplete, "All tasks have completed"

@@ -57,7 +57,7 @@ func (r *Runner) report(urgent bool) {
 	}
 	status, words := r.core.ClientStatus()
 	if ended(status) && !r.finished() {
-		return // the servers would reassign its resources, which it has not released yet
+		return // report the end later, or the servers would reassign resources still in use
 	}
 	if r.awaitsDrivers() {
 		return // a stale "running" from before the reboot would let dependent groups start

@@ -123,7 +123,7 @@ func (s *Set) restoreOther(a *msg.AssignedAlloc, t *model.Task, running []role, 
 		known = &model.TaskState{State: model.TaskDead, Failed: a.Alloc.ClientStatus == model.ClientFailed}
 	}
 	if known == nil || known.State != model.TaskDead && !a.Alloc.ClientTerminal() {
-		if s.deps.Sweep != nil { // it may have been started just before its record was written
+		if s.deps.Sweep != nil { // kill any leftovers: the task may have started without being recorded
 			if err := s.deps.Sweep(a.Alloc.ID, t.Name); err != nil {
 				s.deps.Logger.Warn("cannot end what is left of a task", "alloc_id", a.Alloc.ID, "task", t.Name, "error", err)
 			}
@@ -155,8 +155,8 @@ func endedUnseen(known *model.TaskState, failed bool) *model.TaskState {
 	return out
 }
 
-// settleStrays stops the allocations that were found on disk but not in the state file, unless they have been taken
-// over. The caller holds mu.
+// settleStrays stops the allocations that were found on disk but not in the state file, except those that the servers have
+// since assigned to this node. The caller holds mu.
 func (s *Set) settleStrays(ctx context.Context, assigned map[string]bool) {
 	for id, st := range s.strays {
 		delete(s.strays, id)
@@ -170,7 +170,7 @@ func (s *Set) endStray(ctx context.Context, id string, st *stray, known bool) {
 	for name, t := range st.tasks {
 		t.Handle = wholeHandle(st.dir, t.Handle)
 		s.endTask(ctx, id, name, t)
-		_ = st.dir.DropSecrets(name) // Remove tries again
+		_ = st.dir.DropSecrets(name) // on failure, Remove deletes the secrets later
 	}
 	if s.deps.Sweep != nil {
 		if err := s.deps.Sweep(id, ""); err != nil {

@@ -133,8 +133,8 @@ func (s *Set) saveNow(ctx context.Context, r *Runner) error {
 	return waitFor(ctx, done)
 }
 
-// awaitsServers reports whether an allocation must not start before the servers have confirmed it. While this agent
-// was away, the standby of one of its volumes may have been promoted.
+// awaitsServers reports whether an allocation must not start before the servers have confirmed it. That applies if one of its
+// volumes has a standby copy on another node, which may have become the primary while this agent was down.
 func (r *Runner) awaitsServers(a *model.Allocation) bool {
 	return !r.deps.assigned.Load() && slices.ContainsFunc(a.Volumes, func(c *model.VolumeClaim) bool { return c.Standby })
 }

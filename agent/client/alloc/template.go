@@ -47,7 +47,7 @@ func (r *Runner) newTemplates(run *taskRun) *template.Set {
 	})
 }
 
-// templateFiles is the preparer of a task's template blocks.
+// templateFiles renders a task's template blocks. It implements preparer.
 type templateFiles struct {
 	noSteps
 	r *Runner
@@ -141,7 +141,8 @@ func (r *Runner) keepTurnUntilReady(t *taskRun, done func()) {
 	})
 }
 
-// endTurns lets other instances restart when a task is ready again, or has ended. Called on the loop.
+// endTurns gives back the leader's permission to restart once a task is ready again or has ended, so that other instances can
+// restart. It runs on the event loop.
 func (r *Runner) endTurns() {
 	for _, t := range r.tasks {
 		if len(t.turns) == 0 {

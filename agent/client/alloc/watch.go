@@ -159,7 +159,7 @@ func (r *Runner) sweep(name string) {
 	}
 }
 
-// kill stops a task in the background. Its follower reports the exit.
+// kill stops a task in the background. The goroutine that waits for the task reports its exit.
 func (r *Runner) kill(ctx context.Context, t *taskRun, a task.Action) {
 	in := t.running
 	driver := t.task.Driver
@@ -174,8 +174,8 @@ func (r *Runner) kill(ctx context.Context, t *taskRun, a task.Action) {
 				return
 			}
 			if errors.Is(err, plugins.ErrTaskNotFound) {
-				// The driver has restarted, and the follower has not had it recover the task yet. If the task is
-				// really gone, the follower reports that.
+				// Pause and retry: the driver has restarted, and has not recovered the task yet. If the task is really gone,
+				// the goroutine that waits for its exit reports that.
 				wake.Sleep(ctx, recoverPause)
 				continue
 			}

@@ -52,14 +52,13 @@ func (d *Dir) unmount() error {
 	return nil
 }
 
-// lookup finds the ids of the owner; known is false when the agent's own (or
-// any) user runs the task.
+// lookup returns the owner's uid and gid. known is false if the task runs as the agent's user, or if its user cannot be determined.
 func (o Owner) lookup() (uid, gid int, known bool) {
 	if o.User == "" {
 		return 0, 0, false
 	}
 	u, err := tasks.LookupUser(o.User)
-	if name, _, hasGroup := strings.Cut(o.User, ":"); err != nil && hasGroup { // the group may exist only in the image
+	if name, _, hasGroup := strings.Cut(o.User, ":"); err != nil && hasGroup { // retry without the group, which may exist only in the image
 		u, err = tasks.LookupUser(name)
 	}
 	if err != nil {

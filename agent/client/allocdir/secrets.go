@@ -45,7 +45,7 @@ func (d *Dir) mountSecrets(task string, sizeMB int) error {
 	const flags = unix.MS_NOSUID | unix.MS_NODEV
 	options := fmt.Sprintf("mode=0700,size=%dm", sizeMB)
 	err := unix.Mount("tmpfs", at, "tmpfs", flags, options+",noswap")
-	if errors.Is(err, unix.EINVAL) { // before Linux 6.4, and in a user namespace
+	if errors.Is(err, unix.EINVAL) { // noswap is unsupported before Linux 6.4, and in user namespaces
 		err = unix.Mount("tmpfs", at, "tmpfs", flags, options)
 	}
 	if err != nil && !errors.Is(err, os.ErrPermission) {

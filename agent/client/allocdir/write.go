@@ -31,7 +31,7 @@ func (d *Dir) Write(task string, f File) error {
 		return err
 	}
 	if owner.Uid == 0 && !subpath.Below(f.Path, task+"/"+Secrets) {
-		_ = unix.Lstat(path.Join(d.path, task, Local), &owner) // a container's user is known only once it has run
+		_ = unix.Lstat(path.Join(d.path, task, Local), &owner) // use the owner of local/, which shows a container's user once it has run
 	}
 	dir, err := d.descend(path.Dir(f.Path), &owner)
 	if err != nil {

@@ -106,10 +106,11 @@ var mayRunErrands = sync.OnceValue(func() bool {
 	return os.Geteuid() == 0 && taken == plugins.ErrandGroup
 })
 
-// restoreGroup gives the agent's group to the files that the fetcher process has made under plugins.ErrandGroup.
+// restoreGroup changes the group of the downloaded files to the agent's. The fetcher process created them with a different one,
+// plugins.ErrandGroup.
 func restoreGroup(root *os.Root, from string) error {
 	if _, err := root.Readlink(from); err == nil || !mayRunErrands() {
-		return nil // install refuses a link
+		return nil // a symlink needs no chown, because install rejects it
 	}
 	return fs.WalkDir(root.FS(), from, func(name string, _ fs.DirEntry, err error) error {
 		if err != nil {

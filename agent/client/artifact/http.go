@@ -21,7 +21,7 @@ import (
 
 const maxRedirects = 10
 
-// get begins a download. The job's headers go to the source's own server only.
+// get begins a download. The headers from the job are sent only to the original host, not to other hosts that it redirects to.
 func (s *source) get(u *url.URL) (io.ReadCloser, error) {
 	req, err := http.NewRequest(http.MethodGet, u.String(), nil)
 	if err != nil {
@@ -47,7 +47,7 @@ func (s *source) get(u *url.URL) (io.ReadCloser, error) {
 		Proxy: http.ProxyFromEnvironment, DisableCompression: true, DisableKeepAlives: true, DialContext: s.dial,
 		TLSClientConfig: &tls.Config{InsecureSkipVerify: s.Artifact.GetterInsecure},
 	}}
-	_ = headers(req, nil) // it fails on redirects only
+	_ = headers(req, nil) // cannot fail here: headers returns errors only for redirects
 	resp, err := client.Do(req)
 	if err != nil {
 		return nil, retryable{errors.Unwrap(err)} // unwrap to keep the URL out of the message
@@ -71,8 +71,8 @@ func (s *source) isGzipFile() bool {
 	return strings.HasSuffix(format, "gz") || format == "" && slices.Contains([]string{".gz", ".tgz"}, path.Ext(s.name()))
 }
 
-// decoded undoes Content-Encoding: gzip, which object stores send whether or not it was asked for.
-// Some servers also give that header to a gzip file that they send as it is.
+// decoded decompresses a response with Content-Encoding: gzip, which object stores send even when it was not requested. Some
+// servers wrongly set that header on a plain .gz file; such a file is left compressed.
 func decoded(in io.ReadCloser, isGzipFile bool) (io.ReadCloser, error) {
 	buffered := bufio.NewReader(in)
 	out := struct {

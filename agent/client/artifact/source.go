@@ -24,7 +24,7 @@ type source struct {
 	url     *url.URL // without subdirectory and options
 	subdir  string
 	options map[string]string
-	scp     bool // written as user@host:path, where the path is relative to a home
+	scp     bool // written as user@host:path, with the path relative to the user's home directory
 }
 
 var (
@@ -193,7 +193,7 @@ func (s *source) local(u *url.URL) (*os.Root, string, error) {
 	}
 	real, err := filepath.EvalSymlinks(u.Path)
 	if err != nil {
-		real = u.Path // opening it reports the error, but only if the path is allowed
+		real = u.Path // let open report the error later, and only for an allowed path
 	}
 	for _, dir := range s.Config.LocalPaths {
 		if dir, err := filepath.EvalSymlinks(dir); err == nil {

@@ -26,7 +26,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/storage/untar"
 )
 
-// formats are the archive file extensions, longer ones first. Those that start with t are tar archives.
+// formats are the archive file extensions, longest first. The extensions that start with "t" are tar archives.
 var formats = strings.Fields("tar.gz tar.bz2 tar.xz tar.zst tgz tbz2 txz tzst tar zip gz bz2 xz zst")
 
 // maxPath bounds the name of an entry and the target of a link, as Linux does.
@@ -86,7 +86,7 @@ func (s *source) unpack(in *io.SectionReader, mode fs.FileMode) error {
 		return err
 	}
 	if format == "" && os.Rename(download, path.Join(tree, s.name())) == nil {
-		return nil // otherwise copy it: Landlock ABI 1 forbids renames across directories
+		return nil // if the rename fails, copy: Landlock ABI 1 forbids cross-directory renames
 	}
 	root, err := untar.New(tree)
 	if err != nil {

@@ -37,7 +37,7 @@ import (
 type Provider interface {
 	Attach(ctx context.Context, a Alloc) (*Result, error)
 	Detach(ctx context.Context, allocID string) error
-	// Attached returns the ids of the allocations that have something attached, found by their labels.
+	// Attached returns the ids of the allocations that have a resource of this provider. The resources are found by their labels.
 	Attached(ctx context.Context) ([]string, error)
 }
 
@@ -80,8 +80,8 @@ type Port struct {
 	Task string
 	// Port is the port that the task listens on. Fixed is the number in the job file, or 0 if it has none.
 	Port, Fixed int
-	// HostIP and HostPort are where other machines reach it. An empty HostIP means any address, and a HostPort of
-	// 0 that it is not published.
+	// HostIP and HostPort are where other machines reach the port. An empty HostIP means any address. A HostPort of 0 means
+	// that the port is not published.
 	HostIP   string
 	HostPort int
 	// Direct says that the network publishes no ports, because other machines reach Address itself.

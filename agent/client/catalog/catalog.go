@@ -1,5 +1,5 @@
-// Package catalog keeps a node's copy of the service catalogue, and keeps the network plugin, the ingress and the
-// node's end of the cluster's network in sync with it.
+// Package catalog keeps a node's copy of the service catalogue. It passes every change on to the network plugin, the ingress
+// proxy and the node's part of the cluster's overlay network.
 //
 // Contract and invariants:
 //
@@ -51,7 +51,7 @@ const (
 // Config holds the dependencies of a Catalog. All fields are required.
 type Config struct {
 	NodeID string
-	// Marker is a file that exists while the plugin has services.
+	// Marker is the path of a file that exists while the network plugin has services configured.
 	Marker string
 	// File is where the last catalogue is saved. Booted is true if the machine has rebooted since then.
 	File   string
@@ -72,7 +72,8 @@ type Config struct {
 	Guard func(*netpolicy.Catalog)
 	// Foreign reports whether the servers belong to a different cluster than this node.
 	Foreign func() bool
-	// Replaced is called after a whole catalogue arrived, which may lack this node's services.
+	// Replaced is called after a full catalogue has replaced the local copy. The new one may lack this node's services, which
+	// then need to be reported again.
 	Replaced func()
 	// ProblemChanged is called when the result of Problem changes.
 	ProblemChanged func()
@@ -156,7 +157,7 @@ func (c *Catalog) Synced() (index uint64, draining []string, advanced <-chan str
 	return c.synced, c.draining, c.advanced
 }
 
-// SetDraining records the withdrawn registrations to which the ingress still has requests in flight.
+// SetDraining records the deregistered service instances to which the ingress proxy still has requests in flight.
 func (c *Catalog) SetDraining(ids []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -248,9 +249,9 @@ func (c *Catalog) refreshLocal() bool {
 	return c.full || len(c.view.changed) > 0
 }
 
-// sync sends pending changes to the plugin, or the full catalogue if its process is not the one that was last
-// updated (told). It returns the process that is now up to date, and the delay before the next sync, if one is
-// needed.
+// sync sends pending changes to the network plugin. told identifies the plugin process that was last updated; if the plugin has
+// restarted since, it gets the full catalogue. sync returns the process that is now up to date, and the delay before the next
+// sync, if one is needed.
 func (c *Catalog) sync(ctx context.Context, told <-chan struct{}) (process <-chan struct{}, pause time.Duration) {
 	limited, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
@@ -317,8 +318,8 @@ func (c *Catalog) updatePlugin(ctx context.Context, plugin plugins.Network, u *p
 	return problem
 }
 
-// finishSync records the result of a sync. It acknowledges index even after an error, so that tasks on other nodes
-// do not wait for this one.
+// finishSync records the result of a sync. It acknowledges the catalogue index even after an error, because tasks on other
+// nodes wait for that acknowledgement before they stop.
 func (c *Catalog) finishSync(index uint64, problem string) {
 	c.mu.Lock()
 	changed := problem != c.problem

@@ -10,7 +10,7 @@ import (
 	"github.com/steppe-project/steppe/model/mesh"
 )
 
-// meshView is the part of a view that describes the cluster's network.
+// meshView is the part of the node's service catalogue that describes the cluster's overlay network.
 type meshView struct {
 	config *mesh.Config
 	peers  map[string]*mesh.Peer
@@ -65,7 +65,7 @@ func (v *view) applyMesh(u *msg.CatalogUpdate) {
 		}
 	}
 	if alone != (len(m.peers) < 2) {
-		v.touchNode(v.self) // see describe
+		v.touchNode(v.self) // describe's result for local services depends on whether there are peers
 	}
 }
 
@@ -88,8 +88,9 @@ func (m *meshView) addTo(u *msg.CatalogUpdate) {
 	}
 }
 
-// direct returns an endpoint's address in the cluster's network. It is invalid if the endpoint has none, or this node
-// is not in the network. An alias is of no use on the endpoint's own node, where it would have to be translated twice.
+// direct returns an endpoint's address in the cluster's overlay network. The result is invalid if the endpoint has none, or
+// this node is not in the network. It is also invalid for a local endpoint that has only an alias (a NAT address), since
+// packets would have to be translated twice.
 func (v *view) direct(e *msg.CatalogEndpoint) netip.AddrPort {
 	if !v.mesh.config.InUse() || v.mesh.peers[v.self] == nil {
 		return netip.AddrPort{}
@@ -102,7 +103,8 @@ func (v *view) direct(e *msg.CatalogEndpoint) netip.AddrPort {
 	return netip.AddrPortFrom(addr, local.Port())
 }
 
-// ownAlias returns the alias of an endpoint on this node. It is invalid if there is none in use.
+// ownAlias returns the alias of an endpoint on this node: the overlay network address that is translated to the endpoint's real
+// one. The result is invalid if no alias is in use.
 func (v *view) ownAlias(e *msg.CatalogEndpoint) netip.Addr {
 	if e.NodeID != v.self || !v.mesh.config.InUse() {
 		return netip.Addr{}

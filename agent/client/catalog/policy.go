@@ -14,7 +14,7 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// policyView is the part of a view that network policies need.
+// policyView is the part of the node's service catalogue that network policies need.
 type policyView struct {
 	index     uint64
 	policies  map[string]*policy.Policy

@@ -12,13 +12,13 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// ingressView is the part of a view that the ingress serves.
+// ingressView is the part of the node's service catalogue that the ingress proxy needs.
 type ingressView struct {
 	entries      map[string]*routing.Entry
 	certificates map[string]*msg.CatalogCertificate
 	settings     msg.CatalogIngress
 
-	changed   bool            // one of the fields above has changed since published was made
+	changed   bool            // a field above has changed, so the published copy must be rebuilt
 	published *routes.Catalog // the catalogue last passed to the ingress, or nil
 }
 

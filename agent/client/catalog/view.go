@@ -36,7 +36,7 @@ type view struct {
 }
 
 type service struct {
-	addresses map[string]netip.Addr // by instance; "" is the service's own
+	addresses map[string]netip.Addr // by instance; the key "" holds the address of the service itself
 	endpoints map[string]*msg.CatalogEndpoint
 	unused    bool
 }
@@ -208,7 +208,7 @@ func (v *view) describe(name plugins.ServiceName, s *service) *plugins.Service {
 		to.Target = v.target(e)
 		alias := v.ownAlias(e)
 		to.Direct = v.direct(e).IsValid() || alias.IsValid()
-		if len(v.mesh.peers) > 1 { // without a tunnel, nothing translates aliases
+		if len(v.mesh.peers) > 1 { // alias (NAT) addresses work only if there is a tunnel to another node
 			to.Alias = alias
 		}
 		if addr, err := netip.ParseAddr(e.Address); err == nil {

@@ -27,8 +27,8 @@ const (
 	// maxOutput limits the check output that the node keeps, and maxLine the output that it reports.
 	maxOutput = 4 << 10
 	maxLine   = 200
-	// The pause between early probes is the check's age divided by earlyShare, and at least earlyPause. Script
-	// checks pause longer, because each probe starts a process.
+	// A new check is probed more often than its interval. The pause between these early probes is the check's age divided by
+	// earlyShare, and at least earlyPause. Script checks pause longer, because each probe starts a process.
 	earlyShare       = 8
 	earlyPause       = 25 * time.Millisecond
 	earlyScriptPause = 250 * time.Millisecond
@@ -96,7 +96,7 @@ func (m *Monitor) Run(ctx context.Context, changed func(State), restart func()) 
 	began := time.Now()
 	early := true
 	due := began.Add(m.spec.Interval)
-	if m.state.Probed { // already probed before the agent restarted, so no early probes
+	if m.state.Probed { // probed before the agent restarted, so skip the rapid initial probes
 		early = false
 		due = began
 	}
@@ -107,7 +107,7 @@ func (m *Monitor) Run(ctx context.Context, changed func(State), restart func()) 
 			return
 		}
 		counts := !at.Before(due) || r.Status == model.CheckPassing
-		// Early warnings must not add up to success_before_passing.
+		// Of the warnings from rapid initial probes, count only the first, so that they cannot add up to success_before_passing.
 		if (counts || r.Status == model.CheckWarning && m.successes == 0) && m.take(r) {
 			changed(m.state)
 		}
@@ -127,7 +127,7 @@ func (m *Monitor) Run(ctx context.Context, changed func(State), restart func()) 
 	}
 }
 
-// pause returns the time to the next early probe.
+// pause returns the time until the next of the rapid probes that a new check starts with.
 func (m *Monitor) pause(age time.Duration) time.Duration {
 	if m.spec.Type == "script" {
 		return max(age/earlyShare, earlyScriptPause)

@@ -44,8 +44,8 @@ const (
 	// but a dependency or server that is not back by then may never return. `job stop` uses the same limit when it
 	// waits for dependent jobs.
 	MaxWait = 5 * time.Minute
-	// settled is how long after the boot the servers are first asked. It is longer than any lease, so that they
-	// have noticed the loss of other nodes that lost power together with this one.
+	// settled is how long to wait after a boot before asking the servers whether dependencies are running. It is longer than
+	// any node lease, so by then the servers have noticed other nodes that lost power at the same time.
 	settled = 2*model.LeaseTTL + model.LeaseTTL/2
 	// askEvery is the interval between requests. A dependency takes ten seconds to become healthy, and chains of
 	// dependencies are short.
@@ -86,7 +86,7 @@ type Gate struct {
 // wait is the state of an allocation that is held back.
 type wait struct {
 	on   string // its group's dependencies, as text
-	told bool   // a task event has reported that it waits
+	told bool   // a task event has reported that the allocation is waiting
 	last string // the reason for waiting in the servers' latest answer
 }
 
@@ -117,8 +117,8 @@ func New(cfg Config, c *db.Contents, boot string) *Gate {
 	return g
 }
 
-// dependencies describes the dependencies of an allocation's group. Those on a completion are left out, because
-// they stay satisfied across a reboot.
+// dependencies describes the dependencies of an allocation's group. It leaves out those that wait for a job to complete,
+// because they stay satisfied across a reboot.
 func dependencies(a *msg.AssignedAlloc) []string {
 	g := a.Job.Group(a.Alloc.TaskGroup)
 	if g == nil {
@@ -158,7 +158,7 @@ func (g *Gate) Open(id string) {
 	delete(g.held, id)
 }
 
-// Run polls the servers until all held allocations have been released, or ctx ends.
+// Run polls the servers until all allocations that wait for their dependencies may start, or ctx ends.
 func (g *Gate) Run(ctx context.Context) error {
 	if g.record.ID != "" {
 		g.save()
@@ -193,7 +193,7 @@ func (g *Gate) waiting() []string {
 	return seq.SortedKeys(g.held)
 }
 
-// save persists the list of held allocations.
+// save persists the list of allocations that still wait for their dependencies.
 func (g *Gate) save() {
 	g.record.Held = g.waiting()
 	r := g.record

@@ -45,7 +45,8 @@ const (
 	// detachPatience is how long an ending allocation waits for its volumes to be unmounted. After that the unmount continues
 	// in the background, and Release refuses to give up the volume until it is done.
 	detachPatience = 10 * time.Second
-	// closePatience is how long Close waits for operations. A system call on storage that hangs cannot be cancelled.
+	// closePatience is how long Close waits for running operations. The limit is needed because a system call on hung storage
+	// cannot be cancelled.
 	closePatience = 2 * time.Second
 )
 
@@ -56,7 +57,7 @@ type Config struct {
 	// BootID identifies the current boot, so that records from earlier boots are recognized as stale.
 	BootID   string
 	NodeName string
-	// Direct holds the plugins that are not tasks, by id.
+	// Direct holds, by id, the storage plugins that the agent runs itself rather than as tasks of a job.
 	Direct map[string]Direct
 	// Grant asks the leader whether an allocation may mount the volume of one of its volume blocks.
 	Grant func(ctx context.Context, allocID, request string) (*msg.CSIGrantResponse, error)

@@ -11,7 +11,7 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// Direct is a plugin that is not a task: the NFS client, or a storage plugin of plugin_dir.
+// Direct is a storage plugin that the agent runs itself rather than as a task of a job: the built-in NFS client, or a plugin from plugin_dir.
 type Direct struct {
 	// Use calls a function with the plugin. The plugin's process may run only for the duration of that call.
 	Use func(ctx context.Context, use func(context.Context, plugins.VolumeMounter) error) error
@@ -21,7 +21,7 @@ type Direct struct {
 	Problem string
 }
 
-// Announce adds the node attributes of the plugins that are not tasks.
+// Announce adds node attributes for the storage plugins that the agent runs itself rather than as tasks.
 func (m *Manager) Announce(attrs map[string]string) {
 	for id, d := range m.cfg.Direct {
 		can := []string{model.PluginMounts}
@@ -92,7 +92,7 @@ func (Direct) Grow(context.Context, *csi.Mount, int64) error { return nil }
 
 func cannot(what string) error { return model.Errorf(model.CodeInvalid, "the plugin cannot %s", what) }
 
-// Create implements controller. The volume's name is its id for the plugin, as it is for a CSI plugin.
+// Create implements controller. It passes the volume's name to the plugin as the volume's id, as is done for CSI plugins.
 func (d Direct) Create(ctx context.Context, v *model.CSIVolume) (*model.CSIVolume, error) {
 	switch {
 	case !d.Creates:

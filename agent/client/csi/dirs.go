@@ -184,7 +184,7 @@ func Remove(dir string) error {
 	for _, volume := range volumes {
 		entries, _ := os.ReadDir(volume)
 		for _, e := range entries {
-			_ = removeTargetDir(filepath.Join(volume, e.Name())) // it keeps files that are not the agent's
+			_ = removeTargetDir(filepath.Join(volume, e.Name())) // best effort; it never deletes files that the agent did not create
 		}
 		removeEmpty(volume)
 	}

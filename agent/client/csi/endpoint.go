@@ -28,7 +28,7 @@ type controller interface {
 // endpoint is the CSI node service of a healthy plugin.
 type endpoint struct {
 	mounter
-	// base is the plugin's shared directory, as the plugin sees it.
+	// base is the directory in which the plugin stages and publishes volumes, as seen from inside the plugin.
 	base   string
 	stages bool
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/shim/tasks"
 )
 
-// Expose returns the path by which a task reaches the target that Mount has returned.
+// Expose returns the path that a task must use to reach a mounted volume. target is the path that Mount returned.
 //
 // A task without its own root file system uses the host path, so its user must have access to that path. A block device's file
 // belongs to root and is shared by the whole machine, so the task gets a separate device file that its user may open.

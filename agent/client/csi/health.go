@@ -152,7 +152,7 @@ func (m *Manager) infos(s service) (out map[string]*model.CSIInfo) {
 			info.NodeInfo = nil
 		}
 		if s == controllerService && info.Provider != "" && !info.RequiresControllerPlugin {
-			continue // a monolith without a controller service
+			continue // a plugin of type monolith that turns out to have no controller service
 		}
 		if out == nil {
 			out = map[string]*model.CSIInfo{}

@@ -56,8 +56,8 @@ type mounting struct {
 	toldSlow    bool
 }
 
-// Mount returns the path at which a volume is mounted for an allocation. It waits for the plugin, the leader's
-// grant and the storage system until ctx ends. If the volume is mounted already, it needs none of them.
+// Mount mounts a volume for an allocation, and returns its path. Until ctx ends, it waits for the plugin, for the leader's
+// permission and for the storage system. If the volume is already mounted, it returns without contacting any of them.
 func (m *Manager) Mount(ctx context.Context, use Use) (string, error) {
 	t := m.beginMount(use)
 	defer t.end()
@@ -160,7 +160,7 @@ func inPlugin(id string, err error) error {
 	return fmt.Errorf("plugin %q: %w", id, err)
 }
 
-// existing returns the target if the allocation has it mounted, and otherwise "".
+// existing returns the volume's mount path if it is already mounted for the allocation, and otherwise "".
 func (t *mounting) existing() (string, error) {
 	t.m.mu.Lock()
 	ready := t.u.Ready
@@ -188,14 +188,15 @@ func (t *mounting) dropDisconnected(ctx context.Context) error {
 			return nil
 		}
 		t.Report(fmt.Sprintf("Volume %q is mounted again, because the process of its file system has ended", t.Claim.Name))
-		if err := unmountIn(target, unix.MNT_DETACH); err != nil { // many plugins fail at a path that they cannot stat
+		if err := unmountIn(target, unix.MNT_DETACH); err != nil { // unmount first: many plugins cannot unpublish a path that they cannot stat
 			return err
 		}
 		return inPlugin(t.Claim.PluginID, t.m.clean(t.v, func(id string, _ *user) bool { return id == t.AllocID }))
 	})
 }
 
-// isPublished reports whether a volume is at its target. A plugin may make a device file in place of mounting one.
+// isPublished reports whether a volume is present at its target path. A device file counts too, because a plugin may create one
+// instead of mounting.
 func isPublished(target string, block bool) (bool, error) {
 	if !block {
 		return isMounted(target)
@@ -299,8 +300,8 @@ func (t *mounting) record(grant *msg.CSIGrantResponse, e *endpoint) (first bool,
 	})
 }
 
-// publish has the plugin mount the target, and checks the result. Without a mount the task would write to the
-// node's own disk.
+// publish has the plugin mount the volume at the target path, and verifies that it did. Otherwise the task would silently write
+// to the node's own disk.
 func (t *mounting) publish(e *endpoint, args *csi.Mount, granted *model.CSIVolume) error {
 	if err := e.Publish(t.m.ctx, args); err != nil {
 		return err
@@ -314,7 +315,7 @@ func (t *mounting) publish(e *endpoint, args *csi.Mount, granted *model.CSIVolum
 	if !granted.GrowsOnNode || t.Claim.ReadOnly {
 		return nil
 	}
-	if err := e.Grow(t.m.ctx, args, granted.Capacity); err != nil { // a volume that is too small is better than none
+	if err := e.Grow(t.m.ctx, args, granted.Capacity); err != nil { // not fatal: the task can still use the volume at its old size
 		t.Report(fmt.Sprintf("Volume %q is mounted, but plugin %q could not expand it: %v", t.Claim.Name, t.Claim.PluginID, err))
 	}
 	return nil

@@ -36,7 +36,7 @@ const (
 	restorePatience = 500 * time.Millisecond
 )
 
-// The values of CSIInfo.HealthDescription that are not a plugin's error.
+// Values of CSIInfo.HealthDescription that the agent sets itself. Any other value is an error from the plugin.
 const (
 	startingDescription   = "its task is starting"
 	notRunningDescription = "its task is not running"
@@ -64,7 +64,7 @@ type Task struct {
 // taskRecord holds the data that a restarted agent needs to reconnect to a running plugin.
 type taskRecord struct {
 	AllocID, PluginID, Type string
-	// Base is the plugin's shared directory, as the plugin sees it.
+	// Base is the directory in which the plugin stages and publishes volumes, as seen from inside the plugin.
 	Base  string
 	Since time.Time
 }

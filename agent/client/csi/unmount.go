@@ -129,8 +129,8 @@ func (m *Manager) clean(v *volume, pick func(allocID string, u *user) bool) erro
 // session with the storage system, so only the plugin or a reboot can undo it.
 var errStaged = model.Errorf(model.CodeUnavailable, "no task uses the volume, but only its plugin can unstage it: %v", errNoPlugin)
 
-// unpublish removes one allocation's mount. If the plugin's job has left the node, the agent unmounts by itself, so
-// that the last writes reach the storage.
+// unpublish removes one allocation's mount. If the CSI plugin no longer runs on this node, the agent unmounts the volume
+// itself, so that the last writes reach the storage.
 func (m *Manager) unpublish(v *volume, allocID string) error {
 	dir := m.onMachine(v).targetDir(allocID)
 	e, err := m.endpoint(v.PluginID)
@@ -143,7 +143,7 @@ func (m *Manager) unpublish(v *volume, allocID string) error {
 	if err := unmountIn(dir, 0); err != nil { // also removes mounts that the plugin has lost track of
 		return err
 	}
-	if err != nil && v.Staged && !v.stale { // the plugin will want to unpublish before it unstages
+	if err != nil && v.Staged && !v.stale { // keep the target: the plugin must unpublish it before it can unstage
 		return cmp.Or(m.unmountStaging(v), error(errStaged))
 	}
 	if err := removeTargetDir(dir); err != nil {
@@ -242,7 +242,7 @@ func (m *Manager) release(v *volume, pluginID string, writersOnly bool) error {
 	return m.checkUnrecorded(v, pluginID)
 }
 
-// checkUnrecorded fails if a volume is mounted although no record says so, because the record was lost.
+// checkUnrecorded returns an error if a volume is mounted but the agent has no record of the mount, which happens when the record was lost.
 func (m *Manager) checkUnrecorded(v *volume, pluginID string) error {
 	points, err := mountsIn(string(v.below(m.sharedDir(pluginID))))
 	if len(points) > 0 {

@@ -173,7 +173,7 @@ func decodeTask(key, value []byte) (allocID, name string, r *TaskRecord, err err
 	return allocID, name, r, nil
 }
 
-// sealed is the first byte of a value that has a checksum.
+// sealed is the byte that prefixes every stored value that carries a checksum.
 const sealed = 1
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

@@ -121,7 +121,7 @@ func (s *Set) readFiles(c *cdi.Catalog) {
 	})
 }
 
-// Ready is closed once the files have been read, and every plugin has reported or failed.
+// Ready is closed once the CDI files have been read, and every device plugin has reported or failed.
 func (s *Set) Ready() <-chan struct{} { return s.ready }
 
 // update makes a change under the lock, and announces it.
@@ -202,7 +202,7 @@ func (s *Set) describe(g *plugins.DeviceGroup) *model.NodeDeviceResource {
 	return out
 }
 
-// owner returns the plugin that offers a group, or nil. The caller holds mu.
+// owner returns the plugin that offers a device group, or nil. The caller holds mu.
 func (s *Set) owner(vendor, kind, name string) (*plugin, *plugins.DeviceGroup) {
 	for _, p := range s.plugins {
 		for _, g := range p.groups {
@@ -214,8 +214,8 @@ func (s *Set) owner(vendor, kind, name string) (*plugin, *plugins.DeviceGroup) {
 	return nil, nil
 }
 
-// Trouble says why one of the granted devices is unhealthy; "" if none is. The channel is closed when that may have
-// changed.
+// Trouble returns the reason why one of a task's assigned devices is unhealthy, or "" if none is. The channel is closed when
+// the result may have changed.
 func (s *Set) Trouble(granted []*model.AllocatedDeviceResource) (why string, changed <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -40,7 +40,7 @@ func (s *Set) Hold(task string, granted []*model.AllocatedDeviceResource, restor
 	s.saveHeld()
 	return func() {
 		s.update(func() {
-			if s.held[task] == &held { // otherwise the task has started again
+			if s.held[task] == &held { // if the task has restarted, keep its newer entry
 				delete(s.held, task)
 			}
 		})

@@ -42,8 +42,8 @@ func (p *plugin) mayOffer(vendor, kind string) bool {
 	return slices.ContainsFunc(p.groups, func(g *plugins.DeviceGroup) bool { return g.Vendor == vendor && g.Type == kind })
 }
 
-// fail marks the plugin's devices as unhealthy. The first cause stays until the plugin reports again, because
-// every change of the node is a write to the servers.
+// fail marks the plugin's devices as unhealthy. Later failures do not replace the first error message until the plugin has
+// reported again, because every change of the node causes a write on the servers.
 func (p *plugin) fail(err error) {
 	p.set.update(func() {
 		if p.failure == "" {

@@ -13,7 +13,8 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// NVIDIA's plugin only lists the cards in a variable, and leaves the rest to NVIDIA's container runtime.
+// NVIDIA's device plugin only lists the GPUs in an environment variable, and expects NVIDIA's container runtime to set them up.
+// These constants are used to translate that list to CDI device names.
 const (
 	nvidiaVariable = "NVIDIA_VISIBLE_DEVICES"
 	nvidiaKind     = "nvidia.com/gpu"
@@ -84,7 +85,7 @@ type asks struct {
 	described []string // CDI names
 }
 
-// route finds the source of each granted device. It waits for sources that are starting.
+// route finds the plugin or CDI file that provides each of a task's devices. It waits for those that are still starting.
 func (s *Set) route(ctx context.Context, granted []*model.AllocatedDeviceResource) (*cdi.Catalog, asks, error) {
 	for {
 		s.mu.Lock()

@@ -38,7 +38,7 @@ func (s *Set) Stats(ctx context.Context) Stats {
 	return out
 }
 
-// Of returns the statistics of the granted devices only.
+// Of returns only the statistics of the given devices, which are assigned to a task.
 func (all Stats) Of(granted []*model.AllocatedDeviceResource) Stats {
 	var out Stats
 	for _, want := range granted {

@@ -102,8 +102,8 @@ func (sl *slot) awaitIdle(ctx context.Context) (hasImages bool) {
 	return false
 }
 
-// retire stops Get from returning the driver's process, so that it can be shut down. It returns false if somebody has
-// asked for the driver meanwhile.
+// retire stops Get from returning the driver's process, so that it can be shut down. It returns false if the driver has been
+// requested again in the meantime.
 func (sl *slot) retire(d *Driver) bool {
 	sl.mu.Lock()
 	defer sl.mu.Unlock()

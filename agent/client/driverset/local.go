@@ -198,7 +198,7 @@ func (l *Local) source(name string, c host.SupervisorConfig) (*supervised, error
 // client's state, and also next to the sockets in case that state is lost.
 func (l *Local) reattachStore(name string) (saved []byte, remember func([]byte) error, err error) {
 	dir := l.SocketDir
-	if l.Attached { // the process ended with the previous agent
+	if l.Attached { // no reattach file is needed: the driver exits with the agent
 		dir = ""
 	}
 	beside, saved := recordOf(dir, name), l.Saved[name]
@@ -218,7 +218,7 @@ func (l *Local) reattachStore(name string) (saved []byte, remember func([]byte) 
 func (l *Local) disabledReason(name string) string {
 	block, configured := l.Blocks[name]
 	switch name {
-	case container.Name: // the container driver has several names
+	case container.Name: // enabled if the lists allow any of the container driver's names
 		why := ""
 		for _, n := range container.Names {
 			if why = l.excludedByLists(n); why == "" {

@@ -33,8 +33,7 @@ func Place(allocID, task string, reserved bool) error {
 	return fillCpuset(dir)
 }
 
-// fillCpuset makes a cpuset group usable: a new one has neither cores nor
-// memory, and nothing can run in it.
+// fillCpuset assigns cores and memory nodes to a cpuset cgroup. A new one has neither, so nothing could run in it.
 func fillCpuset(dir string) error {
 	parent := filepath.Dir(dir)
 	if _, err := os.Stat(filepath.Join(parent, "cpuset.cpus")); errors.Is(err, fs.ErrNotExist) {

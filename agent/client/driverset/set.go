@@ -62,7 +62,7 @@ type Source interface {
 // Config configures a Set.
 type Config struct {
 	Sources []Source
-	// OnDemand names the sources whose process runs only while it is needed.
+	// OnDemand names the drivers whose process runs only while it is needed.
 	OnDemand []string
 	// Aliases are further names of drivers.
 	Aliases map[string]string

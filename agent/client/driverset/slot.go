@@ -94,7 +94,7 @@ func (sl *slot) runInstance(ctx context.Context) error {
 	}
 	d, err := sl.learn(ctx, driver, done)
 	if err != nil && ended(done) {
-		wake.Sleep(ctx, renewal) // the source returned the process that had just ended
+		wake.Sleep(ctx, renewal) // the process has just exited; give its supervisor time to notice
 		return nil
 	}
 	if err != nil {

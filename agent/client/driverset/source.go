@@ -15,7 +15,7 @@ import (
 // supervised is a driver in a process of its own.
 type supervised struct {
 	name     string
-	config   host.SupervisorConfig // without Saved
+	config   host.SupervisorConfig // its Saved field is not set here
 	remember func([]byte) error
 
 	// A Supervisor can run only once, so Stop replaces it.

@@ -63,8 +63,7 @@ type Facts struct {
 	// CgroupParent is the cgroup under which tasks' cgroups are created.
 	CgroupParent string
 	Topology     *plugins.Topology
-	// Public is the address on the interface of the default route. It is set only if tasks use ClusterAddr instead of
-	// it.
+	// Public is the address of the default route's interface. It is set only if tasks use ClusterAddr, and not this address, by default.
 	Public netip.Addr
 }
 

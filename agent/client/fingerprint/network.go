@@ -25,7 +25,7 @@ const loopbackAlias = "loopback"
 // assumedSpeed is the speed, in MBit/s, of interfaces that do not report one.
 const assumedSpeed = 1000
 
-// publicAlias is the host network of Facts.Public.
+// publicAlias is the name of the host network that holds the address Facts.Public.
 const publicAlias = "public"
 
 // link is an interface that is in use.
@@ -95,8 +95,8 @@ func (f *Facts) describeLinks(c Config, links []link, name string) part {
 	return part{attrs: attrs}
 }
 
-// clusterLink finds the advertised address on the machine, unless the operator has chosen an
-// interface. Services need IPv4, so an IPv6 address does not count.
+// clusterLink finds the network interface that has the agent's advertised address, unless the operator has configured an
+// interface. It ignores an IPv6 address, because services need IPv4.
 func clusterLink(c Config, links []link) (at netip.Prefix, device string) {
 	if c.NetworkInterface != "" || c.Loopback || !c.ClusterAddr.Is4() || c.ClusterAddr.IsLoopback() {
 		return at, ""

@@ -64,8 +64,8 @@ func Span(root *os.Root, task, kind string) (oldest int, end Cursor, err error) 
 	return t.extents[0].number, Cursor{File: last.number, Offset: last.size}, nil
 }
 
-// EndsAt reports whether a stream of the allocation in dir still ends where Span said. It is much cheaper than Span.
-// It is not confined to dir, which is harmless because it opens nothing.
+// EndsAt reports whether a task's stdout or stderr log still ends at the position that Span returned. It is much cheaper than
+// Span. It may follow symlinks out of dir, which is harmless because it only stats files.
 func EndsAt(dir, task, kind string, end Cursor) bool {
 	files := newTrack(nil, task, kind, false)
 	info, err := os.Lstat(filepath.Join(dir, files.path(end.File)))

@@ -39,7 +39,7 @@ func Logs(ctx context.Context, root *os.Root, r LogRequest, send Send) error {
 	}
 	for {
 		over := !r.Follow || r.Over != nil && r.Over() // check before reading, so that the final output is not missed
-		// A file is complete once a later one exists. Check that before reading, too.
+		// A log file is complete once a later one exists. Look for the later one before reading, so that no final output is missed.
 		next := l.after(l.number)
 		var err error
 		if l.at, err = l.out.copy(ctx, l.file, l.at); err != nil {
@@ -114,7 +114,7 @@ func (l *logReader) after(number int) int {
 		return number + 1
 	}
 	if _, err := l.root.Lstat(l.path(number)); err == nil {
-		return -1 // rotation removes old files first
+		return -1 // no later file exists: rotation would have removed this one first
 	}
 	numbers, err := l.numbers()
 	if err != nil {

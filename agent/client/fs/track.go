@@ -207,7 +207,7 @@ func (t *track) seekLines(n int64) (int64, error) {
 			if err != nil {
 				return 0, err
 			}
-			if lines == 0 && len(data) > 0 { // the last byte ends a line, whatever it is
+			if lines == 0 && len(data) > 0 { // count the last line even if it has no trailing newline
 				lines = 1
 				data = data[:len(data)-1]
 			}

@@ -16,7 +16,7 @@ func directories(_ context.Context, b *Build) error {
 	b.Config.AllocDir = b.Dir.Path()
 	owner := allocdir.Owner{
 		User: b.Env.Replace(b.Task.User), Isolated: Isolated(b.Caps),
-		Mounted:   Isolated(b.Caps) && b.Caps.RotatesLogs, // third-party drivers may mount without root
+		Mounted:   Isolated(b.Caps) && b.Caps.RotatesLogs, // built-in drivers only: third-party ones may not mount as root
 		SecretsMB: SecretsMB(b.Task),
 	}
 	if owner.SecretsMB > 0 {

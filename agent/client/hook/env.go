@@ -58,7 +58,7 @@ func environment(_ context.Context, b *Build) error {
 // NewEnv builds a task's Env from the inputs in b.
 func NewEnv(b *Build) *Env {
 	user := b.Task.User
-	if strings.Contains(user, "${") { // the user may come from env or meta, and these may name ${HOME}
+	if strings.Contains(user, "${") { // two passes: the user may refer to env or meta, which may refer to its ${HOME}
 		user = newEnv(b, "").Replace(user)
 	}
 	if user == "" && b.Caps != nil && b.Caps.FSIsolation == plugins.FSChroot {
@@ -171,7 +171,7 @@ func (e *Env) addUser(name string) {
 	}
 	u, err := tasks.LookupUser(name)
 	if err != nil {
-		return // the driver reports the unknown user
+		return // ignore the error: the driver reports an unknown user at start
 	}
 	for _, kv := range u.LoginEnv(nil) {
 		k, v, _ := strings.Cut(kv, "=")

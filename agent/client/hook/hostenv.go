@@ -30,8 +30,8 @@ func HostEnv(environ []string, deny []string) map[string]string {
 	return out
 }
 
-// harmless are the variables of the agent that isolated tasks inherit, besides those that begin
-// with LC_. Any other may hold a secret of whoever started the agent.
+// harmless lists the agent's environment variables that isolated tasks inherit, besides those that begin with LC_. All others
+// are withheld, because they may hold secrets of the user who started the agent.
 var harmless = []string{"PATH", "LANG", "LANGUAGE", "TZ", "SSL_CERT_FILE", "SSL_CERT_DIR"}
 
 // inherited returns the part of HostEnv that the task sees, and that its job can interpolate.

@@ -17,7 +17,7 @@ type metaTable struct {
 	names  []map[string]string // for each block, variable name -> meta key
 	values map[metaKey]string
 	open   map[metaKey]bool // keys being resolved, to break cycles
-	budget int              // bytes that references may still add; values could double with each key
+	budget int              // bytes that references may still add; prevents exponential growth
 }
 
 // addMeta sets the NOMAD_META_ variables. The task's meta overrides the group's, which overrides the job's. A

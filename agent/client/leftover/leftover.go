@@ -52,7 +52,7 @@ type Client struct {
 // End sends the processes the signal given as first, and kills those that have not exited after the timeout patience.
 func End(ctx context.Context, list []Process, first syscall.Signal, patience time.Duration) error {
 	for _, p := range list {
-		_ = p.Signal(first) // it may have ended
+		_ = p.Signal(first) // ignore the error: the process may already have exited
 	}
 	list = Await(ctx, list, patience)
 	if err := ctx.Err(); err != nil {
@@ -134,14 +134,14 @@ func (c Client) stopTasks(ctx context.Context) error {
 	for _, id := range ids {
 		errs = append(errs, driverset.Sweep(id, ""))
 		tasks, _ := os.ReadDir(filepath.Join(c.AllocDir, id))
-		for _, task := range tasks { // their cgroups may remain without a shim
+		for _, task := range tasks { // a task's cgroup may remain after its parent process (the shim) is gone
 			errs = append(errs, driverset.Sweep(id, task.Name()))
 		}
 	}
 	return errors.Join(append(errs, End(ctx, shims, syscall.SIGKILL, killTime))...)
 }
 
-// taskOf parses the allocation id and task name from a shim's process title.
+// taskOf parses the allocation id and task name from the process title of a shim, the parent process of a task.
 func taskOf(shim Process) (allocID, task string) {
 	if len(shim.Args) == 0 {
 		return "", ""
@@ -166,7 +166,7 @@ func signalChildren(shim Process) {
 			continue
 		}
 		if _, parent := (Process{Process: handle}).status(); parent == shim.Pid {
-			_ = handle.Signal(syscall.SIGTERM) // it may have ended
+			_ = handle.Signal(syscall.SIGTERM) // ignore the error: the process may already have exited
 		}
 		_ = handle.Release()
 	}

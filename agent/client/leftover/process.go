@@ -22,7 +22,7 @@ type Process struct {
 // Processes lists the matching processes in this PID namespace. It skips other namespaces, where the same path may refer to a different file.
 func Processes(match func(Process) bool) []Process {
 	ours, _ := os.Readlink("/proc/self/ns/pid")
-	entries, _ := os.ReadDir("/proc") // without /proc no agent runs
+	entries, _ := os.ReadDir("/proc") // ignore the error: without /proc, no agent can be running
 	var out []Process
 	for _, e := range entries {
 		pid, err := strconv.Atoi(e.Name())
@@ -56,7 +56,7 @@ func (p Process) list(name string) []string {
 // Is reports whether the process runs a command of this program, such as "agent".
 func (p Process) Is(command string) bool { return len(p.Args) > 1 && p.Args[1] == command }
 
-// Holds reports whether the process has a file open that is path or below it, deleted or not.
+// Holds reports whether the process has path, or a file below it, open. Deleted files count too.
 func (p Process) Holds(path string) bool {
 	files, _ := os.ReadDir(p.path("fd"))
 	return slices.ContainsFunc(files, func(f os.DirEntry) bool {

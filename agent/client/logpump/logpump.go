@@ -36,7 +36,7 @@ import (
 const (
 	// checkEvery is how often the agent checks that the log process is alive.
 	checkEvery = time.Second
-	// stopLimit bounds the wait for a process that hangs on its disk.
+	// stopLimit bounds the wait for the log process to exit, in case it is stuck on disk I/O.
 	stopLimit = 5 * time.Second
 )
 
@@ -168,7 +168,7 @@ func (p *Pump) Stop() {
 	}
 	p.closeFIFOs()
 	for _, path := range []string{p.control, p.Stdout, p.Stderr} {
-		_ = os.Remove(path) // otherwise it is removed with the directory
+		_ = os.Remove(path) // on failure, the FIFO is removed later with its directory
 	}
 }
 
@@ -195,6 +195,6 @@ func (p *Pump) end() error {
 
 func (p *Pump) closeFIFOs() {
 	for _, f := range p.fifos {
-		_ = f.Close() // the agent neither reads nor writes them
+		_ = f.Close() // no data can be lost: the agent neither reads nor writes these files
 	}
 }

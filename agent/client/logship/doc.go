@@ -73,7 +73,7 @@ type timing struct {
 	pause  time.Duration // the longest pause after a failure
 	save   time.Duration // interval for saving the offsets
 	stall  time.Duration // a delivery that takes longer than this is reported as stalled
-	settle time.Duration // how long a syslog connection is used
+	settle time.Duration // how long a syslog connection is used before it is replaced
 	// These are the timeouts of one delivery. The syslog timeout is long, because a slow receiver must drain the buffers of
 	// both sockets within it.
 	httpTimeout, syslogTimeout time.Duration

@@ -12,7 +12,8 @@ const probation = time.Minute
 
 // hold is the state that isolates a stream which the receiver refuses, so that it does not block other streams.
 type hold struct {
-	// suspect is set if the stream was in a batch that failed, and has not been tried alone since.
+	// suspect is set if the log stream was part of a batch that failed. The stream is then sent on its own, to find out whether
+	// it was the cause.
 	suspect bool
 	// refusal is the response to the stream's last request, or nil if that request succeeded.
 	refusal   *response
@@ -27,7 +28,7 @@ func (h *hold) alone(now time.Time) bool {
 
 func (h *hold) release() { *h = hold{refusedAt: h.refusedAt} }
 
-// waits reports whether it is too early to try a refused stream again.
+// waits reports whether a log stream that the receiver rejected is still in its retry delay.
 func (s *Shipper) waits(st *stream, now time.Time) bool {
 	return st.refusal != nil && (now.Before(s.nextRetry) || now.Sub(st.refusedAt) < max(st.pause, st.refusal.retryAfter))
 }

@@ -132,7 +132,7 @@ func (p *poster) deliver(ctx context.Context, batch []chunk, out *receipt) error
 		return p.deliver(ctx, second, out)
 	case tooLarge && len(batch[0].lines[0].Text) >= minTooLarge:
 		refused = 1
-	case !got.final(), got.status/100 != 2 && len(batch) > 1: // Loki reports only the last stream that has failed
+	case !got.final(), got.status/100 != 2 && len(batch) > 1: // fail the whole batch: Loki names only the last failed stream
 		return got
 	}
 	if refused > 0 {

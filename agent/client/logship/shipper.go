@@ -36,14 +36,14 @@ type Shipper struct {
 	queue   []*stream // all streams; the one that has waited longest for its turn is first
 	pending [][]mark  // the unconfirmed batches, oldest first
 
-	firstRun bool // no offsets were stored, and the files have not been surveyed yet
+	firstRun bool // no offsets were stored, and the log files have not been scanned yet
 	unsaved  bool
 	saved    time.Time
 
 	failure string        // why deliveries fail, or ""
 	pause   time.Duration // the backoff delay after the last failure
 	sending time.Time     // when the current delivery began; zero between deliveries
-	// nextRetry is the earliest time for another attempt with any stream that was refused.
+	// nextRetry is the earliest time at which any log stream that the receiver rejected may be retried.
 	nextRetry time.Time
 	lastLoss  time.Time
 

@@ -38,18 +38,18 @@ type progress struct {
 	Lines, Bytes int64
 }
 
-// stream is the state of one stream.
+// stream tracks how much of one task's stdout or stderr has been shipped.
 type stream struct {
 	progress
 	task        Task
 	labels      map[string]string
 	oldest      int       // the number of its oldest file
 	sent        fs.Cursor // where the next read begins
-	unconfirmed int       // the number of its chunks between Confirmed and sent
-	ready       bool      // there may be lines after sent
+	unconfirmed int       // chunks that were sent but not yet confirmed by the receiver
+	ready       bool      // there may be unsent lines
 	unreadable  bool      // the last attempt to read failed
 	present     bool      // the node still has the task's files
-	fallback    bool      // see chunk
+	fallback    bool      // use the protocol's alternative encoding; see chunk.fallback
 	hold
 }
 
@@ -103,7 +103,7 @@ func (s *Shipper) survey() {
 	}
 }
 
-// look brings one stream up to date with its files.
+// look checks the log files of one stream, and updates the stream's state.
 func (s *Shipper) look(task Task, kind string) {
 	id := streamID{task.Alloc, task.Name, kind}
 	st := s.streams[id]
@@ -139,7 +139,8 @@ func (s *Shipper) look(task Task, kind string) {
 	}
 }
 
-// withFiles calls read with the directory of a stream's allocation. After a failure, the next survey tries again.
+// withFiles calls read with the directory of a log stream's allocation. After a failure, the stream is retried at the next scan
+// of the log files.
 func (s *Shipper) withFiles(st *stream, read func(*os.Root) error) {
 	root, err := os.OpenRoot(st.task.Dir)
 	if err == nil {

@@ -22,12 +22,12 @@ const (
 	// task forge a header.
 	maxRecord   = 8000
 	maxDatagram = 2048
-	// minText is the room for text in a record whose labels are very long.
+	// minText is the minimum number of bytes left for the log text in a syslog record, however long its labels are.
 	minText = 256
 	// maxValue limits the length of a label's value.
 	maxValue = 255
-	// elementID names the structured data. Its number is the one that RFC 5612 reserves for examples, because Steppe
-	// has no enterprise number.
+	// elementID is the id of the syslog structured data element. Steppe has no IANA enterprise number, so it uses the one that
+	// RFC 5612 reserves for examples.
 	elementID = "steppe@32473"
 	// The priorities are local0.info and local0.err.
 	stdoutPriority = "<134>1 "
@@ -47,7 +47,7 @@ var errClosed = errors.New("the receiver closed the connection")
 // the connection instead. The receiver may not yet have stored the lines that it has read, so a round is confirmed only when
 // the next round has also ended cleanly. That shows that the receiver stayed alive for a whole round after reading them.
 //
-// Over UDP, a round is confirmed if no ICMP error has come back by then.
+// UDP has no connection to close, so a round counts as delivered if no ICMP error has come back by the time that it would be confirmed.
 type syslog struct {
 	address string
 	udp     bool
@@ -55,7 +55,7 @@ type syslog struct {
 	timing  timing
 
 	link *link
-	// earlier and current count the batches of the previous round and of this one.
+	// earlier and current count the batches that were sent over the previous connection and over the current one.
 	earlier, current int
 }
 
@@ -79,7 +79,8 @@ func (s *syslog) send(ctx context.Context, batch []chunk) (receipt, error) {
 	return receipt{batches: confirmed}, err
 }
 
-// advance writes a batch, and ends the round if it is due. It returns the number of batches that this confirms.
+// advance writes a batch, and closes the connection once it has been used for long enough. It returns the number of batches
+// that now count as delivered.
 func (s *syslog) advance(ctx context.Context, batch []chunk) (int, error) {
 	if s.link == nil {
 		if err := s.dial(ctx); err != nil {
@@ -199,7 +200,7 @@ func (s *syslog) write(ctx context.Context, batch []chunk) error {
 	return cmp.Or(err, w.Flush())
 }
 
-// records calls emit with the record of each line, or with several if it would be longer than limit.
+// records calls emit with one syslog record per line. A line whose record would exceed limit is split into several records.
 func records(batch []chunk, limit int, emit func([]byte) error) error {
 	var record []byte
 	for _, c := range batch {
@@ -240,8 +241,7 @@ func header(labels map[string]string) string {
 	return b.String() + "] "
 }
 
-// field makes a name fit a field of the header. It allows fewer characters than the RFC, because receivers make file
-// names of these fields.
+// field sanitizes a name for a syslog header field. It allows fewer characters than the RFC, because receivers use these fields in file names.
 func field(name string, limit int) string {
 	name = strings.Map(func(r rune) rune {
 		if r == '-' || r == '.' || '0' <= r && r <= '9' || 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' {

@@ -58,7 +58,7 @@ func (c *compiler) filter(own *policy.Instance, d policy.Direction) *plugins.Fil
 		case !r.Range.IsValid():
 			out.Range = netip.PrefixFrom(netip.IPv4Unspecified(), 0)
 		case !r.Range.Addr().Is4():
-			continue // instances have no IPv6
+			continue // skip IPv6 ranges: allocations have only IPv4 addresses
 		}
 		out.Ports = seq.Map(r.Ports, func(p policy.Ports) plugins.PortRange {
 			return plugins.PortRange{Protocol: protocols[p.Protocol], First: p.First, Last: p.Last}

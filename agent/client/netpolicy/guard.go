@@ -48,7 +48,7 @@ const (
 // Config holds the dependencies of a Guard. All fields are required.
 type Config struct {
 	NodeID string
-	// Marker is a file that exists while the cluster has policies.
+	// Marker is the path of a file that exists while the cluster has network policies.
 	Marker string
 	Plugin func(context.Context) (plugins.Network, error)
 	// Allocs lists the node's allocations that have not ended.
@@ -121,7 +121,8 @@ func (g *Guard) Problem() string {
 	return g.problem
 }
 
-// Admit returns once the plugin has the filters of all allocations. Its errors are recoverable.
+// Admit waits until the network plugin has the packet filters of all allocations. Its errors are marked as recoverable, so the
+// task start is retried.
 func (g *Guard) Admit(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()

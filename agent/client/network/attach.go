@@ -21,7 +21,7 @@ const shortIDLength = 8
 type Attacher struct {
 	// Exposure must be set before the first use.
 	Exposure Exposure
-	// Named must be set before the first use, if the node has such networks.
+	// Named provides the CNI and plugin networks that groups select by name. If the node has any, set it before the first use.
 	Named Named
 	// Admit is called before networks are made, and Changed after some were made or removed. Both may be replaced
 	// before the first use.
@@ -31,7 +31,7 @@ type Attacher struct {
 	plugin func(context.Context) (plugins.Network, error)
 	caps   func(ctx context.Context, driver string) (*plugins.Capabilities, error)
 	spared sync.Map // ids of the networks passed to Spare
-	// providers holds the key in Named, or "", for each allocation that has networks.
+	// providers maps each allocation that has networks to its provider's key in Named, or to "" for the built-in bridge.
 	providers sync.Map
 }
 
@@ -141,7 +141,7 @@ func (h *Attacher) hostDNS(ctx context.Context, a attach.Alloc, given *attach.Re
 		return plugins.Recoverable(err)
 	}
 	if err != nil {
-		h.providers.CompareAndDelete(a.Alloc.ID, "") // Detach may never be called
+		h.providers.CompareAndDelete(a.Alloc.ID, "") // clean up now, because Detach may never be called
 		return ctx.Err()
 	}
 	given.NeedsDetach = true
@@ -188,7 +188,7 @@ func hostname(a attach.Alloc) string {
 		}
 	}
 	short := a.Alloc.ID[:min(shortIDLength, len(a.Alloc.ID))]
-	if strings.Trim(short, "0123456789") == "" { // resolvers would read it as an address
+	if strings.Trim(short, "0123456789") == "" { // resolvers would parse an all-digit hostname as an IP address
 		return a.Alloc.ID[:min(len("12345678-1234"), len(a.Alloc.ID))]
 	}
 	return short

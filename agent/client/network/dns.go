@@ -35,9 +35,9 @@ func NamesServers(g *model.TaskGroup) bool {
 	return slices.ContainsFunc(g.Tasks, func(t *model.Task) bool { return t.Config["dns_servers"] != nil })
 }
 
-// forwarders returns the upstream DNS servers for a network's non-service names: the ones that all of its tasks
-// configure, or else the group's. The node cannot tell the tasks of one network apart, so a task that configures
-// different servers queries them directly.
+// forwarders returns the DNS servers to which the node forwards a network's queries for names that are not services. If all
+// tasks in the network configure the same servers, it uses those, and otherwise the group's. The node cannot tell these tasks
+// apart, so a task with different servers queries them directly.
 func forwarders(a attach.Alloc, n *Net) []string {
 	if n.Request.Isolated || len(n.Tasks) == 0 {
 		return nil
@@ -52,7 +52,7 @@ func forwarders(a attach.Alloc, n *Net) []string {
 	}
 	for _, text := range servers {
 		if _, err := netip.ParseAddr(text); err != nil {
-			return nil // the task gets them as they are written
+			return nil // not an IP address, so pass the list to the task instead of forwarding
 		}
 	}
 	return servers

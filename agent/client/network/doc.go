@@ -15,9 +15,8 @@
 // restarts finds the same networks by the same ids. Provider keeps the process of the plugin running; like
 // the networks, that process outlives the agent, because it keeps their ports open.
 //
-// Invariant: a published port belongs to one network. In a group's own network all of
-// its ports lead there; elsewhere a port leads to the container that names its label in
-// ports or port_map.
+// Invariant: a published port belongs to one network. If the group has a network of its own, all ports are forwarded to it.
+// Otherwise a port is forwarded to the container that lists its label in ports or port_map.
 //
 // Example:
 //

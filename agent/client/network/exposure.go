@@ -11,10 +11,10 @@ import (
 // Exposure lists the additional addresses at which ports without a host_network are published, besides the address
 // that the scheduler assigned.
 type Exposure struct {
-	// Wildcard publishes them at all addresses.
+	// Wildcard publishes the ports on all of the machine's addresses.
 	Wildcard bool
-	// Public, if valid, is a second address for ports that were assigned at Cluster. Nodes talk over the cluster's
-	// network, while outside clients use the public one.
+	// If Public is valid, ports that were assigned on the address Cluster are also published on Public. Other nodes connect to
+	// Cluster, and outside clients to Public.
 	Cluster, Public netip.Addr
 }
 

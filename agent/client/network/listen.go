@@ -40,7 +40,7 @@ func (t *Target) listed(table, state string) bool {
 	for rows.Scan(); rows.Scan(); { // the first row is the heading
 		row := strings.Fields(rows.Text())
 		if len(row) < 4 || state == tcpListening && row[3] != state {
-			break // listeners come before connections
+			break // the kernel lists listeners first, so no more follow
 		}
 		if address, ok := strings.CutSuffix(row[1], port); ok && row[3] == state {
 			if ip := tableIP(address); ip.IsUnspecified() || slices.Contains(t.Hosts, ip.String()) {

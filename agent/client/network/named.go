@@ -16,7 +16,7 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// cniDir is the directory of CNI networks, in the client's state directory and in its Place.
+// cniDir is the name of the subdirectory for CNI networks. There is one in the client's state directory, and one in Place.Dir.
 const cniDir = "cni"
 
 // NewCNI returns the provider of a client's CNI networks.
@@ -25,8 +25,8 @@ func NewCNI(stateDir string, p *Place, configDir string, path []string, log *slo
 		NamespaceDir: filepath.Join(p.Dir, cniDir), Logger: log})
 }
 
-// Named holds the providers of the networks that groups choose by name. The key is "cni" for all CNI networks, and
-// the mode for the network of a plugin.
+// Named holds the providers of the networks that groups select by name. All CNI networks share the key "cni". A plugin's key is
+// its network mode, "plugin/NAME".
 type Named map[string]*Provider
 
 // NewNamed combines the CNI provider with the plugins of plugin_dir, which are given by name.

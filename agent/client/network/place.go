@@ -35,8 +35,8 @@ type Place struct {
 	lock *os.File // a shared lock on Dir, held while the agent runs
 }
 
-// FindPlace returns the slot of the agent with the given state directory, or claims a free one. An agent that is
-// not root gets a private slot, although it cannot create networks.
+// FindPlace returns the slot (directory, bridge name and subnet) that is reserved on this machine for the agent with the given
+// state directory, or claims a free one. A non-root agent gets a private slot, although it cannot create networks.
 func FindPlace(stateDir string) (*Place, error) {
 	if os.Geteuid() != 0 {
 		return place(filepath.Join(stateDir, "network"), 0), nil
@@ -93,8 +93,8 @@ func lockDir(dir string, how int) (*os.File, error) {
 	return f, nil
 }
 
-// reclaim frees the slot of an agent whose state directory is gone. It fails if the slot is locked, which means
-// that the agent still runs, in another mount namespace.
+// reclaim frees the bridge name and subnet that were reserved for an agent whose state directory is gone. It fails if the
+// reservation is locked, which means that the agent still runs, in another mount namespace.
 func (p *Place) reclaim() bool {
 	var err error
 	p.lock, err = lockDir(p.Dir, unix.LOCK_EX|unix.LOCK_NB)
@@ -124,7 +124,7 @@ func (p *Place) claim(stateDir string) error {
 	return nil
 }
 
-// Close releases the lock when the agent exits. The slot stays reserved for as long as its state directory exists.
+// Close releases the lock when the agent exits. The bridge name and subnet stay reserved for as long as the agent's state directory exists.
 func (p *Place) Close() {
 	if p.lock != nil {
 		p.lock.Close()
@@ -132,8 +132,8 @@ func (p *Place) Close() {
 	}
 }
 
-// Leave frees the slot once the agent and its networks are permanently gone. It fails if records of a network
-// remain.
+// Leave frees the agent's bridge name and subnet for reuse, once the agent and its networks are permanently gone. It fails if
+// records of a network remain.
 func (p *Place) Leave() error {
 	defer p.Close()
 	for _, name := range []string{"records", "namespaces", "common.json", "services.json", "lease.json", "policy.json", "turn", cniDir, ownerFile, "."} {

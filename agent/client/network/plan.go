@@ -65,7 +65,7 @@ func Plan(a attach.Alloc, contained func(driver string) bool) ([]*Net, error) {
 		n.Request.Namespace = a.Alloc.Namespace
 	}
 	if a.Group.NamedNetwork() != "" {
-		return nets, nil // only the bridge has the node's name server, upstreams and ports for services
+		return nets, nil // skip DNS, upstreams and service ports: only the built-in bridge has them
 	}
 	for _, n := range nets {
 		n.Request.Forwarders = forwarders(a, n)
@@ -120,8 +120,8 @@ func ownNet(a attach.Alloc, t *model.Task, shared *Net, owner map[int]string) (*
 	return n, nil
 }
 
-// wanted returns the indexes of a container's ports in granted: those from its own resources block, and the group
-// ports whose labels it lists.
+// wanted returns the indexes in the slice granted of the ports that a container publishes: the ports of its own resources
+// block, and the group ports whose labels it lists.
 func wanted(granted []model.PortMapping, task string, labels []string) []int {
 	var out []int
 	for i, p := range granted {
@@ -157,8 +157,8 @@ func ports(a *model.Allocation) []model.PortMapping {
 	return a.AllocatedResources.Shared.Ports
 }
 
-// publish converts granted ports to the plugin's type. inside holds the container's port_map. Each port is also
-// published at localhost, because that is where people try it first.
+// publish converts the ports that the scheduler assigned to the network plugin's type. inside holds the container's port_map.
+// Each port is also published on localhost, because that is where people try it first.
 func publish(granted []model.PortMapping, inside map[string]int) []plugins.PublishedPort {
 	out := make([]plugins.PublishedPort, 0, len(granted))
 	for _, p := range granted {

@@ -21,7 +21,7 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// dialTimeout bounds a connection attempt: both ends are on this machine.
+// dialTimeout bounds a connection attempt. It can be short, because both ends are on this machine.
 const dialTimeout = 5 * time.Second
 
 // Target is where a port of an allocation is reached on its node.
@@ -50,9 +50,9 @@ type sitePort struct {
 	host  string // the host address that the scheduler assigned
 }
 
-// Find resolves a TCP port of an allocation, given as a label or as a number inside its network. task may be "" if
-// the port is unambiguous. On the host network, only ports granted to the allocation are found. given is the
-// allocation's attachments. Errors are worded for users.
+// Find resolves a TCP port of an allocation, given as a label or as a number inside its network. task may be "" if the port is
+// unambiguous. On the host network, it finds only ports that are assigned to the allocation. The argument given describes the
+// allocation's attached networks. Errors are worded for users.
 func (h *Attacher) Find(ctx context.Context, a attach.Alloc, given *attach.Result, task, port string) (*Target, error) {
 	contained, err := h.contained(ctx, a.Group)
 	if err != nil {
@@ -200,7 +200,8 @@ func (t *Target) dial(ctx context.Context, address string) (*net.TCPConn, error)
 	return tcp, err
 }
 
-// onErrand runs f on a thread whose sockets belong to plugins.ErrandGroup.
+// onErrand runs f on a thread whose sockets get the GID plugins.ErrandGroup, so that network policies apply to them although
+// the agent is root.
 func onErrand(f func() error) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()

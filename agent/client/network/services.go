@@ -156,7 +156,7 @@ func locate(a attach.Alloc, nets []*Net, task, port string) (*Net, attach.Port, 
 		if slices.Contains(homes, nil) || p.To <= 0 && slices.ContainsFunc(a.Group.Tasks, func(t *model.Task) bool { return netOf(nets, t.Name) == nil }) {
 			return nil, at, nil
 		}
-		at = attach.Port{Port: cmp.Or(at.Fixed, p.Value), Fixed: at.Fixed} // no container publishes it
+		at = attach.Port{Port: cmp.Or(at.Fixed, p.Value), Fixed: at.Fixed} // drop the host address: no container publishes this port
 	} else if number, err := strconv.Atoi(port); err == nil && number > 0 && number <= model.MaxPort {
 		at = attach.Port{Port: number, Fixed: number}
 	} else {
@@ -171,7 +171,7 @@ func locate(a attach.Alloc, nets []*Net, task, port string) (*Net, attach.Port, 
 	return homes[0], at, nil
 }
 
-// grantOf finds a granted port by label, then by container port number, then by host port number.
+// grantOf finds one of the ports that the scheduler assigned. It matches by label, then by container port number, then by host port number.
 func grantOf(a attach.Alloc, nets []*Net, task, port string) *model.PortMapping {
 	var best *model.PortMapping
 	granted := ports(a.Alloc)
@@ -262,7 +262,7 @@ func networksOf(g *model.TaskGroup, nets []*Net, task string) []*Net {
 	return homes
 }
 
-// static reports whether the job file gives the number of a granted port.
+// static reports whether an allocated port has a fixed number in the job file.
 func static(g *model.TaskGroup, p *model.PortMapping) bool {
 	networks := g.Networks
 	for _, t := range g.Tasks {

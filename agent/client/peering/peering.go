@@ -1,5 +1,5 @@
-// Package peering keeps a node in the cluster's network. It hands the network plugin the peers from the catalogue, and
-// tells the servers the node's own key, address and need for blocks.
+// Package peering keeps a node in the cluster's WireGuard overlay network. It passes the peers from the catalogue to the
+// network plugin. It tells the servers the node's public key, its address, and when it needs more blocks of IP addresses.
 //
 // Contract and invariants:
 //
@@ -71,7 +71,7 @@ type Change struct {
 	Down map[string]bool
 }
 
-// Node is the node's end of the cluster's network.
+// Node manages this node's membership in the cluster's overlay network.
 type Node struct {
 	cfg       Config
 	woken     chan struct{}
@@ -83,7 +83,7 @@ type Node struct {
 	// mu is held during calls to the plugin.
 	mu       sync.Mutex
 	table    *table          // nil before the first Apply
-	told     <-chan struct{} // identifies the plugin process that has all peers
+	told     <-chan struct{} // identifies the plugin process that has been sent the full peer list
 	key      *key
 	status   *plugins.MeshStatus // nil unless the plugin accepted the last update
 	failure  error               // the error of the last plugin update

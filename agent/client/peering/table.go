@@ -32,7 +32,7 @@ func newTable(id string, config *mesh.Config) *table {
 	return &table{id: id, config: config, peers: map[string]*mesh.Peer{}, down: map[string]bool{}, changed: map[string]bool{}, full: true}
 }
 
-// self returns the node's own row, or nil if it has not joined.
+// self returns this node's entry in the peer table, or nil if it has not joined the overlay network.
 func (t *table) self() *mesh.Peer { return t.peers[t.id] }
 
 func (t *table) apply(c *Change) {

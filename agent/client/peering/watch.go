@@ -17,7 +17,7 @@ const (
 	watchedPeers  = 8
 )
 
-// Unreached returns the value of mesh.AttrUnreached.
+// Unreached returns the value of the node attribute mesh.AttrUnreached, which describes the peers that this node cannot reach.
 func (n *Node) Unreached() string {
 	if ids := n.unreached.Load(); ids != nil {
 		return *ids
@@ -56,7 +56,7 @@ func (n *Node) failing(ctx context.Context) (ids []string) {
 	}
 	probed, err := n.Probe(ctx, &msg.MeshProbeRequest{Peers: neighbours})
 	if err != nil {
-		return nil // Problem says what is wrong with the plugin
+		return nil // a plugin failure is not the peers' fault, and Problem reports it
 	}
 	for _, l := range probed.Links {
 		if l.RoundTrip == 0 {

@@ -38,8 +38,8 @@ const (
 	Linger = 200 * time.Millisecond
 	// MaxBatch bounds the updates of one report.
 	MaxBatch = 512
-	// maxInFlight bounds unconfirmed reports: servers that are slow to commit
-	// get larger reports, not more of them.
+	// maxInFlight limits the number of unconfirmed reports. When the servers are slow to commit, updates are batched into
+	// larger reports instead.
 	maxInFlight = 4
 )
 
@@ -70,7 +70,8 @@ func New() *Queue { return NewAt(time.Now) }
 
 // NewAt makes an empty queue with a clock of its own, for the simulator.
 func NewAt(now func() time.Time) *Queue {
-	// An agent sends less than one report per microsecond, so this exceeds every Order of its earlier runs.
+	// Start the report sequence numbers at the current time in microseconds. An agent sends less than one report per
+	// microsecond, so this exceeds all numbers from its earlier runs.
 	first := uint64(max(now().UnixMicro(), 0))
 	return &Queue{now: now, entries: map[string]*entry{}, inFlight: map[uint64]bool{}, wake: make(chan struct{}, 1), first: first, seq: first}
 }

@@ -73,7 +73,7 @@ type Config struct {
 // TaskPort identifies the job that uses a port of the node.
 type TaskPort struct{ Namespace, JobID string }
 
-// Catalog is the ingress's part of the service catalogue. It is immutable.
+// Catalog is the part of the service catalogue that the ingress proxy needs. It is immutable.
 type Catalog struct {
 	Entries      []*routing.Entry
 	Services     map[string]*routing.Service // as in routing.Table
@@ -124,7 +124,7 @@ func (m *Manager) Publish(ctx context.Context, c *Catalog) {
 	m.catalog = c
 	m.stale = true
 	m.sync(ctx)
-	m.Recheck() // there may be a new process to watch, or requests to wait for
+	m.Recheck() // wake Run: there may be a new proxy process to watch, or requests to drain
 }
 
 // Recheck makes the manager look at the ports of the node's allocations again.

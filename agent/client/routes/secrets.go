@@ -41,7 +41,8 @@ func (v *versions[T]) announce(announced map[string]uint64) (forgot bool) {
 	return len(v.fetched) < before
 }
 
-// missing lists the secrets whose announced version has not been fetched. A restored snapshot can lower a version.
+// missing lists the secrets whose fetched version differs from the one in the catalogue. A lower version counts too, because
+// restoring a snapshot can move versions back.
 func (v *versions[T]) missing() []string {
 	var names []string
 	for name, index := range v.announced {
@@ -65,7 +66,7 @@ func (v *versions[T]) add(answer map[string]*T) (news bool) {
 	return news
 }
 
-// held returns every announced secret, with nil for those that have not been fetched in any version.
+// held returns every secret that the catalogue lists. The value is nil if no version of the secret has been fetched yet.
 func (v *versions[T]) held() map[string]*T {
 	out := make(map[string]*T, len(v.announced))
 	for name := range v.announced {
@@ -74,7 +75,7 @@ func (v *versions[T]) held() map[string]*T {
 	return out
 }
 
-// secrets holds the certificates and users that the catalogue announces.
+// secrets holds the TLS certificates and user credentials that the catalogue lists for the ingress.
 type secrets struct {
 	cfg    Config
 	wanted chan struct{}

@@ -83,9 +83,9 @@ func (m *Manager) owners(tasks map[int]TaskPort) *routing.Owners {
 	return &o
 }
 
-// withoutPrivate drops the instances at addresses that are private to the node, unless the namespace's own task has
-// that port. A job can register any address, and must not publish the node's local services, its cloud's metadata,
-// or the instances of other namespaces.
+// withoutPrivate drops service instances whose address is private to the node, unless a task of the same namespace owns that
+// port. A job can register any address, so it could otherwise use the ingress to expose the node's local services, the cloud
+// metadata service, or instances of other namespaces.
 func (m *Manager) withoutPrivate(s *routing.Service, namespace string, tasks map[int]TaskPort, owners *routing.Owners) *routing.Service {
 	private := func(i routing.Instance) bool {
 		address := i.Address.Addr().WithZone("")

@@ -47,7 +47,7 @@ func (w *Waker) Want(g routing.Group) {
 	wake.Signal(w.signal)
 }
 
-// Run makes the calls until ctx ends. It always returns nil.
+// Run sends the leader the requests to start idle groups, until ctx ends. It always returns nil.
 func (w *Waker) Run(ctx context.Context) error {
 	failing := false
 	for {

@@ -45,7 +45,8 @@ type Instance struct {
 	Dial func(ctx context.Context, port string) (net.Conn, error)
 }
 
-// Scraper remembers counters from one pass to the next. Its zero value is ready, and it is not safe for concurrent use.
+// Scraper scrapes metrics from allocations, and remembers counter values between scrapes. Its zero value is ready to use. It is
+// not safe for concurrent use.
 type Scraper struct {
 	counters map[counterKey]count
 }

@@ -49,7 +49,7 @@ type search struct {
 	err     error
 }
 
-// scan gives each line of a page to the searches.
+// scan passes each line of a metrics page to all searches.
 func scan(page io.Reader, searches []*search) error {
 	lines := bufio.NewScanner(page)
 	lines.Buffer(nil, maxLineBytes)

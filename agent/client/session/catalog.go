@@ -16,20 +16,21 @@ const (
 	// askMin and askMax bound the backoff between polls of the server.
 	askMin = 10 * time.Millisecond
 	askMax = 250 * time.Millisecond
-	// settle is extra time for connections that were routed just before the withdrawal to be answered.
+	// settle is an extra wait after an instance has been deregistered, so that it can answer the connections that were routed
+	// to it just before.
 	settle = 100 * time.Millisecond
 )
 
 // Catalog is the node's copy of the service catalogue.
 type Catalog interface {
 	Apply(*msg.CatalogUpdate)
-	// Synced returns the index of the last catalogue that the node applied, and the withdrawn registrations to
-	// which its ingress still has requests in flight. advanced is closed when either may have changed.
+	// Synced returns the index of the last catalogue that the node applied, and the deregistered service instances to which its
+	// ingress still has requests in flight. advanced is closed when either may have changed.
 	Synced() (index uint64, draining []string, advanced <-chan struct{})
 }
 
-// confirmCatalog acknowledges each applied catalogue to the server, but only if that server sent one: older
-// servers end the session on a message they do not know.
+// confirmCatalog acknowledges each applied catalogue to the server. It sends nothing unless this server has sent a catalogue,
+// because older servers do not know the message and would end the session.
 func (c *connection) confirmCatalog(ctx context.Context) error {
 	for {
 		index, draining, advanced := c.s.cfg.Catalog.Synced()

@@ -25,7 +25,7 @@ func (r *Rota) Next(now time.Time, alive, all []string, pick func(n int) int) st
 	if len(r.tried) == 0 {
 		return ""
 	}
-	r.tried = nil // the untried servers have left the lists: start a new round
+	r.tried = nil // none of the untried servers is listed any more, so start a new round
 	return r.Next(now, alive, all, pick)
 }
 

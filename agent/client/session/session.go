@@ -1,6 +1,5 @@
-// Package session keeps a node in touch with the servers: one stream to one of
-// them, for registration, lease, assignments and reports, and one tunnel beside
-// it by which servers reach the node's own handlers.
+// Package session keeps a node connected to the servers. One stream to one server carries the registration, lease renewals,
+// assignments and status reports. A second stream, the tunnel, lets the servers call the node's RPC handlers.
 //
 //	Register ─▶ Registered ─▶ { Assign, Catalog, Renewed, Reported }*
 //	                          { Renew, Report, Synced, Update }*
@@ -67,7 +66,7 @@ const (
 	// is the longest such delay, which is also limited to 1/waitShare of the renewal interval.
 	together  = 150 * time.Millisecond
 	waitShare = 8
-	// tunnelPause is the delay before the tunnel is reopened within a session.
+	// tunnelPause is the delay before reopening the tunnel, the stream through which servers call this node.
 	tunnelPause = 500 * time.Millisecond
 )
 
@@ -231,8 +230,8 @@ func (s *Session) once(ctx context.Context, addr string) (established bool, err 
 	return true, context.Cause(ctx)
 }
 
-// mayMove reports whether the node accepts a redirect to another server. It must know that server, and its tunnel
-// must not be in use for logs or exec.
+// mayMove reports whether the node accepts a redirect to another server. It does only if it knows that server, and no log or
+// exec stream would be interrupted.
 func (s *Session) mayMove(to string) bool {
 	return slices.Contains(s.cfg.Servers.Addrs(), to) && to != s.Server() && (s.cfg.Handlers == nil || !s.cfg.Handlers.Busy())
 }

@@ -97,7 +97,7 @@ func parseTimes(text string) map[string]cpuTimes {
 			continue
 		}
 		var t cpuTimes
-		for i, field := range f[1:min(len(f), 9)] { // guest times are part of user
+		for i, field := range f[1:min(len(f), 9)] { // skip the guest columns, which the user time already includes
 			n, err := strconv.ParseUint(field, 10, 64)
 			if err != nil {
 				continue

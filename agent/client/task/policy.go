@@ -29,7 +29,7 @@ func (s *Status) judge(d Desired, now time.Time) verdict {
 	if p.Attempts == 0 && p.Mode == model.RestartModeFail {
 		return verdict{reason: reasonNoRestarts}
 	}
-	if p.Attempts == model.UnlimitedAttempts { // no interval limits the attempts, so enforce a minimum delay
+	if p.Attempts == model.UnlimitedAttempts { // with unlimited attempts, a minimum delay prevents a tight crash loop
 		return verdict{restart: true, after: jittered(max(p.Delay, time.Second), d.Seed, s.Restarts), reason: reasonWithinPolicy}
 	}
 	if s.WindowCount == 0 || now.Sub(s.WindowStart) >= p.Interval || now.Before(s.WindowStart) {

@@ -12,11 +12,11 @@ type Phase uint8
 
 // The phases. Their numbers are written to disk.
 const (
-	Waiting  Phase = iota // it may not start yet
+	Waiting  Phase = iota // the task is not allowed to start yet
 	Starting              // the runner is preparing and starting it
 	Running               // it is running
 	Delaying              // it has exited, and restarts at Status.WakeAt
-	Draining              // it is running, and is killed at Status.WakeAt
+	Draining              // the task is still running, and will be killed at Status.WakeAt
 	Killing               // it has been sent its kill signal
 	Dead                  // it has ended and will not restart
 )
@@ -30,7 +30,7 @@ type Status struct {
 	LastRestart time.Time
 	StartedAt   time.Time
 	FinishedAt  time.Time
-	WakeAt      time.Time // end of Delaying, of Draining, or of the group's delay before a restart
+	WakeAt      time.Time // when the Delaying or Draining phase, or the group's restart delay, ends
 	// WindowStart and WindowCount track the restarts in the current interval of the restart policy.
 	WindowStart time.Time
 	WindowCount int

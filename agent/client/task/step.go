@@ -94,7 +94,7 @@ func (m *machine) exited(o Observed) {
 		if m.s.Phase == Killing {
 			m.event(killedEvent(o.At))
 		}
-		m.die(m.d.Fails && (m.s.StopSeen || failed)) // not a failure if it had succeeded before the stop reached it
+		m.die(m.d.Fails && (m.s.StopSeen || failed)) // a task that succeeded before it was told to stop has not failed
 	case m.s.Unhealthy:
 		m.s.Restarting = false
 		m.again()

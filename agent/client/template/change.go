@@ -22,10 +22,9 @@ func readsVariables(q msg.WatchQuery) bool {
 	return q.Kind == msg.WatchVariable || q.Kind == msg.WatchVariables
 }
 
-// next renders the files that the task should have now. A variable change that would restart or signal the task needs
-// the leader's permission, which the argument turn says has been granted; this rolls the change through the group.
-// Without permission, templates are rendered from the previously applied variables and the current services, and the
-// result lists the changes held back.
+// next renders the files that the task should have now. A variable change that would restart or signal the task needs the
+// leader's permission, so that it reaches the group's instances gradually. turn is true if that permission has been given.
+// Without it, templates use the old variables and the current services, and the result lists the postponed changes.
 func (s *Set) next(ctx context.Context, b *hook.Build, force, turn bool) *pass {
 	s.readValues()
 	defer s.closeUnused()
@@ -42,8 +41,8 @@ func (s *Set) next(ctx context.Context, b *hook.Build, force, turn bool) *pass {
 			return current
 		}
 	}
-	// A missing file gets the new values anyway. The previously applied values are lost at a reboot, and may not be
-	// enough to recreate it.
+	// If a file is missing, render it with the new values even without the leader's permission. The old values may not be
+	// enough to recreate it, and are lost in a reboot.
 	for _, o := range current.outputs {
 		made := slices.ContainsFunc(kept.outputs, func(k output) bool { return k.index == o.index })
 		if !made && s.state.Files[o.index].Sum == "" {
@@ -85,9 +84,9 @@ func (s *Set) accept(p *pass) bool {
 	return news
 }
 
-// differences lists the variables in read that were written or deleted since the values in accepted were applied. A
-// query that is missing from accepted is not a change, since a service change may have led a template to ask it. If
-// accepted is nil, nothing is known and every variable counts as changed.
+// differences lists the variables that differ between read (the current values) and accepted (the values last applied). A query
+// that is absent from accepted does not count, since a template may have started asking it only because a service changed. If
+// accepted is nil, every variable counts as changed.
 func differences(accepted, read variables) []model.ChangedVariable {
 	var out []model.ChangedVariable
 	for name, now := range read {
@@ -145,11 +144,11 @@ func (s *Set) roll(ctx context.Context, b *hook.Build, a Actor, changed []model.
 	if !ok {
 		return false
 	}
-	brief, cancel := context.WithTimeout(ctx, patience) // other instances are waiting to restart
+	brief, cancel := context.WithTimeout(ctx, patience) // limit the time taken, because other instances are waiting to restart
 	defer cancel()
 	if s.peers {
-		// Permission to restart may arrive before the update that shows the previously restarted instance as ready
-		// again.
+		// Wait briefly before rendering. The permission to restart may arrive before the service update that shows the
+		// previously restarted instance as ready again.
 		wake.Sleep(brief, patience/4)
 	}
 	s.refresh(brief, b, true)

@@ -15,7 +15,7 @@ func envOf(t *model.Template, text string) (map[string]string, error) {
 		return nil, nil
 	}
 	env := map[string]string{}
-	text = strings.TrimPrefix(text, "\uFEFF") // the byte order mark of editors on Windows
+	text = strings.TrimPrefix(text, "\uFEFF") // strip the byte order mark that Windows editors add
 	for rest := strings.TrimSpace(text); rest != ""; rest = strings.TrimSpace(rest) {
 		if rest[0] == '#' {
 			_, rest, _ = strings.Cut(rest, "\n")

@@ -16,8 +16,7 @@ import (
 
 // Actor carries out change modes on a running task.
 type Actor interface {
-	// Turn waits until the leader permits the task to restart, within the group's max_parallel. Call done to return
-	// the permission.
+	// Turn waits until the leader permits the task to restart, within the group's max_parallel. Call done to release the permission.
 	Turn(ctx context.Context) (done func(), err error)
 	// Restart begins a restart, and calls done when the task is ready again.
 	Restart(done func())
@@ -153,11 +152,11 @@ func (s *Set) restart(ctx context.Context, b *hook.Build, a Actor) bool {
 		wake.Sleep(ctx, pollPause)
 		return false
 	}
-	brief, cancel := context.WithTimeout(ctx, patience) // other instances are waiting to restart
+	brief, cancel := context.WithTimeout(ctx, patience) // limit the time taken, because other instances are waiting to restart
 	defer cancel()
 	if s.peers {
-		// Permission to restart may arrive before the update that shows the previously restarted instance as ready
-		// again.
+		// Wait briefly before rendering. The permission to restart may arrive before the service update that shows the
+		// previously restarted instance as ready again.
 		wake.Sleep(brief, patience/4)
 	}
 	if len(s.wake) > 0 {

@@ -109,7 +109,7 @@ func (s *Set) render(ctx context.Context, b *hook.Build, force bool, pinned vari
 // closeUnused ends the queries that no template has asked since readValues.
 func (s *Set) closeUnused() {
 	var values []string
-	for _, list := range s.state.Accepted { // the task may still print these values
+	for _, list := range s.state.Accepted { // keep masking the old values, since the task may still print them
 		for _, v := range list {
 			values = slices.AppendSeq(values, maps.Values(v.Items))
 		}

@@ -86,7 +86,7 @@ type Set struct {
 	handles map[msg.WatchQuery]*query
 	told    string
 	status  status   // as last reported
-	quiet   []output // held-back outputs whose quiet period has passed
+	quiet   []output // postponed outputs whose wait block delay has already passed
 	polls   bool
 	used    int  // queries that the current rendering has asked
 	peers   bool // a template lists the group's own instances
@@ -194,7 +194,7 @@ func (s *Set) Prepare(ctx context.Context, b *hook.Build, ran bool) error {
 			s.await(ctx, time.Until(late))
 			continue
 		}
-		if len(p.held) > 0 && !asked { // a crashing task may need the change, and never runs long enough for Follow to apply it
+		if len(p.held) > 0 && !asked { // apply the change now: a crashing task never runs long enough for Follow to
 			asked = true
 			brief, cancel := context.WithTimeout(ctx, patience)
 			acted, err := s.Admit(brief, p.held)
@@ -250,7 +250,7 @@ func (s *Set) review(b *hook.Build, ran bool) {
 		data, err := s.Dir.Read(name, render.MaxBytes)
 		if errors.Is(err, fs.ErrNotExist) {
 			f.Sum = ""
-		} else if f.Sum == "" && len(data) > 0 { // a loss of power may leave an empty file
+		} else if f.Sum == "" && len(data) > 0 { // do not adopt an empty file: a power loss may have truncated it
 			if f.Env, err = envOf(t, string(data)); err == nil {
 				f.Sum, f.Acted = sum(string(data)), sum(string(data))
 			}
@@ -296,7 +296,7 @@ func (s *Set) write(p *pass) error {
 	return nil
 }
 
-// mounted reports whether a task of the group may mount this single file.
+// mounted reports whether a task of the group may have this file bind-mounted on its own, rather than through its directory.
 func mounted(b *hook.Build, name string) bool {
 	return slices.ContainsFunc(b.Group.Tasks, func(t *model.Task) bool {
 		return strings.Contains(b.Env.Replace(fmt.Sprint(t.Config["volumes"], t.Config["mount"], t.Config["mounts"])), path.Base(name))

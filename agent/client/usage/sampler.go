@@ -99,7 +99,7 @@ func (s *Sampler) Run(ctx context.Context) error {
 	defer s.close()
 	// A random offset spreads the reports of many nodes over the sampling interval, and avoids the interval's boundaries.
 	offset := time.Second + rand.N(usage.Step-2*time.Second)
-	// The first pass has no rates. If it were sent, the servers' sums would dip whenever an agent restarts.
+	// Take a first sample without sending it. It has no rates yet, so it would make the servers' totals dip whenever an agent restarts.
 	s.pass(ctx, time.Now())
 	for wake.Sleep(ctx, usage.UntilNext(time.Now(), offset)) {
 		now := time.Now()

@@ -93,7 +93,7 @@ type follower struct {
 	newest atomic.Pointer[received]
 }
 
-// received is a driver's figures with the time of their arrival.
+// received is a driver's usage statistics with the time at which they arrived.
 type received struct {
 	plugins.Usage
 	at time.Time
@@ -127,7 +127,7 @@ func (f *follower) run(ctx context.Context, t Task) {
 	defer f.ended.Store(true)
 	stats, err := t.Stats(ctx)
 	if err != nil {
-		return // the next pass tries again
+		return // the next sampling round tries again
 	}
 	for {
 		select {

@@ -32,7 +32,7 @@ func repositoryOn(start *msg.CopyStart, conn *msg.CopyConn) (*backup.Repository,
 
 // backUp handles msg.CopyBackup.
 func (c *Copier) backUp(ctx context.Context, start *msg.CopyStart, conn *msg.CopyConn) (*msg.CopyResult, error) {
-	defer debug.FreeOSMemory() // an idle agent would keep the buffers for minutes
+	defer debug.FreeOSMemory() // free the buffers now; an idle agent would keep them for minutes
 	v := &start.Volume
 	repository, err := repositoryOn(start, conn)
 	if err != nil {
@@ -108,7 +108,7 @@ func (c *Copier) restore(ctx context.Context, start *msg.CopyStart, conn *msg.Co
 		if err != nil {
 			return explainFull(err)
 		}
-		return conn.AwaitConsent() // the restore may have been canceled
+		return conn.AwaitConsent() // wait for the go-ahead, in case the restore was canceled meanwhile
 	}
 	result, err := r.run(ctx)
 	if errors.As(err, new(*backup.Damage)) {
@@ -153,7 +153,7 @@ func (c *Copier) export(ctx context.Context, start *msg.CopyStart, conn *msg.Cop
 	defer c.closeInstant(instant)
 	sum, err := archive.Export(ctx, instant, filepath.Base(start.Volume.HostPath), conn)
 	if err != nil {
-		if ctx.Err() == nil { // the caller only sees its stream break
+		if ctx.Err() == nil { // log the cause here: the caller only sees its stream break
 			c.Logger.Warn("the export of a volume has failed", "volume", start.Volume.Name, "error", err)
 		}
 		return nil, err

@@ -27,8 +27,8 @@ func ownerPath(id, hostPath string) string {
 	return ""
 }
 
-// MarkOwner records that a node uses the volume at hostPath. A full or read-only disk must not keep
-// a task from its data, so a failure only leaves the mark as it was.
+// MarkOwner records in a file that this node uses the volume at hostPath. Errors are ignored and leave the file unchanged,
+// because a full or read-only disk must not keep a task from its data.
 func MarkOwner(id, hostPath, nodeID, nodeName string) {
 	path := ownerPath(id, hostPath)
 	if path == "" {
@@ -40,8 +40,8 @@ func MarkOwner(id, hostPath, nodeID, nodeName string) {
 	}
 }
 
-// Survey describes the data at hostPath without reading it. It counts regular files and links,
-// because tools copy other kinds differently.
+// Survey summarizes the files at hostPath without reading their contents. It counts only regular files and links, because copy
+// tools differ in how they treat other file types.
 func Survey(ctx context.Context, id, hostPath string) (*msg.VolumeCopy, error) {
 	out := new(msg.VolumeCopy)
 	owner, _ := os.ReadFile(ownerPath(id, hostPath)) // older agents did not write this file

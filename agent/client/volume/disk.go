@@ -147,7 +147,7 @@ func ReadDisk(r io.Reader, dir string, g *model.TaskGroup) error {
 	}
 	defer w.Close()
 	w.Strict = os.Geteuid() == 0
-	ctx := context.Background() // closing r ends the copy
+	ctx := context.Background() // no cancellation is needed: closing r ends the copy
 	sum := sha256.New()
 	err = untar.Each(ctx, io.TeeReader(r, sum), func(h *tar.Header, data io.Reader) error {
 		e, err := untar.Ordinary(h)

@@ -95,7 +95,7 @@ func inodeAt(path string) uint64 {
 	return st.Ino
 }
 
-// do swaps the data. It may be repeated after a crash.
+// do replaces the volume's data with the prepared copy. It is safe to repeat after a crash.
 func (s *plannedSwap) do() error {
 	home := holder{s.Home, s.SizeMB}
 	draft := home.below(draftName)

@@ -40,13 +40,13 @@ func CreateImage(ctx context.Context, dir string, v *model.HostVolume) (string, 
 	return path, host.SetParameters(path, v.Parameters, false)
 }
 
-// OpenImage mounts a volume's image, if it has one on this node.
+// OpenImage mounts the disk image of a size-limited volume, if the image exists on this node.
 func OpenImage(ctx context.Context, v *model.HostVolume) error {
 	return openImage(ctx, v.ID, v.HostPath, v.SizeMB, false, nil)
 }
 
-// openImage mounts the image whose data is at hostPath, and raises its limit to sizeMB. It does nothing for a volume
-// without a size, or for a missing image unless create is set.
+// openImage mounts the disk image of the volume at hostPath, and raises its size limit to sizeMB. It does nothing if sizeMB is
+// 0. A missing image is created only if create is set.
 func openImage(ctx context.Context, id, hostPath string, sizeMB int, create bool, parameters map[string]string) error {
 	if sizeMB == 0 {
 		return nil

@@ -203,7 +203,7 @@ func moveUp(path string) error {
 	if err != nil {
 		return err
 	}
-	root, err := os.OpenRoot(path) // a task may have put links there
+	root, err := os.OpenRoot(path) // os.Root keeps a task's symlinks from leading out of the volume
 	if err != nil {
 		return err
 	}

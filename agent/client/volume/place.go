@@ -22,7 +22,7 @@ const (
 	copyName  = "copy"      // the copy received from other nodes
 	sentName  = "sent"      // indexes of the files that this node has sent
 	draftName = "draft"     // new data that a restore or an import is writing
-	asideName = "set-aside" // data that has been replaced
+	asideName = "set-aside" // subdirectory that keeps a volume's old data after it has been replaced
 	// elsewhereName is a symlink to the home directory of a volume whose path the operator chose. That directory is next to the
 	// chosen path, because data can only be swapped within one file system.
 	elsewhereName = "elsewhere"
@@ -86,7 +86,7 @@ func (h holder) make(ctx context.Context) error {
 	return h.open(ctx)
 }
 
-// remove removes the holder with all that is in it, unless something other than its image is mounted there.
+// remove deletes the directory and all its contents, unless something other than the volume's disk image is mounted there.
 func (h holder) remove() error { return h.image().Remove() }
 
 // home returns the home directory of a volume that Steppe has created.
@@ -194,7 +194,7 @@ const (
 	asideTime     = "20060102T150405.000Z"
 )
 
-// newAside returns a free path for data that is set aside now.
+// newAside returns an unused path at which to keep a volume's old data when it is replaced.
 func newAside(home holder, why string) (string, error) {
 	dir := filepath.Join(home.dir, asideName)
 	if err := durable.MkdirAll(dir, 0o700); err != nil {

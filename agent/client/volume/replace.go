@@ -29,7 +29,7 @@ type replacement struct {
 	volume   *model.HostVolume
 	backupID string
 	fill     func(dir string) error
-	// set has the volumes whose data is swapped together.
+	// set is the group of volumes whose data is replaced together with this one's.
 	set *set
 	// resumable is set if fill can resume from the partial data of an earlier attempt with the same backup.
 	resumable bool

@@ -100,7 +100,7 @@ func (s *set) agree(ctx context.Context, yes bool) (bool, error) {
 	return yes, err
 }
 
-// setOf returns the set of a running operation.
+// setOf returns the group of volumes that a running copy operation belongs to.
 func (c *Copier) setOf(start *msg.CopyStart) *set {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -158,7 +158,7 @@ func (c *Copier) takeTogether(ctx context.Context, start *msg.CopyStart, cancel 
 		for _, m := range all {
 			release, err := c.take(ctx, m.start, func(cause error) {
 				m.cancel(cause)
-				stop(cause) // an operation that interrupts must not wait for the rest of this loop
+				stop(cause) // abort this loop too, so that the interrupting operation need not wait for it
 			})
 			if err != nil {
 				return err

@@ -16,8 +16,8 @@ import (
 // sweepEvery is how often expired data is looked for.
 const sweepEvery = time.Hour
 
-// The names of staging directories in Copier.Dir begin with scratchPrefix, and with abandonedPrefix once their agent
-// is gone.
+// The names of staging directories in Copier.Dir begin with scratchPrefix. Those left over from an earlier run of the agent are
+// renamed to begin with abandonedPrefix.
 const (
 	scratchPrefix   = ".staging-"
 	abandonedPrefix = ".abandoned-"
@@ -28,7 +28,7 @@ func (c *Copier) abandonScratch() {
 	entries, _ := os.ReadDir(c.Dir) // it is made with the first volume
 	for _, e := range entries {
 		if rest, ok := strings.CutPrefix(e.Name(), scratchPrefix); ok {
-			_ = os.Rename(filepath.Join(c.Dir, e.Name()), filepath.Join(c.Dir, abandonedPrefix+rest)) // the next start tries again
+			_ = os.Rename(filepath.Join(c.Dir, e.Name()), filepath.Join(c.Dir, abandonedPrefix+rest)) // on failure, the agent's next start tries again
 		}
 	}
 }
@@ -114,13 +114,14 @@ func (c *Copier) sweepHome(home string, now time.Time) error {
 			err = errors.Join(err, holder{dir: path}.remove())
 		}
 	}
-	if unix.Rmdir(aside) == nil || !exists(aside) { // both calls fail, as intended, unless the directory is empty
+	if unix.Rmdir(aside) == nil || !exists(aside) { // Rmdir removes only empty directories, so remaining data is safe
 		_ = unix.Rmdir(home)
 	}
 	return err
 }
 
-// expired reports whether set-aside data of that name is to be removed. An operator keeps it by renaming it.
+// expired reports whether the named directory, which holds a volume's old data from before a replacement, is due for removal.
+// An operator can keep the data by renaming the directory.
 func expired(name string, now time.Time) bool {
 	date, why, _ := strings.Cut(strings.TrimSuffix(name, ".btrfs"), "-")
 	since, err := time.Parse(asideTime, date)

@@ -36,7 +36,7 @@ func (u use) String() string {
 	return fmt.Sprintf("task %q of allocation %s", u.task, u.alloc.Assigned().Alloc.Name)
 }
 
-// state returns the task's last reported state, which is empty before the first.
+// state returns the task's last reported state. It is empty if the task has not been reported yet.
 func (u use) state() model.TaskState {
 	if status := u.alloc.Status(); status != nil && status.TaskStates[u.task] != nil {
 		return *status.TaskStates[u.task]
@@ -71,7 +71,7 @@ func (c *Copier) claimsOn(a Allocation, v *model.HostVolume, path string) (out [
 	return out
 }
 
-// claimants returns the allocations that have not ended and have a claim on a volume that Steppe has made.
+// claimants returns the live allocations that have claimed a Steppe-managed volume.
 func (c *Copier) claimants(v *model.HostVolume) []Allocation {
 	return slices.DeleteFunc(c.Allocations(), func(a Allocation) bool { return len(c.claimsOn(a, v, "")) == 0 })
 }
@@ -112,12 +112,12 @@ type location struct {
 	groups *cgroup.Tree
 	path   string
 	mount  mountinfo.Info // Root holds the path within its file system
-	system mountinfo.Info // the machine's "/"
+	system mountinfo.Info // the mount of the host's root file system
 }
 
 func locate(path string) *location {
 	l := &location{groups: cgroup.Detect(), path: path}
-	mounts, _ := mountinfo.GetMounts(nil) // without /proc nothing else works either
+	mounts, _ := mountinfo.GetMounts(nil) // ignore the error: the agent cannot run without /proc anyway
 	for _, m := range mounts {
 		if m.Mountpoint == "/" {
 			l.system = *m
@@ -176,7 +176,7 @@ func mountsOf(pid int) []*mountinfo.Info {
 // isOpenIn reports whether a process has its working directory or an open file at the location.
 func (l *location) isOpenIn(pid int) bool {
 	dir := "/proc/" + strconv.Itoa(pid)
-	links, _ := filepath.Glob(dir + "/fd/*") // the pattern is valid
+	links, _ := filepath.Glob(dir + "/fd/*") // Glob fails only for an invalid pattern
 	return slices.ContainsFunc(append(links, dir+"/cwd"), func(link string) bool {
 		target, err := os.Readlink(link)
 		return err == nil && subpath.Within(target, l.path)

@@ -1,5 +1,5 @@
-// Package volume gives allocations the data that outlives them: volumes, and the disks of
-// their predecessors. Its Copier reads and replaces that data for backups, moves and standbys.
+// Package volume provides allocations with persistent data: volumes, and the ephemeral disks of the allocations that they
+// replace. Its Copier reads and replaces that data for backups, moves between nodes and standby copies.
 //
 // Invariants:
 //
@@ -35,7 +35,7 @@ import (
 
 // Attacher turns an allocation's claims on host volumes into mounts.
 type Attacher struct {
-	// Provider runs use with the storage plugin.
+	// Provider calls the function use, passing it the storage plugin.
 	Provider func(ctx context.Context, use func(plugins.Storage) error) error
 	// Static are the volumes of the agent's configuration.
 	Static map[string]*model.HostVolumeInfo
@@ -121,7 +121,7 @@ func (h *Attacher) find(ctx context.Context, c *model.VolumeClaim) error {
 	return errors.Join(err, checkFilled(c.HostPath))
 }
 
-// makeIfNew makes a volume that is created on first use, unless this node has had it before.
+// makeIfNew creates a volume on its first use. It does not recreate a volume that this node has had before, so that lost data is noticed.
 func (h *Attacher) makeIfNew(ctx context.Context, c *model.VolumeClaim) error {
 	if !c.Make {
 		return nil
@@ -138,7 +138,7 @@ func (h *Attacher) makeIfNew(ctx context.Context, c *model.VolumeClaim) error {
 			return err
 		}
 	}
-	if !exists(c.HostPath) { // host_volumes_dir has changed, and the caller reports the missing path
+	if !exists(c.HostPath) { // missing if host_volumes_dir has changed; the caller reports that
 		return nil
 	}
 	return errors.Join(os.MkdirAll(h.Seen, 0o700), os.WriteFile(mark, nil, 0o600))
@@ -158,7 +158,7 @@ func Mounts(t *model.Task, c *model.VolumeClaim) (out []*plugins.Mount) {
 	if c.Request == "" && slices.ContainsFunc(t.NamedVolumes(), func(r *model.VolumeRequest) bool { return r.Source == c.Name }) {
 		return []*plugins.Mount{{Named: c.Name, HostPath: c.HostPath, ReadOnly: c.ReadOnly, Seed: c.Seed}}
 	}
-	if c.Request != "" && t.Config["volume_path"] != nil { // the driver chooses among the group's volumes
+	if c.Request != "" && t.Config["volume_path"] != nil { // with volume_path, pass all the group's volumes for the driver to pick from
 		out = append(out, &plugins.Mount{RequestName: c.Request, Named: c.Name, HostPath: c.HostPath, ReadOnly: c.ReadOnly})
 	}
 	for _, m := range t.VolumeMounts {

@@ -32,8 +32,8 @@ type KnownServer struct {
 	Zone, Upgrade string
 	// Cluster is the name of its cluster, or "" if that is not known yet.
 	Cluster string
-	// Understands is the highest feature level that it advertises. Holds is set if its operator wants feature
-	// levels to be activated manually.
+	// Understands is the highest feature level (version of the replicated data) that the server supports. Holds is set if its
+	// operator wants new levels to be activated manually.
 	Understands feature.Level
 	Holds       bool
 }
@@ -42,8 +42,8 @@ type KnownServer struct {
 type Config struct {
 	// ID is this server's id.
 	ID string
-	// Settings returns the present settings from the state, Level the cluster's
-	// feature level.
+	// Settings returns the current autopilot settings. Level returns the cluster's feature level, the version of the data that
+	// all servers have agreed to write.
 	Settings func() model.AutopilotConfiguration
 	Level    func() feature.Level
 	// Servers returns all servers gossip knows, this one included.
@@ -177,9 +177,9 @@ func (a *Autopilot) servers() []KnownServer {
 		if s.ID != a.cfg.ID {
 			s.Addr = a.host.Locate(s.ID, s.Addr)
 		}
-		// Any client can claim in gossip that a server has left, so the claim is ignored while the server answers
-		// heartbeats, and until a new leader has had time to hear from it. This applies to voters only: a
-		// non-voter that really is shutting down must not be promoted meanwhile.
+		// Any client could falsely claim in gossip that a voter has left. So treat the voter as alive while it answers
+		// heartbeats, or if this leader is too new to have heard from it. Non-voters are not treated this way, because one that
+		// really is shutting down might then be promoted.
 		if at := slices.IndexFunc(members, func(m consensus.Server) bool { return m.ID == s.ID && m.Voter }); at >= 0 &&
 			s.Status == string(raftautopilot.NodeLeft) &&
 			min(time.Since(a.host.LastHeartbeat(s.ID)), time.Since(time.Unix(0, a.began.Load()))) < followsWithin {
@@ -275,7 +275,7 @@ func (d delegate) FetchServerStats(ctx context.Context, servers map[raft.ServerI
 // RemoveFailedServer implements raftautopilot.ApplicationIntegration.
 func (d delegate) RemoveFailedServer(s *raftautopilot.Server) {
 	if s.NodeStatus == raftautopilot.NodeLeft {
-		return // reconcile removes it
+		return // a server that left on purpose is removed by reconcile instead
 	}
 	d.cfg.Logger.Info("removing a dead server", "id", string(s.ID), "addr", string(s.Address))
 	d.cfg.Forget(string(s.ID))

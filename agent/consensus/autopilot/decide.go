@@ -9,7 +9,7 @@ import (
 
 // Settings are the autopilot settings that decide which servers vote.
 type Settings struct {
-	// Zones gives each redundancy zone one vote.
+	// Zones limits each redundancy zone to one voting server.
 	Zones bool
 	// Migrate delays the promotion of newer servers until there are enough to replace all older voters.
 	Migrate bool
@@ -42,8 +42,8 @@ type Step struct {
 // Decide returns the next step towards the desired set of voters. It is a pure function, and applying its steps
 // repeatedly always ends in an empty one.
 //
-// A new leader therefore needs no history. The membership itself records it: demoted old servers remain members,
-// and so does one server of a lost zone.
+// A new leader therefore needs no record of earlier steps. The Raft membership shows all that is needed: demoted old servers
+// remain members, and so does one server of each zone whose servers have all failed.
 func Decide(set Settings, servers []Server) Step { return newPlan(set, servers).step() }
 
 // quorum returns the size of a majority of voters, and tolerance how many of them may fail.
@@ -60,7 +60,7 @@ type plan struct {
 
 	target         *version.Version // the newest version present; nil if there is nothing to migrate
 	ready          bool             // there are at least as many newer servers as old voters
-	newestOldVoter *version.Version // newest version of an old voter
+	newestOldVoter *version.Version // the highest version among the voters that are not yet upgraded
 	seats          map[string]bool  // the ids of the servers that should vote
 }
 

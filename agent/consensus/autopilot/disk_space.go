@@ -8,7 +8,8 @@ import (
 	"github.com/steppe-project/steppe/agent/consensus/diskspace"
 )
 
-// handOverPause is the wait after a handover has failed. The leader takes no writes during an attempt.
+// handOverPause is the delay before a failed leadership transfer is retried. Retries must be rare, because the leader accepts
+// no writes during an attempt.
 const handOverPause = 30 * time.Second
 
 // leaveFullDisk transfers the leadership to a voter with free disk space when this server's disk is full. A full

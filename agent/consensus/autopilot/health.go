@@ -28,8 +28,8 @@ type ServerHealth struct {
 // Health is the health of the server set.
 type Health struct {
 	Healthy bool
-	// FailureTolerance is how many voters may fail without loss of the quorum. Optimistic is how many servers may
-	// fail if standbys have time to replace them.
+	// FailureTolerance is how many voters may fail without loss of the quorum. Optimistic is how many servers may fail if there
+	// is time to promote non-voters in their place.
 	FailureTolerance, Optimistic int
 	Servers                      []ServerHealth
 	Zones                        map[string]Zone // nil while zones are off
@@ -39,7 +39,7 @@ type Health struct {
 // Zone is the status of a redundancy zone.
 type Zone struct {
 	Servers, Voters  []string
-	FailureTolerance int // how many of its healthy servers may fail before it has none
+	FailureTolerance int // how many healthy servers the zone can lose and still have one
 }
 
 // Versions groups server ids by their role in an upgrade migration.

@@ -89,10 +89,10 @@ func (a *Autopilot) survey(c *raftautopilot.Config, settings *model.AutopilotCon
 	return out
 }
 
-// FilterFailedServerRemovals implements raftautopilot.Promoter. Dead voters are removed only if that raises the
-// number of further failures that the cluster survives. For example, one dead server of three is kept: the other
-// two tolerate no failure either way, and its return restores the third vote. One server of a lost zone is also
-// kept, so that the zone's vote is not forgotten.
+// FilterFailedServerRemovals implements raftautopilot.Promoter. Dead voters are removed only if that raises the number of
+// further failures that the cluster survives. For example, one dead server of three is kept: the other two tolerate no failure
+// either way, and its return restores the third vote. If all servers of a zone have failed, one is kept, so that autopilot
+// remembers that the zone needs a voter.
 func (p *promoter) FilterFailedServerRemovals(c *raftautopilot.Config, s *raftautopilot.State,
 	failed *raftautopilot.FailedServers) *raftautopilot.FailedServers {
 	if time.Since(time.Unix(0, p.pilot.began.Load())) < staleGrace {
@@ -148,8 +148,8 @@ func lastOfZones(servers []KnownServer, member func(id string) bool) []string {
 	return out
 }
 
-// worthRemoving reports whether removing the dead voters lets the cluster survive more failures. If a majority
-// appears to be dead, this server could not be leading, so gossip has simply not found the others yet.
+// worthRemoving reports whether removing the dead voters lets the cluster survive more failures. It returns false if a majority
+// appears to be dead: this server could not be leading then, so gossip must be out of date.
 func worthRemoving(voters, dead int) bool {
 	alive := voters - dead
 	return dead > 0 && alive >= quorum(voters) && alive-quorum(alive) > alive-quorum(voters)

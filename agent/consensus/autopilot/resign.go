@@ -9,7 +9,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Resign is consensus.Host.Leave for a server that leaves permanently. If it is the only voter, it first promotes
+// Resign is like consensus.Host.Leave, but for a server that leaves permanently. If it is the only voter, it first promotes
 // another server, since the cluster could otherwise never elect a leader again.
 func Resign(ctx context.Context, h *consensus.Host, self string) error {
 	if h.Leadership().Self && Indispensable(h, self) {

@@ -132,10 +132,10 @@ func (p *plan) seatFree() {
 	}
 }
 
-// seatZones picks one voter for each zone, and replaces the voters of lost zones with standbys from other zones.
+// seatZones picks one voter for each redundancy zone. If a zone has lost all its servers, a non-voter from another zone is promoted instead.
 func (p *plan) seatZones() {
 	vacant, lost := 0, 0
-	var beside, spare []*Server // voters and standbys that are not their zone's chosen voter
+	var beside, spare []*Server // voters (beside) and non-voters (spare) other than each zone's chosen voter
 	var dead []*Server          // failed voters of zones that have no chosen voter
 	for _, name := range p.names {
 		zone := p.zones[name]

@@ -10,7 +10,7 @@ import (
 	"github.com/steppe-project/steppe/internal/durable"
 )
 
-// TailFile is the name of the Tail's file in the log's directory.
+// TailFile is the name of the file, in the log's directory, that records the log's last index, term and vote (see Tail).
 const TailFile = "log.tail"
 
 // Tail records the log's last index, term and vote in a separate file, so that lost writes can be detected; see
@@ -35,7 +35,7 @@ const (
 	KeyCandidate = "LastVoteCand"
 )
 
-// OpenTail opens or makes the tail below dir.
+// OpenTail opens or creates the file in dir that records the log's last index, term and vote.
 func OpenTail(dir string) (Tail, error) {
 	m, err := durable.OpenMark(filepath.Join(dir, TailFile), tailMagic, tailValues)
 	return Tail{m}, err
@@ -130,7 +130,7 @@ func (v TailedVotes) Set(key, value []byte) error {
 
 // SetUint64 implements raft.StableStore.
 func (v TailedVotes) SetUint64(key []byte, value uint64) error {
-	if string(key) == KeyTerm && value == 0 { // see undoFounding
+	if string(key) == KeyTerm && value == 0 { // the term is being reset after an interrupted bootstrap; see undoFounding
 		if err := v.Tail.Note(func(m []uint64) { m[tailTerm] = 0 }, true); err != nil {
 			return err
 		}

@@ -45,10 +45,11 @@ import (
 )
 
 const (
-	// DefaultReserve is enough for a snapshot of a few hundred thousand allocations, or for hours of the writes
-	// that stop work.
+	// DefaultReserve is enough for a snapshot of a few hundred thousand allocations, or for hours of log entries that stop jobs
+	// and allocations.
 	DefaultReserve = 64 << 20
-	// MinReserve is the smallest allowed reserve. A single large plan may need more.
+	// MinReserve is the smallest amount of disk space that may be reserved. It can be too small for the log entry of one large
+	// scheduling decision.
 	MinReserve = 1 << 20
 	// MaxReserve is the largest allowed reserve, since that space is unavailable for anything else.
 	MaxReserve = 16 << 30
@@ -135,8 +136,8 @@ func Open(cfg Config) (*Space, error) {
 	if info, err := os.Stat(s.path); err == nil {
 		s.held = allocated(info)
 		if info.Size() > s.reserve {
-			// The file dates from a larger disk or setting, and would hide that the disk is full. Check creates a
-			// new one.
+			// The reserve file is too large for the current disk or setting, and would hide that the disk is full. Delete it;
+			// Check creates a new one.
 			s.releaseReserve()
 		}
 	}
@@ -219,7 +220,7 @@ func (s *Space) allocateReserve() {
 		s.held = s.reserve
 	case errors.Is(err, unix.EOPNOTSUPP):
 		s.cfg.Logger.Warn("the file system of the data directory cannot reserve space: there is no reserve for a full disk", "dir", s.cfg.Dir)
-		s.reserve = 0 // the low-water mark still applies
+		s.reserve = 0 // run without a reserve; low free space is still detected
 	default:
 		s.cfg.Logger.Warn("no space could be reserved in the data directory", "dir", s.cfg.Dir, "error", err)
 	}

@@ -28,7 +28,7 @@ const (
 // not tell the size of the log: bolt counts the entries' bytes.
 type bolt struct {
 	raft.LogStore
-	checksum.Votes // bbolt has no checksums on data pages
+	checksum.Votes // adds checksums to term and vote; bbolt has none on data pages
 	close          func() error
 	unit           int64
 

@@ -1,5 +1,5 @@
-// Package logstore opens a server's Raft log in the chosen backend, and migrates a log that
-// is in the other one.
+// Package logstore opens a server's Raft log with the configured backend, WAL or BoltDB. If the existing log uses the other
+// backend, it is migrated.
 //
 // Contract and invariants:
 //
@@ -92,7 +92,7 @@ func Open(c Config) (Store, error) {
 	case has[want]:
 	case has[other]:
 		err = c.migrate(other, want)
-	case want == BoltDB: // bbolt cannot open a file whose creation a crash cut short
+	case want == BoltDB: // create it atomically: bbolt cannot open a file that a crash left half created
 		err = c.build(want, func(Store) error { return c.Tail.CheckLast(0, c.Covered) })
 	default:
 		err = durable.MkdirAll(c.path(want), 0o700)

@@ -16,13 +16,13 @@ import (
 // copyBytes is the approximate batch size for copying the log.
 const copyBytes = 4 << 20
 
-// migrate copies the log from one backend to the other. The source stays.
+// migrate copies the log from one backend to the other. It does not delete the original.
 func (c Config) migrate(source, target string) error {
 	from, err := c.read(source)
 	if err != nil {
 		return err
 	}
-	defer from.Close() // it was only read
+	defer from.Close() // read-only, so a close error does not matter
 	first, last, err := c.span(from)
 	if err != nil {
 		return err

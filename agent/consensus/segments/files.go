@@ -15,8 +15,8 @@ const (
 	segmentSuffix = ".wal" // chosen by raft-wal
 	fileMode      = 0o600
 
-	// amplyFree is how many segments of the default size must fit in the free space for a segment to be
-	// preallocated. On a small or full disk, a segment grows as it is written.
+	// A segment file is preallocated only if the free disk space could hold amplyFree segments of the default size. On a small
+	// or full disk, the file grows as it is written.
 	amplyFree = 16
 )
 
@@ -56,7 +56,7 @@ func allocate(f *os.File, size int64) {
 	if err := unix.Fstatfs(int(f.Fd()), &st); err != nil || int64(st.Bavail)*st.Bsize < amplyFree*max(size, DefaultBytes) {
 		return
 	}
-	_ = unix.Fallocate(int(f.Fd()), 0, 0, size) // see above
+	_ = unix.Fallocate(int(f.Fd()), 0, 0, size) // best effort: a real lack of space shows when appending
 }
 
 // Delete implements types.VFS.

@@ -96,7 +96,7 @@ func (m *meta) state() types.PersistentState {
 	return s
 }
 
-// Load implements types.MetaStore; the file was read before.
+// Load implements types.MetaStore. It does no I/O, because openMeta has already read the file.
 func (m *meta) Load(string) (types.PersistentState, error) { return m.state(), nil }
 
 // CommitState implements types.MetaStore.

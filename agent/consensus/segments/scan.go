@@ -60,7 +60,7 @@ func (s *Store) scan(info *types.SegmentInfo) (scan, error) {
 	if err != nil {
 		return scan{}, err
 	}
-	defer f.Close() // it was only read
+	defer f.Close() // read-only, so a close error does not matter
 	r := &scanner{in: bufio.NewReaderSize(f, scanBuffer), sum: crc32.New(castagnoli), broken: -1}
 	for err = r.take(segmentHeader); err == nil; {
 		err = r.frame()

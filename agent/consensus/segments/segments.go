@@ -1,5 +1,5 @@
-// Package segments keeps a server's log in segment files, by hashicorp/raft-wal, and
-// its term and vote beside them.
+// Package segments stores a server's Raft log in segment files, using hashicorp/raft-wal. The term and vote are kept in a
+// separate file in the same directory.
 //
 //	dir/meta                 which segments there are, term and vote (meta)
 //	dir/<first>-<id>.wal     entries in order, a checksum for each batch; the last
@@ -69,7 +69,7 @@ type Options struct {
 
 // Store is an open log. It implements raft.LogStore and raft.StableStore.
 //
-// An append costs one fsync. A commit of bbolt costs two.
+// An append costs one fsync, whereas the BoltDB backend needs two.
 type Store struct {
 	dir   string
 	opts  Options
@@ -357,7 +357,7 @@ func (s *Store) GetLog(index uint64, l *raft.Log) error {
 		if err != nil {
 			return err
 		}
-		if index < first { // raft-wal still returns deleted entries of the last segment
+		if index < first { // check here: raft-wal would return deleted entries of the last segment
 			return raft.ErrLogNotFound
 		}
 		return s.wal.GetLog(index, l)

@@ -20,8 +20,8 @@ func (t authTransport) RoundTrip(out *http.Request) (*http.Response, error) {
 	return t.ask(&t.route.authServers, out, nil)
 }
 
-// askAuthServer sends the request's headers to the route's authentication server. Its response goes to the client
-// unless it is a success.
+// askAuthServer sends the request's headers to the route's authentication server. If that server does not approve the request,
+// its response is passed on to the client.
 func (x *exchange) askAuthServer() bool {
 	if x.route.ForwardAuth == nil {
 		return true

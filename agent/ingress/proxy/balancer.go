@@ -13,7 +13,7 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 )
 
-// candidate is an instance with the connections to it.
+// candidate is a backend instance together with its connection pool.
 type candidate struct {
 	routing.Instance
 	endpoint *endpoint
@@ -75,7 +75,8 @@ func (b *balancer) set(list []candidate) (left []*member) {
 	return left
 }
 
-// has reports whether there is an instance with that cookie, or any instance if cookie is empty.
+// has reports whether the balancer has the instance that a sticky session cookie names. With an empty cookie, it reports
+// whether there is any instance.
 func (b *balancer) has(cookie string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -85,7 +86,7 @@ func (b *balancer) has(cookie string) bool {
 // wish holds a request's preferences for the choice of an instance.
 type wish struct {
 	canary *model.RouteCanary
-	// byHeader is set if the request has the canaries' header.
+	// byHeader is set if the request carries the header that routes it to canary instances.
 	byHeader bool
 	cookie   string
 	tried    []*member

@@ -16,7 +16,8 @@ type requestBody struct {
 	source io.Reader
 	// limit is 0 for none. It is set before the first Read.
 	limit int64
-	// control is nil for an HTTP/2 body of unknown length: a gRPC stream may well be quiet for long.
+	// control sets the read deadlines. It is nil for an HTTP/2 body of unknown length, which gets no deadline because a gRPC
+	// stream may be idle for a long time.
 	control  *http.ResponseController
 	http1    bool
 	patience time.Duration
@@ -36,7 +37,7 @@ func newRequestBody(w http.ResponseWriter, r *http.Request, patience time.Durati
 		b.control = http.NewResponseController(w)
 	}
 	if b.http1 {
-		b.extendDeadline() // net/http also reads the body of a request that is refused
+		b.extendDeadline() // set a deadline now: net/http drains the body even of a rejected request
 	}
 	return b
 }

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 )
 
-// minCompressBytes is the size below which a body fits into one packet anyway.
+// minCompressBytes is the smallest body that is compressed. A smaller one fits into one packet anyway.
 const minCompressBytes = 1024
 
 // compress changes a response to gzip, if that helps and the client accepts it.
@@ -67,7 +67,7 @@ func acceptsGzip(header []string) bool {
 // gzipBody compresses each part of a body as it arrives, and holds nothing back.
 type gzipBody struct {
 	io.ReadCloser
-	writer *gzip.Writer // it writes to ready, and so never fails
+	writer *gzip.Writer // writes to the in-memory buffer ready, so it never fails
 	ready  bytes.Buffer
 	err    error
 }

@@ -31,12 +31,14 @@ func customer(address netip.Addr) netip.Addr {
 type clientConn struct {
 	socket
 	proxy *Proxy
-	// peer is invalid for a trusted proxy, which has no limit of its own.
+	// peer is the client address whose connection limit this connection counts against. It is the zero value for a trusted
+	// proxy, which is exempt.
 	peer netip.Addr
 
 	// requests counts the requests in flight. uploads counts those whose body may fill the HTTP/2 receive buffer.
 	requests, uploads atomic.Int32
-	// headerBytes is the size of the headers that no request in flight accounts for, up to about maxHeaderBytes.
+	// headerBytes is the size of the headers buffered for this connection that are not charged to a request in flight. It is at
+	// most about maxHeaderBytes.
 	headerBytes atomic.Int64
 	// fresh is set until the first request. useful is set by each request, and spares the connection from eviction once.
 	fresh, useful atomic.Bool

@@ -78,7 +78,7 @@ func (c *directConn) keepWaiting() error {
 	if left <= 0 {
 		return os.ErrDeadlineExceeded
 	}
-	if silence, _ := silenceOf(c.Conn); silence >= retrySilence { // if the connection is closed, the next line says so
+	if silence, _ := silenceOf(c.Conn); silence >= retrySilence { // ignore the error: SetReadDeadline below reports a closed connection
 		return errSilent
 	}
 	return c.SetReadDeadline(time.Now().Add(min(left, time.Second)))
@@ -127,7 +127,7 @@ func (c *directConn) writeRequest(out *http.Request) error {
 
 func noAnswer(err error) error { return fmt.Errorf("%w: %w", errNoAnswer, err) }
 
-// sendDirectly sends a request without a body that is safe to repeat.
+// sendDirectly sends a request from the calling goroutine, bypassing http.Transport. The request must have no body, and must be safe to retry.
 func (e *endpoint) sendDirectly(out *http.Request, timeout time.Duration) (*http.Response, error) {
 	now := time.Now()
 	if c := e.takeIdle(now); c != nil {

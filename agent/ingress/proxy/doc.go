@@ -1,9 +1,9 @@
 // Package proxy is the ingress's reverse proxy. It serves a routing.Table on the listeners that it is given, and knows
 // nothing of agents or processes.
 //
-// A request passes these steps: ACME challenge, route, allow list, redirect to HTTPS, rate limit, preflight,
-// authentication, the route's redirect, and then httputil.ReverseProxy to an instance. If the route's group may
-// be idle and has no instance, the request waits for one in a bounded queue, with its body unread.
+// A request passes these steps: ACME challenge, route, allow list, redirect to HTTPS, rate limit, CORS preflight,
+// authentication, the route's redirect, and then httputil.ReverseProxy to an instance. If the route's task group has been
+// scaled to zero, the request waits in a bounded queue, with its body unread, until an instance has started.
 //
 // Invariants:
 //

@@ -20,7 +20,7 @@ const (
 	// connectTimeout limits connecting to an instance. It leaves time to retransmit one lost packet.
 	connectTimeout   = 2500 * time.Millisecond
 	handshakeTimeout = 10 * time.Second
-	// avoidTime is how long other instances are preferred to one that accepted no connection.
+	// avoidTime is how long an instance is avoided after a connection to it has failed.
 	avoidTime = 5 * time.Second
 
 	// unsafeIdleTime is the idle timeout of connections for requests that cannot be retried. Servers close idle connections
@@ -33,13 +33,13 @@ const (
 )
 
 var (
-	// errConnect means that the instance got nothing of the request.
+	// errConnect means that connecting failed, so the instance received no part of the request.
 	errConnect = errors.New("cannot connect")
-	// errNoAnswer means that the instance closed the connection on a request that can be repeated.
+	// errNoAnswer means that the instance closed the connection without responding, and that the request is safe to retry.
 	errNoAnswer = errors.New("the connection ended before an answer")
 	errTimeout  = errors.New("no answer within the route's timeout")
 	errForeign  = errors.New("the address is in the cluster, and does not belong to the route's namespace")
-	// errSilent means that the instance's machine has stopped acknowledging a request that can be repeated.
+	// errSilent means that the instance's machine has stopped acknowledging TCP packets, and that the request is safe to retry.
 	errSilent = errors.New("the machine does not respond")
 )
 
@@ -67,7 +67,8 @@ type endpoint struct {
 	transports map[purpose]*http.Transport
 }
 
-// purpose is the kind of request that a transport is for. Upgrades need HTTP/1.
+// purpose is the kind of request that a transport is for. Upgrade requests, such as websockets, get their own transport because
+// they need HTTP/1.
 type purpose struct{ upgrade, repeatable bool }
 
 func (e *endpoint) avoid(now time.Time) { e.failedAt.Store(&now) }
@@ -173,7 +174,7 @@ func (e *endpoint) transport(use purpose) *http.Transport {
 	return e.transports[use]
 }
 
-// roundTrip sends a request, and waits for the response's headers at most for timeout after the last progress.
+// roundTrip sends a request and waits for the response's headers. It fails if no progress is made for the duration timeout.
 func (e *endpoint) roundTrip(out *http.Request, body *requestBody, timeout time.Duration) (*http.Response, error) {
 	upgrade := out.Header["Upgrade"] != nil
 	safe := out.Method == http.MethodGet || out.Method == http.MethodHead || out.Method == http.MethodOptions

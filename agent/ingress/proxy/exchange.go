@@ -28,7 +28,7 @@ type exchange struct {
 	body    *requestBody // nil if there is none
 	conn    *clientConn
 
-	// headerBytes is about the memory that the headers take. upload is set if the request counts in conn.uploads.
+	// headerBytes estimates the memory that the request's headers use. upload is set if the request is counted in conn.uploads.
 	headerBytes          int
 	upload               bool
 	ofClient             claim[netip.Addr]
@@ -36,7 +36,7 @@ type exchange struct {
 	// fromConn is the number of header bytes that were charged to the connection before the request took them over.
 	fromConn int64
 
-	// host is canonical, and hostPort is "" if the request names none.
+	// host is the requested host name in canonical form. hostPort is the port in the Host header, or "" if there is none.
 	host, hostPort string
 	scheme         string
 	// peer is the other end of the connection. client is the original client's address, behind any trusted proxies.
@@ -114,7 +114,7 @@ func (x *exchange) setResponseHeaders(h http.Header) {
 	if x.route == nil {
 		return
 	}
-	if cookies := x.authHeaders["Set-Cookie"]; cookies != nil { // an authentication server renews sessions that way
+	if cookies := x.authHeaders["Set-Cookie"]; cookies != nil { // pass these on: the authentication server may be renewing a session
 		h["Set-Cookie"] = append(h["Set-Cookie"], cookies...)
 	}
 	if x.route.CORS != nil {

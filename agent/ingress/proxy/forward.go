@@ -60,7 +60,7 @@ func (x *exchange) forward() {
 // the body's length is unknown.
 const flushDelay = 100 * time.Millisecond
 
-// hasArrived reports whether a body is known to be complete, so that it needs no timer.
+// hasArrived reports whether a response's body is empty or already fully buffered, so that forwarding it needs no flush timer.
 func hasArrived(response *http.Response) bool {
 	body, direct := response.Body.(*directBody)
 	return response.ContentLength == 0 || direct && int64(body.conn.reader.Buffered()) >= response.ContentLength
@@ -163,7 +163,7 @@ func (x *exchange) ask(b *balancer, out *http.Request, body *requestBody) (*http
 	}
 }
 
-// mayRecover reports whether an instance has not responded in time, as with lost packets or a full backlog.
+// mayRecover reports whether an instance failed by timing out. That may be temporary, as with lost packets or a full accept backlog.
 func mayRecover(err error) bool {
 	cause, ok := errors.AsType[net.Error](err)
 	return errors.Is(err, errSilent) || errors.Is(err, errConnect) && ok && cause.Timeout()

@@ -30,8 +30,9 @@ func withHyphens(name string) string {
 	return strings.ReplaceAll(strings.ReplaceAll(name, "_", "-"), ".", "-")
 }
 
-// isForwarding reports whether a header is one by which a proxy describes a request. Some frameworks serve the path
-// in X-Original-Url or X-Rewrite-Url instead of the one that was checked.
+// isForwarding reports whether a header is one that proxies use to describe the original request, and so must not be trusted
+// from clients. That includes X-Original-Url and X-Rewrite-Url, because some frameworks would serve that path instead of the
+// one that the ingress checked.
 func isForwarding(name string) bool {
 	const family = "X-Forwarded-"
 	if name[0] != 'X' {

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// maxHeldByRoute and maxHeld bound the requests that wait for a group to start.
+	// maxHeldByRoute (per route) and maxHeld (in total) limit the requests that wait for a scaled-to-zero task group to start.
 	maxHeldByRoute = 1000
 	maxHeld        = 4000
 	// remindPause is how often waiting requests repeat the request to wake their group, in case the agent has restarted and lost it.
@@ -52,7 +52,7 @@ func (x *exchange) want() {
 	}
 }
 
-// admit counts the request as one that keeps the route's group busy.
+// admit counts the request as activity on its route, which keeps the route's task group from being stopped as idle.
 func (x *exchange) admit() {
 	if x.admitted {
 		return
@@ -149,7 +149,7 @@ func (x *exchange) leaveQueue() {
 	}
 }
 
-// refuseHeld answers a request that cannot wait, or has waited too long.
+// refuseHeld sends an error for a request whose route has no running instance, when the request cannot be queued or has waited too long.
 func (x *exchange) refuseHeld(err error) {
 	x.Header().Set("Retry-After", "5")
 	if errors.Is(err, errQueueFull) {

@@ -21,15 +21,16 @@ type Metrics struct {
 	Labels
 	// Requests counts requests by status class, 1xx to 5xx.
 	Requests [5]uint64
-	// Durations has a last bucket for longer requests, and Seconds is their sum. Upgraded connections are left out.
+	// Durations is a histogram of request durations, with a last bucket for those above all bounds. Seconds is the sum of all
+	// durations. Upgraded connections are left out.
 	Durations [len(DurationBounds) + 1]uint64
 	Seconds   float64
 	InFlight  int
 	// Received and Sent are bytes of bodies.
 	Received, Sent int64
 
-	// Admitted counts the requests that were meant for an instance, and BusySeconds is how long they have lasted so
-	// far. Quiet is the time since the last one ended, and 0 while there is one.
+	// Admitted counts the requests that passed all checks and were to be forwarded to an instance. BusySeconds is their total
+	// duration so far. Quiet is the time since the last one ended, or 0 while one is in flight.
 	Admitted    uint64
 	BusySeconds float64
 	Quiet       time.Duration
@@ -41,12 +42,13 @@ type Metrics struct {
 type meter struct {
 	mu sync.Mutex
 	Metrics
-	// busy is the number of admitted requests in flight, and changed when it last changed.
+	// busy is the number of in-flight requests that have passed all checks. The field changed is the time of its last change.
 	busy    int
 	changed time.Time
 }
 
-// addBusy counts an admitted request that begins (1) or ends (-1). It returns how long the route was quiet before.
+// addBusy adjusts the route's count of requests in flight: 1 when a request begins, -1 when it ends. It returns how long the
+// route had been idle before.
 func (m *meter) addBusy(by int) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -23,7 +23,8 @@ import (
 )
 
 const (
-	// maxPasswordBytes is htpasswd's limit. The time that an MD5 hash takes grows with the length.
+	// maxPasswordBytes is the longest accepted password, as in htpasswd. The limit bounds the time spent on an MD5 hash, which
+	// grows with the length.
 	maxPasswordBytes = 256
 	// passwordQueueTime is how long a request may queue for its password check.
 	passwordQueueTime = 5 * time.Second
@@ -146,7 +147,7 @@ func (p *passwords) inTurn(ctx context.Context, who asker, work func()) error {
 	return nil
 }
 
-// count adds a member to a queue (1) or removes one (-1). An empty queue takes no memory.
+// count adds a request to the queue of password checks for key (by = 1), or removes one (by = -1). An empty queue is deleted.
 func (p *passwords) count(key asker, by int) chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()

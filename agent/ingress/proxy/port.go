@@ -21,8 +21,8 @@ const (
 	maxFrameBytes = 16 << 10
 	// clientIdleTime is the idle timeout of client connections. It is longer than that of common load balancers, so that they close first.
 	clientIdleTime = 3 * time.Minute
-	// lingerTime is how long a closed port waits for another request on its kept connections, to answer it with
-	// "Connection: close". Closing them at once would fail the requests that are on their way.
+	// lingerTime is how long keep-alive connections stay open after their listener is closed, so that one more request can be
+	// answered with "Connection: close". Closing them at once would fail the requests that are on their way.
 	lingerTime = time.Second
 )
 
@@ -38,7 +38,7 @@ type Port struct {
 
 	// open counts the connections, and fresh those that have not sent a request yet.
 	open, fresh atomic.Int64
-	lastActive  atomic.Pointer[time.Time] // kept only while closing
+	lastActive  atomic.Pointer[time.Time] // updated only while the port is closing
 }
 
 // Serve answers on a TCP listener until the port is closed.

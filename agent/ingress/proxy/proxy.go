@@ -31,7 +31,7 @@ type Proxy struct {
 	unrouted  meter
 	limiter   limiter
 	passwords *passwords
-	splitting sync.Mutex // guards the credit of routes
+	splitting sync.Mutex // guards the counters that split traffic between routes by weight
 	ports     sync.WaitGroup
 
 	// conns counts the clients' connections, and headers the bytes of their unfinished handshakes and headers.
@@ -74,7 +74,7 @@ func withoutLevel(_ []string, a slog.Attr) slog.Attr {
 	return a
 }
 
-// libraryLog limits the messages of net/http, which any client can provoke.
+// libraryLog rate-limits the log messages of net/http, because any client can trigger them.
 type libraryLog struct{ *Proxy }
 
 func (l libraryLog) Write(line []byte) (int, error) {
@@ -110,8 +110,7 @@ func (p *Proxy) forgetDrained() {
 	p.leaving = slices.DeleteFunc(p.leaving, func(m *member) bool { return m.inFlight.Load() == 0 || !m.left.Load() })
 }
 
-// Draining returns the IDs of the instances that left the table, or whose route did, and that still have requests
-// in flight. Upgraded connections do not count.
+// Draining returns the IDs of the instances that are no longer routed to but still have requests in flight. Upgraded connections do not count.
 func (p *Proxy) Draining() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -12,14 +12,14 @@ import (
 const (
 	connsPerGiB    = 6000
 	requestsPerGiB = 3000
-	// Headers with short names take up to 16 times their size once they are parsed.
+	// The header budget is small because headers with short names take up to 16 times their size once they are parsed.
 	headerBytesPerGiB = 4 << 20
 	// filesPerGiB allows one file descriptor for each connection, one for each request, and some to spare.
 	filesPerGiB = 10_000
 )
 
 const (
-	// requestBytes is about the memory of an ordinary request in flight. A larger one counts as several.
+	// requestBytes is the approximate memory use of an ordinary request in flight. A larger request counts as several against the limits.
 	requestBytes = 64 << 10
 	// headerLineBytes is the memory of a header besides its text, in the request and its copies.
 	headerLineBytes = 256
@@ -32,8 +32,8 @@ const (
 	crowd = 2000
 )
 
-// Fit sets the bounds on connections and requests by the bytes of memory and the open files that the process can have.
-// It must be called before Serve.
+// Fit derives the limits on connections and requests from the memory and the number of open files that are available to the
+// process. It must be called before Serve.
 func (p *Proxy) Fit(memory, files uint64) {
 	size := min(float64(memory)/(1<<30), float64(files)/filesPerGiB)
 	p.conns.limit = int(size * connsPerGiB)
@@ -92,7 +92,7 @@ func (s *shares[Party]) release(c claim[Party]) {
 	}
 }
 
-// takeClientShare counts the request for its client.
+// takeClientShare counts the request against its client's limit of concurrent requests.
 func (x *exchange) takeClientShare() (taken bool) {
 	r := x.request
 	size := x.headerBytes + len(r.RequestURI) + len(r.Host) + len(r.Trailer)*headerLineBytes
@@ -108,7 +108,7 @@ func (x *exchange) takeClientShare() (taken bool) {
 	return true
 }
 
-// takeNamespaceShare counts the request for its route's namespace.
+// takeNamespaceShare counts the request against the concurrency limit of its route's namespace.
 func (x *exchange) takeNamespaceShare() (taken bool) {
 	namespace := x.route.entry.Namespace
 	if x.ofNamespace.places > 0 {
@@ -131,8 +131,9 @@ func (x *exchange) refuseCrowded(kind, name string) bool {
 	return x.refuse(http.StatusServiceUnavailable, "Too many requests are in flight. Try again later.")
 }
 
-// awaitDelivery keeps an HTTP/2 request counted until its client has taken the answer. net/http sends the last part
-// after the handler has returned, which saves a frame, but lets a client that does not read pile up streams.
+// awaitDelivery flushes an HTTP/2 response, so that the request counts against the limits until the client has received it.
+// Otherwise net/http sends the last part after the handler has returned, and a client that does not read could pile up
+// uncounted streams.
 func (x *exchange) awaitDelivery() {
 	if x.request.ProtoMajor == 1 || x.ofClient.places <= 1 && runtime.NumGoroutine() < crowd {
 		return
@@ -149,7 +150,7 @@ func (x *exchange) releaseShares() {
 	x.proxy.byClient.release(x.ofClient)
 	x.proxy.byNamespace.release(x.ofNamespace)
 	x.conn.useful.Store(true)
-	if x.fromConn > 0 && x.request.ProtoMajor == 1 { // net/http keeps the headers while it waits for the client to read or write
+	if x.fromConn > 0 && x.request.ProtoMajor == 1 { // net/http still holds the headers, so charge them to the connection again
 		x.conn.addHeaders(x.fromConn)
 	}
 	x.conn.requests.Add(-1)

@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	// A machine that acknowledges nothing for maxSilence counts as gone. A request that can be repeated, and whose
-	// answer has not begun, is sent again after retrySilence.
+	// A backend machine that acknowledges no TCP packet for maxSilence counts as dead. A request is retried earlier, after
+	// retrySilence, if it is safe to repeat and no response has begun.
 	maxSilence   = 30 * time.Second
 	retrySilence = 5 * time.Second
-	// probePause is the time between the probes of a connection on which nothing is sent.
+	// probePause is the interval of TCP keep-alive probes on an idle connection.
 	probePause = 2 * time.Second
 	// maxProbes is the TCP keep-alive count. It is high, so that watchSilence gives up before the kernel does.
 	maxProbes = 30
@@ -27,8 +27,8 @@ type socket interface {
 	CloseWrite() error
 }
 
-// silenceOf returns how long the other machine has left a connection unanswered, or an error if it is closed.
-// TCP_USER_TIMEOUT will not do, because it also counts the time in which a living program does not read.
+// silenceOf returns how long the peer has failed to acknowledge packets on a connection, or an error if the connection is
+// closed. TCP_USER_TIMEOUT cannot be used instead, because it also fires when the peer is alive but not reading.
 func silenceOf(conn net.Conn) (silence time.Duration, err error) {
 	raw, err := conn.(syscall.Conn).SyscallConn()
 	if err != nil {
@@ -79,7 +79,7 @@ func (c *uploadConn) Write(data []byte) (int, error) {
 	n, err := c.Conn.Write(data)
 	if err != nil {
 		select {
-		case <-c.closed: // the reader has come to the end
+		case <-c.closed: // the transport has finished reading, and closed the connection
 		case <-time.After(retrySilence):
 		}
 	}

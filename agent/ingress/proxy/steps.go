@@ -17,8 +17,8 @@ import (
 
 const (
 	maxPathBytes = 16 << 10
-	// Each pass through an ingress adds loopName to loopHeader (RFC 8586). Applications that hand their headers on to
-	// other applications make a few passes normal.
+	// To detect routing loops, each ingress that a request passes through adds loopName to loopHeader (RFC 8586). A few
+	// occurrences are allowed, because applications may forward their request headers when they call each other.
 	loopHeader = "Cdn-Loop"
 	loopName   = "steppe"
 	maxPasses  = 10
@@ -47,14 +47,15 @@ func (x *exchange) checkRequest() bool {
 	if strings.Count(strings.Join(r.Header[loopHeader], ","), loopName) >= maxPasses {
 		return x.refuse(http.StatusLoopDetected, "The request keeps coming back: its route, or the route's authentication, leads to the ingress itself.")
 	}
-	// A connection that switched to HTTP/2 would carry further requests past all checks.
+	// Do not allow upgrades to HTTP/2: later requests on that connection would bypass all of the proxy's checks.
 	if upgrade := r.Header["Upgrade"]; upgrade != nil && strings.Contains(strings.ToLower(strings.Join(upgrade, ",")), "h2") {
 		delete(r.Header, "Upgrade")
 	}
 	return true
 }
 
-// dispatch finds the route and answers by it. It returns false without an answer if the route has just been replaced.
+// dispatch finds the request's route and serves the request with it. If the route has just been replaced, it returns false and
+// writes no response.
 func (x *exchange) dispatch() bool {
 	if !x.findRoute() || !x.checkAddress() || !x.checkScheme() || !x.checkLimits() || !x.checkPreflight() {
 		return true
@@ -222,8 +223,8 @@ func joinPath(prefix, rest string) string {
 // escapePath encodes a path of a route.
 func escapePath(path string) string { return (&url.URL{Path: path}).EscapedPath() }
 
-// escapedPath returns the path as the client wrote it, with the characters encoded that should have been.
-// URL.EscapedPath would turn %2F into a slash in a path that has one of those.
+// escapedPath returns the path as the client wrote it, but escapes any characters that the client should have escaped.
+// URL.EscapedPath is unsuitable, because in a path with such characters it turns %2F into a slash.
 func escapedPath(u *url.URL) string {
 	if u.RawPath == "" {
 		return u.EscapedPath()

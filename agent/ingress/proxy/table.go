@@ -24,7 +24,7 @@ type table struct {
 	meters       map[Labels]*meter
 	endpoints    map[target]*endpoint
 	certificates map[string]*certificate
-	// accounts are shared by the routes that read one variable.
+	// accounts holds the parsed user lists. Routes that take their users from the same Steppe variable share one entry.
 	accounts map[*routing.Users]accounts
 	// replaced is closed when a newer table replaces this one.
 	replaced chan struct{}
@@ -40,14 +40,15 @@ type route struct {
 	meter *meter
 
 	allow []netip.Prefix
-	// listed are the users in the route itself, and stored those of its variable.
+	// listed are the users that the route defines inline. stored are the users from the Steppe variable that the route refers to.
 	listed, stored accounts
 	authURL        *url.URL
 	// used are the endpoints of its instances.
 	used []*endpoint
 }
 
-// sources are the parts of a table that a route depends on, besides its entry.
+// sources are the parts of the routing table, other than the route's own entry, that a route was built from. The route is
+// rebuilt when they change.
 type sources struct {
 	service, authService *routing.Service
 	users                *routing.Users
@@ -60,7 +61,7 @@ type routeState struct {
 	instances, authServers balancer
 	// credit is the counter for the weighted round robin among routes that match equally well.
 	credit int
-	// held counts the requests that wait for an instance, and wantedAt is when the agent was last asked for one.
+	// held counts the requests that wait for an instance to start. wantedAt is when the proxy last asked the agent to start one.
 	held     atomic.Int64
 	wantedAt atomic.Pointer[time.Time]
 }
@@ -89,7 +90,7 @@ func (p *Proxy) compile(old *table, t *routing.Table) *table {
 		next.matcher = routing.NewMatcher(t.Entries)
 	}
 	c := compiler{p, old, next}
-	for _, e := range t.Entries { // unchanged routes first, so that no other takes their state
+	for _, e := range t.Entries { // unchanged routes first, so that no new route inherits their runtime state
 		if r := old.routes[e]; r != nil && r.sources == c.sourcesOf(r) && len(e.Earlier) == 0 {
 			c.add(r)
 		}
@@ -114,7 +115,7 @@ func (c compiler) add(r *route) {
 	}
 }
 
-// sourcesOf looks a route's sources up in the next table.
+// sourcesOf looks up the data that a route depends on in the new routing table.
 func (c compiler) sourcesOf(r *route) sources {
 	e := r.entry
 	s := sources{service: c.next.Services[routing.Key(e.Namespace, e.Service)]}

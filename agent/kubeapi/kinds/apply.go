@@ -39,7 +39,7 @@ func (r *Resource) Apply(current Object, body []byte, m Manager) (Object, error)
 	if err != nil {
 		return nil, err
 	}
-	// Nobody owns the fields of an object from steppe apply, so they cause no conflict, now or later.
+	// An object that `steppe apply` created has no field managers. Force the apply, so that its existing fields never cause a conflict.
 	unmanaged := len(current.GetManagedFields()) == 0
 	out, err := manager.Apply(r.ownable(treeOf(current), m.Subresource), applied, m.Name, m.Force || unmanaged)
 	if _, isStatus := errors.AsType[*apierrors.StatusError](err); isStatus {
@@ -73,7 +73,7 @@ func (r *Resource) withoutValues(err error) string {
 	return err.Error()
 }
 
-// readConfiguration checks the body of an apply, and returns the part that m can own.
+// readConfiguration validates the body of a server-side apply, and returns the fields that the field manager m can own.
 func (r *Resource) readConfiguration(body []byte, m Manager) (*unstructured.Unstructured, error) {
 	path := field.NewPath("fieldManager")
 	errs := metav1validation.ValidateFieldManager(m.Name, path)
@@ -139,7 +139,7 @@ func (r *Resource) sameButForTimes(a, b Object) bool {
 	timeless := func(o Object) jsontree.Map {
 		object := treeOf(r.effective(o))
 		managers := jsontree.Map{}
-		// The entries are sorted by time.
+		// Compare the entries as a set, because their order depends on their timestamps.
 		for _, entry := range jsontree.Items(jsontree.At(object, "metadata")["managedFields"]) {
 			delete(entry, "time")
 			managers[string(jsontree.Encode(entry))] = true
@@ -155,7 +155,7 @@ func (r *Resource) Track(current, next Object, m Manager) Object {
 	if current == nil {
 		current = r.New()
 	}
-	// Defaults may depend on the UID, which a client need not send.
+	// Fill in the defaults using the stored UID. Some defaults depend on it, and the client may have omitted it.
 	seen := r.effective(next)
 	seen.SetUID(current.GetUID())
 	r.fill(seen)
@@ -170,7 +170,7 @@ func (r *Resource) Track(current, next Object, m Manager) Object {
 	if err != nil {
 		return next
 	}
-	// An object that does not fit its schema keeps its managers. Prepare says what is wrong with it.
+	// Update fails if the object does not fit its schema. Keep the old managedFields then; Prepare reports the error later.
 	if out, err := manager.Update(r.ownable(before, m.Subresource), r.ownable(after, m.Subresource), m.Name); err == nil {
 		next.SetManagedFields(out.(Object).GetManagedFields())
 	}

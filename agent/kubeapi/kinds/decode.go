@@ -145,8 +145,8 @@ func (r *Resource) decodeProtobuf(body []byte) (Object, error) {
 	levels, limit := protobufLevels, maxProtobufFields
 	hasValues := r.is("ConfigMap") || r.is("Secret")
 	if hasValues {
-		levels = 2 // a value may itself be protobuf
-		limit *= 3 // an entry has a key and a value
+		levels = 2 // do not count inside the values, which may themselves be protobuf
+		limit *= 3 // each map entry counts as three fields: itself, its key and its value
 	}
 	if countFields(envelope.Raw, levels) > limit {
 		return nil, fmt.Errorf("it has more than %d fields: send JSON", limit)

@@ -48,7 +48,7 @@ func (r *Resource) builtinSchema() *custom.Schema {
 	root := openapi.Anything()
 	if r.is(DefinitionKind) {
 		root = custom.DefinitionSchema()
-	} else if r.Group == kube.Gateway { // the converter knows their fields
+	} else if r.Group == kube.Gateway { // accept any spec and status; the conversion to jobs checks the fields
 		root.Extensions = nil
 		root.SetProperty("spec", openapi.Anything()).SetProperty("status", openapi.Anything())
 	}

@@ -30,8 +30,8 @@ func (r *Resource) newMerger() (managedfields.TypeConverter, error) {
 	return managedfields.NewTypeConverter(schemas, false)
 }
 
-// scheme tells the field manager about the versions of one kind. All its objects are unstructured, and so are free
-// of the zero values that a manager would otherwise own.
+// scheme tells the server-side apply field manager about the versions of one kind. It creates only unstructured objects,
+// because typed ones have zero-valued fields that a manager would wrongly come to own.
 type scheme struct{ *Resource }
 
 func (s scheme) version(kind schema.GroupVersionKind) (*Resource, error) {

@@ -31,7 +31,8 @@ func tooLarge(format string, args ...any) error {
 	return apierrors.NewRequestEntityTooLargeError(fmt.Sprintf(format, args...))
 }
 
-// Patch returns current with a JSON, merge or strategic patch, and does not change it. strict is as for Decode.
+// Patch applies a JSON, merge or strategic merge patch to a copy of current. The result strict has a message for each unknown
+// or duplicate field.
 func (r *Resource) Patch(current Object, kind types.PatchType, body []byte) (o Object, strict []string, err error) {
 	if !slices.Contains(r.patchTypes(), kind) || kind == types.ApplyYAMLPatchType {
 		return nil, nil, unsupported("a %s takes no patch of the type %q: send %s (kubectl patch --type merge)", r.Kind, kind, types.MergePatchType)
@@ -101,7 +102,7 @@ func (r *Resource) mergeStrategically(object, patch jsontree.Map) (data []byte, 
 	}()
 	merged, err := strategicpatch.StrategicMergeMapPatch(object, patch, r.empty())
 	if err != nil && r.is("Secret") {
-		return nil, badRequest("the strategic patch is malformed") // the library's text may quote values
+		return nil, badRequest("the strategic patch is malformed") // hide the library's error, which may quote secret values
 	} else if err != nil {
 		return nil, badRequest("the strategic patch is malformed: %v", err)
 	}

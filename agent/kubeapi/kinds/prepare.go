@@ -60,7 +60,7 @@ func (r *Resource) Prepare(next, current Object, subresource string) (warnings [
 	return warnings, nil
 }
 
-// GenerateName gives an object that has only a generateName its name, which fits a DNS label.
+// GenerateName sets the name of an object that has only generateName. The name is short enough for a DNS label.
 func GenerateName(o Object) {
 	const suffix, maxPrefix = 5, 58
 	if prefix := o.GetGenerateName(); o.GetName() == "" && prefix != "" {

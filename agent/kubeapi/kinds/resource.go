@@ -26,13 +26,13 @@ type Object interface {
 // Role says how Steppe treats a resource's objects.
 type Role uint8
 
-// The roles.
+// The roles, which say how Steppe treats the objects of a kind.
 const (
 	// Converted objects are stored, and become jobs, variables, policies or namespaces. Their status is derived.
 	Converted Role = iota
 	// Stored objects are kept for other programs to read.
 	Stored
-	// Inert objects would have an effect in Kubernetes, and are only stored here.
+	// Inert objects would have an effect in Kubernetes, but Steppe only stores them.
 	Inert
 	// Derived objects are views of the cluster's state, and cannot be created.
 	Derived
@@ -48,7 +48,7 @@ type Resource struct {
 	ShortNames, Categories []string
 	Namespaced             bool
 	Role                   Role
-	// NoEffect is the warning for an Inert object.
+	// NoEffect is the warning that tells the user that Steppe stores objects of this kind but does not act on them.
 	NoEffect string
 	// Subresources are the last parts of paths such as deployments/NAME/scale.
 	Subresources []string
@@ -87,7 +87,7 @@ func (r *Resource) GroupResource() schema.GroupResource {
 // APIVersion returns the apiVersion of the resource's objects.
 func (r *Resource) APIVersion() string { return strings.TrimPrefix(r.Group+"/"+r.Version, "/") }
 
-// Key returns the key of the row of one of the resource's objects.
+// Key returns the key under which an object of this resource is kept in the state store.
 func (r *Resource) Key(namespace, name string) kube.Key {
 	return kube.Key{Namespace: namespace, Group: r.Group, Kind: r.Kind, Name: name}
 }
@@ -113,7 +113,7 @@ func (r *Resource) goType() reflect.Type {
 // is reports whether the resource is a built-in kind.
 func (r *Resource) is(kind string) bool { return r.Custom == nil && r.merger != nil && r.Kind == kind }
 
-// writesStatus reports whether a write to a subresource, or to the object itself if that is "", sets the status.
+// writesStatus reports whether a write to the given subresource sets the status. An empty subresource means the object itself.
 func (r *Resource) writesStatus(subresource string) bool {
 	if r.Role != Stored && r.Role != Inert || r.is(DefinitionKind) {
 		return false

@@ -15,15 +15,15 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// revisionAnnotation is derived from a Deployment's revisions.
+// revisionAnnotation is the annotation with a Deployment's revision number. It is computed from the Deployment's revisions rather than stored.
 const revisionAnnotation = "deployment.kubernetes.io/revision"
 
 // Record is the stored form of an object.
 type Record struct {
-	// Row has its Key, Manifest, Managers, Owners and Finalizers.
+	// Row is the record for the state store. Only its Key, Manifest, Managers, Owners and Finalizers are set.
 	Row kube.Object
-	// Values are the items of the variable of a ConfigMap or Secret, and LastApplied is its annotation from kubectl
-	// apply. The manifest has neither.
+	// Values holds the data of a ConfigMap or Secret, which is stored in a Steppe variable. LastApplied is its
+	// last-applied-configuration annotation. Both are kept out of the manifest.
 	Values      map[string]string
 	LastApplied string
 }
@@ -69,7 +69,8 @@ func (r *Resource) newest() *Resource {
 	return r
 }
 
-// markValues puts the keys of a ConfigMap or Secret into its manifest, and returns the variable's items.
+// markValues records the keys of a ConfigMap or Secret in its manifest, without their values. It returns the values, to be
+// stored in a Steppe variable.
 func (r *Resource) markValues(manifest jsontree.Map, o Object) map[string]string {
 	key := "data"
 	if r.is("ConfigMap") {
@@ -123,7 +124,7 @@ func (r *Resource) manifest(next Object, old *kube.Object) (jsontree.Map, error)
 	shown, unshown := r.Show(old)
 	written, unread := jsontree.Stored(old.Manifest)
 	if unshown != nil || unread != nil {
-		return r.content(next), nil // a damaged row can still be replaced
+		return r.content(next), nil // the stored manifest is unreadable, so replace it entirely
 	}
 	keepFixedSpec(next, shown)
 	before, after := r.content(shown), r.content(next)

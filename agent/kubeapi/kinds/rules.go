@@ -101,7 +101,7 @@ func forbiddenChanges(next, current Object) (errs field.ErrorList) {
 	return errs
 }
 
-// keepAssigned lets a client leave out a field that the cluster has set.
+// keepAssigned restores a value that the cluster assigned if the client has left the field empty.
 func keepAssigned[T comparable](field *T, assigned T) {
 	var zero T
 	if *field == zero {

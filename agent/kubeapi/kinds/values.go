@@ -29,7 +29,8 @@ func mergeStringData(o Object) {
 	s.StringData = nil
 }
 
-// moveToBinary lets a patch write a key of binaryData again, although it is shown under data if its value is text.
+// moveToBinary removes a ConfigMap key from data if a patch has just written it to binaryData. The key would otherwise be in
+// both, because binaryData values that are valid text are shown to clients under data.
 func moveToBinary(next, current Object) {
 	c, _ := next.(*corev1.ConfigMap)
 	old, _ := current.(*corev1.ConfigMap)

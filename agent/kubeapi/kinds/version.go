@@ -2,13 +2,13 @@ package kinds
 
 import "strconv"
 
-// A resourceVersion is twice the index of a log entry. The odd number before it marks a watch event that is followed
-// by more of the same entry, from which a watch therefore cannot resume.
+// A resourceVersion is twice the index of a Raft log entry. If one entry causes several watch events, all but the last get the
+// odd number just below. A watch cannot resume from an odd version, because it lies in the middle of an entry.
 
 // Version returns the resourceVersion of the state after the log entry at index.
 func Version(index uint64) string { return strconv.FormatUint(2*index, 10) }
 
-// PartialVersion returns the resourceVersion of an event that is not the last of the entry at index.
+// PartialVersion returns the resourceVersion for a watch event of the log entry at index when more events of that entry follow.
 func PartialVersion(index uint64) string { return strconv.FormatUint(2*index-1, 10) }
 
 // ParseVersion returns the index of a resourceVersion, and whether it is a PartialVersion.

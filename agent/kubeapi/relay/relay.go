@@ -1,7 +1,7 @@
 // Package relay passes requests for the Kubernetes API from a client agent to a server.
 //
-// Each request has an RPC stream of its own, which carries HTTP/1.1. So watches and upgraded connections need no
-// special treatment. The server goes by the stream's credential alone: the client agent adds no rights.
+// Each request has its own RPC stream, which carries raw HTTP/1.1, so watches and upgraded connections need no special
+// treatment. The server authorizes a request only by the user's credential on the stream, never by the client agent's identity.
 package relay
 
 import (
@@ -32,7 +32,7 @@ func New(servers rpc.Caller, log *slog.Logger) http.Handler {
 	return &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.URL.RawQuery = r.In.URL.RawQuery // pass malformed parameters on too, for the server to handle
-			r.Out.Header.Del("Expect")             // the body is sent at once
+			r.Out.Header.Del("Expect")             // the body is sent at once, without waiting for 100 Continue
 		},
 		Transport:    transport{servers},
 		ErrorLog:     slog.NewLogLogger(log.Handler(), slog.LevelDebug),
@@ -68,7 +68,7 @@ func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	c.passed(creditBytes)
 	in := bufio.NewReader(c)
 	var resp *http.Response
-	if _, err = in.Peek(1); err == nil { // ReadResponse would hide some of the stream's errors
+	if _, err = in.Peek(1); err == nil { // peek first: ReadResponse would hide some of the stream's errors
 		resp, err = http.ReadResponse(in, r)
 	}
 	if err != nil {
@@ -93,13 +93,14 @@ type body struct {
 type conn struct {
 	stream *rpc.Stream[msg.RelayData, msg.RelayData]
 	unread []byte
-	// grants is set at the end that sends credits, and window at the end that gets them.
+	// Flow control: grants is set on the receiving side, which sends credits for the bytes it has consumed. window is set on
+	// the sending side, which waits for them.
 	grants     bool
 	uncredited int
 	window     *window
 }
 
-// passed sends the credits for bytes that have left this agent's buffers.
+// passed sends flow control credits for bytes that have left this agent's buffers, so that the peer may send more.
 func (c *conn) passed(bytes int) {
 	for c.uncredited += bytes; c.grants && c.uncredited >= creditBytes; c.uncredited -= creditBytes {
 		_ = c.stream.Send(&msg.RelayData{}) // if the stream has ended, Recv tells why
@@ -124,7 +125,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// Write implements io.Writer. It copies, because a stream within one process shares memory.
+// Write implements io.Writer. It copies the data, because an in-process stream would pass the caller's buffer on to the receiver.
 func (c *conn) Write(p []byte) (int, error) {
 	if err := c.stream.Send(&msg.RelayData{Data: bytes.Clone(p)}); err != nil {
 		return 0, err

@@ -14,10 +14,10 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// headerTimeout ends a stream whose first message was only a part of a request.
+// headerTimeout limits the wait for a request's headers, in case the stream delivers only part of them.
 const headerTimeout = 10 * time.Second
 
-// Serve is the server's end of msg.KubernetesRelay. It has front answer the stream's request.
+// Serve is the server side of msg.KubernetesRelay. It passes the HTTP request on the stream to the handler front.
 func Serve(ctx context.Context, st *rpc.Stream[msg.RelayData, msg.RelayData], front http.Handler, log *slog.Logger) error {
 	first, err := st.Recv()
 	switch {
@@ -42,7 +42,7 @@ func Serve(ctx context.Context, st *rpc.Stream[msg.RelayData, msg.RelayData], fr
 		IdleTimeout:       headerTimeout,
 		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelError), // only a handler's panic gets here
 	}
-	// net/http needs deadlines, which a pipe has and a stream has not.
+	// Put a pipe in between, because net/http needs deadlines and an RPC stream does not support them.
 	near, far := net.Pipe()
 	defer near.Close()
 	defer context.AfterFunc(ctx, func() { _ = near.Close() })()

@@ -25,7 +25,7 @@ const (
 	resizeChannel
 )
 
-// The protocols of exec and attach. Only with the newer one can a websocket's client end its input.
+// The subprotocols of exec and attach. Only the newer one lets a websocket client close stdin.
 const (
 	channelsV5 = "v5.channel.k8s.io"
 	channelsV4 = "v4.channel.k8s.io"
@@ -141,7 +141,7 @@ func (q *request) run(s *session, start *msg.ExecStart) (int, error) {
 	}
 	// The stream ends with the session. If it has ended sooner, Recv tells why a Send failed.
 	_ = st.Send(&msg.ExecInput{Start: start})
-	if !s.wanted.stdin && !s.wanted.tty { // a terminal would echo the end of its input
+	if !s.wanted.stdin && !s.wanted.tty { // close stdin, except on a terminal, which would echo the EOF
 		_ = st.Send(&msg.ExecInput{StdinEnd: true})
 	}
 	s.listen(func(in *msg.ExecInput) { _ = st.Send(in) })
@@ -159,7 +159,7 @@ func (q *request) run(s *session, start *msg.ExecStart) (int, error) {
 	}
 }
 
-// attach follows a container's output. Nothing can write to the input of a task, so the first input ends the session.
+// attach streams a container's output. Steppe cannot write to a task's stdin, so the session ends as soon as the client sends any input.
 func (q *request) attach() error {
 	c, err := q.startedContainer()
 	if err != nil {
@@ -209,7 +209,7 @@ func (q *request) attach() error {
 // maxSizeBytes bounds one message of the resize channel.
 const maxSizeBytes = 1 << 10
 
-// readSizes passes the terminal sizes in r to take, until r ends or has something else.
+// readSizes decodes terminal sizes from r and passes each to take, until r ends or contains invalid data.
 func readSizes(r io.Reader, take func(*msg.ExecInput)) {
 	limited := &io.LimitedReader{R: r}
 	for sizes := json.NewDecoder(limited); ; {

@@ -18,7 +18,7 @@ import (
 // stampFormat has a fixed width, so that lines sort by time.
 const stampFormat = "2006-01-02T15:04:05.000000000Z07:00"
 
-// unset is the value of a number that the request leaves out.
+// unset marks a numeric parameter that the request does not set.
 const unset = -1
 
 // errEnough stops reading once the requested output has been read.
@@ -125,7 +125,7 @@ func (q *request) since() (int64, error) {
 	if err != nil {
 		return 0, bad("sinceTime: %q is not a time such as 2006-01-02T15:04:05Z", text)
 	}
-	return int64(at.Sub(time.Unix(0, 0))), nil // saturates where UnixNano overflows
+	return int64(at.Sub(time.Unix(0, 0))), nil // unlike UnixNano, Sub saturates instead of overflowing
 }
 
 // selectRun narrows sel to one run of the container. A task has one log for all of its runs, so the times of its
@@ -152,8 +152,8 @@ func (q *request) selectRun(sel *selection, c container) error {
 	return nil
 }
 
-// runBegins returns a time just before each run that followed a restart, as far back as the task's events go. The
-// event of a start would be too late, because the task may have written something by then.
+// runBegins returns, for each restart in the task's events, a time just before the new run began. It does not use the time of
+// the Started event, because the task may already have written output by then.
 func runBegins(state *model.TaskState) []int64 {
 	var begins []int64
 	var restart int64
@@ -169,14 +169,14 @@ func runBegins(state *model.TaskState) []int64 {
 	return begins
 }
 
-// seekTail makes sel begin at its last lines. Where the node cannot do that, it returns how many lines to skip.
+// seekTail applies tailLines to sel. If the node cannot select those lines itself, it returns the number of lines that the caller must skip.
 func (q *request) seekTail(sel *selection) (skip int64, err error) {
 	probe := *sel
 	probe.Follow = false
 	switch {
 	case sel.tail == unset:
 		return 0, nil
-	case sel.tail == 0: // for the node, 0 lines means all
+	case sel.tail == 0: // a special case, because the node would take 0 lines to mean all
 		probe.Bytes = 1
 		probe.until = math.MaxInt64
 		return 0, q.output(q.r.Context(), &probe, func(f *msg.OutputFrame) error {
@@ -187,7 +187,7 @@ func (q *request) seekTail(sel *selection) (skip int64, err error) {
 		sel.Lines = sel.tail
 		return 0, nil
 	}
-	var lines, unfinished int64 // the node counts from the end of the newest run
+	var lines, unfinished int64 // count here: the node can tail only the newest run
 	err = q.output(q.r.Context(), &probe, func(f *msg.OutputFrame) error {
 		for _, c := range f.Chunks {
 			lines += int64(bytes.Count(c.Data, []byte("\n")))
@@ -201,7 +201,7 @@ func (q *request) seekTail(sel *selection) (skip int64, err error) {
 	return max(0, lines+unfinished-sel.tail), err
 }
 
-// output passes the selected output to take, which may end that with errEnough.
+// output passes the selected log output to the callback take, which can return errEnough to stop early.
 func (q *request) output(ctx context.Context, sel *selection, take func(*msg.OutputFrame) error) error {
 	st, err := msg.ClientOutput.Open(ctx, q.servers)
 	if err != nil {

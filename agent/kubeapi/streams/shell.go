@@ -28,9 +28,11 @@ func shellOf(c *corev1.Container) string {
 func (q *request) attachShell(c container, spec *corev1.Container) error {
 	start := &msg.ExecStart{QueryOptions: q.options(), AllocID: q.pod.Alloc.ID, Task: c.task, Command: []string{shellOf(spec)}, TTY: true}
 	return q.upgrade(func(s *session) (int, error) {
-		_ = s.print(fmt.Appendf(nil, "This is a new %s, beside the container's own command.\r\n", start.Command[0]), false) // run reports a lost client
+		// if the client is gone, run reports that below
+		_ = s.print(fmt.Appendf(nil, "This is a new %s, beside the container's own command.\r\n", start.Command[0]), false)
 		_, err := q.run(s, start)
-		if err == nil && spec.StdinOnce && q.pod.Object.Spec.RestartPolicy != corev1.RestartPolicyAlways { // kubectl now waits for the pod's end
+		// kill the task, because kubectl now waits for the pod to end
+		if err == nil && spec.StdinOnce && q.pod.Object.Spec.RestartPolicy != corev1.RestartPolicyAlways {
 			signal := &msg.AllocSignalRequest{AllocID: start.AllocID, Task: c.task, Signal: "SIGKILL"}
 			signal.Namespace, signal.AuthToken = start.Namespace, start.AuthToken
 			_, err = msg.ClientAllocSignal.Call(s.ctx, q.servers, signal)

@@ -26,7 +26,8 @@ const (
 	streamPatience = 30 * time.Second
 )
 
-// hijackSPDY upgrades the request. The connection is closed when ctx ends. Both results are nil if it broke.
+// hijackSPDY upgrades the request to SPDY. The connection is closed when ctx ends. It returns nil, nil if the connection broke
+// during the upgrade.
 func (q *request) hijackSPDY(ctx context.Context, protocols ...string) (net.Conn, error) {
 	if !strings.EqualFold(q.r.Header.Get("Upgrade"), spdyName) {
 		return nil, bad("this is a stream: ask with Connection: Upgrade, and Upgrade: websocket or %s", spdyName)
@@ -65,7 +66,7 @@ func serveSPDY(ctx context.Context, lost func(), conn net.Conn, accept func(*spd
 		lost()
 		return
 	}
-	var inOrder sync.Mutex                        // a reply lets the client open its next stream
+	var inOrder sync.Mutex                        // keeps streams in order: the client opens the next as soon as it gets a reply
 	go session.Serve(func(s *spdystream.Stream) { // ends when the connection is closed and its streams are reset
 		inOrder.Lock()
 		defer inOrder.Unlock()

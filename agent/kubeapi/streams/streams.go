@@ -153,8 +153,8 @@ const (
 	heartbeatEvery = 5 * time.Second
 )
 
-// heartbeat calls send until ctx ends, and calls lost if that fails. While a task does not take its input nothing
-// reads the connection, so only a write shows that the client is gone.
+// heartbeat calls send periodically until ctx ends, and calls lost if that fails. While a task is not consuming its stdin,
+// nothing reads the connection, so only a write can detect that the client is gone.
 func heartbeat(ctx context.Context, send func() error, lost func()) {
 	tick := time.NewTicker(heartbeatEvery)
 	defer tick.Stop()

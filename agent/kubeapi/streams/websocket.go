@@ -27,7 +27,8 @@ func chooseProtocol(offered, ours []string) (string, error) {
 	return "", bad("the client offers the protocols %q, and this needs %s", offered, strings.Join(ours, " or "))
 }
 
-// websocket upgrades the request. The connection is closed when ctx ends. Both results are nil if it broke.
+// websocket upgrades the request to a websocket. The connection is closed when ctx ends. It returns nil, nil if the connection
+// broke during the upgrade.
 func (q *request) websocket(ctx context.Context, protocols ...string) (*websocket.Conn, error) {
 	protocol, err := chooseProtocol(websocket.Subprotocols(q.r), protocols)
 	if err != nil {
@@ -56,7 +57,7 @@ type socketChannels struct {
 }
 
 func (c *socketChannels) listen(take func(*msg.ExecInput)) {
-	// A pong also tells the client that the connection lives while its pings wait behind unread input.
+	// Send pongs as the heartbeat. They also keep the client from timing out while its pings are stuck behind input that has not been read.
 	go heartbeat(c.ctx, func() error { return c.conn.WriteControl(websocket.PongMessage, nil, time.Time{}) }, c.lost)
 	go func() { // ends when the connection is closed
 		defer c.lost()

@@ -73,7 +73,7 @@ func nodeCells(n *corev1.Node, _ time.Time) []any {
 	}
 }
 
-// coreEvent returns an event of either group with the fields that its cells show.
+// coreEvent converts an event of the core or events.k8s.io API group to a core Event, with the fields that the table shows.
 func coreEvent(o kinds.Object) *corev1.Event {
 	e, ok := o.(*eventsv1.Event)
 	if !ok {

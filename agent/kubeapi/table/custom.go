@@ -31,7 +31,7 @@ func customLayout(columns []kinds.Column) layout {
 	}}
 }
 
-// customCell returns the first value at a path, or nil if there is none of the column's type. An invalid path is nil.
+// customCell returns the first value at a JSONPath. It returns nil if the path is invalid, or if there is no value of the column's type.
 func customCell(path *jsonpath.JSONPath, kind string, object map[string]any, now time.Time) any {
 	if path == nil {
 		return "<invalid>"

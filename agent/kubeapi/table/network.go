@@ -57,7 +57,7 @@ func gatewayColumns(kind string) []kinds.Column {
 	return nil
 }
 
-// few joins the first texts, and counts the others.
+// few joins the first few strings, and appends the number of those left out.
 func few(texts []string) string {
 	const shown = 3
 	if len(texts) <= shown {

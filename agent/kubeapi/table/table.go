@@ -19,7 +19,7 @@ const (
 	unset   = "<unset>"
 )
 
-// layout has the columns of a kind, and makes a cell for each.
+// layout holds the table columns of a kind, and the function that fills them in for an object.
 type layout struct {
 	columns []metav1.TableColumnDefinition
 	cells   func(o kinds.Object, now time.Time) []any

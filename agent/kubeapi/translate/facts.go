@@ -15,7 +15,7 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 )
 
-// imagePatience bounds asking the nodes for an image's ports, which are otherwise guessed.
+// imagePatience is the timeout for asking the nodes which ports an image exposes. After it, the ports are guessed.
 const imagePatience = time.Second
 
 // facts gives the converter information about the cluster.
@@ -43,7 +43,8 @@ func (f *facts) options() convert.Options {
 	}
 }
 
-// items returns the keys of a variable. The caller may not be allowed to read its values, and no job needs them.
+// items returns the keys of a variable without their values. The caller may not be allowed to read the values, and generating
+// jobs does not need them.
 func (f *facts) items(path string) map[string]string {
 	sealed := f.State.Variable(f.namespace, path)
 	if f.Replaced != nil && f.Replaced.Path == path {
@@ -96,7 +97,7 @@ func (f *facts) plugins() []*model.CSIPlugin {
 	return nil
 }
 
-// storedVolume looks for the volumes of a name or, with perAlloc, for those of its instances.
+// storedVolume looks for host and CSI volumes with the given name. With perAlloc, it looks for per-instance volumes such as name[0] instead.
 func storedVolume(snap *state.Snapshot, namespace, name string, perAlloc bool) convert.Stored {
 	matches := func(other string) bool {
 		return other == name && !perAlloc || perAlloc && strings.HasPrefix(other, name+"[")

@@ -46,7 +46,8 @@ func (t *translation) workload(w *kubernetes.Workload) error {
 	return nil
 }
 
-// register adds the registration of a decision's job file. have is the job that it replaces, or nil.
+// register parses the job file that was generated for a workload, and adds the job's registration to the write. have is the job
+// that it replaces, or nil.
 func (t *translation) register(d workload.Decision, have *model.Job) error {
 	parsed, err := jobspec.Parse("the converted job", d.File, jobspec.Options{})
 	if err != nil {

@@ -29,7 +29,7 @@ import (
 const (
 	// conversionTime bounds the conversion of a namespace's objects, which takes milliseconds for ordinary ones.
 	conversionTime = 30 * time.Second
-	// largeStoreBytes is the size of a ConfigMap's or Secret's manifest from which it is converted only if it is in use.
+	// largeStoreBytes is the manifest size above which a ConfigMap or Secret is left out of a conversion unless something refers to it.
 	largeStoreBytes = 16 << 10
 )
 
@@ -42,13 +42,14 @@ type Translator struct {
 	State   *state.Snapshot
 	Servers rpc.Caller
 	Open    func(context.Context, *model.SealedVariable) (*model.Variable, error)
-	// Unattended says that deletions have the rights of the server, not those of a user.
+	// Unattended is true if the garbage collector makes the deletions, with the server's permissions rather than a user's.
 	Unattended bool
-	// Replaced, if set, stands in for the stored variable of its path, because the jobs were converted with it.
+	// Replaced, if set, is used instead of the stored variable with the same path. It is the earlier version, from which the
+	// existing jobs were generated.
 	Replaced *model.SealedVariable
 }
 
-// Change is a write or a deletion of an object of a converted kind.
+// Change is a write or deletion of a Kubernetes object that Steppe converts into jobs, variables, policies or namespaces.
 type Change struct {
 	Key kube.Key
 	// Next is the row to store, or nil for a deletion. Translate sets its Job, Memo and Waiting.
@@ -57,7 +58,8 @@ type Change struct {
 	Source []byte
 	// Rescales is set if the client has changed the number of replicas. Otherwise a job keeps its count.
 	Rescales bool
-	// Revived is the earlier job of a workload that comes back from the trash, whose count and set it keeps.
+	// Revived is the former job of a deleted workload that is being restored. The new job keeps its count, and stays in the
+	// same `steppe apply` set.
 	Revived *model.Job
 }
 
@@ -91,7 +93,8 @@ func (t *Translator) Translate(ctx context.Context, c Change, request *msg.Objec
 	return warnings, nil
 }
 
-// namespacesOf returns the namespaces whose jobs an object may affect. A PersistentVolume may serve a claim of any.
+// namespacesOf returns the namespaces whose jobs an object may affect. For a PersistentVolume that can be any namespace, since
+// a claim in any of them may bind to it.
 func (t *Translator) namespacesOf(key kube.Key) []string {
 	if key.Namespace != "" {
 		return []string{key.Namespace}
@@ -190,7 +193,8 @@ func (t *translation) mentioned(store string) bool {
 	return seq.Any(t.State.ObjectsIn(t.namespace), func(o *kube.Object) bool { return o.Key.VariablePath() == "" && bytes.Contains(o.Manifest, name) })
 }
 
-// remove deletes the job or policy of an object. old is nil for a variable that has no row.
+// remove deletes the job or policy that was generated from an object. old is nil for a ConfigMap or Secret that exists only as
+// a Steppe variable.
 func (t *translation) remove(old *kube.Object) {
 	options := msg.WriteOptions{Namespace: t.namespace}
 	switch {

@@ -14,7 +14,7 @@ import (
 // revisionAnnotation has the number of a Deployment's or ReplicaSet's revision.
 const revisionAnnotation = "deployment.kubernetes.io/revision"
 
-// reasonDeadline is the reason at which clients give up waiting for a rollout.
+// reasonDeadline is the condition reason that makes clients such as kubectl stop waiting for a rollout.
 const reasonDeadline = "ProgressDeadlineExceeded"
 
 func (r *Reader) deployment(w *workload, d *appsv1.Deployment) {
@@ -52,7 +52,7 @@ func mayBeUnavailable(d *appsv1.Deployment) int32 {
 	if u := d.Spec.Strategy.RollingUpdate; u != nil {
 		share = cmp.Or(u.MaxUnavailable, share)
 	}
-	n, _ := intstr.GetScaledValueFromIntOrPercent(share, int(*d.Spec.Replicas), false) // the converter has checked it
+	n, _ := intstr.GetScaledValueFromIntOrPercent(share, int(*d.Spec.Replicas), false) // cannot fail: the value was validated when the Deployment was converted
 	return max(0, min(int32(n), *d.Spec.Replicas-1))
 }
 
@@ -84,7 +84,7 @@ func (r *Reader) trouble(w *workload, want int32) *obstacle {
 func (r *Reader) statefulSet(w *workload, s *appsv1.StatefulSet) {
 	c := r.census(w)
 	s.Spec.Replicas = w.replicas(s.Spec.Replicas)
-	// The current revision is the oldest that a pod still has.
+	// The current revision is the oldest one that some pod is still running.
 	current := w.revision().Hash
 	for _, revision := range w.row.Revisions {
 		if revision.Hash != w.revision().Hash && c.byHash[revision.Hash].replicas > 0 {

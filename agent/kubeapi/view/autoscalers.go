@@ -21,7 +21,7 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// leaderPatience is how long an autoscaler's readings are waited for. The rest of its status needs no leader.
+// leaderPatience is the timeout for fetching an autoscaler's metric readings from the leader. After it, the status is shown without them.
 const leaderPatience = time.Second
 
 func autoscalerSource() source {
@@ -117,7 +117,8 @@ func (r *Reader) decision(w *workload) (*autoscale.Status, error) {
 	return nil, nil
 }
 
-// metricStatus returns the reading for a metric. It is empty if there is none, since clients pair the two lists by position.
+// metricStatus returns the current value of an autoscaler's metric. If there is none, it returns an empty entry, because
+// clients match spec.metrics with status.currentMetrics by position.
 func metricStatus(spec autoscalingv2.MetricSpec, readings []*autoscale.MetricStatus, g *model.TaskGroup) autoscalingv2.MetricStatus {
 	out := autoscalingv2.MetricStatus{Type: spec.Type}
 	if m := spec.Resource; m != nil {
@@ -161,7 +162,7 @@ func resourceReading(readings []*autoscale.MetricStatus, g *model.TaskGroup, nam
 	return nil
 }
 
-// requested returns the MHz or MB that a task asks for, or all lasting tasks of the group if task is "".
+// requested returns the MHz or MB that a task requests. If task is "", it sums over the group's long-running tasks.
 func requested(g *model.TaskGroup, name corev1.ResourceName, task string) (sum int) {
 	for _, t := range g.Tasks {
 		if t.Resources != nil && (t.Name == task || task == "" && lasts(t)) {

@@ -76,7 +76,7 @@ func jobCondition(kind batchv1.JobConditionType, is bool, o obstacle) []batchv1.
 func (r *Reader) jobStatus(w *workload) batchv1.JobStatus {
 	c := r.census(w)
 	s := batchv1.JobStatus{Active: c.replicas, Ready: new(c.ready)}
-	newest := map[int]*model.Allocation{} // by index
+	newest := map[int]*model.Allocation{} // the newest allocation for each instance index
 	var failure *model.Allocation
 	start := c.changed
 	for a := range r.allocsOf(w) {

@@ -53,14 +53,16 @@ func (*Reader) claim(c *corev1.PersistentVolumeClaim) {
 	c.Status = corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, AccessModes: c.Spec.AccessModes, Capacity: c.Spec.Resources.Requests}
 }
 
-// addInstanceClaim adds the claim data-web-0 for the volume data-web[0], and nothing for a volume without an index.
+// addInstanceClaim adds the PersistentVolumeClaim name for a per-instance volume, such as data-web-0 for the volume
+// data-web[0]. It ignores a volume whose name has no index.
 func (s *nameSet) addInstanceClaim(namespace, volume string) {
 	if i := model.AllocIndex(volume); i >= 0 {
 		s.add(namespace, volume[:strings.LastIndexByte(volume, '[')]+"-"+strconv.Itoa(i))
 	}
 }
 
-// instanceClaim returns the claim for the volume of one instance, as a StatefulSet's templates make them, or nil.
+// instanceClaim returns the PersistentVolumeClaim that a StatefulSet's volumeClaimTemplates would have created for one
+// instance's volume, or nil if there is no such volume.
 func (r *Reader) instanceClaim(res *kinds.Resource, name Name) kinds.Object {
 	source, index, _ := cutLast(name.Name, "-")
 	volume := source + "[" + index + "]"

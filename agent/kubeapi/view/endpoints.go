@@ -26,7 +26,7 @@ type backend struct {
 	ports              []corev1.EndpointPort
 }
 
-// endpointSource is the source of a kind that has one object for each Service, of the same name.
+// endpointSource describes how to derive the objects of a kind such as Endpoints, which has one object per Service, named after it.
 func endpointSource[T kinds.Object](fill func(r *Reader, o T, s *corev1.Service, backends []*backend)) source {
 	return source{
 		tables: []state.Table{state.TableRegistrations, state.TableJobs, state.TableAllocs, state.TableNodes},
@@ -61,7 +61,7 @@ func touchedEndpoints(e *entry, names *nameSet) {
 	})
 }
 
-// backends returns the catalogue's instances of a Service by address, and the highest index among them.
+// backends returns a Service's instances from the service catalogue, ordered by address. It also returns the highest Raft index among them.
 func (r *Reader) backends(s *corev1.Service) (backends []*backend, index uint64) {
 	byAlloc := map[string]*backend{}
 	for instance := range r.snap.Registrations(s.Namespace, s.Name) {

@@ -102,7 +102,7 @@ func (r *Reader) eventsOf(subject Name) []*corev1.Event {
 	})
 }
 
-// happening is the content of a derived event.
+// happening holds the content of a Kubernetes Event that is generated from Steppe's state rather than stored.
 type happening struct {
 	reason, message string
 	warning         bool
@@ -214,7 +214,7 @@ func (r *Reader) workloadEvents(w *workload) []*corev1.Event {
 }
 
 func nodeEvents(n *model.Node, name string) []*corev1.Event {
-	// kubectl describe looks for a node's events with its name as the UID.
+	// Use the node's name as the UID, because kubectl describe searches for a node's events that way.
 	about := corev1.ObjectReference{APIVersion: "v1", Kind: "Node", Name: name, UID: types.UID(name)}
 	var out []*corev1.Event
 	for _, e := range n.Events {

@@ -8,7 +8,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 )
 
-// newerEventSource shows the events of the core group in the form of events.k8s.io, which k9s reads.
+// newerEventSource presents core v1 Events in the events.k8s.io API group, which k9s uses.
 func newerEventSource() source {
 	s := eventSource()
 	s.get = func(r *Reader, res *kinds.Resource, name Name) (kinds.Object, error) {

@@ -15,7 +15,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 )
 
-// Fields returns all fields of an object that selectors may name, also for an empty object.
+// Fields returns the fields of an object that field selectors may use. All keys are present even if the object is empty.
 func Fields(res *kinds.Resource, o kinds.Object) fields.Set {
 	set := ownFields(o)
 	set["metadata.name"], set["metadata.namespace"] = o.GetName(), o.GetNamespace()

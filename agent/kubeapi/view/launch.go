@@ -6,7 +6,7 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// Launch returns the job of a Job that a CronJob has started, and nil for any other object.
+// Launch returns the Steppe job behind a Kubernetes Job that a CronJob has started. It returns nil for any other object.
 func (r *Reader) Launch(res *kinds.Resource, name Name) *model.Job {
 	if res.Group != kube.Batch || res.Kind != "Job" {
 		return nil

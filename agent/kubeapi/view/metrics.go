@@ -15,7 +15,7 @@ import (
 	"github.com/steppe-project/steppe/model/usage"
 )
 
-// usageQuery asks for the newest figures of a job, or of all nodes, with the shortest history.
+// usageQuery builds a query for the latest resource usage of a job, or of all nodes. It asks for as little history as possible.
 func usageQuery(id Name) *msg.UsageQuery {
 	return &msg.UsageQuery{QueryOptions: msg.QueryOptions{Namespace: id.Namespace}, ID: id.Name, Window: usage.Window{Since: usage.Step, Points: 1}}
 }
@@ -85,7 +85,7 @@ func (r *Reader) podMetrics(res *kinds.Resource, name Name) (kinds.Object, error
 	return o, nil
 }
 
-// instances returns the newest samples of a job and its launches, by allocation.
+// instances returns the latest usage samples of a job and its child jobs, by allocation.
 func (r *Reader) instances(job Name) (map[string]*usage.Instance, error) {
 	if known, ok := r.podUsage[job]; ok {
 		return known, nil

@@ -11,7 +11,7 @@ import (
 // defaultAccount is the ServiceAccount that every namespace has.
 const defaultAccount = "default"
 
-// perNamespace is the source of a kind of which each namespace has one object, which nameOf names.
+// perNamespace describes how to derive the objects of a kind that has exactly one object per namespace. nameOf returns that object's name.
 func perNamespace(get getter, nameOf func(namespace string) Name) source {
 	return source{
 		tables: []state.Table{state.TableNamespaces},

@@ -24,7 +24,7 @@ const (
 	kubeletVersion = "v1.34.0-steppe"
 )
 
-// nodeNames has the unique name of each node. It is never changed.
+// nodeNames holds the unique Kubernetes name of each node. It is immutable.
 type nodeNames struct{ byID, ids map[string]string }
 
 // names assigns each node a unique name. If several nodes share a name, the newest keeps it, since it has usually replaced the
@@ -158,7 +158,7 @@ func knownSince(n *model.Node) int64 {
 	return n.StatusUpdatedAt * int64(time.Second)
 }
 
-// nodeLabels returns the labels that the converter's node selectors understand.
+// nodeLabels returns a node's Kubernetes labels. They are the ones that a nodeSelector can match when a workload is converted to a job.
 func nodeLabels(n *model.Node) map[string]string {
 	return validLabels(n.Meta, map[string]string{
 		corev1.LabelHostname: n.Name, corev1.LabelOSStable: n.Attributes["kernel.name"], corev1.LabelArchStable: n.Attributes["cpu.arch"],

@@ -33,12 +33,12 @@ type origin struct {
 	present  *model.Job
 	owner    *workload
 	revision *kube.Revision // nil if the owner has none
-	// prefix begins the pods' names, which end with their index if ordinal is set.
+	// prefix is the common start of the pods' names. If ordinal is set, each name ends with the instance's index, as in a StatefulSet.
 	prefix  string
 	ordinal bool
 	// checks maps each readiness check to its task, or to "" for a check of the group.
 	checks map[string]string
-	base   *corev1.Pod // see basePod
+	base   *corev1.Pod // the pod fields that all these allocations share; see basePod
 }
 
 type originKey struct {
@@ -81,7 +81,7 @@ func (o *origin) setPrefix() {
 	o.ordinal = o.group.Stateful != nil && len(o.job.TaskGroups) == 1 && o.prefix == o.job.ID
 }
 
-// is reports whether the pods belong to a workload of a kind.
+// is reports whether the pods are owned by a workload of the given kind.
 func (o *origin) is(kind string) bool { return o.owner != nil && o.owner.kind == kind }
 
 func (o *origin) podName(a *model.Allocation) string {
@@ -134,7 +134,8 @@ func (r *Reader) Alloc(pod Name) *model.Allocation {
 	return a
 }
 
-// findPod returns the bare Pod of a name, if there is one, and the pod's allocation, if it has one.
+// findPod looks up a pod by name. It returns the stored object if the pod was created directly rather than by a workload. It
+// also returns the pod's allocation, if there is one.
 func (r *Reader) findPod(name Name) (bare *workload, found *model.Allocation) {
 	if bare = r.workload("Pod", name); bare != nil {
 		return bare, r.podsOfJob(Name{name.Namespace, bare.row.Job})[name.Name]

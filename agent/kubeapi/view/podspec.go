@@ -18,7 +18,7 @@ import (
 	"github.com/steppe-project/steppe/model/rollout"
 )
 
-// The labels and annotations of pods that come from job files.
+// The labels and annotations for pods that represent ordinary Steppe jobs rather than Kubernetes workloads.
 const (
 	jobLabel   = "steppe.io/job"
 	groupLabel = "steppe.io/group"
@@ -56,7 +56,7 @@ func (r *Reader) fillFromTemplate(pod *corev1.Pod, o *origin) {
 	}
 	pod.Labels, pod.Annotations, pod.Spec = t.Labels, t.Annotations, t.Spec
 	if len(t.Spec.Containers) == 0 || slices.ContainsFunc(t.Spec.Containers, func(c corev1.Container) bool { return taskOf(o.group, c.Name) == nil }) {
-		pod.Spec = specOf(o) // a job file has replaced the job, or the template cannot be read
+		pod.Spec = specOf(o) // there is no usable pod template, so derive the spec from the job
 	}
 	pod.OwnerReferences = w.asOwner()
 	switch {
@@ -117,7 +117,7 @@ func runsAfter(t *model.Task) bool {
 	return t.Lifecycle != nil && t.Lifecycle.Hook != model.HookPrestart && !t.Lifecycle.Sidecar
 }
 
-// specOf describes a group as a pod. It leaves out the environment, which may hold secrets.
+// specOf builds a pod spec from a task group. It leaves out environment variables, which may hold secrets.
 func specOf(o *origin) corev1.PodSpec {
 	spec := corev1.PodSpec{
 		RestartPolicy: choose(rollout.IsBatch(o.job), corev1.RestartPolicyOnFailure, corev1.RestartPolicyAlways),

@@ -14,7 +14,7 @@ import (
 // Synthetic exit codes that Kubernetes reports.
 const (
 	exitNotStarted = 128
-	exitSignal     = 128 // plus the signal's number
+	exitSignal     = 128 // a process killed by a signal gets 128 plus the signal's number
 	exitUnknown    = 137
 )
 
@@ -50,7 +50,7 @@ func (r *Reader) setPodStatus(pod *corev1.Pod, o *origin, a *model.Allocation) {
 	s.Conditions = o.podConditions(a, initialized)
 }
 
-// podIP returns the address of an allocation's own network, or its node's once it runs without one.
+// podIP returns the IP address of an allocation's own network. For a running allocation without such a network, it returns the node's address.
 func (r *Reader) podIP(a *model.Allocation) string {
 	if own := a.NetworkStatus.OwnAddresses(); len(own) > 0 {
 		return own[0]

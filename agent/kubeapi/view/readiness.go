@@ -62,7 +62,7 @@ func (o *origin) taskReady(a *model.Allocation, task string) (ready bool, since 
 // lasts reports whether a task runs for as long as its allocation does.
 func lasts(t *model.Task) bool { return t.Lifecycle == nil || t.Lifecycle.Sidecar }
 
-// ready reports whether all of an allocation's lasting tasks are ready, and since when in Unix nanoseconds.
+// ready reports whether all of an allocation's long-running tasks are ready, and since when, in Unix nanoseconds.
 func (o *origin) ready(a *model.Allocation) (ready bool, since int64) {
 	for _, t := range o.group.Tasks {
 		if !lasts(t) {

@@ -157,8 +157,8 @@ func (r *Reader) controllerRevision(res *kinds.Resource, name Name) (kinds.Objec
 	return nil, nil
 }
 
-// templatePatch returns the strategic merge patch that gives a workload a template. Its keys are sorted, because
-// kubectl compares it byte for byte with one of its own.
+// templatePatch returns the strategic merge patch that sets a workload's pod template. Its keys are sorted, because kubectl
+// compares it byte for byte with a patch that it generates itself.
 func templatePatch(t *corev1.PodTemplateSpec) ([]byte, error) {
 	template, err := runtime.DefaultUnstructuredConverter.ToUnstructured(t)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// addressedSource is the source of a kind whose status has the nodes' addresses.
+// addressedSource describes how to read the objects of a kind whose status lists the nodes' addresses, such as Ingress.
 func addressedSource[T kinds.Object](kind string, complete func(r *Reader, o T)) source {
 	return source{
 		tables: []state.Table{state.TableNodes},

@@ -15,11 +15,11 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// problemAnnotation is on an object whose manifest cannot be shown, and says why.
+// problemAnnotation is added to an object whose stored manifest cannot be decoded. Its value is the reason.
 const problemAnnotation = "steppe.io/problem"
 
-// show returns a stored object, which the caller may change. One whose manifest cannot be read has only its
-// metadata, so that it is still listed, and can be replaced or deleted.
+// show decodes a stored object; the caller may modify the result. If the manifest cannot be read, the result has only metadata,
+// so that the object is still listed and can be replaced or deleted.
 func show(res *kinds.Resource, row *kube.Object) kinds.Object {
 	o, problem := res.Show(row)
 	if problem == nil {
@@ -64,7 +64,8 @@ func completed[T kinds.Object](complete func(r *Reader, o T)) getter {
 	}
 }
 
-// made returns a derived object that has only its identity. created is in Unix nanoseconds, or 0.
+// made returns a new object with only its identifying metadata set, for objects that are derived from Steppe's state. created
+// is in Unix nanoseconds, or 0.
 func made(res *kinds.Resource, name Name, uid types.UID, created int64, index uint64) kinds.Object {
 	o := res.New()
 	o.SetNamespace(name.Namespace)
@@ -88,7 +89,7 @@ func uidOf(parts ...any) types.UID {
 	return types.UID(fmt.Sprintf("%x-%x-%x-%x-%x", h[:4], h[4:6], h[6:8], h[8:10], h[10:16]))
 }
 
-// at converts Unix nanoseconds to the whole seconds that clients see. 0 is no time.
+// at converts Unix nanoseconds to a Kubernetes timestamp, which has whole seconds. 0 becomes the zero time.
 func at(nanos int64) metav1.Time {
 	if nanos == 0 {
 		return metav1.Time{}
@@ -96,7 +97,7 @@ func at(nanos int64) metav1.Time {
 	return metav1.Unix(nanos/int64(time.Second), 0)
 }
 
-// nanos is the inverse of at.
+// nanos converts a Kubernetes timestamp to Unix nanoseconds.
 func nanos(t time.Time) int64 {
 	if t.IsZero() {
 		return 0

@@ -14,7 +14,7 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// storeSource is the source of ConfigMaps or of Secrets.
+// storeSource describes how to read ConfigMaps or Secrets from the state.
 func storeSource(kind string) source {
 	add := func(names *nameSet, v *model.SealedVariable) {
 		if key, ok := kube.KeyOfVariable(v.Namespace, v.Path); ok && key.Kind == kind {
@@ -71,11 +71,12 @@ func (r *Reader) store(res *kinds.Resource, name Name) (kinds.Object, error) {
 	return o, nil
 }
 
-// binaryKeys returns the keys whose values are base64 in the variable. row may be nil.
+// binaryKeys returns the keys of a ConfigMap or Secret whose values are base64-encoded in the Steppe variable that stores them.
+// row may be nil.
 func binaryKeys(row *kube.Object) map[string]bool {
 	var manifest struct{ Data, BinaryData map[string]string }
 	if row == nil || json.Unmarshal(row.Manifest, &manifest) != nil {
-		return nil // show has noted the problem
+		return nil // show has already reported the unreadable manifest in an annotation
 	}
 	out := map[string]bool{}
 	for key, mark := range choose(row.Key.Kind == "Secret", manifest.Data, manifest.BinaryData) {

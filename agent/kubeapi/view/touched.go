@@ -33,7 +33,8 @@ func Touched(res *kinds.Resource, before, after *Reader, changes []state.Change)
 
 func (e *entry) readers() []*Reader { return []*Reader{e.before, e.after} }
 
-// pairs yields the changed rows of a table as they were and as they are. One of the two may be nil.
+// pairs yields the old and the new version of each changed row of a table. The old one is nil for a created row, and the new
+// one for a deleted row.
 func pairs[T any](e *entry, table state.Table) iter.Seq2[*T, *T] {
 	return func(yield func(*T, *T) bool) {
 		for i := range e.changes {
@@ -66,7 +67,7 @@ func (e *entry) rows(group, kind string) iter.Seq[*kube.Object] {
 	}
 }
 
-// jobs returns the jobs of which the entry has changed any row.
+// jobs returns the jobs for which this Raft log entry has changed any related row.
 func (e *entry) jobs() map[Name]bool {
 	out := map[Name]bool{}
 	for _, c := range e.changes {
@@ -118,7 +119,8 @@ func (e *entry) workloads() []*workload {
 	return out
 }
 
-// allocs calls visit with each allocation whose pod may have changed, in the state before and in the state after.
+// allocs calls visit for each allocation whose pod this log entry may have changed. It does so for both the state before the
+// entry and the state after it.
 func (e *entry) allocs(visit func(*Reader, *model.Allocation)) {
 	ids := map[string]bool{}
 	for a := range changed[model.Allocation](e, state.TableAllocs) {
@@ -171,7 +173,7 @@ func (e *entry) jobsOfPods() map[Name]bool {
 	return out
 }
 
-// movedNodes returns the IDs of the nodes that have come or gone, or have another name or address.
+// movedNodes returns the IDs of the nodes that were added or removed, or whose name or address has changed.
 func (e *entry) movedNodes() []string {
 	var out []string
 	renamed := false

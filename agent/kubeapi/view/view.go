@@ -46,10 +46,11 @@ func (n Name) compare(other Name) int {
 
 // Config holds the dependencies of a Reader, other than the snapshot.
 type Config struct {
-	// Open and OpenText decrypt the values and the sealed annotation of ConfigMaps and Secrets.
+	// Open decrypts the values of a ConfigMap or Secret. OpenText decrypts its last-applied-configuration annotation.
 	Open     func(*model.SealedVariable) (*model.Variable, error)
 	OpenText func(owner, text string) (string, error)
-	// Servers are asked for usage, with the caller's credential in Context. Both are nil while watching.
+	// Context and Servers are used to ask the servers for resource usage; Context carries the caller's credential. Both are nil
+	// during a watch.
 	Context context.Context
 	Servers rpc.Caller
 }
@@ -69,7 +70,7 @@ type Reader struct {
 	events    map[Name][]*corev1.Event              // by the name of their subject
 	hosts     map[string]host                       // by node ID
 	nodeNames *nodeNames
-	addresses []string                            // see nodeAddresses
+	addresses []string                            // the cached result of nodeAddresses
 	podUsage  map[Name]map[string]*usage.Instance // by job, then by allocation ID
 	nodeUsage map[string]*usage.Node              // by node ID
 	// leaderProblem is the error from querying the autoscaler on the leader. Once it is set, the query is not repeated.
@@ -107,9 +108,11 @@ type source struct {
 	tables []state.Table
 	// get returns an object that may share memory with others, or nil.
 	get getter
-	// derived adds the names of objects without a row. It may add too many, and may be nil.
+	// derived adds the names of the objects that are computed from the state rather than stored. It may also add names that
+	// have no object. The function may be nil.
 	derived func(r *Reader, q Query, names *nameSet)
-	// touched adds the names of objects that an entry may have changed through other rows. It may be nil.
+	// touched adds the names of the objects that a log entry may have changed indirectly, by changing state that they are
+	// derived from. It may be nil.
 	touched func(e *entry, names *nameSet)
 }
 
@@ -189,7 +192,7 @@ func (q Query) exact(field string) string {
 	return value
 }
 
-// Names returns the names that a query may find, in order. Some may have no object.
+// Names returns the sorted names of the objects that may match a query. Get may return nil for some of them.
 func (r *Reader) Names(res *kinds.Resource, q Query) []Name {
 	s := sourceOf(res)
 	if !res.Namespaced {
@@ -248,7 +251,8 @@ func (s *nameSet) addRows(snap *state.Snapshot, group, kind, namespace string) {
 	}
 }
 
-// sorted returns each name once. It leaves out the PersistentVolumes that steppe apply keeps in a namespace.
+// sorted returns the names in order, without duplicates. It drops names that do not fit the resource's scope, such as those of
+// PersistentVolumes that `steppe apply` stored in a namespace.
 func (s nameSet) sorted(res *kinds.Resource) []Name {
 	s = slices.DeleteFunc(s, func(n Name) bool { return res.Namespaced == (n.Namespace == "") })
 	slices.SortFunc(s, Name.compare)

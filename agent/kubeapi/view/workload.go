@@ -17,7 +17,7 @@ import (
 	"github.com/steppe-project/steppe/model/standing"
 )
 
-// workloadKinds are the kinds that have a job.
+// workloadKinds are the Kubernetes kinds whose objects are converted to Steppe jobs.
 var workloadKinds = [...]string{"CronJob", "DaemonSet", "Deployment", "Job", "Pod", "ReplicaSet", "ReplicationController", "StatefulSet"}
 
 // workload pairs a Kubernetes object with its Steppe job. The object is either stored, or a Job that a CronJob has started.
@@ -26,14 +26,14 @@ type workload struct {
 	name Name
 	uid  types.UID
 	row  *kube.Object // for a Job that a CronJob has started, the CronJob's row
-	job  *model.Job   // nil if it has not been written yet
+	job  *model.Job   // nil if the workload's job has not been created yet
 }
 
 func workloadTables() []state.Table {
 	return []state.Table{state.TableJobs, state.TableAllocs, state.TableEvals, state.TableDeployments}
 }
 
-// workloadSource is the source of a kind whose objects are stored workloads.
+// workloadSource describes how to read the stored objects of a workload kind, such as Deployment.
 func workloadSource[T kinds.Object](kind string, complete func(r *Reader, w *workload, o T)) source {
 	return source{
 		tables: workloadTables(),
@@ -81,7 +81,7 @@ func (r *Reader) workload(kind string, name Name) *workload {
 	return launchOf(cron.row, r.snap.Job(name.Namespace, cron.row.Job+launchInfix+slot))
 }
 
-// workloadOfJob returns the workload that a job stands for, or nil if it is from a job file.
+// workloadOfJob returns the Kubernetes workload that a job was converted from, or nil if the job was submitted as a job file.
 func (r *Reader) workloadOfJob(id Name) *workload {
 	if job := r.snap.Job(id.Namespace, id.Name); job != nil && job.ParentID != "" {
 		return launchOf(r.snap.ObjectOfJob(id.Namespace, job.ParentID), job)
@@ -92,10 +92,10 @@ func (r *Reader) workloadOfJob(id Name) *workload {
 	return nil
 }
 
-// launchInfix is between the parent and the time in a model.PeriodicID.
+// launchInfix separates the parent job's ID from the timestamp in the ID of a periodic job's child (see model.PeriodicID).
 const launchInfix = "/periodic-"
 
-// slotOf returns the time of a launch in Unix seconds, or 0 for another job.
+// slotOf returns the scheduled time of a periodic job's child, in Unix seconds. It returns 0 for any other job.
 func slotOf(job *model.Job) int64 {
 	slot, _ := strconv.ParseInt(strings.TrimPrefix(job.ID, job.ParentID+launchInfix), 10, 64)
 	return choose(job.ID == model.PeriodicID(job.ParentID, slot), slot, 0)
@@ -126,7 +126,7 @@ func (r *Reader) launches(w *workload) []*workload {
 
 func (w *workload) isLaunch() bool { return w.kind != w.row.Key.Kind }
 
-// waiting says why the job has not been written from the manifest yet, or is empty.
+// waiting returns the reason why the workload's manifest has not been converted to a job yet, or "" if it has.
 func (w *workload) waiting() string {
 	if w.isLaunch() {
 		return ""
@@ -142,7 +142,7 @@ func (w *workload) group() *model.TaskGroup {
 	return cmp.Or(w.job.Group(w.job.ID), w.job.TaskGroups[0])
 }
 
-// replicas returns the count that clients see. written is the manifest's, and may be nil.
+// replicas returns the replica count to show to clients. The argument written is the manifest's spec.replicas, and may be nil.
 func (w *workload) replicas(written *int32) *int32 {
 	if g := w.group(); g != nil && w.waiting() == "" {
 		return new(int32(g.Count))
@@ -228,7 +228,7 @@ type obstacle struct {
 	index uint64
 }
 
-// Reasons of obstacles.
+// Condition reasons for a workload that cannot get its pods.
 const (
 	reasonWaiting  = "Waiting"
 	reasonStopped  = "JobStopped"

@@ -1,6 +1,6 @@
-// Package authority makes agents' certificates. A cluster's Own authority tells servers from
-// clients, because only servers hold its key. Clusters without one derive an Authority
-// from their shared key.
+// Package authority issues agents' certificates. Type Own is a cluster's dedicated CA. Only servers hold its key, so its
+// certificates can prove whether an agent is a server or a client. Clusters without such a CA derive one (type Authority) from
+// the key that all agents share.
 //
 // Every holder of a key derives the same authority from it, byte for byte, and mints itself a certificate whose
 // private key never leaves the process. Without the key, nobody can derive the authority or mint a certificate.
@@ -35,7 +35,7 @@ var (
 	validUntil = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
 )
 
-// Authority is the certificate authority of one key.
+// Authority is the certificate authority that is derived from one shared cluster key.
 type Authority struct {
 	// Cert is its certificate.
 	Cert *x509.Certificate
@@ -71,9 +71,8 @@ func Derive(key []byte) (*Authority, error) {
 	return &Authority{Cert: cert, key: priv}, nil
 }
 
-// Mint makes a certificate for both sides of a connection, with a new private
-// key that exists in this process only. name becomes its common name, region its
-// organizational unit ("" for none).
+// Mint issues a certificate that is valid for both TLS client and server use. Its new private key exists only in this process.
+// name becomes the common name, and region the organizational unit ("" for none).
 func (a *Authority) Mint(name, region string) (tls.Certificate, error) {
 	pub, priv, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {

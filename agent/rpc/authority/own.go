@@ -30,7 +30,7 @@ const (
 	backdate = 7 * 24 * time.Hour
 )
 
-// Own is a cluster's own authority. Only servers hold its key.
+// Own is a cluster's dedicated certificate authority, as opposed to one derived from the shared key. Only servers hold its private key.
 type Own struct {
 	Cert *x509.Certificate
 	key  *ecdsa.PrivateKey
@@ -79,7 +79,7 @@ func PEM(certs ...[]byte) (out []byte) {
 	return out
 }
 
-// Decode reads an authority's encoded Pair.
+// Decode parses a CA's certificate and key, as written by Encode.
 func Decode(text []byte) (*Own, error) {
 	pair, err := tls.X509KeyPair(text, text)
 	if err != nil {
@@ -92,8 +92,8 @@ func Decode(text []byte) (*Own, error) {
 	return &Own{Cert: pair.Leaf, key: key}, nil
 }
 
-// Issue signs an agent's public key, for RPC, Raft and HTTP. It returns the certificate and the
-// authority's. hosts are names and addresses beyond loopback and the role's name.
+// Issue signs a certificate for an agent's public key, for RPC, Raft and HTTP. It returns that certificate and the CA's. hosts
+// lists extra names and addresses; loopback and the DNS name of the agent's role are always included.
 func (o *Own) Issue(who Identity, key crypto.PublicKey, hosts []string, now time.Time) ([][]byte, error) {
 	tmpl := &x509.Certificate{
 		Subject:   pkix.Name{CommonName: who.ID, Organization: []string{who.Role}, OrganizationalUnit: units(who.Region)},
@@ -116,7 +116,7 @@ func (o *Own) Issue(who Identity, key crypto.PublicKey, hosts []string, now time
 // Claims reports whether a certificate names ca as its issuer. It does not check the signature; Vouched does.
 func Claims(ca, cert *x509.Certificate) bool { return bytes.Equal(cert.RawIssuer, ca.RawSubject) }
 
-// Vouched tells whether ca issued an agent's certificate, whatever its dates.
+// Vouched reports whether ca issued an agent's certificate. It ignores the validity period.
 func Vouched(ca, cert *x509.Certificate) bool {
 	return Claims(ca, cert) && IdentityOf(cert).Role != "" && cert.CheckSignatureFrom(ca) == nil
 }

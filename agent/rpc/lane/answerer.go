@@ -12,9 +12,9 @@ import (
 // FrameBytes is the approximate limit on the bytes of answers batched into one message.
 const FrameBytes = 1 << 20
 
-// Answerer is the server end of a lane. It cannot be reused after Serve returns.
+// Answerer is the server side of a lane, a stream that many small calls share. It cannot be reused after Serve returns.
 type Answerer struct {
-	// Stream carries the lane.
+	// Stream is the underlying stream that carries the calls.
 	Stream Stream
 	// Ending is closed to stop accepting calls. Calls already running are still answered.
 	Ending <-chan struct{}
@@ -37,14 +37,13 @@ type Answerer struct {
 	ended   bool // the caller has stopped sending
 }
 
-// Serve answers calls until the caller ends the lane, or until Ending is closed and all accepted calls are
-// answered.
+// Serve answers calls until the caller closes the stream, or until Ending is closed and all accepted calls are answered.
 func (l *Answerer) Serve(ctx context.Context) error {
 	l.ctx = ctx
 	l.slots = make(chan struct{}, maxCalls)
 	l.wake = make(chan struct{}, 1)
 	l.running = make(map[uint64]context.CancelFunc)
-	if err := l.Stream.Send(&Frame{}); err != nil { // an empty frame confirms that the lane is open
+	if err := l.Stream.Send(&Frame{}); err != nil { // an empty frame tells the caller that calls are now accepted
 		return err
 	}
 	l.Go(l.read)
@@ -144,7 +143,7 @@ func (l *Answerer) finish(answer Call) {
 		return
 	}
 	l.mu.Unlock()
-	err := l.Stream.Send(&Frame{Calls: []Call{answer}}) // when it fails the stream is over
+	err := l.Stream.Send(&Frame{Calls: []Call{answer}}) // an error here means that the whole stream has ended
 	l.sending.Unlock()
 	l.mu.Lock()
 	delete(l.running, answer.ID)

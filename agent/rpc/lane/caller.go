@@ -11,13 +11,13 @@ import (
 )
 
 const (
-	// maxCalls limits the unanswered calls of a lane, and maxQueued the bytes waiting to be sent. Beyond either,
-	// Call returns ErrNone.
+	// maxCalls limits the unanswered calls on the shared stream, and maxQueued the bytes waiting to be sent. Beyond either
+	// limit, Call returns ErrNone, and the call must use its own stream.
 	maxCalls  = 4096
 	maxQueued = 1 << 20
 )
 
-// ErrNone means that the call was not sent or not accepted, so the caller should make it without the lane.
+// ErrNone means that the call was not sent or not accepted, so the caller should make it on a stream of its own.
 var ErrNone = errors.New("no lane")
 
 // Stream is one end of a stream. Send and Recv are each used by one goroutine at a
@@ -36,7 +36,7 @@ type CallerStream interface {
 	Done() <-chan struct{}
 }
 
-// Caller is the calling end of a lane.
+// Caller is the client side of a lane, a stream that many small calls share.
 type Caller struct {
 	st      CallerStream
 	rest    time.Duration
@@ -57,22 +57,22 @@ type result struct {
 	err    error
 }
 
-// NewCaller returns the calling end of a lane over st. The peer's first message, which confirms that the lane is
-// open, must already have been received. The lane closes itself once it has had no calls for the duration rest, so
-// that its connection can go idle.
+// NewCaller returns a Caller that multiplexes calls over st. The peer's first message, which confirms that it accepts calls,
+// must already have been received. The Caller closes the stream once it has had no calls for the duration rest, so that the
+// connection can go idle.
 func NewCaller(st CallerStream, rest time.Duration) *Caller {
 	return &Caller{st: st, rest: rest, wake: make(chan struct{}, 1), waiting: make(map[uint64]chan<- result)}
 }
 
-// Calls returns how many calls have been sent over the lane.
+// Calls returns how many calls have been sent over the shared stream.
 func (l *Caller) Calls() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.next
 }
 
-// Call sends a request and waits for its answer. It fails with ErrNone if the call was not handled. After ctx's
-// error or the stream's, the call's outcome is unknown.
+// Call sends a request and waits for its answer. It fails with ErrNone if the call was certainly not handled. If ctx ends or
+// the stream fails, the call may or may not have been handled.
 func (l *Caller) Call(ctx context.Context, kind Kind, name string, data []byte) (Call, error) {
 	c := Call{Kind: kind, Name: name, Data: data}
 	if until, ok := ctx.Deadline(); ok {
@@ -121,8 +121,8 @@ func (l *Caller) queue(c Call) {
 	wake.Signal(l.wake)
 }
 
-// Run runs the lane until the stream ends, and then fails the pending calls with cause. It calls dropped, at least
-// once, when the lane stops accepting calls.
+// Run sends and receives until the stream ends, and then fails the pending calls with cause. It calls dropped, at least once,
+// when it stops accepting calls.
 func (l *Caller) Run(dropped func()) (cause error) {
 	var workers sync.WaitGroup
 	workers.Go(l.send)
@@ -137,7 +137,7 @@ func (l *Caller) Run(dropped func()) (cause error) {
 	return cause
 }
 
-// awaitRest returns when the lane has been idle for l.rest, or has ended.
+// awaitRest returns when the stream has had no calls for l.rest, or has ended.
 func (l *Caller) awaitRest() {
 	idle := time.NewTicker(l.rest)
 	defer idle.Stop()

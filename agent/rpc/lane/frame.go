@@ -2,7 +2,7 @@
 // and answers into messages. The user of the package provides the stream and
 // interprets the requests.
 //
-// A gRPC stream for each call would be half of a write's cost on a server.
+// Without it, setting up a gRPC stream for each call would take half of the time that a server spends on a write.
 package lane
 
 import (
@@ -11,7 +11,7 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// Frame is one message of a lane.
+// Frame is one message on the shared stream. It carries a batch of calls or answers.
 type Frame struct {
 	// Final is set when the answering end shuts down: it accepts no more calls, and has ignored those with IDs
 	// above Last.
@@ -40,7 +40,7 @@ type Call struct {
 	Data   []byte
 }
 
-// callParts and frameParts are the lengths of their arrays on the wire.
+// callParts and frameParts are the lengths of the msgpack arrays that encode a Call and a Frame.
 const (
 	callParts  = 5
 	frameParts = 3

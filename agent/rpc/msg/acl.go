@@ -5,8 +5,8 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// The methods of access control. Public ones do not deduplicate requests (Keyed), because anybody who guessed a
-// request id would get the remembered answer, with its secret.
+// The access control methods. The public ones do not deduplicate requests (they are not Keyed), because anybody who guessed a
+// request id would get the cached response, which contains a token's secret.
 var (
 	ACLBootstrap = rpc.Method[ACLSecretRequest, ACLRowResponse]{Name: "ACL.Bootstrap", Forward: rpc.Leader, Needs: rpc.Public}
 	ACLPut       = rpc.Method[ACLPutRequest, ACLRowResponse]{Name: "ACL.Put", Forward: rpc.Leader, Keyed: true, Needs: rpc.Management}
@@ -16,7 +16,7 @@ var (
 	ACLExchange  = rpc.Method[ACLSecretRequest, ACLRowResponse]{Name: "ACL.Exchange", Forward: rpc.Leader, Needs: rpc.Public}
 )
 
-// ACLSecretRequest bootstraps, or makes or exchanges a one-time token.
+// ACLSecretRequest is the request for bootstrapping ACLs, for creating a one-time token, and for exchanging one.
 type ACLSecretRequest struct {
 	WriteOptions
 	Secret string

@@ -34,20 +34,20 @@ type AlertListResponse struct {
 	Alerts []*alert.Alert
 }
 
-// ReceiverListResponse lists receivers without their secrets.
+// ReceiverListResponse lists the destinations of alert notifications, without their secrets.
 type ReceiverListResponse struct {
 	QueryMeta
 	Receivers []*alert.Receiver
 }
 
-// ReceiverRequest adds a receiver. With Replace, it may take the place of one with the same name.
+// ReceiverRequest adds a destination for alert notifications. With Replace, it may overwrite one of the same name.
 type ReceiverRequest struct {
 	WriteOptions
 	Receiver alert.Receiver
 	Replace  bool
 }
 
-// ReceiverResponse has the stored receiver without its secrets.
+// ReceiverResponse has the stored notification destination, without its secrets.
 type ReceiverResponse struct {
 	WriteMeta
 	Receiver *alert.Receiver

@@ -12,7 +12,8 @@ var (
 	VolumeImport = rpc.StreamMethod[ArchivePart, ArchiveAnswer]{Name: "HostVolume.Import", Forward: rpc.Leader, Needs: named(acl.SubmitJob)}
 )
 
-// ArchivePart is a message to the leader. The first names the volume. For an import the archive follows, and then End.
+// ArchivePart is a message to the leader during a volume export or import. The first one names the volume. In an import, the
+// following ones carry the archive, and the last has End set.
 type ArchivePart struct {
 	WriteOptions
 	ID    string `json:",omitempty"`

@@ -33,8 +33,8 @@ var (
 	}
 )
 
-// ServerBackupDir and ClientBackupDir have an agent serve one of its directories as a store of backups. Start has the
-// agent's ID as NodeID, and the directory as Volume.HostPath.
+// ServerBackupDir and ClientBackupDir make an agent serve one of its directories as backup storage. In the stream's Start
+// message, NodeID is the agent's ID, and Volume.HostPath is the directory.
 var (
 	ServerBackupDir = rpc.StreamMethod[CopyMessage, CopyMessage]{Name: "Backup.Directory", Inside: true, Needs: rpc.ServerOnly}
 	ClientBackupDir = rpc.StreamMethod[CopyMessage, CopyMessage]{Name: "ClientBackup.Directory", Inside: true, Needs: rpc.ServerOnly}
@@ -70,7 +70,7 @@ type BackupSetupRequest struct {
 	Setup backup.Setup
 }
 
-// BackupSetupResponse has a new key.
+// BackupSetupResponse carries the newly generated key that encrypts backups.
 type BackupSetupResponse struct {
 	WriteMeta
 	Result backup.SetupResult
@@ -82,7 +82,7 @@ type BackupChangeRequest struct {
 	Change backup.Change
 }
 
-// BackupStartRequest asks for a run or a verification, or cancels a run.
+// BackupStartRequest is the request for starting a backup run, for verifying backups, and for cancelling a run.
 type BackupStartRequest struct{ WriteOptions }
 
 // BackupConfigResponse has the configuration as it was written, without its secrets.
@@ -97,7 +97,7 @@ type BackupReleaseRequest struct {
 	Release backup.Release
 }
 
-// BackupReleaseResponse says what the release does.
+// BackupReleaseResponse describes the effects of ending the scheduling pause of a cluster that was restored from a backup.
 type BackupReleaseResponse struct {
 	WriteMeta
 	Result backup.ReleaseResult

@@ -33,8 +33,8 @@ type CatalogUpdate struct {
 	Certificates []*CatalogCertificate `msg:",omitempty"`
 	Ingress      *CatalogIngress       `msg:",omitempty"` // nil if it has not changed
 
-	Mesh *mesh.Config `msg:",omitempty"` // set only with Full, and nil while the network is off
-	// Peers are the nodes of the network. One without a PublicKey is removed.
+	Mesh *mesh.Config `msg:",omitempty"` // set only with Full; nil while the cluster's overlay network is off
+	// Peers are the nodes of the cluster's overlay network. An entry without a PublicKey means that the peer was removed.
 	Peers []*mesh.Peer `msg:",omitempty"`
 
 	// PolicyIndex is the index of the last change to any network policy, or 0 if this update does not change it.
@@ -62,7 +62,7 @@ type CatalogRoute struct {
 type CatalogCertificate struct {
 	Host      string
 	KeyIndex  uint64
-	Redirects bool               `msg:",omitempty"` // see routing.Certificate
+	Redirects bool               `msg:",omitempty"` // whether HTTP redirects to HTTPS by default; see routing.Certificate
 	Challenge *routing.Challenge `msg:",omitempty"`
 }
 
@@ -93,15 +93,15 @@ type CatalogEndpoint struct {
 	Tags                []string `msg:",omitempty"` // only the tags that can be part of a DNS name
 	JobID               string   `msg:",omitempty"`
 	Canary              bool     `msg:",omitempty"`
-	Claimed             bool     `msg:",omitempty"` // see routing.Claimed
+	Claimed             bool     `msg:",omitempty"` // the job chose this address itself, so it is untrusted; see routing.Claimed
 }
 
-// CatalogNode is a member of the cluster; without addresses it is removed.
+// CatalogNode is a node of the cluster. An entry without addresses means that the node was removed.
 type CatalogNode struct {
 	ID        string
 	Addresses []string
 	Away      bool `msg:",omitempty"`
-	Down      bool `msg:",omitempty"` // set only while the network is active
+	Down      bool `msg:",omitempty"` // reported only while the cluster's overlay network is active
 }
 
 // WithdrawnRequest asks whether all nodes have removed the given service registrations. On a retry, Index comes

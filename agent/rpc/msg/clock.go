@@ -15,7 +15,7 @@ type ClockResponse struct {
 type ServerClock struct {
 	Name string
 	Time int64
-	// Differs is set if the clock is too far from the cluster's time to be followed.
+	// Differs is set if this machine's clock is so far from the cluster's time that the cluster would not adopt it.
 	Differs bool
 	Error   string
 }

@@ -242,11 +242,11 @@ type BrakeResponse struct {
 	Brake BrakeStatus
 }
 
-// BrakeStatus is the state of the mass-loss brake. Held lists the lost nodes that it keeps from being marked down.
-// A time of 0 means never.
+// BrakeStatus is the state of the mass-loss brake, which slows the marking of nodes as down when many become unreachable at
+// once. Held lists the unreachable nodes that it is holding back. A time of 0 means never.
 type BrakeStatus struct {
 	Engaged    bool
-	Alarm      string // a message for operators; "" while the brake is off
+	Alarm      string // a message for operators; "" unless marking nodes as down is being slowed
 	Since      int64  // unix s
 	Held       []*BrakeNode
 	Nodes      int // the number of nodes that are not down
@@ -254,7 +254,8 @@ type BrakeStatus struct {
 	MinNodes   int
 	Rate       int   // nodes marked down per minute; none if negative
 	ReleasedAt int64 // unix ns
-	// ReleasedUntil is when the release expires, in Unix nanoseconds. The brake stays off until then.
+	// ReleasedUntil is when an operator's override expires, in Unix nanoseconds. Until then, unreachable nodes are marked down
+	// at the normal speed.
 	ReleasedUntil int64
 }
 
@@ -265,7 +266,8 @@ type BrakeNode struct {
 	Since int64 // unix s
 }
 
-// BrakeReleaseRequest releases the mass-loss brake, or the scheduling pause that follows a snapshot restore.
+// BrakeReleaseRequest lifts one of two safeguards: the slowdown in marking nodes as down after many were lost at once, or the
+// scheduling pause that follows a snapshot restore.
 type BrakeReleaseRequest struct{ WriteOptions }
 
 // CASResponse tells whether a check-and-set write was done.
@@ -292,7 +294,7 @@ type Chunk struct {
 	Data []byte
 	Err  string
 	Done bool
-	// VariableKey, in the first chunk of an upload, is the key of the archive's variables, or "none".
+	// VariableKey is the key that decrypts the variables in an uploaded snapshot, or "none". It is set only in the first chunk.
 	VariableKey string `msg:",omitempty"`
 	// Take, in the first chunk for SnapshotTake, names the item to restore from the archive.
 	Take *trash.Ref `msg:",omitempty"`
@@ -322,7 +324,7 @@ type SearchResponse struct {
 	Truncations map[string]bool
 }
 
-// SearchLimit bounds the matches of one context: more are no help to a person.
+// SearchLimit limits the matches for each object type (jobs, nodes and so on), since a longer list would not help a user.
 const SearchLimit = 20
 
 // EventStreamRequest subscribes to changes after Index (0 = all that is kept).
@@ -331,7 +333,7 @@ type EventStreamRequest struct {
 	QueryOptions
 	Index  uint64
 	Topics map[string][]string
-	// NoPayload is for viewers, which only want to learn that something has changed.
+	// NoPayload omits the changed objects from the events, for subscribers that only need to know that something has changed.
 	NoPayload bool `msg:",omitempty"`
 }
 

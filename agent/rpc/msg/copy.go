@@ -20,11 +20,11 @@ const (
 	CopyReceive = "receive"
 	// CopyActivate promotes the node's copy to be the volume's live data, with epoch Volume.Epoch. It is idempotent.
 	CopyActivate = "activate"
-	// CopyRetire is for a node that no longer has the volume. It sets aside data whose epoch is not above
-	// Volume.Epoch, and removes the node's copy unless KeepCopy is set. It is idempotent.
+	// CopyRetire cleans up on a node that no longer hosts the volume. It moves the node's data aside, unless that data is of a
+	// newer generation than Volume.Epoch. It also removes the node's standby copy, unless KeepCopy is set. It is idempotent.
 	CopyRetire = "retire"
-	// CopyBackup and CopyRestore use the volume's repository, whose store the server serves
-	// on the stream. A restore calls CopyConn.AwaitConsent before it replaces anything.
+	// CopyBackup and CopyRestore write and read the volume's backup repository, which the node accesses through the server on
+	// this stream. A restore calls CopyConn.AwaitConsent before it replaces anything.
 	CopyBackup  = "backup"
 	CopyRestore = "restore"
 	// CopyDiscard removes the partial data that an interrupted CopyRestore has kept for a retry.
@@ -69,7 +69,7 @@ type CopyStart struct {
 	KeepCopy bool   `msg:",omitempty"`
 	// Lossless tells CopyRetire that the volume was moved, so its new node has all the data that is being set aside.
 	Lossless bool `msg:",omitempty"`
-	// Key opens the repository of one volume, and BackupID names a backup in it.
+	// Key decrypts the backup repository of one volume. BackupID names a backup in that repository.
 	Key      []byte `msg:",omitempty"`
 	BackupID string `msg:",omitempty"`
 	// Strip is how many leading elements CopyImport removes from each name.
@@ -85,7 +85,7 @@ type CopyResult struct {
 	Files, Size, Transferred int64
 	// At is the point in time that the data reflects, in unix nanoseconds by the clock of the node that read it.
 	At int64 `msg:",omitempty"`
-	// Paused is how long the writers were paused, in nanoseconds.
+	// Paused is how long the tasks that write to the volume were paused, in nanoseconds.
 	Paused int64 `msg:",omitempty"`
 	// BackupID names the backup that was made or restored.
 	BackupID string `msg:",omitempty"`

@@ -15,7 +15,8 @@ type CSIGrantRequest struct {
 	AllocID, Request string
 }
 
-// CSIGrantResponse has either a volume with its secrets and its attachment, or the reason to wait.
+// CSIGrantResponse answers a node's request to mount a CSI volume. If the mount is allowed, it has the volume, its secrets and
+// its attachment to the node. Otherwise it has the reason to wait.
 type CSIGrantResponse struct {
 	Volume     *model.CSIVolume
 	Attachment *model.CSIAttachment
@@ -48,9 +49,9 @@ var (
 
 // The calls of the leader to a node that a volume is attached to.
 var (
-	// ClientCSIRelease succeeds only if Volume is neither mounted nor staged on the node, and no allocation holds
-	// a grant for it. The node first unmounts what ended allocations have left. With WritersOnly, read-only mounts
-	// may stay.
+	// ClientCSIRelease succeeds only if Volume is neither mounted nor staged on the node, and no allocation there has
+	// permission to mount it. The node first removes the mounts of ended allocations. With WritersOnly, read-only mounts may
+	// stay.
 	ClientCSIRelease = clientCSI("Release")
 	// ClientCSIGrow has the node expand its mounts of Volume to Volume.Capacity.
 	ClientCSIGrow = clientCSI("Grow")

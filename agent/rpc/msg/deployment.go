@@ -7,7 +7,7 @@ type DeploymentListRequest struct {
 	QueryOptions
 }
 
-// DeploymentResponse is one deployment; nil: there is none of that id.
+// DeploymentResponse carries one deployment, or nil if no deployment has the requested id.
 type DeploymentResponse struct {
 	QueryMeta
 	Deployment *model.Deployment
@@ -52,7 +52,7 @@ type JobRevertRequest struct {
 	WriteOptions
 	JobID        string
 	Version      uint64
-	Tag          string // instead of Version
+	Tag          string // selects the version by its tag instead of by Version
 	EnforcePrior bool
 	PriorVersion uint64 // with EnforcePrior, the version that the job must have now
 }
@@ -65,13 +65,13 @@ type JobStableRequest struct {
 	Stable  bool
 }
 
-// JobTagRequest gives a version of a job a name, or takes it away.
+// JobTagRequest adds a tag to a job version, or removes one.
 type JobTagRequest struct {
 	WriteOptions
 	JobID       string
 	Tag         string
 	Description string
 	Version     uint64
-	Newest      bool // the present version, instead of Version
+	Newest      bool // use the job's current version instead of Version
 	Remove      bool
 }

@@ -1,4 +1,3 @@
-// Package msg is the one table of RPC methods (methods.go) with their messages.
-// Messages use the types of model. Frequent or large ones have a generated msgpack codec; package rpc
-// encodes the others by reflection, in the same format.
+// Package msg declares all RPC methods (see methods.go) and their messages. Messages use the types of package model. Frequent
+// or large ones have a generated msgpack codec; package rpc encodes the others by reflection, in the same format.
 package msg

@@ -5,9 +5,9 @@ import "github.com/steppe-project/steppe/agent/rpc"
 // ProbePort is a port that a node keeps open so that another node can test connecting to it.
 type ProbePort struct {
 	Addr string // host:port
-	// Range is the range of ports that it stands for, such as "20000-32000".
+	// Range is the port range that this port is a sample of, such as "20000-32000".
 	Range string
-	// Published ports lead to a container's network, the others to the machine's.
+	// Published is true if the port is forwarded into a container's network, and false if it is on the host network.
 	Published bool
 }
 

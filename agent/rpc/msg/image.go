@@ -11,14 +11,14 @@ import (
 
 // Methods for images that users have loaded into the cluster.
 var (
-	// ImageLoad brings an archive to a node and records its images. The leader answers the first part with an empty
-	// message, or with CodeUnavailable if the cluster or the node cannot hold images yet.
+	// ImageLoad uploads an image archive to a node, and records its images in the cluster's state. The leader acknowledges the
+	// first message with an empty one. It fails with CodeUnavailable if the cluster or the node cannot store images yet.
 	ImageLoad   = rpc.StreamMethod[ImageLoadPart, ImagesResponse]{Name: "Image.Load", Forward: rpc.Leader, Needs: nodeWrite.Audited()}
 	ImageList   = rpc.Method[StatusRequest, ImageListResponse]{Name: "Image.List", Forward: rpc.LeaderOrStale, Needs: nodeRead}
 	ImageRemove = rpc.Method[ImageRemoveRequest, ImageRemoveResponse]{Name: "Image.Remove", Forward: rpc.Leader, Needs: nodeWrite}
 
-	// ImageFetch has a server send a task's image to its node. The first report comes at once and has the digest. The
-	// stream fails with CodeNotFound if the image is not the cluster's.
+	// ImageFetch asks a server to send a task's image to the task's node. The first progress report comes at once, and has the
+	// digest. The stream fails with CodeNotFound if the image was not uploaded to the cluster.
 	ImageFetch = rpc.StreamMethod[ImageFetchRequest, ImageFetchReport]{Name: "Image.Fetch", Inside: true, Needs: rpc.NodeOnly}
 	// ImageRecorded tells a node whether the cluster has a record of a digest.
 	ImageRecorded = rpc.Method[ImageRecordedRequest, BoolResponse]{
@@ -26,9 +26,9 @@ var (
 	}
 )
 
-// Calls from servers to the nodes that hold images.
+// Calls from servers to the nodes that store the images uploaded to the cluster.
 var (
-	// ClientImageImport is like ClientImageLoad, but the node also holds the blobs.
+	// ClientImageImport is like ClientImageLoad, but the node also keeps the image's blobs, so that they can be sent to other nodes.
 	ClientImageImport  = rpc.StreamMethod[ImageLoadPart, ImagesImported]{Name: "Client.ImageImport", Inside: true, Needs: rpc.ServerOnly}
 	ClientImageBlob    = rpc.StreamMethod[ImageBlobRequest, ImagePart]{Name: "Client.ImageBlob", Inside: true, Needs: rpc.ServerOnly}
 	ClientImageReceive = rpc.StreamMethod[ImagePart, ImageWants]{Name: "Client.ImageReceive", Inside: true, Needs: rpc.ServerOnly}
@@ -41,7 +41,7 @@ type ImageListResponse struct {
 	Images []*images.Status
 }
 
-// ImageRemoveRequest removes a name, or all names of a digest. Force deletes the image although jobs name it.
+// ImageRemoveRequest removes one image name, or all names of a digest. Force deletes the image even if jobs still refer to it.
 type ImageRemoveRequest struct {
 	WriteOptions
 	Name  string
@@ -75,7 +75,8 @@ type ImageRecordedRequest struct {
 // ImagesImported lists the images of an archive.
 type ImagesImported struct{ Images []ImportedImage }
 
-// ImportedImage is an image that a node has unpacked and holds. Names are only those that the archive gave it.
+// ImportedImage is an image that a node has unpacked from an archive, and whose blobs it stores. Names lists only the names
+// found in that archive.
 type ImportedImage struct {
 	Image Image
 	Names []string
@@ -104,8 +105,9 @@ type ImagePart struct {
 	End, Again bool
 }
 
-// ImagesHeldRequest asks which images a node holds, after it has deleted the blobs of Drop. With SetStandby, Standby
-// replaces the digests that the node keeps for its standbys.
+// ImagesHeldRequest asks a node which images it stores blobs for. If Drop is set, the node first deletes that image's blobs.
+// With SetStandby, Standby becomes the list of images that the node keeps ready in case it takes over a volume of which it has
+// a standby copy.
 type ImagesHeldRequest struct {
 	NodeID     string
 	Drop       string
@@ -156,7 +158,7 @@ type ImagePartWriter func(*ImagePart) error
 
 // Write implements io.Writer.
 func (send ImagePartWriter) Write(data []byte) (int, error) {
-	if err := send(&ImagePart{Data: bytes.Clone(data)}); err != nil { // messages within a process are not copied
+	if err := send(&ImagePart{Data: bytes.Clone(data)}); err != nil { // clone: an in-process stream would keep the caller's buffer
 		return 0, err
 	}
 	return len(data), nil

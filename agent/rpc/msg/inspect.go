@@ -12,8 +12,8 @@ var (
 	ClientImageInspect = rpc.Method[ImageInspectRequest, ImagesResponse]{Name: "Client.ImageInspect", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
 )
 
-// ImageInspectRequest names an image that a job of the request's namespace would run. The answer
-// has no image if no node has it for that namespace.
+// ImageInspectRequest asks about an image, as a job in the request's namespace would see it. The response is empty if no node
+// has a copy that this namespace may use.
 type ImageInspectRequest struct {
 	WriteOptions
 	Ref string

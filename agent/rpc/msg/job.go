@@ -17,11 +17,11 @@ type JobRegisterRequest struct {
 	PreserveCounts    bool
 	EvalPriority      int
 	PreserveResources bool
-	KeepScaled        bool // keep a count set by scaling, unless the job changes its own count
+	KeepScaled        bool // keep a count set by scaling, unless the job file's count has changed
 }
 
-// JobRegisterResponse names the evaluation that was created with the job ("" for
-// a job that needs none). Warnings is one text, lines joined.
+// JobRegisterResponse has the ID of the evaluation that was created for the job, or "" if it needs none. Warnings holds all
+// warnings as one multi-line string.
 type JobRegisterResponse struct {
 	WriteMeta
 	EvalID          string
@@ -89,7 +89,7 @@ type JobPlanResponse struct {
 	NextPeriodicLaunch time.Time
 	Warnings           string
 	Notes              []string
-	// Replaced are the instances that the whole update replaces. Stops has only those that its first step stops.
+	// Replaced lists all instances that the rolling update would replace. Stops lists only those that its first batch would stop.
 	Replaced []*PlannedStop
 	// DataLoss repeats the warnings about data that is lost when the instances are stopped or replaced.
 	DataLoss []string `msg:",omitempty"`
@@ -112,7 +112,7 @@ type JobCheckResponse struct {
 	Refused []*RefusedJob
 }
 
-// RefusedJob is a job of a JobCheckRequest, by its position, and why it would be refused.
+// RefusedJob gives the reason why one job of a JobCheckRequest would be rejected. The job is identified by its index in the request.
 type RefusedJob struct {
 	Position int
 	Reason   string
@@ -137,11 +137,11 @@ type PlannedStop struct {
 	Description string
 }
 
-// JobQuery reads something of one job.
+// JobQuery is the request for reads about one job, such as its versions or allocations.
 type JobQuery struct {
 	QueryOptions
 	JobID   string
-	All     bool   // allocations of earlier jobs with the same id too
+	All     bool   // also include allocations of earlier jobs with the same id
 	Version uint64 // the job version whose source text to read
 	Diffs   bool
 }
@@ -176,7 +176,7 @@ type JobSummaryResponse struct {
 	Summary *model.JobSummary
 }
 
-// JobSubmissionResponse carries the text a version came from, or nil.
+// JobSubmissionResponse carries the job file that a job version was submitted as, or nil.
 type JobSubmissionResponse struct {
 	QueryMeta
 	Submission *model.JobSubmission
@@ -227,7 +227,7 @@ type JobStatusesResponse struct {
 	Jobs []*JobStatus
 }
 
-// JobStatus is a job with its instances; its JSON is the public one.
+// JobStatus is a job with its instances. Its JSON encoding is part of the public HTTP API.
 type JobStatus struct {
 	ID               string
 	Namespace        string

@@ -47,11 +47,11 @@ type JoinIDRequest struct {
 	ID string
 }
 
-// JoinListResponse has the rows that were asked for or changed.
+// JoinListResponse carries the join tokens and joined agents that the request listed or changed.
 type JoinListResponse struct {
 	Tokens []*join.Token
 	Agents []*join.Agent
-	// Returned confirms that the leader processed the Return field of a JoinAdmitRequest.
+	// Returned confirms that the leader has handled JoinAdmitRequest.Return, with which a rejoining machine claims its former identity.
 	Returned bool
 }
 
@@ -62,8 +62,8 @@ type JoinAdmitRequest struct {
 	Return *join.Return
 }
 
-// NodeReplaceRequest transfers the volumes of a machine's earlier nodes to the agent that the machine has rejoined
-// as.
+// NodeReplaceRequest is for a machine that has rejoined under a new agent ID. It transfers the volumes of the machine's old
+// nodes to the new one.
 type NodeReplaceRequest struct {
 	AgentID string
 	From    string // the IP address that it joined from
@@ -77,8 +77,9 @@ type SecureRequest struct {
 	Prepare bool
 }
 
-// TrustRequest advances an agent to a port.Stage; stage 0 only reads the current one. An agent without a
-// certificate gets one from Server with Token. A server that is sent no token creates the authority.
+// TrustRequest advances an agent to the given stage (port.Stage) of the migration from the shared key to the cluster's own CA.
+// Stage 0 only reads the current stage. An agent without a certificate requests one from Server, using Token. A server that is
+// sent no token creates the CA.
 type TrustRequest struct {
 	Stage         int
 	Token, Server string

@@ -17,7 +17,8 @@ var (
 	// ObjectsWrite checks permissions with CheckObject for each object. The request's other parts need the same permissions as
 	// their own methods.
 	ObjectsWrite = rpc.Method[ObjectsWriteRequest, ObjectsWriteResponse]{Name: "Objects.Write", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
-	// ObjectsList lists the objects of converted kinds that the caller may read. Below feature level Objects it finds nothing.
+	// ObjectsList lists the Kubernetes objects that the caller may read, of the kinds that Steppe converts to jobs, variables
+	// or policies. The list is empty until the cluster has activated the feature level Objects.
 	ObjectsList = rpc.Method[StatusRequest, ObjectsListResponse]{Name: "Objects.List", Forward: rpc.LeaderOrStale, Needs: rows(acl.ReadJob)}
 	// ObjectRows lists the objects of all kinds but Event that the caller may read, for the console.
 	ObjectRows = rpc.Method[ObjectRowsQuery, ObjectRowsResponse]{Name: "Standing.Objects", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
@@ -25,17 +26,18 @@ var (
 	ObjectsIndex = rpc.Method[Empty, WriteMeta]{Name: "Objects.Index", Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
 )
 
-// ObjectsListResponse has the objects of a namespace and of the whole cluster, oldest first, without Revisions and Sealed.
+// ObjectsListResponse has a namespace's Kubernetes objects and the cluster-scoped ones, oldest first. Their fields Revisions
+// and Sealed are left empty.
 type ObjectsListResponse struct {
 	QueryMeta
-	// Basis is nil if the caller may not read the namespace's jobs.
+	// Basis is a fingerprint of the objects from which the namespace's jobs were converted. It is nil if the caller may not read those jobs.
 	Basis   *kube.Basis
 	Objects []kube.Object
-	// Commits is set if a write may have Custom, Set and any variables.
+	// Commits is set if the cluster accepts an ObjectsWriteRequest that uses the fields Custom and Set, or that writes arbitrary variables.
 	Commits bool `msg:",omitempty"`
 }
 
-// ObjectRowsQuery selects the objects of a namespace and of the whole cluster.
+// ObjectRowsQuery selects the Kubernetes objects of a namespace, and the cluster-scoped ones.
 type ObjectRowsQuery struct {
 	QueryOptions
 	// JobID selects the workload that this job was converted from.
@@ -72,7 +74,7 @@ type ObjectsWriteRequest struct {
 	Op, Noun, Name string
 	// DryRun checks everything, and writes nothing.
 	DryRun bool
-	// Bases are the states of the namespaces that the jobs were converted from.
+	// Bases holds, per namespace, a fingerprint of the objects from which the jobs were converted. It is used to detect concurrent changes.
 	Bases []kube.Basis
 
 	Put    []ObjectPut
@@ -88,7 +90,7 @@ type ObjectsWriteRequest struct {
 	// Later holds the jobs of workloads that cannot be registered yet. They are checked now, because a later write, possibly by
 	// another user, will register them.
 	Later []JobRegisterRequest
-	// The leader turns Custom into Put and Delete, and Set into one of Variables.
+	// The leader expands these two fields: Custom into entries of Put and Delete, and Set into an entry of Variables.
 	Custom []kube.Custom `msg:",omitempty"`
 	Set    *sets.Change  `msg:",omitempty"`
 }
@@ -112,7 +114,7 @@ type ObjectsWriteResponse struct {
 	Bases []kube.Basis
 	// Jobs has the answers to the request's Jobs.
 	Jobs []*JobRegisterResponse
-	// Custom says what happens to each of its Custom objects.
+	// Custom has the outcome for each object in the request's Custom field.
 	Custom []string `msg:",omitempty"`
 	// Warnings are about the parts of the request other than its jobs.
 	Warnings []string
@@ -149,7 +151,8 @@ func checkClusterObject(who *acl.Principal, key kube.Key, reads bool) error {
 			return nil
 		}
 	case "apiextensions.k8s.io/CustomResourceDefinition", kube.Networking + "/IngressClass":
-		// Every client needs these to understand the objects of its own namespace.
+		// Any caller with a token or some permission may read these cluster-scoped kinds, because clients need them to
+		// interpret the objects in their own namespace.
 		if reads && (who.Kind != acl.KindAnonymous || len(who.Rules) > 0) {
 			return nil
 		}

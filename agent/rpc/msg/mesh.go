@@ -5,7 +5,7 @@ import (
 	"github.com/steppe-project/steppe/model/mesh"
 )
 
-// The cluster's network, as operators see it.
+// Methods with which operators read and configure the cluster's overlay network.
 var (
 	MeshStatus = rpc.Method[StatusRequest, MeshStatusResponse]{Name: "Mesh.Status", Forward: rpc.LeaderOrStale, Needs: nodeRead}
 	MeshSet    = rpc.Method[MeshSetRequest, MeshSetResponse]{Name: "Mesh.Set", Forward: rpc.Leader, Keyed: true, Needs: operatorWrite}
@@ -31,5 +31,5 @@ type MeshSetResponse struct {
 	Config mesh.Config
 }
 
-// Claims implements rpc.NodeRequest. Any node may ask for its own address.
+// Claims implements rpc.NodeRequest. It names no node to check against the caller, because any node may ask for its own address.
 func (r *MeshObserveRequest) Claims() (nodeIDs, allocIDs []string) { return nil, nil }

@@ -7,15 +7,16 @@ import (
 
 // The calls between a node and the servers about the cluster's network.
 var (
-	// MeshJoin stores a node's Peer. The node learns its blocks from the catalogue.
+	// MeshJoin registers a node as a peer of the overlay network. The IP address blocks assigned to the node reach it later,
+	// through the service catalogue.
 	MeshJoin = rpc.Method[MeshJoinRequest, WriteMeta]{Name: "Mesh.Join", Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
-	// MeshObserve is answered by the server that gets it, with the address that the call came from.
+	// MeshObserve returns the caller's source address as the server sees it. It is not forwarded to the leader.
 	MeshObserve = rpc.Method[MeshObserveRequest, MeshObserveResponse]{Name: "Mesh.Observe", Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
-	// ClientMeshProbe has a node test its tunnels.
+	// ClientMeshProbe asks a node to test its WireGuard tunnels to other nodes.
 	ClientMeshProbe = rpc.Method[MeshProbeRequest, MeshProbeResponse]{Name: "Client.MeshProbe", Needs: nodeRead}
 )
 
-// MeshJoinRequest describes a node's end of the tunnel. The servers ignore Peer.NodeID and Peer.Blocks.
+// MeshJoinRequest describes a node's WireGuard endpoint. The servers ignore Peer.NodeID and Peer.Blocks.
 type MeshJoinRequest struct {
 	NodeProof
 	Peer mesh.Peer

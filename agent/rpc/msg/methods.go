@@ -68,7 +68,7 @@ var (
 	ScalingGet = rpc.Method[IDQuery, ScalingResponse]{Name: "Scaling.Get", Forward: rpc.LeaderOrStale, Needs: rows(acl.ReadScalingPolicy, acl.ReadJob)}
 )
 
-// Forecasts: reads that are expensive to compute.
+// Read-only methods that simulate the scheduler, and so are expensive to compute.
 var (
 	Explain   = rpc.Method[ExplainRequest, ExplainResponse]{Name: "Forecast.Explain", Forward: rpc.LeaderOrStale, Needs: object(acl.ReadJob)}
 	Rebalance = rpc.Method[RebalanceRequest, RebalanceResponse]{Name: "Forecast.Rebalance", Forward: rpc.LeaderOrStale, Needs: operatorRead}

@@ -62,14 +62,14 @@ func (r *NodeMetaRequest) Needs(usual rpc.Needs) rpc.Needs {
 	return when(len(r.Meta) == 0, nodeRead, usual)
 }
 
-// Needs implements rpc.Varying. A leaving server has no token, so its certificate authorizes it. No HTTP route
-// sets Leaving.
+// Needs implements rpc.Varying. A server that removes itself (Leaving) has no token, so its certificate authorizes it. Users
+// cannot abuse that, because no HTTP route sets Leaving.
 func (r *RaftPeerRequest) Needs(usual rpc.Needs) rpc.Needs {
 	return when(r.Leaving, rpc.ServerOnly, usual)
 }
 
-// Needs implements rpc.Varying. If the field Within is set, the request was forwarded by another region, which has
-// already checked the token. No HTTP route sets Within.
+// Needs implements rpc.Varying. If the field Within is set, the request was forwarded by another region, which has already
+// checked the token. Users cannot abuse that, because no HTTP route sets Within.
 func (r *KeyringRequest) Needs(usual rpc.Needs) rpc.Needs {
 	return when(r.Within, rpc.ServerOnly, usual)
 }
@@ -88,7 +88,7 @@ func (o *WriteOptions) Credential() rpc.Credential {
 func (o *QueryOptions) dropToken() { o.AuthToken = "" }
 func (o *WriteOptions) dropToken() { o.AuthToken = "" }
 
-// Start returns the request within the first message of a stream, else req itself.
+// Start unwraps the request from the first message of a stream. Any other req is returned unchanged.
 func Start(req any) any {
 	switch r := req.(type) {
 	case *ExecInput:

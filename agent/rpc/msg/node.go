@@ -16,8 +16,8 @@ type NodeUp struct {
 	Report   *NodeReport
 	Update   *model.Node // the node's description changed
 	Synced   uint64      `msg:",omitempty"` // the catalogue index that the node has applied
-	// Draining goes with Synced, and lists the withdrawn registrations to which the node's ingress still has requests
-	// in flight.
+	// Draining is sent together with Synced. It lists the deregistered service instances to which the node's ingress still has
+	// requests in flight.
 	Draining []string `msg:",omitempty"`
 }
 
@@ -43,8 +43,8 @@ type NodeDown struct {
 	Renewed    *NodeRenewed
 	Reported   *NodeReported
 	Move       *NodeMove
-	Catalog    *CatalogUpdate `msg:",omitempty"` // to nodes with model.AttrServices
-	Guarded    bool           `msg:",omitempty"` // may accompany any of the above: access control is on
+	Catalog    *CatalogUpdate `msg:",omitempty"` // sent only to nodes that support services (model.AttrServices)
+	Guarded    bool           `msg:",omitempty"` // access control is on; may be set together with any field above
 }
 
 // NodeRegistered answers NodeRegister once the node is in the state.
@@ -75,7 +75,7 @@ type AssignedAlloc struct {
 	// Images maps tasks to the image digests that other instances of this job version run, so that this one runs
 	// the same.
 	Images map[string]string `msg:",omitempty"`
-	// Changes maps tasks to the template changes with which the previous allocation failed to become healthy.
+	// Changes holds, by task, the variable changes after which the allocation's predecessor failed to become healthy.
 	Changes map[string]*model.TemplateChange `msg:",omitempty"`
 }
 
@@ -86,7 +86,7 @@ type NodeRenewed struct {
 	TTL   time.Duration // the duration of the renewed lease; 0 = NodeRegistered.LeaseTTL
 }
 
-// NodeMove asks the node to go on with another server, which has fewer sessions.
+// NodeMove asks the node to reconnect to another server, which has fewer nodes connected.
 type NodeMove struct {
 	Server string // RPC address
 }
@@ -106,12 +106,12 @@ type NodeAwayRequest struct {
 	WriteOptions
 	NodeID   string
 	SecretID string
-	Run      uint64 // the node's ReportsFrom, which names this run of the agent
+	Run      uint64 // identifies this run of the agent; equal to the node's ReportsFrom
 	Grace    time.Duration
 }
 
-// NodeAwayResponse answers a NodeAwayRequest. No leader marks the node down within Promised, counted from the
-// request; 0 promises nothing.
+// NodeAwayResponse answers a NodeAwayRequest. Promised is how long after the request the node is guaranteed not to be marked
+// down. If it is 0, there is no guarantee.
 type NodeAwayResponse struct{ Promised time.Duration }
 
 // NodeUpdateAllocsRequest is a batch of reports as servers forward them.
@@ -177,7 +177,7 @@ type NodeMayBeginWait struct {
 	For     []string
 }
 
-// HasNodeRequest asks a server whether it holds the node's tunnel.
+// HasNodeRequest asks a server whether the node is connected to it, so that it can relay calls to the node.
 type HasNodeRequest struct{ NodeID string }
 
 // BoolResponse is yes or no.

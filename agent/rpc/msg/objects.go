@@ -117,5 +117,5 @@ func (r *NodeMayBeginRequest) Claims() (nodeIDs, allocIDs []string) { return nil
 // Claims implements rpc.NodeRequest.
 func (r *WithdrawnRequest) Claims() (nodeIDs, allocIDs []string) { return nil, []string{r.AllocID} }
 
-// Claims implements rpc.NodeRequest. Any node may have a token resolved.
+// Claims implements rpc.NodeRequest. It names no node to check against the caller, because any node may have a token resolved.
 func (r *AuthResolveRequest) Claims() (nodeIDs, allocIDs []string) { return nil, nil }

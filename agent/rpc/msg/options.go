@@ -14,13 +14,13 @@ type QueryOptions struct {
 	Region     string
 	Namespace  string // "" = default, "*" = all
 	AuthToken  string
-	Stale      bool // any server may answer from what it has
+	Stale      bool // any server may answer from its local, possibly outdated state
 	Consistent bool // linearizable: the leader confirms its leadership first
 	MinIndex   uint64
-	MaxWait    time.Duration // blocking: 0 = the server's default when MinIndex > 0
+	MaxWait    time.Duration // longest wait of a blocking query (MinIndex > 0); 0 = the server's default
 
 	Prefix    string
-	Filter    string // go-bexpr
+	Filter    string // a filter expression in go-bexpr syntax
 	PerPage   int
 	NextToken string
 	Reverse   bool

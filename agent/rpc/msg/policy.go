@@ -53,7 +53,7 @@ type NetworkPolicyPutResponse struct {
 	Warnings []string
 }
 
-// NetworkPolicyStatusResponse has a policy with what it applies to.
+// NetworkPolicyStatusResponse has a network policy and the workloads that it applies to.
 type NetworkPolicyStatusResponse struct {
 	QueryMeta
 	Status *policy.Status
@@ -65,7 +65,8 @@ type NetworkGraphResponse struct {
 	Graph *policy.Graph
 }
 
-// NetworkExplainRequest names the ends of a connection as steppe explain does. To includes the port.
+// NetworkExplainRequest asks whether a connection is allowed. Its source and destination are written as in `steppe explain`,
+// and To includes the port.
 type NetworkExplainRequest struct {
 	QueryOptions
 	From, To string

@@ -8,7 +8,8 @@ import (
 // ClientPullAhead asks a node to pull the image that an upcoming update will need.
 var ClientPullAhead = rpc.Method[PullAheadRequest, PullAheadResponse]{Name: "Client.PullAhead", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
 
-// PullAheadRequest names a task of the job's new version. Alloc is an instance that it will replace.
+// PullAheadRequest names the task, in a job's new version, whose image is to be pulled in advance. Alloc is an allocation that
+// the new version will replace.
 type PullAheadRequest struct {
 	NodeID string
 	Alloc  *model.Allocation
@@ -16,7 +17,7 @@ type PullAheadRequest struct {
 	Task   string
 	// Digest, if set, is the image that the task must run.
 	Digest string
-	// Login answers an earlier NeedsLogin. It is empty if the cluster has none.
+	// Login holds the registry credentials, after an earlier response has asked for them with NeedsLogin. It is empty if the cluster has none.
 	Login *RegistryLogin
 }
 
@@ -24,7 +25,7 @@ type PullAheadRequest struct {
 type PullAheadResponse struct {
 	// Digest is the image that the node has now. Older nodes leave it out.
 	Digest string
-	// NeedsLogin is the image's name, when its registry has to be asked and the request had no Login.
+	// NeedsLogin asks the server to repeat the request with Login, because the node must contact the registry. Its value is the image's name.
 	NeedsLogin string
 	// Error is why the pull failed. Temporary tells that another attempt may succeed.
 	Error     string

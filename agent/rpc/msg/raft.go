@@ -73,11 +73,11 @@ type UpgradeHealth struct {
 	Zones                         map[string]*UpgradeVersions
 }
 
-// FeaturesResponse is the cluster's feature level, as one server sees it.
+// FeaturesResponse reports the cluster's feature level (the version of the data that all servers have agreed to write), as one server sees it.
 type FeaturesResponse struct {
 	QueryMeta
 	Active      int
-	ActivatedAt int64 // unix ns, 0 at the base level
+	ActivatedAt int64 // unix ns; 0 if no level above the initial one was ever activated
 	Understands int   // the highest level that the answering server supports
 	Possible    int   // the highest level that all relevant servers support
 	Lacking     []string
@@ -89,7 +89,7 @@ type FeaturesResponse struct {
 type FeatureServer struct {
 	ID          string
 	Name        string
-	Understands int // 0: not known
+	Understands int // the highest feature level that the server supports; 0 if unknown
 	Status      string
 	Member      bool
 	Holds       bool

@@ -39,7 +39,7 @@ type ServiceDeleteRequest struct {
 	ID   string
 }
 
-// ServiceRenumberRequest moves the virtual addresses into Range, which is the leader's setting.
+// ServiceRenumberRequest moves the virtual addresses of all services into Range. Range must match the leader's service_range setting.
 type ServiceRenumberRequest struct {
 	WriteOptions
 	Range string

@@ -26,13 +26,14 @@ var (
 	ACLPermissions = rpc.Method[PermissionsQuery, PermissionsResponse]{Name: "ACL.Permissions", Idempotent: true, Needs: rpc.HandlerDecides}
 )
 
-// JobStandingResponse has no Standing if the job does not exist.
+// JobStandingResponse carries a job's status with its cause. Standing is nil if the job does not exist.
 type JobStandingResponse struct {
 	QueryMeta
 	Standing *standing.Standing
 }
 
-// StandingQuery selects rows. Each list uses the fields that apply to it, and a row must match all that are set.
+// StandingQuery filters the status lists of jobs, allocations and nodes. Each list ignores the fields that do not apply to it.
+// An entry must match all the others that are set.
 type StandingQuery struct {
 	QueryOptions
 	JobID, ParentID, NodeID, AllocID string
@@ -70,7 +71,7 @@ type PermissionsResponse struct {
 	Permissions *acl.Permissions
 }
 
-// RemedyRequest asks for a job with the steps of a remedy applied.
+// RemedyRequest asks what a job would look like after a remedy: suggested changes (Steps) that would let its pending allocations be placed.
 type RemedyRequest struct {
 	QueryOptions
 	JobID string

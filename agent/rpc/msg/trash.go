@@ -20,13 +20,13 @@ var (
 	SnapshotPlan = rpc.StreamMethod[Chunk, rewind.Plan]{Name: "Operator.SnapshotPlan", Forward: rpc.Leader, Needs: rpc.Management}
 )
 
-// TrashListResponse has the entries of a namespace and of the whole cluster, newest first.
+// TrashListResponse lists the deleted items that can still be restored, newest first. It covers one namespace and the cluster-scoped items.
 type TrashListResponse struct {
 	QueryMeta
 	Entries []trash.Entry
 }
 
-// TrashRequest names an item of the trash. Noun is its kind, under the name that the audit log records.
+// TrashRequest identifies a deleted item in the trash. Noun is the item's kind; the field has that name so that the audit log records it.
 type TrashRequest struct {
 	WriteOptions
 	Noun, Name string
@@ -38,7 +38,7 @@ func (r *TrashRequest) Ref() trash.Ref {
 	return trash.Ref{Namespace: r.RequestNamespace(), Kind: r.Noun, Name: r.Name, Index: r.Index}
 }
 
-// TrashResponse is the outcome of an undo.
+// TrashResponse is the result of restoring a deleted item.
 type TrashResponse struct {
 	WriteMeta
 	Restored trash.Restored

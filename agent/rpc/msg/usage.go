@@ -8,7 +8,7 @@ import (
 	"github.com/steppe-project/steppe/model/usage"
 )
 
-// Usage and its history. Every server keeps them, so none of these calls needs a leader.
+// Methods for resource usage and its history. Every server keeps this data, so none of them needs a leader.
 var (
 	UsageReport = rpc.Method[UsageReportRequest, Empty]{Name: "Usage.Report", Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
 	UsageShare  = rpc.Method[UsageShareRequest, Empty]{Name: "Usage.Share", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
@@ -26,7 +26,7 @@ type UsageReportRequest struct {
 	Report usage.Report
 }
 
-// UsageShareRequest carries the reports that a server has received since it last sent one.
+// UsageShareRequest passes on to another server the nodes' usage reports that this server has received since its previous request.
 type UsageShareRequest struct {
 	Reports []SharedUsage
 }
@@ -38,7 +38,7 @@ type SharedUsage struct {
 	Report usage.Report
 }
 
-// UsageKey names a series: that of a node, or else that of a group or of one of its routes.
+// UsageKey identifies a time series of resource usage. The series belongs to a node, a task group, or one ingress route of a group.
 type UsageKey struct {
 	NodeID                  string
 	Namespace, JobID, Group string

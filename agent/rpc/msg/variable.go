@@ -31,13 +31,13 @@ var (
 
 // The methods between servers.
 var (
-	// VariableKeyGive returns when the key is on the receiver's disk.
+	// VariableKeyGive sends another server the key that encrypts variables. It returns once the key is on that server's disk.
 	VariableKeyGive = rpc.Method[VariableKeyRequest, Empty]{Name: "Variables.KeyGive", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
 	// VariableKeyAsk asks the receiver to send a key to a Raft member with VariableKeyGive. The response does not
 	// carry the key, because some clusters cannot tell whether the caller is a server or a client.
 	VariableKeyAsk = rpc.Method[VariableKeyAskRequest, Empty]{Name: "Variables.KeyAsk", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
-	// LeaderTurn is how a server forwards a node's RestartTurn request to the leader, after checking the node's
-	// certificate.
+	// LeaderTurn forwards to the leader a node's request for permission to restart tasks (RestartTurn). The forwarding server
+	// has already checked the node's certificate.
 	LeaderTurn = rpc.StreamMethod[RestartTurnRequest, Empty]{Name: "Watch.LeaderTurn", Forward: rpc.Leader, Inside: true, Needs: rpc.ServerOnly}
 	// WatchIndex is the index of the last change of anything that nodes watch.
 	WatchIndex = rpc.Method[Empty, WriteMeta]{Name: "Watch.Index", Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
@@ -80,7 +80,8 @@ type VariableResponse struct {
 	Conflict bool
 	// Locking is model.LockHeld or model.LockLost if a lock caused the conflict.
 	Locking string `msg:",omitempty"`
-	// Warning says why jobs do not follow the keys of a ConfigMap or Secret that was written.
+	// Warning is set if the variable backs a Kubernetes ConfigMap or Secret, and the jobs that use it could not be updated to
+	// its new keys. It gives the reason.
 	Warning string `msg:",omitempty"`
 }
 
@@ -91,7 +92,7 @@ type VariableKeyRequest struct {
 	Secret string // not named Key, which the audit log would record
 }
 
-// VariableKeyResponse is the cluster's key; an import gets only the ID.
+// VariableKeyResponse carries the key that encrypts the cluster's variables. After an import, it has only the key's ID.
 type VariableKeyResponse struct {
 	ID  string
 	Key string `json:",omitempty"`
@@ -103,7 +104,7 @@ type VariableKeyAskRequest struct{ KeyID, ServerID string }
 // The kinds of WatchQuery.
 const (
 	WatchVariable  = "variable"  // Name is a path; Variables is empty while it does not exist
-	WatchVariables = "variables" // Name is a prefix; no items
+	WatchVariables = "variables" // Name is a path prefix; the variables are listed without their items
 	WatchService   = "service"   // all instances, ready or not
 	WatchServices  = "services"  // one registration per service, with the union of tags
 )
@@ -122,14 +123,14 @@ type WatchValue struct {
 // NodeProof identifies and authenticates the calling node.
 type NodeProof struct{ NodeID, SecretID string }
 
-// WatchUp changes a node's queries.
+// WatchUp is a message with which a node adds and removes watches of variables and services.
 type WatchUp struct {
 	NodeProof
 	Add  []WatchAdd
 	Drop []uint64
 }
 
-// WatchAdd is a query with the node's number for it.
+// WatchAdd is a new watch query, with the id that the node has chosen for it.
 type WatchAdd struct {
 	ID    uint64
 	Query WatchQuery

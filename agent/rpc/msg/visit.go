@@ -23,7 +23,7 @@ type ExecStart struct {
 	Group string `msg:",omitempty"`
 }
 
-// ExecSetup is a command with another user, directory or environment than its task's.
+// ExecSetup is a command that runs with a different user, directory or environment than its task.
 type ExecSetup struct {
 	Command []string          `json:"command"`
 	User    string            `json:"user"`
@@ -37,8 +37,7 @@ const NoCommand = string(errtext.NoCommand)
 // TerminalSize is the size of a terminal, in character cells.
 type TerminalSize struct{ Height, Width int }
 
-// ExecInput is what a caller sends to a command. The first one has Start, the others
-// have not.
+// ExecInput is a message from the caller to an exec command. Only the first message has Start set.
 type ExecInput struct {
 	Start    *ExecStart    `msg:",omitempty"`
 	Stdin    []byte        `msg:",omitempty"`

@@ -21,7 +21,7 @@ var (
 var (
 	// ClientVolume has a node make, check or remove a volume's directory.
 	ClientVolume = rpc.Method[ClientVolumeRequest, VolumeResponse]{Name: "ClientVolume.Apply", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
-	// DiskFetch gives a node the disk that one of its allocations inherits. CodeNotFound
+	// DiskFetch streams to a node the ephemeral disk that one of its allocations inherits from its predecessor. CodeNotFound
 	// means that the disk is lost.
 	DiskFetch = rpc.StreamMethod[DiskRequest, DiskPart]{Name: "Disk.Fetch", Inside: true, Needs: rpc.NodeOnly}
 	// ClientDisk reads the ephemeral disk of an allocation once it has ended.
@@ -44,7 +44,7 @@ type VolumesResponse struct {
 type VolumeRequest struct {
 	WriteOptions
 	Volume model.HostVolume
-	// Force adopts a copy without checking it.
+	// Force makes `volume adopt` accept the new node's copy of the data without verifying it.
 	Force bool `json:",omitempty"`
 }
 
@@ -60,7 +60,7 @@ type VolumeResponse struct {
 
 // VolumeCopy describes the data that a node has of a volume.
 type VolumeCopy struct {
-	// LastNodeID and LastNodeName are of the node that last used this data; "" if that is not known.
+	// LastNodeID and LastNodeName identify the node that last used this data. They are "" if that is not known.
 	LastNodeID, LastNodeName string
 	Files, Bytes             int64
 	// Changed is the newest modification time of a file, in Unix seconds.
@@ -80,7 +80,7 @@ type VolumeDeleteRequest struct {
 type ClientVolumeRequest struct {
 	Volume model.HostVolume
 	Delete bool
-	// Survey asks for a description of the data. Own marks it as used by the receiving node.
+	// Survey asks for a summary of the volume's files. Own records, next to the data, that the receiving node was its last user.
 	Survey, Own bool
 }
 

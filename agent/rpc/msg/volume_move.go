@@ -15,8 +15,8 @@ var (
 		Forward: rpc.Leader, Idempotent: true, Needs: named(acl.HostVolumeCreate)}
 	VolumePromote = rpc.Method[VolumePromoteRequest, VolumePromoteResponse]{Name: "HostVolume.Promote", Forward: rpc.Leader, Needs: named(acl.HostVolumeDelete)}
 
-	// ClientSuspension returns once a node has stopped the tasks of suspended allocations, and would not start them
-	// even if its agent restarted.
+	// ClientSuspension waits until a node has stopped the tasks of the given suspended allocations, and has saved that state so
+	// that an agent restart will not start them again.
 	ClientSuspension = rpc.Method[SuspensionRequest, BoolResponse]{Name: "ClientVolume.AwaitSuspension", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
 )
 
@@ -27,8 +27,8 @@ type VolumeSetRequest struct {
 	Change copies.Change
 }
 
-// VolumeMoveRequest begins the move of a volume, and of those that must stay with it, or cancels it. Without a
-// NodeID the servers choose one.
+// VolumeMoveRequest starts or cancels the move of a volume to another node. Volumes that must be on the same node move with it.
+// If NodeID is empty, the servers choose the node.
 type VolumeMoveRequest struct {
 	WriteOptions
 	ID, NodeID string
@@ -50,7 +50,7 @@ type VolumePromoteRequest struct {
 	DryRun, AcceptLoss, Force bool
 }
 
-// VolumePromoteResponse describes a promotion.
+// VolumePromoteResponse describes the result of making a volume's standby copy the primary.
 type VolumePromoteResponse struct {
 	WriteMeta
 	Promotion copies.Promotion

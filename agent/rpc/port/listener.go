@@ -21,8 +21,8 @@ import (
 
 // First bytes of a connection.
 const (
-	kindRaft   = 0x01 // then TLS when encrypted, then raft's own protocol
-	kindEnroll = 0x02 // then TLS, then one request for a certificate
+	kindRaft   = 0x01 // followed by Raft's protocol, inside TLS if encryption is on
+	kindEnroll = 0x02 // followed by TLS, which carries one request for a certificate
 	kindTLS    = 0x16 // a TLS client hello: gRPC, encrypted
 	kindGRPC   = 'P'  // "PRI * HTTP/2.0": gRPC, plain
 )
@@ -39,8 +39,8 @@ type ListenerConfig struct {
 	Security *Security
 	// Enroll answers a request for a certificate; it may be nil.
 	Enroll func(context.Context, *tls.Conn) error
-	// MaxConns bounds open connections, MaxConnsPerIP those of one address;
-	// zero means the defaults, below zero no bound. Further ones are closed at once.
+	// MaxConns limits all open connections, and MaxConnsPerIP those from one address. Zero means the default, and a negative
+	// value means no limit. Connections over a limit are closed at once.
 	MaxConns      int
 	MaxConnsPerIP int
 	// Logger logs refused connections.

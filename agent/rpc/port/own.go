@@ -15,19 +15,19 @@ import (
 	"github.com/steppe-project/steppe/model/join"
 )
 
-// Stage is how far an agent has moved from the shared key to the cluster's own authority.
-// Agents one stage apart accept each other.
+// Stage is an agent's progress in the migration from certificates derived from the shared key to certificates from the
+// cluster's own CA. Agents that are one stage apart still accept each other.
 type Stage int
 
 // The stages.
 const (
-	StageShared  Stage = iota // no certificate of the authority
-	StageAccepts              // accepts both kinds of certificate, presents the shared key's
-	StageShows                // accepts both kinds, presents the authority's
-	StageOwn                  // accepts only the authority's certificates
+	StageShared  Stage = iota // uses only certificates derived from the shared key
+	StageAccepts              // also accepts the CA's certificates, but still presents the shared-key one
+	StageShows                // accepts both kinds of certificate, and presents the one from the CA
+	StageOwn                  // accepts only certificates from the cluster's CA
 )
 
-// Own is an agent's certificate of the cluster's own authority.
+// Own holds the certificate that the cluster's own CA has issued to this agent.
 type Own struct {
 	CA    *x509.Certificate
 	Leaf  tls.Certificate
@@ -60,8 +60,8 @@ func (s *Security) rebuild() {
 	s.material.Store(m)
 }
 
-// verifyOwn checks a certificate from the cluster's own authority. Only client certificates expire: a server signs
-// its own, so its dates prove nothing, and a wrong clock must not partition the servers.
+// verifyOwn checks a certificate from the cluster's own CA. It checks expiry only for client agents. Servers hold the CA's key
+// and issue their own certificates, so their dates prove nothing, and a wrong clock must not partition the servers.
 func (p peerCheck) verifyOwn(cert *x509.Certificate) error {
 	who := authority.IdentityOf(cert)
 	switch {
@@ -120,8 +120,8 @@ func IdentityOf(c *tls.Conn) authority.Identity {
 	return authority.Identity{}
 }
 
-// track registers a connection after its handshake with m, and rechecks it, because trust may have changed during
-// the handshake.
+// track registers a connection whose handshake used the TLS configuration m. It verifies the peer again, because the trusted
+// certificates may have changed during the handshake.
 func (s *Security) track(tc *tls.Conn, m *material) {
 	c := tc.NetConn().(*provenConn)
 	c.cert = tc.ConnectionState().PeerCertificates[0]
@@ -144,8 +144,8 @@ func (s *Security) Sweep() {
 	}
 }
 
-// enroll hands over a connection that asks for a certificate. The handshake only proves that
-// the peer holds the key of the certificate that it shows.
+// enroll passes a connection that requests a certificate to the Enroll handler. The peer is not authenticated yet: the TLS
+// handshake proves only that it holds the key of the certificate that it presented.
 func (l *Listener) enroll(ctx context.Context, pc *peekedConn, m *material) error {
 	if m.own == nil || l.cfg.Enroll == nil {
 		return errors.New("it asks for a certificate, and this cluster has no authority: see steppe operator secure")
@@ -163,11 +163,11 @@ func (l *Listener) enroll(ctx context.Context, pc *peekedConn, m *material) erro
 	return l.cfg.Enroll(ctx, tc)
 }
 
-// ErrOtherAuthority means that the peer is not a server of the pinned authority.
+// ErrOtherAuthority means that the peer has no server certificate from the CA whose fingerprint was expected.
 var ErrOtherAuthority = errors.New("it is no server of that cluster")
 
-// GreetEnroll starts a connection for requesting a certificate. It verifies that the peer is a server of the
-// pinned authority.
+// GreetEnroll starts a connection for requesting a certificate. It verifies that the peer has a server certificate from the CA
+// with the expected fingerprint.
 func GreetEnroll(ctx context.Context, nc net.Conn, pin [32]byte, show tls.Certificate) (*tls.Conn, error) {
 	if _, err := nc.Write([]byte{kindEnroll}); err != nil {
 		return nil, err

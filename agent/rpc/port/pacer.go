@@ -80,7 +80,8 @@ func (p *pacer) leave() {
 	}
 }
 
-// handshake runs a TLS handshake on nc once a slot is free. with wraps the connection in TLS.
+// handshake runs a TLS handshake on nc once the limit on concurrent handshakes allows it. The function named "with" wraps the
+// connection in TLS.
 func (p *pacer) handshake(ctx context.Context, nc net.Conn, with func(net.Conn) *tls.Conn) (*tls.Conn, error) {
 	if err := p.enter(ctx, false); err != nil {
 		return nil, err
@@ -92,8 +93,8 @@ func (p *pacer) handshake(ctx context.Context, nc net.Conn, with func(net.Conn) 
 	return tc, err
 }
 
-// pacedConn releases its pacer slot while it waits for the peer. After the handshake it holds no slot and reads
-// normally.
+// pacedConn gives up its slot in the limit on concurrent TLS handshakes while it waits for the peer. After the handshake it
+// holds no slot, and reads normally.
 type pacedConn struct {
 	net.Conn
 	pacer *pacer

@@ -111,7 +111,7 @@ type Files struct {
 	Region string
 }
 
-// ServerName is the DNS name of a region's servers, which existing certificates carry.
+// ServerName returns the DNS name that the certificates of a region's servers carry, following Nomad's convention.
 func ServerName(region string) string { return "server." + region + ".nomad" }
 
 // FromFiles reads certificates. Both sides must be signed by the CA.
@@ -157,7 +157,7 @@ type peerCheck struct {
 	server   bool   // a certificate from the cluster's own authority must have the server role
 	name     string // the required DNS name
 	region   string // the required region
-	stranger string // completes "the agent at ADDR ..." when roots did not sign the certificate
+	stranger string // error text after "the agent at ADDR", if the certificate's CA is untrusted
 }
 
 // newMaterial builds the client and server TLS configurations. dialled returns the check for a server of a region.
@@ -167,7 +167,7 @@ func newMaterial(leaf tls.Certificate, anyAgent peerCheck, dialled func(region s
 		return &tls.Config{
 			MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{leaf},
 			ClientAuth: tls.RequireAnyClientCert, VerifyConnection: check.verify,
-			// Every connection authenticates anew: after a key rotation no ticket of the old key may let anyone in.
+			// Disable session resumption, so that a peer cannot use a ticket from before a key rotation to skip authentication.
 			SessionTicketsDisabled: true,
 		}
 	}
@@ -214,7 +214,7 @@ func (p peerCheck) verify(cs tls.ConnectionState) error {
 	if err != nil {
 		return err
 	}
-	// A certificate of an earlier version names no region.
+	// Accept a certificate that names no region, since older versions issue such certificates.
 	if is := authority.RegionOf(cs.PeerCertificates[0]); p.region != "" && is != "" && is != p.region {
 		return &strangerError{fmt.Sprintf("belongs to region %q, not %q", is, p.region)}
 	}

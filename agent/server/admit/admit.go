@@ -27,7 +27,7 @@ type Config struct {
 	Region string
 	// ServiceRange is this server's service_range setting; "" means the default.
 	ServiceRange string
-	// Queries says whether this server has a Prometheus for the queries of scaling blocks.
+	// Queries is true if this server is configured with a Prometheus address, which the metric queries of scaling blocks need.
 	Queries bool
 	// Now returns the time for timestamps in commands.
 	Now func() time.Time
@@ -102,9 +102,9 @@ func (h *Handlers) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.MeshObserve, meshObserve) // every server answers it, also without a leader
 }
 
-// handle registers h so that it runs only once the state contains every acknowledged write. Otherwise a deposed
-// leader could answer from old state: it could claim that a job does not exist, or give an unchanged node an index
-// from before its newest allocations.
+// handle registers h, and delays each call until the local state contains every acknowledged write. Otherwise a deposed leader
+// could answer from stale state. For example, it could claim that a job does not exist, or give a registering node an index
+// that predates its newest allocations.
 func handle[Req, Resp any](
 	d *Handlers, srv *rpc.Server, m rpc.Method[Req, Resp], h func(context.Context, *Req) (*Resp, error),
 ) {

@@ -22,8 +22,8 @@ import (
 // parallelLooks limits how many nodes are asked concurrently whether they have a volume's data.
 const parallelLooks = 32
 
-// movedTo returns a volume's record after its data has moved to another node. That node never creates the
-// directory, because a database must not start empty if the data is missing.
+// movedTo returns a volume's record after its data has moved to another node. The record does not let that node create the
+// directory: if the data is missing, a database must fail rather than start empty.
 func movedTo(v model.HostVolume, nodeID, nodeName, volumesDir string) model.HostVolume {
 	v.NodeID, v.NodeName = nodeID, nodeName
 	v.OnFirstUse = false
@@ -33,14 +33,14 @@ func movedTo(v model.HostVolume, nodeID, nodeName, volumesDir string) model.Host
 	return v
 }
 
-// abandoned reports whether an unresponsive node can be considered gone. That is also the case while scheduling is
-// paused after a snapshot restore, when nodes still have their status from the snapshot.
+// abandoned reports whether an unresponsive node can be considered gone. Normally it must be unknown or marked down. While
+// scheduling is paused after a snapshot restore, any node qualifies, because node statuses still date from the snapshot.
 func abandoned(snap *state.Snapshot, n *model.Node) bool {
 	return n == nil || n.Status == model.NodeStatusDown || snap.SchedulerConfig().RestoreHold
 }
 
-// nodeReplace lets a machine that has joined under a new ID take over from its earlier nodes: it gets their
-// volumes, and they are purged. A node whose agent responds is never replaced.
+// nodeReplace handles a machine that has rejoined under a new ID. It gives the new node the volumes of the machine's old nodes,
+// and purges the old nodes. A node whose agent still responds is never replaced.
 func (h *Handlers) nodeReplace(ctx context.Context, r *msg.NodeReplaceRequest) (*join.Returned, error) {
 	snap := h.cfg.Store.Snapshot()
 	heir := snap.Joined(r.AgentID)
@@ -58,7 +58,7 @@ func (h *Handlers) nodeReplace(ctx context.Context, r *msg.NodeReplaceRequest) (
 		}
 		switch {
 		case v.NodeID == heir.ID:
-		case v.Closed == model.VolumeRestoring: // its data comes from the backup
+		case v.Closed == model.VolumeRestoring: // skip it: its data is being restored from a backup
 		case inherited && (hasData || v.PluginID != model.VolumePlugin):
 			moved := movedTo(*v, heir.ID, heir.Name, r.Return.VolumesDir)
 			if _, err := h.propose(ctx, "", &fsm.PutVolume{Volume: moved}); err != nil {
@@ -80,9 +80,9 @@ func (h *Handlers) nodeReplace(ctx context.Context, r *msg.NodeReplaceRequest) (
 	return out, nil
 }
 
-// earlierNodes returns the nodes that a joining machine was registered as before. Machines can share a name, so
-// without the node's secret the name counts only together with its address, or with the data of one of its
-// volumes.
+// earlierNodes returns the nodes that a joining machine was registered as before. The old node's secret is sufficient proof. A
+// matching name is not, because machines can share a name: the machine must also have the same address, or the data of one of
+// the node's volumes.
 func (h *Handlers) earlierNodes(ctx context.Context, snap *state.Snapshot, heir *join.Agent, r *msg.NodeReplaceRequest) []*model.Node {
 	hasDataOf := map[string]bool{}
 	for _, id := range r.Return.Volumes {
@@ -138,8 +138,8 @@ func (h *Handlers) volumeAdopt(ctx context.Context, r *msg.VolumeRequest) (*msg.
 	moved := movedTo(*v, heir.ID, heir.Name, heir.Attributes[model.AttrVolumesDir])
 	moved.NodePool, moved.State = heir.NodePool, model.VolumeReady
 	if answers || !abandoned(snap, owner) {
-		// Beginning a deletion closes the volume. That fails while a task uses it, and keeps new tasks away from
-		// the old copy.
+		// Use the first step of a deletion to close the volume, so that no new task can use the old copy. That step fails if a
+		// task is still using it.
 		closed, err := h.propose(ctx, "", &fsm.DeleteVolume{ID: v.ID, Begin: true})
 		if err != nil {
 			return nil, err
@@ -150,12 +150,13 @@ func (h *Handlers) volumeAdopt(ctx context.Context, r *msg.VolumeRequest) (*msg.
 	if err != nil {
 		return nil, err
 	}
-	_, _ = h.askAbout(ctx, &moved, heir, msg.ClientVolumeRequest{Own: true}) // best effort: the first task also marks the copy as owned
-	_, err = h.nodeEvaluate(ctx, &msg.NodeWriteRequest{NodeID: heir.ID})     // system jobs may run there now
+	_, _ = h.askAbout(ctx, &moved, heir, msg.ClientVolumeRequest{Own: true}) // best effort: the first task to use the copy also records its new owner
+	_, err = h.nodeEvaluate(ctx, &msg.NodeWriteRequest{NodeID: heir.ID})     // system jobs that need this volume may now run on the node
 	return &msg.VolumeResponse{WriteMeta: msg.WriteMeta{Index: out.Index}, Volume: &moved, Warnings: warning}, err
 }
 
-// nodeWithData finds the one node that has a copy of a volume, among all or the named one.
+// nodeWithData finds the single node that has a copy of a volume's data. It checks only the named node if one is given, and
+// otherwise all nodes.
 func (h *Handlers) nodeWithData(ctx context.Context, snap *state.Snapshot, v *model.HostVolume, named string) (*model.Node, error) {
 	var (
 		found []*model.Node

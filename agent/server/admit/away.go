@@ -11,7 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 )
 
-// nodeAway records a planned stop. The node takes no new work until it registers again.
+// nodeAway records that a node's agent is stopping for a planned restart. The node gets no new allocations until it registers again.
 func (h *Handlers) nodeAway(ctx context.Context, r *msg.NodeAwayRequest) (*msg.NodeAwayResponse, error) {
 	snap, now, err := h.node(r.NodeID)
 	if err != nil {
@@ -40,7 +40,7 @@ func (h *Handlers) nodeAway(ctx context.Context, r *msg.NodeAwayRequest) (*msg.N
 	node.Attributes = make(map[string]string, len(now.Attributes)+1)
 	maps.Copy(node.Attributes, now.Attributes)
 	node.Attributes[model.AttrRestartGrace] = r.Grace.String()
-	h.cfg.Seen(node.ID) // the lease has to outlast the commit
+	h.cfg.Seen(node.ID) // extend the lease, so that it cannot expire before the write commits
 	if _, err := h.propose(ctx, "", &fsm.RegisterNode{Node: &node}); err != nil {
 		return nil, err
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// foreignConflicts says how to reword the state machine's refusals that name a job of any namespace.
+// foreignConflicts lists the state machine's errors that may name a job of another namespace, with a wording for each that hides the name.
 var foreignConflicts = []struct {
 	pattern errtext.Pattern
 	instead string

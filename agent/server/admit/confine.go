@@ -47,8 +47,9 @@ func isStatic(a *model.Allocation, port int) bool {
 	return g != nil && slices.ContainsFunc(g.Ports(), func(p model.GroupPort) bool { return p.Static && p.Value == port })
 }
 
-// confinementWarnings returns warnings for a job that was just registered: the exemptions that it keeps from
-// before the upgrade, or the settings that will not take effect. before is its previous version, if any.
+// confinementWarnings returns warnings for a job that was just registered. For a job that predates the restrictions on host
+// access, they list the exemptions that it keeps. For any other job, they list the settings that will have no effect. before is
+// the job's previous version, if any.
 func confinementWarnings(snap *state.Snapshot, job, before *model.Job) []string {
 	job = snap.Job(job.Namespace, job.ID)
 	if job == nil || snap.FeatureLevel() < feature.Boundaries {
@@ -84,8 +85,8 @@ func confinementWarnings(snap *state.Snapshot, job, before *model.Job) []string 
 	return list
 }
 
-// unpermitted describes a task's settings that no node permits, in the cases where no failed placement would
-// reveal that: the task runs without the setting, or the job is periodic or parameterized.
+// unpermitted describes those settings of a task that no node permits. It covers only the cases that would not show up at once
+// as a failed placement: settings that the task silently runs without, and jobs that are periodic or parameterized.
 func unpermitted(snap *state.Snapshot, job *model.Job, t *model.Task, f footprint.Footprint) []string {
 	var out []string
 	for _, take := range f.Takes {

@@ -22,11 +22,11 @@ func (h *Handlers) askAbout(ctx context.Context, v *model.HostVolume, n *model.N
 	return msg.ClientVolume.Call(ctx, h.cfg.Node(n.ID), &r)
 }
 
-// checkCopy refuses a copy that is incomplete or outdated, and warns of one that cannot be compared.
-// owner is nil unless the volume's node answers.
+// checkCopy compares a volume's data on its new node with the original. It returns an error if the copy is incomplete or
+// outdated, and a warning if the two cannot be compared. owner is the volume's current node, or nil if that does not respond.
 func (h *Handlers) checkCopy(ctx context.Context, snap *state.Snapshot, v *model.HostVolume, heir, owner *model.Node) (warning string, err error) {
 	if v.Static {
-		return "", nil // a static volume's path comes from each node's configuration
+		return "", nil // not compared: each node's configuration defines a static volume's path
 	}
 	var original *msg.VolumeCopy
 	if owner != nil {
@@ -37,7 +37,7 @@ func (h *Handlers) checkCopy(ctx context.Context, snap *state.Snapshot, v *model
 		// The flag Own marks the original as last used by its old node, so that it is recognized as outdated after
 		// the move.
 		out, err := h.askAbout(ctx, v, owner, msg.ClientVolumeRequest{Survey: true, Own: true})
-		if err == nil { // an error means that the original is gone
+		if err == nil { // on an error, the original is gone, so there is nothing to compare
 			original = out.Copy
 		}
 	}

@@ -100,7 +100,7 @@ func (h *Handlers) jobRevert(ctx context.Context, r *msg.JobRevertRequest) (*msg
 	if snap.SchedulerConfig().RejectJobRegistration {
 		return nil, errRegistration
 	}
-	if r.EnforcePrior && job.Version != r.PriorVersion && !wasDone(snap, r.RequestID) { // existing clients match on the start of this message
+	if r.EnforcePrior && job.Version != r.PriorVersion && !wasDone(snap, r.RequestID) { // Nomad API clients match the start of this error message
 		return nil, model.Errorf(model.CodeConflict, "enforcing version: job %q is at version %d, not %d", job.ID, job.Version, r.PriorVersion)
 	}
 	version := r.Version

@@ -13,7 +13,7 @@ import (
 	"github.com/steppe-project/steppe/model/routing/tags"
 )
 
-// maxExposures bounds the routes that one write warns about.
+// maxExposures limits how many ingress routes the warnings of one write name.
 const maxExposures = 10
 
 // exposureWarnings compares the routes before and after a job was changed or stopped. It warns about routes that lost an access
@@ -49,7 +49,7 @@ func exposureWarnings(before, after *state.Snapshot, namespace, jobID string) []
 	return warnings
 }
 
-// expectedRoutes returns a namespace's routes as they will be once the leader has read its jobs' tags.
+// expectedRoutes returns a namespace's ingress routes, including those that the leader has yet to derive from its jobs' Traefik or Fabio tags.
 func expectedRoutes(snap *state.Snapshot, namespace string) []*routing.Entry {
 	entries := slices.Collect(seq.Filter(snap.Routes(), func(e *routing.Entry) bool { return e.Namespace == namespace && e.Origin == "" }))
 	settings := snap.IngressSettings()

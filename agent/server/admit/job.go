@@ -19,7 +19,7 @@ import (
 
 var errRegistration = model.Errorf(model.CodeDenied, "job registration, dispatch, and scale are disabled by the scheduler configuration")
 
-// JobRegister creates or updates a job. Forecasts call it too.
+// JobRegister creates or updates a job. It is exported because dry runs, such as job plan, call it too.
 func (h *Handlers) JobRegister(ctx context.Context, r *msg.JobRegisterRequest) (*msg.JobRegisterResponse, error) {
 	if r.Job == nil {
 		return nil, model.Errorf(model.CodeInvalid, "missing job for registration")
@@ -45,8 +45,8 @@ func (h *Handlers) JobRegister(ctx context.Context, r *msg.JobRegisterRequest) (
 			return nil, err
 		}
 	}
-	// A job with the current modify index was read from the servers, so its sender has seen the scaled counts, and
-	// its counts apply.
+	// If the job carries the current modify index, the sender read it from the servers and has seen the scaled counts. So use
+	// the submitted counts instead of keeping the scaled ones.
 	keep := r.KeepScaled && !r.PreserveCounts && now != nil && job.JobModifyIndex != now.JobModifyIndex
 	var notes []string
 	if keep {
@@ -89,7 +89,7 @@ func registered(out fsm.Outcome) *msg.JobRegisterResponse {
 
 // checkJob fills in a job's defaults and validates it.
 func (h *Handlers) checkJob(ctx context.Context, snap *state.Snapshot, job *model.Job) error {
-	// A job that names no region, or the default one, is for this region, whatever its name.
+	// If the job's region is empty or the default ("global"), use this server's region.
 	if job.Region == "" || job.Region == model.DefaultRegion {
 		job.Region = h.cfg.Region
 	}
@@ -236,7 +236,7 @@ func (h *Handlers) jobDeregister(ctx context.Context, r *msg.JobDeregisterReques
 	ns := r.RequestNamespace()
 	job := snap.Job(ns, r.JobID)
 	if job == nil && wasDone(snap, r.RequestID) {
-		job = &model.Job{Namespace: ns, ID: r.JobID} // a retry of a request that purged the job; it gets the same outcome
+		job = &model.Job{Namespace: ns, ID: r.JobID} // a retry of the request that purged the job; let it succeed again
 	}
 	if job == nil {
 		return nil, model.Errorf(model.CodeNotFound, "job not found")
@@ -259,7 +259,7 @@ func (h *Handlers) jobDeregister(ctx context.Context, r *msg.JobDeregisterReques
 	if err != nil {
 		return nil, err
 	}
-	// The policy of a Compose service would otherwise guard the next job of that name.
+	// Also delete the network policy of a Compose service. It would otherwise apply to any later job of the same name.
 	if p := snap.NetworkPolicy(ns, policy.ServicePrefix+r.JobID); p != nil && p.OfService() && h.cfg.Store.Snapshot().Job(ns, r.JobID) == nil {
 		if _, err := h.write(ctx, "", &fsm.DeleteNetworkPolicy{Namespace: ns, Name: p.Name}); err != nil {
 			return nil, err

@@ -91,7 +91,7 @@ func (h *Handlers) checkLaunches(job *model.Job) error {
 		return nil
 	}
 	schedule, err := cron.Of(job.Periodic)
-	if err == nil && schedule.Next(h.cfg.Now()).IsZero() { // for example, it names a past year
+	if err == nil && schedule.Next(h.cfg.Now()).IsZero() { // the schedule never fires, for example because it names a past year
 		return model.Errorf(model.CodeInvalid, "job %q is never launched: its cron expression matches no future time", job.ID)
 	}
 	return err

@@ -17,7 +17,7 @@ import (
 	"github.com/steppe-project/steppe/model/mesh"
 )
 
-// meshPatience bounds the wait for nodes to receive new settings of the network.
+// meshPatience limits the wait for nodes to receive new settings of the cluster's overlay network.
 const meshPatience = 3 * time.Second
 
 func (h *Handlers) meshSet(ctx context.Context, r *msg.MeshSetRequest) (*msg.MeshSetResponse, error) {
@@ -53,7 +53,7 @@ func (h *Handlers) checkMesh(snap *state.Snapshot, now, next *mesh.Config) error
 	if err := next.Validate(); err != nil {
 		return err
 	}
-	// The state has no service range until the first service is registered.
+	// The state has no service range until the first service is registered, so check against the configured range instead.
 	if snap.ServiceNetwork() == nil {
 		services, _ := netip.ParsePrefix(cmp.Or(h.cfg.ServiceRange, model.DefaultServiceRange)) // checked at the agent's start
 		if err := next.CheckServiceRange(services); err != nil {
@@ -77,8 +77,8 @@ func takesPort(job *model.Job, port int) bool {
 	return job != nil && !job.Stop && slices.Contains(slices.Concat(fixedPorts(job)), strconv.Itoa(port))
 }
 
-// checkMeshPort refuses a job that newly asks for the tunnel's port. Publishing it would divert the node's traffic
-// to the job.
+// checkMeshPort rejects a job that starts to use the overlay network's WireGuard port. Publishing that port would divert the
+// node's overlay traffic to the job.
 func checkMeshPort(snap *state.Snapshot, job *model.Job) error {
 	c := snap.MeshConfig()
 	if !c.Active() || !takesPort(job, c.Port) || takesPort(snap.Job(job.Namespace, job.ID), c.Port) {

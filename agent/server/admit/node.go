@@ -56,7 +56,7 @@ func (h *Handlers) nodeRegister(ctx context.Context, r *msg.NodeRegisterRequest)
 		}
 	}
 	node.Status, node.StatusDescription = model.NodeStatusReady, ""
-	if node.SchedulingEligibility == model.NodeIneligible { // set by the node itself, not by an operator
+	if node.SchedulingEligibility == model.NodeIneligible { // a node registers as ineligible only when it is leaving the cluster
 		node.Status, node.StatusDescription = model.NodeStatusInit, "the node leaves the cluster"
 	}
 	if snap.FeatureLevel() < feature.CSI {
@@ -234,7 +234,7 @@ func (h *Handlers) updateAllocs(snap *state.Snapshot, r *msg.NodeUpdateAllocsReq
 		}
 		a := snap.Alloc(up.ID)
 		if a == nil || a.NodeID != r.NodeID || !a.NewReport(up, node) {
-			continue // garbage collected, not on this node, or nothing new
+			continue // skip it: the allocation is gone, on another node, or unchanged
 		}
 		if snap.FeatureLevel() < feature.Rollouts {
 			up = atLevel(up, snap.FeatureLevel())
@@ -272,10 +272,9 @@ func atLevel(up *model.AllocUpdate, level feature.Level) *model.AllocUpdate {
 	return &out
 }
 
-// callsForReplacement reports whether an update needs an evaluation. A new failure does if the reschedule policy
-// allows any attempts; the scheduler decides whether and when to replace it. An allocation that its node stopped
-// after losing its lease always does. So does an unknown allocation that reconnects, because the scheduler must
-// choose whether it keeps running.
+// callsForReplacement reports whether an allocation update needs an evaluation. There are three cases. The allocation has just
+// failed, and its reschedule policy allows attempts. Or its node stopped it after losing contact with the servers. Or its
+// status was unknown and its node has reconnected, so the scheduler must decide whether it keeps running.
 func callsForReplacement(a *model.Allocation, up *model.AllocUpdate, job *model.Job, level feature.Level) bool {
 	if a.ClientTerminal() || a.ServerTerminal() || job == nil || job.Stop {
 		return false
@@ -293,8 +292,8 @@ func callsForReplacement(a *model.Allocation, up *model.AllocUpdate, job *model.
 	return g != nil && g.ReschedulePolicy != nil && (g.ReschedulePolicy.Unlimited || g.ReschedulePolicy.Attempts > 0)
 }
 
-// wasKilled reports whether the node killed an allocation's tasks. If the allocation is meant to run, the stop
-// came from a state that a restored snapshot has since replaced.
+// wasKilled reports whether the node killed an allocation's tasks. That can happen to an allocation that should be running, if
+// the servers stopped it and were then restored from an older snapshot.
 func wasKilled(up *model.AllocUpdate) bool {
 	for _, s := range up.TaskStates {
 		if slices.ContainsFunc(s.Events, func(e *model.TaskEvent) bool { return e.Type == model.EventKilled }) {

@@ -9,7 +9,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// WriteNamespaces writes the namespaces of a change, which its other parts may need. The caller checks the permission.
+// WriteNamespaces writes the namespaces of a multi-object write. Call it first, because the other objects may be in them. The
+// caller checks the permission.
 func (h *Handlers) WriteNamespaces(ctx context.Context, r *msg.ObjectsWriteRequest) (warnings []string, err error) {
 	for _, n := range r.Namespaces {
 		if _, err := h.namespaceUpsert(ctx, &msg.NamespaceUpsertRequest{Tenant: n}); err != nil {
@@ -20,8 +21,9 @@ func (h *Handlers) WriteNamespaces(ctx context.Context, r *msg.ObjectsWriteReque
 	return warnings, nil
 }
 
-// WriteParts writes the policies and jobs of a change of Kubernetes objects, one after the other, each
-// with the permission that its own method needs. It is meant for a fork of the state.
+// WriteParts writes the network policies and jobs that result from a change of Kubernetes objects, one after the other. Each
+// needs the same permission as it would on its own. WriteParts is meant to run on a private copy of the state, not on the live
+// one.
 func (h *Handlers) WriteParts(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.ObjectsWriteResponse, error) {
 	who, out := rpc.PrincipalOf(ctx), &msg.ObjectsWriteResponse{}
 	for _, purge := range r.Purge {
@@ -80,7 +82,7 @@ func (h *Handlers) writePolicies(ctx context.Context, r *msg.ObjectsWriteRequest
 		if err := msg.NetworkPolicyDelete.Needs.Check(who, name.RequestNamespace()); err != nil {
 			return err
 		}
-		if h.cfg.Store.Snapshot().NetworkPolicy(name.RequestNamespace(), name.Name) == nil { // a purge may have taken it along
+		if h.cfg.Store.Snapshot().NetworkPolicy(name.RequestNamespace(), name.Name) == nil { // purging its job may already have deleted the policy
 			continue
 		}
 		if _, err := h.policyDelete(ctx, &name); err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// checkReach refuses a job that uses a volume, runs a CSI plugin or depends on a job in another namespace, unless
-// its submitter may do that.
+// checkReach checks the submitter's permission for the parts of a job that need an extra one: using a volume, running a CSI
+// plugin, and depending on a job in another namespace.
 func checkReach(ctx context.Context, job *model.Job) error {
 	who := rpc.PrincipalOf(ctx)
 	if who.Management || job == nil {

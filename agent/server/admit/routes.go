@@ -73,7 +73,8 @@ func fixedPorts(job *model.Job) (static, everywhere []string) {
 	return static, everywhere
 }
 
-// onlyRoutesOf reports whether the cluster's only routes are those that this version of the job removes.
+// onlyRoutesOf reports whether registering this version of the job would leave the cluster without ingress routes: all current
+// routes belong to the job, and the new version has none.
 func onlyRoutesOf(snap *state.Snapshot, job *model.Job) bool {
 	for e := range snap.ServedRoutes() {
 		if e.Namespace != job.Namespace || e.JobID != job.ID {

@@ -18,7 +18,7 @@ import (
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
-// maxViolations bounds how many broken rules an answer names.
+// maxViolations limits how many rule violations one response lists.
 const maxViolations = 10
 
 // checkRules refuses a job that breaks a rule of its namespace, or uses a host name or an NFS export that belongs to another
@@ -80,7 +80,8 @@ func destinations(job *model.Job) (list []string) {
 				}
 			}
 			list = append(list, seq.Select(s.Tags, func(tag string) bool {
-				return s.Address != "" || strings.Contains(strings.ToLower(tag), ".forwardauth.") // a tag can name a port too
+				// with an explicit address, every tag counts: it may set the port
+				return s.Address != "" || strings.Contains(strings.ToLower(tag), ".forwardauth.")
 			})...)
 		}
 	}

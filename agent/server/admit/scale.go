@@ -94,7 +94,7 @@ func checkScaling(r *msg.JobScaleRequest) error {
 	return nil
 }
 
-// countNotes explains how submitting a job file affects the groups that have been scaled since.
+// countNotes explains how submitting a job file changes the counts of groups that were scaled after the previous submission.
 func countNotes(snap *state.Snapshot, file, now *model.Job) []string {
 	row := snap.ScalingEvents(now.Namespace, now.ID)
 	if row == nil {

@@ -60,8 +60,7 @@ func boundServices(up *model.AllocUpdate, level feature.Level) *model.AllocUpdat
 }
 
 func (h *Handlers) serviceDelete(ctx context.Context, r *msg.ServiceDeleteRequest) (*msg.WriteMeta, error) {
-	// Below the required feature level no registrations exist, so this check also keeps the command away from older
-	// servers.
+	// This check also protects older servers from a command that they do not know: no registrations exist until all servers support them.
 	snap := h.cfg.Store.Snapshot()
 	if snap.Registration(r.RequestNamespace(), r.Name, r.ID) == nil && !wasDone(snap, r.RequestID) {
 		return nil, model.Errorf(model.CodeNotFound, "service registration not found")

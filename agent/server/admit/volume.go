@@ -84,7 +84,7 @@ func (h *Handlers) putVolume(ctx context.Context, o *msg.WriteOptions, asked *mo
 	if max(v.RequestedCapacityMinBytes, v.RequestedCapacityMaxBytes, v.CapacityBytes) > 0 && v.SizeMB == 0 {
 		resp.Warnings = "capacity is neither reserved nor enforced: a volume may fill its node's disk"
 	}
-	_, err = h.nodeEvaluate(ctx, &msg.NodeWriteRequest{NodeID: v.NodeID}) // system jobs may run there now
+	_, err = h.nodeEvaluate(ctx, &msg.NodeWriteRequest{NodeID: v.NodeID}) // system jobs that need this volume may now run on the node
 	return resp, err
 }
 
@@ -191,8 +191,8 @@ func (h *Handlers) volumeDelete(ctx context.Context, r *msg.VolumeDeleteRequest)
 	return h.write(ctx, r.RequestID, &fsm.DeleteVolume{ID: v.ID})
 }
 
-// checkCanaries refuses a canary on a CSI volume that allows one writer. The job's own rules cannot see that if
-// the volume block leaves the access mode to the volume.
+// checkCanaries rejects a group with canaries if it uses a single-writer CSI volume. Job validation cannot catch that when the
+// volume block omits the access mode, because the mode then comes from the stored volume.
 func checkCanaries(snap *state.Snapshot, job *model.Job) error {
 	for _, g := range job.TaskGroups {
 		if g.Update == nil || g.Update.Canary == 0 {

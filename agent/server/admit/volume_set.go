@@ -16,7 +16,7 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 )
 
-// volumeSet changes how a volume is copied, or grows its image.
+// volumeSet changes a volume's settings for backups and standby copies, or raises its size limit.
 func (h *Handlers) volumeSet(ctx context.Context, r *msg.VolumeSetRequest) (*msg.VolumeResponse, error) {
 	snap := h.cfg.Store.Snapshot()
 	now := snap.Volume(r.ID)
@@ -58,8 +58,8 @@ func mayRunCommand(ctx context.Context, v *model.HostVolume) error {
 	return rpc.Can(acl.Namespace, acl.AllocExec, acl.SubmitJob).Check(rpc.PrincipalOf(ctx), v.Namespace)
 }
 
-// withSettings gives a volume that is being created or registered the size and the policy of the request. An existing
-// volume keeps its own, which only volumeSet changes.
+// withSettings applies the request's size and copy policy to a new volume. An existing volume keeps its settings, which only
+// volumeSet changes.
 func withSettings(ctx context.Context, snap *state.Snapshot, v model.HostVolume, asked *model.HostVolume) (none model.HostVolume, err error) {
 	if err := fsm.Gate(feature.Copies, snap.FeatureLevel()); err != nil {
 		return none, err
@@ -118,7 +118,7 @@ func checkVolumeSettings(v *model.HostVolume) error {
 	return nil
 }
 
-// sizeRefusal says why an existing volume cannot get a size; "" if it can.
+// sizeRefusal returns the reason why an existing volume cannot be given the requested size limit, or "" if it can.
 func sizeRefusal(v *model.HostVolume, sizeMB int) string {
 	if sizeMB == 0 || v.SizeMB > 0 {
 		return ""

@@ -10,21 +10,21 @@ import (
 	"github.com/steppe-project/steppe/agent/server/control"
 )
 
-// Config is what the components need. A field may be empty if its component is left out.
+// Config holds the dependencies of the leader's control loops. A field may be empty if the loop that needs it is not run.
 type Config struct {
-	// The caller makes these components, because it also feeds or reads them.
+	// The caller creates these control loops itself, because it also sends them input or reads their state.
 	Broker, Liveness, Autoscaler, Alerts loop.Component
 
 	GC           control.GCConfig
 	History      control.HistoryConfig
 	Initial      control.DefaultSettings
 	ServiceRange string
-	ClusterID    string // for a cluster that has none yet
+	ClusterID    string // the ID to give the cluster if it has none yet
 	Moved        func() // counts the rebalancer's moves; may be nil
 }
 
-// List returns the components for one term, in a fixed order, less those named in without. It panics if a name is
-// unknown, or if a component is neither given nor left out.
+// List returns the control loops for one leadership term, in a fixed order, except those named in without. It panics if a name
+// is unknown, or if a loop that the caller must supply is missing and not excluded.
 func List(cfg Config, without ...string) []loop.Component {
 	all := []struct {
 		name      string

@@ -15,11 +15,11 @@ import (
 // addressInterval is the time between two checks for virtual addresses to assign or free.
 const addressInterval = 30 * time.Second
 
-// projectInterval is used instead of addressInterval after a change to a Compose project, because a service name
-// whose job is gone shadows the services of other projects until it is marked as unused.
+// projectInterval is the shorter interval that replaces addressInterval after a Compose project has changed. A removed
+// service's name must be marked as unused quickly, because until then it hides services of the same name in other projects.
 const projectInterval = time.Second
 
-// Addresses gives the cluster its range of virtual addresses, and has unused addresses freed.
+// Addresses is the control loop that sets the cluster's range of virtual service addresses, and frees the unused ones.
 //
 // The leader's configured range replaces the cluster's only if no address would change. Otherwise servers with
 // different settings would renumber all services at each election.
@@ -30,7 +30,7 @@ type Addresses struct {
 	hurried bool      // a Compose project has changed; see projectInterval
 }
 
-// NewAddresses makes the component. An empty setting keeps the cluster's range, or the default.
+// NewAddresses creates the control loop. If setting is empty, the cluster keeps its address range, or gets the default if it has none.
 func NewAddresses(setting string) *Addresses { return &Addresses{setting: setting} }
 
 // Name implements loop.Component.

@@ -11,8 +11,9 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Corrections reschedules an allocation that failed after a variable changed, as soon as that variable is written
-// again. Otherwise the rest of its group would wait out its reschedule delay, which may be an hour.
+// Corrections is the control loop that speeds up recovery from a bad variable. If an allocation failed after a variable
+// changed, it is rescheduled as soon as that variable is written again. Otherwise the rest of its group would have to wait for
+// its reschedule delay, which may be an hour.
 type Corrections struct {
 	failed map[string]bool
 }

@@ -16,8 +16,8 @@ type DefaultSettings struct {
 	Scheduler *model.SchedulerConfiguration
 }
 
-// Defaults gives a new cluster the settings from the agent's configuration. It replaces only
-// settings that were never written. A setting that needs a feature level waits for it.
+// Defaults is the control loop that gives a new cluster the settings from the agent's configuration. It replaces only settings
+// that were never written. A setting that older servers do not support is applied once the cluster has activated that feature.
 type Defaults struct{ settings DefaultSettings }
 
 // NewDefaults makes the component.
@@ -52,7 +52,7 @@ func (i *Defaults) Step(_ time.Time, snap *state.Snapshot) ([]fsm.Command, time.
 	}
 	if now := snap.SchedulerConfig(); i.settings.Scheduler != nil && now.ModifyIndex == state.SeedIndex {
 		next := *i.settings.Scheduler
-		next.MassLoss, next.Rebalance = now.MassLoss, now.Rebalance // agent files cannot set these
+		next.MassLoss, next.Rebalance = now.MassLoss, now.Rebalance // keep these: the agent's configuration cannot set them
 		next.CreateIndex, next.ModifyIndex = now.CreateIndex, now.ModifyIndex
 		if next != *now {
 			propose(&fsm.SchedulerConfig{Config: &next, CAS: true, Index: now.ModifyIndex})

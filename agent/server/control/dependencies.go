@@ -26,8 +26,7 @@ type jobKey = model.NamespacedID
 //   - When web has ended, it wakes the evaluation that waits to stop db.
 //   - When an instance's availability changes, it wakes the evaluations that its budget blocks.
 //
-// A partly met dependency wakes nothing. A change to a job costs only a check of the jobs that wait
-// for it.
+// An evaluation is not woken while its dependency is only partly met. When a job changes, only the jobs that wait for it are checked.
 type Dependencies struct {
 	// waiting maps the id of each waiting evaluation to its job.
 	waiting map[string]jobKey
@@ -37,7 +36,7 @@ type Dependencies struct {
 	targets map[jobKey][]jobKey
 	waiters map[jobKey]map[jobKey]bool
 	dirty   map[jobKey]bool
-	// due is when the passing of time alone may end a job's wait.
+	// due holds, for each waiting job, when to check it again even if nothing has changed.
 	due map[jobKey]time.Time
 }
 
@@ -88,8 +87,7 @@ func (w *Dependencies) Observe(changes []state.Change) {
 	}
 }
 
-// evalWaits tells whether an evaluation waits for a dependency, a budget, or the end of dependent
-// groups.
+// evalWaits reports whether an evaluation is waiting for a dependency, for a disruption budget, or for dependent groups to stop.
 func evalWaits(e *model.Evaluation) bool {
 	switch e.Status {
 	case model.EvalBlocked:
@@ -100,7 +98,7 @@ func evalWaits(e *model.Evaluation) bool {
 	return false
 }
 
-// blockingBudgets returns the jobs whose budgets block an evaluation.
+// blockingBudgets returns the jobs whose disruption budgets block an evaluation.
 func blockingBudgets(e *model.Evaluation) []jobKey {
 	var out []jobKey
 	for _, m := range e.FailedTGAllocs {
@@ -195,7 +193,7 @@ func (w *Dependencies) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command,
 	for _, k := range proposal.SortedJobs(w.dirty) {
 		woken := w.wakeEvals(k, now, snap)
 		if len(woken) == 0 {
-			delete(w.dirty, k) // otherwise it stays dirty until the woken evaluation is observed
+			delete(w.dirty, k) // a job with woken evaluations stays dirty until they are committed
 		}
 		evals = append(evals, woken...)
 	}
@@ -248,8 +246,8 @@ func (w *Dependencies) dueAt(k jobKey, at time.Time) {
 	}
 }
 
-// budgetChanged tells whether a budget that blocked the evaluation may allow more now. For the group's own
-// budget any room is enough. Another job's budget must have changed since the decision.
+// budgetChanged reports whether a disruption budget that blocked the evaluation may now let it proceed. The group's own budget
+// only needs to allow one more disruption. Another job's budget must have changed since the scheduler ran.
 func (w *Dependencies) budgetChanged(k jobKey, e *model.Evaluation, budgets *disruption.Ledger, snap *state.Snapshot) bool {
 	for group, m := range e.FailedTGAllocs {
 		if m == nil {
@@ -258,7 +256,7 @@ func (w *Dependencies) budgetChanged(k jobKey, e *model.Evaluation, budgets *dis
 		for _, id := range m.Kept {
 			job := snap.Job(id.Namespace, id.ID)
 			if job == nil || job.Stop || job.ModifyIndex > e.SnapshotIndex {
-				return true // the job's budget may have changed or been removed
+				return true // the job's disruption budget may have changed or been removed
 			}
 			for _, g := range job.TaskGroups {
 				b := budgets.Of(id.Namespace, id.ID, g.Name)
@@ -293,8 +291,8 @@ func dependenciesMet(e *model.Evaluation, waits map[string]*readiness.Wait) bool
 	return false
 }
 
-// groupHasBegun reports whether a group had no live instance when it was evaluated, and has got one since. From
-// then on only updates wait for dependencies, and new instances do not.
+// groupHasBegun reports whether a group had no live instance when it was evaluated, and has one now. That ends the wait of its
+// queued instances: once a group is running, only updates wait for dependencies.
 func groupHasBegun(e *model.Evaluation, group string, now *readiness.Wait) bool {
 	m := e.FailedTGAllocs[group]
 	return now.Kind == reconcile.ToUpdate && e.QueuedAllocations[group] > 0 && m.NodePool == ""

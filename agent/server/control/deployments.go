@@ -30,7 +30,7 @@ import (
 // An ineligible node keeps its old instance of a system job, and takes no part in the deployment.
 type Deployments struct {
 	active      map[string]bool
-	healthAttrs map[string]string // model.AttrHealth of the nodes that do not report health for all jobs
+	healthAttrs map[string]string // by node, the model.AttrHealth of old agents with limited health reporting
 	derivedAt   map[string]time.Time
 	closed      uint64 // index of the latest change to a node that accepts no new work
 	// unplaced holds the IDs of deployments that wait for their first allocation, by job. They are kept out of active, so that
@@ -119,7 +119,7 @@ func (w *Deployments) note(id string, d *model.Deployment) {
 	}
 }
 
-// resume makes a job's unplaced deployment active again.
+// resume moves a job's deployment from those that wait for their first allocation back to those that are checked at every step.
 func (w *Deployments) resume(job model.NamespacedID) {
 	if id, ok := w.unplaced[job]; ok {
 		w.active[id] = true
@@ -158,7 +158,8 @@ func (w *Deployments) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, 
 	return p.cmds, next.wake
 }
 
-// isUnplaced reports whether a deployment's next step depends only on the time, on itself and on its job.
+// isUnplaced reports whether a deployment has no allocations yet, and depends on neither nodes nor other jobs. Such a
+// deployment need not be checked at every step.
 func (p *deploymentPass) isUnplaced(d *model.Deployment) bool {
 	for range p.snap.AllocsByJob(d.Namespace, d.JobID) {
 		return false
@@ -304,8 +305,8 @@ func (p *deploymentPass) waits(d *model.Deployment) map[string]*readiness.Wait {
 	return readiness.WaitingGroups(&fleet.Basis{Snapshot: p.snap}, job, p.now)
 }
 
-// deadline returns when a group must have made progress. With dependencies, the time starts no
-// earlier than their last change or the group's first placement.
+// deadline returns a group's progress deadline. For a group with dependencies, the time counts from no earlier than their last
+// change or the group's first placement.
 func (p *deploymentPass) deadline(d *model.Deployment, name string, s *model.DeploymentState) time.Time {
 	job := p.snap.Job(d.Namespace, d.JobID)
 	g := reconcile.Find(job, name)
@@ -390,8 +391,8 @@ func (p *deploymentPass) takesWork(node string) bool {
 	return n != nil && n.Ready()
 }
 
-// needsEval reports whether the deployment's newest change still needs an evaluation: none has seen it, and none is
-// about to run.
+// needsEval reports whether the deployment needs a new evaluation. It does if no evaluation has seen its latest change, and
+// none is about to run.
 func (p *deploymentPass) needsEval(d *model.Deployment) bool {
 	newest := d.HealthIndex
 	if job := p.snap.Job(d.Namespace, d.JobID); job != nil && job.Type == model.JobTypeSystem {

@@ -96,10 +96,10 @@ type drainPass struct {
 	alarm
 }
 
-// node decides on the allocations that remain on a draining node.
+// node decides which of a draining node's remaining allocations to migrate or stop.
 func (p *drainPass) node(n *model.Node) {
 	if n.Status == model.NodeStatusDown {
-		return // its allocations are being replaced, but may still run
+		return // do not finish the drain: the down node's allocations may still be running
 	}
 	strategy := n.DrainStrategy
 	forced := strategy.Forced(p.now)
@@ -140,8 +140,8 @@ func (p *drainPass) node(n *model.Node) {
 	}
 }
 
-// awaitsMoves reports whether a draining node still has host volumes that the drain is to move. It does not wait for
-// those that can never move, nor after the deadline for those whose move has failed.
+// awaitsMoves reports whether a drain must still wait for host volumes to move off the node. It ignores volumes that can never
+// move. After the drain's deadline, it also ignores those whose move has failed.
 func (p *drainPass) awaitsMoves(n *model.Node, forced bool) bool {
 	if !n.DrainStrategy.MoveVolumes {
 		return false
@@ -178,7 +178,7 @@ func isSystemAlloc(a *model.Allocation) bool {
 	return a.Job != nil && (a.Job.Type == model.JobTypeSystem || a.Job.Type == model.JobTypeSysbatch)
 }
 
-// alloc decides on an allocation of a service or batch job.
+// alloc decides whether to move an allocation of a service or batch job off its draining node.
 func (p *drainPass) alloc(a *model.Allocation, forced bool) {
 	switch {
 	case a.ServerTerminal():
@@ -235,7 +235,7 @@ func (p *drainPass) group(key groupKey, candidates []*model.Allocation) {
 	}
 }
 
-// commands turns the pass's decisions into commands.
+// commands turns the decisions of this Step into commands for the Raft log.
 func (p *drainPass) commands() []fsm.Command {
 	var cmds []fsm.Command
 	evals := proposal.InJobOrder(p.evals)

@@ -27,15 +27,15 @@ const maxCollect = 4096
 type GCConfig struct {
 	// Interval between collections; default 5 m.
 	Interval time.Duration
-	// Eval is for evaluations and ended allocations; default 1 h.
+	// Eval is the age at which evaluations and ended allocations are collected; default 1 h.
 	Eval time.Duration
 	// BatchEval is for the evaluations and ended allocations of batch jobs; default 24 h.
 	BatchEval time.Duration
-	// Job is for batch jobs and launches that are done; default 4 h.
+	// Job is the age at which finished batch jobs, and finished children of periodic or parameterized jobs, are collected; default 4 h.
 	Job time.Duration
-	// Node is for nodes that are down; default 24 h.
+	// Node is the age at which nodes that are down are collected; default 24 h.
 	Node time.Duration
-	// Deployment is for deployments that have ended; default 1 h.
+	// Deployment is the age at which ended deployments are collected; default 1 h.
 	Deployment time.Duration
 	// Trash is for the items in the trash; default 7 days. 0 keeps them, so that a forced collection does not empty the trash.
 	Trash time.Duration
@@ -56,7 +56,7 @@ func DefaultGC() GCConfig {
 //   - every job but a finished launch, or a finished batch job that nothing refers to, which goes to the trash;
 //   - a node while an allocation may run on it.
 //
-// The state machine checks the choices again when it applies them.
+// The state machine checks again that each row may be removed when it applies the command.
 type Collector struct {
 	cfg  GCConfig
 	next time.Time
@@ -68,12 +68,11 @@ func NewCollector(cfg GCConfig) *Collector { return &Collector{cfg: cfg} }
 // Name implements loop.Component.
 func (c *Collector) Name() string { return "gc" }
 
-// Reads implements loop.Component. The collector runs on a timer, so it names a table that rarely
-// changes.
+// Reads implements loop.Component. The collector runs on a timer and needs no change notifications, so it subscribes only to a
+// table that rarely changes.
 func (c *Collector) Reads() []state.Table { return []state.Table{state.TableNamespaces} }
 
-// Reset implements loop.Component. A new leader waits an interval, since there
-// is more urgent work.
+// Reset implements loop.Component. A new leader waits one interval before its first garbage collection, since it has more urgent work.
 func (c *Collector) Reset(*state.Snapshot) { c.next = time.Time{} }
 
 // Observe implements loop.Component.
@@ -111,7 +110,7 @@ type gcPass struct {
 	next fsm.Collect
 	size int
 	cmds []fsm.Command
-	gone map[string]bool // ids of allocations chosen already
+	gone map[string]bool // ids of the allocations already selected for removal
 	// names caches, for each job, the newest allocation by instanceKey.
 	names map[model.NamespacedID]map[string]*model.Allocation
 }
@@ -150,8 +149,7 @@ func (s *gcPass) expireTrash() {
 	}
 }
 
-// jobs chooses finished jobs. A job is collected with all its evaluations and allocations, or not at
-// all.
+// jobs selects finished jobs for removal. A job is removed with all its evaluations and allocations, or not at all.
 func (s *gcPass) jobs() {
 	awaited := awaitedJobs(s.snap)
 	for job := range s.snap.Jobs(state.Range{}) {
@@ -235,7 +233,7 @@ func (s *gcPass) job(job *model.Job, age time.Duration) {
 	s.count(1 + len(evals) + len(allocs))
 }
 
-// evals chooses old terminal evaluations and their dispensable allocations.
+// evals selects old terminal evaluations for removal, with those of their allocations that the scheduler no longer needs.
 func (s *gcPass) evals() {
 	for e := range s.snap.Evals(state.Range{}) {
 		age := s.cfg.Eval
@@ -247,7 +245,7 @@ func (s *gcPass) evals() {
 		}
 		job := s.snap.Job(e.Namespace, e.JobID)
 		if job.IsFinishedChild() {
-			continue // its evaluations are the record that it has finished, so they are collected with the job
+			continue // keep these until the job is collected: they prove that it has finished
 		}
 		var allocs []string
 		keep := false
@@ -270,9 +268,9 @@ func (s *gcPass) evals() {
 	}
 }
 
-// awaitsReplacement tells whether an allocation is the most recent one of its instance, and has yet to be replaced.
-// The scheduler needs it to choose the replacement's job version. For a system job this holds only while the node
-// exists, and for a sysbatch job never.
+// awaitsReplacement reports whether an allocation is the latest of its instance and has yet to be replaced. It must then be
+// kept, because the scheduler uses it to choose the replacement's job version. The result is false for a sysbatch job, and for
+// a system job whose node no longer exists.
 func (s *gcPass) awaitsReplacement(a *model.Allocation, job *model.Job) bool {
 	if job == nil || job.Stop || job.Type == model.JobTypeSysbatch || job.Type == model.JobTypeSystem && s.snap.Node(a.NodeID) == nil ||
 		a.Job == nil || a.Job.CreateIndex != job.CreateIndex || a.NextAllocation != "" ||
@@ -315,11 +313,12 @@ func allocDispensable(a *model.Allocation, job *model.Job) bool {
 	case a.NextAllocation != "":
 		return true // its replacement carries the reschedule history
 	}
-	// A failed allocation may yet be replaced, and a complete one must not run again.
+	// Keep the allocation unless the job is stopped. The scheduler needs a failed one in order to replace it, and a complete
+	// one in order not to run it again.
 	return job.Stop
 }
 
-// deployments chooses ended deployments that have no allocations left.
+// deployments selects for removal the ended deployments that have no allocations left.
 func (s *gcPass) deployments() {
 	for d := range s.snap.Deployments(state.Range{}) {
 		if d.Status == model.DeploymentRunning || d.Status == model.DeploymentPaused || !s.old(d.ModifyTime, s.cfg.Deployment) {
@@ -335,7 +334,7 @@ func (s *gcPass) deployments() {
 	}
 }
 
-// nodes chooses nodes that have been down for long and have nothing on them.
+// nodes selects for removal the nodes that have been down for long enough and have nothing on them.
 func (s *gcPass) nodes() {
 	for n := range s.snap.Nodes(state.Range{}) {
 		if n.Status != model.NodeStatusDown || !s.old(n.StatusUpdatedAt*int64(time.Second), s.cfg.Node) {
@@ -389,8 +388,8 @@ func (d *GCHandlers) collect(ctx context.Context, _ *msg.SystemGCRequest) (*msg.
 	return &msg.WriteMeta{Index: index}, nil
 }
 
-// reconcile has nothing to do: the state machine keeps summaries exact with
-// every change, so there is none to correct.
+// reconcile answers a request to reconcile job summaries. It does nothing, because the state machine keeps the summaries exact
+// with every change.
 func (d *GCHandlers) reconcile(context.Context, *msg.SystemGCRequest) (*msg.WriteMeta, error) {
 	return &msg.WriteMeta{Index: d.store.Snapshot().Index()}, nil
 }

@@ -27,8 +27,8 @@ type HistoryConfig struct {
 // version. It checks all jobs when leadership begins and once an interval, to find versions that
 // have aged.
 //
-// The state machine never drops a pinned version (model.VersionPinned), whatever is proposed. Below
-// feature.History this loop is idle, and the state machine keeps model.DefaultKeptVersions.
+// The state machine never drops a pinned version (model.VersionPinned), whatever is proposed. Until the cluster has activated
+// feature.History, this loop does nothing, and the state machine itself keeps model.DefaultKeptVersions versions.
 type History struct {
 	cfg  HistoryConfig
 	next time.Time // time of the next check of all jobs

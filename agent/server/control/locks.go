@@ -9,7 +9,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// maxExpiries limits the commands of one step.
+// maxExpiries limits how many locks are expired in one Step.
 const maxExpiries = 256
 
 // Locks expires the locks of variables. A TTL or delay is counted from when this leader first sees the lock's current state.
@@ -26,7 +26,8 @@ func (l *Locks) Name() string { return "locks" }
 // Reads implements loop.Component.
 func (l *Locks) Reads() []state.Table { return []state.Table{state.TableLocks, state.TableConfig} }
 
-// RunsOnHold implements loop.OnHold: the locks in a restored snapshot have no holders to release them.
+// RunsOnHold implements loop.OnHold. Locks must keep expiring while scheduling is paused after a snapshot restore, because the
+// restored locks have no holders left to release them.
 func (l *Locks) RunsOnHold() {}
 
 // Reset implements loop.Component.

@@ -53,7 +53,7 @@ func (c *NodeEvals) Reset(snap *state.Snapshot) {
 		c.follow(n.ID, n)
 		if n.Ready() {
 			c.note(n, n.ModifyIndex)
-			c.late[n.ID] = true // it may have returned while there was no leader
+			c.late[n.ID] = true // the node may have come back while there was no leader
 		}
 	}
 }
@@ -99,8 +99,7 @@ func placementDiffers(a, b *model.Node) bool {
 		!reflect.DeepEqual(a.ReservedResources, b.ReservedResources)
 }
 
-// Step implements loop.Component. Pools stay marked until all their jobs have an evaluation, so a
-// failed proposal is repeated.
+// Step implements loop.Component. A node pool stays marked as changed until all its jobs have an evaluation, so a failed proposal is retried.
 func (c *NodeEvals) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
 	evals := append(c.forLate(now, snap), c.forPools(now, snap)...)
 	if len(evals) == 0 {
@@ -126,8 +125,8 @@ func (c *NodeEvals) forPools(now time.Time, snap *state.Snapshot) []*model.Evalu
 	return evals
 }
 
-// forLate returns evaluations for the jobs that have an allocation in need of a decision on one of the nodes in
-// c.late.
+// forLate returns evaluations for the jobs whose allocations need the scheduler's attention because their node went down or
+// came back (c.late).
 func (c *NodeEvals) forLate(now time.Time, snap *state.Snapshot) []*model.Evaluation {
 	var evals []*model.Evaluation
 	seen := make(map[model.NamespacedID]bool)
@@ -154,8 +153,9 @@ func (c *NodeEvals) forLate(now time.Time, snap *state.Snapshot) []*model.Evalua
 	return evals
 }
 
-// needsDecision tells whether the scheduler must look at an allocation. On a down node it must be
-// marked lost, even if it was stopping. On a returned node an evaluation may be waiting for it.
+// needsDecision reports whether an allocation needs an evaluation after its node went down or came back. On a down node, it
+// must be marked lost, even if it was stopping. On a node that is back, it needs one only if its follow-up evaluation is still
+// pending.
 func needsDecision(snap *state.Snapshot, n *model.Node, a *model.Allocation) bool {
 	if n.Status == model.NodeStatusDown {
 		return !a.ClientTerminal()

@@ -43,7 +43,7 @@ type timetable struct {
 	key      string
 	job      *model.Job
 	schedule *cron.Schedule
-	row      *state.Launches // the row from which next was computed
+	row      *state.Launches // the stored launch record from which the field next was computed
 	next     time.Time       // the next launch time; zero if there is none
 }
 

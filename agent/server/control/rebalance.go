@@ -18,11 +18,11 @@ import (
 )
 
 const (
-	// rebalanceInterval is the time between passes. With the bounds below, rebalancing takes 1% of a core: on 10,000
-	// nodes a pass covers 20 groups at 5 ms each.
+	// rebalanceInterval is the time between two searches for allocations to move. With the limits below, rebalancing takes 1%
+	// of a core: on 10,000 nodes, one search covers 20 groups at 5 ms each.
 	rebalanceInterval = 10 * time.Second
-	// Limits of one pass: the number of groups times the number of nodes, the instances in all, and the instances
-	// of one group.
+	// Limits of one search for allocations to move: the number of groups times the number of nodes, the total number of
+	// instances, and the instances of one group.
 	maxPassScores     = 200_000
 	maxPassInstances  = 2000
 	maxGroupInstances = 250
@@ -31,7 +31,7 @@ const (
 	moveTimeout = 10 * time.Minute
 )
 
-// Rebalancer asks running services to move to better nodes, a few at a time.
+// Rebalancer is the control loop that marks running service allocations for migration to better nodes, a few at a time.
 //
 // Invariants:
 //
@@ -46,7 +46,7 @@ type Rebalancer struct {
 	fleet *place.Fleet    // nil while rebalancing is disabled
 	last  model.NamespacedID
 	turn  int       // completed rounds over all jobs
-	next  time.Time // time of the next pass
+	next  time.Time // time of the next search for allocations to move
 }
 
 // NewRebalancer makes the component. moved, if not nil, is called for each instance that has moved.
@@ -171,8 +171,8 @@ func (l *rebalancePass) counts(a *model.Allocation) bool {
 	return !runs
 }
 
-// callOff withdraws the request to move once the job has no evaluation due. If the node is draining
-// by now, the drain asks again.
+// callOff cancels the request to migrate an allocation, unless the scheduler is about to evaluate its job. That is safe even if
+// the node has begun draining, because the drainer then requests the migration again.
 func (l *rebalancePass) callOff(a *model.Allocation) {
 	if hasEvalDue(l.snap, a, l.now) {
 		return
@@ -180,7 +180,7 @@ func (l *rebalancePass) callOff(a *model.Allocation) {
 	l.moves = append(l.moves, fsm.AllocTransition{ID: a.ID, Transition: model.DesiredTransition{Migrate: new(false)}})
 }
 
-// jobs continues the search where the last pass ended, up to the bounds or the last job.
+// jobs searches the jobs for allocations to move. It resumes where the previous Step stopped, and ends at the work limits or at the last job.
 func (l *rebalancePass) jobs() {
 	if l.fleet == nil {
 		l.fleet = fleet.Of(l.snap)
@@ -233,7 +233,7 @@ func (l *rebalancePass) evaluate(job *model.Job) {
 	l.evals[key] = proposal.Eval(id, model.TriggerRebalance, key, job, l.now)
 }
 
-// commands turns the pass's decisions into one command.
+// commands turns the decisions of this Step into one command for the Raft log.
 func (l *rebalancePass) commands() []fsm.Command {
 	if len(l.moves) == 0 {
 		return nil

@@ -18,8 +18,8 @@ import (
 // That is when an instance starts, becomes healthy or ends, or its node is lost or returns. Simultaneous changes
 // share one evaluation.
 //
-// When leadership begins, it evaluates the jobs whose allocations changed after their last
-// decision. Purged jobs rely on their delayed evaluations instead.
+// When leadership begins, it evaluates the jobs whose allocations have changed since the scheduler last ran for them. Purged
+// jobs are left to their delayed evaluations.
 type Ordinals struct {
 	jobs  map[model.NamespacedID]ordinalChange // jobs with changes to evaluate
 	nodes map[string]uint64                    // the index at which a node's status changed
@@ -79,7 +79,7 @@ func (c *Ordinals) Observe(changes []state.Change) {
 			switch {
 			case before == nil || !affectsOrdinals(before, after):
 				// no instance of a stateful group waits for this change
-			case after.Job != nil && after.Job.Type != model.JobTypeService: // the job may be a service now
+			case after.Job != nil && after.Job.Type != model.JobTypeService: // a newer version of the job may be a stateful service
 				c.older[groupKey{after.Namespace, after.JobID, after.TaskGroup}] = changes[i].Index
 			case after.IsStateful() || after.ClientTerminal():
 				c.note(after, changes[i].Index)
@@ -111,7 +111,8 @@ func sameTaskState(a, b *model.TaskState) bool {
 	return a == b || a != nil && b != nil && a.State == b.State && a.StartedAt.Equal(b.StartedAt) && a.Failed == b.Failed
 }
 
-// Step implements loop.Component. A job stays marked until a decision has seen its newest change.
+// Step implements loop.Component. A job stays in the list of changed jobs until the scheduler has run on a state that includes
+// its latest change.
 func (c *Ordinals) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
 	for _, id := range seq.SortedKeys(c.nodes) {
 		for a := range snap.AllocsByNode(id) {

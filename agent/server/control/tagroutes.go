@@ -71,7 +71,7 @@ func (k *TagRoutes) Step(_ time.Time, snap *state.Snapshot) ([]fsm.Command, time
 	var cmds []fsm.Command
 	for _, namespace := range seq.SortedKeys(k.changed) {
 		due := tagRoutesDue(snap, namespace)
-		if len(due) == 0 { // otherwise the next step checks that the commands took effect
+		if len(due) == 0 { // a namespace with commands stays marked, so the next step verifies them
 			delete(k.changed, namespace)
 		}
 		cmds = append(cmds, due...)

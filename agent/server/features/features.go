@@ -1,5 +1,5 @@
-// Package features raises the cluster's feature level to the newest that all its servers support, and reports the
-// progress.
+// Package features manages the cluster's feature level, the version of the data that its servers write. It raises the level to
+// the newest that all servers support, and reports the progress.
 //
 // Contract and invariants:
 //
@@ -57,7 +57,7 @@ type Config struct {
 // Handlers answers the calls of this package. Maintain is called by one goroutine at a time.
 type Handlers struct {
 	cfg        Config
-	wants      feature.Level // the level that could be activated; since is when that became possible
+	wants      feature.Level // the level that could be activated; the field since says from when
 	since      time.Time
 	last       time.Time // when Maintain last ran
 	lastLogged string    // the last logged reason for not activating

@@ -1,5 +1,6 @@
-// Package objects writes Kubernetes objects on the leader, each change with its jobs, variables and policies in one
-// log entry. The plans of steppe apply and undos take the same way, since they may have any of these.
+// Package objects writes Kubernetes objects on the leader. Each change is committed in one log entry, together with the jobs,
+// variables and policies that it affects. `steppe apply` and the undoing of deletions use the same path, since they can involve
+// all of these.
 //
 // Contract and invariants:
 //
@@ -39,7 +40,8 @@ type Config struct {
 	// fork of the state).
 	Admission admit.Config
 	Now       func() time.Time
-	// Front may be nil in tests that have no custom or waiting objects.
+	// Front returns the Kubernetes API layer. It may be nil in tests that use neither custom resources nor workloads that wait
+	// for other objects.
 	Front func() Front
 }
 
@@ -94,7 +96,7 @@ func (h *Handlers) Write(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.
 	if err := fsm.Gate(feature.Objects, snap.FeatureLevel()); err != nil {
 		return nil, err
 	}
-	out, err := h.write(ctx, snap, new(*r)) // a retry must not find the parts that this attempt adds
+	out, err := h.write(ctx, snap, new(*r)) // pass a copy: write adds to the request, and a retry needs the original
 	if err != nil || out.Stale {
 		return out, err
 	}
@@ -141,12 +143,12 @@ func (h *Handlers) write(ctx context.Context, snap *state.Snapshot, r *msg.Objec
 	}
 	cmd.RequestID = r.RequestID
 	if adds {
-		cmd.Kind = fsm.KindWriteObjects // which a server with a full disk refuses
+		cmd.Kind = fsm.KindWriteObjects // a server with a full disk rejects commands of this kind
 	}
 	return h.commit(ctx, cmd, out)
 }
 
-// checkRoom refuses a write whose objects and variables exceed a limit on what is stored.
+// checkRoom rejects a write whose objects and variables would exceed a storage limit.
 func (h *Handlers) checkRoom(r *msg.ObjectsWriteRequest, write *fsm.WriteObjects) error {
 	var namespaces []string
 	for i := range write.Put {
@@ -215,7 +217,7 @@ func authorize(who *acl.Principal, r *msg.ObjectsWriteRequest) error {
 	return refusal
 }
 
-// row returns the row that a put stores, or nil if it would change nothing.
+// row returns the object that an ObjectPut would store, or nil if that would change nothing.
 func (h *Handlers) row(ctx context.Context, snap *state.Snapshot, put *msg.ObjectPut) (*kube.Object, error) {
 	next, old := put.Object, snap.Object(put.Object.Key)
 	if len(next.Manifest) > kube.MaxObjectBytes {

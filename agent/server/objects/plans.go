@@ -16,21 +16,24 @@ import (
 	"github.com/steppe-project/steppe/model/trash"
 )
 
-// Front is the Kubernetes API, which knows the kinds of objects and converts them. Its methods have the rights of their
-// context's caller.
+// Front is the Kubernetes API layer, which validates objects and converts them to jobs. Its methods act with the permissions of
+// the caller in their context.
 type Front interface {
-	// Revive prepares the Kubernetes object of an item for its return to the state now, and adds to write what that
-	// entails for jobs and policies. withValues is now with the item's variable.
+	// Revive prepares the restoring of a deleted Kubernetes object from the trash, and adds the resulting changes of jobs and
+	// policies to write. The argument now is the current state, and withValues is that state with the item's variable already
+	// restored.
 	Revive(ctx context.Context, now, withValues *state.Snapshot, item *trash.Item, write *msg.ObjectsWriteRequest) (notes []string, err error)
 	// PlanCustom validates the Custom objects of a request, and adds their rows to it.
 	PlanCustom(context.Context, *state.Snapshot, *msg.ObjectsWriteRequest) (verbs, warnings []string, err error)
-	// LaterJobs returns the jobs that the end of a stored workload's wait would register.
+	// LaterJobs takes a stored workload that is waiting for something, such as a missing ConfigMap. It returns the jobs that
+	// will be registered once the wait is over.
 	LaterJobs(context.Context, *state.Snapshot, kube.Object) ([]msg.JobRegisterRequest, error)
-	// Follow updates the jobs of a ConfigMap or Secret whose variable has replaced the given one.
+	// Follow updates the jobs that use a ConfigMap or Secret, after the variable that holds its values was overwritten. It is
+	// passed the variable's previous version.
 	Follow(context.Context, kube.Key, *model.SealedVariable, msg.ObjectsWriter) error
 }
 
-// expand adds the rows and the variable that a request's Custom and Set stand for.
+// expand translates a request's Custom field into object writes, and its Set field into a variable write.
 func (h *Handlers) expand(ctx context.Context, snap *state.Snapshot, r *msg.ObjectsWriteRequest) (verbs, warnings []string, err error) {
 	if r.Set != nil {
 		list, err := h.listWrite(ctx, snap, r.Set)
@@ -45,7 +48,8 @@ func (h *Handlers) expand(ctx context.Context, snap *state.Snapshot, r *msg.Obje
 	return verbs, warnings, cmp.Or(err, authorize(rpc.PrincipalOf(ctx), r))
 }
 
-// listWrite returns the check-and-set that changes the list of a set.
+// listWrite returns the check-and-set write that updates the member list of a set, the group of objects that `steppe apply`
+// manages together. The list is stored in a variable.
 func (h *Handlers) listWrite(ctx context.Context, snap *state.Snapshot, c *sets.Change) (r *msg.VariableRequest, err error) {
 	r = &msg.VariableRequest{WriteOptions: msg.WriteOptions{Namespace: c.Namespace}, Path: sets.Lists + c.Name}
 	list := &model.Variable{}
@@ -58,7 +62,8 @@ func (h *Handlers) listWrite(ctx context.Context, snap *state.Snapshot, c *sets.
 	return r, nil
 }
 
-// rejoin makes the undo of a pruned variable or object put it back on the list of its set.
+// rejoin is for restoring a variable or object that `steppe apply` has pruned. It adds the item back to the member list of its
+// set, the group of objects that are applied together.
 func (h *Handlers) rejoin(ctx context.Context, snap *state.Snapshot, command *fsm.Undelete) error {
 	item, change := &command.Item, &sets.Change{}
 	change.Namespace, change.Name, _ = strings.Cut(item.Set, "/")
@@ -89,8 +94,9 @@ func (h *Handlers) rejoin(ctx context.Context, snap *state.Snapshot, command *fs
 	return err
 }
 
-// rehearseWhole applies a command to a fork, because deletions that fit the trash one by one may not fit together. It then
-// admits the jobs of waiting workloads with their author's rights, since whoever ends the wait may have more.
+// rehearseWhole dry-runs the whole command on a private copy of the state, because deletions that each fit in the trash may not
+// fit together. It also checks the jobs that waiting workloads will create later against their author's permissions, since the
+// user who later unblocks them may have more.
 func (h *Handlers) rehearseWhole(ctx context.Context, snap *state.Snapshot, r *msg.ObjectsWriteRequest, write *fsm.WriteObjects) error {
 	waiting := seq.Select(r.Put, func(put msg.ObjectPut) bool { return put.Overwrite && put.Object.Waiting != "" })
 	if len(waiting)+len(r.Later) == 0 && len(r.Purge)+len(r.Delete)+len(r.Variables) < 2 {
@@ -108,7 +114,7 @@ func (h *Handlers) rehearseWhole(ctx context.Context, snap *state.Snapshot, r *m
 		r.Later = append(r.Later, jobs...)
 	}
 	for _, job := range r.Later {
-		job.EnforceIndex = false // a job may be listed twice
+		job.EnforceIndex = false // a job may be listed twice, and the second index check would fail
 		if _, err := admission.RegisterPart(ctx, job); err != nil {
 			return err
 		}

@@ -51,7 +51,8 @@ func (h *Handlers) WriteRecord(ctx context.Context, r *msg.VariableRequest) (*ms
 	return &msg.VariableResponse{WriteMeta: out.WriteMeta, Variable: v}, nil
 }
 
-// MigrationTask moves the records that are still variables into the table of objects. The leader runs it.
+// MigrationTask returns the leader task that migrates applied manifests from their older storage, in variables, to the table of
+// Kubernetes objects.
 func (h *Handlers) MigrationTask() loop.Task {
 	return loop.Task{
 		Run: h.migrate,
@@ -79,7 +80,7 @@ func (h *Handlers) migrate(ctx context.Context) error {
 	return errors.Join(failures...)
 }
 
-// migrateRecord replaces a record with its object in one entry. It touches no job.
+// migrateRecord replaces the variable that records an applied manifest with a stored object, in one log entry. It changes no job.
 func (h *Handlers) migrateRecord(ctx context.Context, sealed *model.SealedVariable) error {
 	v, err := h.cfg.Secrets.Open(ctx, sealed)
 	if err != nil {

@@ -55,7 +55,7 @@ func (h *Handlers) stage(snap *state.Snapshot) (*rehearsal, *admit.Handlers) {
 // rehearse dry-runs a request. It returns the command to propose, and the part of the response that is known before the commit.
 func (h *Handlers) rehearse(ctx context.Context, snap *state.Snapshot, r *msg.ObjectsWriteRequest) (*fsm.WriteObjects, *msg.ObjectsWriteResponse, error) {
 	write := &fsm.WriteObjects{Bases: r.Bases, Delete: r.Delete}
-	if r.Set != nil { // below the feature level of this field, the set's variable is refused
+	if r.Set != nil { // needs no feature check: older clusters reject the set's variable anyway
 		write.Set = r.Set.Namespace + "/" + r.Set.Name
 	}
 	now := h.cfg.Now().UnixNano()
@@ -102,7 +102,7 @@ func (h *Handlers) rehearse(ctx context.Context, snap *state.Snapshot, r *msg.Ob
 			return nil, stale, nil
 		}
 	}
-	out, err := admission.WriteParts(ctx, r) // after the variables, so that no warning says that a job's are missing
+	out, err := admission.WriteParts(ctx, r) // after the variables, so that jobs get no warning about missing ones
 	if err != nil {
 		return nil, nil, err
 	}

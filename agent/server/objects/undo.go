@@ -275,7 +275,8 @@ func missingVariables(who *acl.Principal, snap *state.Snapshot, job *trash.Item)
 	return notes
 }
 
-// reads reports whether a variable is a job's own, or one that its templates name.
+// reads reports whether a job may read the variable at path: either the path is under nomad/jobs/<job>, or one of the job's
+// templates names it.
 func reads(job *model.Job, path string) bool {
 	return job.TemplatesContain(`"`+path+`"`) || strings.HasPrefix(path+"/", "nomad/jobs/"+job.ID+"/")
 }

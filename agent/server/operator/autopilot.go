@@ -15,7 +15,8 @@ func (h *Handlers) autopilotSet(ctx context.Context, r *msg.AutopilotConfigReque
 		return nil, err
 	}
 	body := &fsm.AutopilotConfig{Config: &config, CAS: r.CAS, Index: r.Config.ModifyIndex}
-	// Older servers would apply this command rather than reject it, so it must be kept out of the log.
+	// Check here that all servers support these settings. Older servers would apply the command instead of rejecting it, so it
+	// must not reach the log.
 	if err := fsm.Gate(fsm.Needs(body), h.cfg.Store.Snapshot().FeatureLevel()); err != nil {
 		return nil, model.Errorf(model.CodeConflict, "EnableRedundancyZones and EnableCustomUpgrades: %w", err)
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// brakeRelease releases the mass-loss brake, so that the nodes it holds are marked down at once. The release is
-// stored as a time in the scheduler configuration, so that the next leader sees it. It is refused while no node is
-// held, because it would only disable the brake for a loss that follows.
+// brakeRelease lifts the slowdown that follows a mass loss of nodes, so that all disconnected nodes are marked down at once.
+// The release is stored as a time in the scheduler configuration, so that the next leader sees it. It is rejected if no node is
+// being held back, because it would then only disable the protection against a later loss.
 func (h *Handlers) brakeRelease(ctx context.Context, r *msg.BrakeReleaseRequest) (*msg.CASResponse, error) {
 	snap := h.cfg.Store.Snapshot()
 	repeated := r.RequestID != "" && snap.Request(r.RequestID) != nil
@@ -22,7 +22,8 @@ func (h *Handlers) brakeRelease(ctx context.Context, r *msg.BrakeReleaseRequest)
 	return h.release(ctx, r.RequestID, *snap.SchedulerConfig())
 }
 
-// release stores config with the brake released, unless the configuration has changed since it was read.
+// release stores config with the slowdown after a mass loss of nodes lifted. It does so only if the configuration has not
+// changed since it was read.
 func (h *Handlers) release(ctx context.Context, requestID string, config model.SchedulerConfiguration) (*msg.CASResponse, error) {
 	config.MassLoss.ReleasedAt = h.cfg.Host.Now().UnixNano()
 	out, err := h.set(ctx, requestID, &fsm.SchedulerConfig{Config: &config, CAS: true, Index: config.ModifyIndex})
@@ -32,12 +33,12 @@ func (h *Handlers) release(ctx context.Context, requestID string, config model.S
 	return out, err
 }
 
-// holds reports whether the mass-loss brake holds any node as disconnected.
+// holds reports whether any node is being kept as disconnected, instead of down, because many nodes were lost at once.
 func holds(snap *state.Snapshot) bool {
 	return seq.Any(snap.Nodes(state.Range{}), func(n *model.Node) bool { return n.Status == model.NodeStatusDisconnected })
 }
 
-// checkMassLoss validates the settings of the mass-loss brake.
+// checkMassLoss validates the settings that slow rescheduling when many nodes are lost at once.
 func checkMassLoss(m model.MassLossConfig) error {
 	switch {
 	case m.Threshold < 0 || m.Threshold > 1:

@@ -19,7 +19,7 @@ func Member(m gossip.Member) *msg.Member {
 		host = m.Addr
 	}
 	n, _ := strconv.Atoi(port)
-	role := "node" // serf's word for an agent that is no server
+	role := "node" // the Serf role of an agent that is not a server
 	tags := map[string]string{
 		"id": m.ID, "region": m.Meta.Region, "dc": m.Meta.Datacenter, "build": m.Meta.Build, "http_addr": m.Meta.HTTPAddr,
 		"vsn": strconv.Itoa(m.Meta.Protocol),

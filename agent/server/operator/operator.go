@@ -44,7 +44,7 @@ type Config struct {
 	Host  *consensus.Host
 	// Members returns the gossip members of this region.
 	Members func() []gossip.Member
-	// Federated are the servers of other regions.
+	// Federated returns the servers of other regions.
 	Federated func() []gossip.Member
 	// Reach returns a caller for an agent of this region. Caller calls this server's own handlers, which can
 	// forward to other regions.

@@ -85,8 +85,8 @@ func (h *Handlers) snapshotRelease(ctx context.Context, r *msg.BrakeReleaseReque
 		return &msg.CASResponse{WriteMeta: out.WriteMeta, Updated: out.Result.Held}, nil
 	}
 	config.RestoreHold = false
-	// Release the mass-loss brake too: the snapshot's nodes that have not connected will all be lost at once, and
-	// the operator expects that.
+	// Also release the mass-loss brake, which delays rescheduling when many nodes vanish at once. The snapshot's nodes that
+	// have not connected will all be lost together, and the operator expects that.
 	return h.release(ctx, r.RequestID, config)
 }
 
@@ -136,7 +136,7 @@ func (h *Handlers) snapshotTake(ctx context.Context, st *rpc.Stream[msg.TrashRes
 // chunkSource is the receiving side of an upload.
 type chunkSource interface{ Recv() (*msg.Chunk, error) }
 
-// upload returns the archive, and a context with the key that came in its first message.
+// upload returns a reader for the uploaded archive, and a context that carries the encryption key from the upload's first message.
 func upload(ctx context.Context, st chunkSource) (context.Context, *chunkReader) {
 	r := &chunkReader{st: st}
 	_, r.err = r.Read(nil)

@@ -22,8 +22,8 @@ func Fail(snap *state.Snapshot, d *model.Deployment, why string, eval *model.Eva
 	return c
 }
 
-// provenAndAutoscaled reports whether an autoscaled job's version is stable already. Such a version gets another
-// deployment when it starts from zero, after its earlier allocations and deployment were collected.
+// provenAndAutoscaled reports whether a job has an autoscaled group and its version is already marked stable. A stable version
+// can be deployed again: when it scales up from zero after its earlier allocations and deployment were garbage collected.
 func provenAndAutoscaled(job *model.Job) bool {
 	return job != nil && job.Stable && slices.ContainsFunc(job.TaskGroups, (*model.TaskGroup).Autoscaled)
 }

@@ -18,7 +18,7 @@ func ID(parts ...string) string {
 	return formatUUID([16]byte(h.Sum(nil)))
 }
 
-// RandomID returns a random id, for request handlers, which run once.
+// RandomID returns a random id. It is for request handlers, which run only once and so need no reproducible ids.
 func RandomID() string {
 	var b [16]byte
 	// crypto/rand.Read never fails: it ends the process when the system has no randomness.

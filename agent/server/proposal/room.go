@@ -42,7 +42,7 @@ func growing(body fsm.Body) (namespaces []string, bytes bool) {
 	return nil, true
 }
 
-// storageQuota returns the quota of a namespace if it limits what is stored, or nil.
+// storageQuota returns the quota of a namespace if that quota has a storage limit, and nil otherwise.
 func (w Writer) storageQuota(snap *state.Snapshot, namespace string) *tenancy.Quota {
 	if ns := snap.Namespace(namespace); ns != nil && ns.Quota != "" {
 		if quota := snap.Quota(ns.Quota); quota != nil && quota.Limit(w.Store.Limits.Region).LimitsStored() {

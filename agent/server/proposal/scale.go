@@ -30,10 +30,10 @@ func checkScaledSize(job *model.Job, group string, count int) error {
 	return scaled.CheckSize()
 }
 
-// scalable refuses a new count that would override an operator's decision on a deployment. Scaling creates a new
-// job version, whose deployment would replace canaries that await promotion, or resume a rollout that was paused
-// or failed. Autoscalers match on the start of the error message, and retry. An autoscaled group gets no new version,
-// so it may always grow: its added instances run the version of the others.
+// scalable refuses a new count that would override an operator's decision on a deployment. Scaling creates a new job version,
+// whose deployment would replace canaries that await promotion, or resume a rollout that was paused or failed. Autoscalers
+// recognize the refusal by the start of its message, and retry. An autoscaled group may always grow, because scaling it creates
+// no new job version: the added instances run the same version as the existing ones.
 func scalable(snap *state.Snapshot, job *model.Job, group string, count int) error {
 	const blocked = "job scaling blocked due to active deployment"
 	var last *model.Deployment

@@ -18,7 +18,7 @@ type Writer struct {
 // command must stay out of the log, because an older server would stop at it or misapply it.
 func (w Writer) Gate(body fsm.Body) error {
 	if _, activates := body.(*fsm.FeatureLevel); activates {
-		return nil // otherwise a cluster could never reach its first level
+		return nil // always allowed, or a cluster could never activate its first feature level
 	}
 	return fsm.Gate(fsm.Needs(body), w.Store.Snapshot().FeatureLevel())
 }

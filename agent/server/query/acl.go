@@ -63,8 +63,7 @@ func (q *Queries) permissions(ctx context.Context, r *msg.PermissionsQuery) (*ms
 	return resp, nil
 }
 
-// reveal decrypts the secrets of the tokens in rows. If the key is lost, only the caller's own secret can be
-// filled in.
+// reveal decrypts the secrets of the tokens in rows. If the encryption key is lost, only the caller's own secret can be filled in.
 func (q *Queries) reveal(ctx context.Context, rows []acl.Row, own string) {
 	for i, row := range rows {
 		switch {
@@ -72,7 +71,7 @@ func (q *Queries) reveal(ctx context.Context, rows []acl.Row, own string) {
 		case row.Token.Digest == acl.Digest(own):
 			row.Token.SecretID = own // safe: aclView.current made a copy
 		default:
-			rows[i], _ = q.cfg.Secrets.OpenRow(ctx, row) // the leader logs a lost key
+			rows[i], _ = q.cfg.Secrets.OpenRow(ctx, row) // error ignored: the leader already logs a missing encryption key
 		}
 	}
 }
@@ -103,7 +102,7 @@ func (v aclView) owns(r acl.Row) bool {
 	})
 }
 
-// current gives a token's roles their present names, and leaves out deleted ones.
+// current updates the role names in a token to the roles' current names, and leaves out roles that were deleted.
 func (v aclView) current(r acl.Row) acl.Row {
 	if r.Token == nil {
 		return r

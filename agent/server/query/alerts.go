@@ -42,7 +42,7 @@ func (q *Queries) alertList(ctx context.Context, r *msg.AlertQuery) (*msg.AlertL
 					continue
 				}
 				public := *a
-				public.ToldBegin, public.ToldEnd = nil, nil // only operators may know the receivers
+				public.ToldBegin, public.ToldEnd = nil, nil // only operators may see which receivers were notified
 				if a.Fires() {
 					public.SilencedUntil = alert.SilencedUntil(a, snap.Silences(), time.Now().UnixNano())
 				}

@@ -56,8 +56,8 @@ func allocTopics(r *msg.AllocListRequest) []state.Topic {
 	return table(state.TableAllocs)
 }
 
-// allocRows returns the requested allocations in order of creation, and the index of their last change. Those of
-// one job, node, evaluation or deployment are few enough to be sorted here.
+// allocRows returns the requested allocations in order of creation, and the index of their last change. The allocations of a
+// single job, node, evaluation or deployment are few enough to be sorted on each request.
 func allocRows(snap *state.Snapshot, r *msg.AllocListRequest, from state.Key) (iter.Seq[*model.Allocation], uint64) {
 	var rows iter.Seq[*model.Allocation]
 	keep := func(*model.Allocation) bool { return true }

@@ -9,7 +9,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// brakeGet returns the status of the mass-loss brake, which is engaged while any node is disconnected.
+// brakeGet returns the status of the mass-loss brake, which delays rescheduling when many nodes vanish at once. The brake
+// counts as engaged while any node is disconnected.
 func (q *Queries) brakeGet(ctx context.Context, r *msg.StatusRequest) (*msg.BrakeResponse, error) {
 	topics := []state.Topic{state.TopicTable(state.TableNodes), state.TopicKey(state.TableConfig, state.KeyScheduler)}
 	return run(ctx, q, &r.QueryOptions, topics,
@@ -19,7 +20,7 @@ func (q *Queries) brakeGet(ctx context.Context, r *msg.StatusRequest) (*msg.Brak
 		})
 }
 
-// Brake computes the status of the mass-loss brake from the state.
+// Brake computes the status of the mass-loss brake, which delays rescheduling when many nodes vanish at once.
 func Brake(snap *state.Snapshot) msg.BrakeStatus {
 	set := model.BrakeSettings(snap.SchedulerConfig().MassLoss)
 	b := msg.BrakeStatus{Threshold: set.Threshold, MinNodes: set.MinNodes, Rate: set.Rate, ReleasedAt: set.ReleasedAt}
@@ -45,7 +46,7 @@ func Brake(snap *state.Snapshot) msg.BrakeStatus {
 		if b.Rate < 0 {
 			pace = "none is given up"
 		}
-		if down > 0 { // mostly nodes that the brake held earlier
+		if down > 0 { // mostly nodes that vanished with the others and have since been marked down
 			pace += fmt.Sprintf("; %d down", down)
 		}
 		b.Alarm = fmt.Sprintf("many nodes vanished together: %d of %d are held, and what they run is not replaced (%s); "+

@@ -25,8 +25,7 @@ func (q *Queries) evalGet(ctx context.Context, r *msg.IDQuery) (*msg.EvalRespons
 		})
 }
 
-// withRelated is a copy of e with the evaluations that it came from or led to,
-// oldest first.
+// withRelated returns a copy of e that lists the evaluations that preceded and followed it, oldest first.
 func withRelated(snap *state.Snapshot, e *model.Evaluation) *model.Evaluation {
 	seen := map[string]bool{e.ID: true}
 	var found []*model.Evaluation
@@ -78,7 +77,7 @@ func (q *Queries) evalCount(ctx context.Context, r *msg.EvalListRequest) (*msg.C
 		})
 }
 
-// ofOneJob tells whether the list is of one job in one namespace.
+// ofOneJob reports whether the request lists the evaluations of a single job in a single namespace.
 func ofOneJob(r *msg.EvalListRequest) bool {
 	return r.JobID != "" && namespaceOf(&r.QueryOptions) != ""
 }

@@ -40,7 +40,7 @@ func (q *Queries) networkPolicy(ctx context.Context, r *msg.NetworkPolicyQuery) 
 // viewTables are the tables that determine the effect of network policies.
 var viewTables = []state.Table{state.TableNetworkPolicies, state.TableNamespaces, state.TableJobs, state.TableAllocs}
 
-// viewPolicies runs a query about the effect of policies.
+// viewPolicies runs a query about the effect of network policies.
 func viewPolicies[Resp any, P response[Resp]](ctx context.Context, q *Queries, o *msg.QueryOptions,
 	look func(*state.Snapshot, *netpolicy.View) (*Resp, error),
 ) (*Resp, error) {

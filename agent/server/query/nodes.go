@@ -14,7 +14,7 @@ func compareCreated(indexA uint64, idA string, indexB uint64, idB string) int {
 	return cmp.Or(cmp.Compare(indexA, indexB), strings.Compare(idA, idB))
 }
 
-// before tells whether e comes before a page that starts at from.
+// before reports whether e sorts before the pagination key from, and so belongs to an earlier page.
 func before(e *model.Evaluation, from state.Key, reverse bool) bool {
 	if from == (state.Key{}) {
 		return false

@@ -118,7 +118,8 @@ func scalingPolicy(j *model.Job, g *model.TaskGroup, versions iter.Seq[*model.Jo
 	p.Namespace = j.Namespace
 	p.CreateIndex = j.JobModifyIndex
 	p.ModifyIndex = j.JobModifyIndex
-	p.Target = map[string]string{"Namespace": j.Namespace, "Job": j.ID, "Group": g.Name} // a child job's block still names its parent
+	// overwritten, because a child job's scaling block still names the parent job
+	p.Target = map[string]string{"Namespace": j.Namespace, "Job": j.ID, "Group": g.Name}
 	same := true
 	for v := range versions {
 		s := scalingOf(v, g.Name)

@@ -28,7 +28,7 @@ type Config struct {
 	Secrets   *secrets.Handlers
 	// Leaderless, if set, returns the state for stale reads while no leader is known, and nil otherwise.
 	Leaderless func() *state.Snapshot
-	// TrashRetention is how long the trash keeps an item.
+	// TrashRetention is how long a deleted item stays in the trash.
 	TrashRetention time.Duration
 }
 
@@ -104,7 +104,7 @@ func (q *Queries) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.Search, q.search)
 }
 
-// table returns the topics for any change of the given tables.
+// table returns the topics that a blocking query watches in order to wake on any change of the given tables.
 func table(tables ...state.Table) []state.Topic { return seq.Map(tables, state.TopicTable) }
 
 // tableIndex returns the index of the latest change to any of the given tables.

@@ -17,7 +17,7 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 )
 
-// shownProblems limits the nodes whose problem a list of routes quotes.
+// shownProblems is the maximum number of nodes whose problems are included in a route listing.
 const shownProblems = 5
 
 func (q *Queries) routeList(ctx context.Context, r *msg.RouteQuery) (*msg.RouteListResponse, error) {
@@ -128,7 +128,7 @@ func (q *Queries) checkUsers(snap *state.Snapshot, routes []*routing.Status) {
 	}
 }
 
-// ingressNodes sums up the nodes that serve routes. Their names and addresses are included only with details.
+// ingressNodes summarizes the nodes that serve routes. Their names and addresses are included only if details is set.
 func ingressNodes(snap *state.Snapshot, details bool) routing.Nodes {
 	var out routing.Nodes
 	votes := map[[2]string]int{}
@@ -159,7 +159,8 @@ func ingressNodes(snap *state.Snapshot, details bool) routing.Nodes {
 	return out
 }
 
-// nodeAddresses returns routing.Nodes.Addresses. usual are the ports of most nodes.
+// nodeAddresses computes the value of routing.Nodes.Addresses. usual holds the HTTP and HTTPS ports that most nodes' ingress
+// proxies listen on.
 func nodeAddresses(snap *state.Snapshot, usual [2]string) map[string]string {
 	addresses := map[string]string{}
 	for n := range snap.Nodes(state.Range{}) {

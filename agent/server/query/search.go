@@ -33,10 +33,10 @@ const (
 	contextClasses     = "classes"
 )
 
-// aliases are other names of contexts that clients use.
+// aliases are alternative names that API clients use for search contexts (the kinds of object to search).
 var aliases = map[string]string{"": contextAll, "deployments": contextDeployments, "allocations": contextAllocs}
 
-// prefixContexts are searched by prefix in this order.
+// prefixContexts lists the kinds of object that a prefix search covers, in the order in which they are searched.
 var prefixContexts = []string{
 	contextAllocs, contextDeployments, contextEvals, contextJobs, contextNodes, contextPools, contextNamespaces, contextVariables,
 	contextVolumes, contextPlugins,
@@ -153,8 +153,8 @@ func ids[T any](rows iter.Seq[*T], id func(*T) string) iter.Seq[msg.SearchMatch]
 	}
 }
 
-// fuzzy searches inside jobs: groups, tasks, services, images and commands; and
-// the classes of nodes. It tells whether the context is one of these.
+// fuzzy searches node classes, and the names inside jobs: groups, tasks, services, images and commands. It returns false if the
+// search context is none of these.
 func (f *finding) fuzzy(snap *state.Snapshot, wanted string) bool {
 	inside := map[string]bool{
 		contextGroups: true, contextTasks: true, contextServices: true, contextImages: true, contextCommands: true,

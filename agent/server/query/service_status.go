@@ -49,7 +49,7 @@ func Services(snap *state.Snapshot, namespace, jobID, name string) []*insight.Se
 	return out
 }
 
-// nodePortsClosed is plugins.NodePortsClosed.
+// nodePortsClosed is the text with which a node reports that its node ports are closed. It equals plugins.NodePortsClosed.
 const nodePortsClosed = string(errtext.NodePortsClosed)
 
 // concerns reports whether a node's "closed node ports" problem affects the service. If the problem names no port,
@@ -214,7 +214,7 @@ func (d *describer) silent(j *model.Job, a *model.Allocation, t *model.Task) *in
 	case d.snap.Node(a.NodeID).Attributes[model.AttrServices] == "":
 		return problem("upgrade that agent", "%s is on node %s, whose agent is too old to register services", a.Name, a.NodeName)
 	case d.snap.FeatureLevel() < feature.Services:
-		return nil // finish reports this problem
+		return nil // the finish method reports that the feature level is too low
 	case a.JobVersion != j.Version:
 		return problem("see steppe job status "+j.ID, "%s still runs version %d of the job", a.Name, a.JobVersion)
 	case t != nil && a.TaskStates[t.Name] != nil && a.TaskStates[t.Name].State == "dead":

@@ -52,7 +52,7 @@ func (q *Queries) serviceList(ctx context.Context, r *msg.ServiceQuery) (*msg.Se
 		})
 }
 
-// oneForEachService merges sorted registrations into new rows with the tags of all instances.
+// oneForEachService merges sorted registrations into one new row per service, with the tags of all its instances.
 func oneForEachService(rows []*model.ServiceRegistration) []*model.ServiceRegistration {
 	var out []*model.ServiceRegistration
 	for i, s := range rows {
@@ -126,7 +126,7 @@ func registrations(snap *state.Snapshot, r *msg.ServiceQuery) ([]*model.ServiceR
 	return out, nil
 }
 
-// choose picks instances by rendezvous hashing, so a key keeps its instances while they last.
+// choose picks instances by rendezvous hashing, so the same key selects the same instances for as long as they exist.
 func choose(list []*model.ServiceRegistration, count int, key string) []*model.ServiceRegistration {
 	rank := make(map[*model.ServiceRegistration][]byte, len(list))
 	for _, s := range list {

@@ -32,7 +32,7 @@ func stubsOf(snap *state.Snapshot, job *model.Job) []*model.AllocListStub {
 	return allocs
 }
 
-// newestDeployment returns nil if the job has none.
+// newestDeployment returns the job's newest deployment, or nil if it has none.
 func newestDeployment(snap *state.Snapshot, job *model.Job) *model.Deployment {
 	for d := range snap.DeploymentsByJob(job.Namespace, job.ID) {
 		return d // the newest comes first
@@ -138,7 +138,8 @@ func (q *Queries) nodeRows(ctx context.Context, r *msg.StandingQuery) (*msg.Node
 		})
 }
 
-// remedy returns a job with the steps of a remedy applied. It writes nothing.
+// remedy returns a job as it would be after applying a remedy, which is a suggested change that lets waiting instances be
+// placed. It writes nothing.
 func (q *Queries) remedy(ctx context.Context, r *msg.RemedyRequest) (*msg.RemedyResponse, error) {
 	if slices.Contains(r.Steps, nil) {
 		return nil, model.Errorf(model.CodeInvalid, "Steps has a null: send the steps of a remedy as /v1/explain gives them")

@@ -81,7 +81,7 @@ func (q *Queries) variableList(ctx context.Context, r *msg.IDQuery) (*msg.Variab
 		})
 }
 
-// listable yields the variables that the caller may list, without items.
+// listable yields the variables that the caller may list, without their key-value items.
 func listable(ctx context.Context, snap *state.Snapshot, r state.Range) iter.Seq[*model.Variable] {
 	who := rpc.PrincipalOf(ctx)
 	return func(yield func(*model.Variable) bool) {

@@ -10,8 +10,8 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// scoped is a pointer to a row whose access is controlled by a name in ACL policies, usually its namespace. Only
-// such rows can be passed to permitted, which hides those whose name is empty.
+// scoped is a pointer to a row that ACL policies grant access to by a scope name, usually the row's namespace. The function
+// permitted accepts only such rows, and hides any row whose scope name is empty.
 type scoped interface {
 	comparable
 	ACLScope() string

@@ -1,5 +1,5 @@
-// Package timekeeper keeps one machine's wrong clock from becoming the cluster's time, which never goes back by
-// itself, and by which tokens expire and schedules run.
+// Package timekeeper keeps one machine's wrong clock from becoming the cluster's time. That matters because token expiry and
+// schedules depend on the cluster's time, and it never goes back by itself.
 //
 // A server follows a large step of its machine's clock only if:
 //
@@ -115,8 +115,8 @@ func (k *Keeper) InDoubt() bool {
 	return k.machine.Uptime()-k.started < settleTime || !agree(k.cfg.Host.Now(), k.cfg.Wall.Now())
 }
 
-// sample is the clock of a server's machine. Samples are taken at different moments, so each is kept as the time at
-// which this machine booted by that clock.
+// sample is a reading of one server's system clock. To make readings taken at different moments comparable, each is stored as
+// the local machine's boot time according to that clock.
 type sample struct {
 	server consensus.Server
 	booted time.Time
@@ -145,7 +145,8 @@ func majority(samples []sample, voters int) *sample {
 	return nil
 }
 
-// compare reads all servers' clocks, and follows the majority. In a hurry it waits for no answer beyond a majority's.
+// compare reads all servers' clocks, and adopts the time that a majority agrees on. When asked to hurry, it stops waiting for
+// answers once it has a majority.
 func (k *Keeper) compare(ctx context.Context, hurry bool) (samples []sample, agreed *sample) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
@@ -227,7 +228,8 @@ func (k *Keeper) reset(ctx context.Context, _ *msg.ClockResetRequest) (*msg.Cloc
 	k.accept(k.timeBy(*agreed))
 	if from := k.cfg.Host.Now(); !agree(from, k.cfg.Wall.Now()) {
 		defer wake.Signal(k.rewound)
-		// A caller who leaves must not end the wait, or the leader's work would start anew too early.
+		// Keep waiting for the commit even if the caller disconnects. Otherwise the leader's work would restart before the
+		// clock has been set back.
 		if _, err := k.cfg.Writer.Propose(context.WithoutCancel(ctx), "", &fsm.RewindClock{From: from.UnixNano()}); err != nil {
 			return nil, err
 		}

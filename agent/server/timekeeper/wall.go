@@ -21,17 +21,17 @@ const (
 
 // Machine is the clocks of a server's machine.
 type Machine struct {
-	// Now is the clock that can be set. Uptime cannot be set, and also runs during a suspend.
+	// Now reads the system clock, which can be set. Uptime cannot be set, and keeps counting while the machine is suspended.
 	Now    func() time.Time
 	Uptime func() time.Duration
-	// Synchronized reports whether a time daemon vouches for Now.
+	// Synchronized reports whether a time daemon, such as an NTP client, keeps Now synchronized.
 	Synchronized func() bool
 	BootID       string
 }
 
-// ThisMachine returns the kernel's clocks, with now as the one that can be set.
+// ThisMachine returns the kernel's clocks. The argument now supplies the system (wall) clock.
 func ThisMachine(now func() time.Time) Machine {
-	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without it, each start counts as a boot
+	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // if unreadable, each start of the agent is treated as a reboot
 	return Machine{
 		Now:    now,
 		BootID: strings.TrimSpace(string(id)),
@@ -68,7 +68,8 @@ type reading struct {
 
 func (r reading) booted() time.Time { return r.Time.Add(-r.Uptime) }
 
-// OpenWall continues from the reading in the file at path. Without a usable one, it believes the machine.
+// OpenWall returns a clock that continues from the reading saved in the file at path. If there is no usable reading, it trusts
+// the machine's clock.
 func OpenWall(m Machine, path string) *Wall {
 	now := m.Now().Round(0)
 	w := &Wall{machine: m, path: path, booted: now.Add(-m.Uptime())}
@@ -103,7 +104,7 @@ func (w *Wall) set(now time.Time) {
 	w.booted = now.Round(0).Add(-w.machine.Uptime())
 }
 
-// save stores a reading if the last one is old or no longer holds. Calls must not overlap.
+// save writes a clock reading to disk if the saved one is old or no longer valid. Calls must not overlap.
 func (w *Wall) save() error {
 	r := reading{BootID: w.machine.BootID, Uptime: w.machine.Uptime(), Time: w.Now()}
 	if w.path == "" || r.Uptime-w.saved.Uptime < saveEvery && r.booted().Sub(w.saved.booted()).Abs() < time.Minute {

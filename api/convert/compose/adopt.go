@@ -76,7 +76,7 @@ func (s *service) adoptEntryPoint(name, option, value string) {
 	switch first, _, _ := strings.Cut(option, "."); {
 	case option == "address":
 		port, why := s.outerPort(name, value)
-		point.Port, point.Private = port, cmp.Or(point.Private, why) // another Traefik may have the same name
+		point.Port, point.Private = port, cmp.Or(point.Private, why) // keep an earlier reason: two Traefiks may use the same entry point name
 	case option == "asdefault":
 		point.Default = !strings.EqualFold(value, "false")
 	case option == "http.middlewares":
@@ -115,7 +115,7 @@ var staticOptions = [...]struct{ parts, text string }{
 		.tls$ .tls.certresolver .tls.options .name$ .observability.`, ""},
 }
 
-// noteOption reports an option of a Traefik that is left out. Its value may be secret.
+// noteOption reports an option of a Traefik service that the conversion leaves out. The option's value may be secret.
 func (s *service) noteOption(key, value string) {
 	text := fmt.Sprintf("its option %.100s has no counterpart, and no effect", key)
 	for _, o := range staticOptions {
@@ -165,8 +165,8 @@ func (s *service) outerPort(name, address string) (port int, why string) {
 	return 0, why
 }
 
-// checkFileProvider looks for client certificates that all routers ask for, in the file or directory at a path of
-// Traefik's container.
+// checkFileProvider checks whether the configuration of Traefik's file provider requires client certificates for all routers.
+// target is the path of that file or directory in Traefik's container.
 func (s *service) checkFileProvider(target string) {
 	s.p.note(s.at(""), differs, "the routers of Traefik's file provider are not served: write them as labels")
 	files := s.filesBelow(target)
@@ -216,7 +216,8 @@ func (s *service) filesBelow(target string) map[string][]byte {
 	return files
 }
 
-// unmetConstraint says why Traefik may not have served the service, or returns "". Only a single Label is understood.
+// unmetConstraint says why Traefik's constraints option may have excluded the service, or returns "". It understands only
+// constraints that consist of a single Label(...) expression.
 func (s *service) unmetConstraint() string {
 	for _, text := range s.p.proxy.constraints {
 		m := regexp.MustCompile("^\\s*Label\\(\\s*[`\"]([^`\"]+)[`\"]\\s*,\\s*[`\"]([^`\"]+)[`\"]\\s*\\)\\s*$").FindStringSubmatch(text)

@@ -114,15 +114,15 @@ func (s *service) findAnonymous() {
 	}
 }
 
-// AnonymousLabel returns the label of the volume block that keeps a path of a task. AnonymousPaths recognizes it.
+// AnonymousLabel returns the label for the volume block of a task's anonymous volume at a path. AnonymousPaths recognizes such labels.
 func AnonymousLabel(task, dir string) string { return task + anonymousLabel + pathName(dir) }
 
 func (s *service) anonymousLabel(dir string) string { return AnonymousLabel(s.Name, dir) }
 
 func (s *service) anonymousVolume(dir string) string { return s.p.Name + "_" + s.anonymousLabel(dir) }
 
-// declareAnonymous gives each instance its own volumes. A single one has an index too, so that it
-// keeps its data when the service is scaled.
+// declareAnonymous gives each instance its own anonymous volumes. Their names include the instance's index even if there is
+// only one instance, so that it keeps its data when the service is scaled.
 func (s *service) declareAnonymous() {
 	for _, dir := range s.anonymous {
 		b := s.host.group.Add("volume", s.anonymousLabel(dir)).Recent().Set("type", "host").Set("source", s.anonymousVolume(dir))

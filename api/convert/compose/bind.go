@@ -51,14 +51,14 @@ type bindMount struct {
 	err     error             // why the files cannot be copied to the node
 	missing bool
 	built   bool // the built image already contains the files
-	tied    bool // a marker volume pins the service to the node that has this path
+	tied    bool // an empty volume pins the service to the node that has this path
 }
 
 func within(name, dir string) bool {
 	return subpath.Within(filepath.ToSlash(name), strings.TrimSuffix(filepath.ToSlash(dir), "/"))
 }
 
-// cleanSource keeps the slashes of a node's path also when the files are converted on Windows.
+// cleanSource normalizes a mount's source path. A path on the node keeps its forward slashes, even when the conversion runs on Windows.
 func cleanSource(source string) string {
 	if path.IsAbs(source) {
 		return path.Clean(source)
@@ -221,7 +221,7 @@ func readTree(source string) (map[string]string, error) {
 			return err
 		case name == ".git" && d.IsDir():
 			return fs.SkipDir
-		case !d.IsDir() && !d.Type().IsRegular(): // a link would carry a file from outside the mount
+		case !d.IsDir() && !d.Type().IsRegular(): // a symlink could pull in a file from outside the mount
 			return fmt.Errorf("%s is a link or a special file", name)
 		}
 		delete(files, path.Join(path.Dir(name), emptyMark))

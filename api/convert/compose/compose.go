@@ -39,7 +39,7 @@ const (
 	refused = convert.Refused
 )
 
-// project is one conversion.
+// project holds the state of converting one Compose project.
 type project struct {
 	*types.Project
 	options convert.Options
@@ -51,8 +51,8 @@ type project struct {
 	takenJobs    map[string]bool
 	ownJobs      map[string]*model.Job // the project's existing jobs, by their first service
 	ownNames     map[string]bool       // service names that these jobs have
-	networkNames []string              // the networks in use, except the project's own domain
-	needsSearch  bool                  // without the search domains a name would resolve to another project
+	networkNames []string              // the networks in use, except the project's default network
+	needsSearch  bool                  // without DNS search domains, a name would resolve to another project
 	uninspected  []string              // services whose image could not be inspected for volumes
 
 	named     bool   // the name was set explicitly, not taken from the directory
@@ -61,7 +61,7 @@ type project struct {
 	tree      map[string]any    // the merged files, in the long syntax
 	env       types.Mapping     // variables from the shell and .env
 	outside   map[string]bool   // values that interpolation took from env
-	above     map[string]bool   // paths that begin with .. after interpolation, resolved
+	above     map[string]bool   // the resolved form of each path that begins with .. after interpolation
 	passwords map[string]string // the interpolated values that look secret, by name
 	growth    int               // bytes that interpolation has added
 
@@ -75,7 +75,7 @@ type project struct {
 	awaited map[string]bool     // services whose completion others wait for
 	listed  map[string]bool     // names that are mentioned as tasks.NAME
 	links   map[string][]string // further names of a service
-	called  map[string][]int    // ports at which a name is mentioned
+	called  map[string][]int    // for each host name, the ports that it is mentioned with (NAME:PORT)
 	built   map[string]string   // local names of built images
 	writers map[string]int      // instances that mount a volume
 	stored  map[string]bool     // paths of the variables added so far
@@ -88,7 +88,7 @@ type service struct {
 	job, group, task, config *convert.Block
 	id, kind                 string
 	host                     *service            // the service whose job this one is a task of; usually itself
-	guests                   []*service          // the other tasks of its job
+	guests                   []*service          // the other services that run as tasks of this service's job
 	declared                 map[string]bool     // labels of the group's volumes
 	anonymous                []string            // anonymous volumes, whose data outlives the container
 	markers                  []string            // volumes that tie the group to a node
@@ -111,7 +111,8 @@ func Convert(sources []convert.Source, o convert.Options) (*convert.Result, erro
 	return Apply(sources, o, func(outline Outline) (Site, error) { return Site{Name: outline.Name}, nil })
 }
 
-// Apply converts one project for a cluster. locate returns the project's Site among the existing jobs.
+// Apply converts one project for a cluster that may already have jobs. locate returns the project's Site, which tells its
+// existing jobs from the others.
 func Apply(sources []convert.Source, o convert.Options, locate func(Outline) (Site, error)) (*convert.Result, error) {
 	if len(sources) == 0 {
 		return &convert.Result{}, nil

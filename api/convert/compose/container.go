@@ -131,7 +131,7 @@ func (s *service) resolver() {
 	c.Set("hostname", convert.Setting(h.hostname())).Set("extra_hosts", slices.Sorted(slices.Values(h.ExtraHosts.AsList(":"))))
 	servers, earlier := h.nameServers()
 	c.SetRecent("dns_servers", servers, earlier).Set("dns_search_domains", []string(h.DNSSearch)).Set("dns_options", h.DNSOpts)
-	if strings.Contains(h.NetworkMode, ":") { // join has already refused this mode
+	if strings.Contains(h.NetworkMode, ":") { // service.join has already reported this network mode as unsupported
 		return
 	}
 	switch mode := h.oneOf("network_mode", h.NetworkMode, "bridge", "host", "none", "default"); {

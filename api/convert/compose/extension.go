@@ -20,7 +20,7 @@ const extensionField = "x-steppe"
 
 // extension is the content of extensionField.
 type extension struct {
-	// Route has attributes for all routes of the service, and Routes are further routes.
+	// Route holds attributes that apply to all routes of the service. Routes lists additional routes.
 	Route   map[string]any
 	Routes  []any
 	Scaling *scaling
@@ -41,7 +41,8 @@ func (s *service) readExtension() {
 	}
 }
 
-// noteStrayExtension reports the field at the top of a file, unless it may be an anchor for the services.
+// noteStrayExtension reports Steppe's extension field at the top level of a file, where it has no effect. It reports nothing if
+// a service has the field too, because the top-level one may then be a YAML anchor.
 func (p *project) noteStrayExtension(services []*service) {
 	used := slices.ContainsFunc(services, func(s *service) bool { return s.Extensions[extensionField] != nil })
 	if p.Extensions[extensionField] != nil && !used {

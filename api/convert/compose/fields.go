@@ -116,7 +116,7 @@ func (p *project) review(path []string, pattern string, value any) {
 			p.note(p.at(below...), refused, "%s: Steppe has nothing like it: delete it", field)
 		case r == nil:
 			p.review(below, key, children[name])
-		case name == "restart" && p.spots(below)[0].depth < len(below): // the library adds it for links
+		case name == "restart" && p.spots(below)[0].depth < len(below): // not in the file: compose-go adds this field for links
 		case r.verdict != mapped:
 			p.note(p.at(below...), r.verdict, "%s: %s", field, r.text)
 		}

@@ -28,13 +28,13 @@ func (p *project) referred(text string) *service {
 	return nil
 }
 
-// join makes a service a task of the job whose network it uses.
+// join handles a service that shares another service's network, by making it a task of that service's job.
 func (s *service) join() {
 	if !strings.Contains(s.NetworkMode, ":") {
 		return
 	}
 	host := s
-	for range len(s.p.services) { // container names can form a cycle
+	for range len(s.p.services) { // a bounded loop, because container names can form a cycle
 		if host == nil || !strings.Contains(host.NetworkMode, ":") {
 			break
 		}
@@ -69,7 +69,7 @@ func (s *service) isSidecar() bool {
 	return always || s.host.ends() || probe(s.HealthCheck) != nil
 }
 
-// sharesIPC reports whether the service uses the IPC namespace of another task in its job, or another uses its.
+// sharesIPC reports whether the service shares an IPC namespace with another task of its job, in either direction.
 func (s *service) sharesIPC() bool {
 	return slices.ContainsFunc(s.host.members(), func(member *service) bool {
 		lender := s.p.referred(member.Ipc)

@@ -18,7 +18,8 @@ var errGrowth = fmt.Errorf("${...} adds more than %d MiB of text: look for value
 
 var envReference = lazy.Regexp(`\$\{?(\w+)`)
 
-// checkEnvGrowth works out the lengths of an env file's values before the library builds them.
+// checkEnvGrowth computes how long an env file's values will be after interpolation, so that oversized ones are refused before
+// compose-go builds them.
 func checkEnvGrowth(name string, lines []string, known types.Mapping) error {
 	lengths := map[string]int{}
 	growth := 0

@@ -27,7 +27,7 @@ func resolved(n *yaml.Node) *yaml.Node {
 	return n
 }
 
-// child finds a key of a mapping, or an index or a word of a list.
+// child looks up a YAML node's child: by key in a mapping, and by index or by a word of its value in a list.
 func child(n *yaml.Node, name string) (key, value *yaml.Node) {
 	if n = resolved(n); n == nil {
 		return nil, nil
@@ -67,7 +67,7 @@ func scalars(n *yaml.Node) (all []*yaml.Node) {
 	return all
 }
 
-// spot is the location of the longest prefix of a path that exists in one document.
+// spot is where a field's path appears in one YAML document. If the field is absent, it is the location of the closest ancestor that exists.
 type spot struct {
 	convert.Place
 	depth int
@@ -152,7 +152,7 @@ func (p *project) explain(err error) error {
 	if m := find(`failed to read ([^"]+?): (?:line (\d+): )?`, text); m != nil {
 		return p.includedEnvFault(m[1], m[2])
 	}
-	if first, _, ok := strings.Cut(text, ".\nYou may need to escape"); ok { // the rest quotes the value
+	if first, _, ok := strings.Cut(text, ".\nYou may need to escape"); ok { // drop the rest of the message, which quotes the value
 		text = first + ": write $$ for a dollar sign"
 	}
 	var path []string

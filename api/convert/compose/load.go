@@ -73,7 +73,7 @@ func (p *project) load(sources []convert.Source) error {
 }
 
 func (p *project) merge(details types.ConfigDetails) (err error) {
-	defer func() { // the library asserts some types before it validates them
+	defer func() { // recover from panics: compose-go asserts some types before validating them
 		if r := recover(); r != nil {
 			err = fmt.Errorf("a value has the wrong form (%v): check the indentation of lists and mappings", r)
 		}
@@ -216,13 +216,13 @@ var (
 	unset       = lazy.Regexp(`^The "(\w+)" variable is not set`)
 )
 
-// warnings turns the library's log into notes.
+// warnings turns compose-go's log messages into notes in the conversion report.
 type warnings struct{ p *project }
 
 // Levels implements logrus.Hook.
 func (warnings) Levels() []logrus.Level { return []logrus.Level{logrus.WarnLevel} }
 
-// Fire implements logrus.Hook. The other warnings are about old spellings, which still work.
+// Fire implements logrus.Hook. It reports only unset variables, because compose-go's other warnings are about old spellings, which still work.
 func (w warnings) Fire(e *logrus.Entry) error {
 	m := unset().FindStringSubmatch(e.Message)
 	if m == nil {

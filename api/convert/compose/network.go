@@ -22,7 +22,7 @@ const (
 	maxServices = 512
 	// maxLabel is the longest label of a DNS name.
 	maxLabel = 63
-	// tasksPrefix and a service's name give an address for each of its instances, as in Swarm.
+	// tasksPrefix followed by a service's name resolves to the addresses of all its instances, as in Docker Swarm.
 	tasksPrefix = "tasks."
 	// usualProbe is Docker's interval and timeout of a health check.
 	usualProbe = 30 * time.Second
@@ -39,7 +39,7 @@ var (
 // scanAddresses records the host:port addresses mentioned in a text. From other nodes, a service name reaches only
 // the ports known to be in use.
 func (p *project) scanAddresses(text string) {
-	p.texts = append(p.texts, ownAddress().ReplaceAllString(text, "")) // a mount may hold the Compose file
+	p.texts = append(p.texts, ownAddress().ReplaceAllString(text, "")) // drop address declarations: the text may be a mounted copy of the Compose file
 	for _, m := range hostAndPort().FindAllStringSubmatchIndex(text, -1) {
 		name := strings.ToLower(text[m[2]:m[3]])
 		if !strings.HasPrefix(text[m[1]:], "@") { // else it is user:password
@@ -93,7 +93,7 @@ func (p *project) reviewNetworks() {
 	}
 }
 
-// fixedAddresses refuses an address that something else in the project depends on.
+// fixedAddresses reports a service's static IP address as unsupported if something else in the project depends on it.
 func (s *service) fixedAddresses() {
 	for name, n := range s.Networks {
 		n = cmp.Or(n, &types.ServiceNetworkConfig{})
@@ -154,7 +154,7 @@ func (s *service) hasStaticPort() bool {
 	return slices.ContainsFunc(s.Ports, func(p types.ServicePortConfig) bool { return portRange(p.Published) != nil && !s.balances(p) })
 }
 
-// publish writes the ports of the node, and returns their labels.
+// publish writes the port blocks for the ports that the service publishes on its node, and returns their labels.
 func (s *service) publish() (labels []string) {
 	if len(s.Ports) > 0 && (s.NetworkMode == "host" || s.NetworkMode == "none") {
 		s.note("ports", dropped, "nothing is published with network_mode: %s", s.NetworkMode)
@@ -178,7 +178,8 @@ func (s *service) publish() (labels []string) {
 		case network != "" && s.isPublic(port.Published):
 			s.p.note(at, refused, "ports: another entry opens %s to other machines, for both TCP and UDP: give this one another number", port.Published)
 			continue
-		case s.oneOf("ports", strings.ToLower(cmp.Or(port.Protocol, "tcp")), "tcp", "udp") == "", seen[text]: // a port is both TCP and UDP
+		// skip duplicates: one published port covers both TCP and UDP
+		case s.oneOf("ports", strings.ToLower(cmp.Or(port.Protocol, "tcp")), "tcp", "udp") == "", seen[text]:
 			continue
 		case choice == nil:
 			s.oneOf("ports", strings.TrimLeft(port.Published, "0"), "a number up to 65535")
@@ -324,10 +325,9 @@ func (s *service) writeServices(name string, first bool, ports []int) (blocks []
 	return blocks
 }
 
-// tag sets a service block's tags. "all-ports" makes every port reachable, on its own node at least. The first
-// name is also tagged with its project, to support Compose's container names. A name in the project's domain is
-// tagged with the Compose networks on which it also answers for the unqualified name, unless another job has that
-// name.
+// tag sets a service block's tags. "all-ports" makes every port reachable, at least from the same node. The service's first
+// name is also tagged with its project, to support Compose's container names. A name qualified with the project's domain is
+// tagged with Compose networks: on these, the unqualified name resolves to the service too, unless another job has that name.
 func (s *service) tag(b *convert.Block, name string, first bool) *convert.Block {
 	tags := []string{"all-ports"}
 	if first {

@@ -53,8 +53,8 @@ func (p *project) existing(v types.VolumeConfig) convert.Stored {
 	return p.options.Existing(convert.VolumeQuery{Namespace: cmp.Or(p.options.Namespace, model.DefaultNamespace), Name: v.Name, WantsCSI: isNFS(v)})
 }
 
-// isShared reports whether a named volume belongs to no node: the file makes it an NFS export, or the cluster has a
-// CSI or NFS volume of its name, and no host volume.
+// isShared reports whether a named volume is network storage rather than tied to a node. That is so if the file declares it as
+// an NFS export, or if the cluster has a CSI or NFS volume, but no host volume, of that name.
 func (p *project) isShared(v types.VolumeConfig) bool {
 	if v.Name == "" {
 		return false
@@ -66,7 +66,7 @@ func (p *project) isShared(v types.VolumeConfig) bool {
 	return stored.CSI != nil && !stored.Host
 }
 
-// declareShared fills in the block of a volume for which isShared holds.
+// declareShared fills in the volume block of a CSI or NFS volume (see isShared).
 func (p *project) declareShared(b *convert.Block, key string) {
 	v := p.Volumes[key]
 	have := p.existing(v).CSI

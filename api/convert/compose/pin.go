@@ -19,7 +19,8 @@ import (
 // path. Its name depends only on the path, so projects that write to the same path share a node.
 const markerPrefix = copies.MarkerPrefix
 
-// IsMarker reports whether a volume of a converted job only ties it to the node of an absolute path.
+// IsMarker reports whether a volume of a converted job is a marker: an empty volume that only pins the job to the node that has
+// the data of a bind-mounted absolute path.
 func IsMarker(v *model.VolumeRequest) bool { return strings.HasPrefix(v.Source, markerPrefix) }
 
 // holdsData reports whether a mount is a path of the node that may have an application's data.
@@ -39,8 +40,8 @@ func (s *service) pins() bool {
 	return !s.host.everywhere() && !(s.host.spreads() && s.host.startsFirst())
 }
 
-// marker returns the name of a path's marker volume. Services with different placement constraints get different
-// markers, since the same path means different directories to them.
+// marker returns the name of the empty volume that pins a job to the node that has a path. Services with different placement
+// constraints get different names, because for them the same path means different directories.
 func (s *service) marker(dir string) string {
 	name := markerPrefix + pathName(dir)
 	places := slices.Sorted(slices.Values(s.host.Deploy.Placement.Constraints))
@@ -53,8 +54,8 @@ func (s *service) marker(dir string) string {
 	return name
 }
 
-// pin adds marker volumes to each job for the paths that it writes, and for paths written by others that overlap
-// its mounts.
+// pin ties each job to the node that has its bind-mounted data, by adding empty "marker" volumes. A job gets markers for the
+// paths that it writes, and for paths that other jobs write and that overlap its mounts.
 func (p *project) pin(services []*service) {
 	type use struct {
 		s *service
@@ -62,7 +63,7 @@ func (p *project) pin(services []*service) {
 	}
 	var uses []use
 	written := map[string]bool{}
-	below := map[string][]string{} // keyed by marker; below lists the written paths under each directory
+	below := map[string][]string{} // the written paths under each directory, keyed by its marker volume's name
 	for _, s := range services {
 		for _, target := range keys(s.binds) {
 			b := s.binds[target]
@@ -94,8 +95,8 @@ func (p *project) pin(services []*service) {
 	p.anchor(services)
 }
 
-// anchor gives one common marker volume, which pins them to one node, to all jobs that are linked by shared paths
-// or volumes. Otherwise two of them could start on different nodes, and a third that needs both would find none.
+// anchor pins all jobs that are linked by shared paths or volumes to one node, by giving them a common empty volume (a marker).
+// Otherwise two of them could start on different nodes, and a third that needs the data of both could not be placed.
 func (p *project) anchor(services []*service) {
 	parent := map[string]string{}
 	var root func(name string) string
@@ -118,7 +119,7 @@ func (p *project) anchor(services []*service) {
 			score[name]++
 		}
 	}
-	for _, job := range p.site.Own { // prefer an existing marker, which is already bound to a node
+	for _, job := range p.site.Own { // prefer a volume that already pins one of the jobs to a node
 		for _, g := range job.TaskGroups {
 			for name := range g.Volumes {
 				if score[name] > 0 {

@@ -14,7 +14,7 @@ import (
 // loopbackRange holds the addresses from which a machine's own programs connect to a port at 127.0.0.1.
 const loopbackRange = "127.0.0.0/8"
 
-// PolicyName returns the name of the policy that stands for the networks of a job's service.
+// PolicyName returns the name of the network policy that replaces the Compose networks of a job's service.
 func PolicyName(jobID string) string { return policy.ServicePrefix + jobID }
 
 // isolate adds a network policy for each job, if the project's networks isolate any services from each other.
@@ -99,8 +99,8 @@ func (s *service) guard(jobsOn map[string][]string, optional bool) {
 	s.p.result.Policies = append(s.p.result.Policies, out)
 }
 
-// publishedTargets returns the container's ports that are published at the loopback address, or else the others, with
-// neighbouring numbers as a range.
+// publishedTargets returns the container's published ports: those published on the loopback address if loopback is true, and
+// the others if it is false. Consecutive numbers are merged into ranges.
 func (s *service) publishedTargets(loopback bool) (texts []string) {
 	byProtocol := map[string][]uint32{}
 	for _, port := range s.Ports {
@@ -108,7 +108,7 @@ func (s *service) publishedTargets(loopback bool) (texts []string) {
 			continue
 		}
 		protocol := strings.ToLower(cmp.Or(port.Protocol, policy.TCP))
-		if _, err := policy.ParsePorts(fmt.Sprint(port.Target, "/", protocol)); err == nil { // publish has refused the others
+		if _, err := policy.ParsePorts(fmt.Sprint(port.Target, "/", protocol)); err == nil { // skip invalid ports, which service.publish has already reported
 			byProtocol[protocol] = append(byProtocol[protocol], port.Target)
 		}
 	}

@@ -33,7 +33,7 @@ func (s *service) traefikLabels() (found []string) {
 	return found
 }
 
-// labelField returns the field that asks for routes.
+// labelField returns the name of the Compose field that defines the service's routes.
 func (s *service) labelField() string {
 	if slices.ContainsFunc(keys(s.Labels), tags.IsTraefik) {
 		return "labels"
@@ -98,7 +98,7 @@ func (s *service) placeRoutes() {
 	}
 	s.note(s.labelField(), verdict, "no route leads here: %s", s.p.redact(refusal.Origin+": "+refusal.Problem))
 	for _, r := range tags.Closed(tags.Service{Tags: s.traefikLabels()}) {
-		if s.p.secretIn(r.Route) == "" && holder(s.p.proxy.foreign, r.Route) == "" { // another project's route stays in service
+		if s.p.secretIn(r.Route) == "" && holder(s.p.proxy.foreign, r.Route) == "" { // do not block a route that another project serves
 			s.host.closed = append(s.host.closed, r.Route)
 			s.note(s.labelField(), differs, "%s is closed: it answers 503 if another route serves the host", convert.DescribeRoute(r.Route))
 		}
@@ -115,8 +115,8 @@ func (s *service) verdictWithoutRoutes() convert.Verdict {
 	return differs
 }
 
-// collision refuses a route that another service has. The servers would let the two share requests, as both have a
-// weight.
+// collision refuses a route that another service already has. The servers would not refuse it: both routes have a weight, so
+// requests would be split between them.
 func (s *service) collision() *tags.Refusal {
 	x := &s.p.proxy
 	for _, r := range s.asked {
@@ -203,7 +203,7 @@ func (s *service) addRoute(r tags.Route) {
 	}
 }
 
-// routePort returns the port that a label gives, else the lowest that the container is known to have, as Traefik does.
+// routePort returns the port that a label specifies. Without one it returns the container's lowest known port, as Traefik does.
 func (s *service) routePort(given string) int {
 	hint := "to choose, add the label traefik.http.services.NAME.loadbalancer.server.port"
 	if s.labelField() == extensionField {
@@ -230,7 +230,8 @@ func (s *service) routePort(given string) int {
 	return ports[0]
 }
 
-// usersPath names a variable after the middleware, so that an older version of the job reads no other route's users.
+// usersPath returns the path of the variable that holds a route's basic auth users. The path includes the middleware's name, so
+// that an older version of the job never reads the users of a different route.
 func (s *service) usersPath(r tags.Route) string {
 	return strings.Join([]string{"compose", s.p.Name, "users", s.Name, r.UsersFrom}, "/")
 }

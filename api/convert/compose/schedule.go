@@ -152,7 +152,7 @@ func (s *service) restart(into *convert.Block) int {
 	if attempts != 0 {
 		b.Set("delay", delay)
 	}
-	if attempts >= 0 && s.isGuest() { // a task inherits the mode of its group
+	if attempts >= 0 && s.isGuest() { // set the mode explicitly, or the task would inherit its group's
 		b.Set("mode", model.RestartModeFail)
 	}
 	if attempts < 0 {
@@ -179,7 +179,7 @@ func (s *service) update() {
 	if h := s.HealthCheck; probe(h) != nil {
 		wait += duration(h.StartPeriod, 0) + time.Duration(retries(h))*duration(h.Interval, usualProbe)
 	}
-	if wait > usualDeadline/2 { // the deadline includes the pull
+	if wait > usualDeadline/2 { // leave time for the image pull, which counts towards the deadline
 		b.Set("healthy_deadline", wait+usualDeadline).Set("progress_deadline", wait+2*usualDeadline)
 	}
 	setNonZero(b, "auto_revert", u.FailureAction == "rollback")

@@ -34,9 +34,9 @@ type Container struct {
 
 // Site describes how a project fits in among the existing jobs of its namespace.
 //
-// A job is called after its service, and a service is announced under its own names, unless other jobs have these.
-// Then the job is PREFIX-SERVICE, and the name is announced as NAME.PREFIX_default and NAME.NETWORK. Every job
-// searches these domains first, so its containers still ask for NAME.
+// By default a job is named after its Compose service, and the service is registered in DNS under its own names. If other jobs
+// already have these names, the job is named PREFIX-SERVICE, and each name is registered as NAME.PREFIX_default and
+// NAME.NETWORK. Every job has these suffixes as DNS search domains, so its containers can still look up plain NAME.
 type Site struct {
 	// Name is the project's name, which may differ from Outline.Name.
 	Name string
@@ -46,7 +46,7 @@ type Site struct {
 	Own, Others []*model.Job
 }
 
-// Domain returns the first search domain of a project's jobs.
+// Domain returns the first DNS search domain of a project's jobs.
 func Domain(prefix string) string { return strings.ToLower(prefix) + projectDomain }
 
 func (p *project) outline() Outline {
@@ -142,7 +142,8 @@ func (s *service) claimNames() {
 		}
 		if !taken && (p.ownNames[name] || !p.ownNames[own]) {
 			s.catalog[name] = []string{name}
-			// Another project may announce this name on a network that only our other services are on.
+			// Also register the project-qualified name if the plain name could resolve to another project, for example on a
+			// network that only this project's other services are on.
 			if len(networks) < len(p.networkNames) || slices.ContainsFunc(networks, isTakenIn) || p.ownNames[own] {
 				s.catalog[name] = append(s.catalog[name], own)
 			}
@@ -205,7 +206,7 @@ func (s *service) finish() *convert.Job {
 	}
 	s.job.SetRecent("meta", meta, labels)
 	job := &convert.Job{Namespace: p.options.Namespace, ID: s.id, From: s.at(""), Earlier: s.job.Earlier}
-	if p.needsSearch { // an older node would answer with the other project's address
+	if p.needsSearch { // an older node ignores search domains, and would resolve to the other project
 		s.job.AddBefore(s.group, "constraint").Set("attribute", "${attr."+model.AttrServicesSearch+"}").Set("operator", "is_set")
 		job.Earlier = nil
 	}

@@ -29,7 +29,8 @@ var (
 	tmpfsOption = lazy.Regexp(`^(size=\d+[\w%]*|nr_inodes=\d+\w*|(mode|uid|gid)=\d+|r[ow]|(no)?(exec|suid|dev)|(no|nodir|rel|strict)atime|sync)$`)
 )
 
-// gatherMounts reads the bind mounts, and adds those of volumes_from. The library has refused cycles.
+// gatherMounts reads the service's bind mounts, and adds the mounts from volumes_from. It need not check for cycles, because
+// compose-go has already rejected them.
 func (s *service) gatherMounts() {
 	if s.binds != nil {
 		return
@@ -191,7 +192,7 @@ func (p *project) encode(content string) (item, decode string) {
 	return base64.StdEncoding.EncodeToString([]byte(content)), " | print | base64Decode"
 }
 
-// copyPath chooses a path of the task's secrets directory, since any file may hold a password.
+// copyPath chooses where to put the copy of a mounted file. It is always in the task's secrets directory, since any file may hold a password.
 func (s *service) copyPath(target string) string {
 	source := "secrets/files/" + notInPath().ReplaceAllString(path.Base(target), "_")
 	for slices.Contains(s.copies, source) {
@@ -255,7 +256,8 @@ func (s *service) object(kind, dir string, ref types.FileReferenceConfig, o type
 	}
 }
 
-// permsOf keeps a program executable. Other files get the default, which every user of the image reads.
+// permsOf returns the permissions for a copied file. An executable stays executable. Other files get the default, which lets
+// every user in the container read them.
 func permsOf(file string) string {
 	if info, err := os.Stat(file); err == nil && linuxPerm(info)&0o100 != 0 {
 		return "0755"

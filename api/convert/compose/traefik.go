@@ -22,7 +22,7 @@ import (
 type proxy struct {
 	// keeper is the service that has port 80 or 443. If there is one, labels do not become routes.
 	keeper *service
-	// leftOut are Traefik and its helpers, whose work the ingress does.
+	// leftOut holds Traefik and its helper services, which are not converted because Steppe's ingress replaces them.
 	leftOut     map[string]*service
 	middlewares tags.Definitions
 	entryPoints map[string]tags.EntryPoint
@@ -36,7 +36,8 @@ type proxy struct {
 	timeout time.Duration
 	// asked holds the routes that the labels of all services request.
 	asked []tags.Route
-	// placed are the project's routes so far, foreign those of other jobs, and former those of jobs that it had.
+	// placed holds the routes converted so far, foreign the routes of other projects' jobs, and former the routes of this
+	// project's earlier jobs.
 	placed, foreign, former claims
 	// unsafe, if set, is the reason why any converted route might lack some of its access restrictions.
 	unsafe string
@@ -67,8 +68,8 @@ func (s *service) holdsWebPort() bool {
 	return slices.ContainsFunc(s.Ports, func(p types.ServicePortConfig) bool { return p.Published == "80" || p.Published == "443" })
 }
 
-// replaceTraefik leaves out each Traefik that takes its routes from Docker, unless another service has the ports of
-// the ingress.
+// replaceTraefik drops each Traefik service that takes its routes from Docker, so that Steppe's ingress serves them instead. It
+// does not if another service uses the ingress's ports, 80 and 443.
 func (p *project) replaceTraefik() {
 	p.proxy = proxy{leftOut: map[string]*service{}, entryPoints: map[string]tags.EntryPoint{}, placed: claims{}, foreign: claimsOf(p.site.Others)}
 	gone := seq.Select(keys(p.ownJobs), func(name string) bool { return p.services[name] == nil })
@@ -91,7 +92,7 @@ func (p *project) replaceTraefik() {
 		p.leaveOut(s, "it is not needed: the ingress of every node serves the project's routes, and steppe ingress set -email ADDRESS gets their certificates")
 		s.adopt(found[name])
 	}
-	for _, name := range keys(p.DisabledServices) { // labels were written for a Traefik even if its profile is off
+	for _, name := range keys(p.DisabledServices) { // a Traefik in an inactive profile still defines what the labels refer to
 		if s := (&service{ServiceConfig: p.DisabledServices[name], p: p}); len(found) == 0 && program(s.Image) == "traefik" {
 			s.Deploy = cmp.Or(s.Deploy, &types.DeployConfig{})
 			p.proxy.middlewares.Add(s.traefikLabels())
@@ -187,7 +188,7 @@ func (s *service) readStaticConfig() *staticConfig {
 	c := &staticConfig{values: map[string]string{}}
 	environment := types.Mapping{}
 	for _, file := range s.EnvFiles {
-		data, _ := readFile(file.Path, maxCarried) // without the file, Traefik would not have started
+		data, _ := readFile(file.Path, maxCarried) // error ignored: without this file, Traefik could not have started either
 		values, _ := s.p.parseEnv(s.p.shown(file.Path), data, file.Format, s.p.env)
 		environment = types.Mapping(values).Clone().Merge(environment)
 	}
@@ -232,7 +233,7 @@ func (c *staticConfig) set(key, value string) {
 	c.values[key] = value
 }
 
-// setVersion1 stores an option of Traefik 1, such as --entryPoints='Name:http Address::80', under today's keys.
+// setVersion1 stores an option of Traefik 1, such as --entryPoints='Name:http Address::80', under the keys that current Traefik versions use.
 func (c *staticConfig) setVersion1(key, value string) {
 	_, name, _ := strings.Cut(" "+value, " name:")
 	name, _, _ = strings.Cut(name, " ")

@@ -27,7 +27,8 @@ func (w *workload) hasAccountFiles() bool {
 	return w.asksAccountFiles() && !w.all.options.NoKubernetesAPI
 }
 
-// noteAccount says what a pod gets for its service account, if it names one or asks for its files.
+// noteAccount adds a note to the report on how a pod's service account is converted, if the pod names an account or asks for
+// the account's files to be mounted.
 func (w *workload) noteAccount() {
 	line := w.pod.line("serviceAccountName")
 	switch {

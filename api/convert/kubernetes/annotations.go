@@ -16,7 +16,7 @@ import (
 
 const (
 	nginxPrefix = "nginx.ingress.kubernetes.io/"
-	// oldNginxPrefix is what early versions of that controller read.
+	// oldNginxPrefix is the annotation prefix that early versions of the nginx ingress controller read.
 	oldNginxPrefix  = "ingress.kubernetes.io/"
 	classAnnotation = "kubernetes.io/ingress.class"
 )
@@ -65,7 +65,7 @@ type annotations struct {
 	rewrite, appRoot string
 	httpsIfTLS       string
 	canary           *canary
-	// issued is set if cert-manager was to write the TLS Secrets.
+	// issued is set if the annotations ask cert-manager to create the TLS Secrets.
 	issued bool
 }
 

@@ -18,10 +18,10 @@ const (
 	// Records is the prefix of the paths of records, which end in KIND/NAME. A record is an applied object in the form
 	// of a variable.
 	Records = kube.Records
-	// RecordJob is the key of the item in such a variable that names a workload's job.
+	// RecordJob is the key of the item that names a workload's job, in the variable that stores the applied workload.
 	RecordJob = kube.RecordJob
-	// RecordWaiting marks, in the records that a Cluster returns, a workload whose job has not been written from its
-	// manifest, because something was missing.
+	// RecordWaiting marks a stored workload whose job has not been written from its manifest, because something that it refers
+	// to was missing. It appears in the variables that Cluster.Records returns.
 	RecordWaiting = "waiting"
 	// RecordManaged marks, in the records that a Cluster returns, an object written through the Kubernetes API.
 	RecordManaged = "managed"
@@ -35,7 +35,7 @@ const (
 
 // Cluster gives access to the objects and variables that were applied earlier.
 type Cluster interface {
-	// Records returns the records of a namespace's applied objects, oldest first.
+	// Records returns the variables that store a namespace's applied objects, oldest first.
 	Records(namespace string) ([]*model.Variable, error)
 	// Items returns the items of a variable, or nil if it does not exist.
 	Items(namespace, path string) map[string]string
@@ -46,12 +46,14 @@ type Cluster interface {
 // Applied is the result of converting sources together with the objects already in a cluster.
 type Applied struct {
 	convert.Result
-	// Records holds a record of each object in the sources. They are written in this order, with or after the jobs.
+	// Records holds, for each object in the sources, the variable that stores it. The variables are written in this order, with
+	// or after the jobs.
 	Records []*model.Variable
-	// Workloads has the workload of each job, and Affected the new records of those that the sources do not define.
+	// Workloads maps each job to its workload. Affected holds the updated stored form (the record) of each workload that the
+	// sources affect but do not define.
 	Workloads map[*convert.Job]Workload
 	Affected  map[*convert.Job]*model.Variable
-	// Custom has the sources' definitions, followed by the objects of defined kinds. See Options.Defined.
+	// Custom holds the CustomResourceDefinitions in the sources, followed by the custom objects. See Options.Defined.
 	Custom []kube.Custom
 	// Released maps jobs to their new records, for workloads that were waiting for an object that the sources now provide.
 	Released map[*convert.Job]*model.Variable
@@ -59,7 +61,7 @@ type Applied struct {
 	EarlierPolicies map[*convert.Policy]bool
 	// Before holds the previous job file of each job that the sources affect but do not define.
 	Before map[*convert.Job][]byte
-	// BeforeEarlier has the same files as version 0.1 wrote them.
+	// BeforeEarlier holds the same job files as Before, in the form in which version 0.1 wrote them.
 	BeforeEarlier map[*convert.Job][]byte
 }
 
@@ -82,7 +84,7 @@ func Apply(sources []convert.Source, o convert.Options, cluster Cluster) (*Appli
 		}
 		records = append(records, more...)
 	}
-	// PersistentVolumes have no namespace, and are recorded in that of the command.
+	// PersistentVolumes have no namespace, so they are stored in the namespace that the command runs in.
 	if home := cmp.Or(o.Namespace, model.DefaultNamespace); !namespaces[home] && c.hasClaims(records) {
 		more, err := cluster.Records(home)
 		if err != nil {
@@ -171,8 +173,8 @@ func (c *converter) jobsSince(before *converter, out *Applied) (same map[*docume
 	return same, nil
 }
 
-// recall adds the objects that were applied earlier. An object in the sources keeps the position and job of its
-// old record, because the order decides which Service gets a contested node port.
+// recall adds the objects that were applied earlier. An object that is applied again keeps its job and its position in the
+// order, because the order decides which Service gets a contested node port.
 func (c *converter) recall(records []*model.Variable) {
 	given := map[[2]string]*document{}
 	for _, d := range c.documents {

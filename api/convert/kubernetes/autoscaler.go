@@ -16,11 +16,11 @@ const (
 	autoscalerKind = "HorizontalPodAutoscaler"
 	// defaultCPUPercent is the target of an autoscaler that names no metric.
 	defaultCPUPercent = 80
-	// olderFields begins the annotations in which autoscaling/v1 keeps the fields of later versions.
+	// olderFields is the prefix of the annotations in which autoscaling/v1 stores the fields of later API versions.
 	olderFields = "autoscaling.alpha.kubernetes.io/"
 )
 
-// autoscalerSpec has the fields of all versions, because the record of an applied object does not keep its version.
+// autoscalerSpec has the fields of all API versions, because an applied object is stored without its apiVersion.
 type autoscalerSpec struct {
 	origin
 	ScaleTargetRef           objectReference

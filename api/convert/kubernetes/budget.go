@@ -85,7 +85,8 @@ func (e *Edit) measure() []FieldNote {
 			"delete some, or use more namespaces", values, size>>20, maxInputValues, maxInputBytes>>20)}}
 }
 
-// readStored parses a record's manifest, once for both conversions of an Edit.
+// readStored parses the manifest of a stored object. The result is cached, because an Edit converts the objects twice: before
+// and after the change.
 func (c *converter) readStored(v *model.Variable, manifest []byte) (_ *jsonDocument, err error) {
 	if c.parsed[v] == nil {
 		c.parsed[v], err = readJSON(manifest)

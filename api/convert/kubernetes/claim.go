@@ -12,10 +12,12 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// backing is the CSI or NFS volume that a claim stands for. A claim without one is a host volume. It is kept in the
-// claim's record, so that a workload which is applied later gets what the claim's report said.
+// backing is the CSI or NFS volume that a PersistentVolumeClaim becomes. A claim without a backing becomes a host volume. The
+// backing is stored with the claim, so that a workload applied later gets the volume that was reported when the claim was
+// applied.
 type backing struct {
-	// PluginID, or else NFS, says how a job makes the volume. With neither, it is registered by other means.
+	// PluginID is the CSI plugin with which a job creates the volume. If it is empty, the job uses the export in NFS. If both
+	// are empty, the volume must be registered separately.
 	PluginID string   `json:",omitempty"`
 	NFS      string   `json:",omitempty"`
 	Options  []string `json:",omitempty"`
@@ -76,7 +78,7 @@ func (d *document) readClaim(spec claimSpec, source string, perAlloc bool) *clai
 	return c
 }
 
-// provision returns the backing that the claim's storage class chooses, or nil.
+// provision returns the network volume that the claim's storage class would provision, or nil.
 func (d *document) provision(c *claim) *backing {
 	class := d.all.classes[c.class()]
 	if c.StorageClassName == nil {
@@ -95,7 +97,7 @@ func (d *document) provision(c *claim) *backing {
 	return &backing{PluginID: id, Options: class.options, FSType: class.fsType}
 }
 
-// keepData changes the claim's backing to the volume that the cluster has already, because that may hold data.
+// keepData makes the claim use the volume that already exists in the cluster, because that volume may hold data.
 func (d *document) keepData(c *claim) {
 	stored := d.all.options.Existing(convert.VolumeQuery{Namespace: d.namespace, Name: c.source, PerAlloc: c.perAlloc, WantsCSI: c.backing != nil})
 	have, want := stored.CSI, c.backing
@@ -137,7 +139,7 @@ func (d *document) keepData(c *claim) {
 	c.sizeMB = units(d.quantity(c.Resources.lineOf("requests", "storage"), "storage", c.Resources.Requests["storage"]), mebibyte)
 }
 
-// noteHostClaim reports a claim that is a host volume. asked is set if the files ask for another.
+// noteHostClaim reports that a claim becomes a host volume. asked is set if the manifests ask for another kind of volume.
 func (d *document) noteHostClaim(c *claim, asked bool) {
 	c.outcome = fmt.Sprintf("host volume %q", c.source)
 	if !c.perAlloc {
@@ -195,7 +197,8 @@ func (w *workload) claimOf(v volume) *claim {
 	name, line := v.PersistentVolumeClaim.ClaimName, v.line("persistentVolumeClaim")
 	w.checkName(line, "claimName", name)
 	if d := w.all.named[w.sibling("PersistentVolumeClaim", name)]; d != nil {
-		if d.earlier && !w.earlier && (d.claim.backing != nil || d.claim.class() != "") { // the claim's own notes are not repeated
+		// summarize a claim applied earlier, since its own notes are not shown again
+		if d.earlier && !w.earlier && (d.claim.backing != nil || d.claim.class() != "") {
 			w.note(line, mapped, "the claim is: %s", d.claim.outcome)
 		}
 		return d.claim

@@ -11,10 +11,10 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// collectCustom keeps the definitions, and the objects whose kinds they or the cluster define.
+// collectCustom keeps the CustomResourceDefinitions, and the objects whose kind is defined by one of them or by the cluster.
 func (c *converter) collectCustom() {
 	inCluster := c.options.Defined
-	c.options.Defined = nil // so that collect reports on the others
+	c.options.Defined = nil // so that collect reports objects of undefined kinds instead of keeping them
 	defined := map[string]bool{kube.DefinitionKind: true}
 	for _, d := range c.definitions {
 		defined[child(d.node, "spec", "names", "kind").Value+"."+child(d.node, "spec", "group").Value] = true
@@ -31,7 +31,7 @@ func (c *converter) collectCustom() {
 		d.checkName(0, "metadata.name", d.name)
 		namespace := cmp.Or(child(d.node, "metadata", "namespace").Value, c.options.Namespace, model.DefaultNamespace)
 		object := dataOf(d.node, true).(plainObject)
-		// These fields of an object that was saved from a cluster belong to that cluster.
+		// Drop the metadata that an exported object got from its original cluster, because it applies only there.
 		maps.DeleteFunc(plainAt(object, "metadata"), func(key string, _ any) bool { return hasWord("uid resourceVersion managedFields", key) })
 		manifest, err := json.Marshal(object)
 		if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// origin is the mapping that a structure was read from.
+// origin is the YAML mapping that a struct was decoded from.
 type origin struct{ node *yaml.Node }
 
 func (o *origin) setNode(n *yaml.Node) { o.node = n }
@@ -38,7 +38,7 @@ type pair struct{ key, value *yaml.Node }
 
 func resolve(n *yaml.Node) *yaml.Node { return cmp.Or(n.Alias, n) }
 
-// pairs returns a mapping's entries, with those that << merges in.
+// pairs returns a YAML mapping's entries, including those merged in with the << key.
 func pairs(n *yaml.Node) []pair {
 	if n.Kind != yaml.MappingNode {
 		return nil
@@ -67,7 +67,7 @@ func pairs(n *yaml.Node) []pair {
 	})
 }
 
-// child follows keys, and gives an empty node where one is missing.
+// child follows a path of keys through nested YAML mappings. It returns an empty node if a key is missing.
 func child(n *yaml.Node, keys ...string) *yaml.Node {
 	if len(keys) == 0 {
 		return resolve(n)
@@ -103,7 +103,7 @@ func (d *document) fail(line int, format string, args ...any) {
 	}
 }
 
-// oneOf checks a field with few values; the first is its default.
+// oneOf checks that a field has one of the allowed values. The first allowed value is the default.
 func (d *document) oneOf(in origin, key, value string, allowed ...string) string {
 	if value != "" && !slices.Contains(allowed, value) {
 		d.fail(in.line(key), "%s is %q: write one of %s", key, value, strings.Join(allowed, ", "))
@@ -202,7 +202,7 @@ func (d *document) structure(n *yaml.Node, key string, v reflect.Value) {
 	}
 }
 
-// ruleFor finds the rule of a name. Without one, it lists the names that have rules.
+// ruleFor finds the conversion rule for a name. If there is none, it returns the names that do have rules.
 func ruleFor(rules []rule, name string) (found *rule, others []string) {
 	for i, r := range rules {
 		for word := range strings.FieldsSeq(r.names) {

@@ -19,16 +19,16 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// Edit is a change to one object of a namespace, as the Kubernetes API makes it. Objects may come in any
-// order: one that lacks another waits for it.
+// Edit is a change to one object of a namespace, made through the Kubernetes API. Objects may be created in any order: an
+// object that refers to a missing one waits for it.
 type Edit struct {
 	// Records holds the records of the namespace's objects, oldest first.
 	Records    []*model.Variable
 	Kind, Name string
 	// Manifest is the object's new JSON, with the values of a ConfigMap or Secret. nil deletes the object.
 	Manifest []byte
-	// SamePods says that a workload's pod template is unchanged. Its job then keeps the labels that it has as meta,
-	// because new ones would replace its instances.
+	// SamePods says that a workload's pod template is unchanged. The job then keeps the old labels in its meta, because
+	// changing the meta would replace its instances.
 	SamePods bool
 	// Items returns the items of a variable of the namespace, or nil.
 	Items func(path string) map[string]string
@@ -48,8 +48,8 @@ type Edited struct {
 	Policies []*convert.Policy
 }
 
-// FieldNote is a note on an edit. Field is a path in the edited object, and empty if the note is about all of it or
-// about another.
+// FieldNote is a note on an edit. Field is a path in the edited object. It is empty if the note is about the whole object or
+// about a different object.
 type FieldNote struct{ Field, Text string }
 
 // Workload is a workload's job before and after an edit.
@@ -64,8 +64,8 @@ type Workload struct {
 // Changed reports whether the edit changes the workload's job file.
 func (w *Workload) Changed() bool { return w.Before != nil && !bytes.Equal(w.Before.HCL, w.After.HCL) }
 
-// incidentalLines are the lines in which two files of one job may differ. A job keeps its file when it is scaled, and when
-// a new file changes nothing.
+// incidentalLines are the lines to ignore when comparing two files of one job. They can be out of date, because the stored file
+// is not updated when the job is scaled, or when a new file leaves the job unchanged.
 var incidentalLines = lazy.Regexp(`(?m)^(    count|  namespace) += .*\n|^\n`)
 
 // attributePadding aligns the equals signs of neighbouring attributes.
@@ -79,8 +79,8 @@ func SameJobFile(a, b []byte) bool {
 	return bytes.Equal(a, b) || bytes.Equal(essence(a), essence(b))
 }
 
-// WithoutRootCheck returns a job file as it was converted before runAsNonRoot was enforced. A stored workload keeps
-// that form until its pods change, because the check would restart it, and stop it if it runs as root.
+// WithoutRootCheck returns a job file without its run_as_non_root settings, as older versions converted it. An existing
+// workload keeps that form until its pods change, because adding the setting would restart it, or stop it if it runs as root.
 func WithoutRootCheck(file []byte) []byte {
 	return regexp.MustCompile(`(?m)^        run_as_non_root += true\n`).ReplaceAll(file, nil)
 }
@@ -96,7 +96,7 @@ func (c editedCluster) Pruned(_, path string) bool {
 	return e.Manifest == nil && (path == kube.RecordPath(e.Kind, e.Name) || path == kube.Key{Kind: e.Kind, Name: e.Name}.VariablePath())
 }
 
-// Convert converts the namespace's objects, which o names, before and after the edit.
+// Convert converts the objects of the namespace named in o twice: as they are before the edit, and after it.
 func (e *Edit) Convert(o convert.Options) (*Edited, error) {
 	return e.ConvertContext(context.Background(), o)
 }
@@ -156,7 +156,7 @@ func (d *document) inherit(last *document, samePods bool) {
 	}
 }
 
-// report sorts the notes that are new since the conversion before into refusals and warnings.
+// report finds the conversion notes that the edit has caused, and splits them into refusals and warnings.
 func (e *Edit) report(out *Edited, source *jsonDocument, before, after *converter) {
 	old := map[[2]string]bool{}
 	for _, n := range before.result.Notes {
@@ -192,7 +192,7 @@ func (e *Edit) fieldNote(source *jsonDocument, n convert.Note) FieldNote {
 		return FieldNote{Text: n.Object + ": " + text}
 	}
 	text = lineReference().ReplaceAllStringFunc(text, func(reference string) string {
-		line, _ := strconv.Atoi(strings.TrimPrefix(reference, "line ")) // only digits match
+		line, _ := strconv.Atoi(strings.TrimPrefix(reference, "line ")) // cannot fail: the pattern matches only digits
 		return cmp.Or(source.field(line), reference)
 	})
 	field := source.field(n.Line)
@@ -236,7 +236,7 @@ func (d *document) awaits(line int, format string, args ...any) bool {
 	return true
 }
 
-// ownLabels returns the labels of a workload itself that its job has as meta.
+// ownLabels returns the labels of the workload object itself, as opposed to its pods, that go into its job's meta.
 func (d *document) ownLabels() labels {
 	if d.keptLabels != nil && d.Kind != "Pod" {
 		return d.keptLabels

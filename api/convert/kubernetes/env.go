@@ -17,7 +17,7 @@ type value []part
 // part is one piece of a value. One of its fields text, node and call is set.
 type part struct {
 	text  string
-	node  string // a name for ${...}
+	node  string // a name that the node interpolates as ${...}
 	call  string // a pipeline of a template
 	guard string // with call: a pipeline that tells whether there is a value
 }
@@ -210,8 +210,8 @@ func (t *task) envFrom(from envSource) {
 	}
 }
 
-// serviceLinks sets the variables of Services that the container names. Setting all would
-// restart every job for each new Service.
+// serviceLinks sets Kubernetes' service link environment variables, but only those that the container refers to. Setting all of
+// them would restart every job for each new Service.
 func (t *task) serviceLinks() {
 	texts := slices.Concat(t.c.Command, t.c.Args)
 	for _, e := range t.c.Env {
@@ -231,8 +231,8 @@ func guarded(guard, text string) string {
 	return "{{ if " + guard + " }}" + text + "{{ end }}"
 }
 
-// writeEnv writes the env block, and a template for what comes from variables. A template wins
-// over the block, and its later lines over earlier ones.
+// writeEnv writes the env block, and a template for the values that come from Steppe variables. The template overrides the env
+// block, and later lines in it override earlier ones.
 func (t *task) writeEnv() {
 	env := map[string]string{}
 	lines := make([][]string, len(t.unlisted)+1)
@@ -334,7 +334,7 @@ func (t *task) resourceField(ref *resourceRef) value {
 		return plain(strconv.Itoa(request))
 	case limit > 0:
 		return plain(strconv.Itoa(limit))
-	case divisor == 1 && resource == "cpu": // without a limit, the node's size counts
+	case divisor == 1 && resource == "cpu": // without a limit, use the node's capacity
 		return value{{node: "attr.cpu.numcores"}}
 	case divisor == 1 && resource == "memory":
 		return value{{node: "attr.memory.totalbytes"}}

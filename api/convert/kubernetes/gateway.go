@@ -262,7 +262,7 @@ func (d *document) readRule(base route, rule httpRule) (routes []*route) {
 			continue
 		case len(backends) == 0:
 			d.note(r.line, refused, "the rule has no backend, and its requests would go to a broader rule: add one, or a redirect")
-			routes = append(routes, &r) // to be closed
+			routes = append(routes, &r) // kept so that its requests are refused, not sent to a broader rule
 		}
 		for _, b := range backends {
 			if len(routes) <= model.MaxJobRoutes {
@@ -347,7 +347,7 @@ func (d *document) corsFilter(r *route, f httpFilter) {
 		Origins: c.AllowOrigins, Methods: c.AllowMethods, Headers: c.AllowHeaders, ExposeHeaders: c.ExposeHeaders,
 		Credentials: c.AllowCredentials, MaxAge: time.Duration(c.MaxAge) * time.Second,
 	}
-	// In the filter, an empty list allows only what browsers may always send.
+	// In the Gateway API's CORS filter, an empty list allows only the methods that browsers may always send.
 	if len(cors.Methods) == 0 {
 		cors.Methods = []string{"GET", "HEAD", "POST"}
 	}

@@ -59,7 +59,7 @@ func (d *document) targets(route *document) bool {
 	}))
 }
 
-// closeRoute records that a route is not served, so that its requests go to no broader one.
+// closeRoute records that a route's requests must be refused, so that they do not fall through to a broader route.
 func (c *converter) closeRoute(r *route, why string) {
 	closed := model.Route{Hosts: r.Hosts, Path: r.Path, Exact: r.Exact, MatchHeaders: r.MatchHeaders, Closed: why}
 	if !r.fallback && len(model.ValidateRoute("route", &closed)) == 0 {
@@ -84,7 +84,7 @@ func (c *converter) placeClosed(served []*route) {
 	}
 }
 
-// literalPrefix returns the whole segments with which all paths that match a pattern begin.
+// literalPrefix returns the leading path segments that all paths matching a regular expression have in common.
 func literalPrefix(pattern string) string {
 	if pattern = strings.TrimPrefix(pattern, "^"); strings.Contains(pattern, "|/") || !strings.HasPrefix(pattern, "/") {
 		return "/"

@@ -139,7 +139,7 @@ var pathTails = [...]struct{ tail, rest string }{
 // patternSymbols make a path a regular expression.
 const patternSymbols = `*^|()[]{}$+?\`
 
-// readPath sets a route's path, and what nginx's rewrite-target makes of it.
+// readPath sets a route's path, and the path rewrite that nginx's rewrite-target annotation asks for.
 func (d *document) readPath(r *route, p ingressPath, target string) {
 	r.Exact = d.oneOf(p.origin, "pathType", p.PathType, "ImplementationSpecific", "Prefix", "Exact") == "Exact"
 	path, rest := cmp.Or(p.Path, "/"), ""
@@ -172,7 +172,7 @@ func (d *document) readPath(r *route, p ingressPath, target string) {
 	}
 	head, keepsRest := strings.CutSuffix(target, rest)
 	keepsRest = keepsRest && rest != ""
-	if !keepsRest && rest == "" && r.Path == "/" { // the annotation is for other paths, and nginx fills in nothing
+	if !keepsRest && rest == "" && r.Path == "/" { // this path has no capture groups, so nginx leaves $1 and $2 empty
 		head = strings.TrimSuffix(strings.TrimSuffix(target, "$1"), "$2")
 	}
 	switch {
@@ -186,7 +186,7 @@ func (d *document) readPath(r *route, p ingressPath, target string) {
 	replacePrefix(&r.Route, cmp.Or(head, "/"))
 }
 
-// readTLS records the hosts that have TLS. An entry without hosts is for all of the object's.
+// readTLS records the hosts that have TLS. An entry that lists no hosts applies to all hosts of the Ingress.
 func (d *document) readTLS(entries []ingressTLS, routes []*route, issued bool) {
 	for _, t := range entries {
 		certificate := ""

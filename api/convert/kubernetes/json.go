@@ -18,7 +18,7 @@ type jsonDocument struct {
 	places  []jsonPlace
 }
 
-// jsonPlace is the last step of a node's path, and the number of its parent.
+// jsonPlace locates a value in a JSON document: by the number of its parent, and its key or index in that parent.
 type jsonPlace struct {
 	parent int
 	key    string
@@ -66,7 +66,7 @@ func (d *jsonDocument) token() json.Token {
 	return token
 }
 
-// field returns the path of the node with a number, such as spec.ports[0].name, or "" for the whole object.
+// field returns the path, such as spec.ports[0].name, of the JSON value with the given number. It returns "" for the whole object.
 func (d *jsonDocument) field(line int) string {
 	if line < 2 || line > len(d.places) {
 		return ""

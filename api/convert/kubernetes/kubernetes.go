@@ -54,7 +54,7 @@ type converter struct {
 	documents   []*document
 	unknown     []*document // objects of other controllers
 	definitions []*document
-	foreign     []*document // objects that may be custom ones, until all definitions are read
+	foreign     []*document // possible custom resources, set aside until all CRDs are read
 	custom      []kube.Custom
 	named       map[identity]*document
 	stores      map[identity]*store
@@ -79,24 +79,24 @@ type document struct {
 	spent           int    // how much of the conversion's budget this object has used
 	templates       int
 
-	earlier  bool                // it was applied earlier, and comes from a record
+	earlier  bool                // it was applied earlier, and was read back from the cluster
 	age      int                 // higher for older records; 0 for new objects
 	job      string              // the job id, for a workload
 	exposed  map[string][]int    // exposed ports by image
-	secrets  []string            // TLS Secrets that only the cluster had, as variables
+	secrets  []string            // TLS Secrets that were not in the input, but found as cluster variables
 	guard    string              // a refused object that restricted access to this object's routes
 	backings map[string]*backing // the CSI and NFS volumes of its claims, by their names
 
-	keptLabels labels   // replace a workload's own labels in its job, unless nil
-	awaited    []string // what it waits for
-	lacking    bool     // one of its notes is a refusal
+	keptLabels labels   // if not nil, used in the job instead of the workload's own labels
+	awaited    []string // the missing objects, keys or ports that it waits for
+	lacking    bool     // some part of the object was refused
 
 	// These fields are set only for an object that was applied earlier.
 	stored    []byte // its manifest
-	waits     bool   // see RecordWaiting
-	isManaged bool   // see RecordManaged
+	waits     bool   // its job is not written yet (see RecordWaiting)
+	isManaged bool   // it was written through the Kubernetes API (see RecordManaged)
 
-	// These are set for an object of the sources that replaces a managed one.
+	// These fields are set if an input object replaces a managed object, which is one written through the Kubernetes API.
 	managed   plainObject // the manifest of the managed object that is replaced
 	samePods  bool        // the old and the new manifest describe the same pods
 	restarted string      // the time of its last kubectl rollout restart
@@ -170,7 +170,7 @@ func nameOf(n *yaml.Node) string {
 	return cmp.Or(child(n, "metadata", "name").Value, strings.TrimRight(child(n, "metadata", "generateName").Value, "-."))
 }
 
-// collect takes an object or a list. The items of a PodList need not say their kind.
+// collect adds an object, or the items of a list, to the conversion. The items of a typed list such as PodList may omit their kind.
 func (c *converter) collect(file string, n *yaml.Node, kind string) {
 	n = resolve(n)
 	d := &document{all: c, name: nameOf(n)}
@@ -310,7 +310,7 @@ func (d *document) convert() {
 		d.readGateway()
 	case "HTTPRoute":
 		d.readHTTPRoute()
-	case policyKind: // convertPolicies needs the routes
+	case policyKind: // handled later by convertPolicies, which needs all routes
 	default:
 		d.readWorkload()
 	}

@@ -54,7 +54,7 @@ func (s *metricSource) selector() *selector {
 var (
 	prometheusName = lazy.Regexp(`^[a-zA-Z_:][a-zA-Z0-9_:]*$`)
 	notInLabelName = lazy.Regexp(`[^a-zA-Z0-9_]`)
-	// requestRate matches the usual names of requests a second.
+	// requestRate matches the usual names of requests-per-second metrics.
 	requestRate = lazy.Regexp(`(?i)(requests?|hits)([-_]per[-_]second|[-_]rate)?$|(^|[-_])[qr]ps$`)
 )
 
@@ -81,7 +81,7 @@ func (a *autoscaler) metrics() (out []*model.ScalingMetric) {
 	return out
 }
 
-// metric returns nil if it has refused the metric.
+// metric converts one metric of the autoscaler. If that is not possible, it reports why and returns nil.
 func (a *autoscaler) metric(spec metricSpec) *model.ScalingMetric {
 	kind := a.oneOf(spec.origin, "type", spec.Type, "Resource", "ContainerResource", "Pods", "Object", "External")
 	s := map[string]*metricSource{
@@ -108,7 +108,7 @@ func (a *autoscaler) metric(spec metricSpec) *model.ScalingMetric {
 	return nil
 }
 
-// target returns a metric that has only its target.
+// target returns a ScalingMetric in which only the target value is filled in.
 func (a *autoscaler) target(s *metricSource) *model.ScalingMetric {
 	line := s.line("target")
 	m := &model.ScalingMetric{
@@ -203,7 +203,7 @@ func (w *workload) metricsPort() string {
 	return ""
 }
 
-// outsideMetric converts an Object or External metric: to the ingress's count of requests, or else to a query.
+// outsideMetric converts an Object or External metric. It uses the ingress's request rate where possible, and a Prometheus query otherwise.
 func (a *autoscaler) outsideMetric(s *metricSource, m *model.ScalingMetric) *model.ScalingMetric {
 	line := s.line("metric")
 	kind := cmp.Or(s.DescribedObject.Kind, s.Target.Kind)

@@ -14,10 +14,10 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-// nfsDriver is the CSI driver whose static volumes are plain exports, which the built-in client mounts.
+// nfsDriver is the name of the NFS CSI driver. Its static volumes are plain NFS exports, so Steppe's built-in NFS client mounts them.
 const nfsDriver = "nfs.csi.k8s.io"
 
-// persistentVolume is a PersistentVolume with nfs or csi. The others have no counterpart.
+// persistentVolume is a PersistentVolume with an nfs or csi source. Other sources have no equivalent in Steppe.
 type persistentVolume struct {
 	*document
 	spec  volumeSpec
@@ -101,12 +101,12 @@ func (d *document) volumeFor(c *claim, before string) *persistentVolume {
 	return best
 }
 
-// bind returns the backing that the claim's PersistentVolume gives it, or nil if it has none.
+// bind returns the CSI or NFS volume that the claim gets from its PersistentVolume, or nil if it has no PersistentVolume.
 func (d *document) bind(c *claim) *backing {
 	before := cmp.Or(d.backings[c.source], &backing{})
 	v := d.volumeFor(c, before.Volume)
 	if v == nil && before.Volume != "" && (d.earlier || cmp.Or(c.VolumeName, before.Volume) == before.Volume) {
-		return before // the volume's own record is in another namespace
+		return before // keep the earlier binding: the PersistentVolume is stored in another namespace
 	}
 	if v == nil {
 		return nil
@@ -126,7 +126,8 @@ func (d *document) bind(c *claim) *backing {
 	return &backing{ReadOnly: v.spec.CSI.ReadOnly, Volume: v.name}
 }
 
-// volumeFile returns the file that registers a CSI volume for a claim. A job file cannot name existing storage.
+// volumeFile returns the volume specification that registers a CSI volume for a claim. A separate file is needed because a job
+// file cannot refer to existing storage.
 func (v *persistentVolume) volumeFile(d *document, c *claim) string {
 	source := v.spec.CSI
 	modes := []string{model.AccessWriter, model.AccessMultiWriter}
@@ -190,8 +191,8 @@ func (d *document) readClass() {
 	}
 }
 
-// classSecret returns the variable of the Secret that a claim's class names, or "". A volume that exists keeps the
-// secrets that it has.
+// classSecret returns the path of the variable that holds the Secret named by a claim's StorageClass, or "". An existing volume
+// keeps its current secrets.
 func (d *document) classSecret(c *claim, exists bool) string {
 	class := c.chosenBy
 	names := keys(class.secrets)

@@ -95,7 +95,7 @@ func (w *workload) compare(job *convert.Block, block string, r requirement) (add
 	case operator == "" && len(values) > 1:
 		operator = model.OperatorSetContainsAny
 		values = []string{strings.Join(values, ",")}
-	case operator == "" && values[0] == "": // a label that only marks the node
+	case operator == "" && values[0] == "": // for a label with an empty value, only test that it is set
 		operator = model.OperatorIsSet
 	}
 	for _, v := range values {

@@ -55,7 +55,8 @@ type policyPort struct {
 	EndPort        int
 }
 
-// keepLabels hands on the labels of a Namespace, if there can be policies to select it by them, or if they set Pod Security.
+// keepLabels adds a Namespace's labels to the result, if network policies could select the namespace by them, or if they
+// configure Pod Security.
 func (d *document) keepLabels() bool {
 	secures := slices.ContainsFunc(slices.Collect(maps.Keys(d.Metadata.Labels)), func(key string) bool {
 		return strings.HasPrefix(key, tenancy.PodSecurityPrefix)
@@ -119,7 +120,8 @@ func (d *document) readPolicy() {
 	d.noteAlwaysAllowed(&p.Policy, guarded)
 }
 
-// directions returns what a policy restricts. Without policyTypes that is ingress, and egress if it has rules for that.
+// directions returns the traffic directions that a NetworkPolicy restricts. Without policyTypes, it always restricts ingress,
+// and also egress if it has egress rules.
 func (d *document) directions(spec policySpec) (inbound, outbound bool) {
 	if len(spec.PolicyTypes) == 0 {
 		return true, len(spec.Egress) > 0
@@ -155,7 +157,7 @@ func (d *document) allow(direction policy.Direction, peers []policyPeer, ports [
 		if len(ports) == 0 {
 			rules = append(rules, &r)
 		}
-		// If all ports were refused there is no rule, because one without ports would allow all.
+		// If all ports were refused, write no rule at all, because a rule without ports would allow every port.
 		for some := range slices.Chunk(texts, policy.MaxPorts) {
 			part := r
 			part.Ports = some
@@ -271,7 +273,8 @@ func (d *document) podsOf(line int, peer policyPeer) (found []*workload) {
 	return found
 }
 
-// portText converts a port. A name is looked up in the pods that are connected to. It returns "" for a refused port.
+// portText converts a port of a NetworkPolicy. A named port is looked up in the destination pods. It returns "" for a port that
+// cannot be converted.
 func (d *document) portText(p policyPort, listeners []*workload) string {
 	protocol := d.oneOf(p.origin, "protocol", p.Protocol, "TCP", "UDP", "SCTP")
 	_, notNumber := strconv.Atoi(p.Port)

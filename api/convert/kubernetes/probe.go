@@ -65,7 +65,7 @@ func (w *workload) probe(service *convert.Block, e endpoint, c container, name s
 			args = append(args, expand(arg, lookup).text(convert.Literal))
 		}
 		b.Set("type", "script").Set("command", convert.Literal(p.Exec.Command[0])).Set("args", args)
-		service.Set("meta", literals(e.labels, labels{"steppe.warnings": "critical"})) // exit code 1 is a failure
+		service.Set("meta", literals(e.labels, labels{"steppe.warnings": "critical"})) // make exit code 1 a failure, as in Kubernetes, instead of a warning
 	case p.HTTPGet != nil:
 		port = p.HTTPGet.Port
 		b.Set("type", "http").Set("path", convert.Literal("/"+strings.TrimPrefix(p.HTTPGet.Path, "/")))
@@ -122,6 +122,6 @@ func (w *workload) writeLiveness(g *convert.Block) {
 func (w *workload) liveness(service *convert.Block, e endpoint, c container) *convert.Block {
 	grace := seconds(max(1, c.LivenessProbe.InitialDelaySeconds, c.StartupProbe.allowance()))
 	check := w.probe(service, e, c, "live", c.LivenessProbe)
-	check.Add("check_restart").Set("limit", 1).Set("grace", grace) // the limit counts once the check is critical
+	check.Add("check_restart").Set("limit", 1).Set("grace", grace) // 1 is enough: failures count only once the check is critical
 	return check
 }

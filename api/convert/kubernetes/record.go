@@ -55,7 +55,7 @@ func (s *store) blanks() map[string]string {
 	return blanks
 }
 
-// record returns the variable that stands for an object of the sources. sameJob says that its job file has not changed.
+// record returns the variable that stores an object of the sources in the cluster. sameJob says that the object's job file has not changed.
 func (d *document) record(sameJob bool) (*model.Variable, error) {
 	object := d.manifest()
 	if spec := plainAt(object, "spec"); sameJob && d.samePods && spec["template"] != nil {
@@ -148,7 +148,7 @@ func gistOfText(text string) any {
 	return text
 }
 
-// plainAt follows keys, and returns nil where one is missing.
+// plainAt follows a path of keys through nested maps. It returns nil if a key is missing.
 func plainAt(object plainObject, keys ...string) plainObject {
 	for _, key := range keys {
 		object, _ = object[key].(plainObject)
@@ -168,7 +168,7 @@ func ensure(object plainObject, key string) plainObject {
 // how decode reads them.
 func plainData(n *yaml.Node) any { return dataOf(n, false) }
 
-// dataOf is plainData. With typed, numbers and booleans keep their types.
+// dataOf converts a YAML node to maps, slices and scalars, like plainData. If typed is set, numbers and booleans keep their types.
 func dataOf(n *yaml.Node, typed bool) (value any) {
 	switch n = resolve(n); {
 	case n.Kind == yaml.MappingNode:

@@ -22,12 +22,12 @@ type route struct {
 	line int
 	// service and port name the backend. A redirect may have none.
 	service, port string
-	// fallback marks a default backend, which yields to any rule.
+	// fallback marks an Ingress's default backend, which has lower priority than any rule.
 	fallback bool
 	canary   *canary
 	// upgrades marks a rule that only redirects HTTP to HTTPS.
 	upgrades bool
-	// httpsIfTLS is the value of HTTPS if some object asks for a certificate for the host.
+	// httpsIfTLS is the value that the route's HTTPS field gets if any object asks for a certificate for the host.
 	httpsIfTLS string
 	// workload and endpoint identify one of the backends that the route was assigned to, if any.
 	workload *workload
@@ -36,7 +36,7 @@ type route struct {
 
 func (r *route) host() string { return r.Hosts[0] }
 
-// key is equal for routes that match the same requests.
+// key returns a value that is equal for routes that match the same requests.
 func (r *route) key() string {
 	return fmt.Sprintf("%s %s %q %t %q", r.from.namespace, r.host(), r.Path, r.Exact, r.MatchHeaders)
 }
@@ -51,7 +51,7 @@ type routeSet struct {
 	closed []*route
 	// certificates has the hosts that ask for TLS, each with the path of its variable, or "" for an automatic one.
 	certificates map[hostname]string
-	// upgraded has the hosts whose HTTP an HTTPRoute redirects to HTTPS.
+	// upgraded holds the hosts for which an HTTPRoute redirects HTTP requests to HTTPS.
 	upgraded map[hostname]bool
 	// unguarded holds the objects whose access restrictions could not be converted, keyed by the host and Service that they were to protect.
 	unguarded map[unguarded]*document
@@ -74,8 +74,8 @@ func (c *converter) refusedSince(index int) bool {
 	return slices.ContainsFunc(c.result.Notes[index:], func(n convert.Note) bool { return n.Verdict == refused })
 }
 
-// offer adds the routes of an object, unless something in it was refused since the note at an index. A request for a
-// route that is left out would fall to a broader one, so the Service then gets no route on that host at all.
+// offer adds the routes of an object, unless the report's notes from index onwards refuse a part of it. In that case the
+// Service gets no route on that host at all, because requests for an omitted route would fall through to a broader one.
 func (d *document) offer(routes []*route, index int) {
 	if d.guard != "" {
 		d.note(0, refused, "%s guarded it, and is refused: apply it without that object if it may be public", d.guard)
@@ -101,8 +101,8 @@ func (d *document) offer(routes []*route, index int) {
 	}
 }
 
-// certificate returns the path of the variable for a TLS Secret, or "" if there is none. What the cluster had is kept
-// in the object's record, so that a later conversion gives the same job.
+// certificate returns the path of the variable for a TLS Secret, or "" if there is none. If the Secret was found in the cluster
+// rather than in the input, that fact is stored with the object, so that a later conversion gives the same job.
 func (d *document) certificate(line int, name string) string {
 	d.checkName(line, "the name of the Secret", name)
 	s := d.all.stores[d.sibling("Secret", name)]
@@ -120,7 +120,7 @@ func (d *document) certificate(line int, name string) string {
 	return ""
 }
 
-// secure records that a host has TLS. The oldest object that names a certificate decides.
+// secure records that a host has TLS. If several objects name a certificate for it, the oldest object wins.
 func (d *document) secure(host, certificate string) {
 	key := hostname{d.namespace, host}
 	d.all.certificates[key] = cmp.Or(d.all.certificates[key], certificate)
@@ -167,7 +167,7 @@ func (c *converter) distinctRoutes() (routes []*route) {
 				routes = append(routes, r)
 			case r.sameAs(other):
 				if r.HTTPS != other.HTTPS && r.from.Kind == "HTTPRoute" {
-					other.HTTPS = model.HTTPSOptional // one for each listener
+					other.HTTPS = model.HTTPSOptional // the HTTP and HTTPS listeners have the same route, so serve both
 				}
 			case fallback && other.from != r.from:
 				r.from.note(r.line, differs, "the default backend does not get %s, which %s has", convert.DescribeRoute(&r.Route), other.from.place.Object)

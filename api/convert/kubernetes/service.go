@@ -55,7 +55,7 @@ func (d *document) readService() {
 	found, names := d.selected(&selector{MatchLabels: s.Selector})
 	switch {
 	case s.Type == "ExternalName" && child(s.node, "externalName").Value != "":
-		return // already reported for that field
+		return // the externalName field has already been reported
 	case len(s.Selector) == 0:
 		d.note(s.line("selector"), refused, "it has no selector: write one, or give the application the external address itself")
 		return
@@ -79,7 +79,7 @@ func (d *document) readService() {
 		return
 	}
 	for _, w := range found {
-		w.announceAll(s) // the name stands for the pod, with all of its ports
+		w.announceAll(s) // the Service's name resolves to the pod itself, so expose all its ports
 		if w.stateful() {
 			s.sets++
 		}
@@ -218,7 +218,7 @@ func (w *workload) announce(e endpoint) {
 	}
 }
 
-// portNumber reads a port's number or name; 0 if no container has the name.
+// portNumber resolves a port given by number or by name. It returns 0 if no container has a port of that name.
 func portNumber(port string, of ...container) int {
 	for _, c := range of {
 		for _, p := range c.Ports {
@@ -290,7 +290,8 @@ func (w *workload) ownPorts() {
 	case free(w.spec.ServiceName):
 		s.name, s.ClusterIP = w.spec.ServiceName, "None"
 	case len(w.endpoints) == 0 && (listens || !w.batch() && w.Kind != "Pod"):
-	case w.probed() && !slices.ContainsFunc(w.endpoints, func(e endpoint) bool { return !e.PublishNotReadyAddresses }): // checks need a service
+	// probes become checks, which must be in a service block
+	case w.probed() && !slices.ContainsFunc(w.endpoints, func(e endpoint) bool { return !e.PublishNotReadyAddresses }):
 	default:
 		return
 	}
@@ -349,8 +350,8 @@ func (w *workload) writeServices(g *convert.Block) {
 	w.writeLiveness(g)
 }
 
-// writePodNames registers each pod's name as a separate service when several StatefulSets share a headless
-// Service. Otherwise an ordinal's address would lead to that ordinal of every set.
+// writePodNames registers each pod's name as a separate service when several StatefulSets share a headless Service. Otherwise
+// the name of one set's pod 0 would also resolve to pod 0 of every other set.
 func (w *workload) writePodNames(g *convert.Block) {
 	for _, e := range w.endpoints {
 		if w.sharesOrdinals(e) && e.name == w.subdomain() {

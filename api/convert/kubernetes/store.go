@@ -11,7 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// store is a ConfigMap or Secret as a variable.
+// store is a ConfigMap or Secret, converted to a Steppe variable.
 type store struct {
 	kind, name string
 	items      map[string]string // nil if the files lack the object
@@ -86,7 +86,7 @@ func (d *document) putLine(s *store, key string) string {
 	return fmt.Sprintf("steppe var put %s%s %s=VALUE", flag, s.path(), key)
 }
 
-// anyKey is the placeholder for a key in such a command.
+// anyKey is the placeholder for a key in a suggested `steppe var put` command.
 const anyKey = "NAME"
 
 // variable returns the items of the store's variable in the cluster, or nil if there is none.

@@ -24,14 +24,14 @@ const (
 	needsAgent = `the agent's plugin "docker" block needs `
 )
 
-// task is a container that is being written.
+// task holds the state of converting one container to a task.
 type task struct {
 	*workload
 	c             container
 	block, config *convert.Block
 	env           map[string]value
 	unlisted      []wholeStore   // envFrom sources that are not in the files
-	overridable   map[string]int // for each name from envFrom, the index of the first unlisted source that overrides it
+	overridable   map[string]int // for each name set by envFrom, the first index in unlisted that may override it
 }
 
 // taskName returns a container's task name, avoiding names reserved in the allocation's directory.
@@ -126,7 +126,7 @@ func (t *task) lifecycle(index int) {
 }
 
 func (w *workload) podName() value {
-	const longest = 54 // a host name has 63 characters
+	const longest = 54 // leaves room for a suffix within the 63 characters of a host name
 	switch {
 	case w.Kind == "Pod":
 		return plain(w.name)
@@ -270,7 +270,7 @@ func (r resources) lineOf(part, name string) int {
 	return origin{child(r.node, part)}.line(name)
 }
 
-// amounts returns a resource's request, which is the limit by default, and its limit.
+// amounts returns a resource's request and limit. The request defaults to the limit.
 func (d *document) amounts(r resources, name string, unit float64) (request, limit int) {
 	limit = units(d.quantity(r.lineOf("limits", name), name, r.Limits[name]), unit)
 	request = units(d.quantity(r.lineOf("requests", name), name, cmp.Or(r.Requests[name], r.Limits[name])), unit)

@@ -2,12 +2,13 @@ package kubernetes
 
 import "go.yaml.in/yaml/v3"
 
-// These structures hold the fields that are mapped; unmapped.go lists the others. A field's key is
-// its name with a small first letter, or its tag "key". The tag "of" limits it to some kinds.
+// These structs hold the manifest fields that are converted; unmapped.go lists the others. A field's YAML key is its name with
+// a lowercase first letter, unless the struct tag "key" gives another. The struct tag "of" limits a field to certain kinds of
+// object.
 
 type labels = map[string]string
 
-// kindLists has names that the tag "of" can use for long lists of kinds.
+// kindLists defines shorthand names for long lists of kinds, for use in the struct tag "of".
 var kindLists = map[string]string{
 	"withSpec": `Deployment ReplicaSet ReplicationController StatefulSet DaemonSet Job CronJob Pod Service PersistentVolume
 		PersistentVolumeClaim Namespace PodDisruptionBudget HorizontalPodAutoscaler Ingress Gateway HTTPRoute NetworkPolicy`,

@@ -32,7 +32,7 @@ type rule struct {
 
 var probeHost = []rule{{"host=localhost host=127.0.0.1", refused, "a check always connects to its own instance: delete the line"}}
 
-// unmappedFields are keyed by the name of the structure that lacks them.
+// unmappedFields lists the manifest fields that are not converted, by the name of the Go struct that they would belong to.
 var unmappedFields = map[string][]rule{
 	"object": {
 		{"status secrets", dropped, recorded},

@@ -72,7 +72,7 @@ func (w *workload) volumes(g *convert.Block) map[string][]mount {
 			if m.MountPath == "/" || strings.Contains(m.MountPath+m.SubPath, ":") {
 				w.fail(m.line("mountPath"), "mountPath must be a path such as /data, without a colon")
 			}
-			if m.MountPath == "/var/run/secrets/kubernetes.io/serviceaccount" { // the cluster adds it to every pod
+			if m.MountPath == "/var/run/secrets/kubernetes.io/serviceaccount" { // Kubernetes adds this mount to every pod
 				w.note(m.line("mountPath"), dropped, "the service account's files are there if automountServiceAccountToken is true")
 				continue
 			}
@@ -99,8 +99,8 @@ func (w *workload) uses(volume string) (n int) {
 	return n
 }
 
-// declare gives a mount of a claim or of an NFS export its volume block. template is the StatefulSet's claim of the
-// mount's name, or nil.
+// declare writes the volume block for a mount of a PersistentVolumeClaim or an NFS export. template is the StatefulSet's volume
+// claim template that has the mount's name, or nil.
 func (w *workload) declare(g *convert.Block, m *mount, template *claim, written map[string]bool) {
 	v := m.volume
 	m.claim = m.Name
@@ -154,7 +154,8 @@ func (t *task) mount(mounts []mount) {
 	t.config.Set("volumes", binds)
 }
 
-// hostPath returns the source for config's volumes, or "" if the mount needs none.
+// hostPath converts a hostPath mount. It returns the source path for the "volumes" list of the task's config block, or "" if
+// the mount needs no entry there.
 func (t *task) hostPath(m mount) string {
 	h, line := m.volume.HostPath, m.volume.line("hostPath")
 	if !path.IsAbs(h.Path) {
@@ -192,7 +193,8 @@ func (w *workload) isSharedMemory(volume string) bool {
 	return !w.pod.HostIPC
 }
 
-// emptyDir returns the source for config's volumes, or "" if the mount needs none.
+// emptyDir converts an emptyDir mount. It returns the source path for the "volumes" list of the task's config block, or "" if
+// the mount needs no entry there.
 func (t *task) emptyDir(m mount) string {
 	e, line := m.volume.EmptyDir, m.volume.line("emptyDir")
 	size := units(t.quantity(line, "sizeLimit", e.SizeLimit), 1)
@@ -237,7 +239,7 @@ func (t *task) project(m mount, written map[string]bool) string {
 	}
 	secret := slices.ContainsFunc(sources, func(s projection) bool { return s.Secret != nil })
 	for _, f := range files {
-		if secret || f.mode&0o004 == 0 { // only in secrets/ is a private file owned by the image's user
+		if secret || f.mode&0o004 == 0 { // private files go in secrets/, the only place where the image's user owns them
 			dir = "secrets/" + m.Name
 		}
 	}

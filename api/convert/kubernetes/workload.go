@@ -26,14 +26,14 @@ type workload struct {
 	*document
 	spec   workloadSpec
 	cron   cronSpec
-	meta   metadata // the pod's
+	meta   metadata // the pod's metadata
 	pod    podSpec
 	budget *budgetSpec
 	scaler *autoscaler
 
 	id      string
 	count   int
-	restart string // the pod's policy
+	restart string // the pod's restart policy
 
 	endpoints []endpoint
 	routes    map[endpoint][]*model.Route
@@ -70,7 +70,7 @@ func (d *document) readWorkload() {
 	}
 	w.restart = d.oneOf(w.pod.origin, "restartPolicy", w.pod.RestartPolicy, policies...)
 	w.check()
-	for d.job == "" && d.all.jobs[d.sibling("", w.id)] { // workloads of two kinds may have one name
+	for d.job == "" && d.all.jobs[d.sibling("", w.id)] { // workloads of different kinds may share a name, but job IDs must be unique
 		w.id += "-" + strings.ToLower(d.Kind)
 	}
 	d.job = w.id
@@ -128,7 +128,7 @@ func (w *workload) hasClaims() bool {
 
 func (w *workload) stateful() bool { return w.Kind == "StatefulSet" }
 
-// jobMeta returns the meta of the workload's job, which policies select it by.
+// jobMeta returns the meta of the workload's job. Network policies select the job by these values.
 func (w *workload) jobMeta() labels {
 	return merged(w.ownLabels(), w.meta.Annotations, w.meta.Labels)
 }

@@ -1,4 +1,4 @@
-// Package extract implements "backup extract", which reads backups where there is no cluster.
+// Package extract implements "backup extract", which reads backups without a running cluster.
 package extract
 
 import (
@@ -142,7 +142,8 @@ func (x *extract) choose(runs []*backup.Run, name string) (backup.RunVolume, err
 		matches := slices.DeleteFunc(slices.Clone(run.Volumes), other)
 		for _, v := range matches {
 			latest[v.ID] = v
-			// steppe backup list shows when a run began, which is a little before its volumes were saved.
+			// Also match by the start time of the backup run, because that is what steppe backup list shows. The volumes were
+			// saved a little later.
 			listed := x.at.Lists(run.Started) && (chosen == nil || !x.at.Lists(chosen.At))
 			if v.BackupID != "" && (listed || x.at.Admits(run.ID, v.At)) {
 				ambiguous = len(matches) > 1

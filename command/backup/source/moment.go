@@ -13,13 +13,13 @@ import (
 
 // Moment selects backups by time or run ID. The zero value matches all backups, and so selects the newest.
 type Moment struct {
-	// RunID is set if one run was named. Otherwise Until is the latest time that is admitted, unless it is zero.
+	// RunID is set if the user named one backup run. Otherwise Until, if not zero, is the latest backup time to accept.
 	RunID string
 	Until time.Time
 }
 
-// layouts are the ways to write a time. Each stands for all of its day, minute or second, so that the time which a
-// list shows for a backup selects that backup.
+// layouts are the accepted time formats. A parsed time covers its whole day, minute or second, so that the rounded time which a
+// listing shows for a backup selects that backup.
 var layouts = []struct {
 	layout string
 	span   time.Duration
@@ -31,7 +31,8 @@ var layouts = []struct {
 	{"2006-01-02 15:04:05Z07:00", time.Second},
 }
 
-// ParseMoment reads a date, a time, how long ago, or the id of a run. A time without a zone is in that of now.
+// ParseMoment parses a date, a time, a duration before now, or the id of a backup run. A time without a zone uses the time zone
+// of the argument now.
 func ParseMoment(text string, now time.Time) (Moment, error) {
 	text = strings.TrimSpace(text)
 	if _, ok := backup.TimeOf(text); ok {
@@ -46,7 +47,7 @@ func ParseMoment(text string, now time.Time) (Moment, error) {
 		case err != nil:
 		case t.Nanosecond() != 0:
 			return Moment{Until: t}, nil
-		case l.span == 0: // not every day has 24 hours
+		case l.span == 0: // a date: add a calendar day, because not every day has 24 hours
 			return Moment{Until: t.AddDate(0, 0, 1).Add(-time.Nanosecond)}, nil
 		default:
 			return Moment{Until: t.Add(l.span - time.Nanosecond)}, nil
@@ -88,7 +89,7 @@ func (m Moment) Lists(at int64) bool {
 	return !m.Until.IsZero() && records.IsListedAs(at, m.Until.UnixNano())
 }
 
-// String continues a sentence such as "there is no backup". It is empty, or begins with a blank.
+// String describes the moment as a suffix for a sentence such as "there is no backup". The result is empty or begins with a space.
 func (m Moment) String() string {
 	switch {
 	case m.RunID != "":
@@ -99,7 +100,8 @@ func (m Moment) String() string {
 	return ""
 }
 
-// Run returns the newest admitted run that has the cluster's state. The runs are as Site.Runs returns them.
+// Run returns the newest backup run that matches this moment and includes the cluster's state. The runs must be ordered oldest
+// first, as Site.Runs returns them.
 func (m Moment) Run(runs []*backup.Run) (*backup.Run, error) {
 	for i := len(runs) - 1; i >= 0; i-- {
 		if runs[i].State != "" && m.Admits(runs[i].ID, runs[i].Started) {

@@ -21,7 +21,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// KeyVariable is the environment variable that may hold the key.
+// KeyVariable is the environment variable that may hold the encryption key of the backups.
 const KeyVariable = "STEPPE_BACKUP_KEY"
 
 const (
@@ -59,7 +59,8 @@ func (s *Options) S3Flags(fs *flag.FlagSet) {
 	}
 }
 
-// S3 returns the settings for an address, from the options and the AWS variables. For a directory there are none.
+// S3 returns the S3 settings for a backup address, from the options and the AWS environment variables. They are empty if the
+// address is a directory.
 func (s *Options) S3(o *base.IO, address string) (backup.S3Options, error) {
 	if !backup.IsS3(address) {
 		if s.Endpoint != "" || s.Region != "" || s.CACertFile != "" {
@@ -80,7 +81,8 @@ func (s *Options) S3(o *base.IO, address string) (backup.S3Options, error) {
 	return options, nil
 }
 
-// Key reads the key from its file or its variable, or asks for it. Without a terminal it reads one line of the input.
+// Key reads the backups' encryption key from the key file or the environment variable, or else prompts for it. Without a
+// terminal it reads one line of standard input.
 func (s *Options) Key(o *base.IO) (backup.Key, error) {
 	var text []byte
 	var err error

@@ -18,13 +18,13 @@ import (
 type State struct {
 	Run    *engine.Run
 	Region string
-	// Keys are the files with the keys of the variables, by name.
+	// Keys holds the files with the keys that encrypt the cluster's variables, by file name.
 	Keys map[string][]byte
 	// Snapshot is an archive as operator snapshot save writes it. The caller closes it.
 	Snapshot *os.File
 }
 
-// State reads the state and the keys of the backup at a moment.
+// State reads the cluster's state and encryption keys from the backup that the given moment selects.
 func (b *Opened) State(ctx context.Context, o *base.IO, at Moment) (*State, error) {
 	runs, err := b.Runs(ctx)
 	if errors.Is(err, engine.ErrDamaged) {
@@ -41,7 +41,7 @@ func (b *Opened) State(ctx context.Context, o *base.IO, at Moment) (*State, erro
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
-	dir = filepath.Join(dir, "state") // the restore sets the mode of its directory
+	dir = filepath.Join(dir, "state") // use a subdirectory, because the restore changes its target directory's mode
 	if err := b.Repository(engine.StateRepository).Restore(ctx, run.State, dir, nil); err != nil {
 		return nil, fmt.Errorf("the state in the backup of %s: %w. -at chooses an earlier backup", base.Time(time.Unix(0, run.Started)), err)
 	}

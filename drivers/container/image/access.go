@@ -40,7 +40,7 @@ func (a audience) serves(t *Tenant, loaded bool) bool {
 	switch {
 	case a.Access == public:
 		return true
-	case a.Access == "" && (t == nil || t.Exempt || loaded): // a loaded image has no registry that could grant access
+	case a.Access == "" && (t == nil || t.Exempt || loaded): // an image from an archive has no registry that could grant access
 		return true
 	}
 	return t != nil && slices.Contains(a.Namespaces, t.Namespace)
@@ -52,9 +52,9 @@ func (i *Image) Serves(t *Tenant) bool { return i.audience.serves(t, i.Loaded) }
 // repository is the part of a name for which a registry grants access.
 func (n Name) repository() string { return n.Host + "/" + n.Repository }
 
-// reaches reports whether a pull may reuse a local image: either its tenant already has access, or the image came
-// from the repository that has just answered the pull. Knowing the digest is not enough, because any registry or
-// archive can claim one. The caller holds s.mu.
+// reaches reports whether a pull may reuse a local image. It may if its tenant already has access, or if the image came from
+// the same repository that has just answered this pull. Knowing the digest is not enough, because any registry or archive can
+// claim any digest. The caller holds s.mu.
 func (p *pull) reaches(r *record) bool {
 	if p.tenant == nil || r.serves(p.tenant, r.Loaded) {
 		return true

@@ -171,7 +171,7 @@ func openArchive(ctx context.Context, dir string, in io.Reader, budget *diskBudg
 				return nil, err
 			}
 			a.files[name] = file
-		case tar.TypeSymlink: // older versions of Docker link layers that come twice
+		case tar.TypeSymlink: // older versions of Docker store a repeated layer as a symlink
 			links[name] = path.Join("/", path.Dir(name), h.Linkname)[1:]
 		case tar.TypeLink:
 			links[name] = path.Clean("/" + h.Linkname)[1:]
@@ -240,7 +240,7 @@ func (a *archive) entries() ([]entry, error) {
 	for _, d := range index.Manifests {
 		digest := d.Digest.String()
 		if d.Annotations["vnd.docker.reference.type"] != "" {
-			continue // an attestation
+			continue // skip attestations, which are not images
 		}
 		names := namesOf(d.Annotations)
 		i := slices.IndexFunc(out, func(e entry) bool { return e.digest == digest })

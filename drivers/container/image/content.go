@@ -17,7 +17,7 @@ import (
 
 const (
 	maxConfigBytes = 8 << 20
-	maxIndexes     = 4 // an index may name another one
+	maxIndexes     = 4 // limits nesting, because an image index may refer to another index
 	maxLayers      = 500
 )
 
@@ -29,7 +29,7 @@ type source interface {
 
 // content describes an image that has not been stored yet.
 type content struct {
-	digest   string // of the manifest or multi-platform index that the name resolves to
+	digest   string // digest of the manifest or multi-platform index that the name resolves to
 	manifest string
 	created  time.Time
 	config   Config

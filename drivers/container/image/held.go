@@ -24,11 +24,11 @@ const (
 	stagingDir = "staging"
 )
 
-// Holder keeps the original blobs of the images that this node holds for its cluster. A Store cannot give them back,
-// because packing a layer again changes its hash.
+// Holder keeps the original blobs of the images that this node stores on behalf of its cluster. They cannot be recreated from a
+// Store's unpacked layers, because packing a layer again changes its hash.
 //
-// The agent uses it, in the directory of the driver's Store. Each image is a directory of hard links, so images share
-// their blobs, and deleting one needs no count of references.
+// The agent uses a Holder in the directory of the driver's Store. Each image is a directory of hard links, so images share
+// their blobs, and deleting an image needs no reference counting.
 type Holder struct {
 	dir    string
 	budget *diskBudget
@@ -53,7 +53,7 @@ func fileOf(digest string) string { return strings.TrimPrefix(digest, "sha256:")
 
 func (h *Holder) imageDir(digest string) string { return filepath.Join(h.dir, heldDir, fileOf(digest)) }
 
-// List returns the number of blobs of each held image, by its digest.
+// List returns, by image digest, how many blobs this node stores of each image.
 func (h *Holder) List() (map[string]int, error) {
 	dirs, err := os.ReadDir(filepath.Join(h.dir, heldDir))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -74,7 +74,7 @@ func (h *Holder) Holds(digest string) bool {
 	return err == nil
 }
 
-// Drop deletes an image's blobs. Its unpacked files become part of the cache.
+// Drop deletes an image's blobs. Its unpacked files remain as an ordinary cached image, which may be garbage collected.
 func (h *Holder) Drop(digest string) error {
 	if err := checkDigests(digest); err != nil {
 		return err
@@ -85,7 +85,7 @@ func (h *Holder) Drop(digest string) error {
 	return h.MarkCached(digest)
 }
 
-// Copy writes a blob of a held image to w. It deletes a blob that turns out to be damaged, so that List shows the gap.
+// Copy writes a blob of a stored image to w. If the blob turns out to be damaged, Copy deletes it, so that List shows the image as incomplete.
 func (h *Holder) Copy(w io.Writer, digest, blob string) error {
 	if err := checkDigests(digest, blob); err != nil {
 		return err
@@ -144,7 +144,7 @@ func (h *Holder) tempDir() (string, error) {
 	return os.MkdirTemp(parent, "")
 }
 
-// Stage begins to collect an image.
+// Stage begins to collect the blobs of an image in a staging area.
 func (h *Holder) Stage(digest string, names []string) (*Staged, error) {
 	if err := checkDigests(digest); err != nil {
 		return nil, err
@@ -161,12 +161,13 @@ func (s *Staged) path(blob string) string { return filepath.Join(s.dir, fileOf(b
 // Close deletes the staged blobs, unless Hold has stored them.
 func (s *Staged) Close() error { return os.RemoveAll(s.dir) }
 
-// Reuse takes a blob from any held image that has an undamaged copy, and reports whether the blob is there now.
+// Reuse takes a blob from any stored image that has an undamaged copy, so that it need not be transferred. It reports whether
+// the blob is now staged.
 func (s *Staged) Reuse(blob string) bool {
 	if _, has := s.Blobs[blob]; has {
 		return true
 	}
-	dirs, _ := os.ReadDir(filepath.Join(s.holder.dir, heldDir)) // without it, the blob is transferred
+	dirs, _ := os.ReadDir(filepath.Join(s.holder.dir, heldDir)) // error ignored: the blob is then transferred instead of reused
 	for _, d := range dirs {
 		if s.link(filepath.Join(s.holder.imageDir(d.Name()), fileOf(blob)), blob) == nil {
 			return true

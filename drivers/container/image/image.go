@@ -15,7 +15,7 @@ type Image struct {
 	// Digest is the "sha256:..." digest that the name resolved to in the registry: of the manifest, or of the
 	// index for a multi-platform image. It therefore identifies the same image on every machine.
 	Digest string
-	// Manifest is the digest of this machine's manifest where Digest is an index, else "".
+	// Manifest is the digest of the manifest for this machine's platform if Digest names a multi-platform index, and "" otherwise.
 	Manifest string
 	// Names are the image's fully qualified local references.
 	Names []string

@@ -35,7 +35,7 @@ func (h *Holder) MarkCached(digest string) error {
 	return os.WriteFile(cachedMark(h.dir, digest), nil, 0o600)
 }
 
-// SetStandby replaces the list of images that the Store keeps because jobs would need them after a promotion.
+// SetStandby replaces the list of images that the Store must keep because jobs would need them if their volumes failed over to this node.
 func (h *Holder) SetStandby(digests []string) error {
 	path := filepath.Join(h.dir, standbyFile)
 	if len(digests) == 0 {
@@ -65,7 +65,7 @@ func (s *Store) disposable() ([]*Image, error) {
 		if len(i.Users) > 0 || slices.Contains(standby, i.Digest) {
 			return true
 		}
-		if !i.Loaded || i.audience.Access == restricted { // a task loads its own archive at each start
+		if !i.Loaded || i.audience.Access == restricted { // removable: it can be pulled again, or its task reloads it at each start
 			return false
 		}
 		_, err := os.Stat(cachedMark(s.o.Dir, i.Digest))

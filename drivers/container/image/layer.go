@@ -67,15 +67,14 @@ func (s *Store) loadLayers() error {
 	return nil
 }
 
-// unfinished is a layer that waits for those below it.
+// unfinished is an unpacked layer that cannot be completed until the layers below it are available.
 type unfinished struct {
 	dir  string // temporary directory
 	rest *unpack.Rest
 }
 
-// layer finds or fetches a layer and pins it. If the layer needs the layers below it to be completed, it is
-// returned as unfinished instead. The parameter chain is the layer's key in that case. A pinned layer is not
-// removed until unpin is called.
+// layer finds or fetches a layer and pins it, which prevents its removal until unpin is called. A layer that can be completed
+// only with the layers below it is returned as unfinished instead, and will be stored under the key chain.
 func (s *Store) layer(ctx context.Context, p layerSource, chain string, done *atomic.Int64) (key string, open *unfinished, err error) {
 	for {
 		s.mu.Lock()
@@ -164,7 +163,7 @@ func (s *Store) unpack(ctx context.Context, files string, p layerSource, done *a
 	defer in.Close()
 	a := readAhead(io.TeeReader(in, plain))
 	defer a.stop()
-	defer cancel() // before stop, which waits for the reader
+	defer cancel() // must run before the deferred stop, which waits for the reader
 	rest, err := unpack.Layer(ctx, files, a, unpack.Limits{Take: s.budget.take})
 	if err == nil {
 		err = drain(a)
@@ -181,7 +180,7 @@ func (s *Store) unpack(ctx context.Context, files string, p layerSource, done *a
 	return rest, nil
 }
 
-// drain reads what follows a tar's end, which counts for both hashes.
+// drain reads the bytes after the end of a tar, because the layer's compressed and uncompressed hashes both cover them.
 func drain(in io.Reader) error {
 	n, err := io.CopyN(io.Discard, in, maxTail)
 	if n == maxTail {
@@ -289,7 +288,7 @@ func (s *Store) fill(ctx context.Context, c *content, done *atomic.Int64) (keys 
 		r := <-results
 		if r.err != nil && err == nil {
 			err = r.err
-			cancel(err) // the others give up with the same error
+			cancel(err) // abort the other layer fetches with the same error
 		}
 		keys[r.i], open[r.i] = r.key, r.open
 	}

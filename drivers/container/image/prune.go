@@ -106,7 +106,7 @@ func (s *Store) drop(digest string) (bool, error) {
 	}
 	delete(s.images, digest)
 	maps.DeleteFunc(s.names, func(_, d string) bool { return d == digest })
-	for _, other := range s.images { // the manifest digest now resolves to another image that has it
+	for _, other := range s.images { // point freed manifest digests at other images that have the same manifest
 		if other.Manifest != "" && s.names[other.Manifest] == "" {
 			s.names[other.Manifest] = other.Digest
 		}

@@ -30,8 +30,8 @@ type pull struct {
 // ErrRemote is returned if a Request has Local set, but cannot be served without asking a registry.
 var ErrRemote = errors.New("a registry must be asked")
 
-// RateLimited reports whether a pull failed because of a registry's rate limit. Such a pull fails
-// at once if the store has an image of that name.
+// RateLimited reports whether a pull failed because of a registry's rate limit. A rate-limited pull is not retried if the store
+// already has an image of that name.
 func RateLimited(err error) bool {
 	e, ok := errors.AsType[*registry.Error](err)
 	return ok && e.Kind == registry.Limited
@@ -80,7 +80,7 @@ func (s *Store) Pull(ctx context.Context, r Request, report func(Progress)) (*Im
 		return as(r.Auth, "the job")
 	}
 	img, err := as(r.Login, "steppe registry login")
-	if e := (*registry.Error)(nil); errors.As(err, &e) && e.Kind == registry.Refused { // an expired login must not stop public images
+	if e := (*registry.Error)(nil); errors.As(err, &e) && e.Kind == registry.Refused { // an expired login must not prevent pulling public images
 		if img, again := as(nil, ""); again == nil {
 			s.o.Log.Warn("an image was pulled without the cluster's login", "error", err)
 			return img, nil

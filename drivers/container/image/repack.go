@@ -21,7 +21,7 @@ type Packer func(dir string, w io.Writer) error
 // Unheld returns the image that an operator loaded under a name, if its original blobs were not kept, as with older nodes.
 // Otherwise it returns nil.
 func (h *Holder) Unheld(name string) *Image {
-	files := &Store{o: Options{Dir: h.dir}} // only for its paths: the driver's process has the open Store
+	files := &Store{o: Options{Dir: h.dir}} // used only to compute paths; the real Store is open in the driver's process
 	records, _ := filepath.Glob(files.recordPath("*"))
 	var found *record
 	var named time.Time
@@ -41,8 +41,8 @@ func (h *Holder) Unheld(name string) *Image {
 	return files.image(found)
 }
 
-// Repack makes new blobs of an image's unpacked files, and holds them. The result has the same files and settings,
-// but another digest.
+// Repack packs an image's unpacked files into new blobs, and stores them. The resulting image has the same files and settings,
+// but a different digest.
 func (h *Holder) Repack(img *Image, pack Packer) (*Staged, error) {
 	s, err := h.Stage(img.Digest, nil)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 )
 
-// Split stages each image of an archive, as Store.Load accepts it, and calls use with it.
+// Split reads an image archive in any format that Store.Load accepts. For each image it collects the blobs in a Staged, and calls use with it.
 func (h *Holder) Split(ctx context.Context, in io.Reader, use func(*Staged) error) (err error) {
 	dir, err := h.tempDir()
 	if err != nil {
@@ -59,7 +59,8 @@ func (h *Holder) stageEntry(ctx context.Context, a *archive, e entry) (*Staged, 
 	return s, nil
 }
 
-// addManifest stages a manifest or index with all that it names. An index may name platforms that the archive lacks.
+// addManifest stages a manifest or index together with all blobs that it refers to. An index may list platforms that are
+// missing from the archive.
 func (s *Staged) addManifest(a *archive, digest string, depth int) error {
 	if _, seen := s.Blobs[digest]; seen || depth == 0 {
 		return nil

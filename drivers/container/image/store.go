@@ -121,7 +121,7 @@ func (s *Store) makeDirs() error {
 	if err := os.MkdirAll(s.o.Dir, 0o755); err != nil {
 		return err
 	}
-	// Layers have setuid programs, and files that users of the machine must not reach.
+	// Keep these directories private: layers contain setuid programs, and files that the machine's users must not reach.
 	for _, dir := range []string{"layers", "images", "tmp", "users", filepath.Join("users", s.boot)} {
 		if err := os.MkdirAll(s.path(dir), 0o700); err != nil {
 			return err
@@ -130,7 +130,7 @@ func (s *Store) makeDirs() error {
 	return nil
 }
 
-// cleanTmp removes the directories of processes that have ended, and makes this one's.
+// cleanTmp removes the temporary directories of processes that have exited, and creates one for this process.
 func (s *Store) cleanTmp() error {
 	entries, err := os.ReadDir(s.path("tmp"))
 	if err != nil {

@@ -1,5 +1,5 @@
-// Package cdi offers the devices that files of the Container Device Interface describe. NVIDIA's and AMD's tools
-// write such files. The package runs inside the agent, because only root can write its input.
+// Package cdi offers the devices described in Container Device Interface (CDI) files, which NVIDIA's and AMD's tools write. It
+// can safely run inside the agent process, because only root can write those files.
 //
 // Invariants:
 //   - A broken file is named in Problems, and hides no device of another file.
@@ -34,7 +34,7 @@ const (
 	Name = "cdi"
 	// allName is the conventional name for all devices of a kind together.
 	allName = "all"
-	// maxFileBytes is far above NVIDIA's file for eight cards.
+	// maxFileBytes limits the size of a CDI file. It is far above the size of NVIDIA's file for eight GPUs.
 	maxFileBytes = 4 << 20
 )
 
@@ -111,7 +111,7 @@ func (c *Catalog) add(path string, priority int) error {
 	return conflict
 }
 
-// parse reads one file. The library panics on an empty entry of a list, which must not end the agent.
+// parse reads one CDI file. It recovers from panics, because the library panics on an empty list entry, which must not crash the agent.
 func parse(path string, priority int) (spec *library.Spec, err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -145,8 +145,8 @@ func (c *Catalog) Groups() []*plugins.DeviceGroup {
 	return out
 }
 
-// split turns the kind nvidia.com/gpu into nvidia and gpu, the names that job files use. Any other domain stays
-// whole, so that two kinds never become one group.
+// split turns the CDI kind nvidia.com/gpu into nvidia and gpu, the names that job files use. A vendor domain of any other form
+// is not shortened, so that two kinds never end up in one device group.
 func split(kind string) (vendor, class string) {
 	vendor, class, _ = strings.Cut(kind, "/")
 	if short := strings.TrimSuffix(vendor, ".com"); !strings.Contains(short, ".") {
@@ -174,8 +174,8 @@ func (c *Catalog) Identity(name string) string {
 	return ""
 }
 
-// distinct returns each physical device of one kind once, sorted by name. Of several names it keeps the longest,
-// which is the UUID: an index may mean another card after a boot.
+// distinct returns each physical device of one kind once, sorted by name. If a device has several names it keeps the longest,
+// which is the UUID, because an index may refer to a different card after a reboot.
 func distinct(all []*library.Device) []*library.Device {
 	slices.SortFunc(all, func(a, b *library.Device) int {
 		return cmp.Or(b.GetSpec().GetPriority()-a.GetSpec().GetPriority(), len(b.Name)-len(a.Name), cmp.Compare(a.Name, b.Name))

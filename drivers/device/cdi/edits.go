@@ -20,7 +20,7 @@ type Edits struct {
 	Spec *specs.Spec
 	// Plain holds the environment variables, and the mounts and device files that every driver supports.
 	Plain plugins.Reservation
-	// Partial is true if Plain lacks something, such as a hook.
+	// Partial is true if the devices need something that Plain cannot express, such as a hook.
 	Partial bool
 }
 

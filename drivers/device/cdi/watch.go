@@ -53,7 +53,7 @@ func (w *watcher) close() {
 	}
 }
 
-// arm watches each directory or, if it is missing, the nearest one above it. It reports whether that worked.
+// arm watches each directory or, if it is missing, its nearest existing ancestor. It reports whether that worked.
 func (w *watcher) arm(dirs []string) bool {
 	if w.notices == nil {
 		notices, err := fsnotify.NewWatcher()

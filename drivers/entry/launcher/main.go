@@ -1,6 +1,5 @@
-// Command launcher is drivers/entry and nothing else: the program that
-// drivers/entry/embedded embeds, because a small program starts in a fraction of the
-// time of the whole binary, and every container start needs it twice.
+// Command launcher is a small program that contains only package drivers/entry, and that drivers/entry/embedded embeds. Every
+// container start runs it twice, and it starts much faster than the full binary.
 package main
 
 import (

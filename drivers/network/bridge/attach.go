@@ -255,8 +255,8 @@ func (d *Driver) connect(id string, addr netip.Addr, b bridge) error {
 	})
 }
 
-// reservePorts reserves the ports that the network does not have yet, and returns all that it then has. Soft ports that
-// are in use are skipped. Any other failure releases the new reservations.
+// reservePorts reserves the host ports that the network does not have yet, and returns all its ports. Optional ports (those
+// marked Soft) are skipped if they are in use. Any other failure releases the new reservations.
 func (d *Driver) reservePorts(n *network, ports []plugins.PublishedPort) ([]plugins.PublishedPort, error) {
 	var has, bound []plugins.PublishedPort
 	for _, p := range ports {
@@ -302,8 +302,8 @@ func (d *Driver) sibling(n *network, p plugins.PublishedPort) string {
 	return ""
 }
 
-// publish installs the forwarding of a network's ports. It releases the ports that were in the previous record,
-// was, and that the network no longer has.
+// publish installs the forwarding rules for a network's ports. It also releases the ports that appear only in the network's
+// previous record (the argument was).
 func (d *Driver) publish(n *network, was *record) error {
 	if was != nil {
 		kept := keys(n.record.Ports)

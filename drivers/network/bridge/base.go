@@ -81,8 +81,9 @@ func (d *Driver) linkForwarding() (names []string) {
 	return names
 }
 
-// unforwardedLinks describes the links with an address on which forwarding was switched off. Only the uplink is
-// repaired, since the operator may want to keep containers from the other networks.
+// unforwardedLinks describes the interfaces that have an address but have IP forwarding switched off. They are only reported:
+// the plugin repairs just the default route's interface, since the operator may want to keep containers out of the other
+// networks.
 func unforwardedLinks() (remarks []string) {
 	isOff := func(name string) bool {
 		value, _ := os.ReadFile("/proc/sys/" + name) // the link may have just gone
@@ -106,8 +107,8 @@ func rulesOf(b sharedState, c config) firewall.Config {
 	return firewall.Config{Bridge: b.Bridge, Subnet: b.Subnet, Uplink: uplink(), AllowAgentPorts: c.allowAgentPorts}
 }
 
-// claim records that the bridge is ours before it is created. The alias that marks it is set only afterwards, and
-// the process may die in between.
+// claim records that the bridge is ours before it is created. The link alias that normally shows ownership can be set only
+// afterwards, and the process may die in between.
 func (d *Driver) claim() error {
 	_, err := netlink.LinkByName(d.shared.Bridge)
 	if d.shared.Made || !errors.As(err, &netlink.LinkNotFoundError{}) {
@@ -180,7 +181,7 @@ func othersForward() bool {
 	return false
 }
 
-// inUse reports whether a network is on the bridge, or a node port or the tunnel needs it.
+// inUse reports whether the bridge is needed: by a container network, a node port or the WireGuard tunnel.
 func (d *Driver) inUse() bool { return d.isTrying() || d.hasWork() }
 
 // hasWork is like inUse but ignores the temporary network of a self-test.

@@ -16,7 +16,8 @@ import (
 // is deliberately invalid, so no real network can have it.
 const beaconID = "(beacon)"
 
-// beacon returns the address of the machine's beacon. It is invalid if there are no peers.
+// beacon returns the address of the machine's beacon, an empty container network that other machines probe to test
+// connectivity. The address is invalid if there are no other machines.
 func (l lease) beacon() netip.Addr {
 	if !l.Peers {
 		return netip.Addr{}
@@ -24,7 +25,8 @@ func (l lease) beacon() netip.Addr {
 	return tunnel.BeaconAddress(l.Blocks)
 }
 
-// ensureBeacon creates or repairs the beacon, if the machine needs one. The caller holds mesh.mu.
+// ensureBeacon creates or repairs the beacon, if the machine needs one. The beacon is an empty container network that other
+// machines probe to test connectivity. The caller holds mesh.mu.
 func (d *Driver) ensureBeacon() error {
 	addr := d.lease().beacon()
 	if !addr.IsValid() {

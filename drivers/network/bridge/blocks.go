@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// blockBits is the prefix length of a block of the cluster's network.
+	// blockBits is the prefix length of a block: a subnet of the cluster's network that is leased to one node.
 	blockBits = 24
 	// blockProtocol tags our routes to address blocks, to distinguish them from other routes on an operator's bridge.
 	blockProtocol netlink.RouteProtocol = 83
@@ -26,12 +26,12 @@ const (
 	leasePoll     = 50 * time.Millisecond
 )
 
-// nextInBlocks returns an address of the blocks that is not used, or the zero Addr. It continues after the last one, so
-// that none is reused immediately. The caller holds d.mu.
+// nextInBlocks returns an unused address from the subnets (blocks) leased to this node, or the zero Addr. It continues after
+// the last address assigned, so that none is reused immediately. The caller holds d.mu.
 func (d *Driver) nextInBlocks(blocks []netip.Prefix, used map[netip.Addr]bool) netip.Addr {
 	var lowest, next netip.Addr
 	for _, block := range slices.SortedFunc(slices.Values(blocks), netip.Prefix.Compare) {
-		// The block's second address is the machine's own.
+		// Start at the subnet's third address, because the second is the machine's own.
 		for addr := block.Addr().Next().Next(); block.Contains(addr.Next()) && !next.IsValid(); addr = addr.Next() {
 			switch {
 			case used[addr]:
@@ -49,11 +49,12 @@ func (d *Driver) nextInBlocks(blocks []netip.Prefix, used map[netip.Addr]bool) n
 	return next
 }
 
-// errBlocksFull is temporary, because the agent asks for another block before the last is full.
+// errBlocksFull means that the subnets leased to this node have no free address. It is temporary, because the agent requests
+// another subnet before the last one is full.
 var errBlocksFull = plugins.Recoverable(errors.New("this node has no free address in the cluster's network: see steppe network status"))
 
-// awaitLease reports whether the lease changes before ctx ends. Many instances that start at once use up a block
-// faster than the agent gets the next.
+// awaitLease waits until the subnets leased to this node change, and returns false if ctx ends first. Many instances that start
+// at once can use up a subnet faster than the agent gets the next.
 func (d *Driver) awaitLease(ctx context.Context, tried *lease) bool {
 	for d.mesh.lease.Load() == tried {
 		select {
@@ -89,7 +90,7 @@ func (d *Driver) meshRules() firewall.Mesh {
 	return m
 }
 
-// routedBlocks returns the blocks that are routed to the bridge.
+// routedBlocks returns the subnets of the cluster's network that are routed to the bridge.
 func routedBlocks(bridge int) ([]netip.Prefix, error) {
 	filter := &netlink.Route{LinkIndex: bridge, Protocol: blockProtocol}
 	list, err := netlink.RouteListFiltered(netlink.FAMILY_V4, filter, netlink.RT_FILTER_OIF|netlink.RT_FILTER_PROTOCOL)
@@ -105,8 +106,8 @@ func routedBlocks(bridge int) ([]netip.Prefix, error) {
 	return blocks, nil
 }
 
-// routedMesh reads the tunnel, the range and the blocks from the machine's routes, because a trial may run outside the
-// process that has the lease. It returns the zero value if one of them is missing.
+// routedMesh derives the tunnel, the cluster's address range and this node's subnets from the machine's routes, because a
+// self-test may run outside the process that knows them. It returns the zero value if any of them is missing.
 func routedMesh(bridge string) (m firewall.Mesh) {
 	if link, err := netlink.LinkByName(bridge); err == nil {
 		m.Blocks, _ = routedBlocks(link.Attrs().Index)
@@ -127,7 +128,7 @@ func routedMesh(bridge string) (m firewall.Mesh) {
 	return firewall.Mesh{}
 }
 
-// routeBlocks routes these blocks to the bridge, and no others.
+// routeBlocks routes the given subnets of the cluster's network to the bridge, and removes the routes of any others.
 func routeBlocks(b bridge, blocks []netip.Prefix) error {
 	routed, err := routedBlocks(b.index)
 	if err != nil {
@@ -148,7 +149,7 @@ func routeBlocks(b bridge, blocks []netip.Prefix) error {
 	return nil
 }
 
-// unroutedBlocks describes the blocks whose routes are gone.
+// unroutedBlocks describes the subnets leased to this node whose routes are missing.
 func unroutedBlocks(bridge int, blocks []netip.Prefix) []string {
 	var out []string
 	for _, block := range blocks {

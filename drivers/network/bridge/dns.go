@@ -15,7 +15,7 @@ import (
 
 const (
 	resolvConf = "/etc/resolv.conf"
-	// resolvedConf has the servers behind resolvedStub, the address of systemd-resolved.
+	// resolvedConf is the file that lists the upstream servers of systemd-resolved, whose local address is resolvedStub.
 	resolvedConf = "/run/systemd/resolve/resolv.conf"
 	resolvedStub = "127.0.0.53"
 

@@ -51,14 +51,14 @@ type Driver struct {
 	shared        sharedState
 	logForwarding sync.Once // logs once that IP forwarding was enabled
 	bridge        bridge
-	installed     firewall.Mesh // as of the last setUp
+	installed     firewall.Mesh // the cluster network settings that the last setUp installed
 
 	// mu guards the fields below. It is not held during system calls.
 	mu        sync.Mutex
 	config    config
 	networks  map[string]*network
 	byAddress map[netip.Addr]*record
-	// last and lastInBlocks are the addresses that were last taken from the subnet and from the blocks.
+	// last is the address last assigned from the bridge's subnet. lastInBlocks is the same for this node's subnets of the cluster's network.
 	last, lastInBlocks netip.Addr
 	portTurn           int           // number of ports chosen so far, for round-robin
 	changed            chan struct{} // closed and replaced when a fingerprint may change

@@ -40,7 +40,7 @@ func (d *Driver) awaitTurn() error {
 	}
 	f, err := os.OpenFile(filepath.Join(d.files.dir, "turn"), os.O_RDONLY|os.O_CREATE, 0o600)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // no directory, no networks
+		return nil // without the directory there are no networks to wait for
 	}
 	if err != nil {
 		return err

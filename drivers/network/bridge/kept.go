@@ -16,15 +16,17 @@ const keptFor = time.Hour
 // kept persists each network's cluster address across reboots. While there is no leader, other nodes keep using the addresses
 // that they know, so a reassigned address would make their services and policies refer to the wrong instance.
 //
-// Its directory has a file for each address, which holds the network's ID.
+// The directory dir has one file for each address, which holds the ID of the network that uses it.
 type kept struct {
 	dir string // if empty, nothing is persisted
-	// owners has the addresses of networks that did not exist when this process began. It is guarded by Driver.mu.
+	// owners maps saved addresses to the IDs of their networks, for the networks that no longer existed when this process
+	// started. It is guarded by Driver.mu.
 	owners map[netip.Addr]string
 	until  time.Time
 }
 
-// loadKept reads the addresses whose networks are missing. It is called after load.
+// loadKept reads the saved addresses of networks that no longer exist, as after a reboot, so that they can get them back. It
+// must be called after load.
 func (d *Driver) loadKept(dir string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -39,8 +41,8 @@ func (d *Driver) loadKept(dir string) {
 	}
 }
 
-// addressFor returns the address of the blocks that a network had before a boot, or else a free one, or the zero Addr.
-// The caller holds d.mu.
+// addressFor chooses a network's address from this node's subnets of the cluster's network. It prefers the address that the
+// network had before a reboot, and returns the zero Addr if none is free. The caller holds d.mu.
 func (d *Driver) addressFor(id string, blocks []netip.Prefix) netip.Addr {
 	used := d.addresses()
 	var addr netip.Addr

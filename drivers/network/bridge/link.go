@@ -21,9 +21,9 @@ import (
 const (
 	// containerLink is the name of the interface inside a network's namespace.
 	containerLink = "eth0"
-	// aliasPrefix begins the alias of our links; the id of the network follows.
+	// aliasPrefix starts the kernel alias (ifalias) of the links that this plugin creates. The network's id follows it.
 	aliasPrefix = "steppe network "
-	// ownerPrefix begins the alias of a bridge that we made; the plugin's folder follows.
+	// ownerPrefix starts the kernel alias (ifalias) of a bridge that this plugin created. The plugin's directory follows it.
 	ownerPrefix = "steppe bridge of "
 	maxOwner    = 200
 	// maxMTU is the bridge's MTU, unless the uplink has a smaller one.
@@ -83,8 +83,9 @@ func (h *hostNamespace) close() {
 	unix.Close(h.fd)
 }
 
-// join creates or repairs a network's interface in the calling thread's namespace. The host end is brought up
-// first, because the end that comes up last can send immediately. With strict, it can send only to the machine.
+// join creates or repairs a network's interface in the calling thread's namespace. The host end of the veth pair is brought up
+// first, because the end that comes up last can send immediately. If strict is set, all traffic must go through the host, so
+// that network policies apply to it.
 func (h *hostNamespace) join(id string, addr netip.Addr, b bridge, strict bool) error {
 	if err := setLoopbackUp(); err != nil {
 		return err

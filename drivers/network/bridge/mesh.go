@@ -26,7 +26,8 @@ type mesh struct {
 	// mu serializes updates and repairs. It is taken before any other lock.
 	mu        sync.Mutex
 	lastError string
-	// beaconMade is set once this process has set the beacon up. Its predecessor may have died halfway.
+	// beaconMade is set once this process has set up the beacon, the empty network that other machines probe. An existing one
+	// is not trusted, because the previous process may have died while creating it.
 	beaconMade bool
 }
 
@@ -35,7 +36,7 @@ type lease struct {
 	Range  netip.Prefix   `json:"range"`
 	Blocks []netip.Prefix `json:"blocks"`
 	InUse  bool           `json:"in_use,omitempty"`
-	// Peers is set if there are other machines, and so a tunnel.
+	// Peers is set if the cluster's network has other machines, in which case there is a WireGuard tunnel.
 	Peers bool `json:"peers,omitempty"`
 }
 
@@ -43,7 +44,7 @@ func (l lease) contains(addr netip.Addr) bool {
 	return slices.ContainsFunc(l.Blocks, func(block netip.Prefix) bool { return block.Contains(addr) })
 }
 
-// lease returns the zero value while the machine is not in the cluster's network.
+// lease returns this machine's settings for the cluster's network, or the zero value while it is not part of that network.
 func (d *Driver) lease() lease {
 	if l := d.mesh.lease.Load(); l != nil {
 		return *l
@@ -88,7 +89,8 @@ func (d *Driver) SyncMesh(_ context.Context, u *plugins.MeshUpdate) (*plugins.Me
 	return status, nil
 }
 
-// takeLease records a lease, and brings aliases, routes and rules in line with it and with the present networks.
+// takeLease stores this machine's new settings for the cluster's network. It then updates the routes, the firewall rules and
+// the cluster addresses (aliases) of the existing networks to match.
 func (d *Driver) takeLease(next lease) error {
 	if old := d.lease().beacon(); old.IsValid() && old != next.beacon() {
 		if err := d.removeBeacon(old); err != nil {
@@ -158,7 +160,7 @@ func (d *Driver) meshStatus(l lease, failure error) *plugins.MeshStatus {
 	return status
 }
 
-// divertedBlock describes another program's route that hides one of the machine's own blocks, or returns "".
+// divertedBlock describes another program's route that overrides the route to one of this node's subnets, or returns "".
 func (d *Driver) divertedBlock(l lease) string {
 	d.base.Lock()
 	defer d.base.Unlock()
@@ -198,7 +200,8 @@ func (d *Driver) assignAliases(l lease) error {
 	return errors.Join(errs...)
 }
 
-// suits reports whether a network has the alias that it needs, and no other.
+// suits reports whether a network's alias, its extra address in the cluster's network, is correct. It needs an alias from this
+// node's subnets if its own address is outside them, and must have none otherwise.
 func (l lease) suits(r *record) bool {
 	if len(l.Blocks) == 0 || l.contains(r.Address) {
 		return !r.Alias.IsValid()
@@ -225,7 +228,8 @@ func (d *Driver) assignAlias(id string, l lease) error {
 	return d.files.write(d.files.record(id), &next)
 }
 
-// checkMeshRange refuses a range that would hide addresses that the machine reaches now.
+// checkMeshRange refuses an address range for the cluster's network if routing it would cut the machine off from addresses that
+// it reaches now.
 func (d *Driver) checkMeshRange(addresses netip.Prefix) error {
 	const remedy = "remove that if it is not needed; or else run steppe network disable, which needs all network policies removed, " +
 		"and steppe network enable -range with one that no node has a route to"

@@ -21,7 +21,7 @@ const restartTime = time.Minute
 type nodePort struct {
 	service  plugins.ServiceName
 	reserved *portReservation
-	// marker is an abstract socket. It tells the machine's other agents that the port is served.
+	// marker is an abstract Unix socket whose existence tells other agents on this machine that an agent serves the port.
 	marker  net.PacketConn
 	problem error
 	takenAt time.Time // when another program last had the port
@@ -56,7 +56,7 @@ func (p *nodePort) take(number int) {
 		h.release()
 	default:
 		p.reserved, p.problem = h, nil
-		p.marker, _ = net.ListenPacket("unixgram", sign) // without it other agents report the port as taken
+		p.marker, _ = net.ListenPacket("unixgram", sign) // error ignored: other agents then merely report the port as taken
 	}
 }
 
@@ -91,9 +91,9 @@ func (s *services) wantNodePorts() {
 	}
 }
 
-// reserveNodePorts reserves the node ports that are free, and returns the services that got one. A port that
-// another program had is retried only if asked is set, that is, on a request of the agent: it may belong to an
-// agent that is only stopped. The caller holds services.mu.
+// reserveNodePorts reserves the node ports that are free, and returns the services that got one. A port that another program
+// was using may belong to an agent that is only temporarily stopped. So it is retried only when our agent requests it, which
+// the argument asked indicates. The caller holds services.mu.
 func (d *Driver) reserveNodePorts(asked bool) (opened []*plugins.Service) {
 	s := &d.services
 	open := map[uint16]plugins.ServiceName{}

@@ -22,7 +22,7 @@ type policy struct {
 	syncing sync.Mutex
 	// strict is set while any policy applies. Networks must then send all traffic through the host, so that its firewall sees every packet.
 	strict atomic.Bool
-	// applied is the value of strict that all networks are known to follow, or nil. It is guarded by syncing.
+	// applied is the value of strict that has been applied to all networks, or nil if that is not known. It is guarded by syncing.
 	applied *bool
 
 	// mu is taken after network.mu and before Driver.base.
@@ -102,7 +102,7 @@ func (d *Driver) loadPolicy() {
 	}
 }
 
-// reconnect brings a network's link and routes in line with policy.strict.
+// reconnect updates a network's link and routes to match policy.strict, which forces all traffic through the host's firewall.
 func (d *Driver) reconnect(id string) error {
 	n := d.lockNetwork(id)
 	defer d.unlockNetwork(n)
@@ -161,7 +161,7 @@ func (d *Driver) Refused(_ context.Context, guardID string) (inbound, outbound u
 	return inbound, outbound, nil
 }
 
-// repairPolicy repairs the rules of guards, and removes stale ones. It lists what was wrong.
+// repairPolicy repairs the firewall rules of network policies, and removes stale ones. It returns a list of what was wrong.
 func (d *Driver) repairPolicy() (repaired []string) {
 	if !d.hasWork() {
 		return nil

@@ -61,7 +61,7 @@ func (d *Driver) send(from netip.Addr, b sharedState, patience time.Duration) tr
 	p := prober{path: d.files.namespace(trialID), deadline: time.Now().Add(patience)}
 	var names, machine, world bool
 	var wg sync.WaitGroup
-	// Another process keeps its bridge for the tunnel, but runs no name server until a task needs it.
+	// Skip the DNS test if another process keeps the bridge only for the tunnel, because it runs no name server until a task needs one.
 	unneeded := !d.isTrying() && rules.Mesh.Tunnel != "" && !hasTaskNetworks()
 	wg.Go(func() { names = unneeded || p.asks("udp4") && p.asks("tcp4") })
 	wg.Go(func() { machine = p.connects() })
@@ -92,7 +92,7 @@ func (d *Driver) send(from netip.Addr, b sharedState, patience time.Duration) tr
 	if err != nil {
 		remarks = append(remarks, "the firewall cannot be read: "+err.Error())
 	}
-	if m := rules.Mesh; d.alone && m.Tunnel != "" { // an agent reports this as a problem of the cluster's network
+	if m := rules.Mesh; d.alone && m.Tunnel != "" { // only without an agent, which would report a conflicting route itself
 		if diversion := tunnel.Diversion(m.Blocks[0].Addr(), m.Range, b.Bridge); diversion != "" {
 			remarks = append(remarks, diversion)
 		}
@@ -112,7 +112,7 @@ func (p prober) dial(network string, to netip.Addr, port uint16) (conn net.Conn,
 		return err
 	})
 	if tcp, ok := conn.(*net.TCPConn); ok {
-		_ = tcp.SetLinger(0) // a lingering connection would keep the namespace
+		_ = tcp.SetLinger(0) // a lingering connection would keep the network namespace alive
 	}
 	return conn, err
 }
@@ -142,13 +142,13 @@ func (p prober) asks(network string) bool {
 	return false
 }
 
-// connects reports whether a service on the machine's network would be reached.
+// connects reports whether a container can connect to a service that uses the host network.
 func (p prober) connects() bool {
 	conn, err := p.dial("tcp4", firewall.Outside, probePort)
 	return err == nil && conn.Close() == nil
 }
 
-// forwards reports whether a datagram gets as far as the uplink.
+// forwards reports whether a container's datagram is forwarded to the interface of the default route.
 func (p prober) forwards(table *firewall.Probe) bool {
 	conn, err := p.dial("udp4", firewall.Outside, probePort)
 	if err != nil {

@@ -51,7 +51,7 @@ func (d *Driver) watch(ctx context.Context) {
 	}
 }
 
-// removeStale removes rules that belong to no running agent, which return when a saved ruleset is loaded.
+// removeStale removes firewall rules that belong to no running agent. Such rules reappear when a saved ruleset is loaded.
 func (d *Driver) removeStale(janitor *firewall.Janitor) {
 	if !isRoot() {
 		return
@@ -66,8 +66,9 @@ func (d *Driver) removeStale(janitor *firewall.Janitor) {
 	}
 }
 
-// isServed reports whether some agent may still maintain the rules for a link. Links are created before their
-// rules and removed after them, so the link's existence decides, except for a bridge that the operator created.
+// isServed reports whether some agent may still maintain the firewall rules for a link. Agents create links before their rules
+// and remove them afterwards, so it is enough to check that the link exists. The exception is a bridge that the operator
+// created.
 func (d *Driver) isServed(name string) bool {
 	link, err := netlink.LinkByName(name)
 	if err != nil {

@@ -18,7 +18,7 @@ type record struct {
 	Isolated bool                    `json:"isolated,omitempty"`
 	Address  netip.Addr              `json:"address,omitzero"`
 	Ports    []plugins.PublishedPort `json:"ports,omitempty"`
-	// Alias is the network's address in the cluster's network, if Address is not one.
+	// Alias is an extra address for the network in the cluster's network. It is set only if Address lies outside the cluster's network.
 	Alias netip.Addr `json:"alias,omitzero"`
 	// Chosen are the host ports among Ports that the plugin chose, by label.
 	Chosen    map[string]int     `json:"chosen,omitempty"`

@@ -40,8 +40,8 @@ func Remove(ctx context.Context, dir, name, subnet string) (err error) {
 	return errors.Join(append(errs, err, janitor.Close())...)
 }
 
-// reclaimBridge marks the bridge as ours if its alias says so, even if the records do not. A bridge left behind
-// without its name server would fail the next trial.
+// reclaimBridge marks the bridge as ours if its link alias says so, even if the records do not. Otherwise it would be left
+// behind without its name server, and make the next self-test fail.
 func (d *Driver) reclaimBridge() {
 	name := cmp.Or(d.shared.Bridge, d.config.bridge)
 	if link, err := netlink.LinkByName(name); err != nil || link.Attrs().Alias != alias(d.files.dir) {
@@ -53,7 +53,8 @@ func (d *Driver) reclaimBridge() {
 	d.shared.Made = true
 }
 
-// removeTrial removes a trial network that was left when the process died. load ignores that network.
+// removeTrial removes the temporary network of a self-test that was left behind when the process died. It needs separate
+// handling because load ignores it.
 func (d *Driver) removeTrial() error {
 	var r record
 	var err error

@@ -24,7 +24,7 @@ func reservePort(p plugins.PublishedPort) (*portReservation, error) {
 	return h, nil
 }
 
-// bindBoth binds the sockets of a port, or names the protocol that failed.
+// bindBoth binds a TCP and a UDP socket to a port. On failure it also returns which protocol failed.
 func bindBoth(p plugins.PublishedPort) (*portReservation, string, error) {
 	tcp, err := bind(p, unix.SOCK_STREAM)
 	if err != nil {
@@ -121,7 +121,8 @@ func hostAddr(p plugins.PublishedPort) netip.AddrPort {
 	return netip.AddrPortFrom(hostIP(p), uint16(p.HostPort))
 }
 
-// choosePorts assigns a host port to each port of next that has none: its previous one, or else a free one.
+// choosePorts assigns a host port to each port in the record next that lacks one. It reuses the port's previous host port if
+// there is one, and otherwise picks a free one.
 func (d *Driver) choosePorts(n *network, next *record) error {
 	for i := range next.Ports {
 		p := &next.Ports[i]
@@ -147,8 +148,8 @@ func (d *Driver) choosePorts(n *network, next *record) error {
 // immediately. By default the window ends at 32767, below the kernel's ephemeral ports.
 const portWindow = 767
 
-// reserveFreePort reserves a free port. It tries the window first, then the ports above it, then those below the dynamic
-// range.
+// reserveFreePort reserves a free host port. It first tries the portWindow ports just above the dynamic range, then higher
+// ports, then those below the dynamic range.
 func (d *Driver) reserveFreePort(p plugins.PublishedPort, others []plugins.PublishedPort) (plugins.PublishedPort, *portReservation, error) {
 	d.mu.Lock()
 	c, turn := d.config, d.portTurn

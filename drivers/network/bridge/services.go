@@ -39,7 +39,7 @@ type services struct {
 	lastError string
 
 	nodePorts  map[int]*nodePort
-	forwards   atomic.Bool // node ports need the bridge
+	forwards   atomic.Bool // true while node ports are open, which need the bridge
 	forwardErr error
 }
 

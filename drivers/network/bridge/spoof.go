@@ -71,13 +71,14 @@ func toMachineOnly(gateway netip.Addr) []bpf.Instruction {
 // groupBit marks broadcast and multicast in the first two bytes of a MAC address.
 const groupBit = 0x0100
 
-// nextFilter is TC_ACT_UNSPEC: the frame goes on, also to the filters of other programs.
+// nextFilter is TC_ACT_UNSPEC, which lets the frame continue to the next filter, including those of other programs.
 const nextFilter = 1<<32 - 1
 
 var warnOfSpoofing sync.Once
 
-// guard attaches the ownFrames filter to the host end of a network's link, where its tasks cannot remove it. If
-// the kernel lacks support, it only logs a warning, unless strict asks for toMachineOnly too.
+// guard attaches the anti-spoofing filter (ownFrames) to the host end of a network's link, where its tasks cannot remove it. If
+// strict is set, the filter includes toMachineOnly, and missing kernel support is an error. Otherwise missing support only logs
+// a warning.
 func (h *hostNamespace) guard(link netlink.Link, addr netip.Addr, b bridge, strict bool) error {
 	program := ownFrames(addr)
 	if strict {
@@ -100,7 +101,7 @@ func (h *hostNamespace) guard(link netlink.Link, addr netip.Addr, b bridge, stri
 	return nil
 }
 
-// attachFilter adds a classic BPF program at a link's ingress. Package netlink takes only eBPF.
+// attachFilter adds a classic BPF program at a link's ingress. It builds the request itself, because package netlink supports only eBPF.
 func (h *hostNamespace) attachFilter(index int, program []bpf.Instruction) error {
 	raw, err := bpf.Assemble(program)
 	if err != nil {

@@ -72,7 +72,7 @@ func overlap(c config) error {
 	return fmt.Errorf("%s: set client { bridge_network_subnet } to one that is free", text)
 }
 
-// checkRange refuses a range of virtual addresses that would hide real ones.
+// checkRange refuses a range of virtual service addresses that overlaps real addresses, which would become unreachable.
 func checkRange(addresses netip.Prefix, c config) error {
 	const remedy = "set server { service_range } to a range that no node has a route to"
 	if !addresses.Addr().Is4() {
@@ -120,10 +120,10 @@ func conflict(subnet netip.Prefix, all []route) *route {
 	return nil
 }
 
-// maxProposals bounds the search in each private range.
+// maxProposals limits how many candidate subnets are tried in each private address range.
 const maxProposals = 4096
 
-// propose finds a free private range of a size.
+// propose finds an unused private subnet of the given size.
 func propose(bits int, all []route) netip.Prefix {
 	for _, within := range private {
 		addr := within.Addr()

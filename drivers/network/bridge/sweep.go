@@ -132,7 +132,7 @@ func removeLinks(addrs map[netip.Addr]bool) error {
 	req := nl.NewNetlinkRequest(unix.RTM_DELLINK, unix.NLM_F_ACK)
 	req.AddData(nl.NewIfInfomsg(unix.AF_UNSPEC))
 	req.AddData(nl.NewRtAttr(unix.IFLA_GROUP, nl.Uint32Attr(deleteGroup)))
-	// The group is empty if another agent of the machine has just removed it, with our links.
+	// An empty link group is not an error: another agent on this machine may have just deleted the group, including our links.
 	if _, err := req.Execute(unix.NETLINK_ROUTE, 0); err != nil && !errors.Is(err, unix.ENODEV) {
 		return fmt.Errorf("removing links: %w", err)
 	}

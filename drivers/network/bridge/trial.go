@@ -21,23 +21,23 @@ import (
 )
 
 const (
-	// trialID is the ID of the trial network. It is deliberately invalid, so that no real network has it and a new
-	// process does not adopt it.
+	// trialID is the ID of the self-test's temporary network. It is deliberately invalid, so that no real network has it and a
+	// new process does not adopt it.
 	trialID = "(trial)"
-	// A failed trial is repeated after a pause that doubles from firstRetry to lastRetry.
+	// A failed network self-test is repeated after a pause that doubles from firstRetry to lastRetry.
 	firstRetry = time.Second
 	lastRetry  = 30 * time.Second
-	// recheck is the pause after a success while networks are in use. It catches what the
-	// firewall's digest does not cover, such as the elements of sets.
+	// recheck is the interval at which a successful self-test is repeated while networks are in use. That catches firewall
+	// changes which the hash of the rules does not cover, such as changed set elements.
 	recheck = 5 * time.Minute
 )
 
 // trials is the state of a driver's self-tests. Each trial creates a real network, probes it and removes it.
 type trials struct {
-	running sync.Mutex // held during a trial, before any other lock
+	running sync.Mutex // held during a self-test; taken before any other lock
 	ended   bool       // guarded by running
 	active  atomic.Bool
-	// probeTime is the constant of that name, which tests shorten.
+	// probeTime is the base timeout of a probe. It defaults to the constant probeTime, and tests shorten it.
 	probeTime time.Duration
 
 	mu     sync.Mutex
@@ -45,10 +45,10 @@ type trials struct {
 	wanted bool
 	done   time.Time // when the last trial ended; zero before the first
 	pause  time.Duration
-	digest string // digest of the other firewalls' rules before the last trial
+	digest string // hash of other programs' firewall rules before the last self-test
 }
 
-// trialResult is the result of a trial.
+// trialResult is the result of a network self-test.
 type trialResult struct {
 	err error
 	// remarks describe problems with other firewalls. If err is set, they are its cause.
@@ -75,14 +75,14 @@ func (d *Driver) wantTrial() {
 	d.trials.wanted = true
 }
 
-// endTrials waits for a running trial to clean up, and prevents further ones.
+// endTrials waits for a running self-test to clean up, and prevents further ones.
 func (d *Driver) endTrials() {
 	d.trials.running.Lock()
 	defer d.trials.running.Unlock()
 	d.trials.ended = true
 }
 
-// trialDue reports whether the last trial's result may be outdated.
+// trialDue reports whether the result of the last self-test may be outdated.
 func (d *Driver) trialDue() bool {
 	t := &d.trials
 	t.mu.Lock()
@@ -102,7 +102,7 @@ func (d *Driver) trialDue() bool {
 	return err == nil && digest != tried
 }
 
-// tried returns the result of the last trial. It runs a new trial first if one is due.
+// tried returns the result of the last network self-test. It runs a new one first if that is due.
 func (d *Driver) tried() trialResult {
 	t := &d.trials
 	t.running.Lock()
@@ -110,11 +110,11 @@ func (d *Driver) tried() trialResult {
 	if t.ended || !d.trialDue() {
 		return t.last
 	}
-	digest, _ := d.firewall.Digest() // the trial would report the same error
+	digest, _ := d.firewall.Digest() // error ignored: the self-test below would report it too
 	found := d.try()
 	if now, _ := d.firewall.Digest(); found.err != nil && now != digest {
 		found = d.try()
-		digest = now // a firewall that is being reloaded drops packets for a moment
+		digest = now // retried because a firewall that is being reloaded drops packets briefly
 	}
 	if found.err != nil && fmt.Sprint(t.last.err) != found.err.Error() {
 		d.log.Error("container networking does not work on this node", "error", found.err)
@@ -132,7 +132,7 @@ func (d *Driver) tried() trialResult {
 	return found
 }
 
-// try makes a network as for a task, probes it, and removes it.
+// try runs one self-test: it creates a network like a task's, probes its connectivity, and removes it.
 func (d *Driver) try() trialResult {
 	d.repairServices()
 	d.repairBase()
@@ -165,7 +165,8 @@ func (d *Driver) tryNetwork(n *network) trialResult {
 	return d.probe(n.record.Address, d.used(), time.Since(began))
 }
 
-// reserveLast gives a trial the last free address, so that networks get theirs in the usual order.
+// reserveLast reserves the subnet's highest free address for a self-test, so that the order in which real networks get
+// addresses is not disturbed.
 func (d *Driver) reserveLast(n *network) (bool, error) {
 	d.base.Lock()
 	defer d.base.Unlock()
@@ -193,9 +194,9 @@ func lastFree(c sharedState, used func(netip.Addr) bool) netip.Addr {
 	return netip.Addr{}
 }
 
-// Trial computes the fingerprint on a machine without a running agent. name and subnet configure the bridge; ""
-// selects the default. If the bridge already exists, because tasks have outlived their agent, the trial only adds
-// a temporary network to it.
+// Trial runs the network self-test on a machine without a running agent, and returns the resulting fingerprint. name and subnet
+// configure the bridge; "" selects the default. If the bridge already exists, because tasks have outlived their agent, Trial
+// only adds a temporary network to it.
 func Trial(ctx context.Context, name, subnet string, forwarders []netip.AddrPort) (*plugins.Fingerprint, error) {
 	c, err := config{bridge: name, hairpin: true, forwarders: forwarders}.withSubnet(subnet)
 	if err := errors.Join(err, ctx.Err()); err != nil {
@@ -252,7 +253,7 @@ func hasNetworks(bridge netlink.Link) bool {
 	return false
 }
 
-// hasTaskNetworks reports whether the machine has a network other than those of trials and probes.
+// hasTaskNetworks reports whether the machine has a container network other than those for self-tests and connectivity probes.
 func hasTaskNetworks() bool {
 	links, _ := netlink.LinkList() // an interrupted list is nearly complete
 	return slices.ContainsFunc(links, func(l netlink.Link) bool {

@@ -75,7 +75,7 @@ func (d *Driver) insideRules(r *record) firewall.Inside {
 	return in
 }
 
-// ruleInside brings the rules inside a network up to date. Most networks never have any.
+// ruleInside updates the firewall rules inside a network's own namespace. Most networks never have any.
 func (d *Driver) ruleInside(n *network) error {
 	in := d.insideRules(n.record)
 	if maps.Equal(in.Upstreams, n.inside.Upstreams) && slices.Equal(in.Loopback, n.inside.Loopback) {

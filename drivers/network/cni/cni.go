@@ -51,7 +51,7 @@ type Config struct {
 	// ConfigDir holds the conflists, and Path lists the directories of the programs.
 	ConfigDir string
 	Path      []string
-	// StateDir holds the records, and must survive a boot. The namespaces are mounted in NamespaceDir.
+	// StateDir holds the records of attached networks, and must survive a reboot. The network namespaces are mounted in NamespaceDir.
 	StateDir, NamespaceDir string
 	Logger                 *slog.Logger
 }
@@ -86,8 +86,8 @@ func (*Provider) SetConfig(context.Context, *plugins.Config) error { return nil 
 
 func validID(id string) bool { return len(id) <= maxIDLength && utils.ValidateContainerID(id) == nil }
 
-// Attach implements plugins.NetworkAttacher. If the ports of an attached network differ, as they do when the node's
-// address has changed, its namespace is connected anew and may get another address.
+// Attach implements plugins.NetworkAttacher. If the network is already attached but with different ports, as happens when the
+// node's address has changed, its namespace is reconnected and may get another address.
 func (p *Provider) Attach(ctx context.Context, r *plugins.NetworkRequest) (*plugins.NetworkStatus, error) {
 	if !validID(r.ID) {
 		return nil, fmt.Errorf("%q is not the id of a network", r.ID)

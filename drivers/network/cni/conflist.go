@@ -37,7 +37,7 @@ type catalog struct {
 	problems map[string]string
 }
 
-// scan reads the conflists. If several have one name, the first in the order of file names counts.
+// scan reads the conflists. If several have the same network name, the one whose file name sorts first wins.
 func (p *Provider) scan() catalog {
 	c := catalog{networks: map[string]*libcni.NetworkConfigList{}, problems: map[string]string{}}
 	entries, err := os.ReadDir(p.config.ConfigDir)

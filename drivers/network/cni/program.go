@@ -40,7 +40,7 @@ func (p *Provider) library(r *record, run *runner) *libcni.CNIConfig {
 	return libcni.NewCNIConfigWithCacheDir(path, p.config.StateDir, run)
 }
 
-// check runs CHECK, if the conflist's version has it.
+// check runs the CNI CHECK command, if the conflist's CNI version supports it.
 func (p *Provider) check(ctx context.Context, r *record) error {
 	list, err := r.list()
 	if err != nil {
@@ -98,7 +98,7 @@ func (r *runner) ExecPlugin(ctx context.Context, path string, input []byte, env 
 	cmd.Stdin = bytes.NewReader(input)
 	cmd.Stdout = &stdout
 	cmd.Stderr = &stderr
-	// An ADD that outlived its agent could reserve an address after the next agent's DEL.
+	// Kill the program if the agent dies. Otherwise an ADD could still reserve an address after the next agent has run DEL.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = pipeWait

@@ -67,7 +67,8 @@ func mapsPorts(list *libcni.NetworkConfigList) bool {
 	return slices.ContainsFunc(list.Plugins, func(c *libcni.PluginConfig) bool { return c.Network.Capabilities[portMappings] })
 }
 
-// arguments returns CNI_ARGS. Without IgnoreUnknown, most programs refuse an argument that is meant for another.
+// arguments returns the value of CNI_ARGS. It includes IgnoreUnknown, because most CNI programs would otherwise refuse
+// arguments that are meant for another program.
 func arguments(args map[string]string) ([][2]string, error) {
 	out := [][2]string{{"IgnoreUnknown", "true"}}
 	for _, name := range seq.SortedKeys(args) {
@@ -99,7 +100,7 @@ func (p *Provider) recordPath(id string) string {
 	return filepath.Join(p.config.StateDir, id+recordSuffix)
 }
 
-// load returns nil if the network has no record.
+// load reads a network's record. It returns nil if there is none.
 func (p *Provider) load(id string) (*record, error) {
 	data, err := os.ReadFile(p.recordPath(id))
 	if errors.Is(err, fs.ErrNotExist) {

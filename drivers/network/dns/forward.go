@@ -20,15 +20,17 @@ const (
 	forwardTimeout = 4 * time.Second
 	// tryTimeout is the timeout for each forwarder except the last.
 	tryTimeout = 1500 * time.Millisecond
-	// retryAfter is how long a failed forwarder is tried last, and how long the result of a loop probe is valid.
+	// retryAfter is how long a failed upstream server stays at the end of the list. It is also how long the result of a test
+	// for forwarding loops stays valid.
 	retryAfter = 30 * time.Second
-	// probeWait is how long the first queries wait for a forwarder's loop probe. A looping probe returns quickly.
+	// probeWait is how long the first queries wait for the test of whether an upstream server forwards back to this one. It can
+	// be short, because a test query that loops comes back quickly.
 	probeWait = 100 * time.Millisecond
-	// probeZone is the suffix of loop probes. It is outside our zones, which a local cache may legitimately
-	// forward here.
+	// probeZone is the suffix of the test queries that detect forwarding loops. It is outside this server's zones, because a
+	// local cache may legitimately forward those zones here.
 	probeZone = ".steppe-loop-probe"
 
-	// Identical queries share one upstream exchange, so the limit on waiting queries is higher.
+	// The limit on waiting queries is higher than that on upstream requests, because identical queries share one upstream request.
 	maxWaiting   = 8192
 	maxExchanges = 1024
 	// One client may use at most 1/clientShare of each limit.
@@ -40,7 +42,7 @@ type remote struct {
 	addr   netip.AddrPort
 	failed time.Time
 	loops  bool
-	// probe is the name of the last loop probe. It is cleared if the probe comes back to this server.
+	// probe is the name in the last test query for a forwarding loop. It is cleared if that query comes back to this server.
 	probe  string
 	probed time.Time
 	known  chan struct{} // closed when the first probe has finished or probeWait has passed
@@ -69,7 +71,8 @@ func newForwarder(c Config) *Forwarder {
 	return f
 }
 
-// NewForwarder returns a forwarder for one container's own servers. It dials them inside a call of within.
+// NewForwarder returns a forwarder for one container's own name servers. It dials them through the function within, which runs
+// code in the container's network namespace.
 func NewForwarder(servers []netip.AddrPort, log *slog.Logger, within func(dial func() error) error) *Forwarder {
 	f := newForwarder(Config{Log: log, Forwarders: func() ([]netip.AddrPort, []string) { return servers, nil }})
 	f.within = within
@@ -226,7 +229,8 @@ func (f *Forwarder) probe(s *remote) {
 	})
 }
 
-// returned reports whether name is a loop probe, and if so marks the server it was sent to as looping.
+// returned reports whether name is one of this server's test queries for forwarding loops. If so, it marks the upstream server
+// that the query was sent to as looping.
 func (f *Forwarder) returned(name string) bool {
 	if !strings.HasSuffix(name, probeZone) {
 		return false

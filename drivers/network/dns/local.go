@@ -10,7 +10,7 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// serverName is the name server of our zones.
+// serverName is the host name of the name server for the zones that this server answers.
 const serverName = "ns.steppe"
 
 var (
@@ -72,7 +72,7 @@ func apex(q *dns.Msg, zone string) *dns.Msg {
 	return fixed(q, zone, soa(zone), &dns.NS{Hdr: header(zone+".", dns.TypeNS, addressTTL), Ns: serverName + "."})
 }
 
-// reversed reads the reverse name of an IPv4 address, or of ::1.
+// reversed parses the reverse DNS (PTR) name of an IPv4 address, or of ::1.
 func reversed(name string) (netip.Addr, bool) {
 	if name == "1"+strings.Repeat(".0", 31)+".ip6.arpa" {
 		return netip.IPv6Loopback(), true

@@ -44,7 +44,7 @@ func folded(n plugins.ServiceName) plugins.ServiceName {
 	return plugins.ServiceName{Namespace: strings.ToLower(n.Namespace), Name: strings.ToLower(n.Name)}
 }
 
-// Update replaces some services and removes others, at once. The services must not change afterwards.
+// Update atomically replaces some services and removes others. The caller must not modify the services afterwards.
 func (n *Names) Update(services []*plugins.Service, removed []plugins.ServiceName) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -120,7 +120,7 @@ func (n *Names) find(name, asker string, search ...string) (found *match, zone s
 		if rest, ok := below(name, zone); ok {
 			found = l.qualified(rest)
 			if found == nil && zone == "svc" {
-				found = l.in(l.asker, name) // a service may be called svc
+				found = l.in(l.asker, name) // "svc" may be a service's name rather than the zone
 			}
 			if found == nil && !strings.Contains(rest, ".") {
 				found = parent
@@ -143,8 +143,8 @@ func (n *Names) find(name, asker string, search ...string) (found *match, zone s
 	return found, ""
 }
 
-// parent is the match for a name that exists but has no records. Some resolvers take an NXDOMAIN to cover all
-// names below it.
+// parent is the lookup result for a name that exists but has no records. It must not be NXDOMAIN, because some resolvers would
+// apply that to all names below it.
 var (
 	parent  = &match{service: &plugins.Service{}}
 	parents = map[string]*match{"steppe": parent, addrZone: parent, "cluster.local": parent, "consul": parent, "service.consul": parent}
@@ -158,7 +158,8 @@ type lookup struct {
 	search []string
 }
 
-// hasJob reports whether a job still declares the service. A name that is merely retained does not shadow others.
+// hasJob reports whether a job still declares the service. A service that only keeps its address after its job is gone must not
+// shadow other names.
 func hasJob(s *plugins.Service) bool { return s != nil && !s.Unused }
 
 func hasTag(s *plugins.Service, tag string) bool {
@@ -187,7 +188,7 @@ func (l lookup) service(namespace, name string) *plugins.Service {
 			}
 		}
 	}
-	if plain, domain, ok := inProject(key); ok { // the project that owns the plain name does not register the qualified one
+	if plain, domain, ok := inProject(key); ok { // try the plain name: a project that owns it does not register the qualified one
 		if s := l.named(namespace, plain.Name); hasTag(s, plugins.ProjectTag+strings.TrimSuffix(domain, plugins.ProjectDomain)) {
 			return s
 		}
@@ -212,14 +213,14 @@ func (l lookup) named(namespace, name string) *plugins.Service {
 	return nil
 }
 
-// qualified finds a name that ends in its namespace.
+// qualified looks up a name of the form NAME.NAMESPACE.
 func (l lookup) qualified(name string) *match {
 	rest, namespace := cutLast(name, ".")
 	return l.in(namespace, rest)
 }
 
-// in looks up a name in a namespace. For a service db, it understands these forms: db, 0.db, db-0.db, db-0,
-// HOST.db, _db._tcp, _port._tcp.db, tasks.db and shop-db-1 in a namespace.
+// in looks up a name in a namespace. For a service db, it understands these forms: db, 0.db, db-0.db, db-0, HOST.db, _db._tcp,
+// _port._tcp.db, tasks.db and the Compose container name shop-db-1.
 func (l lookup) in(namespace, name string) *match {
 	if s := l.service(namespace, name); s != nil {
 		return &match{service: s}
@@ -261,8 +262,8 @@ func (l lookup) in(namespace, name string) *match {
 	return cmp.Or(l.container(namespace, name, "-"), l.container(namespace, name, "_"))
 }
 
-// container finds PROJECT-SERVICE-NUMBER, the name that Compose gives a container.
-// Its first version joined the parts with underscores.
+// container looks up PROJECT-SERVICE-NUMBER, the name that Compose gives a container. It also accepts underscores as
+// separators, which Compose v1 used.
 func (l lookup) container(namespace, name, separator string) *match {
 	rest, number := cutLast(name, separator)
 	if n, err := strconv.Atoi(number); err != nil || n < 1 {

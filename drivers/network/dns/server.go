@@ -179,7 +179,8 @@ func (s *Server) answer(q *dns.Msg, from netip.Addr, network string) *dns.Msg {
 	servers, _ := forward.current()
 	_, searches := s.forward.current()
 	for _, domain := range searches {
-		// Resolvers append the search domains to every short name, so names in them never resolve to a service.
+		// Never resolve a name under one of the host's search domains to a service, because resolvers append those domains to
+		// every short name.
 		if _, ok := below(name, strings.ToLower(strings.TrimSuffix(domain, "."))); ok {
 			return forward.ask(q, from, network)
 		}

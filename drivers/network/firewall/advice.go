@@ -13,9 +13,9 @@ type Path int
 
 // The paths.
 const (
-	// ToMachine leads to the name server and to programs on the machine's network.
+	// ToMachine is the path from a container to the name server and to programs on the host network.
 	ToMachine Path = iota
-	// Through leads to and from other machines.
+	// Through is the path of packets forwarded between a container and other machines.
 	Through
 )
 
@@ -61,7 +61,7 @@ func (f *Table) Remarks(r Config) ([]string, error) {
 			out = append(out, fmt.Sprintf("%s seems to keep other nodes from this node's containers; to let them in, %s", c.owner(), c.remedy(r.Bridge)))
 		}
 		if !filters || c.table.owned {
-			continue // firewalld chooses zones by verdict maps, which packet cannot follow
+			continue // skip firewalld: it uses verdict maps, which the packet simulation cannot follow
 		}
 		published := packet{in: r.Uplink, out: r.Bridge, from: Outside, to: r.container(), translated: true}
 		if hooked(c.Chain, nftables.ChainHookForward) && r.Uplink != "" && published.droppedBy(c) {

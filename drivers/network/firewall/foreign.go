@@ -99,7 +99,7 @@ func (f *Table) passes(c *nftables.Chain) [][]expr.Any {
 	return append(fromTunnel, slices.Concat(from, names), slices.Concat(from, hasPassMark()))
 }
 
-// commented finds the rules with a comment in a chain of the same table.
+// commented finds the rules that have the given comment, in a chain of this chain's table.
 func (c foreignChain) commented(name, comment string) []*nftables.Rule {
 	var out []*nftables.Rule
 	for _, r := range c.table.rules[name] {

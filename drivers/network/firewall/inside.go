@@ -59,9 +59,9 @@ var (
 	dockerAlias = Resolver.Next()
 )
 
-// LeadDockerResolver redirects 127.0.0.11 to the node's name server in the calling thread's network namespace,
-// whose address is own. The rules rewrite packets statelessly, because NAT would enable connection tracking, which
-// slows the container's start and all of its traffic.
+// LeadDockerResolver redirects Docker's resolver address, 127.0.0.11, to the node's name server. It acts on the calling
+// thread's network namespace, and the argument own is that namespace's address. The rules rewrite packets statelessly, because
+// NAT would enable connection tracking, which slows the container's start and all of its traffic.
 func LeadDockerResolver(own netip.Addr) error {
 	var s socket
 	err := s.run(func(c *nftables.Conn) error {

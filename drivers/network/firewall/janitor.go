@@ -28,7 +28,7 @@ type Janitor struct {
 	swept uint32 // the last ruleset generation that had nothing stale
 }
 
-// Close ends the connection.
+// Close closes the netlink connection.
 func (j *Janitor) Close() error { return j.disconnect() }
 
 // Sweep removes stale rules and returns the names of their tables. The function served reports whether a link is
@@ -72,8 +72,8 @@ func (j *Janitor) Sweep(served func(link string) bool, probed func(netip.Addr) b
 	return seq.SortedKeys(names), nil
 }
 
-// isStale is true for exactly one chain of each stale table. Checking for that chain distinguishes an agent's
-// table from an operator's with a similar name.
+// isStale reports whether a chain identifies its table as a stale table of an agent. It is true for exactly one chain of each
+// such table. Looking for that chain avoids deleting an operator's table that has a similar name.
 func isStale(c *nftables.Chain, served func(string) bool, probed func(netip.Addr) bool) bool {
 	if c.Table.Family != nftables.TableFamilyIPv4 {
 		return false

@@ -124,8 +124,8 @@ func (l *legacy) entry(at int32) (e []byte, verdict int32) {
 	return e[:next], legacyOther
 }
 
-// walk returns the verdict for a packet whose interface at offset field is the bridge. It evaluates only
-// unconditional rules and those that accept by interface name.
+// walk returns the verdict for a packet that enters or leaves through the bridge. The argument field is the offset of the
+// interface name to compare, input or output. Only unconditional rules and those that accept by interface name are evaluated.
 func (l *legacy) walk(at int32, bridge string, field, jumps int) int32 {
 	for jumps > 0 {
 		e, verdict := l.entry(at)
@@ -171,7 +171,7 @@ func (l *legacy) mayDrop() bool {
 	}
 }
 
-// legacyBlame is Table.Blame for iptables-legacy.
+// legacyBlame names the iptables-legacy rules that may have dropped a probe's packets, as Table.Blame does for nftables.
 func legacyBlame(bridge string, path Path) (sure, possible []string) {
 	for _, l := range readLegacy() {
 		for hook := range legacyChains {
@@ -189,7 +189,7 @@ func legacyBlame(bridge string, path Path) (sure, possible []string) {
 	return sure, possible
 }
 
-// legacyDigest changes with the rules of iptables-legacy, but not with their counters.
+// legacyDigest returns a hash of the iptables-legacy rules, ignoring their counters.
 func legacyDigest() uint64 {
 	h := fnv.New64a()
 	for _, l := range readLegacy() {
@@ -206,7 +206,7 @@ func legacyDigest() uint64 {
 	return h.Sum64()
 }
 
-// Legacy names the chains of iptables-legacy that are closed to the bridge, with the commands that open them.
+// Legacy names the iptables-legacy chains that drop the bridge's traffic, with the commands that allow it.
 func Legacy(bridge string) []string {
 	var words []string
 	for _, l := range readLegacy() {

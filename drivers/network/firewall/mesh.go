@@ -14,15 +14,16 @@ import (
 
 // Mesh holds the bridge's settings for the cluster's network. The zero value means that it is not part of that network.
 type Mesh struct {
-	// Blocks hold the addresses of networks on the bridge that are routed one by one, outside Config.Subnet.
+	// Blocks are this node's subnets of the cluster's network. They lie outside Config.Subnet, and the addresses that networks
+	// on the bridge get from them are routed individually.
 	Blocks []netip.Prefix
-	// Tunnel is the link to the blocks of other machines, which lie in Range. It is "" if there are none.
+	// Tunnel is the WireGuard link to the subnets of other machines, which lie in Range. It is "" if there are no other machines.
 	Tunnel string
 	Range  netip.Prefix
 	// Ingress is the source address of the ingress proxy's connections in the tunnel, by which policy rules recognize them. It
 	// is the last address of a block.
 	Ingress netip.Addr
-	// Aliases holds the address in Range under which other machines know a network, by the network's own address.
+	// Aliases maps a network's own address to the address in Range by which other machines reach it.
 	Aliases map[netip.Addr]netip.Addr
 }
 
@@ -32,17 +33,19 @@ const (
 	Tunnels      = TunnelPrefix + "+"
 )
 
-// BeaconPort is the closed TCP port that probes between machines connect to. At its own address in the tunnel, a machine
-// refuses it with a reset instead of an ICMP error. That tells its peers that it has a beacon, which older agents lack.
+// BeaconPort is the closed TCP port that machines connect to when they test connectivity. At its own tunnel address, a machine
+// refuses the connection with a TCP reset instead of an ICMP error. The reset tells its peers that it has a beacon, an empty
+// container network for them to probe, which older agents lack.
 const BeaconPort = 9
 
-// aliasChain is the name of the chain that translates aliases.
+// aliasChain is the name of the NAT chain for aliases, the cluster network addresses of containers that were started without one.
 const aliasChain = "aliases"
 
 // beforeMasquerade is a chain priority ahead of other programs' masquerading, which would hide a caller's address.
 var beforeMasquerade = nftables.ChainPriorityRef(*nftables.ChainPriorityNATSource - 5)
 
-// selfSet holds "ADDR . ADDR" for each address of the blocks, because a rule cannot compare two fields of a packet.
+// selfSet is the nftables set that holds "ADDR . ADDR" for each address in this node's subnets. It detects packets whose source
+// equals their destination, since a rule cannot compare two fields of a packet.
 func selfSet(t *nftables.Table) *nftables.Set {
 	return &nftables.Set{Table: t, ID: 4, Name: "selves", KeyType: nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeIPAddr)}
 }
@@ -57,7 +60,7 @@ func (m Mesh) selves() []nftables.SetElement {
 	return out
 }
 
-// toItself is "ip saddr . ip daddr @selves".
+// toItself matches packets whose source equals their destination: "ip saddr . ip daddr @selves" in nft syntax.
 func toItself(selves *nftables.Set) []expr.Any {
 	return []expr.Any{
 		&expr.Payload{DestRegister: first, Base: expr.PayloadBaseNetworkHeader, Offset: sourceAddr, Len: 4},
@@ -66,7 +69,7 @@ func toItself(selves *nftables.Set) []expr.Any {
 	}
 }
 
-// translate is "snat to ADDR" or "dnat to ADDR".
+// translate builds the nft statement "snat to ADDR" or "dnat to ADDR".
 func translate(kind expr.NATType, to netip.Addr) []expr.Any {
 	return []expr.Any{&expr.Immediate{Register: 1, Data: to.AsSlice()}, &expr.NAT{Type: kind, Family: unix.NFPROTO_IPV4, RegAddrMin: 1}}
 }
@@ -84,7 +87,7 @@ func dropRedirects(bridge string) rule {
 	return rule{ifname(expr.MetaKeyOIFNAME, expr.CmpOpEq, bridge), icmpType(redirect), verdict(expr.VerdictDrop, "")}
 }
 
-// clampSegments is "tcp flags syn tcp option maxseg size set rt mtu".
+// clampSegments clamps the TCP MSS to the route's MTU: "tcp flags syn tcp option maxseg size set rt mtu" in nft syntax.
 func clampSegments() []expr.Any {
 	const flags, syn, maxSegment = 13, 0x02, 2
 	return append(protocol(unix.IPPROTO_TCP),
@@ -96,7 +99,7 @@ func clampSegments() []expr.Any {
 		&expr.Exthdr{SourceRegister: 1, Type: maxSegment, Offset: 2, Len: 2, Op: expr.ExthdrOpTcpopt})
 }
 
-// addMeshRules adds the chains for the blocks and the tunnel.
+// addMeshRules adds the chains for this node's subnets of the cluster's network, and for the WireGuard tunnel.
 func addMeshRules(c *nftables.Conn, t *nftables.Table, r Config) error {
 	m := r.Mesh
 	if len(m.Blocks) == 0 {
@@ -112,7 +115,8 @@ func addMeshRules(c *nftables.Conn, t *nftables.Table, r Config) error {
 	if m.Tunnel != "" {
 		sources = addTunnelRules(c, t, r)
 	}
-	// A network that reaches itself through a service would drop packets that come from its own address.
+	// Masquerade a container's connections to itself through a service. Otherwise it would drop the packets, because they come
+	// from its own address.
 	sources = append(sources, rule{toBridge, toItself(selves), masquerade})
 	for _, block := range m.Blocks {
 		sources = append(sources, rule{address(sourceAddr, block), notToBridge, ifname(expr.MetaKeyOIFNAME, expr.CmpOpNeq, "lo"), masquerade})
@@ -123,8 +127,8 @@ func addMeshRules(c *nftables.Conn, t *nftables.Table, r Config) error {
 	return chunked(c.SetAddElements, selves, m.selves())
 }
 
-// addTunnelRules adds the chains that guard the tunnel and translate aliases. It returns the rules for the source
-// addresses of the packets that enter the tunnel.
+// addTunnelRules adds the chains that filter the WireGuard tunnel's traffic, and that translate between containers' own and
+// cluster addresses (aliases). It returns the source NAT rules for packets that enter the tunnel.
 func addTunnelRules(c *nftables.Conn, t *nftables.Table, r Config) (sources []rule) {
 	m, chain := r.Mesh, chainsOf(c, t)
 	from, notFrom := ifname(expr.MetaKeyIIFNAME, expr.CmpOpEq, m.Tunnel), ifname(expr.MetaKeyIIFNAME, expr.CmpOpNeq, m.Tunnel)
@@ -147,7 +151,7 @@ func addTunnelRules(c *nftables.Conn, t *nftables.Table, r Config) (sources []ru
 	chain("mesh-forward", nftables.ChainTypeFilter, nftables.ChainHookForward, beforePorts,
 		rule{from, to, setPassMark(), accept}, // traffic that this machine relays between two peers
 		rule{from, ifname(expr.MetaKeyOIFNAME, expr.CmpOpNeq, r.Bridge), isNewConnection(), drop},
-		// Only node ports lead from other networks into the tunnel.
+		// Connections from outside the bridge may be forwarded into the tunnel only through a node port.
 		rule{to, notFromBridge, isNewConnection(), translated(expr.CmpOpEq), drop})
 	// Tunnel traffic bypasses external firewalls, so it must not reach the agent or other programs on the host.
 	const echoRequest, prohibited = 8, 13

@@ -16,7 +16,7 @@ func NodePort(port uint16) netip.AddrPort { return netip.AddrPortFrom(netip.IPv4
 // passMark is the packet mark on node port and service traffic. Our rules in other programs' chains accept it.
 const passMark uint32 = 0x1000
 
-// masked loads "meta mark & mask ^ xor".
+// masked builds the nft expression "meta mark & mask ^ xor".
 func masked(mask, xor uint32) []expr.Any {
 	return []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyMARK, Register: 1},
@@ -32,17 +32,18 @@ func hasPassMark() []expr.Any {
 	return append(masked(passMark, 0), &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: binaryutil.NativeEndian.PutUint32(passMark)})
 }
 
-// nodeDestination is "fib daddr type local", and loads "0.0.0.0 . th dport".
+// nodeDestination matches packets addressed to this machine ("fib daddr type local"), and loads the lookup key of a node port
+// ("0.0.0.0 . th dport").
 func nodeDestination() []expr.Any {
 	return slices.Concat(toMachine(), constant(netip.IPv4Unspecified()), destination()[1:])
 }
 
-// isNodePort matches if the port that load reads is a node port with a target.
+// isNodePort matches if the port that the argument load reads from the packet is a node port that has a target.
 func (s *Services) isNodePort(load expr.Any) []expr.Any {
 	return []expr.Any{load, &expr.Lookup{SourceRegister: second, SetName: s.nodePorts.Name, SetID: s.nodePorts.ID}}
 }
 
-// viaNodePort matches the packets of translated connections that dialled a node port's number.
+// viaNodePort matches the packets of DNATed connections whose original destination port is a node port.
 func (s *Services) viaNodePort(proto byte) []expr.Any {
 	return slices.Concat(translated(expr.CmpOpNeq), protocol(proto), s.isNodePort(&expr.Ct{Register: second, Key: expr.CtKeyPROTODST}))
 }

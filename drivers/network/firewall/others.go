@@ -78,8 +78,8 @@ func (s *socket) readOthers(chains []*nftables.Chain) ([]foreignChain, error) {
 	return out, nil
 }
 
-// readTable returns nil for a table that is dormant or has just gone. The library's own
-// reader is no use here: it fails on some expressions and silently leaves out others.
+// readTable reads another program's table. It returns nil if the table is dormant or was just deleted. It avoids the nftables
+// library's reader, which fails on some expressions and silently leaves out others.
 func (s *socket) readTable(t *nftables.Table) (*foreignTable, error) {
 	tables, err := s.query(t.Family, unix.NFT_MSG_GETTABLE, netlink.Dump)
 	if err != nil {
@@ -144,7 +144,7 @@ func (r *foreignRule) decode(family nftables.TableFamily, list []byte) {
 			e = nil
 		}
 		if m, ok := e.(*expr.Match); ok {
-			if text, ok := m.Info.(*xt.Comment); ok { // as iptables-restore writes it
+			if text, ok := m.Info.(*xt.Comment); ok { // iptables-restore stores a rule's comment as a match
 				r.comment = string(*text)
 			}
 		}

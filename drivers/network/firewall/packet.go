@@ -38,7 +38,7 @@ func (p packet) droppedBy(c foreignChain) bool {
 	})
 }
 
-// walk returns accept, drop or return.
+// walk evaluates a chain for the simulated packet, and returns the verdict: accept, drop or return.
 func (p packet) walk(t *foreignTable, chain string, jumps int) expr.VerdictKind {
 	if jumps == 0 {
 		return expr.VerdictReturn

@@ -33,7 +33,7 @@ type Guarded struct {
 	Addresses []netip.Addr
 }
 
-// Policy is the table that filters the connections of guarded networks:
+// Policy is the nftables table that filters the connections of the container networks to which network policies apply:
 //
 //	chain policy-forward   replies pass; ip saddr vmap @outbound; ip daddr vmap @inbound
 //	map inbound            10.208.3.2 → jump in-ID
@@ -55,14 +55,14 @@ type Policy struct {
 	verified uint32
 }
 
-// Close ends the connection; the rules stay.
+// Close closes the netlink connection. The rules stay in the kernel.
 func (p *Policy) Close() error { return p.disconnect() }
 
 func (p *Policy) table() *nftables.Table {
 	return &nftables.Table{Family: nftables.TableFamilyIPv4, Name: policyPrefix + p.config.Bridge}
 }
 
-// set returns the set at a position that is counted from 1.
+// set returns the table's nftables set with the given number. Numbers start at 1.
 func (p *Policy) set(n int) *nftables.Set {
 	return &nftables.Set{Table: p.table(), ID: uint32(2 + n), Name: fmt.Sprint("set-", n), KeyType: nftables.TypeIPAddr, KeyByteOrder: binaryutil.BigEndian}
 }
@@ -126,7 +126,8 @@ func listHandles(c *nftables.Conn, t *nftables.Table) (handles, error) {
 	return readHandles(c, t, chains)
 }
 
-// Refused returns the counters of a guard. They are 0 for a direction that is open.
+// Refused returns how many packets one set of policy rules (a guard) has dropped in each direction. The count is 0 for an
+// unrestricted direction.
 func (p *Policy) Refused(id string) (inbound, outbound uint64) {
 	count := func(chain string) (packets uint64) {
 		_ = p.withConn(func(c *nftables.Conn) error { // a chain that does not exist has dropped nothing

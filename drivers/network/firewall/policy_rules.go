@@ -14,7 +14,7 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// stampChain is the name of the chain whose only rule has Policy.stamp.
+// stampChain is the name of a chain whose only rule stores the hash of the configuration (Policy.stamp) in its comment.
 const stampChain = "stamp"
 
 func inboundChain(id string) string  { return "in-" + id }
@@ -22,11 +22,11 @@ func outboundChain(id string) string { return "out-" + id }
 
 // direction is what differs between the inbound and the outbound rules.
 type direction struct {
-	// jumps maps the addresses of guarded networks to their chains.
+	// jumps maps the address of each network that policies restrict to the chain with its rules.
 	jumps  *nftables.Set
 	chain  func(id string) string
 	filter func(Guarded) *plugins.Filter
-	// own and other are the offsets of the guarded address and of the other end's in a packet.
+	// own is the packet offset of the address that the policy applies to, and other is the offset of the peer's address.
 	own, other uint32
 }
 
@@ -54,7 +54,7 @@ func (d direction) elements(guards []Guarded) []nftables.SetElement {
 	return out
 }
 
-// check is "ip saddr vmap @outbound" or "ip daddr vmap @inbound".
+// check jumps to the policy chain for a packet's address: "ip saddr vmap @outbound" or "ip daddr vmap @inbound" in nft syntax.
 func (d direction) check() rule {
 	return rule{{
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: d.own, Len: 4},
@@ -78,7 +78,8 @@ func notSentByGroup(group uint32) []expr.Any {
 		&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: binaryutil.NativeEndian.PutUint32(group)}}
 }
 
-// fromIngress is "ip saddr & 0.0.0.255 == 0.0.0.255", which in the tunnel holds for Mesh.Ingress of any machine.
+// fromIngress matches source addresses that end in .255 ("ip saddr & 0.0.0.255 == 0.0.0.255"). In the tunnel, these belong to
+// the machines' ingress proxies (Mesh.Ingress).
 func fromIngress() []expr.Any {
 	last := []byte{0, 0, 0, 255}
 	return []expr.Any{
@@ -146,7 +147,7 @@ func (p *Policy) ingressRules(ports []uint16) (rules []rule) {
 	return rules
 }
 
-// guardRules returns the chain of one direction of a guard.
+// guardRules returns the nftables rules that enforce one set of policy rules (a guard) in one direction.
 func (p *Policy) guardRules(g Guarded, d direction, refused uint64) []rule {
 	allow := verdict(expr.VerdictReturn, "")
 	var rules []rule

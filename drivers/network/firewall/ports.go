@@ -99,12 +99,12 @@ func truthOf(holds bool) truth {
 	return never
 }
 
-// walk reports whether a chain might accept the packet, and whether it might return it.
+// walk reports whether a chain might accept the packet, and whether it might return to the calling chain without a verdict.
 func (v inboundPacket) walk(chain string) (accepted, returned bool) {
 	if known, ok := v.walked[chain]; ok {
 		return known[0], known[1]
 	}
-	v.walked[chain] = [2]bool{true, true} // guards against a cycle, which a concurrent change could make us see
+	v.walked[chain] = [2]bool{true, true} // stops recursion if a concurrent change makes the chains appear cyclic
 	defer func() { v.walked[chain] = [2]bool{accepted, returned} }()
 	for _, r := range v.base.table.rules[chain] {
 		applies, verdict := v.judge(r)
@@ -182,7 +182,7 @@ func (v inboundPacket) load(e expr.Any) []byte {
 		return binaryutil.BigEndian.PutUint16(v.port)
 	}
 	if m, ok := e.(*expr.Meta); ok && m.Key == expr.MetaKeyMARK {
-		return nil // another chain may have set one
+		return nil // the mark is unknown, because another chain may have set it
 	}
 	return v.packet.load(e)
 }
@@ -196,7 +196,7 @@ func (v inboundPacket) missesPorts(load, comparison expr.Any) bool {
 		c != nil && c.Op == expr.CmpOpEq && len(c.Data) == 4 && binaryutil.BigEndian.Uint16(c.Data[destPort:]) != v.port
 }
 
-// compare decides a Cmp or a Range.
+// compare evaluates an nftables Cmp or Range expression.
 func compare(value []byte, e expr.Any) truth {
 	order := func(data []byte) int { return bytes.Compare(value[:min(len(value), len(data))], data) }
 	if value == nil {
@@ -231,7 +231,7 @@ func (v inboundPacket) contains(e *expr.Lookup, value []byte) truth {
 	var floor nftables.SetElement // the greatest element that is not above the value
 	for _, el := range elements {
 		if len(el.Key) > len(value) || len(el.Key) == 0 {
-			return maybe // a concatenation, or the element for all values
+			return maybe // cannot be evaluated: a concatenated key, or a catch-all element
 		}
 		order := bytes.Compare(el.Key, floor.Key)
 		if bytes.Compare(el.Key, value) <= 0 && (order > 0 || order == 0 && !el.IntervalEnd) {
@@ -242,7 +242,7 @@ func (v inboundPacket) contains(e *expr.Lookup, value []byte) truth {
 	return truthOf(found != e.Invert)
 }
 
-// match decides a match of iptables.
+// match evaluates an iptables match extension for the packet.
 func (v inboundPacket) match(m *expr.Match) truth {
 	ports := func(to [2]uint16, inverted, others bool) truth {
 		holds := truthOf((to[0] <= v.port && v.port <= to[1]) != inverted)
@@ -269,8 +269,8 @@ func (v inboundPacket) match(m *expr.Match) truth {
 	return max(truthOf(v.matches(m)), maybe)
 }
 
-// multiport decides a struct xt_multiport_v1: its direction, the number of ports, 15 ports,
-// 15 flags for those that begin a range, and whether it is inverted.
+// multiport evaluates an iptables multiport match. Its data is a struct xt_multiport_v1: the direction, the number of ports, 15
+// ports, 15 flags that mark the start of a range, and whether the match is inverted.
 func (v inboundPacket) multiport(info []byte) truth {
 	const toPorts, most, flagsAt, invertAt = 1, 15, 32, 47
 	if len(info) <= invertAt || info[0] != toPorts || info[1] > most {

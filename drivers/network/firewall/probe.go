@@ -18,7 +18,7 @@ type Probe struct {
 	last  *nftables.Chain
 }
 
-// StartProbe adds the table for the network with the address from.
+// StartProbe installs the temporary table for a firewall test. from is the address of the network that sends the test packets.
 func (f *Table) StartProbe(from netip.Addr, listener netip.AddrPort) (*Probe, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -36,7 +36,7 @@ func (f *Table) StartProbe(from netip.Addr, listener netip.AddrPort) (*Probe, er
 	})
 }
 
-// Forwarded reports whether a datagram has got as far as the uplink.
+// Forwarded reports whether a test datagram has been forwarded to the interface of the default route.
 func (p *Probe) Forwarded() (forwarded bool, err error) {
 	p.rules.mu.Lock()
 	defer p.rules.mu.Unlock()

@@ -55,7 +55,7 @@ func address(offset uint32, of netip.Prefix) []expr.Any {
 	}
 }
 
-// translated is "ct status dnat", or with CmpOpEq its opposite.
+// translated matches connections that went through DNAT ("ct status dnat"). With CmpOpEq it matches those that did not.
 func translated(op expr.CmpOp) []expr.Any {
 	return []expr.Any{
 		&expr.Ct{Register: 1, Key: expr.CtKeySTATUS},
@@ -76,7 +76,7 @@ func hasState(states uint32) []expr.Any {
 	}
 }
 
-// toMachine is "fib daddr type local".
+// toMachine matches packets addressed to this machine: "fib daddr type local" in nft syntax.
 func toMachine() []expr.Any {
 	return []expr.Any{
 		&expr.Fib{Register: 1, FlagDADDR: true, ResultADDRTYPE: true},
@@ -84,8 +84,8 @@ func toMachine() []expr.Any {
 	}
 }
 
-// constant loads "ip daddr & 0.0.0.0 | ADDR" into the first register. nft has no syntax for a
-// constant in a concatenation, and takes this substitute only as its first part.
+// constant loads a fixed address into the first register, as "ip daddr & 0.0.0.0 | ADDR". This detour is needed because nft has
+// no syntax for a constant in a concatenation. It works only for the concatenation's first part.
 func constant(addr netip.Addr) []expr.Any {
 	return []expr.Any{
 		&expr.Payload{DestRegister: first, Base: expr.PayloadBaseNetworkHeader, Offset: destAddr, Len: 4},
@@ -124,7 +124,7 @@ func toPorts(first, last uint16) []expr.Any {
 	}
 }
 
-// single is "ip saddr ADDR" or "ip daddr ADDR".
+// single matches one address: "ip saddr ADDR" or "ip daddr ADDR" in nft syntax.
 func single(offset uint32, addr netip.Addr) []expr.Any {
 	return []expr.Any{
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: 4},

@@ -32,12 +32,12 @@ var (
 // DNSPort is the port that is asked at Resolver and HostResolver.
 const DNSPort = 53
 
-// Slots maps a virtual address and port to its targets. A connection takes one slot at
-// random, so a target with more weight has several.
+// Slots maps a virtual address and port to a list of targets. Each connection picks one entry (a slot) at random, so a target
+// with a higher weight appears several times.
 type Slots map[netip.AddrPort][]netip.AddrPort
 
-// OtherPorts returns the key in Slots that catches all ports of addr without an entry of their own. Its single
-// target has the same form, and connections keep their port.
+// OtherPorts returns the catch-all key in Slots for the ports of addr that have no entry of their own. That key has a single
+// target, also built with OtherPorts, and connections keep their destination port.
 func OtherPorts(addr netip.Addr) netip.AddrPort { return netip.AddrPortFrom(addr, 0) }
 
 // ServicesConfig is what the rules for services depend on.
@@ -69,7 +69,7 @@ type Services struct {
 	config                ServicesConfig
 	// chains holds the installed chains as read back from the kernel, for comparison.
 	chains map[string]string
-	// verified is the generation in which the table was last known to be right.
+	// verified is the nftables ruleset generation in which the table was last found intact.
 	verified uint32
 }
 
@@ -77,7 +77,7 @@ type Services struct {
 func NewServices(id string) *Services {
 	t := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: servicesPrefix + id}
 	pair := nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeInetService)
-	// TypeClassID holds the slot number in host byte order; see setPriority.
+	// TypeClassID holds the index of the chosen target, in host byte order; see setPriority.
 	slot := nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeInetService, nftables.TypeClassID)
 	return &Services{
 		table:      t,
@@ -88,7 +88,7 @@ func NewServices(id string) *Services {
 	}
 }
 
-// Close ends the connection; the rules stay.
+// Close closes the netlink connection. The rules stay in the kernel.
 func (s *Services) Close() error { return s.disconnect() }
 
 // Remove removes the table, if it exists.
@@ -124,8 +124,8 @@ func (s *Services) Install(config ServicesConfig, slots Slots) error {
 	return s.noteChains()
 }
 
-// Change sets the slots of the keys in next, in one transaction. An empty list removes the key. The parameter was
-// holds the currently installed slots.
+// Change sets the targets of the virtual addresses in next, in one transaction. An empty list removes the address. The
+// parameter was holds the targets that are currently installed.
 func (s *Services) Change(was, next Slots) error {
 	// Add new chains in an earlier transaction: a packet in flight during the commit would see them empty.
 	if missing := s.missingPicks(next); len(missing) > 0 {
@@ -186,8 +186,8 @@ func destination() []expr.Any {
 	}
 }
 
-// setPriority is "meta priority set VALUE", for a value in register 1. The randomly chosen slot is stored there
-// until it is looked up, because nft cannot load a saved map whose key contains numgen. Unlike the mark, the
+// setPriority builds "meta priority set VALUE", for a value in register 1. The packet's priority serves as temporary storage
+// for the randomly chosen target index, because nft cannot reload a saved map whose key contains numgen. Unlike the mark, the
 // priority of a connection's first packet affects neither routing nor filtering.
 func setPriority(value expr.Any) []expr.Any {
 	return []expr.Any{value, &expr.Meta{Key: expr.MetaKeyPRIORITY, Register: 1, SourceRegister: true}}
@@ -200,7 +200,7 @@ func clearPriority() []expr.Any {
 func (s *Services) addPick(c *nftables.Conn, slots int) {
 	var lookups []rule
 	for _, key := range [][]expr.Any{destination(), nodeDestination()} {
-		for _, proto := range protocols { // nft translates to a port only after a match of the protocol
+		for _, proto := range protocols { // one rule per protocol: nft allows DNAT to a port only after a protocol match
 			lookups = append(lookups, rule{protocol(proto), key, {
 				&expr.Meta{Key: expr.MetaKeyPRIORITY, Register: third},
 				&expr.Lookup{SourceRegister: first, DestRegister: first, IsDestRegSet: true, SetName: s.endpoints.Name, SetID: s.endpoints.ID},
@@ -209,7 +209,7 @@ func (s *Services) addPick(c *nftables.Conn, slots int) {
 		}
 	}
 	draw := setPriority(&expr.Numgen{Register: 1, Modulus: uint32(slots), Type: unix.NFT_NG_RANDOM})
-	// Slot 0 serves a packet whose slot went away between the two lookups.
+	// Fall back to the first target (slot 0) if the randomly chosen one was removed between the two map lookups.
 	chainsOf(c, s.table)(pickName(slots), "", nil, nil, slices.Concat([]rule{{draw}}, lookups, []rule{{clearPriority()}}, lookups)...)
 }
 
@@ -348,8 +348,8 @@ func (s *Services) changeElements(c *nftables.Conn, was, next Slots) error {
 		chunked(c.SetAddElements, s.endpoints, newSlots), chunked(c.SetAddElements, s.services, newServices))
 }
 
-// repeated returns the elements for the sets node-ports and other-ports, which repeat keys of slots. Only the keys
-// that are also in the second argument are included.
+// repeated returns the elements for the nftables sets node-ports and other-ports, which duplicate some keys of the main map of
+// targets. Only the keys that are also in the second argument are included.
 func repeated(slots, some Slots) (nodePorts, otherPorts []nftables.SetElement) {
 	for key := range some {
 		switch targets := slots[key]; {
@@ -404,7 +404,7 @@ func (s *Services) Untouched() bool {
 	return err == nil && now == s.verified
 }
 
-// Has reports whether the kernel has the installed rules and exactly these slots.
+// Has reports whether the kernel still has the installed rules, and exactly the given targets.
 func (s *Services) Has(slots Slots) bool {
 	// A dump can miss elements while the kernel resizes a map, so a difference must be seen twice.
 	for range 2 {
@@ -434,7 +434,7 @@ func (s *Services) compare(c *nftables.Conn, slots Slots) error {
 	total := 0
 	for _, e := range services {
 		n := len(slots[parsePair(e.Key)])
-		// The library leaves a verdict undecoded.
+		// Search the raw bytes for the chain's name, because the library does not decode verdicts.
 		if !bytes.Contains(e.Val, []byte(pickName(n)+"\x00")) {
 			return errChanged
 		}

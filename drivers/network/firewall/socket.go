@@ -165,8 +165,8 @@ func (s *socket) generation() (id uint32, err error) {
 	return id, err
 }
 
-// describe returns the policy and the rules of a chain in the kernel's own bytes, for comparison.
-// The library does not decode every expression.
+// describe returns the policy and the rules of a chain as the kernel's raw bytes, for comparison. Raw bytes are used because
+// the library does not decode every expression.
 func (s *socket) describe(ch *nftables.Chain) (string, error) {
 	rules, err := s.query(ch.Table.Family, unix.NFT_MSG_GETRULE, netlink.Dump,
 		netlink.Attribute{Type: unix.NFTA_RULE_TABLE, Data: []byte(ch.Table.Name + "\x00")},

@@ -23,13 +23,13 @@ type Table struct {
 	handles  handles
 	verified uint32
 	members  []netip.Addr // sorted
-	// digest caches the hash of other programs' rules, as of the generation digested.
+	// digest caches the hash of other programs' rules. The field digested holds the ruleset generation for which it was computed.
 	digest   uint64
 	digested uint32
 	socket
 }
 
-// Close ends the connection; the rules stay.
+// Close closes the netlink connection. The rules stay in the kernel.
 func (f *Table) Close() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -154,7 +154,7 @@ func (f *Table) changePorts(change func(*nftables.Set, []nftables.SetElement) er
 	return errors.Join(chunked(change, portMap(f.table(), false), all[false]), chunked(change, portMap(f.table(), true), all[true]))
 }
 
-// SetMembers names the machines that reach ports with MembersOnly.
+// SetMembers sets the addresses of the machines that may reach the ports marked MembersOnly.
 func (f *Table) SetMembers(members []netip.Addr) error {
 	next := slices.DeleteFunc(slices.Clone(members), func(a netip.Addr) bool { return !a.Is4() })
 	slices.SortFunc(next, netip.Addr.Compare)
@@ -187,8 +187,8 @@ func membersBut(members, but []netip.Addr) []nftables.SetElement {
 	return out
 }
 
-// Publish adds or changes ports. Where the kernel refuses them because its table is not what
-// it should be, the table is replaced.
+// Publish adds or changes published ports. If the kernel refuses the change because its table differs from the expected one,
+// the whole table is replaced.
 func (f *Table) Publish(ports map[Port]Target) error {
 	if len(ports) == 0 {
 		return nil

@@ -1,4 +1,4 @@
-// Package resolvconf reads resolv.conf(5). The reader of miekg/dns drops most options.
+// Package resolvconf reads resolv.conf(5). It exists because the parser in miekg/dns drops most options.
 package resolvconf
 
 import (

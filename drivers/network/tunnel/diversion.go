@@ -47,7 +47,8 @@ func (t *Tunnel) Problem() string {
 	return ""
 }
 
-// diversion is Diversion for the blocks of a peer. The caller holds t.mu.
+// diversion describes another program's route that diverts the traffic for a peer's subnets away from the tunnel (see
+// Diversion). The caller holds t.mu.
 func (t *Tunnel) diversion(p *peer) string {
 	for _, block := range p.Blocks {
 		if text := Diversion(block.Addr().Next(), t.settings.Range, t.name); text != "" {

@@ -106,7 +106,8 @@ func ensureLink(name string, s plugins.MeshSettings) (_ link, made []string, err
 	return link{index: index, mtu: mtu, kernel: l.Type() == "wireguard"}, made, err
 }
 
-// createLink makes a WireGuard link, or else a TUN link that stays when no process has it open.
+// createLink creates a kernel WireGuard link. If the kernel lacks WireGuard, it creates a persistent TUN link, which remains
+// even when no process has it open.
 func createLink(name string) (netlink.Link, error) {
 	err := netlink.LinkAdd(&netlink.Wireguard{LinkAttrs: netlink.LinkAttrs{Name: name, TxQLen: -1}})
 	if errors.Is(err, unix.EOPNOTSUPP) {
@@ -160,7 +161,7 @@ func removeLink(name string, addresses netip.Prefix) error {
 	return nil
 }
 
-// limitedBlocks returns the MTU of each block that has a route of its own over the link.
+// limitedBlocks returns the MTU of each peer subnet that has its own route over the link.
 func (l link) limitedBlocks() (map[netip.Prefix]int, error) {
 	routes, err := netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{LinkIndex: l.index}, netlink.RT_FILTER_OIF)
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
@@ -175,7 +176,7 @@ func (l link) limitedBlocks() (map[netip.Prefix]int, error) {
 	return out, nil
 }
 
-// limit gives a block a route with a smaller MTU than the link's. With an MTU of 0 it removes that route.
+// limit gives a peer's subnet a route with a smaller MTU than the link's. With an MTU of 0 it removes that route.
 func (l link) limit(block netip.Prefix, source netip.Addr, mtu int) error {
 	route := &netlink.Route{LinkIndex: l.index, Dst: ipnet.Of(block), Src: source.AsSlice(), Scope: netlink.SCOPE_LINK, MTU: mtu}
 	change := netlink.RouteReplace

@@ -22,7 +22,7 @@ const (
 	// The process inherits the TUN device, and a pipe on which to report a startup error.
 	tunFD    = 3
 	reportFD = 4
-	// tunnelUser is the user and group of the process once it listens. Distributions and systemd assign it to nobody else.
+	// tunnelUser is the user and group ID that the process switches to once it listens. Neither distributions nor systemd assign this ID.
 	tunnelUser = 60998
 )
 
@@ -68,7 +68,7 @@ func start(portText string) (*device.Device, net.Listener, error) {
 		return nil, nil, err
 	}
 	err = wireguard.Up()
-	// A process that has just ended may still have the port.
+	// Retry briefly, because a process that has just ended may still hold the port.
 	for end := time.Now().Add(200 * time.Millisecond); errors.Is(err, unix.EADDRINUSE) && time.Now().Before(end); {
 		time.Sleep(10 * time.Millisecond)
 		err = errors.Join(wireguard.IpcSet("listen_port="+portText), wireguard.Up())
@@ -94,7 +94,7 @@ func start(portText string) (*device.Device, net.Listener, error) {
 func dropRoot() error {
 	err := syscall.Setgid(tunnelUser)
 	if errors.Is(err, unix.EINVAL) {
-		return nil // the user namespace has no such user
+		return nil // this ID is not mapped in the user namespace, so stay root
 	}
 	if err := errors.Join(err, syscall.Setgroups(nil), syscall.Setuid(tunnelUser)); err != nil {
 		return fmt.Errorf("the tunnel's process cannot give up root: %w", err)

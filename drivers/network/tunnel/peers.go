@@ -139,8 +139,7 @@ func (t *Tunnel) peerConfig(p *peer) wgtypes.PeerConfig {
 	return c
 }
 
-// configureAll brings the device and the routes in line with all peers, and keeps the sessions that it has. The caller
-// holds t.mu.
+// configureAll updates the WireGuard device and the routes to match all peers, without resetting established sessions. The caller holds t.mu.
 func (t *Tunnel) configureAll() error {
 	key, err := wgtypes.ParseKey(t.settings.PrivateKey)
 	if err != nil {
@@ -258,7 +257,7 @@ func (t *Tunnel) mtuOf(p *peer) int {
 	return mtu
 }
 
-// updateLimit gives a peer's blocks routes of their own if they need a smaller MTU than the link's.
+// updateLimit gives a peer's subnets their own routes if they need a smaller MTU than the link's.
 func (t *Tunnel) updateLimit(p *peer) error {
 	if mtu := t.mtuOf(p); mtu < t.link.mtu {
 		return t.setLimit(p, mtu)

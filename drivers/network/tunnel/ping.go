@@ -57,7 +57,7 @@ func ping(ctx context.Context, addr netip.Addr, most int, answered func()) (roun
 		}
 	}
 	if e.try(fits*sizeStep, sizeTries, wait) == 0 {
-		return roundTrip, 0 // the peer has gone meanwhile, so the losses say nothing about sizes
+		return roundTrip, 0 // the peer has stopped answering, so lost pings say nothing about the MTU
 	}
 	return roundTrip, fits * sizeStep
 }

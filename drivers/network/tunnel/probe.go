@@ -70,7 +70,7 @@ func (t *Tunnel) probe(ctx context.Context, id, beacon string) result {
 	if diversion != "" {
 		return result{problem: diversion}
 	}
-	// The search for the MTU may use up the time, so the beacon is tried as soon as the peer answers.
+	// Probe the peer's test network (its beacon) as soon as the peer answers, because MTU discovery may take all the remaining time.
 	var found result
 	var trying sync.WaitGroup
 	found.roundTrip = t.measure(ctx, id, func() {
@@ -117,8 +117,8 @@ func inParallel(ids []string, probe func(i int, id string)) {
 	all.Wait()
 }
 
-// measure finds the round trip to a peer, which is 0 if it does not answer, and adapts the routes to its MTU. It calls
-// answered after the first answer.
+// measure returns the round-trip time to a peer, or 0 if it does not answer. It also discovers the path MTU and adapts the
+// routes to it. It calls the function answered after the first reply.
 func (t *Tunnel) measure(ctx context.Context, id string, answered func()) time.Duration {
 	t.mu.Lock()
 	p := t.peers[id]

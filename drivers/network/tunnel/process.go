@@ -80,7 +80,7 @@ func isThisProgram(pid int) bool {
 // spawn starts the process, and waits until it listens.
 func (t *Tunnel) spawn() error {
 	tun, err := openTUN(t.name)
-	// A process that has just ended closes its socket before it lets go of the link.
+	// Retry briefly, because an exiting process closes its socket before it releases the link.
 	for end := time.Now().Add(time.Second); errors.Is(err, unix.EBUSY) && time.Now().Before(end); tun, err = openTUN(t.name) {
 		time.Sleep(5 * time.Millisecond)
 	}
@@ -123,7 +123,7 @@ func (t *Tunnel) spawn() error {
 	return nil
 }
 
-// attach connects to the running process, and has it replaced when it ends. The caller holds t.mu.
+// attach connects to the running wireguard-go process, and arranges for a new one to start when it exits. The caller holds t.mu.
 func (t *Tunnel) attach() error {
 	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Net: "unix", Name: t.socket()})
 	if err != nil {

@@ -16,14 +16,15 @@ import (
 // knockTime allows for two retransmissions of a TCP handshake.
 const knockTime = 3500 * time.Millisecond
 
-// BeaconAddress returns the address of a machine's beacon, which is the first of its first block. A beacon is a
-// container's network without a process, so its packets take the same path as those of instances.
+// BeaconAddress returns the address of a machine's beacon: the first address of the machine's first subnet. A beacon is a
+// container network without a process, which peers probe because its packets take the same path as those of real instances.
 func BeaconAddress(blocks []netip.Prefix) netip.Addr { return blocks[0].Addr() }
 
-// tryBeacon probes a peer's beacon from the network namespace at the path from. It returns what is wrong, or "".
+// tryBeacon tests the connection to a peer's beacon, an empty container network that exists to be probed. from is the path of
+// the network namespace to test from. It returns what is wrong, or "".
 func tryBeacon(ctx context.Context, from string, blocks []netip.Prefix) string {
 	if errors.Is(knock(ctx, NodeAddress(blocks)), unix.EHOSTUNREACH) {
-		return "" // an older agent has no beacon; see firewall.BeaconPort
+		return "" // an older agent has no test network to probe; see firewall.BeaconPort
 	}
 	var failure error
 	err := netns.Within(from, func() error {
@@ -61,7 +62,7 @@ func reach(ctx context.Context, addr netip.Addr) error {
 	return nil
 }
 
-// knock connects to a closed port, and succeeds if the refusal comes back.
+// knock tests reachability by connecting to a closed port. It succeeds if the connection is refused.
 func knock(ctx context.Context, addr netip.Addr) error {
 	dialer := net.Dialer{Timeout: knockTime}
 	conn, err := dialer.DialContext(ctx, "tcp4", netip.AddrPortFrom(addr, firewall.BeaconPort).String())

@@ -67,7 +67,7 @@ func New(dir string, log *slog.Logger) *Tunnel {
 // Name returns the name of the link.
 func (t *Tunnel) Name() string { return t.name }
 
-// NodeAddress returns a machine's own address in the network, which is the second of its first block.
+// NodeAddress returns a machine's own address in the cluster's network: the second address of the first subnet leased to it.
 func NodeAddress(blocks []netip.Prefix) netip.Addr { return blocks[0].Addr().Next() }
 
 // Kernel reports whether the link is the kernel's WireGuard.
@@ -93,7 +93,8 @@ func (t *Tunnel) HasPeersAfter(u *plugins.MeshUpdate) bool {
 	return left > 0
 }
 
-// Sync applies an update that has blocks and leaves at least one peer. After an error Reconcile tries again.
+// Sync applies an update to the tunnel. The update must include this machine's subnets (blocks), and leave at least one peer.
+// After an error Reconcile tries again.
 func (t *Tunnel) Sync(u *plugins.MeshUpdate) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -111,7 +112,7 @@ func (t *Tunnel) Sync(u *plugins.MeshUpdate) error {
 	return err
 }
 
-// ensure creates whatever is missing, and describes it. The caller holds t.mu.
+// ensure creates the missing parts of the tunnel, and describes what was missing. The caller holds t.mu.
 func (t *Tunnel) ensure() (made []string, err error) {
 	if t.ctx.Err() != nil {
 		return nil, nil // a newer plugin process owns the link now
@@ -141,8 +142,8 @@ func (t *Tunnel) ensure() (made []string, err error) {
 // readPausePerPeer spaces out the reads of the device, whose cost grows with its peers.
 const readPausePerPeer = 5 * time.Millisecond
 
-// Reconcile repairs what others have changed since a Sync, and lists it. It also notes where peers were last seen, and
-// measures the MTU of the paths that are in use.
+// Reconcile undoes other programs' changes to the tunnel since the last Sync, and lists the repairs. It also records the peers'
+// current endpoints, and measures the MTU of the paths that are in use.
 func (t *Tunnel) Reconcile() ([]string, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

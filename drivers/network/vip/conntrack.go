@@ -44,7 +44,7 @@ func (s *staleFlows) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 		return false
 	}
 	if f.Forward.Protocol != unix.IPPROTO_UDP {
-		return key == target // never translated: it began while the rules were missing
+		return key == target // a flow without DNAT is stale: it began while the rules were missing
 	}
 	if !chosen {
 		key = port

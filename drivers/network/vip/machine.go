@@ -19,7 +19,8 @@ import (
 // IsLink reports whether a link belongs to the balancer of any agent.
 func IsLink(name string) bool { return strings.HasPrefix(name, firewall.ServicesLink) }
 
-// Present reports whether the balancer's link is there. It is made first and removed last.
+// Present reports whether the balancer's link exists. If not, none of its kernel state does, because the link is created first
+// and removed last.
 func (b *Balancer) Present() bool {
 	_, err := netlink.LinkByName(b.link)
 	return err == nil
@@ -83,7 +84,7 @@ func (b *Balancer) dropOldRoutes() error {
 		if r.Dst.String() == b.config.Range.String() {
 			continue
 		}
-		r.Flags = 0 // the kernel refuses the flags that it reports
+		r.Flags = 0 // the kernel rejects a request that has the flags it reported for the route
 		if err := netlink.RouteDel(&r); err != nil {
 			return fmt.Errorf("removing the route to %s: %w", r.Dst, err)
 		}

@@ -39,8 +39,8 @@ type Balancer struct {
 	mtu    int
 	// installed is false before the first Sync and after an error: the table is then replaced.
 	installed bool
-	// planned holds each service's slots according to the catalogue. slots holds the resolved ones that the kernel
-	// should have.
+	// planned holds each service's targets according to the catalogue. slots holds the targets that the kernel should have,
+	// with locally published ports resolved to container addresses.
 	planned map[plugins.ServiceName]firewall.Slots
 	slots   firewall.Slots
 	// owners records which service has each address, in case it was reassigned before its old service was removed.
@@ -48,7 +48,7 @@ type Balancer struct {
 	machine   machine
 	nodePorts map[uint16]plugins.ServiceName
 
-	stale    *staleFlows // pending for the next sweep
+	stale    *staleFlows // the conntrack entries to delete in the next batch
 	sweeping bool
 	sweeps   sync.WaitGroup
 }
@@ -112,14 +112,14 @@ func (b *Balancer) plan(name plugins.ServiceName, slots firewall.Slots, touched 
 	}
 }
 
-// Reconcile repairs what others have changed since a Sync, and lists it.
+// Reconcile undoes other programs' changes to the balancer's rules and link since the last Sync, and lists the repairs.
 func (b *Balancer) Reconcile() ([]string, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.apply(map[netip.AddrPort]bool{})
 }
 
-// apply repairs the kernel's state if necessary, and writes the slots of the touched keys.
+// apply repairs the kernel's state if necessary, and writes the targets of the virtual addresses that have changed.
 func (b *Balancer) apply(touched map[netip.AddrPort]bool) ([]string, error) {
 	repaired, err := b.ensureLink()
 	if !b.installed {
@@ -187,13 +187,13 @@ func (b *Balancer) Close() error {
 	return b.table.Close()
 }
 
-// slotsOf computes the slots for all addresses of a service.
+// slotsOf computes the weighted list of targets for each address of a service.
 func slotsOf(s *plugins.Service) firewall.Slots {
 	groups := map[netip.AddrPort][]plugins.Endpoint{}
 	for _, e := range s.Endpoints {
 		if to := e.Target.Addr(); (e.Local || e.Direct) && to.Is4() && !to.IsLoopback() && slices.Contains(e.Tags, plugins.TagAllPorts) {
 			for _, addr := range []netip.Addr{s.Address, s.Instances[e.Instance]} {
-				// The instance need not be ready, because it may listen at none of its listed ports.
+				// Forward the unlisted ports even to an instance that is not ready, because it may not listen on any of its listed ports.
 				if key := firewall.OtherPorts(addr); addr.Is4() && (groups[key] == nil || e.Ready) {
 					groups[key] = []plugins.Endpoint{{Target: firewall.OtherPorts(to)}}
 				}
@@ -232,7 +232,8 @@ func prefer(group []plugins.Endpoint, better func(plugins.Endpoint) bool) []plug
 	return slices.DeleteFunc(group, func(e plugins.Endpoint) bool { return !better(e) })
 }
 
-// Weights are exact up to exactSlots slots, or slotsPerTarget for each target. Beyond that they are rounded.
+// A target's weight is expressed by repeating it in the list of targets. Weights are exact as long as the list needs at most
+// exactSlots entries, or slotsPerTarget entries per target. Beyond that they are rounded.
 const (
 	exactSlots     = 256
 	slotsPerTarget = 8

@@ -52,7 +52,7 @@ func (s *Scope) setCores() error {
 	return nil
 }
 
-// inherit fills an empty setting with that of the parent.
+// inherit copies a cgroup setting from the parent cgroup if it is empty.
 func inherit(dir, name string) error {
 	b, err := os.ReadFile(filepath.Join(dir, name))
 	if err != nil || len(bytes.TrimSpace(b)) > 0 {

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Counters is one reading of a Meter. A negative number was not measured. All but WorkingSet grow from the scope's
-// creation.
+// Counters is one reading of a Meter. A negative value means that it was not measured. All fields except WorkingSet are
+// cumulative since the cgroup was created.
 type Counters struct {
 	CPU, Throttled time.Duration
 	// WorkingSet is the bytes of memory in use, less the inactive file cache, which the kernel takes back before it
@@ -19,8 +19,8 @@ type Counters struct {
 	Read, Written int64
 }
 
-// Meter reads a scope's counters again and again. It keeps their files open, which makes a reading several times
-// cheaper than Usage, and does not prevent the scope's removal.
+// Meter reads the counters of a task's cgroup repeatedly. It keeps their files open, which makes a reading several times
+// cheaper than Usage, and does not prevent the cgroup's removal.
 type Meter struct {
 	version Version
 	// The descriptors are -1 for files that the scope lacks.
@@ -92,7 +92,7 @@ func (m *Meter) Read(buf []byte) (c Counters, ok bool) {
 		c.CPU = time.Duration(number(read(m.cpu)))
 		c.Throttled = time.Duration(lineValue(read(m.cpuStat), "throttled_time "))
 		devices := read(m.io)
-		if bytes.HasPrefix(devices, []byte("Total")) { // newer kernels count nothing on a disk that has no limits
+		if bytes.HasPrefix(devices, []byte("Total")) { // no disk is listed, so I/O is unknown: newer kernels count only throttled disks
 			devices = nil
 		}
 		c.Read, c.Written = ioBytes(devices, " Read ", " Write ")
@@ -130,8 +130,8 @@ func lineValue(text []byte, prefix string) int64 {
 	return -1
 }
 
-// ioBytes adds up the numbers after each of two labels, over the lines of all devices. A scope that has done no
-// I/O has an empty file, and nil means that there is no file.
+// ioBytes sums the bytes read and written over all devices in a cgroup's I/O statistics, where two labels precede these
+// numbers. Empty text means that there was no I/O, while nil means that the file does not exist.
 func ioBytes(text []byte, readLabel, writeLabel string) (read, written int64) {
 	if text == nil {
 		return -1, -1

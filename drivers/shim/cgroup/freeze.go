@@ -33,7 +33,7 @@ const freezePoll = 500 * time.Microsecond
 // ErrFreezeTimeout means that the cgroups were thawed because the time limit expired.
 var ErrFreezeTimeout = errors.New("the tasks have been paused for as long as they may be")
 
-// Freezable returns the directory by which a task can be frozen, or "" if it has no process in a scope of the tree.
+// Freezable returns the cgroup directory through which a task can be frozen, or "" if the task has no process in a cgroup of this tree.
 func (t *Tree) Freezable(allocID, task string) string {
 	for _, reserved := range []bool{false, true} {
 		if s := t.Scope(allocID, task, reserved); len(s.PIDs()) > 0 {
@@ -87,7 +87,7 @@ func (t *Tree) WhileFrozen(ctx context.Context, dirs []string, limit time.Durati
 	last := make(chan string)
 	go func() {
 		lines.Scan()
-		thaw(dirs) // in case the process was killed
+		thaw(dirs) // thaw here too, in case the freezer process was killed before it could
 		cancel()
 		last <- lines.Text()
 	}()
@@ -141,7 +141,7 @@ func holdFrozen(dirs []string, limit time.Duration) string {
 		close(released)
 	}()
 	begun := time.Now()
-	timeout := time.After(limit - limit/50) // thawing takes a moment too
+	timeout := time.After(limit - limit/50) // stop a little before the limit, because thawing takes a moment too
 	defer thaw(dirs)
 	poll := time.After(0)
 	for {

@@ -21,7 +21,7 @@ func (t *Tree) probeReservation() bool {
 		return true
 	}
 	parent := filepath.Join(t.root, "memory", parentV1)
-	_ = os.Mkdir(parent, 0o755) // if this matters, the next call fails too
+	_ = os.Mkdir(parent, 0o755) // error ignored: a real failure makes the next call fail too
 	dir, err := os.MkdirTemp(parent, "probe-")
 	if err != nil {
 		return false

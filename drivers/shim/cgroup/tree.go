@@ -17,7 +17,7 @@ import (
 // Version of the control group hierarchy.
 type Version int
 
-// Versions; a hybrid machine counts as V1, because its controllers are there.
+// The cgroup versions. A machine with a hybrid hierarchy counts as V1, because its controllers are in the v1 hierarchy.
 const (
 	None Version = iota
 	V1
@@ -69,7 +69,7 @@ func Detect() *Tree {
 	return At(mountPoint, version)
 }
 
-// At is Detect for a tree at another place, for tests and unusual mounts.
+// At is like Detect, for a cgroup tree that is mounted at another path. It is for tests and unusual mounts.
 func At(root string, version Version) *Tree {
 	t := &Tree{root: root, version: version}
 	parent := filepath.Join(root, "freezer", parentV1)
@@ -112,8 +112,8 @@ type Label struct {
 	PIDs          []int
 }
 
-// List returns every task that has a living process in a scope of this tree,
-// whoever started it. An allocation id holds no dot; a task name may.
+// List returns every task that has a live process in a cgroup of this tree, whoever started it. It splits cgroup names at the
+// first dot, because a task name may contain dots but an allocation id cannot.
 func (t *Tree) List() ([]Label, error) {
 	var parents []string
 	switch t.version {

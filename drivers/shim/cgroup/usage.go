@@ -12,8 +12,8 @@ import (
 // userHZ is the unit of cpuacct.stat: ticks a second, 100 on every Linux ABI.
 const userHZ = 100
 
-// Usage is one reading. A negative number was not measured. CPU times grow from
-// the scope's creation; memory is in bytes.
+// Usage is one reading of a cgroup's resource usage. A negative value means that it was not measured. CPU times are cumulative
+// since the cgroup was created, and memory is in bytes.
 type Usage struct {
 	CPUTotal, CPUUser, CPUSystem time.Duration
 	ThrottledPeriods             int64
@@ -23,7 +23,7 @@ type Usage struct {
 	Kernel, KernelMax            int64
 }
 
-// Usage reads the scope; ok is false when there is nothing to read.
+// Usage reads the resource usage of the task's cgroup. ok is false if there is nothing to read.
 func (s *Scope) Usage() (u Usage, ok bool) {
 	u = Usage{-1, -1, -1, -1, -1, -1, -1, -1, -1, -1, -1, -1}
 	switch s.version {
@@ -73,7 +73,7 @@ func (s *Scope) usageV2(u *Usage) {
 	u.Kernel = mem.get("kernel")
 	u.Swap = readNumber(dir, "memory.swap.current")
 	u.Usage = readNumber(dir, "memory.current")
-	if u.Kernel < 0 && mem != nil { // before Linux 5.18 there is no total
+	if u.Kernel < 0 && mem != nil { // before Linux 5.18 there is no total for kernel memory
 		u.Kernel = mem["kernel_stack"] + mem["pagetables"] + mem["percpu"] + mem["vmalloc"] + mem["slab"]
 	}
 	u.MaxUsage = readNumber(dir, "memory.peak")

@@ -25,10 +25,9 @@ type Leader interface {
 	Pid() int
 }
 
-// kill kills a command and its descendants. If the parameter reaped is true, children are killed first so that
-// their parents can reap them. Otherwise each timed-out health check would leave zombies in a container whose
-// process 1 does not reap. The price is that parents run on briefly, which is not acceptable for a command that a
-// user aborts.
+// kill kills a command and its descendants. If the parameter reaped is true, children are killed first, so that their parents
+// can reap them. Health checks need that, or each timeout would leave zombies in a container whose process 1 does not reap. But
+// the parents then run on briefly, so it is not used for a command that a user aborts.
 func kill(cmd Command, reaped bool) {
 	if leader, ok := cmd.(Leader); ok {
 		family := map[int]int{leader.Pid(): 0}

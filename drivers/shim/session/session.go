@@ -32,7 +32,7 @@ type Command interface {
 	StartPipes(ctx context.Context, stdin, stdout, stderr *os.File) error
 	// StartTerminal runs it on a new terminal and returns the terminal's master.
 	StartTerminal(ctx context.Context) (*os.File, error)
-	// Wait returns how it ended; called once after a successful start.
+	// Wait returns how the command ended. It is called once, after a successful start.
 	Wait() (plugins.ExitResult, error)
 	Kill() error
 }
@@ -111,7 +111,7 @@ func (b buffered) Read(p []byte) (n int, err error) {
 // capacity returns an upper bound on the buffer of a pipe or terminal. It limits the final read, which a
 // background process could otherwise feed forever.
 func capacity(f *os.File) int64 {
-	const ofTerminal = 1 << 20 // the kernel's buffers are smaller
+	const ofTerminal = 1 << 20 // an upper bound on the kernel's buffer for a terminal
 	size := -1
 	control(f, func(fd int) { size, _ = unix.FcntlInt(uintptr(fd), unix.F_GETPIPE_SZ, 0) })
 	if size <= 0 {

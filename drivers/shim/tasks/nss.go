@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// The binary is static and reads only /etc/passwd and /etc/group. The machine's getent
-// asks the other sources of NSS: LDAP, SSSD, systemd.
+// The binary is statically linked, so it reads only /etc/passwd and /etc/group. To find users in other NSS sources (LDAP, SSSD,
+// systemd), this file runs the machine's getent.
 
 // getentTimeout is the timeout for a directory service that does not respond.
 const getentTimeout = 10 * time.Second
@@ -62,7 +62,7 @@ func findUser(name string) (*user.User, error) {
 // findGroups lists a user's group IDs. Even a local user may belong to groups from a directory service such as LDAP.
 func findGroups(entry *user.User) ([]string, error) {
 	ids, err := entry.GroupIds()
-	if err != nil || entry.Username == DefaultUser || entry.Uid == "0" { // spare the most common users a call of getent
+	if err != nil || entry.Username == DefaultUser || entry.Uid == "0" { // skip the getent call for root and the default user, the most common cases
 		return ids, err
 	}
 	line, err := getent("initgroups", entry.Username)

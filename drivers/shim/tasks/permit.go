@@ -26,7 +26,7 @@ func Permit(c *plugins.TaskConfig, f footprint.Footprint, allowed footprint.Perm
 	for _, take := range f.Lacking(allowed) {
 		needs := "its agent's plugin block needs " + take.Needs.Setting()
 		switch {
-		case take.Kind == footprint.Capabilities: // oci.Caps refuses these, and knows which names exist
+		case take.Kind == footprint.Capabilities: // left to oci.Caps, which refuses them and knows the valid names
 		case take.Exempt && !c.Confined:
 			v.Warnings = append(v.Warnings, warnOfExemption(c, take))
 		case take.Optional:
@@ -49,8 +49,8 @@ func warnOfExemption(c *plugins.TaskConfig, take footprint.Take) string {
 		take.Setting, take.Needs.Setting())
 }
 
-// WarnOfExemptions logs the privileges that a recovered task keeps only because its job predates the upgrade. The
-// task may run for months before a new start would log them.
+// WarnOfExemptions logs the privileges that a recovered task keeps only because its job is older than the agent version that
+// restricts them. They are otherwise logged only when a task starts, which may not happen again for months.
 func WarnOfExemptions(c *plugins.TaskConfig, f footprint.Footprint, allowed footprint.Permissions) {
 	for _, take := range f.Lacking(allowed) {
 		if take.Exempt && !c.Confined {

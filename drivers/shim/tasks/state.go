@@ -33,7 +33,7 @@ type State struct {
 
 func (s State) encode() ([]byte, error) { return json.Marshal(s) }
 
-// TaskDir is the directory that the host prepares for a task.
+// TaskDir returns the directory that the agent prepares for a task.
 func TaskDir(c *plugins.TaskConfig) string { return filepath.Join(c.AllocDir, c.Name) }
 
 // controlParent returns the parent of the control directories of a task's runs.

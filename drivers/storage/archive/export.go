@@ -92,7 +92,7 @@ func headerOf(e *tree.Entry) *tar.Header {
 		h.Name += "/"
 	}
 	for _, x := range e.Xattrs {
-		name := strings.ReplaceAll(strings.ReplaceAll(x.Name, "%", "%25"), "=", "%3D") // as GNU tar does
+		name := strings.ReplaceAll(strings.ReplaceAll(x.Name, "%", "%25"), "=", "%3D") // escape the name as GNU tar does
 		h.PAXRecords[xattrPrefix+name] = string(x.Value)
 	}
 	return h

@@ -25,7 +25,7 @@ import (
 // typeLabel is the entry with which GNU tar names an archive.
 const typeLabel = 'V'
 
-// InvalidError is a fault of the archive rather than of this machine.
+// InvalidError is an error caused by the archive's content, rather than by a problem on this machine.
 type InvalidError string
 
 // Error implements error.
@@ -132,7 +132,7 @@ func (im *importer) read(ctx context.Context, r *bufio.Reader) error {
 	return readTrailer(plain, make([]byte, bufferBytes))
 }
 
-// pathOf returns the path in the volume for a name in the archive, or "" if that is above the top.
+// pathOf returns the path in the volume for a name in the archive, or "" if the name has fewer elements than Strip removes.
 func (im *importer) pathOf(name string) (string, error) {
 	parts := strings.FieldsFunc(name, func(r rune) bool { return r == '/' })
 	if slices.Contains(parts, "..") {

@@ -22,7 +22,7 @@ const (
 	wholeName = "whole"
 )
 
-// RunImage is a loaded container image in a run.
+// RunImage describes a container image, loaded into the cluster by a user, that a backup run includes.
 type RunImage struct {
 	Digest, Name string
 	Blobs        []Blob
@@ -44,7 +44,7 @@ type Blobs struct {
 	listed map[string]bool // nil until the store has been listed
 }
 
-// Blobs returns the site's blobs.
+// Blobs returns the store for the files of container images at this backup destination.
 func (s *Site) Blobs() *Blobs {
 	return &Blobs{store: Sub(s.store, imagesRepository), sealer: newSealer(s.KeyOf(imagesRepository))}
 }
@@ -56,7 +56,8 @@ func (s *Blobs) piece(b Blob, i int) string { return path.Join(s.folder(b), strc
 
 func (s *Blobs) mark(b Blob) string { return path.Join(s.folder(b), wholeName) }
 
-// Has reports whether all objects of a blob are there, and no damage is known. It lists the store only once.
+// Has reports whether all pieces of a blob are in the store, and none is known to be damaged. The store is listed once, and the
+// result is cached.
 func (s *Blobs) Has(ctx context.Context, b Blob) (bool, error) {
 	if s.listed == nil {
 		objects, err := s.store.List(ctx, "")

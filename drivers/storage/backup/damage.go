@@ -23,7 +23,7 @@ const (
 type Damage struct {
 	// Objects maps the repository name of each damaged object to whether it is missing entirely.
 	Objects map[string]bool
-	// Files holds the first paths whose content is affected, in the order of the tree. FileCount counts all.
+	// Files lists the first few damaged files, in tree order. FileCount is the total number of damaged files.
 	Files     []string
 	FileCount int
 	// Gaps holds, for each lost section of the file list, the last path before it. Files in those sections cannot be restored.
@@ -33,7 +33,7 @@ type Damage struct {
 // Unwrap returns ErrDamaged.
 func (d *Damage) Unwrap() error { return ErrDamaged }
 
-// Error names the first objects and files.
+// Error lists the first few damaged objects and files.
 func (d *Damage) Error() string {
 	var objects, files []string
 	for _, name := range seq.SortedKeys(d.Objects) {
@@ -83,7 +83,7 @@ func (d *Damage) affects(path string) bool {
 	return found
 }
 
-// mark leaves a note of each damaged pack, so that no new backup relies on it.
+// mark records in the store which pack files are damaged, so that no new backup reuses their data.
 func (r *Repository) mark(ctx context.Context, d *Damage) error {
 	unmarked, err := packSizes(ctx, r.store)
 	for name := range d.Objects {
@@ -100,7 +100,8 @@ func (r *Repository) mark(ctx context.Context, d *Damage) error {
 
 // visitor receives the content of a backup.
 type visitor struct {
-	// enter begins an entry, and returns the path to report its damage under, or "" to pass over its blocks.
+	// enter is called at the start of each file or directory. It returns the path under which to report damage, or "" to skip
+	// the entry's data blocks.
 	enter func(e *tree.Entry) (string, error)
 	visit func(ctx context.Context, b block) error
 }
@@ -108,9 +109,9 @@ type visitor struct {
 // walk visits the content of a backup. It continues past damage, and returns all damage found, or nil.
 func (r *Repository) walk(ctx context.Context, h *head, v visitor) (*Damage, error) {
 	var damage Damage
-	var current string // the path that the blocks belong to, if they are wanted
+	var current string // the file that the next blocks belong to; "" if it is skipped
 	var affected bool  // the current file is already listed as damaged
-	var missing int64  // the bytes of that file after its last block so far
+	var missing int64  // bytes of the current file that lie beyond the last block seen
 	last := &tree.Entry{Path: "."}
 	for next, err := range r.records(ctx, h) {
 		var lost *lostPart
@@ -160,9 +161,10 @@ type blockError struct{ error }
 
 func (e blockError) Unwrap() error { return e.error }
 
-// Verify checks that a backup can be restored. It reads the manifest, and sees that each pack is there with its size.
-// With readData it also reads and authenticates every block. It returns a *Damage, or another error that matches
-// ErrDamaged if the head is lost, and marks damaged packs so that the next backup stores their data again.
+// Verify checks that a backup can be restored. It reads the manifest, and checks that each pack file exists and has the right
+// size. With readData it also reads and authenticates every block. It returns a *Damage, or another error that matches
+// ErrDamaged if the backup's top-level object is lost. Damaged packs are marked, so that the next backup stores their data
+// again.
 func (r *Repository) Verify(ctx context.Context, id string, readData bool) error {
 	h, err := r.head(ctx, id)
 	if err != nil {
@@ -177,7 +179,7 @@ func (r *Repository) Verify(ctx context.Context, id string, readData bool) error
 	}
 	f := newFetcher(r, func(wanted, []byte) error { return nil })
 	name := func(e *tree.Entry) (string, error) { return e.Path, nil }
-	// Any pack that is in doubt is read, because only that shows which files are affected.
+	// Read the blocks of any suspect pack file, because only that shows which files are affected.
 	visit := func(ctx context.Context, b block) error {
 		pack := b.pack.String()
 		if size, ok := trusted[pack]; ok && size == h.Packs[pack] {

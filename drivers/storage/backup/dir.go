@@ -14,7 +14,7 @@ import (
 	"github.com/steppe-project/steppe/internal/durable"
 )
 
-// Dir returns the store in a directory.
+// Dir returns a Store that keeps its objects in a directory.
 //
 // Until Create has written its marker, the store refuses every call that Create does not need. So an unmounted disk causes an
 // error: it is not mistaken for an empty store, and no backups are written to the bare mount point.
@@ -124,7 +124,7 @@ func (d dirStore) List(ctx context.Context, prefix string) ([]Object, error) {
 		}
 		objects = append(objects, Object{Name: name, Size: info.Size()})
 		if unmarked != nil {
-			return fs.SkipAll // one foreign file is enough for Create to refuse
+			return fs.SkipAll // stop listing: one unrelated file is enough for Create to refuse the directory
 		}
 		return nil
 	})

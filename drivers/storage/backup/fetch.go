@@ -18,9 +18,10 @@ const (
 	// parallelReads requests of up to maxSpanBytes are under way at a time. At 100 ms each, that allows 670 MB/s.
 	parallelReads = 8
 	maxSpanBytes  = 8 << 20
-	// maxGapBytes is how much is read and thrown away to save a request.
+	// maxGapBytes is the largest gap between two wanted blocks that is read and discarded, so that one request can fetch both.
 	maxGapBytes = 512 << 10
-	// maxPlanBytes bounds the memory of the blocks that are sorted by pack at a time. Each takes wantedBytes and its path.
+	// maxPlanBytes limits the memory for the list of blocks that are sorted by pack file and fetched as one batch. Each entry
+	// costs wantedBytes plus the length of its path.
 	maxPlanBytes = 32 << 20
 	wantedBytes  = 96
 )
@@ -39,7 +40,8 @@ type span struct {
 	start, end int64
 }
 
-// fetcher reads blocks in the order of their packs, because files that are neighbours in a tree may be from any backup.
+// fetcher reads blocks grouped by the pack file that holds them, not in tree order, because neighbouring files may have been
+// stored by different backups.
 type fetcher struct {
 	*Repository
 	// use gets each block's content, in any order and from several goroutines. It may return ErrDamaged.
@@ -68,7 +70,7 @@ func (f *fetcher) add(ctx context.Context, w wanted) error {
 	return f.flush(ctx)
 }
 
-// spans returns the requests for the plan, in an order that writes large files from their start to their end.
+// spans returns the read requests for the queued blocks, ordered so that large files are written sequentially.
 func (f *fetcher) spans() (out []span) {
 	slices.SortFunc(f.plan, func(a, b wanted) int {
 		return cmp.Or(bytes.Compare(a.pack[:], b.pack[:]), cmp.Compare(a.offset, b.offset))
@@ -89,7 +91,7 @@ func (f *fetcher) spans() (out []span) {
 	return out
 }
 
-// flush reads the planned blocks. It notes damage, and goes on after it.
+// flush fetches the queued blocks. It records damaged ones and continues with the rest.
 func (f *fetcher) flush(ctx context.Context) error {
 	spans := f.spans()
 	f.plan, f.planBytes = nil, 0

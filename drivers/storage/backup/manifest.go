@@ -42,7 +42,7 @@ func (e *lostPart) Error() string {
 }
 func (e *lostPart) Unwrap() error { return ErrDamaged }
 
-// records reads a manifest. After a lostPart it can go on with the next part.
+// records iterates over the records of a manifest. After yielding a lostPart error for an unreadable part, it can continue with the next part.
 func (r *Repository) records(ctx context.Context, h *head) iter.Seq2[record, error] {
 	return func(yield func(record, error) bool) {
 		s := newSealer(r.key)
@@ -111,7 +111,7 @@ func (p fetchedPart) open(s *sealer, dst []byte) ([]byte, error) {
 }
 
 func readRecord(part *bytes.Buffer) (record, error) {
-	tag, _ := part.ReadByte() // it is not empty
+	tag, _ := part.ReadByte() // cannot fail: the part is not empty
 	if tag == blockTag && part.Len() >= blockRecordBytes {
 		return record{block: parseBlock(part.Next(blockRecordBytes))}, nil
 	}

@@ -48,7 +48,7 @@ func parseBlock(record []byte) block {
 
 func (s *sealer) idOf(data []byte) blockID { return s.idKey.sum(data) }
 
-// openBlock appends the content of a block to dst. It fails with ErrDamaged.
+// openBlock decrypts a block and appends its content to dst. It returns ErrDamaged if the block is corrupt.
 func (s *sealer) openBlock(dst []byte, id blockID, sealed []byte) ([]byte, error) {
 	data, err := s.open(dst, id[:], sealed)
 	if err == nil && s.idOf(data) != id {
@@ -57,7 +57,7 @@ func (s *sealer) openBlock(dst []byte, id blockID, sealed []byte) ([]byte, error
 	return data, err
 }
 
-// packSizes lists the packs that a store has, leaving out those that are marked as damaged.
+// packSizes returns the sizes of the pack files in a store, leaving out those that are marked as damaged.
 func packSizes(ctx context.Context, s Store) (map[string]int64, error) {
 	objects, err := s.List(ctx, "")
 	if err != nil {
@@ -77,7 +77,7 @@ func packSizes(ctx context.Context, s Store) (map[string]int64, error) {
 	return sizes, nil
 }
 
-// packWriter collects sealed blocks. It stores one pack while it fills the next.
+// packWriter collects encrypted blocks into pack files. It uploads one pack while it fills the next.
 type packWriter struct {
 	store  Store
 	sealer *sealer
@@ -166,7 +166,7 @@ type window struct {
 	data   []byte
 }
 
-// packReader reads blocks in the order of a manifest, for a backup that moves them to new packs.
+// packReader reads blocks in manifest order. A backup uses it to copy existing blocks into new pack files.
 type packReader struct {
 	store   Store
 	sealer  *sealer
@@ -183,7 +183,7 @@ func newPackReader(r *Repository) *packReader {
 // isDamage reports whether a read failed because the object is damaged, and not because the store could not be reached.
 func isDamage(err error) bool { return errors.Is(err, ErrDamaged) || errors.Is(err, fs.ErrNotExist) }
 
-// read returns a block's content and its sealed form, which are valid until the next call.
+// read returns a block's content, both decrypted and as stored. Both slices are valid until the next call.
 func (r *packReader) read(ctx context.Context, b block) (data, sealed []byte, err error) {
 	if err := errors.Join(ctx.Err(), r.lost[b.pack]); err != nil {
 		return nil, nil, err

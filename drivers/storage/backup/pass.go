@@ -14,7 +14,7 @@ import (
 
 const (
 	maxWorkers = 4
-	// maxQueued bounds the records that wait for an earlier block.
+	// maxQueued limits how many manifest records may wait for an earlier block to be processed.
 	maxQueued = 64
 	// minParallelBytes is the smallest block that is worth handing to another goroutine.
 	minParallelBytes = 32 << 10
@@ -23,8 +23,8 @@ const (
 	minLargeBytes  = 16 << 10
 )
 
-// largeBlocks finds the data of files that were renamed or copied. All other blocks are only found at their old path
-// and position, which takes no memory.
+// largeBlocks indexes large blocks by content, so that the data of renamed or copied files is not stored again. Smaller blocks
+// are not indexed, to save memory, and are reused only at the same path and offset.
 type largeBlocks struct {
 	mu   sync.Mutex
 	byID map[blockID]block
@@ -163,7 +163,7 @@ func (p *pass) add(ctx context.Context, e *tree.Entry, old spooled) error {
 	return p.enqueue(ctx, queued{record: record{entry: e}})
 }
 
-// report tells the progress of the pass that has come furthest.
+// report reports the backup's progress. If the tree is read several times, it uses the read that has got furthest.
 func (s *saver) report(done int64) {
 	if s.Progress == nil || done <= s.reported {
 		return
@@ -207,7 +207,7 @@ func (p *pass) read(ctx context.Context, e *tree.Entry, oldBlocks *blockCursor) 
 			return err
 		}
 		p.report(p.done + offset)
-		if tree.AllZero(w.data) { // a hole may be far too large to read
+		if tree.AllZero(w.data) { // skip ahead, because a sparse file's hole may be far too large to read
 			data, _ := tree.NextData(f, offset+blockBytes, e.Size)
 			offset = max(offset, (data/blockBytes-1)*blockBytes)
 			continue

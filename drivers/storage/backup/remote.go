@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// A store on a connection takes calls. A call is a request, answered by replies of which all but the last have More
-// set. Each is a frame of JSON followed by a frame of data, and a frame begins with its length.
+// This file implements a Store over a connection. Each call is one request, answered by one or more replies; all but the last
+// have More set. Every message is a frame of JSON followed by a frame of data, and each frame begins with its length.
 //
 // Replies repeat the ID of their request, so reads may overtake each other. An older peer sends no IDs, and answers
 // in the order of the requests.
@@ -26,8 +26,8 @@ import (
 const (
 	maxHeaderBytes  = 1 << 20
 	objectsPerReply = 1000
-	// callTimeout covers a pack on a slow line. It does not apply to a node's calls, which wait for as long as the
-	// leader retries a bucket.
+	// callTimeout is long enough to transfer a pack file over a slow connection. It does not apply to calls from a node to the
+	// leader, which wait for as long as the leader keeps retrying the bucket.
 	callTimeout = 10 * time.Minute
 )
 
@@ -178,9 +178,9 @@ func writeReplies(w io.Writer, id uint64, objects []Object, data []byte, failure
 	return writeMessage(w, reply{ID: id}, data)
 }
 
-// Remote returns the store that Serve offers at the other end of conn. It reads from conn only while a request is
-// unanswered. If conn has a Close method, a call that gets no answer closes it, and so does one whose context ends
-// while its data is sent.
+// Remote returns a client for the store that Serve offers at the other end of conn. It reads from conn only while a request is
+// unanswered. If conn has a Close method, it is closed when a call times out, or when a call's context ends while its data is
+// being sent.
 func Remote(conn io.ReadWriter) Store { return &remoteStore{conn: conn} }
 
 type remoteStore struct {

@@ -14,7 +14,7 @@ import (
 const (
 	// blockBytes is the size of the pieces into which files are cut.
 	blockBytes = 1 << 20
-	// packBytes is the size at which a pack is complete.
+	// packBytes is the size at which a pack, a stored object that bundles many blocks, is complete.
 	packBytes = 16 << 20
 
 	headsPrefix   = "backups/"
@@ -22,7 +22,7 @@ const (
 	damagedPrefix = "damaged/"
 )
 
-// Repository holds the backups of one tree. While Save or Prune runs, neither may run a second time, in any process.
+// Repository holds the backups of one directory tree. Only one Save or Prune may run on it at a time, across all processes.
 type Repository struct {
 	store Store
 	key   Key
@@ -36,7 +36,8 @@ type Info struct {
 	ID string
 	// At is the point in time that the backup captures, in unix nanoseconds.
 	At int64
-	// Files counts all entries but directories, and Size the bytes of files. Stored is what this backup has added.
+	// Files counts all entries except directories, and Size is the total size of the files. Stored is the number of bytes that
+	// this backup added to the store.
 	Files, Size, Stored int64
 }
 
@@ -48,7 +49,7 @@ type head struct {
 	Info
 	// Manifest lists the parts of the manifest in order. Each is a pack with one block.
 	Manifest []manifestPart
-	// Packs has the size of every pack that the backup needs, those of the manifest too.
+	// Packs holds the size of every pack file that the backup needs, including those that hold its manifest.
 	Packs map[string]int64
 }
 
@@ -66,14 +67,15 @@ func (r *Repository) head(ctx context.Context, id string) (*head, error) {
 	return h, err
 }
 
-// List returns the backups, the oldest first. If some heads are damaged, it returns the others together with an error
-// that matches ErrDamaged.
+// List returns the backups, oldest first. If the top-level objects of some backups are damaged, it returns the other backups
+// together with an error that matches ErrDamaged.
 func (r *Repository) List(ctx context.Context) ([]*Info, error) {
 	return getAll[Info](ctx, r.store, newSealer(r.key), headsPrefix)
 }
 
-// Prune deletes all backups but the given ones, and every pack that these do not need. It deletes nothing if it cannot
-// read one of them. After an interruption all remaining backups are whole, and the next Prune does the rest.
+// Prune deletes all backups except the given ones, and every pack file that the kept backups do not need. It deletes nothing if
+// it cannot read one of the kept backups. If it is interrupted, all remaining backups are intact, and the next Prune finishes
+// the work.
 //
 // It never rewrites a pack. Save stops using packs that hold mostly obsolete blocks, and they are deleted with the last backup
 // that needs them.

@@ -21,8 +21,8 @@ type RestoreOptions struct {
 	Progress Progress
 	// MarkDamage makes Extract mark damaged packs, as Verify does. Otherwise Extract writes nothing to the repository.
 	MarkDamage bool
-	// Resume allows the directory to have what an interrupted Extract of the same backup has left. Blocks that are
-	// found there, by their checksums, are not fetched again.
+	// Resume continues an interrupted Extract of the same backup into the same directory. Blocks that are already there, as
+	// verified by their checksums, are not fetched again.
 	Resume bool
 	// Room is called before size bytes are written, and can prevent the write by returning an error. It may be nil.
 	Room func(size int64) error
@@ -35,7 +35,7 @@ type Restored struct {
 	Warnings []string
 }
 
-// Restore is Extract of a whole backup.
+// Restore extracts a whole backup into a directory; see Extract.
 func (r *Repository) Restore(ctx context.Context, id, dir string, progress Progress) error {
 	_, err := r.Extract(ctx, id, dir, RestoreOptions{Progress: progress})
 	return err
@@ -96,9 +96,9 @@ type extractor struct {
 	renamed  map[string]string
 	total    int64
 	restored Info
-	// unlinked has the hard links whose first name was in a lost part of the manifest.
+	// unlinked holds the hard links that cannot be created, because their target was listed in an unreadable part of the manifest.
 	unlinked map[string]error
-	// current is the last entry, and file is open if it has data.
+	// current is the entry being restored. file is its open file, if it has data.
 	current *tree.Entry
 	file    *os.File
 	buffer  []byte
@@ -189,7 +189,8 @@ func (x *extractor) name(listed *tree.Entry) (string, error) {
 	return "", nil
 }
 
-// add makes an entry, and its directory if that was in a lost part of the manifest.
+// add creates the file or directory for an entry. It also creates the parent directory, if that was listed in an unreadable
+// part of the manifest.
 func (x *extractor) add(e *tree.Entry) (err error) {
 	x.file, err = x.writer.Add(e)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -211,7 +212,7 @@ func (x *extractor) addParents(name string) {
 	}
 }
 
-// extent returns the block's part of its file, which is empty if the file has no such block.
+// extent returns the byte range that the block covers in its file. The range is empty if the block lies outside the file.
 func (w wanted) extent() (offset, length int64) {
 	if w.index > uint64(w.size/blockBytes) {
 		return 0, 0

@@ -16,7 +16,8 @@ import (
 
 const (
 	notesPrefix = "unfinished/"
-	// maxNotedBlocks bounds the memory for notes to 256 MiB, which is enough for 4 TiB of large files.
+	// maxNotedBlocks limits how many blocks of failed backups are remembered for reuse. That takes at most 256 MiB of memory,
+	// and covers 4 TiB of large files.
 	maxNotedBlocks = 4 << 20
 )
 
@@ -30,7 +31,7 @@ func parseNote(name string) (pack string, at time.Time, ok bool) {
 	return pack, at, ok && isNote
 }
 
-// notedBlocks is sorted by id.
+// notedBlocks lists the blocks that failed backups have already stored, sorted by id.
 type notedBlocks []block
 
 func compareIDs(a, b block) int { return bytes.Compare(a.id[:], b.id[:]) }
@@ -42,7 +43,7 @@ func (n notedBlocks) find(id blockID) (block, bool) {
 	return block{}, false
 }
 
-// loadNotes returns the blocks that failed backups have left in packs which can be relied on.
+// loadNotes returns the blocks that failed backups have already stored in intact pack files, so that they need not be uploaded again.
 func (s *saver) loadNotes(ctx context.Context) (notedBlocks, error) {
 	objects, err := s.store.List(ctx, notesPrefix)
 	if err != nil {

@@ -144,7 +144,8 @@ func newTransport(caCert string, stall time.Duration) (http.RoundTripper, error)
 	}, nil
 }
 
-// watchedConn fails once no byte has moved in either direction for a while. A slow line is no failure.
+// watchedConn is a connection that fails once no byte has moved in either direction for a while. A transfer that is merely slow
+// does not time out.
 type watchedConn struct {
 	net.Conn
 	stall   time.Duration
@@ -243,7 +244,7 @@ func (s *s3Store) Get(ctx context.Context, name string, offset, length int64) ([
 			return err
 		}
 		defer body.Close()
-		// With room for the last read, the buffer is allocated once.
+		// Leave room for the final read that returns EOF, so that the buffer never has to grow.
 		buffer := bytes.NewBuffer(make([]byte, 0, min(max(info.Size, 0), maxObjectBytes)+bytes.MinRead))
 		_, err = buffer.ReadFrom(io.LimitReader(body, maxObjectBytes+1))
 		data = buffer.Bytes()
@@ -277,7 +278,7 @@ func (s *s3Store) list(ctx context.Context, prefix string, limit int) ([]Object,
 			if o.Err != nil {
 				return o.Err
 			}
-			if !strings.HasSuffix(o.Key, "/") { // a folder, as the providers' consoles make them
+			if !strings.HasSuffix(o.Key, "/") { // skip the folder placeholders that providers' web consoles create
 				objects = append(objects, Object{Name: strings.TrimPrefix(o.Key, s.prefix), Size: o.Size})
 			}
 			if len(objects) == limit {
@@ -310,8 +311,8 @@ func (s *s3Store) Delete(ctx context.Context, name string) error {
 	})
 }
 
-// loan is a request's body that stops reading the caller's buffer when the call returns. net/http may go on reading a
-// body after an early answer.
+// loan is a request body that stops reading the caller's buffer once the call returns. That is needed because net/http may keep
+// reading a body after an early response.
 type loan struct {
 	mu     sync.Mutex
 	reader io.Reader

@@ -11,7 +11,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/lifecycle"
 )
 
-// VersionsWarning says why deleting old backups may free no space at the site, or returns "".
+// VersionsWarning returns a warning if deleting old backups may free no space because the bucket keeps old object versions, and "" otherwise.
 func (s *Site) VersionsWarning(ctx context.Context) string {
 	const remedy = "Give it a lifecycle rule that expires noncurrent versions, after 30 days for example."
 	bucket, ok := s.store.(*s3Store)

@@ -39,8 +39,9 @@ func (r *Repository) SaveDir(ctx context.Context, dir string) (*Info, error) {
 	})
 }
 
-// Save makes a backup. It stores only what the newest backup lacks, or has in packs that are missing, cut, or marked
-// as damaged. After a failure there is no new backup, and the next Save uses the packs that were stored.
+// Save makes an incremental backup. It stores the data that the newest backup lacks, and stores again any data whose pack file
+// is missing, truncated or marked as damaged. If it fails, no backup is created, but the next Save reuses the packs that were
+// already stored.
 func (r *Repository) Save(ctx context.Context, in Input) (*Info, error) {
 	info, err := r.save(ctx, in)
 	if errors.Is(err, ErrDamaged) { // the damaged pack is marked now, so a retry avoids it
@@ -53,10 +54,10 @@ func (r *Repository) Save(ctx context.Context, in Input) (*Info, error) {
 type saver struct {
 	*Repository
 	Input
-	// sizes has the packs that can be relied on.
+	// sizes holds the sizes of the intact pack files, whose blocks may be reused.
 	sizes map[string]int64
 	packs *packWriter
-	// parts has the pack of each part of the previous manifest.
+	// parts maps each part of the previous backup's manifest to the pack file that holds it.
 	parts    map[string]string
 	large    *largeBlocks
 	noted    notedBlocks
@@ -138,7 +139,8 @@ func (s *saver) loadBase(ctx context.Context, ids []string) (*spool, error) {
 	}
 }
 
-// load copies a manifest without the blocks that cannot be relied on. Their files lose their Version, so they are read again.
+// load copies an earlier backup's manifest, leaving out the blocks whose pack files are missing or damaged. It clears the
+// Version of the affected files, so that they are read again.
 func (s *saver) load(ctx context.Context, id string, base *spool) error {
 	h, err := s.head(ctx, id)
 	if err != nil {
@@ -182,7 +184,7 @@ func (s *saver) load(ctx context.Context, id string, base *spool) error {
 	return errors.Join(base.addEntry(current), base.finish())
 }
 
-// publish stores the manifest and then the head.
+// publish stores the manifest and then the backup's top-level object (the head), which makes the backup exist.
 func (s *saver) publish(ctx context.Context, final *spool, sealer *sealer, info Info) (*Info, error) {
 	if err := s.packs.flush(ctx); err != nil {
 		return nil, err
@@ -194,7 +196,7 @@ func (s *saver) publish(ctx context.Context, final *spool, sealer *sealer, info 
 	if err := s.packs.flush(ctx); err != nil {
 		return nil, err
 	}
-	// Somebody else may have pruned meanwhile, or a store may have lost what it had confirmed.
+	// Check that all pack files still exist: another process may have pruned them meanwhile, or the store may have lost a confirmed write.
 	present, err := packSizes(ctx, s.store)
 	if err != nil {
 		return nil, err

@@ -14,8 +14,8 @@ import (
 // ErrDamaged matches every error about an altered, truncated, swapped or missing object.
 var ErrDamaged = errors.New("damaged")
 
-// sealer compresses and encrypts data, and binds it to a name. Each goroutine needs its own. It allocates its large
-// parts on first use.
+// sealer compresses and encrypts data, so that it can be decrypted only under the same name. Each goroutine needs its own. It
+// allocates its large buffers on first use.
 type sealer struct {
 	aead    cipher.AEAD
 	idKey   Key
@@ -31,10 +31,10 @@ func newSealer(k Key) *sealer {
 	return &sealer{aead: aead, idKey: Key{k.sum([]byte("block id"))}}
 }
 
-// seal appends the sealed form of data to dst.
+// seal compresses and encrypts data, and appends the result to dst.
 func (s *sealer) seal(dst, name, data []byte) []byte {
 	if s.encoder == nil {
-		s.encoder, _ = zstd.NewWriter(nil, // the options are valid
+		s.encoder, _ = zstd.NewWriter(nil, // cannot fail: the options are valid
 			zstd.WithEncoderLevel(zstd.SpeedFastest), // leave CPU for the tasks; the default level saves only a few percent
 			zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(blockBytes), zstd.WithEncoderCRC(false), zstd.WithLowerEncoderMem(true))
 	}
@@ -42,10 +42,10 @@ func (s *sealer) seal(dst, name, data []byte) []byte {
 	return s.aead.Seal(dst, nil, s.packed, name)
 }
 
-// open appends to dst what was sealed under the name. It fails with ErrDamaged.
+// open decrypts and decompresses data that seal produced under the same name, and appends it to dst. It returns ErrDamaged if that fails.
 func (s *sealer) open(dst, name, sealed []byte) ([]byte, error) {
 	if s.decoder == nil {
-		s.decoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxObjectBytes)) // the options are valid
+		s.decoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxObjectBytes)) // cannot fail: the options are valid
 	}
 	packed, err := s.aead.Open(s.packed[:0], nil, sealed, name)
 	if err != nil {

@@ -36,7 +36,7 @@ var (
 // VolumeRepository returns the name of a volume's repository.
 func VolumeRepository(volumeID string) string { return volumesPrefix + volumeID }
 
-// marker is the only object that is not encrypted.
+// marker is the object that identifies a store as a backup destination. It is the only object that is not encrypted.
 type marker struct {
 	Format   int
 	KeyCheck string
@@ -47,7 +47,7 @@ func markerOf(k Key) marker {
 	return marker{Format: Format, KeyCheck: hex.EncodeToString(check[:])}
 }
 
-// Owner is the cluster that may write and prune a site. Since is in unix nanoseconds.
+// Owner is the cluster that may write and prune the backups at a destination. Since is in unix nanoseconds.
 type Owner struct {
 	ClusterID, Name string
 	Since           int64
@@ -67,7 +67,7 @@ type Run struct {
 	Images     []RunImage `json:",omitempty"`
 }
 
-// RunVolume is a volume's part in a run.
+// RunVolume is the entry for one volume in a backup run.
 type RunVolume struct {
 	ID, Namespace, Name        string
 	NodeID, NodeName, HostPath string
@@ -123,7 +123,7 @@ type Site struct {
 	key   Key
 }
 
-// Create makes a site in an empty store.
+// Create initializes an empty store as a backup destination (a Site).
 func Create(ctx context.Context, s Store, k Key) (*Site, error) {
 	_, err := s.Get(ctx, markerName, 0, -1)
 	if err == nil {
@@ -151,7 +151,7 @@ func Create(ctx context.Context, s Store, k Key) (*Site, error) {
 	return OpenSite(ctx, s, k) // verifies that the new site can be read back
 }
 
-// Probe tells without a key whether a store has a site.
+// Probe checks whether a store has been initialized as a backup destination. It needs no encryption key.
 func Probe(ctx context.Context, s Store) error {
 	_, err := readMarker(ctx, s)
 	return err
@@ -165,7 +165,7 @@ func readMarker(ctx context.Context, s Store) ([]byte, error) {
 	return text, err
 }
 
-// OpenSite opens an existing site. It writes nothing.
+// OpenSite opens an existing backup destination. It writes nothing.
 func OpenSite(ctx context.Context, s Store, k Key) (*Site, error) {
 	text, err := readMarker(ctx, s)
 	if err != nil {
@@ -195,13 +195,13 @@ func OpenSite(ctx context.Context, s Store, k Key) (*Site, error) {
 
 func (s *Site) sealer() *sealer { return newSealer(s.key.For("site")) }
 
-// Claim records the owner.
+// Claim records which cluster may write and prune the backups at this destination.
 func (s *Site) Claim(ctx context.Context, owner Owner) error {
 	_, err := s.sealer().putJSON(ctx, s.store, ownerName, owner)
 	return err
 }
 
-// Owner returns the zero Owner if nobody has claimed the site.
+// Owner returns the cluster that may write to this backup destination, or the zero Owner if none has claimed it.
 func (s *Site) Owner(ctx context.Context) (Owner, error) {
 	var owner Owner
 	err := s.sealer().getJSON(ctx, s.store, ownerName, &owner)
@@ -220,8 +220,8 @@ func (s *Site) PutRun(ctx context.Context, run *Run) error {
 	return err
 }
 
-// Runs returns the runs, the oldest first. If some records are damaged, it returns the others together with an error
-// that matches ErrDamaged. That is enough to restore from, but not to decide what to prune.
+// Runs returns the backup runs, oldest first. If some of their records are damaged, it returns the others together with an
+// error that matches ErrDamaged. Such a partial list may be used for a restore, but not to decide what to prune.
 func (s *Site) Runs(ctx context.Context) ([]*Run, error) {
 	return getAll[Run](ctx, s.store, s.sealer(), runsPrefix)
 }

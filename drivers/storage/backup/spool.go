@@ -37,7 +37,7 @@ func scratchError(err error) error {
 	return nil
 }
 
-// spooled is an entry with the range of its blocks in their file.
+// spooled is a tree entry, with the range that its block records occupy in the spool's temporary file.
 type spooled struct {
 	*tree.Entry
 	from, to int64
@@ -67,7 +67,7 @@ func (s *spool) addBlock(b block) error {
 	return s.blocks.write(b.append(s.blocks.buffer.AvailableBuffer()))
 }
 
-// addEntry adds the entry of the blocks that were added since the last one.
+// addEntry appends a tree entry. The blocks that were added since the previous entry belong to it.
 func (s *spool) addEntry(e *tree.Entry) error {
 	record := tree.AppendEntry(s.entries.buffer.AvailableBuffer(), e)
 	return s.entries.write(binary.BigEndian.AppendUint64(record, uint64(s.blocks.size)))
@@ -124,7 +124,7 @@ func (s *spool) all(yield func(spooled, error) bool) {
 	}
 }
 
-// listing is a tree.Listing.
+// listing iterates over the spool's entries. It can be used as a tree.Listing.
 func (s *spool) listing(yield func(*tree.Entry, error) bool) {
 	s.all(func(e spooled, err error) bool { return yield(e.Entry, err) })
 }

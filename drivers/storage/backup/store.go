@@ -31,7 +31,7 @@ const (
 
 // Store holds objects by name. A name is a path with slashes. Its methods may be called concurrently.
 type Store interface {
-	// Put stores an object atomically and durably. It does not keep data.
+	// Put stores an object atomically and durably. It does not retain the data slice.
 	Put(ctx context.Context, name string, data []byte) error
 	// Get returns length bytes from offset, or fewer where the object ends. A negative length asks for all the rest.
 	// The error for a missing object is fs.ErrNotExist.

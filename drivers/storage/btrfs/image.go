@@ -1,5 +1,5 @@
-// Package btrfs keeps a volume in a file with a btrfs file system, which enforces its size and takes snapshots
-// without a pause.
+// Package btrfs stores a volume in an image file that contains a btrfs file system. That enforces the volume's size, and allows
+// snapshots without pausing its writers.
 //
 //	DIR/image           the file, with all its blocks allocated
 //	DIR/mount/data      the volume, a subvolume with a quota; it is missing, not empty, unless the image is mounted
@@ -32,7 +32,7 @@ import (
 	"github.com/steppe-project/steppe/internal/keylock"
 )
 
-// FileName is the name of an image in its directory.
+// FileName is the name of the file system image within its directory.
 const FileName = "image"
 
 // An image is larger than its volume by a quarter plus spareBytes, to hold metadata and the blocks that a snapshot keeps.
@@ -40,7 +40,7 @@ const spareBytes = 384 << 20
 
 func fileBytes(sizeMB int) int64 { return int64(sizeMB)<<20/4*5 + spareBytes }
 
-// Image is the directory of an image.
+// Image is the path of the directory that holds a volume's file system image.
 type Image string
 
 // locks serialize mounting and resizing of each image, because a task may start while the volume is being copied or replaced.
@@ -63,7 +63,7 @@ func (i Image) Exists() bool {
 	return err == nil
 }
 
-// Supported returns why this machine cannot make images, or nil. It loads no module and starts no program.
+// Supported returns an error if this machine cannot create btrfs images. It loads no kernel module and starts no program.
 func Supported() error {
 	if os.Geteuid() != 0 {
 		return errors.New("the agent does not run as root")
@@ -103,8 +103,8 @@ func run(ctx context.Context, name string, args ...string) error {
 	return nil
 }
 
-// Create makes the image unless it exists, and leaves it unmounted. prepare is given the empty volume. The image
-// appears whole or not at all.
+// Create creates the file system image unless it exists, and leaves it unmounted. It calls prepare to initialize the empty
+// volume. The image appears atomically.
 func (i Image) Create(ctx context.Context, sizeMB int, prepare func(data string) error) (err error) {
 	defer i.lock()()
 	if i.Exists() {
@@ -128,7 +128,7 @@ func (i Image) Create(ctx context.Context, sizeMB int, prepare func(data string)
 	if err := run(ctx, "mkfs.btrfs", "--quiet", "--nodiscard", "--metadata", "single", draft.file()); err != nil {
 		return err
 	}
-	if err := draft.allocate(fileBytes(sizeMB)); err != nil { // mkfs may have made holes
+	if err := draft.allocate(fileBytes(sizeMB)); err != nil { // reserve the blocks again, because mkfs may have punched holes
 		return err
 	}
 	if err := draft.Mount(); err != nil {
@@ -197,7 +197,7 @@ func (i Image) Mount() error {
 	if err := os.MkdirAll(i.mountPoint(), 0o700); err != nil {
 		return err
 	}
-	// Discarding would punch holes into the file, and a full disk could then break the file system.
+	// Mount without discard: it would punch holes into the image file, and a full disk could then corrupt the file system.
 	if err := unix.Mount(device.Name(), i.mountPoint(), "btrfs", unix.MS_NOATIME, "nodiscard"); err != nil {
 		return fmt.Errorf("mount %s: %w; the kernel's log may say why", i.file(), err)
 	}
@@ -279,8 +279,8 @@ func (i Image) Grow(ctx context.Context, sizeMB int) error {
 	})
 }
 
-// Limit grows a mounted image, and lets the volume hold that size and no more. It never lowers the limit. Until it
-// is first called, the volume can fill the image.
+// Limit sets the volume's size quota, and grows the mounted image to fit. It never lowers the quota. Until it is first called,
+// the volume can fill the whole image.
 func (i Image) Limit(ctx context.Context, sizeMB int) error {
 	if err := i.Grow(ctx, sizeMB); err != nil {
 		return err
@@ -304,7 +304,7 @@ func (i Image) raise(name string, sizeMB int, apply func() error) error {
 	if err := apply(); err != nil {
 		return err
 	}
-	// The sync commits the change together with its note.
+	// Record the new limit in a file. The sync below commits the quota change and this file together.
 	if err := os.WriteFile(note, []byte(strconv.Itoa(sizeMB)), 0o600); err != nil {
 		return err
 	}
@@ -322,7 +322,8 @@ func (i Image) Snapshot(ctx context.Context) (string, error) {
 	if err := i.DropSnapshot(); err != nil {
 		return "", err
 	}
-	// Kernels before 6.11 keep the quota groups of deleted snapshots. Old programs lack the command.
+	// Remove the quota groups of deleted snapshots, which kernels before 6.11 keep. Ignore errors, because old versions of
+	// btrfs-progs lack this command.
 	_ = run(ctx, "btrfs", "qgroup", "clear-stale", i.mountPoint())
 	return i.snapshot(), run(ctx, "btrfs", "subvolume", "snapshot", "-r", i.Data(), i.snapshot())
 }

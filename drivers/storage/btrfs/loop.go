@@ -13,7 +13,8 @@ import (
 
 const loopControl = "/dev/loop-control"
 
-// The kernel releases devices and mounts a moment after their last use, and other programs compete for free devices.
+// Operations that fail with EBUSY are retried, because the kernel releases devices and mounts a moment after their last use,
+// and other programs compete for free loop devices.
 const (
 	busyTries = 100
 	busyPause = 20 * time.Millisecond
@@ -96,7 +97,7 @@ func newLoop(file *os.File) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Direct I/O keeps the data from being cached twice. The block size suits every disk below.
+	// Direct I/O keeps the data from being cached twice. A block size of 4096 works with any underlying disk.
 	config := &unix.LoopConfig{Fd: uint32(file.Fd()), Size: 4096, Info: unix.LoopInfo64{Flags: unix.LO_FLAGS_AUTOCLEAR | unix.LO_FLAGS_DIRECT_IO}}
 	if err := unix.IoctlLoopConfigure(int(device.Fd()), config); err != nil {
 		return nil, errors.Join(err, device.Close())

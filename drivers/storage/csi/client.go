@@ -152,8 +152,8 @@ func (c *Client) Describe(ctx context.Context, kind string) (*model.CSIInfo, err
 	return info, nil
 }
 
-// capability describes one use of a volume. countsWriters says whether the service knows the two access modes that
-// distinguish one writer on a node from several.
+// capability builds the CSI VolumeCapability for one use of a volume. countsWriters says whether the plugin supports the access
+// modes SINGLE_NODE_SINGLE_WRITER and SINGLE_NODE_MULTI_WRITER.
 func capability(mode string, block bool, options *model.CSIMountOptions, countsWriters bool) *spec.VolumeCapability {
 	out := &spec.VolumeCapability{AccessMode: &spec.VolumeCapability_AccessMode{Mode: accessMode(mode, countsWriters)}}
 	if block {

@@ -15,14 +15,14 @@ import (
 const (
 	// maxMessage limits a plugin's message, which ends up in the cluster's state.
 	maxMessage = 600
-	// minHidden is the length below which a value is not hidden, because it would match ordinary words.
+	// minHidden is the minimum length of a secret that is redacted from messages. Shorter ones would match ordinary words.
 	minHidden = 4
 )
 
 var errNoListener = errors.New("nothing listens on csi.sock")
 
-// meaning returns the code of a gRPC status, and what it means in plain words. A plugin's refusal is never
-// CodeDenied, which would blame the caller's token.
+// meaning maps a gRPC status to a Steppe error code and a plain description. It never returns CodeDenied, because that would
+// suggest a problem with the caller's ACL token rather than with the plugin.
 func meaning(code codes.Code) (model.Code, string) {
 	switch code {
 	case codes.InvalidArgument:
@@ -86,7 +86,8 @@ func Sensitive(secrets map[string]string, options ...*model.CSIMountOptions) []s
 	return out
 }
 
-// Redact removes the texts of Sensitive from a message. Plugins often quote the command line that has failed.
+// Redact removes the secret values that Sensitive returned from a message. That is needed because plugins often quote the
+// command line that failed.
 func Redact(message string, hide []string) string {
 	var pairs []string
 	longestFirst := func(a, b string) int { return cmp.Compare(len(b), len(a)) }

@@ -15,7 +15,7 @@ type Mount struct {
 	AccessMode      string
 	Block, ReadOnly bool
 	Options         *model.CSIMountOptions
-	// Context is the volume's, and PublishContext is what Attach returned.
+	// Context is the CSI volume context, and PublishContext is what Attach returned.
 	Context, PublishContext, Secrets map[string]string
 	// Staging and Target are paths as the plugin sees them. Staging is empty if the plugin does not stage volumes.
 	Staging, Target string
@@ -90,8 +90,8 @@ func (c *Client) Unstage(ctx context.Context, m *Mount) error {
 	return unlessGone(err)
 }
 
-// Grow expands a published volume, usually its file system, to the capacity that the controller has given it. It
-// does nothing if the node service has no part in expansions.
+// Grow expands a published volume, usually its file system, to the capacity that the controller has given it. It does nothing
+// if the plugin does not support expansion on the node.
 func (c *Client) Grow(ctx context.Context, m *Mount, bytes int64) error {
 	if !c.caps.Load().node[spec.NodeServiceCapability_RPC_EXPAND_VOLUME] {
 		return nil

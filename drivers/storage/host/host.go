@@ -46,7 +46,7 @@ func (p *Provider) volumeDir(id string) (string, error) {
 	return filepath.Join(p.dir, id), nil
 }
 
-// defaultMode opens a new volume to whichever user a task runs as.
+// defaultMode makes a new volume writable for any user that a task may run as.
 const defaultMode = 0o777
 
 // settings holds a volume's parameters. A value of -1 leaves that attribute unchanged.
@@ -129,8 +129,8 @@ func (p *Provider) CreateVolume(_ context.Context, id string, parameters map[str
 	return data, errors.Join(os.Rename(draft, data), durable.Sync(home), durable.Sync(p.dir), durable.Sync(filepath.Dir(p.dir)))
 }
 
-// DeleteVolume implements plugins.Storage. It refuses to delete a volume that contains a mount point,
-// other than that of an image.
+// DeleteVolume implements plugins.Storage. It refuses to delete a volume that contains a mount point, except the mount of the
+// volume's own btrfs image.
 func (p *Provider) DeleteVolume(_ context.Context, id string) error {
 	home, err := p.volumeDir(id)
 	if err != nil {

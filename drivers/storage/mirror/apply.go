@@ -71,14 +71,14 @@ func (a *applier) apply(r record) error {
 
 func (a *applier) rename(from, to string) error {
 	a.changed(parent(to))
-	a.changed(to)                                                      // an earlier round may have written to it under its old name
-	if a.root.Type(from) == 0 && a.root.Type(to) == tree.TypeRegular { // the round is being repeated
+	a.changed(to)                                                      // sync it, since earlier changes may have been written under its old name
+	if a.root.Type(from) == 0 && a.root.Type(to) == tree.TypeRegular { // already renamed: these changes are being replayed
 		return nil
 	}
 	return a.root.Rename(from, path.Base(to))
 }
 
-// changed notes a path for sync.
+// changed records that a path must be synced to disk.
 func (a *applier) changed(path string) {
 	a.syncAll = a.syncAll || len(a.unsynced) == maxSyncs
 	if !a.syncAll {
@@ -122,7 +122,7 @@ func (a *applier) leaveFor(path string) error {
 	return nil
 }
 
-// sync makes the rounds that have been applied durable.
+// sync flushes all changes that have been applied so far to disk.
 func (a *applier) sync() error {
 	defer clear(a.unsynced)
 	if a.syncAll {
@@ -134,7 +134,7 @@ func (a *applier) sync() error {
 		return errors.Join(os.NewSyscallError("syncfs", unix.Syncfs(int(f.Fd()))), f.Close())
 	}
 	for path := range a.unsynced {
-		if a.root.Type(path) == 0 { // a later round has removed it
+		if a.root.Type(path) == 0 { // a later change has removed it, so there is nothing to sync
 			continue
 		}
 		if err := a.root.Sync(path); err != nil {

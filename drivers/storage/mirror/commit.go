@@ -22,7 +22,7 @@ func (c *Copy) commit(next state, held int64) error {
 	}
 	next.Version = version
 	p := Prepared{Dir: c.Dir, Before: next, After: next}
-	p.Before.At, p.Before.Committed = held, false // as after a live pass
+	p.Before.At, p.Before.Committed = held, false // uncommitted, as after copying a tree that is still in use
 	if err := c.save(p.Before); err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func FinishCommit(note string) error {
 		return fmt.Errorf("%s is damaged: %w", note, err)
 	}
 	for _, p := range passes {
-		c := &Copy{Dir: p.Dir, Data: p.Dir} // the data may be in an image that is not mounted
+		c := &Copy{Dir: p.Dir, Data: p.Dir} // avoid the real data directory, which may be in an unmounted image
 		now, err := c.load()
 		if err == nil && now == p.Before {
 			err = c.save(p.After)

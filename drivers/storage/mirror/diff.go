@@ -91,7 +91,7 @@ func (d *diff) send(r record) error {
 	return writeRecord(d.out, r)
 }
 
-// remove deals with the old index's current entry, which the tree no longer has.
+// remove handles a deleted file: the old index's current entry, which is no longer in the tree.
 func (d *diff) remove() error {
 	path := d.old.entry.Path
 	d.old.nextEntry()
@@ -145,7 +145,7 @@ func (d *diff) visit(f *tree.Found) error {
 	return err
 }
 
-// differs reports whether an entry must be sent whatever its content is.
+// differs reports whether an entry must be sent even if its content is unchanged.
 func differs(old, e *tree.Entry) bool {
 	if old == nil || e.LinkTo == "" {
 		return old == nil || !old.SameMetadata(e)

@@ -20,13 +20,13 @@ type sumKey [16]byte
 
 type sum [16]byte
 
-// noBlock is the number after the last block of a file.
+// noBlock is the sentinel block number that follows the last block of a file.
 const noBlock = math.MaxInt64
 
 var zeroBlock [blockBytes]byte
 
-// summer computes GMAC, which is a universal hash and several times faster than SHA-256. The fixed nonce does no
-// harm, because only the two machines that have the key see the sums.
+// summer computes block checksums with GMAC, a universal hash that is several times faster than SHA-256. The fixed nonce does
+// no harm, because only the two machines that have the key see the checksums.
 type summer struct {
 	gcm   cipher.AEAD
 	nonce [12]byte
@@ -56,7 +56,7 @@ type indexWriter struct {
 	w      *bufio.Writer
 	inFile bool
 	out    *counter
-	// starts gets the offset of each entry and of the end, unless it is nil.
+	// starts, if not nil, collects the offset at which each entry is written, and finally the offset of the end.
 	starts []int64
 }
 
@@ -97,7 +97,7 @@ func (x *indexWriter) close() error {
 type indexReader struct {
 	r   *bufio.Reader
 	key sumKey
-	// entry is the current one, or nil at the end. number and sum are those of its current block.
+	// entry is the current entry, or nil at the end. number and sum are the number and checksum of its current block.
 	entry  *tree.Entry
 	number int64
 	sum    sum

@@ -70,7 +70,7 @@ func (r *pausedRound) read(ctx context.Context, from tree.Walker, c *tree.Change
 	return err
 }
 
-// excerpt returns an index with only some entries of the sender's.
+// excerpt returns a copy of the sender's index that has only the selected entries.
 func (s *Sender) excerpt(positions []int) *indexReader {
 	parts := []io.Reader{bytes.NewReader(s.key[:])}
 	for _, i := range positions {
@@ -80,7 +80,7 @@ func (s *Sender) excerpt(positions []int) *indexReader {
 	return newIndexReader(bufio.NewReaderSize(io.MultiReader(parts...), bufferBytes))
 }
 
-// completeIndex adds the entries that have not changed to the round's index.
+// completeIndex adds the unchanged entries to the index that was built while the writers were paused, so that it covers the whole tree.
 func (r *pausedRound) completeIndex() error {
 	whole, to, err := r.draftIndex()
 	if err != nil {

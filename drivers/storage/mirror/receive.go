@@ -15,16 +15,17 @@ import (
 	"github.com/steppe-project/steppe/internal/durable"
 )
 
-// Copy is the receiving end of passes. Its methods must not run at the same time.
+// Copy is the receiving side's replica of a directory tree, which incremental transfers (passes) update. Its methods must not
+// be called concurrently.
 type Copy struct {
 	// Dir holds the copy's state and journal.
 	Dir string
-	// Data is the directory of the tree. Only root may be able to reach it.
+	// Data is the directory that holds the copied files. It must be accessible to root only.
 	Data string
 	// Commit is set if this copy must be committed atomically with others. The function must arrange a call of CommitAll for all of them.
 	Commit func(Prepared) error
 
-	// step is called between the changes on disk, so that tests can fail there.
+	// step is called between the changes on disk, so that tests can inject failures.
 	step func() error
 }
 
@@ -43,7 +44,7 @@ type state struct {
 	Growth int64
 }
 
-// Received describes a pass.
+// Received describes one completed incremental transfer.
 type Received struct {
 	// At is the point in time that the copy now represents, in unix nanoseconds, or 0 if the copy is incomplete.
 	At       int64
@@ -133,7 +134,7 @@ func (c *Copy) replay(s *state) (warnings []string, err error) {
 	return a.root.Warnings(), os.Remove(c.journalPath())
 }
 
-// Receive takes one pass from the Sender at the other end of conn.
+// Receive receives one incremental transfer from the Sender at the other end of conn.
 func (c *Copy) Receive(ctx context.Context, conn io.ReadWriter) (*Received, error) {
 	s, err := c.prepare()
 	if err != nil {
@@ -155,21 +156,21 @@ func (c *Copy) Receive(ctx context.Context, conn io.ReadWriter) (*Received, erro
 	return &Received{At: s.At, Warnings: warnings}, err
 }
 
-// prepare makes the copy if it is missing, finishes an earlier pass, and returns the state.
+// prepare creates the copy if it is missing, finishes applying an interrupted transfer, and returns the copy's state.
 func (c *Copy) prepare() (state, error) {
 	s, err := c.load()
 	if err != nil {
 		return s, err
 	}
 	if s.Committed {
-		// A journal that cannot be applied for a lasting reason would block every later pass.
+		// Start over if the journal cannot be applied for a permanent reason, because it would block every later transfer.
 		if _, err := c.replay(&s); durable.OutOfSpace(err) {
 			return s, err
 		} else if err != nil {
 			s = state{}
 		}
 	}
-	if s.At == 0 && s.ID == (passID{}) { // the stored state may be that of a tree that is gone
+	if s.At == 0 && s.ID == (passID{}) { // overwrite the stored state, which may describe files that no longer exist
 		if err := errors.Join(durable.MkdirAll(c.Dir, 0o700), c.save(s)); err != nil {
 			return s, err
 		}
@@ -207,7 +208,7 @@ func (c *Copy) greet(ctx context.Context, conn io.Writer, r *bufio.Reader, s *st
 	return d.run(tree.Dir(c.Data))
 }
 
-// dropJournal forgets the rounds that have not been committed.
+// dropJournal discards the received changes that have not been committed.
 func (c *Copy) dropJournal(s *state) error {
 	if s.Journaled == 0 {
 		return nil
@@ -272,7 +273,8 @@ func (c *Copy) receiveJournaled(records *recordReader, s *state) ([]string, erro
 	return c.replay(s)
 }
 
-// journal writes a pass behind the journal's complete rounds, and returns the state that includes it.
+// journal appends an incoming transfer to the journal, after the changes that are already complete. It returns the copy's state
+// including that transfer.
 func (c *Copy) journal(records *recordReader, s state) (state, error) {
 	f, err := os.OpenFile(c.journalPath(), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {

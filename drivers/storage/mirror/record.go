@@ -1,7 +1,7 @@
-// Package mirror keeps a copy of a tree on another machine. Each pass sends only the blocks that have changed.
+// Package mirror keeps a copy of a directory tree on another machine. Each transfer, called a pass, sends only the blocks that have changed.
 //
-// The sender keeps an index of what a pass has sent: the entries, and a sum of each block. The receiver only keeps
-// that pass's id. If the sender does not have the index with that id, the receiver makes one from its files.
+// The sender keeps an index of the tree as of each transfer: its entries, and a checksum of each block. The receiver keeps only
+// the ID of the last transfer. If the sender no longer has the index with that ID, the receiver builds one from its files.
 //
 //	receiver: version, id of its last pass
 //	sender:   haveIndex, or needIndex and a key; the receiver then sends an index
@@ -28,7 +28,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/storage/tree"
 )
 
-// version is that of the protocol and of the journal.
+// version is the format version of the protocol and of the journal.
 const version = 1
 
 const (
@@ -42,7 +42,7 @@ const (
 	entryBytes = 4 << 10
 )
 
-// The sender's first byte.
+// The possible values of the first byte that the sender writes.
 const (
 	haveIndex = 'H'
 	needIndex = 'N'
@@ -62,7 +62,7 @@ const (
 
 var errProtocol = errors.New("the copy's stream or journal is damaged")
 
-// passID names the state of a copy after a pass. It is zero if that state is not known.
+// passID identifies the content of a copy after a transfer. It is zero if that content is not known.
 type passID [16]byte
 
 type record struct {
@@ -89,7 +89,7 @@ func writeRecord(w *bufio.Writer, r record) error {
 type recordReader struct {
 	r      *bufio.Reader
 	buffer []byte
-	last   *tree.Entry // nil at the start of a round
+	last   *tree.Entry // the previous entry; nil at the start of each scan of the tree
 	size   int64       // size of the last entry, if data records may follow it
 	dirs   []string    // the directories above the next entry
 }

@@ -9,17 +9,17 @@ import (
 	"github.com/steppe-project/steppe/drivers/storage/tree"
 )
 
-// A database renames its old log files to use them again, most of all when it stops. So before a round, the receiver
-// is told of files that have got another name in their directory. A wrong guess only costs time, because the round
-// still compares every block.
+// Databases rename their old log files to reuse them, especially when they stop. To avoid sending those again, the receiver is
+// told before each scan of the tree which files were renamed within their directory. A wrong guess only costs time, because the
+// scan still compares every block.
 
-// maxRenamedBytes bounds the files that are renamed before one round, because their sums are held in memory.
+// maxRenamedBytes limits the total size of the files that are handled as renames at a time, because their block checksums are held in memory.
 const maxRenamedBytes = 2 << 30
 
-// minRenamedBytes is the size below which a file is simply sent again. Tests lower it.
+// minRenamedBytes is the size below which a renamed file is simply sent again. Tests lower it.
 var minRenamedBytes int64 = 1 << 20
 
-// renamed is a file of the index whose path is gone.
+// renamed is a file in the index whose path no longer exists, so it may have been renamed.
 type renamed struct {
 	entry *tree.Entry
 	sums  []blockSum
@@ -56,7 +56,7 @@ func (s *Sender) vanished(from *tree.Directory) (map[uint64]*renamed, error) {
 	return byInode, x.err
 }
 
-// findRenamed returns the renamed files in the order of their new paths, none of which is in the index.
+// findRenamed returns the renamed files, sorted by their new paths. None of the new paths is in the index.
 func (s *Sender) findRenamed(ctx context.Context, from *tree.Directory) (found []*renamed, err error) {
 	gone, err := s.vanished(from)
 	if err != nil || len(gone) == 0 {
@@ -80,7 +80,7 @@ func (s *Sender) findRenamed(ctx context.Context, from *tree.Directory) (found [
 	return found, err
 }
 
-// sendRenames sends a round that only renames files, if there are any. Another round must follow.
+// sendRenames tells the receiver which files to rename, if any. A normal scan of the tree (a round) must follow.
 func (s *Sender) sendRenames(ctx context.Context, from *tree.Directory) error {
 	found, err := s.findRenamed(ctx, from)
 	if err != nil || len(found) == 0 {

@@ -32,15 +32,15 @@ const (
 	fullInodes = 16
 )
 
-// Sender is the sending end of one pass. After an error it can only be closed.
+// Sender is the sending end of one incremental transfer of a directory tree. After an error it can only be closed.
 type Sender struct {
-	// Progress is told how many bytes of the tree the current round has dealt with. It may be nil.
+	// Progress, if set, is called with the number of bytes that the current scan of the tree has processed.
 	Progress func(done int64)
-	// Files and Size describe the tree of the last round.
+	// Files and Size are the number and total size of the files found by the last scan of the tree.
 	Files, Size int64
 
 	dir     string
-	cramped bool // the disk has no room for an index, which is then kept in memory for this pass
+	cramped bool // the disk has no room for the index, so this transfer keeps it in memory
 	conn    *counter
 	answers *bufio.Reader
 	key     sumKey
@@ -60,7 +60,7 @@ func (c *counter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// roomWriter fails before it fills a disk.
+// roomWriter is a writer that returns an error instead of filling up the disk.
 type roomWriter struct {
 	io.Writer
 	room tree.Room
@@ -73,8 +73,8 @@ func (w *roomWriter) Write(p []byte) (int, error) {
 	return w.Writer.Write(p)
 }
 
-// Begin starts a pass to the Receive at the other end of conn. dir keeps the indexes of this tree's passes, and may
-// be removed between them. The caller must close the result.
+// Begin starts a transfer to the Copy.Receive call at the other end of conn. dir caches the indexes of this tree's earlier
+// transfers, and may be deleted between transfers. The caller must close the Sender.
 func Begin(conn io.ReadWriter, dir string) (*Sender, error) {
 	s := &Sender{dir: dir, conn: &counter{Writer: conn}, answers: bufio.NewReaderSize(conn, bufferBytes)}
 	var hello [1 + len(passID{})]byte
@@ -119,7 +119,7 @@ func readIndex(f *os.File) *indexReader {
 	return newIndexReader(bufio.NewReaderSize(io.NewSectionReader(f, 0, math.MaxInt64), bufferBytes))
 }
 
-// openIndex opens the index of the receiver's copy, if it is here and can be read to its end.
+// openIndex opens the index that describes the receiver's copy, if the sender still has it and it is readable to its end.
 func (s *Sender) openIndex() bool {
 	f, err := os.Open(s.indexPath(s.base))
 	if err != nil {
@@ -158,7 +158,8 @@ func (s *Sender) fetchIndex() error {
 	return errors.Join(from.err, to.close())
 }
 
-// draftIndex begins the next index. It takes the name of the last draft, which stays readable while it is open.
+// draftIndex creates the file for the next index. The file replaces the previous draft under the same name; that one stays
+// readable as long as it is open.
 func (s *Sender) draftIndex() (*os.File, *indexWriter, error) {
 	f, err := s.newDraft()
 	if err != nil {
@@ -182,7 +183,7 @@ func (s *Sender) newDraft() (*os.File, error) {
 	return os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 }
 
-// round writes to out what has changed since old, and returns the new index.
+// round scans the tree once, writes to out what differs from the index old, and returns the new index.
 func (s *Sender) round(ctx context.Context, from tree.Walker, old *indexReader, how reading, out io.Writer, progress func(int64)) (*os.File, error) {
 	summer, err := newSummer(s.key)
 	if err != nil {
@@ -235,13 +236,13 @@ func (s *Sender) Snapshot(ctx context.Context, from *tree.Directory) error {
 	return s.send(ctx, from, from, settled)
 }
 
-// Stopped sends a tree whose writers wait for the end of the pass.
+// Stopped sends a tree whose writers are stopped until the transfer ends.
 func (s *Sender) Stopped(ctx context.Context, from *tree.Directory) error {
 	return s.send(ctx, from, from, hurried)
 }
 
-// Finish ends the pass, and waits until the receiver has it on disk. at is the instant of the last round, or zero
-// if that was Live.
+// Finish ends the transfer, and waits until the receiver has it on disk. at is the time as of which the copy is consistent. It
+// is zero if the tree was last sent with Live, while it could still change.
 func (s *Sender) Finish(at time.Time) error {
 	var id passID
 	rand.Read(id[:])
@@ -253,7 +254,7 @@ func (s *Sender) Finish(at time.Time) error {
 	if err := errors.Join(writeRecord(w, finish), w.Flush()); err != nil {
 		return err
 	}
-	// An index that is not stored only makes the next pass slower.
+	// Errors are ignored: without the stored index, the next transfer is only slower.
 	if !s.cramped && s.index.Sync() == nil && os.Rename(s.index.Name(), s.indexPath(id)) == nil {
 		_ = durable.SyncDir(s.dir)
 		s.prune()
@@ -287,7 +288,7 @@ func (s *Sender) prune() {
 // Sent returns the bytes that have been sent.
 func (s *Sender) Sent() int64 { return s.conn.written }
 
-// Close frees what the pass holds.
+// Close releases the Sender's resources.
 func (s *Sender) Close() {
 	_ = s.index.Close() // closing a nil file is safe
 	_ = os.Remove(filepath.Join(s.dir, "draft"))

@@ -48,7 +48,7 @@ func problem(root, release string) string {
 	if slices.Contains(strings.Fields(string(types)), "nfs") {
 		return ""
 	}
-	// The second place is that of NixOS.
+	// NixOS keeps its kernel modules in the second directory.
 	for _, dir := range []string{"lib/modules", "run/booted-system/kernel-modules/lib/modules"} {
 		modules, _ := filepath.Glob(filepath.Join(root, dir, release, "kernel/fs/nfs/nfs.ko*"))
 		if len(modules) > 0 {
@@ -120,8 +120,8 @@ func (fd mountFD) attach(target string) error {
 
 func (fd mountFD) close() { unix.Close(int(fd)) }
 
-// flush is needed because an unmount does not wait for writes: each open file keeps the file system alive until its
-// pages are written.
+// flush waits until a mount's pending writes have reached the server. An unmount does not wait for them: each open file keeps
+// the file system alive until its pages are written.
 func (linux) flush(target string) error {
 	fd, err := unix.Open(target, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err == nil {

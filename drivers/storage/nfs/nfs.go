@@ -24,7 +24,7 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// timeouts are shorter in tests.
+// timeouts holds the NFS client's time limits, so that tests can shorten them.
 type timeouts struct {
 	// ping is how long a server has to answer a no-op RPC.
 	ping time.Duration
@@ -41,10 +41,10 @@ type timeouts struct {
 type client struct {
 	kernel   kernel
 	timeouts timeouts
-	// rpcbindPort is where a server of version 3 tells the ports of its services.
+	// rpcbindPort is the port of rpcbind, from which clients learn the ports of an NFSv3 server.
 	rpcbindPort uint16
 
-	// mounting is held for a volume until the kernel has returned, so that retries do not pile up threads.
+	// mounting is locked per volume until the mount system call returns, so that retries do not pile up blocked threads.
 	mounting keylock.Set[string]
 
 	mu       sync.Mutex
@@ -102,7 +102,7 @@ func (c *client) mountVolume(ctx context.Context, v *plugins.SharedVolume, targe
 	defer m.close()
 	err = m.attach(target)
 	if errors.Is(err, unix.EINVAL) {
-		// Version 4 also mounts a file, but not on a directory.
+		// NFSv4 can also export a single file, which cannot be mounted on a directory.
 		return errors.New("the export is not a directory")
 	}
 	if err != nil {
@@ -150,7 +150,8 @@ func (c *client) open(ctx context.Context, id string, req *request, p *peer) (de
 	}
 }
 
-// negotiate tries the request's versions in order. It reports the first refusal that is not about the version.
+// negotiate tries to mount with each of the request's NFS versions in order. It returns the first error that is not about an
+// unsupported version.
 func (c *client) negotiate(ctx context.Context, req *request, p *peer) (detachedMount, error) {
 	var refusal error
 	for _, version := range req.versions {

@@ -18,7 +18,7 @@ const (
 	maxValue = 255
 )
 
-// minorVersions are those of version 4, the best first.
+// minorVersions lists the minor versions of NFSv4, in order of preference.
 var minorVersions = []string{"4.2", "4.1", "4.0"}
 
 // attributeFlags are the flags that belong to a mount and not to its file system.
@@ -135,7 +135,7 @@ func (r *request) kernelOptions(version string, p *peer, hasStatd func() bool) [
 	if version == "4.0" && p.local.IsValid() && !has(r.options, "clientaddr") {
 		all = append(all, option{"clientaddr", p.local.String()})
 	}
-	// Without statd, every attempt to lock a file would fail.
+	// Add nolock if rpc.statd is not running, because every attempt to lock a file would otherwise fail.
 	if version == version3 && !has(r.options, "lock", "nolock") && !hasStatd() {
 		all = append(all, option{name: "nolock"})
 	}
@@ -163,7 +163,7 @@ func transportOf(options []option) transport {
 		case "tcp", "udp", "rdma":
 			t.proto = o.name
 		case "port":
-			// The kernel refuses what is not a number.
+			// Ignore the error: the kernel rejects a port that is not a number.
 			port, _ := strconv.ParseUint(o.value, 10, 16)
 			t.port = uint16(port)
 		}

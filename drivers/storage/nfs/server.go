@@ -27,9 +27,9 @@ var errSilent = errors.New("it does not answer")
 // peer is a server address to try mounting from.
 type peer struct {
 	addr netip.Addr
-	// local is the address that the server sees, if it is known.
+	// local is this machine's address as the NFS server sees it, if known.
 	local netip.Addr
-	// onlyVersion3 is set if nothing listens on the port of version 4.
+	// onlyVersion3 is set if nothing listens on the server's NFSv4 port.
 	onlyVersion3 bool
 }
 
@@ -54,7 +54,7 @@ func (c *client) findServer(ctx context.Context, req *request) (*peer, error) {
 		if !errors.Is(err, unix.ECONNREFUSED) || has(req.options, "port") || !slices.Contains(req.versions, version3) {
 			continue
 		}
-		// A server of version 3 may listen on any port.
+		// Ping rpcbind instead, because an NFSv3 server may listen on any port.
 		local, err = c.ping(ctx, netip.AddrPortFrom(addr, c.rpcbindPort), rpcbindProgram, 2)
 		if err == nil {
 			return &peer{addr: addr, local: local, onlyVersion3: true}, nil
@@ -84,7 +84,7 @@ func unreachable(req *request, cause error) error {
 		req.server, cause, port))
 }
 
-// offersVersion3 is false if the kernel would wait in vain for the server's rpcbind.
+// offersVersion3 reports whether NFSv3 is worth trying. It is not if the kernel would hang waiting for the server's rpcbind.
 func (c *client) offersVersion3(ctx context.Context, req *request, p *peer) bool {
 	if p.onlyVersion3 || has(req.options, "mountport", "mountaddr") || !transportOf(req.options).canPing() {
 		return true
@@ -93,8 +93,8 @@ func (c *client) offersVersion3(ctx context.Context, req *request, p *peer) bool
 	return err == nil
 }
 
-// ping calls procedure 0 of an RPC program, which does nothing (RFC 5531), and returns this machine's address. A
-// refusal also shows that the server is alive, and so does closing the connection, as some do to unprivileged ports.
+// ping calls procedure 0 of an RPC program, which does nothing (RFC 5531), and returns this machine's address. The server also
+// counts as alive if it rejects the call, or closes the connection, as some servers do for clients on unprivileged ports.
 func (c *client) ping(ctx context.Context, server netip.AddrPort, program, version uint32) (netip.Addr, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeouts.ping)
 	defer cancel()

@@ -15,7 +15,7 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// removal is an unmount that goes on without its caller. It is kept until a caller has seen its outcome.
+// removal is an unmount that continues in the background after its caller has given up. It is kept until a caller has seen its outcome.
 type removal struct {
 	done chan struct{}
 	err  error
@@ -124,7 +124,7 @@ func (c *client) flush(m *mountinfo.Info, writable bool) (bool, error) {
 	return false, nil
 }
 
-// answers reports whether the server of a mount is alive, or cannot be asked.
+// answers reports whether the NFS server of a mount responds. It also returns true if there is no way to ping the server.
 func (c *client) answers(m *mountinfo.Info) bool {
 	var options []option
 	var addr netip.Addr
@@ -153,15 +153,16 @@ func (c *client) force(m *mountinfo.Info) error {
 	if err != nil {
 		return err
 	}
-	// MNT_FORCE fails the pending calls of the whole file system, so it would hit the tasks of its other mounts.
+	// Use MNT_FORCE only if the file system has no other mounts. It aborts all pending calls of the file system, which would
+	// break the tasks that use those mounts.
 	if !shared && c.unmount(m, unix.MNT_FORCE) == nil {
 		return nil
 	}
 	return c.unmount(m, unix.MNT_DETACH)
 }
 
-// unmount removes a mount from the mount table. After the last mount the kernel ends its session with the server,
-// which takes minutes if that is silent, and is not waited for.
+// unmount removes a mount from the mount table. After removing the last mount, the kernel ends its session with the server.
+// unmount does not wait for that, because it takes minutes if the server does not respond.
 func (c *client) unmount(m *mountinfo.Info, flags int) error {
 	done := make(chan error, 1)
 	go func() {

@@ -22,7 +22,7 @@ type Changes struct {
 	// before maps each changed entry that the watch's last walk saw to its position in that walk.
 	before map[string]int
 	marked map[uint64]bool
-	// paths is what Walk visits, in order. None is below a deep one.
+	// paths lists the paths that Walk visits, in order. It omits those below a directory that is walked recursively (see the field deep).
 	paths []string
 	err   error // error from reading the watch's list
 }
@@ -63,7 +63,7 @@ func (c *Changes) gather(ctx context.Context, inodes []uint64, names []dirName) 
 	return cmp.Or(err, c.err, ctx.Err())
 }
 
-// mark adds all names that an inode had, and their directories.
+// mark adds all paths that an inode had, and their parent directories, to the set of changed paths.
 func (c *Changes) mark(inode uint64) {
 	if c.marked[inode] {
 		return

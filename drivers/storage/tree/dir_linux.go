@@ -31,8 +31,8 @@ type Directory struct {
 // Dir returns the tree at path, whose last element must not be a link.
 func Dir(path string) *Directory { return &Directory{path: path} }
 
-// Snapshot returns the tree at path, which is a file system's snapshot that was asked for at the given time. A
-// write after that may have left its ctime in the snapshot, but not its data.
+// Snapshot returns the tree at path, which is a file system snapshot that was requested at the given time. The time matters
+// because a later write may have left its ctime in the snapshot without its data.
 func Snapshot(path string, begun time.Time) *Directory { return &Directory{path: path, begun: begun} }
 
 var errStopped = errors.New("the listing is not read any further")
@@ -96,16 +96,17 @@ func vanished(err error) bool {
 // Found is an entry during a Walk. It lacks its Xattrs until ReadXattrs is called.
 type Found struct {
 	*Entry
-	// Inode is also set if the entry has no Version.
+	// Inode is the inode number. It is set even if the entry has no Version.
 	Inode uint64
-	// foreign is set for a mount point, and for what is in another subvolume.
+	// foreign is set for a mount point, and for entries in another btrfs subvolume.
 	foreign bool
 	tree    *Directory
 	dir     int
 	name    string
 }
 
-// ReadXattrs completes the entry. It saves the system calls if the inode is as it was in earlier, which may be nil.
+// ReadXattrs fills in the entry's extended attributes. If the inode is unchanged from the entry in the argument earlier, which
+// may be nil, it copies them from there instead of making system calls.
 func (f *Found) ReadXattrs(earlier *Entry) (err error) {
 	if f.sameVersion(earlier) {
 		f.Xattrs = earlier.Xattrs
@@ -139,8 +140,8 @@ func (f *Found) Peek() (*os.File, error) {
 		return nil, f.tree.failure("open", f.Path, err)
 	}
 	if !f.tree.begun.IsZero() && fileSystem(fd) == unix.BTRFS_SUPER_MAGIC {
-		// A snapshot's pages are not cached, and filling the cache costs four times the processor time. btrfs
-		// still serves reads that are not aligned.
+		// Use direct I/O: a snapshot's pages are not cached, and filling the cache takes four times the CPU time. btrfs accepts
+		// unaligned reads even with O_DIRECT.
 		_, _ = unix.FcntlInt(uintptr(fd), unix.F_SETFL, unix.O_DIRECT|unix.O_NOATIME)
 	}
 	return os.NewFile(uintptr(fd), filepath.Join(f.tree.path, f.Path)), nil
@@ -160,7 +161,8 @@ func watchWrites(f *os.File) error {
 	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC:
 		return unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WAIT_BEFORE|unix.SYNC_FILE_RANGE_WRITE)
 	}
-	// Stacked file systems keep their pages elsewhere. Those that cannot be written to have nothing to sync.
+	// Use fdatasync, because stacked file systems such as overlayfs keep their pages in the underlying files. Ignore the errors
+	// of read-only file systems, which have nothing to sync.
 	if err := unix.Fdatasync(fd); !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.EROFS) {
 		return err
 	}
@@ -173,7 +175,7 @@ func fileSystem(fd int) uint32 {
 	return uint32(st.Type)
 }
 
-// inode identifies a file with several names. The type is part of it because numbers are reused during a walk.
+// inode identifies a file with several hard links. It includes the file type, because an inode number can be reused during a walk.
 type inode struct {
 	device, number uint64
 	kind           uint32
@@ -331,7 +333,7 @@ func readLink(dir int, name string) (string, error) {
 	return string(buf[:n]), nil
 }
 
-// earlierName returns the first path of an inode, or "" if this is the first.
+// earlierName returns the path under which a hard-linked inode was first seen, or "" if it has not been seen before.
 func (w *walker) earlierName(id inode, path string, names uint32) string {
 	first, ok := w.linked[id]
 	if !ok {

@@ -49,16 +49,16 @@ type Entry struct {
 	Mode     uint32 // st_mode
 	UID, GID uint32
 	ModTime  int64  // unix nanoseconds
-	Size     int64  // of a regular file
-	Target   string // of a symbolic link
-	// LinkTo is an earlier Path of the same inode. Only that entry has the content.
+	Size     int64  // length in bytes; only for regular files
+	Target   string // path that a symbolic link points to
+	// LinkTo marks a hard link: it is the Path of an earlier entry with the same inode. Only that earlier entry carries the content.
 	LinkTo  string
 	Rdev    uint64
 	Xattrs  []Xattr // sorted by name
 	Version Version
 }
 
-// Nanoseconds returns a time for an Entry. One before 1677 or after 2262 becomes the nearest that fits.
+// Nanoseconds converts a time to Unix nanoseconds for an Entry. Times before 1677 or after 2262 do not fit an int64, and are clamped.
 func Nanoseconds(seconds, nanoseconds int64) int64 {
 	const limit = math.MaxInt64/1_000_000_000 - 1
 	return min(max(seconds, -limit), limit)*1e9 + nanoseconds
@@ -70,7 +70,7 @@ type Xattr struct {
 	Value []byte
 }
 
-// Version identifies a state of an inode in the live volume. It is zero if a change could go unnoticed.
+// Version is used to detect whether an inode in the live volume has changed. It is zero if changes to that inode cannot be detected reliably.
 type Version struct {
 	Inode   uint64
 	Changed int64 // ctime, in unix nanoseconds
@@ -145,7 +145,7 @@ func Below(path, dir string) bool {
 	return len(path) > len(dir) && path[len(dir)] == '/' && path[:len(dir)] == dir
 }
 
-// CheckPath refuses a path that no tree can have, such as one that leads out of it.
+// CheckPath returns an error if a path is not valid inside a tree, for example because it escapes the root.
 func CheckPath(path string) error {
 	if path == "." {
 		return nil
@@ -217,7 +217,7 @@ func (w *warnings) warn(format string, args ...any) {
 	}
 }
 
-// Warnings names what has been left out so far.
+// Warnings returns the messages collected so far about skipped files and metadata.
 func (w *warnings) Warnings() []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()

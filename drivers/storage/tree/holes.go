@@ -30,8 +30,8 @@ func AllZero(data []byte) bool {
 	return true
 }
 
-// NextData returns the first range at or after offset that is no hole, in a file of the given size. The range is
-// empty and at the end if there is none. It moves the file's position.
+// NextData returns the first range of data at or after offset in a sparse file of the given size, skipping holes. If no data is
+// left, it returns an empty range at the end of the file. It changes the file's seek position.
 func NextData(f *os.File, offset, size int64) (start, end int64) {
 	start, err := f.Seek(offset, seekData)
 	if errors.Is(err, syscall.ENXIO) {

@@ -21,11 +21,11 @@ import (
 const (
 	// nameEvents add a name to a directory or remove one.
 	nameEvents = unix.FAN_CREATE | unix.FAN_DELETE | unix.FAN_MOVED_FROM | unix.FAN_MOVED_TO
-	// inodeEvents change a file. Writes through a mapping and asynchronous ones cause no event until its last close.
+	// inodeEvents are the events for changes to a file. Writes through mmap or asynchronous I/O cause no event until the file's last close.
 	inodeEvents = unix.FAN_MODIFY | unix.FAN_ATTRIB | unix.FAN_CLOSE_WRITE | unix.FAN_MOVE_SELF
 	// maxNoticed bounds the files and names that a notifier remembers.
 	maxNoticed = 250_000
-	// drainEvery leaves the kernel time to merge the events of a file.
+	// drainEvery is the interval between reads of the event queue. Waiting lets the kernel merge repeated events for a file.
 	drainEvery    = 20 * time.Millisecond
 	maxEventBytes = 1 << 10
 )
@@ -36,8 +36,8 @@ type dirName struct {
 	name string
 }
 
-// notifier learns from fanotify which inodes of a file system change. Watching only a tree's directories would miss a
-// write through a hard link that is outside it, or has been removed again.
+// notifier uses fanotify to track which inodes change on a whole file system. Watching only the tree's directories would miss
+// writes through a hard link that is outside the tree or has since been removed.
 type notifier struct {
 	fd, root int
 	stop     context.CancelFunc
@@ -139,7 +139,7 @@ func (n *notifier) drain(ctx context.Context) {
 	}
 }
 
-// note takes in a struct fanotify_event_metadata, and each struct fanotify_event_info_fid after it.
+// note records one event: a struct fanotify_event_metadata, followed by its fanotify_event_info_fid structs.
 func (n *notifier) note(event []byte) error {
 	order := binary.NativeEndian
 	mask := order.Uint64(event[8:])
@@ -171,7 +171,7 @@ func (n *notifier) note(event []byte) error {
 func (n *notifier) inodeOf(handle unix.FileHandle) (uint64, error) {
 	const flags = unix.O_PATH | unix.O_CLOEXEC
 	fd, err := unix.OpenByHandleAt(n.root, handle, flags)
-	// ext4 answers ENOMEM for the handle of a deleted file while its number is being given to a new one.
+	// Retry, because ext4 returns ENOMEM for a deleted file's handle while its inode number is being reused for a new file.
 	for try := 0; errors.Is(err, unix.ENOMEM) && try < 100; try++ {
 		time.Sleep(time.Millisecond)
 		fd, err = unix.OpenByHandleAt(n.root, handle, flags)
@@ -185,8 +185,8 @@ func (n *notifier) inodeOf(handle unix.FileHandle) (uint64, error) {
 	return st.Ino, err
 }
 
-// heldBy returns the inodes, of any file system, that a process can write to without an event: those that it has open
-// for writing, and those of its shared mappings.
+// heldBy returns the inodes, on any file system, that a process could modify without causing a fanotify event: files that it
+// has open for writing or has mapped as shared memory.
 func heldBy(pid int) (inodes []uint64, err error) {
 	dir := "/proc/" + strconv.Itoa(pid)
 	mappings, err := os.ReadFile(dir + "/maps")
@@ -208,7 +208,7 @@ func heldBy(pid int) (inodes []uint64, err error) {
 		return nil, err
 	}
 	for _, f := range files {
-		info, err := os.ReadFile(dir + "/fdinfo/" + f.Name()) // unlike stat, this does not wait for a file server
+		info, err := os.ReadFile(dir + "/fdinfo/" + f.Name()) // unlike stat, this cannot block on a network file system
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // the file was closed meanwhile, which causes an event
 		}

@@ -49,7 +49,7 @@ type Room struct {
 	checked int64 // bytes that may be written before free space is checked again
 }
 
-// Take is called before size bytes are written.
+// Take checks that the disk has room for size more bytes. Call it before writing them.
 func (r *Room) Take(size int64) error {
 	if size > r.checked {
 		if err := CheckRoom(r.Dir, max(size, roomStep)); err != nil {
@@ -61,7 +61,7 @@ func (r *Room) Take(size int64) error {
 	return nil
 }
 
-// Zero makes a range of a file a hole, or fills it with zeros where there are no holes.
+// Zero punches a hole in a range of a file, or writes zeros if the file system does not support holes.
 func Zero(f *os.File, offset, length int64) error {
 	if length <= 0 {
 		return nil

@@ -12,14 +12,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Root changes the files below a directory to which nobody else writes. Whatever the entries say, it follows no link
-// and stays inside. Unlike os.Root it does not follow links that stay inside either. It is for one goroutine.
+// Root modifies the files below a directory that has no other writers. It never leaves that directory and, unlike os.Root,
+// follows no symbolic links at all, so untrusted entries are safe. It is not safe for concurrent use.
 type Root struct {
 	warnings
-	// Fresh says that nobody uses the tree yet, and that its files have no extended attributes that must go. That
-	// halves the system calls for a small file.
+	// Fresh promises that the tree is not in use yet, and that its files have no old extended attributes to remove. Root can
+	// then skip half of the system calls for a small file.
 	Fresh bool
-	// Strict makes it an error, and not a warning, that an owner or a capability cannot be set.
+	// Strict turns a failure to set a file's owner or capabilities from a warning into an error.
 	Strict bool
 	path   string
 	// open holds the directories from the root to the last path's parent, because the next path is usually near.
@@ -44,7 +44,7 @@ func (r *Root) closeFrom(level int) {
 	r.open = r.open[:level]
 }
 
-// locate returns the directory of a path, which is open until the next call, and its name there.
+// locate returns a path's parent directory and base name. The directory stays open until the next call.
 func (r *Root) locate(path string) (dir int, name string, err error) {
 	if err := CheckPath(path); err != nil {
 		return -1, "", err
@@ -116,8 +116,8 @@ func (r *Root) OpenFile(path string) (f *os.File, err error) {
 	return f, err
 }
 
-// Create makes an entry without its metadata. If it HasData, the result is the open file, which is one hole of the
-// entry's size. Only a directory may exist already.
+// Create creates an entry's file without setting its metadata. If the entry HasData, it returns the open file, which is sparse
+// and already has the entry's size. The path must not exist yet, unless it is a directory.
 func (r *Root) Create(e *Entry) (f *os.File, err error) {
 	if e.LinkTo != "" {
 		return nil, r.link(e)
@@ -172,7 +172,7 @@ func (r *Root) Type(path string) uint32 {
 	return typeAt(dir, name)
 }
 
-// Reaches reports whether everything above path is a directory.
+// Reaches reports whether all ancestors of path are directories.
 func (r *Root) Reaches(path string) bool {
 	_, _, err := r.locate(path)
 	return err == nil
@@ -240,7 +240,7 @@ func (r *Root) SetMetadata(e *Entry) error {
 func (r *Root) Sync(path string) error {
 	return r.at("sync", path, func(dir int, name string) error {
 		if kind := typeAt(dir, name); kind != TypeDir && kind != TypeRegular {
-			return nil // a later change has replaced it
+			return nil // a later change replaced the file, so there is nothing to sync
 		}
 		fd, err := unix.Openat(dir, name, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 		if err != nil {

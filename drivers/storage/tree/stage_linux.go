@@ -41,16 +41,16 @@ type Staged struct {
 	recopied map[string]bool
 }
 
-// Stage copies a tree that is being written to, and then pauses its writers to copy what they have changed. It
-// leaves out the files that are Unchanged against known, and those cannot be opened. The copies are kept in the
-// directory scratch, which Close removes.
+// Stage makes a consistent copy of a tree that is in use: it copies the tree, then pauses the writers and copies what changed
+// meanwhile. Files that are Unchanged compared with the listing known are skipped, and cannot be opened later. The copies are
+// kept in the directory scratch, which Close removes.
 func Stage(ctx context.Context, from *Directory, scratch string, known Listing, writers Writers) (*Staged, error) {
 	s := &Staged{from: from, scratch: scratch, known: known}
 	return s.fill(ctx, writers)
 }
 
-// StageIdle is Stage for a tree that has no writers, and needs room only for the files that are open. If a writer
-// appears after all, Open fails for the files that it has changed.
+// StageIdle is like Stage, for a tree that has no writers. Files are copied on demand, so only open files take disk space. If
+// something does write to the tree, Open fails for the changed files.
 func StageIdle(ctx context.Context, from *Directory, scratch string, pause Pause) (*Staged, error) {
 	s := &Staged{from: from, scratch: scratch, onDemand: true}
 	return s.fill(ctx, Writers{Pause: pause})
@@ -132,7 +132,7 @@ type stageRound struct {
 	known, previous *Cursor
 	next            *List
 	copiers         *errgroup.Group
-	// removed holds the files that vanished before they were opened, because their other names must go too.
+	// removed holds the files that were deleted before they could be opened, so that hard links to them are left out too.
 	removed map[string]bool
 }
 
@@ -158,7 +158,7 @@ func (s *Staged) pausedRound(ctx context.Context, c *Changes) (err error) {
 	return err
 }
 
-// run returns the list of what it has walked, which must also be closed after an error.
+// run walks the tree and returns the list of visited entries. The caller must close the list, even after an error.
 func (r *stageRound) run(ctx context.Context, from Walker, known, previous Listing) (_ *List, err error) {
 	if r.next, err = NewList(r.scratch); err != nil {
 		return nil, err
@@ -217,8 +217,8 @@ func (r *stageRound) visit(ctx context.Context, f *Found) error {
 
 var chunks = sync.Pool{New: func() any { return new([2][chunkBytes]byte) }}
 
-// update gives a copy the first size bytes of a file. It only writes what differs, since comparing is several times
-// faster than writing, and is not held back when the disk is slow.
+// update makes a staged copy match the first size bytes of its source file. It writes only the parts that differ, since
+// comparing is several times faster than writing and is not throttled by a slow disk.
 func (s *Staged) update(ctx context.Context, to, from *os.File, size int64) error {
 	if unix.IoctlFileClone(int(to.Fd()), int(from.Fd())) == nil {
 		return to.Truncate(size)
@@ -262,7 +262,7 @@ func (s *Staged) update(ctx context.Context, to, from *os.File, size int64) erro
 	return nil
 }
 
-// ReadAt fills p from a file, with zeros for what is past its end because it has just shrunk.
+// ReadAt fills p from a file. If the file has shrunk, the bytes past its end are set to zero.
 func ReadAt(f *os.File, p []byte, offset int64) error {
 	n, err := f.ReadAt(p, offset)
 	if errors.Is(err, io.EOF) {

@@ -31,7 +31,8 @@ type Writers struct {
 	Processes  func() ([]int, error)
 	MinWatched int
 	WalksAll   func(why error)
-	// Agree waits for the copies of the other trees that share the pause, and reports whether any of them said yes.
+	// Agree synchronizes trees that are copied during the same pause of their writers. It blocks until each tree's copier has
+	// called it, and reports whether any of them passed true.
 	Agree func(ctx context.Context, yes bool) (bool, error)
 }
 
@@ -71,7 +72,7 @@ type Watch struct {
 	list     *List
 	seen     []sighting // in the order of the walk
 	byInode  []int32    // indexes of seen
-	// unsure has the inodes that had no Version.
+	// unsure lists the inodes that had a zero Version, so that a change to them could go unnoticed.
 	unsure []uint64
 	device uint64
 }
@@ -94,7 +95,7 @@ func (w *Watch) Close() {
 	*w = *w.from.Watch(w.scratch, w.writers)
 }
 
-// Walk is Directory.Walk. It remembers each entry as visit has left it.
+// Walk is like Directory.Walk, and also records each entry, including any changes that visit made to it.
 func (w *Watch) Walk(ctx context.Context, visit func(*Found) error) (err error) {
 	w.Close()
 	if w.writers.Processes != nil {
@@ -128,7 +129,8 @@ func (w *Watch) remember(f *Found) error {
 	case f.foreign:
 		w.doubt = fmt.Errorf("%q is a mount point or a subvolume", f.Path)
 	case f.Mode == TypeDir && strings.HasSuffix(f.Path, "/work"):
-		// Only overlayfs makes such a directory, and older kernels do not report its writes to the upper layer.
+		// Only overlayfs creates a "work" directory with mode 000. Older kernels send no events for its writes to the upper
+		// layer, so the watch may miss changes.
 		w.doubt = fmt.Errorf("%q belongs to an overlay file system", f.Path)
 	case f.Version == Version{}:
 		w.unsure = append(w.unsure, f.Inode)
@@ -193,7 +195,7 @@ func (w *Watch) changes(ctx context.Context) (*Changes, error) {
 	return c, nil
 }
 
-// sightingsOf returns the positions in the walk of an inode's names.
+// sightingsOf returns the positions in the last walk of all paths that refer to an inode.
 func (w *Watch) sightingsOf(inode uint64) []int32 {
 	first := sort.Search(len(w.byInode), func(i int) bool { return w.seen[w.byInode[i]].inode >= inode })
 	rest := w.byInode[first:]

@@ -80,9 +80,9 @@ func checkEmpty(dir string) error {
 	return err
 }
 
-// Add makes an entry, whose directory must have been added. A directory may be added again, and keeps its first
-// metadata. If the entry HasData, Add returns the file as one hole of the entry's size. The caller fills and closes
-// it at any time before Close.
+// Add creates an entry, whose parent directory must already have been added. A directory that is added twice keeps its first
+// metadata. If the entry HasData, Add returns an open sparse file of the entry's size, which the caller must fill and close
+// before calling Close.
 func (w *Writer) Add(e *Entry) (*os.File, error) {
 	if e.Path == "." && !e.IsDir() {
 		if !e.HasData() || w.size > 0 {
@@ -112,7 +112,7 @@ func (w *Writer) Add(e *Entry) (*os.File, error) {
 	return f, nil
 }
 
-// createAgain is Root.Create for an entry that an earlier Writer has made.
+// createAgain is like Root.Create, for an entry that an earlier Writer already created. It reuses a regular file, and recreates anything else.
 func (w *Writer) createAgain(e *Entry) (*os.File, error) {
 	if !e.HasData() || w.root.Type(e.Path) != TypeRegular {
 		if err := w.root.Remove(e.Path); err != nil {
@@ -145,7 +145,7 @@ func (w *Writer) WriteAt(path string, data []byte, offset int64) error {
 	return errors.Join(err, f.Close())
 }
 
-// Warnings names what could not be made as the entries describe it. It is complete after Close.
+// Warnings returns messages about entries that could not be reproduced exactly. The list is complete after Close.
 func (w *Writer) Warnings() []string { return w.root.Warnings() }
 
 // Abort frees what the writer holds, and leaves the files as they are. It does nothing after Close.

@@ -1,7 +1,7 @@
 //go:build linux
 
-// Package untar writes the entries of an archive that nobody has vouched for. Images, artifacts, sticky disks and volume
-// archives all use it, and each decides only which entries it accepts and what they keep.
+// Package untar extracts untrusted archives. It is shared by images, artifacts, sticky disks and volume archives; each caller
+// decides only which entries to accept and which metadata to keep.
 //
 // Whatever the entries say, nothing outside of the directory is changed, because tree.Root follows no link.
 package untar
@@ -32,7 +32,7 @@ const XattrPrefix = "SCHILY.xattr."
 
 const bufferBytes = 256 << 10
 
-// The conflicts between an entry and an earlier one.
+// Errors for an archive entry that conflicts with an earlier entry.
 var (
 	ErrBelowFile = errors.New("it lies below a link or a file")
 	ErrDirectory = errors.New("it is in the archive both as a directory and as a file")
@@ -46,7 +46,7 @@ func Each(ctx context.Context, r io.Reader, do func(h *tar.Header, data io.Reade
 		if err == io.EOF {
 			return nil
 		}
-		if err == nil || errors.Is(err, tar.ErrInsecurePath) { // Writer confines every name
+		if err == nil || errors.Is(err, tar.ErrInsecurePath) { // safe: Writer keeps every path inside its directory
 			err = do(h, archive)
 		}
 		if err != nil {
@@ -56,7 +56,7 @@ func Each(ctx context.Context, r io.Reader, do func(h *tar.Header, data io.Reade
 	return context.Cause(ctx)
 }
 
-// Entry translates a header, without its extended attributes.
+// Entry converts a tar header to a tree entry, leaving out extended attributes.
 func Entry(h *tar.Header) (*tree.Entry, error) {
 	e := &tree.Entry{Path: path.Clean(h.Name), Mode: uint32(h.Mode & 0o7777), UID: uint32(h.Uid), GID: uint32(h.Gid)}
 	e.ModTime = tree.Nanoseconds(h.ModTime.Unix(), int64(h.ModTime.Nanosecond()))
@@ -101,7 +101,7 @@ func Own(name string, mode uint32) *tree.Entry {
 type Writer struct {
 	*tree.Root
 	Dir string
-	// Room is called before so many bytes are used, and may refuse them.
+	// Room is called before size bytes of disk space are used. It can return an error to refuse the write.
 	Room func(size int64) error
 	// directories get their metadata last, because each new entry changes their times and would inherit their ACLs.
 	directories *tree.List
@@ -138,7 +138,7 @@ func (w *Writer) Resolve(name string) (string, error) {
 	return filepath.Rel(w.Dir, path.Join(parent, path.Base(name)))
 }
 
-// Add writes an entry, with all that data has. If the entry has a Size, pages of zeros become holes.
+// Add writes an entry, reading its content from data until EOF. If the entry has a Size, all-zero pages are left as holes in a sparse file.
 func (w *Writer) Add(ctx context.Context, e *tree.Entry, data io.Reader) error {
 	f, err := w.create(e)
 	if f != nil {
@@ -203,7 +203,7 @@ func (w *Writer) fill(ctx context.Context, f *os.File, holes bool, data io.Reade
 
 // Finish gives the directories their metadata.
 func (w *Writer) Finish() error {
-	closed := map[string]*tree.Entry{} // their modes would keep this user from what is below them
+	closed := map[string]*tree.Entry{} // directories whose final mode would lock this user out
 	for e, err := range w.directories.All {
 		switch {
 		case err != nil:
@@ -226,7 +226,7 @@ func (w *Writer) Finish() error {
 	return nil
 }
 
-// Commit is Finish, and makes the files durable.
+// Commit is like Finish, and also flushes the files to disk.
 func (w *Writer) Commit() error {
 	top, err := os.Open(w.Dir)
 	if err != nil {

@@ -24,7 +24,7 @@ type dirs struct {
 	Root string `json:"root"`
 }
 
-// PluginInfo gives the name that volumes write as plugin_id.
+// PluginInfo returns the plugin's name, which volumes specify as their plugin_id.
 func (*dirs) PluginInfo(context.Context) (*plugins.Info, error) {
 	return &plugins.Info{Type: plugins.TypeStorage, Name: "dirs", Version: "0.1.0", APIVersions: []string{plugins.StorageVersion}}, nil
 }
@@ -56,7 +56,7 @@ func (d *dirs) path(id string) (string, error) {
 	return filepath.Join(d.Root, id), nil
 }
 
-// CreateVolume keeps the data of a volume that exists.
+// CreateVolume creates a volume's directory. If it already exists, its data is kept.
 func (d *dirs) CreateVolume(_ context.Context, id string, parameters map[string]string) (string, error) {
 	if len(parameters) > 0 {
 		return "", errors.New("it takes no parameters")
@@ -68,7 +68,7 @@ func (d *dirs) CreateVolume(_ context.Context, id string, parameters map[string]
 	return path, os.MkdirAll(path, 0o755)
 }
 
-// DeleteVolume succeeds for a volume that is gone.
+// DeleteVolume deletes a volume. It also succeeds if the volume is already gone.
 func (d *dirs) DeleteVolume(_ context.Context, id string) error {
 	path, err := d.path(id)
 	if err != nil {

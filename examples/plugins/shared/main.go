@@ -54,7 +54,7 @@ func (s *shared) path(id string) (string, error) {
 	return filepath.Join(s.root, id), nil
 }
 
-// CreateVolume returns the name by which the other calls know the volume.
+// CreateVolume creates a volume, and returns the name that identifies it in later calls.
 func (s *shared) CreateVolume(_ context.Context, id string, parameters map[string]string) (string, error) {
 	if len(parameters) > 0 {
 		return "", errors.New("it takes no parameters")
@@ -74,7 +74,7 @@ func (s *shared) DeleteVolume(_ context.Context, id string) error {
 	return os.RemoveAll(path)
 }
 
-// MountVolume completes whatever an earlier call has left undone.
+// MountVolume mounts a volume. It is idempotent, and finishes the work of an interrupted earlier call.
 func (s *shared) MountVolume(_ context.Context, v *plugins.SharedVolume, target string) error {
 	if v.FSType != "" || len(v.MountFlags) > 0 {
 		return errors.New("it takes no mount options")

@@ -13,7 +13,7 @@ func main() { serve.Driver(newDriver()) }
 
 func newDriver() plugins.Driver { return &driver{tasks: map[string]*task{}} }
 
-// PluginInfo gives the name that tasks write as their driver.
+// PluginInfo returns the plugin's name, which tasks specify as their driver.
 func (*driver) PluginInfo(context.Context) (*plugins.Info, error) {
 	return &plugins.Info{Type: plugins.TypeDriver, Name: "shell", Version: "0.1.0", APIVersions: []string{plugins.APIVersion}}, nil
 }
@@ -21,10 +21,10 @@ func (*driver) PluginInfo(context.Context) (*plugins.Info, error) {
 // ConfigSchema returns nil, because the agent's configuration has no settings for this driver.
 func (*driver) ConfigSchema(context.Context) (*plugins.Spec, error) { return nil, nil }
 
-// SetConfig has nothing to read.
+// SetConfig does nothing, because this driver has no settings.
 func (*driver) SetConfig(context.Context, *plugins.Config) error { return nil }
 
-// Capabilities names no optional calls, such as exec or signals.
+// Capabilities reports that the driver supports no optional features, such as exec or signals.
 func (*driver) Capabilities(context.Context) (*plugins.Capabilities, error) {
 	return &plugins.Capabilities{NetModes: []plugins.NetMode{plugins.NetHost}, NoMounts: true}, nil
 }

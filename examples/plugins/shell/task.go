@@ -46,7 +46,7 @@ func (t *task) running() bool {
 // signal sends a signal to the script and its children.
 func (t *task) signal(s syscall.Signal) {
 	if t.running() {
-		_ = syscall.Kill(-t.pid, s) // it may just have ended
+		_ = syscall.Kill(-t.pid, s) // the process may have just exited
 	}
 }
 
@@ -133,7 +133,7 @@ func (t *task) run(cmd *exec.Cmd, started chan<- error) {
 	close(t.done)
 }
 
-// RecoverTask succeeds after a restart of the agent, which this process outlives.
+// RecoverTask reattaches to a task after an agent restart. That works because the plugin process keeps running.
 func (d *driver) RecoverTask(_ context.Context, h *plugins.TaskHandle) error {
 	if h == nil || h.Config == nil {
 		return errors.New("the handle names no task")

@@ -33,7 +33,7 @@ type veth struct {
 	mu     sync.Mutex
 }
 
-// PluginInfo gives the name that groups write as mode = "plugin/NAME".
+// PluginInfo returns the plugin's name, which task groups select with mode = "plugin/NAME".
 func (*veth) PluginInfo(context.Context) (*plugins.Info, error) {
 	return &plugins.Info{Type: plugins.TypeNetwork, Name: "veth", Version: "0.1.0", APIVersions: []string{plugins.NetworkVersion}}, nil
 }
@@ -174,7 +174,7 @@ func (v *veth) Check(ctx context.Context, id string) error {
 	return v.run(ctx, checkScript, id, numbers[id])
 }
 
-// Detach succeeds for a network that is gone.
+// Detach removes an allocation's network. It also succeeds if the network is already gone.
 func (v *veth) Detach(ctx context.Context, id string) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -62,7 +62,7 @@ type node[T any] struct {
 	marks [maxRows]uint32
 }
 
-// entry is a row together with its mark.
+// entry is a row together with its sort prefix (see Order.Mark).
 type entry[T any] struct {
 	row  *T
 	mark uint32
@@ -79,7 +79,7 @@ func (n *node[T]) copyRows(at int, of *node[T], from, to int) {
 	copy(n.marks[at:], of.marks[from:to])
 }
 
-// writable returns n if this epoch made it, else a copy that this epoch may write.
+// writable returns n itself if it was created in this epoch (write generation). Otherwise snapshots may share n, so it returns a copy.
 func (n *node[T]) writable(epoch uint64) *node[T] {
 	if n.epoch == epoch {
 		return n
@@ -111,7 +111,7 @@ func (n *node[T]) search(at func(row *T) int) (int, bool) {
 	return lo, false
 }
 
-// find is like search, but compares marks first.
+// find is like search, but first compares the cached sort prefixes, which is faster.
 func (n *node[T]) find(mark uint32, at func(row *T) int) (int, bool) {
 	lo := 0
 	hi := n.n

@@ -19,7 +19,7 @@ import (
 	"github.com/steppe-project/steppe/model/standing"
 )
 
-// State is what the cluster has of a workload. Row and Job may be nil.
+// State is the cluster's current state of a Kubernetes workload. Row and Job may be nil.
 type State struct {
 	Row *kube.Object
 	Job *model.Job
@@ -27,22 +27,23 @@ type State struct {
 	Source string
 }
 
-// Edit is a write of the workload itself.
+// Edit describes a change to the workload object itself, as opposed to the objects that it refers to.
 type Edit struct {
-	// Whole says that a file declares the workload, so its job is to match whatever has happened to it.
+	// Whole is true if the workload is applied from a file. Its job is then made to match the file, overriding any changes made since.
 	Whole bool
-	// SamePods and Rescales describe the write of a client, which changes only what it names.
+	// SamePods and Rescales describe an update by an API client: whether it leaves the pods unchanged, and whether it changes
+	// the replica count.
 	SamePods, Rescales bool
 }
 
-// Decision is what is to be written.
+// Decision describes what to write for a workload and its job.
 type Decision struct {
-	// File is the job's new file, or nil. While the workload waits, it is only checked.
+	// File is the new job file, or nil. While Waiting is set, the file is only validated, and not registered.
 	File      []byte
 	KeepCount bool
-	// Set is the label of the set that the job is in, or is to join when its wait ends.
+	// Set labels the group of applied files that the job belongs to. For a waiting workload, the job gets this label once it is registered.
 	Set string
-	// Waiting is for the workload's row.
+	// Waiting says why the job cannot be registered yet. It is stored with the workload object.
 	Waiting, Warning string
 }
 
@@ -67,7 +68,7 @@ func Decide(w *kubernetes.Workload, now State, edit *Edit) (d Decision, err erro
 	return d, err
 }
 
-// follow decides on a workload that other objects affect.
+// follow fills in the decision for a workload that is itself unchanged, but is affected by changes to other objects.
 func (d *Decision) follow(w *kubernetes.Workload, now State) error {
 	switch waits := now.Row.Waiting != ""; {
 	case !waits && (now.Job == nil || now.Job.Stop || finished(now.Job)):
@@ -84,7 +85,7 @@ func (d *Decision) follow(w *kubernetes.Workload, now State) error {
 	return nil
 }
 
-// update decides on a client's write of a workload that has its job.
+// update fills in the decision for an API client's update of a workload whose job already exists.
 func (d *Decision) update(w *kubernetes.Workload, now State, edit *Edit) {
 	job, sameForm := now.Job, inFormOf(w, now.Source)
 	d.KeepCount = now.Row.Key.Scalable() && !edit.Rescales
@@ -106,8 +107,9 @@ func (d *Decision) update(w *kubernetes.Workload, now State, edit *Edit) {
 	}
 }
 
-// inFormOf returns a workload's new job file in the form that its job was submitted in, which may be that of an earlier
-// version, because a newer form would restart its tasks. It returns nil if the job has no form of its manifest.
+// inFormOf returns a workload's new job file in the same converter format as the job's submitted source. That may be an older
+// version's format, since switching formats would restart the tasks. It returns nil if source matches no known conversion of
+// the manifest.
 func inFormOf(w *kubernetes.Workload, source string) []byte {
 	is := func(file []byte) bool { return kubernetes.SameJobFile([]byte(source), file) }
 	switch {
@@ -135,7 +137,7 @@ func Canonicalize(job *model.Job) {
 	job.NodePool = pool
 }
 
-// JoinSet gives a job the label of a set, unless that is empty.
+// JoinSet labels a job with the name of the set of files that it was applied from. An empty name is ignored.
 func JoinSet(job *model.Job, label string) {
 	if label == "" {
 		return

@@ -56,9 +56,9 @@ type Config struct {
 
 // Authority is a running Pebble.
 type Authority struct {
-	// Directory is its URL, and DirectoryCA the certificate to verify it with.
+	// Directory is the ACME directory URL, and DirectoryCA is the certificate for verifying that server.
 	Directory, DirectoryCA string
-	// Roots verify the certificates that it issues.
+	// Roots is the pool for verifying the certificates that this authority issues.
 	Roots *x509.CertPool
 	Store *db.MemoryStore
 
@@ -79,7 +79,7 @@ func (l issueLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// Start runs an authority until the test ends.
+// Start runs an ACME certificate authority until the test ends.
 func Start(t testing.TB, cfg Config) *Authority {
 	t.Helper()
 	// Pebble otherwise sleeps, refuses nonces and reuses authorizations at random.
@@ -123,7 +123,7 @@ func selfSigned(t testing.TB, address net.IP) (*tls.Config, string) {
 	return config, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
 }
 
-// serveDNS returns the address of a name server.
+// serveDNS starts a DNS server for the test, and returns its address.
 func serveDNS(t testing.TB) string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

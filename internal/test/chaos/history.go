@@ -16,8 +16,8 @@ type Kind uint8
 const (
 	Write  Kind = iota // unconditional
 	CAS                // compare-and-set by index
-	Read               // default mode
-	Linear             // consistent mode
+	Read               // read in the default consistency mode
+	Linear             // linearizable read
 	Stale
 )
 
@@ -57,9 +57,9 @@ type Op struct {
 	// and at the return.
 	Server             string
 	Life, LifeAtTheEnd int
-	// Attempts is how often a request with a token was sent.
+	// Attempts is how many times a request with an idempotency token was sent.
 	Attempts int
-	Note     string // the error of an unknown outcome
+	Note     string // the error, if the operation's outcome is unknown
 }
 
 // String is the operation as a line of a history.

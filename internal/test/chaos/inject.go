@@ -84,7 +84,7 @@ func (i *Injector) led(a *faults.Agent) {
 
 func (i *Injector) server() *faults.Agent { return i.c.Servers[i.r.IntN(len(i.c.Servers))] }
 
-// leader is the leader, or some server while there is none.
+// leader returns the current leader, or an arbitrary server if there is no leader.
 func (i *Injector) leader() *faults.Agent {
 	if l := i.c.leader(); l != nil {
 		return l
@@ -151,7 +151,7 @@ func (i *Injector) cable(d time.Duration) {
 	i.c.Site.Heal(a)
 }
 
-// isolate cuts a server from the others; callers still reach it.
+// isolate partitions a server from the other servers. API clients can still reach it.
 func (i *Injector) isolate(a *faults.Agent, d time.Duration) {
 	i.say("isolate %s", a.Name)
 	i.c.Site.Drop(a, i.c.others(a)...)

@@ -24,7 +24,7 @@ type cell struct {
 type step struct {
 	Op
 	expect int    // for a CAS: the value that was written at index Expect
-	known  uint64 // the index of the value written, 0 when nobody ever saw it
+	known  uint64 // log index of the written value; 0 if no operation observed it
 	hidden bool   // a conflict may be due to a write that nobody observed
 }
 

@@ -45,7 +45,7 @@ type Workload struct {
 
 	mu      sync.Mutex
 	servers []*faults.Agent
-	lives   map[string]int // how many processes each server has had so far
+	lives   map[string]int // number of times each server's process has been started
 	seen    map[string]uint64
 }
 
@@ -63,7 +63,7 @@ func (c *Cluster) Begin(seed uint64) *Workload {
 	return w
 }
 
-// End stops the callers and returns what they saw.
+// End stops the workload's clients, and returns the history of their operations.
 func (w *Workload) End() *History {
 	w.cancel()
 	w.wg.Wait()
@@ -77,7 +77,7 @@ func (w *Workload) NewLife(a *faults.Agent) {
 	w.lives[a.Name]++
 }
 
-// Use replaces the servers that are called.
+// Use sets the servers that the workload's clients send requests to.
 func (w *Workload) Use(servers []*faults.Agent) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -127,8 +127,7 @@ func (w *Workload) call(ctx context.Context, client int, r *rand.Rand) {
 	}
 }
 
-// write sends a write; half of them have a token and are repeated through other
-// servers until their outcome is known.
+// write sends a write. Half of all writes carry an idempotency token, and are retried on other servers until their outcome is known.
 func (w *Workload) write(op *Op, r *rand.Rand) {
 	op.Value = int(w.values.Add(1))
 	if op.Kind == CAS {
@@ -151,7 +150,7 @@ func (w *Workload) write(op *Op, r *rand.Rand) {
 	op.Return = w.history.Now()
 }
 
-// put sends a registration once.
+// put sends one job registration request, without retrying.
 func (w *Workload) put(a *faults.Agent, op *Op, token string) (uint64, Outcome, string) {
 	ctx, cancel := context.WithTimeout(context.Background(), callLimit)
 	defer cancel()

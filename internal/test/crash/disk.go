@@ -15,7 +15,7 @@ const (
 	sectorBytes = 512 // written whole or not at all
 )
 
-// content is a file's bytes; pages are never changed but replaced.
+// content holds a file's bytes. Its pages are immutable, so a write replaces them.
 type content struct {
 	size  int64
 	pages map[int64][]byte // absent = zeros

@@ -58,7 +58,7 @@ type Matrix struct {
 	Cells map[string]map[Kind]*Cell // by fault point
 	// Refusals counts, by error message, how often a restarted process refused to open the damaged data.
 	Refusals map[string]int
-	// Unmet counts runs that ended before their fault point.
+	// Unmet counts runs that ended before reaching the operation at which the fault was to be injected.
 	Unmet int
 
 	mu     sync.Mutex
@@ -98,8 +98,8 @@ func (m *Matrix) note(point string, kind Kind, v Verdict, err error, story strin
 	}
 }
 
-// weigh compares what a fresh process found with what the workload had reported, and counts the process's refusals
-// to start.
+// weigh compares the data that a restarted process found with the writes that the workload had acknowledged. It also counts the
+// cases in which the process refused to start.
 func (m *Matrix) weigh(said, seen []string, err error) (Verdict, error) {
 	v, werr := Weigh(m.Work, said, seen, err)
 	if v == Refused && werr == nil {

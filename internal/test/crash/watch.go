@@ -63,7 +63,7 @@ func (r *Recording) Said() []string {
 	return out
 }
 
-// Changes counts the fault points.
+// Changes counts the recorded file system changes, each of which is a point where a fault can be injected.
 func (r *Recording) Changes() int {
 	n := 0
 	for i := range r.Ops {

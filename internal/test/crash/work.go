@@ -15,7 +15,7 @@ import (
 
 // Work is a scripted workload.
 type Work struct {
-	// Name is also its column in the table.
+	// Name identifies the workload, and heads its column in the results table.
 	Name string
 	// Run performs the workload in dir, and calls say to report each write that was acknowledged. It returns the
 	// errors that would end a process of the product.
@@ -36,7 +36,7 @@ var Works = []*Work{Server, Migrate, Cluster, Client, Shim}
 const (
 	envWork = "STEPPE_CRASH_WORK"
 	envDir  = "STEPPE_CRASH_DIR"
-	envMode = "STEPPE_CRASH_MODE" // run, look
+	envMode = "STEPPE_CRASH_MODE" // its value is "run" or "look"
 )
 
 // exitRefused is the exit code of a process that ended with a clear error message instead of crashing.
@@ -112,7 +112,8 @@ func Look(ctx context.Context, w *Work, dir string) ([]string, error) {
 	return nil, fmt.Errorf("a fresh process ended with %w: %s%s", err, lastLines(out.String()), lastLines(text.String()))
 }
 
-// words matches the terms that make an error message useful to an operator. Every refusal must contain one.
+// words matches the terms that make an error message useful to an operator. A process that refuses to start on damaged data
+// must use one of them.
 var words = regexp.MustCompile(`damaged|does not hold|no space left|disk is full|input/output error|is missing|are missing`)
 
 // clear reports whether a text is a helpful error message for operators, and not the output of a crash.
@@ -120,7 +121,7 @@ func clear(text string) bool {
 	return words.MatchString(text) && !strings.Contains(text, "goroutine ")
 }
 
-// Verdict is how one fault ended.
+// Verdict classifies the outcome of one injected fault.
 type Verdict string
 
 // The acceptable verdicts: all acknowledged data is present, or the server reports that it is not.

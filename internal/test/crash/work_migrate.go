@@ -18,7 +18,7 @@ func runMigrate(dir string, say func(string, ...any)) error {
 		for range 4 {
 			s.put(1, 900)
 		}
-		if backend == logstore.WAL { // compacts the BoltDB log
+		if backend == logstore.WAL { // still on BoltDB here; a snapshot compacts its log
 			s.archive()
 			s.put(1, 200)
 		}

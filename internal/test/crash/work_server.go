@@ -255,7 +255,7 @@ func tellRemains(dir string, say func(string, ...any)) error {
 	})
 }
 
-// past is one history that a crash may have left: the numbers that must be present, and those that may be.
+// past is one acceptable state after a crash: the written numbers that must be present, and those that may be.
 type past struct{ must, may map[int]bool }
 
 func (p past) clone() past {

@@ -12,7 +12,7 @@ import (
 	"github.com/steppe-project/steppe/internal/durable"
 )
 
-// Shim is one task with its shim: start, logs, exit.
+// Shim is the workload that runs one task under its shim (the task's parent process), covering start, logging and exit.
 var Shim = &Work{Name: "shim", Run: runShim, Look: lookShim, Judge: judgeShim}
 
 // taskExit is the task's exit code.

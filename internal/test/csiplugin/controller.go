@@ -102,7 +102,7 @@ func (s *state) fill(v *volume) error {
 	return os.Chmod(data, 0o777) // tasks run as any user
 }
 
-// replaceDir removes what a crash has left of dir, and copies source there, if any. The copy belongs to root.
+// replaceDir removes any leftovers of dir from a crash and, if source is set, copies source there. The copy is owned by root.
 func replaceDir(dir, source string) error {
 	if err := os.RemoveAll(dir); err != nil || source == "" {
 		return err

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// violation is an error that a correct caller never gets.
+// violation is the error for a call that breaks the CSI specification. A correct caller never gets one.
 type violation struct{ status *status.Status }
 
 func (v violation) Error() string              { return v.status.Message() }
@@ -26,7 +26,7 @@ func violate(code codes.Code, format string, args ...any) error {
 	return violation{status.Newf(code, format, args...)}
 }
 
-// missing is the violation of a call without a required field.
+// missing returns the error for a call that lacks a required field.
 func missing(fields string) error { return violate(codes.InvalidArgument, "the call needs %s", fields) }
 
 type stateKey struct{}
@@ -34,7 +34,8 @@ type stateKey struct{}
 // stateOf returns the state that intercept has locked for a call.
 func stateOf(ctx context.Context) *state { return ctx.Value(stateKey{}).(*state) }
 
-// intercept injects faults. A call about volumes or snapshots also gets the state, and is logged.
+// intercept wraps each gRPC call to inject faults. For calls about volumes or snapshots, it also locks and loads the shared
+// state, and logs the call.
 func (p *plugin) intercept(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	call := path.Base(info.FullMethod)
 	fault, file := p.fault(call)

@@ -40,7 +40,7 @@ func bind(source, target string, readOnly bool) error {
 	return nil
 }
 
-// unbind fails while a process uses the mount.
+// unbind removes a bind mount. It fails while a process uses the mount.
 func unbind(target string) error {
 	if !isMounted(target) {
 		return nil

@@ -69,7 +69,7 @@ func (p *plugin) admit(s *state, r mountRequest, path string) (*volume, *mount, 
 	return v, m, v.checkContext(r.GetVolumeContext())
 }
 
-// at matches the mount of this node at a path, or with "" at any path.
+// at returns a predicate that matches this node's mount at a path. An empty path matches any of its mounts.
 func (p *plugin) at(path string) func(*mount) bool {
 	return func(m *mount) bool { return m.Node == p.node && (path == "" || m.Path == path) }
 }
@@ -105,7 +105,7 @@ func (p *plugin) NodeUnstageVolume(ctx context.Context, r *csi.NodeUnstageVolume
 	if r.VolumeId == "" || r.StagingTargetPath == "" {
 		return nil, missing("a volume and a path")
 	}
-	// A node that was fenced may come back after the volume is deleted.
+	// Tolerate an unknown volume: a node that was cut off may come back and unstage it after it was deleted.
 	v := cmp.Or(stateOf(ctx).Volumes[r.VolumeId], new(volume))
 	if i := slices.IndexFunc(v.Published, p.at("")); i >= 0 {
 		return nil, violate(codes.FailedPrecondition, "the volume is still published at %s", v.Published[i].Path)

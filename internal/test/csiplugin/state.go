@@ -45,15 +45,15 @@ type volume struct {
 	Context                  map[string]string
 	FromSnapshot, FromVolume string
 	Attachments              map[string]*attachment // by node
-	// Staged and Published are written before the mount and removed after the unmount. A caller that got no answer
-	// must therefore undo its call.
+	// Staged and Published list the volume's mounts. An entry is added before mounting and removed after unmounting, so a
+	// caller whose request got no response must still undo it.
 	Staged, Published []*mount
 }
 
 type attachment struct {
 	Mode     accessMode
 	ReadOnly bool
-	// Token is the publish context. Each new attachment has another one.
+	// Token is the value of the CSI publish context. It is unique to each attachment.
 	Token string
 }
 

@@ -23,7 +23,7 @@ const Patience = 30 * time.Second
 // stacksBytes limits the size of the goroutine dump shown for a hung agent.
 const stacksBytes = 512 << 10
 
-// Agent is one agent of a site, running or not.
+// Agent is one agent of a test cluster (a Site), running or not.
 type Agent struct {
 	Name string
 	// Addr is its IP address; ports are the usual ones.
@@ -43,7 +43,7 @@ type Agent struct {
 	boot   int // number of simulated reboots; see PowerFails
 	secure bool
 	site   *Site
-	bin    string // the site's own link to the binary
+	bin    string // this test cluster's own link to the binary
 	conf   string
 	cmd    *exec.Cmd
 	done   chan error // receives the process's exit result once
@@ -346,7 +346,7 @@ func short() context.Context {
 	return ctx
 }
 
-// TLSConn is a connection to its HTTP port.
+// TLSConn opens a TLS connection to the agent's HTTP port.
 func (a *Agent) TLSConn(c api.TLSConfig) (*tls.Conn, error) {
 	conf, err := c.Load()
 	if err != nil {

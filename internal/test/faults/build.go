@@ -21,9 +21,8 @@ var Binary string
 // limited.
 var scratch string
 
-// Main builds the binary, or takes the one that STEPPE_BIN names, runs the tests
-// and removes what was made. As root it does so in a network namespace of its own, because
-// agents try a real network when they start.
+// Main builds the binary (or uses the one in STEPPE_BIN), runs the tests and cleans up. As root it runs in its own network
+// namespace, because starting agents probe the machine by setting up a real network.
 func Main(m *testing.M) int {
 	if os.Geteuid() == 0 && os.Getenv(outsideVar) == "" {
 		return apart()
@@ -69,7 +68,7 @@ func apart() int {
 	return 0
 }
 
-// provide puts the binary into the scratch directory, where sites link to it.
+// provide puts the binary into the scratch directory, from which each test cluster links to it.
 func provide(ready string) error {
 	if ready != "" {
 		b, err := os.ReadFile(ready)

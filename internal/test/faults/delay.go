@@ -125,7 +125,7 @@ func stopped(stop <-chan struct{}) bool {
 	}
 }
 
-// tap makes a tap interface in the hub.
+// tap creates a tap interface in the network namespace that holds the test cluster's bridge.
 func (s *Site) tap(name string) (*os.File, error) {
 	return inSpace("/run/netns/"+s.space("hub"), func() (*os.File, error) {
 		fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)

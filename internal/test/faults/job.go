@@ -38,7 +38,7 @@ func (s *Site) Script(id, kind, driver string, count int, script string) *model.
 // Forever is a script that runs until it is ended.
 const Forever = "exec sleep 100000"
 
-// Register registers a job through a.
+// Register registers a job through this agent's API.
 func (a *Agent) Register(job *model.Job) {
 	a.site.t.Helper()
 	if _, err := a.API.Jobs().Register(short(), job, nil); err != nil {
@@ -46,7 +46,7 @@ func (a *Agent) Register(job *model.Job) {
 	}
 }
 
-// Stop stops a job through a.
+// Stop stops a job through this agent's API.
 func (a *Agent) Stop(id string) {
 	a.site.t.Helper()
 	if _, err := a.API.Jobs().Deregister(short(), id, false, true, nil); err != nil {

@@ -66,7 +66,8 @@ func (a *Agent) machinePIDs() (pids []int) {
 			pids = append(pids, p.pid)
 		}
 	}
-	// Some programs, such as postgres, overwrite their environment and with it the site's mark.
+	// Also search the cgroups: some programs, such as postgres, overwrite their environment, including the variable that
+	// identifies them as this test's tasks.
 	for _, group := range a.site.Groups() {
 		if id, _, _ := strings.Cut(filepath.Base(group), "."); !isOurs(id) {
 			continue

@@ -13,15 +13,15 @@ import (
 	"time"
 )
 
-// Mark is the environment variable that identifies the site's tasks, even after they were reparented.
+// Mark is the environment variable that identifies the tasks of one test cluster, even after they were reparented.
 const Mark = "STEPPE_FAULTS_SITE"
 
-// process is one of the site's processes.
+// process is a process that belongs to the test cluster.
 type process struct {
 	pid    int
 	kind   string // agent, driver, network, tunnel, ingress, shim or task
 	driver string // for a driver: its name
-	agent  string // except for a task: the agent that it belongs to
+	agent  string // the agent that the process belongs to; not set for tasks
 	task   string // for a task: <alloc id>/<task>
 }
 
@@ -54,8 +54,8 @@ func (s *Site) processes() []process {
 	return out
 }
 
-// strangeShim reports whether a process is a shim of an agent outside the site. Its environment is always empty,
-// so environment would wait for it in vain each time.
+// strangeShim reports whether a process is a task shim of an agent outside this test cluster. Such a shim's environment is
+// always empty, so it is skipped to avoid waiting for the environment to appear.
 func strangeShim(dir string) bool {
 	b, err := os.ReadFile(filepath.Join(dir, "cmdline"))
 	return err == nil && (bytes.HasPrefix(b, []byte("steppe-shim ")) || bytes.HasPrefix(b, []byte("steppe\x00__logs\x00")))
@@ -218,7 +218,7 @@ func (s *Site) allocDirs() []string {
 	return out
 }
 
-// removeGroups removes control groups that a killed agent could not.
+// removeGroups removes the cgroups that a killed agent left behind.
 func (s *Site) removeGroups() error {
 	var errs []error
 	for _, dir := range s.Groups() {

@@ -23,7 +23,7 @@ import (
 // Kind says how a site's agents are networked.
 type Kind int
 
-// Kinds of site.
+// The ways in which a test cluster's agents can be networked.
 const (
 	// Loopback gives each agent a loopback address.
 	Loopback Kind = iota
@@ -96,7 +96,7 @@ func (s *Site) Await(what string, patience time.Duration, check func() error) ti
 // pollEvery is the polling interval of Await.
 const pollEvery = 20 * time.Millisecond
 
-// logs is the end of every agent's log.
+// logs returns the tail of every agent's log.
 func (s *Site) logs() string {
 	var b strings.Builder
 	for _, a := range s.agents {
@@ -116,7 +116,7 @@ func (s *Site) ip(args ...string) error {
 
 func (s *Site) space(name string) string { return s.tag + "-" + name }
 
-// subnet is the same for all sites: it exists in their namespaces only.
+// subnet is the same for all test clusters. They do not conflict, because each has its own network namespaces.
 const subnet = "10.213.77."
 
 // makeHub makes the namespace that holds the bridge, or skips the test.
@@ -249,7 +249,7 @@ func (s *Site) removeNetworks() error {
 				errs = append(errs, os.RemoveAll(path))
 			}
 		}
-		errs = append(errs, os.Remove(file)) // last, because another agent may then claim the directory
+		errs = append(errs, os.Remove(file)) // last: once this file is gone, another agent may claim the directory
 	}
 	return errors.Join(errs...)
 }

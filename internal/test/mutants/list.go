@@ -62,7 +62,7 @@ var mutants = []mutant{
 		"if a.DesiredStatus == model.DesiredEvict {\n\t\treturn false", tests("./sched/...")},
 	{"a preemptor starts beside its victim", "agent/client/alloc/judge.go", "slices.Contains(a.PreemptedAllocations, b.ID)",
 		"slices.Contains(a.PreemptedAllocations, a.ID)", tests("./agent/client/alloc")},
-	// Gangs, and work with a time limit.
+	// Gangs (all-or-nothing groups), and tasks with a time limit.
 	{"nobody looks again when the rest of a gang is stopped", "sched/gang.go",
 		"if p.eval.FailedTGAllocs[g.Group.Name] == nil {", "if false {", tests("./sched")},
 	{"what has crashed is started again with what waited for room", "sched/reconcile/system.go",
@@ -116,7 +116,7 @@ var mutants = []mutant{
 		"case a.Fence < 0:", tests("./agent/server/storage/csi")},
 	{"a CSI volume is attached to two nodes", "fsm/state/csi.go", "&& other.Excludes(a) {",
 		"&& other.Excludes(a) && false {", tests("./agent/server/storage/csi")},
-	// Launches.
+	// Launching the children of periodic and parameterized jobs.
 	{"overlap is not prohibited", "fsm/launches.go", "children.Pending+children.Running > 0", "children.Pending+children.Running > 1000", simulator},
 	{"a slot is decided on and not noted", "fsm/launches.go", "next.Slot, next.ModifyIndex = c.Slot, x.index",
 		"next.ModifyIndex = x.index", tests("./fsm/...")},
@@ -127,7 +127,7 @@ var mutants = []mutant{
 		"		l.note(state.JobKey(job.Namespace, job.ID), job)\n\t}\n}", "		_ = job\n\t}\n}", simulator},
 	{"missed slots are never made up for", "agent/server/control/periodic.go", "len(slots) > 0 || t.job.Periodic.CatchUp == model.CatchUpSkip",
 		"len(slots) >= 0", tests("./agent/server/control")},
-	// Votes.
+	// Autopilot's choice of Raft voters, and feature levels.
 	{"a demotion takes the majority", "agent/consensus/autopilot/decide.go", "healthy-bit(s.Healthy) < quorum(voters-1)",
 		"healthy-bit(s.Healthy) < 0", tests("./agent/consensus/autopilot")},
 	{"a migration begins too early", "agent/consensus/autopilot/seats.go", "p.ready = p.arrived() >= voters",

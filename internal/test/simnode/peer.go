@@ -24,15 +24,15 @@ const (
 
 // Seen summarizes the catalogue updates that a node has received.
 type Seen struct {
-	// Peers counts the nodes in the cluster's network, as long as none changes or leaves.
+	// Peers counts the nodes in the cluster's network. It is accurate only as long as no node changes or leaves.
 	Peers int
-	// PolicyIndex is that of the last change to a network policy.
+	// PolicyIndex is the log index of the last change to a network policy.
 	PolicyIndex uint64
 	// Bytes is the size of all updates so far.
 	Bytes int
 }
 
-// peer is a node's end of the cluster's network. It follows the catalogue, and has no tunnel.
+// peer simulates a node's membership in the cluster's network. It receives service catalogue updates, but sets up no WireGuard tunnel.
 type peer struct {
 	row mesh.Peer
 
@@ -94,7 +94,7 @@ func (p *peer) Synced() (index uint64, draining []string, advanced <-chan struct
 	return p.index, nil, p.advanced
 }
 
-// nextAddress returns an address of the node's block. None is used again.
+// nextAddress returns the next address from the node's leased address block. Addresses are never reused.
 func (p *peer) nextAddress() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -38,7 +38,7 @@ type Config struct {
 	Servers []string
 	Key     []byte
 	Nodes   int
-	// Network has the nodes follow the catalogue, and join the cluster's network, which must be on.
+	// Network makes the nodes subscribe to the service catalogue and join the cluster's network, which must be enabled.
 	Network bool
 	Logger  *slog.Logger
 }
@@ -68,7 +68,7 @@ type Node struct {
 // own for its half of the handshake; here all share one, and without the bound they would time out on each other.
 const machines = 32
 
-// reach is how a node finds servers.
+// reach holds the server addresses and connection pool of a simulated node.
 type reach struct {
 	addrs []string
 	pool  *rpc.Pool
@@ -213,7 +213,7 @@ func (f *Fleet) InstanceOf(job string) (id string) {
 	return id
 }
 
-// Fresh counts nodes whose lease was renewed after at.
+// Fresh counts the nodes whose lease was renewed after the given time.
 func (f *Fleet) Fresh(at time.Time) int {
 	n := 0
 	for _, x := range f.Nodes {
@@ -224,7 +224,7 @@ func (f *Fleet) Fresh(at time.Time) int {
 	return n
 }
 
-// On counts nodes by the server of their session.
+// On counts how many nodes are connected to each server.
 func (f *Fleet) On() map[string]int {
 	out := map[string]int{}
 	for _, x := range f.Nodes {

@@ -37,7 +37,7 @@ func Main(m *testing.M) {
 	}
 }
 
-// Must ends the test at an error.
+// Must fails the test immediately if there is an error.
 func Must(t testing.TB, errs ...error) {
 	t.Helper()
 	if err := errors.Join(errs...); err != nil {
@@ -45,7 +45,7 @@ func Must(t testing.TB, errs ...error) {
 	}
 }
 
-// NeedRoot skips a test that makes devices, mounts or control groups.
+// NeedRoot skips the test unless it runs as root. It is for tests that create devices, mounts or cgroups.
 func NeedRoot(t testing.TB) {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -104,7 +104,7 @@ func xattrs(path string) (out []string) {
 	return out
 }
 
-// Equal ends the test unless a directory has the given description.
+// Equal fails the test unless a directory matches the given output of Describe.
 func Equal(t testing.TB, dir, want string) {
 	t.Helper()
 	if got := Describe(t, dir); got != want {
@@ -122,7 +122,8 @@ const (
 	capability = "\x01\x00\x00\x02\x00\x20\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00"
 )
 
-// Change makes random changes below a directory. Links only name siblings, so it cannot reach anything else.
+// Change makes random changes below a directory. The links that it creates point only to siblings, so nothing outside the
+// directory is touched.
 func Change(r *rand.Rand, dir string, count int) {
 	for range count {
 		var dirs, files, all []string
@@ -148,7 +149,7 @@ func Change(r *rand.Rand, dir string, count int) {
 
 func pick(r *rand.Rand, from []string) string { return from[r.IntN(len(from))] }
 
-// changeNames ignores failures, such as that of a name that is taken.
+// changeNames makes random changes to directory entries. It ignores failures, such as a name that already exists.
 func changeNames(r *rand.Rand, fresh, present string) {
 	if r.IntN(4) == 0 {
 		_ = os.RemoveAll(fresh)

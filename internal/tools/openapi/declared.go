@@ -92,7 +92,7 @@ func declarations() map[string]declaration {
 	return all
 }
 
-// declareResources adds the operations of the nouns that share generic handlers.
+// declareResources adds the API operations of the resource types that share generic handlers.
 func declareResources(all map[string]declaration) {
 	for _, n := range [][3]string{
 		{"/v1/node/pool", "/v1/node/pools", "model.NodePool"}, {"/v1/namespace", "/v1/namespace", "tenancy.Namespace"},
@@ -118,7 +118,7 @@ var paged = strings.Fields(`/v1/jobs /v1/jobs/statuses /v1/allocations /v1/evalu
 	/v1/network/policies /v1/vars /v1/volumes /v1/plugins /v1/scaling/policies /v1/acl/policies /v1/acl/roles /v1/acl/tokens
 	/v1/acl/auth-methods /v1/acl/binding-rules`)
 
-// declare completes what the source says about an operation, such as "GET /v1/jobs".
+// declare adds hand-written details to an operation, such as "GET /v1/jobs", that cannot be inferred from its handler's source.
 func (s *source) declare(h *handler, operation string) (err error) {
 	d := declarations()[operation]
 	if d.inner != "" {

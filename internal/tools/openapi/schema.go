@@ -37,7 +37,7 @@ func hasMethod(t types.Type, name string) bool {
 	return method != nil
 }
 
-// anyOf returns the schema of an answer that has one of the types.
+// anyOf returns the schema of a response that may have any of the given types.
 func (s *schemas) anyOf(list []types.Type, nullable bool) object {
 	var all []object
 	for _, t := range list {

@@ -19,7 +19,7 @@ import (
 	"github.com/steppe-project/steppe/agent/httpapi"
 )
 
-// source is package httpapi with its types.
+// source holds the parsed and type-checked source of package httpapi.
 type source struct {
 	*packages.Package
 	// bodies has the functions by the names that the runtime gives them, and the function literals by FILE:LINE.
@@ -27,7 +27,7 @@ type source struct {
 	declared map[types.Object]*ast.BlockStmt
 }
 
-// handler is what the source of a handler says about its requests and answers.
+// handler describes an HTTP handler's request and response, as inferred from its source code.
 type handler struct {
 	parameters map[string]string // query parameters, with their JSON types
 	body       types.Type
@@ -39,7 +39,7 @@ type handler struct {
 	websocket  bool
 	writes     bool // the handler writes the response itself
 	succeeds   bool // the handler can return something other than an error
-	// unclearBody and unclearAnswer are set if the source does not show their types.
+	// unclearBody and unclearAnswer are set if the type of the request body or of the response cannot be inferred from the source.
 	unclearBody, unclearAnswer bool
 }
 

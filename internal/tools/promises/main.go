@@ -45,7 +45,7 @@ func main() {
 	}
 }
 
-// compare returns the incompatible changes since a commit that are not excepted.
+// compare returns the incompatible API changes since a commit, other than those listed in exceptions.txt.
 func compare(commit string, present *tree) (changes []string, err error) {
 	dir, err := os.MkdirTemp("", "promises")
 	if err != nil {

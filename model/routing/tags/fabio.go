@@ -43,7 +43,7 @@ func (r *reader) fabio() error {
 	return nil
 }
 
-// fabioMatch takes HOST:PORT/PATH apart.
+// fabioMatch parses the HOST:PORT/PATH part of a Fabio tag.
 func fabioMatch(prefix string) (m match, port string) {
 	address, path, _ := strings.Cut(prefix, "/")
 	host, port, _ := strings.Cut(address, ":")
@@ -74,7 +74,7 @@ func (r *reader) urlPrefix(prefix string, s settings) error {
 	default:
 		c.Protocol = protocol
 	}
-	s.take("tlsskipverify") // an instance's certificate is not verified
+	s.take("tlsskipverify") // ignored, since backend certificates are not verified anyway
 	if s.takeBelow("register") {
 		r.note("register has no effect")
 	}

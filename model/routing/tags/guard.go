@@ -42,7 +42,7 @@ func Closed(s Service) (routes []Route) {
 func requested(tag string, all settings) (matches []match, priority int) {
 	if isFabio(tag) {
 		m, port := fabioMatch(strings.Fields(tag)[0][len(fabioPrefix):])
-		if m.host == model.AnyHost && m.path == "/" && port != "" { // only a port, as for TCP
+		if m.host == model.AnyHost && m.path == "/" && port != "" { // only a port, as in a TCP route, so no HTTP request matches
 			return nil, 0
 		}
 		return []match{m}, 0

@@ -122,7 +122,7 @@ type reading struct {
 	refusal    *Refusal
 }
 
-// refuse replaces the routes with at most limit closed ones, unless refusal is nil.
+// refuse replaces a rejected service's routes with at most limit routes that deny all requests. It does nothing if refusal is nil.
 func (r *reading) refuse(refusal *Refusal, limit int) {
 	if refusal != nil {
 		closed := Closed(r.service)

@@ -22,7 +22,7 @@ const maxMiddlewares = 64
 // alternatives, and the leader parses the tags of every job.
 const maxSteps = 50_000
 
-// middleware is a definition that a router uses.
+// middleware is the definition of a Traefik middleware that a router uses.
 type middleware struct {
 	name, kind string
 	options    settings
@@ -67,13 +67,13 @@ func (r *reader) resolve(names []string) ([]middleware, error) {
 	return resolved, nil
 }
 
-// builder applies middlewares to a candidate.
+// builder applies Traefik middlewares to a route under construction.
 type builder struct {
 	*reader
 	c *candidate
 	// target replaces the route's path in requests to the instance.
 	target string
-	// redirects are further routes, for paths below the candidate's.
+	// redirects are additional redirect routes, for paths below the route being built.
 	redirects []*model.Route
 }
 
@@ -361,7 +361,7 @@ func (b *builder) cors(s settings) error {
 
 // transportSecurity reads the options of a headers middleware that keep browsers on HTTPS, such as HSTS.
 func (b *builder) transportSecurity(s settings) error {
-	s.take("forcestsheader") // the header is always sent, and browsers ignore it over HTTP
+	s.take("forcestsheader") // ignored: HSTS is always sent, and browsers ignore it over HTTP
 	seconds, secondsErr := s.takeInt("stsseconds")
 	subdomains, subdomainsErr := s.takeBool("stsincludesubdomains")
 	preload, preloadErr := s.takeBool("stspreload")

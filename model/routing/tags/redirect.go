@@ -131,12 +131,12 @@ func redirectedPaths(pattern string) (paths []string, open bool) {
 		return nil, false
 	}
 	paths = literals(tree)
-	// Without an anchor, the rest of the URL stays in place behind the replacement.
+	// If the pattern is not anchored at the end, the rest of the URL is kept after the replacement.
 	return paths, open || !anchored
 }
 
-// literals returns the texts that an expression matches, or none if there are more than a few. A dot is taken
-// literally, as its author nearly always meant it.
+// literals returns all strings that a regular expression matches, or none if there are more than a few. It treats a dot as a
+// literal dot, which is nearly always what the author meant.
 func literals(re *syntax.Regexp) []string {
 	switch re.Op {
 	case syntax.OpLiteral:

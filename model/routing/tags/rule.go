@@ -16,7 +16,7 @@ import (
 // maxRuleDepth limits the nesting of parentheses.
 const maxRuleDepth = 20
 
-// match is one alternative of a rule. The zero value stands for a router without a rule.
+// match is one of the OR-ed alternatives of a Traefik rule. The zero value represents a router without a rule.
 type match struct {
 	host, path string
 	exact      bool
@@ -65,7 +65,7 @@ func (p *ruleParser) parse() ([]match, error) {
 
 type ruleParser struct {
 	rest string
-	// lenient makes a term that no route can express match everything.
+	// lenient makes the parser treat unsupported rule terms as matching every request.
 	lenient bool
 }
 

@@ -20,7 +20,7 @@ func IsTraefik(tag string) bool {
 	return len(tag) >= len(traefikPrefix) && strings.EqualFold(tag[:len(traefikPrefix)], traefikPrefix)
 }
 
-// setting is the value of a key.
+// setting is the value of one KEY=VALUE tag.
 type setting struct {
 	value string
 	// twice is set if the key was also given another value.
@@ -104,7 +104,7 @@ func (s settings) takeList(key string) ([]string, error) {
 	return names, nil
 }
 
-// takeNamed removes the keys PREFIX NAME.REST, and returns them by name and rest.
+// takeNamed removes the keys that consist of the prefix followed by NAME.REST, and returns their values indexed by NAME and then REST.
 func (s settings) takeNamed(prefix string) map[string]settings {
 	named := map[string]settings{}
 	for key, value := range s {

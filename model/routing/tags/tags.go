@@ -21,13 +21,13 @@ import (
 
 // Service is a service with its tags, and the context needed to interpret them.
 type Service struct {
-	// Names are those by which a router can refer to the service, besides the ones that its tags define.
+	// Names are the names by which a Traefik router can refer to the service, in addition to those that its tags define.
 	Names []string
 	// Tags are KEY=VALUE for Traefik, and urlprefix-HOST/PATH with options for Fabio.
 	Tags []string
 	// Middlewares are searched in order for a name that Tags do not define.
 	Middlewares []*Definitions
-	// EntryPoints are those of Traefik's static configuration, by lower-case name, if it is known.
+	// EntryPoints holds the entry points of Traefik's static configuration by lower-case name, if that configuration is known.
 	EntryPoints map[string]EntryPoint
 	// ExposedByDefault is set if Traefik is known to have served services without traefik.enable=true.
 	ExposedByDefault bool
@@ -57,14 +57,14 @@ type EntryPoint struct {
 // Route is a route that was read from tags.
 type Route struct {
 	*model.Route
-	// Origin names its tags, such as `Traefik router "web"`.
+	// Origin names the tags that the route came from, such as `Traefik router "web"`.
 	Origin string
 	// Port is the instance's port as the tags give it, or "" if they leave it to the service.
 	Port string
 	// UsersFrom names the middleware that BasicAuth comes from.
 	UsersFrom string
 
-	// priority is the one that Traefik gave its router, or 0 if there is none.
+	// priority is the priority that Traefik would give the route's router, or 0 if there is none.
 	priority int
 }
 
@@ -91,13 +91,13 @@ func Read(s Service) (routes []Route, notes []string, refusal *Refusal) {
 	return routes, r.notes, nil
 }
 
-// reader holds what has been read of one service.
+// reader holds the state of parsing one service's tags into routes.
 type reader struct {
 	Service
 	own        *Definitions
 	candidates []*candidate
 	notes      []string
-	// origin names what is being read, for notes and for the refusal.
+	// origin names the tags being parsed, for use in warnings and errors.
 	origin string
 }
 
@@ -111,10 +111,10 @@ func (r *reader) note(format string, args ...any) {
 	}
 }
 
-// candidate is a route for at most one host, before those for HTTP and HTTPS have been merged.
+// candidate is a route for at most one host, before the HTTP and HTTPS variants of a route are merged.
 type candidate struct {
 	Route
-	// plain and secure say which schemes it answers. Neither is set if the tags do not say.
+	// plain and secure say whether the route serves HTTP and HTTPS, respectively. Neither is set if the tags do not say.
 	plain, secure bool
 	// upgrades is set if it redirects HTTP to HTTPS.
 	upgrades bool

@@ -16,7 +16,7 @@ const (
 	traefikOrigin = "Traefik"
 	// defaultRouter names the router of a service that is enabled and defines none.
 	defaultRouter = "default"
-	// defaultCookie keeps a client on one instance if the tags name no cookie.
+	// defaultCookie is the name of the sticky session cookie if the tags do not specify one.
 	defaultCookie = "steppe_instance"
 )
 
@@ -100,7 +100,7 @@ func (r *reader) remaining(all settings) error {
 		first, _, nested := strings.Cut(key, ".")
 		provider := slices.Contains([]string{"docker", "swarm", "nomad", "consulcatalog", "consul"}, first)
 		switch {
-		case provider && strings.HasSuffix(key, ".network"): // the ingress reaches instances on every network
+		case provider && strings.HasSuffix(key, ".network"): // ignored, since the ingress reaches instances on every network
 		case provider, !nested && !strings.Contains(key, "middleware"):
 			r.note("traefik.%.80s has no effect", key)
 		default:
@@ -166,7 +166,7 @@ func (r *reader) backendOf(reference string, backends map[string]backend) (backe
 	return b, nil
 }
 
-// router adds a candidate for each alternative of a router's rule.
+// router adds a provisional route for each OR-ed alternative of a Traefik router's rule.
 func (r *reader) router(s settings, backends map[string]backend) error {
 	service := s.take("service")
 	internal := strings.HasSuffix(strings.ToLower(service), "@internal")

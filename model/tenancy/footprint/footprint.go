@@ -5,8 +5,8 @@
 // disagree about a setting. Servers pass the config block as the job has it, where a value
 // with ${...} is not known yet. The driver asks again with the interpolated block.
 //
-// The state machine uses the network and the memory of a footprint. Changing how these two
-// are read needs a feature level.
+// The replicated state machine depends on a Footprint's network and memory. Any change to how these are computed must be gated
+// by a feature level, or servers could diverge.
 //
 //	f := footprint.Of(footprint.Task{Driver: "docker", Config: config})
 //	for _, take := range f.Lacking(permissions) { ... }
@@ -29,7 +29,7 @@ const (
 	RawExec   = "raw_exec"
 )
 
-// Driver returns the main name of a driver that has several, and any other name as it is.
+// Driver maps an alias of a built-in driver to its main name. Any other name is returned unchanged.
 func Driver(name string) string {
 	if name == "docker" || name == "podman" {
 		return Container
@@ -50,7 +50,7 @@ const Unlimited = math.MaxInt64
 // DefaultProcesses is the most processes, threads included, that a task has unless its agent says otherwise.
 const DefaultProcesses = 8192
 
-// Task is what a footprint depends on.
+// Task holds the task settings from which Of determines the host access that the task needs.
 type Task struct {
 	Driver string
 	// Config is the config block, in any shape that HCL, JSON or msgpack give it.
@@ -69,11 +69,11 @@ type Task struct {
 // Kind is a category of access that a task can have to its node.
 type Kind int
 
-// The kinds.
+// The kinds of access that a task can have to its node.
 const (
 	Machine       Kind = iota // the whole machine
 	Processes                 // the node's process namespace
-	Namespaces                // its IPC or UTS namespace
+	Namespaces                // the node's IPC or UTS namespace
 	Traffic                   // the network packets of other tasks and of the node
 	Devices                   // device nodes
 	Paths                     // files and mounts outside of the allocation
@@ -83,7 +83,7 @@ const (
 	Priority                  // precedence over other tasks in the kernel
 )
 
-// Take is one kind of access to its node that a task requires.
+// Take is one kind of host access that a task requires.
 type Take struct {
 	Kind Kind
 	// Setting is the job file setting that requires this access.
@@ -101,22 +101,23 @@ type Take struct {
 	Exempt bool
 }
 
-// Footprint is all the access to its node that a task requires, apart from its resources block.
+// Footprint is all the host access that a task requires, apart from its resources block.
 type Footprint struct {
-	// Network is the mode of the task's network. It is HostNetwork if only the node can tell.
+	// Network is the task's network mode. If it depends on a variable that only the node can resolve, HostNetwork is assumed.
 	Network string
 	// NetworkCause says why the task has that network.
 	NetworkCause string
 	// MemoryMB is a memory limit that replaces that of the resources block; 0 for none.
 	MemoryMB int64
-	// MemoryCause is the setting behind MemoryMB.
+	// MemoryCause names the driver setting that MemoryMB comes from.
 	MemoryCause string
 	// ManyProcesses is the pids_limit setting if it asks for more than DefaultProcesses, else "".
 	ManyProcesses string
 	Takes         []Take
 }
 
-// Of returns the footprint of a task. For a third-party driver, only the network is known.
+// Of returns the host access that a task needs: network, devices, paths, capabilities and so on. For a third-party driver, only
+// the network is known.
 func Of(t Task) Footprint {
 	r := &reading{task: t}
 	r.Network = cmp.Or(t.Network, HostNetwork)
@@ -154,8 +155,8 @@ func (f Footprint) Lacking(p Permissions) []Take {
 	return seq.Select(f.Takes, func(t Take) bool { return !p.Allow(t.Needs) })
 }
 
-// Classified reports whether a setting of a built-in driver is known to be harmless or is read
-// by Of. A setting inside a block is written "block.name".
+// Classified reports whether this package accounts for a built-in driver's setting: either Of checks it for host access, or it
+// is listed as harmless. A setting inside a block is written "block.name".
 func Classified(driver, setting string) bool {
 	d := drivers[Driver(driver)]
 	return d != nil && (slices.Contains(d.harmless, setting) || slices.ContainsFunc(d.settings, func(s takingSetting) bool {

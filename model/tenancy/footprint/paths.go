@@ -19,8 +19,7 @@ func IsSystemPath(name string) bool {
 	return systemPath().MatchString(name) || subpath.Within(name, "/run") && !subpath.Within(name, "/run/media")
 }
 
-// DataPaths returns the paths of its node that a container mounts for writing, apart from system paths. They may
-// contain ${...}.
+// DataPaths returns the host paths that a container mounts for writing, apart from system paths. They may contain ${...}.
 func DataPaths(t Task) []string {
 	if Driver(t.Driver) != Container {
 		return nil

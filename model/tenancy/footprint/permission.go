@@ -13,7 +13,7 @@ import (
 // a Capability, or the absolute path of a device.
 type Permission string
 
-// Permissions that are a switch in the agent's plugin block.
+// Permissions that are granted by a boolean setting in the agent's plugin block.
 const (
 	Enabled          Permission = "enabled"
 	Privileged       Permission = "allow_privileged"
@@ -57,7 +57,7 @@ func (p Permission) Setting() string {
 	return string(p) + " = true"
 }
 
-// Permissions are all that an agent allows the tasks of a driver.
+// Permissions is everything that an agent allows the tasks of one driver to do.
 type Permissions []Permission
 
 // Allow reports whether the permissions include need. Privileged includes every permission except Volumes and

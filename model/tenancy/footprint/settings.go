@@ -11,9 +11,9 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
-// driver classifies the settings of a built-in driver.
+// driver lists which settings of a built-in driver can give a task host access, and which are harmless.
 type driver struct {
-	// always adds the parts of the footprint that do not depend on a single setting.
+	// always records the host access that does not depend on any single setting.
 	always   func(*reading)
 	settings []takingSetting
 	harmless []string
@@ -23,8 +23,7 @@ type driver struct {
 type takingSetting struct {
 	name string
 	read func(r *reading, name string, value any)
-	// inner lists the settings nested in this setting's block. The function read examines them, or they are
-	// harmless.
+	// inner lists the settings nested in this setting's block. Each is either examined by the function read or harmless.
 	inner []string
 }
 
@@ -37,7 +36,7 @@ var drivers = map[string]*driver{
 	Container: {
 		always: containerNetwork,
 		settings: []takingSetting{
-			{name: "network_mode", read: func(*reading, string, any) {}}, // containerNetwork has read it
+			{name: "network_mode", read: func(*reading, string, any) {}}, // already handled by containerNetwork
 			{name: "privileged", read: privileged},
 			{name: "pid_mode", read: hostMode(Take{Kind: Processes, Needs: Privileged})},
 			{name: "ipc_mode", read: hostMode(Take{Kind: Namespaces, Needs: Privileged, Exempt: true})},
@@ -64,7 +63,7 @@ var drivers = map[string]*driver{
 			{name: "cap_add", read: capabilities},
 			{name: "cgroup_v1_override", read: controlGroups},
 		},
-		// The driver refuses a negative oom_score_adj, and keeps pids_limit within the agent's.
+		// oom_score_adj and pids_limit are harmless, because the driver rejects a negative score and caps pids_limit at the agent's limit.
 		harmless: strings.Fields(`command args work_dir cap_drop pids_limit oom_score_adj`),
 	},
 	RawExec: {
@@ -79,14 +78,14 @@ const containerHarmless = "" +
 	// These settings affect only the inside of the container. Its tmpfs and /dev/shm count toward its memory.
 	`command args entrypoint work_dir working_dir hostname labels dns_servers dns_search_domains dns_options extra_hosts
 	tmpfs shm_size readonly_rootfs init interactive tty group_add termination_log ` +
-	// The runtime accepts only sysctls of namespaces that the task does not share with the node.
+	// sysctl is harmless, because the runtime accepts only sysctls of kernel namespaces that the task does not share with the node.
 	`sysctl ` +
 	// These settings only restrict the task further. pids_limit is capped at the agent's limit.
 	`run_as_non_root cap_drop cpu_hard_limit cpu_cfs_period cpuset_cpus pids_limit disable_log_collection ` +
 	// These settings use only the ports and volumes that the group was granted.
 	`ports port_map volume_path volume_path.volume volume_path.path volume_path.destination volume_path.read_only
 	volume_path.files volume_path.from_image ` +
-	// The image store decides which namespace may use an image.
+	// Image settings are harmless here, because the image store itself checks which namespace may use an image.
 	`image load force_pull image_pull_timeout auth_soft_fail auth auth.username auth.password auth.email auth.server_address auth.tls_verify ` +
 	// The driver refuses these settings, or they have no effect.
 	`userns_mode userns runtime storage_opt volume_driver isolation mac_address ipv4_address ipv6_address network_aliases socket
@@ -145,7 +144,7 @@ func privileged(r *reading, name string, value any) {
 	}
 }
 
-// hostMode reads a setting whose value "host" shares a namespace of the node.
+// hostMode returns the handler for a setting such as pid_mode, whose value "host" makes the task share a kernel namespace with the node.
 func hostMode(shared Take) func(*reading, string, any) {
 	return func(r *reading, name string, value any) {
 		if v := text(value); strings.EqualFold(v, "host") || r.unknown(v) {
@@ -157,8 +156,8 @@ func hostMode(shared Take) func(*reading, string, any) {
 	}
 }
 
-// Capabilities that are more dangerous in certain tasks: those over network traffic on the host's network, and
-// those of root under the exec driver.
+// Capabilities that are more dangerous in some contexts: network capabilities for a task on the host network, and root's
+// capabilities under the exec driver.
 var (
 	trafficCapabilities = Permissions{"cap_all", "cap_net_raw", "cap_net_admin"}
 	rootCapabilities    = Permissions{"cap_all", "cap_dac_override", "cap_dac_read_search", "cap_setuid", "cap_setgid"}
@@ -187,7 +186,8 @@ func securityOptions(r *reading, name string, value any) {
 		case key == "writable-cgroups" && v != "false":
 			take.Kind = ControlGroups
 		case v == "unconfined":
-			// Without the system call filter, a user namespace lets a task rewrite its own limits.
+			// "unconfined" needs the agent's permission, because without seccomp a task could use a user namespace to rewrite
+			// its own limits. If the permission is missing, the task runs without this option.
 			take.Optional = true
 			take.Exempt = key != "systempaths"
 		default:
@@ -203,7 +203,7 @@ func appArmorProfile(r *reading, name string, value any) {
 	}
 }
 
-// devices reads blocks, and texts of the form "host[:task[:rwm]]".
+// devices records the host devices that a task requests, given as blocks or as strings of the form "host[:task[:rwm]]".
 func devices(r *reading, name string, value any) {
 	for _, item := range items(value) {
 		host, _, _ := strings.Cut(text(item), ":")
@@ -214,7 +214,7 @@ func devices(r *reading, name string, value any) {
 	}
 }
 
-// volumes reads texts of the form "source:target[:options]".
+// volumes records the host access of a task's volumes, given as strings of the form "source:target[:options]".
 func volumes(r *reading, _ string, value any) {
 	for _, volume := range Texts(value) {
 		parts := strings.Split(volume, ":")
@@ -254,7 +254,8 @@ func (r *reading) bind(source string) {
 	}
 }
 
-// propagate looks for shared propagation, which has no effect on the allocation's own directories.
+// propagate records that mounting a host path with shared propagation needs the Privileged permission. The allocation's own
+// directories are exempt, since the option has no effect there.
 func (r *reading) propagate(source string, options []string) {
 	if IsNodePath(source) && (slices.Contains(options, "shared") || slices.Contains(options, "rshared")) {
 		r.take(Take{Kind: Paths, Setting: "shared propagation of " + source, Needs: Privileged})

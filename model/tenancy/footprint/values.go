@@ -9,7 +9,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
-// reading is a footprint under construction.
+// reading accumulates a task's host access (its Footprint) while its settings are examined.
 type reading struct {
 	Footprint
 	task Task

@@ -56,7 +56,7 @@ func Asks(g *model.TaskGroup) []Ask {
 	return out
 }
 
-// AtMost returns a copy of asks in which each requests at most n cores.
+// AtMost returns a copy of the tasks' core requests, each limited to n cores.
 func AtMost(asks []Ask, n int) []Ask {
 	if n <= 0 {
 		return nil
@@ -68,7 +68,7 @@ func AtMost(asks []Ask, n int) []Ask {
 	return out
 }
 
-// Require reports whether any of the asks requires a single NUMA node.
+// Require reports whether any of the core requests requires a single NUMA node.
 func Require(asks []Ask) bool {
 	return slices.ContainsFunc(asks, func(a Ask) bool { return a.Affinity == model.NUMARequire })
 }
@@ -86,7 +86,7 @@ func CoresByNode(n *model.Node, reservable []uint16) [][]uint16 {
 	return apart
 }
 
-// Satisfied reports whether a grant keeps the cores of each task that requires it on a single NUMA node.
+// Satisfied reports whether, in the assigned resources, each task that requires a single NUMA node has all its cores on one.
 func Satisfied(nodes [][]uint16, asks []Ask, grant *model.AllocatedResources) bool {
 	for _, a := range asks {
 		if a.Affinity != model.NUMARequire || grant == nil || grant.Tasks[a.Task] == nil {
@@ -103,11 +103,11 @@ func Satisfied(nodes [][]uint16, asks []Ask, grant *model.AllocatedResources) bo
 	return true
 }
 
-// Assign chooses free cores for each ask. It returns nil if a required NUMA affinity cannot be met. The caller must
+// Assign chooses free cores for each task's request. It returns nil if a required NUMA affinity cannot be met. The caller must
 // have checked that enough cores are free in total.
 //
-// Asks that require a single NUMA node go first, largest first, each on the fullest node with enough cores. Asks
-// that prefer one go next, and the rest take the lowest remaining cores.
+// Requests that require a single NUMA node go first, largest first, each on the fullest node with enough cores. Requests that
+// prefer one go next, and the rest take the lowest remaining cores.
 func Assign(nodes [][]uint16, reservable []uint16, used []Use, asks []Ask) [][]uint16 {
 	s := &search{asks: asks, got: make([][]uint16, len(asks)), order: make([]int, len(asks))}
 	for _, node := range nodes {
@@ -148,12 +148,12 @@ type search struct {
 	asks  []Ask
 	order []int      // indexes into asks, in assignment order
 	free  [][]uint16 // free cores, by NUMA node
-	rest  []uint16   // cores still free after the asks that require a NUMA node
+	rest  []uint16   // cores left after the requests that require a single NUMA node
 	got   [][]uint16 // assigned cores, by index into asks
 	tries int
 }
 
-// required assigns cores to the asks that require a single NUMA node, starting at order[i].
+// required assigns cores to the requests that require a single NUMA node, starting at order[i].
 func (s *search) required(i int) bool {
 	if i == len(s.order) || s.asks[s.order[i]].Affinity != model.NUMARequire {
 		return true
@@ -185,9 +185,8 @@ func (s *search) fullest() []int {
 	return out
 }
 
-// bestEffort assigns cores to an ask that does not require a single NUMA node. If it prefers one, it gets a single
-// node if one has enough cores, and otherwise as few nodes as possible. Without a preference it gets the lowest
-// cores.
+// bestEffort assigns cores to a task that does not require a single NUMA node. If the task prefers one, its cores come from as
+// few NUMA nodes as possible. Without a preference it gets the lowest-numbered cores.
 func (s *search) bestEffort(a Ask) []uint16 {
 	var out []uint16
 	take := func(list []uint16) {

@@ -1,6 +1,6 @@
 package rank
 
-// Candidate is a row of the fleet (a node) on which an instance fits, with its score and tie-breaker.
+// Candidate is a node on which an instance fits, with its score and tie-breaker.
 type Candidate struct {
 	Score float64
 	Tie   uint64
@@ -18,7 +18,7 @@ func (a Candidate) Before(b Candidate) bool {
 // heap is a binary heap of candidates, with the best at the top.
 type heap struct {
 	list []Candidate
-	pos  []int32 // position of each row in its heap, or -1; shared by all heaps
+	pos  []int32 // position of each node in its heap, or -1; shared by all heaps
 }
 
 // order establishes the heap invariant for an unordered list.

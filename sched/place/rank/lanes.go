@@ -18,22 +18,24 @@ type Lanes struct {
 	list    []lane
 	tallies []*tally // one for each spread block
 	rows    int
-	pos     []int32 // position of each row in its lane's heap, or -1; nil until there are candidates
+	pos     []int32 // position of each node in its heap, or -1; nil until there are candidates
 	byKey   map[string]int32
 	key     []byte
-	// The following are indexed by lane. They are flat slices because a pass reads all of them.
+	// The following are indexed by lane (a bucket of nodes with equal spread attributes). They are flat slices because
+	// rescoring reads all of them.
 	values []int32   // the value id for each spread block; -1 if the nodes lack the attribute
-	spread []float64 // the lane's spread score
+	spread []float64 // spread score shared by the nodes of each lane
 	own    []float64 // the best candidate's score without the spread score; -Inf if the lane is empty
 	ties   []uint64  // tie-breaker of the best candidate
 	final  []float64 // final score of the best candidate
 	dirty  bool      // spread and final must be recomputed
 	leader int32     // the lane with the best candidate; invalid while dirty is set
-	// winner is the tournament tree, stored in an array: winner[1] is the leader, and winner[n] is the better of
-	// winner[2n] and winner[2n+1]. It is only maintained while treeValid is set.
+	// winner is a tournament tree over the lanes (buckets of nodes with equal spread attributes), stored in an array: winner[1]
+	// is the best lane, and winner[n] is the better of winner[2n] and winner[2n+1]. It is only maintained while treeValid is
+	// set.
 	winner    []int32
 	treeValid bool
-	changed   bool // a lane has changed while the tree was not valid
+	changed   bool // a score changed while the tournament tree was not valid
 }
 
 // lane holds the candidate nodes that have the same values for all spread attributes, and so the same spread
@@ -43,12 +45,12 @@ type lane struct {
 	rows int // number of candidates, including those removed by SetAside
 }
 
-// manyLanes is a threshold. If the changed lanes are more than 1/manyLanes of all lanes, one pass over all of them
-// is cheaper than updating them one by one.
+// manyLanes decides how lanes (buckets of nodes with equal spread attributes) are rescored. If more than 1/manyLanes of them
+// changed, rescoring all is cheaper than updating them one by one.
 const manyLanes = 16
 
-// New returns an empty ranking of nodes for a group that wants count instances. rows is the number of rows in the
-// fleet, and blocks are the group's spread blocks. memory may be nil.
+// New returns an empty ranking of nodes for a group that wants count instances. rows is the size of the node table, and blocks
+// are the group's spread blocks. memory may be nil.
 func New(memory *Pool, mean Mean, blocks []*Block, rows int, count float64) *Lanes {
 	l := &Lanes{memory: memory, mean: mean, rows: rows, byKey: make(map[string]int32)}
 	if len(blocks) == 0 {
@@ -84,7 +86,7 @@ func (l *Lanes) Close() {
 	l.pos, l.list = nil, nil
 }
 
-// grow adds a lane.
+// grow adds an empty lane, a bucket for nodes with equal spread attributes.
 func (l *Lanes) grow(h heap) {
 	l.list = append(l.list, lane{heap: h})
 	l.spread = append(l.spread, 0)
@@ -95,7 +97,7 @@ func (l *Lanes) grow(h heap) {
 	l.dirty = true
 }
 
-// Clear removes all candidates and instance counts, but keeps the lanes.
+// Clear removes all candidate nodes and instance counts, but keeps the buckets (lanes) that they were sorted into.
 func (l *Lanes) Clear() {
 	for row := range l.pos {
 		l.pos[row] = -1
@@ -108,8 +110,8 @@ func (l *Lanes) Clear() {
 	}
 }
 
-// Lane returns the lane for nodes with the given attribute values, and creates it if needed. value returns a node's
-// value for a spread block, or false if it has none.
+// Lane returns the index of the bucket for nodes with the given spread attribute values, and creates it if needed. value
+// returns a node's value for a spread block, or false if it has none.
 func (l *Lanes) Lane(value func(block int) (string, bool)) int32 {
 	l.key = l.key[:0]
 	for b, t := range l.tallies {
@@ -160,8 +162,8 @@ func (l *Lanes) Order() {
 	l.dirty = true
 }
 
-// open tells the per-value counts of each spread block that lane i has become non-empty (by is 1) or empty (by is
-// -1).
+// open notifies each spread block's counts that lane i, a bucket of nodes with equal spread attributes, has become non-empty
+// (by is 1) or empty (by is -1).
 func (l *Lanes) open(i int32, by int) {
 	for b, t := range l.tallies {
 		t.open(l.values[int(i)*len(l.tallies)+b], by)
@@ -186,7 +188,7 @@ func (l *Lanes) Put(i int32, c Candidate) {
 	l.touch(i)
 }
 
-// Drop removes a row from the candidates, if it is one.
+// Drop removes a node from the candidates, if it is among them.
 func (l *Lanes) Drop(i, row int32) {
 	if l.pos == nil || l.pos[row] < 0 {
 		return
@@ -201,8 +203,8 @@ func (l *Lanes) Drop(i, row int32) {
 	l.touch(i)
 }
 
-// SetAside temporarily removes the best candidate of a lane, and PutBack puts it back. In between, an even spread
-// still treats the lane's attribute values as having a node with room.
+// SetAside temporarily removes the best node from a lane (a bucket of nodes with equal spread attributes), until PutBack.
+// Meanwhile, an even spread still treats those attribute values as having a node with room.
 func (l *Lanes) SetAside(i int32) Candidate {
 	top := l.list[i].list[0]
 	l.list[i].drop(0)
@@ -216,7 +218,7 @@ func (l *Lanes) PutBack(i int32, c Candidate) {
 	l.touch(i)
 }
 
-// Add counts n more instances on the nodes of lane i, and updates the spread scores.
+// Add counts n more instances in lane i, a bucket of nodes with equal spread attributes, and updates the spread scores.
 func (l *Lanes) Add(i, n int32) {
 	for b, t := range l.tallies {
 		v := l.values[int(i)*len(l.tallies)+b]
@@ -236,7 +238,7 @@ func (l *Lanes) Add(i, n int32) {
 	}
 }
 
-// refresh recomputes whatever is out of date, and finds the leading lane.
+// refresh recomputes outdated scores, and finds the lane (bucket of nodes) that has the best candidate.
 func (l *Lanes) refresh() {
 	for _, t := range l.tallies {
 		if t.stale {
@@ -252,7 +254,7 @@ func (l *Lanes) refresh() {
 	}
 }
 
-// recomputeAll rescores all lanes and finds the leader without using the tournament tree.
+// recomputeAll rescores all lanes (buckets of nodes with equal spread attributes), and finds the best without using the tournament tree.
 func (l *Lanes) recomputeAll() {
 	l.dirty, l.treeValid, l.changed = false, false, false
 	l.leader = -1
@@ -285,7 +287,8 @@ func (l *Lanes) build() {
 	l.leader = l.winner[1]
 }
 
-// weigh computes a lane's spread score: the weighted sum of its ratings in all spread blocks.
+// weigh computes the spread score of a lane, a bucket of nodes with equal spread attributes. It is the weighted sum of the
+// lane's ratings in all spread blocks.
 func (l *Lanes) weigh(i int32) {
 	sum := 0.0
 	for b, v := range l.values[int(i)*len(l.tallies) : (int(i)+1)*len(l.tallies)] {
@@ -299,7 +302,7 @@ func (l *Lanes) weigh(i int32) {
 	l.spread[i] = sum
 }
 
-// head caches the score and tie-breaker of a lane's best candidate.
+// head caches the score and tie-breaker of the best node in a lane (a bucket of nodes with equal spread attributes).
 func (l *Lanes) head(i int32) {
 	l.own[i], l.ties[i] = math.Inf(-1), 0
 	if h := l.list[i].list; len(h) > 0 {
@@ -307,7 +310,7 @@ func (l *Lanes) head(i int32) {
 	}
 }
 
-// score returns the final score of a candidate of a lane.
+// score returns a candidate node's final score, including the spread score of its bucket (lane).
 func (l *Lanes) score(i int32, own float64) float64 {
 	if l.mean == 0 {
 		return own
@@ -315,13 +318,14 @@ func (l *Lanes) score(i int32, own float64) float64 {
 	return l.mean.Of(own, l.spread[i], 0)
 }
 
-// touch updates a lane's score and rank after its best candidate has changed.
+// touch updates the score and rank of a lane (a bucket of nodes with equal spread attributes) after its best node has changed.
 func (l *Lanes) touch(i int32) {
 	l.head(i)
 	l.replay(i)
 }
 
-// replay updates the tournament tree for a lane whose best candidate or spread score has changed.
+// replay updates the tournament tree after a change to the best node or the spread score of a lane (a bucket of nodes with
+// equal spread attributes).
 func (l *Lanes) replay(i int32) {
 	if l.dirty {
 		return
@@ -337,7 +341,7 @@ func (l *Lanes) replay(i int32) {
 	l.leader = l.winner[1]
 }
 
-// better returns the lane whose best candidate ranks higher. b may be -1 for no lane.
+// better compares two lanes (buckets of nodes), and returns the one whose best node ranks higher. b may be -1 for none.
 func (l *Lanes) better(a, b int32) int32 {
 	switch {
 	case b < 0 || l.final[a] > l.final[b]:
@@ -348,8 +352,8 @@ func (l *Lanes) better(a, b int32) int32 {
 	return a
 }
 
-// Top returns the best candidate overall, with its final score and its lane. ok is false if there are no
-// candidates.
+// Top returns the best candidate node overall, with its final score and the index of its bucket (lane). ok is false if there
+// are no candidates.
 func (l *Lanes) Top() (i int32, c Candidate, ok bool) {
 	if len(l.list) == 0 {
 		return 0, Candidate{}, false
@@ -364,7 +368,7 @@ func (l *Lanes) Top() (i int32, c Candidate, ok bool) {
 	return i, c, true
 }
 
-// Spread returns the spread score of the nodes in a lane.
+// Spread returns the spread score of a lane, a bucket of nodes with equal spread attributes.
 func (l *Lanes) Spread(i int32) float64 {
 	l.refresh()
 	return l.spread[i]

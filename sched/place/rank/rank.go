@@ -24,9 +24,9 @@
 //	l.Put(lane, rank.Candidate{Row: best.Row, Score: 0.28}) // and its node has less left
 package rank
 
-// SpreadFactor is the weight of the spread score. Spread ratings move in steps of at least 1/2 (see tally), while
-// the packing, anti-affinity and affinity scores of two nodes differ by less than 4 in total. With one spread
-// block, nothing therefore outweighs a step. Several blocks share this strength according to their weights.
+// SpreadFactor is the weight of the spread score, chosen so that spreading outweighs the other scores. Spread ratings move in
+// steps of at least 1/2 (see tally), while the packing, anti-affinity and affinity scores of two nodes differ by less than 4 in
+// total. Several spread blocks divide this factor according to their weights.
 const SpreadFactor = 8
 
 // Mean computes a node's final score as a weighted mean of its components, for a group with affinities or spreads.
@@ -39,8 +39,8 @@ type Mean float64
 // The divisor is the same for all nodes. If penalties added to it, they would pull a negative score towards 0, and
 // a failure on a disliked node would count in its favour.
 //
-// The penalty for an earlier failure is weighted with twice the preferences, so that a failed instance moves even
-// from the most preferred node or the emptiest spread value.
+// The penalty for an earlier failure weighs twice as much as affinities and spreads together, so that a failed instance moves
+// even from the node that those favour most.
 func (m Mean) Of(own, spread, penalty float64) float64 {
 	return (own + SpreadFactor*spread + 2*float64(m)*penalty) / (2 + float64(m))
 }

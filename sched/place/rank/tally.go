@@ -28,7 +28,7 @@ type tally struct {
 	ratings []float64 // rating of each attribute value, by value id
 	count   float64   // the group's desired count
 	named   int       // number of values that have a target
-	least   int32     // lowest instance count among the values that have room
+	least   int32     // lowest instance count among attribute values whose nodes have room
 	atLeast int       // number of values with that count
 	stale   bool      // the ratings must be recomputed
 }
@@ -38,8 +38,8 @@ type spreadValue struct {
 	share     float64 // target percentage; -1 if it has no target
 	want      float64 // target number of instances
 	instances int32
-	open      int     // number of its lanes that have candidates
-	lanes     []int32 // all lanes with this value
+	open      int     // number of node buckets (lanes) with this value that are not empty
+	lanes     []int32 // all node buckets (lanes) with this attribute value
 }
 
 func newTally(s *Block, count float64) *tally {
@@ -74,8 +74,8 @@ func (t *tally) clear() {
 	t.stale = true
 }
 
-// open records that one of the lanes with this attribute value has become non-empty (by is 1) or empty (by is -1).
-// An even spread only compares the values that still have candidates.
+// open records that a bucket of nodes (a lane) with this attribute value has become non-empty (by is 1) or empty (by is -1). An
+// even spread only compares the values that still have candidate nodes.
 func (t *tally) open(id int32, by int) {
 	if id < 0 {
 		return
@@ -110,7 +110,7 @@ func (t *tally) add(id int32, n int32) {
 	}
 }
 
-// refresh rates all values.
+// refresh recomputes the spread rating of every attribute value.
 func (t *tally) refresh() {
 	t.stale = false
 	t.least, t.atLeast = -1, 0

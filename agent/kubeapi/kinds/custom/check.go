@@ -22,7 +22,7 @@ const (
 type findings struct {
 	errs     field.ErrorList
 	warnings []string
-	defaults int // the bytes that defaults have added to other defaults
+	defaults int // bytes added by applying nested defaults within default values
 }
 
 func (f *findings) add(err *field.Error) { f.errs = append(f.errs, err) }

@@ -92,7 +92,7 @@ func Read(data []byte) (*Definition, error) {
 	return d, err
 }
 
-// Establish writes the defaults and the status of a valid definition into its tree. old may be nil.
+// Establish writes the defaults and the status of a valid CRD into its decoded JSON. old may be nil.
 func (d *Definition) Establish(object jsontree.Map, old *Definition, now time.Time) {
 	spec := jsontree.At(object, "spec")
 	spec["names"] = jsontree.Of(&d.Spec.Names)
@@ -101,7 +101,8 @@ func (d *Definition) Establish(object jsontree.Map, old *Definition, now time.Ti
 	if old != nil {
 		before = old.Status
 	}
-	// Objects are read alike whichever version wrote them, so a version can be removed at any time.
+	// Drop removed versions from storedVersions. That is safe without a migration, because stored objects are read the same way
+	// whichever version wrote them.
 	var stored []any
 	earlier, _ := before["storedVersions"].([]any)
 	for _, v := range d.Spec.Versions {

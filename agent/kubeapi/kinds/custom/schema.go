@@ -116,7 +116,7 @@ func (s *Schema) prune(path *field.Path, value any, keep bool, unknown *[]*field
 	}
 	object := jsontree.At(value)
 	if object == nil || s.kind() != "" && s.kind() != "object" {
-		return // an object in the place of something else is invalid as a whole
+		return // nothing to prune: a value of the wrong type is invalid anyway
 	}
 	isResource := path == nil || s.is(openapi.Embedded)
 	keep = keep || s.Written.AdditionalProperties != nil && s.Written.AdditionalProperties.Allows

@@ -20,8 +20,8 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
-// The validator of kube-openapi is not used. It takes quadratic time in the number of errors, keeps every pattern
-// for good, and costs each process half a megabyte at its start.
+// This file replaces the validator of kube-openapi. That one takes quadratic time in the number of errors, caches every regular
+// expression forever, and adds half a megabyte to each process at startup.
 
 // MaxFaults is the number of faults at which Validate stops.
 const MaxFaults = 500
@@ -184,7 +184,7 @@ func (v *validator) number(path *field.Path, value any, n float64, s *Schema) {
 	} else if most != nil && n > *most {
 		v.invalid(path, value, "should be less than or equal to %v", *most)
 	}
-	const tolerance = 1e-9 // 0.3 is no exact multiple of 0.1
+	const tolerance = 1e-9 // allow for floating-point error, so that 0.3 is a multiple of 0.1
 	if step := w.MultipleOf; step != nil && math.Abs(math.Remainder(n / *step, 1)) > tolerance {
 		v.invalid(path, value, "should be a multiple of %v", *step)
 	}

@@ -58,7 +58,8 @@ func whole[T any](d direction, field *T, standard T) {
 	}
 }
 
-// nested visits a struct that exists by default if wanted is set.
+// nested applies visit to an optional struct field. When filling in defaults, it first creates the struct if wanted is set.
+// When stripping defaults, it removes a struct that ends up empty.
 func nested[T any](d direction, field **T, wanted bool, visit func(*T)) {
 	if d == fill && wanted && *field == nil {
 		*field = new(T)

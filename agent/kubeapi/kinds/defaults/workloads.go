@@ -85,7 +85,7 @@ func (d direction) job(j *batchv1.Job) {
 	if j.UID == "" || s.ManualSelector != nil && *s.ManualSelector {
 		return
 	}
-	// kubectl logs and describe find a Job's pods by its selector.
+	// Generate the selector and labels as Kubernetes does, because kubectl logs and describe use them to find a Job's pods.
 	uid := string(j.UID)
 	whole(d, &s.Selector, &metav1.LabelSelector{MatchLabels: map[string]string{batchv1.ControllerUidLabel: uid}})
 	d.label(&s.Template.Labels, batchv1.ControllerUidLabel, uid)

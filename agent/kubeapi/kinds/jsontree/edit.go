@@ -2,8 +2,8 @@ package jsontree
 
 import "reflect"
 
-// Edit is a change that a client has made to an object. The client saw another form of it than the one that is
-// stored: with defaults, with numbers for strings, and without zero values and unknown fields.
+// Edit is a client's change to an object. The client did not edit the stored manifest, but a normalized form of it: with
+// defaults filled in, numeric strings turned into numbers, and zero values and unknown fields left out.
 type Edit struct {
 	// Written is the stored form of the object, and Shown the form that the client saw.
 	Written, Shown any
@@ -11,8 +11,8 @@ type Edit struct {
 	Next, Bare any
 }
 
-// Result returns Written with only the client's changes. t is the Go type of the object, or nil. The result shares
-// memory with the trees of the edit.
+// Result applies the client's changes to the stored manifest (Written), and leaves the rest of it as it was. t is the Go type
+// of the object, or nil. The result shares memory with the Edit's fields.
 func (e Edit) Result(t reflect.Type) any { return e.result(Field{Type: t}) }
 
 func (e Edit) result(f Field) any {
@@ -64,8 +64,9 @@ func item(value any, i int) any {
 	return nil
 }
 
-// match returns for each item of next the position of the item of shown that it came from, or -1. That is an equal
-// item, or else one with the same merge key, or in a list without keys the one at the same position.
+// match returns, for each item of the edited list next, the index of the corresponding item in the original list shown, or -1.
+// It looks first for an equal item, and then for one with the same merge key. If the list has no merge key, it falls back to
+// the same index.
 func match(next, shown []any, mergeKey string) []int {
 	from := make([]int, len(next))
 	for i := range from {

@@ -17,7 +17,7 @@ const (
 	MaxMergedItems = 2000
 	// maxListBytes limits the decoded size of all lists, because a two-byte item can decode to a struct of hundreds of bytes.
 	maxListBytes = 16 << 20
-	// The time to parse a quantity grows with the number of digits that it stands for.
+	// maxNumberLength is needed because the time to parse a quantity grows with the number of digits in its expanded form.
 	maxNumberLength   = 100
 	maxExponentLength = 3
 )
@@ -68,7 +68,7 @@ func scan(data []byte) error {
 	return nil
 }
 
-// Measure refuses a tree of the type t that would take too long to decode or to patch.
+// Measure returns an error if a JSON value would take too long to decode into the type t, or to patch.
 func Measure(value any, t reflect.Type) error { return measure(value, Field{Type: t}, "", new(int)) }
 
 func measure(value any, f Field, name string, listBytes *int) error {

@@ -129,7 +129,7 @@ func pointer(value any) ([]string, error) {
 	return path, nil
 }
 
-// position reads an index below n. As in Kubernetes, a negative one counts from the end.
+// position parses a list index of a JSON patch, which must be below n. As in Kubernetes, a negative index counts from the end.
 func position(key string, n int) (int, bool) {
 	i, err := strconv.Atoi(key)
 	if i < 0 {

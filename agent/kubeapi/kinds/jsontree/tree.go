@@ -20,7 +20,7 @@ import (
 // Map is a JSON object.
 type Map = map[string]any
 
-// Parse decodes JSON. repeated has a text for each key that occurs twice. No error quotes the input.
+// Parse decodes JSON. The result repeated has one message for each duplicate key. Errors never quote the input.
 func Parse(data []byte) (value any, repeated []error, err error) {
 	if err := scan(data); err != nil {
 		return nil, nil, err
@@ -59,7 +59,8 @@ func Encode(value any) []byte {
 	return data
 }
 
-// Clone returns a copy of a tree. Other values in it, such as an int or a []string, become what their JSON decodes to.
+// Clone returns a deep copy of decoded JSON. Values of other Go types, such as an int or a []string, are converted as if
+// encoded to JSON and decoded again.
 func Clone(value any) any {
 	switch v := value.(type) {
 	case nil, string, bool, int64:
@@ -68,7 +69,7 @@ func Clone(value any) any {
 		if v == nil {
 			return Map{}
 		}
-		object := maps.Clone(v) // this hashes no key again, which is the main cost of copying a large object
+		object := maps.Clone(v) // maps.Clone avoids rehashing the keys, the main cost of copying a large object
 		for key, field := range v {
 			switch field.(type) {
 			case nil, string, bool, int64:
@@ -85,7 +86,7 @@ func Clone(value any) any {
 		return list
 	}
 	var decoded any
-	_ = kjson.UnmarshalCaseSensitivePreserveInts(Encode(value), &decoded) // it has just been encoded
+	_ = kjson.UnmarshalCaseSensitivePreserveInts(Encode(value), &decoded) // cannot fail: the input has just been encoded
 	return decoded
 }
 

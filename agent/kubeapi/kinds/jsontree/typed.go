@@ -14,8 +14,8 @@ import (
 	kjson "sigs.k8s.io/json"
 )
 
-// Of returns the tree of a pointer to a struct as a person would write it: without the zero values that
-// encoding/json adds. An empty object stays where leaving it out would mean something else.
+// Of converts a pointer to a struct into generic JSON values, without the zero values that encoding/json would add. An empty
+// object is kept where omitting it would change the meaning.
 func Of(object any) Map { return At(of(reflect.ValueOf(object))) }
 
 func of(v reflect.Value) any {
@@ -76,8 +76,8 @@ func ofStruct(v reflect.Value) Map {
 	return object
 }
 
-// Into fills the struct that object points to from a tree whose scalars may all be strings. It leaves out what does
-// not fit, but every item of a list keeps its position.
+// Into fills the struct that object points to from decoded JSON, in which any scalar may be given as a string. Values of the
+// wrong type are skipped, but list items keep their positions.
 func Into(value Map, object any) error {
 	return kjson.UnmarshalCaseSensitivePreserveInts(Encode(coerce(value, reflect.TypeOf(object))), object)
 }
@@ -137,7 +137,7 @@ func coerceScalar(text string, t reflect.Type) any {
 	return nil
 }
 
-// Integer reads a whole number as the converter does, also as 0644 or 2.0.
+// Integer parses a whole number as the manifest converter does, accepting forms such as 0644 and 2.0.
 func Integer(text string) (int64, bool) {
 	n, err := strconv.ParseInt(strings.TrimSuffix(text, ".0"), 0, 64)
 	return n, err == nil

@@ -63,7 +63,7 @@ func upgradeMetric(source jsontree.Map) {
 	put(source, take(source, "metricName"), "metric", "name")
 	put(source, take(source, "selector"), "metric", "selector")
 	put(source, take(source, "metricSelector"), "metric", "selector")
-	// Of several targets, the first counts.
+	// If several of these targets are set, the first in this list wins.
 	for _, t := range []struct{ old, key, kind string }{
 		{"targetAverageValue", "averageValue", "AverageValue"}, {"averageValue", "averageValue", "AverageValue"},
 		{"targetAverageUtilization", "averageUtilization", "Utilization"}, {"targetValue", "value", "Value"},

@@ -1,5 +1,5 @@
-// Package older rewrites the trees of objects between API versions, in place. It goes by the fields that it finds,
-// because a manifest from steppe apply may not say its version, and it accepts strings for numbers.
+// Package older converts decoded JSON objects between API versions, in place. It infers the version from the fields that are
+// present, because a manifest stored by `steppe apply` may not record it. It accepts strings in place of numbers.
 package older
 
 import (

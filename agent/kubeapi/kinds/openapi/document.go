@@ -52,7 +52,7 @@ func (r Resource) addPaths(paths jsontree.Map) {
 			"responses": jsontree.Map{"200": jsontree.Map{"description": "OK", "content": object}}}
 		if body != nil {
 			out["requestBody"] = jsontree.Map{"required": true, "content": body}
-			// kubectl leaves validation to the server only if it finds these.
+			// Declare these parameters, because kubectl otherwise validates on the client instead of leaving that to the server.
 			out["parameters"] = []any{parameter("dryRun", "query"), parameter("fieldManager", "query"), parameter("fieldValidation", "query")}
 		}
 		return out

@@ -30,7 +30,8 @@ const (
 
 // Kubernetes declares the following properties in source comments, so reflection cannot find them.
 const (
-	// atomicTypes and atomicFields have one manager, and are replaced as a whole.
+	// atomicTypes and atomicFields list the values that server-side apply replaces as a whole instead of merging. Each has a
+	// single field manager.
 	atomicTypes = `LabelSelector OwnerReference SecretReference FileKeySelector ObjectFieldSelector ResourceFieldSelector ConfigMapKeySelector
 		SecretKeySelector NodeSelector NodeSelectorTerm ObjectReference LocalObjectReference TypedLocalObjectReference ServiceBackendPort Subject RoleRef`
 	atomicFields = "PodSpec.nodeSelector ServiceSpec.selector ReplicationControllerSpec.selector"
@@ -140,7 +141,7 @@ func (s Schemas) Of(t reflect.Type) spec.Schema {
 		s[name] = new(spec.Schema)
 		*s[name] = s.structure(t)
 	}
-	// OpenAPI 3.0 ignores whatever stands beside a reference, such as a field's description.
+	// Wrap the reference in allOf, because OpenAPI 3.0 ignores the siblings of a $ref, such as a field's description.
 	return spec.Schema{SchemaProps: spec.SchemaProps{AllOf: []spec.Schema{*spec.RefSchema(components + name)}}}
 }
 

@@ -31,7 +31,7 @@ const (
 	perEntry   = 500         // join tokens in one log entry
 )
 
-// agent is a live gossip member, with its last response.
+// agent is a live gossip member, with its latest response to a TrustRequest.
 type agent struct {
 	gossip.Member
 	msg.TrustResponse
@@ -39,8 +39,8 @@ type agent struct {
 	token  string
 }
 
-// secure moves the cluster from its shared key to its own certificate authority, taking all agents through each
-// port.Stage together. Each agent stores its stage on disk, so any leader can resume after an interruption.
+// secure migrates the cluster from its shared key to its own certificate authority. All agents complete each stage (port.Stage)
+// before any begins the next. Each agent stores its stage on disk, so any leader can resume after an interruption.
 func (h *Handlers) secure(ctx context.Context, r *msg.SecureRequest) (*join.Secured, error) {
 	h.securing.Lock()
 	defer h.securing.Unlock()
@@ -144,8 +144,8 @@ func (h *Handlers) securable(self *msg.TrustResponse) error {
 	return nil
 }
 
-// census splits the agents into those that `operator secure` can reach, and those that it will miss. stage is how far
-// the leader itself has moved to the cluster's own CA.
+// census splits the agents into those that `operator secure` can reach, and those that it will miss. stage is the leader's own
+// progress in the migration to the cluster's CA.
 func (h *Handlers) census(stage port.Stage) (all []*agent, out *join.Secured) {
 	snap := h.Store.Snapshot()
 	seen := map[string]bool{}
@@ -161,7 +161,7 @@ func (h *Handlers) census(stage port.Stage) (all []*agent, out *join.Secured) {
 			out.Address = m.Meta.HTTPAddr
 		}
 		n, joined := snap.Node(m.ID), snap.Joined(m.ID)
-		// An agent without a certificate cannot connect once the servers present theirs.
+		// An agent without a certificate from the CA is reachable only until the servers start presenting such certificates (StageShows).
 		connected := n != nil && n.Status != model.NodeStatusDown && (joined == nil && stage < port.StageShows || joined != nil && !joined.Revoked)
 		switch server := h.isRaftMember(m.ID); {
 		case m.Status == gossip.StatusAlive && (server || connected && !m.Meta.Server):
@@ -216,8 +216,8 @@ func (h *Handlers) certify(ctx context.Context, all []*agent) ([]byte, error) {
 	return ca, h.move(ctx, all, msg.TrustRequest{Stage: int(port.StageAccepts), Server: all[at].Meta.RPCAddr})
 }
 
-// move sends a request to the agents that have not reached its stage. Clients go first, because a server's last
-// stage closes their tunnels.
+// move sends a request to the agents that have not yet reached the requested stage of the migration. Clients go first, because
+// a server that enters the last stage closes the connections through which clients are called.
 func (h *Handlers) move(ctx context.Context, all []*agent, r msg.TrustRequest) error {
 	for _, servers := range []bool{false, true} {
 		var g errgroup.Group
@@ -247,8 +247,8 @@ func (h *Handlers) move(ctx context.Context, all []*agent, r msg.TrustRequest) e
 	return nil
 }
 
-// ask calls an agent, and retries unless the agent refuses. Retries are needed because the last stage closes the
-// connection that carries the call.
+// ask calls an agent, and retries unless the agent rejects the request. Retries are needed because the last stage of the
+// migration to the CA closes the connection that carries the call.
 func (h *Handlers) ask(ctx context.Context, m gossip.Member, r *msg.TrustRequest) (*msg.TrustResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()

@@ -200,7 +200,7 @@ func (h *Handlers) readmit(ctx context.Context, cmd *fsm.JoinAgent, r *join.Retu
 		return model.Errorf(model.CodeNotFound, "node %s runs on another machine, of which this one is a copy", node.Name)
 	}
 	cmd.Proven = true
-	if !r.Stopped { // a new key would cut off the running agent before it has announced its stop
+	if !r.Stopped { // only validate for now: a new key would lock out the still running agent
 		return fsm.Gate(fsm.Needs(cmd), snap.FeatureLevel())
 	}
 	if err := h.propose(ctx, cmd); err != nil {

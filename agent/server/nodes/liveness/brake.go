@@ -19,9 +19,10 @@ import (
 //	                                     placed on them, nothing on them is replaced;
 //	                                     Rate of them a minute are given up (down)
 //
-// The brake needs no stored state of its own: a held node is one whose status is disconnected. So a new leader
-// continues where the last one stopped, and every server can see that the brake is on. A held node that returns
-// registers and is ready again. The others stay held meanwhile, because they are probably about to return too.
+// The brake needs no stored state of its own: the nodes that it keeps from being marked down are those with the status
+// disconnected. So a new leader continues where the last one stopped, and every server can see that the brake is on. A node
+// that returns registers and is ready again. The others stay disconnected meanwhile, because they are probably about to return
+// too.
 
 const (
 	// lossWindow is the period within which lost nodes count as one mass loss.
@@ -31,14 +32,14 @@ const (
 	suspectShare = 2
 )
 
-// brake decides whether lost nodes are marked down or held as disconnected. All its times are on the cluster's
-// clock.
+// brake slows rescheduling when many nodes are lost at once. It decides whether each lost node is marked down, or only marked
+// disconnected for now. All its times are on the cluster's clock.
 type brake struct {
 	held  map[string]time.Time // when each disconnected node got that status
 	lost  map[string]time.Time // when each down node got that status
 	on    bool
-	since time.Time // when the brake engaged
-	next  time.Time // when the next held node is marked down; zero if not scheduled
+	since time.Time // when the current mass loss of nodes was detected
+	next  time.Time // when the next disconnected node is marked down; zero if not scheduled
 }
 
 func newBrake() brake {
@@ -74,7 +75,7 @@ type census struct {
 	gone    []string // IDs of the nodes that are confirmed lost, sorted
 }
 
-// count adds a node whose lease expires after lasts.
+// count adds a node to the counts. The argument lasts is the time left on its lease.
 func (c *census) count(lasts, ttl time.Duration) {
 	c.all++
 	if lasts <= 0 {
@@ -85,15 +86,15 @@ func (c *census) count(lasts, ttl time.Duration) {
 	}
 }
 
-// verdict is the brake's decision.
+// verdict says which lost nodes to mark down, and which to mark only as disconnected.
 type verdict struct {
 	down []string // nodes to mark down
 	hold []string // nodes to mark disconnected
-	why  string   // the reason recorded for the nodes in hold
+	why  string   // the status description for the nodes that are marked disconnected
 	look time.Time
 }
 
-// judge decides which of the confirmed lost nodes are marked down, and which are held.
+// judge decides which of the lost nodes are marked down now, and which are only marked disconnected because too many were lost at once.
 func (b *brake) judge(now time.Time, c *census, cfg *model.SchedulerConfiguration) verdict {
 	var set model.MassLossConfig
 	if cfg != nil {
@@ -128,8 +129,7 @@ func (b *brake) judge(now time.Time, c *census, cfg *model.SchedulerConfiguratio
 	return b.restrain(now, c, set, fmt.Sprintf("held: %d of %d nodes vanished together", c.over+lately, all))
 }
 
-// lately returns how many nodes were marked down within lossWindow, or since the brake engaged if that is longer
-// ago.
+// lately returns how many nodes were marked down within lossWindow. If the current mass loss began before that, it counts from its beginning.
 func (b *brake) lately(now time.Time) int {
 	from := now.Add(-lossWindow)
 	if b.on && b.since.Before(from) {
@@ -144,7 +144,7 @@ func (b *brake) lately(now time.Time) int {
 	return n
 }
 
-// restrain holds the lost nodes as disconnected, and marks them down one by one at the configured rate.
+// restrain handles a mass loss. It marks the lost nodes as disconnected, and then marks them down one by one at the configured rate.
 func (b *brake) restrain(now time.Time, c *census, set model.MassLossConfig, why string) verdict {
 	v := verdict{why: why}
 	var waiting []string
@@ -167,7 +167,7 @@ func (b *brake) restrain(now time.Time, c *census, set model.MassLossConfig, why
 		v.down = append(v.down, waiting[0])
 		b.next = b.next.Add(pause)
 	}
-	// Unused rate does not accumulate into a burst.
+	// Do not make up for missed time, which would mark many nodes down in a burst.
 	if b.next.Before(now) {
 		b.next = now.Add(pause)
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Inbox is a Liveness that receives renewals from the servers that hold the
-// nodes' sessions; it is the component to run on a leader.
+// Inbox wraps Liveness, and feeds it the lease renewals that the servers forward from their nodes. It is the control loop that
+// the leader runs.
 type Inbox struct {
 	*Liveness
 	store     *state.Store
@@ -98,8 +98,8 @@ func (in *Inbox) confirm(ids []string) {
 	}
 }
 
-// Renewed reports whether a node has an unexpired lease that it renewed in this leadership term. Such a node has a
-// session, so the state holds the description that it registered with for that session.
+// Renewed reports whether a node has an unexpired lease that it renewed in this leadership term. If so, the node is connected,
+// and its description in the state is up to date.
 func (in *Inbox) Renewed(nodeID string) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()

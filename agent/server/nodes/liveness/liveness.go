@@ -75,7 +75,7 @@ type Liveness struct {
 	leases  map[string]time.Time // lease expiry of each node that is not down; zero until the next step starts the lease
 	due     time.Time            // when the next step is expected; zero if unknown
 	decided map[string]bool      // nodes that the last step marked down
-	away    map[string]bool      // nodes that are away; true when their machine was found off
+	away    map[string]bool      // nodes whose agent announced a restart; true if the machine is powered off
 	off     func(nodeID string) bool
 	brake   brake
 	surge   surge
@@ -114,7 +114,7 @@ func (l *Liveness) Reset(snap *state.Snapshot) {
 func (l *Liveness) Observe(changes []state.Change) {
 	for i := range changes {
 		if changes[i].Table != state.TableNodes {
-			continue // the next step reads the brake's settings anyway
+			continue // ignore configuration changes: each step reads the settings anew
 		}
 		before, n := state.Rows[model.Node](&changes[i])
 		if n == nil {
@@ -131,8 +131,8 @@ func (l *Liveness) Observe(changes []state.Change) {
 	}
 }
 
-// returned reports whether a node has become ready again by registering. That is a sign of life, even if the inbox
-// does not hear of it before the next step.
+// returned reports whether a node has become ready again by registering. That proves that it is alive, even if no lease renewal
+// arrives before the next step.
 func returned(before, after *model.Node) bool {
 	return before != nil && before.Status != model.NodeStatusReady && after.Status == model.NodeStatusReady
 }
@@ -176,7 +176,8 @@ func (l *Liveness) forgive(now time.Time) {
 	}
 }
 
-// judge finds the expired leases, and asks the brake what to do with their nodes.
+// judge finds the nodes whose leases have expired, and decides which to mark down. If many were lost at once, some are only
+// marked disconnected (see brake).
 func (l *Liveness) judge(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
 	var c census
 	var wake time.Time

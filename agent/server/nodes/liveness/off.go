@@ -7,7 +7,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// offInterval is the time between checks of whether the machine of an away node is powered off.
+// offInterval is the time between checks of whether a node that announced an agent restart has in fact been powered off.
 const offInterval = 500 * time.Millisecond
 
 // WatchMachines ends a node's restart grace period early when off reports that its machine is powered off. It must

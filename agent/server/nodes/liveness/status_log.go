@@ -11,8 +11,8 @@ import (
 // maxNamed bounds the nodes that one line of the log names.
 const maxNamed = 20
 
-// statusLogger logs which nodes are lost or back, and when the brake engages or releases. Each event is logged
-// once, when it is committed, with all its nodes on one line.
+// statusLogger logs which nodes are lost or back, and when the slowdown of rescheduling after a mass loss begins or ends. Each
+// event is logged once, when it is committed, with all its nodes on one line.
 type statusLogger struct {
 	log  *slog.Logger
 	held int // number of nodes that the mass-loss brake keeps from being marked down
@@ -59,7 +59,7 @@ func (h *statusLogger) observe(changes []state.Change) {
 	h.write(engaged, held, down, back)
 }
 
-// write writes the log lines. engaged is whether the brake was on before these changes.
+// write writes the log lines. engaged is true if rescheduling was already being slowed by a mass loss of nodes before these changes.
 func (h *statusLogger) write(engaged bool, held, down, back []*model.Node) {
 	if len(held) > 0 {
 		what := "many nodes vanished together: the brake is on, and what they run is not replaced"

@@ -6,8 +6,8 @@ const (
 	// A surge is at least minSurge registrations within one TTL, or 1/surgeShare of all nodes if that is more.
 	minSurge   = 32
 	surgeShare = 64
-	// surgePatience is the extra time that nodes get during a surge, if gossip still considers them alive. Ten
-	// thousand nodes need about fifteen seconds to reconnect.
+	// surgePatience is the extra time before a node is marked down while many nodes are reconnecting at once, provided that
+	// gossip still considers it alive. Ten thousand nodes need about fifteen seconds to reconnect.
 	surgePatience = 30 * time.Second
 )
 
@@ -30,7 +30,7 @@ func (c *surge) note(at time.Time, n, nodes int, ttl time.Duration) {
 	}
 }
 
-// patience returns the extra time to wait for a node, which is zero outside a surge.
+// patience returns the extra time to wait before marking a node down. It is zero unless many nodes are reconnecting at once.
 func (c *surge) patience(now time.Time) time.Duration {
 	if now.Before(c.until) {
 		return surgePatience

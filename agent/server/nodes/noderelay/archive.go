@@ -19,7 +19,7 @@ import (
 
 const (
 	archivePartBytes = 256 << 10
-	// maxImportSilence ends an import whose sender has stalled, because backups of the volume wait for it.
+	// maxImportSilence is how long an import may receive no data before it is aborted. A stalled import would block the volume's backups.
 	maxImportSilence = 10 * time.Minute
 )
 

@@ -20,8 +20,8 @@ const (
 	inspectTimeout = 2 * time.Second
 )
 
-// inspectImage describes an image. It hides the image's volumes from a token that may not mount host volumes,
-// because a job converted from a Compose file would store them in host volumes, and be refused.
+// inspectImage describes an image. It omits the image's VOLUME paths if the token may not mount host volumes. Otherwise the
+// conversion of a Compose file would turn them into host volumes, and the job would be rejected.
 func (t *Routes) inspectImage(ctx context.Context, r *msg.ImageInspectRequest) (*msg.ImagesResponse, error) {
 	out, err := t.findImage(ctx, r)
 	who := rpc.PrincipalOf(ctx)

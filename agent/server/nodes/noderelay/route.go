@@ -1,5 +1,4 @@
-// Package noderelay carries requests for client agents to the node concerned,
-// through whichever server holds its tunnel.
+// Package noderelay forwards requests for a client agent to that node, through the server that the node is connected to.
 //
 // Contract and invariants:
 //
@@ -28,7 +27,7 @@ type Config struct {
 	Store *state.Store
 	// Server reaches nodes and the leader.
 	Server *rpc.Server
-	// Tunnels holds the tunnels that nodes have opened to this server.
+	// Tunnels holds the streams that nodes have opened to this server so that it can call them.
 	Tunnels *rpc.Tunnels
 	// Login finds the cluster's login for the registry of an image.
 	Login func(ctx context.Context, image string) (*msg.RegistryLogin, error)

@@ -20,12 +20,12 @@ import (
 )
 
 const (
-	// RenewInterval is how long renewals are batched for one call to the leader. The time that a renewal waits
-	// here adds to its lease.
+	// RenewInterval is how long lease renewals are batched for one call to the leader. A renewal that waits here makes its
+	// lease expire that much later.
 	RenewInterval = 100 * time.Millisecond
-	// renewBatch bounds the nodes of one call, about 160 KB.
+	// renewBatch limits the nodes in one lease renewal call to the leader, which is then about 160 KB.
 	renewBatch = 4096
-	// renewTimeout bounds one such call. Renewals that fail are sent with the next call.
+	// renewTimeout is the timeout of one lease renewal call to the leader. Renewals that fail are sent with the next call.
 	renewTimeout = 3 * time.Second
 	// loadInterval is how often the number of sessions is reported to the leader when there is nothing to renew.
 	// The leader must know of a server without sessions in order to send nodes to it.
@@ -74,7 +74,7 @@ type Hub struct {
 	renewMu sync.Mutex
 	renewed map[string]*session // leases to extend with the next call
 	due     chan struct{}       // signalled when renewed is no longer empty
-	newest  uint64              // index of the leader's state at the last call
+	newest  uint64              // the leader's state index, as of the last lease renewal call
 
 	reportMu  sync.Mutex
 	reporting []*session    // sessions with reports to forward, oldest first
@@ -203,8 +203,7 @@ type delta struct {
 	alloc *model.Allocation
 }
 
-// assigned reports whether an allocation is still sent to its node, which is until both the servers and the node
-// have ended it.
+// assigned reports whether an allocation is still sent to its node. It is until both its desired status and its client status are terminal.
 func assigned(a *model.Allocation) bool {
 	return a != nil && !(a.ServerTerminal() && a.ClientTerminal())
 }

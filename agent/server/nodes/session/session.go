@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// maxOutbox bounds the deltas queued for a slow node. Beyond that, one full set is smaller than the deltas.
+	// maxOutbox limits the allocation updates that are queued for a slow node. Beyond that, the node is sent its full list of
+	// allocations instead, which is smaller.
 	maxOutbox = 1024
 	// maxDelta bounds the allocations of one delta, about a megabyte.
 	maxDelta = 256
@@ -50,8 +51,8 @@ type session struct {
 	catalog  *catalog.Follower // nil if the node does not support services; set before its messages are read
 	sending  bool
 	deltas   map[string]delta
-	full     bool   // a full set must be sent, so deltas are dropped
-	fullAt   uint64 // index of the latest full set; older deltas are dropped
+	full     bool   // the node's full allocation list must be sent, so deltas are dropped
+	fullAt   uint64 // index of the last full allocation list sent; older deltas are dropped
 	acks     []msg.NodeDown
 	ackRenew *msg.NodeRenewed
 
@@ -103,7 +104,7 @@ func (h *Hub) serve(ctx context.Context, st *stream) error {
 	return s.receive()
 }
 
-// newSession makes a session with a full set pending, so that no delta reaches the node before that set.
+// newSession creates a session that will first send the node its full list of allocations, so that no incremental update arrives before that.
 func (h *Hub) newSession(ctx context.Context, node *model.Node, st *stream) *session {
 	s := &session{
 		hub: h, id: node.ID, stream: st, node: node, full: true,
@@ -286,7 +287,7 @@ func (s *session) take() []msg.NodeDown {
 	} else if len(s.deltas) > 0 {
 		out = append(out, s.takeDeltas()...)
 	}
-	if s.catalog != nil { // after the assignment, from which the node learns the cluster's ID
+	if s.catalog != nil { // send the catalogue after the allocations, which carry the cluster's ID
 		for _, u := range s.catalog.Take() {
 			out = append(out, msg.NodeDown{Catalog: u})
 		}

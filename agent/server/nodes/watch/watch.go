@@ -133,7 +133,7 @@ func (h *Handlers) watch(ctx context.Context, st *rpc.Stream[msg.WatchDown, msg.
 	if err != nil {
 		return err
 	}
-	// The node may have seen newer values at another server, or before its restart.
+	// Catch up with the leader first, so that the node never gets older values than it has seen from another server or before its restart.
 	if err := cmp.Or(h.catchUp(ctx), identity.CheckNode(h.cfg.Store.Snapshot(), first.NodeProof)); err != nil {
 		return err
 	}
@@ -160,7 +160,7 @@ func (h *Handlers) watch(ctx context.Context, st *rpc.Stream[msg.WatchDown, msg.
 			added = w.edit(<-ups) || added
 		}
 		if added {
-			h.Refresh(ctx) // without a leader, this state is still the newest that the node has seen
+			h.Refresh(ctx) // best effort: this state is at least as new as any that the node has seen
 		}
 	}
 	h.cfg.Logger.Error("the templates of a node watch too many values, so none is sent", "node", first.NodeID, "limit", maxQueries)

@@ -1,4 +1,5 @@
-// Package alerts watches the cluster for a fixed set of problems, and tells the operator's receivers about them.
+// Package alerts watches the cluster for a fixed set of problems, and sends notifications to the receivers that the operator
+// has configured, such as webhooks and mailboxes.
 //
 //	state ──► Rules ──► table of alerts ──► a goroutine for each receiver ──► package notify
 //	                          ▲──────────────── confirmation ────┘
@@ -47,7 +48,7 @@ type Host interface {
 	ReadIndex(ctx context.Context) (uint64, error)
 }
 
-// Secrets seals and opens the secrets of receivers.
+// Secrets encrypts and decrypts the credentials of notification receivers.
 type Secrets interface {
 	SealReceiver(ctx context.Context, r alert.Receiver) (alert.Receiver, error)
 	OpenReceiver(ctx context.Context, r alert.Receiver) (*alert.Receiver, error)

@@ -11,7 +11,8 @@ import (
 // closedAfter is how long a move or restore may keep a volume from being backed up before an alert is raised.
 const closedAfter = 15 * time.Minute
 
-// backups applies the rules for the backups of a namespace's volumes, or for those of the cluster if namespace is empty.
+// backups checks the alert rules for the backups of a namespace's volumes. If namespace is empty, it checks those for the
+// cluster's own backups.
 func (p *pass) backups(namespace string) report {
 	c := p.snap.BackupConfig()
 	switch {

@@ -27,7 +27,8 @@ const (
 	groupLimit = 30 * time.Second
 	// messagePause is the minimum time between two messages to a receiver. Slack accepts one per second.
 	messagePause = time.Second
-	// The pause after a failure doubles from firstRetry to lastRetry. A receiver may ask for up to longestRetry.
+	// The delay after a failed notification doubles from firstRetry up to lastRetry. With Retry-After, the destination can
+	// extend it up to longestRetry.
 	firstRetry   = 5 * time.Second
 	lastRetry    = 5 * time.Minute
 	longestRetry = time.Hour
@@ -126,14 +127,14 @@ func nextMessage(snap *state.Snapshot, r *alert.Receiver, now time.Time) (*notif
 	first := events[0]
 	events = seq.Select(events, func(e event) bool { return e.status == first.status })
 	ready := min(events[len(events)-1].at+int64(groupPause), first.at+int64(groupLimit))
-	// A longer wait means that the cluster's time has gone back, as it may after a restore.
+	// Send at once if the wait exceeds groupLimit. That happens only if the cluster's time has gone back, as it may after a restore.
 	if wait := time.Duration(ready - now.UnixNano()); wait > 0 && wait <= groupLimit {
 		return nil, wait
 	}
 	return newMessage(first.status, seq.Map(events[:min(len(events), notify.MostAlerts(r))], func(e event) *alert.Alert { return e.alert })), 0
 }
 
-// newMessage derives the ID from the content, so that a new leader gives the same message the same ID.
+// newMessage builds a notification. Its ID is derived from its content, so that it stays the same if a new leader resends it.
 func newMessage(status string, alerts []*alert.Alert) *notify.Message {
 	ids := seq.Map(alerts, func(a *alert.Alert) string { return a.ID })
 	slices.Sort(ids)
@@ -172,8 +173,8 @@ func (h *Handlers) deliver(ctx context.Context, r *alert.Receiver, m *notify.Mes
 	}
 }
 
-// confirm records a delivery. While the log takes no writes, it keeps trying, and the message is not sent again.
-// partial is the error of a delivery that has missed some recipients, or nil.
+// confirm records a successful delivery in the Raft log. If that write fails, it retries the write rather than sending the
+// message again. partial is the error of a delivery that missed some recipients, or nil.
 func (h *Handlers) confirm(ctx context.Context, r *alert.Receiver, m *notify.Message, partial error) {
 	done := &fsm.AlertDelivery{
 		Receiver: r.Name, CreateIndex: r.CreateIndex, Status: m.Status, Alerts: seq.Map(m.Alerts, func(a *alert.Alert) string { return a.ID }),

@@ -12,14 +12,13 @@ import (
 )
 
 const (
-	// An instance is in a crash loop after loopCrashes failures within loopWindow, and until it has run for
-	// loopCalm.
+	// An instance is in a crash loop once it has failed loopCrashes times within loopWindow. The loop is over when it has run for loopCalm.
 	loopCrashes = 3
 	loopWindow  = 10 * time.Minute
 	loopCalm    = 5 * time.Minute
 	// steadyAfter is how long a task must run after a crash before its instance counts as available again.
 	steadyAfter = 5 * time.Second
-	// An instance that has not failed gets pullTime to start its tasks, and bootTime to pass its checks.
+	// Before it counts as unavailable, an instance that has not failed gets pullTime to start its tasks, and bootTime to pass its checks.
 	pullTime = 15 * time.Minute
 	bootTime = 5 * time.Minute
 	// shortID is the length to which IDs are shortened in suggested commands.
@@ -31,7 +30,7 @@ type groupState struct {
 	placed, available, starting bool
 	// troubled is the newest allocation that should be available and is not.
 	troubled *model.Allocation
-	// ordinals has the same sums for each instance of a stateful group, and is nil for other groups.
+	// ordinals holds a separate groupState for each numbered instance of a stateful group. It is nil for other groups.
 	ordinals []groupState
 }
 
@@ -217,7 +216,7 @@ func passes(a *model.Allocation) (has bool) {
 	return has
 }
 
-// weigh adds an allocation that should run to the state of its group.
+// weigh counts an allocation that should be running towards its group's availability.
 func (l *jobLook) weigh(g *groupState, a *model.Allocation, c crashes) {
 	started := lastStart(a)
 	up := a.ClientStatus == model.ClientRunning && a.FailingCheck() == ""
@@ -229,7 +228,8 @@ func (l *jobLook) weigh(g *groupState, a *model.Allocation, c crashes) {
 	unspoilt := !l.within(c.last, loopWindow)
 	// An instance that has passed its checks since its last start has finished booting.
 	booted := l.passed[a.ID] == started || a.Healthy() && a.DeploymentStatus.Timestamp.After(time.Unix(0, started))
-	// A stateful instance keeps its status until its lost node has surely stopped it.
+	// Count an allocation on a lost node as unavailable, whatever its status. A stateful one is still shown as running until
+	// its node has certainly stopped it.
 	if isLost(l.snap.Node(a.NodeID)) {
 		up, unspoilt = false, false
 	}
@@ -260,7 +260,8 @@ func (l *jobLook) outage(job *model.Job, g *model.TaskGroup, state *groupState) 
 		f.cause += fmt.Sprintf(": %s: %s", a.Name, l.whyDown(a))
 	}
 	l.add(f)
-	// The outage may have begun as a crash loop or for lack of room, and is not over until an instance works.
+	// Keep the job's other critical alerts firing. The outage may have begun as a crash loop or a lack of capacity, and is not
+	// over until an instance works.
 	for _, a := range l.firing {
 		if a.Severity == alert.Critical {
 			l.add(finding{kind: a.Kind, holdsOnly: true})

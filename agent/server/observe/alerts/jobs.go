@@ -32,7 +32,7 @@ const (
 	restPerAlloc = 200 * time.Microsecond
 )
 
-// precedence orders the findings of a job from causes to symptoms.
+// precedence ranks the kinds of problem that a job can have, with causes before their symptoms.
 var precedence = []string{alert.RunFailed, alert.OutOfMemory, alert.CrashLoop, alert.Unplaced, alert.DeploymentFailed, alert.InstanceDown, alert.NoInstances}
 
 // oneForJob chooses which alert to raise for a job, if any. One fault has many symptoms, so a job gets a second alert in only
@@ -66,11 +66,12 @@ type jobLook struct {
 	*pass
 	report
 	firing []*alert.Alert
-	// stranded is a volume of the job that is on a lost node and has a standby, or nil.
+	// stranded is a volume of the job whose node is lost, and that has a standby copy on another node. It is nil if there is none.
 	stranded *model.HostVolume
 }
 
-// add records a finding, unless there is one of its kind that is at least as strong.
+// add records a problem of the job, keeping one per kind. A new problem replaces the recorded one only if it is serious enough
+// to raise an alert, and the recorded one is either not, or happened earlier.
 func (l *jobLook) add(f finding) {
 	f.severity = cmp.Or(f.severity, alert.Warning)
 	if have := l.find(f.kind); have == nil {
@@ -95,7 +96,7 @@ func whyUnwatched(job *model.Job) string {
 	return ""
 }
 
-// job applies the rules for jobs. job may be nil.
+// job checks the alert rules for one job. The job may be nil.
 func (p *pass) job(job *model.Job, firing []*alert.Alert) report {
 	if gone := whyUnwatched(job); gone != "" {
 		return report{gone: gone}

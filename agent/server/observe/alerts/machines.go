@@ -18,7 +18,8 @@ const (
 	downAfter = time.Minute
 	// plannedAfter replaces downAfter for a machine whose agent was stopped on purpose, so that a reboot raises no alert.
 	plannedAfter = 15 * time.Minute
-	// diskAfter is short, because a disk that fills up may soon keep the leader from writing the alert.
+	// diskAfter is how long a disk problem must last before an alert fires. It is short, because a disk that fills up may soon
+	// keep the leader from writing the alert.
 	diskAfter = 10 * time.Second
 	// clockAfter is longer than the interval at which the servers' clocks are compared.
 	clockAfter = 15 * time.Second
@@ -44,7 +45,7 @@ type Server struct {
 	ClockAhead time.Duration
 }
 
-// machine applies the rules for a node, a server, or a machine that is both.
+// machine checks the alert rules for a node, a server, or a machine that is both.
 func (p *pass) machine(id string, firing []*alert.Alert) report {
 	node := p.snap.Node(id)
 	server, serves := p.servers[id]
@@ -167,7 +168,7 @@ func (p *pass) tunnels(n *model.Node) []finding {
 	return []finding{{kind: alert.TunnelDown, severity: alert.Critical, after: downAfter, cause: cause, next: "steppe network status"}}
 }
 
-// nodeStatus names the node by its ID, because names need not be unique.
+// nodeStatus returns the CLI command that shows a node's status. It uses the node's ID, because names need not be unique.
 func nodeStatus(n *model.Node) string {
 	return "steppe node status " + word(n.ID[:min(len(n.ID), shortID)])
 }

@@ -56,7 +56,7 @@ func (r *Rules) noteErrors(rates map[usage.RouteID]usage.RouteRates) {
 	}
 }
 
-// routes applies the rule for the routes of the job with the given key in the state.
+// routes checks the alert rule for a job's ingress routes. The job is given by its key in the state store.
 func (r *Rules) routes(p *pass, name string) report {
 	namespace, jobID, _ := strings.Cut(name, "/")
 	if gone := whyUnwatched(p.snap.Job(namespace, jobID)); gone != "" {
@@ -65,7 +65,7 @@ func (r *Rules) routes(p *pass, name string) report {
 	rep := report{about: alert.Alert{Subject: "routes of job " + jobID, Namespace: namespace, JobID: jobID}}
 	log := r.subjects[routesKey+name].errors
 	if r.hasOutage(p, jobKey+name) {
-		clear(log) // the job's own alert names the cause
+		clear(log) // ignore route errors during an outage: the job's own alert covers them
 		rep.findings = []finding{{kind: alert.RouteErrors, holdsOnly: true}}
 		return rep
 	}
@@ -97,7 +97,7 @@ func (r *Rules) hasOutage(p *pass, key string) bool {
 	return !t.seen[alert.NoInstances].IsZero() || seq.Any(p.snap.AlertsAbout(key), critical)
 }
 
-// routeErrors judges the history of one route, which begins with a failure.
+// routeErrors decides from a route's recent history whether its errors warrant an alert. The history starts at the first failure.
 func routeErrors(id usage.RouteID, history []answers) (f finding, found bool) {
 	var sum answers // sum.at is the time of the last failure
 	var failed time.Duration

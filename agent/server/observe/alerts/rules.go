@@ -24,8 +24,8 @@ import (
 const (
 	// tick is the interval between checks of the subjects (jobs, machines and so on) that have changed or have a problem.
 	tick = 5 * time.Second
-	// clearAfter is how long a problem must be gone before its alert ends. It also gives a new leader the time to
-	// hear from the other servers.
+	// clearAfter is how long a problem must be gone before its alert ends. It also keeps a new leader from ending alerts before
+	// it has heard from the other servers.
 	clearAfter = time.Minute
 	// maxRows is the number of stored alerts at which no more are raised for jobs and hosts. Alerts about machines are exempt,
 	// because the cluster's size bounds them.
@@ -38,7 +38,7 @@ const (
 	collectEvery = time.Minute
 	// perCommand bounds the alerts of one command, so that applying it takes milliseconds.
 	perCommand = 1000
-	// maxSubject limits the bytes of a subject.
+	// maxSubject limits the length in bytes of an alert's subject, the name of the thing that it is about.
 	maxSubject = 200
 )
 
@@ -62,7 +62,7 @@ type finding struct {
 	after time.Duration
 	// holdsOnly marks a problem that is too small to begin an alert, but keeps one from ending.
 	holdsOnly bool
-	// event is the time of a problem that happened once. An alert that fired later has already reported it.
+	// event is the time of a one-off problem. If an alert has fired since then, the problem counts as reported, and raises no new one.
 	event int64
 }
 
@@ -72,7 +72,7 @@ type report struct {
 	about alert.Alert
 	// findings are in the order of their precedence.
 	findings []finding
-	// gone says why the subject needs no alerts any more. Its alerts then end at once.
+	// gone is the reason why the job, node or other subject no longer needs alerts, or "". If it is set, the subject's alerts end at once.
 	gone string
 	// again requests another check after this time, even if nothing changes. rest is the minimum time until the next check.
 	again, rest time.Duration
@@ -87,7 +87,8 @@ func (r *report) find(kind string) *finding {
 	return &r.findings[at]
 }
 
-// tracked is what Rules remembers of a subject. Losing it only delays an alert's beginning or end.
+// tracked is the in-memory state that Rules keeps for one monitored subject, such as a job or node. Losing it only delays the
+// start or end of an alert.
 type tracked struct {
 	due, restUntil time.Time
 	seen           map[string]time.Time // by kind: since when the problem has been there
@@ -95,8 +96,8 @@ type tracked struct {
 	errors         errorLog
 }
 
-// Rules is the leader's component that begins and ends alerts. It looks only at the subjects that have changed, and
-// at those that have a problem.
+// Rules is the leader's control loop that raises and resolves alerts. It checks only the jobs, nodes and other subjects that
+// have changed or that have a problem.
 type Rules struct {
 	servers           func() []Server
 	traffic           Traffic
@@ -263,7 +264,7 @@ type pass struct {
 	servers  map[string]Server
 	passed   map[string]int64
 	rates    map[usage.RouteID]usage.RouteRates
-	standbys map[string][]*model.HostVolume // see withStandby
+	standbys map[string][]*model.HostVolume // by node, the volumes that have a standby copy elsewhere; see withStandby
 	room     int                            // how many more alerts may be stored
 	waiting  int                            // alerts that were not raised because of maxRows
 	begins   []*alert.Alert
@@ -273,7 +274,7 @@ type pass struct {
 // within reports whether a time in unix nanoseconds is less than age ago.
 func (p *pass) within(at int64, age time.Duration) bool { return p.now.UnixNano()-at < int64(age) }
 
-// look applies the rules to one subject.
+// look checks the alert rules for one subject, such as a job or a node.
 func (r *Rules) look(p *pass, key string) {
 	firing := slices.Collect(seq.Filter(p.snap.AlertsAbout(key), (*alert.Alert).Fires))
 	var rep report

@@ -43,7 +43,7 @@ func (l *jobLook) launches(parent *model.Job) {
 		if r := l.runOf(last); r.failed != nil {
 			l.add(r.failure())
 		} else {
-			l.instances(last, nil) // it may have run out of memory before it succeeded
+			l.instances(last, nil) // the run succeeded, but check whether it was OOM-killed along the way
 		}
 	case firingOf(l.firing, alert.RunFailed) != nil:
 		l.add(finding{kind: alert.RunFailed, holdsOnly: true}) // the failed run was garbage collected, and none has succeeded since

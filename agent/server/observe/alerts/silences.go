@@ -84,7 +84,7 @@ func validateSilence(req *msg.SilenceRequest) error {
 	return nil
 }
 
-// checkSubject refuses a mistyped name, which would silence nothing.
+// checkSubject rejects a silence whose target does not exist, since a mistyped name would silence nothing.
 func checkSubject(snap *state.Snapshot, s *alert.Silence) error {
 	job := snap.Job(s.Namespace, s.JobID)
 	switch {
@@ -138,7 +138,7 @@ func (h *Handlers) deleteSilence(ctx context.Context, req *msg.NameRequest) (*ms
 	return &msg.WriteMeta{Index: out.Index}, err
 }
 
-// byPrefix finds the only row whose ID begins with prefix. describe returns a row's ID, and whether the row counts.
+// byPrefix finds the only row whose ID begins with prefix. describe returns a row's ID, and false if the row should be skipped.
 func byPrefix[T any](rows iter.Seq[*T], noun, prefix string, describe func(*T) (string, bool)) (*T, error) {
 	var found *T
 	for row := range rows {

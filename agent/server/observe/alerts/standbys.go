@@ -20,7 +20,7 @@ const (
 // promotedFor is how long the alert about a standby's automatic promotion keeps firing.
 const promotedFor = time.Hour
 
-// standby applies the rules for the standby of a volume.
+// standby checks the alert rules for a volume's standby copy on another node.
 func (p *pass) standby(volumeID string) report {
 	v, row := p.snap.Volume(volumeID), p.snap.VolumeCopies(volumeID)
 	if v == nil || row.Standby == nil {
@@ -41,7 +41,7 @@ func (p *pass) standby(volumeID string) report {
 	return rep
 }
 
-// standbyAge reports a standby that has fallen behind.
+// standbyAge reports a problem if a volume's standby copy has not been updated for too long.
 func (p *pass) standbyAge(v *model.HostVolume, s *model.VolumeStandby) report {
 	rep := report{about: alert.Alert{Subject: "volume " + v.Name, Namespace: v.Namespace}}
 	limit := max(behindIntervals*cmp.Or(v.Policy.StandbyEvery(), model.DefaultStandbyInterval), behindAfter)
@@ -61,7 +61,7 @@ func (p *pass) standbyAge(v *model.HostVolume, s *model.VolumeStandby) report {
 	return rep
 }
 
-// withStandby returns the volumes of a node whose standbys could take over.
+// withStandby returns those volumes of a node that have a standby copy on another node which could take over.
 func (p *pass) withStandby(nodeID string) []*model.HostVolume {
 	if p.standbys == nil {
 		p.standbys = map[string][]*model.HostVolume{}
@@ -84,7 +84,7 @@ func (p *pass) standbyHint(nodeID string) string {
 	return fmt.Sprintf(". Another node has a standby for %d of its volumes: see steppe volume list -namespace '*' and steppe volume promote", count)
 }
 
-// noteStranded looks for a volume of an allocation that is on a lost node and has a standby.
+// noteStranded looks among an allocation's volumes for one whose node is lost, and that has a standby copy on another node.
 func (l *jobLook) noteStranded(a *model.Allocation) {
 	if len(a.Volumes) == 0 || !isLost(l.snap.Node(a.NodeID)) {
 		return

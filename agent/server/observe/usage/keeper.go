@@ -41,8 +41,8 @@ const (
 	fresh = 3*usage.Step + usage.Step/2
 	// warmUp is how long it takes until every node's report has reached a new server.
 	warmUp = 2*usage.Step + usage.Step/2
-	// shareInterval is how long a report waits to be passed on. It is short, because the leader's autoscaler is
-	// waiting for it.
+	// shareInterval is how long a node's usage report waits before it is passed on to the other servers. It is short, because
+	// the leader's autoscaler is waiting for it.
 	shareInterval = usage.Step / 5
 	// peerPatience is the timeout for calls to other servers, so that a hung server does not delay the next step.
 	peerPatience = usage.Step / 3
@@ -55,7 +55,7 @@ type Config struct {
 	Peers func() []rpc.Caller
 }
 
-// Keeper holds a server's samples and sums.
+// Keeper holds the nodes' latest resource usage samples on a server, and the history of their totals.
 type Keeper struct {
 	cfg Config
 	now func() time.Time
@@ -73,7 +73,7 @@ type Keeper struct {
 	demands int // number of tasks whose resource demand is tracked
 }
 
-// report is a node's checked report. It is never changed.
+// report is a node's usage report after validation. It is immutable.
 type report struct {
 	usage.Report
 	at     time.Time

@@ -38,7 +38,7 @@ func (k *Keeper) share(ctx context.Context) {
 	wg.Wait()
 }
 
-// copyIn takes over the history of the first other server that has one, and reports whether it got all of it.
+// copyIn copies the usage history from the first other server that has one, and reports whether the copy is complete.
 func (k *Keeper) copyIn(ctx context.Context) bool {
 	return slices.ContainsFunc(k.cfg.Peers(), func(peer rpc.Caller) bool { return k.copyFrom(ctx, peer) })
 }

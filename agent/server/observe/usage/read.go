@@ -17,17 +17,17 @@ import (
 	"github.com/steppe-project/steppe/model/usage"
 )
 
-// maxPoints bounds the points of all series in one answer. With more, each series gets longer steps.
+// maxPoints limits the total number of data points in one response. Beyond that, each series is returned at a coarser resolution.
 const maxPoints = 200_000
 
-// Latest returns the newest sample of each running allocation of a job and of its launches, sorted by name. An
-// allocation whose node has not reported lately is absent.
+// Latest returns the newest usage sample of each running allocation of a job and its child jobs, sorted by name. An allocation
+// is left out if its node has not reported recently.
 func (k *Keeper) Latest(namespace, jobID string) []*usage.Instance {
 	snap := k.cfg.Store.Snapshot()
 	return instances(snap, k.freshReports(k.now()), liveAllocs(snap, namespace, jobID))
 }
 
-// liveAllocs returns the allocations of a job and of its launches that have not ended.
+// liveAllocs returns the allocations, of a job and its child jobs, that have not ended.
 func liveAllocs(snap *state.Snapshot, namespace, jobID string) []*model.Allocation {
 	all := slices.Collect(snap.AllocsByJob(namespace, jobID))
 	for launch := range snap.JobsByParent(namespace, jobID) {
@@ -184,7 +184,7 @@ func capacityOf(node *model.Node) usage.Values {
 	return usage.Values{usage.CPU: float32(have.Cpu.CpuShares), usage.Memory: float32(have.Memory.MemoryMB << 20)}
 }
 
-// keys returns, in order, the wanted groups and nodes that have a history or a present sum.
+// keys returns the sorted keys of the requested groups and nodes that have usage data, either current or historical.
 func (k *Keeper) keys(snap *state.Snapshot, present map[msg.UsageKey]*sum, wanted func(msg.UsageKey) bool) []msg.UsageKey {
 	keys := slices.AppendSeq(slices.Collect(maps.Keys(present)), maps.Keys(k.series))
 	keys = slices.DeleteFunc(keys, func(key msg.UsageKey) bool { return !wanted(key) || !exists(snap, key) })

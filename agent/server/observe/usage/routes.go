@@ -78,8 +78,9 @@ func ingressReports(reports map[string]*report) []*report {
 	return slices.DeleteFunc(slices.Collect(maps.Values(reports)), func(r *report) bool { return r.Ingress == nil })
 }
 
-// Traffic returns the present load of a group's routes on all nodes. It returns false if the group has no route, if
-// no ingress reports, or if this server has just started and has not heard all of them yet.
+// Traffic returns the current load on a group's ingress routes, summed over all nodes. It returns false if the group has no
+// route, or if no node reports ingress traffic. It also does so just after this server has started, until all nodes have had
+// time to report.
 func (k *Keeper) Traffic(namespace, jobID, group string) (usage.Traffic, bool) {
 	snap := k.cfg.Store.Snapshot()
 	reports := k.freshReports(k.now())
@@ -140,7 +141,8 @@ func totalRates(heard []*report) map[usage.RouteID]usage.RouteRates {
 	return total
 }
 
-// routeSums adds up the reports by route and by group. A route without requests has a sum too, if any ingress reports.
+// routeSums adds up the nodes' traffic reports by route and by group. A route without requests gets a sum of zero, provided
+// that at least one node reports ingress traffic.
 func routeSums(snap *state.Snapshot, reports map[string]*report) map[msg.UsageKey]*sum {
 	heard := ingressReports(reports)
 	if len(heard) == 0 {

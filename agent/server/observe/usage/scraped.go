@@ -35,7 +35,7 @@ func checkedReadings(snap *state.Snapshot, nodeID string, in []usage.Reading) (o
 	return out
 }
 
-// scrapes reports whether a group of the job has nodes scrape a metric. job may be nil.
+// scrapes reports whether any group of the job asks nodes to scrape a metric from its allocations. job may be nil.
 func scrapes(job *model.Job, group, metric string) bool {
 	g := job.Group(group)
 	return g != nil && g.Scaling != nil && slices.ContainsFunc(g.Scaling.Metrics, func(m *model.ScalingMetric) bool { return m.Name == metric && m.Port != "" })

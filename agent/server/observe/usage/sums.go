@@ -42,7 +42,7 @@ type sum struct {
 	unused bool
 }
 
-// groupKey returns the series that an allocation counts for. ok is false if its job has been purged.
+// groupKey returns the key of the time series to which an allocation's usage is added. ok is false if its job has been purged.
 func groupKey(snap *state.Snapshot, a *model.Allocation) (key msg.UsageKey, ok bool) {
 	job := snap.Job(a.Namespace, a.JobID)
 	if job == nil || a.CreateIndex < job.CreateIndex {
@@ -67,7 +67,7 @@ func sums(snap *state.Snapshot, reports map[string]*report) map[msg.UsageKey]*su
 		counted := map[string]bool{}
 		for _, t := range r.Tasks {
 			a := snap.Alloc(t.AllocID)
-			if a == nil || a.ClientTerminal() { // its replacement may be in another node's report already
+			if a == nil || a.ClientTerminal() { // skip ended allocations, or they would be counted with their replacements
 				continue
 			}
 			key, ok := groupKey(snap, a)

@@ -38,7 +38,7 @@ import (
 // reacts to a change of load within 30 seconds.
 const interval = 5 * time.Second
 
-// Usage gives the newest samples, from memory.
+// Usage provides the newest usage samples of instances. It answers from memory.
 type Usage interface {
 	Latest(namespace, jobID string) []*usage.Instance
 	Traffic(namespace, jobID, group string) (usage.Traffic, bool)
@@ -46,7 +46,7 @@ type Usage interface {
 
 // Queries gives the newest results of Prometheus queries, from memory.
 type Queries interface {
-	// Want replaces the set of queries that are asked from now on.
+	// Want replaces the set of queries that are sent to Prometheus from now on.
 	Want(queries []string)
 	Result(query string) (float64, error)
 }
@@ -209,7 +209,7 @@ func (a *Autoscaler) publish(id model.NamespacedID, statuses []*autoscale.Status
 	}
 }
 
-// Status returns an entry for each group of a job that has targets or schedules, whether they are in force or not.
+// Status returns an entry for each of a job's groups that has autoscaling targets or schedules, even if they are not currently active.
 func (a *Autoscaler) Status(j *model.Job) []*autoscale.Status {
 	a.mu.Lock()
 	decided := a.statuses[model.NamespacedID{Namespace: j.Namespace, ID: j.ID}]

@@ -24,7 +24,8 @@ const patience = time.Minute
 // group is the autoscaler's in-memory state for one group.
 type group struct {
 	history *autoscale.History
-	// problem identifies the present problem, which began at since. recorded is the last one that became an event.
+	// problem identifies the group's current autoscaling problem, and since is when it began. recorded is the last problem that
+	// was written as a scaling event.
 	problem, recorded string
 	since             time.Time
 }
@@ -39,7 +40,7 @@ type eventMeta struct {
 	Problem    string                    `json:"problem,omitempty"`
 }
 
-// newGroup begins to watch a group that has these scaling events, newest first.
+// newGroup returns the autoscaler's initial state for a group, given the group's past scaling events, newest first.
 func newGroup(events []*model.ScalingEvent) *group {
 	g := &group{history: autoscale.NewHistory(events)}
 	for _, e := range events {
@@ -209,9 +210,9 @@ func (p *pass) scale(g *model.TaskGroup, count int, status *autoscale.Status) {
 	p.cmds = append(p.cmds, proposal.Of(c))
 }
 
-// command returns a command with an event, which is refused if the job or the count has changed meanwhile.
+// command returns a command that records a scaling event. The command is refused if the job or the group's count has changed meanwhile.
 func (p *pass) command(g *model.TaskGroup, s *autoscale.Status, message, problem string) *fsm.ScaleJob {
-	// Only a figure that is not finite could fail to encode, and the event is then still worth having.
+	// Ignore the error: only NaN or infinity fails to encode, and the event is worth recording even without its metadata.
 	meta, _ := json.Marshal(eventMeta{Autoscaler: "steppe", Wanted: s.Wanted, Min: s.Min, Max: s.Max, Metrics: s.Metrics, Problem: problem})
 	return &fsm.ScaleJob{
 		Namespace: p.job.Namespace, ID: p.job.ID, Group: g.Name,

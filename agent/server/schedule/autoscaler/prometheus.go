@@ -34,7 +34,7 @@ const (
 	// queriesAtOnce bounds the load on Prometheus, and with maxResponseBytes the memory for its answers.
 	queriesAtOnce    = 16
 	maxResponseBytes = 1 << 20
-	// maxValue keeps the arithmetic on a result finite.
+	// maxValue is the limit on a query result, so that arithmetic on it cannot overflow to infinity.
 	maxValue = 1e100
 )
 
@@ -169,7 +169,7 @@ func (p *Prometheus) client() (*http.Client, http.Header, error) {
 	return &http.Client{
 		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: conf, MaxIdleConnsPerHost: queriesAtOnce},
 		Timeout:   queryTimeout,
-		// A redirect could take the headers to another host.
+		// Do not follow redirects: they could send the request's headers to another host.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}, header, nil
 }

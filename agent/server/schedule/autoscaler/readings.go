@@ -14,14 +14,14 @@ import (
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
-// startup is how long an instance whose checks fail is taken to be still starting. Later its samples count,
-// because the load may be why they fail.
+// startup is how long an instance whose health checks fail is assumed to be still starting. After that time its usage samples
+// count, because overload may be the reason why the checks fail.
 const startup = 5 * time.Minute
 
 // instance is one of a group's Count instances, whether or not it has an allocation.
 type instance struct {
 	alloc *model.Allocation // nil if it has none
-	state autoscale.State   // Measured if it should have a sample
+	state autoscale.State   // autoscale.Measured if a usage sample is expected from the instance
 	ready bool              // it runs and passes its checks
 }
 

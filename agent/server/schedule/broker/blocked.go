@@ -134,7 +134,8 @@ func (t *blockedTable) observeAlloc(before, after *model.Allocation, index uint6
 	}
 }
 
-// hasCSIVolume reports whether the end of an allocation frees something for every node, not only for its own.
+// hasCSIVolume reports whether an allocation claims a CSI volume. When such an allocation ends, it may unblock placements on
+// any node, not only on its own.
 func hasCSIVolume(a *model.Allocation) bool {
 	return slices.ContainsFunc(a.Volumes, (*model.VolumeClaim).IsCSI)
 }
@@ -203,8 +204,8 @@ func (t *blockedTable) woken(limit int, idle map[*entry]struct{}) []*entry {
 	return list[:min(limit, len(list))]
 }
 
-// couldHelp reports whether free capacity in a class could let the evaluation place more. It cannot if the
-// evaluation waits only for dependencies.
+// couldHelp reports whether free capacity on a class of nodes could let a blocked evaluation place more allocations. It returns
+// false if the evaluation waits only for dependencies.
 func couldHelp(eval *model.Evaluation, class string) bool {
 	if readiness.OnlyDependenciesBlock(eval) {
 		return false

@@ -49,7 +49,7 @@ type Broker struct {
 	idle       map[*entry]struct{} // blocked evaluations whose job has a newer blocked one
 	blocked    blockedTable
 	paused     bool
-	held       bool                      // see model.SchedulerConfiguration.RestoreHold
+	held       bool                      // scheduling is paused after a snapshot restore (see RestoreHold)
 	enabled    func(jobType string) bool // see Enable
 }
 
@@ -75,8 +75,8 @@ func (b *Broker) clear() {
 	}
 }
 
-// Enable chooses the job types whose evaluations are delivered. The others stay ready and
-// lose no attempt. The choice outlasts Reset.
+// Enable chooses the job types whose evaluations are delivered to workers. Evaluations of other types stay queued, without
+// using up their delivery attempts. Reset does not change this choice.
 func (b *Broker) Enable(enabled func(jobType string) bool) {
 	b.enabled = enabled
 	heap.Init(&b.ready)
@@ -204,7 +204,7 @@ func (b *Broker) track(eval *model.Evaluation) {
 	b.fresh = append(b.fresh, e)
 }
 
-// move updates e's place and the counters. The caller moves it between the heaps and sets.
+// move records which queue e is now in, and updates the counters. The caller must move e between the heaps and sets itself.
 func (b *Broker) move(e *entry, to place) {
 	b.counts[e.place]--
 	b.counts[to]++

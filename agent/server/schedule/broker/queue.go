@@ -18,7 +18,7 @@ const (
 	placeWaiting                 // queued as its job's next evaluation (jobQueue.head)
 	placeRunning                 // delivered to a worker
 	placeBlocked                 // nothing could be placed; waits for a change
-	placeSuperseded              // to be canceled: a newer one of the job does its work
+	placeSuperseded              // to be canceled, because a newer evaluation of the job covers it
 	placeDead                    // to be failed: it was tried too often
 )
 
@@ -36,10 +36,10 @@ type entry struct {
 // jobKey names a job.
 type jobKey struct{ namespace, id string }
 
-// jobQueue holds a job's entries by place.
+// jobQueue holds a job's evaluations, grouped by the queue that they are in.
 type jobQueue struct {
 	key     jobKey
-	size    int // entries in any place
+	size    int // number of the job's entries in all queues
 	head    *entry
 	running *entry
 	blocked *entry

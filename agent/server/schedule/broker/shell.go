@@ -10,9 +10,9 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Queue is the component to run on a leader: a Broker that delivers ready evaluations to a bounded channel. The
-// channel should hold about as many as the workers process during one commit, because only those left in the
-// broker are ordered by priority. Each commit triggers a step, which refills the channel.
+// Queue is the component to run on a leader: a Broker that delivers ready evaluations to a bounded channel. Each commit
+// triggers a step, which refills the channel. So the channel should hold about as many evaluations as the workers process
+// during one commit, and no more, because evaluations in the channel are no longer reordered by priority.
 type Queue struct {
 	*Broker
 	out    chan<- *model.Evaluation
@@ -21,7 +21,7 @@ type Queue struct {
 	woken  chan struct{}
 }
 
-// NewQueue makes a queue that fills out.
+// NewQueue returns a Queue that delivers ready evaluations to the channel out.
 func NewQueue(out chan<- *model.Evaluation) *Queue {
 	q := &Queue{Broker: New(), out: out, woken: make(chan struct{}, 1)}
 	q.counts.Store(&Counts{})

@@ -91,7 +91,7 @@ type reservation struct {
 	grant *model.AllocatedResources
 }
 
-// View keeps the fleet in step with the state, and adds the reservations of uncommitted plans.
+// View keeps the scheduler's index of nodes up to date with the state, and adds the resources that uncommitted plans have reserved.
 type View struct {
 	store *state.Store
 
@@ -108,7 +108,7 @@ type View struct {
 
 var tables = []state.Table{state.TableNodes, state.TableAllocs}
 
-// New makes a view of a store. Close it, or let Run do so.
+// New returns a View of a store. The caller must call Close, or Run, which closes the View when it returns.
 func New(store *state.Store) *View {
 	v := &View{store: store, reserved: make(map[string]reservation)}
 	v.rebuild()
@@ -154,8 +154,7 @@ func (v *View) Close() {
 	v.sub.Close()
 }
 
-// At returns the newest basis, which contains the entry at index; it waits for
-// that if need be.
+// At waits until the log entry at index has been applied, and returns the newest snapshot together with the scheduler's index of nodes.
 func (v *View) At(ctx context.Context, index uint64) (*Basis, error) {
 	if _, err := v.store.SnapshotAt(ctx, index); err != nil {
 		return nil, err
@@ -171,7 +170,7 @@ func (v *View) At(ctx context.Context, index uint64) (*Basis, error) {
 	return &Basis{Snapshot: v.snap, fleet: fork, leaving: v.leaving}, nil
 }
 
-// advance brings snapshot and fleet to the newest entry.
+// advance updates the snapshot and the scheduler's index of nodes to the newest log entry.
 func (v *View) advance() {
 	snap := v.store.Snapshot()
 	if snap == v.snap {
@@ -244,7 +243,7 @@ func (v *View) Hold(plan *model.Plan) {
 		for _, p := range g.Placements {
 			grant := cmp.Or(p.Resources, g.Resources)
 			if v.snap.Alloc(p.ID) != nil {
-				continue // already there: a repeated plan
+				continue // a repeated plan: the allocation already exists, so reserve nothing
 			}
 			v.end(p.ID)
 			v.reserved[p.ID] = reservation{p.NodeID, grant}

@@ -8,8 +8,8 @@ import (
 	"github.com/steppe-project/steppe/sched/place"
 )
 
-// NewOn makes a view of a store that was forked from basis's snapshot. It starts from basis's fleet instead of
-// reading the whole state.
+// NewOn returns a View of a store that is a private, writable copy of basis's snapshot. It reuses basis's index of nodes
+// instead of reading the whole state.
 func NewOn(fork *state.Store, basis *Basis) *View {
 	v := &View{store: fork, reserved: make(map[string]reservation)}
 	v.snap, v.sub = fork.Subscribe(tables...)
@@ -48,6 +48,6 @@ func Follow(f *place.Fleet, c *state.Change) {
 	}
 }
 
-// NewBasis combines a snapshot with a fleet that the caller keeps current with Follow. It has no reservations, so
-// it suits callers that only suggest moves and leave the decision to the scheduler.
+// NewBasis combines a snapshot with an index of nodes that the caller keeps current with Follow. The result lacks the resources
+// reserved by uncommitted plans, so it suits only callers that suggest moves and leave the decision to the scheduler.
 func NewBasis(snap *state.Snapshot, f *place.Fleet) *Basis { return &Basis{Snapshot: snap, fleet: f} }

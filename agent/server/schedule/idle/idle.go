@@ -1,5 +1,5 @@
-// Package idle stops the groups whose routes have had no request for their idle time, and starts them again when an
-// ingress asks. Only the leader does either.
+// Package idle stops the groups whose HTTP routes have had no request for their configured idle time, and starts them again
+// when an ingress proxy receives a request for them. Only the leader stops and starts groups.
 //
 // Contract and invariants:
 //
@@ -43,7 +43,8 @@ const (
 type Config struct {
 	Store    *state.Store
 	Proposer loop.Proposer
-	// Quiet is usage.Keeper.Quiet. Its times are those of time.Now.
+	// Quiet returns the latest period in which a group got no request (see usage.Keeper.Quiet). Its times come from time.Now,
+	// not from the cluster's clock.
 	Quiet func(namespace, jobID, group string) (from, until time.Time, ok bool)
 	// Now is the cluster's time.
 	Now func() time.Time
@@ -68,7 +69,7 @@ func New(cfg Config) *Handlers { return &Handlers{cfg: cfg, needed: map[routing.
 // Register adds the handler to srv.
 func (h *Handlers) Register(srv *rpc.Server) { rpc.Handle(srv, msg.IngressWake, h.wake) }
 
-// LeaderTask returns the task of a new term.
+// LeaderTask returns the task that the leader runs during one term of leadership.
 func (h *Handlers) LeaderTask() loop.Task {
 	h.mu.Lock()
 	defer h.mu.Unlock()

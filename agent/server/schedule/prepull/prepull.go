@@ -54,7 +54,7 @@ type Config struct {
 	Node func(id string) rpc.Caller
 	// Login returns the registry login that a task of the allocation may use for an image.
 	Login func(ctx context.Context, a *model.Allocation, t *model.Task, image string) (*msg.RegistryLogin, error)
-	// Deliver brings a loaded image to a node, and does nothing for any other digest.
+	// Deliver copies an image that a user loaded into the cluster to a node. It does nothing for the digest of any other image.
 	Deliver func(ctx context.Context, nodeID, digest string) error
 	Now     func() time.Time
 	Logger  *slog.Logger

@@ -89,7 +89,7 @@ func (qs *queues) leave(g group, t *turn) {
 	q.advance()
 }
 
-// review grants the waiting restart requests that a change of the group's allocations has made possible.
+// review is called when a group's allocations change. It grants the waiting restart requests that can now proceed.
 func (qs *queues) review(g group) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
@@ -98,8 +98,8 @@ func (qs *queues) review(g group) {
 	}
 }
 
-// update recomputes which of the group's instances have yet to prove healthy with changed variables (see trials),
-// unless that is current. It reports whether it recomputed them.
+// update recomputes which of the group's instances have applied changed variables but are not yet healthy (see trials). It does
+// nothing and returns false if that information is already up to date.
 func (qs *queues) update(g group, q *queue) bool {
 	snap := qs.snapshot()
 	if q.trials.open != nil && q.trials.index == trialIndex(snap) {

@@ -13,7 +13,7 @@ import (
 // trials tracks the instances of a group that have applied changed variables and have not yet become healthy with
 // them. It is derived from the state, so it survives elections and agent restarts.
 type trials struct {
-	index uint64          // the newest change of allocations or variables that they reflect
+	index uint64          // index of the newest allocation or variable change taken into account
 	open  map[string]bool // by allocation id; true if the instance has failed with the change
 }
 
@@ -28,8 +28,9 @@ func (tr trials) stop(allocID string) bool {
 	return false
 }
 
-// trialsOf computes a group's trials from the newest allocation of each instance. An ended allocation counts as
-// failed until its replacement, which inherits the change, is healthy.
+// trialsOf finds the instances of a group that have applied changed variables but are not yet healthy, by looking at the newest
+// allocation of each. An allocation that has ended counts as failed until its replacement, which inherits the change, is
+// healthy.
 func trialsOf(snap *state.Snapshot, g group) trials {
 	out := trials{index: trialIndex(snap), open: map[string]bool{}}
 	job := snap.Job(g.namespace, g.job)
@@ -68,8 +69,9 @@ func trialsOf(snap *state.Snapshot, g group) trials {
 	return out
 }
 
-// stillThreatens reports whether a change failed on an instance that has since been scaled away, and could still
-// break others: the variables are unchanged, and an instance that started before they were written still runs.
+// stillThreatens reports whether a variable change that broke an instance, which has since been removed by scaling down, could
+// still break others. That is so if the variables have not been changed again, and an instance that started before the change
+// is still running.
 func stillThreatens(snap *state.Snapshot, a *model.Allocation, c *model.TemplateChange, oldest uint64) bool {
 	reaches := false
 	for _, v := range c.Variables {
@@ -86,8 +88,9 @@ func trialIndex(snap *state.Snapshot) uint64 {
 	return max(snap.TableIndex(state.TableAllocs), snap.TableIndex(state.TableVariables))
 }
 
-// headStart returns how long a healthy instance waits so that the failing instances of its group can apply a change
-// first, since they have nothing to lose. They ask for permission within their templates' splay.
+// headStart returns how long a healthy instance delays its restart so that the failing instances of its group can apply a
+// change first, since restarting those costs no availability. They ask to restart within the random delay (splay) of their
+// templates.
 func headStart(snap *state.Snapshot, a *model.Allocation) time.Duration {
 	if failing(a) {
 		return 0

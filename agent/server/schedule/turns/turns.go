@@ -132,7 +132,8 @@ func (h *Handlers) restartTurn(ctx context.Context, st *rpc.Stream[msg.Empty, ms
 		select {
 		case <-granted:
 			granted = nil
-			// The permission is available only because the election disconnected its holders.
+			// Do not grant the restart if leadership has changed: the permission became free only because the election
+			// disconnected the nodes that held it.
 			if h.leadership().Changed != lead.Changed {
 				return errDeposed
 			}

@@ -18,7 +18,7 @@ import (
 	"github.com/steppe-project/steppe/sched/place/class"
 )
 
-// begin applies the question's changes to the forked state.
+// begin applies the changes of the what-if request to the simulation's private copy of the state.
 func (s *simulation) begin(ctx context.Context) error {
 	q := s.question
 	// Resolve all node selections first, because they refer to the state before any change.
@@ -167,7 +167,7 @@ func (s *simulation) add(ctx context.Context, part, count int, like *model.Node)
 	return s.propose(ctx, cmds...)
 }
 
-// write runs, scales and stops jobs.
+// write submits, scales and stops the jobs that the what-if request names.
 func (s *simulation) write(ctx context.Context) error {
 	for _, job := range s.question.Jobs {
 		if job == nil {
@@ -266,8 +266,8 @@ func (s *simulation) drain(ctx context.Context, d *insight.Draining, nodes []*mo
 	return nil
 }
 
-// lose makes nodes stop renewing their leases. Nodes that the mass-loss brake already holds are then treated as
-// lost too.
+// lose simulates the failure of nodes, by making them stop renewing their leases. If there are any, nodes that are already
+// disconnected are treated as lost too.
 func (s *simulation) lose(lost map[string]*model.Node) {
 	for _, n := range s.before.AllNodes() {
 		if n.Status == model.NodeStatusDisconnected && len(lost) > 0 {
@@ -284,7 +284,8 @@ func (s *simulation) lose(lost map[string]*model.Node) {
 	}
 }
 
-// hurry releases the mass-loss brake if simulating it, one lost node at a time, would take too many evaluations.
+// hurry releases the mass-loss brake, which marks lost nodes as down only gradually, if simulating that node by node would take
+// too many evaluations.
 func (s *simulation) hurry(ctx context.Context) error {
 	b := brakeOf(s)
 	if b == nil || b.Rate < 0 || !model.IsMassLoss(model.BrakeSettings(s.before.SchedulerConfig().MassLoss), b.Vanished, b.Nodes) {

@@ -8,7 +8,7 @@ import (
 	"github.com/steppe-project/steppe/sched/disruption"
 )
 
-// maxBroken bounds the disruption budgets that an answer names.
+// maxBroken is the maximum number of violated disruption budgets that a what-if answer lists.
 const maxBroken = 20
 
 // groupKey names a group of a job.

@@ -11,11 +11,11 @@ import (
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
-// maxChecked bounds the namespaces, purges and jobs of one check together.
+// maxChecked limits the total number of namespaces, purges and jobs in one check request.
 const maxChecked = 5000
 
-// jobCheck reports which of several jobs would be refused. They are registered in order in one fork of the state,
-// so each is checked against the quota and ports that the earlier ones leave. Nothing is scheduled.
+// jobCheck reports which of several jobs would be refused. They are registered in order in a private copy of the state, so each
+// is checked against the quota and ports that the earlier ones leave. Nothing is scheduled.
 func (h *Handlers) jobCheck(ctx context.Context, r *msg.JobCheckRequest) (*msg.JobCheckResponse, error) {
 	if n := len(r.Namespaces) + len(r.Purge) + len(r.Jobs); n > maxChecked {
 		return nil, model.Errorf(model.CodeInvalid, "the request has %d changes to check; at most %d are allowed", n, maxChecked)
@@ -52,7 +52,8 @@ func (h *Handlers) jobCheck(ctx context.Context, r *msg.JobCheckRequest) (*msg.J
 	return resp, nil
 }
 
-// prepareCheck creates the request's namespaces and purges its jobs in the fork, before the jobs are checked.
+// prepareCheck creates the namespaces and purges the jobs that the request lists, in the private copy of the state on which the
+// new jobs are then checked.
 func prepareCheck(ctx context.Context, w *World, admit rpc.Caller, r *msg.JobCheckRequest) error {
 	for _, name := range r.Namespaces {
 		if w.Store.Snapshot().Namespace(name) != nil {

@@ -20,7 +20,7 @@ import (
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
-// maxAdvised bounds the groups for which remedies are searched, because each search takes about half a second.
+// maxAdvised limits how many groups get suggestions for making their instances fit, because the search takes about half a second per group.
 const maxAdvised = 3
 
 // conclude fills in the answer by comparing the final state with the initial one.
@@ -227,8 +227,8 @@ func blockedGroups(b *fleet.Basis, id model.NamespacedID) map[string]*model.Allo
 	return out
 }
 
-// stranded adds the allocations on lost nodes that the mass-loss brake still holds at the end of the simulation.
-// Nothing replaces them.
+// stranded adds to the answer the allocations on lost nodes that are still not marked down when the simulation ends, because
+// the mass-loss brake delays that. These allocations get no replacements.
 func (s *simulation) stranded(end *fleet.Basis) {
 	for _, n := range s.answer.Lost {
 		now := end.Node(n.ID)
@@ -248,7 +248,8 @@ func (s *simulation) stranded(end *fleet.Basis) {
 	}
 }
 
-// advise searches for remedies for the groups with the most unplaced instances in the final state.
+// advise searches for changes that would let waiting instances be placed. It does so for the groups with the most unplaced
+// instances in the final state.
 func (s *simulation) advise(end *fleet.Basis) error {
 	groups := slices.DeleteFunc(slices.Clone(s.answer.Groups), func(g *insight.Outcome) bool { return g.Why == nil })
 	slices.SortStableFunc(groups, func(a, b *insight.Outcome) int { return cmp.Compare(b.Pending, a.Pending) })

@@ -63,7 +63,7 @@ func (h *Handlers) enter(ctx context.Context, stale bool) (basis *fleet.Basis, m
 	return basis, h.queryMeta(basis.Index()), leave, nil
 }
 
-// env returns the environment for deciding on a job now.
+// env returns the inputs that the scheduler needs, besides the state, to schedule a job now.
 func (h *Handlers) env(basis *fleet.Basis, namespace, job string) sched.Env {
 	return basis.Env(&model.Evaluation{ID: "explain", Namespace: namespace, JobID: job}, h.cfg.Now())
 }
@@ -130,8 +130,8 @@ func (h *Handlers) explainEval(basis *fleet.Basis, id string) (*insight.Explanat
 	return e, nil
 }
 
-// advise replaces the plan's suggested remedies with ones that were tested on this fork of the state. These make room
-// for all missing instances, not just one.
+// advise replaces the plan's suggestions for making unplaced instances fit with ones that were tested on this private copy of
+// the state. The tested suggestions make room for all missing instances, not just one.
 func (w *World) advise(ctx context.Context, job *model.Job, plan *model.Plan) error {
 	if len(plan.Eval.FailedTGAllocs) == 0 {
 		return nil

@@ -13,7 +13,7 @@ import (
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
-// jobPlan reports what registering a job would do, by registering and scheduling it in a fork of the state.
+// jobPlan reports what registering a job would do, by registering and scheduling it in a private copy of the state.
 func (h *Handlers) jobPlan(ctx context.Context, r *msg.JobPlanRequest) (*msg.JobPlanResponse, error) {
 	if r.Job == nil {
 		return nil, model.Errorf(model.CodeInvalid, "missing job to plan")
@@ -91,8 +91,8 @@ func (h *Handlers) describePlan(resp *msg.JobPlanResponse, snap *state.Snapshot,
 	}
 }
 
-// replacedAllocs lists the instances that the whole update replaces. The plan is only its first
-// step, and counts the others as ignored.
+// replacedAllocs lists all instances that a rolling update will replace. The scheduler's plan covers only the update's first
+// step, and counts the instances of later steps as ignored.
 func replacedAllocs(snap *state.Snapshot, job *model.Job, plan *model.Plan) []*msg.PlannedStop {
 	decided := map[string]bool{} // allocations that the plan handles; true if it replaces them
 	rolls := map[string]bool{}   // groups in which the plan replaces an allocation

@@ -30,7 +30,7 @@ const (
 	parallelFrom, parallelism = 16, 2
 )
 
-// simulation runs the leader's components on a World to answer one question.
+// simulation runs the leader's control loops on a private copy of the state (a World), to answer one what-if request.
 type simulation struct {
 	Params
 	w        *World
@@ -49,7 +49,7 @@ type simulation struct {
 	timeline
 }
 
-// looper is a component with its subscription to state changes.
+// looper is one of the leader's control loops, with its subscription to state changes.
 type looper struct {
 	c     loop.Component
 	sub   *state.Subscription
@@ -94,7 +94,7 @@ func (c *renewedLiveness) Step(now time.Time, snap *state.Snapshot) ([]fsm.Comma
 	return cmds, wake
 }
 
-// open starts the components.
+// open starts the leader's control loops for the simulation.
 func (s *simulation) open() {
 	s.queue = broker.New()
 	without := []string{
@@ -104,7 +104,7 @@ func (s *simulation) open() {
 		"addresses", "tagroutes", "cluster-id", "initial", "locks", // they do not affect placements
 	}
 	if len(s.dead) == 0 {
-		without = append(without, "liveness") // no lease would end
+		without = append(without, "liveness") // without lost nodes no lease expires, so this loop is not needed
 	}
 	leases := &renewedLiveness{Liveness: liveness.New(s.LeaseTTL, lostMembers(s.dead)), dead: s.dead}
 	for _, c := range components.List(components.Config{Broker: s.queue, Liveness: leases}, without...) {

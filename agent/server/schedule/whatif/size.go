@@ -17,9 +17,9 @@ func tooManyPlacements(limit int) error {
 	return model.Errorf(model.CodeInvalid, "more than %d instances would be placed, which is too many for a forecast: add fewer nodes or instances", limit)
 }
 
-// checkSize refuses in advance a question that would place too many instances, estimated from the available CPU and
-// memory. The argument holds the nodes that the added ones are copied from. countPlacements catches what the estimate
-// misses.
+// checkSize refuses a what-if request in advance if it would place too many instances, as estimated from the available CPU and
+// memory. The argument holds the nodes that serve as templates for added nodes. If the estimate is too low, countPlacements
+// enforces the limit during the simulation.
 func (s *simulation) checkSize(like []*model.Node) error {
 	copies := map[string]int64{}
 	for i, n := range like {

@@ -12,14 +12,15 @@ import (
 )
 
 const (
-	// viewIdleTime is how long an unused view of the fleet is kept. The view pins an old snapshot in memory.
+	// viewIdleTime is how long the cached index of nodes (a fleet.View) is kept while unused. The limit is needed because it
+	// keeps an old snapshot in memory.
 	viewIdleTime = time.Minute
 	// maxWorlds bounds one caller's concurrent forecasts, because each takes a core. One extra slot is kept for other callers.
 	maxWorlds = 2
 )
 
-// Source creates forks of a store's state (see World) for forecasts. Building the view of the fleet reads the whole
-// state, so consecutive questions share one. It is safe for concurrent use.
+// Source creates private copies of a store's state (see World) for what-if simulations. Building the scheduler's index of nodes
+// reads the whole state, so consecutive requests share one index. Source is safe for concurrent use.
 type Source struct {
 	store *state.Store
 	room  *keylock.Pool
@@ -35,7 +36,7 @@ func NewSource(store *state.Store) *Source {
 	return &Source{store: store, room: keylock.NewPool(maxWorlds + 1)}
 }
 
-// Basis returns the current state with its fleet.
+// Basis returns the current state together with the scheduler's index of nodes.
 func (s *Source) Basis(ctx context.Context) (*fleet.Basis, error) {
 	s.mu.Lock()
 	if s.view == nil {
@@ -50,7 +51,7 @@ func (s *Source) Basis(ctx context.Context) (*fleet.Basis, error) {
 	return view.At(ctx, 0)
 }
 
-// drop closes the view if it has been unused for that long.
+// drop closes the cached view if it has been unused for at least the given duration.
 func (s *Source) drop(after time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -76,7 +77,7 @@ func (s *Source) Enter(ctx context.Context) (leave func(), err error) {
 	return s.room.Acquire(ctx, rpc.Party(rpc.PrincipalOf(ctx)))
 }
 
-// World forks the current state, with its clock set to now. The caller must close it.
+// World returns a private, writable copy of the current state, with its clock set to now. The caller must close it.
 func (s *Source) World(ctx context.Context, now time.Time) (*World, error) {
 	leave, err := s.Enter(ctx)
 	if err != nil {

@@ -19,14 +19,14 @@ type timeline struct {
 	sub     *state.Subscription
 	taken   map[string]time.Duration // when each allocation's placement, update or stop was planned
 	touched map[model.NamespacedID]bool
-	waits   map[string]time.Duration                                  // by trigger, when an evaluation last changed something
+	waits   map[string]time.Duration                                  // for each evaluation trigger, when such an evaluation last changed something
 	last    time.Duration                                             // when anything last changed
 	moments map[insight.Moment]int                                    // the number of nodes affected by each event
 	broken  map[groupKey]bool                                         // groups whose disruption budget is violated
 	lacks   map[model.NamespacedID]map[string]*model.AllocationMetric // each job's failed placements in its last plan, by group
 	failed  map[model.NamespacedID]map[string]*model.AllocationMetric // the value of lacks when the job's deployment failed
-	held    bool                                                      // the brake engaged
-	hurried bool                                                      // the brake would have engaged, but was released to shorten the simulation
+	held    bool                                                      // the mass-loss brake delayed marking the lost nodes as down
+	hurried bool                                                      // the mass-loss brake would have engaged, but was skipped to save time
 	down    time.Duration                                             // when the last lost node was marked down
 	first   time.Duration                                             // when the first lost node was marked down
 	drained time.Duration                                             // when the last drain was complete
@@ -74,15 +74,15 @@ func (c *timeline) decided(s *simulation, e *model.Evaluation, plan *model.Plan)
 	}
 }
 
-// fails records a deployment that has just failed, and saves its failed placements, which no evaluation waits for
-// from then on.
+// fails records a deployment that has just failed. It also saves the deployment's failed placements, because from now on no
+// blocked evaluation records them.
 func (c *timeline) fails(s *simulation, before, after *model.Deployment) {
 	if after == nil || after.Status != model.DeploymentFailed || before != nil && before.Status == after.Status {
 		return
 	}
 	id := model.NamespacedID{Namespace: after.Namespace, ID: after.JobID}
 	if s.before.Deployment(after.ID) != nil && len(blockedGroups(s.before, id)) > 0 {
-		return // it was blocked before, so it would have failed without the change too
+		return // already blocked before the simulated change, so not a result of it
 	}
 	c.touched[id], c.failed[id] = true, c.lacks[id]
 	s.answer.Warnings = append(s.answer.Warnings, fmt.Sprintf("the deployment of version %d of job %q fails after %s: %s",
@@ -166,7 +166,8 @@ func countText(n int, what string) string {
 	return fmt.Sprintf("%d %ss", n, what)
 }
 
-// brakeOf returns the mass-loss brake's settings and the node counts that it compares, or nil if no node is lost.
+// brakeOf returns the settings of the mass-loss brake, which delays rescheduling when many nodes vanish at once, and the node
+// counts that decide whether it engages. It returns nil if no node is lost.
 func brakeOf(s *simulation) *insight.BrakeWord {
 	if len(s.answer.Lost) == 0 {
 		return nil
@@ -185,7 +186,7 @@ func brakeOf(s *simulation) *insight.BrakeWord {
 	return b
 }
 
-// brake records in the answer whether the mass-loss brake engages, and for how long.
+// brake records in the answer whether rescheduling is delayed because many nodes were lost at once (the mass-loss brake), and for how long.
 func (c *timeline) brake(s *simulation) {
 	b := brakeOf(s)
 	switch {

@@ -24,7 +24,7 @@ func readsAll(ctx context.Context, snap *state.Snapshot) error {
 	return nil
 }
 
-// readable leaves out the remedies that name a job which the caller may not read.
+// readable leaves out the suggested fixes that mention a job which the caller may not read.
 func readable(ctx context.Context, remedies []*insight.Remedy) []*insight.Remedy {
 	return slices.DeleteFunc(remedies, func(r *insight.Remedy) bool {
 		return slices.ContainsFunc(r.Steps, func(s *insight.Step) bool { return s.JobID != "" && !reads(ctx, s.Namespace) })

@@ -1,6 +1,6 @@
-// Package whatif answers questions about scheduling without changing the cluster: job plans,
-// explanations, rebalancing previews and what-if questions. For the last it applies the changes to
-// a fork of the state, runs the leader's components on a virtual clock, and reports the difference.
+// Package whatif answers questions about scheduling without changing the cluster: job plans, explanations, rebalancing previews
+// and what-if questions. For a what-if question it applies the changes to a private copy of the state, runs the leader's
+// control loops on a virtual clock, and reports the difference.
 //
 //	question ──► admission ──┐                          nodes, as they should react
 //	                         ▼                          (start, stop) │
@@ -46,9 +46,10 @@ const (
 	minDecisions = 1000
 	workRows     = 40_000_000
 	maxSteps     = 200_000
-	// maxOneByOne is the number of evaluations up to which the mass-loss brake is simulated node by node.
+	// maxOneByOne limits the evaluations spent on simulating the mass-loss brake, which marks lost nodes as down one at a time.
+	// If more would be needed, the simulation releases the brake.
 	maxOneByOne = 1000
-	// maxParts bounds the parts of a question, maxAdded the nodes that are added.
+	// maxParts limits the number of changes in a what-if request, and maxAdded the number of nodes that it adds.
 	maxParts = 1000
 	maxAdded = 20_000
 	// maxNewInstances is how many placements a forecast may make beyond those needed to replace every existing
@@ -66,7 +67,7 @@ type Config struct {
 	Source   *Source
 	Proposer IndexReader
 	Now      func() time.Time
-	// Admit returns the admission handlers, bound to a fork of the state.
+	// Admit returns the admission handlers, bound to the private copy of the state that a dry run uses.
 	Admit func(w *World) rpc.Caller
 	// Region is this cluster's region. LeaseTTL is the duration of node leases; 0 means the default.
 	Region   string
@@ -103,7 +104,7 @@ func (h *Handlers) queryMeta(index uint64) msg.QueryMeta {
 	return meta
 }
 
-// world forks the state. Unless stale is set, the fork contains every acknowledged write.
+// world returns a private copy of the state for a dry run. Unless stale is set, the copy contains every acknowledged write.
 func (h *Handlers) world(ctx context.Context, stale bool) (*World, error) {
 	if !stale {
 		if _, err := h.cfg.Proposer.ReadIndex(ctx); err != nil {
@@ -129,7 +130,7 @@ func (h *Handlers) whatIf(ctx context.Context, r *msg.WhatIfRequest) (*msg.WhatI
 	return &msg.WhatIfResponse{QueryMeta: h.queryMeta(answer.Index), Answer: answer}, nil
 }
 
-// checkQuestion refuses a question that asks nothing, or too much.
+// checkQuestion refuses a what-if request that is empty or exceeds the size limits.
 func checkQuestion(q *insight.Question) error {
 	if q == nil {
 		return model.Errorf(model.CodeInvalid, "missing question")
@@ -167,15 +168,16 @@ func checkQuestion(q *insight.Question) error {
 
 // Params are the settings for Ask.
 type Params struct {
-	// Admit handles the question's writes. It must call the real admission handlers, bound to the fork of the state.
+	// Admit handles the writes of the what-if request. It must call the real admission handlers, bound to the simulation's
+	// private copy of the state.
 	Admit rpc.Caller
 	// Namespace is the default for jobs that name none.
 	Namespace string
 	Region    string
-	LeaseTTL  time.Duration // 0: production's default
+	LeaseTTL  time.Duration // 0 means the same default as in a real cluster
 }
 
-// Ask applies the question's changes to a fork of the state, and reports their consequences.
+// Ask applies the changes of a what-if request to a private copy of the state, and reports their consequences.
 func Ask(ctx context.Context, w *World, p Params, q *insight.Question) (*insight.Answer, error) {
 	if err := checkQuestion(q); err != nil {
 		return nil, err

@@ -11,11 +11,11 @@ import (
 	"github.com/steppe-project/steppe/sched"
 )
 
-// World is a fork of the state with its own state machine and clock. Admission uses it as a
-// Proposer, and nothing reaches the log or the live state. A World belongs to one goroutine. Its
-// clock moves only by Set.
+// World is a private, writable copy of the state for dry runs, with its own state machine and clock. Admission handlers use it
+// as their Proposer, so nothing reaches the Raft log or the live state. A World belongs to one goroutine. Its clock moves only
+// when Set is called.
 type World struct {
-	// Store is the fork.
+	// Store holds the private copy of the state.
 	Store *state.Store
 
 	now     time.Time
@@ -24,7 +24,7 @@ type World struct {
 	leave   func()
 }
 
-// newWorld forks store at basis's snapshot, with its clock set to now.
+// newWorld returns a private, writable copy of store as of basis's snapshot, with its clock set to now.
 func newWorld(store *state.Store, basis *fleet.Basis, now time.Time) *World {
 	fork := store.Fork(basis.Snapshot)
 	return &World{Store: fork, now: now, machine: fsm.NewAt(fork, fork.MaxLevel()), view: fleet.NewOn(fork, basis)}
@@ -36,7 +36,7 @@ func (w *World) Close() {
 	w.leave()
 }
 
-// Now is the world's time.
+// Now returns the simulated time.
 func (w *World) Now() time.Time { return w.now }
 
 // Set sets the world's clock; it does not go back.
@@ -46,10 +46,10 @@ func (w *World) Set(now time.Time) {
 	}
 }
 
-// Basis returns the world's current state with its fleet.
+// Basis returns the current simulated state together with the scheduler's index of nodes.
 func (w *World) Basis(ctx context.Context) (*fleet.Basis, error) { return w.view.At(ctx, 0) }
 
-// ReadIndex returns the fork's newest index, which is always current because nobody else writes to it.
+// ReadIndex returns the newest index of this private copy of the state. It is always current, because nobody else writes to the copy.
 func (w *World) ReadIndex(context.Context) (uint64, error) { return w.Store.Snapshot().Index(), nil }
 
 // Propose applies the commands as one entry.

@@ -132,7 +132,7 @@ func (w *Workers) one(ctx context.Context, quit <-chan struct{}) {
 func (w *Workers) Work(ctx context.Context, eval *model.Evaluation) {
 	basis, err := w.cfg.View.At(ctx, eval.ModifyIndex)
 	if err != nil {
-		return // the term is over
+		return // this server is no longer the leader
 	}
 	began := time.Now()
 	plan, err := w.plan(basis, eval)
@@ -144,7 +144,7 @@ func (w *Workers) Work(ctx context.Context, eval *model.Evaluation) {
 		w.giveBack(ctx, eval, err)
 		return
 	}
-	// The only error is the end of the term, and the next leader starts afresh.
+	// Ignore the error: Submit fails only when leadership ends, and the next leader schedules the evaluation again.
 	_ = w.cfg.Planner.Submit(ctx, eval, plan)
 }
 

@@ -51,7 +51,8 @@ type Config struct {
 
 // Deps are the dependencies of Handlers. All fields are required.
 type Deps struct {
-	// TimeInDoubt, if set, postpones the deletion of expired tokens, which work again once the time is corrected.
+	// TimeInDoubt, if set, reports whether the cluster's clock may be wrong. Expired tokens are not deleted meanwhile, so that
+	// they work again once the clock is corrected.
 	TimeInDoubt func() bool
 
 	Store    *state.Store
@@ -119,7 +120,7 @@ func (h *Handlers) propose(ctx context.Context, requestID string, body fsm.Body)
 	if row, ok := out.Value.(*acl.Row); ok {
 		resp.Row = row.Public()
 		if row.Token != nil {
-			resp.Row, _ = h.deps.Secrets.OpenRow(ctx, *row) // a token whose key is lost can still be changed
+			resp.Row, _ = h.deps.Secrets.OpenRow(ctx, *row) // error ignored: the update succeeded even if the secret cannot be decrypted
 		}
 	}
 	return resp, nil

@@ -48,7 +48,7 @@ func (h *Handlers) LeaderTasks() []loop.Task {
 	}
 	return append(tasks, loop.Task{
 		Run:        h.start,
-		Tables:     []state.Table{state.TableConfig}, // for the feature level
+		Tables:     []state.Table{state.TableConfig}, // run again when the feature level changes
 		Interval:   startInterval,
 		MaxBackoff: startInterval,
 		Failure:    "acl.enabled is set, but starting access control failed",

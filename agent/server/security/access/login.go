@@ -204,7 +204,7 @@ func bind(snap *state.Snapshot, b *acl.BindingRule, u user, t *acl.Token) error 
 	}
 	name, missing := u.fill(b.BindName)
 	switch role := snap.ACLRoleNamed(name); {
-	case missing != "": // "admin${value.team}" must not become "admin"
+	case missing != "": // fail if a claim is missing: "admin${value.team}" must not become "admin"
 		return fmt.Errorf("the user has no %s", missing)
 	case b.BindType == acl.BindManagement:
 		t.Type = acl.TokenManagement

@@ -109,7 +109,8 @@ func (h *Handlers) admitBinding(snap *state.Snapshot, b *acl.BindingRule) error 
 	case (b.BindType == acl.BindManagement) != (b.BindName == ""):
 		return invalid("the bind types role and policy need a bind name, and management has none")
 	}
-	if _, err := mapClaims(m, nil).matches(b.Selector); err != nil && !errors.Is(err, errUnmapped) { // the claim mapping may be added later
+	// an unmapped claim is accepted, because its mapping may be added later
+	if _, err := mapClaims(m, nil).matches(b.Selector); err != nil && !errors.Is(err, errUnmapped) {
 		return invalid(`the selector is not one such as '"ops" in list.groups' or 'value.team == "ops"': %w`, err)
 	}
 	return cmp.Or(checkText("description", b.Description), checkTemplate(m, "the bind name", b.BindName))
@@ -200,7 +201,7 @@ func (u user) checkNames(node any) error {
 
 var placeholder = lazy.Regexp(`\$\{[^}]*\}`)
 
-// fill replaces the placeholders of a template. missing is one that has no value.
+// fill replaces the placeholders of a template with the user's claims. missing names a placeholder that has no value, if there is one.
 func (u user) fill(template string) (text, missing string) {
 	vars := map[string]string{"auth_method_type": u.method.Type, "auth_method_name": u.method.Name}
 	for name, v := range u.values {

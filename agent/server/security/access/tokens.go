@@ -18,7 +18,7 @@ import (
 
 const (
 	oneTimeTTL = 10 * time.Minute
-	// maxCollect bounds the keys of one command.
+	// maxCollect is the maximum number of expired tokens that one command deletes.
 	maxCollect = 4096
 )
 
@@ -26,8 +26,8 @@ var errGlobal = invalid("a global token would work in this region only, because 
 
 func isUUID(s string) bool { return len(s) == 36 && uuid.Validate(s) == nil }
 
-// admitToken validates and completes a new token, an update of a token, or an upload, which is a new token with
-// both its IDs given.
+// admitToken validates a token that is being created, updated or uploaded, and fills in its missing fields. An upload creates a
+// token whose accessor ID and secret ID the caller supplies.
 func (h *Handlers) admitToken(snap *state.Snapshot, t *acl.Token) error {
 	if err := cmp.Or(checkText("token's name", t.Name), linkRights(snap, t)); err != nil {
 		return err

@@ -75,7 +75,7 @@ func (c *Client) Resolve(ctx context.Context, secret string) (*acl.Principal, er
 	who, err := c.ask(ctx, secret, patience)
 	ttl := c.TTL
 	switch {
-	case ctx.Err() != nil: // otherwise a caller could keep a cached token alive by hanging up
+	case ctx.Err() != nil: // no fallback to the cache, or hanging up could keep a revoked token working
 		return nil, ctx.Err()
 	case model.CodeOf(err) == model.CodeDenied:
 		c.known.drop(secret)

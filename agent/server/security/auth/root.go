@@ -11,8 +11,8 @@ type rootKey struct{}
 // root is the machine's administrator, under the name that the audit log shows.
 var root = &acl.Principal{Kind: acl.KindToken, ID: "local", Name: "root of the machine", Management: true}
 
-// AsRoot marks a request of the machine's administrator, who needs no token. The mark does not
-// leave the process.
+// AsRoot marks a request as coming from the machine's administrator, who needs no token. The mark is not passed on when the
+// request is forwarded to another agent.
 func AsRoot(ctx context.Context) context.Context { return context.WithValue(ctx, rootKey{}, true) }
 
 // Resolve implements rpc.Guard.

@@ -82,7 +82,7 @@ func (s *Server) Register(srv *rpc.Server, readIndex func(context.Context) (uint
 	})
 }
 
-// Run sets the latch as soon as the state says so, and returns when ctx ends.
+// Run sets the Latch as soon as the state shows that access control is on. It returns when ctx ends.
 func (s *Server) Run(ctx context.Context) error {
 	w := s.Store.Watch(state.TopicTable(state.TableACLSettings))
 	defer w.Close()
@@ -129,7 +129,7 @@ func (s *Server) catchUp(ctx context.Context) error {
 	if err == nil {
 		_, err = s.Store.SnapshotAt(ctx, at.Index)
 	}
-	if err != nil && model.CodeOf(err) != model.CodeNotFound { // an old leader has no access control
+	if err != nil && model.CodeOf(err) != model.CodeNotFound { // NotFound is fine: it comes from a leader too old to have access control
 		return err
 	}
 	s.caughtUp.Store(true)

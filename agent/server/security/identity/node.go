@@ -23,7 +23,7 @@ func LiveAlloc(snap *state.Snapshot, p msg.NodeProof, id string) (*model.Allocat
 	return a, nil
 }
 
-// LiveTask is LiveAlloc for one task of the allocation.
+// LiveTask is like LiveAlloc, which checks that an allocation runs on the asking node, but for one task of the allocation.
 func LiveTask(snap *state.Snapshot, p msg.NodeProof, allocID, name string) (*model.Allocation, *model.Task, error) {
 	a, err := LiveAlloc(snap, p, allocID)
 	if err != nil {

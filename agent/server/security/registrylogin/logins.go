@@ -1,6 +1,6 @@
 // Package registrylogin gives nodes the cluster's logins for container registries, which are stored as variables.
 //
-// A node that asks on behalf of a task gets only the login of a registry that the task's image can name.
+// A node that asks on behalf of a task gets a registry's login only if the task's image could come from that registry.
 package registrylogin
 
 import (
@@ -45,8 +45,8 @@ func (h *Handlers) Login(ctx context.Context, image string) (*msg.RegistryLogin,
 	return &msg.RegistryLogin{Username: v.Items["username"], Password: v.Items["password"]}, nil
 }
 
-// LoginAhead returns the login for an image that a node pulls before an update. It is empty unless
-// the task names that registry, because the image's name comes from the node.
+// LoginAhead returns the registry login for an image that a node pulls ahead of an update. The node supplies the image's name
+// and is not trusted, so the login is empty unless the task's own image could come from that registry.
 func (h *Handlers) LoginAhead(ctx context.Context, a *model.Allocation, t *model.Task, image string) (*msg.RegistryLogin, error) {
 	if !namesRegistry(a, t, registryOf(image)) {
 		return &msg.RegistryLogin{}, nil

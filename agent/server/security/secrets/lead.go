@@ -15,8 +15,8 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// LeaderTask keeps a usable signing key, and keeps all secrets sealed with the cluster's key.
-// There is work to do after a cluster is founded, upgraded or restored.
+// LeaderTask makes sure that there is a usable signing key, and that all secrets are encrypted with the cluster's current key.
+// It has work to do after a cluster is bootstrapped, upgraded or restored.
 func (h *Handlers) LeaderTask() loop.Task {
 	return loop.Task{
 		Run:        h.tend,
@@ -93,7 +93,7 @@ func (h *Handlers) newSigningKey(ctx context.Context, requestID, algorithm strin
 	return h.putSigningKey(ctx, requestID, model.SigningKey{KeyID: proposal.RandomID(), Algorithm: algorithm, Public: public}, private)
 }
 
-// putSigningKey seals the private half of a key, and makes the key the active one.
+// putSigningKey encrypts the private half of a signing key, and makes the key the active one.
 func (h *Handlers) putSigningKey(ctx context.Context, requestID string, key model.SigningKey, private []byte) (fsm.Outcome, error) {
 	command := &fsm.SigningKey{Key: &key}
 	if err := h.writer.Gate(command); err != nil {

@@ -64,7 +64,8 @@ func (h *Handlers) acquire(ctx context.Context, r *msg.VariableRequest) (*msg.Va
 		return resp, nil
 	}
 	if len(r.Items) == 0 && Authorize(ctx, v.Namespace, v.Path, acl.Read) == nil {
-		// The caller needs the ID of its lock even if the value is damaged; reading the variable reports that.
+		// Ignore a decryption error: the caller needs the ID of its lock even if the value is damaged. A read of the variable
+		// reports the damage.
 		if kept, err := h.Open(ctx, snap.Variable(v.Namespace, v.Path)); err == nil {
 			resp.Variable.Items = kept.Items
 		}

@@ -24,7 +24,7 @@ func SealedWith(text string) string {
 	return ""
 }
 
-// Sealer returns a function that encrypts texts, each bound to its owner. Only the leader can do this.
+// Sealer returns a function that encrypts a text for a named owner; decrypting it requires the same owner. Only the leader can do this.
 func (h *Handlers) Sealer(ctx context.Context) (func(owner, plain string) string, error) {
 	k, err := h.sealingKey(ctx, true)
 	if err != nil {

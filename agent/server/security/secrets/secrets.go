@@ -151,7 +151,7 @@ func (h *Handlers) put(ctx context.Context, r *msg.VariableRequest) (*msg.Variab
 	before := h.cfg.Store.Snapshot().Variable(v.Namespace, v.Path)
 	out, err := h.write(ctx, r, cmd)
 	if key, ok := kube.KeyOfVariable(v.Namespace, v.Path); ok && err == nil && !out.Conflict && h.cfg.Follow != nil {
-		if err := h.cfg.Follow(ctx, key, before); err != nil { // a token without rights to jobs may still change the values
+		if err := h.cfg.Follow(ctx, key, before); err != nil { // only a warning: writing a variable does not require the right to update jobs
 			out.Warning = fmt.Sprintf("The variable is written, but jobs that mount the %s %q do not follow a change of its keys: %v", key.Kind, key.Name, err)
 		}
 	}
@@ -163,8 +163,9 @@ func (h *Handlers) isRecord(r *msg.VariableRequest) bool {
 	return h.cfg.WriteRecord != nil && strings.HasPrefix(r.Path, kube.Records) && h.cfg.Store.Snapshot().FeatureLevel() >= feature.Objects
 }
 
-// Command returns the command that writes a variable or, without items, deletes it, for a caller that proposes it
-// together with others. Emptying a ConfigMap deletes its variable, so that needs only the permission to write.
+// Command returns the command that writes a variable, so that the caller can propose it together with other commands. If there
+// are no items, the command deletes the variable. That too needs only write permission, because emptying a ConfigMap deletes
+// its variable.
 func (h *Handlers) Command(ctx context.Context, r *msg.VariableRequest) (fsm.Body, error) {
 	v := &model.Variable{Namespace: r.RequestNamespace(), Path: r.Path, Items: r.Items}
 	_, ofObject := kube.KeyOfVariable(v.Namespace, v.Path)
@@ -224,7 +225,7 @@ func (h *Handlers) delete(ctx context.Context, r *msg.VariableRequest) (*msg.Var
 	return h.write(ctx, r, &fsm.DeleteVariable{Namespace: r.RequestNamespace(), Path: r.Path, CAS: r.CAS, LockID: lockID(r), Forever: r.Forever})
 }
 
-// write proposes a change. A conflict shows items only to a caller that may read them.
+// write proposes a change of a variable. On a conflict, the response includes the variable's current items only if the caller may read them.
 func (h *Handlers) write(ctx context.Context, r *msg.VariableRequest, body fsm.Body) (*msg.VariableResponse, error) {
 	out, err := h.writer.Propose(ctx, r.RequestID, body)
 	if err != nil {

@@ -104,9 +104,9 @@ func (h *Handlers) spread(ctx context.Context, k *key) error {
 	return nil
 }
 
-// sealingKey returns the key to encrypt with. If the cluster's key is unavailable and no variable needs it, the
-// leader creates a new one. If variables do need the missing key, sealingKey fails, unless the argument orSpare is
-// true, which allows a temporary key that is not recorded in the state.
+// sealingKey returns the key to encrypt with, normally the cluster's key. If that key is unavailable and no variable is
+// encrypted with it, the leader creates a new one. If variables are encrypted with the missing key, sealingKey fails, or with
+// orSpare set returns a temporary key that is not recorded in the state.
 func (h *Handlers) sealingKey(ctx context.Context, orSpare bool) (*key, error) {
 	if _, err := h.cfg.Host.ReadIndex(ctx); err != nil {
 		return nil, err
@@ -172,7 +172,7 @@ func (h *Handlers) importKey(ctx context.Context, r *msg.VariableKeyRequest) (*m
 	return &msg.VariableKeyResponse{ID: k.id}, err
 }
 
-// sealsSettings reports whether logins, volumes, alerts or backups need the key.
+// sealsSettings reports whether the key encrypts any secrets of logins, volumes, alerts or backups.
 func sealsSettings(snap *state.Snapshot, id string) bool {
 	return seals(snap, id, acl.AuthMethods) || sealsVolumes(snap, id) || sealsReceivers(snap, id) || sealsBackup(snap, id)
 }
@@ -190,7 +190,7 @@ func (h *Handlers) CheckSnapshot(ctx context.Context, snap *state.Snapshot) erro
 	return err
 }
 
-// AdoptSnapshot gives the servers the key of a state that is about to be restored.
+// AdoptSnapshot distributes the encryption key of a snapshot to the servers, before the snapshot is restored.
 func (h *Handlers) AdoptSnapshot(ctx context.Context, snap *state.Snapshot) (adopted bool, err error) {
 	k, err := h.keyOf(ctx, snap)
 	if k == nil {

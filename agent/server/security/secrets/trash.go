@@ -54,7 +54,7 @@ func (h *Handlers) ResealItem(ctx context.Context, item *trash.Item) error {
 	return nil
 }
 
-// keyPair returns the key with an ID, and the one to encrypt with.
+// keyPair returns two encryption keys: the one with the given ID, and the one that new data is encrypted with.
 func (h *Handlers) keyPair(ctx context.Context, id string) (old, now *key, err error) {
 	given, _ := ctx.Value(givenKey{}).(string)
 	for text := range strings.FieldsSeq(given) {

@@ -55,7 +55,7 @@ type Host interface {
 type Secrets interface {
 	SealBackup(ctx context.Context, plain string) (string, error)
 	OpenBackup(ctx context.Context, sealed string) (string, error)
-	// HasKey fetches a key of variables into Config.KeyDir, if another server has it.
+	// HasKey reports whether a variable encryption key is available. If only another server has the key, HasKey fetches it into Config.KeyDir.
 	HasKey(ctx context.Context, id string) bool
 }
 
@@ -68,12 +68,12 @@ type Config struct {
 	Host    Host
 	Secrets Secrets
 	Images  Images
-	// Node calls a node. Reach calls any of the Members, also a server that is no node.
+	// Node returns a caller for a node. Reach returns a caller for any of the Members, including servers without the client role.
 	Node    func(id string) rpc.Caller
 	Members func() []gossip.Member
 	Reach   func(gossip.Member) rpc.Caller
 	Now     func() time.Time
-	// TimeInDoubt, if set, postpones the deletion of old backups.
+	// TimeInDoubt, if set, reports whether the cluster's clock may be wrong. Old backups are not deleted meanwhile.
 	TimeInDoubt func() bool
 	Logger      *slog.Logger
 }

@@ -41,7 +41,7 @@ func (r *run) earlierRuns(ctx context.Context, now time.Time) ([]*engine.Run, er
 	return readableRuns(ctx, r.site)
 }
 
-// agesInDoubt reports whether runs may only look old because the clock is wrong.
+// agesInDoubt reports whether the clock may be wrong, so that backups could look older than they are.
 func (r *run) agesInDoubt(runs []*engine.Run) bool {
 	if r.cfg.TimeInDoubt == nil || !r.cfg.TimeInDoubt() {
 		return false

@@ -84,7 +84,8 @@ func pinned(job *model.Job, g *model.TaskGroup) bool {
 	})
 }
 
-// untiedJobs returns the jobs that the caller may read, and that would start without a volume's path on another node.
+// untiedJobs returns the jobs that mount a volume's host path but are not pinned to its node, and so could start elsewhere
+// without the data. It leaves out jobs that the caller may not read.
 func untiedJobs(who *acl.Principal, snap *state.Snapshot, v *model.HostVolume) (out []string) {
 	for a := range snap.AllocsByNode(v.NodeID) {
 		g := a.Job.Group(a.TaskGroup)
@@ -96,7 +97,8 @@ func untiedJobs(who *acl.Principal, snap *state.Snapshot, v *model.HostVolume) (
 	return slices.Compact(out)
 }
 
-// staticInUse returns a record for each static volume that has none, and that a running allocation writes to.
+// staticInUse builds volume records for the static volumes (those in a node's configuration) that a running allocation writes
+// to and that have no record in the state.
 func staticInUse(snap *state.Snapshot) (out []model.HostVolume) {
 	for a := range running(snap) {
 		for _, c := range a.Volumes {
@@ -194,7 +196,8 @@ func uncoveredVolume(snap *state.Snapshot, v *model.HostVolume) backup.Uncovered
 
 var mayRegister = rpc.Can(acl.Namespace, acl.HostVolumeRegister)
 
-// include sets whether backups include a volume. A path, and a static volume without a record, get a record.
+// include sets whether backups include a volume. For a plain host path, or a static volume that is not in the state yet, it
+// also creates a volume record.
 func (h *Handlers) include(ctx context.Context, r *msg.BackupIncludeRequest) (*msg.VolumesResponse, error) {
 	snap, err := h.current(ctx)
 	if err := cmp.Or(err, h.writer.Gate(&fsm.PutBackupConfig{})); err != nil {
@@ -242,7 +245,7 @@ func setPolicy(who *acl.Principal, snap *state.Snapshot, v *model.HostVolume, in
 	return nil
 }
 
-// volumesToInclude returns the volumes of a name on all nodes or on one, or the volume with an ID.
+// volumesToInclude finds volumes by name, on one node or on all nodes, or finds a single volume by its ID.
 func volumesToInclude(snap *state.Snapshot, namespace string, in backup.Inclusion) (out []model.HostVolume, err error) {
 	for _, v := range snap.VolumesNamed(namespace, in.Volume) {
 		out = append(out, *v)

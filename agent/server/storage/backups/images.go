@@ -25,7 +25,8 @@ type Images interface {
 	AnonymousVolumes(ctx context.Context, allocs []*model.Allocation) []imagestore.Anonymous
 }
 
-// OpenBlob reads a blob of a loaded image from the backups, until ctx ends. Any server can do that.
+// OpenBlob reads, from the backups, a blob of an image that a user loaded into the cluster. The reader works until ctx ends.
+// Any server may call it, not only the leader.
 func (h *Handlers) OpenBlob(ctx context.Context, blob images.Blob) (io.Reader, error) {
 	c := h.cfg.Store.Snapshot().BackupConfig()
 	if c == nil {
@@ -139,7 +140,7 @@ func checkImage(ctx context.Context, blobs *engine.Blobs, img engine.RunImage, r
 	return damage
 }
 
-// uncoveredOfImages lists the images that no run can save, and the data in volumes that end with their allocation.
+// uncoveredOfImages lists the images that cannot be backed up, and the data in volumes that are deleted together with their allocation.
 func (h *Handlers) uncoveredOfImages(ctx context.Context, snap *state.Snapshot) (out []backup.Uncovered) {
 	add := func(namespace, name, kind, remedy string) {
 		if u := (backup.Uncovered{Namespace: namespace, Name: name, Kind: kind, Remedy: remedy}); !slices.Contains(out, u) {

@@ -36,7 +36,8 @@ type operation struct {
 	parts []*part
 	// admit is called before each use of the store, and may delay it. It may be nil.
 	admit func() error
-	// consent is nil for a backup. A restore calls it once the nodes have all data, and replaces nothing if it fails.
+	// consent is called by a restore once the nodes have fetched all data. If it returns an error, no volume's data is
+	// replaced. It is nil for a backup.
 	consent func() error
 
 	silence *time.Timer
@@ -46,7 +47,7 @@ type operation struct {
 	full atomic.Bool
 }
 
-// join makes a set of parts that are on one node.
+// join gives the transfers of several volumes on one node a common set ID, so that the node handles them together.
 func join(parts []*part) {
 	if len(parts) < 2 {
 		return
@@ -57,7 +58,7 @@ func join(parts []*part) {
 	}
 }
 
-// run sets the result of each part that succeeds.
+// run backs up or restores the volumes, and stores the result of each successful one in its part.
 func (o *operation) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watcher sync.WaitGroup

@@ -82,7 +82,7 @@ func emptiest(snap *state.Snapshot, nodes []*model.Node) *model.Node {
 	})
 }
 
-// unplaced returns the volumes of a restored cluster that have no new node yet, by their lost node.
+// unplaced returns the volumes of a restored cluster that have not been assigned a new node yet, grouped by the lost node that they were on.
 func unplaced(snap *state.Snapshot) map[string][]*model.HostVolume {
 	out := map[string][]*model.HostVolume{}
 	for row := range snap.BackupVolumes() {
@@ -117,7 +117,7 @@ func heirOf(snap *state.Snapshot, lostID string, volumes []*model.HostVolume, no
 	return emptiest(snap, seq.Select(nodes, func(n *model.Node) bool { return refused(n) == fewest }))
 }
 
-// place gives the volumes of a restored cluster to its nodes.
+// place assigns the volumes of a restored cluster to its nodes.
 func (r *restorer) place(ctx context.Context, c *backup.Config) error {
 	waiting := unplaced(r.cfg.Store.Snapshot())
 	// First assign volumes to nodes with the same name as their lost node, so that the remaining volumes go to the nodes that

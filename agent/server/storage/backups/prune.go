@@ -69,7 +69,7 @@ func (r *run) pruneRepositories(ctx context.Context, kept []*engine.Run) error {
 	return err
 }
 
-// backupsOf returns the backups that runs name, by repository and in the order of the runs.
+// backupsOf returns the backups that the given backup runs refer to, grouped by repository and in the order of the runs.
 func backupsOf(runs []*engine.Run) map[string][]string {
 	out := map[string][]string{}
 	add := func(repository, id string) {

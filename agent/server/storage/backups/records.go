@@ -16,14 +16,14 @@ import (
 )
 
 const (
-	// volumesPerCommand keeps a command below 2 MB, with the most backups that a volume can have.
+	// volumesPerCommand keeps a command below 2 MB, even if each volume has the maximum number of backups.
 	volumesPerCommand = 30
 	// maxWarnings bounds what the state keeps of a node's warnings about one volume.
 	maxWarnings = 10
 )
 
-// recordRuns makes the state list the given runs and their backups, and no others. outcomes are those of the run that
-// is under way, if any.
+// recordRuns replaces the state's list of backup runs, and of their backups, with the given runs. outcomes holds the per-volume
+// results of the run in progress, if there is one.
 func (h *Handlers) recordRuns(ctx context.Context, c *backup.Config, runs []*engine.Run, outcomes []*outcome) error {
 	h.writing.Lock()
 	defer h.writing.Unlock()
@@ -95,10 +95,11 @@ func (h *Handlers) pointOf(run *engine.Run, v engine.RunVolume) backup.Point {
 	return p
 }
 
-// keeping reports whether all servers know the fields of feature.Keeping.
+// keeping reports whether all servers support the feature level feature.Keeping, so that the fields added with it may be written.
 func (h *Handlers) keeping() bool { return h.cfg.Store.Snapshot().FeatureLevel() >= feature.Keeping }
 
-// keptPoint prefers what the state knows of a backup, which includes its damage, and a run that has been pruned since.
+// keptPoint describes a volume's backup in a run. It prefers the entry that the state already has, because that records any
+// damage found, and the original run even if it has since been pruned.
 func (h *Handlers) keptPoint(snap *state.Snapshot, run *engine.Run, v engine.RunVolume) backup.Point {
 	if row := snap.BackupVolume(v.ID); row != nil {
 		if i := slices.IndexFunc(row.Points, func(p backup.Point) bool { return p.ID == v.BackupID }); i >= 0 {
@@ -108,7 +109,7 @@ func (h *Handlers) keptPoint(snap *state.Snapshot, run *engine.Run, v engine.Run
 	return h.pointOf(run, v)
 }
 
-// volumeRecords returns, by volume ID, the records that follow from the runs.
+// volumeRecords derives each volume's backup record from the backup runs, and returns the records by volume ID.
 func (h *Handlers) volumeRecords(snap *state.Snapshot, runs []*engine.Run, outcomes []*outcome) map[string]*backup.Volume {
 	rows := map[string]*backup.Volume{}
 	for now := range snap.BackupVolumes() {

@@ -57,7 +57,8 @@ func (h *Handlers) beginRecovery(ctx context.Context, next backup.Config, in *ba
 	})
 }
 
-// Release answers msg.BackupRelease. The restorer resumes scheduling once the paths are back.
+// Release answers msg.BackupRelease, the request to resume scheduling after a cluster was restored. Scheduling resumes once the
+// host paths have been restored.
 func (h *Handlers) Release(ctx context.Context, r *msg.BackupReleaseRequest) (*msg.BackupReleaseResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, trialTime)
 	defer cancel()

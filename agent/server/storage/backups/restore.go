@@ -31,7 +31,8 @@ type restoreRequest struct {
 	who       *acl.Principal
 	snap      *state.Snapshot
 	namespace string
-	// live is the volume that exists, or nil. sources have the backups to choose from, those of live first.
+	// live is the existing volume, or nil if there is none. sources holds the backup records to choose from, starting with that
+	// of the existing volume.
 	live    *model.HostVolume
 	sources []*backup.Volume
 	// runID is set if the request resolves to a specific backup run.
@@ -104,8 +105,8 @@ func (h *Handlers) discard(ctx context.Context, snap *state.Snapshot, rows []*ba
 // lookTime is the timeout for asking a node whether a path is free.
 const lookTime = 10 * time.Second
 
-// occupied reports whether a volume that is not open on the node v.NodeID may replace data there. A path keeps its
-// files when its volume is deleted, and jobs go on using them.
+// occupied reports whether restoring v could overwrite files on the node v.NodeID although the volume is not in service there.
+// That can happen because a host path keeps its files when its volume is deleted, and jobs go on using them.
 func (h *Handlers) occupied(ctx context.Context, q *restoreRequest, v *model.HostVolume) bool {
 	if q.As != "" || q.live != nil && q.live.NodeID == v.NodeID && q.live.Closed != model.VolumeRestoring {
 		return false
@@ -131,7 +132,7 @@ func (q *restoreRequest) find() error {
 	}
 	exists := func(v *backup.Volume) bool { return q.snap.Volume(v.ID) != nil }
 	named := found
-	if _, _, isPath := nodeAndPath(q.Volume); !isPath { // the same path of another node has the same name
+	if _, _, isPath := nodeAndPath(q.Volume); !isPath { // do not look up a host path by name: that would match it on other nodes too
 		named = matching(q.who, q.snap, q.namespace, found[0].Name)
 	}
 	live, deleted := seq.Select(found, exists), slices.DeleteFunc(slices.Clone(named), exists)
@@ -251,7 +252,7 @@ func (q *restoreRequest) newVolume(source *backup.Volume) (v model.HostVolume, e
 	return v, mayMount.Check(q.who, source.Name)
 }
 
-// nodeOfExisting returns the node on which a volume that exists gets its data.
+// nodeOfExisting returns the node on which an existing volume is to be restored.
 func (h *Handlers) nodeOfExisting(q *restoreRequest, plan *backup.RestorePlan) (*model.Node, error) {
 	v, own := q.live, q.snap.Node(q.live.NodeID)
 	leaves := q.NodeID != "" && q.NodeID != v.NodeID
@@ -340,7 +341,7 @@ func planCancel(q *restoreRequest, plan *backup.RestorePlan) (fsm.Body, error) {
 	return end, mayReplaceData.Check(q.who, q.namespace)
 }
 
-// planSkip opens a volume that waits for its data.
+// planSkip plans to skip a pending restore, so that jobs can use the volume without its backed-up data.
 func (h *Handlers) planSkip(q *restoreRequest, plan *backup.RestorePlan) (fsm.Body, error) {
 	if q.As != "" || q.At != 0 || q.PointID != "" {
 		return nil, invalid("-skip restores nothing, so it takes neither a time nor a new name")

@@ -85,7 +85,7 @@ func (j *jobRestore) warn(format string, args ...any) {
 	}
 }
 
-// find resolves the volumes that the job writes to, and those that share a writer with them.
+// find resolves the volumes that the job writes to, plus any other volumes written by an instance that also writes to one of them.
 func (j *jobRestore) find() error {
 	job := j.snap.Job(j.namespace, j.Job)
 	if job == nil {
@@ -137,7 +137,7 @@ func (j *jobRestore) written(job *model.Job) (live []*model.HostVolume, deleted 
 	if active := seq.Select(allocs, func(a *model.Allocation) bool { return !a.Terminal() }); len(active) > 0 {
 		allocs = active
 	}
-	// Nodes may have unrelated data under one name or path.
+	// Prefer the volumes on nodes where the job runs, because other nodes may have unrelated data under the same name or path.
 	take := func(candidates []*model.HostVolume) {
 		near := seq.Select(candidates, func(v *model.HostVolume) bool { return runsAt(allocs, v) })
 		if len(near) == 0 {
@@ -218,7 +218,7 @@ func (j *jobRestore) chooseNodes(present func(*model.Node) bool) {
 	}
 }
 
-// checkInstants warns of volumes that share a writer, and whose backups were not made together.
+// checkInstants warns if one instance writes to several volumes whose backups were not made together, so their data may not match.
 func (j *jobRestore) checkInstants() {
 	at := map[string]int64{}
 	for _, p := range j.plan.Volumes {
@@ -232,7 +232,7 @@ func (j *jobRestore) checkInstants() {
 	}
 }
 
-// noteOthers adds to the plan for one volume those that share a writer with it, or did when its backup was made.
+// noteOthers lists, in the restore plan for one volume, the other volumes that the same instance writes to, now or at the time of the backup.
 func (q *restoreRequest) noteOthers(plan *backup.RestorePlan) {
 	v := cmp.Or(q.live, plan.Volume)
 	near := seq.Select(included(q.snap), func(o *model.HostVolume) bool { return o.Namespace == v.Namespace && o.ID != v.ID })
@@ -255,7 +255,7 @@ func (q *restoreRequest) noteOthers(plan *backup.RestorePlan) {
 	plan.Others = slices.DeleteFunc(slices.Compact(plan.Others), func(name string) bool { return name == v.Name })
 }
 
-// together returns the records of the volumes whose restores were begun together with that of row, and row itself.
+// together returns row, and the backup records of the other volumes whose restores were started together with row's.
 func together(snap *state.Snapshot, row *backup.Volume) []*backup.Volume {
 	if row.Restore.Job == "" {
 		return []*backup.Volume{row}

@@ -40,8 +40,8 @@ type restorer struct {
 
 // attempt is one try at a restore, or at several that were begun together.
 type attempt struct {
-	// settings has what the attempt depends on, by volume ID. If that changes, it is canceled and the next one need
-	// not wait.
+	// settings holds the inputs that the attempt depends on, by volume ID. If they change, the attempt is canceled and the next
+	// one starts without a backoff.
 	settings map[string]setting
 	// config is the ModifyIndex of the backup configuration. A change, such as new credentials or the cluster's release, ends
 	// the retry backoff.
@@ -70,7 +70,7 @@ func newRestorer(h *Handlers) *restorer {
 	return &restorer{Handlers: h, wake: make(chan struct{}, 1), attempts: map[string]*attempt{}}
 }
 
-// step implements the type step.
+// step advances the pending restores. Its signature is that of the function type step.
 func (r *restorer) step(ctx context.Context, snap *state.Snapshot, c *backup.Config) (time.Duration, error) {
 	var failed error
 	if c.Recovery != nil {
@@ -79,7 +79,7 @@ func (r *restorer) step(ctx context.Context, snap *state.Snapshot, c *backup.Con
 	}
 	busy := r.tidy(snap)
 	pending := slices.Collect(seq.Filter(snap.BackupVolumes(), func(v *backup.Volume) bool { return v.Restore.Pending() }))
-	// Paths come first, because scheduling waits for them.
+	// Restore host paths first, because scheduling stays paused until they are back.
 	slices.SortStableFunc(pending, func(a, b *backup.Volume) int { return cmp.Compare(urgency(snap, b), urgency(snap, a)) })
 	for _, row := range pending {
 		v, last := snap.Volume(row.ID), r.attempts[row.ID]
@@ -222,7 +222,7 @@ func (r *restorer) ending(t *target, failure error) fsm.AdvanceRestore {
 	return end
 }
 
-// restore has the volumes' nodes fetch their backups. None replaces data before all have theirs.
+// restore has the volumes' nodes fetch their backups. No node replaces a volume's data until all nodes have finished fetching.
 func (r *restorer) restore(ctx context.Context, c *backup.Config, targets []*target) (err error) {
 	r.reading.RLock()
 	defer r.reading.RUnlock()
@@ -258,7 +258,7 @@ func (r *restorer) proceed(ctx context.Context, swapping bool, targets ...*targe
 	return nil
 }
 
-// prepare fills in a target's part.
+// prepare fills in the details of the transfer (the part) that restores one volume.
 func (r *restorer) prepare(ctx context.Context, c *backup.Config, t *target) error {
 	snap, v, restore := r.cfg.Store.Snapshot(), t.volume, t.row.Restore
 	if !r.presence(snap)(snap.Node(v.NodeID)) {

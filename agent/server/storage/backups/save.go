@@ -28,8 +28,8 @@ import (
 )
 
 const (
-	// parallelVolumes bounds the sets of volumes that begin to be saved at a time, and the restores. All of their
-	// data passes through the leader.
+	// parallelVolumes limits how many backups start at a time, counting volumes that are saved together as one. It also limits
+	// concurrent restores. The limit exists because all data passes through the leader.
 	parallelVolumes = 3
 	// nodeLook is the interval for checking whether a volume that could not be backed up is available again.
 	nodeLook = 10 * time.Second
@@ -39,7 +39,7 @@ const (
 	resumeWithin = 7 * 24 * time.Hour
 )
 
-// included returns the volumes that a run saves.
+// included returns the volumes that a backup run saves.
 func included(snap *state.Snapshot) []*model.HostVolume {
 	return slices.Collect(seq.Filter(snap.Volumes(state.Range{}), func(v *model.HostVolume) bool {
 		return v.BackedUp() && v.State == model.VolumeReady
@@ -63,14 +63,14 @@ func unavailable(snap *state.Snapshot, v *model.HostVolume) error {
 	return nil
 }
 
-// anyAvailable reports whether a whole set of the volumes can be read now.
+// anyAvailable reports whether any group of volumes that must be saved together has all its volumes readable now.
 func anyAvailable(snap *state.Snapshot, volumes []*model.HostVolume) bool {
 	return slices.ContainsFunc(setsOf(snap, volumes), func(set []*model.HostVolume) bool {
 		return !slices.ContainsFunc(set, func(v *model.HostVolume) bool { return unavailable(snap, v) != nil })
 	})
 }
 
-// owed reports whether the last run has left a volume without a new backup.
+// owed reports whether the last backup run left any volume without a new backup.
 func owed(snap *state.Snapshot, v *model.HostVolume) bool {
 	saved := snap.BackupVolume(v.ID)
 	return saved.Last() == nil || saved.Problem != ""
@@ -155,13 +155,13 @@ type run struct {
 	site    *site
 	earlier []*engine.Run
 	record  *engine.Run
-	// requested is the count of requests when the record was begun.
+	// requested is how many backups had been requested when this run's current record was begun.
 	requested int64
 	outcomes  []*outcome
 
 	turns   turns
 	workers sync.WaitGroup
-	// busy has, for each volume that is being saved, whether it was begun for the first record.
+	// busy has an entry for each volume that is being saved. The value is true if its backup began for the first record that this run writes.
 	busy     map[string]bool
 	finished chan []*outcome
 	full     atomic.Bool // the backup destination ran out of space
@@ -173,7 +173,7 @@ type run struct {
 // outcome is the result of backing up one volume in a run.
 type outcome struct {
 	volume *model.HostVolume
-	// tried is set once the run has a result or an error for it.
+	// tried is set once the backup run has a result or an error for the volume.
 	tried  bool
 	result *msg.CopyResult
 	set    string
@@ -196,7 +196,8 @@ func (r *run) awaitCancel(ctx context.Context) {
 	}
 }
 
-// do returns an error if the run has not stored all of its record. Volumes that it could not save count in r.failed.
+// do performs the backup run. It returns an error if the run's record could not be stored completely. Volumes that could not be
+// saved are only counted in r.failed.
 func (r *run) do(ctx context.Context) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer r.workers.Wait()
@@ -250,7 +251,7 @@ func (r *run) beginRecord(ctx context.Context, now *backup.Config, started time.
 	return nil
 }
 
-// awaitVolumes records the sets as they are saved, until the last one has ended.
+// awaitVolumes waits until all volume backups have ended, and updates the run's record as they finish.
 func (r *run) awaitVolumes(ctx context.Context) error {
 	look := time.NewTicker(dueLook)
 	defer look.Stop()
@@ -319,7 +320,7 @@ func (r *run) spares(repository string) func(time.Time) bool {
 	return func(stored time.Time) bool { return failed && !r.full.Load() && r.started.Sub(stored) < resumeWithin }
 }
 
-// saveState stores a snapshot with the keys that open its secrets. The certificate authority and the gossip key stay
+// saveState stores a snapshot with the keys that decrypt its secrets. The certificate authority and the gossip key are left
 // out, because a restored cluster must not be able to talk to this one.
 func (r *run) saveState(ctx context.Context) (id string, err error) {
 	if key := r.cfg.Store.Snapshot().VariableKeyID(); !r.cfg.Secrets.HasKey(ctx, key) {

@@ -18,7 +18,8 @@ import (
 
 var errNotYet = errors.New("the run had not saved it yet")
 
-// startSets gives each included volume an outcome, and starts to save the sets that are due and not under way.
+// startSets creates an outcome for each volume to back up, and starts the backups that are due and not yet running. A set is a
+// group of volumes that must be saved together.
 func (r *run) startSets(ctx context.Context, first bool) {
 	snap := r.cfg.Store.Snapshot()
 	isBusy := func(v *model.HostVolume) bool {
@@ -50,7 +51,8 @@ func (r *run) startSets(ctx context.Context, first bool) {
 	}
 }
 
-// collect takes in the outcomes of a set, and of all others that have ended, so that one write records them.
+// collect stores the outcomes of one finished group of volumes, and of all other groups that have finished meanwhile, so that a
+// single write records them all.
 func (r *run) collect(set []*outcome) {
 	for {
 		for _, o := range set {
@@ -67,7 +69,7 @@ func (r *run) collect(set []*outcome) {
 	}
 }
 
-// saveSet saves all volumes of a set or none, so that their newest backups are always of one instant.
+// saveSet saves a group of related volumes, either all or none, so that their newest backups are always from the same instant.
 func (r *run) saveSet(ctx context.Context, set []*model.HostVolume) []*outcome {
 	parts, err := r.saveInTurn(ctx, set)
 	if err != nil {
@@ -108,7 +110,8 @@ func (r *run) saveInTurn(ctx context.Context, set []*model.HostVolume) ([]*part,
 	if op.parts, err = backupParts(r.cfg.Store.Snapshot(), set); err != nil {
 		return nil, err
 	}
-	// The set has its own connection to a directory, which a failure in the middle of a pack closes.
+	// If the destination is a directory, open a separate connection for these volumes. A failure while writing a pack file
+	// closes the connection, and must not affect other backups.
 	if r.site.at.IsDirectory() {
 		if op.site, err = r.open(ctx, r.config); err != nil {
 			return nil, err
@@ -166,7 +169,8 @@ func checkStored(ctx context.Context, s *site, v *model.HostVolume, id string) e
 	return s.Repository(engine.VolumeRepository(v.ID)).Verify(ctx, id, false)
 }
 
-// withPresentPath returns a volume with the path that its node uses, which for a static volume is up to the node.
+// withPresentPath returns a volume with the path that its node currently uses. For a static volume, the node's configuration
+// decides that path.
 func withPresentPath(snap *state.Snapshot, v model.HostVolume) model.HostVolume {
 	if n := snap.Node(v.NodeID); v.Static && n != nil && n.HostVolumes[v.Name] != nil {
 		v.HostPath = filepath.Clean(n.HostVolumes[v.Name].Path)
@@ -174,7 +178,7 @@ func withPresentPath(snap *state.Snapshot, v model.HostVolume) model.HostVolume 
 	return v
 }
 
-// describe returns the volumes of the run's record. One without a new backup gets its last good one.
+// describe returns the volume entries for the backup run's record. A volume that got no new backup is listed with its last good one.
 func (r *run) describe() []engine.RunVolume {
 	lastGood := map[string]engine.RunVolume{}
 	for _, run := range r.earlier {

@@ -50,7 +50,7 @@ func slotAfter(s backup.Settings, at int64) int64 {
 	return never
 }
 
-// overdueAfter returns when backups are overdue if no run saves everything after now.
+// overdueAfter returns the time at which backups become overdue, unless a complete backup succeeds before then.
 func overdueAfter(s backup.Settings, now time.Time) int64 {
 	next := slotAfter(s, now.UnixNano())
 	return next + min(max(slotAfter(s, next)-next, int64(leastGrace)), int64(mostGrace))

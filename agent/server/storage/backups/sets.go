@@ -33,7 +33,8 @@ func writtenNames(job *model.Job) iter.Seq[[]string] {
 	}
 }
 
-// writesTo reports whether an allocation can write to a volume of its node, by a claim or by one of the given paths.
+// writesTo reports whether an allocation can write to a volume on its node, either because it claims the volume or through one
+// of the given host paths.
 func writesTo(a *model.Allocation, paths []string, v *model.HostVolume) bool {
 	reaches := func(path string) bool { return !v.Managed() && path != "" && overlap(path, v.HostPath) }
 	return slices.ContainsFunc(paths, reaches) || slices.ContainsFunc(a.Volumes, func(c *model.VolumeClaim) bool {
@@ -41,8 +42,8 @@ func writesTo(a *model.Allocation, paths []string, v *model.HostVolume) bool {
 	})
 }
 
-// writersOf returns the writers of some volumes. A job that does not run counts too: it may start during a backup,
-// and its volumes must match each other when it does.
+// writersOf returns the job instances that can write to the given volumes. Jobs that are not running count too: they may start
+// during a backup, and their volumes must then be consistent with each other.
 func writersOf(snap *state.Snapshot, volumes []*model.HostVolume) (out []writer) {
 	byNode := map[string][]*model.HostVolume{}
 	byName := map[model.NamespacedID][]*model.HostVolume{}

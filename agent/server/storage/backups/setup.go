@@ -27,7 +27,7 @@ const (
 	trialTime = 2 * time.Minute
 )
 
-// destination checks an address, and finds the machine of a directory.
+// destination validates the address of a backup destination. If it is a directory, destination also finds the machine that has it.
 func (h *Handlers) destination(snap *state.Snapshot, in *backup.Setup) (at backup.Destination, err error) {
 	at.Address = strings.TrimSpace(in.Address)
 	switch {
@@ -139,7 +139,7 @@ func (h *Handlers) install(ctx context.Context, next backup.Config, runs []*engi
 	command func(backup.Config) fsm.Body) (*msg.BackupSetupResponse, error) {
 	h.writing.Lock()
 	if now := h.cfg.Store.Snapshot().BackupConfig(); now != nil && next.ModifyIndex != 0 {
-		next.ModifyIndex = now.ModifyIndex // a run at the old address may have ended meanwhile
+		next.ModifyIndex = now.ModifyIndex // avoid a conflict: a backup that ended meanwhile may have raised the index
 	}
 	out, err := h.writer.Propose(ctx, "", command(next))
 	h.writing.Unlock()

@@ -55,8 +55,8 @@ func (h *Handlers) open(ctx context.Context, c *backup.Config) (*site, error) {
 	return h.openWith(ctx, c.Destination, secret, engine.OpenSite)
 }
 
-// openToRead is like open. Reading marks the damage that it finds, and those marks are dropped unless this cluster may
-// write.
+// openToRead opens the backup destination like open, but for reading. Reads normally record any damage that they find at the
+// destination. Those writes are discarded unless this cluster may write there.
 func (h *Handlers) openToRead(ctx context.Context, c *backup.Config) (*site, error) {
 	s, err := h.open(ctx, c)
 	if err != nil || h.mayWrite(ctx, s, c) == nil {
@@ -127,7 +127,7 @@ func (h *Handlers) store(ctx context.Context, at backup.Destination, a backup.Ac
 // plainly returns the error of a call to a node, with the node's name if the connection is at fault.
 func plainly(node string, err error) error { return cmp.Or(rpc.NodeFailure(node, err), err) }
 
-// callNode has a volume's node make the volume, or check its path if it has no plugin.
+// callNode asks a volume's node to create the volume. If the volume has no plugin, the node only checks its path.
 func (h *Handlers) callNode(ctx context.Context, r *msg.ClientVolumeRequest) (*msg.VolumeResponse, error) {
 	out, err := msg.ClientVolume.Call(ctx, h.cfg.Node(r.Volume.NodeID), r)
 	return out, plainly(r.Volume.NodeName, err)
@@ -201,7 +201,7 @@ func (e *displacedError) Error() string {
 
 func day(at int64) string { return time.Unix(0, at).UTC().Format("2006-01-02 15:04:05 UTC") }
 
-// clusterID returns "" in a cluster that was founded a moment ago.
+// clusterID returns the cluster's ID, or "" if the cluster was just bootstrapped and has none yet.
 func (h *Handlers) clusterID() string {
 	if m := h.cfg.Store.Snapshot().ClusterMetadata(); m != nil {
 		return m.ClusterID

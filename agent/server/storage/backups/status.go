@@ -20,8 +20,9 @@ func meta(snap *state.Snapshot) msg.QueryMeta {
 	return msg.QueryMeta{Index: max(snap.Index(), 1), KnownLeader: true}
 }
 
-// mayRead reports whether a caller may know of a volume's backups. Those of a deleted volume are hidden from a later
-// namespace of the same name, which may belong to somebody else. So are those that another cluster has made.
+// mayRead reports whether a caller may see a volume's backups. The backups of a deleted volume are hidden from a namespace that
+// was created later under the same name, because it may belong to somebody else. Backups made by another cluster are hidden in
+// the same way.
 func mayRead(who *acl.Principal, snap *state.Snapshot, v *backup.Volume) bool {
 	if who.Management {
 		return true
@@ -115,8 +116,8 @@ func (h *Handlers) listVolumes(ctx context.Context, r *msg.BackupVolumeQuery) (*
 	return out, nil
 }
 
-// matching returns the records that a caller may read in a namespace, of the volumes at NODE:/PATH or with a name, or
-// else of those whose ID begins with the text.
+// matching returns the backup records in a namespace that the caller may read and that match a text. The text is first tried as
+// NODE:/PATH or as a volume name, and then as a prefix of a volume ID.
 func matching(who *acl.Principal, snap *state.Snapshot, namespace, text string) []*backup.Volume {
 	all := slices.Collect(snap.BackupVolumes())
 	for v := range snap.Volumes(state.Range{}) {

@@ -11,21 +11,23 @@ import (
 )
 
 const (
-	// slowAfter is when a set of volumes stops counting towards parallelVolumes, so that the next one can begin.
+	// slowAfter is how long a running backup counts towards the parallelVolumes limit. After that the next one may begin, so
+	// slow backups do not block the rest.
 	slowAfter = 3 * time.Second
-	// maxTransfers bounds the sets of one namespace that send data at a time, however slow they are.
+	// maxTransfers limits how many backups of one namespace send data at a time, including slow ones. Volumes that are saved
+	// together count as one backup.
 	maxTransfers = 8
 )
 
 // turns decides when each set of volumes in a run may start. Namespaces take turns, and none can use up another's concurrency slots.
 type turns struct {
 	quick *semaphore.Weighted
-	// queued is held by the one set of a namespace that waits for quick.
+	// queued is a lock per namespace, so that only one backup of each namespace waits for the semaphore quick at a time.
 	queued    keylock.Set[string]
 	transfers sync.Map // by namespace: *semaphore.Weighted
 }
 
-// begin waits until a set may begin.
+// begin waits until the concurrency limit lets the backup of a group of volumes begin.
 func (t *turns) begin(ctx context.Context, namespace string) (end func(), err error) {
 	unlock, err := t.queued.Lock(ctx, namespace)
 	if err != nil {
@@ -43,7 +45,8 @@ func (t *turns) begin(ctx context.Context, namespace string) (end func(), err er
 	}, nil
 }
 
-// transfer returns a function that waits until a set may send data. end comes after its last call.
+// transfer returns wait, which blocks until the namespace's concurrency limit lets a backup send data, and end, which frees the
+// slot. Call end after the last call of wait.
 func (t *turns) transfer(ctx context.Context, namespace string) (wait func() error, end func()) {
 	value, _ := t.transfers.LoadOrStore(namespace, semaphore.NewWeighted(maxTransfers))
 	places, taken := value.(*semaphore.Weighted), false

@@ -14,7 +14,7 @@ import (
 	"github.com/steppe-project/steppe/model/backup"
 )
 
-// verifyIfDue verifies when that is asked for or scheduled, and again after the address could not be read.
+// verifyIfDue verifies the backups if a verification was requested or is scheduled, or if the last one could not read the backup destination.
 func (h *Handlers) verifyIfDue(ctx context.Context, snap *state.Snapshot, c *backup.Config) (time.Duration, error) {
 	last, started := c.Verifying, h.cfg.Now()
 	if last.Requested <= last.Served {
@@ -55,7 +55,7 @@ func (h *Handlers) verifyIfDue(ctx context.Context, snap *state.Snapshot, c *bac
 // findings holds the results of one verification. Only damage that a new backup can fix counts as a failure: older backups
 // cannot be repaired, so their alert would fire for months.
 type findings struct {
-	// newest has the damage of the newest backups of included volumes, by volume ID.
+	// newest describes the damage found in the newest backup of each volume that backups include, by volume ID.
 	newest  map[string]string
 	damaged map[backupName]bool
 	runs    []*engine.Run

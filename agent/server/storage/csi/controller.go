@@ -116,8 +116,8 @@ func (h *Handlers) provision(ctx context.Context, c *controller, v *model.CSIVol
 // tooSmall reports whether a volume is known to be smaller than was asked for.
 func tooSmall(v *model.CSIVolume) bool { return v.Capacity > 0 && v.Capacity < v.RequestedCapacityMin }
 
-// expand grows a volume to its requested capacity: in the storage system, and then on the nodes that have mounted it.
-// It changes v only if both have worked, so that a failure can be repeated.
+// expand grows a volume to its requested capacity: in the storage system, and then on the nodes that have mounted it. It
+// changes v only if both steps succeed, so that a failed expansion can be retried.
 func (h *Handlers) expand(ctx context.Context, v *model.CSIVolume) error {
 	snap := h.cfg.Store.Snapshot()
 	c, err := findController(snap, v.PluginID, v, "")

@@ -83,8 +83,8 @@ func (h *Handlers) Register(srv *rpc.Server) {
 	handle(h, srv, msg.CSIGrant, h.grant)
 }
 
-// handle registers a handler that runs only once the state contains every acknowledged write, so that a deposed
-// leader grants nothing.
+// handle registers a handler that runs only once the state contains every acknowledged write, so that a deposed leader cannot
+// allow a mount based on stale state.
 func handle[Req, Resp any](h *Handlers, srv *rpc.Server, m rpc.Method[Req, Resp], do func(context.Context, *Req) (*Resp, error)) {
 	rpc.Handle(srv, m, func(ctx context.Context, req *Req) (*Resp, error) {
 		if _, err := h.cfg.Host.ReadIndex(ctx); err != nil {

@@ -11,7 +11,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// grantWait is how long a node's request waits for an attachment before it is told why there is none.
+// grantWait is how long a node's request to mount a volume waits for the volume to be attached. After that, the node is told
+// why it is not attached.
 const grantWait = 3 * time.Second
 
 // grant tells a node whether its allocation may mount a volume. It writes nothing.
@@ -38,7 +39,7 @@ func (h *Handlers) grant(ctx context.Context, r *msg.CSIGrantRequest) (*msg.CSIG
 	return &out, err
 }
 
-// judge grants a claim of an allocation, which may be nil, or says what it waits for.
+// judge decides whether an allocation may mount a volume that it claims, and if not, says what it is waiting for. The allocation may be nil.
 func judge(snap *state.Snapshot, alloc *model.Allocation, c *model.VolumeClaim) (out msg.CSIGrantResponse, err error) {
 	if alloc == nil || alloc.ClientTerminal() {
 		return out, model.Errorf(model.CodeConflict, "the allocation has ended or counts as lost")

@@ -35,7 +35,7 @@ type slot struct {
 	nodeID string
 }
 
-// attempt is a step that runs or has failed.
+// attempt tracks an operation on a volume (a step) that is running or has failed.
 type attempt struct {
 	action action
 	// cancel is nil unless the step runs.
@@ -50,7 +50,8 @@ type outcome struct {
 	err  error
 }
 
-// leader plans the volumes that have changed, and runs their steps. Only the goroutine of follow uses it.
+// leader works out the next steps, such as attaching or detaching, for the volumes that have changed, and runs them. Only the
+// goroutine that runs follow uses it.
 type leader struct {
 	*Handlers
 	dirty    map[model.NamespacedID]bool
@@ -62,7 +63,7 @@ type leader struct {
 	wg        sync.WaitGroup
 }
 
-// follow returns when ctx ends or the subscription falls behind.
+// follow attaches and detaches volumes as the state changes. It returns when ctx ends or the subscription falls behind.
 func (h *Handlers) follow(ctx context.Context) {
 	l := &leader{
 		Handlers: h, dirty: map[model.NamespacedID]bool{}, due: map[model.NamespacedID]time.Time{},
@@ -135,7 +136,7 @@ func (l *leader) observe(changes []state.Change) {
 			}
 		case *model.Node:
 			all = all || mattersToVolumes(state.Rows[model.Node](c))
-		case *model.SchedulerConfiguration: // the hold after a restore may have ended
+		case *model.SchedulerConfiguration: // the scheduling pause that follows a snapshot restore may have ended
 			all = true
 		}
 	}
@@ -158,7 +159,8 @@ func mattersToVolumes(before, after *model.Node) bool {
 		!reflect.DeepEqual(before.CSINodePlugins, after.CSINodePlugins) || !reflect.DeepEqual(before.CSIControllerPlugins, after.CSIControllerPlugins)
 }
 
-// planDirty starts the steps of the volumes that are marked or due. The channel fires when the next one is due.
+// planDirty starts the next steps for the volumes that are marked dirty or whose wait is over. The returned channel fires when
+// the next volume is due.
 func (l *leader) planDirty(ctx context.Context) <-chan time.Time {
 	now := l.cfg.Now()
 	for key, at := range l.due {
@@ -181,7 +183,7 @@ func (l *leader) planDirty(ctx context.Context) <-chan time.Time {
 	if len(l.due) == 0 {
 		return nil
 	}
-	next := maxRetry // the cluster's time may jump
+	next := maxRetry // cap the wait, because the cluster's clock may jump
 	for _, at := range l.due {
 		next = min(next, at.Sub(now))
 	}
@@ -204,7 +206,7 @@ func (l *leader) attaches(snap *state.Snapshot, pluginID string) bool {
 	return attaches
 }
 
-// start runs a volume's steps, except those whose slot is in use or that have just failed.
+// start runs a volume's steps. It skips a step that has just failed, or if another is still running for the same volume and node.
 func (l *leader) start(ctx context.Context, now time.Time, volume model.NamespacedID, steps []step) {
 	before := l.attempts[volume]
 	attempts := maps.Clone(before)
@@ -252,7 +254,7 @@ func (l *leader) run(ctx context.Context, at slot, s step) context.CancelFunc {
 	return cancel
 }
 
-// finish frees a step's slot, and has the volume planned again.
+// finish records that a step has ended, so that another may run for the same volume and node, and marks the volume for planning again.
 func (l *leader) finish(o outcome) {
 	l.dirty[o.slot.volume] = true
 	attempts := l.attempts[o.slot.volume]

@@ -21,7 +21,7 @@ const (
 	doExpand action = "expand"
 	// doNeedAttach records that the volume's plugin attaches volumes.
 	doNeedAttach action = "need attach"
-	// doWrite only writes the step's attachment.
+	// doWrite only stores the step's attachment record in the state.
 	doWrite  action = "write"
 	doAttach action = "attach"
 	// doRelease and doReleaseWriters ask the node to confirm that it has released the volume.
@@ -97,7 +97,7 @@ func (p *planner) add(do action, a *model.CSIAttachment) {
 	p.steps = append(p.steps, step{action: do, volume: p.volume, attachment: a})
 }
 
-// firstLive returns the first user that was not told to stop, or nil.
+// firstLive returns the first user of the volume whose allocation was not told to stop, or nil.
 func firstLive(users []user) *user {
 	if i := slices.IndexFunc(users, func(u user) bool { return !u.alloc.Terminal() }); i >= 0 {
 		return &users[i]
@@ -144,7 +144,7 @@ func (p *planner) begin(u *user) {
 	p.add(doWrite, a)
 }
 
-// advance adds the next step of an attachment, given the users on its node.
+// advance plans the next step for a volume's attachment to a node, given the allocations that use the volume there.
 func (p *planner) advance(a *model.CSIAttachment, users []user) {
 	users = slices.DeleteFunc(slices.Clone(users), func(u user) bool { return !a.Serves(u.claim) })
 	switch {
@@ -165,7 +165,7 @@ func (p *planner) advance(a *model.CSIAttachment, users []user) {
 	}
 }
 
-// adjust keeps an attachment that is in use in step with its users and its plugin.
+// adjust updates an attachment that is in use when the allocations that use it, or its plugin, have changed.
 func (p *planner) adjust(a *model.CSIAttachment, users []user) {
 	writes := slices.ContainsFunc(users, func(u user) bool { return !u.claim.ReadOnly })
 	next := *a
@@ -224,7 +224,7 @@ func (p *planner) release(a *model.CSIAttachment) {
 	case a.Fence == 0:
 		problem = "the node is down, but its tasks may still use the volume; " + byHand
 	default:
-		at = time.Unix(n.StatusUpdatedAt+1, 0).Add(a.Fence) // the timestamp is rounded down
+		at = time.Unix(n.StatusUpdatedAt+1, 0).Add(a.Fence) // add a second, because StatusUpdatedAt is rounded down
 		problem = "the node is down, and gets time to stop its tasks"
 	}
 	if !at.IsZero() && !p.now.Before(at) {

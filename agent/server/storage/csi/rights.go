@@ -18,7 +18,8 @@ const maxSnapshotPages = 100
 // holdings holds the external IDs of a plugin's volumes, split into the caller's own and those of others.
 type holdings struct{ own, foreign []string }
 
-// holdingsOf counts as the caller's own the volumes of the request's namespace, and of those where it may write volumes.
+// holdingsOf splits a plugin's volumes into the caller's own and foreign ones. A volume is the caller's own if it is in the
+// request's namespace, or in a namespace where the caller may write volumes.
 func holdingsOf(who *acl.Principal, snap *state.Snapshot, namespace, pluginID string) (h holdings) {
 	for v := range snap.CSIVolumes(state.Range{}) {
 		switch {
@@ -32,14 +33,15 @@ func holdingsOf(who *acl.Principal, snap *state.Snapshot, namespace, pluginID st
 	return h
 }
 
-// mayCopy reports whether the caller may have the data of a volume. In a plugin that teams share, an unknown ID may be
-// another spelling of a foreign volume, or one that was deregistered.
+// mayCopy reports whether the caller may copy the data of a volume. If several teams share the plugin, an unknown ID is
+// refused: it may be another spelling of another team's volume ID, or belong to a deregistered volume.
 func (h holdings) mayCopy(externalID string) bool {
 	return len(h.foreign) == 0 || slices.Contains(h.own, externalID)
 }
 
-// CheckExport refuses an NFS export that a namespace's rule does not list. Without a rule, it refuses one that overlaps
-// the export of another team. Only their paths are compared, because a server has many names.
+// CheckExport checks that a namespace may use an NFS export. If the namespace has a rule for exports, the rule must list it.
+// Otherwise it must not overlap an export of another team. Only the paths are compared, because one NFS server can have many
+// names.
 func CheckExport(who *acl.Principal, snap *state.Snapshot, ns *tenancy.Namespace, source string) error {
 	if violation := ns.ExportViolation(source); violation != "" {
 		return model.Errorf(model.CodeInvalid, "namespace %q refuses the volume: %s", ns.Name, violation)
@@ -76,7 +78,8 @@ func (h *Handlers) checkSource(ctx context.Context, snap *state.Snapshot, v *mod
 	return h.checkSnapshot(ctx, snap, v.Namespace, &model.CSISnapshot{ID: v.SnapshotID, PluginID: v.PluginID, Secrets: v.Secrets})
 }
 
-// checkSnapshot refuses a snapshot of a plugin that teams share, unless the plugin lists it for one of the caller's volumes.
+// checkSnapshot checks that the caller may use a volume snapshot. If several teams share the plugin, the plugin must list it as
+// a snapshot of one of the caller's volumes.
 func (h *Handlers) checkSnapshot(ctx context.Context, snap *state.Snapshot, namespace string, s *model.CSISnapshot) error {
 	if len(holdingsOf(rpc.PrincipalOf(ctx), snap, namespace, s.PluginID).foreign) == 0 {
 		return nil

@@ -14,7 +14,7 @@ func (h *Handlers) open(ctx context.Context, v model.CSIVolume) (*model.CSIVolum
 	if err != nil || v.SecretsFrom == "" {
 		return opened, err
 	}
-	opened.SecretsFrom = "" // a second call must not undo what the caller has changed
+	opened.SecretsFrom = "" // cleared so that a second call does not overwrite secrets the caller changed
 	sealed := h.cfg.Store.Snapshot().Variable(v.Namespace, v.SecretsFrom)
 	if sealed == nil {
 		if len(opened.Secrets) == 0 {
@@ -30,7 +30,7 @@ func (h *Handlers) open(ctx context.Context, v model.CSIVolume) (*model.CSIVolum
 	return opened, nil
 }
 
-// copySecrets seals the items of a volume's variable, if it has one, into the volume.
+// copySecrets encrypts the items of the variable that a volume takes its secrets from, if any, and stores them in the volume.
 func (h *Handlers) copySecrets(ctx context.Context, v *model.CSIVolume) error {
 	if v.SecretsFrom == "" {
 		return nil

@@ -54,7 +54,7 @@ func (h *Handlers) perform(ctx context.Context, s step) error {
 
 func problemText(err error) string { return fmt.Sprintf("%.*s", maxProblem, err) }
 
-// isNews reports whether a step's error is worth a write, given the problem that is recorded.
+// isNews reports whether a step's error should be written to the state, given the problem that is already recorded there.
 func isNews(ctx context.Context, err error, recorded string) bool {
 	return ctx.Err() == nil && !errors.Is(err, errStale) && problemText(err) != recorded
 }
@@ -70,7 +70,7 @@ func (h *Handlers) control(ctx context.Context, s step, m nodeMethod) (publishCo
 		return nil, err
 	}
 	defer unlock()
-	// A deposed leader must not undo what its successor has done.
+	// Confirm leadership first: a deposed leader must not undo what its successor has done.
 	if _, err := h.cfg.Host.ReadIndex(ctx); err != nil {
 		return nil, err
 	}

@@ -32,7 +32,7 @@ func (h *Handlers) register(ctx context.Context, r *msg.CSIVolumeRequest) (*msg.
 	return h.put(ctx, r, h.registerNew)
 }
 
-// put writes the volume of a request. If it is not known yet, fresh completes it.
+// put writes the volume of a request. If the volume is new, put calls fresh to fill in its remaining fields.
 func (h *Handlers) put(ctx context.Context, r *msg.CSIVolumeRequest, fresh func(context.Context, *model.CSIVolume) error) (*msg.CSIVolumeResponse, error) {
 	v := requested(r)
 	if err := cmp.Or(h.writer.Gate(&fsm.PutCSIVolume{}), claims.ValidateCSI(v)); err != nil {
@@ -74,7 +74,7 @@ func (h *Handlers) put(ctx context.Context, r *msg.CSIVolumeRequest, fresh func(
 	return &msg.CSIVolumeResponse{WriteMeta: msg.WriteMeta{Index: out.Index}, Volume: status, Warnings: unusable(snap, v)}, nil
 }
 
-// checkRoom asks the quota before a plugin makes or expands a disk. now is nil for a new volume.
+// checkRoom checks the quota before a plugin creates or expands a disk. now is the stored volume, or nil for a new one.
 func (h *Handlers) checkRoom(now, asked *model.CSIVolume) error {
 	next := *cmp.Or(now, asked)
 	next.Secrets = nil
@@ -167,7 +167,8 @@ func (h *Handlers) registerNew(ctx context.Context, v *model.CSIVolume) error {
 	return h.validate(ctx, v)
 }
 
-// validate asks a controller whether a volume exists and has its capabilities. Many plugins run without one.
+// validate asks the plugin's controller whether a volume exists and has the requested capabilities. Many plugins run without a
+// controller; the check is then skipped.
 func (h *Handlers) validate(ctx context.Context, v *model.CSIVolume) error {
 	c, _ := findController(h.cfg.Store.Snapshot(), v.PluginID, v, "")
 	if c == nil {
@@ -217,7 +218,7 @@ func (h *Handlers) update(ctx context.Context, now, asked *model.CSIVolume) (*mo
 	return v, nil
 }
 
-// checkUpdate refuses a change that would make the record stand for other data, or that no plugin can make.
+// checkUpdate refuses a change that would point the volume's record at different storage, or that no plugin can carry out.
 func (h *Handlers) checkUpdate(now, asked *model.CSIVolume) error {
 	refuse := func(format string, args ...any) error {
 		return model.Errorf(model.CodeConflict, "volume %q exists already, and %s", now.ID, fmt.Sprintf(format, args...))

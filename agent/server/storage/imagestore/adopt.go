@@ -15,8 +15,9 @@ import (
 	"github.com/steppe-project/steppe/model/images"
 )
 
-// adoption makes the cluster hold the images that were loaded onto single nodes before feature level Keeping. It takes
-// only local names that jobs use, so that no node can put its own image in the place of a registry's.
+// adoption adds to the cluster's image store the images that were loaded onto single nodes before the feature level
+// feature.Keeping. It adopts only local image names that jobs use, so that a node cannot substitute its own image for one from
+// a registry.
 type adoption struct {
 	*Store
 	asked map[string]bool // the nodes that this leader has asked
@@ -43,7 +44,8 @@ func (a *adoption) adopt(ctx context.Context) (failure error) {
 	return failure
 }
 
-// localNames returns the local images of all kept job versions, each with the digest that an instance runs, if one does.
+// localNames returns the names of the local images in all stored job versions. Each comes with the digest that a running
+// instance uses, if there is one.
 func localNames(snap *state.Snapshot) map[string]string {
 	names := map[string]string{}
 	for job := range snap.Jobs(state.Range{}) {
@@ -71,7 +73,8 @@ func runningDigest(snap *state.Snapshot, job *model.Job, ref string) string {
 	return ""
 }
 
-// settled reports whether a name has been loaded into the cluster, or adopted for a node's architecture.
+// settled reports whether an image name needs no adoption: a user has loaded it into the cluster, or it was already adopted for
+// the node's architecture.
 func (a *adoption) settled(name string, n *model.Node) bool {
 	return seq.Any(a.cfg.State.Snapshot().Images(), func(img *images.Image) bool {
 		adopted := slices.ContainsFunc(img.Names, func(have images.Name) bool { return strings.HasPrefix(have.Ref, name+"@") })
@@ -79,7 +82,8 @@ func (a *adoption) settled(name string, n *model.Node) bool {
 	})
 }
 
-// take has a node repack its image of a name. The new image gets NAME@DIGEST of the old one as a former name.
+// take has a node repack its local image of the given name, and adds the result to the cluster's images. The old image's
+// NAME@DIGEST is recorded as a former name of the new one.
 func (a *adoption) take(ctx context.Context, n *model.Node, name, digest string) error {
 	if a.settled(name, n) {
 		return nil
@@ -90,7 +94,7 @@ func (a *adoption) take(ctx context.Context, n *model.Node, name, digest string)
 	if err != nil || out.Repacked == nil {
 		return err
 	}
-	a.loading.Lock() // a user's load of the name wins
+	a.loading.Lock() // an image that a user loads under this name takes precedence
 	defer a.loading.Unlock()
 	if a.settled(name, n) || !images.IsDigest(out.FormerDigest) {
 		return nil
@@ -100,7 +104,7 @@ func (a *adoption) take(ctx context.Context, n *model.Node, name, digest string)
 		Digest: i.Image.Digest, Names: []string{name, former}, Blobs: i.Blobs, Ports: i.Image.Ports, Volumes: i.Image.Volumes,
 		NodeID: n.ID, Arch: archOf(n),
 	}
-	// The node unpacks it first, so that it needs no server to restart the job.
+	// The node unpacks the image first, so that it can restart the job without a server.
 	img := &images.Image{Digest: put.Digest, Blobs: put.Blobs, Holders: []string{n.ID}}
 	if err := a.hold(ctx, img, n); err != nil {
 		return err

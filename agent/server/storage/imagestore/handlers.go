@@ -182,7 +182,7 @@ func removals(snap *state.Snapshot, r *msg.ImageRemoveRequest) (out []*fsm.Remov
 	return out
 }
 
-// checkUnused refuses to remove a name that a job has now, because its next version would not find the image.
+// checkUnused refuses to remove an image name that a job currently uses, because the job's next version would not find the image.
 func checkUnused(who *acl.Principal, snap *state.Snapshot, names []string) error {
 	for job := range snap.Jobs(state.Range{}) {
 		if job.Status == model.JobStatusDead && !job.Stop && !job.IsTemplate() { // it has run to its end

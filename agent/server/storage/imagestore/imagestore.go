@@ -44,7 +44,7 @@ const (
 	callTimeout = 10 * time.Second
 	// nodesAtOnce bounds the nodes that get such a call at a time.
 	nodesAtOnce = 16
-	// leastPause separates the leader's passes, however often the state changes.
+	// leastPause is the minimum time between the leader's checks of all images, however often the state changes.
 	leastPause = time.Second
 )
 
@@ -58,7 +58,8 @@ type Host interface {
 type Config struct {
 	State *state.Store
 	Host  Host
-	// Node returns a caller that fails at once if the node is not connected. That of ReadyNode waits a moment.
+	// Node and ReadyNode return a caller for a node. If the node is not connected, Node's caller fails at once, while
+	// ReadyNode's waits a moment.
 	Node, ReadyNode func(id string) rpc.Caller
 	// Saved reads a blob from the backups, until ctx ends.
 	Saved func(ctx context.Context, blob images.Blob) (io.Reader, error)
@@ -76,11 +77,11 @@ type Store struct {
 	// loading is read-locked by image loads, and write-locked while a node deletes blobs. Otherwise a node could be recorded as
 	// holding blobs that it has just deleted.
 	loading sync.RWMutex
-	// copying is held, by digest, while an image's holders are changed.
+	// copying is locked, by digest, while the set of nodes that store an image is being changed.
 	copying keylock.Set[string]
 	// surveys holds, by node ID, the node's last report of the images that it stores.
 	surveys sync.Map
-	// unprepared says, by images.JobKey, why a standby's node lacks an image.
+	// unprepared says, by images.JobKey, why a node that has a standby copy of a job's volume lacks one of the job's images.
 	unprepared atomic.Pointer[map[string]string]
 	declared   declaredVolumes
 }
@@ -99,7 +100,8 @@ func (s *Store) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.ImageRecorded, s.recorded)
 }
 
-// LeaderTasks repair and collect images, and prepare the nodes of standbys, for one term.
+// LeaderTasks returns the tasks for one term of leadership. They replace lost copies of images, garbage collect images, and
+// pull images onto the nodes that have standby copies of volumes.
 func (s *Store) LeaderTasks() []loop.Task {
 	standbys := &standbys{Store: s, nodes: map[string]*standbyNode{}}
 	older := &adoption{Store: s, asked: map[string]bool{}}

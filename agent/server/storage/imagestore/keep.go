@@ -21,9 +21,9 @@ import (
 )
 
 const (
-	// surveyEvery is how often holders are asked whether they still have their images.
+	// surveyEvery is how often the nodes that store images are asked whether they still have them.
 	surveyEvery = 10 * time.Minute
-	// maxRefusals is how many nodes may fail to take an image in one pass.
+	// maxRefusals is how many nodes may fail to store an image before the leader gives up until its next round.
 	maxRefusals = 3
 	// A copy is given up after copyTimeout plus the time that it takes at slowestRate, in bytes per second.
 	copyTimeout = 10 * time.Minute
@@ -36,7 +36,7 @@ type survey struct {
 	readySince int64
 }
 
-// keep is one pass over all images.
+// keep checks all images once, and adds or removes copies on nodes as needed.
 func (s *Store) keep(ctx context.Context) error {
 	if !seq.Any(s.cfg.State.Snapshot().Images(), func(*images.Image) bool { return true }) {
 		return nil
@@ -95,8 +95,8 @@ func (s *Store) reachable(ctx context.Context) ([]*model.Node, error) {
 	return seq.Select(nodes, isReady), err
 }
 
-// survey corrects the records by what a node has on its disk. It may have lost images, or have come back with them
-// under a new ID.
+// survey corrects the records of which images a node stores, by what is on its disk. The node may have lost images, or have
+// rejoined with them under a new node ID.
 func (s *Store) survey(ctx context.Context, n *model.Node) error {
 	before := s.cfg.State.Snapshot() // read first: a later state may list images loaded after the node's answer
 	held, err := s.askHeld(ctx, &msg.ImagesHeldRequest{NodeID: n.ID})
@@ -128,8 +128,8 @@ func (s *Store) mend(ctx context.Context, img *images.Image, n *model.Node) erro
 	return s.propose(ctx, &fsm.TrackImage{Digest: img.Digest, DropHolder: n.ID})
 }
 
-// ranked orders nodes by how well they suit as holders: those that are not about to leave, then those that have the
-// image, then those of a pool that has it. A hash spreads the images over the rest.
+// ranked orders nodes by how well they are suited to store an image. It prefers nodes that are not about to leave, then nodes
+// that have the image, then nodes in a pool that has it. A hash breaks ties, to spread images over the nodes.
 func ranked(snap *state.Snapshot, img *images.Image, nodes []*model.Node) []*model.Node {
 	pools := map[string]bool{}
 	for _, id := range img.Holders {
@@ -172,7 +172,7 @@ func (s *Store) tend(ctx context.Context, digest string, nodes []*model.Node, tr
 	if failure != nil {
 		problem = alert.Line(failure.Error(), alert.MaxText)
 	}
-	// Only the first failure is recorded, since each write starts another pass.
+	// Only the first failure is recorded, because each write to the state triggers another check of all images.
 	if (problem == "") != (img.Problem == "") && ctx.Err() == nil {
 		failure = cmp.Or(failure, s.propose(ctx, &fsm.TrackImage{Digest: digest, Problem: &problem}))
 	}
@@ -213,7 +213,8 @@ func (s *Store) replicate(ctx context.Context, snap *state.Snapshot, img *images
 	return chosen, failure
 }
 
-// hold has a node check the blobs that it has of an image and receive the others, and records it as a holder.
+// hold has a node verify the blobs of an image that it already has and receive the missing ones, and then records that the node
+// stores the image.
 func (s *Store) hold(ctx context.Context, img *images.Image, n *model.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, copyTimeout+time.Duration(img.Size()/slowestRate)*time.Second)
 	defer cancel()
@@ -225,8 +226,8 @@ func (s *Store) hold(ctx context.Context, img *images.Image, n *model.Node) erro
 	return s.propose(ctx, &fsm.TrackImage{Digest: img.Digest, AddHolder: n.ID})
 }
 
-// trim forgets the holders that have left the cluster, and has the surplus ones delete their blobs. One that is down
-// stays on record.
+// trim removes the nodes that have left the cluster from an image's list of holders, and has nodes with a surplus copy delete
+// their blobs. A node that is down stays on the list.
 func (s *Store) trim(ctx context.Context, img *images.Image, chosen []*model.Node) error {
 	var surplus []string
 	for _, id := range img.Holders {
@@ -242,7 +243,7 @@ func (s *Store) trim(ctx context.Context, img *images.Image, chosen []*model.Nod
 		}
 	}
 	if len(surplus) == 0 || !img.Removed && len(chosen) < images.Copies || !s.loading.TryLock() {
-		return nil // the end of a load starts another pass
+		return nil // if an image is being loaded, this runs again once the load ends
 	}
 	defer s.loading.Unlock()
 	now := s.cfg.State.Snapshot().Image(img.Digest)
@@ -264,7 +265,7 @@ func (s *Store) trim(ctx context.Context, img *images.Image, chosen []*model.Nod
 }
 
 func (s *Store) drop(ctx context.Context, digest, nodeID string) error {
-	if _, err := s.cfg.Host.ReadIndex(ctx); err != nil { // a new leader may have chosen other holders
+	if _, err := s.cfg.Host.ReadIndex(ctx); err != nil { // confirm leadership: a new leader may have chosen other nodes for the image
 		return err
 	}
 	if _, err := s.askHeld(ctx, &msg.ImagesHeldRequest{NodeID: nodeID, Drop: digest}); err != nil {

@@ -66,7 +66,8 @@ func Digest(snap *state.Snapshot, a *model.Allocation, t *model.Task, nodeID str
 	return ""
 }
 
-// users returns, by digest, the jobs with a kept version that names a loaded image, or an instance that ran it.
+// users returns, by digest, the jobs that use each image loaded into the cluster. A job counts if one of its stored versions
+// names the image, or one of its instances ran it.
 func users(snap *state.Snapshot) map[string]map[model.NamespacedID]bool {
 	out := map[string]map[model.NamespacedID]bool{}
 	add := func(digest, namespace, id string) {
@@ -107,8 +108,8 @@ func IsSaved(snap *state.Snapshot, img *images.Image) bool {
 
 const loadAgain = "load the same archive again with steppe image load, or load a new build and run a new version of the job"
 
-// unavailable says that no node could get an image if the nodes in lost were down, and names the remedy. It returns ""
-// if a holder or the backups have the image.
+// unavailable returns a message, with advice, if no node could get an image while the nodes in lost are down. It returns "" if
+// another node or the backups have the image.
 func unavailable(snap *state.Snapshot, img *images.Image, lost []string) string {
 	var down []string
 	for _, id := range img.Holders {
@@ -134,7 +135,7 @@ func isLocal(ref string) bool {
 	return strings.HasPrefix(ref, "localhost/") && !strings.Contains(ref, "${")
 }
 
-// Unrecorded returns the images of a job that no registry has, going by their names, and that the cluster does not hold.
+// Unrecorded returns the images of a job whose names show that they come from no registry, and that are not stored in the cluster either.
 func Unrecorded(snap *state.Snapshot, job *model.Job) (refs []string) {
 	for ref := range images.Refs(job) {
 		if isLocal(ref) && images.Resolve(snap.Images(), ref, job, "") == nil && !slices.Contains(refs, ref) {

@@ -20,12 +20,13 @@ import (
 )
 
 const (
-	// recheckEvery is how often a standby's node is asked whether it still has an image.
+	// recheckEvery is how often a node that has a standby copy of a job's volume is asked whether it still has the job's image.
 	recheckEvery = time.Hour
 	// pullRetry is the pause after a failed pull. It doubles up to maxPullRetry, because registries count attempts.
 	pullRetry    = 5 * time.Second
 	maxPullRetry = 5 * time.Minute
-	// pullTimeout lets other standbys have their turn. The next attempt keeps the layers that were complete.
+	// pullTimeout limits one image pull, so that it cannot block the pulls for other standby copies of volumes. The next
+	// attempt reuses the layers that were complete.
 	pullTimeout = 30 * time.Minute
 )
 
@@ -39,7 +40,7 @@ type standbys struct {
 // standbyNode tracks the images that a node has been asked to keep.
 type standbyNode struct {
 	pulls map[need]*pull
-	// told is false while the node's list of digests is out of date.
+	// told is true once the node has been sent the current list of image digests to keep.
 	told bool
 }
 
@@ -59,7 +60,7 @@ type pull struct {
 	pause  time.Duration
 }
 
-// needs returns, by node, the images of the jobs whose standbys it has.
+// needs returns the images that each node needs in order to take over the jobs whose volumes have a standby copy on it.
 func needs(snap *state.Snapshot) map[string]map[need]*pull {
 	out := map[string]map[need]*pull{}
 	for row := range snap.AllVolumeCopies() {
@@ -89,7 +90,8 @@ func needs(snap *state.Snapshot) map[string]map[need]*pull {
 	return out
 }
 
-// successor describes the instance that would start on a node. An idle or stopped job has none to copy.
+// successor builds a placeholder for the allocation that would start on a node after a failover. It cannot copy an existing
+// allocation, because an idle or stopped job has none.
 func successor(u copies.User, nodeID string) *model.Allocation {
 	return &model.Allocation{
 		ID: proposal.ID("standby", images.JobKey(u.Job), u.Group.Name), Name: model.AllocName(u.Job.ID, u.Group.Name, 0), NodeID: nodeID,
@@ -131,7 +133,7 @@ func (s *standbys) prepare(ctx context.Context) error {
 	return failure
 }
 
-// want replaces the node's pulls, and keeps the outcome of those that it had.
+// want replaces the set of images that the node should pull. Images that were already in the set keep their pull results.
 func (n *standbyNode) want(pulls map[need]*pull) {
 	for key, p := range n.pulls {
 		if pulls[key] == nil {
@@ -154,7 +156,7 @@ func (s *standbys) prepareNode(ctx context.Context, n *model.Node, node *standby
 			digests = append(digests, digest)
 		}
 	}
-	if !node.told && understands(n) { // an older node keeps the images because each check counts as a use
+	if !node.told && understands(n) { // older nodes need no list: each check counts as a use, so they keep the images
 		if _, err := s.askHeld(ctx, &msg.ImagesHeldRequest{NodeID: n.ID, Standby: digests, SetStandby: true}); err != nil {
 			return nodeError(n, err)
 		}
@@ -178,7 +180,7 @@ func (s *standbys) attempt(ctx context.Context, nodeID string, key need, p *pull
 	p.due = time.Now().Add(recheckEvery)
 }
 
-// Explain says which images would keep a job from starting, now or after a promotion.
+// Explain says which missing images would keep a job from starting, either now or after failing over to the standby copies of its volumes.
 func (s *Store) Explain(snap *state.Snapshot, job *model.Job) []string {
 	notes := Missing(snap, job, nil)
 	if problems := s.unprepared.Load(); problems != nil && (*problems)[images.JobKey(job)] != "" {

@@ -20,7 +20,7 @@ import (
 	"github.com/steppe-project/steppe/model/images"
 )
 
-// silenceLimit is how long a holder may send nothing before the next one is tried.
+// silenceLimit is how long a node that serves an image may send nothing before the next node is tried.
 const silenceLimit = time.Minute
 
 // checked reads a blob, and returns an error instead of io.EOF if the blob is not intact. fault holds that error.
@@ -82,11 +82,11 @@ func (s *Store) holderOpener(nodeID, digest string) opener {
 	}
 }
 
-// ReadBlob passes a blob of an image to consume, which must read it to its end. If the source fails, consume is called
-// again with the next one: the holders, and last the backups.
+// ReadBlob passes a blob of an image to consume, which must read it to its end. If a source fails, consume is called again with
+// the next one. The nodes that store the image are tried first, and then the backups.
 func (s *Store) ReadBlob(ctx context.Context, img *images.Image, blob images.Blob, consume func(io.Reader) error) error {
 	snap := s.cfg.State.Snapshot()
-	img = cmp.Or(snap.Image(img.Digest), img) // holders change during a long transfer
+	img = cmp.Or(snap.Image(img.Digest), img) // reload: the nodes that store the image can change during a long transfer
 	var faults []string
 	for _, i := range rand.Perm(len(img.Holders)) {
 		n := snap.Node(img.Holders[i])
@@ -98,7 +98,7 @@ func (s *Store) ReadBlob(ctx context.Context, img *images.Image, blob images.Blo
 			return cmp.Or(err, fault)
 		}
 		faults = append(faults, nodeError(n, fault).Error())
-		s.surveys.Delete(n.ID) // it may have lost its copy
+		s.surveys.Delete(n.ID) // check this node again, because it may have lost its copy
 	}
 	slices.Sort(faults)
 	if snap.BackupConfig() != nil { // ignore SavedTo: a restored state predates its own backup's images
@@ -118,7 +118,7 @@ func (s *Store) ReadBlob(ctx context.Context, img *images.Image, blob images.Blo
 	return noSource(why)
 }
 
-// noSource is the error for a blob that neither a holder nor the backups deliver.
+// noSource is the error for a blob that can be read neither from a node nor from the backups.
 type noSource string
 
 // Error implements error.
@@ -142,7 +142,7 @@ func offerOf(img *images.Image, n *model.Node) *msg.ImageOffer {
 	return &msg.ImageOffer{NodeID: n.ID, Digest: img.Digest, Names: img.PresentNames(), Blobs: img.Blobs}
 }
 
-// send transfers the blobs that a node lacks, and waits until it has stored them. progress is told the bytes to go.
+// send transfers the blobs that a node lacks, and waits until it has stored them. It calls progress with the number of bytes that remain.
 func (s *Store) send(ctx context.Context, node rpc.Caller, offer *msg.ImageOffer, img *images.Image, progress func(left int64)) error {
 	st, err := msg.ClientImageReceive.Open(ctx, node)
 	if err != nil {

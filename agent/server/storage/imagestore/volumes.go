@@ -79,8 +79,8 @@ func (s *Store) inspect(ctx context.Context, allocs []*model.Allocation) {
 // volumes the image declares.
 type Anonymous struct{ Namespace, JobID, Group, Task, Path string }
 
-// AnonymousVolumes returns, sorted, where the running instances of services among allocs have data that no lasting
-// volume keeps.
+// AnonymousVolumes returns, sorted, the paths at which the running service instances among allocs store data that is not on a
+// persistent volume.
 func (s *Store) AnonymousVolumes(ctx context.Context, allocs []*model.Allocation) (out []Anonymous) {
 	allocs = slices.DeleteFunc(slices.Clone(allocs), func(a *model.Allocation) bool {
 		return a.ClientStatus != model.ClientRunning || a.Job.Group(a.TaskGroup) == nil ||

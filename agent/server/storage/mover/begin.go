@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// A drain looks for a node again after searchPause. It repeats a move that has failed after failedPause, or
-	// after maxBackoff if that move had stopped the job.
+	// If a drain finds no node to move a volume to, it searches again after searchPause. It retries a failed move after
+	// failedPause, or after maxBackoff if that move had stopped the job.
 	searchPause = 3 * time.Second
 	failedPause = 30 * time.Second
 )
@@ -65,8 +65,8 @@ func (m *Mover) cancelMove(ctx context.Context, snap *state.Snapshot, v *model.H
 	return moveResponse(index, m.cfg.Store.Snapshot(), movingVolumes(snap, move.ID)), nil
 }
 
-// begin begins an operator's move to a node, or to the best one if nodeID is "". With asOf, the move takes the
-// standbys of that instant instead of copying.
+// begin starts a volume move that an operator requested, to the given node, or to the best node if nodeID is "". If asOf is
+// set, the move copies nothing and uses the standby copies made at that time.
 func (m *Mover) begin(ctx context.Context, set *copies.Set, nodeID string, asOf int64) (index uint64, err error) {
 	to, why, err := m.target(ctx, set, nodeID, "")
 	if err != nil {

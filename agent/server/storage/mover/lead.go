@@ -29,7 +29,7 @@ type leader struct {
 	next time.Time // when a paused task is due; zero for never
 }
 
-// LeaderTask moves volumes and renews standbys for one term.
+// LeaderTask moves volumes and refreshes their standby copies on other nodes, during one term of leadership.
 func (m *Mover) LeaderTask() loop.Task {
 	l := &leader{Mover: m}
 	m.tasks.forget(func(string) bool { return true })
@@ -80,7 +80,7 @@ func movesVolumes(n *model.Node) bool {
 	return n != nil && n.DrainStrategy != nil && n.DrainStrategy.MoveVolumes
 }
 
-// due reports whether a kind of task may start for a volume. If it must wait, the leader wakes when it may.
+// due reports whether a kind of task may start for a volume now. If not, it schedules a wake-up for the time when it may.
 func (l *leader) due(k kind, volumeID string) bool {
 	if l.tasks.busy(volumeID) != nil {
 		return false
@@ -139,7 +139,7 @@ func (l *leader) startStandby(ctx context.Context, v *model.HostVolume, standby 
 	if every := v.Policy.StandbyEvery(); every > 0 { // the interval may have been shortened
 		l.tasks.hasten(kindStandby, v.ID, max(every, recheckPause))
 	}
-	if standby != nil && restoredAfter(l.snap.BackupVolume(v.ID), standby.At) { // a promotion would undo the restore
+	if standby != nil && restoredAfter(l.snap.BackupVolume(v.ID), standby.At) { // refresh soon: failing over to this older copy would undo the restore
 		l.tasks.hasten(kindStandby, v.ID, recheckPause)
 	}
 	l.startOnSet(ctx, kindStandby, v, l.tendStandby)
@@ -149,7 +149,7 @@ func restoredAfter(saved *backup.Volume, instant int64) bool {
 	return saved != nil && saved.Restore != nil && saved.Restore.Phase == backup.Restored && saved.Restore.Ended > instant
 }
 
-// startRetire cleans up on the nodes that no longer need their data of a volume, once they are back.
+// startRetire starts cleaning up a volume's obsolete data on the nodes that no longer need it, once those nodes are reachable again.
 func (l *leader) startRetire(ctx context.Context, row *model.VolumeCopies) {
 	i := slices.IndexFunc(row.Leftovers, func(id string) bool {
 		n := l.snap.Node(id)

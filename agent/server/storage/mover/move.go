@@ -21,8 +21,8 @@ const (
 	// A move fails for good after maxAttempts. The pause after the first is firstRetry, and then doubles.
 	maxAttempts = 6
 	firstRetry  = time.Second
-	// Passes are repeated while the job runs, until one takes less than shortPass or there have been maxLivePasses.
-	// The last pass, for which the job stops, then has little to do.
+	// While the job runs, the volume's changes are copied in repeated passes, until one takes less than shortPass or there have
+	// been maxLivePasses. The final pass, for which the job is stopped, then has little left to copy.
 	shortPass     = 2 * time.Second
 	maxLivePasses = 5
 	// progressPause is the least time between two records of a move's progress.
@@ -94,7 +94,7 @@ func (a *attempt) run(ctx context.Context) (err error) {
 	}
 	ctx, stop := watched(ctx, a.check)
 	defer stop()
-	// In a later phase an earlier leader has stopped the job, and every second counts.
+	// Skip the preparation in later phases: a previous leader has already stopped the job, so it would only add downtime.
 	if a.move.Phase == model.MoveCopying && a.move.AsOf == 0 {
 		err = a.prepare(ctx)
 	}
@@ -119,7 +119,7 @@ func (a *attempt) check(context.Context) error {
 	return cmp.Or(a.absent(first.NodeID, first.NodeName), a.absent(a.to.ID, a.to.Name))
 }
 
-// prepare does all that can be done while the job runs.
+// prepare does the part of a volume move that is possible while the job is still running.
 func (a *attempt) prepare(ctx context.Context) error {
 	if err := a.awaitBatchJobs(ctx); err != nil {
 		return err
@@ -171,13 +171,13 @@ func (a *attempt) pullImages(ctx context.Context) error {
 
 // livePass copies each volume once while it is in use, and records the progress.
 func (a *attempt) livePass(ctx context.Context) error {
-	var before msg.CopyProgress // of the volumes that this pass has finished
+	var before msg.CopyProgress // totals for the volumes already copied in this round
 	recorded := time.Now()
 	for _, v := range a.volumes {
 		result, err := a.pass(ctx, v, a.to, msg.CopyStart{Mode: msg.SendLive}, func(p msg.CopyProgress) {
 			if time.Since(recorded) >= progressPause {
 				recorded = time.Now()
-				// If this fails, so does the next step.
+				// Ignore the error: if this write fails, the next step of the move fails too and reports it.
 				_, _ = a.propose(ctx, &fsm.AdvanceMove{ID: a.move.ID, Phase: model.MoveCopying, Copied: before.Done + p.Done, Size: before.Size + p.Size})
 			}
 		})
@@ -236,7 +236,7 @@ func (a *attempt) stillFits(ctx context.Context) error {
 	return nil
 }
 
-// finish stops the job, copies the rest, and switches the volumes.
+// finish stops the job, copies the remaining changes, and switches the volumes over to the new node.
 func (a *attempt) finish(ctx context.Context) error {
 	ctx, stop := watched(ctx, func(ctx context.Context) error {
 		if !a.answers(ctx, a.to) {
@@ -263,7 +263,7 @@ func (a *attempt) finish(ctx context.Context) error {
 	return err
 }
 
-// lastPass copies what has changed while the job is stopped. A promotion copies nothing.
+// lastPass copies the remaining changes, once the job is stopped. It copies nothing if the move is a failover to a standby copy.
 func (a *attempt) lastPass(ctx context.Context) error {
 	if a.move.AsOf != 0 {
 		return nil
@@ -272,7 +272,7 @@ func (a *attempt) lastPass(ctx context.Context) error {
 	return err
 }
 
-// suspend closes the volumes, and returns once their node has confirmed that nothing writes to them.
+// suspend closes the volumes to their jobs, and returns once their node has confirmed that nothing writes to them.
 func (a *attempt) suspend(ctx context.Context) (stoppedAt int64, err error) {
 	index, err := a.propose(ctx, &fsm.AdvanceMove{ID: a.move.ID, Phase: model.MoveStopping})
 	if err != nil {

@@ -1,4 +1,5 @@
-// Package mover moves host volumes between nodes, and keeps their standbys. The leader runs it.
+// Package mover moves host volumes between nodes, and maintains their standbys: regularly refreshed copies on another node, for
+// failover. The leader runs it.
 //
 //	copy while the job runs ─► close the volumes, suspend the tasks ─► copy the rest ─► activate ─► one log entry
 //	        ▲                                                                              │         changes the node
@@ -41,8 +42,8 @@ import (
 )
 
 const (
-	// wholeAtOnce bounds a namespace's copies of whole volumes that pass through the leader at a time. Renewals of standbys
-	// have their own limit, so that they never wait for those.
+	// wholeAtOnce limits how many full volume copies of one namespace are relayed through the leader at a time. Refreshes of
+	// standby copies have a separate limit, so that they never wait for a full copy.
 	wholeAtOnce    = 4
 	renewalsAtOnce = 16
 	// maxProblem bounds the text of an error in the state.

@@ -22,18 +22,18 @@ import (
 )
 
 const (
-	// maxRate is how many bytes a second one pass may take of the leader's network while the job runs.
+	// maxRate limits the bytes per second that one volume copy may send through the leader while the job is running.
 	maxRate = 100 << 20
-	// relayBytes is the size of the buffer for each direction of a pass.
+	// relayBytes is the buffer size, in each direction, for relaying a volume copy between two nodes.
 	relayBytes = 256 << 10
-	// watchPause is the time between two checks that a pass is still wanted and its nodes still answer.
+	// watchPause is the time between two checks that a running volume copy is still wanted and its nodes still answer.
 	watchPause = 500 * time.Millisecond
 	// stepTimeout bounds the calls that copy nothing.
 	stepTimeout = 2 * time.Minute
 )
 
-// pass copies what has changed in a volume to its copy on another node, and returns the sender's result.
-// how has the Mode, and the Set if there is one.
+// pass copies what has changed in a volume to its copy on another node, and returns the sender's result. The argument how
+// supplies the Mode field, and the Set field if several volumes are copied together.
 func (m *Mover) pass(ctx context.Context, v *model.HostVolume, to *model.Node, how msg.CopyStart, progress func(msg.CopyProgress)) (*msg.CopyResult, error) {
 	send, receive := how, how
 	send.NodeID, send.Op, send.Volume = v.NodeID, msg.CopySend, *v
@@ -91,8 +91,8 @@ func (m *Mover) passTogether(ctx context.Context, volumes []*model.HostVolume, t
 	return results, passes.Wait()
 }
 
-// relay passes the bytes of one node to another, and returns the result of the first. If the second no longer reads,
-// its own relay reports why.
+// relay forwards bytes from one node to another, and returns the sending node's result. If the receiving node stops reading,
+// the relay for the opposite direction reports why.
 func relay(ctx context.Context, to, from *msg.CopyConn, bytesPerSecond int) (*msg.CopyResult, error) {
 	buffer := make([]byte, relayBytes)
 	allowedAt := time.Now()
@@ -137,7 +137,8 @@ func (m *Mover) call(ctx context.Context, n *model.Node, start msg.CopyStart) (*
 	return result, nil
 }
 
-// activate makes a node's copies the data of the volumes' next epoch. Nothing uses it until the volumes are switched.
+// activate has a node turn its copies into the volumes' data, under their next epoch (generation number). Nothing uses that
+// data until the volumes are switched to the node.
 func (m *Mover) activate(ctx context.Context, volumes []*model.HostVolume, to *model.Node) (switched []fsm.VolumeEpoch, err error) {
 	for _, v := range volumes {
 		next := v.MovedTo(to)
@@ -150,7 +151,7 @@ func (m *Mover) activate(ctx context.Context, volumes []*model.HostVolume, to *m
 	return switched, nil
 }
 
-// retire has a node set aside its outdated data of a volume, and remove a copy that nobody renews.
+// retire has a node set aside its outdated data of a volume, and delete any copy that is no longer being refreshed.
 func (m *Mover) retire(ctx context.Context, volumeID, nodeID string) error {
 	snap := m.cfg.Store.Snapshot()
 	row, n := snap.VolumeCopies(volumeID), snap.Node(nodeID)

@@ -71,7 +71,7 @@ func instant(unixNano int64) string { return time.Unix(0, unixNano).UTC().Format
 func (m *Mover) doubt(snap *state.Snapshot, set *copies.Set) error {
 	for _, v := range set.Volumes {
 		row := snap.VolumeCopies(v.ID)
-		if s := row.Standby; s != nil && s.At != 0 && s.Problem != "" { // it may be the only good copy, which a move would overwrite
+		if s := row.Standby; s != nil && s.At != 0 && s.Problem != "" { // the standby may be the only good copy, and a move would overwrite it
 			return model.Errorf(model.CodeConflict, "node %s answers, but the standby of volume %q has not been renewed since %s: %s. "+
 				"To go on from the standby, use steppe volume promote -force. To keep the data of node %[1]s, use steppe volume move",
 				v.NodeName, v.Name, instant(s.At), s.Problem)
@@ -84,7 +84,7 @@ func (m *Mover) doubt(snap *state.Snapshot, set *copies.Set) error {
 	return nil
 }
 
-// describe says what promoting the standbys of a set would do, or fails if they cannot be promoted.
+// describe says what failing over a group of volumes to their standby copies would do. It returns an error if that is not possible.
 func (m *Mover) describe(ctx context.Context, set *copies.Set) (*copies.Promotion, error) {
 	basis, err := m.cfg.Basis(ctx)
 	if err != nil {
@@ -161,7 +161,7 @@ func fenceEnd(set *copies.Set, n *model.Node) time.Time {
 	if after == 0 {
 		return time.Time{}
 	}
-	return time.Unix(n.StatusUpdatedAt+1, 0).Add(after) // that time is rounded down to a second
+	return time.Unix(n.StatusUpdatedAt+1, 0).Add(after) // add a second, because StatusUpdatedAt is rounded down
 }
 
 func (m *Mover) seizeAndPromote(ctx context.Context, set *copies.Set, p *copies.Promotion) (index uint64, err error) {
@@ -191,7 +191,8 @@ func (m *Mover) promote(ctx context.Context, set *copies.Set, p *copies.Promotio
 	return index, err
 }
 
-// promoteIfFenced promotes the standbys of a node that is down, once that is safe.
+// promoteIfFenced fails over the volumes of a node that is down to their standby copies, once the node has certainly stopped
+// the tasks that use them.
 func (m *Mover) promoteIfFenced(ctx context.Context, set *copies.Set) {
 	defer func() { m.tasks.rest(kindPromote, set.Volumes, time.Now().Add(watchPause)) }()
 	needed := slices.ContainsFunc(set.Users, func(u copies.User) bool { return !u.Job.Stop && u.Group.Count > 0 })
@@ -200,15 +201,15 @@ func (m *Mover) promoteIfFenced(ctx context.Context, set *copies.Set) {
 	}
 	p, err := m.describe(ctx, set)
 	if err != nil || !promotesItself(set, p) {
-		return // the alerts about the node and the standby tell the operator
+		return // nothing to log: alerts about the node and the standby copy tell the operator
 	}
 	if _, err := m.promote(ctx, set, p, true); err != nil && ctx.Err() == nil {
 		m.cfg.Logger.Warn("a standby cannot be promoted; retrying", "volumes", p.Volumes, "error", err)
 	}
 }
 
-// promotesItself reports whether a promotion needs no operator: it cannot make two writers, loses little, and lets
-// the jobs start.
+// promotesItself reports whether volumes may fail over to their standby copies without an operator. That requires that two
+// writers cannot result, that little data is lost, and that the jobs can start.
 func promotesItself(set *copies.Set, p *copies.Promotion) bool {
 	fresh := time.Duration(p.Until-p.At) <= max(staleIntervals*set.StandbyEvery(), staleAfter)
 	return p.Fenced && fresh && !p.Lossless && p.Wait == "" && p.Warning == ""

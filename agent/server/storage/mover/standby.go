@@ -17,17 +17,17 @@ import (
 )
 
 const (
-	// replaceAfter is how long the node of a standby may be down before another one is chosen. A reboot should not
-	// cost a copy of the whole volume.
+	// replaceAfter is how long the node that has a volume's standby copy may be down before another node is chosen. It is long
+	// enough that a reboot does not cause the whole volume to be copied again.
 	replaceAfter = 10 * time.Minute
-	// leastRest is the pause after a pass that took longer than its interval.
+	// leastRest is the pause after a refresh of a standby copy that took longer than the refresh interval.
 	leastRest = time.Second
-	// recheckPause is how often a standby that waits for a node, or for its next pass, is looked at.
+	// recheckPause is how often a volume's standby copy is checked while it waits for a node or for its next refresh.
 	recheckPause = 3 * time.Second
 )
 
-// standbyNode returns the ID of the node that has the standbys of a set, or "". If they are on several, because a job
-// has joined two sets, it is that of the newest.
+// standbyNode returns the ID of the node that has the standby copies of a group of volumes, or "". The copies can be on several
+// nodes if a job has begun to use volumes of two groups; it then returns the node with the newest copy.
 func standbyNode(snap *state.Snapshot, set *copies.Set) (id string) {
 	newest := int64(-1)
 	for _, v := range set.Volumes {
@@ -38,7 +38,7 @@ func standbyNode(snap *state.Snapshot, set *copies.Set) (id string) {
 	return id
 }
 
-// tendStandby gives a set of volumes its standbys, renews them, or drops them.
+// tendStandby creates, refreshes or removes the standby copies of a group of volumes that must stay together.
 func (m *Mover) tendStandby(ctx context.Context, set *copies.Set) {
 	began, every := time.Now(), set.StandbyEvery()
 	to, why, err := m.standbyTarget(ctx, set)
@@ -60,7 +60,8 @@ func (m *Mover) tendStandby(ctx context.Context, set *copies.Set) {
 	}
 }
 
-// standbyTarget returns the node for the standbys of a set, which may be nil, and why no pass is possible now.
+// standbyTarget returns the node that should have the standby copies of a group of volumes, or nil. If they cannot be copied
+// now, it also returns the reason.
 func (m *Mover) standbyTarget(ctx context.Context, set *copies.Set) (to *model.Node, why string, err error) {
 	snap, v := m.cfg.Store.Snapshot(), set.Volumes[0]
 	to = snap.Node(standbyNode(snap, set))
@@ -83,7 +84,8 @@ func (m *Mover) standbyTarget(ctx context.Context, set *copies.Set) (to *model.N
 	return m.bestStandby(basis, set, to)
 }
 
-// bestStandby keeps the present node of the standbys for as long as the jobs could start there, or no other is better.
+// bestStandby chooses the node for standby copies of volumes. It keeps the current node as long as the jobs could start there,
+// or no other node is better.
 func (m *Mover) bestStandby(basis *fleet.Basis, set *copies.Set, present *model.Node) (*model.Node, string, error) {
 	preferred := ""
 	if present != nil {
@@ -104,7 +106,7 @@ func (m *Mover) bestStandby(basis *fleet.Basis, set *copies.Set, present *model.
 	return present, "", nil
 }
 
-// assign records the node of a set's standbys, and why they cannot be renewed, where that has changed.
+// assign records which node has the standby copies of a group of volumes, and why they cannot be refreshed. It writes only what has changed.
 func (m *Mover) assign(ctx context.Context, set *copies.Set, to *model.Node, why string) error {
 	for _, v := range set.Volumes {
 		before := m.cfg.Store.Snapshot().VolumeCopies(v.ID).Standby
@@ -113,7 +115,7 @@ func (m *Mover) assign(ctx context.Context, set *copies.Set, to *model.Node, why
 		case set.StandbyEvery() == 0:
 		case before != nil && (to == nil && before.NodeID == "" || to != nil && before.NodeID == to.ID):
 			next = new(*before)
-			if why != "" { // otherwise the next pass decides
+			if why != "" { // otherwise keep the recorded problem until the next refresh updates it
 				next.Problem = why
 			}
 		case to == nil:
@@ -164,7 +166,8 @@ func (m *Mover) renew(ctx context.Context, set *copies.Set, to *model.Node) erro
 	return cmp.Or(failure, unrecorded)
 }
 
-// renewTogether makes the passes. Their results have the instant that the standbys then hold, by the cluster's clock.
+// renewTogether refreshes the standby copies of a group of volumes. Each result has the time, by the cluster's clock, as of
+// which the copy holds the data.
 func (m *Mover) renewTogether(ctx context.Context, volumes []*model.HostVolume, to *model.Node, first bool) ([]*msg.CopyResult, error) {
 	v := volumes[0]
 	ctx, stop := watched(ctx, func(context.Context) error {

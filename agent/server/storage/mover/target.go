@@ -47,8 +47,8 @@ func (m *Mover) volumeRefusal(snap *state.Snapshot, set *copies.Set, n *model.No
 	return ""
 }
 
-// jobRefusal places the instances that use a set of volumes on a node, with the scheduler's own checks, and returns
-// the first refusal. A job that does not run only needs to be allowed there.
+// jobRefusal uses the scheduler's checks to test whether the instances that use the given volumes fit on a node, and returns
+// the first reason why not. A job that is not running only needs to be allowed on the node.
 func jobRefusal(basis *fleet.Basis, set *copies.Set, n *model.Node) string {
 	live := claimants(basis.Snapshot, set.Volumes)
 	nodes := basis.Fleet().Fork()
@@ -91,7 +91,7 @@ func groupRefusal(board *place.Board, set *copies.Set, u copies.User, live []*mo
 		if u.Job.Stop || u.Job.Type != model.JobTypeService || index >= u.Group.Count {
 			return board.Checker(ask.ForIndex(index).WithoutVolumes(set.Names())).CheckNode(n.ID, true)
 		}
-		indexes = []int{index} // it waits for its volume's node
+		indexes = []int{index} // the instance is not placed yet, because it waits for its volume's node
 	}
 	for _, index := range indexes {
 		if _, why := board.Checker(ask.ForIndex(index).WithoutVolumes(set.Names())).PlaceOn(n.ID); why != "" {
@@ -134,7 +134,7 @@ func (m *Mover) choose(basis *fleet.Basis, set *copies.Set, preferred, avoid str
 	nodes = slices.DeleteFunc(nodes, func(n *model.Node) bool { return n.ID == set.Volumes[0].NodeID })
 	slices.SortStableFunc(nodes, func(a, b *model.Node) int { return cmp.Or(load[a.ID]-load[b.ID], cmp.Compare(a.Name, b.Name)) })
 	best := "the cluster has no other node"
-	closest := false // best is about a node that could take the volumes, but not the jobs
+	closest := false // true if best describes a node that could take the volumes, but not the jobs
 	for i, n := range nodes {
 		why := m.volumeRefusal(basis.Snapshot, set, n)
 		takesVolumes := why == ""

@@ -39,7 +39,7 @@ type pauseKey struct {
 	volumeID string
 }
 
-// tasks gives each volume to one task at a time. Its times are of the machine's monotonic clock.
+// tasks ensures that only one background task works on a volume at a time. Its times come from the machine's monotonic clock.
 type tasks struct {
 	// ended receives a value when a task has ended.
 	ended chan struct{}
@@ -53,7 +53,7 @@ func newTasks() tasks {
 	return tasks{ended: make(chan struct{}, 1), mu: new(sync.Mutex), running: map[string]*task{}, pauses: map[pauseKey]pause{}}
 }
 
-// claim gives volumes to a new task, which ends with release. If one of them is busy, claim returns its task instead.
+// claim reserves volumes for a new task, until release is called. If one of the volumes is busy, claim returns the task that has it instead.
 func (t tasks) claim(ctx context.Context, k kind, volumes []*model.HostVolume) (_ context.Context, release func(), busy *task) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -128,7 +128,7 @@ func (t tasks) hasten(k kind, volumeID string, within time.Duration) {
 	}
 }
 
-// backOff is like rest after a failure. The pause begins with first, and doubles up to maxBackoff.
+// backOff delays a kind of task for some volumes after a failure. The delay starts at first, and doubles with each failure up to maxBackoff.
 func (t tasks) backOff(k kind, volumes []*model.HostVolume, first time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -34,7 +34,7 @@ import (
 )
 
 const (
-	// keptRows bounds the changes that are buffered for slow followers.
+	// keptRows limits how many changes are buffered for nodes that are slow to read the feed.
 	keptRows = 1 << 14
 	// Changes are batched for minPause plus pausePerFollower for each follower, which is a fifth of a second with
 	// 10,000 nodes.
@@ -48,7 +48,7 @@ var contents = []state.Table{
 	state.TableNetworkPolicies,
 }
 
-// meshTables are a part of the catalogue only while the network is active.
+// meshTables are part of the service catalogue only while the cluster's WireGuard network is active.
 var meshTables = []state.Table{state.TableMeshConfig, state.TableMeshPeers}
 
 // lastChange returns the index at which one of the tables last changed, or 0.
@@ -91,8 +91,8 @@ func (f *Feed) Run(ctx context.Context) error {
 type setup struct {
 	enabled, used bool
 	addresses     string
-	// network is the state's row, so every write of it is a change. A follower may have got the full catalogue while
-	// a network was active that is off again now.
+	// network points to the row in the state, so every write of that row counts as a change, even one that restores old values.
+	// That is needed because a node may have received the full catalogue while the network was briefly on.
 	network *mesh.Config
 }
 
@@ -108,7 +108,8 @@ func setupOf(snap *state.Snapshot) setup {
 	return s
 }
 
-// follow starts a new epoch, and distributes changes until the setup changes or the subscription fails.
+// follow has the full catalogue sent to every node again, and then distributes changes until the settings in setup change or
+// the subscription fails.
 func (f *Feed) follow(ctx context.Context) error {
 	tables := slices.Concat(contents, meshTables, []state.Table{state.TableServiceNetwork, state.TableNodes, state.TableConfig})
 	guarded := f.store.Snapshot().HasNetworkPolicies()
@@ -201,9 +202,9 @@ func (f *Feed) Reached(index uint64) int {
 	return sum
 }
 
-// progress answers a request for this server's own followers.
+// progress reports how far the nodes connected to this server have applied the catalogue.
 func (f *Feed) progress(r *msg.ReachedRequest) *msg.ReachedResponse {
-	count := f.Reached(r.Index) // first, because a follower reports its requests in flight when it confirms
+	count := f.Reached(r.Index) // read before f.draining, which a node updates when it confirms an index
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return &msg.ReachedResponse{Count: count, Draining: slices.ContainsFunc(r.IDs, func(id string) bool { return f.draining[id] > 0 })}
@@ -255,8 +256,8 @@ func (w *Follower) Take() []*msg.CatalogUpdate {
 	return out
 }
 
-// Confirm records that the node has applied the catalogue up to index, and the withdrawn registrations to which
-// its ingress still has requests in flight.
+// Confirm records that the node has applied the catalogue up to index. It also records the deregistered service instances to
+// which the node's ingress proxy still has requests in flight.
 func (w *Follower) Confirm(index uint64, draining ...string) {
 	f := w.feed
 	f.mu.Lock()

@@ -13,7 +13,7 @@ import (
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
-// instanceTables are a part of the catalogue only while there is a policy.
+// instanceTables are part of the service catalogue only while a network policy exists.
 var instanceTables = []state.Table{state.TableAllocs, state.TableNamespaces}
 
 // demand tracks which information about instances the network policies need.
@@ -78,7 +78,7 @@ func (d *demand) labelsOf(n *tenancy.Namespace) map[string]string {
 	return policy.Keep(func(key string) bool { return d.namespaceLabels[key] > 0 }, n.Meta)
 }
 
-// policies adds all policies, and the instances if there are any.
+// policies adds all network policies. If there is at least one, it also adds the instances.
 func (b *builder) policies() {
 	index := b.snap.TableIndex(state.TableNetworkPolicies)
 	b.parts[0].PolicyIndex = index

@@ -24,7 +24,7 @@ const (
 type builder struct {
 	index uint64
 	parts []*msg.CatalogUpdate
-	extra int  // the rows that large routes and peers add to the last part
+	extra int  // additional rows counted for large routes and peers in the last message
 	mesh  bool // the network is active
 
 	snap   *state.Snapshot // at index or later
@@ -33,7 +33,7 @@ type builder struct {
 
 func rowsOf(u *msg.CatalogUpdate) int {
 	rows := len(u.Addresses) + len(u.Endpoints) + len(u.Nodes) + len(u.Routes) + len(u.Certificates) + len(u.Peers) + len(u.Policies) + len(u.Instances)
-	return max(rows, 1) // an update may have only the ingress's settings
+	return max(rows, 1) // an update with only ingress settings still counts as one row
 }
 
 // part returns the message to add the next row to, starting a new one if the last is full.

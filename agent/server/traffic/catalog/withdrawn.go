@@ -95,7 +95,8 @@ func (f *Feed) Await(ctx context.Context, index uint64, others []rpc.Caller) err
 	}
 }
 
-// clusterProgress adds up the answers of all servers. It stops asking once they cover the given number of nodes.
+// clusterProgress adds up how many nodes have applied the catalogue, over all servers. It stops asking servers once the given
+// number of nodes is reached.
 func (f *Feed) clusterProgress(ctx context.Context, others []rpc.Caller, r *msg.ReachedRequest, nodes int) *msg.ReachedResponse {
 	sum := f.progress(r)
 	if sum.Count >= nodes {

@@ -58,7 +58,7 @@ func (p *pass) loadAuthority(ctx context.Context) error {
 	return nil
 }
 
-// openAuthority returns nil if the row is empty or cannot be opened.
+// openAuthority loads the ingress's own certificate authority from its row. It returns nil if the row is empty or cannot be decrypted.
 func (p *pass) openAuthority(ctx context.Context, row *routing.Authority) *authority {
 	if !p.keys.opens(ctx, row.Key) {
 		return nil

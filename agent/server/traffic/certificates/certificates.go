@@ -122,7 +122,8 @@ func (h *Handlers) secrets(ctx context.Context, r *msg.IngressSecretsRequest) (*
 	return resp, nil
 }
 
-// inUse reports whether a served route may use a certificate. The row itself can lag behind the routes.
+// inUse reports whether a route that is being served may use a certificate. It checks the routes, because the certificate's
+// stored row may be out of date.
 func inUse(snap *state.Snapshot, row *routing.Certificate) bool {
 	if row.Host == model.AnyHost && row.Source != routing.SourceVariable {
 		return snap.HasRoutes()

@@ -43,7 +43,7 @@ func diagnose(snap *state.Snapshot, host, challenge string, found []netip.Addr, 
 	foreign6 := seq.Select(foreign, netip.Addr.Is6)
 	switch {
 	case len(ours) > 0 && len(foreign6) > 0:
-		// A node that advertises a private address does not report its public IPv6 address.
+		// The record may still be right: a node that advertises a private address does not report its public IPv6 address.
 		return fmt.Sprintf("%s points to a node, but its AAAA record points to %s, which no node reports as its address, and IPv6 is tried first: "+
 			"correct or delete that record, or if it is right, open ports 80 and 443", host, list(foreign6))
 	case len(ours) > 0 && len(foreign) > 0:

@@ -27,7 +27,7 @@ type directory struct {
 	url, email string
 	digest     string
 	transport  *http.Transport
-	// registering is held while the account is read or made, so that there is only one.
+	// registering is held while the ACME account is loaded or registered, so that only one account is created.
 	registering chan struct{}
 }
 
@@ -136,7 +136,7 @@ func (a *attempt) accountKey(ctx context.Context) (row routing.Account, err erro
 	return row, err
 }
 
-// forgetAccount drops an account that the directory no longer knows, unless another worker has replaced it.
+// forgetAccount drops an account that the ACME server no longer knows, unless another worker has replaced it.
 func (a *attempt) forgetAccount(ctx context.Context) error {
 	stored := a.cfg.Store.Snapshot().ACMEAccount(a.directory.url)
 	if stored == nil || stored.URL == "" || stored.URL != a.account.Location {

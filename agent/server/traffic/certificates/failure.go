@@ -21,7 +21,7 @@ const (
 	// longestOutagePause bounds the backoff after a failure that counts against no rate limit, such as a lost connection.
 	longestOutagePause = time.Hour
 	lookupTimeout      = 5 * time.Second
-	// maxDetail bounds what a Problem quotes from the directory.
+	// maxDetail limits how much of the ACME server's error text a Problem quotes.
 	maxDetail = 400
 )
 
@@ -145,7 +145,7 @@ func (a *attempt) explainChallenge(ctx context.Context, e *challengeError) strin
 	if e.problem.Type != acme.ProblemTypeCAA {
 		ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 		defer cancel()
-		addresses, err := a.cfg.Lookup(ctx, a.host+".") // the dot keeps search domains out
+		addresses, err := a.cfg.Lookup(ctx, a.host+".") // the trailing dot keeps the resolver from appending search domains
 		if address, notAddress := netip.ParseAddr(a.host); notAddress == nil {
 			addresses, err = []netip.Addr{address}, nil
 		}

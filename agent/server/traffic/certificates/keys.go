@@ -34,7 +34,7 @@ func (k *keyring) has(ctx context.Context, id string) bool {
 	return has
 }
 
-// opens reports whether the key that sealed a text is available.
+// opens reports whether the key that encrypted a text is available.
 func (k *keyring) opens(ctx context.Context, text string) bool {
 	return text != "" && k.has(ctx, secrets.SealedWith(text))
 }
@@ -48,8 +48,8 @@ func (k *keyring) seal(ctx context.Context, owner, plain string) (_ string, err 
 	return k.sealer(owner, plain), nil
 }
 
-// reseal returns a text sealed with the cluster's active key, so that one exported key opens a whole snapshot. A
-// text stays as it is while either key is missing.
+// reseal re-encrypts a text with the cluster's active key, so that one exported key can decrypt a whole snapshot. It returns
+// the text unchanged if the old or the active key is missing.
 func (k *keyring) reseal(ctx context.Context, active, owner, text string) (string, error) {
 	if secrets.SealedWith(text) == active || !k.opens(ctx, text) || !k.has(ctx, active) {
 		return text, nil
@@ -61,7 +61,7 @@ func (k *keyring) reseal(ctx context.Context, active, owner, text string) (strin
 	return k.seal(ctx, owner, plain)
 }
 
-// generate returns a new private key, also in sealed form.
+// generate returns a new private key, both plain and encrypted.
 func (k *keyring) generate(ctx context.Context, owner string) (crypto.Signer, string, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

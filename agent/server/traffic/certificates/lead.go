@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// batchSize and batchBytes bound the rows and the chains of one command. Every command makes each node build its
-	// table of routes again, so commands are large.
+	// batchSize and batchBytes limit the rows and the bytes of certificate chains in one command. The limits are high because
+	// every command makes each node rebuild its routing table.
 	batchSize  = 2048
 	batchBytes = 4 << 20
 	// longestSleep bounds the wait for the next due time, because the cluster's clock can jump.
@@ -29,7 +29,7 @@ const (
 	// keyPatience is how long an encryption key must be missing before it counts as lost. Replacing all certificates just
 	// because another server was slow would use up rate limits, and replace the CA that clients trust.
 	keyPatience = 10 * time.Second
-	// keepUnused is how long a certificate from ACME outlives its routes, and keepOrder how long an open order does.
+	// keepUnused is how long an ACME certificate is kept after its routes are gone. keepOrder is the same for an unfinished ACME order.
 	keepUnused = 30 * day
 	keepOrder  = time.Hour
 )
@@ -42,7 +42,7 @@ type leader struct {
 	caughtUp  bool
 	authority *authority
 	parsed    map[*model.SealedVariable]parsed
-	missing   map[string]time.Time // since when each sealing key has been missing
+	missing   map[string]time.Time // since when each encryption key has been missing
 	directory *directory
 	workers   workers
 }
@@ -61,7 +61,7 @@ func (l *leader) close() {
 	l.directory.close()
 }
 
-// LeaderTask keeps the certificates for one term.
+// LeaderTask issues and renews the certificates during one term of leadership.
 func (h *Handlers) LeaderTask() loop.Task {
 	l := h.newLeader()
 	return loop.Task{
@@ -85,7 +85,7 @@ type pass struct {
 	now      time.Time
 	keys     *keyring
 	limit    int64 // the end of a rate limit on the whole account
-	next     int64 // when another pass is due
+	next     int64 // when the certificates must be checked again
 	batch    fsm.PutCertificates
 	chains   int // the bytes of the chains in batch
 }
@@ -117,14 +117,14 @@ func (l *leader) tend(ctx context.Context) error {
 	return nil
 }
 
-// wakeAt asks for another pass at a time, unless that has come already.
+// wakeAt schedules another check of the certificates at the given time, unless that time has passed.
 func (p *pass) wakeAt(at int64) {
 	if at > p.now.UnixNano() {
 		p.next = min(p.next, at)
 	}
 }
 
-// reached reports whether a time has come. If not, it asks for a pass at that time.
+// reached reports whether a time has come. If not, it schedules another check of the certificates for that time.
 func (p *pass) reached(at int64) bool {
 	p.wakeAt(at)
 	return at <= p.now.UnixNano()
@@ -166,7 +166,7 @@ func (p *pass) settleAll(ctx context.Context, wanted map[string]wish) error {
 	return p.resealAccounts(ctx)
 }
 
-// awaitKeys returns an error while a key that sealed a row is missing and may still turn up.
+// awaitKeys returns an error while the key that encrypted a stored row is missing but may still become available.
 func (p *pass) awaitKeys(ctx context.Context) error {
 	ids := map[string]bool{}
 	if a := p.snap.IngressAuthority(); a != nil {
@@ -184,7 +184,7 @@ func (p *pass) awaitKeys(ctx context.Context) error {
 	return err
 }
 
-// lost reports whether a sealing key has been missing for keyPatience.
+// lost reports whether an encryption key has been missing for keyPatience.
 func (p *pass) lost(ctx context.Context, id string) bool {
 	if p.keys.has(ctx, id) {
 		delete(p.missing, id)

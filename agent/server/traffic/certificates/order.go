@@ -23,7 +23,7 @@ const (
 	attemptTimeout = 5 * time.Minute
 	// nodesTimeout bounds the wait for all nodes to have a challenge, so that one stuck node blocks no order.
 	nodesTimeout = 10 * time.Second
-	// An order is polled at growing intervals from firstPoll to lastPoll, unless the directory asks for others.
+	// An order is polled at growing intervals from firstPoll to lastPoll, unless the ACME server asks for a different interval.
 	firstPoll = 50 * time.Millisecond
 	lastPoll  = 5 * time.Second
 )
@@ -134,7 +134,7 @@ func (a *attempt) readOrder(ctx context.Context) error {
 	return err
 }
 
-// open makes a new order and its key, and stores both.
+// open creates a new ACME order and its private key, and stores both.
 func (a *attempt) open(ctx context.Context, row *routing.Certificate) (err error) {
 	if a.key, a.sealedKey, err = a.keys.generate(ctx, hostOwner(a.host)); err != nil {
 		return err
@@ -170,7 +170,7 @@ func (a *attempt) open(ctx context.Context, row *routing.Certificate) (err error
 	return err
 }
 
-// refused reports whether the directory rejected the latest request, so that repeating it would not help.
+// refused reports whether the ACME server rejected the latest request, so that repeating it would not help.
 func (a *attempt) refused() bool {
 	return a.last.status/100 == 4 && a.last.status != http.StatusTooManyRequests
 }
@@ -203,7 +203,7 @@ func (a *attempt) authorize(ctx context.Context, alpn bool) error {
 	return nil
 }
 
-// initiate asks the directory to validate a challenge, unless the previous leader has done so.
+// initiate asks the ACME server to validate a challenge, unless the previous leader has done so.
 func (a *attempt) initiate(ctx context.Context, authzURL string, c acme.Challenge) error {
 	if c.Status != acme.StatusPending {
 		return nil
@@ -326,8 +326,7 @@ func (a *attempt) download(ctx context.Context) error {
 	return err
 }
 
-// checkRenewal asks the directory when to renew (ARI, RFC 9773). A directory names an earlier time before it
-// revokes a certificate.
+// checkRenewal asks the ACME server when to renew (ARI, RFC 9773). A server that is about to revoke a certificate suggests an earlier time.
 func (a *attempt) checkRenewal(ctx context.Context, row *routing.Certificate) error {
 	info := &acme.RenewalInfo{}
 	certs, err := parseCertificates(row.Chain)
@@ -343,7 +342,7 @@ func (a *attempt) checkRenewal(ctx context.Context, row *routing.Certificate) er
 	return err
 }
 
-// planRenewal sets RenewAt and CheckAt. info is nil if the directory gives no advice, and empty if asking failed.
+// planRenewal sets RenewAt and CheckAt. info is nil if the ACME server offers no renewal information, and empty if the request for it failed.
 func planRenewal(row *routing.Certificate, info *acme.RenewalInfo, now time.Time) {
 	row.CheckAt = 0
 	if info == nil {

@@ -26,8 +26,8 @@ type pair struct {
 	key   crypto.Signer
 }
 
-// newPair finds the key's certificate in a PEM text, and puts the chain in order. Other blocks are dropped, because
-// they may hold the key, and chains are not sealed.
+// newPair finds the key's certificate in a PEM text, and puts the chain in order. Other PEM blocks are dropped, because they
+// may hold the private key, and chains are stored unencrypted.
 func newPair(text []byte, key crypto.Signer) (*pair, error) {
 	certs, err := parseCertificates(text)
 	if err != nil {

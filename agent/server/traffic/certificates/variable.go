@@ -28,8 +28,8 @@ type parsed struct {
 	err  error
 }
 
-// fromVariable copies the pair of the wish's variable into a row. If that is not possible, the row keeps its
-// certificate and gets a Problem.
+// fromVariable copies a certificate and its key from the variable that is configured for a host into the host's row. If that
+// fails, the row keeps its old certificate and gets a Problem.
 func (p *pass) fromVariable(ctx context.Context, row *routing.Certificate, w wish) error {
 	found, err := p.readVariable(ctx, w)
 	if err == nil {

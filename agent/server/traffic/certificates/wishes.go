@@ -62,8 +62,8 @@ func whyNoOrders(snap *state.Snapshot, host string) string {
 const wildcardProblem = "a wildcard needs the dns-01 challenge, which Steppe does not support: " +
 	"store a certificate in a variable and name it in the route's certificate attribute, or list the hosts one by one"
 
-// orderable reports whether the directory may issue a certificate for a name. Only Let's Encrypt is known to refuse
-// names that are not public.
+// orderable reports whether the ACME server may issue a certificate for a name. Only Let's Encrypt is known to refuse names
+// that are not public.
 func orderable(settings *routing.Settings, name string) bool {
 	if name == model.AnyHost || name == "localhost" || strings.HasSuffix(name, ".localhost") {
 		return false

@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// maxBusy is how many hosts are worked on at once. Work that takes longer than slowAfter no longer counts, so
-	// that it delays no other host, up to maxWorkers in all.
+	// maxBusy is how many hosts get their certificates concurrently. A host that takes longer than slowAfter stops counting
+	// towards this limit, so that it delays no others. maxWorkers limits the total, including slow hosts.
 	maxBusy    = 4
 	maxWorkers = 64
 	slowAfter  = 10 * time.Second
 )
 
-// worker is the goroutine that talks to the directory about one host.
+// worker is the goroutine that talks to the ACME server about one host.
 type worker struct {
 	digest  string // digest of the ACME settings that the worker uses
 	started time.Time
@@ -27,7 +27,7 @@ type worker struct {
 	done    chan struct{}
 }
 
-// workers are used by one pass at a time.
+// workers tracks the goroutines that talk to the ACME server. Only one check of the certificates (a pass) uses it at a time.
 type workers struct {
 	byHost  map[string]*worker
 	running sync.WaitGroup

@@ -21,14 +21,15 @@ const defaultVirtualPort = 80
 type end struct {
 	policy.End
 	namespace, name string
-	// node is set for a node's address, and for a caller on its network. The two addresses are those of callsFrom.
+	// node is set if this end is a node's address, or a caller on a node's host network. advertised and tunnel are then the
+	// node's advertised and WireGuard addresses (see callsFrom).
 	node               *model.Node
 	advertised, tunnel netip.Addr
 
 	// The remaining fields are zero if the end is only an address.
 	job   *model.Job
 	group *model.TaskGroup
-	// self is set even if End.Instance is not, because the group is outside the network.
+	// self describes the group's instance. Unlike End.Instance, it is also set if the group is outside the cluster's network.
 	self    *policy.Instance
 	outside string
 	// alloc is the allocation that was named, or else a live one of the group if there is any.
@@ -87,7 +88,8 @@ func (v *View) network() netip.Prefix {
 	return c.Prefix()
 }
 
-// inNetwork returns the alias of an allocation's address if it has one, and otherwise the address.
+// inNetwork returns an allocation's alias, which is the cluster network address given to an instance that started without one.
+// If there is no alias, it returns the allocation's own address.
 func (v *View) inNetwork(a *model.Allocation, address string) string {
 	if p := v.snap.MeshPeer(a.NodeID); p != nil {
 		return cmp.Or(p.Aliases[address], address)
@@ -135,7 +137,7 @@ func (v *View) byName(namespace, name string, d policy.Direction) []*end {
 	return v.byService(namespace, name)
 }
 
-// byService leaves out stopped jobs and children, unless only those have the service.
+// byService finds the groups that provide a service. It leaves out stopped jobs and child jobs, unless no other job has the service.
 func (v *View) byService(namespace, name string) []*end {
 	all := v.selectGroups(namespace, name, func(e *end) bool {
 		return slices.ContainsFunc(e.self.Services, func(s string) bool { return strings.EqualFold(s, name) })
@@ -157,7 +159,7 @@ func (v *View) selectGroups(namespace, service string, keep func(*end) bool) []*
 	})
 }
 
-// minPrefix keeps a short name from being taken for an allocation's ID.
+// minPrefix is the minimum length of an allocation ID prefix, so that a short name is not mistaken for one.
 const minPrefix = 4
 
 func (v *View) byAlloc(prefix string) ([]*end, error) {
@@ -177,7 +179,7 @@ func (v *View) byAlloc(prefix string) ([]*end, error) {
 	return ends, nil
 }
 
-// byAddress finds the service or the instance that has an address. Any other address stands for itself.
+// byAddress finds the service or the instance that has an address. If there is none, the result is just the plain address.
 func (v *View) byAddress(address netip.Addr) ([]*end, error) {
 	text := address.String()
 	denied := rpc.Denied(v.who, "read-job in the namespace that has the address "+text)
@@ -194,7 +196,7 @@ func (v *View) byAddress(address netip.Addr) ([]*end, error) {
 	}
 	var found []*model.Allocation
 	for a := range v.snap.Allocs(state.Range{}) {
-		has := func(own string) bool { // without an alias, an address of a bridge means nothing on other nodes
+		has := func(own string) bool { // a bridge address is node-local unless it has an alias in the cluster's network
 			known := v.inNetwork(a, own)
 			return known == text && v.network().Contains(address) || own == text && known != own
 		}
@@ -265,7 +267,7 @@ func (e *end) ports() []model.Port {
 	return slices.Concat(e.group.Networks[0].ReservedPorts, e.group.Networks[0].DynamicPorts)
 }
 
-// declares reports whether the end's job file names a port.
+// declares reports whether the job file at this end of the connection names a port.
 func (e *end) declares(port uint16) bool {
 	_, virtual := e.behind(port)
 	return virtual || slices.ContainsFunc(e.ports(), func(p model.Port) bool { return insidePort(p) == int(port) })
@@ -290,7 +292,7 @@ func (e *end) published(port uint16) uint16 {
 	return 0
 }
 
-// single reports whether the end's group has only one instance.
+// single reports whether the group at this end of the connection has only one instance.
 func (e *end) single() bool {
 	return e.group.Count == 1 && !e.job.IsTemplate() && e.job.Type != model.JobTypeSystem && e.job.Type != model.JobTypeSysbatch
 }

@@ -15,8 +15,8 @@ import (
 // maxConnections bounds the pairs of groups in one explanation.
 const maxConnections = 256
 
-// Explain judges a connection. from is a job, JOB.GROUP or service, optionally with NAMESPACE/ before it, or else an
-// allocation's ID or an address. to is the same, followed by ":PORT" or ":PORT/PROTOCOL".
+// Explain says whether network policies allow a connection, and why. from is a job, JOB.GROUP or service, optionally prefixed
+// with NAMESPACE/, or else an allocation's ID or an address. to has the same form, followed by ":PORT" or ":PORT/PROTOCOL".
 func (v *View) Explain(namespace, from, to string) (*policy.Explanation, error) {
 	to, port, err := splitPort(to)
 	if err != nil {
@@ -150,7 +150,7 @@ func (v *View) whyOpen(own, other *end, d policy.Direction) string {
 	return ""
 }
 
-// noteLimits says for which instances of a restricted end the verdict may not hold.
+// noteLimits adds notes about the instances for which the verdict may not hold, at an end of the connection that policies restrict.
 func (x *explaining) noteLimits(own, other *end, d policy.Direction, rules []*policy.Rule) {
 	if own.outside != "" {
 		x.note("%s is guarded only in part: %s", own.name, own.outside)
@@ -179,7 +179,7 @@ func (x *explaining) noteLimits(own, other *end, d policy.Direction, rules []*po
 	}
 }
 
-// lift returns a rule for one end that allows the connection, or nil if the other end has no known address.
+// lift suggests a policy rule for one end of a connection that would allow it. It returns nil if the other end has no known address.
 func lift(own, other *end, c *policy.Connection) *model.NetworkRule {
 	r := &model.NetworkRule{}
 	if c.Port != 0 {

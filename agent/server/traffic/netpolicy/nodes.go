@@ -25,8 +25,8 @@ func (v *View) nodeAt(address netip.Addr) (found *model.Node) {
 	return found
 }
 
-// callsFrom makes an end a caller on a node's own network. In the tunnel, a range matches such a caller by the address
-// that the node advertises, and by the one that it has there.
+// callsFrom marks an end of a connection as a caller on a node's host network. For traffic through the WireGuard tunnel, an
+// address range matches such a caller by the node's advertised address and by its tunnel address.
 func (v *View) callsFrom(e *end, n *model.Node) *end {
 	e.node = n
 	if p := v.snap.MeshPeer(n.ID); p != nil && v.snap.MeshConfig().InUse() {
@@ -50,8 +50,8 @@ type entrance struct {
 	port uint16
 }
 
-// entrances returns what is behind a published port or node port. Of each group it takes one instance on the node
-// itself and one elsewhere, because those see different clients.
+// entrances returns the instances that a published port or node port leads to. From each group it takes one instance on the
+// node itself and one on another node, because the two see different client addresses.
 func (v *View) entrances(at *end, port uint16) ([]entrance, error) {
 	type kind struct {
 		namespace, job, group string
@@ -91,7 +91,7 @@ func behindNodePort(a *model.Allocation, port uint16) uint16 {
 	return 0
 }
 
-// behindPublished returns the allocation's own port for one that it publishes at an address of its node, or 0.
+// behindPublished returns the allocation's internal port that a port published on its node's address maps to, or 0.
 func behindPublished(a *model.Allocation, port uint16, address string) uint16 {
 	if a.AllocatedResources == nil {
 		return 0
@@ -105,7 +105,7 @@ func behindPublished(a *model.Allocation, port uint16, address string) uint16 {
 	return 0
 }
 
-// addThrough judges a connection to a port of the node at, as the rules of each end see it.
+// addThrough checks a connection that goes through a port of a node (the argument at) against the policy rules of both ends.
 func (x *explaining) addThrough(from, at *end, to entrance, asked policy.Ports) {
 	x.note("port %d of %s leads to port %d of %s, which is the one that rules name", asked.First, at.name, to.port, to.name)
 	var home *model.Node
@@ -153,7 +153,7 @@ func (v *View) nodeAddress(n *model.Node) netip.Addr {
 	return netip.Addr{}
 }
 
-// nodesOf returns the IDs of the nodes on which an end runs.
+// nodesOf returns the IDs of the nodes on which one end of a connection runs.
 func (v *View) nodesOf(e *end) map[string]bool {
 	ids := map[string]bool{}
 	switch {
@@ -171,7 +171,7 @@ func (v *View) nodesOf(e *end) map[string]bool {
 	return ids
 }
 
-// noteTunnels says if a node of one end has reported that it does not reach a node of the other.
+// noteTunnels adds a note if a node at one end of the connection has reported that it cannot reach a node at the other end.
 func (x *explaining) noteTunnels(from, to *end) {
 	if to.Instance == nil { // only instances are reached through the tunnel
 		return

@@ -41,7 +41,7 @@ func NewView(ctx context.Context, snap *state.Snapshot) *View {
 
 func (v *View) mayRead(namespace string) bool { return readJob.Allows(v.who, namespace) }
 
-// restrictions returns the policies that restrict a direction of an instance, and their rules.
+// restrictions returns the policies that restrict an instance's incoming or outgoing traffic, and their rules.
 func (v *View) restrictions(i *policy.Instance, d policy.Direction) ([]*policy.Policy, []*policy.Rule) {
 	if v.sets[i.Namespace] == nil {
 		v.sets[i.Namespace] = policy.NewSet(v.snap.NetworkPolicies(state.Range{Namespace: i.Namespace}))

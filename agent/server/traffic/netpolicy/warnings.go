@@ -20,7 +20,7 @@ func bounded(warnings []string) []string {
 	return append(warnings[:maxWarnings], fmt.Sprintf("and %d more like these", len(warnings)-maxWarnings))
 }
 
-// Status describes a stored policy. It has only the policy for a caller that may not read its namespace.
+// Status describes a stored policy. A caller that may not read the policy's namespace gets only the policy itself, without its effects.
 func (v *View) Status(p *policy.Policy) *policy.Status {
 	s := &policy.Status{Policy: p}
 	subject, err := p.Selector()
@@ -125,8 +125,8 @@ func (v *View) readableNamespaces() []string {
 	return names
 }
 
-// search reports whether a selector matches a group, or a whole namespace, which may be empty. If all that it matches
-// is outside the network, it returns one of those groups.
+// search reports whether a selector matches any group, or a whole namespace, even one without jobs. If it matches only groups
+// outside the cluster's network, search also returns one of them.
 func (v *View) search(s *policy.Selector, namespaces []string) (found bool, outside *end) {
 	for _, name := range namespaces {
 		if s.Matches(v.instance(&model.Allocation{Namespace: name}, &model.Job{})) {

@@ -31,8 +31,8 @@ func Password(username, password, source string) *Credentials {
 // authenticator is a RoundTripper that answers the challenge of each host that a pull reaches.
 // The registry gets the credentials, and a host that it redirects to is asked anonymously.
 //
-// transport.NewWithContext would do the same for one host only. It also follows redirects of its
-// first request, and then sends the password to the token service of whichever host answered.
+// transport.NewWithContext is not used, because it authenticates to one host only. It also follows redirects of its first
+// request, and would then send the password to the token service of whichever host answered.
 type authenticator struct {
 	client *Client
 
@@ -81,11 +81,12 @@ func (a *authenticator) login(req *http.Request, header http.Header) (http.Round
 			return nil, err
 		}
 	}
-	// Without a challenge this transport only sets the header, and RoundTrip renews expired tokens.
+	// Pass an empty challenge, so that the library's transport only sets the Authorization header. authenticator.RoundTrip
+	// renews expired tokens itself.
 	return transport.FromToken(host, user, c.o.Transport, &transport.Challenge{}, nil)
 }
 
-// token asks the service that a challenge names for a token to pull with.
+// token requests a pull token from the token service that a registry's authentication challenge names.
 func (a *authenticator) token(ctx context.Context, host name.Registry, user authn.Authenticator, challenge *transport.Challenge) (authn.Authenticator, error) {
 	c := a.client
 	realm, err := url.Parse(challenge.Parameters["realm"])
@@ -110,8 +111,8 @@ func (a *authenticator) token(ctx context.Context, host name.Registry, user auth
 	return &authn.Bearer{Token: cmp.Or(token.AccessToken, token.Token)}, nil
 }
 
-// replay gives transport.Ping a challenge that has arrived already. This saves a request, and
-// serves registries that challenge only for some repositories.
+// replay is a transport that answers transport.Ping with an authentication challenge that was already received. This saves a
+// request, and supports registries that require authentication only for some repositories.
 type replay struct {
 	request *http.Request
 	header  http.Header

@@ -151,7 +151,7 @@ func (c *Client) request(ctx context.Context, method, what string, header http.H
 	return nil, c.refusalOf(r)
 }
 
-// send tries TLS first, and plain HTTP where that is allowed and nothing else works.
+// send sends a request over TLS, and falls back to plain HTTP if TLS fails and the options allow it.
 func (c *Client) send(ctx context.Context, method, what string, header http.Header) (*http.Response, error) {
 	c.mu.Lock()
 	scheme := c.scheme

@@ -8,13 +8,13 @@ import (
 
 const (
 	attempts   = 5
-	stalls     = 2 // fewer than attempts, because each stall is slow
+	stalls     = 2 // limit on stalled requests; lower than attempts, because each takes long
 	firstPause = 200 * time.Millisecond
 	maxPause   = 10 * time.Second
 )
 
-// retry calls ask until it succeeds, fails for good, or has failed five times, or twice
-// because the registry sent nothing. It does not ask again sooner than the registry allows.
+// retry calls ask until it succeeds or fails permanently. It gives up after five failures, or after two in which the registry
+// sent nothing. It never retries sooner than the registry has asked.
 func (c *Client) retry(ctx context.Context, ask func() error) error {
 	pause := c.o.Pause
 	stalled := 0

@@ -20,7 +20,7 @@ import (
 func (r *Rest) Finish(dir string, lowers []string) error {
 	root := tree.NewRoot(dir)
 	defer root.Close()
-	root.Fresh = true // opaque directories keep their marks
+	root.Fresh = true // keep existing xattrs, which mark overlayfs's opaque directories
 	root.Strict = os.Geteuid() == 0
 	for _, l := range r.links {
 		if !root.Reaches(l.name) {
@@ -33,8 +33,8 @@ func (r *Rest) Finish(dir string, lowers []string) error {
 			return err
 		}
 	}
-	// A directory without a tar entry inherits from the lower layers. Otherwise a layer that contains only /tmp/x would
-	// make /tmp unwritable for users.
+	// A directory without a tar entry inherits its owner and mode from the lower layers. Otherwise a layer that contains only
+	// /tmp/x would make /tmp unwritable for users.
 	for _, name := range slices.Backward(seq.SortedKeys(r.implied)) {
 		var st unix.Stat_t
 		if root.Type(name) != tree.TypeDir || unix.Lstat(find(lowers, name), &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFDIR {
@@ -47,7 +47,8 @@ func (r *Rest) Finish(dir string, lowers []string) error {
 	return nil
 }
 
-// create links a file of a lower layer, and keeps the time of the link's directory. All layers are on one file system.
+// create makes a hard link to a file of a lower layer, and preserves the mtime of the link's directory. That works because all
+// layers are on one file system.
 func (l link) create(dir string, lowers []string) error {
 	from := find(lowers, l.target)
 	if from == "" {

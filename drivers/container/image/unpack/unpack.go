@@ -22,7 +22,7 @@ const (
 	bufferBytes   = 1 << 20
 	maxNameBytes  = 4096
 	maxSparse     = 256 << 30 // total apparent size of sparse files, since reading holes takes time too
-	sparseBlock   = 64 << 10  // the unit in which a sparse file is charged
+	sparseBlock   = 64 << 10  // the unit in which a sparse file's data counts against the size limit
 	maxEntries    = 10_000_000
 	whiteout      = ".wh."
 	whiteoutOther = ".wh..wh." // prefix of aufs metadata; only the opaque marker is used
@@ -86,7 +86,7 @@ func Layer(ctx context.Context, dir string, in io.Reader, l Limits) (*Rest, erro
 	return w.rest, err
 }
 
-// inside returns the path that a name has if the layer is the root.
+// inside resolves a tar entry's name as if the layer were the root directory, so that the result cannot leave the layer.
 func inside(name string) string { return cmp.Or(path.Clean("/" + name)[1:], ".") }
 
 // entry checks one entry of the tar against the limits, and writes it.
@@ -145,7 +145,7 @@ func (w *writer) write(h *tar.Header, data io.Reader) error {
 		}
 	}
 	for key, value := range h.PAXRecords {
-		// With overlayfs's own attributes, an image could redirect its paths to files of other layers.
+		// Drop overlayfs's own extended attributes: with them, an image could redirect its paths to files of other layers.
 		name, ok := strings.CutPrefix(key, untar.XattrPrefix)
 		if ok && !strings.HasPrefix(name, "trusted.overlay.") && !strings.HasPrefix(name, "user.overlay.") {
 			e.Xattrs = append(e.Xattrs, tree.Xattr{Name: name, Value: []byte(value)})
@@ -155,9 +155,9 @@ func (w *writer) write(h *tar.Header, data io.Reader) error {
 	return w.put(e, data)
 }
 
-// put writes an entry in the place of whatever has its name.
+// put writes a tar entry, replacing any existing file or directory of the same name.
 func (w *writer) put(e *tree.Entry, data io.Reader) error {
-	// What a directory replaces has hidden the lower layers, so the directory must do that too.
+	// A directory that replaces a file or whiteout must be opaque, so that the lower layers' content at this path stays hidden.
 	opaque := e.IsDir() && w.Type(e.Path) != 0 && w.Type(e.Path) != tree.TypeDir
 	err := w.Add(w.ctx, e, data)
 	if errors.Is(err, untar.ErrDirectory) {
@@ -166,7 +166,7 @@ func (w *writer) put(e *tree.Entry, data io.Reader) error {
 		}
 	}
 	if errors.Is(err, unix.EPERM) && (e.Type() == tree.TypeChar || e.Type() == tree.TypeBlock) {
-		w.rest.Skipped++ // a container's /dev is populated at its start
+		w.rest.Skipped++ // safe to skip: a container's /dev is populated when it starts
 		return nil
 	}
 	if err == nil && opaque {
@@ -228,7 +228,7 @@ const (
 	opaqueUser = "user.overlay.opaque"
 )
 
-// markOpaque hides what the lower layers have in a directory, whose path must have no link in it.
+// markOpaque marks a directory as opaque, which hides the lower layers' content in it. Its path must contain no symbolic link.
 func (w *writer) markOpaque(name string) error {
 	dir := path.Join(w.Dir, name)
 	err := unix.Lsetxattr(dir, opaqueRoot, []byte("y"), 0)
@@ -246,7 +246,7 @@ func (w *writer) charge(bytes int64) error {
 	return w.Take(bytes)
 }
 
-// sparseReader charges the blocks of a sparse file that are no holes.
+// sparseReader counts a sparse file's data blocks, but not its holes, against the size limit.
 type sparseReader struct {
 	data io.Reader
 	w    *writer

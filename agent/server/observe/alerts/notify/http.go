@@ -26,7 +26,7 @@ import (
 const (
 	slackLimit   = 3000 // per section block
 	discordLimit = 2000
-	ntfyLimit    = 4000 // from 4,096 bytes on, a message becomes an attachment
+	ntfyLimit    = 4000 // ntfy turns a message of 4,096 bytes or more into an attachment
 	// suppressEmbeds is the Discord flag that disables link previews.
 	suppressEmbeds = 1 << 2
 	// maxHeaders limits the size of a response's headers.
@@ -38,7 +38,8 @@ func sendHTTP(ctx context.Context, r *alert.Receiver, m *Message) error {
 	if err != nil {
 		return err
 	}
-	// Messages are rare, so no connection is kept. Unlike a client, a transport follows no redirect.
+	// Keep no idle connections, because notifications are rare. Use the http.Transport directly instead of an http.Client, so
+	// that redirects are not followed.
 	transport := &http.Transport{
 		Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, MaxResponseHeaderBytes: maxHeaders,
 		TLSClientConfig: tlsConfig(r), ForceAttemptHTTP2: true,
@@ -51,7 +52,7 @@ func sendHTTP(ctx context.Context, r *alert.Receiver, m *Message) error {
 	if resp.StatusCode/100 == 2 {
 		return nil
 	}
-	answer, _ := io.ReadAll(io.LimitReader(resp.Body, redact.MaxInput)) // the status is enough to report
+	answer, _ := io.ReadAll(io.LimitReader(resp.Body, redact.MaxInput)) // if the body cannot be read, the error just reports the status
 	secrets := append(redact.OfRequest(req), r.Secret, req.URL.Host, req.URL.Hostname(), req.Header.Get("Webhook-Signature"))
 	err = fmt.Errorf("it answered %d %s%s%s", resp.StatusCode, http.StatusText(resp.StatusCode), reason(string(answer), secrets), advice(resp.StatusCode))
 	var telegram struct {
@@ -59,7 +60,7 @@ func sendHTTP(ctx context.Context, r *alert.Receiver, m *Message) error {
 			RetryAfter json.Number `json:"retry_after"`
 		}
 	}
-	_ = json.Unmarshal(answer, &telegram) // other receivers use the header
+	_ = json.Unmarshal(answer, &telegram) // only Telegram puts the delay in the body; others use Retry-After
 	if after := retryAfter(cmp.Or(resp.Header.Get("Retry-After"), telegram.Parameters.RetryAfter.String())); after > 0 {
 		return &RetryError{err, after}
 	}
@@ -212,8 +213,8 @@ func ntfy(header http.Header, token string, m *Message) []byte {
 	return []byte(m.body(ntfyLimit, verbatim))
 }
 
-// headerText encodes a line as RFC 2047 says. Text that looks encoded already is broken up, because the reader would
-// decode it, perhaps to line breaks.
+// headerText encodes a header value according to RFC 2047. Text that already looks encoded is broken up, because the recipient
+// would decode it, which could inject line breaks.
 func headerText(line string) string {
 	return mime.BEncoding.Encode("utf-8", strings.ReplaceAll(line, "=?", "= ?"))
 }

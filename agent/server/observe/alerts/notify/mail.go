@@ -44,7 +44,7 @@ const (
 	scanTime = 10 * time.Minute
 )
 
-// refusal is an error that is safe to show.
+// refusal is an error whose text contains no secrets, so it can be shown to users.
 type refusal string
 
 func (r refusal) Error() string { return string(r) }
@@ -67,7 +67,7 @@ func sendMail(ctx context.Context, r *alert.Receiver, m *Message) error {
 	return converse(ctx, conn, deadline, &session{url: u, receiver: r, message: m})
 }
 
-// converse runs a session, closes its connection, and describes its failure.
+// converse runs an SMTP session and closes its connection. If the session fails, it returns a readable error.
 func converse(ctx context.Context, conn net.Conn, deadline time.Time, s *session) error {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
@@ -191,7 +191,7 @@ func (s *session) recipients(c *smtp.Client) (refused []string, err error) {
 }
 
 func (s *session) login(c *smtp.Client) error {
-	// Many servers refuse the default, "localhost".
+	// Greet with the sender's domain, because many mail servers reject the default, "localhost".
 	if err := c.Hello(domainOf(s.receiver.From)); err != nil {
 		return err
 	}

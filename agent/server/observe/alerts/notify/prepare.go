@@ -17,7 +17,7 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 )
 
-// Limits of a receiver.
+// Limits on the settings of a notification receiver.
 const (
 	maxName      = 64
 	maxSecret    = 2048 // also limits the URL's length
@@ -69,7 +69,8 @@ func Prepare(in alert.Receiver) (alert.Receiver, error) {
 	return r, checkHTTP(&r, u)
 }
 
-// Needs returns the feature level at which every server can send to a prepared receiver.
+// Needs returns the lowest cluster feature level at which all servers know how to send to this receiver. The receiver must have
+// passed Prepare.
 func Needs(r *alert.Receiver) feature.Level {
 	named := func(text string) bool { return mailbox(text).Address != text }
 	newKind := slices.Contains([]string{alert.Telegram, alert.Teams, alert.PagerDuty, alert.Mattermost}, r.Kind)
@@ -172,7 +173,7 @@ func checkHTTP(r *alert.Receiver, u *url.URL) error {
 func checkTelegram(u *url.URL) error {
 	query := u.Query()
 	query.Del("message_thread_id")
-	// Other parameters could turn the text into markup.
+	// Allow no other query parameters, because they could make Telegram interpret the text as markup.
 	if !strings.HasSuffix(u.Path, "/sendMessage") || query.Get("chat_id") == "" || len(query) > 1 {
 		return invalid("the URL for Telegram is https://api.telegram.org/botTOKEN/sendMessage?chat_id=CHAT, with &message_thread_id=TOPIC for a topic")
 	}

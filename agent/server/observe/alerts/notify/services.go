@@ -74,7 +74,7 @@ func pagerDuty(key string, m *Message) ([]byte, error) {
 	if len(m.Alerts) > 0 {
 		a := m.Alerts[0]
 		event["dedup_key"] = a.ID
-		payload["summary"] = m.title() + ": " + a.Cause // both together are below the limit of 1,024
+		payload["summary"] = m.title() + ": " + a.Cause // together they stay below PagerDuty's limit of 1,024 characters
 		payload["severity"] = a.Severity
 		payload["timestamp"] = time.Unix(0, a.StartedAt).UTC().Format(time.RFC3339)
 		payload["class"] = a.Kind

@@ -65,8 +65,8 @@ func (m *Message) entry(a *alert.Alert, details bool) string {
 	return text + fmt.Sprintf("Cause: %s\nNext: %s\n\n", a.Cause, a.Next)
 }
 
-// body names the alerts in at most limit bytes, critical ones first, and spends the room that is left on their
-// details. escape is applied before the text is measured.
+// body formats the alerts in at most limit bytes. It lists them first, starting with the critical ones, and uses any remaining
+// space for their details. The limit applies to the text after escape has been applied.
 func (m *Message) body(limit int, escape func(string) string) string {
 	if len(m.Alerts) == 0 {
 		return "Alerts of this cluster arrive here."

@@ -9,7 +9,7 @@ import (
 )
 
 func main() {
-	_ = syscall.Setuid(999) // fails for another user than root
+	_ = syscall.Setuid(999) // fails, harmlessly, if not running as root
 	data, err := os.ReadFile("/secrets/db/password")
 	if err != nil || string(data) != os.Getenv("PW") || string(data) != os.Args[1] {
 		log.Fatalf("%q, %v", data, err)

@@ -77,7 +77,7 @@ func main() {
 		found, _ := net.LookupHost(r.FormValue("name"))
 		json.NewEncoder(w).Encode(found)
 	})
-	// /ask counts the answers to n requests; without n it goes on until /enough.
+	// /ask sends n requests and counts the responses. Without n, it keeps sending until /enough is called.
 	http.HandleFunc("/ask", func(w http.ResponseWriter, r *http.Request) {
 		n, _ := strconv.Atoi(r.FormValue("n"))
 		every, _ := time.ParseDuration(r.FormValue("every"))

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// pattern is what /stream sends, and what a capture looks for.
+// pattern is the data that /stream sends, and that tests search for in packet captures.
 const pattern = "(in the clear) "
 
 // transfer is the state of the download that /pull has started.

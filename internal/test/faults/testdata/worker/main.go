@@ -1,5 +1,5 @@
-// Worker takes work from the queue at the address in its argument. Each line is processor time to use, in
-// nanoseconds. It answers each with a byte.
+// Worker reads work items from the queue whose address is its argument. Each item is a line with the CPU time to burn, in
+// nanoseconds, and is acknowledged with one byte.
 package main
 
 import (
