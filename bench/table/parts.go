@@ -99,7 +99,7 @@ var parts = []part{
 		"internal/tools/setup/setup.sh nginx-light wrk nghttp2-client",
 		"go build -o bin/ingressbench ./bench/ingressbench",
 		"bench/released.sh",
-		isolated + "bin/ingressbench -released bin/steppe-released -rounds {5,1} -seconds {3,1}",
+		isolated + "bin/ingressbench -released bin/steppe-released -rounds {15,1} -seconds 1",
 	}, rows: slices.Concat(ingressRows("plain", 3.3), ingressRows("TLS", 3.3), ingressRows("HTTP/2", 0), []row{
 		{name: "1,000 routes against one", unit: "×", most: 1.2, find: cell("plain, many routes", "µs"), per: cell("plain, Steppe", "µs")},
 		{name: "idle proxy, memory", unit: " MB", most: 25, find: cell("idle memory", "MB")},
