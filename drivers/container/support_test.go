@@ -72,8 +72,12 @@ func buildLayer(dir string) error {
 			return err
 		}
 	}
-	return errors.Join(os.Chmod(filepath.Join(dir, "tmp"), 0o1777), os.Chown(filepath.Join(dir, "data"), 1234, 1235),
-		os.Chmod(filepath.Join(dir, "data"), 0o750))
+	if os.Geteuid() == 0 { // only the tests that need root look at the owner
+		if err := os.Chown(filepath.Join(dir, "data"), 1234, 1235); err != nil {
+			return err
+		}
+	}
+	return errors.Join(os.Chmod(filepath.Join(dir, "tmp"), 0o1777), os.Chmod(filepath.Join(dir, "data"), 0o750))
 }
 
 // fakeStore has one image, under every name that begins with "test".

@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/storage/tree"
+	"github.com/steppe-project/steppe/drivers/storage/untar"
 )
 
 func check(t *testing.T, errs ...error) {
@@ -47,7 +48,7 @@ func describe(t *testing.T, dir string) (lines []string) {
 }
 
 func importInto(t *testing.T, dir string, archive []byte, strip int) (Summary, error) {
-	return Import(t.Context(), bytes.NewReader(archive), dir, Options{Strip: strip, Top: tree.Entry{Path: ".", Mode: tree.TypeDir | 0o777}})
+	return Import(t.Context(), bytes.NewReader(archive), dir, Options{Strip: strip, Top: *untar.Own(".", tree.TypeDir|0o777)})
 }
 
 // tarOf makes an archive in which each regular file has its name as its content.

@@ -204,7 +204,11 @@ func changeMetadata(r *rand.Rand, path string) {
 	case 0:
 		_ = os.Chown(path, r.IntN(3), r.IntN(3))
 	case 1:
-		_ = unix.Chmod(path, r.Uint32N(0o10000))
+		mode := r.Uint32N(0o10000)
+		if os.Geteuid() != 0 {
+			mode |= 0o700 // only root can read a file whatever its mode
+		}
+		_ = unix.Chmod(path, mode)
 	case 2:
 		_ = os.Chtimes(path, time.Time{}, time.Unix(r.Int64N(2e9)-1e8, r.Int64N(1e9)))
 	case 3:
