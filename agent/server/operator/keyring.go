@@ -13,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -68,9 +67,13 @@ func allows(members []*msg.KeyringMember, r *msg.KeyringRequest) error {
 	if len(lack) == 0 || r.Force {
 		return nil
 	}
+	more := ""
+	if len(lack) > maxNamed {
+		more = fmt.Sprintf(" and %d more", len(lack)-maxNamed)
+		lack = lack[:maxNamed]
+	}
 	return model.Errorf(model.CodeConflict,
-		"agents are not known to have that key and would be cut off: %s: install it on them first, or force its use",
-		strings.Join(seq.Abridge(lack, maxNamed), ", "))
+		"agents are not known to have that key and would be cut off: %s%s: install it on them first, or force its use", strings.Join(lack, ", "), more)
 }
 
 // keyringAll sends the request to the agents of all regions, and returns their answers sorted by name.
