@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/test/faults"
 )
 
@@ -37,6 +38,7 @@ func (c *Cluster) judge(w *Workload, inj *Injector, seed uint64) {
 	if len(bad) > 0 {
 		dir, err := Keep(bad, ops, inj.Log)
 		c.T.Errorf("seed %d: %d registers were not linearizable, see %s (%v); the first: %s: %v", seed, len(bad), dir, err, bad[0].Key, bad[0].Err)
+		c.logVersions(bad[0].Key)
 	}
 	if err := CheckStale(ops); err != nil {
 		c.T.Errorf("seed %d: %v", seed, err)
@@ -57,6 +59,17 @@ func (c *Cluster) judge(w *Workload, inj *Injector, seed uint64) {
 	}
 	c.T.Logf("%d operations on %d registers (%d not decided): %d writes accepted, %d refused for their index, %d without an answer",
 		len(ops), keys, undecided, writes, conflicts, unknown)
+}
+
+// logVersions shows what each server has stored for a register. That tells a wrong answer from a log entry that was replaced.
+func (c *Cluster) logVersions(key string) {
+	for _, a := range c.Servers {
+		versions, _, err := a.API.Jobs().Versions(c.T.Context(), key, &api.Query{Stale: true})
+		c.T.Logf("%s has %d versions of %s (error: %v)", a.Name, len(versions), key, err)
+		for _, v := range versions {
+			c.T.Logf("  value %s at index %d", v.Meta["value"], v.JobModifyIndex)
+		}
+	}
 }
 
 // TestLinearizable has a cluster suffer faults while registers are read and written.
