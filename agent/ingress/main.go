@@ -133,17 +133,11 @@ func dropPrivileges(user int) error {
 	return unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0)
 }
 
-// ballast counts as live heap, so a small heap is collected less often. It is never touched, so it only costs 16 MB more
-// garbage under load. A higher GOGC would also multiply the heap of a flood, which got the proxy killed on a machine of 1 GB.
-var ballast []byte
-
 // tuneCollector makes garbage collections rarer, at the cost of a few megabytes under load. With such a small heap, requests
 // would otherwise trigger them very often.
 func tuneCollector() {
 	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(200)
-		ballast = make([]byte, 8<<20)
-		runtime.KeepAlive(ballast)
+		debug.SetGCPercent(200) // with 400, a flood of large headers exhausts a machine of 1 GB
 	}
 }
 
