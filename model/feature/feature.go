@@ -160,10 +160,12 @@ const (
 	Operators Level = 47
 	// Upkeep records rotations of keys, connections to DNS providers and the floating address: older servers would drop them.
 	Upkeep Level = 48
+	// Past puts the author of a change into the log, for the timeline: older servers would not know the field.
+	Past Level = 49
 )
 
 // Newest is the highest level that this binary supports.
-const Newest = Upkeep
+const Newest = Past
 
 // Description says what a feature level enables.
 type Description struct {
@@ -225,6 +227,7 @@ func All() []Description {
 		{Apps, "apps", "Apps keep their settings, and change by releases that can be taken back."},
 		{Operators, "operators", "Kubernetes' roles, webhooks and Services work as operators expect."},
 		{Upkeep, "upkeep", "Keys can be replaced, and DNS records and a floating address follow the healthy nodes."},
+		{Past, "past", "Changes are recorded with their author and reason."},
 	}
 }
 
