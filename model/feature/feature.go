@@ -162,10 +162,13 @@ const (
 	Upkeep Level = 48
 	// Past puts the author of a change into the log, for the timeline: older servers would not know the field.
 	Past Level = 49
+	// Runtimes allows user namespaces, other runtimes, and namespaces that demand signed images: older servers would drop the rules,
+	// and place such jobs on nodes that ignore them.
+	Runtimes Level = 50
 )
 
 // Newest is the highest level that this binary supports.
-const Newest = Past
+const Newest = Runtimes
 
 // Description says what a feature level enables.
 type Description struct {
@@ -228,6 +231,7 @@ func All() []Description {
 		{Operators, "operators", "Kubernetes' roles, webhooks and Services work as operators expect."},
 		{Upkeep, "upkeep", "Keys can be replaced, and DNS records and a floating address follow the healthy nodes."},
 		{Past, "past", "Changes are recorded with their author and reason."},
+		{Runtimes, "runtimes", "Containers can have user namespaces and other runtimes, and namespaces can demand signed images."},
 	}
 }
 
