@@ -25,7 +25,7 @@ func (n Namespaces) Get(ctx context.Context, name string, q *Query) (*tenancy.Na
 
 // Apply creates or changes a namespace.
 func (n Namespaces) Apply(ctx context.Context, ns *tenancy.Namespace) error {
-	return n.c.write(ctx, "/v1/namespace", with(nil, "drop_rules", "true"), ns)
+	return n.c.write(ctx, "/v1/namespace", with(nil, "drop_rules", "true", "drop_container_rules", "true"), ns)
 }
 
 // Delete removes a namespace, with the jobs in it that have ended.

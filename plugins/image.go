@@ -35,6 +35,16 @@ type ImagePull struct {
 	// Username and Password are the cluster's login for the image's registry, if there is one. They must not be
 	// written to disk or logged.
 	Username, Password string
+	// Trust is set if the task's namespace demands signed images. The agent then starts the task only if the Image is Trusted.
+	Trust *ImageTrust
+}
+
+// ImageTrust says which images may run.
+type ImageTrust struct {
+	// Keys are public keys in PEM form. The image must have a cosign signature by one of them.
+	Keys []string
+	// Digests are images that need no signature.
+	Digests []string
 }
 
 // ImageProgress is the progress of a pull. Total is 0 while it is unknown.
@@ -59,6 +69,8 @@ type Image struct {
 	// Volumes are the paths of the image's VOLUME instructions. Older drivers report none, and leave VolumesKnown false.
 	Volumes      []string
 	VolumesKnown bool
+	// Trusted answers a pull with Trust: the driver has checked that the image meets it.
+	Trusted bool
 }
 
 // ImagePrune selects the images to remove.

@@ -56,6 +56,8 @@ type Env struct {
 	Config   *model.SchedulerConfiguration // nil = defaults
 	// Overrides holds the settings of the job's namespace and node pool that override Config. It may be nil.
 	Overrides *model.NodePoolSchedulerConfiguration
+	// NodeLevel is the lowest feature level of an agent that enforces the rules of the job's namespace, or 0.
+	NodeLevel int
 	// Preempt is set once all servers support preemption. Config still decides which job types use it.
 	Preempt bool
 	// Terse skips computing suggested fixes for failed placements. It is meant for dry runs.

@@ -172,7 +172,11 @@ func (s *Server) putNamespace(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &msg.NamespaceUpsertRequest{WriteOptions: q.writeOptions(), Tenant: n, DropRules: dropRules}
+	dropContainerRules, err := q.flag("drop_container_rules")
+	if err != nil {
+		return nil, err
+	}
+	r := &msg.NamespaceUpsertRequest{WriteOptions: q.writeOptions(), Tenant: n, DropRules: dropRules, DropContainerRules: dropContainerRules}
 	return q.written(msg.NamespaceUpsert.Call(q.r.Context(), q.servers(), r))
 }
 

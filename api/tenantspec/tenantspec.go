@@ -147,6 +147,10 @@ func namespaceOf(name string, src []byte) (*tenancy.Namespace, error) {
 			Registries      []string `hcl:"registries,optional"`
 			NFSExports      []string `hcl:"nfs_exports,optional"`
 			NoRoot          bool     `hcl:"no_root,optional"`
+			SignedImages    *struct {
+				Keys        []string `hcl:"keys,optional"`
+				TrustBuilds bool     `hcl:"trust_builds,optional"`
+			} `hcl:"signed_images,block"`
 		} `hcl:"capabilities,block"`
 		Pools *struct {
 			Default string   `hcl:"default,optional"`
@@ -166,6 +170,7 @@ func namespaceOf(name string, src []byte) (*tenancy.Namespace, error) {
 			StaticPorts: c.StaticPorts, NodePorts: c.NodePorts, NoRoot: c.NoRoot,
 			RouteHosts: allowList(c.RouteHosts), OutsideBackends: allowList(c.OutsideBackends),
 			Registries: allowList(c.Registries), NFSExports: allowList(c.NFSExports),
+			SignedImages: (*tenancy.SignedImages)(c.SignedImages),
 		}
 	}
 	if p := f.Pools; p != nil {

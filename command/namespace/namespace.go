@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/command/quota"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/images/signing"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/trash"
 )
@@ -93,7 +94,7 @@ func (a *apply) Run(ctx context.Context, o *base.IO, args []string) error {
 
 // warnOfViolations names the stored jobs that break the namespace's rules.
 func warnOfViolations(ctx context.Context, o *base.IO, n *tenancy.Namespace) {
-	if !n.Capabilities.RestrictsContent() && n.Meta[tenancy.PodSecurityEnforce] == "" {
+	if !n.Capabilities.RestrictsContent() && !n.Capabilities.RestrictsContainers() && n.Meta[tenancy.PodSecurityEnforce] == "" {
 		return
 	}
 	q := &api.Query{Namespace: n.Name}
@@ -236,6 +237,7 @@ func rules(n *tenancy.Namespace) []string {
 		if c.NoRoot {
 			out = append(out, "No Root", base.YesNo(true))
 		}
+		add("Images Signed By", signers(c.SignedImages))
 	}
 	if r := n.NodePoolConfiguration; r != nil {
 		add("Default Node Pool", []string{n.Pool()})
@@ -246,6 +248,20 @@ func rules(n *tenancy.Namespace) []string {
 		add("Denied Node Pools", r.Denied)
 	}
 	return append(out, scheduling(n.SchedulerConfiguration)...)
+}
+
+func signers(rule *tenancy.SignedImages) (list []string) {
+	if rule == nil {
+		return nil
+	}
+	for _, text := range rule.Keys {
+		key, _ := signing.Parse(text) // the servers have checked it
+		list = append(list, "key "+key.String())
+	}
+	if rule.TrustBuilds {
+		list = append(list, "the cluster's builds")
+	}
+	return list
 }
 
 func scheduling(r *tenancy.SchedulingRules) []string {

@@ -46,6 +46,13 @@ func Canonical(ref string) string {
 	return "docker.io/" + rest
 }
 
+// Repository returns the registry and path of a reference, without its tag and digest.
+func Repository(ref string) string {
+	ref, _, _ = strings.Cut(ref, "@")
+	ref = Canonical(ref)
+	return ref[:max(0, strings.LastIndexByte(ref, ':'))]
+}
+
 // Written returns a task's image setting, with the job's env and meta filled in. Only a node knows the values of the
 // ${...} references that remain.
 func Written(job *model.Job, g *model.TaskGroup, t *model.Task) string {

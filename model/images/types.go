@@ -52,3 +52,11 @@ type Blob struct {
 	Digest string
 	Size   int64
 }
+
+// Trust tells a node which images may run in a namespace that demands signatures.
+type Trust struct {
+	// Keys are public keys in PEM form, of which one must have signed the image.
+	Keys []string
+	// Digests are images that need no signature, because the cluster has built them.
+	Digests []string
+}

@@ -10,8 +10,8 @@ import (
 func (z *Capabilities) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(11)
-	var zb0001Mask uint16 /* 11 bits */
+	zb0001Len := uint32(12)
+	var zb0001Mask uint16 /* 12 bits */
 	_ = zb0001Mask
 	if z.StaticPorts == "" {
 		zb0001Len--
@@ -40,6 +40,10 @@ func (z *Capabilities) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.NoRoot == false {
 		zb0001Len--
 		zb0001Mask |= 0x400
+	}
+	if z.SignedImages == nil {
+		zb0001Len--
+		zb0001Mask |= 0x800
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -116,6 +120,24 @@ func (z *Capabilities) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "NoRoot"
 			o = append(o, 0xa6, 0x4e, 0x6f, 0x52, 0x6f, 0x6f, 0x74)
 			o = msgp.AppendBool(o, z.NoRoot)
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "SignedImages"
+			o = append(o, 0xac, 0x53, 0x69, 0x67, 0x6e, 0x65, 0x64, 0x49, 0x6d, 0x61, 0x67, 0x65, 0x73)
+			if z.SignedImages == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				// map header, size 2
+				// string "Keys"
+				o = append(o, 0x82, 0xa4, 0x4b, 0x65, 0x79, 0x73)
+				o = msgp.AppendArrayHeader(o, uint32(len(z.SignedImages.Keys)))
+				for za0009 := range z.SignedImages.Keys {
+					o = msgp.AppendString(o, z.SignedImages.Keys[za0009])
+				}
+				// string "TrustBuilds"
+				o = append(o, 0xab, 0x54, 0x72, 0x75, 0x73, 0x74, 0x42, 0x75, 0x69, 0x6c, 0x64, 0x73)
+				o = msgp.AppendBool(o, z.SignedImages.TrustBuilds)
+			}
 		}
 	}
 	return
@@ -309,6 +331,65 @@ func (z *Capabilities) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "NoRoot")
 				return
 			}
+		case "SignedImages":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.SignedImages = nil
+			} else {
+				if z.SignedImages == nil {
+					z.SignedImages = new(SignedImages)
+				}
+				var zb0010 uint32
+				zb0010, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "SignedImages")
+					return
+				}
+				for zb0010 > 0 {
+					zb0010--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "SignedImages")
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "Keys":
+						var zb0011 uint32
+						zb0011, bts, err = msgp.ReadArrayHeaderBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "SignedImages", "Keys")
+							return
+						}
+						if cap(z.SignedImages.Keys) >= int(zb0011) {
+							z.SignedImages.Keys = (z.SignedImages.Keys)[:zb0011]
+						} else {
+							z.SignedImages.Keys = make([]string, zb0011)
+						}
+						for za0009 := range z.SignedImages.Keys {
+							z.SignedImages.Keys[za0009], bts, err = msgp.ReadStringBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "SignedImages", "Keys", za0009)
+								return
+							}
+						}
+					case "TrustBuilds":
+						z.SignedImages.TrustBuilds, bts, err = msgp.ReadBoolBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "SignedImages", "TrustBuilds")
+							return
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "SignedImages")
+							return
+						}
+					}
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -355,7 +436,16 @@ func (z *Capabilities) Msgsize() (s int) {
 	for za0008 := range z.NFSExports {
 		s += msgp.StringPrefixSize + len(z.NFSExports[za0008])
 	}
-	s += 7 + msgp.BoolSize
+	s += 7 + msgp.BoolSize + 13
+	if z.SignedImages == nil {
+		s += msgp.NilSize
+	} else {
+		s += 1 + 5 + msgp.ArrayHeaderSize
+		for za0009 := range z.SignedImages.Keys {
+			s += msgp.StringPrefixSize + len(z.SignedImages.Keys[za0009])
+		}
+		s += 12 + msgp.BoolSize
+	}
 	return
 }
 
@@ -1306,6 +1396,87 @@ func (z *SchedulingRules) Msgsize() (s int) {
 		s += msgp.BoolSize
 	}
 	s += 12 + msgp.IntSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *SignedImages) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "Keys"
+	o = append(o, 0x82, 0xa4, 0x4b, 0x65, 0x79, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Keys)))
+	for za0001 := range z.Keys {
+		o = msgp.AppendString(o, z.Keys[za0001])
+	}
+	// string "TrustBuilds"
+	o = append(o, 0xab, 0x54, 0x72, 0x75, 0x73, 0x74, 0x42, 0x75, 0x69, 0x6c, 0x64, 0x73)
+	o = msgp.AppendBool(o, z.TrustBuilds)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *SignedImages) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Keys":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Keys")
+				return
+			}
+			if cap(z.Keys) >= int(zb0002) {
+				z.Keys = (z.Keys)[:zb0002]
+			} else {
+				z.Keys = make([]string, zb0002)
+			}
+			for za0001 := range z.Keys {
+				z.Keys[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Keys", za0001)
+					return
+				}
+			}
+		case "TrustBuilds":
+			z.TrustBuilds, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "TrustBuilds")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *SignedImages) Msgsize() (s int) {
+	s = 1 + 5 + msgp.ArrayHeaderSize
+	for za0001 := range z.Keys {
+		s += msgp.StringPrefixSize + len(z.Keys[za0001])
+	}
+	s += 12 + msgp.BoolSize
 	return
 }
 

@@ -50,6 +50,17 @@ type Capabilities struct {
 	NFSExports []string `msg:",omitempty" json:",omitempty"`
 	// NoRoot refuses tasks that may start as root.
 	NoRoot bool `msg:",omitempty" json:",omitempty"`
+
+	// SignedImages needs feature level Runtimes.
+	SignedImages *SignedImages `msg:",omitempty" json:",omitempty"`
+}
+
+// SignedImages lets a namespace's tasks start only from images that are signed with cosign.
+type SignedImages struct {
+	// Keys are public keys in PEM form. A signature by any one of them is enough.
+	Keys []string
+	// TrustBuilds makes the images that the cluster has built for the namespace count as signed.
+	TrustBuilds bool
 }
 
 // NodePoolRules restrict the node pools in which a namespace's jobs may run. Allowed and Denied hold patterns in

@@ -80,7 +80,7 @@ func (n *Namespace) Validate() error {
 			}
 		}
 	}
-	return cmp.Or(n.validateNames(), n.validatePodSecurity(), n.validatePools())
+	return cmp.Or(n.validateNames(), n.validateSignedImages(), n.validatePodSecurity(), n.validatePools())
 }
 
 func (n *Namespace) validatePools() error {

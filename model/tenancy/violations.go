@@ -12,12 +12,12 @@ func (c *Capabilities) RestrictsContent() bool {
 	return c != nil && (c.NoRoot || len(c.RouteHosts)+len(c.OutsideBackends)+len(c.Registries)+len(c.NFSExports) > 0)
 }
 
-// Violations lists how a job breaks the namespace's rules on hosts, backends, registries, exports and root, and its enforced
+// Violations lists how a job breaks the namespace's rules on hosts, backends, registries, exports, root and signatures, and its enforced
 // Pod Security level. Unlike Admits, this is checked only by the leader, when a user submits a job. A stored job therefore
 // keeps running, launching and scaling.
 func (n *Namespace) Violations(job *model.Job) []string {
 	list := podSecurityViolations(n.Meta[PodSecurityEnforce], job)
-	if !n.Capabilities.RestrictsContent() {
+	if !n.Capabilities.RestrictsContent() && !n.Capabilities.RestrictsContainers() {
 		return list
 	}
 	add := func(kind, name, violation string) {
@@ -28,6 +28,7 @@ func (n *Namespace) Violations(job *model.Job) []string {
 	for _, g := range job.TaskGroups {
 		for _, t := range g.Tasks {
 			add("task", t.Name, n.ImageViolation(t))
+			add("task", t.Name, n.signatureViolation(t))
 			if n.Capabilities.NoRoot && mayBeRoot(t) {
 				add("task", t.Name, "no_root forbids "+rootViolation)
 			}

@@ -11,7 +11,11 @@ func ToImagePull(p *plugins.ImagePull) *image.PullRequest {
 	if p == nil {
 		return nil
 	}
-	return &image.PullRequest{Task: ToTaskConfig(p.Task), Ref: p.Ref, Digest: p.Digest, AskLogin: p.AskLogin, Username: p.Username, Password: p.Password}
+	out := &image.PullRequest{Task: ToTaskConfig(p.Task), Ref: p.Ref, Digest: p.Digest, AskLogin: p.AskLogin, Username: p.Username, Password: p.Password}
+	if t := p.Trust; t != nil {
+		out.Trust = &image.Trust{Keys: t.Keys, Digests: t.Digests}
+	}
+	return out
 }
 
 // FromImagePull converts a request to pull an image from its protobuf form.
@@ -19,7 +23,11 @@ func FromImagePull(p *image.PullRequest) *plugins.ImagePull {
 	if p == nil {
 		return nil
 	}
-	return &plugins.ImagePull{Task: FromTaskConfig(p.Task), Ref: p.Ref, Digest: p.Digest, AskLogin: p.AskLogin, Username: p.Username, Password: p.Password}
+	out := &plugins.ImagePull{Task: FromTaskConfig(p.Task), Ref: p.Ref, Digest: p.Digest, AskLogin: p.AskLogin, Username: p.Username, Password: p.Password}
+	if t := p.Trust; t != nil {
+		out.Trust = &plugins.ImageTrust{Keys: filled(t.Keys), Digests: filled(t.Digests)}
+	}
+	return out
 }
 
 // ToImageProgress converts the progress of a pull.
@@ -45,7 +53,7 @@ func ToImage(i *plugins.Image) *image.Image {
 	}
 	return &image.Image{
 		Digest: i.Digest, Names: i.Names, Size: i.Size, Ports: i.Ports, Volumes: i.Volumes, VolumesKnown: i.VolumesKnown,
-		Created: ToTime(i.Created), LastUsed: ToTime(i.LastUsed), Tasks: i.Tasks,
+		Created: ToTime(i.Created), LastUsed: ToTime(i.LastUsed), Tasks: i.Tasks, Trusted: i.Trusted,
 	}
 }
 
@@ -57,7 +65,7 @@ func FromImage(p *image.Image) *plugins.Image {
 	return &plugins.Image{
 		Digest: p.Digest, Names: filled(p.Names), Size: p.Size, Ports: filled(p.Ports),
 		Volumes: filled(p.Volumes), VolumesKnown: p.VolumesKnown,
-		Created: FromTime(p.Created), LastUsed: FromTime(p.LastUsed), Tasks: filled(p.Tasks),
+		Created: FromTime(p.Created), LastUsed: FromTime(p.LastUsed), Tasks: filled(p.Tasks), Trusted: p.Trusted,
 	}
 }
 

@@ -21,6 +21,8 @@ type Settings struct {
 	// CapMemory is set where the namespace or the node pool forbids oversubscription. A memory
 	// limit in a task's config is then capped too.
 	CapMemory bool
+	// NodeLevel is the lowest feature level of an agent that enforces the rules of the job's namespace, or 0.
+	NodeLevel int
 	// Memory holds buffers that successive scheduling decisions reuse. If it is nil, new ones are allocated.
 	Memory *rank.Pool
 }

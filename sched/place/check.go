@@ -35,6 +35,8 @@ const (
 	// ReasonDiskFull also rejects new placements only.
 	ReasonDiskFull = "the disk is full"
 	ReasonNoIPv4   = "no IPv4 address to publish ports at"
+	// ReasonOldAgent rejects new placements only, because a new rule stops nothing that runs.
+	ReasonOldAgent = "the agent is too old to enforce the namespace's rules"
 	// missingNamed is the prefix of a reason that names a network mode. It rejects only new placements, so that a mistake in a
 	// CNI conflist does not stop running allocations.
 	missingNamed = "missing network "
@@ -272,6 +274,9 @@ func (k *Checker) checkClass(info *nodeInfo) verdict {
 			return k.reject(kindFiltered, untolerated+taint.String())
 		}
 	}
+	if level, _ := strconv.Atoi(n.Attributes[model.AttrLevel]); level < k.board.set.NodeLevel {
+		return k.reject(kindFiltered, ReasonOldAgent)
+	}
 	if n.Attributes[model.AttrDiskFull] != "" {
 		return k.reject(kindFiltered, ReasonDiskFull)
 	}
@@ -336,14 +341,19 @@ func (k *Checker) CheckNode(nodeID string, ready bool) string {
 		return c.unready[i]
 	}
 	v := k.class(c, i).verdict
-	if why := k.reasons[v.reason].text; v.kind != kindFits &&
-		(ready || why != ReasonNetworkFailed && why != ReasonDiskFull && !strings.HasPrefix(why, missingNamed) && !strings.HasPrefix(why, untolerated)) {
+	if why := k.reasons[v.reason].text; v.kind != kindFits && (ready || !sparesRunning(why)) {
 		return why
 	}
 	if why := k.checkPods(c.info[i].node); ready && why != "" {
 		return why
 	}
 	return k.checkNode(row, c.info[i].node)
+}
+
+// sparesRunning reports whether a reason rejects new placements only.
+func sparesRunning(why string) bool {
+	return why == ReasonNetworkFailed || why == ReasonDiskFull || why == ReasonOldAgent ||
+		strings.HasPrefix(why, missingNamed) || strings.HasPrefix(why, untolerated)
 }
 
 // CheckGrant checks that resources which were already assigned (grant) are still free on a node. It returns the

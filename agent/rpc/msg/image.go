@@ -85,7 +85,11 @@ type ImportedImage struct {
 }
 
 // ImageBlobRequest asks a node that stores an image for one of its blobs.
-type ImageBlobRequest struct{ NodeID, Digest, Blob string }
+type ImageBlobRequest struct {
+	NodeID, Digest, Blob string
+	// Shared is set in place of Digest to ask for a layer that the node has just pulled.
+	Shared *LayerOrigin `msg:",omitempty"`
+}
 
 // ImageOffer begins a transfer to a node, which unpacks the image. With Hold it also keeps the blobs.
 type ImageOffer struct {

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/images"
 )
 
 //go:generate go tool msgp -file node.go -tests=false -io=false
@@ -77,6 +78,8 @@ type AssignedAlloc struct {
 	Images map[string]string `msg:",omitempty"`
 	// Changes holds, by task, the variable changes after which the allocation's predecessor failed to become healthy.
 	Changes map[string]*model.TemplateChange `msg:",omitempty"`
+	// Trust is set if the namespace demands signed images.
+	Trust *images.Trust `msg:",omitempty"`
 }
 
 // NodeRenewed acknowledges a lease renewal that the servers have recorded.

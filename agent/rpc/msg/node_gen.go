@@ -4,6 +4,7 @@ package msg
 
 import (
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/images"
 	"github.com/tinylib/msgp/msgp"
 )
 
@@ -11,8 +12,8 @@ import (
 func (z *AssignedAlloc) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(4)
-	var zb0001Mask uint8 /* 4 bits */
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
 	_ = zb0001Mask
 	if z.Images == nil {
 		zb0001Len--
@@ -21,6 +22,10 @@ func (z *AssignedAlloc) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Changes == nil {
 		zb0001Len--
 		zb0001Mask |= 0x8
+	}
+	if z.Trust == nil {
+		zb0001Len--
+		zb0001Mask |= 0x10
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -72,6 +77,19 @@ func (z *AssignedAlloc) MarshalMsg(b []byte) (o []byte, err error) {
 						err = msgp.WrapError(err, "Changes", za0003)
 						return
 					}
+				}
+			}
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Trust"
+			o = append(o, 0xa5, 0x54, 0x72, 0x75, 0x73, 0x74)
+			if z.Trust == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Trust.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Trust")
+					return
 				}
 			}
 		}
@@ -198,6 +216,23 @@ func (z *AssignedAlloc) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				}
 				z.Changes[za0003] = za0004
 			}
+		case "Trust":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Trust = nil
+			} else {
+				if z.Trust == nil {
+					z.Trust = new(images.Trust)
+				}
+				bts, err = z.Trust.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Trust")
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -242,6 +277,12 @@ func (z *AssignedAlloc) Msgsize() (s int) {
 				s += za0004.Msgsize()
 			}
 		}
+	}
+	s += 6
+	if z.Trust == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Trust.Msgsize()
 	}
 	return
 }

@@ -3,6 +3,7 @@ package msg
 import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/images"
 )
 
 // ClientPullAhead asks a node to pull the image that an upcoming update will need.
@@ -19,6 +20,8 @@ type PullAheadRequest struct {
 	Digest string
 	// Login holds the registry credentials, after an earlier response has asked for them with NeedsLogin. It is empty if the cluster has none.
 	Login *RegistryLogin
+	// Trust is set if the namespace demands signed images.
+	Trust *images.Trust `msg:",omitempty"`
 }
 
 // PullAheadResponse is empty if the task has no image to pull ahead.

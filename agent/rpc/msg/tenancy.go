@@ -37,6 +37,8 @@ type NamespaceUpsertRequest struct {
 	Tenant *tenancy.Namespace
 	// DropRules says that the client knows rules such as NoRoot, so that a Tenant without them is meant to remove them.
 	DropRules bool `msg:",omitempty"`
+	// DropContainerRules says the same of the later rules, such as SignedImages.
+	DropContainerRules bool `msg:",omitempty"`
 }
 
 // QuotasResponse lists quotas.

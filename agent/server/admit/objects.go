@@ -13,6 +13,11 @@ import (
 // caller checks the permission.
 func (h *Handlers) WriteNamespaces(ctx context.Context, r *msg.ObjectsWriteRequest) (warnings []string, err error) {
 	for _, n := range r.Namespaces {
+		// These writes only set labels, and an older client has dropped the rules that it does not know.
+		if now := h.cfg.Store.Snapshot().Namespace(n.Name); now != nil && now.Capabilities.RestrictsContainers() {
+			n = new(*n)
+			n.Capabilities = now.Capabilities
+		}
 		if _, err := h.namespaceUpsert(ctx, &msg.NamespaceUpsertRequest{Tenant: n}); err != nil {
 			return nil, err
 		}

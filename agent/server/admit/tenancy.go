@@ -38,6 +38,10 @@ func (h *Handlers) namespaceApply(ctx context.Context, r *msg.NamespaceUpsertReq
 				return nil, model.Errorf(model.CodeConflict, "this would remove the rules of namespace %q on hosts, registries, backends, exports and root, "+
 					"which older clients do not know: upgrade the command line and this agent, or add ?drop_rules=true to remove them", now.Name)
 			}
+			if now.Capabilities.RestrictsContainers() && !r.Tenant.Capabilities.RestrictsContainers() && !r.DropContainerRules {
+				return nil, model.Errorf(model.CodeConflict, "this would remove the rules of namespace %q on containers, such as signed_images, "+
+					"which older clients do not know: upgrade the command line and this agent, or add ?drop_container_rules=true to remove them", now.Name)
+			}
 			maps.Copy(kept, now.Meta)
 		}
 	}

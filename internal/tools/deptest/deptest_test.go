@@ -60,7 +60,7 @@ var rules = []rule{
 	{pkgs: "drivers/...",
 		but: "drivers/storage/archive drivers/storage/mirror drivers/storage/btrfs drivers/storage/host drivers/storage/backup " +
 			"drivers/network/cni drivers/storage/csi drivers/storage/nfs",
-		only: []string{"plugins", "model/tenancy/footprint", "internal/keylock", "internal/netns", "internal/durable", "internal/ipnet",
+		only: []string{"plugins", "model/tenancy/footprint", "model/images/signing", "internal/keylock", "internal/netns", "internal/durable", "internal/ipnet",
 			"internal/peercred", "drivers/shim", "drivers/entry", "drivers/oci", "drivers/container/image", "drivers/network/firewall",
 			"drivers/network/vip", "drivers/network/tunnel", "drivers/network/dns",
 			"drivers/network/resolvconf", "drivers/storage/tree", "drivers/storage/untar"},

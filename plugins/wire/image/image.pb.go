@@ -35,6 +35,7 @@ type PullRequest struct {
 	AskLogin      bool                   `protobuf:"varint,4,opt,name=ask_login,json=askLogin,proto3" json:"ask_login,omitempty"`
 	Username      string                 `protobuf:"bytes,5,opt,name=username,proto3" json:"username,omitempty"`
 	Password      string                 `protobuf:"bytes,6,opt,name=password,proto3" json:"password,omitempty"`
+	Trust         *Trust                 `protobuf:"bytes,7,opt,name=trust,proto3" json:"trust,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -111,6 +112,65 @@ func (x *PullRequest) GetPassword() string {
 	return ""
 }
 
+func (x *PullRequest) GetTrust() *Trust {
+	if x != nil {
+		return x.Trust
+	}
+	return nil
+}
+
+type Trust struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keys          []string               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	Digests       []string               `protobuf:"bytes,2,rep,name=digests,proto3" json:"digests,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Trust) Reset() {
+	*x = Trust{}
+	mi := &file_plugins_wire_image_image_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Trust) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Trust) ProtoMessage() {}
+
+func (x *Trust) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_image_image_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Trust.ProtoReflect.Descriptor instead.
+func (*Trust) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_image_image_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Trust) GetKeys() []string {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *Trust) GetDigests() []string {
+	if x != nil {
+		return x.Digests
+	}
+	return nil
+}
+
 // PullResponse is progress, or at last the image.
 type PullResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -122,7 +182,7 @@ type PullResponse struct {
 
 func (x *PullResponse) Reset() {
 	*x = PullResponse{}
-	mi := &file_plugins_wire_image_image_proto_msgTypes[1]
+	mi := &file_plugins_wire_image_image_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -134,7 +194,7 @@ func (x *PullResponse) String() string {
 func (*PullResponse) ProtoMessage() {}
 
 func (x *PullResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_image_image_proto_msgTypes[1]
+	mi := &file_plugins_wire_image_image_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -147,7 +207,7 @@ func (x *PullResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullResponse.ProtoReflect.Descriptor instead.
 func (*PullResponse) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_image_image_proto_rawDescGZIP(), []int{1}
+	return file_plugins_wire_image_image_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *PullResponse) GetProgress() *Progress {
@@ -175,7 +235,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_plugins_wire_image_image_proto_msgTypes[2]
+	mi := &file_plugins_wire_image_image_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -187,7 +247,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_image_image_proto_msgTypes[2]
+	mi := &file_plugins_wire_image_image_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -200,7 +260,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_image_image_proto_rawDescGZIP(), []int{2}
+	return file_plugins_wire_image_image_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Progress) GetRef() string {
@@ -235,13 +295,14 @@ type Image struct {
 	Ports         []string               `protobuf:"bytes,7,rep,name=ports,proto3" json:"ports,omitempty"`
 	Volumes       []string               `protobuf:"bytes,8,rep,name=volumes,proto3" json:"volumes,omitempty"`
 	VolumesKnown  bool                   `protobuf:"varint,9,opt,name=volumes_known,json=volumesKnown,proto3" json:"volumes_known,omitempty"`
+	Trusted       bool                   `protobuf:"varint,10,opt,name=trusted,proto3" json:"trusted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Image) Reset() {
 	*x = Image{}
-	mi := &file_plugins_wire_image_image_proto_msgTypes[3]
+	mi := &file_plugins_wire_image_image_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -253,7 +314,7 @@ func (x *Image) String() string {
 func (*Image) ProtoMessage() {}
 
 func (x *Image) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_image_image_proto_msgTypes[3]
+	mi := &file_plugins_wire_image_image_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -266,7 +327,7 @@ func (x *Image) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Image.ProtoReflect.Descriptor instead.
 func (*Image) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_image_image_proto_rawDescGZIP(), []int{3}
+	return file_plugins_wire_image_image_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Image) GetDigest() string {
@@ -332,6 +393,13 @@ func (x *Image) GetVolumesKnown() bool {
 	return false
 }
 
+func (x *Image) GetTrusted() bool {
+	if x != nil {
+		return x.Trusted
+	}
+	return false
+}
+
 type LoadRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
@@ -341,7 +409,7 @@ type LoadRequest struct {
 
 func (x *LoadRequest) Reset() {
 	*x = LoadRequest{}
-	mi := &file_plugins_wire_image_image_proto_msgTypes[4]
+	mi := &file_plugins_wire_image_image_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -353,7 +421,7 @@ func (x *LoadRequest) String() string {
 func (*LoadRequest) ProtoMessage() {}
 
 func (x *LoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_image_image_proto_msgTypes[4]
+	mi := &file_plugins_wire_image_image_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -366,7 +434,7 @@ func (x *LoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRequest.ProtoReflect.Descriptor instead.
 func (*LoadRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_image_image_proto_rawDescGZIP(), []int{4}
+	return file_plugins_wire_image_image_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *LoadRequest) GetData() []byte {
@@ -385,7 +453,7 @@ type LoadResponse struct {
 
 func (x *LoadResponse) Reset() {
 	*x = LoadResponse{}
-	mi := &file_plugins_wire_image_image_proto_msgTypes[5]
+	mi := &file_plugins_wire_image_image_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -397,7 +465,7 @@ func (x *LoadResponse) String() string {
 func (*LoadResponse) ProtoMessage() {}
 
 func (x *LoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_image_image_proto_msgTypes[5]
+	mi := &file_plugins_wire_image_image_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -410,7 +478,7 @@ func (x *LoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadResponse.ProtoReflect.Descriptor instead.
 func (*LoadResponse) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_image_image_proto_rawDescGZIP(), []int{5}
+	return file_plugins_wire_image_image_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *LoadResponse) GetImages() []*Image {
@@ -428,7 +496,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_plugins_wire_image_image_proto_msgTypes[6]
+	mi := &file_plugins_wire_image_image_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -440,7 +508,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_image_image_proto_msgTypes[6]
+	mi := &file_plugins_wire_image_image_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -453,7 +521,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_image_image_proto_rawDescGZIP(), []int{6}
+	return file_plugins_wire_image_image_proto_rawDescGZIP(), []int{7}
 }
 
 type ListResponse struct {
@@ -465,7 +533,7 @@ type ListResponse struct {
 
 func (x *ListResponse) Reset() {
 	*x = ListResponse{}
-	mi := &file_plugins_wire_image_image_proto_msgTypes[7]
+	mi := &file_plugins_wire_image_image_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -477,7 +545,7 @@ func (x *ListResponse) String() string {
 func (*ListResponse) ProtoMessage() {}
 
 func (x *ListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_image_image_proto_msgTypes[7]
+	mi := &file_plugins_wire_image_image_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -490,7 +558,7 @@ func (x *ListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResponse.ProtoReflect.Descriptor instead.
 func (*ListResponse) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_image_image_proto_rawDescGZIP(), []int{7}
+	return file_plugins_wire_image_image_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListResponse) GetImages() []*Image {
@@ -510,7 +578,7 @@ type PruneRequest struct {
 
 func (x *PruneRequest) Reset() {
 	*x = PruneRequest{}
-	mi := &file_plugins_wire_image_image_proto_msgTypes[8]
+	mi := &file_plugins_wire_image_image_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -522,7 +590,7 @@ func (x *PruneRequest) String() string {
 func (*PruneRequest) ProtoMessage() {}
 
 func (x *PruneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_image_image_proto_msgTypes[8]
+	mi := &file_plugins_wire_image_image_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -535,7 +603,7 @@ func (x *PruneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneRequest.ProtoReflect.Descriptor instead.
 func (*PruneRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_image_image_proto_rawDescGZIP(), []int{8}
+	return file_plugins_wire_image_image_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PruneRequest) GetNames() []string {
@@ -562,7 +630,7 @@ type PruneResponse struct {
 
 func (x *PruneResponse) Reset() {
 	*x = PruneResponse{}
-	mi := &file_plugins_wire_image_image_proto_msgTypes[9]
+	mi := &file_plugins_wire_image_image_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -574,7 +642,7 @@ func (x *PruneResponse) String() string {
 func (*PruneResponse) ProtoMessage() {}
 
 func (x *PruneResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_image_image_proto_msgTypes[9]
+	mi := &file_plugins_wire_image_image_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -587,7 +655,7 @@ func (x *PruneResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneResponse.ProtoReflect.Descriptor instead.
 func (*PruneResponse) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_image_image_proto_rawDescGZIP(), []int{9}
+	return file_plugins_wire_image_image_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PruneResponse) GetImages() []*Image {
@@ -608,21 +676,25 @@ var File_plugins_wire_image_image_proto protoreflect.FileDescriptor
 
 const file_plugins_wire_image_image_proto_rawDesc = "" +
 	"\n" +
-	"\x1eplugins/wire/image/image.proto\x12\x17steppe.plugins.image.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a plugins/wire/driver/driver.proto\"\xd3\x01\n" +
+	"\x1eplugins/wire/image/image.proto\x12\x17steppe.plugins.image.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a plugins/wire/driver/driver.proto\"\x89\x02\n" +
 	"\vPullRequest\x12E\n" +
 	"\x04task\x18\x01 \x01(\v21.hashicorp.nomad.plugins.drivers.proto.TaskConfigR\x04task\x12\x10\n" +
 	"\x03ref\x18\x02 \x01(\tR\x03ref\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12\x1b\n" +
 	"\task_login\x18\x04 \x01(\bR\baskLogin\x12\x1a\n" +
 	"\busername\x18\x05 \x01(\tR\busername\x12\x1a\n" +
-	"\bpassword\x18\x06 \x01(\tR\bpassword\"\x83\x01\n" +
+	"\bpassword\x18\x06 \x01(\tR\bpassword\x124\n" +
+	"\x05trust\x18\a \x01(\v2\x1e.steppe.plugins.image.v1.TrustR\x05trust\"5\n" +
+	"\x05Trust\x12\x12\n" +
+	"\x04keys\x18\x01 \x03(\tR\x04keys\x12\x18\n" +
+	"\adigests\x18\x02 \x03(\tR\adigests\"\x83\x01\n" +
 	"\fPullResponse\x12=\n" +
 	"\bprogress\x18\x01 \x01(\v2!.steppe.plugins.image.v1.ProgressR\bprogress\x124\n" +
 	"\x05image\x18\x02 \x01(\v2\x1e.steppe.plugins.image.v1.ImageR\x05image\"F\n" +
 	"\bProgress\x12\x10\n" +
 	"\x03ref\x18\x01 \x01(\tR\x03ref\x12\x12\n" +
 	"\x04done\x18\x02 \x01(\x03R\x04done\x12\x14\n" +
-	"\x05total\x18\x03 \x01(\x03R\x05total\"\xa3\x02\n" +
+	"\x05total\x18\x03 \x01(\x03R\x05total\"\xbd\x02\n" +
 	"\x05Image\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x14\n" +
 	"\x05names\x18\x02 \x03(\tR\x05names\x12\x12\n" +
@@ -632,7 +704,9 @@ const file_plugins_wire_image_image_proto_rawDesc = "" +
 	"\x05tasks\x18\x06 \x03(\tR\x05tasks\x12\x14\n" +
 	"\x05ports\x18\a \x03(\tR\x05ports\x12\x18\n" +
 	"\avolumes\x18\b \x03(\tR\avolumes\x12#\n" +
-	"\rvolumes_known\x18\t \x01(\bR\fvolumesKnown\"!\n" +
+	"\rvolumes_known\x18\t \x01(\bR\fvolumesKnown\x12\x18\n" +
+	"\atrusted\x18\n" +
+	" \x01(\bR\atrusted\"!\n" +
 	"\vLoadRequest\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"F\n" +
 	"\fLoadResponse\x126\n" +
@@ -665,45 +739,47 @@ func file_plugins_wire_image_image_proto_rawDescGZIP() []byte {
 	return file_plugins_wire_image_image_proto_rawDescData
 }
 
-var file_plugins_wire_image_image_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_plugins_wire_image_image_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_plugins_wire_image_image_proto_goTypes = []any{
 	(*PullRequest)(nil),           // 0: steppe.plugins.image.v1.PullRequest
-	(*PullResponse)(nil),          // 1: steppe.plugins.image.v1.PullResponse
-	(*Progress)(nil),              // 2: steppe.plugins.image.v1.Progress
-	(*Image)(nil),                 // 3: steppe.plugins.image.v1.Image
-	(*LoadRequest)(nil),           // 4: steppe.plugins.image.v1.LoadRequest
-	(*LoadResponse)(nil),          // 5: steppe.plugins.image.v1.LoadResponse
-	(*ListRequest)(nil),           // 6: steppe.plugins.image.v1.ListRequest
-	(*ListResponse)(nil),          // 7: steppe.plugins.image.v1.ListResponse
-	(*PruneRequest)(nil),          // 8: steppe.plugins.image.v1.PruneRequest
-	(*PruneResponse)(nil),         // 9: steppe.plugins.image.v1.PruneResponse
-	(*driver.TaskConfig)(nil),     // 10: hashicorp.nomad.plugins.drivers.proto.TaskConfig
-	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 12: google.protobuf.Duration
+	(*Trust)(nil),                 // 1: steppe.plugins.image.v1.Trust
+	(*PullResponse)(nil),          // 2: steppe.plugins.image.v1.PullResponse
+	(*Progress)(nil),              // 3: steppe.plugins.image.v1.Progress
+	(*Image)(nil),                 // 4: steppe.plugins.image.v1.Image
+	(*LoadRequest)(nil),           // 5: steppe.plugins.image.v1.LoadRequest
+	(*LoadResponse)(nil),          // 6: steppe.plugins.image.v1.LoadResponse
+	(*ListRequest)(nil),           // 7: steppe.plugins.image.v1.ListRequest
+	(*ListResponse)(nil),          // 8: steppe.plugins.image.v1.ListResponse
+	(*PruneRequest)(nil),          // 9: steppe.plugins.image.v1.PruneRequest
+	(*PruneResponse)(nil),         // 10: steppe.plugins.image.v1.PruneResponse
+	(*driver.TaskConfig)(nil),     // 11: hashicorp.nomad.plugins.drivers.proto.TaskConfig
+	(*timestamppb.Timestamp)(nil), // 12: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 13: google.protobuf.Duration
 }
 var file_plugins_wire_image_image_proto_depIdxs = []int32{
-	10, // 0: steppe.plugins.image.v1.PullRequest.task:type_name -> hashicorp.nomad.plugins.drivers.proto.TaskConfig
-	2,  // 1: steppe.plugins.image.v1.PullResponse.progress:type_name -> steppe.plugins.image.v1.Progress
-	3,  // 2: steppe.plugins.image.v1.PullResponse.image:type_name -> steppe.plugins.image.v1.Image
-	11, // 3: steppe.plugins.image.v1.Image.created:type_name -> google.protobuf.Timestamp
-	11, // 4: steppe.plugins.image.v1.Image.last_used:type_name -> google.protobuf.Timestamp
-	3,  // 5: steppe.plugins.image.v1.LoadResponse.images:type_name -> steppe.plugins.image.v1.Image
-	3,  // 6: steppe.plugins.image.v1.ListResponse.images:type_name -> steppe.plugins.image.v1.Image
-	12, // 7: steppe.plugins.image.v1.PruneRequest.unused_for:type_name -> google.protobuf.Duration
-	3,  // 8: steppe.plugins.image.v1.PruneResponse.images:type_name -> steppe.plugins.image.v1.Image
-	0,  // 9: steppe.plugins.image.v1.Images.Pull:input_type -> steppe.plugins.image.v1.PullRequest
-	4,  // 10: steppe.plugins.image.v1.Images.Load:input_type -> steppe.plugins.image.v1.LoadRequest
-	6,  // 11: steppe.plugins.image.v1.Images.List:input_type -> steppe.plugins.image.v1.ListRequest
-	8,  // 12: steppe.plugins.image.v1.Images.Prune:input_type -> steppe.plugins.image.v1.PruneRequest
-	1,  // 13: steppe.plugins.image.v1.Images.Pull:output_type -> steppe.plugins.image.v1.PullResponse
-	5,  // 14: steppe.plugins.image.v1.Images.Load:output_type -> steppe.plugins.image.v1.LoadResponse
-	7,  // 15: steppe.plugins.image.v1.Images.List:output_type -> steppe.plugins.image.v1.ListResponse
-	9,  // 16: steppe.plugins.image.v1.Images.Prune:output_type -> steppe.plugins.image.v1.PruneResponse
-	13, // [13:17] is the sub-list for method output_type
-	9,  // [9:13] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	11, // 0: steppe.plugins.image.v1.PullRequest.task:type_name -> hashicorp.nomad.plugins.drivers.proto.TaskConfig
+	1,  // 1: steppe.plugins.image.v1.PullRequest.trust:type_name -> steppe.plugins.image.v1.Trust
+	3,  // 2: steppe.plugins.image.v1.PullResponse.progress:type_name -> steppe.plugins.image.v1.Progress
+	4,  // 3: steppe.plugins.image.v1.PullResponse.image:type_name -> steppe.plugins.image.v1.Image
+	12, // 4: steppe.plugins.image.v1.Image.created:type_name -> google.protobuf.Timestamp
+	12, // 5: steppe.plugins.image.v1.Image.last_used:type_name -> google.protobuf.Timestamp
+	4,  // 6: steppe.plugins.image.v1.LoadResponse.images:type_name -> steppe.plugins.image.v1.Image
+	4,  // 7: steppe.plugins.image.v1.ListResponse.images:type_name -> steppe.plugins.image.v1.Image
+	13, // 8: steppe.plugins.image.v1.PruneRequest.unused_for:type_name -> google.protobuf.Duration
+	4,  // 9: steppe.plugins.image.v1.PruneResponse.images:type_name -> steppe.plugins.image.v1.Image
+	0,  // 10: steppe.plugins.image.v1.Images.Pull:input_type -> steppe.plugins.image.v1.PullRequest
+	5,  // 11: steppe.plugins.image.v1.Images.Load:input_type -> steppe.plugins.image.v1.LoadRequest
+	7,  // 12: steppe.plugins.image.v1.Images.List:input_type -> steppe.plugins.image.v1.ListRequest
+	9,  // 13: steppe.plugins.image.v1.Images.Prune:input_type -> steppe.plugins.image.v1.PruneRequest
+	2,  // 14: steppe.plugins.image.v1.Images.Pull:output_type -> steppe.plugins.image.v1.PullResponse
+	6,  // 15: steppe.plugins.image.v1.Images.Load:output_type -> steppe.plugins.image.v1.LoadResponse
+	8,  // 16: steppe.plugins.image.v1.Images.List:output_type -> steppe.plugins.image.v1.ListResponse
+	10, // 17: steppe.plugins.image.v1.Images.Prune:output_type -> steppe.plugins.image.v1.PruneResponse
+	14, // [14:18] is the sub-list for method output_type
+	10, // [10:14] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_plugins_wire_image_image_proto_init() }
@@ -717,7 +793,7 @@ func file_plugins_wire_image_image_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_plugins_wire_image_image_proto_rawDesc), len(file_plugins_wire_image_image_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

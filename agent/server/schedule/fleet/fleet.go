@@ -76,6 +76,7 @@ func (b *Basis) Env(eval *model.Evaluation, now time.Time) sched.Env {
 	env.AwaitsTied = b.FeatureLevel() >= feature.Rollouts
 	if job := b.Job(eval.Namespace, eval.JobID); job != nil {
 		env.Overrides = tenancy.Overrides(b.Namespace(job.Namespace), b.NodePool(job.NodePool))
+		env.NodeLevel = int(b.Namespace(job.Namespace).NodeLevel())
 		env.Deploys = b.FeatureLevel() >= job.DeploymentLevel()
 	}
 	if env.Deploys {

@@ -57,7 +57,7 @@ func jobRefusal(basis *fleet.Basis, set *copies.Set, n *model.Node) string {
 		if job == nil {
 			continue
 		}
-		board := place.NewBoard(nodes.Fork(), place.Settings{})
+		board := place.NewBoard(nodes.Fork(), place.Settings{NodeLevel: int(basis.Namespace(job.Namespace).NodeLevel())})
 		for _, a := range basis.AllocsByJob(job.Namespace, id) {
 			board.Add(a)
 		}
