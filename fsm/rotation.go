@@ -127,7 +127,7 @@ func (r *rewinder) keepRotation() {
 		stolen = append(stolen, state.TableCertificates, state.TableIngressAuthority, state.TableACMEAccounts)
 	}
 	if live.TheftIndex != 0 {
-		stolen = append(stolen, state.TableACLTokens, state.TableACLOneTime)
+		stolen = append(stolen, state.TableACLTokens, state.TableACLOneTime, state.TableACLMethods, state.TableACLBindings)
 		deleteAll(r.Txn, r.saved.SigningKeys())
 		putAll(r.Txn, r.Live.SigningKeys())
 	}

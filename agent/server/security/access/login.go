@@ -33,6 +33,8 @@ func (h *Handlers) methodOf(ctx context.Context, snap *state.Snapshot, l acl.Log
 	switch {
 	case m == nil:
 		return nil, nil, invalid("auth method %.140q not found; see steppe acl auth-method list", l.AuthMethodName)
+	case suspended(snap, m):
+		return nil, nil, errSuspended(m)
 	case m.Type != kind:
 		return nil, nil, invalid("auth method %s is of type %s, and this request is for %s", m.Name, m.Type, kind)
 	case kind == acl.MethodOIDC && l.ClientNonce == "":
@@ -42,6 +44,17 @@ func (h *Handlers) methodOf(ctx context.Context, snap *state.Snapshot, l acl.Log
 	}
 	is, err := h.issuerOf(ctx, m)
 	return m, is, err
+}
+
+// suspended reports whether a method was last saved before a server's theft. The thief could have made it or added binding rules,
+// and would get a new token with each login.
+func suspended(snap *state.Snapshot, m *acl.AuthMethod) bool {
+	return m.ModifyIndex < snap.Rotation().TheftIndex
+}
+
+func errSuspended(m *acl.AuthMethod) error {
+	return refused("auth method %s is suspended since steppe rotate -stolen. An operator checks it and its binding rules, "+
+		"and then runs: steppe acl auth-method update %[1]s", m.Name)
 }
 
 // login exchanges a JWT for an ACL token. The same JWT may be used again, because CI jobs present theirs more than
@@ -166,6 +179,9 @@ func (h *Handlers) redeem(ctx context.Context, is *issuer, l acl.Login) (claims,
 func (h *Handlers) grant(ctx context.Context, u user) (*msg.ACLRowResponse, error) {
 	m := u.method
 	snap := h.deps.Store.Snapshot()
+	if suspended(snap, m) { // a slow issuer can make a login last through a rotation
+		return nil, errSuspended(m)
+	}
 	now := h.deps.Now()
 	if m.Config.VerboseLogging {
 		h.deps.Logger.Info("mapped claims of a login", "method", m.Name, "value", u.values, "list", u.lists)

@@ -21,7 +21,9 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/feature"
 )
 
 type object = map[string]any
@@ -196,4 +198,18 @@ func TestLoginByOIDC(t *testing.T) {
 	late := begin(nil)
 	is.now = is.now.Add(time.Hour)
 	is.fails("took longer")(end(late))
+}
+
+func TestTheftSuspendsLogins(t *testing.T) {
+	is := newTestIssuer(t)
+	m := is.method(acl.MethodJWT, acl.AuthConfig{JWKSURL: is.url + "/keys", JWKSCACert: is.ca, BoundAudiences: []string{"steppe"}})
+	is.ok(is.login(is.sign(nil)))
+
+	is.log.Must(&fsm.FeatureLevel{Level: feature.Upkeep})
+	is.log.Must(&fsm.PutRotation{DeleteTokens: true})
+	is.fails("steppe acl auth-method update m")(is.login(is.sign(nil)))
+	is.fails("is suspended")(is.d.grant(is.Context(), user{method: m}))
+
+	is.ok(is.put(&acl.AuthMethod{Name: "m"}))
+	is.ok(is.login(is.sign(nil)))
 }

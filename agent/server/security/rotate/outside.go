@@ -59,7 +59,7 @@ func outside(snap *state.Snapshot, lost rotation.Machine) (lines []string) {
 		add("Make these tokens again, and all kubeconfigs", seq.Map(slices.Collect(snap.ACLRows(acl.Tokens, state.Range{})), func(r acl.Row) string {
 			return fmt.Sprintf("%q", r.Token.Name)
 		}))
-		add("These login methods still give out tokens. Check their keys and binding rules, and delete those that the thief could use",
+		add("These login methods are suspended. Check the keys and binding rules of each, and then run steppe acl auth-method update NAME",
 			seq.SortedKeys(snap.RowsOf(state.TableACLMethods)))
 		lines = append(lines, "If the thief could change the cluster, check its jobs, policies, role bindings, webhooks and receivers of alerts.")
 		add("Restart these jobs, whose tasks have a token in their environment", withTokenInEnvironment(snap))
