@@ -33,12 +33,14 @@ import (
 const (
 	// drainPoll is how often the proxy is polled while a stopping instance waits for in-flight requests to finish.
 	drainPoll = 100 * time.Millisecond
-	// problemPoll is the retry interval for a proxy that could not start or bind a port.
-	problemPoll = 2 * time.Second
+	// statusPoll is how often a proxy is asked whether it works, and the retry interval if it could not start or bind a port.
+	statusPoll = 2 * time.Second
+	// answerPatience is how long a proxy may take over that question before DNS and the floating address avoid the node.
+	answerPatience = 4 * time.Second
 	// firewallPoll is how often a node with routes reads its firewall.
 	firewallPoll = 15 * time.Second
-	// syncTimeout limits a call to the proxy, in case it hangs.
-	syncTimeout = 20 * time.Second
+	// syncTimeout limits the calls to the proxy. It is longer than the time after which the runner kills a proxy that hangs.
+	syncTimeout = 30 * time.Second
 )
 
 // Proxy is the node's ingress process; see ingress.Runner.
@@ -99,6 +101,7 @@ type Manager struct {
 	tasks      map[int]TaskPort // the task ports from which the last table was built
 	stale      bool             // the proxy may lack the newest table
 	proxy      ingress.Status   // the status that the proxy last reported
+	askedAt    time.Time        // when the proxy was last asked for its status
 	firewall   string           // the last result of Config.Firewall
 	firewallAt time.Time
 
@@ -137,7 +140,7 @@ func (m *Manager) Status() ingress.Status {
 	return m.status
 }
 
-// Run fetches secrets, and restarts a proxy that has died, until ctx ends.
+// Run fetches secrets, and restarts a proxy that has died or hangs, until ctx ends.
 func (m *Manager) Run(ctx context.Context) error {
 	var fetching sync.WaitGroup
 	defer fetching.Wait()
@@ -148,10 +151,8 @@ func (m *Manager) Run(ctx context.Context) error {
 		var poll <-chan time.Time
 		if status := m.Status(); len(status.Draining) > 0 {
 			poll = time.After(drainPoll)
-		} else if status.Problem != "" {
-			poll = time.After(problemPoll)
-		} else if ended != nil {
-			poll = time.After(firewallPoll)
+		} else if status.Problem != "" || ended != nil {
+			poll = time.After(statusPoll)
 		}
 		stale := false
 		select {
@@ -189,8 +190,8 @@ func (m *Manager) sync(ctx context.Context) {
 	switch {
 	case m.stale || !maps.Equal(yield, m.yielded) || m.catalog.Owners != nil && !maps.Equal(tasks, m.tasks):
 		status, err = m.cfg.Proxy.Sync(limited, m.table(tasks), yield)
-	case len(status.Draining) > 0 || status.Problem != "":
-		status, err = m.cfg.Proxy.Status(limited)
+	case len(status.Draining) > 0 || status.Problem != "" || time.Since(m.askedAt) >= statusPoll:
+		status, err = m.askStatus(limited)
 	}
 	m.yielded = yield
 	m.tasks = tasks
@@ -203,6 +204,21 @@ func (m *Manager) sync(ctx context.Context) {
 	if ctx.Err() == nil {
 		m.record(status)
 	}
+}
+
+// askStatus returns the proxy's status, and meanwhile reports a proxy that is slow to give it. The caller holds m.syncing.
+func (m *Manager) askStatus(ctx context.Context) (ingress.Status, error) {
+	m.askedAt = time.Now()
+	reported := make(chan struct{})
+	late := time.AfterFunc(answerPatience, func() {
+		defer close(reported)
+		m.record(ingress.Status{Draining: m.proxy.Draining, Problem: "its proxy does not answer, and is replaced if that lasts"})
+	})
+	status, err := m.cfg.Proxy.Status(ctx)
+	if !late.Stop() {
+		<-reported
+	}
+	return status, err
 }
 
 // closedPorts describes a firewall that blocks clients from reaching the routes, or returns "". The caller holds m.syncing.

@@ -29,6 +29,8 @@ type node struct {
 	secrets  *msg.IngressSecretsResponse
 	tasks    map[int]TaskPort
 	firewall string
+	// hangs keeps Status from answering until it is closed.
+	hangs chan struct{}
 }
 
 func (n *node) with(f func()) {
@@ -46,6 +48,9 @@ func (n *node) Sync(_ context.Context, t *routing.Table, yield map[int]string) (
 }
 
 func (n *node) Status(context.Context) (ingress.Status, error) {
+	if n.hangs != nil {
+		<-n.hangs
+	}
 	n.Lock()
 	defer n.Unlock()
 	return n.status, nil
@@ -171,4 +176,22 @@ func TestClaimedAddressesOfOthersAreNotPublished(t *testing.T) {
 			t.Errorf("%s: %d instances, want %d", address, got, want)
 		}
 	}
+}
+
+func TestProxyThatHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &node{hangs: make(chan struct{})}
+		m := n.start(t, filepath.Join(t.TempDir(), "certificates"))
+		m.Publish(t.Context(), &Catalog{Entries: []*routing.Entry{{Route: &model.Route{}}}})
+		time.Sleep(statusPoll + answerPatience)
+		synctest.Wait()
+		if got := m.Status().Problem; !strings.Contains(got, "does not answer") {
+			t.Errorf("problem = %q, want a proxy that does not answer", got)
+		}
+		close(n.hangs)
+		synctest.Wait()
+		if got := m.Status().Problem; got != "" {
+			t.Errorf("problem = %q after the answer, want none", got)
+		}
+	})
 }

@@ -217,10 +217,26 @@ func TestFrontDoorDNS(t *testing.T) {
 		}
 	}
 	follow()
+	d.hangs(d.nodes[2])
 	d.cutPower(leader, 15*time.Second, follow)
 	works()
 	d.restoresElsewhere()
 	d.resolves("www.example.com", dns.TypeA, subnet+"200")
+}
+
+// hangs stops a node's proxy, and checks that the node leaves the records until a new proxy serves.
+func (d *door) hangs(a *Agent) {
+	address := func(a *Agent) string { return a.Addr }
+	began := time.Now()
+	for _, p := range d.processes() {
+		if p.agent == a.Name && p.kind == "ingress" {
+			must(0, syscall.Kill(p.pid, syscall.SIGSTOP))
+		}
+	}
+	d.resolves(shopHost, dns.TypeA, seq.Map(seq.Select(d.nodes, func(other *Agent) bool { return other != a }), address)...)
+	d.t.Logf("the node with the stopped proxy left the records in %v", time.Since(began))
+	d.Await("a new proxy answers", 2*Patience, func() error { return d.get(a.Addr+":80", "http://"+shopHost, nil) })
+	d.resolves(shopHost, dns.TypeA, seq.Map(d.nodes, address)...)
 }
 
 // restoresElsewhere checks that a copy takes the records only once its user agrees.
