@@ -1,6 +1,7 @@
 package base
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -43,6 +44,15 @@ func Patiently[T any](ctx context.Context, o *IO, say func(format string, args .
 		wait = min(2*wait, lastRetry)
 		if ctx.Err() != nil {
 			return v, ctx.Err()
+		}
+	}
+}
+
+// Retry repeats a call in silence while its error may pass, as when an agent restarts or the servers elect a leader.
+func Retry(ctx context.Context, patience time.Duration, call func() error) error {
+	for began := time.Now(); ; wake.Sleep(ctx, firstRetry) {
+		if err := cmp.Or(call(), ctx.Err()); err == nil || !Passing(err) || time.Since(began) > patience || ctx.Err() != nil {
+			return cmp.Or(ctx.Err(), err)
 		}
 	}
 }

@@ -161,13 +161,12 @@ func (c *rotate) stolen(ctx context.Context, o *base.IO) error {
 }
 
 // insist repeats a call while the agent restarts or the servers elect a leader.
-func insist(ctx context.Context, call func(context.Context) (*rotation.Status, error)) (*rotation.Status, error) {
-	for began := time.Now(); ; {
-		s, err := call(ctx)
-		if err == nil || !base.Passing(err) || time.Since(began) > leaderPatience || !wake.Sleep(ctx, 4*pollEvery) {
-			return s, err
-		}
-	}
+func insist(ctx context.Context, call func(context.Context) (*rotation.Status, error)) (s *rotation.Status, err error) {
+	err = base.Retry(ctx, leaderPatience, func() error {
+		s, err = call(ctx)
+		return err
+	})
+	return s, err
 }
 
 func beginRotation(ctx context.Context, c *api.Client, r rotation.Request) (*rotation.Status, error) {

@@ -21,12 +21,10 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
 
 const (
-	pollEvery = 200 * time.Millisecond
 	// answerPatience covers an election, and the time that nodes take to find another server.
 	answerPatience = 15 * time.Second
 	// atOnce bounds the machines that are asked, sent a file or restarted together.
@@ -63,7 +61,7 @@ func (f *fleet) survey(ctx context.Context, o *base.IO, patience time.Duration) 
 	if f.socket, err = admin.Client(f.dataDir); err != nil {
 		return err
 	}
-	err = retry(ctx, answerPatience, func() error {
+	err = base.Retry(ctx, answerPatience, func() error {
 		conn, err := admin.Dial(ctx, f.dataDir)
 		if err != nil {
 			code := model.CodeDenied
@@ -135,7 +133,7 @@ func away(m *machine) bool { return m.Away }
 
 // await asks a machine for its status until it answers with one that is done.
 func (f *fleet) await(ctx context.Context, m *machine, patience time.Duration, done func(*machine) bool) error {
-	return retry(ctx, patience, func() error {
+	return base.Retry(ctx, patience, func() error {
 		f.refresh(ctx, m)
 		if m.Away || !done(m) {
 			return model.Errorf(model.CodeUnavailable, "not ready after %s: %s", patience, cmp.Or(m.Trouble, "it has not restarted"))
@@ -146,7 +144,7 @@ func (f *fleet) await(ctx context.Context, m *machine, patience time.Duration, d
 
 func (f *fleet) order(ctx context.Context, m *machine, r msg.UpkeepRequest) error {
 	r.AgentID = m.ID
-	return retry(ctx, f.patience, func() error {
+	return base.Retry(ctx, f.patience, func() error {
 		_, err := f.socket.Put(ctx, admin.MachinePath, nil, &r, nil)
 		return err
 	})
@@ -158,7 +156,7 @@ func (f *fleet) spare(ctx context.Context, m *machine, patience time.Duration) e
 		return nil
 	}
 	others := seq.Select(f.machines, func(o *machine) bool { return o.Voter && o != m })
-	return retry(ctx, patience, func() error {
+	return base.Retry(ctx, patience, func() error {
 		ill := seq.Select(others, func(o *machine) bool {
 			f.refresh(ctx, o)
 			return !healthy(o)
@@ -169,15 +167,6 @@ func (f *fleet) spare(ctx context.Context, m *machine, patience time.Duration) e
 		}
 		return nil
 	})
-}
-
-// retry repeats a call while its error may pass.
-func retry(ctx context.Context, patience time.Duration, call func() error) error {
-	for began := time.Now(); ; wake.Sleep(ctx, pollEvery) {
-		if err := cmp.Or(call(), ctx.Err()); err == nil || !base.Passing(err) || time.Since(began) > patience || ctx.Err() != nil {
-			return cmp.Or(ctx.Err(), err)
-		}
-	}
 }
 
 // each calls do for several machines at a time, and returns all errors with their machines' names.

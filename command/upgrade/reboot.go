@@ -192,7 +192,7 @@ func (c *rebootCmd) reboot(ctx context.Context, m *machine) error {
 
 // drain starts a drain, or without a spec opens the node for work.
 func (c *rebootCmd) drain(ctx context.Context, m *machine, spec *model.DrainSpec) error {
-	return retry(ctx, answerPatience, func() error {
+	return base.Retry(ctx, answerPatience, func() error {
 		return c.o.Client.Nodes().Drain(ctx, m.ID, spec, spec == nil, map[string]string{"message": drainMessage})
 	})
 }
@@ -267,7 +267,7 @@ func (c *rebootCmd) available(ctx context.Context, of *model.Allocation, exceptN
 // until waits for a check to pass, and says what it waits for if that takes long.
 func (c *rebootCmd) until(ctx context.Context, check func() error) error {
 	began, said := time.Now(), ""
-	return retry(ctx, c.patience, func() error {
+	return base.Retry(ctx, c.patience, func() error {
 		err := check()
 		if err != nil && time.Since(began) > answerPatience && wake.Sleep(ctx, time.Second) && err.Error() != said {
 			said = err.Error()

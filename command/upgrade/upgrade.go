@@ -193,7 +193,7 @@ func (c *upgradeCmd) stage(ctx context.Context, m *machine) error {
 	}
 	for _, f := range files {
 		q := &api.Query{Params: map[string]string{"agent": m.ID, "digest": r.digest, "package": strconv.FormatBool(f == r.deb)}}
-		if err := retry(ctx, c.patience, func() error {
+		if err := base.Retry(ctx, c.patience, func() error {
 			resp, err := c.socket.Do(ctx, http.MethodPut, admin.MachineFilePath, q, io.NewSectionReader(f, 0, f.Size()))
 			if err != nil {
 				return err
