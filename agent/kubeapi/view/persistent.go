@@ -52,7 +52,7 @@ func (r *Reader) volume(v *corev1.PersistentVolume) {
 	bound := v.Spec.ClaimRef != nil
 	for row := range r.snap.ObjectsOfKind("", claimKind, "") {
 		mentions := bytes.Contains(row.Manifest, []byte(v.Name)) || strings.Contains(row.Memo[kube.MemoVolumes], v.Name)
-		if (mentions || r.offers(row.Key.Name, v)) && r.boundVolume(r.manifest(row).(*corev1.PersistentVolumeClaim)) == v.Name {
+		if (mentions || offers(r.snap.NodesOffering(row.Key.Name), row.Key.Name, v)) && r.boundVolume(r.manifest(row).(*corev1.PersistentVolumeClaim)) == v.Name {
 			bound = true
 			dependsOn(v, row.ModifyIndex)
 		}
@@ -70,16 +70,20 @@ func (r *Reader) boundVolume(c *corev1.PersistentVolumeClaim) string {
 	if json.Unmarshal([]byte(row.Memo[kube.MemoVolumes]), &chosen) == nil && len(chosen) > 0 {
 		return chosen[c.Name].Volume
 	}
+	nodes := r.snap.NodesOffering(c.Name)
+	if len(nodes) == 0 {
+		return ""
+	}
 	for row := range r.snap.ObjectsOfKind("", volumeKind, "") {
-		if v := r.manifest(row).(*corev1.PersistentVolume); r.offers(c.Name, v) {
+		if v := r.manifest(row).(*corev1.PersistentVolume); offers(nodes, c.Name, v) {
 			return v.Name
 		}
 	}
 	return ""
 }
 
-// offers reports whether some agent has the directory of a PersistentVolume as its host_volume of that name.
-func (r *Reader) offers(name string, v *corev1.PersistentVolume) bool {
+// offers reports whether one of the nodes has the directory of a PersistentVolume as its host_volume of that name.
+func offers(nodes []*model.Node, name string, v *corev1.PersistentVolume) bool {
 	var dir string
 	switch {
 	case v.Spec.HostPath != nil:
@@ -89,7 +93,7 @@ func (r *Reader) offers(name string, v *corev1.PersistentVolume) bool {
 	default:
 		return false
 	}
-	for _, n := range r.snap.NodesOffering(name) {
+	for _, n := range nodes {
 		if path.Clean(n.HostVolumes[name].Path) == path.Clean(dir) {
 			return true
 		}
