@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/driverset"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/drivers/device/cdi"
+	"github.com/steppe-project/steppe/drivers/device/kubelet"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -20,8 +21,14 @@ func (c *Client) assembleDevices(local *driverset.Local, names []string) error {
 	if err != nil {
 		return model.Errorf(model.CodeInvalid, "%w", err)
 	}
+	kubeletDir := ""
+	if block, wanted := c.cfg.Plugins[kubelet.Name]; wanted {
+		if kubeletDir, err = kubelet.Dir(block.Config); err != nil {
+			return model.Errorf(model.CodeInvalid, "%w", err)
+		}
+	}
 	c.devices = device.New(device.Config{
-		CDIDirs: dirs, Programs: local.Programs(), Plugins: names, File: filepath.Join(c.cfg.StateDir, "devices.json"),
+		CDIDirs: dirs, KubeletDir: kubeletDir, Programs: local.Programs(), Plugins: names, File: filepath.Join(c.cfg.StateDir, "devices.json"),
 		Changed: c.describe, Logger: c.log,
 	})
 	return nil

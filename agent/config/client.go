@@ -126,6 +126,7 @@ var builtin = map[string][]string{
 		"allow_privileged", "allow_root", "allow_host_network_admin", "pids_limit",
 	},
 	"cdi":         {"spec_dirs"},
+	"kubelet":     {"dir"},
 	"mock_driver": {"fs_isolation", "shutdown_periodic_after", "shutdown_periodic_duration"},
 	"container":   containers, "docker": containers, "podman": containers,
 }

@@ -70,7 +70,7 @@ func (d *taskDevices) Follow(in *instance) {
 			why, changed := r.deps.Devices.Trouble(granted)
 			if why == "" && !reserved {
 				reserved = true
-				if _, err := r.deps.Devices.Reserve(r.ctx, granted, false); err != nil && r.ctx.Err() == nil {
+				if err := r.deps.Devices.ReserveAgain(r.ctx, granted); err != nil && r.ctx.Err() == nil {
 					note("The task keeps running, but its devices could not be reserved again: " + err.Error())
 				}
 			}

@@ -1,5 +1,5 @@
-// Package device gathers a node's devices, from CDI files and from the device plugins of the plugin directory, and
-// reserves them for tasks.
+// Package device gathers a node's devices, from CDI files, the device plugins of the plugin directory and those written for
+// Kubernetes, and reserves them for tasks.
 //
 // Invariants:
 //   - Nothing here stops a task. The devices of a plugin that fails stay listed as unhealthy, also over a restart of
@@ -42,6 +42,8 @@ const defaultPatience = 30 * time.Second
 // Config says where a node's devices come from.
 type Config struct {
 	CDIDirs []string
+	// KubeletDir is where Kubernetes' device plugins register. If it is empty, none can.
+	KubeletDir string
 	// Programs holds every program that has a plugin block, by name, whether it exists or not.
 	Programs map[string]host.SupervisorConfig
 	// Plugins names the programs that have identified themselves as device plugins. Programs that did so before the agent's
@@ -58,18 +60,20 @@ type Config struct {
 
 // Set holds the devices of a node.
 type Set struct {
-	cfg     Config
-	plugins []*plugin // sorted by name
-	ready   chan struct{}
-	saving  sync.Mutex
+	cfg    Config
+	ready  chan struct{}
+	saving sync.Mutex
 
 	mu        sync.Mutex
+	plugins   []*plugin    // sorted by name; replaced, never changed in place
 	catalog   *cdi.Catalog // nil until the files have been read
 	described []*plugins.DeviceGroup
 	changed   chan struct{} // closed and replaced with every change
 	// held has the CDI devices of the running tasks, by task. heldBefore has the same, as the agent's previous run saved it.
 	held       map[string]*holdings
 	heldBefore map[string]holdings
+	// kubeletProblem says why Kubernetes' plugins cannot register.
+	kubeletProblem string
 }
 
 // New returns a Set. Nothing runs until Run is called.
@@ -90,13 +94,33 @@ func New(cfg Config) *Set {
 			s.plugins = append(s.plugins, &plugin{set: s, name: name, supervisor: host.NewSupervisor(cfg.Programs[name]), groups: clean(saved[name])})
 		}
 	}
+	for name, groups := range saved {
+		if isResource(name) && cfg.KubeletDir != "" {
+			s.plugins = append(s.plugins, &plugin{set: s, name: name, groups: clean(groups), absentSince: time.Now()})
+		}
+	}
+	slices.SortFunc(s.plugins, func(a, b *plugin) int { return cmp.Compare(a.name, b.name) })
 	return s
+}
+
+func (s *Set) all() []*plugin {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.plugins
+}
+
+// programs returns the plugins of the plugin directory.
+func (s *Set) programs() []*plugin {
+	return seq.Select(s.all(), func(p *plugin) bool { return p.supervisor != nil })
 }
 
 // Run watches the CDI files and runs the plugins until ctx ends. It then stops the plugins' processes.
 func (s *Set) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
-	for _, p := range s.plugins {
+	if s.cfg.KubeletDir != "" {
+		wg.Go(func() { s.serveKubelet(ctx) })
+	}
+	for _, p := range s.programs() {
 		wg.Go(func() {
 			if err := p.supervisor.Run(ctx); err != nil {
 				s.cfg.Logger.Warn("a device plugin did not stop cleanly", "plugin", p.name, "error", err)
@@ -121,7 +145,8 @@ func (s *Set) readFiles(c *cdi.Catalog) {
 	})
 }
 
-// Ready is closed once the CDI files have been read, and every device plugin has reported or failed.
+// Ready is closed once the CDI files have been read, and every program has reported or failed. Kubernetes' plugins are not
+// waited for, because they run as tasks.
 func (s *Set) Ready() <-chan struct{} { return s.ready }
 
 // update makes a change under the lock, and announces it.
@@ -131,7 +156,7 @@ func (s *Set) update(change func()) {
 	select {
 	case <-s.ready:
 	default:
-		if s.catalog != nil && !slices.ContainsFunc(s.plugins, (*plugin).starting) {
+		if s.catalog != nil && !slices.ContainsFunc(s.plugins, func(p *plugin) bool { return p.supervisor != nil && p.starting() }) {
 			close(s.ready)
 		}
 	}
@@ -186,6 +211,9 @@ func (s *Set) Fingerprint() (groups []*model.NodeDeviceResource, problems []stri
 	}
 	if s.catalog != nil {
 		problems = append(problems, s.catalog.Problems...)
+	}
+	if s.kubeletProblem != "" {
+		problems = append(problems, s.kubeletProblem)
 	}
 	return groups, problems
 }

@@ -33,18 +33,30 @@ func (s *Set) Hold(task string, granted []*model.AllocatedDeviceResource, restor
 		}
 	}
 	s.mu.Unlock()
+	s.countUsers(granted, 1)
 	if len(held) == 0 {
-		return func() {}
+		return func() { s.countUsers(granted, -1) }
 	}
 	s.update(func() { s.held[task] = &held })
 	s.saveHeld()
 	return func() {
+		s.countUsers(granted, -1)
 		s.update(func() {
 			if s.held[task] == &held { // if the task has restarted, keep its newer entry
 				delete(s.held, task)
 			}
 		})
 		s.saveHeld()
+	}
+}
+
+func (s *Set) countUsers(granted []*model.AllocatedDeviceResource, change int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, want := range granted {
+		if p, _ := s.owner(want.Vendor, want.Type, want.Name); p != nil {
+			p.users = max(0, p.users+change)
+		}
 	}
 }
 

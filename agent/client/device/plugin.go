@@ -10,8 +10,10 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
+	"github.com/steppe-project/steppe/drivers/device/kubelet"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/host"
@@ -20,23 +22,30 @@ import (
 // retryPause is the delay before a plugin whose fingerprints have failed is asked again.
 const retryPause = 5 * time.Second
 
-// plugin is one device plugin of the plugin directory.
+// plugin is one device plugin: a program of the plugin directory, or one resource of a plugin for Kubernetes.
 type plugin struct {
 	set        *Set
 	name       string
-	supervisor *host.Supervisor
+	supervisor *host.Supervisor // nil for Kubernetes' plugins
+	following  sync.Mutex       // held while a registration is followed
 
 	// The Set's lock guards these.
 	groups   []*plugins.DeviceGroup // its last fingerprint; immutable
 	reported bool                   // it has sent a fingerprint since the agent started
 	failure  string                 // why it does not work; "" if it does
+	users    int                    // running tasks that have its devices
+
+	// It also guards these, which only Kubernetes' plugins have.
+	link        *kubelet.Plugin // the present registration, or nil
+	stopLink    func()
+	absentSince time.Time
 }
 
 func (p *plugin) starting() bool { return !p.reported && p.failure == "" }
 
 // mayOffer reports whether the plugin has devices of a vendor and type, or has not reported its devices yet.
 func (p *plugin) mayOffer(vendor, kind string) bool {
-	if p.starting() && len(p.groups) == 0 {
+	if p.supervisor != nil && p.starting() && len(p.groups) == 0 {
 		return true
 	}
 	return slices.ContainsFunc(p.groups, func(g *plugins.DeviceGroup) bool { return g.Vendor == vendor && g.Type == kind })
@@ -154,7 +163,16 @@ func clean(groups []*plugins.DeviceGroup) []*plugins.DeviceGroup {
 
 func isFinite(f float64) bool { return !math.IsNaN(f) && !math.IsInf(f, 0) }
 
-// reserve asks the plugin to prepare devices. If the plugin does not answer, its process is restarted.
+// prepare asks the plugin to prepare devices. It also returns the CDI devices that the plugin names.
+func (p *plugin) prepare(ctx context.Context, ids []string) (*plugins.Reservation, []string, error) {
+	if p.supervisor == nil {
+		return p.allocate(ctx, ids)
+	}
+	r, err := p.reserve(ctx, ids)
+	return r, nil, err
+}
+
+// reserve asks a program to prepare devices. If it does not answer, its process is restarted.
 func (p *plugin) reserve(ctx context.Context, ids []string) (*plugins.Reservation, error) {
 	patience := p.set.cfg.Patience
 	call, cancel := context.WithTimeout(ctx, patience)

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/drivers/device/cdi"
+	"github.com/steppe-project/steppe/drivers/device/kubelet"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -38,16 +40,14 @@ func (s *Set) Reserve(ctx context.Context, granted []*model.AllocatedDeviceResou
 		return nil, err
 	}
 	names := asks.described
-	for _, p := range s.plugins {
-		if len(asks.of[p]) == 0 {
-			continue
-		}
-		r, err := p.reserve(ctx, asks.of[p])
+	for _, p := range slices.SortedFunc(maps.Keys(asks.of), func(a, b *plugin) int { return strings.Compare(a.name, b.name) }) {
+		r, named, err := p.prepare(ctx, asks.of[p])
 		if err != nil {
 			return nil, err
 		}
 		out.add(r)
-		if list := r.Env[nvidiaVariable]; edits && len(r.Devices) == 0 && !slices.Contains([]string{"", "void", "none"}, list) {
+		names = append(names, named...)
+		if list := r.Env[nvidiaVariable]; edits && len(r.Devices)+len(named) == 0 && !slices.Contains([]string{"", "void", "none"}, list) {
 			cards, err := nvidiaNames(catalog, list)
 			if err != nil {
 				return nil, fmt.Errorf("device plugin %s: %w", p.name, err)
@@ -70,6 +70,13 @@ func (s *Set) Reserve(ctx context.Context, granted []*model.AllocatedDeviceResou
 	maps.Copy(out.Env, e.Plain.Env)
 	out.Edits, err = json.Marshal(e.Spec)
 	return out, err
+}
+
+// ReserveAgain tells the programs, which restart with the agent, of a running task's devices. Kubernetes' plugins are not told,
+// because they may reset a device that they prepare.
+func (s *Set) ReserveAgain(ctx context.Context, granted []*model.AllocatedDeviceResource) error {
+	_, err := s.Reserve(ctx, seq.Select(granted, func(d *model.AllocatedDeviceResource) bool { return d.Name != kubelet.Name }), false)
+	return err
 }
 
 func (r *Reservation) add(more *plugins.Reservation) {

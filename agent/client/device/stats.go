@@ -20,7 +20,7 @@ func (s *Set) Stats(ctx context.Context) Stats {
 	ctx, cancel := context.WithTimeout(ctx, statsPatience)
 	defer cancel()
 	var out Stats
-	for _, p := range s.plugins {
+	for _, p := range s.programs() {
 		if !p.supervisor.Status().Up {
 			continue
 		}

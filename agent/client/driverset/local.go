@@ -22,6 +22,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/volume"
 	"github.com/steppe-project/steppe/drivers/container"
 	"github.com/steppe-project/steppe/drivers/device/cdi"
+	"github.com/steppe-project/steppe/drivers/device/kubelet"
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/host"
@@ -292,7 +293,7 @@ func (l *Local) config(name string) map[string]any {
 func (l *Local) external(ctx context.Context, others *Found) (map[string]host.SupervisorConfig, error) {
 	var names []string
 	for name := range l.Blocks {
-		own := builtin[name] != nil || slices.Contains(container.Names, name) || name == cdi.Name
+		own := builtin[name] != nil || slices.Contains(container.Names, name) || name == cdi.Name || name == kubelet.Name
 		if !own || isProgram(l.PluginDir, name) {
 			names = append(names, name)
 		}

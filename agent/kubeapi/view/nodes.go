@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/devicename"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -196,12 +197,22 @@ func nodeResources(n *model.Node, cpu, memory, disk int64) corev1.ResourceList {
 		out[corev1.ResourcePods] = *resource.NewQuantity(int64(n.NodeMaxAllocs), resource.DecimalSI)
 	}
 	for _, d := range n.NodeResources.Devices {
-		if d.Type == "gpu" {
-			name := corev1.ResourceName(d.Vendor + ".com/gpu")
+		if name := deviceResource(d); name != "" {
 			out[name] = *resource.NewQuantity(out.Name(name, resource.DecimalSI).Value()+int64(len(d.Instances)), resource.DecimalSI)
 		}
 	}
 	return out
+}
+
+// deviceResource returns the name under which pods ask for a group of devices, or "".
+func deviceResource(d *model.NodeDeviceResource) corev1.ResourceName {
+	if kind := d.Attributes[devicename.KindAttribute]; kind != nil && kind.StringVal != nil && devicename.Extended(*kind.StringVal) {
+		return corev1.ResourceName(*kind.StringVal)
+	}
+	if d.Type == "gpu" {
+		return corev1.ResourceName(d.Vendor + ".com/gpu")
+	}
+	return ""
 }
 
 func nodeConditions(n *model.Node) []corev1.NodeCondition {

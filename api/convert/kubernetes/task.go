@@ -11,6 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/model/devicename"
 )
 
 const (
@@ -274,9 +275,10 @@ func (t *task) resources() {
 	}
 	known := []string{"cpu", "memory", "ephemeral-storage"}
 	for _, name := range keys(literals(r.Requests, r.Limits)) {
-		if vendor, gpu := strings.CutSuffix(name, ".com/gpu"); gpu {
+		if devicename.Extended(name) {
 			if n, _ := t.amounts(r, name, 1); n > 0 {
-				b.Add("device", vendor+"/gpu").Set("count", n)
+				vendor, class := devicename.Split(name)
+				b.Add("device", vendor+"/"+class).Set("count", n)
 			}
 		} else if !slices.Contains(known, name) {
 			t.note(r.line(""), refused, "nodes have no resource %q: %s", name, suggest(name, known, "delete it, or write a device block in the job file"))

@@ -170,6 +170,9 @@ func (t *task) hostPath(m mount) string {
 		return ""
 	}
 	t.note(line, differs, "hostPath: %svolumes { enabled = true }", needsAgent)
+	if path.Clean(h.Path) == "/var/lib/kubelet/device-plugins" {
+		t.note(line, differs, `hostPath: a device plugin can register only with agents that have the block plugin "kubelet" {}`)
+	}
 	switch t.oneOf(origin{child(m.volume.node, "hostPath")}, "type", h.Type, "DirectoryOrCreate", "Directory",
 		"FileOrCreate", "File", "Socket", "CharDevice", "BlockDevice") {
 	case "DirectoryOrCreate":

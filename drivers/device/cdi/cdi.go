@@ -26,6 +26,7 @@ import (
 	library "tags.cncf.io/container-device-interface/pkg/cdi"
 
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model/devicename"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -130,8 +131,8 @@ func (c *Catalog) Groups() []*plugins.DeviceGroup {
 	}
 	var out []*plugins.DeviceGroup
 	for _, kind := range seq.SortedKeys(kinds) {
-		vendor, class := split(kind)
-		g := &plugins.DeviceGroup{Vendor: vendor, Type: class, Name: Name, Attributes: map[string]plugins.Attribute{"kind": {String: &kind}}}
+		vendor, class := devicename.Split(kind)
+		g := &plugins.DeviceGroup{Vendor: vendor, Type: class, Name: Name, Attributes: map[string]plugins.Attribute{devicename.KindAttribute: {String: &kind}}}
 		for _, d := range distinct(kinds[kind]) {
 			found := &plugins.DetectedDevice{ID: d.Name, Healthy: true}
 			if _, err := c.Edits([]string{d.GetQualifiedName()}); err != nil {
@@ -143,16 +144,6 @@ func (c *Catalog) Groups() []*plugins.DeviceGroup {
 		out = append(out, g)
 	}
 	return out
-}
-
-// split turns the CDI kind nvidia.com/gpu into nvidia and gpu, the names that job files use. A vendor domain of any other form
-// is not shortened, so that two kinds never end up in one device group.
-func split(kind string) (vendor, class string) {
-	vendor, class, _ = strings.Cut(kind, "/")
-	if short := strings.TrimSuffix(vendor, ".com"); !strings.Contains(short, ".") {
-		return short, class
-	}
-	return vendor, class
 }
 
 // Qualified returns the CDI name of a device that Groups has offered. It is "" if no file has that device.
