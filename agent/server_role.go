@@ -27,6 +27,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/memlimit"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 )
 
 // serverRole holds the parts that an agent has only if it is a server.
@@ -39,6 +40,14 @@ type serverRole struct {
 	server   *server.Server
 	auth     *auth.Server
 	front    http.Handler // the Kubernetes API
+}
+
+// author returns who a write is made for, once all servers can read that from the log.
+func (s *serverRole) author(ctx context.Context) (author, reason string) {
+	if s.store.Snapshot().FeatureLevel() < feature.Past {
+		return "", ""
+	}
+	return rpc.AuthorOf(ctx), rpc.CredentialOf(ctx).Reason
 }
 
 // router tells the RPC transport which server is the leader.
@@ -103,7 +112,7 @@ func (a *Agent) newServer() error {
 		ID: a.id, Addr: a.ends.rpc.advertise, Dir: dir, Streams: s.listener.Raft(), AddrOf: a.rpcAddrOf,
 		Reserve: int64(a.cfg.Server.DiskReserveMB) << 20, Machine: fsm.NewAt(s.store, newestLevel()), CheckState: a.checkState, Logger: a.log,
 		Now: wall.Now, BeforeLeading: func(ctx context.Context) { s.server.BeforeLeading(ctx) },
-		Adopt: a.adoptState, Deleted: func() int64 { return s.store.Churn().Deleted }, Probe: true, Backend: a.cfg.Server.RaftLogStore.Backend,
+		Author: s.author, Adopt: a.adoptState, Deleted: func() int64 { return s.store.Churn().Deleted }, Probe: true, Backend: a.cfg.Server.RaftLogStore.Backend,
 	})
 	if err != nil {
 		return err

@@ -52,6 +52,10 @@ type Config struct {
 	// Stale lets any server answer reads, even without a leader, so results may be out of date. It does not affect
 	// writes.
 	Stale bool
+	// Reason says why the client's writes are made. The timeline shows it.
+	Reason string
+	// At, if set, is the Query.At of all requests, so that the client can only read the past.
+	At time.Time
 }
 
 // TLSConfig names the certificate files for an https address.
@@ -193,6 +197,8 @@ type Query struct {
 	Reverse   bool
 	Params    map[string]string
 	Header    http.Header // overrides the headers that the client sets
+	// At, if set, asks for the state at that time. A read that cannot answer for the past fails.
+	At time.Time
 }
 
 // Meta comes with every answer.
@@ -207,6 +213,12 @@ type Meta struct {
 
 // WarningHeader carries Meta.Warning.
 const WarningHeader = "X-Steppe-Warning"
+
+// ReasonHeader carries Config.Reason, percent-encoded.
+const ReasonHeader = "X-Steppe-Reason"
+
+// AtHeader is in every response to a request for the past. An agent that omits it has answered for the present.
+const AtHeader = "X-Steppe-At"
 
 func (c *Client) values(q *Query) url.Values {
 	v := url.Values{}
@@ -223,6 +235,9 @@ func (c *Client) values(q *Query) url.Values {
 		if q.Wait > 0 {
 			v.Set("wait", q.Wait.String())
 		}
+	}
+	if at := cmp.Or(q.At, c.cfg.At); !at.IsZero() {
+		v.Set("at", at.Format(time.RFC3339Nano))
 	}
 	set("prefix", q.Prefix)
 	set("filter", q.Filter)
@@ -258,6 +273,13 @@ func (c *Client) send(ctx context.Context, method, path string, q *Query, body i
 	if c.cfg.Token != "" {
 		req.Header.Set(tokenHeader, c.cfg.Token)
 	}
+	if c.cfg.Reason != "" {
+		req.Header.Set(ReasonHeader, url.PathEscape(c.cfg.Reason))
+	}
+	past := req.URL.Query().Has("at")
+	if past && method != http.MethodGet { // an older agent would carry it out
+		return nil, model.Errorf(model.CodeInvalid, "only reads can be made for a time in the past")
+	}
 	if body != nil {
 		req.Header.Set("Content-Type", "application/json")
 	}
@@ -267,6 +289,10 @@ func (c *Client) send(ctx context.Context, method, path string, q *Query, body i
 	resp, err := c.http.Do(req)
 	if err != nil {
 		return nil, c.noAnswer(ctx, err)
+	}
+	if past && resp.Header.Get(AtHeader) == "" && (resp.StatusCode < http.StatusBadRequest || resp.StatusCode == http.StatusNotFound) {
+		_ = resp.Body.Close()
+		return nil, model.Errorf(model.CodeInvalid, "the agent at %s cannot read the past: upgrade it", c.cfg.Address)
 	}
 	return resp, nil
 }

@@ -20,10 +20,17 @@ type Command struct {
 	RequestID string
 	Body      []byte
 
+	// Author is who asked for the command, and Reason why. Both are empty for the cluster's own commands. They need
+	// feature.Past, and reach only the change feed, not the state.
+	Author, Reason string
+
 	// Apart, if set, is a key that keeps commands in separate log entries: two commands with the same key never
 	// share one. It is not encoded in the entry.
 	Apart string
 }
+
+// Size returns the bytes of the command's content.
+func (c *Command) Size() int { return len(c.RequestID) + len(c.Body) + len(c.Author) + len(c.Reason) }
 
 // exclusive is implemented by commands that write a row with check-and-set semantics. Commands in one entry share its
 // index, so two writes of the same row would get the same ModifyIndex, and a later check could not tell them
@@ -99,8 +106,12 @@ func Fatal(err error) bool {
 // entryFormat is the first byte of an encoded entry. A reader refuses higher
 // ones. What follows in format 1: time (8 bytes, big endian), number of
 // commands, and for each command kind, length and bytes of the request id,
-// length and bytes of the body (numbers as uvarint).
-const entryFormat = 1
+// length and bytes of the body (numbers as uvarint). In format 2, which only an
+// entry with an author has, each command ends with its author and its reason.
+const (
+	plainFormat = 1
+	entryFormat = 2
+)
 
 // Limits of an entry. No server writes an entry that exceeds them.
 const (
@@ -120,8 +131,12 @@ func EncodeEntry(time int64, commands []Command) ([]byte, error) {
 		return nil, model.Errorf(model.CodeInvalid, "an entry has 1 to %d commands, not %d", MaxEntryCommands, len(commands))
 	}
 	size := 1 + 8 + binary.MaxVarintLen64
+	format := byte(plainFormat)
 	for i := range commands {
-		size += 3*binary.MaxVarintLen64 + len(commands[i].RequestID) + len(commands[i].Body)
+		if commands[i].Author != "" {
+			format = entryFormat
+		}
+		size += 5*binary.MaxVarintLen64 + commands[i].Size()
 		if len(commands[i].RequestID) > MaxRequestIDBytes {
 			return nil, model.Errorf(model.CodeInvalid, "a request id has at most %d bytes", MaxRequestIDBytes)
 		}
@@ -130,7 +145,7 @@ func EncodeEntry(time int64, commands []Command) ([]byte, error) {
 		return nil, model.Errorf(model.CodeInvalid, "an entry has at most %d bytes, not %d", MaxEntryBytes, size)
 	}
 	b := make([]byte, 0, size)
-	b = append(b, entryFormat)
+	b = append(b, format)
 	b = binary.BigEndian.AppendUint64(b, uint64(time))
 	b = binary.AppendUvarint(b, uint64(len(commands)))
 	for i := range commands {
@@ -140,6 +155,10 @@ func EncodeEntry(time int64, commands []Command) ([]byte, error) {
 		b = append(b, c.RequestID...)
 		b = binary.AppendUvarint(b, uint64(len(c.Body)))
 		b = append(b, c.Body...)
+		if format == entryFormat {
+			b = append(binary.AppendUvarint(b, uint64(len(c.Author))), c.Author...)
+			b = append(binary.AppendUvarint(b, uint64(len(c.Reason))), c.Reason...)
+		}
 	}
 	return b, nil
 }
@@ -158,11 +177,16 @@ func DecodeEntry(index, term uint64, data []byte) (Entry, error) {
 	e := Entry{Index: index, Term: term, Time: r.int64()}
 	count := r.uvarint(MaxEntryCommands)
 	for i := uint64(0); i < count && !r.bad; i++ {
-		e.Commands = append(e.Commands, Command{
+		c := Command{
 			Kind:      Kind(r.uvarint(1<<16 - 1)),
 			RequestID: string(r.bytes(MaxRequestIDBytes)),
 			Body:      r.bytes(MaxEntryBytes),
-		})
+		}
+		if data[0] == entryFormat {
+			c.Author = string(r.bytes(MaxEntryBytes))
+			c.Reason = string(r.bytes(MaxEntryBytes))
+		}
+		e.Commands = append(e.Commands, c)
 	}
 	if r.bad || data[0] == 0 || len(r.data) > 0 || count == 0 {
 		return Entry{}, fmt.Errorf("log entry %d is damaged", index)

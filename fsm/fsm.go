@@ -70,7 +70,9 @@ func (f *FSM) Apply(e Entry) []Outcome {
 	}
 	x := &tx{Txn: f.store.Begin(e.Index), index: e.Index, time: e.Time}
 	for i := range e.Commands {
-		out[i] = x.run(&e.Commands[i])
+		c, first := &e.Commands[i], len(x.Changes())
+		out[i] = x.run(c)
+		x.Attribute(first, state.Origin{Time: e.Time, Author: c.Author, Reason: c.Reason})
 	}
 	x.Publish()
 	return out

@@ -128,3 +128,35 @@ func TestSmoke(t *testing.T) {
 		t.Fatalf("%+v", a)
 	}
 }
+
+func TestAuthorsReachTheFeedButNotTheState(t *testing.T) {
+	var cmds []fsm.Command
+	for _, name := range []string{"a", "b", "c"} {
+		cmd, err := fsm.NewCommand(&fsm.UpsertEvals{Evals: []*model.Evaluation{{ID: name, Namespace: "default", JobID: name, Status: model.EvalPending}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		cmds = append(cmds, cmd)
+	}
+	plain, signed := newMachine(t), newMachine(t)
+	if data, _ := fsm.EncodeEntry(1, cmds); data[0] != 1 {
+		t.Errorf("an entry without authors has format %d, which older servers refuse", data[0])
+	}
+	plain.applyCommands(cmds...)
+	cmds[0].Author, cmds[0].Reason, cmds[2].Author = "ann", "fix login", "bob"
+	_, sub := signed.Store().Subscribe(state.TableEvals)
+	defer sub.Close()
+	signed.applyCommands(cmds...)
+	changes, _ := sub.Poll()
+	if len(changes) != len(cmds) {
+		t.Fatalf("got %d changes", len(changes))
+	}
+	for i, c := range changes {
+		if want := (state.Origin{Time: entryTime(signed.index), Author: cmds[i].Author, Reason: cmds[i].Reason}); *c.Origin != want {
+			t.Errorf("change %d has the origin %v, want %v", i, *c.Origin, want)
+		}
+	}
+	if plain.Store().Snapshot().Hash() != signed.Store().Snapshot().Hash() {
+		t.Error("authors change the state's hash")
+	}
+}

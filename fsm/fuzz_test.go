@@ -95,7 +95,7 @@ func TestEntries(t *testing.T) {
 		t.Fatal("a byte too many")
 	}
 	newer := bytes.Clone(data)
-	newer[0]++
+	newer[0] = 3
 	if _, err := fsm.DecodeEntry(7, 3, newer); !fsm.Fatal(err) {
 		t.Fatalf("newer format: %v", err)
 	}

@@ -72,6 +72,7 @@ type Config struct {
 	TLS       *TLS       `hcl:"tls,block"`
 	Limits    *Limits    `hcl:"limits,block"`
 	AuditLog  *AuditLog  `hcl:"audit_log,block"`
+	History   *History   `hcl:"history,block"`
 	Autopilot *Autopilot `hcl:"autopilot,block"`
 	UI        *UI        `hcl:"ui,block"`
 

@@ -97,6 +97,7 @@ func (c *Config) Validate() (warnings []string, err error) {
 	k.connections()
 	k.plugins()
 	k.durations()
+	k.history()
 	if c.Server.Enabled {
 		warnings = append(warnings, k.server()...)
 	}

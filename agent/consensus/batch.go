@@ -145,7 +145,7 @@ func split(ctx context.Context, cmds []fsm.Command) ([]*proposal, error) {
 	p := &proposal{ctx: ctx, done: make(chan result, 1)}
 	start := 0
 	for i := range cmds {
-		size := len(cmds[i].Body) + len(cmds[i].RequestID)
+		size := cmds[i].Size()
 		if size > MaxCommandBytes {
 			return nil, model.Errorf(model.CodeInvalid, "the change has %d bytes, and the limit is %d", size, MaxCommandBytes)
 		}

@@ -122,6 +122,8 @@ type Config struct {
 	Adopt func(ctx context.Context, r io.Reader) (io.WriterTo, error)
 	// Deleted, when set, estimates the bytes deleted from the state so far.
 	Deleted func() int64
+	// Author, when set, returns who a call of Propose is made for, and their reason.
+	Author func(ctx context.Context) (author, reason string)
 	// Probe enables periodic test writes, so that an idle server also notices when its disk hangs.
 	Probe bool
 	// Timing may be left zero.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -235,6 +236,14 @@ func (h *Host) shutdown() error {
 func (h *Host) Propose(ctx context.Context, cmds ...fsm.Command) ([]fsm.Outcome, error) {
 	if err := h.refuse(cmds); err != nil {
 		return nil, err
+	}
+	if h.cfg.Author != nil {
+		if author, reason := h.cfg.Author(ctx); author != "" {
+			cmds = slices.Clone(cmds)
+			for i := range cmds {
+				cmds[i].Author, cmds[i].Reason = author, reason
+			}
+		}
 	}
 	return h.batch.propose(ctx, cmds)
 }

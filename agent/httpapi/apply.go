@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/upload"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -122,7 +123,7 @@ func (q *request) runUpload(ctx context.Context, r *upload.Request) (json.RawMes
 // serveAsCaller serves an API call from the child process that handles an upload. The call has the permissions of the user who
 // sent the upload.
 func (q *request) serveAsCaller(w http.ResponseWriter, r *http.Request) {
-	r.Header = http.Header{"X-Nomad-Token": {q.query.AuthToken}}
+	r.Header = http.Header{"X-Nomad-Token": {q.query.AuthToken}, api.ReasonHeader: q.r.Header[api.ReasonHeader]}
 	r.RemoteAddr = q.r.RemoteAddr
 	q.s.handler.ServeHTTP(w, r)
 }

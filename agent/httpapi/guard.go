@@ -3,12 +3,14 @@ package httpapi
 import (
 	"context"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/model/acl"
 )
 
@@ -54,7 +56,11 @@ func (r Route) NeedsOf(method string) (needs rpc.Needs, ok bool) {
 
 // credit adds the sender's token and address to ctx, so that RPCs are made on the sender's behalf.
 func (q *request) credit(ctx context.Context, secret string) context.Context {
-	return rpc.WithCredential(ctx, rpc.Credential{Secret: secret, From: q.r.RemoteAddr})
+	reason := q.r.Header.Get(api.ReasonHeader)
+	if plain, err := url.PathUnescape(reason); err == nil { // "50% more" counts as it is written
+		reason = plain
+	}
+	return rpc.WithCredential(ctx, rpc.Credential{Secret: secret, From: q.r.RemoteAddr, Reason: rpc.CleanReason(reason)})
 }
 
 // guarded applies the caller's rate limits and permission checks, and then runs the handler.

@@ -2,6 +2,8 @@ package rpc
 
 import (
 	"context"
+	"fmt"
+	"strings"
 
 	"google.golang.org/grpc/metadata"
 
@@ -12,6 +14,7 @@ import (
 const (
 	tokenKey     = "steppe-token-bin"
 	addressKey   = "steppe-from-bin"
+	reasonKey    = "steppe-reason-bin"
 	principalKey = "steppe-principal-bin" // the user's resolved permissions, sent to nodes instead of the token
 )
 
@@ -20,6 +23,8 @@ type Credential struct {
 	Secret string
 	// From is the user's address, as the first agent saw it.
 	From string
+	// Reason is why the user makes a change, in their own words.
+	Reason string
 }
 
 // Credited is implemented by requests that carry their credential in the body. Only those can take a credential
@@ -40,7 +45,29 @@ func CredentialOf(ctx context.Context) Credential {
 	if c, ok := ctx.Value(credentialCtx{}).(Credential); ok {
 		return c
 	}
-	return Credential{Secret: header(ctx, tokenKey), From: header(ctx, addressKey)}
+	return Credential{Secret: header(ctx, tokenKey), From: header(ctx, addressKey), Reason: bounded(header(ctx, reasonKey))}
+}
+
+// maxWords bounds the bytes of an author and of a reason, which go into the log with every command.
+const maxWords = 512
+
+func bounded(text string) string { return strings.ToValidUTF8(text[:min(len(text), maxWords)], "") }
+
+// CleanReason returns a user's reason as one line of bounded length.
+func CleanReason(text string) string { return bounded(strings.Join(strings.Fields(text), " ")) }
+
+// AuthorOf names who the request of ctx is made for. It is empty for the cluster's own work and for the reports of nodes.
+func AuthorOf(ctx context.Context) string {
+	who, c := PrincipalOf(ctx), CredentialOf(ctx)
+	switch {
+	case who == nobody, who.Kind != acl.KindWorkload && c == Credential{}:
+		return ""
+	case who.Kind == acl.KindAnonymous:
+		return string(acl.KindAnonymous)
+	case who.Name == "" && who.ID != "":
+		return fmt.Sprintf("%s %.8s", who.Kind, who.ID)
+	}
+	return bounded(who.Name)
 }
 
 func header(ctx context.Context, key string) string {
@@ -63,6 +90,9 @@ func selfContained(ctx context.Context, req any) bool {
 func (c *conn) credit(ctx context.Context) context.Context {
 	if !c.tunnel {
 		if cred := CredentialOf(ctx); cred != (Credential{}) {
+			if cred.Reason != "" {
+				ctx = outgoing(ctx, reasonKey, cred.Reason)
+			}
 			return outgoing(ctx, tokenKey, cred.Secret, addressKey, cred.From)
 		}
 	} else if who, ok := ctx.Value(principalCtx{}).(*acl.Principal); ok {

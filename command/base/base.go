@@ -135,6 +135,9 @@ func (o *IO) connect(fs *flag.FlagSet) (err error) {
 	if err := o.useContext(fs); err != nil {
 		return err
 	}
+	if o.reason != nil {
+		o.client.Reason = o.reason.Value.String()
+	}
 	cfg := o.WithSaved(o.client)
 	if !meansThisAgent(fs) {
 		cfg = o.failOver(cfg)

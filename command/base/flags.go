@@ -33,6 +33,7 @@ func (c *Command) flags(fs *flag.FlagSet, o *IO, r Runner) {
 		fs.BoolVar(&cl.TLS.SkipVerify, "tls-skip-verify", cl.TLS.SkipVerify, "Do not check the agent's certificate. Unsafe. Default STEPPE_SKIP_VERIFY.")
 	}
 	r.Flags(fs)
+	c.reasonFlag(fs, o)
 	c.outcomeFlag(fs, o)
 	c.synonymFlags(fs)
 }

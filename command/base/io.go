@@ -2,6 +2,7 @@ package base
 
 import (
 	"encoding/json"
+	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -33,6 +34,7 @@ type IO struct {
 	noColor, forceColor bool
 	outColor, errColor  bool
 	client              api.Config
+	reason              *flag.Flag // the command's own option for a reason, or nil
 }
 
 // Colours of Paint.

@@ -12,6 +12,25 @@ type Change struct {
 	Index  uint64
 	Before any
 	After  any
+	// Origin is set for the changes of a log entry. Neighbours with an equal Origin share it.
+	Origin *Origin
+}
+
+// Origin says when a change was made (Unix nanoseconds), at whose request and why. Author is empty for what the cluster did by itself.
+type Origin struct {
+	Time           int64
+	Author, Reason string
+}
+
+// Attribute sets the origin of the transaction's changes from a position on.
+func (x *Txn) Attribute(first int, o Origin) {
+	for i := first; i < len(x.changes); i++ {
+		if i == 0 || x.changes[i-1].Origin == nil || *x.changes[i-1].Origin != o {
+			x.changes[i].Origin = new(o)
+		} else {
+			x.changes[i].Origin = x.changes[i-1].Origin
+		}
+	}
 }
 
 // Keys of the config table's single rows.

@@ -115,6 +115,7 @@ type section struct {
 	name   string
 	noun   string
 	number byte
+	row    reflect.Type // a pointer to its rows
 }
 
 // declare adds a table to the store. The table then automatically supports Put, Delete, rollback, Count, watches, the change
@@ -127,7 +128,7 @@ func declare[T any, P interface {
 	if !sc.secondary && byRowType[rowType] != nil {
 		panic(fmt.Sprintf("state: table %s needs a row type of its own", sc.name))
 	}
-	addSection(&section{anySchema: &sc, table: sc.name, name: string(sc.name), noun: sc.noun, number: sc.section}, sc.part)
+	addSection(&section{anySchema: &sc, table: sc.name, name: string(sc.name), noun: sc.noun, number: sc.section, row: rowType}, sc.part)
 	if !sc.secondary {
 		byRowType[rowType] = &sc
 	}

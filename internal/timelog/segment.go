@@ -99,7 +99,7 @@ func (l *Log) adopt(s segment) error {
 	if err != nil {
 		return err
 	}
-	if n := len(l.segments); n > 0 && s.serial > l.segments[n-1].serial+1 {
+	if n := len(l.segments); n > 0 && s.serial > l.segments[n-1].serial+1 && s.first.After(l.segments[n-1].last) {
 		l.markGap(Gap{From: l.segments[n-1].last, To: s.first, Reason: ReasonDamaged}, false)
 	}
 	s.size = info.Size()

@@ -12,10 +12,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/durable"
 )
 
 const (
@@ -98,7 +101,7 @@ func (l *Log) Append(t time.Time, data []byte) error {
 	err := l.append(t, data)
 	if err != nil {
 		reason := ReasonWrite
-		if errors.Is(err, ErrNoSpace) || errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
+		if errors.Is(err, ErrNoSpace) || durable.OutOfSpace(err) {
 			reason = ReasonDiskFull
 		}
 		l.markGap(Gap{From: t, To: t, Reason: reason}, l.dropping)
@@ -128,14 +131,14 @@ func (l *Log) append(t time.Time, data []byte) error {
 		}
 		if l.file != nil && (back > jitter || s.size >= l.opts.SegmentBytes || t.Sub(s.first) >= l.opts.SegmentAge) {
 			l.seal()
-			l.expire(t)
+			l.shrink()
 		}
 	}
 	l.unchecked += int64(headerSize + len(data))
 	return l.write(t, data)
 }
 
-// Trim applies the limits, which Append does only now and then. The owner calls it about once a minute.
+// Trim applies the limits. The owner calls it about once a minute. Only Trim deletes by age, so that one wrong time deletes nothing.
 func (l *Log) Trim(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -145,21 +148,28 @@ func (l *Log) Trim(now time.Time) {
 	if l.file != nil && now.Sub(l.segments[len(l.segments)-1].first) >= l.opts.SegmentAge {
 		l.seal()
 	}
-	l.expire(now)
+	if l.opts.MaxAge > 0 {
+		l.expire(now.Add(-l.opts.MaxAge))
+	}
+	l.shrink()
 	if l.giveWay(now) {
 		l.unchecked = checkEvery
 	}
 }
 
-// expire deletes the segments and gaps that are beyond the limits.
-func (l *Log) expire(now time.Time) {
-	if l.opts.MaxAge > 0 {
-		oldest := now.Add(-l.opts.MaxAge)
-		for l.removable() && l.segments[0].last.Before(oldest) {
-			l.removeOldest("")
+// expire deletes the segments and gaps that end before a time. After a wrong clock, they need not be the first.
+func (l *Log) expire(oldest time.Time) {
+	l.segments = slices.DeleteFunc(l.segments, func(s segment) bool {
+		if !s.last.Before(oldest) || l.file != nil && l.file.Name() == l.path(s) {
+			return false
 		}
-		l.expireGaps(oldest)
-	}
+		_ = os.Remove(l.path(s))
+		return true
+	})
+	l.expireGaps(oldest)
+}
+
+func (l *Log) shrink() {
 	for l.opts.MaxBytes > 0 && l.removable() && l.size() > l.opts.MaxBytes {
 		l.removeOldest(ReasonSizeLimit)
 	}
@@ -178,14 +188,12 @@ func (l *Log) giveWay(now time.Time) bool {
 
 func (l *Log) removable() bool { return len(l.segments) > 1 || len(l.segments) == 1 && l.file == nil }
 
-// removeOldest deletes the first segment. With a reason, that leaves a gap.
+// removeOldest deletes the first segment. That leaves a gap.
 func (l *Log) removeOldest(reason string) {
 	s := l.segments[0]
 	l.segments = l.segments[1:]
 	_ = os.Remove(l.path(s)) // a file that stays is found again by the next Open
-	if reason != "" {
-		l.markGap(Gap{From: s.first, To: s.last, Reason: reason}, true)
-	}
+	l.markGap(Gap{From: s.first, To: s.last, Reason: reason}, true)
 }
 
 func (l *Log) size() (bytes int64) {
