@@ -78,6 +78,7 @@ type Pass struct {
 	vouched *acl.Principal
 	who     atomic.Pointer[acl.Principal]
 	noted   atomic.Bool
+	command atomic.Pointer[string]
 }
 
 // Enter authorizes a request. The caller must pass the request's result to Finish, even if Enter denied it.
@@ -95,7 +96,28 @@ func (p *Pass) Value(key any) any {
 	if key == (principalCtx{}) {
 		return p.who.Load()
 	}
+	if key == (passCtx{}) {
+		return p
+	}
 	return p.Context.Value(key)
+}
+
+type passCtx struct{}
+
+// SetCommand tells the audit log what users call a request, where that depends on the state. It does nothing if the
+// handler of the method named action only does a part of another request.
+func SetCommand(ctx context.Context, action, command string) {
+	if p, ok := ctx.Value(passCtx{}).(*Pass); ok && p.action == action {
+		p.command.Store(&command)
+	}
+}
+
+// CommandOf returns what SetCommand has set, or "".
+func CommandOf(ctx context.Context) string {
+	if p, ok := ctx.Value(passCtx{}).(*Pass); ok && p.command.Load() != nil {
+		return *p.command.Load()
+	}
+	return ""
 }
 
 func (p *Pass) check() (err error) {
@@ -116,7 +138,7 @@ func (p *Pass) check() (err error) {
 // to it, because the server records those.
 func (p *Pass) Finish(result error) {
 	if p.needs.audited && p.vouched == nil && model.CodeOf(result) != model.CodeNotLeader && !p.noted.Swap(true) {
-		p.guard.Record(p.Context, p.who.Load(), p.action, p.req, result)
+		p.guard.Record(p, p.who.Load(), p.action, p.req, result)
 	}
 }
 

@@ -10,8 +10,8 @@ import (
 func (z *Event) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(19)
-	var zb0001Mask uint32 /* 19 bits */
+	zb0001Len := uint32(21)
+	var zb0001Mask uint32 /* 21 bits */
 	_ = zb0001Mask
 	if z.Index == 0 {
 		zb0001Len--
@@ -49,29 +49,37 @@ func (z *Event) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.Author == "" {
+	if z.Object == "" {
 		zb0001Len--
 		zb0001Mask |= 0x800
 	}
-	if z.Reason == "" {
+	if z.Author == "" {
 		zb0001Len--
 		zb0001Mask |= 0x1000
 	}
-	if z.Output == "" {
+	if z.Reason == "" {
 		zb0001Len--
-		zb0001Mask |= 0x8000
+		zb0001Mask |= 0x2000
 	}
-	if z.Hit == nil {
+	if z.Output == "" {
 		zb0001Len--
 		zb0001Mask |= 0x10000
 	}
-	if z.Count == 0 {
+	if z.Hit == nil {
 		zb0001Len--
 		zb0001Mask |= 0x20000
 	}
-	if z.Until == 0 {
+	if z.Count == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x40000
+	}
+	if z.Instances == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x80000
+	}
+	if z.Until == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x100000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -130,11 +138,16 @@ func (z *Event) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendString(o, z.Task)
 		}
 		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "Object"
+			o = append(o, 0xa6, 0x4f, 0x62, 0x6a, 0x65, 0x63, 0x74)
+			o = msgp.AppendString(o, z.Object)
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "Author"
 			o = append(o, 0xa6, 0x41, 0x75, 0x74, 0x68, 0x6f, 0x72)
 			o = msgp.AppendString(o, z.Author)
 		}
-		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
 			// string "Reason"
 			o = append(o, 0xa6, 0x52, 0x65, 0x61, 0x73, 0x6f, 0x6e)
 			o = msgp.AppendString(o, z.Reason)
@@ -145,12 +158,12 @@ func (z *Event) MarshalMsg(b []byte) (o []byte, err error) {
 		// string "Text"
 		o = append(o, 0xa4, 0x54, 0x65, 0x78, 0x74)
 		o = msgp.AppendString(o, z.Text)
-		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+		if (zb0001Mask & 0x10000) == 0 { // if not omitted
 			// string "Output"
 			o = append(o, 0xa6, 0x4f, 0x75, 0x74, 0x70, 0x75, 0x74)
 			o = msgp.AppendString(o, z.Output)
 		}
-		if (zb0001Mask & 0x10000) == 0 { // if not omitted
+		if (zb0001Mask & 0x20000) == 0 { // if not omitted
 			// string "Hit"
 			o = append(o, 0xa3, 0x48, 0x69, 0x74)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Hit)))
@@ -158,12 +171,17 @@ func (z *Event) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendString(o, z.Hit[za0001])
 			}
 		}
-		if (zb0001Mask & 0x20000) == 0 { // if not omitted
+		if (zb0001Mask & 0x40000) == 0 { // if not omitted
 			// string "Count"
 			o = append(o, 0xa5, 0x43, 0x6f, 0x75, 0x6e, 0x74)
 			o = msgp.AppendInt(o, z.Count)
 		}
-		if (zb0001Mask & 0x40000) == 0 { // if not omitted
+		if (zb0001Mask & 0x80000) == 0 { // if not omitted
+			// string "Instances"
+			o = append(o, 0xa9, 0x49, 0x6e, 0x73, 0x74, 0x61, 0x6e, 0x63, 0x65, 0x73)
+			o = msgp.AppendInt(o, z.Instances)
+		}
+		if (zb0001Mask & 0x100000) == 0 { // if not omitted
 			// string "Until"
 			o = append(o, 0xa5, 0x55, 0x6e, 0x74, 0x69, 0x6c)
 			o = msgp.AppendInt64(o, z.Until)
@@ -256,6 +274,12 @@ func (z *Event) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Task")
 				return
 			}
+		case "Object":
+			z.Object, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Object")
+				return
+			}
 		case "Author":
 			z.Author, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
@@ -311,6 +335,12 @@ func (z *Event) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Count")
 				return
 			}
+		case "Instances":
+			z.Instances, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Instances")
+				return
+			}
 		case "Until":
 			z.Until, bts, err = msgp.ReadInt64Bytes(bts)
 			if err != nil {
@@ -331,11 +361,11 @@ func (z *Event) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Event) Msgsize() (s int) {
-	s = 3 + 5 + msgp.Int64Size + 6 + msgp.Uint64Size + 5 + msgp.StringPrefixSize + len(z.Kind) + 8 + msgp.BoolSize + 10 + msgp.StringPrefixSize + len(z.Namespace) + 4 + msgp.StringPrefixSize + len(z.App) + 4 + msgp.StringPrefixSize + len(z.Job) + 5 + msgp.StringPrefixSize + len(z.Node) + 7 + msgp.StringPrefixSize + len(z.NodeID) + 8 + msgp.StringPrefixSize + len(z.AllocID) + 5 + msgp.StringPrefixSize + len(z.Task) + 7 + msgp.StringPrefixSize + len(z.Author) + 7 + msgp.StringPrefixSize + len(z.Reason) + 8 + msgp.StringPrefixSize + len(z.Subject) + 5 + msgp.StringPrefixSize + len(z.Text) + 7 + msgp.StringPrefixSize + len(z.Output) + 4 + msgp.ArrayHeaderSize
+	s = 3 + 5 + msgp.Int64Size + 6 + msgp.Uint64Size + 5 + msgp.StringPrefixSize + len(z.Kind) + 8 + msgp.BoolSize + 10 + msgp.StringPrefixSize + len(z.Namespace) + 4 + msgp.StringPrefixSize + len(z.App) + 4 + msgp.StringPrefixSize + len(z.Job) + 5 + msgp.StringPrefixSize + len(z.Node) + 7 + msgp.StringPrefixSize + len(z.NodeID) + 8 + msgp.StringPrefixSize + len(z.AllocID) + 5 + msgp.StringPrefixSize + len(z.Task) + 7 + msgp.StringPrefixSize + len(z.Object) + 7 + msgp.StringPrefixSize + len(z.Author) + 7 + msgp.StringPrefixSize + len(z.Reason) + 8 + msgp.StringPrefixSize + len(z.Subject) + 5 + msgp.StringPrefixSize + len(z.Text) + 7 + msgp.StringPrefixSize + len(z.Output) + 4 + msgp.ArrayHeaderSize
 	for za0001 := range z.Hit {
 		s += msgp.StringPrefixSize + len(z.Hit[za0001])
 	}
-	s += 6 + msgp.IntSize + 6 + msgp.Int64Size
+	s += 6 + msgp.IntSize + 10 + msgp.IntSize + 6 + msgp.Int64Size
 	return
 }
 

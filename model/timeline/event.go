@@ -20,6 +20,8 @@ type Event struct {
 	NodeID  string `msg:",omitempty" json:",omitempty"`
 	AllocID string `msg:",omitempty" json:",omitempty"`
 	Task    string `msg:",omitempty" json:",omitempty"`
+	// Object is the path of a variable or the name of a volume.
+	Object string `msg:",omitempty" json:",omitempty"`
 
 	// Author is who asked for the change, and Reason what they gave as the reason. Both are empty for what the cluster did.
 	Author string `msg:",omitempty" json:",omitempty"`
@@ -32,10 +34,11 @@ type Event struct {
 	// Hit lists the apps that had instances on the node, as NAMESPACE/APP. Answers leave it out.
 	Hit []string `msg:",omitempty" json:"-"`
 
-	// Count and Until are set in a folded event: how many it stands for, and the time of the last. Its AllocID, Task and
-	// Output are those of the last too.
-	Count int   `msg:",omitempty" json:",omitempty"`
-	Until int64 `msg:",omitempty" json:",omitempty"`
+	// These are set in a folded event: how many events it stands for, of how many instances, and the time of the last. Its
+	// Node, AllocID, Task and Output are those of the last too.
+	Count     int   `msg:",omitempty" json:",omitempty"`
+	Instances int   `msg:",omitempty" json:",omitempty"`
+	Until     int64 `msg:",omitempty" json:",omitempty"`
 }
 
 // Gap is a time of which the history has no record.

@@ -1,0 +1,132 @@
+package timeline
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model/timeline"
+)
+
+// foldWithin is the longest pause between events that are folded. It covers an hourly job, and the longest usual delay of rescheduling.
+const foldWithin = int64(75 * time.Minute)
+
+// folder folds repeats among events that it is given in the order of time, and keeps the newest lines.
+type folder struct {
+	limit int
+	lines []*line
+	// open has the lines that take further events, by job.
+	open  map[jobKey]map[lineKey]*line
+	cutAt int64
+}
+
+type jobKey struct{ namespace, job string }
+
+// lineKey is equal in events that may be folded.
+type lineKey struct{ kind, subject, text, author, reason string }
+
+type line struct {
+	timeline.Event
+	// full is set for a line that takes no repeat. Its first repeat begins a line that does.
+	full    bool
+	dropped bool
+	// instances and nodes are filled once there is a second event.
+	instances, nodes map[string]bool
+	last             int64
+}
+
+func newFolder(limit int) *folder {
+	return &folder{limit: limit, open: map[jobKey]map[lineKey]*line{}}
+}
+
+func (f *folder) add(e *timeline.Event) {
+	job := jobKey{e.Namespace, e.Job}
+	key := lineKey{kind: e.Kind, subject: e.Subject, text: e.Text, author: e.Author}
+	if e.AllocID != "" {
+		key.subject = ""
+	}
+	if e.Author != "" { // the autoscaler's reasons differ in their figures
+		key.reason = e.Reason
+	}
+	l := f.open[job][key]
+	repeat := l != nil && !l.dropped && e.Time-l.last <= foldWithin
+	if repeat && !l.full {
+		l.take(e)
+		return
+	}
+	// What follows a change of the job may be its effect, so it is not folded into what came before.
+	if f.open[job] == nil || e.Job != "" && (e.Kind == timeline.Change || e.Kind == timeline.Scale && e.Author != "") {
+		f.open[job] = map[lineKey]*line{}
+	}
+	// With states that alternate, as in "went down, came back, went down", folding the first repeat would hide which came last.
+	alternates := slices.Contains([]string{timeline.Node, timeline.Server, timeline.Alert, timeline.Setting, timeline.Scale}, e.Kind)
+	l = &line{Event: *e, last: e.Time, full: alternates && !repeat}
+	f.open[job][key] = l
+	f.lines = append(f.lines, l)
+	if len(f.lines) >= 2*f.limit {
+		f.trim()
+	}
+}
+
+func (l *line) take(e *timeline.Event) {
+	if e.AllocID != "" {
+		if l.instances == nil {
+			l.instances, l.nodes = map[string]bool{l.Subject: true}, map[string]bool{l.Node: true}
+		}
+		l.instances[e.Subject], l.nodes[e.Node] = true, true
+	}
+	l.Count = max(l.Count, 1) + 1
+	l.last = max(l.last, e.Time)
+	l.Until = l.last
+	l.Node, l.NodeID, l.AllocID, l.Task, l.Output, l.Reason = e.Node, e.NodeID, e.AllocID, e.Task, e.Output, e.Reason
+}
+
+// trim drops the lines beyond the limit that have ended first.
+func (f *folder) trim() {
+	if len(f.lines) <= f.limit {
+		return
+	}
+	byEnd := slices.SortedStableFunc(slices.Values(f.lines), func(a, b *line) int { return cmp.Compare(a.last, b.last) })
+	for _, l := range byEnd[:len(byEnd)-f.limit] {
+		l.dropped = true
+		f.cutAt = max(f.cutAt, l.last)
+	}
+	f.lines = slices.DeleteFunc(f.lines, func(l *line) bool { return l.dropped })
+	maps.DeleteFunc(f.open, func(_ jobKey, lines map[lineKey]*line) bool {
+		maps.DeleteFunc(lines, func(_ lineKey, l *line) bool { return l.dropped })
+		return len(lines) == 0
+	})
+}
+
+// events returns the folded events, oldest first.
+func (f *folder) events() []timeline.Event {
+	f.trim()
+	out := make([]timeline.Event, len(f.lines))
+	for i, l := range f.lines {
+		out[i] = l.Event
+		out[i].Hit = nil
+		if l.AllocID != "" {
+			out[i].Subject, out[i].Instances = l.where(), len(l.instances)
+		}
+	}
+	slices.SortStableFunc(out, func(a, b timeline.Event) int { return cmp.Compare(a.Time, b.Time) })
+	return out
+}
+
+// where names a line's instances and their nodes.
+func (l *line) where() string {
+	what, nodes := l.Subject, l.Node
+	if len(l.instances) > 1 {
+		what = fmt.Sprintf("%d instances of %s", len(l.instances), l.Job)
+	}
+	if len(l.nodes) > 2 {
+		nodes = fmt.Sprintf("%d nodes", len(l.nodes))
+	} else if len(l.nodes) == 2 {
+		nodes = strings.Join(seq.SortedKeys(l.nodes), " and ")
+	}
+	return what + " on " + nodes
+}

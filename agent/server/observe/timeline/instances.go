@@ -1,0 +1,153 @@
+package timeline
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/standing"
+	"github.com/steppe-project/steppe/model/timeline"
+	"github.com/steppe-project/steppe/sched/reconcile"
+)
+
+// stopTexts puts the scheduler's common reasons into a user's words.
+var stopTexts = map[string]string{
+	reconcile.DescNotNeeded: "stopped, being no longer needed",
+	reconcile.DescIdle:      "stopped for lack of requests",
+	reconcile.DescStopped:   "stopped with the job",
+	reconcile.DescUpdating:  "stopped for a new version",
+	reconcile.DescMending:   "stopped for a new version",
+	reconcile.DescMigrating: "stopped in order to move",
+}
+
+// ofInstance begins an event of an instance. Folding adds the node to its subject.
+func ofInstance(kind string, a *model.Allocation) timeline.Event {
+	job := a.Job
+	if job == nil {
+		job = &model.Job{Namespace: a.Namespace, ID: a.JobID}
+	}
+	e := ofJob(kind, job)
+	e.Node, e.NodeID, e.AllocID = a.NodeName, a.NodeID, a.ID
+	e.Subject = e.Job
+	if len(job.TaskGroups) > 1 {
+		e.Subject += "." + a.TaskGroup
+	}
+	e.Subject += "[" + strconv.Itoa(a.Index()) + "]"
+	return e
+}
+
+func (d *deriver) alloc(before, after *model.Allocation) {
+	if after == nil {
+		return
+	}
+	if before == nil {
+		if after.PreviousAllocation == "" {
+			return
+		}
+		// A rollout may also put the new version on another node, which is no news.
+		if was := d.snap.Alloc(after.PreviousAllocation); was != nil && was.NodeID != after.NodeID && !reconcile.IsUpdate(was.DesiredDescription) {
+			d.add(ofInstance(timeline.Move, after), "moved there from "+was.NodeName)
+		}
+		return
+	}
+	if !started(before) && started(after) {
+		d.add(ofInstance(timeline.Instance, after), "started with version "+strconv.FormatUint(after.JobVersion, 10))
+	}
+	if len(after.TaskStates) > 0 {
+		for _, task := range seq.SortedKeys(after.TaskStates) {
+			d.task(after, task, before.TaskStates[task])
+		}
+	}
+	switch {
+	case before.ClientTerminal() || before.ServerTerminal():
+	case after.ClientStatus == model.ClientLost:
+		d.problem(ofInstance(timeline.Crash, after), "went down with the node")
+	case after.ClientStatus == model.ClientUnknown && before.ClientStatus != model.ClientUnknown:
+		d.problem(ofInstance(timeline.Crash, after), "lost contact with the cluster")
+	case after.ClientStatus == model.ClientFailed:
+		d.problem(ofInstance(timeline.Crash, after), because("failed for good", limitExceeded(after)))
+	case after.ClientStatus == model.ClientComplete:
+		d.add(ofInstance(timeline.Instance, after), "completed")
+	case after.DesiredStatus == model.DesiredEvict:
+		d.problem(ofInstance(timeline.Move, after), "had to stop for a job of higher priority")
+	case after.DesiredStatus == model.DesiredStop:
+		why := strings.Replace(after.DesiredDescription, "alloc ", "", 1)
+		d.add(ofInstance(timeline.Instance, after), cmp.Or(stopTexts[after.DesiredDescription], because("stopped", why)))
+	case d.author != "" && after.Migrating() && !before.Migrating():
+		d.add(ofInstance(timeline.Move, after), "had to make way for a replacement")
+	}
+}
+
+// started reports whether a task of the allocation has run. A short one may have ended before its node's first report.
+func started(a *model.Allocation) bool {
+	for _, st := range a.TaskStates {
+		if st != nil && !st.StartedAt.IsZero() {
+			return true
+		}
+	}
+	return false
+}
+
+func limitExceeded(a *model.Allocation) string {
+	for _, st := range a.TaskStates {
+		switch {
+		case st == nil:
+		case st.Overran:
+			return "max_run_duration is over"
+		case slices.ContainsFunc(st.Events, func(e *model.TaskEvent) bool { return e != nil && e.Type == model.EventDiskExceeded }):
+			return "the ephemeral disk is full"
+		}
+	}
+	return ""
+}
+
+// task reports the failures and restarts that a task's earlier state does not have.
+func (d *deriver) task(a *model.Allocation, task string, before *model.TaskState) {
+	after := a.TaskStates[task]
+	if after == nil || after == before || slices.Contains(after.Events, nil) {
+		return
+	}
+	known := func(e *model.TaskEvent) bool {
+		return before != nil && slices.ContainsFunc(before.Events, func(o *model.TaskEvent) bool { return o != nil && o.Time == e.Time && o.Type == e.Type })
+	}
+	inTask := ""
+	if len(a.TaskStates) > 1 {
+		inTask = " in task " + task
+	}
+	for failure := range standing.Failures(after) {
+		if !known(failure) {
+			e := ofInstance(timeline.Crash, a)
+			e.Task, e.Output = task, failure.Details["stderr"]
+			d.problem(e, failureText(a, task, inTask, failure))
+		}
+	}
+	for _, signal := range after.Events {
+		if signal.Type == model.EventRestartSignal && signal.RestartReason == "" && !known(signal) {
+			d.add(ofInstance(timeline.Instance, a), because("restarted"+inTask, signal.DisplayMessage))
+		}
+	}
+}
+
+func failureText(a *model.Allocation, task, inTask string, e *model.TaskEvent) string {
+	switch {
+	case e.Type == model.EventRestartSignal:
+		return because("had to be restarted"+inTask, e.RestartReason)
+	case e.Type != model.EventTerminated:
+		return because("could not start"+inTask, e.DisplayMessage)
+	case e.Details["oom_killed"] == "true":
+		text := "ran out of memory" + inTask
+		if r := a.AllocatedResources; r != nil && r.Tasks[task] != nil {
+			text += fmt.Sprintf(" (the limit is %d MB)", max(r.Tasks[task].Memory.MemoryMB, r.Tasks[task].Memory.MemoryMaxMB))
+		}
+		return text
+	case e.Signal != 0:
+		return fmt.Sprintf("died of signal %d%s", e.Signal, inTask)
+	case e.ExitCode == 0:
+		return because("exited with code 0"+inTask, e.Message)
+	}
+	return because(fmt.Sprintf("crashed with exit code %d%s", e.ExitCode, inTask), e.Message)
+}
