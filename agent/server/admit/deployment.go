@@ -5,6 +5,7 @@ import (
 	"context"
 	"strings"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
@@ -102,6 +103,9 @@ func (h *Handlers) jobRevert(ctx context.Context, r *msg.JobRevertRequest) (*msg
 	}
 	if r.EnforcePrior && job.Version != r.PriorVersion && !wasDone(snap, r.RequestID) { // Nomad API clients match the start of this error message
 		return nil, model.Errorf(model.CodeConflict, "enforcing version: job %q is at version %d, not %d", job.ID, job.Version, r.PriorVersion)
+	}
+	if job.Stop {
+		rpc.SetCommand(ctx, msg.JobRevert.Name, msg.JobStart)
 	}
 	version := r.Version
 	if r.Tag != "" {

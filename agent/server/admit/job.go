@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/traffic/netpolicy"
 	"github.com/steppe-project/steppe/fsm"
@@ -37,6 +38,9 @@ func (h *Handlers) JobRegister(ctx context.Context, r *msg.JobRegisterRequest) (
 		return nil, err
 	}
 	now := snap.Job(job.Namespace, job.ID)
+	if now != nil && now.Stop && !job.Stop {
+		rpc.SetCommand(ctx, msg.JobRegister.Name, msg.JobStart)
+	}
 	notes, err := h.settle(ctx, snap, r, job)
 	if err != nil {
 		return nil, err
@@ -254,6 +258,9 @@ func (h *Handlers) jobDeregister(ctx context.Context, r *msg.JobDeregisterReques
 	}
 	if err := checkApp(ctx, snap, job); err != nil {
 		return nil, err
+	}
+	if !r.Purge && (job.Stop || job.Status == model.JobStatusDead) {
+		rpc.SetCommand(ctx, msg.JobDeregister.Name, msg.JobStopAgain)
 	}
 	var before []fsm.Body
 	if r.NoShutdownDelay {

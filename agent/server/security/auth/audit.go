@@ -44,6 +44,9 @@ type entry struct {
 	Namespace string    `json:"namespace,omitempty"`
 	Object    string    `json:"object,omitempty"`
 	Result    string    `json:"result"`
+	// Command is what users call the action.
+	Command string `json:"command,omitempty"`
+	DryRun  bool   `json:"dry_run,omitempty"`
 }
 
 // Record implements rpc.Guard. It leaves out the text of an error, which may quote the request.
@@ -56,6 +59,7 @@ func (g *Guard) Record(ctx context.Context, who *acl.Principal, action string, r
 	e := entry{
 		Time: time.Now().UTC(), Kind: who.Kind, ID: who.ID, Name: clip(who.Name), From: clip(cred.From), Via: rpc.PeerOf(ctx).Addr,
 		Action: action, Result: cmp.Or(string(model.CodeOf(result)), "ok"),
+		Command: cmp.Or(rpc.CommandOf(ctx), commandFor(action, req)), DryRun: isDryRun(reflect.ValueOf(req), 3),
 	}
 	if errors.Is(result, context.Canceled) {
 		e.Result = "canceled"

@@ -1,0 +1,147 @@
+package auth
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model/timeline"
+)
+
+// maxLine is far above the length of any entry. A longer line is damage.
+const maxLine = 1 << 20
+
+// ReadAudit returns the newest of this agent's audit records that a query selects. Its range must be complete.
+func (g *Guard) ReadAudit(ctx context.Context, q *timeline.AuditQuery) (*timeline.Audit, error) {
+	r := &auditReader{q: q}
+	if g.Audit == nil {
+		r.lacks("keeps no audit log: audit_log.enabled is false")
+		return &r.out, nil
+	}
+	if !g.Audit.Always && !g.On() {
+		r.lacks("keeps no audit log while access control is off: set audit_log.enabled")
+	}
+	files, err := g.Audit.open()
+	if err != nil {
+		r.lacks("cannot read all of its audit log: " + err.Error())
+	}
+	for _, file := range files {
+		r.file(ctx, file)
+		file.Close()
+	}
+	if len(files) > max(g.Audit.File.MaxFiles, 1) && r.oldest.UnixNano() > q.Since {
+		r.lacks("has deleted its records from before " + r.oldest.Format(time.RFC3339) + ": raise audit_log.rotate_files to keep more")
+	}
+	if r.damaged > 0 {
+		r.lacks(fmt.Sprintf("has damaged lines in its audit log: %d", r.damaged))
+	}
+	r.trim()
+	return &r.out, ctx.Err()
+}
+
+// open opens the log's files, the oldest first. It holds the lock, so that no rotation renames them meanwhile.
+func (a *Audit) open() (files []*os.File, err error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for i := a.File.MaxFiles; i >= 0; i-- {
+		path := a.File.Path
+		if i > 0 {
+			path = fmt.Sprintf("%s.%d", path, i)
+		}
+		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+			return files, fmt.Errorf("%s is not a regular file", path)
+		}
+		file, failure := os.Open(path)
+		if failure == nil {
+			files = append(files, file)
+		} else if !errors.Is(failure, fs.ErrNotExist) {
+			err = failure
+		}
+	}
+	return files, err
+}
+
+type auditReader struct {
+	q       *timeline.AuditQuery
+	out     timeline.Audit
+	oldest  time.Time
+	damaged int
+}
+
+func (r *auditReader) lacks(reason string) {
+	r.out.Missing = append(r.out.Missing, timeline.Missing{Reason: reason})
+}
+
+func (r *auditReader) file(ctx context.Context, file *os.File) {
+	// A file's time is coarser than that of its entries.
+	if info, err := file.Stat(); err == nil && info.ModTime().Add(time.Second).UnixNano() < r.q.Since {
+		r.oldest = cmp.Or(r.oldest, info.ModTime())
+		return
+	}
+	lines := bufio.NewScanner(file)
+	lines.Buffer(nil, maxLine)
+	for ctx.Err() == nil && lines.Scan() {
+		r.line(lines.Bytes())
+	}
+	if err := lines.Err(); err != nil {
+		r.lacks(fmt.Sprintf("cannot read all of %s: %v", file.Name(), err))
+	}
+}
+
+// line looks at the time of a line before it decodes that, which takes most of the time.
+func (r *auditReader) line(line []byte) {
+	stamp, _, _ := bytes.Cut(bytes.TrimPrefix(line, []byte(`{"time":"`)), []byte(`"`))
+	var at time.Time
+	if at.UnmarshalText(stamp) != nil {
+		r.damaged++
+		return
+	}
+	r.oldest = cmp.Or(r.oldest, at)
+	q := r.q
+	if at.UnixNano() < q.Since || at.UnixNano() > q.Until {
+		return
+	}
+	var e entry
+	if json.Unmarshal(line, &e) != nil {
+		r.damaged++
+		return
+	}
+	record := timeline.Record{
+		Time: at.UnixNano(), Kind: string(e.Kind), ID: e.ID, Name: e.Name, From: e.From, Action: cmp.Or(e.Command, commandOf(e.Action)),
+		Call: e.Action, DryRun: e.DryRun || strings.HasPrefix(e.Object, "Op=check"), Namespace: e.Namespace, Object: e.Object, Result: e.Result,
+	}
+	// A start stops the job first, to be sure that its old instances end.
+	if n := len(r.out.Records); n > 0 && record.Action == msg.JobStart {
+		if last := r.out.Records[n-1]; last.Action == msg.JobStopAgain && last.ID == record.ID && jobOf(last) == jobOf(record) {
+			r.out.Records = r.out.Records[:n-1]
+		}
+	}
+	byWho := q.Who == "" || e.Name == q.Who || strings.HasPrefix(e.ID, q.Who)
+	if byWho && strings.Contains(e.Object, q.Object) && strings.Contains(record.Action, q.Action) && (q.Namespace == "" || q.Namespace == e.Namespace) {
+		r.out.Records = append(r.out.Records, record)
+	}
+	if len(r.out.Records) > 2*q.Limit {
+		r.trim()
+	}
+}
+
+func jobOf(r timeline.Record) string {
+	return r.Namespace + "/" + r.Object[strings.IndexByte(r.Object, '=')+1:]
+}
+
+func (r *auditReader) trim() {
+	if over := len(r.out.Records) - r.q.Limit; over > 0 {
+		r.out.CutAt = r.out.Records[over-1].Time
+		r.out.Records = slices.Delete(r.out.Records, 0, over)
+	}
+}

@@ -1,0 +1,78 @@
+package auth
+
+import (
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/logfile"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/timeline"
+)
+
+func auditingGuard(t *testing.T, maxBytes int64) *Guard {
+	g := newGuard()
+	g.Audit = &Audit{File: logfile.File{Path: filepath.Join(t.TempDir(), "log"), Mode: 0o600, Numbered: true, MaxFiles: 3, MaxBytes: maxBytes}}
+	t.Cleanup(func() { g.Audit.Close() })
+	return g
+}
+
+func readAudit(t *testing.T, g *Guard, q timeline.AuditQuery, limit int) *timeline.Audit {
+	q.Range = timeline.Range{Until: math.MaxInt64, Limit: limit}
+	out, err := g.ReadAudit(t.Context(), &q)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return out
+}
+
+func TestAuditNamesActions(t *testing.T) {
+	g := auditingGuard(t, 0)
+	released := `{"time":"2020-01-02T03:04:05Z","kind":"token","name":"old","action":"HostVolume.Move","result":"ok"}` + "\n{\"time\":\"20\n"
+	if err := os.WriteFile(g.Audit.File.Path, []byte(released), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	call := func(action, setFor, command string, req any) {
+		p, _ := rpc.Enter(rpc.WithCredential(t.Context(), rpc.Credential{Secret: managementSecret}), g, rpc.Management.Audited(), action, req)
+		rpc.SetCommand(p, setFor, command)
+		p.Finish(nil)
+	}
+	call("Job.Deregister", "", "", &msg.JobDeregisterRequest{JobID: "web"})
+	call("Job.Deregister", "Job.Deregister", msg.JobStopAgain, &msg.JobDeregisterRequest{JobID: "web"})
+	call("Job.Revert", "Job.Revert", msg.JobStart, &msg.JobRevertRequest{JobID: "web"})
+	call("Job.Deregister", "", "", &msg.JobDeregisterRequest{JobID: "web", Purge: true})
+	call("Objects.Write", "Job.Register", msg.JobStart, &msg.ObjectsWriteRequest{DryRun: true})
+	call("App.Rollback", "", "", &msg.RollbackRequest{Name: "shop", Rollback: apps.Rollback{DryRun: true}})
+
+	out := readAudit(t, g, timeline.AuditQuery{}, 10)
+	got := seq.Map(out.Records, func(r timeline.Record) string { return fmt.Sprint(r.Action, " ", r.DryRun) })
+	want := []string{"volume move false", "job stop false", "job start false", "job purge false", "apply true", "rollback true"}
+	if !slices.Equal(got, want) || len(out.Missing) != 1 || !strings.Contains(out.Missing[0].Reason, "damaged") {
+		t.Errorf("got %q, missing %v", got, out.Missing)
+	}
+	for q, want := range map[timeline.AuditQuery]int{{Who: "old"}: 1, {Who: "manage"}: 5, {Object: "web"}: 3, {Action: "stop"}: 1, {Namespace: "other"}: 0} {
+		if got := readAudit(t, g, q, 10).Records; len(got) != want {
+			t.Errorf("%+v: %v", q, got)
+		}
+	}
+}
+
+func TestAuditReadsRotatedFiles(t *testing.T) {
+	g := auditingGuard(t, 1) // each record has its own file
+	for i := range 6 {
+		g.Record(t.Context(), &acl.Principal{}, "Quota.Delete", &msg.NameRequest{Name: fmt.Sprint(i)}, nil)
+	}
+	out := readAudit(t, g, timeline.AuditQuery{}, 3)
+	got := seq.Map(out.Records, func(r timeline.Record) string { return r.Object })
+	if !slices.Equal(got, []string{"Name=3", "Name=4", "Name=5"}) || out.CutAt == 0 || len(out.Missing) != 1 {
+		t.Errorf("got %+v", out)
+	}
+}
