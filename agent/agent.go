@@ -189,6 +189,9 @@ func (a *Agent) release() error {
 	if a.srv != nil && a.srv.host != nil {
 		errs = append(errs, a.srv.host.Close())
 	}
+	if a.srv != nil && a.srv.server != nil {
+		errs = append(errs, a.srv.server.Close())
+	}
 	if a.pool != nil {
 		a.pool.Close()
 	}
@@ -222,6 +225,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.log.Info("agent started", "name", a.name, "id", a.id, "version", version.Short(), "http", a.httpURL(),
 		"server", a.cfg.Server.Enabled, "client", a.cfg.Client.Enabled)
 	err := runParts(ctx, a.log, parts)
+	if a.srv != nil {
+		err = errors.Join(err, a.srv.server.Close())
+	}
 	a.pool.Close()
 	return errors.Join(err, a.audit.Close(), a.dir.Close())
 }

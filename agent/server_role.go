@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server"
 	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/objects"
+	"github.com/steppe-project/steppe/agent/server/observe/history"
 	"github.com/steppe-project/steppe/agent/server/schedule/autoscaler"
 	"github.com/steppe-project/steppe/agent/server/security/access"
 	"github.com/steppe-project/steppe/agent/server/security/auth"
@@ -112,7 +113,8 @@ func (a *Agent) newServer() error {
 		ID: a.id, Addr: a.ends.rpc.advertise, Dir: dir, Streams: s.listener.Raft(), AddrOf: a.rpcAddrOf,
 		Reserve: int64(a.cfg.Server.DiskReserveMB) << 20, Machine: fsm.NewAt(s.store, newestLevel()), CheckState: a.checkState, Logger: a.log,
 		Now: wall.Now, BeforeLeading: func(ctx context.Context) { s.server.BeforeLeading(ctx) },
-		Author: s.author, Adopt: a.adoptState, Deleted: func() int64 { return s.store.Churn().Deleted }, Probe: true, Backend: a.cfg.Server.RaftLogStore.Backend,
+		Author: s.author,
+		Adopt:  a.adoptState, Deleted: func() int64 { return s.store.Churn().Deleted }, Probe: true, Backend: a.cfg.Server.RaftLogStore.Backend,
 	})
 	if err != nil {
 		return err
@@ -126,7 +128,7 @@ func (a *Agent) newServer() error {
 	var front *kubeapi.Front // declared first, because it and the server refer to each other
 	s.server, err = server.New(a.serverConfig(), server.Deps{
 		Store: s.store, Host: s.host, RPC: s.rpc, Tunnels: s.tunnels, Pool: a.pool, Members: a.members, Federated: a.federated, Forget: a.forget,
-		Logger: a.log, Metrics: a.registry,
+		Logger: a.log, Metrics: a.registry, Guard: a.guard,
 		LeaderTasks: func() []loop.Task { return []loop.Task{front.CollectorTask(auth.AsRoot), front.TaintTask(auth.AsRoot)} },
 		PlanRestore: a.planRestore, Wall: wall, Keeper: &a.cert, Dismiss: func(id string) { a.gossip.Dismiss(id, true) },
 		Front: func() objects.Front { return front },
@@ -171,6 +173,7 @@ func (a *Agent) serverConfig() server.Config {
 			Node: config.Duration(s.NodeGCThreshold), Deployment: config.Duration(s.DeploymentGC), Trash: config.Duration(s.TrashGCThreshold),
 		},
 		DNSCommand: s.DNSCommand,
+		Past:       a.historyLimits(),
 		Prometheus: autoscaler.PrometheusConfig{
 			URL: s.Autoscaling.Prometheus, CAFile: s.Autoscaling.CAFile, TokenFile: s.Autoscaling.TokenFile, Headers: s.Autoscaling.Headers,
 		},
@@ -178,6 +181,14 @@ func (a *Agent) serverConfig() server.Config {
 			Versions: s.JobTrackedVersions, Age: config.Duration(s.JobVersionMaxAge), Bytes: int64(s.JobVersionMaxMB) << 20,
 		}},
 	}
+}
+
+func (a *Agent) historyLimits() history.Limits {
+	h := a.cfg.History
+	if !h.Enabled {
+		return history.Limits{}
+	}
+	return history.Limits{Dir: filepath.Join(a.dir.Path(), "server", "history"), MaxAge: config.Duration(h.MaxAge), MaxBytes: int64(h.MaxMB) << 20}
 }
 
 func accessConfig(c *config.Config, wasOn bool) access.Config {

@@ -277,7 +277,7 @@ func (c *Client) send(ctx context.Context, method, path string, q *Query, body i
 		req.Header.Set(ReasonHeader, url.PathEscape(c.cfg.Reason))
 	}
 	past := req.URL.Query().Has("at")
-	if past && method != http.MethodGet { // an older agent would carry it out
+	if past && method != http.MethodGet && path != "/v1/search" { // an older agent would carry it out
 		return nil, model.Errorf(model.CodeInvalid, "only reads can be made for a time in the past")
 	}
 	if body != nil {

@@ -66,6 +66,9 @@ func (c *checks) follow() {
 			return
 		}
 		c.Apply(e)
+		if c.w.cfg.OnEntry != nil {
+			c.w.cfg.OnEntry(e)
+		}
 		c.hashes.Note(c.Snapshot())
 	}
 }

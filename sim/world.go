@@ -4,6 +4,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/sim/engine"
 )
 
@@ -24,6 +25,8 @@ type Config struct {
 	NoLoss bool
 	// Trace, if set, receives a line for each event.
 	Trace io.Writer
+	// OnEntry, if set, receives each committed entry.
+	OnEntry func(fsm.Entry)
 }
 
 // Report holds the statistics of a run.

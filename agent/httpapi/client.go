@@ -48,7 +48,7 @@ func (s *Server) clientRoutes() []Route {
 // callerFor returns a caller for the node that runs the allocation: the local node, or a remote one through a server.
 func (q *request) callerFor(alloc string) rpc.Caller {
 	s := q.s
-	if !q.foreign() && s.cfg.Local != nil && s.cfg.Local.HasAlloc(alloc) {
+	if q.mayUseNode() && s.cfg.Local.HasAlloc(alloc) {
 		return s.cfg.Local.Caller()
 	}
 	return q.servers()
@@ -366,7 +366,7 @@ func (s *Server) allocGC(q *request) (any, error) {
 
 // callerForNode returns a caller for the node with an id, or for the local node if the id is "".
 func (s *Server) callerForNode(q *request, id string) (rpc.Caller, string, error) {
-	if !q.foreign() && s.cfg.Local != nil && (id == "" || id == s.cfg.Local.NodeID()) {
+	if q.mayUseNode() && (id == "" || id == s.cfg.Local.NodeID()) {
 		return s.cfg.Local.Caller(), s.cfg.Local.NodeID(), nil
 	}
 	if id == "" {

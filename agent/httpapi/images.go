@@ -71,7 +71,7 @@ func (s *Server) imagePull(q *request) (any, error) {
 	// Go through a server, which adds the registry login. This agent's own node is asked directly only if no server
 	// can reach it.
 	out, err := q.pullVia(q.servers(), id, body.Ref)
-	if code := model.CodeOf(err); (code == model.CodeUnavailable || code == model.CodeNotFound) && s.cfg.Local != nil && id == s.cfg.Local.NodeID() {
+	if code := model.CodeOf(err); (code == model.CodeUnavailable || code == model.CodeNotFound) && q.mayUseNode() && id == s.cfg.Local.NodeID() {
 		return q.pullVia(caller, id, body.Ref)
 	}
 	return out, err

@@ -13,11 +13,18 @@ func (q *request) foreign() bool { return q.query.Region != "" && q.query.Region
 
 // servers returns a caller for the servers of the request's region.
 func (q *request) servers() rpc.Caller {
+	servers := q.s.cfg.Servers
 	if q.foreign() {
-		return rpc.InRegion(q.s.cfg.Servers, q.query.Region)
+		servers = rpc.InRegion(servers, q.query.Region)
 	}
-	return q.s.cfg.Servers
+	if !q.at.IsZero() {
+		return q.inThePast(servers)
+	}
+	return servers
 }
+
+// mayUseNode reports whether this agent's own node may answer the request. It knows only the present of its own region.
+func (q *request) mayUseNode() bool { return !q.foreign() && q.at.IsZero() && q.s.cfg.Local != nil }
 
 // knownRegion returns an error if the request's region is unknown.
 func (q *request) knownRegion() error {

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -38,6 +39,7 @@ type request struct {
 	route *Route
 	query msg.QueryOptions
 	began time.Time
+	at    time.Time // set for a read of the past
 	// releaseBody frees the request's slot in the limit on concurrent large bodies. It is nil if the request holds none.
 	releaseBody func()
 }
@@ -52,7 +54,7 @@ func (q *request) run(h Handler) (any, error) {
 			return nil, err
 		}
 	}
-	if err := q.parseQuery(); err != nil {
+	if err := cmp.Or(q.parseAt(), q.parseQuery()); err != nil {
 		return nil, asBadRequest(err)
 	}
 	if q.route.Here && q.foreign() {

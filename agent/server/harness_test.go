@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -23,6 +24,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/agent/server"
+	"github.com/steppe-project/steppe/agent/server/observe/history"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -187,6 +189,9 @@ func launchIn(t testing.TB, r *region, cfg server.Config, dir string) *cluster {
 	c.rpc = rpc.NewServer(rpc.Config{Router: router{c}, Pool: pool, Tunnels: tunnels, Logger: log})
 	c.call = c.rpc.Caller()
 	cfg.Addr = c.addr
+	if cfg.Past == (history.Limits{}) {
+		cfg.Past = history.Limits{Dir: filepath.Join(dir, "history"), MaxAge: time.Hour, MaxBytes: 1 << 30}
+	}
 	srv, err := server.New(cfg, server.Deps{
 		Store: c.store, Host: c.host, RPC: c.rpc, Tunnels: tunnels, Pool: pool, Members: r.list, Forget: r.leave, Logger: log,
 		Metrics: prometheus.NewPedanticRegistry(),
@@ -210,7 +215,7 @@ func launchIn(t testing.TB, r *region, cfg server.Config, dir string) *cluster {
 			}
 		})
 	}
-	c.stop = sync.OnceFunc(func() { cancel(); wg.Wait(); pool.Close() })
+	c.stop = sync.OnceFunc(func() { cancel(); wg.Wait(); pool.Close(); srv.Close() })
 	t.Cleanup(c.stop)
 	return c
 }

@@ -54,6 +54,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/observe/alerts"
 	"github.com/steppe-project/steppe/agent/server/observe/alerts/notify"
 	"github.com/steppe-project/steppe/agent/server/observe/events"
+	"github.com/steppe-project/steppe/agent/server/observe/history"
 	"github.com/steppe-project/steppe/agent/server/observe/usage"
 	"github.com/steppe-project/steppe/agent/server/operator"
 	"github.com/steppe-project/steppe/agent/server/proposal"
@@ -114,6 +115,8 @@ type Config struct {
 	GC control.GCConfig
 	// History limits how many versions of a job are kept; zero fields mean the defaults.
 	History control.HistoryConfig
+	// Past limits the history of the cluster's state and events.
+	Past history.Limits
 	// Prometheus answers the queries of scaling blocks; it may be empty.
 	Prometheus autoscaler.PrometheusConfig
 	// DNSCommand is the program for zones of the provider "command"; it may be empty.
@@ -147,6 +150,8 @@ type Deps struct {
 	Host  *consensus.Host
 	// RPC is the server on which the handlers are registered. Its Router forwards calls to the leader.
 	RPC *rpc.Server
+	// Guard is that of RPC, or nil.
+	Guard rpc.Guard
 	// Tunnels holds the tunnels that nodes have opened to this server.
 	Tunnels *rpc.Tunnels
 	// Pool reaches other servers; nil for a server that never has others.
@@ -202,6 +207,7 @@ type Server struct {
 	mover     *mover.Mover
 	turns     *turns.Handlers
 	usage     *usage.Keeper
+	history   *history.Recorder
 	idle      *idle.Handlers
 	alerts    *alerts.Handlers
 	backups   *backups.Handlers
@@ -278,6 +284,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	leases.WatchTrials(members.OnTrial)
 	leases.WatchMachines(newMachines(deps.Members).Off)
 	s.lease = liveness.NewInbox(leases, deps.Store, deps.Host, time.Now, deps.Logger)
+	s.history = s.openHistory()
 	s.register()
 	if deps.Metrics != nil {
 		if err := s.metrics.register(deps.Metrics, s); err != nil {
@@ -357,6 +364,7 @@ func (s *Server) register() {
 	s.turns.Register(srv)
 	s.idle.Register(srv)
 	s.usage.Register(srv)
+	s.history.Register(srv)
 	s.scaler.Register(srv)
 	control.NewGCHandlers(d.Store, d.Host, d.Now).Register(srv)
 	rpc.Handle(srv, msg.IdentitySign, s.signer.Sign)
@@ -410,6 +418,7 @@ func (s *Server) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return s.hub.Run(ctx) })
 	g.Go(func() error { return s.catalog.Run(ctx) })
+	g.Go(func() error { return s.history.Run(ctx) })
 	g.Go(func() error { return s.usage.Run(ctx) })
 	g.Go(func() error {
 		loop.RunTasks(ctx, s.deps.Store, s.deps.Logger, s.secrets.FetchTask(), s.clocks.Task())

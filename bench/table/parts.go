@@ -146,6 +146,18 @@ var parts = []part{
 		{name: "a day of their history on the node", unit: " MB", most: 5, find: metric("Histories", "MB")},
 		{name: "a day of 10,000 allocations on a server", unit: " MB", most: 100, find: metric("History", "MB")},
 	}},
+	{name: "history", commands: []string{
+		goBench("agent/server/observe/history", "Month$", "1x {,-short}"),
+		goBench("agent/server", "HistoryCost$", "{15x,3x}"),
+	}, rows: []row{
+		{name: "timeline of 30 days of 1,000 starts, processor time", unit: " ms", most: 300, find: metric("Month", "timeline-ms")},
+		{name: "-at in them, processor time", unit: " ms", most: 1000, find: metric("Month", "at-ms")},
+		{name: "their size on disk", unit: " MB", most: 200, find: metric("Month", "MB")},
+		{name: "that timeline in ten times the history", unit: "×", most: 1.2, find: metric("Month", "timeline-times"), without: "not in a quick run"},
+		{name: "-at in ten times the history", unit: "×", most: 1.2, find: metric("Month", "at-times"), without: "not in a quick run"},
+		{name: "1,000 jobs submitted → running, longer with a history", unit: " %", most: 5, find: metric("HistoryCost", "%time")},
+		{name: "the same, more processor time", unit: " %", find: metric("HistoryCost", "%cpu")},
+	}},
 	{name: "templates", root: true, commands: []string{
 		buildAgentbench,
 		agentbench + "templates",

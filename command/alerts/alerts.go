@@ -90,7 +90,7 @@ func status(a *alert.Alert) string {
 	case !a.Fires():
 		return "ended " + base.Ago(a.EndedAt) + " after " + base.Age(time.Duration(a.EndedAt-a.StartedAt))
 	case a.SilencedUntil != 0:
-		return "began " + base.Ago(a.StartedAt) + ", silenced for " + base.Age(time.Until(time.Unix(0, a.SilencedUntil)))
+		return "began " + base.Ago(a.StartedAt) + ", silenced for " + base.Age(time.Unix(0, a.SilencedUntil).Sub(base.Now()))
 	}
 	return "began " + base.Ago(a.StartedAt)
 }

@@ -61,7 +61,7 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 		"Desired Description", base.Dash(a.DesiredDescription), "Created", base.Ago(a.CreateTime), "Modified", base.Ago(a.ModifyTime),
 	}
 	if a.UnknownSince != 0 {
-		fields = append(fields, "Unknown Since", base.Ago(a.UnknownSince), "Lost", a.Job.Group(a.TaskGroup).LostInText(a.UnknownSince, time.Now()))
+		fields = append(fields, "Unknown Since", base.Ago(a.UnknownSince), "Lost", a.Job.Group(a.TaskGroup).LostInText(a.UnknownSince, base.Now()))
 	}
 	if a.PreviousAllocation != "" {
 		fields = append(fields, "Replaces", id(a.PreviousAllocation))

@@ -152,12 +152,18 @@ func (c *Command) execute(fs *flag.FlagSet, r Runner, o *IO, args []string) erro
 			return err
 		}
 	}
-	o.useLocal(c.Local)
+	if o.client.At.IsZero() {
+		o.useLocal(c.Local)
+	} else {
+		shown.Store(&o.client.At)
+		defer shown.Store(nil)
+		o.Say("As of %s %s:", o.client.At.Local().Format("Mon"), Time(o.client.At))
+	}
 	if o.client.Stale && !c.Offline && !o.OnlyLocal && o.LacksLeader() {
 		o.Say("The cluster has no leader: this is one server's last copy, and may be out of date.")
 	}
 	err := c.runInterruptibly(r, o, args)
-	if err == nil && !c.Offline {
+	if err == nil && !c.Offline && o.client.At.IsZero() {
 		o.learnServers()
 	}
 	return o.explainLocal(err)

@@ -34,6 +34,7 @@ func (c *Command) flags(fs *flag.FlagSet, o *IO, r Runner) {
 	}
 	r.Flags(fs)
 	c.reasonFlag(fs, o)
+	c.atFlag(fs, o)
 	c.outcomeFlag(fs, o)
 	c.synonymFlags(fs)
 }

@@ -5,6 +5,10 @@ import (
 	"flag"
 	"slices"
 	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/steppe-project/steppe/internal/when"
 )
 
 // changingVerbs are the last words of the commands that change the cluster's state.
@@ -35,4 +39,30 @@ func (c *Command) reasonFlag(fs *flag.FlagSet, o *IO) {
 	default:
 		fs.StringVar(&o.client.Reason, "m", "", "A `text` that gives the reason; steppe timeline shows it.")
 	}
+}
+
+// pastReaders are the commands that can show the past.
+const pastReaders = "ps,status,job status,job list,job inspect,job allocs,job history,job deployments,alloc status,alloc list,node status,node list," +
+	"route list,route status,service list,service status,deployment status,deployment list,eval status,eval list,alert list"
+
+// atFlag gives -at to the commands that can show the past. It sets the time for all of their requests.
+func (c *Command) atFlag(fs *flag.FlagSet, o *IO) {
+	if !slices.Contains(strings.Split(pastReaders, ","), cmp.Or(c.Alias, c.Name)) {
+		return
+	}
+	fs.Func("at", "Show the state at this `time` in the past: 90m, 03:00, 'tue 03:00', '2026-12-01 03:00'.", func(text string) (err error) {
+		o.client.At, err = when.Parse(text, time.Now())
+		return err
+	})
+}
+
+// shown is the time that the running command shows, if it has -at. A process runs one command.
+var shown atomic.Pointer[time.Time]
+
+// Now returns the time from which the output counts ages: that of -at, or the present.
+func Now() time.Time {
+	if t := shown.Load(); t != nil {
+		return *t
+	}
+	return time.Now()
 }

@@ -51,7 +51,7 @@ func Ago(ns int64) string {
 	if ns == 0 {
 		return "-"
 	}
-	return Age(time.Since(time.Unix(0, ns))) + " ago"
+	return Age(Now().Sub(time.Unix(0, ns))) + " ago"
 }
 
 // Age formats a duration with at most two units.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"time"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
@@ -65,7 +64,7 @@ func (s *status) show(ctx context.Context, o *base.IO, e *model.Evaluation) erro
 		"Namespace", e.Namespace, "Priority", fmt.Sprint(e.Priority), "Placement Failures", base.YesNo(len(e.FailedTGAllocs) > 0),
 		"Previous Eval", id(e.PreviousEval), "Next Eval", id(e.NextEval), "Blocked Eval", id(e.BlockedEval),
 	}
-	if e.WaitUntil.After(time.Now()) {
+	if e.WaitUntil.After(base.Now()) {
 		fields = append(fields, "Wait Until", base.Time(e.WaitUntil))
 	}
 	o.Fields(fields...)

@@ -92,6 +92,10 @@ func (p *ps) Run(ctx context.Context, o *base.IO, args []string) error {
 		o.Say("Nothing runs on this machine. Other machines may run tasks: run steppe ps there.")
 		return nil
 	}
+	if len(rows) == 0 && !o.Client.Config().At.IsZero() {
+		o.Say("Nothing ran then.")
+		return nil
+	}
 	if len(rows) == 0 {
 		o.Say("Nothing runs. Start something with: steppe run IMAGE")
 		return nil
@@ -163,7 +167,7 @@ func runs(job *model.Job, group, task string) string {
 func upFor(a *model.AllocListStub, task string) string {
 	s, word := a.TaskStates[task], standing.OfTask(a, task).Word
 	if word == model.TaskRunning {
-		return "Up " + strings.TrimSpace(humanize.RelTime(s.StartedAt, time.Now(), "", ""))
+		return "Up " + strings.TrimSpace(humanize.RelTime(s.StartedAt, base.Now(), "", ""))
 	}
 	text := word
 	for _, e := range s.Events {
@@ -172,7 +176,7 @@ func upFor(a *model.AllocListStub, task string) string {
 		}
 	}
 	if s.State == model.TaskDead && !s.FinishedAt.IsZero() {
-		text += " " + humanize.Time(s.FinishedAt)
+		text += " " + humanize.RelTime(s.FinishedAt, base.Now(), "ago", "from now")
 	}
 	return text
 }

@@ -223,7 +223,7 @@ func (s *status) retries(o *base.IO, list []*model.AllocListStub, evals []*model
 	var rows [][]string
 	for _, a := range standing.Newest(list) {
 		if at, ok := due[a.FollowupEvalID]; ok && a.ClientStatus == model.ClientFailed && a.DesiredStatus == model.DesiredRun {
-			rows = append(rows, []string{a.Name, base.ShortID(a.ID, s.Verbose), base.Age(time.Until(at))})
+			rows = append(rows, []string{a.Name, base.ShortID(a.ID, s.Verbose), base.Age(at.Sub(base.Now()))})
 		}
 	}
 	o.Section("Next Attempts", []string{"Instance", "Replaces", "In"}, rows)
@@ -236,7 +236,7 @@ func (s *status) unknown(o *base.IO, job *model.Job, list []*model.AllocListStub
 		if a.UnknownSince != 0 {
 			rows = append(rows, []string{
 				base.ShortID(a.ID, s.Verbose), a.NodeName, a.TaskGroup, base.Ago(a.UnknownSince),
-				job.Group(a.TaskGroup).LostInText(a.UnknownSince, time.Now()), base.Dash(base.ShortID(a.NextAllocation, s.Verbose)),
+				job.Group(a.TaskGroup).LostInText(a.UnknownSince, base.Now()), base.Dash(base.ShortID(a.NextAllocation, s.Verbose)),
 			})
 		}
 	}

@@ -119,7 +119,7 @@ func certificateWord(s *routing.Status) string {
 		return "-"
 	case c == nil || c.NotAfter == 0:
 		return "pending"
-	case c.Lapsed != 0 || time.Now().UnixNano() > c.NotAfter:
+	case c.Lapsed != 0 || base.Now().UnixNano() > c.NotAfter:
 		return "expired"
 	case !c.Trusted():
 		return "untrusted"
@@ -166,7 +166,7 @@ func problems(all *routing.List) []string {
 		}
 		if c := s.Certificate; c != nil && c.Problem != "" {
 			add("The certificate of %s: %s%s", s.Host, c.Problem, nextAttempt(c))
-		} else if c != nil && c.Source == routing.SourceVariable && time.Until(time.Unix(0, c.NotAfter)) < expiresSoon {
+		} else if c != nil && c.Source == routing.SourceVariable && time.Unix(0, c.NotAfter).Sub(base.Now()) < expiresSoon {
 			add("The certificate of %s expires on %s: put a new one into its variable", s.Host, base.Time(time.Unix(0, c.NotAfter)))
 		}
 	}
@@ -174,7 +174,7 @@ func problems(all *routing.List) []string {
 }
 
 func nextAttempt(c *routing.CertificateStatus) string {
-	if wait := time.Until(time.Unix(0, c.RetryAt)); wait > 0 {
+	if wait := time.Unix(0, c.RetryAt).Sub(base.Now()); wait > 0 {
 		return fmt.Sprintf(" (next attempt in %s)", base.Age(wait))
 	}
 	return ""

@@ -44,7 +44,7 @@ func (q *Queries) alertList(ctx context.Context, r *msg.AlertQuery) (*msg.AlertL
 				public := *a
 				public.ToldBegin, public.ToldEnd = nil, nil // only operators may see which receivers were notified
 				if a.Fires() {
-					public.SilencedUntil = alert.SilencedUntil(a, snap.Silences(), time.Now().UnixNano())
+					public.SilencedUntil = alert.SilencedUntil(a, snap.Silences(), cmp.Or(q.cfg.Past, time.Now()).UnixNano())
 				}
 				list = append(list, &public)
 			}

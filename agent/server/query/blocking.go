@@ -37,9 +37,13 @@ type response[Resp any] interface {
 func run[Resp any, P response[Resp]](ctx context.Context, q *Queries, o *msg.QueryOptions, topics []state.Topic,
 	look func(*state.Snapshot) (result[Resp], error),
 ) (*Resp, error) {
+	past := !q.cfg.Past.IsZero()
+	if past && o.MinIndex > 0 {
+		return nil, model.Errorf(model.CodeInvalid, "the past does not change, so a read of it cannot wait for an index")
+	}
 	// Verify leadership in the default mode too: a leader that was paused and replaced meanwhile would return old
 	// data. The check is free while the leader holds its lease.
-	if !o.Stale {
+	if !o.Stale && !past {
 		if _, err := q.cfg.Consensus.ReadIndex(ctx); err != nil {
 			return nil, err
 		}

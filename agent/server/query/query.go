@@ -21,7 +21,7 @@ type Consensus interface {
 	LastContact() time.Duration
 }
 
-// Config is what Queries need. All fields but Leaderless are required.
+// Config is what Queries need. All fields but Leaderless and Past are required.
 type Config struct {
 	Store     *state.Store
 	Consensus Consensus
@@ -30,6 +30,8 @@ type Config struct {
 	Leaderless func() *state.Snapshot
 	// TrashRetention is how long a deleted item stays in the trash.
 	TrashRetention time.Duration
+	// Past is set if Store has the state of that time. Only the methods of AnswersPast may be called then, and need no Secrets.
+	Past time.Time
 }
 
 // Queries holds the read handlers.

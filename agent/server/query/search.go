@@ -58,7 +58,7 @@ func (q *Queries) search(ctx context.Context, r *msg.SearchRequest) (*msg.Search
 				resp: &msg.SearchResponse{Matches: map[string][]msg.SearchMatch{}, Truncations: map[string]bool{}},
 			}
 			known := false
-			for _, c := range prefixContexts {
+			for _, c := range q.searchable() {
 				if wanted == contextAll || wanted == c {
 					known = true
 					f.collect(c, f.candidates(snap, c, r.Fuzzy))
@@ -69,7 +69,7 @@ func (q *Queries) search(ctx context.Context, r *msg.SearchRequest) (*msg.Search
 			}
 			if !known {
 				return result[msg.SearchResponse]{}, model.Errorf(model.CodeInvalid,
-					"context must be one of %s or all; got %q", strings.Join(prefixContexts, ", "), r.Context)
+					"context must be one of %s or all; got %q", strings.Join(q.searchable(), ", "), r.Context)
 			}
 			return result[msg.SearchResponse]{f.resp, snap.Index(), ""}, nil
 		})

@@ -201,6 +201,7 @@ var shared = [][3]string{
 	{"stale", "boolean", "Let any server answer, even without a leader."},
 	{"index", "integer", "Wait until the answer's index is above this one, where the route can block."},
 	{"wait", "string", "The longest time to wait with index, such as 30s; at most 5m."},
+	{"at", "string", "Answer for this time in the past, in RFC 3339. A route whose data the history lacks refuses it."},
 	{"prefix", "string", "List only those whose id begins with this."},
 	{"filter", "string", "List only those that this expression selects."},
 	{"per_page", "integer", "List at most this many. The header X-Nomad-NextToken then names the next page."},
@@ -211,7 +212,7 @@ var shared = [][3]string{
 // These say how many entries of shared apply to all routes, and how many to all reads. The remaining entries apply only to paginated lists.
 const (
 	sharedByAll   = 2
-	sharedByReads = 5
+	sharedByReads = 6
 )
 
 func sharedParameters() object {
