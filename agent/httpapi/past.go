@@ -18,10 +18,11 @@ func (q *request) parseAt() (err error) {
 		return nil
 	}
 	q.w.Header().Set(api.AtHeader, "refused")
+	_, byAgent := q.route.NeedsOf(q.r.Method)
 	switch reads := q.r.Method == http.MethodGet || q.r.Method == http.MethodHead || q.route.Path == "/v1/search"; {
 	case !reads:
 		return bad("only reads can be made for a time in the past")
-	case q.route.Here || q.route.Stream:
+	case byAgent || q.route.Stream:
 		return bad("this is not known for the past: the history has the cluster's state, and nothing of agents or streams")
 	}
 	if q.at, err = when.Parse(q.param("at"), time.Now().UTC()); err != nil {
