@@ -57,7 +57,7 @@ func (q *request) listACL(r msg.ACLQuery) (rows []any, err error) {
 		return nil, err
 	}
 	out, err := msg.ACLRead.Call(q.r.Context(), q.servers(), &r)
-	if err != nil && q.unguarded() { // older servers lack this method; report that ACLs are disabled instead
+	if err != nil && q.at.IsZero() && q.unguarded() { // older servers lack this method; report that ACLs are disabled instead
 		err = bad(acl.Disabled)
 	}
 	if err != nil {
