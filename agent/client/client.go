@@ -39,6 +39,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/watch"
 	"github.com/steppe-project/steppe/agent/ingress"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/drivers/storage/btrfs"
 	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/model"
@@ -217,8 +218,8 @@ func (c *Client) assemble(ctx context.Context) error {
 		Devices: c.devices, CSI: c.csi, Watcher: c.watcher, RegistryLogin: atServer(c, msg.RegistryLoginGet), FetchImage: c.fetchImage,
 		DB: c.store, Drivers: c.drivers, Reports: c.reports, Node: c.description.current, Region: cfg.Region, Base: cfg.AllocDir, Artifacts: cfg.Artifacts,
 		HostEnv: hook.HostEnv(cfg.environ(), cfg.deniedEnv()), MaxKillTimeout: cfg.MaxKillTimeout,
-		ParallelStarts: max(minStarts, startsPerCore*runtime.NumCPU()),
-		Lease:          c.lease.State, Foreign: c.lease.Foreign, Boot: c.gate.Booted(), Gate: c.gate,
+		ParallelStarts: max(minStarts, startsPerCore*runtime.NumCPU()), Cgroups: cgroup.NewWarmer(),
+		Lease: c.lease.State, Foreign: c.lease.Foreign, Boot: c.gate.Booted(), Gate: c.gate,
 		Attacher: attach.Set{c.volumes, c.nets, c.csi}, FetchDisk: c.fetchDisk,
 		Sweep: driverset.Sweep, Processes: driverset.Processes, Place: driverset.Place, Logger: c.log, IdentityEpoch: cfg.IdentityEpoch,
 		TaskConns: cfg.TaskConns, Sign: atServer(c, msg.IdentitySign), Withdrawn: func(ctx context.Context, allocID string, ids []string) {

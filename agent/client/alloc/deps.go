@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/report"
 	"github.com/steppe-project/steppe/agent/client/watch"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
@@ -63,6 +64,8 @@ type Deps struct {
 	// ParallelStarts is the number of a namespace's tasks that may be starting at the same time. All namespaces
 	// together may have twice as many.
 	ParallelStarts int
+	// Cgroups, if set, is told of starts, and run by the Set.
+	Cgroups *cgroup.Warmer
 	// Lease returns the time since the servers last confirmed the node's lease, and the duration of a lease. If it
 	// is nil, the lease never expires.
 	Lease func() (silent, lasts time.Duration)

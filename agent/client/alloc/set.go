@@ -93,6 +93,7 @@ func (s *Set) Run(ctx context.Context) error {
 		s.launch(ctx, r)
 	}
 	s.mu.Unlock()
+	s.wg.Go(func() { s.deps.Cgroups.Run(ctx) })
 	for ctx.Err() == nil {
 		select {
 		case f := <-s.work:

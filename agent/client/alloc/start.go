@@ -74,10 +74,12 @@ func (r *Runner) start(ctx context.Context, t *taskRun) {
 // run starts the task and posts the outcome to the event loop. The context wait covers the preparation, and is cancelled when
 // the start is abandoned. The context call covers the driver call, and lives longer because interrupting StartTask is unsafe.
 func (p *startPlan) run(wait, call context.Context) {
+	p.r.deps.Cgroups.Expect()
 	if err := p.prepare(wait); err != nil {
 		p.fail(task.SetupFailed, err)
 		return
 	}
+	p.r.deps.Cgroups.Expect() // again, after a long preparation
 	driver := p.driver
 	defer p.holdSlot()()
 	pump, err := p.prepareForPlugin(driver, p.config)
