@@ -31,7 +31,11 @@ func (a *Agent) AwaitMove(ctx context.Context, reread func() (*config.Config, er
 	for told := ""; ; {
 		now := localAddresses()
 		lost := slices.DeleteFunc(slices.Clone(used), func(addr netip.Addr) bool { return slices.Contains(now, addr) })
-		if from, to, ok := successor(lost, a.localAtStart, config.OutwardIPs()); ok {
+		var outward []netip.Addr
+		if len(lost) > 0 { // listing them takes a dump of all addresses for each link
+			outward = config.OutwardIPs()
+		}
+		if from, to, ok := successor(lost, a.localAtStart, outward); ok {
 			obstacle := moveObstacle(reread, lost)
 			if obstacle == "" {
 				a.log.Warn("the machine's address has changed: the agent is restarting, and its tasks keep running", "from", from, "to", to)
@@ -136,7 +140,7 @@ func localAddresses() []netip.Addr {
 }
 
 // addressNotices returns a channel that signals when an IPv4 address is added or removed, until ctx ends. It is
-// nil if netlink is not permitted. IPv6 is left to polling, because every container adds a link-local address.
+// nil if netlink is not permitted. IPv6 is left to polling, because every new link may add a link-local address.
 func addressNotices(ctx context.Context) <-chan struct{} {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_ROUTE)
 	if err != nil {
