@@ -186,7 +186,9 @@ func (d *Driver) attach(n *network, r *plugins.NetworkRequest) error {
 			return err
 		}
 		next.Address = addr
-		d.keep(n.id, addr)
+		var keeping sync.WaitGroup // the disk works while the links are made
+		keeping.Go(func() { d.keep(n.id, addr) })
+		defer keeping.Wait()
 	}
 	err := d.choosePorts(n, next)
 	if err == nil {

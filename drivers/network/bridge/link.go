@@ -1,8 +1,10 @@
 package bridge
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"net/netip"
 	"os"
@@ -30,6 +32,10 @@ const (
 	maxMTU = 1500
 	// deleteGroup is the link group ("STEP") into which links are moved so that one request deletes them all.
 	deleteGroup = 0x53544550
+	// loopbackIndex is the same in every namespace.
+	loopbackIndex = 1
+	// noAddressGeneration is IN6_ADDR_GEN_MODE_NONE.
+	noAddressGeneration = 1
 )
 
 // hostLinkName returns the name of the host end of a network's veth pair, which contains its address in hexadecimal.
@@ -42,10 +48,9 @@ func macAddress(addr netip.Addr) net.HardwareAddr {
 	return net.HardwareAddr{0x02, 0x53, b[0], b[1], b[2], b[3]}
 }
 
-// setLoopbackUp brings up the loopback interface in the calling thread's namespace. Its index is always 1, and it
-// is down in a new namespace.
+// setLoopbackUp brings up the loopback interface in the calling thread's namespace. It is down in a new one.
 func setLoopbackUp() error {
-	if err := netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: 1}}); err != nil {
+	if err := netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: loopbackIndex}}); err != nil {
 		return fmt.Errorf("loopback: %w", err)
 	}
 	return nil
@@ -54,7 +59,7 @@ func setLoopbackUp() error {
 // hostNamespace gives a thread that has entered another network namespace access to the host's.
 type hostNamespace struct {
 	fd     int
-	socket *nl.NetlinkSocket // for requests that Handle cannot make
+	socket routeSocket
 	*netlink.Handle
 }
 
@@ -68,18 +73,18 @@ func openHostNamespace() (*hostNamespace, error) {
 		unix.Close(fd)
 		return nil, fmt.Errorf("netlink: %w", err)
 	}
-	socket, err := nl.Subscribe(unix.NETLINK_ROUTE)
+	socket, err := openRouteSocket()
 	if err != nil {
 		h.Close()
 		unix.Close(fd)
-		return nil, fmt.Errorf("netlink: %w", err)
+		return nil, err
 	}
 	return &hostNamespace{fd, socket, h}, nil
 }
 
 func (h *hostNamespace) close() {
 	h.Close()
-	h.socket.Close()
+	h.socket.close()
 	unix.Close(h.fd)
 }
 
@@ -87,12 +92,14 @@ func (h *hostNamespace) close() {
 // first, because the end that comes up last can send immediately. If strict is set, all traffic must go through the host, so
 // that network policies apply to it.
 func (h *hostNamespace) join(id string, addr netip.Addr, b bridge, strict bool) error {
-	if err := setLoopbackUp(); err != nil {
+	inside, err := openRouteSocket()
+	if err != nil {
 		return err
 	}
-	link, err := netlink.LinkByName(containerLink)
-	if errors.As(err, &netlink.LinkNotFoundError{}) {
-		link, err = h.newLink(addr, b)
+	defer inside.close()
+	index, err := inside.index(containerLink)
+	if errors.Is(err, unix.ENODEV) {
+		index, err = h.newLink(inside, addr, b)
 	}
 	if err != nil {
 		return fmt.Errorf("interface: %w", err)
@@ -103,7 +110,7 @@ func (h *hostNamespace) join(id string, addr netip.Addr, b bridge, strict bool) 
 	if err := sysctl("net/ipv6/conf/"+containerLink+"/disable_ipv6", "1"); err != nil {
 		return err
 	}
-	if err := configureLink(link, addr, b, strict); err != nil {
+	if err := inside.send(configureLink(index, addr, b, strict)...); err != nil {
 		return err
 	}
 	return h.settle(addr, b)
@@ -111,73 +118,105 @@ func (h *hostNamespace) join(id string, addr netip.Addr, b bridge, strict bool) 
 
 // configureLink sets the address and routes of a network's interface. An interface with a cluster address has no on-link
 // neighbours, so that replies go through the host, which must undo the NAT of service addresses.
-func configureLink(link netlink.Link, addr netip.Addr, b bridge, strict bool) error {
-	index, gateway := link.Attrs().Index, b.gateway().AsSlice()
-	toGateway := &netlink.Route{LinkIndex: index, Dst: ipnet.From(b.gateway(), addr.BitLen()), Scope: netlink.SCOPE_LINK}
+func configureLink(index int, addr netip.Addr, b bridge, strict bool) []routeChange {
+	toGateway := routeRequest(index, netip.PrefixFrom(b.gateway(), addr.BitLen()), netip.Addr{})
 	bits := b.Subnet.Bits()
-	var routes []*netlink.Route
+	var routes []routeChange
 	if !b.Subnet.Contains(addr) {
 		bits = addr.BitLen()
 		routes = append(routes, toGateway)
 	} else if strict {
-		routes = append(routes, toGateway, &netlink.Route{LinkIndex: index, Dst: ipnet.From(b.Subnet.Addr(), bits), Gw: gateway})
+		routes = append(routes, toGateway, routeRequest(index, b.Subnet, b.gateway()))
 	}
-	if err := netlink.AddrReplace(link, &netlink.Addr{IPNet: ipnet.From(addr, bits)}); err != nil {
-		return fmt.Errorf("address: %w", err)
-	}
-	if err := netlink.LinkSetUp(link); err != nil {
-		return fmt.Errorf("interface: %w", err)
-	}
-	for _, route := range routes {
-		if err := netlink.RouteReplace(route); err != nil {
-			return fmt.Errorf("route to %s: %w", route.Dst, err)
-		}
-	}
-	if err := netlink.RouteReplace(&netlink.Route{LinkIndex: index, Gw: gateway}); err != nil {
-		return fmt.Errorf("default route: %w", err)
-	}
-	return nil
+	routes = append(routes, routeRequest(index, netip.PrefixFrom(netip.IPv4Unspecified(), 0), b.gateway()))
+	return append([]routeChange{
+		newChange("loopback", unix.RTM_SETLINK, 0, linkUp(loopbackIndex)),
+		addressRequest(index, netip.PrefixFrom(addr, bits)),
+		newChange("interface", unix.RTM_SETLINK, 0, linkUp(index)),
+	}, routes...)
 }
 
-// newLink creates a veth pair. A host link with the same name is left over from a lost namespace, and is replaced.
-func (h *hostNamespace) newLink(addr netip.Addr, b bridge) (netlink.Link, error) {
-	veth := netlink.NewVeth(netlink.LinkAttrs{Name: containerLink, MTU: b.mtu, TxQLen: -1, HardwareAddr: macAddress(addr)})
-	veth.PeerName, veth.PeerNamespace = hostLinkName(addr), netlink.NsFd(h.fd)
-	err := netlink.LinkAdd(veth)
+func addressRequest(index int, at netip.Prefix) routeChange {
+	header := &nl.IfAddrmsg{IfAddrmsg: unix.IfAddrmsg{Family: unix.AF_INET, Prefixlen: uint8(at.Bits()), Index: uint32(index)}}
+	own := at.Addr().AsSlice()
+	r := newChange("address", unix.RTM_NEWADDR, createOrReplace, header, nl.NewRtAttr(unix.IFA_LOCAL, own))
+	if !at.IsSingleIP() {
+		broadcast := binary.BigEndian.Uint32(own) | math.MaxUint32>>at.Bits()
+		r.AddData(nl.NewRtAttr(unix.IFA_BROADCAST, binary.BigEndian.AppendUint32(nil, broadcast)))
+	}
+	return r
+}
+
+// routeRequest makes a route on the link itself if gateway is not valid.
+func routeRequest(index int, to netip.Prefix, gateway netip.Addr) routeChange {
+	header := nl.NewRtMsg()
+	header.Family = unix.AF_INET
+	header.Dst_len = uint8(to.Bits())
+	r := newChange("route to "+to.String(), unix.RTM_NEWROUTE, createOrReplace, header,
+		nl.NewRtAttr(unix.RTA_DST, to.Addr().AsSlice()), numberAttr(unix.RTA_OIF, index))
+	if gateway.IsValid() {
+		r.AddData(nl.NewRtAttr(unix.RTA_GATEWAY, gateway.AsSlice()))
+	} else {
+		header.Scope = unix.RT_SCOPE_LINK
+	}
+	return r
+}
+
+// newLink creates a veth pair, and returns the index of its inner end. A host link with the same name is left over from a lost
+// namespace, and is replaced.
+func (h *hostNamespace) newLink(inside routeSocket, addr netip.Addr, b bridge) (int, error) {
+	// By default the kernel makes a queue for each processor, and then waits while it cuts them down to one.
+	common := []nl.NetlinkRequestData{numberAttr(unix.IFLA_MTU, b.mtu), numberAttr(unix.IFLA_NUM_TX_QUEUES, 1), numberAttr(unix.IFLA_NUM_RX_QUEUES, 1)}
+	info := nl.NewRtAttr(unix.IFLA_LINKINFO, nil)
+	info.AddRtAttr(nl.IFLA_INFO_KIND, []byte("veth"))
+	peer := info.AddRtAttr(nl.IFLA_INFO_DATA, nil).AddRtAttr(nl.VETH_INFO_PEER, nil)
+	peer.AddChild(nl.NewIfInfomsg(unix.AF_UNSPEC))
+	peer.AddChild(textAttr(unix.IFLA_IFNAME, hostLinkName(addr)))
+	peer.AddChild(numberAttr(unix.IFLA_NET_NS_FD, h.fd))
+	veth := newChange("veth", unix.RTM_NEWLINK, unix.NLM_F_CREATE|unix.NLM_F_EXCL, nl.NewIfInfomsg(unix.AF_UNSPEC),
+		textAttr(unix.IFLA_IFNAME, containerLink), nl.NewRtAttr(unix.IFLA_ADDRESS, macAddress(addr)), info)
+	for _, attr := range common {
+		peer.AddChild(attr)
+		veth.AddData(attr)
+	}
+	err := inside.send(veth)
 	if errors.Is(err, unix.EEXIST) {
-		old, oldErr := h.LinkByName(hostLinkName(addr))
-		if oldErr == nil {
-			oldErr = h.LinkDel(old)
-		}
-		// The kernel may have removed it meanwhile, with its namespace.
-		if err = oldErr; err == nil || errors.Is(err, unix.ENODEV) || errors.As(err, &netlink.LinkNotFoundError{}) {
-			err = netlink.LinkAdd(veth)
+		err = h.socket.send(newChange("old link", unix.RTM_DELLINK, 0, nl.NewIfInfomsg(unix.AF_UNSPEC), textAttr(unix.IFLA_IFNAME, hostLinkName(addr))))
+		if err == nil || errors.Is(err, unix.ENODEV) { // the kernel may have removed it meanwhile, with its namespace
+			err = inside.send(veth)
 		}
 	}
-	return veth, err
+	if err != nil {
+		return 0, err
+	}
+	return inside.index(containerLink)
 }
 
 // plug attaches the host end of a network's veth pair to the bridge.
 func (h *hostNamespace) plug(id string, addr netip.Addr, b bridge, strict bool) error {
-	link, err := h.LinkByName(hostLinkName(addr))
+	name := hostLinkName(addr)
+	index, err := h.socket.index(name)
 	if err != nil {
-		return fmt.Errorf("its link %s: %w", hostLinkName(addr), err)
+		return fmt.Errorf("its link %s: %w", name, err)
 	}
-	if err := h.guard(link, addr, b, strict); err != nil {
+	if err := h.guard(index, addr, b, strict); err != nil {
 		return err
 	}
-	if a := link.Attrs(); a.MasterIndex == b.index && a.Flags&net.FlagUp != 0 && a.Alias == aliasPrefix+id {
-		return nil
+	// A port needs no IPv6 address, for which the kernel would send packets and notify every listener. Kernels without IPv6 refuse this.
+	noAddress := nl.NewRtAttr(unix.IFLA_AF_SPEC, nil)
+	noAddress.AddRtAttr(unix.AF_INET6, nil).AddRtAttr(unix.IFLA_INET6_ADDR_GEN_MODE, []byte{noAddressGeneration})
+	_ = h.socket.send(newChange("IPv6", unix.RTM_SETLINK, 0, linkHeader(unix.AF_UNSPEC, index), noAddress))
+
+	hairpin := nl.NewRtAttr(unix.IFLA_PROTINFO|unix.NLA_F_NESTED, nil)
+	if b.hairpin {
+		hairpin.AddRtAttr(nl.IFLA_BRPORT_MODE, []byte{1})
+	} else {
+		hairpin.AddRtAttr(nl.IFLA_BRPORT_MODE, []byte{0})
 	}
-	for _, step := range []error{
-		h.LinkSetAlias(link, aliasPrefix+id), h.LinkSetMasterByIndex(link, b.index),
-		h.LinkSetHairpin(link, b.hairpin), h.LinkSetUp(link),
-	} {
-		if step != nil {
-			return fmt.Errorf("putting its link %s on the bridge: %w", hostLinkName(addr), step)
-		}
-	}
-	return nil
+	text := "putting its link " + name + " on the bridge"
+	return h.socket.send(
+		newChange(text, unix.RTM_SETLINK, 0, linkUp(index), nl.NewRtAttr(unix.IFLA_IFALIAS, []byte(aliasPrefix+id)), numberAttr(unix.IFLA_MASTER, b.index)),
+		newChange(text, unix.RTM_SETLINK, 0, linkHeader(unix.AF_BRIDGE, index), hairpin))
 }
 
 // settleTime bounds the wait for links that have come up.

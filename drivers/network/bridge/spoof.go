@@ -79,16 +79,15 @@ var warnOfSpoofing sync.Once
 // guard attaches the anti-spoofing filter (ownFrames) to the host end of a network's link, where its tasks cannot remove it. If
 // strict is set, the filter includes toMachineOnly, and missing kernel support is an error. Otherwise missing support only logs
 // a warning.
-func (h *hostNamespace) guard(link netlink.Link, addr netip.Addr, b bridge, strict bool) error {
+func (h *hostNamespace) guard(index int, addr netip.Addr, b bridge, strict bool) error {
 	program := ownFrames(addr)
 	if strict {
 		program = append(toMachineOnly(b.gateway()), program...)
 	}
-	err := h.QdiscAdd(&netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{
-		LinkIndex: link.Attrs().Index, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT,
-	}})
+	err := h.socket.send(newChange("clsact", unix.RTM_NEWQDISC, unix.NLM_F_CREATE|unix.NLM_F_EXCL,
+		&nl.TcMsg{Ifindex: int32(index), Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT}, textAttr(nl.TCA_KIND, "clsact")))
 	if err == nil || errors.Is(err, unix.EEXIST) {
-		err = h.attachFilter(link.Attrs().Index, program)
+		err = h.attachFilter(index, program)
 	}
 	if err != nil && strict {
 		return fmt.Errorf("network policies need the kernel modules sch_ingress and cls_bpf: %w", err)
@@ -101,7 +100,7 @@ func (h *hostNamespace) guard(link netlink.Link, addr netip.Addr, b bridge, stri
 	return nil
 }
 
-// attachFilter adds a classic BPF program at a link's ingress. It builds the request itself, because package netlink supports only eBPF.
+// attachFilter adds a classic BPF program at a link's ingress.
 func (h *hostNamespace) attachFilter(index int, program []bpf.Instruction) error {
 	raw, err := bpf.Assemble(program)
 	if err != nil {
@@ -111,17 +110,12 @@ func (h *hostNamespace) attachFilter(index int, program []bpf.Instruction) error
 	if err != nil {
 		return err
 	}
-	req := nl.NewNetlinkRequest(unix.RTM_NEWTFILTER, unix.NLM_F_CREATE|unix.NLM_F_REPLACE|unix.NLM_F_ACK)
-	req.Sockets = map[int]*nl.SocketHandle{unix.NETLINK_ROUTE: {Socket: h.socket}}
-	req.AddData(&nl.TcMsg{
+	header := &nl.TcMsg{
 		Ifindex: int32(index), Handle: 1, Parent: netlink.HANDLE_MIN_INGRESS, Info: netlink.MakeHandle(1, nl.Swap16(unix.ETH_P_ALL)),
-	})
-	req.AddData(nl.NewRtAttr(nl.TCA_KIND, nl.ZeroTerminated("bpf")))
+	}
 	options := nl.NewRtAttr(nl.TCA_OPTIONS, nil)
 	options.AddRtAttr(nl.TCA_BPF_OPS_LEN, nl.Uint16Attr(uint16(len(raw))))
 	options.AddRtAttr(nl.TCA_BPF_OPS, code)
 	options.AddRtAttr(nl.TCA_BPF_FLAGS, nl.Uint32Attr(nl.TCA_BPF_FLAG_ACT_DIRECT))
-	req.AddData(options)
-	_, err = req.Execute(unix.NETLINK_ROUTE, 0)
-	return err
+	return h.socket.send(newChange("filter", unix.RTM_NEWTFILTER, createOrReplace, header, textAttr(nl.TCA_KIND, "bpf"), options))
 }
