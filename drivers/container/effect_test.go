@@ -37,6 +37,8 @@ func effects() []effect {
 	const status, caps = "cat /proc/self/status | grep ", "CapBnd:\t00000000"
 	return []effect{
 		{block{"entrypoint": []string{"sh", "-c", "echo $0"}, "args": []string{"given"}}, "given", ""},
+		{sh("cat /proc/self/timerslack_ns; test -e /proc/$$/fd/3 || echo closed"), "50000\nclosed", ""}, // nothing of the launcher's stays
+		{sh("test -e /sys/fs || echo covered", "tmpfs", []string{"/sys"}), "covered", ""},
 		{sh("pwd", "work_dir", "/tmp"), "/tmp", ""},
 		{sh("pwd", "working_dir", "/tmp"), "/tmp", ""},
 		{sh("hostname", "hostname", "named"), "named", ""},

@@ -43,10 +43,11 @@ import (
 	"github.com/steppe-project/steppe/drivers/shim"
 )
 
-// initArg and initEnv identify libcontainer's init process. libcontainer chooses both values.
+// initArg and initEnv identify libcontainer's init process. libcontainer chooses these values.
 const (
-	initArg = "init"
-	initEnv = "_LIBCONTAINER_INITPIPE"
+	initArg     = "init"
+	initEnv     = "_LIBCONTAINER_INITPIPE"
+	initTypeEnv = "_LIBCONTAINER_INITTYPE"
 )
 
 // Spec is one container to start.
@@ -99,12 +100,27 @@ func Main(args []string) (handled bool) {
 		return false
 	case args[1] == initArg && os.Getenv(initEnv) != "":
 		debug.SetGCPercent(-1) // no GC needed: this process lives for milliseconds
+		prepareInit()
 		libcontainer.Init()
 	case args[1] == shim.LauncherArg && len(args) == 2:
 		debug.SetGCPercent(-1)
-		os.Exit(launch())
+		// During package initialization this goroutine is locked to its thread, so every switch to one of
+		// libcontainer's goroutines would also switch threads.
+		go func() { os.Exit(launch()) }()
+		select {}
 	}
 	return false
+}
+
+// usualTimerSlack is the kernel's default, in nanoseconds. The shim gives a launcher more, which init inherits.
+const usualTimerSlack = 50_000
+
+// prepareInit keeps from the task's program what only the start needs.
+func prepareInit() {
+	if os.Getenv(initTypeEnv) == "standard" { // and not a further command in a container
+		unix.CloseOnExec(execNoticeFD)
+		_ = unix.Prctl(unix.PR_SET_TIMERSLACK, usualTimerSlack, 0, 0, 0) // cannot fail
+	}
 }
 
 // launch is the launcher's main function. It returns the exit code.
@@ -167,7 +183,7 @@ func (s *Spec) start(report *shim.Report) (pid int, err error) {
 			err = errors.Join(err, s.discard())
 		}
 	}()
-	p, err := s.mainProcess(report)
+	p, executed, err := s.mainProcess(report)
 	if err != nil {
 		return 0, err
 	}
@@ -177,6 +193,7 @@ func (s *Spec) start(report *shim.Report) (pid int, err error) {
 	if err := container.Start(p); err != nil {
 		return 0, err
 	}
+	p.ExtraFiles[0].Close()
 	if pid, err = p.Pid(); err != nil {
 		return 0, err
 	}
@@ -204,7 +221,7 @@ func (s *Spec) start(report *shim.Report) (pid int, err error) {
 	if err := container.Exec(); err != nil {
 		return 0, err
 	}
-	return pid, s.awaitExec(pid, before)
+	return pid, s.awaitExec(pid, before, executed)
 }
 
 // prepareMounts mounts the image and volumes, if the launcher has its own mount namespace.
@@ -225,13 +242,19 @@ func (s *Spec) prepareMounts(warn func(string)) error {
 	return nil
 }
 
-// mainProcess is like Process, and also connects the task's standard input and output.
-func (s *Spec) mainProcess(report *shim.Report) (*libcontainer.Process, error) {
+// mainProcess is like Process, and also connects the task's standard input and output. The pipe executed ends when the
+// process executes the task's program or exits, once the caller has closed its own copy of the other end, in p.ExtraFiles.
+func (s *Spec) mainProcess(report *shim.Report) (p *libcontainer.Process, executed *os.File, err error) {
 	stdin, err := s.stdin()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	p := s.Process()
+	executed, notice, err := os.Pipe()
+	if err != nil {
+		return nil, nil, err
+	}
+	p = s.Process()
+	p.ExtraFiles = []*os.File{notice}
 	p.Init = true
 	p.Stdin = stdin
 	p.Stdout = os.Stdout
@@ -239,7 +262,7 @@ func (s *Spec) mainProcess(report *shim.Report) (*libcontainer.Process, error) {
 	if s.Terminal {
 		p.ConsoleSocket = report.Console()
 	}
-	return p, nil
+	return p, executed, nil
 }
 
 // loadFilter applies a seccomp filter to all threads of this process.
@@ -270,14 +293,20 @@ func (s *Spec) stdin() (*os.File, error) {
 // libcontainer's init executes the task's program shortly after Exec returns. The launcher waits for that, because
 // until then a signal would reach the wrong program.
 const (
-	execPoll = 100 * time.Microsecond
-	execWait = 20 * time.Second // long, because a task with few CPU shares starts slowly on a busy machine
+	execNoticeFD = 3 // in init, the first of libcontainer.Process.ExtraFiles
+	execPoll     = 100 * time.Microsecond
+	execWait     = 20 * time.Second // long, because a task with few CPU shares starts slowly on a busy machine
 )
 
 // awaitExec waits until the process's name differs from before. If the process exits under its old name, the
 // kernel refused to execute the program, and awaitExec returns an error.
-func (s *Spec) awaitExec(pid int, before string) error {
-	for end := time.Now().Add(execWait); comm(pid) == before; time.Sleep(execPoll) {
+func (s *Spec) awaitExec(pid int, before string, executed *os.File) error {
+	end := time.Now().Add(execWait)
+	// The end of the pipe does not tell which of the two happened, so the loop decides, usually at once.
+	if executed.SetReadDeadline(end) == nil {
+		_, _ = executed.Read(make([]byte, 1))
+	}
+	for ; comm(pid) == before; time.Sleep(execPoll) {
 		var ws unix.WaitStatus
 		if got, _ := unix.Wait4(pid, &ws, unix.WNOHANG, nil); got == pid {
 			return fmt.Errorf("exec: %q: %s", s.Args[0], refused)

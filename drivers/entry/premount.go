@@ -16,7 +16,7 @@ import (
 	"github.com/steppe-project/steppe/internal/subpath"
 )
 
-// premount performs the mounts that need none of the container's namespaces, below Config.Rootfs in the launcher's
+// premount performs the mounts that need none of the container's new namespaces, below Config.Rootfs in the launcher's
 // mount namespace, which the container inherits. This is an optimization: libcontainer makes a hundred system
 // calls per mount, which was a quarter of the start time. Mounts that fail here are left to libcontainer, which
 // reports the error.
@@ -31,10 +31,11 @@ func (s *Spec) premount() {
 	defer unix.Close(root)
 	var left []*configs.Mount
 	for _, m := range s.Config.Mounts {
+		// Of two mounts that overlap, the later one must stay on top.
 		covered := slices.ContainsFunc(left, func(l *configs.Mount) bool {
-			return subpath.Within(m.Destination, strings.TrimSuffix(l.Destination, "/"))
+			return subpath.Within(m.Destination, strings.TrimSuffix(l.Destination, "/")) || subpath.Within(l.Destination, strings.TrimSuffix(m.Destination, "/"))
 		})
-		if covered || mountBelow(root, m) != nil {
+		if covered || s.mountEarly(root, m) != nil {
 			left = append(left, m)
 			continue
 		}
@@ -47,6 +48,16 @@ func (s *Spec) premount() {
 
 // errLater means that a mount must wait until the container's namespaces exist.
 var errLater = errors.New("to be mounted inside")
+
+func (s *Spec) mountEarly(root int, m *configs.Mount) error {
+	switch m.Device {
+	case "sysfs":
+		return s.mountSysfs(root, m)
+	case "cgroup":
+		return s.mountCgroupsV1(root, m)
+	}
+	return mountBelow(root, m)
+}
 
 func mountBelow(root int, m *configs.Mount) error {
 	switch {

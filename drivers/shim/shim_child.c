@@ -119,6 +119,10 @@ static void die_with_parent(pid_t parent)
 		_exit(127);
 }
 
+/* In a young Go process, the runtime's monitor wakes every 20 microseconds, which took a tenth of
+ * a launcher's processor time. Timer slack slows it down. The task gets the usual slack back. */
+static const unsigned long launcher_slack_ns = 2000000;
+
 static void child(const struct shim_config *c, const int fds[SHIM_CHILD_FDS], int notes, pid_t parent)
 {
 	reset_signals();
@@ -128,6 +132,8 @@ static void child(const struct shim_config *c, const int fds[SHIM_CHILD_FDS], in
 		if (fds[i] >= 0 && dup2(fds[i], i) < 0)
 			note(notes, 1, STAGE_OUTPUT, errno);
 	set_limits(c, notes);
+	if (c->payload)
+		prctl(PR_SET_TIMERSLACK, launcher_slack_ns);
 	if (c->own_mounts && unshare(CLONE_NEWNS) < 0)
 		note(notes, 1, STAGE_MOUNTS, errno);
 	join_network(c, notes);
