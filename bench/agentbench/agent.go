@@ -39,8 +39,8 @@ type agent struct {
 }
 
 // startAgent starts an agent on free ports and waits until its drivers are healthy. It is a dev agent or, if
-// secure is true, a node configured by steppe init.
-func startAgent(ctx context.Context, steppe string, secure bool) (_ *agent, err error) {
+// secure is true, a node configured by steppe init. settings are added to its configuration.
+func startAgent(ctx context.Context, steppe string, secure bool, settings string) (_ *agent, err error) {
 	a := &agent{done: make(chan error, 1)}
 	if a.dir, err = os.MkdirTemp("", "steppe-bench-"); err != nil {
 		return nil, err
@@ -60,7 +60,7 @@ func startAgent(ctx context.Context, steppe string, secure bool) (_ *agent, err 
 	}
 	conf := filepath.Join(a.dir, "ports.hcl")
 	text := fmt.Sprintf("leave_on_interrupt = true\nports {\n  http = %d\n  rpc = %d\n  serf = %d\n}\n", ports[0], ports[1], ports[2])
-	if err := os.WriteFile(conf, []byte(text), 0o600); err != nil {
+	if err := os.WriteFile(conf, []byte(text+settings), 0o600); err != nil {
 		return nil, err
 	}
 	log, err := os.Create(filepath.Join(a.dir, "agent.log"))

@@ -30,11 +30,10 @@ import (
 const (
 	containerP50MS     = 90
 	hundredContainerMS = 4000
-	perContainerMB     = 2
+	perContainerMB     = 0.5
 	pullFiles          = 5000
 	pullFileBytes      = 20 << 10 // 100 MB in all
 	pullRounds         = 5
-	podmanRounds       = 20
 	container          = "docker" // as job files name the driver
 )
 
@@ -116,33 +115,17 @@ func push(ref string, files map[string][]byte, config v1.Config) error {
 	return remote.Write(tag, image)
 }
 
-// containers benchmarks the container driver against podman, with the same images.
+// containers benchmarks the container driver against podman and the last release, with the same images.
 func (m *measurer) containers(ctx context.Context) error {
 	if ok, err := m.prepareContainers(ctx); !ok {
 		return err
 	}
-	took, err := m.submissions(ctx, container)
-	if err != nil {
-		return err
+	for _, measure := range []func(context.Context) error{m.singleStarts, m.bursts} {
+		if err := measure(ctx); err != nil {
+			return err
+		}
 	}
-	row(fmt.Sprintf("container, submit → running, p50 of %d", len(took)), median(took), containerP50MS, "ms")
-	// podman's default ulimits exceed what a confined root may grant, and crun does not support hybrid cgroups.
-	if took, err = m.podman(ctx, podmanRounds, func() []string {
-		return []string{"--runtime=runc", "run", "-d", "--pull=never", "--label=steppe-bench=1",
-			"--ulimit=nofile=1024:1024", "--ulimit=nproc=1024:1024", m.images.sleep}
-	}); err != nil {
-		return err
-	}
-	if len(took) > 0 {
-		fmt.Printf("| podman run -d, p50 of %d | %.4g ms | | |\n", len(took), median(took))
-	}
-	job := m.sleeper(container, m.size.tasks)
-	d, err := m.submit(ctx, job)
-	if err != nil {
-		return err
-	}
-	row(fmt.Sprintf("%d containers of one job running", m.size.tasks), float64(d)/millisecondsPerFloat, hundredContainerMS, "ms")
-	if err := errors.Join(m.remove(ctx, job.ID), m.perTask(ctx, container)); err != nil {
+	if err := m.perTask(ctx, container); err != nil {
 		return err
 	}
 	return m.pulls(ctx)
@@ -160,14 +143,14 @@ func (m *measurer) pulls(ctx context.Context) error {
 		if err := m.steppe(ctx, "image", "prune", m.images.large); err != nil {
 			return err
 		}
-		took, err := m.podman(ctx, 1, func() []string { return []string{"pull", "-q", "--tls-verify=false", m.images.large} })
-		if err != nil {
-			return err
-		}
-		if len(took) == 0 {
+		if !hasPodman() {
 			continue
 		}
-		theirs = append(theirs, took...)
+		began = time.Now()
+		if err := run1(ctx, "podman", "pull", "-q", "--tls-verify=false", m.images.large); err != nil {
+			return err
+		}
+		theirs = append(theirs, time.Since(began))
 		if err := run1(ctx, "podman", "rmi", "-f", m.images.large); err != nil {
 			return err
 		}
@@ -183,30 +166,6 @@ func (m *measurer) pulls(ctx context.Context) error {
 // steppe runs a command of the measured binary.
 func (m *measurer) steppe(ctx context.Context, args ...string) error {
 	return run1(ctx, m.agent.bin, append(args, "-address", m.agent.http)...)
-}
-
-// podman times a podman command, if podman is installed, and removes the containers that it created.
-func (m *measurer) podman(ctx context.Context, rounds int, args func() []string) ([]time.Duration, error) {
-	if _, err := exec.LookPath("podman"); err != nil {
-		fmt.Println("| podman | not installed | | |")
-		return nil, nil
-	}
-	if slices.Contains(args(), "run") {
-		if err := run1(ctx, "podman", "pull", "-q", "--tls-verify=false", m.images.sleep); err != nil {
-			return nil, err
-		}
-		// The filter spares the machine's other containers.
-		defer func() { _ = run1(ctx, "podman", "rm", "-f", "-t", "0", "--filter=label=steppe-bench") }()
-	}
-	var took []time.Duration
-	for range rounds {
-		began := time.Now()
-		if err := run1(ctx, "podman", args()...); err != nil {
-			return nil, err
-		}
-		took = append(took, time.Since(began))
-	}
-	return took, nil
 }
 
 // run1 runs a program. Its error includes the end of the program's output.

@@ -25,6 +25,7 @@ import (
 type scale struct {
 	submissions int           // job submissions to time for each driver
 	tasks       int           // number of tasks in the large job
+	bursts      int           // how often to time that job with containers
 	extra       int           // extra tasks for measuring memory per task
 	wakeUps     int           // how often to time the first container start after an idle period
 	settle      time.Duration // wait before memory is measured
@@ -32,8 +33,8 @@ type scale struct {
 }
 
 var (
-	full  = scale{submissions: 200, tasks: 100, extra: 50, wakeUps: 5, settle: 10 * time.Second, idle: 60 * time.Second}
-	quick = scale{submissions: 30, tasks: 100, extra: 20, wakeUps: 1, settle: 3 * time.Second, idle: 10 * time.Second}
+	full  = scale{submissions: 200, tasks: 100, bursts: 5, extra: 50, wakeUps: 5, settle: 10 * time.Second, idle: 60 * time.Second}
+	quick = scale{submissions: 30, tasks: 100, bursts: 1, extra: 20, wakeUps: 1, settle: 3 * time.Second, idle: 10 * time.Second}
 )
 
 func main() {
@@ -55,6 +56,7 @@ func main() {
 
 func run(ctx context.Context) (err error) {
 	steppe := flag.String("steppe", "bin/steppe", "the `binary` to measure")
+	released := flag.String("released", "bin/steppe-released", "the `binary` of the last release, to compare with if it exists")
 	isQuick := flag.Bool("quick", false, "measure less: half a minute instead of three")
 	only := flag.String("only", "memory,latency,tasks,templates,containers",
 		"what to measure, a `list` with commas; or node or idle alone, for the agent of steppe init")
@@ -64,7 +66,7 @@ func run(ctx context.Context) (err error) {
 	if *isQuick {
 		size = quick
 	}
-	a, err := startAgent(ctx, *steppe, *only == "node" || *only == "idle")
+	a, err := startAgent(ctx, *steppe, *only == "node" || *only == "idle", "")
 	if err != nil {
 		return err
 	}
@@ -74,7 +76,7 @@ func run(ctx context.Context) (err error) {
 			err = stopErr
 		}
 	}()
-	m := &measurer{agent: a, size: size, profiles: *pprofDir}
+	m := &measurer{agent: a, size: size, profiles: *pprofDir, released: *released}
 	fmt.Println("| figure | measured | target | |")
 	fmt.Println("|---|---|---|---|")
 	for _, part := range []struct {

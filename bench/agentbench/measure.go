@@ -34,6 +34,7 @@ type measurer struct {
 	agent    *agent
 	size     scale
 	profiles string
+	released string
 	serial   int
 	images   *images
 }

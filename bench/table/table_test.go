@@ -24,7 +24,7 @@ func TestSampleOutput(t *testing.T) {
 		"agent":      "61 MB; 0.4 %; 0.3 MB; -0.1 MB; 11 ms; 22 ms; 33 ms; 0.7 s; 12 s",
 		"node":       "35 MB; 18 MB; 60 ms",
 		"command":    "15 ms; 0.5×; 0.4×",
-		"containers": "80 ms; 4 s; 0.5 MB; 0.6 s",
+		"containers": "80 ms; 0.267×; 4 s; 0.5×; 0.5 MB; 0.6 s",
 		"builds":     "0.8×; 0.5×; 0.25×; 40 ms; 30 MB; 90 MB; 70 MB; 95 MB",
 		"services":   "9 µs; 40,000/s; 120 ms; 3,000 ms; 700 ms",
 		"releases":   "2,400 ms; 900 ms",
