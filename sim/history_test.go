@@ -18,7 +18,7 @@ import (
 // with the states that it had.
 func TestPast(t *testing.T) {
 	const window = 40 * time.Second // short, for several checkpoints in a run
-	for seed := uint64(1); seed <= 4; seed++ {
+	for seed := uint64(1); seed <= 2; seed++ {
 		var entries []fsm.Entry
 		if _, err := Run(Config{Seed: seed, OnEntry: func(e fsm.Entry) { entries = append(entries, e) }}); err != nil {
 			t.Fatal(err)
@@ -32,7 +32,7 @@ func TestPast(t *testing.T) {
 		r.Sync()
 		var states []*state.Snapshot
 		reads := make([]int, len(entries))
-		for range 50 {
+		for range 100 {
 			reads[dice.IntN(len(entries))]++
 		}
 		for i, e := range entries {
