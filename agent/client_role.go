@@ -215,6 +215,8 @@ func (a *Agent) clientConfig() (client.Config, error) {
 	conf.MaxKillTimeout = config.Duration(cl.MaxKillTimeout)
 	conf.RestartGrace = config.Duration(cl.RestartGrace)
 	conf.GC.MaxAge = config.Duration(cl.GCMaxAge)
+	conf.GC.LogsMaxAge = config.Duration(cl.LogsMaxAge)
+	conf.GC.LogsMaxBytes = int64(cl.LogsMaxMB) << 20
 	conf.GC.Interval, conf.GC.MaxAllocs = config.Duration(cl.GCInterval), cl.GCMaxAllocs
 	conf.GC.DiskPercent, conf.GC.InodePercent = float64(cl.GCDiskUsage), float64(cl.GCInodeUsage)
 	conf.PublishNode = a.cfg.Telemetry.PublishNode

@@ -19,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/objects"
 	"github.com/steppe-project/steppe/agent/server/observe/history"
+	"github.com/steppe-project/steppe/agent/server/observe/usage"
 	"github.com/steppe-project/steppe/agent/server/schedule/autoscaler"
 	"github.com/steppe-project/steppe/agent/server/security/access"
 	"github.com/steppe-project/steppe/agent/server/security/auth"
@@ -174,6 +175,9 @@ func (a *Agent) serverConfig() server.Config {
 		},
 		DNSCommand: s.DNSCommand,
 		Past:       a.historyLimits(),
+		Usage: usage.Limits{
+			Dir: filepath.Join(a.dir.Path(), "usage"), MaxAge: config.Duration(s.UsageMaxAge), MaxBytes: int64(s.UsageMaxMB) << 20,
+		},
 		Prometheus: autoscaler.PrometheusConfig{
 			URL: s.Autoscaling.Prometheus, CAFile: s.Autoscaling.CAFile, TokenFile: s.Autoscaling.TokenFile, Headers: s.Autoscaling.Headers,
 		},

@@ -48,7 +48,7 @@ func TestUsageIsGuarded(t *testing.T) {
 	g.want(200, reader, "GET /v1/usage/groups?job=web", "")
 	g.want(404, reader, "GET /v1/usage/groups?job=hidden", "")
 	g.want(400, reader, "GET /v1/usage/groups?job=hidden&namespace=*", "")
-	g.want(400, reader, "GET /v1/usage/groups?since=25h", "")
+	g.want(400, reader, "GET /v1/usage/groups?since=60d", "")
 	g.want(400, reader, "GET /v1/usage/groups?points=-1", "")
 	g.want(403, reader, "GET /v1/usage/groups?namespace=other", "")
 	g.want(403, reader, "GET /v1/usage/allocation/"+theirs.ID, "")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/logsearch"
 )
 
 // Output selects the part of a task's output to read. Reading begins at Cursor, or else at the latest of the
@@ -44,20 +45,39 @@ func (a Allocations) Output(ctx context.Context, id string, o Output) iter.Seq2[
 	if !o.Since.IsZero() {
 		q.Params["since"] = o.Since.UTC().Format(time.RFC3339Nano)
 	}
-	return func(yield func(*OutputFrame, error) bool) {
-		body, err := a.c.Stream(ctx, "/v1/client/fs/output/"+esc(id), q)
+	return logFrames(ctx, a.c, "/v1/client/fs/output/"+esc(id), q, func(f *OutputFrame) bool { return f.End })
+}
+
+// SearchLogs reads the logs of all instances of an app or job, also of ended ones, in order of time. The notes of the
+// frames say what is missing. The sequence ends with its last frame or with an error.
+func (c *Client) SearchLogs(ctx context.Context, s logsearch.Query, q *Query) iter.Seq2[*logsearch.Frame, error] {
+	text := func(ns int64) string {
+		if ns == 0 {
+			return ""
+		}
+		return time.Unix(0, ns).UTC().Format(time.RFC3339Nano)
+	}
+	q = with(q, "name", s.Name, "group", s.Group, "task", s.Task, "node", s.NodeID, "type", s.Type, "grep", s.Grep,
+		"since", text(s.Since), "until", text(s.Until), "limit", strconv.FormatInt(s.First, 10), "lines", strconv.FormatInt(s.Last, 10))
+	return logFrames(ctx, c, "/v1/logs", q, func(f *logsearch.Frame) bool { return f.End })
+}
+
+// logFrames reads JSON objects, up to the one that isLast recognizes.
+func logFrames[F any](ctx context.Context, c *Client, path string, q *Query, isLast func(*F) bool) iter.Seq2[*F, error] {
+	return func(yield func(*F, error) bool) {
+		body, err := c.Stream(ctx, path, q)
 		if err != nil {
 			yield(nil, err)
 			return
 		}
 		defer body.Close()
 		for frames := json.NewDecoder(body); ; {
-			var f OutputFrame
+			var f F
 			if err := frames.Decode(&f); err != nil {
 				yield(nil, model.Errorf(model.CodeUnavailable, "the connection was lost, and there may be more output: %w", err))
 				return
 			}
-			if !yield(&f, nil) || f.End {
+			if !yield(&f, nil) || isLast(&f) {
 				return
 			}
 		}

@@ -9,13 +9,14 @@ import (
 	"github.com/steppe-project/steppe/model/usage"
 )
 
-// UsageAPI is the API for the resource usage of groups, nodes and tasks, now and over the last day.
+// UsageAPI is the API for the resource usage of groups, nodes and tasks, now and over the last 30 days.
 type UsageAPI struct{ c *Client }
 
 // Usage returns the API for usage.
 func (c *Client) Usage() UsageAPI { return UsageAPI{c} }
 
 // Groups lists the resource usage of all jobs' groups. For a single job, it also includes the instances and sizing advice.
+// With the parameter app=true, here and for Routes, job may also name an app.
 func (u UsageAPI) Groups(ctx context.Context, job string, w usage.Window, q *Query) ([]*usage.Group, error) {
 	return withoutMeta(get[[]*usage.Group](ctx, u.c, "/v1/usage/groups", with(within(q, w), "job", job)))
 }
@@ -23,6 +24,11 @@ func (u UsageAPI) Groups(ctx context.Context, job string, w usage.Window, q *Que
 // Routes lists the traffic of the routes of all jobs or of one job, and its sums by group.
 func (u UsageAPI) Routes(ctx context.Context, job string, w usage.Window, q *Query) ([]*usage.Route, error) {
 	return withoutMeta(get[[]*usage.Route](ctx, u.c, "/v1/usage/routes", with(within(q, w), "job", job)))
+}
+
+// Namespaces lists what the tasks of the query's namespace, or of all that the token may read, have reserved and used.
+func (u UsageAPI) Namespaces(ctx context.Context, w usage.Window, q *Query) ([]*usage.Namespace, error) {
+	return withoutMeta(get[[]*usage.Namespace](ctx, u.c, "/v1/usage/namespaces", within(q, w)))
 }
 
 // Nodes lists all nodes, or the one with this id.

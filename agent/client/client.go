@@ -29,6 +29,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/logship"
 	"github.com/steppe-project/steppe/agent/client/netpolicy"
 	"github.com/steppe-project/steppe/agent/client/network"
+	"github.com/steppe-project/steppe/agent/client/pastlogs"
 	"github.com/steppe-project/steppe/agent/client/peering"
 	"github.com/steppe-project/steppe/agent/client/report"
 	"github.com/steppe-project/steppe/agent/client/routes"
@@ -101,6 +102,8 @@ type Client struct {
 	spent      *db.LeaseRecord // the lease minus its restart grace period, which spendGrace saves; may be nil
 	gate       *coldstart.Gate
 	gc         *gc.Collector
+	pastLogs   *pastlogs.Store
+	searches   *keylock.Pool // limits concurrent searches of logs
 	host       *stats.Host
 	tasks      *stats.Tasks
 	waker      *routes.Waker
@@ -138,6 +141,7 @@ func New(ctx context.Context, cfg Config) (*Client, error) {
 	if err := c.openState(); err != nil {
 		return nil, err
 	}
+	c.assemblePastLogs()
 	if err := c.assemble(ctx); err != nil {
 		return nil, errors.Join(err, c.closeState())
 	}
@@ -220,7 +224,7 @@ func (c *Client) assemble(ctx context.Context) error {
 		HostEnv: hook.HostEnv(cfg.environ(), cfg.deniedEnv()), MaxKillTimeout: cfg.MaxKillTimeout,
 		ParallelStarts: max(minStarts, startsPerCore*runtime.NumCPU()), Cgroups: cgroup.NewWarmer(),
 		Lease: c.lease.State, Foreign: c.lease.Foreign, Boot: c.gate.Booted(), Gate: c.gate,
-		Attacher: attach.Set{c.volumes, c.nets, c.csi}, FetchDisk: c.fetchDisk,
+		Attacher: attach.Set{c.volumes, c.nets, c.csi}, FetchDisk: c.fetchDisk, KeepLogs: c.keepLogs,
 		Sweep: driverset.Sweep, Processes: driverset.Processes, Place: driverset.Place, Logger: c.log, IdentityEpoch: cfg.IdentityEpoch,
 		TaskConns: cfg.TaskConns, Sign: atServer(c, msg.IdentitySign), Withdrawn: func(ctx context.Context, allocID string, ids []string) {
 			c.session.Withdrawn(ctx, allocID, ids)

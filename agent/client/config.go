@@ -140,6 +140,9 @@ type GC struct {
 	MaxAge       time.Duration // default 24h
 	DiskPercent  float64       // default 80
 	InodePercent float64       // default 70
+	// LogsMaxAge and LogsMaxBytes limit the logs that are kept of removed allocations.
+	LogsMaxAge   time.Duration // default 7 days
+	LogsMaxBytes int64         // default 1 GiB
 }
 
 // DefaultConfig holds the defaults.
@@ -147,7 +150,10 @@ func DefaultConfig() Config {
 	return Config{
 		Region: model.DefaultRegion, Datacenter: "dc1", NodePool: model.DefaultNodePool,
 		MinDynamicPort: 20000, MaxDynamicPort: 32000, MaxKillTimeout: 30 * time.Second,
-		GC: GC{Interval: time.Minute, MaxAllocs: 50, MaxAge: 24 * time.Hour, DiskPercent: 80, InodePercent: 70},
+		GC: GC{
+			Interval: time.Minute, MaxAllocs: 50, MaxAge: 24 * time.Hour, DiskPercent: 80, InodePercent: 70,
+			LogsMaxAge: 7 * 24 * time.Hour, LogsMaxBytes: 1 << 30,
+		},
 	}
 }
 

@@ -27,6 +27,7 @@ func (c *Client) handle(srv *rpc.Server) {
 	rpc.HandleStream(srv, msg.ClientFSStream, c.fsStream)
 	rpc.HandleStream(srv, msg.ClientLogs, c.logs)
 	rpc.HandleStream(srv, msg.ClientOutput, c.output)
+	rpc.HandleStream(srv, msg.ClientLogSearch, c.searchLogs)
 	rpc.Handle(srv, msg.ClientAllocStats, c.allocStats)
 	rpc.Handle(srv, msg.ClientAllocUsage, c.allocUsage)
 	rpc.Handle(srv, msg.ClientAllocChecks, c.allocChecks)

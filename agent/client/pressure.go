@@ -112,6 +112,7 @@ func (c *Client) watchPressure(ctx context.Context) error {
 		if !wake.Sleep(ctx, pause) {
 			return nil
 		}
+		c.pastLogs.Trim() // first, so that old logs never make the disk count as full
 		if c.checkDisks() {
 			c.describe()
 		}

@@ -28,6 +28,7 @@ func (c *Client) assembleUsage() {
 		Proxies: c.proxy.Counts,
 		Scrape:  func(ctx context.Context) []usage.Reading { return scraper.Pass(ctx, time.Now(), c.scrapedInstances()) },
 		Send: func(ctx context.Context, r usage.Report) error {
+			r.Logs = c.logFilter()
 			_, err := report(ctx, &msg.UsageReportRequest{NodeProof: proof, Report: r})
 			return err
 		},
@@ -37,6 +38,9 @@ func (c *Client) assembleUsage() {
 func (c *Client) allocUsage(_ context.Context, req *msg.AllocUsageRequest) (*msg.UsageResponse, error) {
 	if err := req.Window.Validate(); err != nil {
 		return nil, err
+	}
+	if req.Window.Since > usage.Kept {
+		return nil, model.Errorf(model.CodeInvalid, "since is %s, but the usage of a task is kept for a day: ask for that of its group", req.Window.Since)
 	}
 	if _, err := c.allocs.Get(req.AllocID); err != nil {
 		return nil, err

@@ -46,6 +46,7 @@ func (k *checker) client() {
 			k.bad("client.options", "%s: %q is not true or false", name, v)
 		}
 	}
+	k.between("client.logs_max_mb", cl.LogsMaxMB, 1, 1<<24)
 	k.units()
 	k.artifact(cl.Artifact)
 	k.ingress(cl.Ingress)

@@ -194,6 +194,9 @@ type Server struct {
 	OIDCIssuer string `hcl:"oidc_issuer,optional"`
 	// Autoscaling says where the queries of scaling blocks go.
 	Autoscaling *Autoscaling `hcl:"autoscaling,block"`
+	// UsageMaxAge and UsageMaxMB limit the history of resource usage on a server's disk. Default 720h and 256.
+	UsageMaxAge string `hcl:"usage_max_age,optional"`
+	UsageMaxMB  int    `hcl:"usage_max_mb,optional"`
 	// JobTrackedVersions is the number of versions of each job that are kept, 1 to 64. The newest stable version and
 	// tagged versions are kept in addition. Default 6.
 	JobTrackedVersions int `hcl:"job_tracked_versions,optional"`
@@ -276,6 +279,8 @@ type Client struct {
 	GCDiskUsage     int    `hcl:"gc_disk_usage_threshold,optional"` // percent, default 80
 	GCInodeUsage    int    `hcl:"gc_inode_usage_threshold,optional"`
 	GCParallel      int    `hcl:"gc_parallel_destroys,optional"`
+	LogsMaxAge      string `hcl:"logs_max_age,optional"` // how long the logs of removed allocations are kept; default 168h
+	LogsMaxMB       int    `hcl:"logs_max_mb,optional"`  // their size, compressed; default 1024
 	NoHostUUID      bool   `hcl:"no_host_uuid,optional"`
 	CgroupParent    string `hcl:"cgroup_parent,optional"`
 	PublishMetrics  bool   `hcl:"publish_allocation_metrics,optional"`

@@ -62,6 +62,7 @@ func Default() *Config {
 			NodeGCThreshold: "24h", JobGCInterval: "5m", JobGCThreshold: "4h", EvalGCThreshold: "1h",
 			BatchEvalGCThreshold: "24h", DeploymentGC: "1h", EventBufferSize: 100, JobTrackedVersions: 6, JobVersionMaxAge: "0s", JobVersionMaxMB: 16,
 			JobMaxPriority: 100, JobDefaultPriority: 50, DiskReserveMB: 64,
+			UsageMaxAge: "720h", UsageMaxMB: 256,
 			ServerJoin:        &ServerJoin{},
 			Autoscaling:       &Autoscaling{},
 			FeatureActivation: FeatureAutomatic,
@@ -71,6 +72,7 @@ func Default() *Config {
 		Client: &Client{
 			NodePool: "default", MaxKillTimeout: "30s", RestartGrace: "1m", MinDynamicPort: 20000, MaxDynamicPort: 32000,
 			GCInterval: "1m", GCMaxAge: "24h", GCMaxAllocs: 50, GCDiskUsage: 80, GCInodeUsage: 70, GCParallel: 2,
+			LogsMaxAge: "168h", LogsMaxMB: 1024,
 			ServerJoin: &ServerJoin{}, Reserved: &Reserved{}, Logs: &Logs{},
 			Ingress:  &Ingress{Enabled: true, HTTPPort: routing.DefaultHTTPPort, HTTPSPort: routing.DefaultHTTPSPort},
 			Artifact: &Artifact{HTTPReadTimeout: "30m", GitTimeout: "30m", StallTimeout: "20s", HTTPMaxSize: "100GB", MaxUnpacked: "100GB", MaxFiles: 100_000},

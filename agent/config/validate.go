@@ -290,6 +290,7 @@ func (k *checker) server() (warnings []string) {
 	k.autoscaling(s.Autoscaling)
 	k.between("server.job_tracked_versions", s.JobTrackedVersions, 1, maxJobVersions)
 	k.between("server.job_version_max_mb", s.JobVersionMaxMB, 0, maxJobVersionMB)
+	k.between("server.usage_max_mb", s.UsageMaxMB, 1, 1<<20)
 	k.between("server.state_limit_mb", s.StateLimitMB, 0, 1<<20)
 	k.between("server.disk_reserve_mb", s.DiskReserveMB, 1, maxDiskReserveMB)
 	if s.JobMaxPriority != 100 {
@@ -383,6 +384,7 @@ func (k *checker) durations() {
 		"server.eval_gc_threshold": s.EvalGCThreshold, "server.batch_eval_gc_threshold": s.BatchEvalGCThreshold,
 		"server.deployment_gc_threshold": s.DeploymentGC, "server.job_version_max_age": s.JobVersionMaxAge,
 		"client.max_kill_timeout": cl.MaxKillTimeout, "client.gc_interval": cl.GCInterval, "client.gc_max_age": cl.GCMaxAge,
+		"client.logs_max_age": cl.LogsMaxAge, "server.usage_max_age": s.UsageMaxAge,
 		"client.artifact.http_read_timeout":   cl.Artifact.HTTPReadTimeout,
 		"client.artifact.git_timeout":         cl.Artifact.GitTimeout,
 		"client.artifact.stall_timeout":       cl.Artifact.StallTimeout,

@@ -24,6 +24,7 @@ func (s *Server) clientRoutes() []Route {
 		stream("/v1/client/fs/stream/{alloc}", "Follow a file of an allocation.", s.fsStream),
 		stream("/v1/client/fs/logs/{alloc}", "Read or follow a task's log.", s.fsLogs),
 		stream("/v1/client/fs/output/{alloc}", "Read or follow both streams of a task, in order and with times.", s.fsOutput).orSocket(),
+		stream("/v1/logs", "Search the logs of all instances, also ended ones, of the app, job or allocation `name`, in order of time.", s.logSearch),
 		get("/v1/client/allocation/{alloc}/stats", "Read an allocation's resource usage.", s.allocStats),
 		put("/v1/client/allocation/{alloc}/restart", "Restart the tasks of an allocation in place.", s.allocRestart),
 		put("/v1/client/allocation/{alloc}/signal", "Signal the tasks of an allocation.", s.allocSignal),

@@ -4,13 +4,16 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/when"
 	"github.com/steppe-project/steppe/model/usage"
 )
 
 func (s *Server) usageRoutes() []Route {
 	return []Route{
 		get("/v1/usage/groups",
-			"List what task groups use, with a history of `since` in at most `points` values; `job` selects, and adds instances and advice.", s.groupUsage),
+			"List what task groups use, with a history of `since` in at most `points` values; `job` selects, and adds instances and advice. "+
+				"With `app`, it may also name an app.", s.groupUsage),
+		get("/v1/usage/namespaces", "List what namespaces have reserved and used, with a history of `since` in at most `points` values.", s.namespaceUsage),
 		get("/v1/usage/routes", "List the requests, errors and latency of routes and their sums by group, "+
 			"with a history of `since` in at most `points` values; `job` selects.", s.routeUsage),
 		get("/v1/usage/nodes", "List what nodes use, with a history of `since` in at most `points` values; `node` selects. "+
@@ -28,20 +31,30 @@ func (q *request) window() (usage.Window, error) {
 	}
 	w.Points = int(min(points, 1<<30))
 	if text := q.param("since"); text != "" {
-		w.Since, err = time.ParseDuration(text)
+		w.Since, err = when.Ago(text, time.Now())
 		if err != nil {
-			return w, bad("since is %q, which is no duration: write it like 15m or 6h", text)
+			return w, bad("since is %q, which is no duration: write it like 15m, 6h or 30d", text)
 		}
 	}
 	return w, w.Validate()
 }
 
-func (s *Server) groupUsage(q *request) (any, error) {
+// jobUsageQuery reads a query for the usage of groups or routes.
+func (q *request) jobUsageQuery() (*msg.UsageQuery, error) {
 	w, err := q.window()
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.UsageGroups.Call(q.r.Context(), q.servers(), &msg.UsageQuery{QueryOptions: q.query, ID: q.param("job"), Window: w})
+	app, err := q.flag("app")
+	return &msg.UsageQuery{QueryOptions: q.query, ID: q.param("job"), App: app, Window: w}, err
+}
+
+func (s *Server) groupUsage(q *request) (any, error) {
+	query, err := q.jobUsageQuery()
+	if err != nil {
+		return nil, err
+	}
+	out, err := msg.UsageGroups.Call(q.r.Context(), q.servers(), query)
 	if err != nil {
 		return nil, err
 	}
@@ -49,15 +62,27 @@ func (s *Server) groupUsage(q *request) (any, error) {
 }
 
 func (s *Server) routeUsage(q *request) (any, error) {
-	w, err := q.window()
+	query, err := q.jobUsageQuery()
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.UsageRoutes.Call(q.r.Context(), q.servers(), &msg.UsageQuery{QueryOptions: q.query, ID: q.param("job"), Window: w})
+	out, err := msg.UsageRoutes.Call(q.r.Context(), q.servers(), query)
 	if err != nil {
 		return nil, err
 	}
 	return orEmpty(out.Routes), nil
+}
+
+func (s *Server) namespaceUsage(q *request) (any, error) {
+	w, err := q.window()
+	if err != nil {
+		return nil, err
+	}
+	out, err := msg.UsageNamespaces.Call(q.r.Context(), q.servers(), &msg.UsageQuery{QueryOptions: q.query, Window: w})
+	if err != nil {
+		return nil, err
+	}
+	return orEmpty(out.Namespaces), nil
 }
 
 func (s *Server) nodeUsage(q *request) (any, error) {

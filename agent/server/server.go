@@ -55,6 +55,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/observe/alerts/notify"
 	"github.com/steppe-project/steppe/agent/server/observe/events"
 	"github.com/steppe-project/steppe/agent/server/observe/history"
+	"github.com/steppe-project/steppe/agent/server/observe/logmerge"
 	"github.com/steppe-project/steppe/agent/server/observe/usage"
 	"github.com/steppe-project/steppe/agent/server/operator"
 	"github.com/steppe-project/steppe/agent/server/proposal"
@@ -78,7 +79,6 @@ import (
 	"github.com/steppe-project/steppe/agent/server/traffic/certificates"
 	"github.com/steppe-project/steppe/agent/server/traffic/frontdoor"
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
@@ -119,6 +119,8 @@ type Config struct {
 	Past history.Limits
 	// Prometheus answers the queries of scaling blocks; it may be empty.
 	Prometheus autoscaler.PrometheusConfig
+	// Usage says where and for how long the history of resource usage is kept. Without a directory, a day is kept in memory.
+	Usage usage.Limits
 	// DNSCommand is the program for zones of the provider "command"; it may be empty.
 	DNSCommand string
 }
@@ -252,7 +254,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 		Pull: s.newPuller().PullOn, Now: deps.Now, Logger: deps.Logger,
 	})
 	s.turns = turns.New(deps.Store, deps.Host.Leadership)
-	s.usage = usage.New(usage.Config{Store: deps.Store, Peers: s.otherServers})
+	s.usage = usage.New(usage.Config{Store: deps.Store, Peers: s.otherServers, Limits: cfg.Usage, Logger: deps.Logger})
 	s.idle = idle.New(idle.Config{Store: deps.Store, Proposer: deps.Host, Quiet: s.usage.Quiet, Now: deps.Now})
 	s.alerts = alerts.New(alerts.Config{Region: cfg.Region, Store: deps.Store, Host: deps.Host,
 		Secrets: s.secrets, Send: notify.Send, Now: deps.Now, Logger: deps.Logger})
@@ -339,6 +341,7 @@ func (s *Server) register() {
 	query.New(query.Config{Store: d.Store, Consensus: reader{d.Host}, Secrets: s.secrets, Leaderless: s.Leaderless, TrashRetention: s.cfg.GC.Trash}).Register(
 		srv)
 	events.New(events.Config{Store: d.Store}).Register(srv)
+	logmerge.New(logmerge.Config{Store: d.Store, Node: srv.Node, ReadyNode: srv.ReadyNode, Filter: s.usage.LogFilter, Gone: s.usage.GoneWithLogs}).Register(srv)
 	noderelay.New(noderelay.Config{Store: d.Store, Server: srv, Tunnels: d.Tunnels, Login: s.logins.Login}).Register(srv)
 	operator.New(operator.Config{
 		ID: s.cfg.ID, Store: d.Store, Host: d.Host, Members: d.Members, Federated: d.Federated, Health: s.autopilot.Health, Region: s.cfg.Region,
@@ -474,30 +477,6 @@ func (s *Server) serverAddrs() []string {
 		}
 	}
 	return addrs
-}
-
-// otherServers returns a caller for each live server except this one.
-func (s *Server) otherServers() []rpc.Caller {
-	if s.deps.Pool == nil {
-		return nil
-	}
-	return seq.Map(s.serverAddrs()[1:], s.deps.Pool.At)
-}
-
-// awaitNodes waits until the ready nodes of all servers have applied the catalogue up to index.
-func (s *Server) awaitNodes(ctx context.Context, index uint64) error {
-	return s.catalog.Await(ctx, index, s.otherServers())
-}
-
-// reachPeer returns a caller for another Raft member. It prefers the address from gossip, which learns of a change
-// before Raft does.
-func (s *Server) reachPeer(peer consensus.Server) rpc.Caller {
-	for _, m := range s.deps.Members() {
-		if m.ID == peer.ID && m.Meta.Server && m.Status == gossip.StatusAlive {
-			return s.reach(m)
-		}
-	}
-	return s.deps.Pool.At(peer.Addr)
 }
 
 // Secrets returns the handlers that hold the encryption key of the variables. Restoring a snapshot needs them.

@@ -163,6 +163,16 @@ var parts = []part{
 		{name: "1,000 jobs submitted → running, longer with a history", unit: " %", most: 5, find: metric("HistoryCost", "%time")},
 		{name: "the same, more processor time", unit: " %", find: metric("HistoryCost", "%cpu")},
 	}},
+	{name: "logs", commands: []string{
+		"internal/tools/setup/setup.sh zstd",
+		goBench("agent/client/pastlogs", "Search$", "{7x,2x}"),
+	}, rows: []row{
+		{name: "100 MB searched for a word, processor time", unit: " ms", find: metric("Search/literal", "ms/steppe")},
+		{name: "that speed, against zstdgrep's", unit: "×", least: 0.5, find: metric("Search/literal", "times")},
+		{name: "the same for a regular expression, processor time", unit: " ms", find: metric("Search/expression", "ms/steppe")},
+		{name: "its speed, against zstdgrep's", unit: "×", least: 0.5, find: metric("Search/expression", "times")},
+		{name: "an expression of character classes only, speed against zstdgrep's", unit: "×", find: metric("Search/classes", "times")},
+	}},
 	{name: "templates", root: true, commands: []string{
 		buildAgentbench,
 		agentbench + "templates",

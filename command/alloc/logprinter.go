@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -24,6 +25,8 @@ const (
 type printer struct {
 	o    *base.IO
 	logs *logs
+	// pattern selects the lines, if the nodes have not done so.
+	pattern *regexp.Regexp
 
 	mu     sync.Mutex
 	first  string // instance and task of the first source
@@ -53,7 +56,7 @@ func (p *printer) label(src *source) string {
 	if standing.Instance(a) != a.Name {
 		name = a.TaskGroup + "@" + a.NodeName
 	}
-	if len(a.TaskStates) > 1 {
+	if len(a.TaskStates) > 1 || src.tasks > 1 {
 		name += "/" + src.task
 	}
 	return base.Clean(name) + " " + base.ShortID(a.ID, p.logs.verbose)
@@ -96,7 +99,7 @@ func (p *printer) show(src *source, c api.OutputChunk, last bool) {
 	if p.filters(c.Stderr) {
 		c.Data = src.filters[stream].filter(c.Data, last)
 	}
-	if !p.prefix && !p.logs.timestamps && !p.logs.json {
+	if !p.prefix && !p.logs.timestamps && !p.logs.json && p.pattern == nil {
 		p.write(c.Stderr, c.Data)
 		return
 	}
@@ -129,6 +132,10 @@ func (p *printer) flush(src *source) {
 
 // appendLine appends a buffered line to the output, with its prefix and timestamp, and clears the line's buffer.
 func (p *printer) appendLine(text []byte, src *source, label string, line *api.OutputChunk) []byte {
+	if p.pattern != nil && !p.pattern.Match(bytes.TrimSuffix(line.Data, []byte("\n"))) {
+		line.Data = line.Data[:0]
+		return text
+	}
 	if p.logs.json {
 		return appendJSON(text, src, line)
 	}

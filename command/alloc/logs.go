@@ -5,14 +5,15 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"regexp"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/when"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/logsearch"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -23,9 +24,11 @@ var Logs = &base.Command{
 	Long: `Prints the standard output and error of an allocation's tasks, or of all instances of a job, ` +
 		`in the order in which they were written. A task's standard error is printed to standard error, unless -stderr is given. ` +
 		`With more than one task, each line begins with its instance and allocation, and -n and -c apply to each task separately.
+With -since, -until or -grep, the nodes search all instances of that time, also replaced ones and those of a job that is gone. ` +
+		`The name may then be an app, and -n counts all lines together. Lines that begin with ==> say what is missing.
 With -f, the command keeps following across restarts of tasks and agents, and continues with the new allocation after an update. ` +
 		`For a job, it also picks up every new instance, and exits when the job has ended. At most 64 tasks are read at a time.`,
-	Example: "steppe logs -f web\nsteppe logs -since 10m -timestamps web\nsteppe logs -tail -stderr 8f3a server",
+	Example: "steppe logs -f web\nsteppe logs shop -since 3d -grep timeout\nsteppe logs -tail -stderr 8f3a server",
 	New:     func() base.Runner { return &logs{} },
 }
 
@@ -33,7 +36,7 @@ type logs struct {
 	tail
 	stderr, stdout, job, timestamps, noPrefix, raw, verbose, json bool
 	count                                                         tailCount
-	task, group, since                                            string
+	task, group, since, until, grep                               string
 }
 
 func (l *logs) Flags(fs *flag.FlagSet) {
@@ -43,7 +46,9 @@ func (l *logs) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&l.stderr, "stderr", false, "Print standard error only; with -stdout, both as one text.")
 	fs.BoolVar(&l.stdout, "stdout", false, "Print standard output only.")
 	fs.BoolVar(&l.timestamps, "timestamps", false, "Begin each line with its time, in UTC.")
-	fs.StringVar(&l.since, "since", "", "Begin at this `time`: 10m, 2d, 2006-01-02, 2006-01-02T15:04:05Z.")
+	fs.StringVar(&l.since, "since", "", "Begin at this `time`: "+when.Examples+".")
+	fs.StringVar(&l.until, "until", "", "End at this `time`.")
+	fs.StringVar(&l.grep, "grep", "", "Only lines that match this regular `expression`. Begin it with (?i) to ignore case.")
 	fs.BoolVar(&l.noPrefix, "no-prefix", false, "Do not begin lines with their instance.")
 	fs.BoolVar(&l.raw, "raw", false, "Pass control characters on, also to a terminal.")
 	fs.BoolVar(&l.job, "job", false, "The first argument is a job, not an allocation.")
@@ -57,54 +62,86 @@ func (l *logs) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err := cmp.Or(err, l.check()); err != nil {
 		return err
 	}
-	since, err := parseSince(l.since, time.Now())
-	if err != nil {
+	s := &logSession{logs: l, o: o, printer: &printer{o: o, logs: l}, known: map[string]*source{}}
+	if err := s.prepare(args[0], time.Now()); err != nil {
 		return err
 	}
-	s := &logSession{logs: l, o: o, printer: &printer{o: o, logs: l}, known: map[string]*source{}}
-	s.request = api.Output{Since: since, Lines: l.lines, Bytes: l.bytes}
-	if l.stdout && !l.stderr {
-		s.request.Type = "stdout"
-	} else if l.stderr && !l.stdout {
-		s.request.Type = "stderr"
-	}
-	first, err := s.resolve(ctx, args)
-	if err == nil {
-		err = s.run(ctx, first)
-	}
+	err = s.show(ctx, args)
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return nil // Ctrl-C is the normal way to end
 	}
 	return err
 }
 
-// parseSince reads a time, or how long ago it was. A time without a zone is local.
-func parseSince(text string, now time.Time) (time.Time, error) {
-	if text == "" {
-		return time.Time{}, nil
+// prepare turns the options into a search, and into a request for the output of single tasks.
+func (s *logSession) prepare(name string, now time.Time) error {
+	since, errSince := parseTime("-since", s.since, now)
+	until, errUntil := parseTime("-until", s.until, now)
+	if err := cmp.Or(errSince, errUntil); err != nil {
+		return err
 	}
-	if d, err := time.ParseDuration(strings.ToLower(text)); err == nil && d >= 0 {
-		return now.Add(-d), nil
+	s.query = logsearch.Query{Name: name, Group: s.group, Since: since, Until: until, Grep: s.grep}
+	if s.stdout && !s.stderr {
+		s.query.Type = "stdout"
+	} else if s.stderr && !s.stdout {
+		s.query.Type = "stderr"
 	}
-	if days, ok := strings.CutSuffix(strings.ToLower(text), "d"); ok {
-		if n, err := strconv.ParseUint(days, 10, 16); err == nil {
-			return now.AddDate(0, 0, -int(n)), nil
-		}
+	s.request = api.Output{Type: s.query.Type, Lines: s.lines, Bytes: s.bytes}
+	if since != 0 {
+		s.request.Since = time.Unix(0, since)
 	}
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly} {
-		if t, err := time.ParseInLocation(layout, strings.Replace(strings.ToUpper(text), " ", "T", 1), now.Location()); err == nil {
-			return t, nil
-		}
+	if s.until != "" && (s.follow || s.bytes > 0) {
+		return model.Errorf(model.CodeInvalid, "-until excludes -f and -c")
 	}
-	return time.Time{}, model.Errorf(model.CodeInvalid, "-since %q is neither a duration with a unit (30s, 10m, 2d) nor a time (2006-01-02T15:04:05Z)", text)
+	if s.searchable() || s.until != "" {
+		s.query.Last = s.lines
+	}
+	return s.query.Validate()
 }
 
-// resolve finds what the arguments name, and returns the allocations to begin with.
-func (s *logSession) resolve(ctx context.Context, args []string) ([]*model.AllocListStub, error) {
-	a, job, err := allocOrJob(ctx, s.o, args[0], s.job)
-	if err != nil {
-		return nil, err
+// searchable reports whether a search can do what the options ask for.
+func (s *logSession) searchable() bool {
+	return !s.follow && s.bytes == 0 && s.lines <= logsearch.MaxLast
+}
+
+// parseTime returns the time of an option in nanoseconds since 1970, or 0 if it is not given.
+func parseTime(option, text string, now time.Time) (int64, error) {
+	if text == "" {
+		return 0, nil
 	}
+	t, err := when.Parse(text, now)
+	if err != nil {
+		return 0, model.Errorf(model.CodeInvalid, "%s: %w", option, err)
+	}
+	return max(t.UnixNano(), 1), nil
+}
+
+// show has the nodes search if the past is asked for, and otherwise reads the present tasks one by one.
+func (s *logSession) show(ctx context.Context, args []string) error {
+	a, job, err := allocOrJob(ctx, s.o, args[0], s.job)
+	if s.searchable() && (s.grep != "" || s.until != "" || s.since != "" && a == nil || model.CodeOf(err) == model.CodeNotFound) {
+		if done, err := s.search(ctx, args, a, job, err); done {
+			return err
+		}
+		if s.until != "" {
+			return model.Errorf(model.CodeInvalid, "-until needs the cluster's servers, in a version that can search logs")
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if s.grep != "" {
+		s.printer.pattern = regexp.MustCompile(s.grep) // prepare has checked it
+	}
+	first, err := s.resolve(ctx, args, a, job)
+	if err != nil {
+		return err
+	}
+	return s.run(ctx, first)
+}
+
+// resolve checks the arguments against the allocation or job that they name, and returns the allocations to begin with.
+func (s *logSession) resolve(ctx context.Context, args []string, a *model.Allocation, job *model.Job) (_ []*model.AllocListStub, err error) {
 	if a != nil {
 		s.jobID = a.JobID
 		s.namespace = a.Namespace
@@ -139,7 +176,21 @@ func (s *logSession) resolve(ctx context.Context, args []string) ([]*model.Alloc
 	if len(all) == 0 {
 		s.printer.note("job %q has no allocations yet. See: steppe explain %s", job.ID, job.ID)
 	}
-	return present(job, all), nil
+	shown := present(job, all)
+	if (!s.follow || s.since != "" && s.since != "0s") && s.hasEarlier(ctx, shown, all) {
+		s.printer.note("earlier instances are left out. To see them: steppe logs -since 7d %s", job.ID)
+	}
+	return shown, nil
+}
+
+// hasEarlier reports whether a job has had other allocations than those shown, though the servers may have collected them.
+func (s *logSession) hasEarlier(ctx context.Context, shown, all []*model.AllocListStub) bool {
+	if len(shown) != len(all) || len(shown) == 0 {
+		return len(all) > len(shown)
+	}
+	newest := slices.MaxFunc(shown, func(a, b *model.AllocListStub) int { return cmp.Compare(a.CreateIndex, b.CreateIndex) })
+	a, _, err := s.o.Client.Allocations().Get(ctx, newest.ID, nil)
+	return err == nil && a.PreviousAllocation != ""
 }
 
 func nonEmpty(text string) []string {

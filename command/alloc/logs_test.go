@@ -21,12 +21,12 @@ func TestParseSince(t *testing.T) {
 		"90s": 90 * time.Second, "1H": time.Hour, "2d": 48 * time.Hour, "2030-05-10": 12 * time.Hour,
 		"2030-05-10 11:30": 30 * time.Minute, "2030-05-10T10:59:59.500000000Z": time.Second / 2,
 	} {
-		if got, err := parseSince(text, now); err != nil || now.Sub(got) != want {
+		if got, err := parseTime("-since", text, now); err != nil || now.Sub(time.Unix(0, got)) != want {
 			t.Errorf("%s: %v, %v", text, got, err)
 		}
 	}
-	for _, text := range []string{"10", "-5m", "yesterday"} {
-		if _, err := parseSince(text, now); err == nil {
+	for _, text := range []string{"10", "-5m", "soon"} {
+		if _, err := parseTime("-since", text, now); err == nil {
 			t.Errorf("%s is accepted", text)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/logsearch"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -32,6 +33,8 @@ type logSession struct {
 	o       *base.IO
 	printer *printer
 	request api.Output
+	query   logsearch.Query
+	noted   []logsearch.Note // the notes of searches that have been printed
 
 	jobID, namespace string
 	only             *model.AllocListStub // the allocation that was named; nil for a job

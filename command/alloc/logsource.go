@@ -27,9 +27,11 @@ const (
 type source struct {
 	alloc   *model.AllocListStub
 	task    string
+	tasks   int        // the number of tasks in its group, if alloc does not say
 	request api.Output // its cursor advances as output is read
 	opened  bool
 	said    string      // the last printed reason why the task has not started
+	kept    bool        // its output came from an archive, so there is nothing to follow
 	unread  bool        // streaming this task's output failed and was given up
 	over    atomic.Bool // the allocation has ended
 	done    atomic.Bool // following has ended
@@ -51,6 +53,10 @@ func (src *source) chunks(ctx context.Context, s *logSession) iter.Seq2[api.Outp
 	return func(yield func(api.OutputChunk, error) bool) {
 		for frame, err := range s.o.Client.Allocations().Output(ctx, src.alloc.ID, src.request) {
 			if model.CodeOf(err) == model.CodeNotFound && src.request.Cursor == "" && src.request.Follow == s.follow {
+				if src.over.Load() && src.archived(ctx, s, yield) {
+					src.kept = true
+					return
+				}
 				if err = src.plain(ctx, s); err == nil {
 					return
 				}
@@ -75,7 +81,7 @@ func (src *source) follow(ctx context.Context, s *logSession) {
 	defer src.done.Store(true)
 	defer s.printer.flush(src)
 	src.request.Follow = true
-	for attempts := 1; ; attempts++ {
+	for attempts := 1; !src.kept; attempts++ {
 		var failure error
 		for chunk, err := range src.chunks(ctx, s) {
 			failure = err

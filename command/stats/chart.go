@@ -100,6 +100,9 @@ func figureOf(now, whole usage.Figures, m usage.Metric) string {
 
 // span is the heading of a chart.
 func (s *stats) span() string {
+	if s.since >= 2*usage.Kept {
+		return "Last " + usage.Span(s.since.Round(usage.Kept))
+	}
 	text := strings.Replace(cmp.Or(s.since, time.Hour).String(), "m0s", "m", 1)
 	return "Last " + strings.Replace(text, "h0m", "h", 1)
 }

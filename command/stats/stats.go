@@ -2,26 +2,32 @@
 package stats
 
 import (
+	"cmp"
 	"context"
 	"flag"
+	"fmt"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/when"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/usage"
 )
 
 // Stats is "stats".
 var Stats = &base.Command{
-	Name: "stats", Synopsis: "Show what jobs and nodes use, with charts", Args: "[JOB]", MaxArgs: 1,
+	Name: "stats", Synopsis: "Show what jobs and nodes use, with charts", Args: "[APP|JOB]", MaxArgs: 1,
 	Long: "Without a job, lists the groups and routes of all jobs, and the nodes if the token may read them. " +
-		"For one job, shows every figure of its groups, its routes and its instances. " +
-		"Figures are sampled every 10 seconds and kept for a day. A chart goes from zero to its own peak, and is blank where nothing was measured.",
-	Example: "steppe stats\nsteppe stats -since 24h web\nsteppe stats -node worker-3",
+		"For one app or job, shows every figure of its groups, its routes and its instances, and advice on requests that do not fit. " +
+		"Figures are sampled every 10 seconds and kept for 30 days. Beyond a day, they are means of hours, and include jobs that are gone. " +
+		"A chart goes from zero to its own peak, and is blank where nothing was measured.",
+	Example: "steppe stats\nsteppe stats -since 30d shop\nsteppe stats -by namespace -since 30d\nsteppe stats -node worker-3",
 	New:     func() base.Runner { return &stats{} },
 }
 
@@ -38,8 +44,8 @@ const (
 
 type stats struct {
 	base.DataOptions
-	since time.Duration
-	node  string
+	sinceText, node, by string
+	since               time.Duration
 }
 
 // result is what -json prints.
@@ -47,19 +53,33 @@ type result struct {
 	Groups []*usage.Group
 	Routes []*usage.Route
 	Nodes  []*usage.Node
+
+	Namespaces []*usage.Namespace `json:",omitempty"`
 }
 
 func (s *stats) Flags(fs *flag.FlagSet) {
 	s.DataFlags(fs)
-	fs.DurationVar(&s.since, "since", time.Hour, "Show the history of this `duration`, up to 24h.")
+	fs.StringVar(&s.sinceText, "since", "1h", "Show the history from this `time` on: "+when.Examples+".")
+	fs.StringVar(&s.by, "by", "", "With `namespace`, show what each namespace has reserved and used.")
 	fs.StringVar(&s.node, "node", "", "Show every figure of the `node` with this name or id.")
 }
 
 func (s *stats) Run(ctx context.Context, o *base.IO, args []string) error {
+	since, err := when.Ago(s.sinceText, time.Now())
+	if err != nil {
+		return model.Errorf(model.CodeInvalid, "-since: %w", err)
+	}
+	s.since = since.Round(time.Second)
 	if err := s.window(0).Validate(); err != nil {
 		return err
 	}
 	switch {
+	case s.by != "" && s.by != "namespace":
+		return model.Errorf(model.CodeInvalid, "-by takes namespace, not %q", s.by)
+	case s.by != "" && (len(args) > 0 || s.node != ""):
+		return model.Errorf(model.CodeInvalid, "-by namespace covers all jobs: name no job and no node")
+	case s.by != "":
+		return s.namespaces(ctx, o)
 	case len(args) > 0 && s.node != "":
 		return model.Errorf(model.CodeInvalid, "name a job or a node, not both")
 	case len(args) > 0:
@@ -97,7 +117,7 @@ func (s *stats) all(ctx context.Context, o *base.IO) error {
 	if err != nil && groupsErr == nil {
 		return err
 	}
-	if done, err := o.Data(s.DataOptions, result{groups, routes, nodes}); done {
+	if done, err := o.Data(s.DataOptions, result{Groups: groups, Routes: routes, Nodes: nodes}); done {
 		return err
 	}
 	if groupsErr != nil {
@@ -136,18 +156,34 @@ func (s *stats) oneNode(ctx context.Context, o *base.IO) error {
 	return nil
 }
 
-func (s *stats) job(ctx context.Context, o *base.IO, id string) error {
-	job, err := o.Job(ctx, id)
-	if err != nil {
-		return err
+// groups returns the groups of the app or job that a name stands for, and the id and query that select them.
+func (s *stats) groups(ctx context.Context, o *base.IO, name string) (groups []*usage.Group, id string, q *api.Query, err error) {
+	job, unknown := o.Job(ctx, name)
+	// The name of an app, or of a job that is gone, counts for more than the start of an id.
+	if own := o.Client.Config().Namespace; (unknown != nil || job.ID != name) && own != model.AllNamespaces {
+		q = &api.Query{Namespace: own, Params: map[string]string{"app": "true"}}
+		if groups, err = o.Client.Usage().Groups(ctx, name, s.window(wideChart), q); model.CodeOf(err) != model.CodeNotFound {
+			return groups, name, q, err
+		}
 	}
-	q := &api.Query{Namespace: job.Namespace}
+	if model.CodeOf(unknown) == model.CodeNotFound && s.since <= usage.Kept {
+		unknown = fmt.Errorf("%w. If it has been purged, try -since 30d", unknown)
+	}
+	if unknown != nil {
+		return nil, "", nil, unknown
+	}
+	q = &api.Query{Namespace: job.Namespace, Params: map[string]string{"app": strconv.FormatBool(apps.NameOf(job) == name)}}
 	id = job.ID
 	if job.ParentID != "" {
 		id = job.ParentID
 		o.Say("Launches are counted together, as job %s.", base.Clean(id))
 	}
-	groups, err := o.Client.Usage().Groups(ctx, id, s.window(wideChart), q)
+	groups, err = o.Client.Usage().Groups(ctx, id, s.window(wideChart), q)
+	return groups, id, q, err
+}
+
+func (s *stats) job(ctx context.Context, o *base.IO, name string) error {
+	groups, id, q, err := s.groups(ctx, o, name)
 	if err != nil {
 		return err
 	}
@@ -166,13 +202,22 @@ func (s *stats) job(ctx context.Context, o *base.IO, id string) error {
 		if i > 0 {
 			o.Print("")
 		}
-		o.Print("Group %s", base.Clean(g.Group))
+		if g.JobID == id {
+			o.Print("Group %s", base.Clean(g.Group))
+		} else {
+			o.Print("Group %s of job %s", base.Clean(g.Group), base.Clean(g.JobID))
+		}
 		s.details(o, g.Now, g.Requested, g.History)
 		instances = append(instances, g.Instances...)
 	}
 	s.printRoutes(o, routes, true)
-	s.instances(ctx, o, instances, q)
-	printAdvice(o, groups)
+	day := *s
+	day.since = min(s.since, usage.Kept) // nodes keep no more
+	day.instances(ctx, o, instances, &api.Query{Namespace: q.Namespace})
+	printAdvice(o, groups, func(id string) *model.Job {
+		job, _, _ := o.Client.Jobs().Get(ctx, id, &api.Query{Namespace: q.Namespace}) // without it, only the command is missing
+		return job
+	})
 	return nil
 }
 
@@ -208,17 +253,60 @@ func Advise(ctx context.Context, o *base.IO, job *model.Job) {
 	}
 	groups, err := o.Client.Usage().Groups(ctx, job.ID, usage.Window{Since: usage.Step}, &api.Query{Namespace: job.Namespace})
 	if err == nil {
-		printAdvice(o, groups)
+		printAdvice(o, groups, func(string) *model.Job { return job })
 	}
 }
 
-func printAdvice(o *base.IO, groups []*usage.Group) {
+func printAdvice(o *base.IO, groups []*usage.Group, jobOf func(id string) *model.Job) {
 	if slices.ContainsFunc(groups, func(g *usage.Group) bool { return len(g.Advice) > 0 }) {
 		o.Title("Resources")
 	}
 	for _, g := range groups {
 		for _, a := range g.Advice {
-			o.Print("%s", base.Clean(a.Sentence(g.Group)))
+			o.Print("%s", base.Clean(a.Sentence(g.Group)+setCommand(jobOf(g.JobID), g, a)))
 		}
 	}
+}
+
+// setCommand returns a sentence with the command that follows the advice, or "" if the task is no service that it can change.
+func setCommand(job *model.Job, g *usage.Group, a *usage.Advice) string {
+	if job == nil || job.ActsFor != nil || job.ParentID != "" {
+		return ""
+	}
+	unit := slices.IndexFunc(apps.Units(job), func(u apps.Unit) bool { return u.Group.Name == g.Group && u.Task.Name == a.Task })
+	if unit < 0 {
+		return ""
+	}
+	text := " Or run: steppe set " + apps.NameOf(job)
+	if name := apps.Units(job)[unit].Name(); name != apps.NameOf(job) {
+		text += "/" + name
+	}
+	if g.Namespace != model.DefaultNamespace {
+		text += " -namespace " + g.Namespace
+	}
+	if a.CPU != nil {
+		text += fmt.Sprintf(" -cpu %d", a.CPU.Advised)
+	}
+	if a.Memory != nil {
+		text += fmt.Sprintf(" -memory %dm", a.Memory.Advised)
+	}
+	return text
+}
+
+// namespaces prints what each namespace has reserved beside what it has used.
+func (s *stats) namespaces(ctx context.Context, o *base.IO) error {
+	list, err := o.Client.Usage().Namespaces(ctx, s.window(chartWidth), &api.Query{Namespace: cmp.Or(o.Client.Config().Namespace, model.AllNamespaces)})
+	if err != nil {
+		return err
+	}
+	if done, err := o.Data(s.DataOptions, result{Namespaces: list}); done {
+		return err
+	}
+	header := []string{"Namespace", "Measured", "CPU Reserved", "Used", s.span(), "Memory Reserved", "Used", s.span()}
+	o.TableOr(nothingYet, header, base.Rows(list, func(n *usage.Namespace) []string {
+		used := cells(n.MeanUsed, n.MeanReserved, n.Used)
+		return slices.Concat([]string{n.Namespace, usage.Span(n.Measured), figure(n.MeanReserved, usage.CPU)}, used[:2],
+			[]string{figure(n.MeanReserved, usage.Memory)}, used[2:])
+	}))
+	return nil
 }

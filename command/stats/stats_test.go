@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/usage"
 )
 
@@ -19,12 +20,17 @@ func TestChart(t *testing.T) {
 func TestAdviceIsOneCleanLine(t *testing.T) {
 	var out strings.Builder
 	o := &base.IO{Out: &out}
-	printAdvice(o, []*usage.Group{{Group: "fits"}})
+	printAdvice(o, []*usage.Group{{Group: "fits"}}, nil)
 	if out.Len() > 0 {
 		t.Errorf("without advice: %q", out.String())
 	}
-	printAdvice(o, []*usage.Group{{Group: "g\x1b", Advice: []*usage.Advice{{Task: "t", Memory: &usage.Change{Requested: 2048, Used: 180, Advised: 288}}}}})
+	advice := []*usage.Advice{{Task: "t", Memory: &usage.Change{Requested: 2048, Used: 180, Advised: 288}}}
+	printAdvice(o, []*usage.Group{{Group: "g\x1b", Advice: advice}}, func(string) *model.Job { return nil })
 	if got := out.String(); !strings.Contains(got, `group g\x1b asks for 2048 MB`) || !strings.HasSuffix(got, "write memory = 288.\n") {
+		t.Error(got)
+	}
+	job := &model.Job{ID: "web", Meta: map[string]string{base.SetMeta: "shop"}, TaskGroups: []*model.TaskGroup{{Name: "g", Tasks: []*model.Task{{Name: "t"}}}}}
+	if got := setCommand(job, &usage.Group{Namespace: "team", Group: "g"}, advice[0]); got != " Or run: steppe set shop/web -namespace team -memory 288m" {
 		t.Error(got)
 	}
 }

@@ -27,6 +27,15 @@ func Parse(text string, now time.Time) (time.Time, error) {
 	return t, nil
 }
 
+// Ago is like Parse, but returns how long before now the moment lies. A duration may be negative, as may the result for a date.
+func Ago(text string, now time.Time) (time.Duration, error) {
+	if d, err := time.ParseDuration(text); err == nil {
+		return d, nil
+	}
+	t, err := Parse(text, now)
+	return now.Sub(t), err
+}
+
 func parse(text string, now time.Time) (time.Time, bool) {
 	lower := strings.ToLower(text)
 	if lower == "now" {

@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 const (
@@ -49,10 +51,31 @@ func (d *Demand) Add(at time.Time, sample Values) {
 		kept := slices.DeleteFunc(d.Hours, func(h Hour) bool { return h.Number >= number || !h.recent(at) })
 		d.Hours = slices.Concat(kept, []Hour{{Number: number}}) // append would leave a third of the capacity unused
 	}
-	h := &d.Hours[len(d.Hours)-1]
-	h.Samples++
-	h.CPU += float64(sample[CPU])
-	h.MemoryMB = max(h.MemoryMB, float64(sample[Memory])/(1<<20))
+	d.Hours[len(d.Hours)-1].Add(HourOf(sample))
+}
+
+// HourOf returns an Hour that has one sample, or none if that lacks CPU or memory.
+func HourOf(sample Values) Hour {
+	if IsGap(sample[CPU]) || IsGap(sample[Memory]) {
+		return Hour{}
+	}
+	return Hour{Samples: 1, CPU: float64(sample[CPU]), MemoryMB: float64(sample[Memory]) / (1 << 20)}
+}
+
+// Add adds the samples of another part of the same hour.
+func (h *Hour) Add(part Hour) {
+	h.Samples += part.Samples
+	h.CPU += part.CPU
+	h.MemoryMB = max(h.MemoryMB, part.MemoryMB)
+}
+
+// Merge adds samples that were taken at a time. Unlike Add, it keeps hours of any age.
+func (d *Demand) Merge(at time.Time, part Hour) {
+	number := int32(slotOf(at, time.Hour))
+	if len(d.Hours) == 0 || d.Hours[len(d.Hours)-1].Number != number {
+		d.Hours = append(d.Hours, Hour{Number: number})
+	}
+	d.Hours[len(d.Hours)-1].Add(part)
 }
 
 func (h Hour) recent(now time.Time) bool {
@@ -76,12 +99,16 @@ type Change struct {
 
 // Advice suggests better CPU and memory requests for the task. It returns nil if the requests match its usage, or if there is too little data.
 func (d *Demand) Advice(task string, now time.Time) *Advice {
+	return d.advice(task, seq.Select(d.Hours, func(h Hour) bool { return h.recent(now) }))
+}
+
+// AdviceOfAll is like Advice, but rests on all hours instead of the last day.
+func (d *Demand) AdviceOfAll(task string) *Advice { return d.advice(task, d.Hours) }
+
+func (d *Demand) advice(task string, hours []Hour) *Advice {
 	var samples float64
 	var cpu, memory use
-	for _, h := range d.Hours {
-		if !h.recent(now) {
-			continue
-		}
+	for _, h := range hours {
 		n := float64(h.Samples)
 		samples += n
 		cpu.sum += h.CPU
@@ -130,6 +157,19 @@ func (a *Advice) Sentence(group string) string {
 		used += fmt.Sprintf("%s%d MB", and, c.Used)
 		write += fmt.Sprintf("%smemory = %d", and, c.Advised)
 	}
-	return fmt.Sprintf("Task %s of group %s asks for %s, and has used up to %s in %dh. In its resources, write %s.",
-		a.Task, group, asks, used, int(a.Observed.Hours()), write)
+	return fmt.Sprintf("Task %s of group %s asks for %s, and has used up to %s in %s. In its resources, write %s.",
+		a.Task, group, asks, used, Span(a.Observed), write)
+}
+
+// Span formats for how long something was measured, rounded down.
+func Span(d time.Duration) string {
+	switch {
+	case d >= 2*Kept:
+		return fmt.Sprintf("%dd", d/Kept)
+	case d >= time.Hour:
+		return fmt.Sprintf("%dh", d/time.Hour)
+	case d >= time.Minute:
+		return fmt.Sprintf("%dm", d/time.Minute)
+	}
+	return fmt.Sprintf("%ds", d/time.Second)
 }

@@ -14,6 +14,8 @@ const (
 	// Kept is the retention of a normal history, and Brief that of one made by NewBriefHistory.
 	Kept  = 24 * time.Hour
 	Brief = 5 * time.Minute
+	// Longest is the longest window. Beyond Kept, servers answer from their disks.
+	Longest = 3660 * 24 * time.Hour
 
 	stepsAMinute = int64(time.Minute / Step)
 )
@@ -43,8 +45,8 @@ func (w Window) Validate() error {
 	switch {
 	case w.Since < 0:
 		return model.Errorf(model.CodeInvalid, "since is %s: give the time to go back without a sign, such as 15m", w.Since)
-	case w.Since > Kept:
-		return model.Errorf(model.CodeInvalid, "since is %s, but usage is kept for a day: give a duration up to 24h, such as 15m", w.Since)
+	case w.Since > Longest:
+		return model.Errorf(model.CodeInvalid, "since is more than ten years: give a duration such as 15m or 30d")
 	case w.Points < 0:
 		return model.Errorf(model.CodeInvalid, "points is %d: give a number above 0, or leave it out to get all", w.Points)
 	}
@@ -125,6 +127,18 @@ type Contents struct {
 	Steps, Minutes Series
 }
 
+// Newest returns the start of the last Step.
+func (c Contents) Newest() time.Time {
+	return c.Steps.Start.Add(time.Duration(c.Steps.points()-1) * Step)
+}
+
+func (s Series) points() (n int) {
+	for _, values := range s.Values {
+		n = max(n, len(values))
+	}
+	return n
+}
+
 // Contents returns a copy of the samples.
 func (h *History) Contents() Contents {
 	all := func(rings *[metrics]ring, step time.Duration) Series {
@@ -134,17 +148,14 @@ func (h *History) Contents() Contents {
 	return Contents{Steps: all(&h.steps, Step), Minutes: all(&h.minutes, time.Minute)}
 }
 
-// Load fills an empty history with saved samples, as many as it has room for.
+// Load fills a history that is empty, or ends before them, with saved samples, as many as it has room for.
 func (h *History) Load(c Contents) {
 	load(&h.steps, Step, c.Steps)
 	load(&h.minutes, time.Minute, c.Minutes)
 }
 
 func load(rings *[metrics]ring, step time.Duration, s Series) {
-	points := 0
-	for _, values := range s.Values {
-		points = max(points, len(values))
-	}
+	points := s.points()
 	first := slotOf(s.Start, step)
 	for m := range metrics {
 		values := s.Values[m.String()]

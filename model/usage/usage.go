@@ -82,6 +82,16 @@ type Group struct {
 	Advice    []*Advice   `json:",omitempty"`
 }
 
+// Namespace is what all measured tasks of a namespace have used and reserved.
+type Namespace struct {
+	Namespace string
+	// Reserved has only CPU and Memory.
+	Used, Reserved Series
+	// Measured is for how long in the window a task of the namespace was measured. MeanUsed and MeanReserved are means over that time.
+	Measured               time.Duration
+	MeanUsed, MeanReserved Figures
+}
+
 // Instance is the newest sample of an allocation.
 type Instance struct {
 	AllocID, Name, Group, NodeID, NodeName string
@@ -117,6 +127,8 @@ type Report struct {
 	Ingress *IngressReport
 	// Scraped includes a counter only after its second scrape, since a rate needs two readings.
 	Scraped []Reading
+	// Logs is a logsearch.Filter of the logs on the node. It travels here because reports reach every server without Raft.
+	Logs []byte
 }
 
 // Reading is the newest value of a metric that a node scrapes from an allocation.

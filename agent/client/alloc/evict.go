@@ -89,7 +89,7 @@ func (r *Runner) evict(ctx context.Context, used int64) {
 	case <-ctx.Done():
 		return
 	}
-	if err := r.dir.Remove(); err != nil {
+	if err := r.removeDir(ctx); err != nil {
 		r.log.Error("cannot remove the files of the stopped allocation", "error", err)
 	}
 }

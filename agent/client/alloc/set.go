@@ -368,7 +368,7 @@ func (s *Set) Remove(ctx context.Context, id string) error {
 	if err := r.detachOnce(ctx); err != nil {
 		return err
 	}
-	if err := r.dir.Remove(); err != nil {
+	if err := r.removeDir(ctx); err != nil {
 		return err
 	}
 	if err := s.deps.DB.WriteLater(ctx, db.DeleteAlloc(id)...); err != nil {
@@ -379,6 +379,16 @@ func (s *Set) Remove(ctx context.Context, id string) error {
 	delete(s.known, id)
 	s.mu.Unlock()
 	return nil
+}
+
+// removeDir deletes the directory of an ended allocation, once its logs are kept elsewhere.
+func (r *Runner) removeDir(ctx context.Context) error {
+	if r.deps.KeepLogs != nil {
+		if err := r.deps.KeepLogs(ctx, r); err != nil {
+			return err
+		}
+	}
+	return r.dir.Remove()
 }
 
 // StopAll stops every task at once, and waits until they have ended. It is for an agent that leaves the cluster permanently.

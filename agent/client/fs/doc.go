@@ -1,6 +1,6 @@
 // Package fs reads the files of allocations for users: directory listings, file contents, and logs across their
 // rotated files, either once or as they grow. Logs reads one output stream, and Output merges stdout and stderr by
-// time. ReadLines reads whole lines from a cursor, for log shipping.
+// time. ReadLines reads whole lines from a cursor, for log shipping, and Blocks reads them in bulk, to search or archive them.
 //
 // Contract and invariants:
 //

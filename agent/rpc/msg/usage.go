@@ -17,6 +17,9 @@ var (
 	UsageRoutes = rpc.Method[UsageQuery, UsageResponse]{Name: "Usage.Routes", Idempotent: true, Needs: list(acl.ReadJob)}
 	UsageNodes  = rpc.Method[UsageQuery, UsageResponse]{Name: "Usage.Nodes", Idempotent: true, Needs: nodeRead}
 
+	UsageNamespaces = rpc.Method[UsageQuery, UsageResponse]{Name: "Usage.Namespaces", Idempotent: true, Needs: list(acl.ReadJob)}
+	UsageHours      = rpc.Method[UsageHoursRequest, UsageHoursResponse]{Name: "Usage.Hours", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
+
 	ClientAllocUsage = rpc.Method[AllocUsageRequest, UsageResponse]{Name: "Client.AllocUsage", Idempotent: true, Needs: object(acl.ReadJob)}
 )
 
@@ -66,6 +69,17 @@ type UsageSeries struct {
 	Demands  map[string]*usage.Demand
 }
 
+// UsageHoursRequest asks a server for its stored sums of the hours that begin at these times, in seconds since 1970.
+type UsageHoursRequest struct {
+	Hours []int64
+}
+
+// UsageHoursResponse has as many of the sums as fit into a message, by their hour and as they are stored. It is empty if there are none.
+type UsageHoursResponse struct {
+	Hours   []int64
+	Records [][]byte
+}
+
 // UsageQuery asks for the usage of the job or node with this ID, or of all if it is empty.
 type UsageQuery struct {
 	QueryOptions
@@ -73,6 +87,8 @@ type UsageQuery struct {
 	Window usage.Window
 	// Sum asks for the total over all nodes, without a history.
 	Sum bool
+	// App lets ID also name an app, which selects all its jobs.
+	App bool
 }
 
 // AllocUsageRequest asks a node for the history of an allocation's tasks.
@@ -91,4 +107,6 @@ type UsageResponse struct {
 	Routes []*usage.Route
 	Nodes  []*usage.Node
 	Tasks  []*usage.Task
+
+	Namespaces []*usage.Namespace
 }

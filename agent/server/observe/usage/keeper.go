@@ -11,6 +11,8 @@
 //   - A server that has just started records nothing until all nodes can have been heard. Meanwhile it copies the
 //     history of another server.
 //   - Memory is bounded by fullSeries and maxSeries. The series of purged jobs and nodes are dropped.
+//   - Means of five minutes and of hours go to disk, also of jobs and nodes that are later purged. They fill the memory after
+//     a restart, and answer for windows longer than a day. A server fetches the hours that it lacks from the others.
 //   - Servers keep their own sums, which may differ by a step.
 //
 // Example:
@@ -23,6 +25,7 @@ package usage
 
 import (
 	"context"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,6 +33,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/usage"
@@ -48,11 +52,13 @@ const (
 	peerPatience = usage.Step / 3
 )
 
-// Config is what a Keeper needs. All fields are required.
+// Config is what a Keeper needs. Limits and Logger are needed only to keep the history on disk.
 type Config struct {
 	Store *state.Store
 	// Peers returns a caller for each of the other live servers.
-	Peers func() []rpc.Caller
+	Peers  func() []rpc.Caller
+	Limits Limits
+	Logger *slog.Logger
 }
 
 // Keeper holds the nodes' latest resource usage samples on a server, and the history of their totals.
@@ -62,10 +68,14 @@ type Keeper struct {
 	// warm is set once every node has had time to report.
 	warm atomic.Bool
 
+	disk      *disk // nil if nothing is stored
+	diskReads *keylock.Pool
+
 	// Reports have their own lock, so that a large history query does not block the nodes' reports.
 	reportsMu sync.Mutex
-	reports   map[string]*report // by node
-	unshared  map[string]*report // reports from nodes that are not yet forwarded to the other servers
+	reports   map[string]*report          // by node
+	unshared  map[string]*report          // reports from nodes that are not yet forwarded to the other servers
+	filters   map[string]nodeFilter // by node; they outlast the reports
 
 	mu      sync.RWMutex
 	series  map[msg.UsageKey]*series
@@ -80,9 +90,19 @@ type report struct {
 	routes map[usage.RouteID]usage.RouteSample
 }
 
-// New returns a Keeper without history.
+// New returns a Keeper whose memory is empty. If the history on disk cannot be opened, it works without.
 func New(cfg Config) *Keeper {
-	return &Keeper{cfg: cfg, now: time.Now, reports: map[string]*report{}, unshared: map[string]*report{}, series: map[msg.UsageKey]*series{}}
+	k := &Keeper{
+		cfg: cfg, now: time.Now, diskReads: keylock.NewPool(maxDiskReads), series: map[msg.UsageKey]*series{},
+		reports: map[string]*report{}, unshared: map[string]*report{}, filters: map[string]nodeFilter{},
+	}
+	if cfg.Limits.Dir != "" {
+		var err error
+		if k.disk, err = openDisk(cfg.Limits, cfg.Logger); err != nil {
+			cfg.Logger.Error("usage is kept only in memory until the agent restarts", "error", err)
+		}
+	}
+	return k
 }
 
 // Register adds the handlers to srv.
@@ -93,21 +113,34 @@ func (k *Keeper) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.UsageGroups, k.groups)
 	rpc.Handle(srv, msg.UsageRoutes, k.routes)
 	rpc.Handle(srv, msg.UsageNodes, k.nodes)
+	rpc.Handle(srv, msg.UsageNamespaces, k.namespaces)
+	rpc.Handle(srv, msg.UsageHours, k.hoursOut)
 }
 
 // Run shares reports and records sums until ctx ends. It always returns nil.
 func (k *Keeper) Run(ctx context.Context) error {
 	started := k.now()
 	copied := false
-	var sharing sync.WaitGroup
-	defer sharing.Wait()
-	sharing.Go(func() { wake.Every(ctx, shareInterval, func() { k.share(ctx) }) })
+	var background sync.WaitGroup
+	background.Go(func() { wake.Every(ctx, shareInterval, func() { k.share(ctx) }) })
+	if k.disk != nil {
+		if err := k.restore(ctx, started); err != nil && ctx.Err() == nil {
+			k.cfg.Logger.Warn("cannot read the usage of the last day", "error", err)
+		}
+		background.Go(func() { wake.Every(ctx, time.Minute, k.maintainer(ctx)) })
+	}
 	for wake.Sleep(ctx, usage.UntilNext(k.now(), usage.Step/2)) {
 		if now := k.now(); now.Sub(started) >= warmUp {
 			k.warm.Store(true)
 			k.record(now)
 		} else if !copied {
 			copied = k.copyIn(ctx)
+		}
+	}
+	background.Wait()
+	if k.disk != nil {
+		if err := k.disk.close(); err != nil {
+			k.cfg.Logger.Warn("cannot close the history of usage", "error", err)
 		}
 	}
 	return nil
@@ -140,6 +173,9 @@ func (k *Keeper) fromPeer(_ context.Context, r *msg.UsageShareRequest) (*msg.Emp
 func (k *Keeper) accept(nodeID string, in usage.Report, at time.Time) *report {
 	snap := k.cfg.Store.Snapshot()
 	r := &report{Report: usage.Report{Node: in.Node.Checked()}, at: at}
+	if len(in.Logs) <= maxFilter {
+		r.Logs = in.Logs
+	}
 	r.acceptRoutes(snap, in.Ingress)
 	r.Scraped = checkedReadings(snap, nodeID, in.Scraped)
 	seen := map[[2]string]bool{}
@@ -157,6 +193,9 @@ func (k *Keeper) accept(nodeID string, in usage.Report, at time.Time) *report {
 	defer k.reportsMu.Unlock()
 	if old := k.reports[nodeID]; old == nil || !old.at.After(at) {
 		k.reports[nodeID] = r
+		if node := snap.Node(nodeID); node != nil {
+			k.filters[nodeID] = nodeFilter{r.Logs, node.Name, at}
+		}
 	}
 	return r
 }

@@ -60,16 +60,19 @@ func (k *Keeper) copyFrom(ctx context.Context, peer rpc.Caller) bool {
 	}
 }
 
-// load adds the series that this server lacks.
+// load adds the series that this server lacks, or of which it has only what it stored before it stopped.
 func (k *Keeper) load(list []msg.UsageSeries) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, in := range list {
-		if k.series[in.Key] != nil {
+		s := k.series[in.Key]
+		if s != nil && !in.Contents.Newest().After(s.history.Newest()) {
 			continue
 		}
-		// A series that has only a short history on the other server must not use up one of the limited slots for full-day series.
-		s := k.create(in.Key, len(in.Contents.Minutes.Values) > 0)
+		if s == nil {
+			// A series that has only a short history on the other server must not use up one of the limited slots for full-day series.
+			s = k.create(in.Key, len(in.Contents.Minutes.Values) > 0)
+		}
 		if s == nil {
 			return
 		}

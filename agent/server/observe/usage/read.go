@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/usage"
 )
 
@@ -76,64 +77,120 @@ func reportsOf(reports map[string]*report, allocs []*model.Allocation) map[strin
 	return out
 }
 
-// checkJobQuery refuses a query for groups or routes that cannot be answered.
-func checkJobQuery(snap *state.Snapshot, q *msg.UsageQuery) error {
+// queriedJobs returns the existing jobs that a query for groups or routes names. It refuses a query that cannot be answered.
+func queriedJobs(snap *state.Snapshot, q *msg.UsageQuery) (jobs []*model.Job, err error) {
 	if err := q.Window.Validate(); err != nil || q.ID == "" {
-		return err
+		return nil, err
 	}
 	namespace := q.RequestNamespace()
 	if namespace == model.AllNamespaces {
-		return model.Errorf(model.CodeInvalid, "a job is in one namespace: name it in place of %q", namespace)
+		return nil, model.Errorf(model.CodeInvalid, "a job is in one namespace: name it in place of %q", namespace)
 	}
-	if snap.Job(namespace, q.ID) == nil {
-		return model.Errorf(model.CodeNotFound, "job %q not found in namespace %q", q.ID, namespace)
+	if q.App {
+		jobs = slices.Collect(seq.Filter(snap.JobsIn(namespace), func(j *model.Job) bool { return j.ID != q.ID && j.ParentID == "" && apps.NameOf(j) == q.ID }))
 	}
-	return nil
+	if job := snap.Job(namespace, q.ID); job != nil {
+		jobs = append(jobs, job)
+	}
+	if len(jobs) == 0 && q.Window.Since <= usage.Kept {
+		return nil, jobNotFound(q)
+	}
+	return jobs, nil
 }
 
-// selects reports whether a job's series matches a query, and the caller may read it.
-func selects(q *msg.UsageQuery, who *acl.Principal, key msg.UsageKey) bool {
-	namespace := q.RequestNamespace()
-	asked := (namespace == model.AllNamespaces || key.Namespace == namespace) && (q.ID == "" || key.JobID == q.ID)
-	return key.NodeID == "" && asked && (who.Management || msg.UsageGroups.Needs.Allows(who, key.Namespace))
+func jobNotFound(q *msg.UsageQuery) error {
+	return model.Errorf(model.CodeNotFound, "job %q not found in namespace %q", q.ID, q.RequestNamespace())
+}
+
+// selector reports whether a series is asked for. name is that of its node or app.
+type selector func(key msg.UsageKey, name string) bool
+
+// readable reports whether a query asks for a namespace, and the caller may read it.
+func readable(q *msg.UsageQuery, who *acl.Principal, namespace string) bool {
+	asked := q.RequestNamespace() == model.AllNamespaces || q.RequestNamespace() == namespace
+	return asked && (who.Management || msg.UsageGroups.Needs.Allows(who, namespace))
+}
+
+// ofJobs selects the groups or the routes that a query asks for.
+func ofJobs(ctx context.Context, q *msg.UsageQuery, routes bool) selector {
+	who := rpc.PrincipalOf(ctx)
+	return func(key msg.UsageKey, app string) bool {
+		named := q.ID == "" || key.JobID == q.ID || q.App && app == q.ID
+		return named && key.JobID != "" && (key.Route != "") == routes && readable(q, who, key.Namespace)
+	}
+}
+
+// listed is a series in an answer.
+type listed struct {
+	key     msg.UsageKey
+	name    string
+	history usage.Series
+	advice  []*usage.Advice // only if one job or app was asked for
+}
+
+// list returns the wanted series that have usage data, either current or historical, sorted by key.
+func (k *Keeper) list(ctx context.Context, snap *state.Snapshot, q *msg.UsageQuery, present map[msg.UsageKey]*sum, wanted selector) ([]listed, error) {
+	if q.Window.Since > usage.Kept {
+		return k.listPast(ctx, snap, q, wanted)
+	}
+	now := k.now()
+	k.mu.RLock()
+	defer k.mu.RUnlock()
+	keys := slices.AppendSeq(slices.Collect(maps.Keys(present)), maps.Keys(k.series))
+	keys = slices.DeleteFunc(keys, func(key msg.UsageKey) bool { return !exists(snap, key) || !wanted(key, nameOf(snap, key)) })
+	slices.SortFunc(keys, compareKeys)
+	keys = slices.Compact(keys)
+	return seq.Map(keys, func(key msg.UsageKey) listed {
+		l := listed{key: key, name: nameOf(snap, key), history: k.history(key, now, q.Window, len(keys))}
+		if q.ID != "" {
+			l.advice = k.advice(snap, key, now)
+		}
+		return l
+	}), nil
 }
 
 func (k *Keeper) groups(ctx context.Context, q *msg.UsageQuery) (*msg.UsageResponse, error) {
 	snap := k.cfg.Store.Snapshot()
-	if err := checkJobQuery(snap, q); err != nil {
+	jobs, err := queriedJobs(snap, q)
+	if err != nil {
 		return nil, err
 	}
-	now := k.now()
-	reports := k.freshReports(now)
-	var latest []*usage.Instance
+	reports := k.freshReports(k.now())
+	latest := map[string][]*usage.Instance{} // by job
 	if q.ID != "" {
-		allocs := liveAllocs(snap, q.RequestNamespace(), q.ID)
-		reports = reportsOf(reports, allocs)
-		latest = instances(snap, reports, allocs)
+		var all []*model.Allocation
+		for _, job := range jobs {
+			allocs := liveAllocs(snap, job.Namespace, job.ID)
+			latest[job.ID] = instances(snap, reports, allocs)
+			all = append(all, allocs...)
+		}
+		reports = reportsOf(reports, all)
 	}
 	present := sums(snap, reports)
-	who := rpc.PrincipalOf(ctx)
-	k.mu.RLock()
-	defer k.mu.RUnlock()
-	keys := k.keys(snap, present, func(key msg.UsageKey) bool { return key.Route == "" && selects(q, who, key) })
+	list, err := k.list(ctx, snap, q, present, ofJobs(ctx, q, false))
+	if err != nil {
+		return nil, err
+	}
+	if q.ID != "" && len(jobs)+len(list) == 0 {
+		return nil, jobNotFound(q)
+	}
 	out := &msg.UsageResponse{}
-	for _, key := range keys {
-		g := &usage.Group{Namespace: key.Namespace, JobID: key.JobID, Group: key.Group, Now: usage.Figures{}, Requested: usage.Figures{}}
-		g.History = k.history(key, now, q.Window, len(keys))
-		if sum := present[key]; sum != nil {
+	for _, l := range list {
+		g := &usage.Group{
+			Namespace: l.key.Namespace, JobID: l.key.JobID, Group: l.key.Group, Now: usage.Figures{}, Requested: usage.Figures{},
+			History: l.history, Advice: l.advice,
+		}
+		if sum := present[l.key]; sum != nil {
 			g.Now = sum.values.Figures()
 			g.Requested = sum.requested.Figures()
 		}
-		if q.ID != "" {
-			g.Instances = slices.DeleteFunc(slices.Clone(latest), func(in *usage.Instance) bool { return in.Group != key.Group })
-			g.Advice = k.advice(snap, key, now)
-		}
+		g.Instances = seq.Select(latest[g.JobID], func(in *usage.Instance) bool { return in.Group == g.Group })
 		out.Groups = append(out.Groups, g)
 	}
 	return out, nil
 }
 
-func (k *Keeper) nodes(_ context.Context, q *msg.UsageQuery) (*msg.UsageResponse, error) {
+func (k *Keeper) nodes(ctx context.Context, q *msg.UsageQuery) (*msg.UsageResponse, error) {
 	if err := q.Window.Validate(); err != nil {
 		return nil, err
 	}
@@ -146,15 +203,17 @@ func (k *Keeper) nodes(_ context.Context, q *msg.UsageQuery) (*msg.UsageResponse
 		return &msg.UsageResponse{Nodes: []*usage.Node{sumOfNodes(snap, k.freshReports(now))}}, nil
 	}
 	present := sums(snap, k.freshReports(now))
-	k.mu.RLock()
-	defer k.mu.RUnlock()
-	keys := k.keys(snap, present, func(key msg.UsageKey) bool { return key.NodeID != "" && (q.ID == "" || key.NodeID == q.ID) })
+	list, err := k.list(ctx, snap, q, present, func(key msg.UsageKey, _ string) bool { return key.NodeID != "" && (q.ID == "" || key.NodeID == q.ID) })
+	if err != nil {
+		return nil, err
+	}
 	out := &msg.UsageResponse{}
-	for _, key := range keys {
-		node := snap.Node(key.NodeID)
-		n := &usage.Node{ID: node.ID, Name: node.Name, Now: usage.Figures{}, Capacity: capacityOf(node).Figures()}
-		n.History = k.history(key, now, q.Window, len(keys))
-		if sum := present[key]; sum != nil {
+	for _, l := range list {
+		n := &usage.Node{ID: l.key.NodeID, Name: l.name, Now: usage.Figures{}, Capacity: usage.Figures{}, History: l.history}
+		if node := snap.Node(n.ID); node != nil {
+			n.Capacity = capacityOf(node).Figures()
+		}
+		if sum := present[l.key]; sum != nil {
 			n.Now = sum.values.Figures()
 		}
 		out.Nodes = append(out.Nodes, n)
@@ -182,14 +241,6 @@ func capacityOf(node *model.Node) usage.Values {
 		return nil
 	}
 	return usage.Values{usage.CPU: float32(have.Cpu.CpuShares), usage.Memory: float32(have.Memory.MemoryMB << 20)}
-}
-
-// keys returns the sorted keys of the requested groups and nodes that have usage data, either current or historical.
-func (k *Keeper) keys(snap *state.Snapshot, present map[msg.UsageKey]*sum, wanted func(msg.UsageKey) bool) []msg.UsageKey {
-	keys := slices.AppendSeq(slices.Collect(maps.Keys(present)), maps.Keys(k.series))
-	keys = slices.DeleteFunc(keys, func(key msg.UsageKey) bool { return !wanted(key) || !exists(snap, key) })
-	slices.SortFunc(keys, compareKeys)
-	return slices.Compact(keys)
 }
 
 // history returns a time window of one series. among is the number of series in the response, which share maxPoints equally.

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -176,22 +175,21 @@ func routeSums(snap *state.Snapshot, reports map[string]*report) map[msg.UsageKe
 
 func (k *Keeper) routes(ctx context.Context, q *msg.UsageQuery) (*msg.UsageResponse, error) {
 	snap := k.cfg.Store.Snapshot()
-	if err := checkJobQuery(snap, q); err != nil {
+	if _, err := queriedJobs(snap, q); err != nil {
 		return nil, err
 	}
-	now := k.now()
-	present := routeSums(snap, k.freshReports(now))
-	who := rpc.PrincipalOf(ctx)
-	k.mu.RLock()
-	defer k.mu.RUnlock()
-	keys := k.keys(snap, present, func(key msg.UsageKey) bool { return key.Route != "" && selects(q, who, key) })
+	present := routeSums(snap, k.freshReports(k.now()))
+	list, err := k.list(ctx, snap, q, present, ofJobs(ctx, q, true))
+	if err != nil {
+		return nil, err
+	}
 	out := &msg.UsageResponse{}
-	for _, key := range keys {
-		r := &usage.Route{Namespace: key.Namespace, JobID: key.JobID, Group: key.Group, Now: usage.Figures{}}
+	for _, l := range list {
+		key := l.key
+		r := &usage.Route{Namespace: key.Namespace, JobID: key.JobID, Group: key.Group, Now: usage.Figures{}, History: l.history}
 		if key.Route != allRoutes {
 			r.Address = key.Route
 		}
-		r.History = k.history(key, now, q.Window, len(keys))
 		if sum := present[key]; sum != nil {
 			r.Now = sum.values.Figures()
 		}

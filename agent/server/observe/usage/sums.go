@@ -113,12 +113,23 @@ func (k *Keeper) record(now time.Time) {
 	reports := k.freshReports(now)
 	all := sums(snap, reports)
 	maps.Copy(all, routeSums(snap, reports))
+	k.forgetFilters(snap, now)
+	k.remember(snap, now, all)
+	if k.disk != nil {
+		k.disk.add(now, rowsOf(snap, all))
+	}
+}
+
+// remember adds sums to the history in memory. It deletes from all the routes that have had no request yet.
+func (k *Keeper) remember(snap *state.Snapshot, now time.Time, all map[msg.UsageKey]*sum) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.sweep(snap, now)
 	for key, sum := range all {
 		s := k.series[key]
-		if s == nil && !sum.unused {
+		if s == nil && sum.unused {
+			delete(all, key)
+		} else if s == nil {
 			s = k.create(key, true)
 		}
 		if s == nil {

@@ -1,0 +1,31 @@
+package msg
+
+import (
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/logsearch"
+)
+
+// LogSearch searches the logs of all instances of an app or job. Any server answers it, by asking the nodes with ClientLogSearch.
+// After each frame with lines but the last, a node waits for an empty request. That bounds what a server has to buffer.
+var (
+	LogSearch       = rpc.StreamMethod[LogSearchRequest, logsearch.Frame]{Name: "Logs.Search", Needs: named(acl.ReadLogs, acl.ReadFS)}
+	ClientLogSearch = rpc.StreamMethod[NodeLogSearchRequest, logsearch.Frame]{Name: "Client.LogSearch", Inside: true, Needs: rpc.ServerOnly}
+)
+
+// LogSearchRequest searches in the request's namespace.
+type LogSearchRequest struct {
+	QueryOptions
+	Query logsearch.Query
+}
+
+// NodeLogSearchRequest is a search that a server has authorized for a namespace.
+type NodeLogSearchRequest struct {
+	Namespace string
+	// MinIndex hides the allocations that were created earlier, in a deleted namespace of the same name.
+	MinIndex uint64
+	Query    logsearch.Query
+	// Node is the node's name, and FrameBytes the size that its frames should have.
+	Node       string
+	FrameBytes int
+}
