@@ -3,6 +3,7 @@ package server_test
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -64,6 +65,7 @@ func BenchmarkHistoryCost(b *testing.B) {
 		for i := range 1000 {
 			jobs = append(jobs, small(fmt.Sprint("job-", i), 5))
 		}
+		runtime.GC()
 		before, began := proc.Used(), time.Now()
 		c.place(b, jobs, time.Minute)
 		took[turn%2] = append(took[turn%2], time.Since(began))

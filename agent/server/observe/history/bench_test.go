@@ -59,6 +59,7 @@ func (c *busy) replace() {
 	}
 	eval := model.Evaluation{ID: c.id(), Namespace: job.Namespace, JobID: name, Type: job.Type, Status: model.EvalPending, CreateTime: c.now.UnixNano()}
 	c.apply(&fsm.UpsertEvals{Evals: []*model.Evaluation{&eval}})
+	eval = *c.machine.Store().Snapshot().Eval(eval.ID)
 	eval.Status = model.EvalComplete
 	place := &model.Placement{ID: c.id(), NodeID: c.nodes[c.dice.IntN(len(c.nodes))], Index: slot % 5}
 	plan := &model.Plan{EvalID: eval.ID, Namespace: job.Namespace, JobID: name, JobVersion: job.Version, Eval: &eval, SnapshotIndex: c.index,

@@ -18,6 +18,7 @@ import (
 	"errors"
 	"log/slog"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"time"
 
@@ -34,6 +35,10 @@ const (
 	// gather is how long changes collect before they are recorded, so that a busy server wakes the recorder seldom.
 	gather    = 50 * time.Millisecond
 	tickEvery = 10 * time.Second
+	// The recorder rests so that it uses 1/cpuShare of all processors at most. The change feed holds a burst meanwhile; a
+	// longer one at the server's full speed leaves a gap, and does not slow the writes.
+	cpuShare = 40
+	maxRest  = time.Minute
 	// peerPatience is how long another server may take to catch up, or to list its gaps.
 	peerPatience = 3 * time.Second
 	// smallLog limits each of the logs of marks and notes.
@@ -134,12 +139,19 @@ func (r *Recorder) Run(ctx context.Context) error {
 	}
 	tick := time.NewTicker(tickEvery)
 	defer tick.Stop()
-	for {
-		select {
-		case <-r.Sync():
-			wake.Sleep(ctx, gather)
-		case <-tick.C:
+	for due := false; ; {
+		began := time.Now()
+		more := r.Sync()
+		if due {
 			r.Tick()
+		}
+		took := time.Since(began)
+		wake.Sleep(ctx, min(max(gather, took*cpuShare/time.Duration(runtime.GOMAXPROCS(0))-took), maxRest))
+		select {
+		case <-more:
+			due = false
+		case <-tick.C:
+			due = true
 		case <-ctx.Done():
 			return nil
 		}
