@@ -52,12 +52,14 @@ func WithoutAgent(name, subnet string, forwarders []string) func(context.Context
 func (m Machine) Check(ctx context.Context) []api.Finding {
 	var name unix.Utsname
 	_ = unix.Uname(&name) // it fails only for a bad pointer
-	var mount api.Finding
+	var mount, users api.Finding
 	var wg sync.WaitGroup
 	wg.Go(func() { mount = images(ctx, m.AllocDir) })
+	wg.Go(func() { users = userNamespaces(m.AllocDir) })
 	network, firewall := networks(m.Network(ctx))
 	wg.Wait()
-	return []api.Finding{kernel(unix.ByteSliceToString(name.Release[:])), cgroups("/sys/fs/cgroup"), mount, network, firewall, appArmor(), seLinux()}
+	release := unix.ByteSliceToString(name.Release[:])
+	return []api.Finding{kernel(release), cgroups("/sys/fs/cgroup"), mount, users, network, firewall, appArmor(), seLinux()}
 }
 
 // Found builds the result of one check.
@@ -119,6 +121,13 @@ func images(ctx context.Context, dir string) api.Finding {
 		return Found("images", api.FindingFailed, "%v", err)
 	}
 	return Found("images", api.FindingOK, "an image can be mounted in %s", dir)
+}
+
+func userNamespaces(dir string) api.Finding {
+	if err := container.TrialOfUsers(dir); err != nil {
+		return Found("userns", api.FindingWarning, "this node gets no containers in user namespaces: %v", err)
+	}
+	return Found("userns", api.FindingOK, "containers can have user namespaces")
 }
 
 // networks splits the network plugin's fingerprint into two findings.

@@ -12,9 +12,6 @@ import (
 // deployerArg is the argument of this program in a task with deployer = true, which deploys a commit of a git repository.
 const deployerArg = "__git"
 
-// pauseArg is its argument in a task with pause = true, which holds a process namespace for others. See shim_main.c.
-const pauseArg = "__pause"
-
 // authorities are where distributions keep the certificates that the machine trusts.
 var authorities = []string{"/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem", "/etc/ssl/cert.pem"}
 
@@ -29,7 +26,7 @@ func (p *planner) planDeployer(d *Driver) error {
 	return p.planOwn(d, deployerArg)
 }
 
-// planOwn plans an ordinary container that runs this program, and has no image. It takes no other setting from the job, so
+// planOwn plans an ordinary container that runs this program, and has no image. It takes no setting from the job but userns, so
 // that no job gets to the program's file with more rights.
 func (p *planner) planOwn(d *Driver, arg string) error {
 	program, err := os.Executable()
@@ -40,7 +37,7 @@ func (p *planner) planOwn(d *Driver, arg string) error {
 	if err := os.MkdirAll(empty, 0o755); err != nil {
 		return err
 	}
-	p.t = &taskConfig{nonRoot: true, noNewPrivs: true, capDrop: []string{oci.AllCaps}, hostname: strings.TrimLeft(arg, "_")}
+	p.t = &taskConfig{userns: p.t.userns, nonRoot: true, noNewPrivs: true, capDrop: []string{oci.AllCaps}, hostname: strings.TrimLeft(arg, "_")}
 	p.image = &image.Image{Layers: []string{empty}, Config: image.Config{Cmd: []string{"/steppe", arg}, User: "65534:65534"}}
 	p.own = append(p.own, oci.Bind(program, "/steppe", true))
 	return p.make(d)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/steppe-project/steppe/drivers/container/image"
 	"github.com/steppe-project/steppe/drivers/container/image/registry"
+	"github.com/steppe-project/steppe/drivers/entry"
 	"github.com/steppe-project/steppe/drivers/oci"
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/plugins"
@@ -128,7 +129,7 @@ func TestDeployerTakesNoSettings(t *testing.T) {
 	conf, _, _ := d.settings()
 	conf.dataDir = t.TempDir()
 	for want, plan := range map[string]func(*planner, *Driver) error{
-		"/steppe __git": (*planner).planDeployer, "/steppe __pause": func(p *planner, d *Driver) error { return p.planOwn(d, pauseArg) },
+		"/steppe __git": (*planner).planDeployer, "/steppe __pause": func(p *planner, d *Driver) error { return p.planOwn(d, entry.PauseArg) },
 	} {
 		p := &planner{conf: conf, appArmor: d.appArmor, c: c, t: &taskConfig{privileged: true, command: "sh"}, plan: d.NewPlan(c, false)}
 		if err := plan(p, d); err != nil {
@@ -253,6 +254,7 @@ var testedElsewhere = map[string]func(*testing.T){
 	"image auth.username auth.password auth_soft_fail": TestPull,
 	"run_as_non_root":                                  TestRunAsNonRoot,
 	"builder":                                          TestBuilderNeedsItsOwnNetwork,
+	"userns userns_mode":                               TestUserNamespace,
 	"scratch.memory":                                   TestScratchInMemory,
 	"deployer pause":                                   TestDeployerTakesNoSettings,
 	"force_pull":                                       TestForcePullAsksAtEachStart,
@@ -273,7 +275,7 @@ var withoutEffectHere = map[string]string{
 	"labels":                         "they describe the container, and are kept in its state",
 	"auth.email auth.server_address": "the image's name says which registry gets the password",
 	"healthchecks.disable":           "an image's own checks never run",
-	"runtime userns userns_mode":     "only the values that say what the driver does anyway are accepted",
+	"runtime":                        "only the values that say what the driver does anyway are accepted",
 	"mount.volume_options.driver_config.name mount.volume_options.driver_config.options": "any value is refused",
 }
 

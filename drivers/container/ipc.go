@@ -65,7 +65,7 @@ func (p *planner) joinProcesses() error {
 		return nil
 	}
 	p.spec.JoinPID = tasks.LatestControlDir(p.c, p.t.pidTask)
-	namespace, err := shim.PIDNamespace(p.spec.JoinPID)
+	namespace, err := shim.OpenProc(p.spec.JoinPID, "ns/pid")
 	if err != nil {
 		return plugins.Recoverable(fmt.Errorf("pid_mode: the task %q does not run", p.t.pidTask))
 	}

@@ -67,7 +67,7 @@ func (d *Driver) StartTask(ctx context.Context, c *plugins.TaskConfig) (*plugins
 			return p.plan, p.planDeployer(d)
 		}
 		if t.pause {
-			return p.plan, p.planOwn(d, pauseArg)
+			return p.plan, p.planOwn(d, entry.PauseArg)
 		}
 		if p.image, err = images.Find(cmp.Or(c.ImageDigest, t.image)); err != nil {
 			return nil, err
@@ -127,7 +127,7 @@ func (p *planner) make(d *Driver) error {
 	}
 	oci.Network(cfg, p.network())
 	for _, step := range []func() error{
-		p.setPrivileges, p.setAppArmor, p.files, p.terminationLog, p.joinGroupIPC, p.joinProcesses, p.mount, p.fsGroup, p.ulimits,
+		p.setPrivileges, p.setAppArmor, p.files, p.terminationLog, p.joinGroupIPC, p.joinProcesses, p.mount, p.fsGroup, p.ulimits, p.mapUsers,
 	} {
 		if err := step(); err != nil {
 			return err

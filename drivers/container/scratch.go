@@ -12,7 +12,6 @@ import (
 
 	"github.com/steppe-project/steppe/drivers/entry"
 	"github.com/steppe-project/steppe/drivers/shim/settings"
-	"github.com/steppe-project/steppe/drivers/shim/tasks"
 )
 
 // parseScratch reads a scratch block.
@@ -37,7 +36,7 @@ func parseScratch(b *settings.Block) (m mount, err error) {
 func (p *planner) scratch(m mount) (*configs.Mount, error) {
 	top := entry.Source{Base: filepath.Join(p.c.AllocDir, "alloc"), Path: filepath.Join("data", m.source)}
 	if m.memoryBytes > 0 {
-		top = entry.Source{Base: filepath.Join(p.c.AllocDir, tasks.GroupIPC, "scratch-"+m.source), Path: "."}
+		top = entry.Source{Base: p.memoryScratch(m), Path: "."}
 		makingIPC.Lock()
 		defer makingIPC.Unlock()
 		if err := cmp.Or(os.MkdirAll(top.Base, 0o700), mountMemory(top.Base, m.memoryBytes, unix.MS_NOSUID|unix.MS_NODEV, "777")); err != nil {

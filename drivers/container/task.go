@@ -38,6 +38,7 @@ type taskConfig struct {
 	hostPID, hostIPC, hostUTS          bool
 	hostCgroups, writableCgroups       bool
 	unmasked                           bool // systempaths=unconfined
+	userns                             bool
 	ipcMode                            string
 	pidTask                            string // the task whose process namespace it joins
 	fsGroup                            *int
@@ -106,7 +107,7 @@ func parseTask(msgpack []byte) (*taskConfig, error) {
 	}
 	var errs []error
 	for _, read := range []func(*settings.Block) error{
-		t.readModes, t.readStorage, t.readSecurity, t.readLogging, t.readRest, t.refuse,
+		t.readModes, t.readUsers, t.readStorage, t.readSecurity, t.readLogging, t.readRest, t.refuse,
 	} {
 		errs = append(errs, read(b))
 	}
@@ -178,11 +179,6 @@ func (t *taskConfig) readModes(b *settings.Block) error {
 		default:
 			errs = append(errs, fmt.Errorf("%s %q: a task cannot share a namespace with one specific container; leave it out, or set %q for the machine's",
 				m.name, mode, modeHost))
-		}
-	}
-	for _, name := range []string{"userns_mode", "userns"} {
-		if mode := b.String(name); mode != "" && mode != modeHost {
-			errs = append(errs, fmt.Errorf("%s %q: tasks have no user namespaces; set the task's user to one without rights", name, mode))
 		}
 	}
 	switch mode, _, _ := strings.Cut(t.networkMode, ":"); mode {

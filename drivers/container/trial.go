@@ -15,6 +15,8 @@ import (
 	"github.com/steppe-project/steppe/drivers/entry"
 	"github.com/steppe-project/steppe/drivers/oci"
 	"github.com/steppe-project/steppe/drivers/shim/tasks"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -27,11 +29,11 @@ func Trial(ctx context.Context, dataDir string) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return trial(dataDir, dataDir)
+	return trial(dataDir, dataDir, false)
 }
 
 // trial implements Trial, with the image's layer below imageDir and the writable layer below allocDir.
-func trial(imageDir, allocDir string) error {
+func trial(imageDir, allocDir string, userns bool) error {
 	if os.Geteuid() != 0 {
 		return errors.New("images cannot be mounted: only root may; run the agent as root")
 	}
@@ -46,8 +48,11 @@ func trial(imageDir, allocDir string) error {
 	}
 	defer os.RemoveAll(run)
 	err = cmp.Or(os.Mkdir(filepath.Join(layer, "dir"), 0o755), os.WriteFile(filepath.Join(layer, "file"), nil, 0o644))
+	img := &entry.Image{Layers: []string{layer}, Dir: run}
+	if err == nil && userns {
+		return img.TryUsers(changeFiles)
+	}
 	if err == nil {
-		img := &entry.Image{Layers: []string{layer}, Dir: run}
 		err = img.Try(changeFiles)
 	}
 	if err != nil {
@@ -159,8 +164,16 @@ func (d *Driver) fingerprint() *plugins.Fingerprint {
 	if err != nil {
 		return f // not configured yet, so there is no directory for a test mount
 	}
-	if err := trial(conf.dataDir, conf.allocDir); err != nil {
+	if err := trial(conf.dataDir, conf.allocDir, false); err != nil {
 		f.Health, f.Description = plugins.Unhealthy, err.Error()
+		return f
+	}
+	err = trial(conf.dataDir, conf.allocDir, true)
+	if err != nil {
+		f.Description += "; containers cannot have user namespaces: " + err.Error()
+	}
+	for _, name := range seq.Select(names, footprint.HasUserNamespaces) {
+		f.Attributes[footprint.UsersAttribute(name)] = plugins.Attribute{Bool: new(err == nil)}
 	}
 	return f
 }

@@ -82,9 +82,11 @@ type Spec struct {
 	Filter []byte
 	// UserDevices lists the paths of the devices in Config.Devices that the task's user should own.
 	UserDevices []string `json:",omitempty"`
+	// Users, if set, gives a container with an Image a user namespace.
+	Users *Users `json:",omitempty"`
 
-	home   string   // home directory of the image's user
-	joined *os.File // keeps the namespace of JoinPID open
+	home                string   // home directory of the image's user
+	joined, joinedUsers *os.File // keep the namespaces of JoinPID open
 }
 
 // Encode is the payload for shim.Config.Launch.
@@ -108,6 +110,11 @@ func Main(args []string) (handled bool) {
 		// libcontainer's goroutines would also switch threads.
 		go func() { os.Exit(launch()) }()
 		select {}
+	case args[1] == mountProcArg && len(args) == 3:
+		if mountProc(args[2]) != nil {
+			os.Exit(1)
+		}
+		os.Exit(0)
 	}
 	return false
 }
@@ -236,6 +243,9 @@ func (s *Spec) prepareMounts(warn func(string)) error {
 		}
 	}
 	s.giveDevicesToUser()
+	if s.Users != nil {
+		return s.enterUsers(warn)
+	}
 	if s.Image != nil || s.OwnMounts {
 		s.premount()
 	}
@@ -262,7 +272,7 @@ func (s *Spec) mainProcess(report *shim.Report) (p *libcontainer.Process, execut
 	if s.Terminal {
 		p.ConsoleSocket = report.Console()
 	}
-	return p, executed, nil
+	return p, executed, GivePipes(s.Config, s.UID, stdin, os.Stdout, os.Stderr)
 }
 
 // loadFilter applies a seccomp filter to all threads of this process.

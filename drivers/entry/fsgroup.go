@@ -12,7 +12,7 @@ import (
 )
 
 // applyFSGroup lets FSGroup read and write everything in GroupOwned, and makes it the group of new files there.
-func (i *Image) applyFSGroup() error {
+func (i *Image) applyFSGroup(users *Users) error {
 	if i.FSGroup == nil {
 		return nil
 	}
@@ -20,7 +20,7 @@ func (i *Image) applyFSGroup() error {
 	for _, s := range i.GroupOwned {
 		f, err := s.find()
 		if err == nil {
-			err = cmp.Or(giveToGroup(int(f.Fd()), *i.FSGroup, true), f.Close())
+			err = cmp.Or(giveToGroup(int(f.Fd()), users.idIn(s.Base, *i.FSGroup), true), f.Close())
 		}
 		if err != nil {
 			return fmt.Errorf("fs_group: %w", err)

@@ -19,7 +19,7 @@ import (
 func (s *Spec) joinPIDNamespace() (*shim.Init, error) {
 	if s.JoinPID != "" {
 		var err error
-		if s.joined, err = shim.PIDNamespace(s.JoinPID); err != nil {
+		if s.joined, err = shim.OpenProc(s.JoinPID, "ns/pid"); err != nil {
 			return nil, fmt.Errorf("pid_mode: %w", err)
 		}
 		s.Config.Namespaces.Add(configs.NEWPID, fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), s.joined.Fd()))

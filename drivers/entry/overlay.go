@@ -127,6 +127,18 @@ func (i *Image) mountByNames(root string) error {
 // Try mounts the image as a launcher would, and calls use with its root. The mount is
 // visible only to the goroutine of that call, and is gone afterwards.
 func (i *Image) Try(use func(root string) error) error {
+	return inOwnMounts(func() error {
+		root := filepath.Join(i.Dir, "root")
+		if err := i.Mount(root); err != nil {
+			return err
+		}
+		defer unix.Unmount(root, unix.MNT_DETACH)
+		return use(root)
+	})
+}
+
+// inOwnMounts calls f in a mount namespace that ends with the call.
+func inOwnMounts(f func() error) error {
 	return onDisposableThread(func() error {
 		if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
 			return os.NewSyscallError("unshare", err)
@@ -134,12 +146,7 @@ func (i *Image) Try(use func(root string) error) error {
 		if err := unix.Mount("", "/", "", unix.MS_SLAVE|unix.MS_REC, ""); err != nil {
 			return os.NewSyscallError("mount", err)
 		}
-		root := filepath.Join(i.Dir, "root")
-		if err := i.Mount(root); err != nil {
-			return err
-		}
-		defer unix.Unmount(root, unix.MNT_DETACH)
-		return use(root)
+		return f()
 	})
 }
 

@@ -1,6 +1,7 @@
 package entry
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -80,16 +81,16 @@ var attributes = map[int]uint64{
 	unix.MS_NODEV: unix.MOUNT_ATTR_NODEV, unix.MS_NOEXEC: unix.MOUNT_ATTR_NOEXEC,
 }
 
-func bindBelow(root int, m *configs.Mount) error {
+// cloneMount returns a detached copy of the source of a bind mount, with the mount's flags.
+func cloneMount(m *configs.Mount) (int, error) {
 	flags := uint(unix.OPEN_TREE_CLONE | unix.OPEN_TREE_CLOEXEC)
 	if m.Flags&unix.MS_REC != 0 {
 		flags |= unix.AT_RECURSIVE
 	}
 	from, err := unix.OpenTree(unix.AT_FDCWD, m.Source, flags)
 	if err != nil {
-		return err
+		return -1, &os.PathError{Op: "open_tree", Path: m.Source, Err: err}
 	}
-	defer unix.Close(from)
 	var own unix.MountAttr
 	for flag, attr := range attributes {
 		if m.Flags&flag != 0 {
@@ -103,12 +104,20 @@ func bindBelow(root int, m *configs.Mount) error {
 	if m.RecAttr != nil {
 		all.Attr_set, all.Attr_clr = m.RecAttr.Attr_set, m.RecAttr.Attr_clr
 	}
-	if err := unix.MountSetattr(from, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &all); err != nil {
+	err = cmp.Or(unix.MountSetattr(from, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &all), unix.MountSetattr(from, "", unix.AT_EMPTY_PATH, &own))
+	if err != nil {
+		unix.Close(from)
+		return -1, os.NewSyscallError("mount_setattr", err)
+	}
+	return from, nil
+}
+
+func bindBelow(root int, m *configs.Mount) error {
+	from, err := cloneMount(m)
+	if err != nil {
 		return err
 	}
-	if err := unix.MountSetattr(from, "", unix.AT_EMPTY_PATH, &own); err != nil {
-		return err
-	}
+	defer unix.Close(from)
 	var st unix.Stat_t
 	if err := unix.Fstat(from, &st); err != nil {
 		return err

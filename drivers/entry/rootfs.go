@@ -58,8 +58,11 @@ func (s *Spec) enter(i *Image, warn func(string)) error {
 	if err := i.takeSources(); err != nil {
 		return err
 	}
-	root := filepath.Join(i.Dir, "root")
-	if err := i.Mount(root); err != nil {
+	root, plain := filepath.Join(i.Dir, "root"), i
+	if s.Users != nil { // this mount is only read from, and the container gets another
+		plain = &Image{Layers: i.Layers, Dir: filepath.Join(i.Dir, "plain")}
+	}
+	if err := plain.Mount(root); err != nil {
 		return fmt.Errorf("the image's file system cannot be mounted: %w", err)
 	}
 	s.Config.Rootfs = root
@@ -79,7 +82,7 @@ func (s *Spec) enter(i *Image, warn func(string)) error {
 	if err := i.fill(fd, s.UID); err != nil {
 		return err
 	}
-	if err := i.applyFSGroup(); err != nil {
+	if err := i.applyFSGroup(s.Users); err != nil {
 		return err
 	}
 	for _, path := range i.Hidden {

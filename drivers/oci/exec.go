@@ -91,6 +91,11 @@ func (v *execCommand) run(ctx context.Context) error {
 	}
 	runtime.LockOSThread() // for reapFailedStart
 	defer runtime.UnlockOSThread()
+	if v.container.Config().NoNewKeyring { // the command inherits this thread's
+		if err := entry.NewKeyring(); err != nil {
+			return err
+		}
+	}
 	if err := v.container.Run(v.process); err != nil {
 		reapFailedStart()
 		return v.spec.ExplainError(err)
@@ -127,6 +132,10 @@ func (v *execCommand) StartPipes(ctx context.Context, stdin, stdout, stderr *os.
 	v.process.Stdin = stdin
 	v.process.Stdout = stdout
 	v.process.Stderr = stderr
+	config := v.container.Config()
+	if err := entry.GivePipes(&config, v.process.UID, stdin, stdout, stderr); err != nil {
+		return err
+	}
 	return v.run(ctx)
 }
 

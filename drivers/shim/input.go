@@ -36,13 +36,13 @@ func running(dir string) (record, error) {
 	return r, nil
 }
 
-// PIDNamespace opens the process namespace of the running task whose shim keeps its records in dir.
-func PIDNamespace(dir string) (*os.File, error) {
+// OpenProc opens a file in /proc/PID, such as "ns/pid", of the running task whose shim keeps its records in dir.
+func OpenProc(dir, name string) (*os.File, error) {
 	r, err := running(dir)
 	if err != nil {
 		return nil, err
 	}
-	f, err := os.Open("/proc/" + r["pid"] + "/ns/pid")
+	f, err := os.Open("/proc/" + r["pid"] + "/" + name)
 	if err != nil {
 		return nil, err
 	}

@@ -41,12 +41,15 @@ static void close_all_but(int one, int other)
 			close(fd);
 }
 
-/* Enters the namespaces of a process. Entering its mount namespace also changes the root. */
+/* Enters the namespaces of a process. Entering its mount namespace also changes the root.
+ * The user namespace comes last, because it takes away the right to enter the others. */
 static int join(pid_t pid)
 {
-	static const char *const names[] = {"uts", "ipc", "net", "cgroup", "mnt"};
+	static const char *const names[] = {"uts", "ipc", "net", "cgroup", "mnt", "user"};
 	enum { count = sizeof names / sizeof names[0] };
 	int fds[count];
+	struct stat own, theirs;
+	int has_users = stat("/proc/self/ns/user", &own) == 0;
 	for (size_t i = 0; i < count; i++) {
 		char path[64];
 		size_t at = put_str(path, 0, sizeof path, "/proc/");
@@ -56,6 +59,11 @@ static int join(pid_t pid)
 		fds[i] = open(path, O_RDONLY | O_CLOEXEC);
 		if (fds[i] < 0 && errno != ENOENT) /* ENOENT: the kernel lacks this namespace type */
 			return -1;
+	}
+	int *users = &fds[count - 1];
+	if (has_users && fstat(*users, &theirs) == 0 && theirs.st_ino == own.st_ino) { /* setns refuses the current one */
+		close(*users);
+		*users = -1;
 	}
 	for (size_t i = 0; i < count; i++) {
 		if (fds[i] >= 0 && setns(fds[i], 0) < 0)

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/steppe-project/steppe/internal/idrange"
 	"github.com/steppe-project/steppe/internal/subpath"
 )
 
@@ -30,6 +31,7 @@ func (d *Dir) Write(task string, f File) error {
 	if err := unix.Lstat(path.Join(d.path, d.SecretsPath(task)), &owner); err != nil {
 		return err
 	}
+	f.mapOwners(task, &owner)
 	if owner.Uid == 0 && !subpath.Below(f.Path, task+"/"+Secrets) {
 		_ = unix.Lstat(path.Join(d.path, task, Local), &owner) // use the owner of local/, which shows a container's user once it has run
 	}
@@ -62,6 +64,25 @@ func (d *Dir) Write(task string, f File) error {
 		_ = unix.Unlinkat(dir, next, 0)
 	}
 	return err
+}
+
+// mapOwners accounts for a container in a user namespace, which shows in the owner of its secrets. The files there have the
+// machine's IDs for the container's users, and all others have the container's own.
+func (f *File) mapOwners(task string, secrets *unix.Stat_t) {
+	root := idrange.Start(int(secrets.Uid))
+	if root == 0 {
+		return
+	}
+	if !subpath.Below(f.Path, task+"/"+Secrets) {
+		secrets.Uid %= idrange.Size
+		secrets.Gid %= idrange.Size
+		return
+	}
+	for _, id := range []*int{&f.UID, &f.GID} {
+		if *id >= 0 && *id < idrange.Size {
+			*id += root
+		}
+	}
 }
 
 // Read reads a file of at most limit bytes, without following symlinks.

@@ -163,12 +163,15 @@ func (s *step) cacheSource(ctx context.Context, m dockerfile.Mount) (string, err
 }
 
 func (s *step) memoryFile(m dockerfile.Mount, data []byte) (string, error) {
-	f, err := os.CreateTemp(s.memory, "")
+	dir, err := os.MkdirTemp(s.memory, "")
 	if err != nil {
 		return "", err
 	}
-	_, err = f.Write(data)
-	return f.Name(), errors.Join(err, f.Close(), setOwner(f.Name(), m))
+	if users := s.spec.Users; users != nil {
+		users.Memory = append(users.Memory, dir)
+	}
+	file := filepath.Join(dir, "file")
+	return file, cmp.Or(os.WriteFile(file, data, 0o600), setOwner(file, m))
 }
 
 func setOwner(path string, m dockerfile.Mount) error {

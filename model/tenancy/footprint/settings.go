@@ -82,7 +82,7 @@ const containerHarmless = "" +
 	// sysctl is harmless, because the runtime accepts only sysctls of kernel namespaces that the task does not share with the node.
 	`sysctl ` +
 	// These settings only restrict the task further. pids_limit is capped at the agent's limit.
-	`run_as_non_root cap_drop cpu_hard_limit cpu_cfs_period cpuset_cpus pids_limit disable_log_collection ` +
+	`run_as_non_root userns userns_mode cap_drop cpu_hard_limit cpu_cfs_period cpuset_cpus pids_limit disable_log_collection ` +
 	// These settings use only the ports and volumes that the group was granted.
 	`ports port_map volume_path volume_path.volume volume_path.path volume_path.destination volume_path.read_only
 	volume_path.files volume_path.from_image fs_group ` +
@@ -93,7 +93,7 @@ const containerHarmless = "" +
 	// Image settings are harmless here, because the image store itself checks which namespace may use an image.
 	`image load force_pull image_pull_timeout auth_soft_fail auth auth.username auth.password auth.email auth.server_address auth.tls_verify ` +
 	// The driver refuses these settings, or they have no effect.
-	`userns_mode userns runtime storage_opt volume_driver isolation mac_address ipv4_address ipv6_address network_aliases socket
+	`runtime storage_opt volume_driver isolation mac_address ipv4_address ipv6_address network_aliases socket
 	advertise_ipv6_address init_path memory_swap memory_reservation memory_swappiness
 	logging logging.type logging.driver logging.config logging.options healthchecks healthchecks.disable`
 
