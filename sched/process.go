@@ -195,7 +195,7 @@ func memoryOf(g *model.TaskGroup) int {
 
 // Settings returns the placement settings for an evaluation, from the scheduler configuration and its overrides.
 func Settings(eval *model.Evaluation, env Env) place.Settings {
-	set := place.Settings{Seed: evalSeed(env.Seed, eval), Ties: jobSeed(eval), NodeLevel: env.NodeLevel, Memory: env.Memory}
+	set := place.Settings{Seed: evalSeed(env.Seed, eval), Ties: jobSeed(eval), NodeLevel: env.NodeLevel, MapsUsers: env.MapsUsers, Memory: env.Memory}
 	algorithm := ""
 	if c := env.Config; c != nil {
 		algorithm, set.Oversubscribe = c.SchedulerAlgorithm, c.MemoryOversubscriptionEnabled

@@ -58,6 +58,8 @@ type Env struct {
 	Overrides *model.NodePoolSchedulerConfiguration
 	// NodeLevel is the lowest feature level of an agent that enforces the rules of the job's namespace, or 0.
 	NodeLevel int
+	// MapsUsers is set if the namespace puts the job's containers into user namespaces.
+	MapsUsers bool
 	// Preempt is set once all servers support preemption. Config still decides which job types use it.
 	Preempt bool
 	// Terse skips computing suggested fixes for failed placements. It is meant for dry runs.

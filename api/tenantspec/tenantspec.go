@@ -147,6 +147,7 @@ func namespaceOf(name string, src []byte) (*tenancy.Namespace, error) {
 			Registries      []string `hcl:"registries,optional"`
 			NFSExports      []string `hcl:"nfs_exports,optional"`
 			NoRoot          bool     `hcl:"no_root,optional"`
+			UserNamespaces  bool     `hcl:"user_namespaces,optional"`
 			SignedImages    *struct {
 				Keys        []string `hcl:"keys,optional"`
 				TrustBuilds bool     `hcl:"trust_builds,optional"`
@@ -167,7 +168,7 @@ func namespaceOf(name string, src []byte) (*tenancy.Namespace, error) {
 		n.Capabilities = &tenancy.Capabilities{
 			EnabledTaskDrivers: c.EnabledDrivers, DisabledTaskDrivers: c.DisabledDrivers,
 			EnabledNetworkModes: c.EnabledModes, DisabledNetworkModes: c.DisabledModes,
-			StaticPorts: c.StaticPorts, NodePorts: c.NodePorts, NoRoot: c.NoRoot,
+			StaticPorts: c.StaticPorts, NodePorts: c.NodePorts, NoRoot: c.NoRoot, UserNamespaces: c.UserNamespaces,
 			RouteHosts: allowList(c.RouteHosts), OutsideBackends: allowList(c.OutsideBackends),
 			Registries: allowList(c.Registries), NFSExports: allowList(c.NFSExports),
 			SignedImages: (*tenancy.SignedImages)(c.SignedImages),

@@ -13,8 +13,8 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/quota"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/images/signing"
+	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/trash"
 )
@@ -236,6 +236,9 @@ func rules(n *tenancy.Namespace) []string {
 		add("NFS Exports", c.NFSExports)
 		if c.NoRoot {
 			out = append(out, "No Root", base.YesNo(true))
+		}
+		if c.UserNamespaces {
+			out = append(out, "User Namespaces", base.YesNo(true))
 		}
 		add("Images Signed By", signers(c.SignedImages))
 	}

@@ -10,8 +10,8 @@ import (
 func (z *Capabilities) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(12)
-	var zb0001Mask uint16 /* 12 bits */
+	zb0001Len := uint32(13)
+	var zb0001Mask uint16 /* 13 bits */
 	_ = zb0001Mask
 	if z.StaticPorts == "" {
 		zb0001Len--
@@ -44,6 +44,10 @@ func (z *Capabilities) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.SignedImages == nil {
 		zb0001Len--
 		zb0001Mask |= 0x800
+	}
+	if z.UserNamespaces == false {
+		zb0001Len--
+		zb0001Mask |= 0x1000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -138,6 +142,11 @@ func (z *Capabilities) MarshalMsg(b []byte) (o []byte, err error) {
 				o = append(o, 0xab, 0x54, 0x72, 0x75, 0x73, 0x74, 0x42, 0x75, 0x69, 0x6c, 0x64, 0x73)
 				o = msgp.AppendBool(o, z.SignedImages.TrustBuilds)
 			}
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "UserNamespaces"
+			o = append(o, 0xae, 0x55, 0x73, 0x65, 0x72, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65, 0x73)
+			o = msgp.AppendBool(o, z.UserNamespaces)
 		}
 	}
 	return
@@ -390,6 +399,12 @@ func (z *Capabilities) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "UserNamespaces":
+			z.UserNamespaces, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "UserNamespaces")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -446,6 +461,7 @@ func (z *Capabilities) Msgsize() (s int) {
 		}
 		s += 12 + msgp.BoolSize
 	}
+	s += 15 + msgp.BoolSize
 	return
 }
 

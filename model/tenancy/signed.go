@@ -13,7 +13,9 @@ import (
 const MaxSigningKeys = 16
 
 // RestrictsContainers reports whether the capabilities have a rule that nodes enforce, and that needs feature level Runtimes.
-func (c *Capabilities) RestrictsContainers() bool { return c != nil && c.SignedImages != nil }
+func (c *Capabilities) RestrictsContainers() bool {
+	return c != nil && (c.SignedImages != nil || c.UserNamespaces)
+}
 
 // NodeLevel returns the lowest feature level at which a node enforces the namespace's rules, or 0 if any node will do. n may be nil.
 func (n *Namespace) NodeLevel() feature.Level {

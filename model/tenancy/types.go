@@ -53,6 +53,8 @@ type Capabilities struct {
 
 	// SignedImages needs feature level Runtimes.
 	SignedImages *SignedImages `msg:",omitempty" json:",omitempty"`
+	// UserNamespaces puts every container into a user namespace, and refuses other tasks. It needs feature level Runtimes.
+	UserNamespaces bool `msg:",omitempty" json:",omitempty"`
 }
 
 // SignedImages lets a namespace's tasks start only from images that are signed with cosign.

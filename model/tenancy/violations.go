@@ -29,6 +29,7 @@ func (n *Namespace) Violations(job *model.Job) []string {
 		for _, t := range g.Tasks {
 			add("task", t.Name, n.ImageViolation(t))
 			add("task", t.Name, n.signatureViolation(t))
+			add("task", t.Name, n.usersViolation(g, t))
 			if n.Capabilities.NoRoot && mayBeRoot(t) {
 				add("task", t.Name, "no_root forbids "+rootViolation)
 			}

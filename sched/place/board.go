@@ -23,6 +23,8 @@ type Settings struct {
 	CapMemory bool
 	// NodeLevel is the lowest feature level of an agent that enforces the rules of the job's namespace, or 0.
 	NodeLevel int
+	// MapsUsers is set if the namespace puts the job's containers into user namespaces.
+	MapsUsers bool
 	// Memory holds buffers that successive scheduling decisions reuse. If it is nil, new ones are allocated.
 	Memory *rank.Pool
 }

@@ -277,6 +277,9 @@ func (k *Checker) checkClass(info *nodeInfo) verdict {
 	if level, _ := strconv.Atoi(n.Attributes[model.AttrLevel]); level < k.board.set.NodeLevel {
 		return k.reject(kindFiltered, ReasonOldAgent)
 	}
+	if k.lacksUserNamespaces(n) {
+		return k.reject(kindFiltered, ReasonNoUserNamespaces)
+	}
 	if n.Attributes[model.AttrDiskFull] != "" {
 		return k.reject(kindFiltered, ReasonDiskFull)
 	}
@@ -352,7 +355,7 @@ func (k *Checker) CheckNode(nodeID string, ready bool) string {
 
 // sparesRunning reports whether a reason rejects new placements only.
 func sparesRunning(why string) bool {
-	return why == ReasonNetworkFailed || why == ReasonDiskFull || why == ReasonOldAgent ||
+	return why == ReasonNetworkFailed || why == ReasonDiskFull || why == ReasonOldAgent || why == ReasonNoUserNamespaces ||
 		strings.HasPrefix(why, missingNamed) || strings.HasPrefix(why, untolerated)
 }
 

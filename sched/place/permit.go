@@ -54,3 +54,12 @@ func (a *Ask) WithoutPermissions() *Ask {
 	})
 	return &next
 }
+
+// ReasonNoUserNamespaces rejects a node for a container in a user namespace.
+const ReasonNoUserNamespaces = "no user namespaces: they need Linux 5.19 and a current agent (see steppe doctor)"
+
+func (k *Checker) lacksUserNamespaces(n *model.Node) bool {
+	return slices.ContainsFunc(k.ask.Group.Tasks, func(t *model.Task) bool {
+		return (k.board.set.MapsUsers || tenancy.AsksUserNamespace(t)) && n.Attributes[footprint.UsersAttribute(t.Driver)] != "true"
+	})
+}

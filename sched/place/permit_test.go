@@ -30,6 +30,20 @@ func TestPermissionsFilterNodes(t *testing.T) {
 	}
 }
 
+func TestUserNamespacesFilterNodes(t *testing.T) {
+	for _, c := range []struct {
+		asks, rule bool
+		attribute  string // an older node has none
+		lacks      bool
+	}{{false, false, "", false}, {true, false, "", true}, {false, true, "false", true}, {true, true, "true", false}} {
+		group := &model.TaskGroup{Tasks: []*model.Task{{Driver: "docker", Config: map[string]any{"userns": c.asks}}}}
+		k := &Checker{ask: NewAsk(&model.Job{}, group), board: &Board{set: Settings{MapsUsers: c.rule}}}
+		if got := k.lacksUserNamespaces(&model.Node{Attributes: map[string]string{"driver.docker.userns": c.attribute}}); got != c.lacks {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
+
 func TestForbiddenOversubscriptionCapsTheHardLimit(t *testing.T) {
 	task := &model.Task{Name: "t", Driver: "docker", Config: map[string]any{"memory_hard_limit": -1}, Resources: &model.Resources{MemoryMB: 32}}
 	ask := NewAsk(&model.Job{Confined: true}, &model.TaskGroup{Name: "g", Tasks: []*model.Task{task}})

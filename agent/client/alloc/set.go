@@ -203,6 +203,7 @@ func (s *Set) admit(a *msg.AssignedAlloc) (fresh *Runner, changed bool, err erro
 	case err != nil || verdict == Nothing:
 		return nil, false, err
 	case verdict == Update:
+		a.MapsUsers = have.MapsUsers
 		r.update(a)
 		return nil, true, nil
 	case s.closed:

@@ -37,6 +37,8 @@ type Build struct {
 	Tokens map[string]string
 	// Rendered are the variables of templates with env = true. Their values are not interpolated.
 	Rendered map[string]string
+	// MapsUsers is set if the namespace puts the task into a user namespace.
+	MapsUsers bool
 
 	Env    *Env
 	Config *plugins.TaskConfig

@@ -80,6 +80,9 @@ type AssignedAlloc struct {
 	Changes map[string]*model.TemplateChange `msg:",omitempty"`
 	// Trust is set if the namespace demands signed images.
 	Trust *images.Trust `msg:",omitempty"`
+	// MapsUsers is set if the namespace puts the allocation's containers into user namespaces. A node keeps the first value that
+	// it gets, because the tasks of a group share files and processes, and must not differ.
+	MapsUsers bool `msg:",omitempty"`
 }
 
 // NodeRenewed acknowledges a lease renewal that the servers have recorded.

@@ -12,8 +12,8 @@ import (
 func (z *AssignedAlloc) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(5)
-	var zb0001Mask uint8 /* 5 bits */
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
 	_ = zb0001Mask
 	if z.Images == nil {
 		zb0001Len--
@@ -26,6 +26,10 @@ func (z *AssignedAlloc) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Trust == nil {
 		zb0001Len--
 		zb0001Mask |= 0x10
+	}
+	if z.MapsUsers == false {
+		zb0001Len--
+		zb0001Mask |= 0x20
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -92,6 +96,11 @@ func (z *AssignedAlloc) MarshalMsg(b []byte) (o []byte, err error) {
 					return
 				}
 			}
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "MapsUsers"
+			o = append(o, 0xa9, 0x4d, 0x61, 0x70, 0x73, 0x55, 0x73, 0x65, 0x72, 0x73)
+			o = msgp.AppendBool(o, z.MapsUsers)
 		}
 	}
 	return
@@ -233,6 +242,12 @@ func (z *AssignedAlloc) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "MapsUsers":
+			z.MapsUsers, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "MapsUsers")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -284,6 +299,7 @@ func (z *AssignedAlloc) Msgsize() (s int) {
 	} else {
 		s += z.Trust.Msgsize()
 	}
+	s += 10 + msgp.BoolSize
 	return
 }
 

@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -45,6 +47,21 @@ func checkNodePorts(snap *state.Snapshot, job *model.Job) error {
 func isStatic(a *model.Allocation, port int) bool {
 	g := a.Job.Group(a.TaskGroup)
 	return g != nil && slices.ContainsFunc(g.Ports(), func(p model.GroupPort) bool { return p.Static && p.Value == port })
+}
+
+// checkUserNamespaces refuses a task that asks for a user namespace and cannot have one.
+func checkUserNamespaces(snap *state.Snapshot, job *model.Job) error {
+	for _, g := range job.TaskGroups {
+		for _, t := range seq.Select(g.Tasks, tenancy.AsksUserNamespace) {
+			if problem := tenancy.UserNamespaceProblem(g, t); problem != "" {
+				return model.Errorf(model.CodeInvalid, "task %q in group %q has userns = true (hostUsers: false), and %s", t.Name, g.Name, problem)
+			}
+			if err := fsm.Gate(feature.Runtimes, snap.FeatureLevel()); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // confinementWarnings returns warnings for a job that was just registered. For a job that predates the restrictions on host

@@ -1,6 +1,7 @@
 package admit
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -70,13 +71,16 @@ func debugTask(ctx context.Context, snap *state.Snapshot, a *model.Allocation, a
 	t := model.NewTask(g)
 	t.Name, t.Driver, t.User = asked.Name, "docker", asked.User
 	t.Config, t.Env = asked.Config, asked.Env
+	if t.Config != nil && slices.ContainsFunc(g.Tasks, tenancy.AsksUserNamespace) { // or it would be the machine's root among them
+		t.Config["userns"] = true
+	}
 	t.Resources.MemoryMB = debugMemoryMB
 	t.RestartPolicy = &model.RestartPolicy{Mode: model.RestartModeFail}
 	g.Tasks = append(g.Tasks, t)
 	if err := model.ProblemsError(rules.Problems(job)); err != nil {
 		return nil, err
 	}
-	if err := checkDebugRights(rpc.PrincipalOf(ctx), a.Namespace, g, t); err != nil {
+	if err := cmp.Or(checkDebugRights(rpc.PrincipalOf(ctx), a.Namespace, g, t), checkUserNamespaces(snap, job)); err != nil {
 		return nil, err
 	}
 	if ns := snap.Namespace(a.Namespace); ns != nil {

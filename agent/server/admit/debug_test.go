@@ -25,6 +25,7 @@ func TestDebugTaskGivesNoMoreRights(t *testing.T) {
 		want          string
 	}{
 		{"default", config{}, config{"pid_mode": "task:t"}, acl.AllocExec, "<nil>"},
+		{"default", config{"userns": true}, config{"network_mode": "host"}, acl.SubmitJob, "user namespace cannot have"},
 		{"default", config{}, config{"pid_mode": "task:none"}, acl.AllocExec, `no task "none"`},
 		{"default", config{}, config{"volumes": []any{"data:/data"}}, acl.SubmitJob, `the setting "volumes"`},
 		{"default", config{}, config{"cap_add": []any{"sys_ptrace"}}, acl.AllocExec, "submit-job"},

@@ -144,7 +144,7 @@ func (h *Handlers) checkJob(ctx context.Context, snap *state.Snapshot, job *mode
 	if err := cmp.Or(checkMeshPort(snap, job), checkPolicies(job)); err != nil {
 		return err
 	}
-	return cmp.Or(checkPlace(snap, job), checkStopped(snap, job), checkRules(ctx, snap, job))
+	return cmp.Or(checkUserNamespaces(snap, job), checkPlace(snap, job), checkStopped(snap, job), checkRules(ctx, snap, job))
 }
 
 // maxStoppedJobs is the number of stopped jobs at which a namespace accepts no new job. Stopped jobs are not garbage collected,

@@ -188,7 +188,9 @@ func (s *service) privileges() {
 			s.note(m[0], differs, needs, "allow_privileged = true")
 		}
 	}
-	s.oneOf("userns_mode", s.UserNSMode, "host")
+	if s.oneOf("userns_mode", s.UserNSMode, "host", "auto") == "auto" {
+		s.config.Set("userns", true)
+	}
 	for _, name := range s.CapAdd {
 		if name = strings.TrimPrefix(strings.ToLower(name), "cap_"); !slices.Contains(strings.Fields(usualCaps), name) {
 			s.note("cap_add", differs, needs, fmt.Sprintf("allow_caps = [..., %q]", name))

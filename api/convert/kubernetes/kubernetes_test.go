@@ -165,7 +165,6 @@ func TestOutcomes(t *testing.T) {
 		{manifest("DaemonSet", "replicas: 2,", "", ""), "a DaemonSet has no field replicas"},
 		{manifest("DaemonSet", "", "hostNetwork: true,", "ports: [{containerPort: 53}]"), `mode = "host" port "node_53" { static = 53 }`},
 		{manifest("Job", "completions: 3,", "", ""), "completion { parallelism = 1 fail_after = 1 }"},
-		{pod("hostUsers: false"), "refused f:5: Deployment web: hostUsers"},
 		{avoid("web"), `"distinct_hosts"`},
 		{avoid("db"), "refused f:5: Deployment web: podAntiAffinity"},
 		{container(""), `name = "web" port = "6379"`},

@@ -146,10 +146,18 @@ func (w *workload) shareProcesses(g *convert.Block) {
 	w.always(b.Add("restart"))
 	config := b.Add("config").Set("pause", true).Set("image", convert.Setting(strings.TrimSpace(w.pod.Containers[0].Image)))
 	config.Set("cap_drop", []string{"ALL"}).Set("security_opt", []string{"no-new-privileges"})
+	w.pod.mapUsers(config)
 	if w.pod.HostNetwork {
 		config.Set("network_mode", "host")
 	}
 	b.Add("resources").Set("cpu", 1).Set("memory", 2*leastMemory)
+}
+
+// mapUsers gives a container of the pod a user namespace, if the pod asks for that.
+func (p *podSpec) mapUsers(config *convert.Block) {
+	if p.HostUsers != nil && !*p.HostUsers {
+		config.Set("userns", true)
+	}
 }
 
 // sysctls returns the pod's kernel settings.

@@ -24,6 +24,7 @@ func TestLatePods(t *testing.T) {
 		{"", "lifecycle: {preStop: {httpGet: {port: 80, host: example.com}}}", "a hook's request goes to the pod or to an IP address"},
 		{"", "startupProbe: {tcpSocket: {port: 80}, initialDelaySeconds: 4}", `failures_before_critical = 3 initial_delay = "4s"`},
 		{"restartPolicy: Never", "}, {name: d, image: i", "fails_alone = true"},
+		{"hostUsers: false", "", "userns = true"},
 		{"shareProcessNamespace: true", "", `pid_mode = "task:processes_"`},
 		{"securityContext: {seLinuxOptions: {level: s0}}", "", "seLinuxOptions: it has no effect"},
 		{"securityContext: {sysctls: [{name: a-}, {name: kernel.shmmax}, {name: b..}]}", "", `Invalid value: "a-", Invalid value: "b..":`},

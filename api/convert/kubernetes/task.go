@@ -85,6 +85,7 @@ func (t *task) write(index int, mounts []mount) {
 	if len(t.containers()) > 1 && !t.pod.HostIPC {
 		t.config.SetRecent("ipc_mode", "group", nil)
 	}
+	t.pod.mapUsers(t.config)
 	if t.pod.ShareProcessNamespace {
 		t.config.Set("pid_mode", "task:"+sharedProcesses)
 	}

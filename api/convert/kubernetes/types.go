@@ -94,6 +94,7 @@ type podSpec struct {
 	TerminationGracePeriodSeconds                *int
 	ActiveDeadlineSeconds                        int
 	AutomountServiceAccountToken                 *bool
+	HostUsers                                    *bool
 	ShareProcessNamespace                        bool
 	HostNetwork, HostPID, HostIPC                bool
 	SecurityContext                              podSecurity

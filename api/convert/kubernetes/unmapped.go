@@ -62,7 +62,7 @@ var unmappedFields = map[string][]rule{
 		{"schedulerName=default-scheduler os overhead", dropped, "Steppe's scheduler places the pod on a Linux node"},
 		{"ephemeralContainers", dropped, "kubectl debug adds them to a running pod"},
 		{"resources resourceClaims", refused, "write resources for each container"},
-		{"runtimeClassName hostUsers=true", refused, "there is one runtime, without user namespaces: delete the line if its isolation is enough"},
+		{"runtimeClassName", refused, "there is one runtime: delete the line if its isolation is enough"},
 		{"readinessGates schedulingGates", refused, "no controller opens the gate: delete it"},
 		{"setHostnameAsFQDN=false hostnameOverride", refused, "write the name as hostname"},
 	},

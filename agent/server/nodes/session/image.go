@@ -10,6 +10,7 @@ import (
 // assignment returns an allocation in the form that is sent to its node.
 func assignment(snap *state.Snapshot, a *model.Allocation) *msg.AssignedAlloc {
 	out := &msg.AssignedAlloc{Alloc: a, Job: a.Job}
+	out.MapsUsers = snap.Namespace(a.Namespace).MapsUsers(a.Job)
 	if len(a.TaskStates) == 0 {
 		out.Changes = a.TemplateChanges(snap.Alloc)
 	}

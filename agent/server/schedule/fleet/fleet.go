@@ -77,6 +77,7 @@ func (b *Basis) Env(eval *model.Evaluation, now time.Time) sched.Env {
 	if job := b.Job(eval.Namespace, eval.JobID); job != nil {
 		env.Overrides = tenancy.Overrides(b.Namespace(job.Namespace), b.NodePool(job.NodePool))
 		env.NodeLevel = int(b.Namespace(job.Namespace).NodeLevel())
+		env.MapsUsers = b.Namespace(job.Namespace).MapsUsers(job)
 		env.Deploys = b.FeatureLevel() >= job.DeploymentLevel()
 	}
 	if env.Deploys {

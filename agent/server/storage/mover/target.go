@@ -57,7 +57,8 @@ func jobRefusal(basis *fleet.Basis, set *copies.Set, n *model.Node) string {
 		if job == nil {
 			continue
 		}
-		board := place.NewBoard(nodes.Fork(), place.Settings{NodeLevel: int(basis.Namespace(job.Namespace).NodeLevel())})
+		rules := basis.Namespace(job.Namespace)
+		board := place.NewBoard(nodes.Fork(), place.Settings{NodeLevel: int(rules.NodeLevel()), MapsUsers: rules.MapsUsers(job)})
 		for _, a := range basis.AllocsByJob(job.Namespace, id) {
 			board.Add(a)
 		}
