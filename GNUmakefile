@@ -103,13 +103,14 @@ accept: accept-hosts test-upgrade year conformance ## what takes long: virtual m
 	./compat/suite.sh
 	$(GO) test ./internal/test/faults -run '^TestPackageUpgrade$$' -count=1 -v -timeout 30m -upgrades 20 -upgrade-pause 10s
 
-accept-hosts: build ## run the package on a stock Debian server, also with NFS, backups and WireGuard, and the arm64 binary on Linux for arm64, all under qemu; needs root
+accept-hosts: build ## run the package on a stock Debian server, also with NFS, backups, WireGuard and user namespaces, and the arm64 binary on Linux for arm64, all under qemu; needs root
 	@./internal/test/vm/server.sh
 	@./internal/test/vm/upgrade.sh
 	@./internal/test/vm/nfs.sh
 	@./internal/test/vm/build.sh
 	@./internal/test/vm/backup.sh
 	@./internal/test/vm/network.sh
+	@./internal/test/vm/userns.sh
 	@./internal/test/vm/arm64.sh
 
 conformance: TESTS = ^pass

@@ -23,3 +23,18 @@ load_busybox() {
   tar -cf image.tar config.json manifest.json layer.tar
   eventually steppe image load image.tar
 }
+
+second() { nsenter --net=/run/netns/second "$@"; }
+
+# second_node makes a cluster of this machine and a node "second", which runs in a network namespace.
+second_node() {
+  ip netns add second
+  ip link add second type veth peer name eth0 netns second
+  ip addr add 192.0.2.1/24 dev second
+  ip link set second up
+  second sh -ec 'ip addr add 192.0.2.2/24 dev eth0; ip link set eth0 up; ip link set lo up; ip route add default via 192.0.2.1'
+  steppe init -advertise 192.0.2.1 >init.out
+  second steppe join -no-start -name second -config-dir /etc/second -data-dir /var/lib/second 192.0.2.1 "$(grep -om 1 'steppe-client-\S*' init.out)"
+  second setsid -f steppe agent -config /etc/second >second.log 2>&1
+  eventually steppe network status second
+}

@@ -2,7 +2,6 @@
 # Runs on the server of network.sh, whose kernel has WireGuard. A second node runs in a network namespace.
 . ./common-guest.sh
 
-second() { nsenter --net=/run/netns/second "$@"; }
 tunnel_of() { "$@" ip -o link | grep -o 'stwg-[0-9a-f]*'; }
 is_kernel() { "$@" ip -d link show "$(tunnel_of "$@")" | grep -q wireguard; }
 fetches() { [ "$(steppe exec client busybox sh -c 'busybox timeout 20 busybox wget -qO- web/busybox | busybox md5sum')" = "$(md5sum <layer/bin/busybox)" ]; }
@@ -43,15 +42,7 @@ web() { run web second "$1" '"httpd", "-f", "-h", "/bin"'; }
 step "Linux $(uname -r), at first without its WireGuard"
 dpkg -i steppe_*.deb
 echo 'install wireguard /bin/false' >/etc/modprobe.d/no-wireguard.conf
-ip netns add second
-ip link add second type veth peer name eth0 netns second
-ip addr add 192.0.2.1/24 dev second
-ip link set second up
-second sh -ec 'ip addr add 192.0.2.2/24 dev eth0; ip link set eth0 up; ip link set lo up; ip route add default via 192.0.2.1'
-steppe init -advertise 192.0.2.1 >init.out
-second steppe join -no-start -name second -config-dir /etc/second -data-dir /var/lib/second 192.0.2.1 "$(grep -om 1 'steppe-client-\S*' init.out)"
-second setsid -f steppe agent -config /etc/second >second.log 2>&1
-eventually steppe network status second
+second_node
 load_busybox
 eventually steppe image load -node second image.tar
 web ''

@@ -4,10 +4,7 @@
 set -euo pipefail
 . "$(dirname "$0")/common.sh"
 debian_server server-guest.sh
-
-echo "vm: building the shop's images"
-debian "$work/shop" --architectures=amd64 --variant=essential --include=nginx-light,redis-server,postgresql,busybox
-./internal/test/vm/shop-images.sh "$work/shop" "$files/images.tar"
+shop_images
 
 cp internal/test/vm/usage-guest.sh "$files/"
 boot_server 1700
