@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/drivers/shim/settings"
 	"github.com/steppe-project/steppe/drivers/shim/tasks"
 	"github.com/steppe-project/steppe/internal/idrange"
-	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
@@ -39,7 +38,7 @@ func (p *planner) mapUsers() error {
 	if len(conflicts) > 0 {
 		return fmt.Errorf("a container in a user namespace cannot have %s", strings.Join(conflicts, ", nor "))
 	}
-	root, err := idrange.Claim(cmp.Or(p.c.Namespace, model.DefaultNamespace))
+	root, err := idrange.Claim(cmp.Or(p.c.Namespace, "default"))
 	if err != nil {
 		return fmt.Errorf("userns: %w", err)
 	}

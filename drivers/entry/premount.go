@@ -34,7 +34,8 @@ func (s *Spec) premount() {
 	for _, m := range s.Config.Mounts {
 		// Of two mounts that overlap, the later one must stay on top.
 		covered := slices.ContainsFunc(left, func(l *configs.Mount) bool {
-			return subpath.Within(m.Destination, strings.TrimSuffix(l.Destination, "/")) || subpath.Within(l.Destination, strings.TrimSuffix(m.Destination, "/"))
+			return subpath.Within(m.Destination, strings.TrimSuffix(l.Destination, "/")) ||
+				subpath.Within(l.Destination, strings.TrimSuffix(m.Destination, "/"))
 		})
 		if covered || s.mountEarly(root, m) != nil {
 			left = append(left, m)

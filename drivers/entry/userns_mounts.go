@@ -162,7 +162,8 @@ func (st *stager) devices() error {
 	for _, d := range st.Config.Devices {
 		d.Uid = uint32(st.Users.shift(int(d.Uid)))
 		d.Gid = uint32(st.Users.shift(int(d.Gid)))
-		st.Config.Mounts = append(st.Config.Mounts, &configs.Mount{Device: "bind", Source: filepath.Join(dir, d.Path), Destination: d.Path, Flags: unix.MS_BIND})
+		bind := &configs.Mount{Device: "bind", Source: filepath.Join(dir, d.Path), Destination: d.Path, Flags: unix.MS_BIND}
+		st.Config.Mounts = append(st.Config.Mounts, bind)
 	}
 	err = makeDevices(int(root.Fd()), st.Config.Devices)
 	st.Config.Devices = nil
