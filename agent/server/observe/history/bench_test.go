@@ -39,7 +39,8 @@ func (c *busy) live(days int) {
 	for range days * 1000 {
 		c.now = c.now.Add(day / 1000)
 		c.replace()
-		if c.starts++; c.starts%40 == 0 {
+		c.starts++
+		if c.starts%40 == 0 {
 			c.apply(&c.garbage)
 			c.garbage = fsm.Collect{}
 			c.Tick()
@@ -64,7 +65,8 @@ func (c *busy) replace() {
 	place := &model.Placement{ID: c.id(), NodeID: c.nodes[c.dice.IntN(len(c.nodes))], Index: slot % 5}
 	plan := &model.Plan{EvalID: eval.ID, Namespace: job.Namespace, JobID: name, JobVersion: job.Version, Eval: &eval, SnapshotIndex: c.index,
 		Groups: []*model.PlanGroup{{
-			TaskGroup: "web", Placements: []*model.Placement{place}, Resources: &model.AllocatedResources{}, Metrics: &model.AllocationMetric{NodesEvaluated: 20},
+			TaskGroup: "web", Placements: []*model.Placement{place},
+			Resources: &model.AllocatedResources{}, Metrics: &model.AllocationMetric{NodesEvaluated: 20},
 		}}}
 	if old != nil {
 		place.PreviousAllocation, plan.Stops = old.ID, []*model.PlanStop{{ID: old.ID, Description: "alloc is being updated due to job update"}}

@@ -78,7 +78,8 @@ func (r *Recorder) merge(ctx context.Context, span msg.HistoryRange, retry bool,
 				continue
 			}
 			rest, err := r.merge(ctx, msg.HistoryRange{From: max(g.From+1, p.From), To: min(g.To, p.To), Applied: span.Applied}, false, emit)
-			if gaps = append(gaps, rest...); err != nil {
+			gaps = append(gaps, rest...)
+			if err != nil {
 				return gaps, err
 			}
 		}
