@@ -5,9 +5,11 @@ import (
 	"github.com/steppe-project/steppe/agent/server/observe/timeline"
 )
 
-func (s *Server) openHistory() *history.Recorder {
+// keepTime makes the keeper of the clock and the history, which asks it.
+func (s *Server) keepTime() {
 	d := s.deps
-	return history.Open(history.Config{
+	s.clocks = s.newTimekeeper()
+	s.history = history.Open(history.Config{
 		Limits: s.cfg.Past, Store: d.Store, Now: d.Now, TimeInDoubt: s.clocks.InDoubt, Consensus: reader{d.Host}, Guard: d.Guard,
 		Derive: timeline.Derive, Peers: s.otherServers, Logger: d.Logger,
 	})

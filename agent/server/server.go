@@ -240,7 +240,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, deps: deps, worlds: whatif.NewSource(deps.Store), metrics: newMetrics()}
 	s.schedulers = schedulers{log: deps.Logger, count: cfg.Schedulers}
-	s.clocks = s.newTimekeeper()
+	s.keepTime()
 	s.features = features.New(features.Config{
 		Understands: cfg.Understands, Store: deps.Store, Host: deps.Host, Servers: s.featureServers, Healthy: s.healthy, Logger: deps.Logger,
 	})
@@ -286,7 +286,6 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	leases.WatchTrials(members.OnTrial)
 	leases.WatchMachines(newMachines(deps.Members).Off)
 	s.lease = liveness.NewInbox(leases, deps.Store, deps.Host, time.Now, deps.Logger)
-	s.history = s.openHistory()
 	s.register()
 	if deps.Metrics != nil {
 		if err := s.metrics.register(deps.Metrics, s); err != nil {
