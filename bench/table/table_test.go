@@ -32,6 +32,7 @@ func TestSampleOutput(t *testing.T) {
 		"idle":       "250 ms; 300 ms; 200 ms; 220 ms",
 		"usage":      "0.07 %; 4.7 MB; 82 MB",
 		"logs":       "200 ms; 1.5×; 250 ms; 1.4×; 0.16×",
+		"history":    "80 ms; 90 ms; 30 MB; 1.1×; 0.9×; 2 %; 6 %",
 		"templates":  "2 ms; 0.9 s; 3 s; 4 s; 0.2 %",
 		"backup": "14.4 s; 0.919×; 0.999×; 53.7 ms; 0.5 kB; 2.83 s; 0.76×; 10.6 s; 3.1 kB; 118 MB; 119 MB; 135 MB; 1.14×; 86.3 MB; 124 MB; " +
 			"0.5×; 0.75×; 5 ms",
