@@ -114,7 +114,7 @@ func (a *Agent) newServer() error {
 		ID: a.id, Addr: a.ends.rpc.advertise, Dir: dir, Streams: s.listener.Raft(), AddrOf: a.rpcAddrOf,
 		Reserve: int64(a.cfg.Server.DiskReserveMB) << 20, Machine: fsm.NewAt(s.store, newestLevel()), CheckState: a.checkState, Logger: a.log,
 		Now: wall.Now, BeforeLeading: func(ctx context.Context) { s.server.BeforeLeading(ctx) }, Author: s.author,
-		Adopt:  a.adoptState, Deleted: func() int64 { return s.store.Churn().Deleted }, Probe: true, Backend: a.cfg.Server.RaftLogStore.Backend,
+		Adopt: a.adoptState, Deleted: func() int64 { return s.store.Churn().Deleted }, Probe: true, Backend: a.cfg.Server.RaftLogStore.Backend,
 	})
 	if err != nil {
 		return err
