@@ -171,7 +171,7 @@ var parts = []part{
 		{name: "that speed, against zstdgrep's", unit: "×", least: 0.5, find: metric("Search/literal", "times")},
 		{name: "the same for a regular expression, processor time", unit: " ms", find: metric("Search/expression", "ms/steppe")},
 		{name: "its speed, against zstdgrep's", unit: "×", least: 0.5, find: metric("Search/expression", "times")},
-		{name: "an expression of character classes only, speed against zstdgrep's", unit: "×", find: metric("Search/classes", "times")},
+		{name: "an expression of character classes only, speed against zstdgrep's", unit: "×", least: 0.5, find: metric("Search/classes", "times")},
 	}},
 	{name: "templates", root: true, commands: []string{
 		buildAgentbench,

@@ -16,6 +16,7 @@ const maxLiterals = 16
 // the literals without which it cannot match.
 type matcher struct {
 	pattern  *regexp.Regexp // nil if the literals decide
+	quick    *automaton     // decides most lines in place of pattern
 	literals [][]byte       // none: every line is tried
 	folds    bool           // the literals are in lower case, and so is the text that they are looked for in
 
@@ -44,7 +45,10 @@ func newMatcher(pattern string) (*matcher, error) {
 	if tree.Op == syntax.OpLiteral && len(needed) == 1 && !m.folds {
 		return m, nil
 	}
-	m.pattern, err = regexp.Compile(pattern)
+	if m.pattern, err = regexp.Compile(pattern); err != nil {
+		return nil, err
+	}
+	m.quick, err = newAutomaton(tree)
 	return m, err
 }
 
@@ -124,7 +128,15 @@ func (m *matcher) candidates(text []byte) []int {
 }
 
 // matches reports whether a candidate matches.
-func (m *matcher) matches(line []byte) bool { return m.pattern == nil || m.pattern.Match(line) }
+func (m *matcher) matches(line []byte) bool {
+	if m.pattern == nil {
+		return true
+	}
+	if matches, decided := m.quick.match(line); decided {
+		return matches
+	}
+	return m.pattern.Match(line)
+}
 
 // lineAt returns the text from an offset up to the next newline.
 func lineAt(text []byte, offset int) []byte {
