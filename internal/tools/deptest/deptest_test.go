@@ -57,9 +57,10 @@ var rules = []rule{
 	{pkgs: "drivers/storage/host", only: []string{"plugins", "drivers/storage/btrfs", "internal/durable"},
 		why: "it knows its contract, and unmounts the images of a volume that it deletes"},
 	{pkgs: "drivers/storage/archive", only: []string{"drivers/storage/tree", "drivers/storage/untar"}, why: "it knows tar and trees"},
+	{pkgs: "drivers/device/...", only: []string{"plugins", "model/devicename"}, why: "devices have the names that job files use"},
 	{pkgs: "drivers/...",
 		but: "drivers/storage/archive drivers/storage/mirror drivers/storage/btrfs drivers/storage/host drivers/storage/backup " +
-			"drivers/network/cni drivers/storage/csi drivers/storage/nfs",
+			"drivers/network/cni drivers/storage/csi drivers/storage/nfs drivers/device/cdi drivers/device/kubelet",
 		only: []string{"plugins", "model/tenancy/footprint", "model/images/signing", "internal/keylock", "internal/netns", "internal/durable", "internal/ipnet",
 			"internal/peercred", "drivers/shim", "drivers/entry", "drivers/oci", "drivers/container/image", "drivers/network/firewall",
 			"drivers/network/vip", "drivers/network/tunnel", "drivers/network/dns",
