@@ -13,10 +13,10 @@ eventually() {
   done
 }
 
-# load_busybox loads the image "busybox", which has only the program of the package busybox-static.
+# load_busybox loads the image "busybox", which has the program of the package busybox-static, and what else is in ./layer.
 load_busybox() {
   install -D "$(command -v busybox)" layer/bin/busybox
-  tar -C layer -cf layer.tar bin
+  tar -C layer -cf layer.tar .
   printf '{"architecture": "amd64", "os": "linux", "config": {"Env": ["PATH=/bin"]}, "rootfs": {"type": "layers", "diff_ids": ["sha256:%s"]}}' \
     "$(sha256sum layer.tar | cut -d' ' -f1)" >config.json
   echo '[{"Config": "config.json", "RepoTags": ["busybox:latest"], "Layers": ["layer.tar"]}]' >manifest.json
@@ -26,14 +26,14 @@ load_busybox() {
 
 second() { nsenter --net=/run/netns/second "$@"; }
 
-# second_node makes a cluster of this machine and a node "second", which runs in a network namespace.
+# second_node [OPTION OF INIT...] makes a cluster of this machine and a node "second", which runs in a network namespace.
 second_node() {
   ip netns add second
   ip link add second type veth peer name eth0 netns second
   ip addr add 192.0.2.1/24 dev second
   ip link set second up
   second sh -ec 'ip addr add 192.0.2.2/24 dev eth0; ip link set eth0 up; ip link set lo up; ip route add default via 192.0.2.1'
-  steppe init -advertise 192.0.2.1 >init.out
+  steppe init -advertise 192.0.2.1 "$@" >init.out
   second steppe join -no-start -name second -config-dir /etc/second -data-dir /var/lib/second 192.0.2.1 "$(grep -om 1 'steppe-client-\S*' init.out)"
   second setsid -f steppe agent -config /etc/second >second.log 2>&1
   eventually steppe network status second

@@ -73,13 +73,6 @@ END
   systemctl -q --root "$root" mask serial-getty@ttyS0
 }
 
-# shop_images puts the images of examples/shop into $files, as images.tar.
-shop_images() {
-  echo "vm: building the shop's images"
-  debian "$work/shop" --architectures=amd64 --variant=essential --include=nginx-light,redis-server,postgresql,busybox
-  ./internal/test/vm/shop-images.sh "$work/shop" "$files/images.tar"
-}
-
 # boot_server SECONDS: boots what debian_server has built. A further call boots the same disk again.
 boot_server() {
   [ -e "$work/disk" ] || mke2fs -q -t ext4 -d "$root" "$work/disk" 8G >/dev/null

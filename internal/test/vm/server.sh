@@ -4,7 +4,10 @@
 set -euo pipefail
 . "$(dirname "$0")/common.sh"
 debian_server server-guest.sh
-shop_images
+
+echo "vm: building the shop's images"
+debian "$work/shop" --architectures=amd64 --variant=essential --include=nginx-light,redis-server,postgresql,busybox
+./internal/test/vm/shop-images.sh "$work/shop" "$files/images.tar"
 
 cp internal/test/vm/usage-guest.sh "$files/"
 boot_server 1700
