@@ -131,7 +131,7 @@ func (a *Agent) newServer() error {
 		Logger: a.log, Metrics: a.registry, Guard: a.guard,
 		LeaderTasks: func() []loop.Task { return []loop.Task{front.CollectorTask(auth.AsRoot), front.TaintTask(auth.AsRoot)} },
 		PlanRestore: a.planRestore, Wall: wall, Keeper: &a.cert, Dismiss: func(id string) { a.gossip.Dismiss(id, true) },
-		Front: func() objects.Front { return front },
+		Front: func() objects.Front { return front }, ReadAudit: a.guard.ReadAudit,
 	})
 	if err != nil {
 		return err

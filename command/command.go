@@ -42,6 +42,7 @@ import (
 	"github.com/steppe-project/steppe/command/service"
 	"github.com/steppe-project/steppe/command/stats"
 	"github.com/steppe-project/steppe/command/system"
+	"github.com/steppe-project/steppe/command/timeline"
 	"github.com/steppe-project/steppe/command/top"
 	"github.com/steppe-project/steppe/command/ui"
 	"github.com/steppe-project/steppe/command/undo"
@@ -92,6 +93,7 @@ func Tree() []*base.Command {
 	list = append(list, alerts.Commands()...)
 	list = append(list, app.SettingCommands()...)
 	list = append(list, db.Commands()...)
+	list = append(list, timeline.Timeline, timeline.Audit)
 	list = append(list, backup.Commands()...)
 	list = append(list, variable.Commands()...)
 	list = append(list, access.Commands()...)

@@ -34,6 +34,7 @@ var firstScreen = []helpSection{
 		{"ps, top, stats", "List running tasks; watch them live; show their usage"},
 		{"ui, status, alert", "Open the web console; list jobs; list and send alerts"},
 		{"logs, exec", "Print the output of tasks; run a command inside one"},
+		{"timeline, audit", "Show what has happened; list who has asked for what"},
 		{"explain", "Show why a job does not run, or a URL does not answer"},
 		{"alloc, deployment", "Inspect and control single instances; updates"},
 	}},

@@ -56,6 +56,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/observe/events"
 	"github.com/steppe-project/steppe/agent/server/observe/history"
 	"github.com/steppe-project/steppe/agent/server/observe/logmerge"
+	"github.com/steppe-project/steppe/agent/server/observe/timeline"
 	"github.com/steppe-project/steppe/agent/server/observe/usage"
 	"github.com/steppe-project/steppe/agent/server/operator"
 	"github.com/steppe-project/steppe/agent/server/proposal"
@@ -181,6 +182,8 @@ type Deps struct {
 	// Keeper has the agent's keys, and Dismiss has gossip forget a member. Only rotations need them.
 	Keeper  rotate.Keeper
 	Dismiss func(id string)
+	// ReadAudit reads this agent's audit log.
+	ReadAudit timeline.AuditReader
 }
 
 // Server is the server role of an agent.
@@ -360,6 +363,7 @@ func (s *Server) register() {
 	s.certs.Register(srv)
 	s.door.Register(srv)
 	s.alerts.Register(srv)
+	s.newTimeline().Register(srv)
 	s.backups.Register(srv)
 	s.volumes.Register(srv)
 	s.mover.Register(srv)

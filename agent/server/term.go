@@ -95,6 +95,7 @@ func (s *Server) leaderTasks() []loop.Task {
 		s.certs.LeaderTask(),
 		s.volumes.LeaderTask(),
 		s.alerts.LeaderTask(),
+		s.newTimeline().LeaderTask(),
 		s.mover.LeaderTask(),
 		s.builds.LeaderTask(),
 		s.objects.MigrationTask(),

@@ -9,7 +9,7 @@ import (
 
 // DNS zones and the floating address.
 var (
-	DNSStatus     = rpc.Method[StatusRequest, DNSStatusResponse]{Name: "DNS.Status", Forward: rpc.Leader, Idempotent: true, Needs: operatorRead}
+	DNSStatus     = rpc.Method[StatusRequest, DNSStatusResponse]{Name: "DNS.Status", Forward: rpc.Leader, Idempotent: true, Needs: operatorRead.Unaudited()}
 	DNSConnect    = rpc.Method[ZoneRequest, WriteMeta]{Name: "DNS.Connect", Forward: rpc.Leader, Keyed: true, Needs: operatorWrite}
 	DNSDisconnect = rpc.Method[NameRequest, WriteMeta]{Name: "DNS.Disconnect", Forward: rpc.Leader, Keyed: true, Needs: operatorWrite}
 

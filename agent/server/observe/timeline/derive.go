@@ -107,7 +107,7 @@ func (d *deriver) change(c *state.Change) {
 // add completes an event, and keeps it. Its text may end with the output of a task, as that of an alert does.
 func (d *deriver) add(e timeline.Event, text string) {
 	text, output, _ := strings.Cut(text, ", stderr: ")
-	e.Output = cmp.Or(e.Output, output)
+	e.Output = cmp.Or(e.Output, strings.ReplaceAll(output, " | ", "\n"))
 	e.Output = strings.ToValidUTF8(e.Output[max(0, len(e.Output)-maxOutput):], "?")
 	e.Text = alert.Line(text, maxText)
 	e.Time, e.Index = d.time, d.index

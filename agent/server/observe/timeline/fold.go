@@ -63,11 +63,11 @@ func (f *folder) add(e *timeline.Event) {
 		f.open[job] = map[lineKey]*line{}
 	}
 	// With states that alternate, as in "went down, came back, went down", folding the first repeat would hide which came last.
-	alternates := slices.Contains([]string{timeline.Node, timeline.Server, timeline.Alert, timeline.Setting, timeline.Scale}, e.Kind)
+	alternates := slices.Contains([]string{timeline.Node, timeline.Server, timeline.Alert, timeline.Setting, timeline.Scale, timeline.Release}, e.Kind)
 	l = &line{Event: *e, last: e.Time, full: alternates && !repeat}
 	f.open[job][key] = l
 	f.lines = append(f.lines, l)
-	if len(f.lines) >= 2*f.limit {
+	if len(f.lines) >= 2*max(f.limit, timeline.DefaultLimit) {
 		f.trim()
 	}
 }
@@ -111,6 +111,9 @@ func (f *folder) events() []timeline.Event {
 		out[i].Hit = nil
 		if l.AllocID != "" {
 			out[i].Subject, out[i].Instances = l.where(), len(l.instances)
+		}
+		if l.Kind == timeline.Instance { // those of a system job have one name
+			out[i].Instances = max(len(l.instances), len(l.nodes))
 		}
 	}
 	slices.SortStableFunc(out, func(a, b timeline.Event) int { return cmp.Compare(a.Time, b.Time) })

@@ -21,6 +21,7 @@ var stopTexts = map[string]string{
 	reconcile.DescStopped:   "stopped with the job",
 	reconcile.DescUpdating:  "stopped for a new version",
 	reconcile.DescMending:   "stopped for a new version",
+	reconcile.DescDuplicate: "stopped in favour of a replacement",
 	reconcile.DescMigrating: "stopped in order to move",
 }
 
@@ -127,7 +128,7 @@ func (d *deriver) task(a *model.Allocation, task string, before *model.TaskState
 	}
 	for _, signal := range after.Events {
 		if signal.Type == model.EventRestartSignal && signal.RestartReason == "" && !known(signal) {
-			d.add(ofInstance(timeline.Instance, a), because("restarted"+inTask, signal.DisplayMessage))
+			d.add(ofInstance(timeline.Instance, a), because("restarted"+inTask, strings.TrimPrefix(signal.DisplayMessage, "Task signaled to restart")))
 		}
 	}
 }

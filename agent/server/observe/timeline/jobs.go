@@ -61,12 +61,17 @@ func (d *deriver) inRelease(e timeline.Event) timeline.Event {
 	if d.author != "" {
 		return e
 	}
-	for _, r := range d.snap.Releases(e.Namespace, e.App) {
-		if r.Failure == "" && r.CreateTime <= d.time && (r.Status.Active() || d.time <= r.EndTime) {
-			e.Author = r.Author
-		}
+	if r := d.releaseOf(e); r != nil && r.Failure == "" {
+		e.Author = r.Author
 	}
 	return e
+}
+
+// releaseOf returns the release of an event's app that is under way, or nil.
+func (d *deriver) releaseOf(e timeline.Event) *apps.Record {
+	return seq.Find(slices.Values(d.snap.Releases(e.Namespace, e.App)), func(r *apps.Record) bool {
+		return r.CreateTime <= d.time && (r.Status.Active() || d.time <= r.EndTime)
+	})
 }
 
 func imagesOf(job *model.Job) string {
@@ -188,7 +193,7 @@ func (d *deriver) deployment(before, after *model.Deployment) {
 	}
 	e := d.ofJobID(timeline.Rollout, after.Namespace, after.JobID)
 	e.Subject = fmt.Sprintf("the rollout of %s, version %d,", after.JobID, after.JobVersion)
-	if promoted {
+	if promoted && d.author != "" {
 		d.add(e, "had its canaries promoted")
 	}
 	switch after.Status {
@@ -196,7 +201,9 @@ func (d *deriver) deployment(before, after *model.Deployment) {
 	case model.DeploymentFailed:
 		d.problem(e, "failed"+strings.TrimPrefix(after.StatusDescription, "Failed"))
 	case model.DeploymentSuccessful:
-		d.add(e, "succeeded")
+		if d.releaseOf(e) == nil { // otherwise the release tells of it
+			d.add(e, "succeeded")
+		}
 	case model.DeploymentPaused:
 		d.add(e, "was paused")
 	case model.DeploymentRunning:
@@ -218,6 +225,8 @@ func (d *deriver) release(before, after *apps.Record) {
 		} else {
 			d.add(e, "began")
 		}
+		last := len(d.events) - 1 // its record is written after its jobs
+		d.events = slices.Insert(d.events[:last], 0, d.events[last])
 	case after.Status == apps.Live:
 		d.add(e, "went live")
 	case after.Status == apps.TakingBack:

@@ -27,16 +27,18 @@ type History interface {
 	Note(e timeline.Event)
 }
 
+// AuditReader reads the audit log of one server.
+type AuditReader func(context.Context, *timeline.AuditQuery) (*timeline.Audit, error)
+
 // Handlers answers questions about the past.
 type Handlers struct {
 	Store   *state.Store
 	History History
 	// Servers returns all servers, including this one.
 	Servers func() []Server
-	// Audit reads this server's audit log.
-	Audit  func(context.Context, *timeline.AuditQuery) (*timeline.Audit, error)
-	Now    func() time.Time
-	Logger *slog.Logger
+	Audit   AuditReader
+	Now     func() time.Time
+	Logger  *slog.Logger
 }
 
 // Register adds the handlers.

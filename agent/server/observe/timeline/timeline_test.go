@@ -206,19 +206,20 @@ func TestFlappingShowsWhatCameLast(t *testing.T) {
 		w.node("w1", model.NodeStatusReady)
 		w.node("w1", model.NodeStatusDown)
 	}
-	w.tells(root, "*", timeline.Query{}, "node w1 joined the cluster", "node w1 went down", "node w1 came back", "node w1 went down x51", "node w1 came back x50")
+	w.tells(root, "*", timeline.Query{}, "node w1 joined the cluster", "node w1 went down", "node w1 came back",
+		"node w1 went down x51", "node w1 came back x50")
 }
 
 func TestCutKeepsWhatGoesOn(t *testing.T) {
 	w := newWorld(t)
 	job := newJob("default", "loop")
 	a := w.run(job, 0, "w1")
-	for i := range 30 {
+	for i := range 500 {
 		w.put("ci", newJob("default", fmt.Sprint("job", i)))
 		a = w.crash(a, "")
 	}
 	q := timeline.Query{Range: timeline.Range{Limit: 2}}
-	w.tells(root, "*", q, "loop[0] on w1 ran out of memory x30", "ci: job job29 was created with image shop:1.4")
+	w.tells(root, "*", q, "loop[0] on w1 ran out of memory x500", "ci: job job499 was created with image shop:1.4")
 	if out, _ := w.ask(root, "*", q); out.CutAt != w.now.Add(-3*time.Second).UnixNano() {
 		t.Errorf("it is cut at %d, and now is %d", out.CutAt, w.now.UnixNano())
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/camel"
 	"github.com/steppe-project/steppe/model"
 )
@@ -65,6 +66,39 @@ func commandFor(call string, req any) string {
 		}
 	}
 	return commandOf(call)
+}
+
+// jobsOf names the jobs that a request writes or purges.
+func jobsOf(r *msg.ObjectsWriteRequest) string {
+	var ids []string
+	for i := range r.Jobs {
+		if job := r.Jobs[i].Job; job != nil {
+			ids = append(ids, job.ID)
+		}
+	}
+	for i := range r.Purge {
+		ids = append(ids, r.Purge[i].JobID)
+	}
+	return strings.Join(ids, " ")
+}
+
+// nameBehind returns the name of the job or node that a request's field has an ID of, or "".
+func nameBehind(snap *state.Snapshot, field, id string) string {
+	switch field {
+	case "AllocID":
+		if a := snap.Alloc(id); a != nil {
+			return a.JobID
+		}
+	case "DeploymentID":
+		if d := snap.Deployment(id); d != nil {
+			return d.JobID
+		}
+	case "NodeID":
+		if n := snap.Node(id); n != nil {
+			return n.Name
+		}
+	}
+	return ""
 }
 
 // isDryRun reports whether a request, or a struct in it, has the field DryRun set.

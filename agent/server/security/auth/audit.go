@@ -47,6 +47,8 @@ type entry struct {
 	// Command is what users call the action.
 	Command string `json:"command,omitempty"`
 	DryRun  bool   `json:"dry_run,omitempty"`
+	// About names the jobs and nodes that Object has only as IDs, or not at all.
+	About string `json:"about,omitempty"`
 }
 
 // Record implements rpc.Guard. It leaves out the text of an error, which may quote the request.
@@ -65,6 +67,9 @@ func (g *Guard) Record(ctx context.Context, who *acl.Principal, action string, r
 		e.Result = "canceled"
 	}
 	g.describe(&e, reflect.ValueOf(req), 3)
+	if r, ok := req.(*msg.ObjectsWriteRequest); ok {
+		e.About = clip(jobsOf(r))
+	}
 	if r, ok := req.(*msg.IDQuery); ok {
 		e.Namespace = clip(r.RequestNamespace())
 	}
@@ -138,6 +143,9 @@ func (g *Guard) name(e *entry, field, text string) {
 		e.Namespace = clip(text)
 	default:
 		e.Object = strings.TrimSpace(e.Object + " " + field + "=" + clip(text))
+		if s, ok := g.Source.(*Server); ok {
+			e.About = strings.TrimSpace(e.About + " " + clip(nameBehind(s.Store.Snapshot(), field, text)))
+		}
 	}
 }
 

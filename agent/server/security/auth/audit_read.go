@@ -120,6 +120,10 @@ func (r *auditReader) line(line []byte) {
 		Time: at.UnixNano(), Kind: string(e.Kind), ID: e.ID, Name: e.Name, From: e.From, Action: cmp.Or(e.Command, commandOf(e.Action)),
 		Call: e.Action, DryRun: e.DryRun || strings.HasPrefix(e.Object, "Op=check"), Namespace: e.Namespace, Object: e.Object, Result: e.Result,
 	}
+	record.Object = strings.TrimPrefix(strings.TrimPrefix(record.Object, "Op=apply "), "Op=check ")
+	if !strings.Contains(e.Object, e.About) {
+		record.Object += " (" + e.About + ")"
+	}
 	// A start stops the job first, to be sure that its old instances end.
 	if n := len(r.out.Records); n > 0 && record.Action == msg.JobStart {
 		if last := r.out.Records[n-1]; last.Action == msg.JobStopAgain && last.ID == record.ID && jobOf(last) == jobOf(record) {
@@ -127,7 +131,7 @@ func (r *auditReader) line(line []byte) {
 		}
 	}
 	byWho := q.Who == "" || e.Name == q.Who || strings.HasPrefix(e.ID, q.Who)
-	if byWho && strings.Contains(e.Object, q.Object) && strings.Contains(record.Action, q.Action) && (q.Namespace == "" || q.Namespace == e.Namespace) {
+	if byWho && strings.Contains(record.Object, q.Object) && strings.Contains(record.Action, q.Action) && (q.Namespace == "" || q.Namespace == e.Namespace) {
 		r.out.Records = append(r.out.Records, record)
 	}
 	if len(r.out.Records) > 2*q.Limit {

@@ -51,14 +51,15 @@ func TestAuditNamesActions(t *testing.T) {
 	call("Job.Deregister", "", "", &msg.JobDeregisterRequest{JobID: "web", Purge: true})
 	call("Objects.Write", "Job.Register", msg.JobStart, &msg.ObjectsWriteRequest{DryRun: true})
 	call("App.Rollback", "", "", &msg.RollbackRequest{Name: "shop", Rollback: apps.Rollback{DryRun: true}})
+	call("Client.Exec", "", "", &msg.ExecStart{AllocID: "mine"})
 
 	out := readAudit(t, g, timeline.AuditQuery{}, 10)
 	got := seq.Map(out.Records, func(r timeline.Record) string { return fmt.Sprint(r.Action, " ", r.DryRun) })
-	want := []string{"volume move false", "job stop false", "job start false", "job purge false", "apply true", "rollback true"}
+	want := []string{"volume move false", "job stop false", "job start false", "job purge false", "apply true", "rollback true", "exec false"}
 	if !slices.Equal(got, want) || len(out.Missing) != 1 || !strings.Contains(out.Missing[0].Reason, "damaged") {
 		t.Errorf("got %q, missing %v", got, out.Missing)
 	}
-	for q, want := range map[timeline.AuditQuery]int{{Who: "old"}: 1, {Who: "manage"}: 5, {Object: "web"}: 3, {Action: "stop"}: 1, {Namespace: "other"}: 0} {
+	for q, want := range map[timeline.AuditQuery]int{{Who: "old"}: 1, {Who: "manage"}: 6, {Object: "web"}: 4, {Action: "stop"}: 1, {Namespace: "other"}: 0} {
 		if got := readAudit(t, g, q, 10).Records; len(got) != want {
 			t.Errorf("%+v: %v", q, got)
 		}
