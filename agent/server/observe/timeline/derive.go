@@ -179,7 +179,7 @@ func (d *deriver) setting(c *state.Change) {
 func (d *deriver) variable(before, after *model.SealedVariable) {
 	v := cmp.Or(after, before)
 	resealed := before != nil && after != nil && before.ModifyIndex == after.ModifyIndex
-	if resealed || strings.HasPrefix(v.Path, sets.Lists) {
+	if resealed || strings.HasPrefix(v.Path, sets.Lists) || strings.HasPrefix(v.Path, "steppe/projects/") { // apply keeps these for itself
 		return
 	}
 	e := timeline.Event{Kind: timeline.Variable, Namespace: v.Namespace}
