@@ -12,6 +12,7 @@ import { network } from './network.js';
 import { objects } from './objects.js';
 import { recovery } from './recovery.js';
 import { text } from './text.js';
+import { timeline } from './timeline.js';
 import { trash } from './trash.js';
 import { views } from './views.js';
 import { work } from './work.js';
@@ -27,6 +28,7 @@ describe('the console', () => {
   text();
   objects();
   trash();
+  timeline();
   deploy();
   views();
   network();

@@ -34,8 +34,8 @@ async function markupStaysText() {
   await isText(page.getByRole('definition'));
   assert.equal(await page.title(), `${id} · Steppe`);
   await page.reload();
-  for (const tab of ['Why', 'Definition', 'Logs']) {
-    await follow(page, tab);
+  for (const tab of ['Why', 'Definition', 'Timeline', 'Logs']) {
+    await follow(page.getByRole('main'), tab);
     await isText();
   }
   await isText(page.getByRole('log'));
@@ -43,6 +43,8 @@ async function markupStaysText() {
     `/allocations/${instance.ID}`,
     `/clients/${instance.NodeID}`,
     '/whatif',
+    '/timeline',
+    '/audit',
     `/jobs/${encodeURIComponent(markup)}`,
   ]) {
     await page.goto(`${agent}/ui${path}`);

@@ -19,14 +19,20 @@ export async function allViews() {
   const tabs = (path, ...names) => [path, ...names.map((name) => `${path}/${name}`)];
   return [
     ...['/', '/alerts', '/jobs', '/run', '/run?edit=hello', '/jobs/greet@default', '/allocations'],
-    ...tabs('/jobs/hello@default', 'logs', 'why', 'versions', 'definition'),
-    ...tabs('/projects/shop@team', 'logs', 'variables', 'data'),
+    ...tabs('/jobs/hello@default', 'logs', 'timeline', 'why', 'versions', 'definition'),
+    ...tabs('/projects/shop@team', 'logs', 'timeline', 'variables', 'data'),
     ...tabs('/jobs/blog@default', 'releases', 'variables', 'domains', 'data'),
     ...tabs(`/allocations/${instance.ID}`, 'files', 'terminal'),
     ...['/routes', '/services', '/services/api@team', '/storage', '/variables', '/variables/var/shop%2Fdb@default'],
     ...['/objects', '/objects/Deployment.apps/site@default', '/objects/Secret/key@default', '/jobs/site@default'],
     ...['/clients', `/clients/${instance.NodeID}`, '/join', '/servers', '/network', '/images', `/whatif?lose=${instance.NodeID}`],
     ...[`/storage/volumes/dynamic/${volume.ID}@team`, '/backups', `/backups?run=${run.ID}`],
+    ...[
+      '/timeline',
+      `/timeline?app=hello&at=${new Date().toISOString()}`,
+      `/clients/${instance.NodeID}/timeline`,
+      '/audit?action=job',
+    ],
     ...['/namespaces', '/quotas', '/tokens', '/trash', '/builds', '/run?from=code'],
   ];
 }

@@ -1,6 +1,7 @@
 // The addresses of views. Where Nomad's command line prints an address, ours is the same.
 import { path, url, type Params } from '../api/client';
 import type { ObjectKey } from '../api/objects';
+import type { Scope } from '../api/timeline';
 
 /** Scoped names something in a namespace. In an address it is written NAME@NAMESPACE. */
 export interface Scoped {
@@ -25,6 +26,9 @@ function withTab(address: string, tab: string): string {
   return tab ? `${address}/${tab}` : address;
 }
 
+/** minuteSpan is how many minutes before and after a moment its view shows, unless it is told more. */
+export const minuteSpan = 10;
+
 export const links = {
   job: (namespace: string, id: string, tab = '') => withTab(path`/ui/jobs/${id}@${namespace}`, tab),
   project: (namespace: string, set: string, tab = '') =>
@@ -37,5 +41,13 @@ export const links = {
   volumes: (search = '') => url('/ui/storage', { q: search }),
   whatIf: (params: Params = {}) => url('/ui/whatif', params),
   run: (params: Params = {}) => url('/ui/run', params),
+  timeline: (scope: Scope) => url('/ui/timeline', { ...scope }),
+  /** moment takes milliseconds. span is how far around it the view must reach. */
+  moment: (scope: Scope, at: number, span = 0) =>
+    url('/ui/timeline', {
+      ...scope,
+      at: new Date(Math.ceil(at)).toISOString(),
+      minutes: span > minuteSpan * 60_000 ? Math.ceil(span / 60_000) : '',
+    }),
   manual: (page = '') => `/docs/${page}`,
 };

@@ -25,6 +25,8 @@ import Service from '../pages/services/Service.svelte';
 import Services from '../pages/services/Services.svelte';
 import Namespaces from '../pages/tenants/Namespaces.svelte';
 import Quotas from '../pages/tenants/Quotas.svelte';
+import Audit from '../pages/timeline/Audit.svelte';
+import TimelinePage from '../pages/timeline/TimelinePage.svelte';
 import Tokens from '../pages/tokens/Tokens.svelte';
 import Trash from '../pages/trash/Trash.svelte';
 import Variable from '../pages/variables/Variable.svelte';
@@ -52,6 +54,8 @@ function view<P extends Record<string, unknown>>(section: string, component: Com
 // These views take nothing from the path, or ignore its rest.
 const plain: Record<string, [section: string, component: Component]> = {
   alerts: ['alerts', Alerts],
+  timeline: ['timeline', TimelinePage],
+  audit: ['audit', Audit],
   jobs: ['jobs', Jobs],
   run: ['jobs', Run],
   evaluations: ['jobs', Evaluation],

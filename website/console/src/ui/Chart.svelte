@@ -10,6 +10,12 @@
     color?: string;
   }
 
+  /** Past has what happened during a chart's time, and the address of a moment. Its times are in milliseconds. */
+  export interface Past {
+    marks: { at: number; text: string; problem?: boolean }[];
+    href: (at: number, step: number) => string;
+  }
+
   const height = 132;
   const top = 8;
   const bottom = 112;
@@ -36,9 +42,10 @@
     format: (value: number | undefined) => string;
     /** limit is a request or a capacity. It is drawn once the values come near it. */
     limit?: { label: string; value: number | undefined };
+    past: Past;
   }
 
-  let { title, history, lines, format, limit }: Props = $props();
+  let { title, history, lines, format, limit, past }: Props = $props();
   let width = $state(300);
   let pointed = $state<number>();
 
@@ -55,8 +62,19 @@
 
   const x = (i: number) => left + ((width - left - 4) * (i - first)) / Math.max(1, length - 1 - first);
   const y = (value: number) => bottom - ((bottom - top) * value) / ceiling;
-  const clock = new Intl.DateTimeFormat(undefined, { hour: '2-digit', minute: '2-digit' });
-  const timeAt = (i: number) => clock.format(Date.parse(history?.Start ?? '') + (i * (history?.Step ?? 0)) / 1e6);
+  const start = $derived(Date.parse(history?.Start ?? ''));
+  const step = $derived((history?.Step ?? 0) / 1e6);
+  const days = $derived((length - first) * step > 25 * 3600_000 ? ({ month: 'short', day: 'numeric' } as const) : {});
+  const clock = $derived(new Intl.DateTimeFormat(undefined, { ...days, hour: '2-digit', minute: '2-digit' }));
+  const timeAt = (i: number) => clock.format(start + i * step);
+  const marks = $derived(
+    past.marks.map((mark) => ({ ...mark, i: Math.min((mark.at - start) / step, length - 1) })).filter(({ i }) => i >= first),
+  );
+  // A mark is thinner than a pointer is steady, so it counts from a few pixels away.
+  const pointedMark = $derived.by(() => {
+    const distance = ({ i }: { i: number }) => Math.abs(x(i) - x(pointed ?? NaN));
+    return marks.filter((mark) => distance(mark) <= Math.max(6, (x(1) - x(0)) / 2)).sort((a, b) => distance(a) - distance(b))[0];
+  });
 
   /** shapes returns a line and an area for every stretch without a gap. */
   function shapes(values: (number | null)[]): { line: string; area: string } {
@@ -88,7 +106,9 @@
 
 <figure bind:clientWidth={width}>
   <figcaption>
-    <div class="muted small">{title}{pointed === undefined ? '' : ` at ${timeAt(pointed)}`}</div>
+    <div class="muted small truncate">
+      {title}{pointed === undefined ? '' : ` at ${timeAt(pointed)}`}{pointedMark ? `: ${pointedMark.text}` : ''}
+    </div>
     <div class="row figures">
       {#each series as line (line.metric)}
         <span>
@@ -100,27 +120,33 @@
     </div>
   </figcaption>
   {#if Number.isFinite(begins)}
-    <svg
-      {height}
-      role="img"
-      aria-label="{title}: at most {format(peak)}"
-      onpointermove={point}
-      onpointerleave={() => (pointed = undefined)}
-    >
-      {#each [0, ceiling / 2, ceiling] as tick (tick)}
-        <line class="grid" x1={left} x2={width} y1={y(tick)} y2={y(tick)} />
-        <text x={left - 8} y={y(tick) + 4} text-anchor="end">{tick === 0 ? 0 : format(tick)}</text>
-      {/each}
-      {#each series as line (line.metric)}
-        {const shape = $derived(shapes(line.values))}
-        <path d={shape.area} style:fill={line.color} fill-opacity="0.1" />
-        <path class="line" d={shape.line} style:stroke={line.color} />
-      {/each}
-      {#if drawnLimit}<line class="limit" x1={left} x2={width} y1={y(drawnLimit)} y2={y(drawnLimit)} />{/if}
-      {#if pointed !== undefined}<line class="limit" x1={x(pointed)} x2={x(pointed)} y1={top} y2={bottom} />{/if}
-      <text x={left} y={height - 2}>{timeAt(first)}</text>
-      <text x={width} y={height - 2} text-anchor="end">now</text>
-    </svg>
+    <a href={past.href(pointedMark?.at ?? start + (pointed ?? length - 1) * step, step)} title={pointedMark?.text}>
+      <svg
+        {height}
+        role="img"
+        aria-label="{title}: at most {format(peak)}. Show the events and logs"
+        onpointerdown={point}
+        onpointermove={point}
+        onmouseleave={() => (pointed = undefined)}
+      >
+        {#each [0, ceiling / 2, ceiling] as tick (tick)}
+          <line class="grid" x1={left} x2={width} y1={y(tick)} y2={y(tick)} />
+          <text x={left - 8} y={y(tick) + 4} text-anchor="end">{tick === 0 ? 0 : format(tick)}</text>
+        {/each}
+        {#each series as line (line.metric)}
+          {const shape = $derived(shapes(line.values))}
+          <path d={shape.area} style:fill={line.color} fill-opacity="0.1" />
+          <path class="line" d={shape.line} style:stroke={line.color} />
+        {/each}
+        {#each marks as mark, i (i)}
+          <path class={['mark', mark.problem ? 'bad' : 'neutral']} d="M{x(mark.i)},{bottom}V{top}l-3,-5h6l-3,5" />
+        {/each}
+        {#if drawnLimit}<line class="limit" x1={left} x2={width} y1={y(drawnLimit)} y2={y(drawnLimit)} />{/if}
+        {#if pointed !== undefined}<line class="limit" x1={x(pointed)} x2={x(pointed)} y1={top} y2={bottom} />{/if}
+        <text x={left} y={height - 2}>{timeAt(first)}</text>
+        <text x={width} y={height - 2} text-anchor="end">now</text>
+      </svg>
+    </a>
   {:else}
     <p class="muted small unmeasured" style:height="{height}px">No measurements yet</p>
   {/if}
@@ -174,6 +200,18 @@
   .limit {
     stroke: var(--muted);
     stroke-dasharray: 4 4;
+  }
+
+  .mark {
+    fill: var(--tone);
+    stroke: var(--tone);
+    stroke-opacity: 0.35;
+  }
+
+  a,
+  a:hover {
+    display: block;
+    text-decoration: none;
   }
 
   .line {

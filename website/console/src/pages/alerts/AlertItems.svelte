@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { Bell, BellOff } from 'lucide';
+  import { Bell, BellOff, History } from 'lucide';
   import type { Silence } from '../../api/alerts';
   import { put, url } from '../../api/client';
   import type { Alert } from '../../api/cluster';
@@ -32,6 +32,10 @@
       return links.job(Namespace ?? 'default', JobID);
     }
     return NodeID && session.mayOn('Node', 'read') ? links.node(NodeID) : '/ui/servers';
+  }
+
+  function momentOf({ Namespace, JobID, StartedAt }: Alert): string {
+    return links.moment(JobID ? { namespace: Namespace, app: JobID } : {}, StartedAt / 1e6);
   }
 
   async function silence(alert: Alert): Promise<string> {
@@ -67,6 +71,7 @@
         </div>
         <p class={{ muted: alert.EndedAt }}>{sentence(withInstanceNames(alert.Cause))}</p>
       </div>
+      <Button label="What happened" icon={History} small href={momentOf(alert)} />
       {#if !alert.EndedAt && maySilence(alert)}
         {#if own.length > 0}
           <Action label="Unsilence" icon={Bell} small run={() => unsilence(own)} />

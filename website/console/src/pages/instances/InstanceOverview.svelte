@@ -15,13 +15,17 @@
   import Status from '../../ui/Status.svelte';
   import Time from '../../ui/Time.svelte';
   import Period, { period } from '../../ui/Period.svelte';
+  import { readPast } from '../timeline/events.svelte';
   import TaskCard from './TaskCard.svelte';
   import WhyHere from './WhyHere.svelte';
 
   let { row, allocation }: { row: InstanceRow; allocation: Allocation } = $props();
   const namespace = $derived(row.Namespace);
   const runs = $derived(row.ClientStatus === 'running');
-  const usage = query<TaskUsage[] | null>(() => runs && url(path`/v1/usage/allocation/${row.ID}`, { namespace, ...period() }));
+  const usage = query<TaskUsage[] | null>(
+    () => runs && url(path`/v1/usage/allocation/${row.ID}`, { namespace, ...period('1h', '24h') }),
+  );
+  const past = readPast(() => runs && { namespace, app: row.JobID });
   const checks = query<Record<string, Check>>(() => runs && url(path`/v1/client/allocation/${row.ID}/checks`, { namespace }), {
     topics: ['Allocation'],
     about: () => row.ID,
@@ -48,11 +52,12 @@
 
 {#if runs}
   <Card title="Usage">
-    {#snippet actions()}<Period />{/snippet}
+    {#snippet actions()}<Period longest="24h" />{/snippet}
     <Loaded query={usage} what="the usage">
       {const history = $derived(merge(histories))}
       <div class="columns" style:--column="260px">
         <Chart
+          {past}
           title="CPU"
           {history}
           lines={[{ metric: 'CPU', label: 'CPU' }]}
@@ -60,6 +65,7 @@
           limit={{ label: 'reserved', value: cpu }}
         />
         <Chart
+          {past}
           title="Memory"
           {history}
           lines={[{ metric: 'Memory', label: 'Memory' }]}
@@ -67,6 +73,7 @@
           limit={{ label: 'reserved', value: memory }}
         />
         <Chart
+          {past}
           title="Network"
           {history}
           lines={[

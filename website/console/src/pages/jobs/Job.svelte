@@ -19,6 +19,7 @@
   import ReleaseNews from '../apps/ReleaseNews.svelte';
   import RollBack from '../apps/RollBack.svelte';
   import { appTabs, isActive, mayChange, readApp } from '../apps/app';
+  import Story from '../timeline/Story.svelte';
   import Why from '../why/Why.svelte';
   import Addresses from './Addresses.svelte';
   import Definition from './Definition.svelte';
@@ -64,6 +65,7 @@
   const tabs: Tab[] = $derived([
     { id: '', label: 'Overview' },
     { id: 'logs', label: 'Logs', hidden: !session.may(namespace, 'read-logs', 'read-fs') || (row && isTemplate(row)) },
+    { id: 'timeline', label: 'Timeline' },
     ...(isApp ? appTabs : []),
     { id: 'why', label: 'Why', hidden: row && isTemplate(row) },
     { id: 'versions', label: 'Versions', hidden: isApp && !app.error && tab !== 'versions' },
@@ -125,6 +127,8 @@
           {#if deployment.data && ['', 'versions'].includes(current)}<Rollout job={data} deployment={deployment.data} />{/if}
           {#if current === 'logs'}
             <JobLogs job={data} {instances} />
+          {:else if current === 'timeline'}
+            <Story scope={{ namespace, app: row.ParentID || name }} />
           {:else if current === 'why'}
             <Why job={data} />
           {:else if current === 'versions'}

@@ -19,6 +19,7 @@
   import Loaded from '../../ui/Loaded.svelte';
   import Notice from '../../ui/Notice.svelte';
   import Period, { period } from '../../ui/Period.svelte';
+  import { readPast } from '../timeline/events.svelte';
   import JobTable from './JobTable.svelte';
   import { hasInstances, isTemplate } from './state';
 
@@ -37,6 +38,7 @@
   // The usage of a launch counts as its parent's.
   const usage = query<GroupUsage[]>(() => !job.ParentID && url('/v1/usage/groups', { ...scope(), ...period() }));
   const traffic = query<RouteUsage[]>(() => hasRoutes && url('/v1/usage/routes', { ...scope(), ...period() }));
+  const past = readPast(() => !job.ParentID && { namespace: job.Namespace, app: job.ID });
   const autoscaling = query<Autoscaling[]>(() => job.TaskGroups.some((group) => group.Scaling) && jobURL(job, 'autoscaling'));
 
   const groups = $derived(usage.data ?? []);
@@ -99,6 +101,7 @@
     <Loaded query={usage} what="the usage">
       <div class="columns charts">
         <Chart
+          {past}
           title="CPU"
           {history}
           format={megahertz}
@@ -106,6 +109,7 @@
           limit={{ label: 'reserved', value: total(requested, 'CPU') }}
         />
         <Chart
+          {past}
           title="Memory"
           {history}
           format={bytes}
@@ -114,6 +118,7 @@
         />
         {#if hasRoutes}
           <Chart
+            {past}
             title="Requests"
             history={merge(sums.map((sum) => sum.History))}
             format={perSecond}
@@ -123,6 +128,7 @@
             ]}
           />
           <Chart
+            {past}
             title="Latency, 95th percentile"
             history={merge(
               sums.map((sum) => sum.History),

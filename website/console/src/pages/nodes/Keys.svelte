@@ -1,4 +1,5 @@
 <script lang="ts">
+  import { sentence } from '../../lib/format';
   import { query } from '../../lib/query.svelte';
   import Card from '../../ui/Card.svelte';
   import Loaded from '../../ui/Loaded.svelte';
@@ -24,7 +25,12 @@
 {#snippet replaced(what: string)}<Time at={status.data?.Rotation.Finished?.[what]} />{/snippet}
 
 {#if step}
-  <Notice tone="neutral" title="Keys are being replaced">The present step is: {step}. {status.data?.Problem}</Notice>
+  <Notice tone="neutral" title="Keys are being replaced">
+    <p>The present step is: {step}. {sentence(status.data?.Problem ?? '')}</p>
+    {#if step === 'wait for the operator'}
+      <p>Once all who call the API trust the new authority, run <code>steppe rotate authority -finish</code>.</p>
+    {/if}
+  </Notice>
 {/if}
 
 <Card title="Keys" flush>

@@ -17,11 +17,13 @@
   import Loaded from '../../ui/Loaded.svelte';
   import Meter from '../../ui/Meter.svelte';
   import Period, { period } from '../../ui/Period.svelte';
+  import { readPast } from '../timeline/events.svelte';
   import Conditions from './Conditions.svelte';
 
   let { row, node }: { row: NodeRow; node: Node } = $props();
   const instances = instanceRows(() => ({ namespace: '*', node: row.ID }));
   const usage = query<NodeUsage[]>(() => url('/v1/usage/nodes', { node: row.ID, ...period() }));
+  const past = readPast(() => ({ node: row.Name }));
   const now = $derived((row.Status === 'ready' && !usage.stale && usage.data?.[0]?.Now) || {});
   const history = $derived(usage.data?.[0]?.History);
   const events = $derived(
@@ -52,9 +54,16 @@
   </div>
   <Loaded query={usage} what="the usage">
     <div class="columns" style:--column="260px">
-      <Chart title="CPU in use" {history} lines={[{ metric: 'CPU', label: 'CPU', now: now.CPU }]} format={megahertz} />
-      <Chart title="Memory in use" {history} lines={[{ metric: 'Memory', label: 'Memory', now: now.Memory }]} format={bytes} />
+      <Chart {past} title="CPU in use" {history} lines={[{ metric: 'CPU', label: 'CPU', now: now.CPU }]} format={megahertz} />
       <Chart
+        {past}
+        title="Memory in use"
+        {history}
+        lines={[{ metric: 'Memory', label: 'Memory', now: now.Memory }]}
+        format={bytes}
+      />
+      <Chart
+        {past}
         title="Network"
         {history}
         lines={[

@@ -14,6 +14,7 @@
   import Status from '../../ui/Status.svelte';
   import Tabs from '../../ui/Tabs.svelte';
   import Time from '../../ui/Time.svelte';
+  import Story from '../timeline/Story.svelte';
   import Attributes from './Attributes.svelte';
   import DrainProgress from './DrainProgress.svelte';
   import NodeActions from './NodeActions.svelte';
@@ -31,9 +32,10 @@
 
   const found = query(() => url('/v1/standing/nodes', { node: id }), { topics: ['Node', 'Allocation'], load });
   const row = $derived(found.data?.row);
-  const current = $derived(tab === 'attributes' ? tab : '');
+  const current = $derived(['attributes', 'timeline'].includes(tab) ? tab : '');
   const tabs = [
     { id: '', label: 'Overview' },
+    { id: 'timeline', label: 'Timeline' },
     { id: 'attributes', label: 'Attributes' },
   ];
 </script>
@@ -70,7 +72,13 @@
         </Notice>
       {/if}
       <Tabs {tabs} {current} href={(to) => links.node(id, to)} />
-      {#if current}<Attributes {node} />{:else}<NodeOverview {row} {node} />{/if}
+      {#if current === 'timeline'}
+        <Story scope={{ node: row.Name }} />
+      {:else if current}
+        <Attributes {node} />
+      {:else}
+        <NodeOverview {row} {node} />
+      {/if}
     {/snippet}
   </Loaded>
 </Page>

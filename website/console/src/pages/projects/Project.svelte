@@ -22,6 +22,7 @@
   import { appTabs, mainOf, mayChange, readApp } from '../apps/app';
   import Logs from '../instances/Logs.svelte';
   import JobTable from '../jobs/JobTable.svelte';
+  import Story from '../timeline/Story.svelte';
   import Graph from './Graph.svelte';
   import ProjectActions from './ProjectActions.svelte';
   import { rowsOf } from './graph';
@@ -38,6 +39,7 @@
   const tabs = $derived([
     { id: '', label: 'Overview' },
     { id: 'logs', label: 'Logs', hidden: !session.may(namespace, 'read-logs', 'read-fs') },
+    { id: 'timeline', label: 'Timeline' },
     ...appTabs,
   ]);
   const current = $derived(tabs.some(({ id }) => id === tab) ? tab : '');
@@ -81,6 +83,8 @@
               instances={all.filter(({ JobID }) => members.some((job) => job.ID === JobID))}
             />{/snippet}
         </Loaded>
+      {:else if current === 'timeline'}
+        <Story scope={{ namespace, app: name }} />
       {:else if current}
         <AppTab tab={current} {app} {releases} />
       {:else}

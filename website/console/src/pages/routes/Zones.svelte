@@ -34,6 +34,8 @@
           <span class="muted">{name.Values?.join(', ')}</span>
           {#if name.Problem}<p>Left alone, as {name.Problem}.</p>{/if}
         </li>
+      {:else}
+        <li class="muted">{zone.Problem ? 'Its names are not known.' : 'No route has a host in this zone.'}</li>
       {/each}
     </ul>
   </Card>
