@@ -179,6 +179,9 @@ func (y *year) purgeAndUndo(a *app) {
 	y.collected(a)
 	y.cli("undo", "var", a.variable)
 	y.cli("undo", "job", a.name)
+	if story := y.cli("timeline", a.name); !strings.Contains(story, "job "+a.name+" was purged") {
+		y.t.Errorf("the timeline lacks the purge:\n%s", story)
+	}
 }
 
 func (y *year) moveVolumes(a *app) {
