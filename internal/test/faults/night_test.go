@@ -67,11 +67,11 @@ func TestNight(t *testing.T) {
 
 	began := time.Now()
 	n.as("ci", "env", "set", "-m", "cache more", "shop", "CACHE=enormous")
+	n.Await("the usage is recorded", 3*Patience, func() error { return n.says(`"Memory": \[[^\]]*[1-9]`, "stats", "-json", "shop") })
 	n.w2.PowerOff()
 	_, _ = n.w1.CLI("exec", "shop", "touch", "/alloc/load") // the task may die before the command has ended
 	crash := n.awaitEvent("ran out of memory", 3)
 	lost := n.awaitEvent("went down with the node", 0)
-	n.Await("the usage is recorded", 3*Patience, func() error { return n.says(`"Memory": \[[^\]]*[1-9]`, "stats", "-json", "shop") })
 	n.as("ann", "stop", "-yes", "agent")
 	n.as("ann", "start", "-detach", "agent")
 	n.as("ann", "stop", "-yes", "-purge", "-m", "it keeps dying", "shop")
