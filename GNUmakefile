@@ -80,6 +80,7 @@ accept: accept-hosts test-upgrade year conformance ## what takes long: virtual m
 	$(GO) test ./internal/test/faults -run '^TestUpgradeUnderFaults$$' -count=1 -v -timeout 40m -upgrade-faults
 	internal/tools/setup/setup.sh bind9
 	$(GO) test ./internal/test/faults -run '^TestFrontDoor' -count=1 -v -timeout 30m -front-door
+	./internal/test/containerd/accept.sh
 	internal/tools/setup/setup.sh wrk
 	$(GO) test ./internal/test/faults -run '^TestReleases$$' -count=1 -v -timeout 30m -wrk
 	STEPPE_PREVIOUS=$(LAST_RELEASE) $(GO) test ./internal/test/chaos -run '^TestUpgrade$$' -count=1 -timeout 30m

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
 // FeatureLevel returns the lowest feature level that supports the job: feature.Base for most. The
@@ -13,6 +14,8 @@ func (j *Job) FeatureLevel() feature.Level {
 	switch {
 	case j == nil:
 		return feature.Base
+	case slices.ContainsFunc(j.TaskGroups, asksOtherRuntime):
+		return feature.Runtimes
 	case slices.ContainsFunc(j.TaskGroups, asksRoles), slices.ContainsFunc(j.TaskGroups, asksPodScheduling), slices.ContainsFunc(j.TaskGroups, asksPodFeatures):
 		return feature.Operators
 	case len(j.Settings) > 0 || j.ActsFor != nil:
@@ -230,4 +233,18 @@ func (t *DesiredTransition) FeatureLevel() feature.Level {
 		return feature.Rebalancing
 	}
 	return feature.Base
+}
+
+// asksOtherRuntime reports whether a task runs in a pod of another runtime. Older servers would place it anywhere.
+func asksOtherRuntime(g *TaskGroup) bool {
+	return g != nil && slices.ContainsFunc(g.Tasks, (*Task).InPod)
+}
+
+// InPod reports whether the task runs in a pod of containerd or CRI-O.
+func (t *Task) InPod() bool {
+	if t == nil {
+		return false
+	}
+	_, inPod := footprint.Handler(t.Driver, t.Config)
+	return inPod
 }

@@ -3,6 +3,8 @@ package model
 import (
 	"maps"
 	"slices"
+
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
 // Attributes that hold the result of a node's network self-test.
@@ -64,6 +66,6 @@ func (g *TaskGroup) UsesBridge() bool {
 	}
 	return slices.ContainsFunc(g.Tasks, func(t *Task) bool {
 		mode, _ := t.Config["network_mode"].(string)
-		return (t.Driver == "docker" || t.Driver == "podman" || t.Driver == "container") && mode != NetworkHost && mode != NetworkNone
+		return footprint.Driver(t.Driver) == footprint.Container && mode != NetworkHost && mode != NetworkNone
 	})
 }

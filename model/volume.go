@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/subpath"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
 // Access modes of volumes. Only AccessSingleWriter keeps other writers out.
@@ -196,7 +197,7 @@ func (g *TaskGroup) VolumeRequests() []*VolumeRequest {
 
 // NamedVolumes returns the Docker-style named volumes in a container's config.
 func (t *Task) NamedVolumes() []*VolumeRequest {
-	if t == nil || t.Driver != "docker" && t.Driver != "podman" && t.Driver != "container" {
+	if t == nil || footprint.Driver(t.Driver) != footprint.Container {
 		return nil
 	}
 	var out []*VolumeRequest

@@ -60,6 +60,8 @@ type NetworkRequest struct {
 	// Args holds the arguments of the job's cni block, plus NOMAD_REGION, NOMAD_NAMESPACE, NOMAD_JOB_ID, NOMAD_GROUP_NAME and
 	// NOMAD_ALLOC_ID. It is set only if Name is.
 	Args map[string]string
+	// Adopt, if set, is the path of a network namespace that a task's driver has created. The plugin connects it instead of a new one.
+	Adopt string
 }
 
 // Upstream forwards a local port inside a network to a service.

@@ -216,6 +216,7 @@ func (c *Client) assemble(ctx context.Context) error {
 	c.gate = c.openGate()
 	c.nets = network.NewAttacher(c.networks.Get, c.drivers.Caps)
 	c.nets.Named = c.named
+	c.nets.Created = network.Created{Dir: filepath.Join(cfg.StateDir, "driver-networks"), Driver: c.driver}
 	c.nets.Exposure = network.Exposure{Wildcard: cfg.BindWildcard, Cluster: cfg.ClusterAddr, Public: facts.Public}
 	c.watcher = watch.New(watch.Config{Node: msg.NodeProof{NodeID: id, SecretID: secret}, Server: c.server, Logger: c.log})
 	c.allocs = alloc.NewSet(alloc.Deps{

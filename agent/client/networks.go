@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/catalog"
 	"github.com/steppe-project/steppe/agent/client/network"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/plugins"
 )
 
 // assembleCatalog creates the node's copy of the service catalogue, and the components that it updates.
@@ -20,6 +21,15 @@ func (c *Client) assembleCatalog(node msg.NodeProof) {
 		Routes: c.publishRoutes, Mesh: c.peering.Apply, Guard: c.guard.Apply, Replaced: c.allocs.ReportServices, ProblemChanged: c.describe, Logger: c.log,
 		File: filepath.Join(c.cfg.StateDir, "catalog"), Booted: c.gate.Booted(), Led: c.hasLeader, Own: c.allocs.Endpoints, Peer: c.cfg.peer,
 	})
+}
+
+// driver returns the named task driver.
+func (c *Client) driver(ctx context.Context, name string) (plugins.Driver, error) {
+	d, err := c.drivers.Get(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return d.Driver, nil
 }
 
 // idleNetworks returns the network plugins to stop with the agent. The others keep serving ports and DNS until the agent is

@@ -70,7 +70,7 @@ func (c *Client) runningTasks(ctx context.Context) []sampling.Task {
 			if network := attached.Task(t.Name).Network; network != nil {
 				task.Network = network.Path
 			}
-			if !c.builtIn(t.Driver) {
+			if !c.builtIn(t.Driver) || t.InPod() {
 				task.Stats = driverStats(r, t.Name)
 			}
 			out = append(out, task)

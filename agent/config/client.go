@@ -128,6 +128,7 @@ var builtin = map[string][]string{
 	},
 	"cdi":         {"spec_dirs"},
 	"kubelet":     {"dir"},
+	"cri":         {"socket", "runtimes"},
 	"mock_driver": {"fs_isolation", "shutdown_periodic_after", "shutdown_periodic_duration"},
 	"container":   containers, "docker": containers, "podman": containers,
 }
@@ -154,6 +155,9 @@ func (k *checker) plugins() {
 			if !slices.Contains(known, name) {
 				k.bad(place+name, "there is no such attribute: %s knows %s", p.Name, strings.Join(known, ", "))
 			}
+		}
+		if socket, _ := config["socket"].(string); p.Name == "cri" && !strings.HasPrefix(strings.TrimPrefix(socket, "unix://"), "/") {
+			k.bad(place+"socket", `it must be the path of the runtime's socket, such as "/run/containerd/containerd.sock"`)
 		}
 		for name, v := range map[string]any{
 			"image_pull_timeout": config["image_pull_timeout"], "pull_activity_timeout": config["pull_activity_timeout"],

@@ -20,7 +20,7 @@ import (
 )
 
 // containerDrivers are the names under which the container driver runs tasks.
-var containerDrivers = []string{"container", "docker", "podman"}
+var containerDrivers = []string{"container", "docker", "podman", "cri"}
 
 // decoders holds the config decoders of the built-in drivers, by their names in job files.
 var decoders = sync.OnceValue(func() map[string]*host.Decoder {

@@ -19,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/shim/settings"
 	"github.com/steppe-project/steppe/drivers/shim/tasks"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -58,6 +59,9 @@ func (d *Driver) StartTask(ctx context.Context, c *plugins.TaskConfig) (*plugins
 		t, err := parseTask(c.Msgpack)
 		if err != nil {
 			return nil, err
+		}
+		if _, inPod := footprint.Handler(Name, map[string]any{"runtime": t.runtime}); inPod {
+			return nil, fmt.Errorf(`runtime %q is not supported on this node: its agent needs plugin "cri" { config { socket = "..." } }`, t.runtime)
 		}
 		p := &planner{conf: conf, appArmor: d.appArmor, c: c, t: t, plan: d.NewPlan(c, false)}
 		if t.builder {

@@ -22,6 +22,7 @@ type taskConfig struct {
 	workDir    string
 	hostname   string
 	labels     map[string]string
+	runtime    string
 
 	networkMode                      string
 	dnsServers, dnsSearch, dnsOption []string
@@ -324,10 +325,9 @@ func (t *taskConfig) readRest(b *settings.Block) error {
 	for _, name := range []string{"ports", "port_map"} { // the agent has already published the ports
 		b.Set(name)
 	}
-	if r := b.String("runtime"); r == "nvidia" {
+	t.runtime = b.String("runtime")
+	if t.runtime == "nvidia" {
 		t.warnings = append(t.warnings, `runtime "nvidia" has no effect: the task gets the GPUs that the device blocks of its resources ask for`)
-	} else if !slices.Contains([]string{"", "runc", "crun", "io.containerd.runc.v2"}, r) {
-		return fmt.Errorf("runtime %q is not supported: there is only the built-in runtime, which works like runc; leave it out", r)
 	}
 	return nil
 }

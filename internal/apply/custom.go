@@ -32,7 +32,7 @@ func (s *Set) clusterObjects(ctx context.Context) func(group, kind string) [][]b
 	return func(group, kind string) [][]byte {
 		if _, read := known[kind]; !read {
 			var list struct{ Items []json.RawMessage }
-			plural := map[string]string{"StorageClass": "storageclasses", "APIService": "apiservices"}[kind]
+			plural := map[string]string{"StorageClass": "storageclasses", "APIService": "apiservices", "RuntimeClass": "runtimeclasses"}[kind]
 			if _, err := s.o.Client.Get(ctx, "/apis/"+group+"/v1/"+plural, nil, &list); err != nil && !notFound(err) {
 				s.o.warn("the cluster's %s cannot be read: %v", plural, err)
 			}

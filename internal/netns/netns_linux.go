@@ -95,6 +95,27 @@ func New(path string) error {
 	return nil
 }
 
+// Same reports whether two paths name one namespace.
+func Same(a, b string) bool {
+	first, err := os.Stat(a)
+	second, other := os.Stat(b)
+	return err == nil && other == nil && os.SameFile(first, second)
+}
+
+// Adopt mounts the namespace from at path too, unless path has one or from is "".
+func Adopt(from, path string) error {
+	if from == "" || Exists(path) {
+		return nil
+	}
+	if err := os.WriteFile(path, nil, 0o444); err != nil {
+		return fmt.Errorf("file for a network namespace: %w", err)
+	}
+	if err := unix.Mount(from, path, "", unix.MS_BIND, ""); err != nil {
+		return fmt.Errorf("mounting the network namespace %s at %s: %w", from, path, err)
+	}
+	return nil
+}
+
 // Remove unmounts the namespace at path. Deleting the file also detaches copies of the mount in other
 // mount namespaces.
 func Remove(path string) error {

@@ -147,6 +147,9 @@ func HowToEnable(drivers []string) string {
 			ways = append(ways, "add `plugin \"raw_exec\" { config { enabled = true } }` to the agent's configuration and restart it, or use driver \"exec\"")
 		case "exec":
 			ways = append(ways, "run the agent as root, or use driver \"raw_exec\" (`steppe node status NODE` says what a node lacks)")
+		case "cri":
+			ways = append(ways, "install containerd, add `plugin \"cri\" { config { socket = \"/run/containerd/containerd.sock\" } }` "+
+				"to the agent's configuration and restart it (see the manual's page on the cri driver)")
 		case "docker", "podman", "container":
 			ways = append(ways, "run the agent as root (`steppe node status NODE` says what a node lacks)")
 		default:

@@ -6,6 +6,7 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
 // Status describes the network as the servers know it.
@@ -101,7 +102,7 @@ func WhyOutside(g *model.TaskGroup) string {
 	shared := len(g.Networks) > 0 && g.Networks[0].Isolated()
 	for _, t := range g.Tasks {
 		mode, _ := t.Config["network_mode"].(string)
-		container := t.Driver == "docker" || t.Driver == "podman" || t.Driver == "container"
+		container := footprint.Driver(t.Driver) == footprint.Container
 		if container && mode == model.NetworkHost || !container && !shared {
 			return "it uses the machine's network"
 		}

@@ -36,6 +36,7 @@ func (c *checker) groups() {
 		c.podAffinities(p, g)
 		c.mainTask(p, g)
 		c.devices(p, g)
+		c.runtimes(p, g)
 		c.volumes(p, g)
 		c.numa(p, g)
 		c.actions(p, g)

@@ -33,6 +33,9 @@ func (n *Namespace) admitsTasks(job *model.Job, g *model.TaskGroup) error {
 		if !n.AllowsDriver(t.Driver) {
 			return n.refuseDriver(job, g, t)
 		}
+		if t.InPod() && c != nil && slices.Contains(c.DisabledTaskDrivers, footprint.CRI) {
+			return n.refuse(job, "it does not allow driver %q, which the runtime of task %q in group %q needs", footprint.CRI, t.Name, g.Name)
+		}
 	}
 	for _, net := range g.Networks {
 		if net.Mode != "" && !c.allowsNetwork(net.Mode) {
@@ -59,11 +62,15 @@ func (c *Capabilities) allowsNetwork(mode string) bool {
 // AllowsDriver reports whether tasks may use a driver. The rules may refer to the driver by any of its names.
 func (n *Namespace) AllowsDriver(name string) bool {
 	c := n.Capabilities
-	return c == nil || enabled(footprint.Driver(name), mainNames(c.EnabledTaskDrivers), mainNames(c.DisabledTaskDrivers))
+	return c == nil || enabled(mainName(name), seq.Map(c.EnabledTaskDrivers, mainName), seq.Map(c.DisabledTaskDrivers, mainName))
 }
 
-func mainNames(drivers []string) []string {
-	return seq.Map(drivers, footprint.Driver)
+// mainName returns the name by which rules know a driver. They tell pods from other containers.
+func mainName(driver string) string {
+	if driver == footprint.CRI {
+		return driver
+	}
+	return footprint.Driver(driver)
 }
 
 // noPorts is the value of an allowed-ports list that forbids all ports.

@@ -38,7 +38,7 @@ func (n *Namespace) signatureViolation(t *model.Task) string {
 	rule, archive := n.SignedImages(), t.Config["load"]
 	switch driver := footprint.Driver(t.Driver); {
 	case rule == nil:
-	case driver != footprint.Container && driver != "cri":
+	case driver != footprint.Container:
 		return fmt.Sprintf("signed_images allows only containers, and driver %q checks no signature", t.Driver)
 	case archive != nil && archive != "":
 		return "signed_images forbids load, because an archive has no signature: push the image to a registry and sign it there"

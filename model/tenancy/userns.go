@@ -31,6 +31,9 @@ func UserNamespaceProblem(g *model.TaskGroup, t *model.Task) string {
 	if !footprint.HasUserNamespaces(t.Driver) {
 		return fmt.Sprintf("the driver %q has no user namespaces: use the driver container", t.Driver)
 	}
+	if t.InPod() {
+		return "a task in a pod of another runtime cannot have a user namespace: remove runtime (runtimeClassName)"
+	}
 	conflicts := footprint.UserNamespaceConflicts(FootprintTask(g, t))
 	for _, m := range t.VolumeMounts {
 		if v := g.Volumes[m.Volume]; v != nil && v.NFS != "" && !v.ReadOnly && !m.ReadOnly {

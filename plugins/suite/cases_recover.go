@@ -39,8 +39,8 @@ func (e *env) end() {
 }
 
 func caseRecoverRunning(t *testing.T, e *env) {
-	c, h := e.start(t, Program{Name: "exits on TERM", Stdout: "ready", RunFor: forever, OnSignal: map[string]int{"TERM": 5}})
-	eventually(t, "the program", func() bool { return output(t, c, "stdout") == "ready" })
+	c, h := e.start(t, Program{Name: "exits on TERM", Stdout: ready, RunFor: forever, OnSignal: map[string]int{"TERM": 5}})
+	eventually(t, "the program", func() bool { return output(t, c, "stdout") == ready })
 	before, err := e.driver.InspectTask(deadline(t), c.ID)
 	must(t, err)
 	e.end()

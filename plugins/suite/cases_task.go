@@ -141,8 +141,8 @@ func caseWaitCanceled(t *testing.T, e *env) {
 }
 
 func caseStop(t *testing.T, e *env) {
-	c, _ := e.start(t, Program{Name: "exits on TERM", Stdout: "ready", RunFor: forever, OnSignal: map[string]int{"TERM": 5}})
-	eventually(t, "the program", func() bool { return output(t, c, "stdout") == "ready" })
+	c, _ := e.start(t, Program{Name: "exits on TERM", Stdout: ready, RunFor: forever, OnSignal: map[string]int{"TERM": 5}})
+	eventually(t, "the program", func() bool { return output(t, c, "stdout") == ready })
 	began := time.Now()
 	must(t, e.driver.StopTask(deadline(t), c.ID, waitTimeout, "SIGTERM"))
 	if took := time.Since(began); took > waitTimeout/2 {
@@ -157,8 +157,8 @@ func caseStop(t *testing.T, e *env) {
 }
 
 func caseStopEscalates(t *testing.T, e *env) {
-	c, _ := e.start(t, Program{Name: "ignores TERM", Stdout: "ready", RunFor: forever, OnSignal: map[string]int{"TERM": Ignore, "INT": Ignore}})
-	eventually(t, "the program", func() bool { return output(t, c, "stdout") == "ready" })
+	c, _ := e.start(t, Program{Name: "ignores TERM", Stdout: ready, RunFor: forever, OnSignal: map[string]int{"TERM": Ignore, "INT": Ignore}})
+	eventually(t, "the program", func() bool { return output(t, c, "stdout") == ready })
 	const timeout = 400 * time.Millisecond
 	began := time.Now()
 	must(t, e.driver.StopTask(deadline(t), c.ID, timeout, "SIGTERM"))
@@ -232,8 +232,8 @@ func caseSignal(t *testing.T, e *env) {
 	if !ok {
 		t.Fatal("SendSignals without SignalTasker")
 	}
-	c, _ := e.start(t, Program{Name: "exits on USR1", Stdout: "ready", RunFor: forever, OnSignal: map[string]int{"USR1": 9}})
-	eventually(t, "the program", func() bool { return output(t, c, "stdout") == "ready" })
+	c, _ := e.start(t, Program{Name: "exits on USR1", Stdout: ready, RunFor: forever, OnSignal: map[string]int{"USR1": 9}})
+	eventually(t, "the program", func() bool { return output(t, c, "stdout") == ready })
 	if err := s.SignalTask(deadline(t), c.ID, "SIGNONSENSE"); err == nil {
 		t.Error("a signal that does not exist is accepted")
 	}

@@ -37,6 +37,9 @@ type Program struct {
 // Ignore, as a value in Program.OnSignal, makes the program ignore the signal.
 const Ignore = -1
 
+// ready is what a program prints once it handles signals. It is a whole line, because some runtimes pass on no less.
+const ready = "ready\n"
+
 // forever is a duration longer than any test case waits.
 const forever = 10 * time.Minute
 

@@ -80,6 +80,7 @@ func NewAsk(job *model.Job, group *model.TaskGroup) *Ask {
 		a.addConstraints(t.Constraints, false)
 		a.addAffinities(t.Affinities)
 		a.addPermissions(t)
+		a.addRuntime(t)
 		if t.Driver != "" {
 			a.Drivers = append(a.Drivers, t.Driver)
 		}

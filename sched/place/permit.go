@@ -39,8 +39,22 @@ func (a *Ask) addPermissions(t *model.Task) {
 			continue
 		}
 		r := newPredicate(&model.Constraint{LTarget: "${attr." + footprint.Attribute(t.Driver) + "}", Operand: "!=", RTarget: string(take.Needs)})
-		r.text = fmt.Sprintf("task %q: %s%splugin %q { config { %s } }", t.Name, take.Setting, footprint.NeedsPermission, t.Driver, take.Needs.Setting())
+		r.text = fmt.Sprintf("task %q: %s%splugin %q { config { %s } }", t.Name, take.Setting, footprint.NeedsPermission,
+			footprint.Block(t.Driver), take.Needs.Setting())
 		r.match = func(allows string) bool { return footprint.ParsePermissions(allows).Allow(take.Needs) }
+		a.rules = append(a.rules, r)
+	}
+}
+
+// addRuntime keeps a task that runs in a pod on the nodes whose runtime works and has its handler.
+func (a *Ask) addRuntime(t *model.Task) {
+	handler, inPod := footprint.Handler(t.Driver, t.Config)
+	if inPod {
+		a.Drivers = append(a.Drivers, footprint.CRI)
+	}
+	if handler != "" {
+		r := newPredicate(&model.Constraint{LTarget: "${attr." + footprint.AttrRuntimes + "}", Operand: "set_contains", RTarget: handler})
+		r.text = fmt.Sprintf("task %q needs the runtime %q", t.Name, handler)
 		a.rules = append(a.rules, r)
 	}
 }

@@ -1,6 +1,7 @@
 package place
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/steppe-project/steppe/model"
@@ -51,6 +52,19 @@ func TestForbiddenOversubscriptionCapsTheHardLimit(t *testing.T) {
 		b := &Board{set: Settings{CapMemory: forbidden}}
 		if got := b.newGrant(ask, nil).Tasks["t"].Memory.MemoryMaxMB; got != want {
 			t.Errorf("forbidden %v: memory_max is %d, want %d", forbidden, got, want)
+		}
+	}
+}
+
+func TestARuntimeFiltersNodes(t *testing.T) {
+	task := &model.Task{Name: "t", Driver: "docker", Config: map[string]any{"runtime": "runsc"}}
+	ask := NewAsk(&model.Job{}, &model.TaskGroup{Name: "g", Tasks: []*model.Task{task}})
+	if len(ask.rules) != 1 || !slices.Contains(ask.Drivers, "cri") {
+		t.Fatalf("%d rules, and the drivers %q", len(ask.rules), ask.Drivers)
+	}
+	for has, want := range map[string]bool{"": false, "runc,runsc-kvm": false, "runc,runsc": true} {
+		if ask.rules[0].met(&model.Node{Attributes: map[string]string{"driver.cri.runtimes": has}}, "") != want {
+			t.Errorf("a node with the runtimes %q: want %v", has, want)
 		}
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/network"
 	"github.com/steppe-project/steppe/agent/client/volume"
 	"github.com/steppe-project/steppe/drivers/container"
+	"github.com/steppe-project/steppe/drivers/cri"
 	"github.com/steppe-project/steppe/drivers/device/cdi"
 	"github.com/steppe-project/steppe/drivers/device/kubelet"
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
@@ -112,6 +113,9 @@ func (l *Local) Find(ctx context.Context) (*Found, error) {
 			Options: host.Options{Name: name, Path: host.Self, Args: []string{mainArg, name}},
 			Config:  l.config(name), Build: buildOf(host.Self, l.config(name)),
 		}
+		if name == container.Name && l.hasPods() {
+			config.Options.Args = []string{mainArg, cri.Name}
+		}
 		if byName[name], err = l.source(name, config); err != nil {
 			return nil, err
 		}
@@ -137,6 +141,9 @@ func (l *Local) Find(ctx context.Context) (*Found, error) {
 			found.Aliases[name] = container.Name
 		}
 	}
+	if _, replaced := external[container.Name]; l.hasPods() && !replaced && byName[container.Name] != nil {
+		found.Aliases[cri.Name] = container.Name
+	}
 	for name := range byName {
 		if _, replaced := external[name]; !replaced {
 			found.OnDemand = append(found.OnDemand, name)
@@ -144,6 +151,12 @@ func (l *Local) Find(ctx context.Context) (*Found, error) {
 	}
 	found.Sources = slices.Collect(maps.Values(byName))
 	return found, nil
+}
+
+// hasPods reports whether the container driver is to be connected to another runtime.
+func (l *Local) hasPods() bool {
+	_, configured := l.Blocks[cri.Name]
+	return configured && l.excludedByLists(cri.Name) == "" && !isProgram(l.PluginDir, cri.Name)
 }
 
 // networkName is the name under which the network plugin's reattach data is saved.
@@ -220,6 +233,9 @@ func (l *Local) disabledReason(name string) string {
 	block, configured := l.Blocks[name]
 	switch name {
 	case container.Name: // enabled if the lists allow any of the container driver's names
+		if l.hasPods() {
+			return ""
+		}
 		why := ""
 		for _, n := range container.Names {
 			if why = l.excludedByLists(n); why == "" {
@@ -278,6 +294,9 @@ func (l *Local) config(name string) map[string]any {
 		for _, n := range slices.Backward(container.Names) {
 			maps.Copy(config, l.Blocks[n].Config)
 		}
+		if l.hasPods() {
+			config[cri.Name] = l.Blocks[cri.Name].Config
+		}
 	}
 	if name == rawExec {
 		if config == nil {
@@ -293,7 +312,7 @@ func (l *Local) config(name string) map[string]any {
 func (l *Local) external(ctx context.Context, others *Found) (map[string]host.SupervisorConfig, error) {
 	var names []string
 	for name := range l.Blocks {
-		own := builtin[name] != nil || slices.Contains(container.Names, name) || name == cdi.Name || name == kubelet.Name
+		own := builtin[name] != nil || slices.Contains(container.Names, name) || name == cdi.Name || name == kubelet.Name || name == cri.Name
 		if !own || isProgram(l.PluginDir, name) {
 			names = append(names, name)
 		}

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 
 	"github.com/steppe-project/steppe/drivers/container"
+	"github.com/steppe-project/steppe/drivers/cri"
 	"github.com/steppe-project/steppe/drivers/exec"
 	"github.com/steppe-project/steppe/drivers/mock"
 	"github.com/steppe-project/steppe/drivers/network/bridge"
@@ -45,7 +46,12 @@ func Main(args []string) (handled bool) {
 		bridge.Serve(args[2])
 		return true
 	}
-	if cgroup.FreezerMain(args) || tunnel.Main(args) {
+	if len(args) == 3 && args[1] == mainArg && args[2] == cri.Name {
+		slog.SetDefault(serve.Logger(container.Name))
+		serve.Driver(cri.New())
+		return true
+	}
+	if cri.Main(args) || cgroup.FreezerMain(args) || tunnel.Main(args) {
 		return true
 	}
 	if len(args) == 3 && args[1] == storageArg {

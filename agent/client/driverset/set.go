@@ -12,6 +12,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/host"
 )
@@ -106,7 +107,8 @@ func (s *Set) Run(ctx context.Context) error {
 		first.Add(1)
 		sl.reported = sync.OnceFunc(first.Done)
 		run := sl.run
-		if slices.Contains(s.cfg.OnDemand, name) {
+		// The driver of pods keeps running, to notice when their runtime comes and goes.
+		if slices.Contains(s.cfg.OnDemand, name) && s.cfg.Aliases[footprint.CRI] != name {
 			run = sl.runOnDemand
 		}
 		all.Go(func() { errs[i] = run(ctx) })
@@ -193,6 +195,9 @@ func (s *Set) Infos() (map[string]*model.DriverInfo, map[string]string) {
 	}
 	for name, own := range s.cfg.Aliases {
 		add(name, s.slots[own])
+	}
+	if problem := attrs[footprint.AttrRuntimeProblem]; problem != "" && infos[footprint.CRI] != nil {
+		infos[footprint.CRI].Healthy, infos[footprint.CRI].HealthDescription = false, problem
 	}
 	return infos, attrs
 }

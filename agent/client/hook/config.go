@@ -19,6 +19,12 @@ func driverConfig(_ context.Context, b *Build) error {
 		maps.Copy(config, b.Task.Config)
 		config["userns"] = true // a driver that is too old for it refuses it
 	}
+	if b.Task.Driver == footprint.CRI && b.Caps.Images {
+		handler, _ := footprint.Handler(b.Task.Driver, config)
+		config = map[string]any{}
+		maps.Copy(config, b.Task.Config)
+		config["runtime"] = footprint.PodPrefix + handler
+	}
 	out, err := b.Schema.Decode(config, b.Env.Vars())
 	if err != nil {
 		return err

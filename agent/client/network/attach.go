@@ -23,6 +23,8 @@ type Attacher struct {
 	Exposure Exposure
 	// Named provides the CNI and plugin networks that groups select by name. If the node has any, set it before the first use.
 	Named Named
+	// Created must be set before the first use, if the node has third-party drivers.
+	Created Created
 	// Admit is called before networks are made, and Changed after some were made or removed. Both may be replaced
 	// before the first use.
 	Admit   func(context.Context) error
@@ -92,9 +94,7 @@ func (h *Attacher) Attach(ctx context.Context, a attach.Alloc) (*attach.Result, 
 	errs := make([]error, len(nets))
 	var wg sync.WaitGroup
 	for i, n := range nets {
-		request := n.Request
-		request.Ports = h.Exposure.widen(a, request.Ports)
-		wg.Go(func() { got[i], errs[i] = plugin.Attach(ctx, &request) })
+		wg.Go(func() { got[i], errs[i] = h.attachNet(ctx, plugin, a, n) })
 	}
 	wg.Wait()
 	if err := errors.Join(errs...); err != nil {
@@ -163,6 +163,10 @@ func joinTasks(given *attach.Result, a attach.Alloc, n *Net, got *plugins.Networ
 		t := given.Tasks[name]
 		t.Network = &plugins.NetworkIsolation{Mode: n.Mode, Path: got.Path, Hostname: hostname(a),
 			Address: address, Labels: map[string]string{plugins.LabelGateway: got.Gateway}}
+		if n.created != nil { // the driver recognizes its namespace by its own path and labels
+			t.Network.Path = n.created.Path
+			maps.Copy(t.Network.Labels, n.created.Labels)
+		}
 		if forwarded && slices.Equal(ownServers(a, name), n.Request.Forwarders) {
 			t.Network.Labels[plugins.LabelForwarded] = "true"
 		}
@@ -241,6 +245,9 @@ func (h *Attacher) Detach(ctx context.Context, allocID string) error {
 	wg.Wait()
 	err := errors.Join(errs...)
 	if err == nil {
+		err = h.Created.destroy(ctx, allocID)
+	}
+	if err == nil {
 		h.providers.Delete(allocID)
 	}
 	return err
@@ -248,7 +255,10 @@ func (h *Attacher) Detach(ctx context.Context, allocID string) error {
 
 // Attached implements attach.Provider.
 func (h *Attacher) Attached(ctx context.Context) ([]string, error) {
-	return h.attached(ctx, h.pluginsOf(""))
+	ids, err := h.attached(ctx, h.pluginsOf(""))
+	ids = append(ids, h.Created.list()...)
+	slices.Sort(ids)
+	return slices.Compact(ids), err
 }
 
 // attached returns the allocations that have a network of one of the plugins.

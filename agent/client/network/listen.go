@@ -2,6 +2,7 @@ package network
 
 import (
 	"bufio"
+	"context"
 	"encoding/binary"
 	"encoding/hex"
 	"net"
@@ -27,7 +28,14 @@ func (t *Target) Open() (open bool) {
 		open = t.listed("tcp", tcpListening) || t.listed("tcp6", tcpListening) || t.listed("udp", udpUnconnected) || t.listed("udp6", udpUnconnected)
 		return nil
 	})
-	return err == nil && open
+	if err != nil || open {
+		return open
+	}
+	if outside := t.outside(); outside != nil { // the kernel's tables lack the sockets of a sandbox
+		conn, err := outside.Dial(context.Background())
+		return err == nil && conn.Close() == nil
+	}
+	return false
 }
 
 // Listeners returns the TCP addresses at which anything listens in the target's own network. Those of the host's are not its business.

@@ -21,6 +21,8 @@ type Net struct {
 	Tasks []string
 	// Inside are the container-side port numbers from port_map, by label.
 	Inside map[string]int
+
+	created *plugins.NetworkIsolation // set once a driver has created the namespace
 }
 
 // Plan returns the networks that an allocation needs. contained reports whether a driver's tasks get their own

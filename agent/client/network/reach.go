@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/agent/client/attach"
+	"github.com/steppe-project/steppe/drivers/cri/podnet"
 	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
@@ -177,10 +178,22 @@ func (t *Target) Dial(ctx context.Context) (*net.TCPConn, error) {
 		}
 		first = cmp.Or(first, err)
 	}
+	if outside := t.outside(); outside != nil {
+		return outside.Dial(ctx)
+	}
 	if errors.Is(first, unix.ECONNREFUSED) {
 		return nil, model.Errorf(model.CodeUnavailable, "connection refused: nothing in the allocation listens on port %d", t.Port)
 	}
 	return nil, model.Errorf(model.CodeUnavailable, "port %d of the allocation: %w", t.Port, first)
+}
+
+// outside returns the target as the node reaches it, if a sandbox with a network stack of its own has its network. Otherwise it returns nil.
+func (t *Target) outside() *Target {
+	address := podnet.Lent(t.Path)
+	if address == "" {
+		return nil
+	}
+	return &Target{Hosts: []string{address}, Port: t.Port}
 }
 
 // dial creates the socket on a thread in the target's network namespace. The socket stays in that namespace afterwards.

@@ -47,6 +47,8 @@ type writers struct {
 	pids   []int    // the processes in those cgroups
 	// loose lists the writers that run outside Steppe's cgroups.
 	loose []string
+	// hidden is set if a writer is in a pod, whose sandbox may hide its open files.
+	hidden bool
 	// runs holds each task's last start time, to detect restarts. It includes tasks that are not running.
 	runs map[string]time.Time
 }
@@ -64,6 +66,9 @@ func (p *pause) writers() writers {
 		state := u.state()
 		dir := groups.Freezable(u.allocID(), u.task)
 		switch {
+		case dir != "" && u.inPod: // its own cgroup has only the process that follows it
+			w.groups = append(w.groups, groups.Pods(u.allocID())...)
+			w.hidden = true
 		case dir != "" && u.writes:
 			w.groups = append(w.groups, dir)
 			w.pids = append(w.pids, pidsOf(groups, u.allocID(), u.task)...)
@@ -96,6 +101,9 @@ func (p *pause) forCopy() tree.Writers {
 	out := tree.Writers{Pause: p.run, Agree: p.set.agree, MinWatched: minWatched, WalksAll: func(why error) { p.walked = why }}
 	out.Processes = func() ([]int, error) {
 		w := p.writers()
+		if w.hidden {
+			return nil, errors.New("a writer runs in a pod of another runtime")
+		}
 		if len(w.loose) > 0 || w.idle() && p.set == nil { // without running writers, a full walk delays no task
 			return nil, errors.New("its writers cannot all be paused")
 		}

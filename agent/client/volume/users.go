@@ -23,6 +23,7 @@ import (
 type use struct {
 	alloc Allocation
 	task  string
+	inPod bool
 	// claimed is set if the task uses the volume through a claim, rather than only through its host path.
 	claimed bool
 	writes  bool
@@ -88,7 +89,7 @@ func (c *Copier) uses(v *model.HostVolume, path string) (out []use) {
 		}
 		claims := c.claimsOn(a, v, path)
 		for _, t := range group.Tasks {
-			u := use{alloc: a, task: t.Name}
+			u := use{alloc: a, task: t.Name, inPod: t.InPod()}
 			for _, claim := range claims {
 				mounts := Mounts(t, claim)
 				unconfined := t.Driver == footprint.RawExec

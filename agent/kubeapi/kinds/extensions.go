@@ -7,6 +7,7 @@ import (
 
 	registrationv1 "k8s.io/api/admissionregistration/v1"
 	corev1 "k8s.io/api/core/v1"
+	nodev1 "k8s.io/api/node/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
@@ -42,7 +43,9 @@ func extensionResources() []*Resource {
 	for _, r := range all {
 		r.Level = feature.Operators
 	}
-	return all
+	runtimes := typed[nodev1.RuntimeClass]("node.k8s.io/v1", "RuntimeClass", "runtimeclasses", Stored).clusterWide()
+	runtimes.Level = feature.Runtimes
+	return append(all, runtimes)
 }
 
 // IsBuiltinGroup reports whether Steppe itself serves an API group.

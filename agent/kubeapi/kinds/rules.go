@@ -4,6 +4,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	nodev1 "k8s.io/api/node/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/validation"
@@ -88,6 +89,8 @@ func forbiddenChanges(next, current Object) (errs field.ErrorList) {
 		keepAssigned(&o.Spec.VolumeName, old.Spec.VolumeName)
 		keepAssigned(&o.Spec.StorageClassName, old.Spec.StorageClassName)
 		fixed(spec, o.Spec, old.Spec, "only resources.requests of a claim can change: create another claim")
+	case *nodev1.RuntimeClass:
+		fixed(field.NewPath("handler"), o.Handler, current.(*nodev1.RuntimeClass).Handler, immutable)
 	case *schedulingv1.PriorityClass:
 		fixed(field.NewPath("value"), o.Value, current.(*schedulingv1.PriorityClass).Value, immutable)
 	case *corev1.ConfigMap:

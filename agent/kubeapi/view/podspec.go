@@ -16,6 +16,7 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/rollout"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
 // The labels and annotations for pods that represent ordinary Steppe jobs rather than Kubernetes workloads.
@@ -127,6 +128,9 @@ func specOf(o *origin) corev1.PodSpec {
 	}
 	for _, t := range o.group.Tasks {
 		c := containerOf(t)
+		if handler, _ := footprint.Handler(t.Driver, t.Config); handler != "" {
+			spec.RuntimeClassName = &handler
+		}
 		switch {
 		case runsAfter(t):
 		case t.Lifecycle != nil && t.Lifecycle.Hook == model.HookPrestart:

@@ -89,7 +89,7 @@ func confinementWarnings(snap *state.Snapshot, job, before *model.Job) []string 
 			}
 			if f.ManyProcesses != "" {
 				problems = append(problems, fmt.Sprintf("gets at most %d processes despite %s, unless its node has plugin %q { config { %s } }",
-					footprint.DefaultProcesses, f.ManyProcesses, t.Driver, f.ManyProcesses))
+					footprint.DefaultProcesses, f.ManyProcesses, footprint.Block(t.Driver), f.ManyProcesses))
 			}
 			if newlyConfined && t.Driver == footprint.Exec {
 				problems = append(problems, "no longer inherits the agent's environment, as it did before the upgrade: set what it needs in its env block")
@@ -115,7 +115,7 @@ func unpermitted(snap *state.Snapshot, job *model.Job, t *model.Task, f footprin
 		if take.Optional {
 			effect = "runs without"
 		}
-		out = append(out, fmt.Sprintf("%s %s: no node has plugin %q { config { %s } }", effect, take.Setting, t.Driver, take.Needs.Setting()))
+		out = append(out, fmt.Sprintf("%s %s: no node has plugin %q { config { %s } }", effect, take.Setting, footprint.Block(t.Driver), take.Needs.Setting()))
 	}
 	return out
 }

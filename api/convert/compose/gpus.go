@@ -6,6 +6,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
 // gpus writes a device block for each request for GPUs.
@@ -22,7 +23,9 @@ func (s *service) gpus(resources *convert.Block, reserved []types.DeviceRequest)
 		s.gpu(resources, field, r)
 	}
 	if s.Runtime != "nvidia" {
-		s.oneOf("runtime", s.Runtime, "runc", "crun", "io.containerd.runc.v2")
+		if _, inPod := footprint.Handler(footprint.Container, map[string]any{"runtime": s.Runtime}); inPod {
+			s.config.Set("runtime", convert.Setting(s.Runtime))
+		}
 	} else if len(s.Gpus)+len(reserved) == 0 {
 		s.note("runtime", refused, "the scheduler grants GPUs: write runc or delete it, and add gpus: [{count: 1}]")
 	}

@@ -63,7 +63,9 @@ type converter struct {
 	jobs        map[identity]bool
 	published   map[int]bool // the nodes' ports that Services have taken
 	classes     map[string]*storageClass
-	persistent  []*persistentVolume
+	// runtimeClasses are those of the files.
+	runtimeClasses []*yaml.Node
+	persistent     []*persistentVolume
 	routeSet
 }
 
@@ -194,6 +196,9 @@ func (c *converter) collect(file string, n *yaml.Node, kind string) {
 		d.fail(0, "the document has no kind: write one such as kind: Deployment, or check the indentation; a chart needs helm template first")
 	case c.options.Defined != nil && d.Kind+"."+group == kube.DefinitionKind:
 		c.definitions = append(c.definitions, d)
+	case d.Kind == runtimeClassKind && !slices.Contains(c.runtimeClasses, n):
+		c.runtimeClasses = append(c.runtimeClasses, n)
+		c.collect(file, n, d.Kind) // it is also stored, or noted
 	case c.options.Defined != nil && c.mayStore(group, d.Kind, r):
 		c.foreign = append(c.foreign, d)
 	case d.Kind == "StorageClass":

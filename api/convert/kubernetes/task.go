@@ -93,6 +93,7 @@ func (t *task) write(index int, mounts []mount) {
 		c.TerminationMessagePath = cmp.Or(c.TerminationMessagePath, "/dev/termination-log")
 	}
 	t.config.SetRecent("termination_log", convert.Setting(c.TerminationMessagePath), nil)
+	t.runtime()
 	t.names()
 	t.user()
 	t.privileges()

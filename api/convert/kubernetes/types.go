@@ -91,6 +91,7 @@ type podSpec struct {
 	Volumes                                      []volume
 	RestartPolicy, Hostname, Subdomain, NodeName string
 	ServiceAccountName, ServiceAccount           string
+	RuntimeClassName                             string
 	TerminationGracePeriodSeconds                *int
 	ActiveDeadlineSeconds                        int
 	AutomountServiceAccountToken                 *bool

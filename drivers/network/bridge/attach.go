@@ -173,6 +173,9 @@ func (d *Driver) attach(n *network, r *plugins.NetworkRequest) error {
 	if err := d.files.prepare(); err != nil {
 		return err
 	}
+	if err := netns.Adopt(r.Adopt, d.files.namespace(n.id)); err != nil {
+		return err
+	}
 	if r.Isolated {
 		d.set(n, next)
 		if err := d.files.write(d.files.record(n.id), next); err != nil {

@@ -133,7 +133,7 @@ func (p *Provider) attach(ctx context.Context, r *plugins.NetworkRequest, args [
 	if err := p.save(next); err != nil {
 		return nil, err
 	}
-	if err = p.connect(ctx, next, existed); err == nil {
+	if err = p.connect(ctx, next, existed, r.Adopt); err == nil {
 		return next.Status, nil
 	}
 	next.Status = nil
@@ -145,10 +145,10 @@ func (p *Provider) attach(ctx context.Context, r *plugins.NetworkRequest, args [
 }
 
 // connect runs ADD, and records its result.
-func (p *Provider) connect(ctx context.Context, r *record, hasNamespace bool) error {
+func (p *Provider) connect(ctx context.Context, r *record, hasNamespace bool, adopt string) error {
 	path := p.namespace(r.ID)
 	if !hasNamespace {
-		if err := makeNamespace(path); err != nil {
+		if err := makeNamespace(path, adopt); err != nil {
 			return err
 		}
 	}
@@ -264,13 +264,17 @@ func (p *Provider) DetachAll(ctx context.Context) error {
 
 func (p *Provider) namespace(id string) string { return filepath.Join(p.config.NamespaceDir, id) }
 
-// makeNamespace mounts a new network namespace at path, with its loopback interface up.
-func makeNamespace(path string) error {
+// makeNamespace mounts a new network namespace at path, or the one to adopt, with its loopback interface up.
+func makeNamespace(path, adopt string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o711); err != nil {
 		return err
 	}
 	return netns.OnThread(func() error {
-		if err := netns.New(path); err != nil {
+		enter := netns.New
+		if adopt != "" {
+			enter = netns.Enter
+		}
+		if err := errors.Join(netns.Adopt(adopt, path), enter(path)); err != nil {
 			return err
 		}
 		return netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}})

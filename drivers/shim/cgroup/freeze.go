@@ -45,6 +45,7 @@ func (t *Tree) Freezable(allocID, task string) string {
 
 // Thaw resumes a task if it is frozen.
 func (t *Tree) Thaw(allocID, task string) {
+	thaw(t.Pods(allocID))
 	for _, reserved := range []bool{false, true} {
 		if dir := t.Scope(allocID, task, reserved).KillDir(); dir != "" {
 			thaw([]string{dir})

@@ -23,10 +23,7 @@ func (s *Set) result(t *Task) *plugins.ExitResult {
 	t.explain.Do(func() {
 		exit, _ := t.Shim.Exited()
 		oomKills, pidHits := t.Scope.OOMKills(), t.Scope.PIDLimitHits()
-		limits := t.Config.Resources
-		if t.State.MemoryMB != 0 {
-			limits = &plugins.Resources{MemoryMB: t.State.MemoryMB}
-		}
+		limits := t.limits()
 		t.exit = explain(exit, oomKills, pidHits, limits)
 		for _, text := range limitWarnings(exit, oomKills, pidHits, limits) {
 			s.events.Emit(t.Config, text, nil)
@@ -38,6 +35,17 @@ func (s *Set) result(t *Task) *plugins.ExitResult {
 	out := t.exit
 	return &out
 }
+
+// limits returns the resources that hold the task's memory limit.
+func (t *Task) limits() *plugins.Resources {
+	if t.State.MemoryMB != 0 {
+		return &plugins.Resources{MemoryMB: t.State.MemoryMB}
+	}
+	return t.Config.Resources
+}
+
+// OutOfMemory returns the error text for a task that was killed for lack of memory.
+func (t *Task) OutOfMemory() string { return explain(shim.Exit{Code: 1}, 1, 0, t.limits()).Err }
 
 // limitWarnings describes the limits that a task hit although it exited with code 0. A refused fork or an OOM-killed
 // child often explains incomplete work. These become events, because an error text in the exit result would mark

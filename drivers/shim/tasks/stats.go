@@ -45,7 +45,8 @@ func (s *Set) SetTopology(t *plugins.Topology) {
 	}
 }
 
-func (s *Set) coreMHz() float64 {
+// CoreMHz returns the speed of a core.
+func (s *Set) CoreMHz() float64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mhz > 0 {
@@ -84,7 +85,7 @@ func (s *Set) TaskStats(ctx context.Context, id string, interval time.Duration) 
 	out := make(chan *plugins.TaskUsage)
 	go func() {
 		defer close(out)
-		m := meter{mhz: s.coreMHz(), pids: map[int]cpuTime{}}
+		m := meter{mhz: s.CoreMHz(), pids: map[int]cpuTime{}}
 		m.sample(t)
 		tick := time.NewTicker(max(interval, minInterval))
 		defer tick.Stop()

@@ -28,7 +28,8 @@ type rule struct {
 var rules = []rule{
 	{pkgs: "model/...", ban: []string{"context", "sync", "net", "os", "log", "math/rand", "io/fs"}, only: []string{"model"},
 		except: []string{"net/netip"}, why: "the words of the domain are pure: no clock, no dice, no input or output"},
-	{pkgs: "model", only: []string{"model/feature"}, why: "apply uses it, so it must not depend on a machine's time zones as model/cron does"},
+	{pkgs: "model", only: []string{"model/feature", "model/tenancy/footprint"},
+		why: "apply uses it, so it must not depend on a machine's time zones as model/cron does"},
 	{pkgs: "model/tenancy", ban: []string{"time"}, why: "who may ask for how much is decided in apply"},
 	{pkgs: "model/feature", ban: []string{"context", "sync", "net", "os", "log", "math/rand", "io/fs", "time"}, only: []string{"-"},
 		why: "the state machine goes by it, and the CLI shows it"},
@@ -57,10 +58,12 @@ var rules = []rule{
 	{pkgs: "drivers/storage/host", only: []string{"plugins", "drivers/storage/btrfs", "internal/durable"},
 		why: "it knows its contract, and unmounts the images of a volume that it deletes"},
 	{pkgs: "drivers/storage/archive", only: []string{"drivers/storage/tree", "drivers/storage/untar"}, why: "it knows tar and trees"},
+	{pkgs: "drivers/cri", only: []string{"plugins", "model/tenancy/footprint", "drivers/container", "drivers/cri", "drivers/entry", "drivers/shim",
+		"drivers/storage/archive", "drivers/storage/tree", "internal/keylock", "internal/memtrim", "internal/wake"}, why: "it extends the container driver"},
 	{pkgs: "drivers/device/...", only: []string{"plugins", "model/devicename"}, why: "devices have the names that job files use"},
 	{pkgs: "drivers/...",
 		but: "drivers/storage/archive drivers/storage/mirror drivers/storage/btrfs drivers/storage/host drivers/storage/backup " +
-			"drivers/network/cni drivers/storage/csi drivers/storage/nfs drivers/device/cdi drivers/device/kubelet",
+			"drivers/cri drivers/network/cni drivers/storage/csi drivers/storage/nfs drivers/device/cdi drivers/device/kubelet",
 		only: []string{"plugins", "model/tenancy/footprint", "model/images/signing", "internal/keylock", "internal/netns", "internal/durable", "internal/ipnet",
 			"internal/peercred", "drivers/shim", "drivers/entry", "drivers/oci", "drivers/container/image", "drivers/network/firewall",
 			"drivers/network/vip", "drivers/network/tunnel", "drivers/network/dns",

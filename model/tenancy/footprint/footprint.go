@@ -31,7 +31,7 @@ const (
 
 // Driver maps an alias of a built-in driver to its main name. Any other name is returned unchanged.
 func Driver(name string) string {
-	if name == "docker" || name == "podman" {
+	if name == "docker" || name == "podman" || name == CRI {
 		return Container
 	}
 	return name

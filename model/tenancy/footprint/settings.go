@@ -92,8 +92,10 @@ const containerHarmless = "" +
 	`deployer pause ` +
 	// Image settings are harmless here, because the image store itself checks which namespace may use an image.
 	`image load force_pull image_pull_timeout auth_soft_fail auth auth.username auth.password auth.email auth.server_address auth.tls_verify ` +
+	// The agent lists the handlers that tasks may name.
+	`runtime ` +
 	// The driver refuses these settings, or they have no effect.
-	`runtime storage_opt volume_driver isolation mac_address ipv4_address ipv6_address network_aliases socket
+	`storage_opt volume_driver isolation mac_address ipv4_address ipv6_address network_aliases socket
 	advertise_ipv6_address init_path memory_swap memory_reservation memory_swappiness
 	logging logging.type logging.driver logging.config logging.options healthchecks healthchecks.disable`
 

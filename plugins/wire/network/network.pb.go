@@ -72,6 +72,7 @@ type AttachRequest struct {
 	Forwarders    []string               `protobuf:"bytes,8,rep,name=forwarders,proto3" json:"forwarders,omitempty"`
 	Name          string                 `protobuf:"bytes,9,opt,name=name,proto3" json:"name,omitempty"`
 	Args          map[string]string      `protobuf:"bytes,10,rep,name=args,proto3" json:"args,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Adopt         string                 `protobuf:"bytes,11,opt,name=adopt,proto3" json:"adopt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -174,6 +175,13 @@ func (x *AttachRequest) GetArgs() map[string]string {
 		return x.Args
 	}
 	return nil
+}
+
+func (x *AttachRequest) GetAdopt() string {
+	if x != nil {
+		return x.Adopt
+	}
+	return ""
 }
 
 type Upstream struct {
@@ -1954,7 +1962,7 @@ var File_plugins_wire_network_network_proto protoreflect.FileDescriptor
 const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\n" +
 	"\"plugins/wire/network/network.proto\x12\x19steppe.plugins.network.v1\x1a plugins/wire/driver/driver.proto\"\x14\n" +
-	"\x12FingerprintRequest\"\xc4\x03\n" +
+	"\x12FingerprintRequest\"\xda\x03\n" +
 	"\rAttachRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\bisolated\x18\x02 \x01(\bR\bisolated\x12>\n" +
@@ -1968,7 +1976,8 @@ const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"forwarders\x12\x12\n" +
 	"\x04name\x18\t \x01(\tR\x04name\x12F\n" +
 	"\x04args\x18\n" +
-	" \x03(\v22.steppe.plugins.network.v1.AttachRequest.ArgsEntryR\x04args\x1a7\n" +
+	" \x03(\v22.steppe.plugins.network.v1.AttachRequest.ArgsEntryR\x04args\x12\x14\n" +
+	"\x05adopt\x18\v \x01(\tR\x05adopt\x1a7\n" +
 	"\tArgsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"p\n" +

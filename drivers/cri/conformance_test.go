@@ -1,0 +1,74 @@
+package cri
+
+import (
+	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/steppe-project/steppe/drivers/container/image"
+	"github.com/steppe-project/steppe/internal/test/containerd"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
+	"github.com/steppe-project/steppe/plugins"
+	"github.com/steppe-project/steppe/plugins/suite"
+)
+
+var withContainerd = flag.Bool("containerd", false, "run the conformance suite with containerd, as root")
+
+func newDriver() plugins.Driver { return New() }
+
+func TestMain(m *testing.M) {
+	if !Main(os.Args) {
+		suite.Main(m, newDriver)
+	}
+}
+
+// apartVar is set for the copy of the test that has namespaces of its own.
+const apartVar = "STEPPE_CRI_APART"
+
+func TestConformance(t *testing.T) {
+	if !*withContainerd {
+		t.Skip("needs -containerd")
+	}
+	self, err := os.Executable()
+	check(t, err)
+	if os.Getenv(apartVar) == "" {
+		cmd := exec.Command("sh", append([]string{"-c", `ip link set lo up && exec "$@" -test.run ^TestConformance$`, "-", self}, os.Args[1:]...)...)
+		cmd.Env = append(os.Environ(), apartVar+"=1")
+		cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS}
+		out, err := cmd.CombinedOutput()
+		t.Logf("%s", out)
+		check(t, err)
+		return
+	}
+	runtime := containerd.Start(t, self)
+	dir := t.TempDir()
+	store, err := image.Open(image.Options{Dir: filepath.Join(dir, "images")})
+	check(t, err)
+	archive, err := os.Open(runtime.Archive)
+	check(t, err)
+	defer archive.Close()
+	_, err = store.Load(t.Context(), archive)
+	check(t, err)
+	suite.All(t, newDriver, suite.Options{
+		PluginConfig: map[string]any{"data_dir": filepath.Join(dir, "images"), Name: map[string]any{"socket": runtime.Socket}},
+		Config: func(p suite.Program) map[string]any {
+			config := map[string]any{"image": containerd.Image, "runtime": footprint.PodPrefix, "command": "/bin/sh", "args": []string{"-c", p.Shell()}}
+			if p.Missing {
+				config["command"] = "/no/such/program"
+			}
+			return config
+		},
+		Prepare: func(_ testing.TB, c *plugins.TaskConfig) { c.Env["PATH"], c.Confined = "/bin", true },
+	})
+	check(t, runtime.Left())
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
