@@ -178,9 +178,9 @@ func TestRegistryServesOneImageToOneClient(t *testing.T) {
 func TestWhatAPodCannotHaveIsRefused(t *testing.T) {
 	network := configs.Namespace{Type: configs.NEWNET, Path: "/net"}
 	for want, cfg := range map[string]*configs.Config{
-		"<nil>":          {Namespaces: configs.Namespaces{network}},
-		"hooks":          {Namespaces: configs.Namespaces{network}, Hooks: configs.Hooks{configs.CreateContainer: nil}},
-		"hostname":       {Hostname: "not this machine"},
+		"<nil>":    {Namespaces: configs.Namespaces{network}},
+		"hooks":    {Namespaces: configs.Namespaces{network}, Hooks: configs.Hooks{configs.CreateContainer: nil}},
+		"hostname": {Hostname: "not this machine"},
 	} {
 		if err := refuse(&container.Foreign{Spec: &entry.Spec{Config: cfg}}); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("got %v, want %s", err, want)

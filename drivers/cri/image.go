@@ -35,7 +35,7 @@ func (d *Driver) PullImage(ctx context.Context, p *plugins.ImagePull, report fun
 	}
 	img, err := d.Stored(pulled.Digest)
 	if err == nil {
-		_, err = d.handOver(ctx, img)
+		_, err = d.handOver(ctx, p.Task, img)
 	}
 	if err != nil {
 		return nil, err
@@ -62,7 +62,7 @@ func (d *Driver) copies(ctx context.Context) (map[string]string, error) {
 
 // handOver makes sure that the runtime has an image of the node's store, and returns its name there. CRI can only pull, so the
 // image is served as a registry would, with a password that only the runtime learns.
-func (d *Driver) handOver(ctx context.Context, img *image.Image) (string, error) {
+func (d *Driver) handOver(ctx context.Context, c *plugins.TaskConfig, img *image.Image) (string, error) {
 	unlock, err := d.pulls.Lock(ctx, img.Digest)
 	if err != nil {
 		return "", err
@@ -71,6 +71,7 @@ func (d *Driver) handOver(ctx context.Context, img *image.Image) (string, error)
 	if names, err := d.copies(ctx); err != nil || names[img.Digest] != "" {
 		return names[img.Digest], err
 	}
+	d.Emit(c, "Copying the image to the runtime")
 	r, err := newRegistry(ctx, img, d.owner)
 	if err != nil {
 		return "", plugins.Recoverable(fmt.Errorf("pack the image for the runtime: %w", err))

@@ -80,7 +80,7 @@ func (d *Driver) start(ctx context.Context, c *plugins.TaskConfig, f *container.
 	if offered := d.offered(runtime); handler != "" && !slices.Contains(offered, handler) {
 		return fmt.Errorf("this node has no runtime %q, only [%s]", handler, strings.Join(offered, ", "))
 	}
-	name, err := d.handOver(ctx, f.Image)
+	name, err := d.handOver(ctx, c, f.Image)
 	if err == nil {
 		err = d.tidy(ctx, c.AllocID)
 	}

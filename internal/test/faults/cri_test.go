@@ -103,7 +103,13 @@ func TestCRIShop(t *testing.T) {
 	for _, path := range must(filepath.Glob(Root + "/examples/shop/steppe/*.hcl")) {
 		s.file("shop/"+filepath.Base(path), strings.ReplaceAll(string(must(os.ReadFile(path))), `driver = "docker"`, `driver = "cri"`))
 	}
-	s.do("apply", filepath.Join(s.dir, "shop"))
+	s.do("apply", "-detach", filepath.Join(s.dir, "shop"))
+	s.Await("the runtime has the images, and runs the shop", 10*Patience, func() error {
+		if n := len(s.running()); n != 5 {
+			return fmt.Errorf("%d of 5 containers run", n)
+		}
+		return nil
+	})
 	const psql = `PGPASSWORD=$POSTGRES_PASSWORD psql -h localhost -U postgres -c "$0"`
 	works := func(key string) {
 		t.Helper()
@@ -114,9 +120,6 @@ func TestCRIShop(t *testing.T) {
 	}
 	works("first")
 	before := s.running()
-	if len(before) != 5 {
-		t.Fatalf("containerd runs %d containers, want the shop's 5", len(before))
-	}
 
 	t.Log("the agent, its driver and containerd are killed")
 	driver := s.agent.Drivers()["cri"]
