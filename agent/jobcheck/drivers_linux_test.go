@@ -43,7 +43,7 @@ func TestGeneratedSchemas(t *testing.T) {
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%s is out of date: run make generate", file)
 	}
-	if !slices.Equal(containerDrivers, container.Names) {
+	if !slices.Equal(containerDrivers, append(slices.Clone(container.Names), "cri")) {
 		t.Errorf("the container driver's names are %v, not %v", container.Names, containerDrivers)
 	}
 }
