@@ -23,11 +23,10 @@ import (
 	"path/filepath"
 	"slices"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/peercred"
+	"github.com/steppe-project/steppe/internal/sockpath"
 )
 
 // File is the socket's name in the data directory.
@@ -55,20 +54,9 @@ type Standing struct {
 	Unused bool
 }
 
-// within calls use with a path to the socket in dir. The path is short enough for a Unix socket address, however long
-// dir is.
-func within(dir string, use func(path string) error) error {
-	fd, err := unix.Open(dir, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return &fs.PathError{Op: "open", Path: dir, Err: err}
-	}
-	defer unix.Close(fd)
-	return use(fmt.Sprintf("/proc/self/fd/%d/%s", fd, File))
-}
-
 // Dial connects to the agent of a data directory.
 func Dial(ctx context.Context, dir string) (conn net.Conn, err error) {
-	err = within(dir, func(path string) error {
+	err = sockpath.Within(dir, File, func(path string) error {
 		conn, err = new(net.Dialer).DialContext(ctx, "unix", path)
 		return err
 	})
@@ -81,7 +69,7 @@ func Listen(dir string) (net.Listener, error) {
 	if err := os.Remove(l.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	err := within(dir, func(path string) (err error) {
+	err := sockpath.Within(dir, File, func(path string) (err error) {
 		l.UnixListener, err = net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: path})
 		return err
 	})

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
+	"github.com/steppe-project/steppe/internal/sockpath"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -101,7 +102,7 @@ func (r *Runner) prepareDir() (user int, err error) {
 }
 
 func listenControl(dir string) (file *os.File, err error) {
-	err = within(dir, newSocket, func(path string) error {
+	err = sockpath.Within(dir, newSocket, func(path string) error {
 		_ = os.Remove(path) // left over if an agent died during a launch
 		l, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: path})
 		if err != nil {

@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/sockpath"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -45,7 +46,7 @@ func newProcess(dir string, pid int) *process {
 func (p *process) socketName() string { return strconv.Itoa(p.pid) + socketSuffix }
 
 func dial(ctx context.Context, dir, name string) (conn *net.UnixConn, err error) {
-	err = within(dir, name, func(path string) error {
+	err = sockpath.Within(dir, name, func(path string) error {
 		conn, err = new(net.Dialer).DialUnix(ctx, "unix", nil, &net.UnixAddr{Net: "unix", Name: path})
 		return err
 	})

@@ -3,7 +3,6 @@ package ingress
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net"
 	"os"
 	"syscall"
@@ -110,14 +109,4 @@ func receive(conn *net.UnixConn, message any) (socket *os.File, err error) {
 		return nil, err
 	}
 	return socket, nil
-}
-
-// within calls use with a path to a file in dir that is short enough for a Unix socket, however long dir is.
-func within(dir, name string, use func(path string) error) error {
-	fd, err := unix.Open(dir, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return &os.PathError{Op: "open", Path: dir, Err: err}
-	}
-	defer unix.Close(fd)
-	return use(fmt.Sprintf("/proc/self/fd/%d/%s", fd, name))
 }

@@ -65,7 +65,7 @@ var rules = []rule{
 		but: "drivers/storage/archive drivers/storage/mirror drivers/storage/btrfs drivers/storage/host drivers/storage/backup " +
 			"drivers/cri drivers/network/cni drivers/storage/csi drivers/storage/nfs drivers/device/cdi drivers/device/kubelet",
 		only: []string{"plugins", "model/tenancy/footprint", "model/images/signing", "internal/keylock", "internal/netns", "internal/durable", "internal/ipnet",
-			"internal/peercred", "drivers/shim", "drivers/entry", "drivers/oci", "drivers/container/image", "drivers/network/firewall",
+			"internal/peercred", "internal/sockpath", "drivers/shim", "drivers/entry", "drivers/oci", "drivers/container/image", "drivers/network/firewall",
 			"drivers/network/vip", "drivers/network/tunnel", "drivers/network/dns",
 			"drivers/network/resolvconf", "drivers/storage/tree", "drivers/storage/untar", "internal/idrange", "internal/wake"},
 		why: "drivers know their contract and the OS, not the house and not one another"},
@@ -93,7 +93,7 @@ var rules = []rule{
 	{pkgs: "agent/consensus/logstore", only: []string{"internal/durable", "agent/consensus/checksum", "agent/consensus/segments"},
 		why: "a log is stored and copied as it is"},
 	{pkgs: "agent/gossip", only: []string{"model", "internal"}, why: "membership is a fact, not a decision"},
-	{pkgs: "agent/admin", only: []string{"api", "internal/peercred"}, why: "the agent and the commands on its machine share it"},
+	{pkgs: "agent/admin", only: []string{"api", "internal/peercred", "internal/sockpath"}, why: "the agent and the commands on its machine share it"},
 	{pkgs: "agent/keyring", only: []string{"model"}, why: "keys are kept for whoever encrypts"},
 	{pkgs: "agent/trust", only: []string{"model", "agent/rpc", "internal/durable"}, why: "the agent and steppe join share it"},
 	{pkgs: "agent/loop", only: []string{"model", "fsm"}, why: "the runner knows components by their interface"},
