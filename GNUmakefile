@@ -75,6 +75,7 @@ accept: accept-hosts test-upgrade year conformance ## what takes long: virtual m
 	$(GO) test ./internal/test/e2e -run '^TestScriptsWithOwnAgents$$/^unit$$' -count=1 -timeout 30m -containers 50
 	$(GO) test ./internal/test/e2e -run '^TestScriptsAlone$$/^cni$$' -count=1 -timeout 30m -cni-rounds 50
 	$(GO) test ./internal/test/faults -run '^TestServices$$' -count=1 -v -timeout 30m -service-load 30s -service-kills 20
+	$(GO) test ./internal/test/faults -run '^TestLayersComeFromPeers$$' -count=1 -v -timeout 30m -image-mb 100
 	$(GO) test ./internal/test/faults -run '^TestRotationUnderLoad$$' -count=1 -v -timeout 30m -rotation-load
 	$(GO) test ./internal/test/faults -run '^TestRoutes$$' -count=1 -v -timeout 30m -route-upgrades 10
 	$(GO) test ./internal/test/faults -run '^TestUpgradeUnderFaults$$' -count=1 -v -timeout 40m -upgrade-faults

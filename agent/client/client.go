@@ -381,9 +381,11 @@ func (c *Client) Run(ctx context.Context) error {
 	for _, p := range c.named {
 		drivers.run(p.Run, stop)
 	}
+	c.held.layers.Open()
 	allocs.run(c.allocs.Run, stop)
 	talk.run(c.gc.Run, stop)
 	talk.run(c.runBuilds, stop)
+	talk.run(c.held.layers.Run, stop)
 	talk.run(c.copier.Run, stop)
 	talk.run(c.watchDisk, stop)
 	talk.run(c.watchPressure, stop)

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/client/layers"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/drivers/container"
@@ -33,6 +34,7 @@ type heldImages struct {
 	*image.Holder
 	// receiving locks by image digest, so that instances which need the same image share one download.
 	receiving keylock.Set[string]
+	layers    *layers.Sharer
 }
 
 func (c *Client) openHeldImages(dir string) {
@@ -41,6 +43,7 @@ func (c *Client) openHeldImages(dir string) {
 		c.log.Warn("cannot remove the rest of an interrupted transfer of an image", "error", err)
 	}
 	c.held.Holder = holder
+	c.held.layers = &layers.Sharer{Files: image.Shared(dir), Server: c.server, Proof: c.proof, Log: c.log}
 	c.builds.cache = cache.Cache(filepath.Join(dir, container.BuildCache))
 	c.builds.opened = make(chan *buildSession)
 }
@@ -114,7 +117,12 @@ func (c *Client) sendBlob(_ context.Context, st *rpc.Stream[msg.ImagePart, msg.I
 		return err
 	}
 	out := bufio.NewWriterSize(msg.ImagePartWriter(st.Send), msg.ImagePartBytes)
-	if err := c.held.Copy(out, r.Digest, r.Blob); err != nil {
+	if r.Shared != nil {
+		err = c.held.layers.Send(out, r.Shared, r.Blob)
+	} else {
+		err = c.held.Copy(out, r.Digest, r.Blob)
+	}
+	if err != nil {
 		return err
 	}
 	return out.Flush()

@@ -102,6 +102,7 @@ func (c *Client) pruneImages(ctx context.Context, req *msg.ImagePruneRequest) (*
 		c.dropOrphans(ctx, p.Images)
 	} else if req.UnusedFor == 0 {
 		p.Freed += c.emptyBuildCache()
+		c.held.layers.Files.Trim(0)
 	}
 	return &msg.ImagePruneResponse{Images: imagesOf(p.Images), Freed: p.Freed}, nil
 }

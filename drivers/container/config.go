@@ -33,6 +33,7 @@ type config struct {
 
 	authFile, authHelper string
 	registries           map[string]image.Registry
+	shareLayers          bool
 	collect              bool // gc { image }
 	unusedFor            time.Duration
 }
@@ -47,7 +48,7 @@ const defaultDir = "/var/lib/steppe/images"
 const defaultUnusedFor = 72 * time.Hour
 
 func defaults() config {
-	return config{dataDir: defaultDir, allowCaps: defaultCaps, collect: true, unusedFor: defaultUnusedFor}
+	return config{dataDir: defaultDir, allowCaps: defaultCaps, shareLayers: true, collect: true, unusedFor: defaultUnusedFor}
 }
 
 // noEffect lists the settings for Docker's daemon, with their types. They are accepted but have no effect, because
@@ -80,7 +81,7 @@ func (d *Driver) ConfigSchema(context.Context) (*plugins.Spec, error) {
 	for name, typ := range map[string]string{
 		"data_dir": "string", "alloc_dir": "string", "allow_privileged": "bool", "allow_caps": "list(string)", "pids_limit": "number",
 		"image_pull_timeout": "string", "pull_activity_timeout": "string", "disable_log_collection": "bool", "endpoint": "string",
-		"allow_devices": "list(string)", "allow_host_network_admin": "bool",
+		"allow_devices": "list(string)", "allow_host_network_admin": "bool", "share_layers": "bool",
 	} {
 		all[name] = plugins.Attr(name, typ, false)
 	}
@@ -134,6 +135,9 @@ func parseConfig(msgpack []byte) (config, error) {
 	}
 	if a := b.Block("auth"); a != nil {
 		c.authFile, c.authHelper = a.String("config"), a.String("helper")
+	}
+	if share, set := b.Maybe("share_layers"); set {
+		c.shareLayers = share
 	}
 	if g := b.Block("gc"); g != nil {
 		parseCollector(g, &c)

@@ -69,7 +69,7 @@ func (d *Driver) SetConfig(_ context.Context, c *plugins.Config) error {
 	}
 	images, err := d.open(image.Options{
 		Dir: next.dataDir, Registries: next.registries, DockerConfig: next.authFile,
-		CredentialHelper: next.authHelper, Log: slog.Default(),
+		CredentialHelper: next.authHelper, Share: next.shareLayers, Log: slog.Default(),
 	})
 	if err != nil {
 		return fmt.Errorf("the store of images in %s: %w", next.dataDir, err)

@@ -51,19 +51,22 @@ func (d *Driver) PullImage(ctx context.Context, p *plugins.ImagePull, report fun
 	if err != nil {
 		return nil, err
 	}
-	r := image.Request{Ref: p.Ref, Digest: p.Digest}
+	r := image.Request{Ref: p.Ref, Digest: p.Digest, Trust: p.Trust}
 	t := &taskConfig{}
 	if p.Task != nil {
 		if t, err = parseTask(p.Task.Msgpack); err != nil {
 			return nil, err
 		}
 		if t.builder || t.deployer || t.pause { // none of them runs an image
-			return &plugins.Image{}, nil
+			return &plugins.Image{Trusted: true}, nil
 		}
 		r.Ref, r.BlobDir = t.image, t.pull.blobDir
-		r.Tenant = tenantOf(p.Task)
+		r.Tenant, r.Job = tenantOf(p.Task), p.Task.JobID
 		if t.pull.force { // ignore the digest pinned by the job's other instances or by the last start
 			r.Digest = ""
+		}
+		if t.pull.archive != "" && p.Trust != nil {
+			return nil, fmt.Errorf("load: %w", image.ErrArchive)
 		}
 		if t.pull.archive != "" {
 			return d.loadOwn(ctx, p.Task, t, images)
@@ -101,17 +104,17 @@ func (d *Driver) obtain(ctx context.Context, p *plugins.ImagePull, t *taskConfig
 	if errors.Is(err, image.ErrRemote) {
 		return &plugins.Image{Names: []string{name.String()}}, nil
 	}
-	if err != nil && r.Auth != nil && t.pull.softFail && ctx.Err() == nil {
+	if err != nil && r.Auth != nil && t.pull.softFail && ctx.Err() == nil && !image.Untrusted(err) {
 		r.Auth = nil
 		img, err = pull(ctx, conf, t, images, r, report)
 	}
-	spare := moves && !t.pull.force || r.Fresh && image.RateLimited(err)
-	if err != nil && spare && findErr == nil && p.Task != nil && ctx.Err() == nil {
+	spare := !image.Untrusted(err) && (moves && !t.pull.force || r.Fresh && image.RateLimited(err))
+	if err != nil && spare && findErr == nil && here.Meets(r.Trust) && p.Task != nil && ctx.Err() == nil {
 		d.Emit(p.Task, fmt.Sprintf("Using the node's copy of %s, because its registry did not say what is current: %v", r.Ref, err))
 		img = here
 		err = nil
 	}
-	if err != nil && r.Digest != "" && findErr == nil && here.Digest != r.Digest {
+	if err != nil && r.Digest != "" && findErr == nil && here.Digest != r.Digest && !image.Untrusted(err) {
 		err = fmt.Errorf("%w. This version of the job runs %.19s, and the node's %s is another image: load the earlier one, or give the job a new tag",
 			err, r.Digest, r.Ref)
 	}
@@ -121,7 +124,9 @@ func (d *Driver) obtain(ctx context.Context, p *plugins.ImagePull, t *taskConfig
 	if err != nil {
 		return nil, err
 	}
-	return public(img), nil
+	out := public(img)
+	out.Trusted = r.Trust != nil && img.Meets(r.Trust)
+	return out, nil
 }
 
 // pull pulls an image, subject to the overall timeout and the inactivity timeout.

@@ -36,9 +36,9 @@ func (n *Namespace) SignedImages() *SignedImages {
 // signatureViolation returns why a task could never pass the rule on signatures, or "". The signature itself is checked by the node.
 func (n *Namespace) signatureViolation(t *model.Task) string {
 	rule, archive := n.SignedImages(), t.Config["load"]
-	switch driver := footprint.Driver(t.Driver); {
+	switch {
 	case rule == nil:
-	case driver != footprint.Container:
+	case footprint.Driver(t.Driver) != footprint.Container:
 		return fmt.Sprintf("signed_images allows only containers, and driver %q checks no signature", t.Driver)
 	case archive != nil && archive != "":
 		return "signed_images forbids load, because an archive has no signature: push the image to a registry and sign it there"

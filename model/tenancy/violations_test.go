@@ -1,9 +1,11 @@
 package tenancy_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/test/imagetest"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -12,6 +14,8 @@ func TestViolations(t *testing.T) {
 	registry := tenancy.Namespace{Capabilities: &tenancy.Capabilities{Registries: []string{"r.example.com/a"}}}
 	backends := tenancy.Namespace{Capabilities: &tenancy.Capabilities{OutsideBackends: []string{"192.0.2.0/24", "*.example.com"}}}
 	noRoot := tenancy.Namespace{Capabilities: &tenancy.Capabilities{NoRoot: true}}
+	signed := tenancy.Namespace{Capabilities: &tenancy.Capabilities{SignedImages: &tenancy.SignedImages{}}}
+	built := tenancy.Namespace{Capabilities: &tenancy.Capabilities{SignedImages: &tenancy.SignedImages{TrustBuilds: true}}}
 	baseline := tenancy.Namespace{Meta: map[string]string{tenancy.PodSecurityEnforce: "baseline"}}
 	restricted := tenancy.Namespace{Meta: map[string]string{tenancy.PodSecurityEnforce: "restricted"}}
 	with := func(setting string, value any) model.Task {
@@ -49,6 +53,11 @@ func TestViolations(t *testing.T) {
 		{noRoot, with("run_as_non_root", true), ""},
 		{noRoot, model.Task{Driver: "exec"}, ""},
 		{noRoot, model.Task{Driver: "raw_exec"}, "may start as root"},
+		{signed, with("image", "${meta.image}"), ""},
+		{signed, with("load", "web.tar"), "an archive has no signature"},
+		{signed, model.Task{Driver: "exec"}, "allows only containers"},
+		{signed, with("builder", true), "trust_builds"},
+		{built, with("builder", true), ""},
 		{baseline, with("cap_add", []string{"CHOWN"}), ""},
 		{baseline, with("cap_add", []string{"NET_ADMIN"}), "NET_ADMIN"},
 		{baseline, with("network_mode", "host"), "hostNetwork"},
@@ -85,6 +94,24 @@ func TestExecUserUnderPodSecurity(t *testing.T) {
 			if err := n.CheckExecUser(user); (err == nil) != want {
 				t.Errorf("user %q at level %q: got %v, want allowed = %v", user, level, err, want)
 			}
+		}
+	}
+}
+
+func TestBadSigningKeysAreRefused(t *testing.T) {
+	good := imagetest.NewKey().Public
+	for want, keys := range map[string][]string{
+		"":                   {good, "\n" + strings.ReplaceAll(good, "\n", "\r\n")},
+		"refuse every image": nil,
+		"key 2 of":           {good, "cosign.pub"},
+		"private key":        {"-----BEGIN ENCRYPTED SIGSTORE PRIVATE KEY-----\nc2VjcmV0\n-----END ENCRYPTED SIGSTORE PRIVATE KEY-----"},
+		"entry of its own":   {good + good},
+		"damaged":            {strings.Replace(good, "MFkw", "MFow", 1)},
+		"at most 16":         slices.Repeat([]string{good}, 17),
+	} {
+		err := (&tenancy.Namespace{Name: "a", Capabilities: &tenancy.Capabilities{SignedImages: &tenancy.SignedImages{Keys: keys}}}).Validate()
+		if (err == nil) != (want == "") || err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "c2VjcmV0")) {
+			t.Errorf("error = %v, want %q", err, want)
 		}
 	}
 }

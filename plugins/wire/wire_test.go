@@ -182,7 +182,9 @@ func TestRoundTripImage(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		i := generate[plugins.Image](t, nil)
 		check(t, &i, ToImage, FromImage)
-		pull := plugins.ImagePull{Ref: rapid.String().Draw(t, "ref"), Digest: rapid.String().Draw(t, "digest"), Task: &plugins.TaskConfig{ID: "a"}}
+		trust := &plugins.ImageTrust{Keys: []string{"key"}, Digests: []string{"digest"}}
+		pull := plugins.ImagePull{Trust: trust,
+			Ref: rapid.String().Draw(t, "ref"), Digest: rapid.String().Draw(t, "digest"), Task: &plugins.TaskConfig{ID: "a"}}
 		check(t, &pull, ToImagePull, FromImagePull)
 		p := generate[plugins.ImageProgress](t, nil)
 		check(t, &p, ToImageProgress, FromImageProgress)

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/sched/place/class"
 )
 
 func TestPermissionsFilterNodes(t *testing.T) {
@@ -66,5 +67,18 @@ func TestARuntimeFiltersNodes(t *testing.T) {
 		if ask.rules[0].met(&model.Node{Attributes: map[string]string{"driver.cri.runtimes": has}}, "") != want {
 			t.Errorf("a node with the runtimes %q: want %v", has, want)
 		}
+	}
+}
+
+func TestOlderAgentGetsNoNewWorkUnderRulesThatItIgnores(t *testing.T) {
+	f, job := testFleet(1), testJob(1)
+	current := testNode(1)
+	current.Attributes[model.AttrLevel] = "50"
+	current.ComputedClass = class.Computed(current)
+	f.UpsertNode(current)
+	k := NewBoard(f.Fork(), Settings{NodeLevel: 50}).Checker(NewAsk(job, job.TaskGroups[0]))
+	old := testNode(0).ID
+	if got := [3]string{k.CheckNode(old, true), k.CheckNode(old, false), k.CheckNode(current.ID, true)}; got != [3]string{ReasonOldAgent} {
+		t.Errorf("new work on the older node, its running work, and new work on the current node: %q", got)
 	}
 }

@@ -40,7 +40,7 @@ func (s *Set) PullAhead(ctx context.Context, r *msg.PullAheadRequest) (*msg.Pull
 	if err != nil {
 		return &msg.PullAheadResponse{Error: fmt.Sprintf("task %q: %v", r.Task, err)}, nil
 	}
-	want := &plugins.ImagePull{Digest: r.Digest, AskLogin: r.Login == nil, Task: &plugins.TaskConfig{
+	want := &plugins.ImagePull{Digest: r.Digest, AskLogin: r.Login == nil, Trust: (*plugins.ImageTrust)(r.Trust), Task: &plugins.TaskConfig{
 		ID: b.TaskID, Name: r.Task, AllocID: r.Alloc.ID, Namespace: r.Alloc.Namespace, JobID: r.Job.ID, JobName: r.Job.Name, GroupName: b.Group.Name,
 		Msgpack: encoded, Confined: r.Job.Confined,
 	}}

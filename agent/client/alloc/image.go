@@ -29,7 +29,11 @@ type imagePull struct{ noSteps }
 // moves meanwhile.
 func (imagePull) Install(ctx context.Context, p *startPlan) error {
 	images, ok := p.driver.Driver.(plugins.ImageKeeper)
+	trust := (*plugins.ImageTrust)(p.r.Assigned().Trust)
 	if !ok || !p.driver.Caps.Images {
+		if trust != nil && p.driver.Caps.FSIsolation == plugins.FSImage {
+			return p.unchecked()
+		}
 		return nil
 	}
 	began := time.Now()
@@ -42,9 +46,12 @@ func (imagePull) Install(ctx context.Context, p *startPlan) error {
 			p.note(task.PullEvent(now, g.Ref, pullProgress(g)))
 		}
 	}
-	image, err := p.obtain(ctx, images, plugins.ImagePull{Task: p.config, Digest: p.r.deps.digestOf(p.assigned, p.task.Name)}, report)
+	image, err := p.obtain(ctx, images, plugins.ImagePull{Task: p.config, Digest: p.r.deps.digestOf(p.assigned, p.task.Name), Trust: trust}, report)
 	if err != nil {
 		return err
+	}
+	if trust != nil && !image.Trusted {
+		return p.unchecked()
 	}
 	p.config.ImageDigest = image.Digest
 	p.r.setDigest(p.task.Name, image.Digest)
@@ -53,6 +60,11 @@ func (imagePull) Install(ctx context.Context, p *startPlan) error {
 		p.note(task.PullEvent(time.Now(), firstOf(image.Names, image.Digest), words))
 	}
 	return nil
+}
+
+// unchecked is the error for a driver that has ignored the namespace's demand for signatures.
+func (p *startPlan) unchecked() error {
+	return fmt.Errorf("namespace %q runs only signed images, and this node's driver %q does not check signatures", p.assigned.alloc.Namespace, p.task.Driver)
 }
 
 // loginTimeout bounds asking the servers for a registry login.

@@ -1,6 +1,7 @@
 package alloc
 
 import (
+	"reflect"
 	"slices"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -35,6 +36,9 @@ func Judge(have, next *msg.AssignedAlloc, stray bool) (Verdict, error) {
 	if have.Job != nil && groupOf(next) != nil && (have.Job.Confined != next.Job.Confined || have.Alloc.Pod == nil && a.Pod != nil) {
 		return Update, nil // an older agent stored it without these fields
 	}
+	if !reflect.DeepEqual(have.Trust, next.Trust) && groupOf(next) != nil {
+		return Update, nil // it counts from the next start of a task
+	}
 	if was := have.Alloc; a.AllocModifyIndex == was.AllocModifyIndex && a.DesiredStatus == was.DesiredStatus {
 		return Nothing, nil
 	}
@@ -55,7 +59,7 @@ func Unassigned(have *msg.AssignedAlloc) *msg.AssignedAlloc {
 	}
 	gone := *have.Alloc
 	gone.DesiredStatus, gone.DesiredDescription = model.DesiredStop, "the servers do not know it any more"
-	return &msg.AssignedAlloc{Alloc: &gone, MapsUsers: have.MapsUsers, Job: have.Job}
+	return &msg.AssignedAlloc{Alloc: &gone, MapsUsers: have.MapsUsers, Job: have.Job, Trust: have.Trust}
 }
 
 // MustWait reports whether a must wait for b to end on this node, because it replaces b or needs b's ports, cores,

@@ -1,6 +1,7 @@
 package admit
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -129,4 +130,20 @@ func TestRevertToLostPool(t *testing.T) {
 	if model.CodeOf(err) != model.CodeConflict || !strings.Contains(err.Error(), `in node pool "old", which does not exist any more`) {
 		t.Error(err)
 	}
+}
+
+func TestOlderClientsAndServersDoNotDropSignedImages(t *testing.T) {
+	s := shared()
+	signed := &tenancy.Namespace{Name: "a", Capabilities: &tenancy.Capabilities{SignedImages: &tenancy.SignedImages{TrustBuilds: true}}}
+	apply := func(r msg.NamespaceUpsertRequest, want string) {
+		t.Helper()
+		if _, err := msg.NamespaceUpsert.Call(t.Context(), s.call, &r); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("error = %v, want %s", err, want)
+		}
+	}
+	apply(msg.NamespaceUpsertRequest{Tenant: signed}, "feature level 50")
+	s.Must(&fsm.FeatureLevel{Level: feature.Runtimes})
+	apply(msg.NamespaceUpsertRequest{Tenant: signed}, "<nil>")
+	apply(msg.NamespaceUpsertRequest{Tenant: &tenancy.Namespace{Name: "a"}, DropRules: true}, "drop_container_rules")
+	apply(msg.NamespaceUpsertRequest{Tenant: &tenancy.Namespace{Name: "a"}, DropContainerRules: true}, "<nil>")
 }

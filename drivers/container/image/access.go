@@ -104,7 +104,7 @@ func (s *Store) fillFor(ctx context.Context, c *content, p *pull) ([]string, err
 		}
 		watched.layers[i].open = func(ctx context.Context) (io.ReadCloser, error) {
 			fetched[i].Store(true)
-			return l.open(ctx)
+			return s.openLayer(ctx, l, p)
 		}
 	}
 	keys, err := s.fill(ctx, watched, &p.done)

@@ -11,6 +11,7 @@
 //	held/<hash>/<hash>   the blobs of an image that this node holds for the cluster (Holder)
 //	staging/             blobs on their way there
 //	cached/<hash>        marks a loaded image that other nodes hold
+//	shared/              blobs of recent pulls, for other nodes (Shared)
 //	builds/              the cache of builds
 //	standby              the digests that this node's standbys need
 //
@@ -23,6 +24,7 @@
 //   - Concurrent requests for the same image share one pull.
 //   - If an image was pulled with a job's credentials or loaded from a task's archive, other namespaces can use it
 //     only after their own registry or archive has delivered it (access.go).
+//   - A request with Trust gets only an image whose digest has a checked signature, or is exempt (trust.go).
 //   - Errors and logs contain no secrets.
 //
 // Example:

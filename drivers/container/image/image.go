@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/internal/errtext"
+	"github.com/steppe-project/steppe/plugins"
 )
 
 // ErrNotFound is wrapped by the errors about an image that is not on this machine.
@@ -31,6 +32,7 @@ type Image struct {
 	Layers []string
 
 	audience audience
+	signers  []string
 }
 
 // Config holds an image's defaults for running a container.
@@ -64,6 +66,10 @@ type Request struct {
 	Tenant *Tenant
 	// BlobDir, if set, is a directory of the tenant that gets the image's blobs.
 	BlobDir string
+	// Trust, if set, refuses an image that does not meet it.
+	Trust *plugins.ImageTrust
+	// Job is the ID of the tenant's job that needs the image. Without one, no layer is shared with other nodes.
+	Job string
 }
 
 // Progress is the progress of a pull, in bytes. Total is 0 while it is unknown.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/drivers/container/image/registry"
+	"github.com/steppe-project/steppe/plugins"
 )
 
 // reportEvery is the interval between progress reports of a pull.
@@ -26,6 +27,8 @@ type pull struct {
 	repository  string  // empty for an archive
 	owner       string  // the namespace whose credentials are used; empty if the pull needs no job's credentials
 	blobDir     string
+	job         string
+	trust       *plugins.ImageTrust
 }
 
 // ErrRemote is returned if a Request has Local set, but cannot be served without asking a registry.
@@ -38,25 +41,37 @@ func RateLimited(err error) bool {
 	return ok && e.Kind == registry.Limited
 }
 
-// Pull makes an image available locally. It contacts a registry if r.Tenant has no access to a local image with
-// that digest or name, or if r.Fresh is set and no digest is given. report may be nil, and is never called
+// name returns the name that the request asks for, with its pinned digest.
+func (r *Request) name() (Name, error) {
+	n, err := ParseName(r.Ref)
+	if err != nil || r.Digest == "" {
+		return n, err
+	}
+	if !digestForm().MatchString(r.Digest) {
+		return n, fmt.Errorf("image %s: %q is not a digest", r.Ref, r.Digest)
+	}
+	n.Digest = r.Digest
+	return n, nil
+}
+
+// Pull makes an image available locally. It contacts a registry if r.Tenant has no access to a local image with that digest or name, if
+// that is not known to meet r.Trust, or if r.Fresh is set and no digest is given. report may be nil, and is never called
 // concurrently.
 func (s *Store) Pull(ctx context.Context, r Request, report func(Progress)) (*Image, error) {
-	n, err := ParseName(r.Ref)
+	n, err := r.name()
 	if err != nil {
 		return nil, err
-	}
-	if r.Digest != "" {
-		if !digestForm().MatchString(r.Digest) {
-			return nil, fmt.Errorf("image %s: %q is not a digest", r.Ref, r.Digest)
-		}
-		n.Digest = r.Digest
 	}
 	if img, err := s.Find(n.String()); err == nil && img.Serves(r.Tenant) && (n.Digest != "" || !r.Fresh) && Supply(s.o.Dir, img.Digest, r.BlobDir) {
 		if t := r.Tenant; t != nil && t.Exempt {
 			err = s.Keep(img.Digest, t.Namespace)
 		}
-		return img, joinErrors(err, s.touch(img.Digest))
+		if img.Meets(r.Trust) {
+			return img, joinErrors(err, s.touch(img.Digest))
+		}
+		if img.Loaded && !r.Fresh && !r.Local {
+			return nil, refuseLoaded(r.Ref, img)
+		}
 	}
 	if n.Host == "" {
 		return nil, fmt.Errorf("image %s: %w, and a digest alone names no registry", n, ErrNotFound)
@@ -66,8 +81,8 @@ func (s *Store) Pull(ctx context.Context, r Request, report func(Progress)) (*Im
 	}
 	as := func(auth *Auth, source string) (*Image, error) {
 		var c *registry.Credentials
-		key := fmt.Sprint(n, r.Fresh, r.Tenant, r.BlobDir)
-		p := &pull{tenant: r.Tenant, repository: n.repository(), blobDir: r.BlobDir}
+		key := fmt.Sprint(n, r.Fresh, r.Tenant, r.BlobDir, r.Trust)
+		p := &pull{tenant: r.Tenant, repository: n.repository(), blobDir: r.BlobDir, job: r.Job, trust: r.Trust}
 		if auth != nil && auth.Username != "" {
 			c = registry.Password(auth.Username, auth.Password, source)
 			key = fmt.Sprintf("%s %q %q", key, auth.Username, auth.Password)
@@ -153,7 +168,7 @@ func (s *Store) wait(ctx context.Context, key string, p *pull, report func(Progr
 func (s *Store) pull(ctx context.Context, n Name, auth *registry.Credentials, p *pull) (*Image, error) {
 	var failed error
 	here, err := s.Find(n.String())
-	impatient := err == nil && here.Serves(p.tenant)
+	impatient := err == nil && here.Serves(p.tenant) && here.Meets(p.trust)
 	for _, m := range s.o.Registries[n.Host].Mirrors {
 		src, err := s.mirror(ctx, m, n, impatient)
 		if err == nil {
@@ -190,7 +205,14 @@ func (s *Store) pullFrom(ctx context.Context, src *registry.Client, n Name, p *p
 		s.rereadCertificates()
 		return nil, err
 	}
+	signer, err := s.checkSignature(ctx, src, n, c, p.trust)
+	if err != nil {
+		return nil, err
+	}
 	img, err := s.install(ctx, c, []string{n.String()}, p)
+	if err == nil {
+		err = s.noteSigner(img.Digest, signer)
+	}
 	if err == nil {
 		img, err = s.grant(img.Digest, p.owner)
 	}

@@ -27,6 +27,8 @@ type record struct {
 	// Boot holds the boot ID until the image's files are synced. A record with another boot's ID is discarded.
 	Boot string `json:",omitempty"`
 	audience
+	// Signers are the IDs of the keys whose signatures this node has checked.
+	Signers []string `json:",omitempty"`
 
 	use *use
 }
@@ -64,7 +66,7 @@ func (s *Store) image(r *record) *Image {
 	img := &Image{
 		Digest: r.Digest, Manifest: r.Manifest, Names: sortedKeys(r.Names),
 		Loaded: r.Loaded, Created: r.Created, LastUsed: r.use.last, Users: sortedKeys(r.use.users), Config: r.Config,
-		Layers: make([]string, 0, len(r.Layers)), audience: r.audience,
+		Layers: make([]string, 0, len(r.Layers)), audience: r.audience, signers: r.Signers,
 	}
 	seen := make(map[string]bool, len(r.Layers))
 	for _, l := range slices.Backward(r.Layers) {
@@ -213,16 +215,26 @@ func (s *Store) sync() error {
 
 // markSynced marks an image's record as durable, after its files have been synced.
 func (s *Store) markSynced(digest string) error {
+	return s.amend(digest, func(r *record) (changed bool) {
+		changed, r.Boot = r.Boot != "", ""
+		return changed
+	})
+}
+
+// amend lets edit change a copy of an image's record, and stores the copy if edit says so. It does nothing for an unknown image.
+func (s *Store) amend(digest string, edit func(*record) (changed bool)) error {
 	s.change.Lock()
 	defer s.change.Unlock()
 	s.mu.RLock()
 	r := s.images[digest]
 	s.mu.RUnlock()
-	if r == nil || r.Boot == "" {
+	if r == nil {
 		return nil
 	}
 	next := *r
-	next.Boot = ""
+	if !edit(&next) {
+		return nil
+	}
 	return s.put(&next)
 }
 
@@ -291,17 +303,10 @@ func (s *Store) name(digest string, names []string) (*Image, error) {
 
 // markPulled clears the Loaded flag of an image that has now been pulled from a registry as well.
 func (s *Store) markPulled(digest string) error {
-	s.change.Lock()
-	defer s.change.Unlock()
-	s.mu.RLock()
-	r := s.images[digest]
-	s.mu.RUnlock()
-	if r == nil || !r.Loaded {
-		return nil
-	}
-	next := *r
-	next.Loaded = false
-	return s.put(&next)
+	return s.amend(digest, func(r *record) (changed bool) {
+		changed, r.Loaded = r.Loaded, false
+		return changed
+	})
 }
 
 // unname removes a name from an image. The caller holds s.change.

@@ -110,7 +110,8 @@ func explain(ctx context.Context, n Name, src *registry.Client, err, mirror erro
 	if mirror != nil {
 		err = fmt.Errorf("%w; %s %w", err, errtext.LastMirror, mirror)
 	}
-	if n.Host == "localhost" && !errors.Is(err, errFull) || n.Host == registry.DockerHub && !temporary { // such names are used for locally built images
+	local := n.Host == "localhost" && !errors.Is(err, errFull) || n.Host == registry.DockerHub && !temporary // such names are used for locally built images
+	if local && !Untrusted(err) {
 		err = fmt.Errorf("%w. If no registry has this image, load it with steppe image load", err)
 	}
 	if temporary {

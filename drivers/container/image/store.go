@@ -33,6 +33,8 @@ type Options struct {
 	CredentialHelper string
 	// Parallel is how many layers are fetched at a time for one namespace; 0 = four. The limit across all namespaces is twice that.
 	Parallel int
+	// Share lets layers come from other nodes and go to them, if the agent offers that.
+	Share bool
 	// Log may be nil.
 	Log *slog.Logger
 }

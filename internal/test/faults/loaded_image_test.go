@@ -47,8 +47,8 @@ func servesPage(port string) error {
 	return nil
 }
 
-// twoSites returns the guest program, a cluster of one machine, and other machines that share its bucket.
-func twoSites(t *testing.T) (program string, old, next *machines) {
+// guestProgram builds the program for a test's containers, and makes the test parallel.
+func guestProgram(t *testing.T) (program string) {
 	if os.Geteuid() != 0 {
 		t.Skip("containers need root")
 	}
@@ -59,6 +59,12 @@ func twoSites(t *testing.T) (program string, old, next *machines) {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
+	return program
+}
+
+// twoSites returns the guest program, a cluster of one machine, and other machines that share its bucket.
+func twoSites(t *testing.T) (program string, old, next *machines) {
+	program = guestProgram(t)
 	old, next = newMachines(t), newMachines(t)
 	old.environment = []string{"AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY=secret", "AWS_REGION=here", "AWS_ENDPOINT_URL=" + fakeS3(t)}
 	next.environment = old.environment

@@ -83,7 +83,7 @@ type Hub struct {
 
 // New makes a hub without sessions.
 func New(cfg Config) *Hub {
-	_, sub := cfg.Store.Subscribe(state.TableAllocs)
+	_, sub := cfg.Store.Subscribe(state.TableAllocs, state.TableNamespaces, state.TableImages)
 	if cfg.Withdrawn == nil {
 		cfg.Withdrawn = func() error { return nil }
 	}
@@ -151,7 +151,7 @@ func (h *Hub) distribute(ctx context.Context) error {
 			level = slog.LevelDebug
 		}
 		h.cfg.Logger.Log(ctx, level, "assignments lagged behind the state; all connected nodes get full sets", "reason", err)
-		_, h.sub = h.cfg.Store.Subscribe(state.TableAllocs)
+		_, h.sub = h.cfg.Store.Subscribe(state.TableAllocs, state.TableNamespaces, state.TableImages)
 		h.resync(restored)
 	}
 }
@@ -172,6 +172,10 @@ func (h *Hub) route(changes []state.Change) {
 	defer h.mu.RUnlock()
 	for i := range changes {
 		c := &changes[i]
+		if c.Table != state.TableAllocs {
+			h.resendTrust(c)
+			continue
+		}
 		before, after := state.Rows[model.Allocation](c)
 		d, ok := deltaOf(before, after, c.Index)
 		if !ok {

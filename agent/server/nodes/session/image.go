@@ -1,15 +1,20 @@
 package session
 
 import (
+	"cmp"
+	"reflect"
+
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/storage/imagestore"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/model/tenancy"
 )
 
 // assignment returns an allocation in the form that is sent to its node.
 func assignment(snap *state.Snapshot, a *model.Allocation) *msg.AssignedAlloc {
-	out := &msg.AssignedAlloc{Alloc: a, Job: a.Job}
+	out := &msg.AssignedAlloc{Alloc: a, Job: a.Job, Trust: imagestore.Trust(snap, a)}
 	out.MapsUsers = snap.Namespace(a.Namespace).MapsUsers(a.Job)
 	if len(a.TaskStates) == 0 {
 		out.Changes = a.TemplateChanges(snap.Alloc)
@@ -40,4 +45,39 @@ func digestOf(snap *state.Snapshot, a *model.Allocation, t *model.Task) string {
 		}
 	}
 	return ""
+}
+
+// changesTrust returns the namespace in which a change may alter which images can run, or "".
+func changesTrust(snap *state.Snapshot, c *state.Change) string {
+	switch c.Table {
+	case state.TableNamespaces:
+		if before, after := state.Rows[tenancy.Namespace](c); !reflect.DeepEqual(before.SignedImages(), after.SignedImages()) {
+			return cmp.Or(after, before).Name
+		}
+	case state.TableImages:
+		before, after := state.Rows[images.Image](c)
+		if after == nil || before != nil && len(before.Names) == len(after.Names) {
+			return ""
+		}
+		if rule := snap.Namespace(after.Namespace).SignedImages(); rule != nil && rule.TrustBuilds {
+			return after.Namespace
+		}
+	}
+	return ""
+}
+
+// resendTrust sends their full sets to the nodes that a change of a namespace or an image concerns. The caller holds h.mu.
+func (h *Hub) resendTrust(c *state.Change) {
+	snap := h.cfg.Store.Snapshot()
+	namespace := changesTrust(snap, c)
+	if namespace == "" {
+		return
+	}
+	nodes := map[string]bool{}
+	for a := range snap.AllocsIn(namespace) {
+		if s := h.sessions[a.NodeID]; s != nil && assigned(a) && !nodes[a.NodeID] {
+			nodes[a.NodeID] = true
+			s.wantFull()
+		}
+	}
 }

@@ -209,7 +209,7 @@ func (p *Puller) PullDigest(ctx context.Context, nodeID string, a *model.Allocat
 	if err := p.cfg.Deliver(ctx, nodeID, digest); err != nil {
 		return "", model.Errorf(model.CodeUnavailable, "node %s: %v", n.Name, err)
 	}
-	r := &msg.PullAheadRequest{NodeID: nodeID, Alloc: a, Job: a.Job, Task: t.Name, Digest: digest}
+	r := &msg.PullAheadRequest{NodeID: nodeID, Alloc: a, Job: a.Job, Task: t.Name, Digest: digest, Trust: imagestore.Trust(p.cfg.Store.Snapshot(), a)}
 	resp, err := msg.ClientPullAhead.Call(ctx, p.cfg.Node(nodeID), r)
 	if err == nil && resp.NeedsLogin != "" {
 		r.Login, err = p.cfg.Login(ctx, a, t, resp.NeedsLogin)

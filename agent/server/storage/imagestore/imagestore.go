@@ -1,12 +1,14 @@
 // Package imagestore keeps the images that belong to the cluster: it records what users load, has two nodes hold each
-// image, and brings images to the nodes that need them.
+// image, and brings images to the nodes that need them. It also passes the layers that nodes have just pulled to other nodes.
 //
 //	holder, or else the backups ──blobs──► any server ──► node
 //
 // Contract and invariants:
 //
-//   - Only an operator's load, or a build within its namespace, makes a record or moves a name. Images that a job pulled with its credentials, or loaded
-//     from its own archive, never leave their node.
+//   - Only an operator's load, or a build within its namespace, makes a record or moves a name. Images that a job loaded from
+//     its own archive never leave their node.
+//   - A node gets a pulled layer only for a job that names the repository which it came from. If a job's credentials pulled it, the
+//     job must be of the same namespace.
 //   - A node gets an image for a task only if it runs that task, and the task names the image.
 //   - Server and node each check every blob against its digest.
 //   - A node deletes blobs only when it is told to: after the other copies have been read and checked, or after the
@@ -84,17 +86,20 @@ type Store struct {
 	// unprepared says, by images.JobKey, why a node that has a standby copy of a job's volume lacks one of the job's images.
 	unprepared atomic.Pointer[map[string]string]
 	declared   declaredVolumes
+	layers     *tracker
 }
 
 // New makes a Store.
 func New(cfg Config) *Store {
-	return &Store{cfg: cfg, writer: proposal.Writer{Store: cfg.State, Proposer: cfg.Host}, wake: make(chan struct{}, 1)}
+	return &Store{cfg: cfg, writer: proposal.Writer{Store: cfg.State, Proposer: cfg.Host}, wake: make(chan struct{}, 1), layers: newTracker()}
 }
 
 // Register adds the handlers to srv.
 func (s *Store) Register(srv *rpc.Server) {
 	rpc.HandleStream(srv, msg.ImageLoad, s.load)
 	rpc.HandleStream(srv, msg.ImageFetch, s.fetch)
+	rpc.HandleStream(srv, msg.LayerTurn, s.layerTurn)
+	rpc.HandleStream(srv, msg.LayerRead, s.layerRead)
 	rpc.Handle(srv, msg.ImageList, s.list)
 	rpc.Handle(srv, msg.ImageRemove, s.remove)
 	rpc.Handle(srv, msg.ImageRecorded, s.recorded)

@@ -23,12 +23,11 @@ func archOf(n *model.Node) string { return n.Attributes["cpu.arch"] }
 func isReady(n *model.Node) bool { return n != nil && n.Status == model.NodeStatusReady }
 
 // understands reports whether a node's agent is new enough to hold and receive images.
-func understands(n *model.Node) bool {
-	if n == nil {
-		return false
-	}
+func understands(n *model.Node) bool { return n != nil && levelOf(n) >= feature.Keeping }
+
+func levelOf(n *model.Node) feature.Level {
 	level, _ := strconv.Atoi(n.Attributes[model.AttrLevel])
-	return feature.Level(level) >= feature.Keeping
+	return feature.Level(level)
 }
 
 // containerNodes returns the ready nodes that run containers.
@@ -68,6 +67,33 @@ func Digest(snap *state.Snapshot, a *model.Allocation, t *model.Task, nodeID str
 		}
 	}
 	return ""
+}
+
+// Trust returns what a node must demand of an allocation's images, or nil if its namespace demands no signatures.
+func Trust(snap *state.Snapshot, a *model.Allocation) *images.Trust {
+	rule := snap.Namespace(a.Namespace).SignedImages()
+	if rule == nil {
+		return nil
+	}
+	trust := &images.Trust{Keys: rule.Keys}
+	g := a.Job.Group(a.TaskGroup)
+	if !rule.TrustBuilds || g == nil {
+		return trust
+	}
+	refs := slices.Collect(images.Refs(a.Job))
+	for _, d := range a.Debug {
+		refs = append(refs, images.Ref(a.Job, g, d.Task))
+	}
+	named := func(name string) bool {
+		return slices.ContainsFunc(refs, func(ref string) bool { return images.Matches(ref, name) })
+	}
+	for img := range snap.Images() {
+		if img.Namespace == a.Namespace && (named(img.Digest) || slices.ContainsFunc(img.Names, func(n images.Name) bool { return named(n.Ref) })) {
+			trust.Digests = append(trust.Digests, img.Digest)
+		}
+	}
+	slices.Sort(trust.Digests)
+	return trust
 }
 
 // users returns, by digest, the jobs that use each image loaded into the cluster. A job counts if one of its stored versions

@@ -85,9 +85,13 @@ var accepted = strings.Join([]string{
 
 // Manifest fetches the manifest with a tag or digest.
 func (c *Client) Manifest(ctx context.Context, reference string) (*Manifest, error) {
+	return c.manifest(ctx, "manifests/"+reference)
+}
+
+func (c *Client) manifest(ctx context.Context, path string) (*Manifest, error) {
 	var m *Manifest
 	err := c.retry(ctx, func() error {
-		body, header, err := c.read(ctx, http.MethodGet, "manifests/"+reference, accepted)
+		body, header, err := c.read(ctx, http.MethodGet, path, accepted)
 		if err != nil {
 			return err
 		}
@@ -96,6 +100,11 @@ func (c *Client) Manifest(ctx context.Context, reference string) (*Manifest, err
 		return nil
 	})
 	return m, err
+}
+
+// Referrers fetches the index of the manifests that refer to a digest, or its first page.
+func (c *Client) Referrers(ctx context.Context, digest string) (*Manifest, error) {
+	return c.manifest(ctx, "referrers/"+digest)
 }
 
 // Digest resolves a tag to a digest with a HEAD request, which Docker Hub does not count as a pull. It returns "" if the

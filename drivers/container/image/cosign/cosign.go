@@ -1,0 +1,217 @@
+// Package cosign finds and checks the signatures that cosign stores beside an image in its registry.
+//
+// It reads both formats: a payload of "simple signing" under the tag sha256-HASH.sig, and a Sigstore bundle among the image's
+// referrers, which a registry lists through its referrers API or under the tag sha256-HASH. Nothing that the registry says about a
+// signature is believed: only the signed payload tells which image it is for. Transparency logs and certificates are not consulted.
+package cosign
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/drivers/container/image/registry"
+	"github.com/steppe-project/steppe/model/images/signing"
+)
+
+const (
+	simpleLayer      = "application/vnd.dev.cosign.simplesigning.v1+json"
+	simpleAnnotation = "dev.cosignproject.cosign/signature"
+	simpleType       = "cosign container image signature"
+
+	bundleLayer     = "application/vnd.dev.sigstore.bundle"
+	statementType   = "application/vnd.in-toto+json"
+	signedPredicate = "https://sigstore.dev/cosign/sign/v1"
+
+	// maxRequests limits the manifests and blobs that are read for one image, and maxSignatures the signatures of one bundle.
+	maxRequests   = 200
+	maxSignatures = 16
+	maxBlobBytes  = 256 << 10
+)
+
+// Why an image is refused.
+var (
+	ErrUnsigned = errors.New("is not signed")
+	ErrWrongKey = errors.New("is signed, but with none of the namespace's keys")
+	ErrCopied   = errors.New("has a signature that was made for another image")
+)
+
+// descriptor and manifest are more lenient than the library's types, so that one odd referrer does not hide the others.
+type descriptor struct {
+	MediaType, Digest string
+	Size              int64
+	Annotations       map[string]string
+}
+
+type manifest struct{ Layers, Manifests []descriptor }
+
+// signed is a message with its signatures, and the images that it vouches for.
+type signed struct {
+	message    []byte
+	signatures [][]byte
+	digests    []string
+}
+
+// search looks for a signature of one image.
+type search struct {
+	src      *registry.Client
+	keys     []signing.Key
+	digest   string
+	requests int
+	signer   string // the ID of the key, once a signature has passed
+	why      error
+}
+
+// Verify returns the ID of a key that has signed the manifest with a digest. If there is none, the error is one of this package. Any
+// other error means that the registry could not be asked.
+func Verify(ctx context.Context, src *registry.Client, digest string, keys []signing.Key) (string, error) {
+	s := &search{src: src, keys: keys, digest: digest, why: ErrUnsigned}
+	tag := strings.Replace(digest, ":", "-", 1)
+	for _, get := range []func() (*registry.Manifest, error){
+		func() (*registry.Manifest, error) { return src.Manifest(ctx, tag+".sig") },
+		func() (*registry.Manifest, error) { return src.Manifest(ctx, tag) },
+		func() (*registry.Manifest, error) { return src.Referrers(ctx, digest) },
+	} {
+		m, err := get()
+		if err == nil {
+			err = s.walk(ctx, m, true)
+		}
+		if s.signer != "" || !absent(err) {
+			return s.signer, err
+		}
+	}
+	return "", s.why
+}
+
+// absent reports whether a request succeeded or found nothing. Registries answer in many ways for what they lack, and this one has
+// just delivered the image, so every lasting refusal counts.
+func absent(err error) bool {
+	e, ok := errors.AsType[*registry.Error](err)
+	return err == nil || ok && !e.Temporary()
+}
+
+// walk checks the layers of a manifest, and with top set those of the manifests that it lists. The types in a list of referrers are
+// ignored, because cosign has written wrong ones.
+func (s *search) walk(ctx context.Context, from *registry.Manifest, top bool) error {
+	var m manifest
+	if json.Unmarshal(from.Body, &m) != nil {
+		return nil
+	}
+	for _, l := range slices.Backward(m.Layers) { // the newest signature is the likeliest
+		if err := s.check(ctx, l); s.signer != "" || !absent(err) {
+			return err
+		}
+	}
+	for _, d := range slices.Backward(m.Manifests) {
+		if !top || !s.mayRead(d) {
+			continue
+		}
+		referrer, err := s.src.Manifest(ctx, d.Digest)
+		if err == nil {
+			err = s.walk(ctx, referrer, false)
+		}
+		if s.signer != "" || !absent(err) {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *search) mayRead(d descriptor) bool {
+	s.requests++
+	hex, ok := strings.CutPrefix(d.Digest, "sha256:")
+	return ok && strings.Trim(hex, "0123456789abcdef") == "" && d.Size <= maxBlobBytes && s.requests <= maxRequests
+}
+
+// check reads a layer, if it may be a signature, and notes what it proves.
+func (s *search) check(ctx context.Context, l descriptor) error {
+	if l.MediaType != simpleLayer && !strings.HasPrefix(l.MediaType, bundleLayer) || !s.mayRead(l) {
+		return nil
+	}
+	blob, err := s.src.Blob(ctx, l.Digest, -1)
+	if err != nil {
+		return err
+	}
+	defer blob.Close()
+	data, err := io.ReadAll(io.LimitReader(blob, maxBlobBytes))
+	if err != nil {
+		return err
+	}
+	if l.MediaType == simpleLayer {
+		s.judge(parseSimple(data, l.Annotations[simpleAnnotation]))
+	} else {
+		s.judge(parseBundle(data))
+	}
+	return nil
+}
+
+func (s *search) judge(found *signed) {
+	if found == nil {
+		return
+	}
+	i := slices.IndexFunc(s.keys, func(k signing.Key) bool {
+		return slices.ContainsFunc(found.signatures, func(signature []byte) bool { return k.Signed(found.message, signature) })
+	})
+	switch {
+	case !slices.Contains(found.digests, s.digest):
+		s.why = ErrCopied
+	case i >= 0:
+		s.signer = s.keys[i].ID
+	case s.why == ErrUnsigned:
+		s.why = ErrWrongKey
+	}
+}
+
+// parseSimple returns nil for anything but the signature of an image.
+func parseSimple(payload []byte, signature string) *signed {
+	var p struct {
+		Critical struct {
+			Type  string
+			Image struct {
+				Digest string `json:"docker-manifest-digest"`
+			}
+		}
+	}
+	raw, err := base64.StdEncoding.DecodeString(signature)
+	if err != nil || json.Unmarshal(payload, &p) != nil || p.Critical.Type != simpleType {
+		return nil
+	}
+	return &signed{message: payload, signatures: [][]byte{raw}, digests: []string{p.Critical.Image.Digest}}
+}
+
+// parseBundle returns nil for anything but the signature of an image. An attestation, such as a report of vulnerabilities, has the
+// same form and may have the same key, but approves nothing.
+func parseBundle(data []byte) *signed {
+	var bundle struct {
+		DSSEEnvelope struct {
+			Payload     []byte
+			PayloadType string
+			Signatures  []struct{ Sig []byte }
+		}
+	}
+	var statement struct {
+		PredicateType string
+		Subject       []struct{ Digest map[string]string }
+	}
+	e := &bundle.DSSEEnvelope
+	if json.Unmarshal(data, &bundle) != nil || e.PayloadType != statementType || len(e.Signatures) > maxSignatures {
+		return nil
+	}
+	if json.Unmarshal(e.Payload, &statement) != nil || statement.PredicateType != signedPredicate {
+		return nil
+	}
+	// DSSE signs the payload together with its type.
+	out := &signed{message: fmt.Appendf(nil, "DSSEv1 %d %s %d %s", len(e.PayloadType), e.PayloadType, len(e.Payload), e.Payload)}
+	for _, s := range e.Signatures {
+		out.signatures = append(out.signatures, s.Sig)
+	}
+	for _, s := range statement.Subject {
+		out.digests = append(out.digests, "sha256:"+s.Digest["sha256"])
+	}
+	return out
+}

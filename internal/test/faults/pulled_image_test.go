@@ -1,0 +1,158 @@
+package faults
+
+import (
+	"cmp"
+	"crypto/rand"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/steppe-project/steppe/internal/test/imagetest"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/tenancy"
+)
+
+var imageMB = flag.Int("image-mb", 8, "the size of the image in TestLayersComeFromPeers")
+
+// pullSite is a cluster beside a registry.
+type pullSite struct {
+	*Site
+	registry imagetest.Registry
+	host     string
+	program  []byte // a layer with /guest
+	server   *Agent
+	nodes    []*Agent
+}
+
+func newPullSite(t *testing.T, servers, nodes int) *pullSite {
+	program := guestProgram(t)
+	s := &pullSite{Site: NewSite(t, Namespaces), host: subnet + "1:5000", program: imagetest.Layer("guest", must(os.ReadFile(program)))}
+	l := must(inSpace("/run/netns/"+s.space("hub"), func() (net.Listener, error) { return net.Listen("tcp", s.host) }))
+	web := &httptest.Server{Listener: l, Config: &http.Server{Handler: &s.registry}}
+	web.Start()
+	t.Cleanup(web.Close)
+	var all []*Agent
+	for i := range servers {
+		conf := fmt.Sprintf("server {\n enabled = true\n bootstrap_expect = %d\n retry_join = [%q]\n retry_interval = \"1s\"\n}\n", servers, subnet+"11")
+		all = append(all, s.Agent(fmt.Sprint("s", i), conf))
+	}
+	s.server = all[0]
+	plugin := fmt.Sprintf("plugin \"docker\" {\n config {\n registry %q { insecure = true }\n }\n}\n", s.host)
+	for i := range nodes {
+		s.nodes = append(s.nodes, s.Agent(fmt.Sprint("c", i), clientOf(all[i%servers])+plugin))
+	}
+	for _, a := range append(all, s.nodes...) {
+		a.Start()
+	}
+	s.Await("the nodes run containers", 2*Patience, func() error {
+		list, _, err := s.server.API.Nodes().List(short(), nil)
+		for _, n := range list {
+			if d := n.Drivers["container"]; d == nil || !d.Healthy {
+				return fmt.Errorf("node %s has the driver %+v", n.Name, d)
+			}
+		}
+		if err == nil {
+			_, err = s.server.API.Cluster().ActivateFeature(short(), 0)
+		}
+		return cmp.Or(err, s.server.Nodes(nodes))
+	})
+	return s
+}
+
+func (s *pullSite) job(id, kind, image string) *model.Job {
+	job := s.Script(id, kind, "docker", 1, "")
+	task := job.TaskGroups[0].Tasks[0]
+	task.Config = map[string]any{"image": s.host + "/" + image, "network_mode": "host", "command": "/guest", "args": []string{"page", "0"}}
+	task.Resources.MemoryMB = 64
+	return job
+}
+
+// awaitEvent waits until a task of the job has an event with some words.
+func (s *pullSite) awaitEvent(job, words string) {
+	s.t.Helper()
+	s.Await(words, Patience, func() error {
+		allocs, _, err := s.server.API.Jobs().Allocations(short(), job, true, nil)
+		if text := string(must(json.Marshal(allocs))); !strings.Contains(text, words) {
+			return fmt.Errorf("%v: %s", err, text)
+		}
+		return nil
+	})
+}
+
+// Five nodes, which are connected to different servers, start one image at the same moment.
+func TestLayersComeFromPeers(t *testing.T) {
+	s := newPullSite(t, 3, 5)
+	noise := make([]byte, max(*imageMB<<20-len(s.program), 0))
+	must(rand.Read(noise))
+	data := imagetest.Layer("data", noise)
+	size := int64(len(s.program) + len(data))
+	s.registry.Push("web", "1", s.program, data)
+	s.server.Register(s.job("web", model.JobTypeSystem, "web:1"))
+	s.server.AwaitRunning("web", len(s.nodes))
+	sent := s.registry.Sent.Load()
+	t.Logf("the image has %.1f MB, and the registry has sent %.1f MB", float64(size)/1e6, float64(sent)/1e6)
+	if sent > size*3/2 {
+		t.Errorf("the registry has sent %d bytes for an image of %d", sent, size)
+	}
+
+	t.Log("a node's copy of the next image is damaged before the others ask for it")
+	first := s.job("first", model.JobTypeService, "damaged:1")
+	first.Constraints = []*model.Constraint{{LTarget: "${node.unique.name}", Operand: "=", RTarget: s.nodes[0].Name}}
+	s.registry.Push("damaged", "1", s.program, imagetest.Layer("more", noise))
+	s.server.Register(first)
+	s.server.AwaitRunning("first", 1)
+	for _, file := range must(filepath.Glob(s.nodes[0].DataDir + "/images/shared/" + strings.Repeat("?", 64))) {
+		must(0, os.WriteFile(file, make([]byte, must(os.Stat(file)).Size()), 0o600))
+	}
+	s.registry.Sent.Store(0)
+	s.server.Register(s.job("others", model.JobTypeSystem, "damaged:1"))
+	s.server.AwaitRunning("others", len(s.nodes))
+	if sent := s.registry.Sent.Load(); sent < int64(len(noise)) {
+		t.Errorf("the registry has sent only %d bytes", sent)
+	}
+}
+
+func TestOnlySignedImagesStart(t *testing.T) {
+	s := newPullSite(t, 1, 1)
+	ours, other := imagetest.NewKey(), imagetest.NewKey()
+	demand := func(k imagetest.Key) {
+		rules := &tenancy.Capabilities{SignedImages: &tenancy.SignedImages{Keys: []string{k.Public}}}
+		must(0, s.server.API.Namespaces().Apply(short(), &tenancy.Namespace{Name: model.DefaultNamespace, Capabilities: rules}))
+	}
+	demand(ours)
+	s.registry.Sign("web", s.registry.Push("web", "latest", s.program), ours)
+	s.registry.Push("web", "unsigned", s.program, imagetest.Layer("more", nil))
+	s.server.Register(s.job("web", model.JobTypeService, "web"))
+	s.server.Register(s.job("unsigned", model.JobTypeService, "web:${NOMAD_JOB_NAME}"))
+	s.server.AwaitRunning("web", 1)
+	s.awaitEvent("unsigned", "is not signed")
+
+	t.Log("without the registry, a restarted agent restarts the task")
+	s.registry.Down.Store(true)
+	s.nodes[0].Signal(syscall.SIGKILL)
+	s.nodes[0].Start()
+	id := must(s.server.Allocs("web"))[0].ID
+	s.Await("the task is restarted", Patience, func() error {
+		_, err := s.server.CLI("alloc", "restart", id)
+		return err
+	})
+	s.awaitEvent("web", "Using the node's copy")
+	s.server.AwaitRunning("web", 1)
+	s.registry.Down.Store(false)
+
+	t.Log("another key stops nothing, and counts at the next start")
+	demand(other)
+	s.server.Register(s.job("later", model.JobTypeService, "web")) // its assignment arrives after the new key
+	s.awaitEvent("later", "none of the namespace's keys")
+	s.server.AwaitRunning("web", 1)
+	_, _ = s.server.CLI("alloc", "restart", id) // it may report the refusal
+	s.awaitEvent("web", "none of the namespace's keys")
+}
