@@ -36,7 +36,8 @@ func (h *Handlers) allocDebug(ctx context.Context, r *msg.AllocDebugRequest) (*m
 	if a == nil || snap.Node(a.NodeID) == nil {
 		return nil, model.Errorf(model.CodeNotFound, "alloc not found")
 	}
-	if level, _ := strconv.Atoi(snap.Node(a.NodeID).Attributes[model.AttrLevel]); feature.Level(level) < feature.Operators {
+	needed := max(feature.Operators, snap.Namespace(a.Namespace).NodeLevel())
+	if level, _ := strconv.Atoi(snap.Node(a.NodeID).Attributes[model.AttrLevel]); feature.Level(level) < needed {
 		return nil, model.Errorf(model.CodeInvalid, "node %s cannot add containers to an instance: upgrade its agent", a.NodeName)
 	}
 	if err := a.CheckDebugTasks(r.Tasks); err != nil {

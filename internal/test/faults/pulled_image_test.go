@@ -144,8 +144,12 @@ func TestOnlySignedImagesStart(t *testing.T) {
 		_, err := s.server.CLI("alloc", "restart", id)
 		return err
 	})
-	s.awaitEvent("web", "Using the node's copy")
-	s.server.AwaitRunning("web", 1)
+	s.Await("the task has started twice", Patience, func() error {
+		if task := must(s.server.Allocs("web"))[0].TaskStates["t"]; task.Restarts == 0 || task.State != "running" {
+			return fmt.Errorf("task = %+v", task)
+		}
+		return nil
+	})
 	s.registry.Down.Store(false)
 
 	t.Log("another key stops nothing, and counts at the next start")
