@@ -138,7 +138,7 @@ var containers = []string{
 	"alloc_dir", "allow_caps", "allow_devices", "allow_host_network_admin",
 	"allow_privileged", "allow_runtimes", "auth", "container_exists_attempts", "data_dir", "disable_log_collection", "endpoint",
 	"extra_labels", "gc", "image_pull_timeout", "infra_image", "infra_image_pull_timeout", "logging", "nvidia_runtime", "pids_limit",
-	"pull_activity_timeout", "registry", "socket_path", "tls", "volumes",
+	"pull_activity_timeout", "registry", "share_layers", "socket_path", "tls", "volumes",
 }
 
 // plugins checks the configuration of built-in drivers, where a misspelling could silently leave a driver

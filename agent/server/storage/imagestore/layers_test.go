@@ -334,7 +334,8 @@ func TestOnlyTheNamespacesOwnBuildsAreTrusted(t *testing.T) {
 		builds bool
 		want   []string
 	}{{web, false, nil}, {web, true, []string{digestOf("default")}}, {"localhost/web:${meta.tag}", true, []string{digestOf("default")}}, {"redis", true, nil}} {
-		job := &model.Job{Namespace: "default", TaskGroups: []*model.TaskGroup{{Tasks: []*model.Task{{Driver: "docker", Config: map[string]any{"image": c.image}}}}}}
+		task := &model.Task{Driver: "docker", Config: map[string]any{"image": c.image}}
+		job := &model.Job{Namespace: "default", TaskGroups: []*model.TaskGroup{{Tasks: []*model.Task{task}}}}
 		txn := w.log.Store.Begin(w.log.Store.Snapshot().Index() + 1)
 		txn.Put(&tenancy.Namespace{Name: "default", Capabilities: &tenancy.Capabilities{SignedImages: &tenancy.SignedImages{TrustBuilds: c.builds}}})
 		txn.Publish()
