@@ -104,6 +104,7 @@ func (d *Driver) start(ctx context.Context, c *plugins.TaskConfig, f *container.
 	s := f.Plan.Shim
 	s.Path, s.Args = "/proc/self/exe", []string{"steppe", followArg, d.runtime.socket, dir}
 	s.Files, s.OOMScoreAdj = nil, nil
+	s.Join = f.Plan.Scope.JoinFiles() // the agent takes a task whose cgroup is empty for one that it cannot pause
 	return cmp.Or(unstage(dir), os.WriteFile(filepath.Join(dir, idFile), []byte(id), 0o600))
 }
 
