@@ -247,7 +247,12 @@ func TestCRI(t *testing.T) {
 	    }
 	  }
 	}`))
-	s.expect("out of memory", "explain", "batch")
+	s.Await("the log is written, and the second task outgrows its memory", 4*Patience, func() error {
+		if out, _ := s.agent.CLI("explain", "batch"); !strings.Contains(out, "out of memory") {
+			return errors.New(out)
+		}
+		return nil
+	})
 	s.expect("talked", "logs", "-task", "grow", "batch")
 	log := must(os.ReadFile(filepath.Join(s.agent.DataDir, "alloc", must(s.agent.Allocs("batch"))[0].ID, "alloc/logs/talk.stdout.0")))
 	if want := strings.Repeat(string(must(exec.Command("seq", "200000").Output())), 3); string(log) != want {
