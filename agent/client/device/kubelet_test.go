@@ -73,7 +73,8 @@ func socketDir(t *testing.T) string {
 
 func startKubelet(t *testing.T, dir string, patience time.Duration) *kubeletNode {
 	n := &kubeletNode{t: t, Set: New(Config{
-		CDIDirs: []string{dir}, KubeletDir: dir, File: filepath.Join(dir, "saved"), Patience: patience, Changed: func() {}, Logger: slog.New(slog.DiscardHandler),
+		CDIDirs: []string{dir}, KubeletDir: dir, File: filepath.Join(dir, "saved"), Patience: patience,
+		Changed: func() {}, Logger: slog.New(slog.DiscardHandler),
 	})}
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
@@ -142,7 +143,8 @@ func TestKubeletPlugin(t *testing.T) {
 	p := n.plug("one.sock")
 	n.shows("example.org/radio/kubelet a works\nexample.org/radio/kubelet b fails", true)
 	r, err := n.Reserve(t.Context(), radioA, true)
-	if err != nil || r.Env["RADIO"] != "a" || r.Devices[0].TaskPath != "/dev/radio" || !r.Mounts[0].ReadOnly || !strings.Contains(string(r.Edits), "/dev/card") {
+	if err != nil || r.Env["RADIO"] != "a" || r.Devices[0].TaskPath != "/dev/radio" || !r.Mounts[0].ReadOnly ||
+		!strings.Contains(string(r.Edits), "/dev/card") {
 		t.Fatalf("reservation = %+v, %v, want the variable, the device, the mount and the CDI device", r, err)
 	}
 

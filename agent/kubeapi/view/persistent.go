@@ -52,7 +52,8 @@ func (r *Reader) volume(v *corev1.PersistentVolume) {
 	bound := v.Spec.ClaimRef != nil
 	for row := range r.snap.ObjectsOfKind("", claimKind, "") {
 		mentions := bytes.Contains(row.Manifest, []byte(v.Name)) || strings.Contains(row.Memo[kube.MemoVolumes], v.Name)
-		if (mentions || offers(r.snap.NodesOffering(row.Key.Name), row.Key.Name, v)) && r.boundVolume(r.manifest(row).(*corev1.PersistentVolumeClaim)) == v.Name {
+		likely := mentions || offers(r.snap.NodesOffering(row.Key.Name), row.Key.Name, v)
+		if likely && r.boundVolume(r.manifest(row).(*corev1.PersistentVolumeClaim)) == v.Name {
 			bound = true
 			dependsOn(v, row.ModifyIndex)
 		}

@@ -58,10 +58,11 @@ func Serve(ctx context.Context, dir string, registered func(*Plugin)) error {
 	defer server.Stop()
 	protocol.RegisterRegistrationServer(server, &registry{dir: dir, registered: registered})
 	defer context.AfterFunc(ctx, server.Stop)()
-	if err := server.Serve(l); ctx.Err() == nil {
-		return err
+	err = server.Serve(l)
+	if ctx.Err() != nil {
+		return nil
 	}
-	return nil
+	return err
 }
 
 // listen first removes the sockets of all plugins, which is their signal to register again.
