@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/observe/history"
 	"github.com/steppe-project/steppe/bench/proc"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/timeline"
 )
 
 // noHistory keeps the harness from giving a server a history.
@@ -52,6 +53,11 @@ func TestServerWithoutHistoryAsksAnother(t *testing.T) {
 	}
 	if _, err := first.jobsAt(began.Add(-time.Minute)); err == nil || !strings.Contains(err.Error(), "The history begins at") {
 		t.Errorf("before the history: got %v", err)
+	}
+	q := &msg.TimelineQuery{QueryOptions: msg.QueryOptions{Stale: true}, Query: timeline.Query{Range: timeline.Range{Since: between.UnixNano()}}}
+	out, err := msg.TimelineRead.Call(t.Context(), second.call, q)
+	if err != nil || len(out.Gaps) > 0 || !slices.ContainsFunc(out.Events, func(e timeline.Event) bool { return e.Job == "late" }) {
+		t.Errorf("got %+v, %v; want the late job and no gap", out, err)
 	}
 }
 
