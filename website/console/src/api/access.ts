@@ -11,6 +11,8 @@ export interface Namespace {
     Registries?: string[];
     NFSExports?: string[];
     NoRoot?: boolean;
+    UserNamespaces?: boolean;
+    SignedImages?: { Keys: string[]; TrustBuilds?: boolean };
   } | null;
 }
 

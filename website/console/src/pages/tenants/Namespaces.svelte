@@ -32,6 +32,8 @@
     const parts = [
       level && `Pod Security: ${level}`,
       rules?.NoRoot && 'no root',
+      rules?.UserNamespaces && 'user namespaces',
+      rules?.SignedImages && (rules.SignedImages.TrustBuilds ? 'signed or built images' : 'signed images'),
       list('hosts', rules?.RouteHosts),
       list('registries', rules?.Registries),
       list('backends', rules?.OutsideBackends),
