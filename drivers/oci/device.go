@@ -36,9 +36,10 @@ func Device(n *plugins.DeviceNode) (*devices.Device, error) {
 	default:
 		return nil, fmt.Errorf("device %s: it is not a device", n.HostPath)
 	}
-	if !d.Permissions.IsValid() {
+	if strings.Trim(n.Permissions, "rwm") != "" {
 		return nil, fmt.Errorf("device %s: permissions %q are not of r, w and m", n.HostPath, n.Permissions)
 	}
+	d.Permissions = d.Permissions.Union("") // libcontainer takes them only in this order, and device plugins write "mrw"
 	return d, nil
 }
 

@@ -38,3 +38,15 @@ func TestPropagation(t *testing.T) {
 		t.Error("an unknown propagation mode was accepted")
 	}
 }
+
+func TestDevicePermissionsInAnyOrder(t *testing.T) {
+	for given, want := range map[string]string{"": "rwm", "mrw": "rwm", "wr": "rw", "rx": ""} {
+		got := ""
+		if d, err := Device(&plugins.DeviceNode{HostPath: "/dev/null", Permissions: given}); err == nil {
+			got = string(d.Permissions)
+		}
+		if got != want {
+			t.Errorf("permissions %q = %q, want %q", given, got, want)
+		}
+	}
+}
