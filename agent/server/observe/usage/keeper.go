@@ -73,8 +73,8 @@ type Keeper struct {
 
 	// Reports have their own lock, so that a large history query does not block the nodes' reports.
 	reportsMu sync.Mutex
-	reports   map[string]*report          // by node
-	unshared  map[string]*report          // reports from nodes that are not yet forwarded to the other servers
+	reports   map[string]*report    // by node
+	unshared  map[string]*report    // reports from nodes that are not yet forwarded to the other servers
 	filters   map[string]nodeFilter // by node; they outlast the reports
 
 	mu      sync.RWMutex
