@@ -72,6 +72,8 @@ type UsageSeries struct {
 // UsageHoursRequest asks a server for its stored sums of the hours that begin at these times, in seconds since 1970.
 type UsageHoursRequest struct {
 	Hours []int64
+	// Without Hours, it asks for the records of the last day that have samples after After and before Before.
+	After, Before int64
 }
 
 // UsageHoursResponse has as many of the sums as fit into a message, by their hour and as they are stored. It is empty if there are none.

@@ -1,6 +1,7 @@
 package usage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -43,6 +44,8 @@ type disk struct {
 	mu      sync.Mutex
 	pending totals // the five minutes that have not ended
 	failing bool
+	// The server was not recording between the samples of these times. resumed is 0 until the first one of this run.
+	stopped, resumed int64
 }
 
 func openDisk(l Limits, log *slog.Logger) (*disk, error) {
@@ -63,6 +66,7 @@ func openDisk(l Limits, log *slog.Logger) (*disk, error) {
 func (d *disk) add(now time.Time, rows []row) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.resumed = cmp.Or(d.resumed, now.Unix())
 	if !now.Truncate(fineStep).Equal(time.Unix(d.pending.from, 0).Truncate(fineStep)) {
 		d.flush()
 	}
@@ -203,10 +207,13 @@ func (d *disk) fetch(ctx context.Context, peer rpc.Caller, missing []int64) ([]i
 	return missing, nil
 }
 
-func (k *Keeper) hoursOut(_ context.Context, r *msg.UsageHoursRequest) (*msg.UsageHoursResponse, error) {
+func (k *Keeper) hoursOut(ctx context.Context, r *msg.UsageHoursRequest) (*msg.UsageHoursResponse, error) {
 	out := &msg.UsageHoursResponse{}
-	if k.disk == nil || len(r.Hours) == 0 {
+	if k.disk == nil {
 		return out, nil
+	}
+	if len(r.Hours) == 0 {
+		return k.disk.between(ctx, r.After, r.Before)
 	}
 	size := 0
 	_, err := k.disk.hourly.Scan(time.Unix(slices.Min(r.Hours), 0), time.Unix(slices.Max(r.Hours), 0), func(t time.Time, data []byte) error {
@@ -233,6 +240,9 @@ func (k *Keeper) maintainer(ctx context.Context) func() {
 		k.disk.hourly.Trim(now)
 		end := now.Add(-3 * usage.Step).Truncate(time.Hour) // by then its last five minutes are stored
 		peers := k.cfg.Peers()
+		if !k.disk.catchUp(ctx, now, peers) { // before any hour is summed from a part of it
+			return
+		}
 		if next := [2]int64{end.Unix(), int64(len(peers))}; next != done {
 			if err := k.disk.complete(ctx, end, peers); err != nil {
 				k.cfg.Logger.Debug("the history of usage is not complete yet", "error", err)
@@ -246,6 +256,7 @@ func (k *Keeper) maintainer(ctx context.Context) func() {
 // restore fills the history in memory from the records of the last day.
 func (k *Keeper) restore(ctx context.Context, now time.Time) error {
 	return scan(ctx, k.disk.fine, now.Add(-usage.Kept), now, nil, func(r *record) {
+		k.disk.stopped = max(k.disk.stopped, r.To)
 		k.mu.Lock()
 		defer k.mu.Unlock()
 		from, to := time.Unix(r.From, 0), time.Unix(r.To, 0)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -94,12 +95,38 @@ func TestNewServerFetchesTheHours(t *testing.T) {
 	first := c.storing(t.TempDir())
 	c.pass(first, time.Hour, 100)
 	c.pass(first, 62*time.Minute, 200)
+	c.now = c.now.Add(30 * time.Hour) // so that only the hours have the above
+	c.pass(first, 2*time.Minute, 200)
 	second := c.storing(t.TempDir())
-	c.pass(second, time.Minute, 300)
+	c.pass(second, 2*time.Minute, 400)
+	first.maintainer(t.Context())()
 	for range 2 {
 		second.maintainer(t.Context())()
 	}
-	c.wantHours(second, "[100 200 300]")
+	c.wantHours(second, "[100 200 200 "+strings.Repeat("NaN ", 29)+"300]")
+}
+
+func TestRestartedServerFetchesWhatItMissed(t *testing.T) {
+	c := onTheHour(t)
+	dir := t.TempDir()
+	first, second := c.storing(t.TempDir()), c.storing(dir)
+	for step := range 120 {
+		if step == 100 { // it has crashed at step 40
+			second = c.storing(dir)
+		}
+		for _, k := range []*Keeper{first, second} {
+			if k == first || step < 40 || step >= 100 {
+				c.report(k, "a", 100, "web@a")
+				k.record(c.now)
+			}
+		}
+		c.now = c.now.Add(usage.Step)
+	}
+	second.maintainer(t.Context())()
+	out, err := second.namespaces(t.Context(), &msg.UsageQuery{QueryOptions: msg.QueryOptions{Namespace: "*"}, Window: usage.Window{Since: month}})
+	if err != nil || out.Namespaces[0].Measured != 120*usage.Step {
+		t.Errorf("got %+v, %v, want 20 minutes measured", out.Namespaces[0], err)
+	}
 }
 
 func TestClockStepsBack(t *testing.T) {

@@ -1,0 +1,92 @@
+package usage
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model/usage"
+)
+
+const stepSeconds = int64(usage.Step / time.Second)
+
+// catchUp fetches, once in a run, what the other servers recorded of the last day while this one did not. It returns false if
+// this server has not begun to record.
+func (d *disk) catchUp(ctx context.Context, now time.Time, peers []rpc.Caller) bool {
+	d.mu.Lock()
+	resumed := d.resumed
+	d.mu.Unlock()
+	if resumed == 0 || len(peers) == 0 {
+		return resumed != 0
+	}
+	d.stopped = max(d.stopped, now.Add(-fineKept).Unix())
+	for _, peer := range peers {
+		for d.stopped+stepSeconds < resumed && d.fetchMissed(ctx, peer, resumed) {
+		}
+	}
+	d.stopped = resumed
+	return true
+}
+
+// fetchMissed stores one message of records, and reports whether that has moved stopped forward.
+func (d *disk) fetchMissed(ctx context.Context, peer rpc.Caller, before int64) bool {
+	ctx, cancel := context.WithTimeout(ctx, fetchPatience)
+	defer cancel()
+	got, err := msg.UsageHours.Call(ctx, peer, &msg.UsageHoursRequest{After: d.stopped, Before: before})
+	if err != nil {
+		return false
+	}
+	began := d.stopped
+	for _, data := range got.Records {
+		var r record
+		if _, err := r.UnmarshalMsg(data); err != nil || d.fine.Append(time.Unix(r.From, 0), data) != nil {
+			return false
+		}
+		d.stopped = max(d.stopped, r.To)
+	}
+	return d.stopped > began
+}
+
+// between returns the oldest records with samples between two times, cut to those.
+func (d *disk) between(ctx context.Context, after, before int64) (*msg.UsageHoursResponse, error) {
+	out := &msg.UsageHoursResponse{}
+	// A server that has caught up itself has written its records out of order.
+	var starts []int64
+	err := d.read(ctx, time.Unix(after, 0).Truncate(fineStep), time.Unix(before, 0), fineStep, func(r *record) {
+		if r.To >= after+stepSeconds && r.From <= before-stepSeconds {
+			starts = append(starts, r.From)
+		}
+	})
+	slices.Sort(starts)
+	size := 0
+	for _, start := range slices.Compact(starts) {
+		if err != nil || size > hoursBytes {
+			break
+		}
+		err = d.read(ctx, time.Unix(start, 0), time.Unix(start, 0), fineStep, func(r *record) {
+			r.cut(after+stepSeconds, before-stepSeconds)
+			data, _ := r.MarshalMsg(nil) // strings and numbers always encode
+			out.Records = append(out.Records, data)
+			size += len(data)
+		})
+	}
+	return out, err
+}
+
+// cut narrows a record to the samples of a shorter time. Its means stay, and weigh less.
+func (r *record) cut(from, to int64) {
+	whole := r.To - r.From + stepSeconds
+	r.From = max(r.From, from)
+	r.To = max(r.From, min(r.To, to))
+	share := func(samples int32) int32 { return max(1, int32(int64(samples)*(r.To-r.From+stepSeconds)/whole)) }
+	for i := range r.Rows {
+		r.Rows[i].Samples = share(r.Rows[i].Samples)
+		for j := range r.Rows[i].Tasks {
+			task := &r.Rows[i].Tasks[j]
+			task.CPU *= float64(share(task.Samples)) / float64(max(1, task.Samples))
+			task.Samples = share(task.Samples)
+		}
+	}
+}
