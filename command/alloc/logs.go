@@ -80,6 +80,9 @@ func (s *logSession) prepare(name string, now time.Time) error {
 	if err := cmp.Or(errSince, errUntil); err != nil {
 		return err
 	}
+	if since > now.UnixNano() && !s.follow {
+		s.o.Say("Warning: -since is in the future, by this machine's clock.")
+	}
 	s.query = logsearch.Query{Name: name, Group: s.group, Since: since, Until: until, Grep: s.grep}
 	if s.stdout && !s.stderr {
 		s.query.Type = "stdout"

@@ -69,6 +69,9 @@ func (s *stats) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return model.Errorf(model.CodeInvalid, "-since: %w", err)
 	}
+	if since < 0 {
+		return model.Errorf(model.CodeInvalid, "-since: %q is in the future: give a time such as 15m or 30d", s.sinceText)
+	}
 	s.since = since.Round(time.Second)
 	if err := s.window(0).Validate(); err != nil {
 		return err
