@@ -347,7 +347,8 @@ func (s *Server) register() {
 	noderelay.New(noderelay.Config{Store: d.Store, Server: srv, Tunnels: d.Tunnels, Login: s.logins.Login}).Register(srv)
 	operator.New(operator.Config{
 		ID: s.cfg.ID, Store: d.Store, Host: d.Host, Members: d.Members, Federated: d.Federated, Health: s.autopilot.Health, Region: s.cfg.Region,
-		Reach: s.reach, Caller: srv.Caller(), Leaving: s.autopilot.Leaving, ReleaseBackup: s.backups.Release, PlanRestore: d.PlanRestore, Take: s.objects.Take,
+		Restored: s.newTimeline().Restored, Caller: srv.Caller(), Reach: s.reach,
+		Leaving: s.autopilot.Leaving, ReleaseBackup: s.backups.Release, PlanRestore: d.PlanRestore, Take: s.objects.Take,
 	}).Register(srv)
 	(&enroll.Handlers{ID: s.cfg.ID, Addr: s.cfg.Addr, Region: s.cfg.Region, Store: d.Store, Host: d.Host, Members: d.Members,
 		Federated: d.Federated, Reach: s.reach, Node: srv.Node}).Register(srv)

@@ -60,7 +60,8 @@ func (s *span) read() (timeline.Range, error) {
 
 func sayCut(o *base.IO, at int64) {
 	if at != 0 {
-		o.Say("There is more: some lines up to %s are left out. To see them, raise -limit, or add -until %s", stamp(at), quoted(at+int64(time.Second)))
+		exact := time.Unix(0, at).Format(time.RFC3339Nano) // a whole second may hold more lines than the limit
+		o.Say("There is more: some lines up to %s are left out. To see them, raise -limit, or add -until %s", stamp(at), exact)
 	}
 }
 
@@ -145,7 +146,7 @@ func sentence(e *timeline.Event, everywhere bool) string {
 	}
 	if e.Count > max(1, e.Instances) {
 		text += fmt.Sprintf("  (%d times until %s)", e.Count, last)
-	} else if e.Until-e.Time >= int64(time.Minute) {
+	} else if e.Until-e.Time >= int64(10*time.Second) {
 		text += "  (until " + last + ")"
 	}
 	return text

@@ -18,6 +18,7 @@ import (
 	"context"
 	"encoding/hex"
 	"slices"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/consensus/autopilot"
@@ -36,6 +37,8 @@ type Config struct {
 	// ReleaseBackup ends the pause that follows restoring a cluster from a backup.
 	ReleaseBackup func(context.Context, *msg.BackupReleaseRequest) (*msg.BackupReleaseResponse, error)
 	PlanRestore   Planner
+	// Restored is told of a restore, with the time at which its snapshot was saved.
+	Restored func(ctx context.Context, saved time.Time)
 	// Take restores one item from a saved snapshot.
 	Take func(context.Context, *state.Snapshot, trash.Ref) (*msg.TrashResponse, error)
 	// ID is this server's ID.

@@ -61,9 +61,11 @@ func (w chunkWriter) Write(p []byte) (int, error) {
 // snapshotRestore replaces the cluster's state by an archive that is streamed
 // in. An archive that ends without Done is not used.
 func (h *Handlers) snapshotRestore(ctx context.Context, st *rpc.Stream[msg.WriteMeta, msg.Chunk]) error {
-	if _, err := h.cfg.Host.RestoreSnapshot(upload(ctx, st)); err != nil {
+	meta, err := h.cfg.Host.RestoreSnapshot(upload(ctx, st))
+	if err != nil {
 		return err
 	}
+	h.cfg.Restored(ctx, meta.Created)
 	return st.Send(h.written())
 }
 

@@ -69,8 +69,8 @@ type Limits struct {
 type Config struct {
 	Limits
 	Store *state.Store
-	// Derive returns the events of changes that have one origin.
-	Derive func(after *state.Snapshot, changes []state.Change, at int64, author, reason string) []timeline.Event
+	// Derive returns the events of changes that have one origin. What nodes say of times up to told is recorded already.
+	Derive func(after *state.Snapshot, changes []state.Change, o state.Origin, told int64) []timeline.Event
 	// Now is the cluster's time. While TimeInDoubt, nothing is deleted for its age.
 	Now         func() time.Time
 	TimeInDoubt func() bool

@@ -26,6 +26,8 @@ const (
 	checkpointRest = 50
 	// quickCheckpoint is a duration that needs no rest.
 	quickCheckpoint = 250 * time.Millisecond
+	// repeatsFor is how long after a restore old reports count as repeats. It ends, because a node's clock may be far behind.
+	repeatsFor = 2 * time.Minute
 )
 
 // The kinds of records. A checkpoint is a snapshot in parts, and its end.
@@ -68,6 +70,8 @@ type recording struct {
 	pending []state.Change // read from the feed, but newer than the snapshot of the last sync
 	closed  bool
 	opened  int64
+	// restored is when a snapshot last replaced the state, and told the time up to which all was recorded then.
+	restored, told int64
 
 	rowIndex, eventIndex uint64 // of the last entry in each log
 	entryTime            int64  // of the last entry seen since Open
@@ -172,6 +176,7 @@ func (r *Recorder) sync() {
 		old.Close() // which wakes Run, to wait for the new one
 		r.pending, r.eventIndex = nil, snap.Index()
 		if errors.Is(err, state.ErrRestored) {
+			r.restored, r.told = r.cfg.Now().UnixNano(), r.complete
 			r.lose(reasonRestored)
 		} else {
 			r.lose(reasonLagged)
@@ -273,11 +278,14 @@ func (r *Recorder) endEventGap(to int64) {
 
 func (r *Recorder) writeEvents(w *writer, snap *state.Snapshot, index uint64, t int64, changes []state.Change) {
 	r.eventIndex = index
+	if time.Duration(t-r.restored) > repeatsFor {
+		r.told = 0
+	}
 	w.record = header{kind: kindEvents, index: index}.append(w.record[:0])
 	for r.cfg.Derive != nil && len(changes) > 0 {
 		o := changes[0].Origin
 		n := run(changes, func(c *state.Change) bool { return c.Origin == o })
-		events := r.cfg.Derive(snap, changes[:n], t, o.Author, o.Reason)
+		events := r.cfg.Derive(snap, changes[:n], *o, r.told)
 		for i := range events {
 			w.record, _ = events[i].MarshalMsg(w.record) // an event always encodes
 		}

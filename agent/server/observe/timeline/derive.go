@@ -42,13 +42,14 @@ type deriver struct {
 	time           int64
 	index          uint64
 	author, reason string
+	told           int64
 	events         []timeline.Event
 }
 
-// Derive returns the events of one command's changes. author is empty for what the cluster has done by itself.
-// The snapshot may be newer than the changes.
-func Derive(after *state.Snapshot, changes []state.Change, at int64, author, reason string) []timeline.Event {
-	d := deriver{snap: after, time: at, author: author, reason: reason}
+// Derive returns the events of one command's changes. The snapshot may be newer than the changes.
+// told is set after the restore of a snapshot, when nodes report again what the state has forgotten: all up to it is recorded.
+func Derive(after *state.Snapshot, changes []state.Change, o state.Origin, told int64) []timeline.Event {
+	d := deriver{snap: after, time: o.Time, author: o.Author, reason: o.Reason, told: told}
 	for i := range changes {
 		d.index = changes[i].Index
 		d.change(&changes[i])

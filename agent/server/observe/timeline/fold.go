@@ -46,7 +46,9 @@ func newFolder(limit int) *folder {
 func (f *folder) add(e *timeline.Event) {
 	job := jobKey{e.Namespace, e.Job}
 	key := lineKey{kind: e.Kind, subject: e.Subject, text: e.Text, author: e.Author}
-	if e.AllocID != "" {
+	if e.Text == wentDown { // the outages of two nodes are two events
+		key.subject = e.Node
+	} else if e.AllocID != "" {
 		key.subject = ""
 	}
 	if e.Author != "" { // the autoscaler's reasons differ in their figures
@@ -123,7 +125,9 @@ func (f *folder) events() []timeline.Event {
 // where names a line's instances and their nodes.
 func (l *line) where() string {
 	what, nodes := l.Subject, l.Node
-	if len(l.instances) > 1 {
+	if len(l.instances) > 1 && len(l.nodes) > len(l.instances) { // some were replaced on other nodes, so a number would mislead
+		what = "instances of " + l.Job
+	} else if len(l.instances) > 1 {
 		what = fmt.Sprintf("%d instances of %s", len(l.instances), l.Job)
 	}
 	if len(l.nodes) > 2 {

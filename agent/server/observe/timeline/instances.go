@@ -25,6 +25,8 @@ var stopTexts = map[string]string{
 	reconcile.DescMigrating: "stopped in order to move",
 }
 
+const wentDown = "went down with the node"
+
 // ofInstance begins an event of an instance. Folding adds the node to its subject.
 func ofInstance(kind string, a *model.Allocation) timeline.Event {
 	job := a.Job
@@ -55,7 +57,8 @@ func (d *deriver) alloc(before, after *model.Allocation) {
 		}
 		return
 	}
-	if !started(before) && started(after) {
+	repeated := d.repeats(after)
+	if !started(before) && started(after) && !repeated {
 		d.add(ofInstance(timeline.Instance, after), "started with version "+strconv.FormatUint(after.JobVersion, 10))
 	}
 	if len(after.TaskStates) > 0 {
@@ -65,8 +68,11 @@ func (d *deriver) alloc(before, after *model.Allocation) {
 	}
 	switch {
 	case before.ClientTerminal() || before.ServerTerminal():
+	case repeated && after.ClientTerminal() && after.ClientStatus != model.ClientLost:
+	case after.ClientStatus == model.ClientLost && d.told != 0: // its node may be up, and have stopped it since the snapshot
+		d.problem(ofInstance(timeline.Crash, after), "was lost")
 	case after.ClientStatus == model.ClientLost:
-		d.problem(ofInstance(timeline.Crash, after), "went down with the node")
+		d.problem(ofInstance(timeline.Crash, after), wentDown)
 	case after.ClientStatus == model.ClientUnknown && before.ClientStatus != model.ClientUnknown:
 		d.problem(ofInstance(timeline.Crash, after), "lost contact with the cluster")
 	case after.ClientStatus == model.ClientFailed:
@@ -81,6 +87,19 @@ func (d *deriver) alloc(before, after *model.Allocation) {
 	case d.author != "" && after.Migrating() && !before.Migrating():
 		d.add(ofInstance(timeline.Move, after), "had to make way for a replacement")
 	}
+}
+
+// repeats reports whether all that a node says of an allocation was told before a restore.
+func (d *deriver) repeats(a *model.Allocation) bool {
+	if d.told == 0 {
+		return false
+	}
+	for _, st := range a.TaskStates {
+		if st != nil && slices.ContainsFunc(st.Events, func(e *model.TaskEvent) bool { return e != nil && e.Time > d.told }) {
+			return false
+		}
+	}
+	return true
 }
 
 // started reports whether a task of the allocation has run. A short one may have ended before its node's first report.
@@ -113,7 +132,8 @@ func (d *deriver) task(a *model.Allocation, task string, before *model.TaskState
 		return
 	}
 	known := func(e *model.TaskEvent) bool {
-		return before != nil && slices.ContainsFunc(before.Events, func(o *model.TaskEvent) bool { return o != nil && o.Time == e.Time && o.Type == e.Type })
+		same := func(o *model.TaskEvent) bool { return o != nil && o.Time == e.Time && o.Type == e.Type }
+		return e.Time < d.told || before != nil && slices.ContainsFunc(before.Events, same)
 	}
 	inTask := ""
 	if len(a.TaskStates) > 1 {

@@ -250,7 +250,7 @@ func (s *selection) visible(e *timeline.Event) bool {
 func (s *selection) ofApp(e *timeline.Event) bool {
 	switch {
 	case e.Namespace == "":
-		hit := slices.ContainsFunc(e.Hit, func(app string) bool { return s.hitAs[app] })
+		hit := slices.ContainsFunc(e.Hit, func(app string) bool { return app == everyApp || s.hitAs[app] })
 		follows := s.awaited[e.NodeID] && e.Kind == timeline.Node
 		if e.Kind == timeline.Node {
 			s.awaited[e.NodeID] = hit

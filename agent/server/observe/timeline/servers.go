@@ -23,6 +23,8 @@ const (
 	auditPatience = 15 * time.Second
 
 	serverRemoved = "was removed from the cluster"
+	// everyApp in Event.Hit puts an event of the cluster into the timelines of all apps.
+	everyApp = "*"
 )
 
 // Server is a member of Raft.
@@ -52,7 +54,9 @@ func (h *Handlers) LeaderTask() loop.Task {
 // serverEvents compares two looks at the servers. before is empty at the first look of a new leader.
 func serverEvents(before, after []Server) (events []timeline.Event) {
 	add := func(kind string, s *Server, text string) {
-		events = append(events, timeline.Event{Kind: kind, Node: s.Name, Subject: "server " + s.Name, Text: text, Problem: s.Down && text != serverRemoved})
+		events = append(events, timeline.Event{
+			Kind: kind, Node: s.Name, Object: s.ID, Subject: "server " + s.Name, Text: text, Problem: s.Down && text != serverRemoved,
+		})
 	}
 	find := func(servers []Server, id string) *Server {
 		if i := slices.IndexFunc(servers, func(s Server) bool { return s.ID == id }); i >= 0 {
@@ -65,6 +69,8 @@ func serverEvents(before, after []Server) (events []timeline.Event) {
 		switch was := find(before, s.ID); {
 		case len(before) == 0 && s.Self:
 			add(timeline.Server, s, "became the leader")
+		case len(before) == 0 && s.Down:
+			add(timeline.Server, s, "was down at the election")
 		case len(before) == 0:
 		case was == nil:
 			add(timeline.Server, s, "joined the cluster")
@@ -83,6 +89,14 @@ func serverEvents(before, after []Server) (events []timeline.Event) {
 		}
 	}
 	return events
+}
+
+// Restored tells all servers who has restored a snapshot. The state cannot, because it is the snapshot's.
+func (h *Handlers) Restored(ctx context.Context, saved time.Time) {
+	h.announce(context.WithoutCancel(ctx), h.Servers(), &timeline.Event{
+		Time: h.Now().UnixNano(), Kind: timeline.Backup, Author: rpc.AuthorOf(ctx), Reason: rpc.CredentialOf(ctx).Reason, Hit: []string{everyApp},
+		Subject: "the cluster", Text: "was restored from a snapshot of " + moment(saved.UnixNano()) + ", which undid the changes since",
+	})
 }
 
 // announce does not try again: a server that was down reads that time from the others.
@@ -129,7 +143,7 @@ func (h *Handlers) audit(ctx context.Context, r *msg.AuditQuery) (*timeline.Audi
 		out.Records = out.Records[over:]
 	}
 	_, err = h.History.Events(ctx, q.Since, h.Now().UnixNano(), func(e *timeline.Event) bool {
-		if e.Kind == timeline.Server && e.Text == serverRemoved && !seq.Any(slices.Values(servers), func(s Server) bool { return s.Name == e.Node }) {
+		if e.Kind == timeline.Server && e.Text == serverRemoved && !seq.Any(slices.Values(servers), func(s Server) bool { return s.ID == e.Object }) {
 			out.Missing = append(out.Missing, timeline.Missing{Server: e.Node, Reason: "was removed at " + moment(e.Time) + ", and its records are gone"})
 		}
 		return true

@@ -34,6 +34,7 @@ type world struct {
 	feed   *state.Subscription
 	now    time.Time
 	events []timeline.Event
+	told   int64
 }
 
 func newWorld(t *testing.T) *world {
@@ -63,7 +64,7 @@ func (w *world) write(author string, change func(x *state.Txn)) {
 		w.t.Fatal(err)
 	}
 	w.now = w.now.Add(time.Second)
-	w.events = append(w.events, Derive(w.store.Snapshot(), changes, w.now.UnixNano(), author, "")...)
+	w.events = append(w.events, Derive(w.store.Snapshot(), changes, state.Origin{Time: w.now.UnixNano(), Author: author}, w.told)...)
 }
 
 func (w *world) put(author string, row any) { w.write(author, func(x *state.Txn) { x.Put(row) }) }
@@ -327,7 +328,7 @@ func TestAuditMergesServers(t *testing.T) {
 		return Server{Name: name, Caller: srv.Caller()}
 	}
 	w := newWorld(t)
-	w.Note(timeline.Event{Time: 5, Kind: timeline.Server, Node: "s0", Text: serverRemoved})
+	w.Note(timeline.Event{Time: 5, Kind: timeline.Server, Node: "s0", Object: "gone", Text: serverRemoved})
 	h := w.handlers()
 	h.Servers = func() []Server {
 		return []Server{server("s1", nil, 1, 4), server("s2", nil, 2, 3), server("s3", errors.New("no route")), {Name: "s4", Down: true}}
@@ -340,5 +341,40 @@ func TestAuditMergesServers(t *testing.T) {
 	missing := seq.Map(out.Missing, func(m timeline.Missing) string { return m.Server })
 	if !slices.Equal(records, []string{"2s2", "3s2", "4s1"}) || out.CutAt != 1 || !slices.Equal(missing, []string{"s0", "s3", "s4"}) {
 		t.Errorf("got %+v", out)
+	}
+}
+
+func TestRestoreRepeatsNoCrash(t *testing.T) {
+	w := newWorld(t)
+	job := newJob("default", "shop")
+	w.put("", job)
+	saved := w.run(job, 0, "w1")
+	crashed := w.crash(saved, "first")
+	w.events = nil
+	w.told = w.now.UnixNano()
+	w.put("", saved)
+	h := w.handlers()
+	srv := rpc.NewServer(rpc.Config{})
+	h.Register(srv)
+	h.Servers = func() []Server { return []Server{{Caller: srv.Caller()}} }
+	h.Restored(t.Context(), time.Unix(0, 0))
+	w.put("", crashed)
+	w.crash(crashed, "second")
+	w.tells(root, "default", timeline.Query{App: "shop"},
+		"the cluster was restored from a snapshot of 1970-01-01T00:00:00Z, which undid the changes since",
+		"shop[0] on w1 ran out of memory | second")
+}
+
+func TestOutagesAreNotFolded(t *testing.T) {
+	w := newWorld(t)
+	job := newJob("default", "shop")
+	for i, node := range []string{"w1", "w2", "w2"} {
+		lost := *w.run(job, i, node)
+		lost.ClientStatus = model.ClientLost
+		w.put("", &lost)
+	}
+	w.tells(root, "default", timeline.Query{}, "shop[0] on w1 "+wentDown, "2 instances of shop on w2 "+wentDown+" x2")
+	if got := serverEvents(nil, []Server{{Name: "s1", Down: true}}); len(got) != 1 || !got[0].Problem {
+		t.Errorf("a new leader tells %+v of the old one, want that it is down", got)
 	}
 }
