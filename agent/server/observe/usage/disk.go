@@ -236,13 +236,13 @@ func (k *Keeper) maintainer(ctx context.Context) func() {
 	var done [2]int64
 	return func() {
 		now := k.now()
-		k.disk.fine.Trim(now)
 		k.disk.hourly.Trim(now)
 		end := now.Add(-3 * usage.Step).Truncate(time.Hour) // by then its last five minutes are stored
 		peers := k.cfg.Peers()
 		if !k.disk.catchUp(ctx, now, peers) { // before any hour is summed from a part of it
 			return
 		}
+		defer k.disk.fine.Trim(now) // afterwards, or a server that was off for a day would lose its last hour
 		if next := [2]int64{end.Unix(), int64(len(peers))}; next != done {
 			if err := k.disk.complete(ctx, end, peers); err != nil {
 				k.cfg.Logger.Debug("the history of usage is not complete yet", "error", err)
