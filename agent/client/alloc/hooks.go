@@ -42,6 +42,9 @@ func (w warmUp) Follow(in *instance) {
 		} else if spec.StartupCheck != nil {
 			err = r.awaitStartup(ctx, spec)
 		}
+		if ctx.Err() != nil { // the task has ended, or the agent stops, which says nothing about the task
+			return
+		}
 		r.postWhile(r.ctx, func() {
 			switch {
 			case t.running != in || !t.serves():

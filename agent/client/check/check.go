@@ -104,8 +104,11 @@ func (m *Monitor) Run(ctx context.Context, changed func(State), restart func()) 
 		at := time.Now()
 		r := m.once(ctx)
 		if ctx.Err() != nil {
-			return
+			return // the result is that of the cancellation, and must not replace the last one
 		}
+		m.mu.Lock()
+		m.last = r
+		m.mu.Unlock()
 		counts := !at.Before(due) || r.Status == model.CheckPassing
 		// Of the warnings from rapid initial probes, count only the first, so that they cannot add up to success_before_passing.
 		if (counts || r.Status == model.CheckWarning && m.successes == 0) && m.take(r) {
@@ -144,9 +147,6 @@ func (m *Monitor) once(ctx context.Context) Result {
 	if r.Status == model.CheckCritical && r.Code == 0 && !r.At.Before(deadline) {
 		r.Output = fmt.Sprintf("no answer within the timeout of %v", m.spec.Timeout)
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.last = r
 	return r
 }
 

@@ -140,3 +140,21 @@ func TestScript(t *testing.T) {
 		}
 	}
 }
+
+func TestCancelledProbeIsNoResult(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	results := []string{model.CheckPassing, model.CheckCritical}
+	m := NewMonitor(&model.ServiceCheck{Interval: time.Millisecond, Timeout: time.Minute}, func(context.Context) Result {
+		r := Result{Status: results[0]}
+		results = results[1:]
+		if len(results) == 0 {
+			cancel()
+		}
+		return r
+	}, State{})
+	m.Run(ctx, func(State) {}, func() {})
+	if got := m.Last().Status; got != model.CheckPassing {
+		t.Errorf("last status = %s, want %s", got, model.CheckPassing)
+	}
+}
