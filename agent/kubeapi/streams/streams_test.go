@@ -46,7 +46,10 @@ var written = []msg.OutputChunk{
 }
 
 func nodeOutput(_ context.Context, st *rpc.Stream[msg.OutputFrame, msg.OutputRequest]) error {
-	req := must(st.Recv())
+	req, err := st.Recv()
+	if err != nil { // a test that has read enough hangs up while the next stream is being opened
+		return err
+	}
 	f := &msg.OutputFrame{Cursor: "end", End: true}
 	for _, c := range written {
 		if c.Time >= req.Since && req.Cursor == "" {
@@ -61,7 +64,11 @@ func nodeOutput(_ context.Context, st *rpc.Stream[msg.OutputFrame, msg.OutputReq
 
 // nodeExec echoes its input, and exits with 3 at the end of that or at a terminal's size.
 func nodeExec(ctx context.Context, st *rpc.Stream[msg.ExecOutput, msg.ExecInput]) error {
-	start := must(st.Recv()).Start
+	first, err := st.Recv()
+	if err != nil {
+		return err
+	}
+	start := first.Start
 	if start.Attach { // the process has ended
 		return nil
 	}
