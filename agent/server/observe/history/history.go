@@ -39,6 +39,8 @@ const (
 	// longer one at the server's full speed leaves a gap, and does not slow the writes.
 	cpuShare = 40
 	maxRest  = time.Minute
+	// sliceTime is how long the recorder works between two rests.
+	sliceTime = 3 * time.Millisecond
 	// peerPatience is how long another server may take to catch up, or to list its gaps.
 	peerPatience = 3 * time.Second
 	// smallLog limits each of the logs of marks and notes.
@@ -141,12 +143,12 @@ func (r *Recorder) Run(ctx context.Context) error {
 	defer tick.Stop()
 	for due := false; ; {
 		began := time.Now()
-		more := r.Sync()
+		more, pause := r.slice()
 		if due {
 			r.Tick()
 		}
 		took := time.Since(began)
-		wake.Sleep(ctx, min(max(gather, took*cpuShare/time.Duration(runtime.GOMAXPROCS(0))-took), maxRest))
+		wake.Sleep(ctx, min(max(pause, took*cpuShare/time.Duration(runtime.GOMAXPROCS(0))-took), maxRest))
 		select {
 		case <-more:
 			due = false

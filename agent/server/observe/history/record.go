@@ -165,12 +165,30 @@ func (r *Recorder) Sync() <-chan struct{} {
 	return r.sub.Ready()
 }
 
-func (r *Recorder) sync() {
+// slice is like Sync, but stops after about sliceTime, so that a burst of writes never competes with a burst of recording.
+// pause is the least time until the next slice.
+func (r *Recorder) slice() (more <-chan struct{}, pause time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.syncUntil(time.Now().Add(sliceTime)) {
+		return r.sub.Ready(), gather
+	}
+	now := make(chan struct{})
+	close(now)
+	return now, 0
+}
+
+func (r *Recorder) sync() { r.syncUntil(time.Time{}) }
+
+// syncUntil reports whether it has finished before the deadline, if there is one.
+func (r *Recorder) syncUntil(deadline time.Time) bool {
 	if r.closed {
-		return
+		return true
 	}
 	snap := r.cfg.Store.Snapshot()
-	if err := r.drain(snap); err != nil {
+	if err := r.drain(snap, deadline); err == errLate {
+		return false
+	} else if err != nil {
 		old := r.sub
 		snap, r.sub = r.cfg.Store.Subscribe()
 		old.Close() // which wakes Run, to wait for the new one
@@ -190,10 +208,13 @@ func (r *Recorder) sync() {
 		r.endEventGap(now)
 	}
 	r.checkpointIfDue(snap, now)
+	return true
 }
 
+var errLate = errors.New("the recorder's time is up")
+
 // drain records the entries up to a snapshot.
-func (r *Recorder) drain(snap *state.Snapshot) (err error) {
+func (r *Recorder) drain(snap *state.Snapshot, deadline time.Time) (err error) {
 	var w writer
 	for {
 		if len(r.pending) == 0 {
@@ -210,6 +231,9 @@ func (r *Recorder) drain(snap *state.Snapshot) (err error) {
 			r.record(&w, snap, r.pending[:n])
 		}
 		r.pending = r.pending[n:]
+		if !deadline.IsZero() && time.Now().After(deadline) {
+			return errLate
+		}
 	}
 }
 
