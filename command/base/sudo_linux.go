@@ -3,10 +3,11 @@ package base
 import (
 	"errors"
 	"os/user"
-	"runtime"
 	"strconv"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/thread"
 )
 
 // savesForSudoCaller makes commands under sudo also save credentials for the user who ran sudo. It is true on Linux, where init
@@ -17,14 +18,10 @@ const savesForSudoCaller = true
 func asUser(u *user.User, do func() error) error {
 	uid, uidErr := strconv.Atoi(u.Uid)
 	gid, gidErr := strconv.Atoi(u.Gid)
-	done := make(chan error)
-	go func() {
-		runtime.LockOSThread() // never unlocked, so the thread with the changed identity is discarded
-		err := errors.Join(uidErr, gidErr, unix.Setfsgid(gid), unix.Setfsuid(uid))
-		if err == nil {
-			err = do()
+	return thread.Disposable(func() error {
+		if err := errors.Join(uidErr, gidErr, unix.Setfsgid(gid), unix.Setfsuid(uid)); err != nil {
+			return err
 		}
-		done <- err
-	}()
-	return <-done
+		return do()
+	})
 }

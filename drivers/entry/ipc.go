@@ -4,6 +4,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/thread"
 )
 
 // PinIPCNamespace creates an IPC namespace and keeps it alive by mounting it at path. It does nothing if one is
@@ -16,7 +18,7 @@ func PinIPCNamespace(path string) error {
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		return err
 	}
-	return onDisposableThread(func() error {
+	return thread.Disposable(func() error {
 		if err := unix.Unshare(unix.CLONE_NEWIPC); err != nil {
 			return os.NewSyscallError("unshare", err)
 		}

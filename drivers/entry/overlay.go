@@ -6,11 +6,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/thread"
 )
 
 // errOldOverlay says that the kernel cannot take an overlay's options one by one.
@@ -139,7 +140,7 @@ func (i *Image) Try(use func(root string) error) error {
 
 // inOwnMounts calls f in a mount namespace that ends with the call.
 func inOwnMounts(f func() error) error {
-	return onDisposableThread(func() error {
+	return thread.Disposable(func() error {
 		if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
 			return os.NewSyscallError("unshare", err)
 		}
@@ -148,22 +149,4 @@ func inOwnMounts(f func() error) error {
 		}
 		return f()
 	})
-}
-
-// onDisposableThread calls f on a thread that ends with the call, so that f may change its namespaces.
-func onDisposableThread(f func() error) error {
-	done := make(chan error)
-	go func() {
-		runtime.LockOSThread()
-		if unix.Gettid() != unix.Getpid() {
-			done <- f()
-			return
-		}
-		// This is the main thread, which never exits and which /proc/self describes. Keep it locked, so that the
-		// recursive call gets another thread.
-		err := onDisposableThread(f)
-		runtime.UnlockOSThread()
-		done <- err
-	}()
-	return <-done
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/thread"
 )
 
 // Stage does for another runtime what the launcher does with the image: it looks up the user and fills the volumes. It leaves
@@ -22,7 +24,7 @@ func (s *Spec) Stage(warn func(string)) error {
 			unix.Close(fd)
 		}
 	}()
-	err := onDisposableThread(func() error {
+	err := thread.Disposable(func() error {
 		if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
 			return os.NewSyscallError("unshare", err)
 		}

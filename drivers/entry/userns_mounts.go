@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/internal/idrange"
+	"github.com/steppe-project/steppe/internal/thread"
 )
 
 // stageDir is where a launcher prepares the mounts of a container in a user namespace, on a tmpfs that only it and the container
@@ -140,7 +141,7 @@ func inNamespace(path string, f func() error) error {
 		return err
 	}
 	defer ns.Close()
-	return onDisposableThread(func() error {
+	return thread.Disposable(func() error {
 		if err := unix.Setns(int(ns.Fd()), 0); err != nil {
 			return os.NewSyscallError("setns", err)
 		}

@@ -9,6 +9,8 @@ import (
 	"runtime"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/thread"
 )
 
 // Thread is the network namespace of the calling thread.
@@ -17,22 +19,18 @@ const Thread = "/proc/thread-self/ns/net"
 // OnThread runs f on a locked thread, so that f may change its network namespace. Afterwards the namespace is
 // restored, or the thread is discarded if that fails.
 func OnThread(f func() error) error {
-	done := make(chan error, 1)
-	go func() {
-		runtime.LockOSThread()
+	return thread.Disposable(func() error {
 		home, err := unix.Open(Thread, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 		if err != nil {
-			done <- fmt.Errorf("network namespace of this process: %w", err)
-			return
+			return fmt.Errorf("network namespace of this process: %w", err)
 		}
 		defer unix.Close(home)
 		err = f()
 		if back := unix.Setns(home, unix.CLONE_NEWNET); back == nil {
 			runtime.UnlockOSThread()
 		}
-		done <- err
-	}()
-	return <-done
+		return err
+	})
 }
 
 // Within runs f in the network namespace that is mounted at path; "" is the machine's.

@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"runtime"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -15,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
 
+	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/host"
 	"github.com/steppe-project/steppe/plugins/proxy"
@@ -106,25 +106,14 @@ func raiseLoopback() error {
 	return nil
 }
 
-// Within runs f in the network namespace at path, on a thread that is discarded afterwards. Sockets that f opens
-// stay in that namespace.
+// Within runs f in the network namespace at path. Sockets that f opens stay in that namespace.
 func Within(path string, f func() error) error {
-	done := make(chan error, 1)
-	go func() {
-		runtime.LockOSThread() // never unlocked, so that the thread is discarded afterwards
-		fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
-		if err != nil {
-			done <- err
-			return
+	return netns.OnThread(func() error {
+		if err := netns.Enter(path); err != nil {
+			return err
 		}
-		defer unix.Close(fd)
-		if err := unix.Setns(fd, unix.CLONE_NEWNET); err != nil {
-			done <- fmt.Errorf("entering %s: %w", path, err)
-			return
-		}
-		done <- f()
-	}()
-	return <-done
+		return f()
+	})
 }
 
 type networkCase struct {

@@ -11,13 +11,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/netns"
 )
 
 // Kind says how a site's agents are networked.
@@ -187,28 +188,10 @@ func (s *Site) dial(ctx context.Context, network, address string) (net.Conn, err
 
 // inSpace calls open on a thread in another network namespace. A socket stays in the namespace in which it was created.
 func inSpace[T any](path string, open func() (T, error)) (c T, err error) {
-	there, err := os.Open(path)
-	if err != nil {
-		return c, err
-	}
-	defer there.Close()
-	runtime.LockOSThread()
-	back, err := os.Open("/proc/thread-self/ns/net")
-	if err != nil {
-		runtime.UnlockOSThread()
-		return c, err
-	}
-	defer back.Close()
-	if err := unix.Setns(int(there.Fd()), unix.CLONE_NEWNET); err != nil {
-		runtime.UnlockOSThread()
-		return c, fmt.Errorf("enter %s: %w", path, err)
-	}
-	c, err = open()
-	if backErr := unix.Setns(int(back.Fd()), unix.CLONE_NEWNET); backErr != nil {
-		// The thread stays locked, so that it ends with its goroutine.
-		return c, errors.Join(err, backErr)
-	}
-	runtime.UnlockOSThread()
+	err = netns.Within(path, func() error {
+		c, err = open()
+		return err
+	})
 	return c, err
 }
 
