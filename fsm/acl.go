@@ -64,7 +64,12 @@ func (c *PutACL) apply(x *tx) (result, error) {
 		return nil, model.Errorf(model.CodeInvalid, "a row of access control needs a name or an id")
 	}
 	*next.CreateIndex, *next.ModifyIndex = x.index, x.index
-	if now := x.ACLRow(next.Noun, *next.Key).Head(); now.Value != nil {
+	*c.Row.Origin() = ""
+	stored := x.ACLRow(next.Noun, *next.Key)
+	if err := x.checkOwn(*stored.Origin(), "this "+string(next.Noun)); err != nil {
+		return nil, err
+	}
+	if now := stored.Head(); now.Value != nil {
 		if c.CAS != 0 && c.CAS != *now.ModifyIndex {
 			return nil, model.Errorf(model.CodeConflict, "the ACL %s was changed meanwhile", next.Noun)
 		}
@@ -128,11 +133,14 @@ func (c *DeleteACL) apply(x *tx) (result, error) {
 		return nil, ACLNotFound(c.Noun)
 	}
 	for _, key := range c.Keys {
-		row := x.ACLRow(c.Noun, key).Head().Value
-		if row == nil {
+		row := x.ACLRow(c.Noun, key)
+		if row.Head().Value == nil {
 			return nil, ACLNotFound(c.Noun)
 		}
-		x.Delete(row)
+		if err := x.checkOwn(*row.Origin(), "this "+string(c.Noun)); err != nil {
+			return nil, err
+		}
+		x.Delete(row.Head().Value)
 		if c.Noun == acl.AuthMethods {
 			x.dropACL(acl.BindingRules, func(r acl.Row) bool { return r.Binding.AuthMethod == key })
 		}

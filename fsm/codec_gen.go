@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/join"
 	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/regions"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/trash"
@@ -2123,6 +2124,198 @@ func (z *ConfigResult) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z ConfigResult) Msgsize() (s int) {
 	s = 1 + 8 + msgp.BoolSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *CopyAccess) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 3
+	// string "Delete"
+	o = append(o, 0x83, 0xa6, 0x44, 0x65, 0x6c, 0x65, 0x74, 0x65)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Delete)))
+	for za0001 := range z.Delete {
+		o, err = z.Delete[za0001].MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Delete", za0001)
+			return
+		}
+	}
+	// string "Put"
+	o = append(o, 0xa3, 0x50, 0x75, 0x74)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Put)))
+	for za0002 := range z.Put {
+		o, err = z.Put[za0002].MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Put", za0002)
+			return
+		}
+	}
+	// string "Seen"
+	o = append(o, 0xa4, 0x53, 0x65, 0x65, 0x6e)
+	o = msgp.AppendUint64(o, z.Seen)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CopyAccess) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Delete":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Delete")
+				return
+			}
+			if cap(z.Delete) >= int(zb0002) {
+				z.Delete = (z.Delete)[:zb0002]
+			} else {
+				z.Delete = make([]acl.Row, zb0002)
+			}
+			for za0001 := range z.Delete {
+				bts, err = z.Delete[za0001].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Delete", za0001)
+					return
+				}
+			}
+		case "Put":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Put")
+				return
+			}
+			if cap(z.Put) >= int(zb0003) {
+				z.Put = (z.Put)[:zb0003]
+			} else {
+				z.Put = make([]acl.Row, zb0003)
+			}
+			for za0002 := range z.Put {
+				bts, err = z.Put[za0002].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Put", za0002)
+					return
+				}
+			}
+		case "Seen":
+			z.Seen, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Seen")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *CopyAccess) Msgsize() (s int) {
+	s = 1 + 7 + msgp.ArrayHeaderSize
+	for za0001 := range z.Delete {
+		s += z.Delete[za0001].Msgsize()
+	}
+	s += 4 + msgp.ArrayHeaderSize
+	for za0002 := range z.Put {
+		s += z.Put[za0002].Msgsize()
+	}
+	s += 5 + msgp.Uint64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *CopyNamespace) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 3
+	// string "Namespace"
+	o = append(o, 0x83, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+	o, err = z.Namespace.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "Namespace")
+		return
+	}
+	// string "Gone"
+	o = append(o, 0xa4, 0x47, 0x6f, 0x6e, 0x65)
+	o = msgp.AppendBool(o, z.Gone)
+	// string "Seen"
+	o = append(o, 0xa4, 0x53, 0x65, 0x65, 0x6e)
+	o = msgp.AppendUint64(o, z.Seen)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CopyNamespace) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Namespace":
+			bts, err = z.Namespace.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Namespace")
+				return
+			}
+		case "Gone":
+			z.Gone, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Gone")
+				return
+			}
+		case "Seen":
+			z.Seen, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Seen")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *CopyNamespace) Msgsize() (s int) {
+	s = 1 + 10 + z.Namespace.Msgsize() + 5 + msgp.BoolSize + 5 + msgp.Uint64Size
 	return
 }
 
@@ -6601,52 +6794,145 @@ func (z *PutCertificates) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *PutImage) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *PutFailovers) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 9
-	// string "Digest"
-	o = append(o, 0x89, 0xa6, 0x44, 0x69, 0x67, 0x65, 0x73, 0x74)
-	o = msgp.AppendString(o, z.Digest)
-	// string "Names"
-	o = append(o, 0xa5, 0x4e, 0x61, 0x6d, 0x65, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Names)))
-	for za0001 := range z.Names {
-		o = msgp.AppendString(o, z.Names[za0001])
-	}
-	// string "Blobs"
-	o = append(o, 0xa5, 0x42, 0x6c, 0x6f, 0x62, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Blobs)))
-	for za0002 := range z.Blobs {
-		o, err = z.Blobs[za0002].MarshalMsg(o)
+	// map header, size 1
+	// string "Failovers"
+	o = append(o, 0x81, 0xa9, 0x46, 0x61, 0x69, 0x6c, 0x6f, 0x76, 0x65, 0x72, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Failovers)))
+	for za0001 := range z.Failovers {
+		o, err = z.Failovers[za0001].MarshalMsg(o)
 		if err != nil {
-			err = msgp.WrapError(err, "Blobs", za0002)
+			err = msgp.WrapError(err, "Failovers", za0001)
 			return
 		}
 	}
-	// string "Ports"
-	o = append(o, 0xa5, 0x50, 0x6f, 0x72, 0x74, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Ports)))
-	for za0003 := range z.Ports {
-		o = msgp.AppendString(o, z.Ports[za0003])
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *PutFailovers) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
 	}
-	// string "Volumes"
-	o = append(o, 0xa7, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Volumes)))
-	for za0004 := range z.Volumes {
-		o = msgp.AppendString(o, z.Volumes[za0004])
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Failovers":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Failovers")
+				return
+			}
+			if cap(z.Failovers) >= int(zb0002) {
+				z.Failovers = (z.Failovers)[:zb0002]
+			} else {
+				z.Failovers = make([]regions.Failover, zb0002)
+			}
+			for za0001 := range z.Failovers {
+				bts, err = z.Failovers[za0001].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Failovers", za0001)
+					return
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
 	}
-	// string "NodeID"
-	o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
-	o = msgp.AppendString(o, z.NodeID)
-	// string "Arch"
-	o = append(o, 0xa4, 0x41, 0x72, 0x63, 0x68)
-	o = msgp.AppendString(o, z.Arch)
-	// string "Namespace"
-	o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
-	o = msgp.AppendString(o, z.Namespace)
-	// string "BuildID"
-	o = append(o, 0xa7, 0x42, 0x75, 0x69, 0x6c, 0x64, 0x49, 0x44)
-	o = msgp.AppendString(o, z.BuildID)
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *PutFailovers) Msgsize() (s int) {
+	s = 1 + 10 + msgp.ArrayHeaderSize
+	for za0001 := range z.Failovers {
+		s += z.Failovers[za0001].Msgsize()
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *PutImage) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(10)
+	var zb0001Mask uint16 /* 10 bits */
+	_ = zb0001Mask
+	if z.Copied == false {
+		zb0001Len--
+		zb0001Mask |= 0x200
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Digest"
+		o = append(o, 0xa6, 0x44, 0x69, 0x67, 0x65, 0x73, 0x74)
+		o = msgp.AppendString(o, z.Digest)
+		// string "Names"
+		o = append(o, 0xa5, 0x4e, 0x61, 0x6d, 0x65, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Names)))
+		for za0001 := range z.Names {
+			o = msgp.AppendString(o, z.Names[za0001])
+		}
+		// string "Blobs"
+		o = append(o, 0xa5, 0x42, 0x6c, 0x6f, 0x62, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Blobs)))
+		for za0002 := range z.Blobs {
+			o, err = z.Blobs[za0002].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Blobs", za0002)
+				return
+			}
+		}
+		// string "Ports"
+		o = append(o, 0xa5, 0x50, 0x6f, 0x72, 0x74, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Ports)))
+		for za0003 := range z.Ports {
+			o = msgp.AppendString(o, z.Ports[za0003])
+		}
+		// string "Volumes"
+		o = append(o, 0xa7, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Volumes)))
+		for za0004 := range z.Volumes {
+			o = msgp.AppendString(o, z.Volumes[za0004])
+		}
+		// string "NodeID"
+		o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
+		o = msgp.AppendString(o, z.NodeID)
+		// string "Arch"
+		o = append(o, 0xa4, 0x41, 0x72, 0x63, 0x68)
+		o = msgp.AppendString(o, z.Arch)
+		// string "Namespace"
+		o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+		o = msgp.AppendString(o, z.Namespace)
+		// string "BuildID"
+		o = append(o, 0xa7, 0x42, 0x75, 0x69, 0x6c, 0x64, 0x49, 0x44)
+		o = msgp.AppendString(o, z.BuildID)
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "Copied"
+			o = append(o, 0xa6, 0x43, 0x6f, 0x70, 0x69, 0x65, 0x64)
+			o = msgp.AppendBool(o, z.Copied)
+		}
+	}
 	return
 }
 
@@ -6774,6 +7060,12 @@ func (z *PutImage) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "BuildID")
 				return
 			}
+		case "Copied":
+			z.Copied, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Copied")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -6804,7 +7096,7 @@ func (z *PutImage) Msgsize() (s int) {
 	for za0004 := range z.Volumes {
 		s += msgp.StringPrefixSize + len(z.Volumes[za0004])
 	}
-	s += 7 + msgp.StringPrefixSize + len(z.NodeID) + 5 + msgp.StringPrefixSize + len(z.Arch) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 8 + msgp.StringPrefixSize + len(z.BuildID)
+	s += 7 + msgp.StringPrefixSize + len(z.NodeID) + 5 + msgp.StringPrefixSize + len(z.Arch) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 8 + msgp.StringPrefixSize + len(z.BuildID) + 7 + msgp.BoolSize
 	return
 }
 
@@ -9902,6 +10194,62 @@ func (z *SetMesh) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *SetMesh) Msgsize() (s int) {
 	s = 1 + 7 + z.Config.Msgsize() + 4 + msgp.BoolSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *SetReplication) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 1
+	// string "Replication"
+	o = append(o, 0x81, 0xab, 0x52, 0x65, 0x70, 0x6c, 0x69, 0x63, 0x61, 0x74, 0x69, 0x6f, 0x6e)
+	o, err = z.Replication.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "Replication")
+		return
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *SetReplication) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Replication":
+			bts, err = z.Replication.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Replication")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *SetReplication) Msgsize() (s int) {
+	s = 1 + 12 + z.Replication.Msgsize()
 	return
 }
 

@@ -20,9 +20,14 @@ type PutImage struct {
 	NodeID, Arch   string
 	// Namespace and BuildID are set for a built image. The command fails with conflict if that build has ended.
 	Namespace, BuildID string `msg:",omitempty"`
+	// Copied is set for an image from another region, which no build of this one has made.
+	Copied bool `msg:",omitempty"`
 }
 
 func (c *PutImage) needs() feature.Level {
+	if c.Copied {
+		return feature.Regions
+	}
 	if c.Namespace != "" {
 		return feature.Apps
 	}
@@ -39,7 +44,7 @@ func (c *PutImage) apply(x *tx) (result, error) {
 	if now := x.Image(c.Digest); now != nil && !now.Removed && now.Namespace != c.Namespace {
 		return nil, model.Errorf(model.CodeConflict, "the cluster holds image %.19s for another namespace: remove it first with steppe image delete", c.Digest)
 	}
-	if err := x.checkBuilding(c.Namespace, c.BuildID); err != nil && c.Namespace != "" {
+	if err := x.checkBuilding(c.Namespace, c.BuildID); err != nil && c.Namespace != "" && !c.Copied {
 		return nil, err
 	}
 	for _, other := range slices.Collect(x.Images()) {

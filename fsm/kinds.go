@@ -215,4 +215,9 @@ var kinds = map[Kind]kind{
 	361: {new(SkipCanaries), nil, feature.Apps, Tracks},
 
 	370: {new(PutSource), nil, feature.Apps, Tracks},
+
+	380: {new(SetReplication), nil, feature.Regions, Frees},
+	381: {new(CopyAccess), nil, feature.Regions, Frees}, // a full disk must not keep a deleted token working
+	382: {new(CopyNamespace), nil, feature.Regions, Tracks},
+	383: {new(PutFailovers), nil, feature.Regions, Tracks},
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/join"
 	"github.com/steppe-project/steppe/model/mesh"
+	"github.com/steppe-project/steppe/model/regions"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -354,7 +355,11 @@ func (d draw) certificate() fsm.Body {
 		&fsm.PutACMEAccount{Account: routing.Account{Directory: d.of("a", "b"), ModifyIndex: index}},
 		&fsm.PutZone{Zone: routing.Zone{Name: d.of("a", "b"), ModifyIndex: index}},
 		&fsm.DeleteZone{Name: d.of("a", "b")},
-	}[d.count(5)]
+		&fsm.SetReplication{Replication: regions.Replication{Source: d.of("", "eu")}},
+		&fsm.CopyAccess{Put: []acl.Row{{Policy: &acl.Policy{Name: d.of("a", "b"), Origin: "eu"}}}, Seen: index},
+		&fsm.CopyNamespace{Namespace: tenancy.Namespace{Name: d.of("a", "b"), Origin: "eu"}, Gone: index == 0, Seen: index},
+		&fsm.PutFailovers{Failovers: []regions.Failover{{Name: d.of("a", "b"), Endpoints: make([]regions.Endpoint, d.count(1))}}},
+	}[d.count(9)]
 }
 
 func (d draw) volume() fsm.Body {

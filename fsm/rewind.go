@@ -62,6 +62,7 @@ func (w Rewind) Merge(scratch *state.Store) error {
 			r.Put(w.Live.Feature())
 		}
 		r.keepAccess()
+		r.keepRegion()
 		r.keepRotation()
 		r.keepRoles()
 		r.keepImages()

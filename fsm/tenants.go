@@ -42,28 +42,36 @@ func (c *UpsertNamespace) apply(x *tx) (result, error) {
 		return nil, model.Errorf(model.CodeInvalid, "a namespace needs a name")
 	}
 	next := *c.Namespace
+	next.Origin = ""
+	if now := x.Txn.Namespace(next.Name); now != nil && x.IsCopy(now.Origin) {
+		return nil, x.checkOwn(now.Origin, "namespace "+now.Name)
+	}
+	return nil, x.putNamespace(next)
+}
+
+func (x *tx) putNamespace(next tenancy.Namespace) error {
 	next.CreateIndex, next.ModifyIndex = x.index, x.index
 	now := x.Txn.Namespace(next.Name)
 	if now != nil {
 		next.CreateIndex = now.CreateIndex
 	} else if x.FeatureLevel() >= feature.Tenancy && x.Count(state.TableNamespaces) >= tenancy.MaxNamespaces {
-		return nil, model.Errorf(model.CodeConflict, "there are %d namespaces, the most there can be: delete one first", tenancy.MaxNamespaces)
+		return model.Errorf(model.CodeConflict, "there are %d namespaces, the most there can be: delete one first", tenancy.MaxNamespaces)
 	}
 	if pool := next.Pool(); x.NodePool(pool) == nil {
-		return nil, model.Errorf(model.CodeInvalid, "namespace %q: its default node pool %q does not exist", next.Name, pool)
+		return model.Errorf(model.CodeInvalid, "namespace %q: its default node pool %q does not exist", next.Name, pool)
 	}
 	x.Put(&next)
 	if err := x.deriveClosed(&next); err != nil {
-		return nil, err
+		return err
 	}
 	if next.Quota == "" || now != nil && now.Quota == next.Quota {
-		return nil, nil
+		return nil
 	}
 	quota := x.Quota(next.Quota)
 	if quota == nil {
-		return nil, model.Errorf(model.CodeInvalid, "namespace %q: quota %q does not exist", next.Name, next.Quota)
+		return model.Errorf(model.CodeInvalid, "namespace %q: quota %q does not exist", next.Name, next.Quota)
 	}
-	return nil, x.checkUse(quota, nil)
+	return x.checkUse(quota, nil)
 }
 
 // checkUse returns an error if replacing the current quota, now, with next would put a limit below current usage.
@@ -92,6 +100,9 @@ func (c *DeleteNamespace) apply(x *tx) (result, error) {
 	now := x.Txn.Namespace(c.Name)
 	if now == nil {
 		return nil, model.Errorf(model.CodeNotFound, "namespace %q not found", c.Name)
+	}
+	if err := x.checkOwn(now.Origin, "namespace "+now.Name); err != nil {
+		return nil, err
 	}
 	if x.FeatureLevel() >= feature.Tenancy {
 		if err := x.emptyNamespace(c.Name, c.Forever); err != nil {

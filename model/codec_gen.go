@@ -16068,32 +16068,50 @@ func (z *MigrateStrategy) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Multiregion) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 2
-	// string "Strategy"
-	o = append(o, 0x82, 0xa8, 0x53, 0x74, 0x72, 0x61, 0x74, 0x65, 0x67, 0x79)
-	if z.Strategy == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		// map header, size 2
-		// string "MaxParallel"
-		o = append(o, 0x82, 0xab, 0x4d, 0x61, 0x78, 0x50, 0x61, 0x72, 0x61, 0x6c, 0x6c, 0x65, 0x6c)
-		o = msgp.AppendInt(o, z.Strategy.MaxParallel)
-		// string "OnFailure"
-		o = append(o, 0xa9, 0x4f, 0x6e, 0x46, 0x61, 0x69, 0x6c, 0x75, 0x72, 0x65)
-		o = msgp.AppendString(o, z.Strategy.OnFailure)
+	// check for omitted fields
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
+	_ = zb0001Mask
+	if z.Rollout == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x4
 	}
-	// string "Regions"
-	o = append(o, 0xa7, 0x52, 0x65, 0x67, 0x69, 0x6f, 0x6e, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Regions)))
-	for za0001 := range z.Regions {
-		if z.Regions[za0001] == nil {
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Strategy"
+		o = append(o, 0xa8, 0x53, 0x74, 0x72, 0x61, 0x74, 0x65, 0x67, 0x79)
+		if z.Strategy == nil {
 			o = msgp.AppendNil(o)
 		} else {
-			o, err = z.Regions[za0001].MarshalMsg(o)
-			if err != nil {
-				err = msgp.WrapError(err, "Regions", za0001)
-				return
+			// map header, size 2
+			// string "MaxParallel"
+			o = append(o, 0x82, 0xab, 0x4d, 0x61, 0x78, 0x50, 0x61, 0x72, 0x61, 0x6c, 0x6c, 0x65, 0x6c)
+			o = msgp.AppendInt(o, z.Strategy.MaxParallel)
+			// string "OnFailure"
+			o = append(o, 0xa9, 0x4f, 0x6e, 0x46, 0x61, 0x69, 0x6c, 0x75, 0x72, 0x65)
+			o = msgp.AppendString(o, z.Strategy.OnFailure)
+		}
+		// string "Regions"
+		o = append(o, 0xa7, 0x52, 0x65, 0x67, 0x69, 0x6f, 0x6e, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Regions)))
+		for za0001 := range z.Regions {
+			if z.Regions[za0001] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Regions[za0001].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Regions", za0001)
+					return
+				}
 			}
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Rollout"
+			o = append(o, 0xa7, 0x52, 0x6f, 0x6c, 0x6c, 0x6f, 0x75, 0x74)
+			o = msgp.AppendInt(o, z.Rollout)
 		}
 	}
 	return
@@ -16193,6 +16211,12 @@ func (z *Multiregion) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "Rollout":
+			z.Rollout, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Rollout")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -16221,6 +16245,7 @@ func (z *Multiregion) Msgsize() (s int) {
 			s += z.Regions[za0001].Msgsize()
 		}
 	}
+	s += 8 + msgp.IntSize
 	return
 }
 
@@ -27919,8 +27944,8 @@ func (z *Secret) Msgsize() (s int) {
 func (z *Service) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(25)
-	var zb0001Mask uint32 /* 25 bits */
+	zb0001Len := uint32(26)
+	var zb0001Mask uint32 /* 26 bits */
 	_ = zb0001Mask
 	if z.VirtualPort == 0 {
 		zb0001Len--
@@ -27938,9 +27963,13 @@ func (z *Service) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x800000
 	}
-	if z.Routes == nil {
+	if z.Failover == nil {
 		zb0001Len--
 		zb0001Mask |= 0x1000000
+	}
+	if z.Routes == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -28096,16 +28125,24 @@ func (z *Service) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendInt(o, z.NodePort)
 		}
 		if (zb0001Mask & 0x1000000) == 0 { // if not omitted
+			// string "Failover"
+			o = append(o, 0xa8, 0x46, 0x61, 0x69, 0x6c, 0x6f, 0x76, 0x65, 0x72)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Failover)))
+			for za0012 := range z.Failover {
+				o = msgp.AppendString(o, z.Failover[za0012])
+			}
+		}
+		if (zb0001Mask & 0x2000000) == 0 { // if not omitted
 			// string "Routes"
 			o = append(o, 0xa6, 0x52, 0x6f, 0x75, 0x74, 0x65, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Routes)))
-			for za0012 := range z.Routes {
-				if z.Routes[za0012] == nil {
+			for za0013 := range z.Routes {
+				if z.Routes[za0013] == nil {
 					o = msgp.AppendNil(o)
 				} else {
-					o, err = z.Routes[za0012].MarshalMsg(o)
+					o, err = z.Routes[za0013].MarshalMsg(o)
 					if err != nil {
-						err = msgp.WrapError(err, "Routes", za0012)
+						err = msgp.WrapError(err, "Routes", za0013)
 						return
 					}
 				}
@@ -28512,32 +28549,51 @@ func (z *Service) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "NodePort")
 				return
 			}
-		case "Routes":
+		case "Failover":
 			var zb0011 uint32
 			zb0011, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Failover")
+				return
+			}
+			if cap(z.Failover) >= int(zb0011) {
+				z.Failover = (z.Failover)[:zb0011]
+			} else {
+				z.Failover = make([]string, zb0011)
+			}
+			for za0012 := range z.Failover {
+				z.Failover[za0012], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Failover", za0012)
+					return
+				}
+			}
+		case "Routes":
+			var zb0012 uint32
+			zb0012, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Routes")
 				return
 			}
-			if cap(z.Routes) >= int(zb0011) {
-				z.Routes = (z.Routes)[:zb0011]
+			if cap(z.Routes) >= int(zb0012) {
+				z.Routes = (z.Routes)[:zb0012]
 			} else {
-				z.Routes = make([]*Route, zb0011)
+				z.Routes = make([]*Route, zb0012)
 			}
-			for za0012 := range z.Routes {
+			for za0013 := range z.Routes {
 				if msgp.IsNil(bts) {
 					bts, err = msgp.ReadNilBytes(bts)
 					if err != nil {
 						return
 					}
-					z.Routes[za0012] = nil
+					z.Routes[za0013] = nil
 				} else {
-					if z.Routes[za0012] == nil {
-						z.Routes[za0012] = new(Route)
+					if z.Routes[za0013] == nil {
+						z.Routes[za0013] = new(Route)
 					}
-					bts, err = z.Routes[za0012].UnmarshalMsg(bts)
+					bts, err = z.Routes[za0013].UnmarshalMsg(bts)
 					if err != nil {
-						err = msgp.WrapError(err, "Routes", za0012)
+						err = msgp.WrapError(err, "Routes", za0013)
 						return
 					}
 				}
@@ -28618,12 +28674,16 @@ func (z *Service) Msgsize() (s int) {
 	} else {
 		s += 1 + 8 + msgp.IntSize + 8 + msgp.IntSize
 	}
-	s += 9 + msgp.StringPrefixSize + len(z.Provider) + 8 + msgp.StringPrefixSize + len(z.Cluster) + 5 + msgp.StringPrefixSize + len(z.Kind) + 12 + msgp.IntSize + 9 + msgp.BoolSize + 12 + msgp.BoolSize + 9 + msgp.IntSize + 7 + msgp.ArrayHeaderSize
-	for za0012 := range z.Routes {
-		if z.Routes[za0012] == nil {
+	s += 9 + msgp.StringPrefixSize + len(z.Provider) + 8 + msgp.StringPrefixSize + len(z.Cluster) + 5 + msgp.StringPrefixSize + len(z.Kind) + 12 + msgp.IntSize + 9 + msgp.BoolSize + 12 + msgp.BoolSize + 9 + msgp.IntSize + 9 + msgp.ArrayHeaderSize
+	for za0012 := range z.Failover {
+		s += msgp.StringPrefixSize + len(z.Failover[za0012])
+	}
+	s += 7 + msgp.ArrayHeaderSize
+	for za0013 := range z.Routes {
+		if z.Routes[za0013] == nil {
 			s += msgp.NilSize
 		} else {
-			s += z.Routes[za0012].Msgsize()
+			s += z.Routes[za0013].Msgsize()
 		}
 	}
 	return

@@ -14,6 +14,8 @@ func (j *Job) FeatureLevel() feature.Level {
 	switch {
 	case j == nil:
 		return feature.Base
+	case j.Multiregion != nil, slices.ContainsFunc(j.TaskGroups, (*TaskGroup).HasFailover):
+		return feature.Regions
 	case slices.ContainsFunc(j.TaskGroups, asksOtherRuntime):
 		return feature.Runtimes
 	case slices.ContainsFunc(j.TaskGroups, asksRoles), slices.ContainsFunc(j.TaskGroups, asksPodScheduling), slices.ContainsFunc(j.TaskGroups, asksPodFeatures):

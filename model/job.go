@@ -309,27 +309,6 @@ type CSIMountOptions struct {
 	MountFlags []string
 }
 
-// Multiregion runs a job in several regions (parsed; refused at submit).
-type Multiregion struct {
-	Strategy *MultiregionStrategy
-	Regions  []*MultiregionRegion
-}
-
-// MultiregionStrategy is the order of a multiregion job.
-type MultiregionStrategy struct {
-	MaxParallel int
-	OnFailure   string
-}
-
-// MultiregionRegion is one region of a multiregion job.
-type MultiregionRegion struct {
-	Name        string
-	Count       int
-	Datacenters []string
-	NodePool    string
-	Meta        map[string]string
-}
-
 // PeriodicConfig launches a job by a cron specification.
 type PeriodicConfig struct {
 	Enabled         bool

@@ -20,6 +20,7 @@ var attributeNames = map[string]map[string]string{
 		"Stable": "", "Version": "", "SubmitTime": "", "CreateIndex": "", "ModifyIndex": "", "JobModifyIndex": "", "VersionTag": "", "Idle": "",
 		"Confined": "", "Settings": "", "ActsFor": "",
 	},
+	"Multiregion":     {"Rollout": ""},
 	"TaskGroup":       {"RestartPolicy": "restart", "ReschedulePolicy": "reschedule"},
 	"Constraint":      {"LTarget": "attribute", "RTarget": "value", "Operand": "operator"},
 	"Affinity":        {"LTarget": "attribute", "RTarget": "value", "Operand": "operator"},

@@ -37,6 +37,8 @@ type Service struct {
 	PreferLocal bool `msg:",omitempty" json:",omitempty"`
 	// NodePort is a port opened on every node, which balances connections like the virtual address.
 	NodePort int `msg:",omitempty" json:",omitempty"`
+	// Failover names the regions, in order, whose instances get the connections while this region has no ready one.
+	Failover []string `msg:",omitempty" json:",omitempty"`
 	// Routes publish the service on the ingress.
 	Routes []*Route `msg:",omitempty" json:",omitempty"`
 }

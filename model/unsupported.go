@@ -16,7 +16,10 @@ var supported = map[string]string{
 	"Job": `Region Namespace ID Name Type Priority Datacenters NodePool Constraints Affinities Spreads TaskGroups Update Periodic
 		ParameterizedJob Reschedule Migrate Meta UI DependsOn DisruptionBudget
 		Stop ParentID Dispatched DispatchIdempotencyToken Payload NomadTokenID Status StatusDescription Stable
-		Version SubmitTime CreateIndex ModifyIndex JobModifyIndex VersionTag Confined Idle Settings ActsFor`,
+		Version SubmitTime CreateIndex ModifyIndex JobModifyIndex VersionTag Confined Idle Settings ActsFor Multiregion`,
+	"Multiregion":            "Strategy Regions Rollout",
+	"MultiregionStrategy":    "MaxParallel OnFailure",
+	"MultiregionRegion":      "Name Count Datacenters NodePool Meta",
 	"Setting":                "Group Task Kind Name File Secret Database Port PortGiven",
 	"ActsFor":                "Job Services",
 	"JobUIConfig":            "Description Links",
@@ -81,7 +84,7 @@ var supported = map[string]string{
 	"RequestedDevice":  "Name Count Constraints Affinities",
 	"LogConfig":        "MaxFiles MaxFileSizeMB Disabled",
 	"Service": `Name Tags CanaryTags EnableTagOverride PortLabel AddressMode Address Checks CheckRestart Meta CanaryMeta
-		TaggedAddresses TaskName OnUpdate Weights Provider Connect VirtualPort Headless PreferLocal NodePort Routes`,
+		TaggedAddresses TaskName OnUpdate Weights Provider Connect VirtualPort Headless PreferLocal NodePort Failover Routes`,
 	"Route": `Hosts Path Exact MatchHeaders Weight StripPrefix Rewrite Redirect RequestHeaders ResponseHeaders Closed Allow BasicAuth ForwardAuth RateLimit
 		MaxBodyBytes StickyCookie Canary Protocol TLSServerName Timeout Idle HTTPS Certificate Compress CORS`,
 	"RouteCORS":        "Origins Methods Headers ExposeHeaders Credentials MaxAge",
@@ -114,7 +117,6 @@ const (
 
 var refusals = []refusal{
 	{field: "Job.AllAtOnce NUMAResource.Devices", hint: usePlain},
-	{field: "Job.Multiregion", hint: "register the job in each region"},
 	{field: "Job.ConsulNamespace Task.Kind Service.Kind", hint: useCatalogue},
 	{field: "Job.VaultNamespace Task.Secrets", hint: useSecrets},
 

@@ -51,24 +51,25 @@ func init() {
 
 // Positions of the indexes in their table. The primary one is 0 everywhere.
 const (
-	byKey          = 0
-	jobsByParent   = 1
-	jobsByToken    = 2
-	jobsByNodePort = 3
-	jobsStopped    = 4
-	nodesByPool    = 1
-	evalsByCreate  = 1
-	evalsByJob     = 2
-	evalsByStatus  = 3
-	evalsBlocked   = 4
-	deploysCreate  = 1
-	deploysByJob   = 2
-	allocsByCreate = 1
-	allocsByJob    = 2
-	allocsByNode   = 3
-	allocsByEval   = 4
-	allocsByDeploy = 5
-	requestsByAge  = 1
+	byKey            = 0
+	jobsByParent     = 1
+	jobsByToken      = 2
+	jobsByNodePort   = 3
+	jobsStopped      = 4
+	jobsWithFailover = 5
+	nodesByPool      = 1
+	evalsByCreate    = 1
+	evalsByJob       = 2
+	evalsByStatus    = 3
+	evalsBlocked     = 4
+	deploysCreate    = 1
+	deploysByJob     = 2
+	allocsByCreate   = 1
+	allocsByJob      = 2
+	allocsByNode     = 3
+	allocsByEval     = 4
+	allocsByDeploy   = 5
+	requestsByAge    = 1
 )
 
 // comparePair compares by two strings, such as the namespace and id of a job.
@@ -171,6 +172,7 @@ var jobSchema = declare(schema[model.Job]{
 			order: func(a, b *model.Job) int { return comparePair(a.Namespace, a.ID, b.Namespace, b.ID) },
 			has:   func(j *model.Job) bool { return j.Stop && !j.IsChild() },
 		},
+		{order: func(a, b *model.Job) int { return comparePair(a.Namespace, a.ID, b.Namespace, b.ID) }, has: hasFailover},
 	},
 })
 

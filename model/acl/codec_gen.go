@@ -1244,43 +1244,61 @@ func (z *OneTimeToken) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Policy) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 7
-	// string "Name"
-	o = append(o, 0x87, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
-	o = msgp.AppendString(o, z.Name)
-	// string "Description"
-	o = append(o, 0xab, 0x44, 0x65, 0x73, 0x63, 0x72, 0x69, 0x70, 0x74, 0x69, 0x6f, 0x6e)
-	o = msgp.AppendString(o, z.Description)
-	// string "Rules"
-	o = append(o, 0xa5, 0x52, 0x75, 0x6c, 0x65, 0x73)
-	o = msgp.AppendString(o, z.Rules)
-	// string "Parsed"
-	o = append(o, 0xa6, 0x50, 0x61, 0x72, 0x73, 0x65, 0x64)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Parsed)))
-	for za0001 := range z.Parsed {
-		o, err = z.Parsed[za0001].MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Parsed", za0001)
-			return
+	// check for omitted fields
+	zb0001Len := uint32(8)
+	var zb0001Mask uint8 /* 8 bits */
+	_ = zb0001Mask
+	if z.Origin == "" {
+		zb0001Len--
+		zb0001Mask |= 0x80
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Name"
+		o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.Name)
+		// string "Description"
+		o = append(o, 0xab, 0x44, 0x65, 0x73, 0x63, 0x72, 0x69, 0x70, 0x74, 0x69, 0x6f, 0x6e)
+		o = msgp.AppendString(o, z.Description)
+		// string "Rules"
+		o = append(o, 0xa5, 0x52, 0x75, 0x6c, 0x65, 0x73)
+		o = msgp.AppendString(o, z.Rules)
+		// string "Parsed"
+		o = append(o, 0xa6, 0x50, 0x61, 0x72, 0x73, 0x65, 0x64)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Parsed)))
+		for za0001 := range z.Parsed {
+			o, err = z.Parsed[za0001].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Parsed", za0001)
+				return
+			}
+		}
+		// string "JobACL"
+		o = append(o, 0xa6, 0x4a, 0x6f, 0x62, 0x41, 0x43, 0x4c)
+		if z.JobACL == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.JobACL.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "JobACL")
+				return
+			}
+		}
+		// string "CreateIndex"
+		o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.CreateIndex)
+		// string "ModifyIndex"
+		o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.ModifyIndex)
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "Origin"
+			o = append(o, 0xa6, 0x4f, 0x72, 0x69, 0x67, 0x69, 0x6e)
+			o = msgp.AppendString(o, z.Origin)
 		}
 	}
-	// string "JobACL"
-	o = append(o, 0xa6, 0x4a, 0x6f, 0x62, 0x41, 0x43, 0x4c)
-	if z.JobACL == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o, err = z.JobACL.MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "JobACL")
-			return
-		}
-	}
-	// string "CreateIndex"
-	o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendUint64(o, z.CreateIndex)
-	// string "ModifyIndex"
-	o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendUint64(o, z.ModifyIndex)
 	return
 }
 
@@ -1368,6 +1386,12 @@ func (z *Policy) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "ModifyIndex")
 				return
 			}
+		case "Origin":
+			z.Origin, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Origin")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1392,7 +1416,7 @@ func (z *Policy) Msgsize() (s int) {
 	} else {
 		s += z.JobACL.Msgsize()
 	}
-	s += 12 + msgp.Uint64Size + 12 + msgp.Uint64Size
+	s += 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 7 + msgp.StringPrefixSize + len(z.Origin)
 	return
 }
 
@@ -1759,35 +1783,53 @@ func (z Resource) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Role) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 6
-	// string "ID"
-	o = append(o, 0x86, 0xa2, 0x49, 0x44)
-	o = msgp.AppendString(o, z.ID)
-	// string "Name"
-	o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
-	o = msgp.AppendString(o, z.Name)
-	// string "Description"
-	o = append(o, 0xab, 0x44, 0x65, 0x73, 0x63, 0x72, 0x69, 0x70, 0x74, 0x69, 0x6f, 0x6e)
-	o = msgp.AppendString(o, z.Description)
-	// string "Policies"
-	o = append(o, 0xa8, 0x50, 0x6f, 0x6c, 0x69, 0x63, 0x69, 0x65, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Policies)))
-	for za0001 := range z.Policies {
-		if z.Policies[za0001] == nil {
-			o = msgp.AppendNil(o)
-		} else {
-			// map header, size 1
-			// string "Name"
-			o = append(o, 0x81, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
-			o = msgp.AppendString(o, z.Policies[za0001].Name)
+	// check for omitted fields
+	zb0001Len := uint32(7)
+	var zb0001Mask uint8 /* 7 bits */
+	_ = zb0001Mask
+	if z.Origin == "" {
+		zb0001Len--
+		zb0001Mask |= 0x40
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "ID"
+		o = append(o, 0xa2, 0x49, 0x44)
+		o = msgp.AppendString(o, z.ID)
+		// string "Name"
+		o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.Name)
+		// string "Description"
+		o = append(o, 0xab, 0x44, 0x65, 0x73, 0x63, 0x72, 0x69, 0x70, 0x74, 0x69, 0x6f, 0x6e)
+		o = msgp.AppendString(o, z.Description)
+		// string "Policies"
+		o = append(o, 0xa8, 0x50, 0x6f, 0x6c, 0x69, 0x63, 0x69, 0x65, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Policies)))
+		for za0001 := range z.Policies {
+			if z.Policies[za0001] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				// map header, size 1
+				// string "Name"
+				o = append(o, 0x81, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+				o = msgp.AppendString(o, z.Policies[za0001].Name)
+			}
+		}
+		// string "CreateIndex"
+		o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.CreateIndex)
+		// string "ModifyIndex"
+		o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.ModifyIndex)
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "Origin"
+			o = append(o, 0xa6, 0x4f, 0x72, 0x69, 0x67, 0x69, 0x6e)
+			o = msgp.AppendString(o, z.Origin)
 		}
 	}
-	// string "CreateIndex"
-	o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendUint64(o, z.CreateIndex)
-	// string "ModifyIndex"
-	o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendUint64(o, z.ModifyIndex)
 	return
 }
 
@@ -1892,6 +1934,12 @@ func (z *Role) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "ModifyIndex")
 				return
 			}
+		case "Origin":
+			z.Origin, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Origin")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1914,7 +1962,7 @@ func (z *Role) Msgsize() (s int) {
 			s += 1 + 5 + msgp.StringPrefixSize + len(z.Policies[za0001].Name)
 		}
 	}
-	s += 12 + msgp.Uint64Size + 12 + msgp.Uint64Size
+	s += 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 7 + msgp.StringPrefixSize + len(z.Origin)
 	return
 }
 
@@ -2487,66 +2535,84 @@ func (z Settings) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Token) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 13
-	// string "AccessorID"
-	o = append(o, 0x8d, 0xaa, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x6f, 0x72, 0x49, 0x44)
-	o = msgp.AppendString(o, z.AccessorID)
-	// string "SecretID"
-	o = append(o, 0xa8, 0x53, 0x65, 0x63, 0x72, 0x65, 0x74, 0x49, 0x44)
-	o = msgp.AppendString(o, z.SecretID)
-	// string "Digest"
-	o = append(o, 0xa6, 0x44, 0x69, 0x67, 0x65, 0x73, 0x74)
-	o = msgp.AppendString(o, z.Digest)
-	// string "Name"
-	o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
-	o = msgp.AppendString(o, z.Name)
-	// string "Type"
-	o = append(o, 0xa4, 0x54, 0x79, 0x70, 0x65)
-	o = msgp.AppendString(o, z.Type)
-	// string "Policies"
-	o = append(o, 0xa8, 0x50, 0x6f, 0x6c, 0x69, 0x63, 0x69, 0x65, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Policies)))
-	for za0001 := range z.Policies {
-		o = msgp.AppendString(o, z.Policies[za0001])
+	// check for omitted fields
+	zb0001Len := uint32(14)
+	var zb0001Mask uint16 /* 14 bits */
+	_ = zb0001Mask
+	if z.Origin == "" {
+		zb0001Len--
+		zb0001Mask |= 0x2000
 	}
-	// string "Roles"
-	o = append(o, 0xa5, 0x52, 0x6f, 0x6c, 0x65, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Roles)))
-	for za0002 := range z.Roles {
-		if z.Roles[za0002] == nil {
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "AccessorID"
+		o = append(o, 0xaa, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x6f, 0x72, 0x49, 0x44)
+		o = msgp.AppendString(o, z.AccessorID)
+		// string "SecretID"
+		o = append(o, 0xa8, 0x53, 0x65, 0x63, 0x72, 0x65, 0x74, 0x49, 0x44)
+		o = msgp.AppendString(o, z.SecretID)
+		// string "Digest"
+		o = append(o, 0xa6, 0x44, 0x69, 0x67, 0x65, 0x73, 0x74)
+		o = msgp.AppendString(o, z.Digest)
+		// string "Name"
+		o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.Name)
+		// string "Type"
+		o = append(o, 0xa4, 0x54, 0x79, 0x70, 0x65)
+		o = msgp.AppendString(o, z.Type)
+		// string "Policies"
+		o = append(o, 0xa8, 0x50, 0x6f, 0x6c, 0x69, 0x63, 0x69, 0x65, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Policies)))
+		for za0001 := range z.Policies {
+			o = msgp.AppendString(o, z.Policies[za0001])
+		}
+		// string "Roles"
+		o = append(o, 0xa5, 0x52, 0x6f, 0x6c, 0x65, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Roles)))
+		for za0002 := range z.Roles {
+			if z.Roles[za0002] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				// map header, size 2
+				// string "ID"
+				o = append(o, 0x82, 0xa2, 0x49, 0x44)
+				o = msgp.AppendString(o, z.Roles[za0002].ID)
+				// string "Name"
+				o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+				o = msgp.AppendString(o, z.Roles[za0002].Name)
+			}
+		}
+		// string "Global"
+		o = append(o, 0xa6, 0x47, 0x6c, 0x6f, 0x62, 0x61, 0x6c)
+		o = msgp.AppendBool(o, z.Global)
+		// string "CreateTime"
+		o = append(o, 0xaa, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x54, 0x69, 0x6d, 0x65)
+		o = msgp.AppendTime(o, z.CreateTime)
+		// string "ExpirationTime"
+		o = append(o, 0xae, 0x45, 0x78, 0x70, 0x69, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x54, 0x69, 0x6d, 0x65)
+		if z.ExpirationTime == nil {
 			o = msgp.AppendNil(o)
 		} else {
-			// map header, size 2
-			// string "ID"
-			o = append(o, 0x82, 0xa2, 0x49, 0x44)
-			o = msgp.AppendString(o, z.Roles[za0002].ID)
-			// string "Name"
-			o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
-			o = msgp.AppendString(o, z.Roles[za0002].Name)
+			o = msgp.AppendTime(o, *z.ExpirationTime)
+		}
+		// string "ExpirationTTL"
+		o = append(o, 0xad, 0x45, 0x78, 0x70, 0x69, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x54, 0x54, 0x4c)
+		o = msgp.AppendInt64(o, int64(z.ExpirationTTL))
+		// string "CreateIndex"
+		o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.CreateIndex)
+		// string "ModifyIndex"
+		o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.ModifyIndex)
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+			// string "Origin"
+			o = append(o, 0xa6, 0x4f, 0x72, 0x69, 0x67, 0x69, 0x6e)
+			o = msgp.AppendString(o, z.Origin)
 		}
 	}
-	// string "Global"
-	o = append(o, 0xa6, 0x47, 0x6c, 0x6f, 0x62, 0x61, 0x6c)
-	o = msgp.AppendBool(o, z.Global)
-	// string "CreateTime"
-	o = append(o, 0xaa, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x54, 0x69, 0x6d, 0x65)
-	o = msgp.AppendTime(o, z.CreateTime)
-	// string "ExpirationTime"
-	o = append(o, 0xae, 0x45, 0x78, 0x70, 0x69, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x54, 0x69, 0x6d, 0x65)
-	if z.ExpirationTime == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o = msgp.AppendTime(o, *z.ExpirationTime)
-	}
-	// string "ExpirationTTL"
-	o = append(o, 0xad, 0x45, 0x78, 0x70, 0x69, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x54, 0x54, 0x4c)
-	o = msgp.AppendInt64(o, int64(z.ExpirationTTL))
-	// string "CreateIndex"
-	o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendUint64(o, z.CreateIndex)
-	// string "ModifyIndex"
-	o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendUint64(o, z.ModifyIndex)
 	return
 }
 
@@ -2727,6 +2793,12 @@ func (z *Token) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "ModifyIndex")
 				return
 			}
+		case "Origin":
+			z.Origin, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Origin")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -2759,7 +2831,7 @@ func (z *Token) Msgsize() (s int) {
 	} else {
 		s += msgp.TimeSize
 	}
-	s += 14 + msgp.Int64Size + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size
+	s += 14 + msgp.Int64Size + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 7 + msgp.StringPrefixSize + len(z.Origin)
 	return
 }
 

@@ -107,3 +107,16 @@ func (r Row) ExpiredAt(now time.Time) bool {
 	return r.Token != nil && r.Token.ExpirationTime != nil && !now.Before(*r.Token.ExpirationTime) ||
 		r.OneTime != nil && !now.Before(r.OneTime.ExpiresAt)
 }
+
+// Origin points to the region that a policy, role or token was copied from. For other rows it points to an empty text.
+func (r Row) Origin() *string {
+	switch {
+	case r.Policy != nil:
+		return &r.Policy.Origin
+	case r.Role != nil:
+		return &r.Role.Origin
+	case r.Token != nil:
+		return &r.Token.Origin
+	}
+	return new(string)
+}

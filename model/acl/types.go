@@ -35,6 +35,8 @@ type Policy struct {
 	JobACL      *Workload
 	CreateIndex uint64
 	ModifyIndex uint64
+	// Origin is the region that it was copied from. The servers set it.
+	Origin string `msg:",omitempty" json:",omitempty"`
 }
 
 // The types of token.
@@ -59,6 +61,8 @@ type Token struct {
 	ExpirationTTL  Duration   `json:",omitempty"`
 	CreateIndex    uint64
 	ModifyIndex    uint64
+	// Origin is the region that it was copied from. The servers set it.
+	Origin string `msg:",omitempty" json:",omitempty"`
 }
 
 // Digest returns the SHA-256 digest of a token's secret.
@@ -78,6 +82,8 @@ type Role struct {
 	Policies    []*PolicyLink
 	CreateIndex uint64
 	ModifyIndex uint64
+	// Origin is the region that it was copied from. The servers set it.
+	Origin string `msg:",omitempty" json:",omitempty"`
 }
 
 // PolicyLink names a policy.

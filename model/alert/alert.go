@@ -52,6 +52,7 @@ const (
 	HostDown         = "host_down"
 	DNSFailing       = "dns_failing"
 	FloatingDown     = "floating_address_down"
+	CopiesStale      = "copies_stale"
 )
 
 // Kinds lists the kinds of alert.
@@ -59,6 +60,7 @@ var Kinds = []string{
 	OutOfMemory, CrashLoop, Unplaced, DeploymentFailed, RunFailed, NoInstances, NodeDown, ServerDown, DiskFull, TunnelDown, ClockWrong, CertificateEnds,
 	BackupFailed, BackupOverdue, BackupUnverified, StandbyBehind, StandbyPromoted,
 	InstanceDown, RouteErrors, NoCertificate, RenewalFailed, LogsStuck, LogsLost, CommitFailed, RepositoryDown, HostDown, DNSFailing, FloatingDown,
+	CopiesStale,
 }
 
 // A node has the attribute AttrLogsStuck while its log destination is not accepting some logs, and AttrLogsLost for a few

@@ -165,10 +165,12 @@ const (
 	// Runtimes allows user namespaces, other runtimes, and namespaces that demand signed images: older servers would drop the rules,
 	// and place such jobs on nodes that ignore them.
 	Runtimes Level = 50
+	// Regions allows jobs in several regions, copies from an authoritative region, failover, and clusters that follow backups.
+	Regions Level = 51
 )
 
 // Newest is the highest level that this binary supports.
-const Newest = Runtimes
+const Newest = Regions
 
 // Description says what a feature level enables.
 type Description struct {
@@ -232,6 +234,7 @@ func All() []Description {
 		{Upkeep, "upkeep", "Keys can be replaced, and DNS records and a floating address follow the healthy nodes."},
 		{Past, "past", "Changes are recorded with their author and reason."},
 		{Runtimes, "runtimes", "Containers can have user namespaces and other runtimes, and namespaces can demand signed images."},
+		{Regions, "regions", "Regions can share jobs and logins, and take over from each other."},
 	}
 }
 

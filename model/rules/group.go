@@ -37,6 +37,7 @@ func (c *checker) groups() {
 		c.mainTask(p, g)
 		c.devices(p, g)
 		c.runtimes(p, g)
+		c.failovers(p, g)
 		c.volumes(p, g)
 		c.numa(p, g)
 		c.actions(p, g)

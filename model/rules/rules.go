@@ -27,6 +27,9 @@ func Problems(j *model.Job) []model.Problem {
 	if j.ParameterizedJob != nil {
 		c.parameterized(model.JobPath.Attr("parameterized"), j.ParameterizedJob)
 	}
+	if j.Multiregion != nil {
+		c.multiregion(model.JobPath.Attr("multiregion"), j.Multiregion)
+	}
 	c.payloads()
 	c.updates()
 	c.migrateAndDisconnect()

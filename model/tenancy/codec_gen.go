@@ -554,8 +554,8 @@ func (z *Limit) Msgsize() (s int) {
 func (z *Namespace) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(10)
-	var zb0001Mask uint16 /* 10 bits */
+	zb0001Len := uint32(11)
+	var zb0001Mask uint16 /* 11 bits */
 	_ = zb0001Mask
 	if z.Quota == "" {
 		zb0001Len--
@@ -576,6 +576,10 @@ func (z *Namespace) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Closed == false {
 		zb0001Len--
 		zb0001Mask |= 0x200
+	}
+	if z.Origin == "" {
+		zb0001Len--
+		zb0001Mask |= 0x400
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -649,6 +653,11 @@ func (z *Namespace) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Closed"
 			o = append(o, 0xa6, 0x43, 0x6c, 0x6f, 0x73, 0x65, 0x64)
 			o = msgp.AppendBool(o, z.Closed)
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "Origin"
+			o = append(o, 0xa6, 0x4f, 0x72, 0x69, 0x67, 0x69, 0x6e)
+			o = msgp.AppendString(o, z.Origin)
 		}
 	}
 	return
@@ -787,6 +796,12 @@ func (z *Namespace) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Closed")
 				return
 			}
+		case "Origin":
+			z.Origin, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Origin")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -826,7 +841,7 @@ func (z *Namespace) Msgsize() (s int) {
 	} else {
 		s += z.SchedulerConfiguration.Msgsize()
 	}
-	s += 7 + msgp.BoolSize
+	s += 7 + msgp.BoolSize + 7 + msgp.StringPrefixSize + len(z.Origin)
 	return
 }
 

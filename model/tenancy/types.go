@@ -19,6 +19,8 @@ type Namespace struct {
 	// Closed blocks connections to the namespace's instances, except from its own instances and routes, or where a policy
 	// allows them. It needs feature level Policies.
 	Closed bool `msg:",omitempty" json:",omitempty"`
+	// Origin is the region that it was copied from. The servers set it.
+	Origin string `msg:",omitempty" json:",omitempty"`
 }
 
 // ACLScope is the name by which policies grant access to the namespace.

@@ -95,6 +95,8 @@ type CatalogEndpoint struct {
 	JobID               string   `msg:",omitempty"`
 	Canary              bool     `msg:",omitempty"`
 	Claimed             bool     `msg:",omitempty"` // the job chose this address itself, so it is untrusted; see routing.Claimed
+	// Failover marks a ready instance of another region. Ready is not set, so that older nodes leave it alone.
+	Failover bool `msg:",omitempty"`
 }
 
 // CatalogNode is a node of the cluster. An entry without addresses means that the node was removed.

@@ -246,8 +246,8 @@ func (z *CatalogCertificate) Msgsize() (s int) {
 func (z *CatalogEndpoint) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(13)
-	var zb0001Mask uint16 /* 13 bits */
+	zb0001Len := uint32(14)
+	var zb0001Mask uint16 /* 14 bits */
 	_ = zb0001Mask
 	if z.Removed == false {
 		zb0001Len--
@@ -268,6 +268,10 @@ func (z *CatalogEndpoint) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Claimed == false {
 		zb0001Len--
 		zb0001Mask |= 0x1000
+	}
+	if z.Failover == false {
+		zb0001Len--
+		zb0001Mask |= 0x2000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -329,6 +333,11 @@ func (z *CatalogEndpoint) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Claimed"
 			o = append(o, 0xa7, 0x43, 0x6c, 0x61, 0x69, 0x6d, 0x65, 0x64)
 			o = msgp.AppendBool(o, z.Claimed)
+		}
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+			// string "Failover"
+			o = append(o, 0xa8, 0x46, 0x61, 0x69, 0x6c, 0x6f, 0x76, 0x65, 0x72)
+			o = msgp.AppendBool(o, z.Failover)
 		}
 	}
 	return
@@ -443,6 +452,12 @@ func (z *CatalogEndpoint) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Claimed")
 				return
 			}
+		case "Failover":
+			z.Failover, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Failover")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -461,7 +476,7 @@ func (z *CatalogEndpoint) Msgsize() (s int) {
 	for za0001 := range z.Tags {
 		s += msgp.StringPrefixSize + len(z.Tags[za0001])
 	}
-	s += 6 + msgp.StringPrefixSize + len(z.JobID) + 7 + msgp.BoolSize + 8 + msgp.BoolSize
+	s += 6 + msgp.StringPrefixSize + len(z.JobID) + 7 + msgp.BoolSize + 8 + msgp.BoolSize + 9 + msgp.BoolSize
 	return
 }
 

@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/images"
 )
 
@@ -17,6 +18,11 @@ var (
 	// ImageList and ImageRemove need the permission for nodes, except for the images that a namespace has built.
 	ImageList   = rpc.Method[StatusRequest, ImageListResponse]{Name: "Image.List", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
 	ImageRemove = rpc.Method[ImageRemoveRequest, ImageRemoveResponse]{Name: "Image.Remove", Forward: rpc.Leader, Needs: rpc.HandlerDecides}
+
+	// ImageCopy has a region take an image from another one, whose leader it asks with ImageOffered and ImageExport in the user's name.
+	ImageCopy    = rpc.Method[ImageCopyRequest, BoolResponse]{Name: "Image.Copy", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.SubmitJob)}
+	ImageOffered = rpc.Method[ImageExportRequest, ImagesOffered]{Name: "Image.Offered", Forward: rpc.LeaderOrStale, Needs: named(acl.SubmitJob)}
+	ImageExport  = rpc.StreamMethod[ImageExportRequest, ImagePart]{Name: "Image.Export", Forward: rpc.Leader, Needs: named(acl.SubmitJob)}
 
 	// ImageFetch asks a server to send a task's image to the task's node. The first progress report comes at once, and has the
 	// digest. The stream fails with CodeNotFound if the image was not uploaded to the cluster.
@@ -35,6 +41,25 @@ var (
 	ClientImageReceive = rpc.StreamMethod[ImagePart, ImageWants]{Name: "Client.ImageReceive", Inside: true, Needs: rpc.ServerOnly}
 	ClientImagesHeld   = rpc.Method[ImagesHeldRequest, ImagesHeldResponse]{Name: "Client.ImagesHeld", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
 )
+
+// ImageCopyRequest asks for the image that Name means in the namespace in the first region of From that has it. The answer says
+// whether this region lacked it. With DryRun, nothing is copied.
+type ImageCopyRequest struct {
+	WriteOptions
+	Name   string
+	From   []string
+	DryRun bool
+}
+
+// ImageExportRequest names an image as the jobs of the namespace do, and for ImageExport one of its blobs.
+type ImageExportRequest struct {
+	QueryOptions
+	Name string
+	Blob images.Blob
+}
+
+// ImagesOffered has the images of a name, which are several if architectures differ.
+type ImagesOffered struct{ Images []*images.Image }
 
 // ImageListResponse lists the loaded images.
 type ImageListResponse struct {
