@@ -172,8 +172,8 @@ func (a *Agent) serverConfig() server.Config {
 			BatchEval: config.Duration(s.BatchEvalGCThreshold), Job: config.Duration(s.JobGCThreshold),
 			Node: config.Duration(s.NodeGCThreshold), Deployment: config.Duration(s.DeploymentGC), Trash: config.Duration(s.TrashGCThreshold),
 		},
-		DNSCommand: s.DNSCommand,
-		Past:       a.historyLimits(),
+		DNSCommand: s.DNSCommand, AuthoritativeRegion: s.AuthoritativeRegion,
+		Past: a.historyLimits(),
 		Usage: usage.Limits{
 			Dir: filepath.Join(a.dir.Path(), "usage"), MaxAge: config.Duration(s.UsageMaxAge), MaxBytes: int64(s.UsageMaxMB) << 20,
 		},

@@ -36,6 +36,7 @@ import (
 	"github.com/steppe-project/steppe/command/operator"
 	"github.com/steppe-project/steppe/command/plugin"
 	"github.com/steppe-project/steppe/command/quota"
+	"github.com/steppe-project/steppe/command/region"
 	"github.com/steppe-project/steppe/command/route"
 	"github.com/steppe-project/steppe/command/scaling"
 	"github.com/steppe-project/steppe/command/server"
@@ -93,6 +94,7 @@ func Tree() []*base.Command {
 	list = append(list, alerts.Commands()...)
 	list = append(list, app.SettingCommands()...)
 	list = append(list, db.Commands()...)
+	list = append(list, region.Commands()...)
 	list = append(list, timeline.Timeline, timeline.Audit)
 	list = append(list, backup.Commands()...)
 	list = append(list, variable.Commands()...)

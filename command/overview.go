@@ -49,7 +49,7 @@ var firstScreen = []helpSection{
 		{"agent", "Run an agent. To try Steppe: sudo steppe agent -dev"},
 		{"init, join", "Start a cluster on this machine; add it to one"},
 		{"doctor", "Check this machine and its connections"},
-		{"node, server", "List, drain and remove machines"},
+		{"node, server, region", "List, drain and remove machines; share between regions"},
 		{"acl, login", "Tokens, policies and single sign-on"},
 		{"context, kubeconfig", "Switch between clusters; configure kubectl and Helm"},
 		{"namespace, quota", "Share a cluster between teams"},

@@ -187,6 +187,8 @@ type Server struct {
 	// DiskReserveMB is the disk space in MiB that a server reserves, and releases when the disk is full so that
 	// operators can still act. It is 1 to 16384, capped at a sixteenth of the file system. Default 64.
 	DiskReserveMB int `hcl:"disk_reserve_mb,optional"`
+	// AuthoritativeRegion is the region from which this one copies namespaces and access control, until steppe region follow changes that.
+	AuthoritativeRegion string `hcl:"authoritative_region,optional"`
 	// ServiceRange is the IP range for the virtual addresses of services. It defaults to the cluster's current range or, if
 	// there is none, to model.DefaultServiceRange.
 	ServiceRange string `hcl:"service_range,optional"`

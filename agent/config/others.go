@@ -22,10 +22,9 @@ var others = []other{
 	{names: "disable_anonymous_signature", why: "Steppe never calls home"},
 	{names: "keyring", why: "this version keeps no keys with another service", refuse: true},
 	{block: "acl", names: "policy_ttl role_ttl", why: "token_ttl applies to all of a token's permissions"},
-	{block: "acl", names: "replication_token", why: noReplication},
+	{block: "acl", names: "replication_token", why: "servers of other regions are known by their certificates"},
 	{block: "ui", names: "consul vault label content_security_policy show_cli_hints", why: "the web console has no settings"},
 
-	{block: "server", names: "authoritative_region", why: noReplication},
 	{block: "server", names: "root_key_gc_interval root_key_gc_threshold root_key_rotation_threshold",
 		why: "steppe operator root keyring rotates and removes signing keys"},
 	{block: "server", names: "client_introduction", why: "the encrypt key or certificates decide which clients may join", refuse: true},
@@ -72,12 +71,11 @@ var others = []other{
 
 // Explanations that several entries of the table of unsupported settings share.
 const (
-	noReplication = "nothing is replicated between regions: each has its own tokens and policies"
-	noVolumes     = "host volumes are plain directories, and stay until they are deleted"
-	untuned       = "Steppe has no such setting"
-	noPush        = "metrics are not pushed; scrape /v1/metrics?format=prometheus"
-	allMetrics    = "/v1/metrics serves the same metrics whatever is set"
-	everJoins     = "an agent tries to join until it succeeds"
+	noVolumes  = "host volumes are plain directories, and stay until they are deleted"
+	untuned    = "Steppe has no such setting"
+	noPush     = "metrics are not pushed; scrape /v1/metrics?format=prometheus"
+	allMetrics = "/v1/metrics serves the same metrics whatever is set"
+	everJoins  = "an agent tries to join until it succeeds"
 )
 
 // idle lists the settings that are decoded and validated but have no effect.

@@ -192,6 +192,6 @@ func (s *Server) unblockDeployment(q *request) (any, error) {
 	if _, err := s.getDeployment(q); err != nil {
 		return nil, err
 	}
-	return nil, bad("deployment %s is not blocked: only one of several regions waits for the others, and Steppe deploys in each region by itself",
+	return nil, bad("deployment %s is not blocked: a region never waits for the others; to resume a rollout, run its command again",
 		q.r.PathValue("id"))
 }

@@ -2,10 +2,13 @@ package httpapi
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/regions"
 )
 
 // foreign reports whether the request is for another region than the agent's.
@@ -46,4 +49,48 @@ func own(h Handler) Handler {
 		}
 		return h(q)
 	}
+}
+
+func (s *Server) regionStatus(q *request) (any, error) {
+	r := &msg.RegionQuery{QueryOptions: q.query}
+	for name := range strings.FieldsFuncSeq(q.param("capabilities"), func(c rune) bool { return c == ',' }) {
+		r.AnyOf = append(r.AnyOf, acl.Capability(name))
+	}
+	out, err := msg.RegionStatus.Call(q.r.Context(), q.servers(), r)
+	if err != nil {
+		return nil, err
+	}
+	return &out.Status, nil
+}
+
+func (s *Server) regionFollow(q *request) (any, error) {
+	var body regions.Follow
+	if err := q.body(&body, false); err != nil {
+		return nil, err
+	}
+	out, err := msg.RegionFollow.Call(q.r.Context(), q.servers(), &msg.RegionFollowRequest{WriteOptions: q.writeOptions(), Follow: body})
+	if err != nil {
+		return nil, err
+	}
+	return &out.Status, nil
+}
+
+func (s *Server) imageCopy(q *request) (any, error) {
+	var body struct {
+		Name   string
+		From   []string
+		DryRun bool
+	}
+	if err := q.body(&body, false); err != nil {
+		return nil, err
+	}
+	if body.Name == "" || len(body.From) == 0 {
+		return nil, bad("an image (Name) and regions (From) must be named")
+	}
+	r := &msg.ImageCopyRequest{WriteOptions: q.writeOptions(), Name: body.Name, From: body.From, DryRun: body.DryRun}
+	out, err := msg.ImageCopy.Call(q.r.Context(), q.servers(), r)
+	if err != nil {
+		return nil, err
+	}
+	return struct{ Copied bool }{out.Value}, nil
 }

@@ -20,6 +20,8 @@ func (s *Server) statusRoutes() []Route {
 		get("/v1/status/peers", "List the raft servers' RPC addresses.", s.peers),
 		get("/v1/status/addresses", "List the servers' hosts, and those that follow the live servers.", s.apiAddresses),
 		get("/v1/regions", "List the regions.", s.regions),
+		get("/v1/region", "Describe a region, and what it copies. With `capabilities`, fail unless the caller has one of them in the namespace.", s.regionStatus),
+		put("/v1/region/follow", "Copy namespaces and access control from another region, or from none.", s.regionFollow),
 		put("/v1/search", "Find ids by prefix.", s.search),
 		put("/v1/search/fuzzy", "Find names by part.", s.fuzzySearch),
 		stream("/v1/event/stream", "Stream the cluster's events. With `payload=false` they only name what has changed, and `{}` comes every five seconds.",

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -27,7 +28,7 @@ const (
 )
 
 // NoPathToRegion is the error text that API clients expect for an unknown region.
-const NoPathToRegion = "No path to region"
+const NoPathToRegion = string(errtext.NoRegion)
 
 // InRegion returns a Caller for another region. The servers that c reaches forward each call there, in at most one
 // hop between regions.

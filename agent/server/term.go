@@ -79,6 +79,7 @@ func (s *Server) newPuller() *prepull.Puller {
 func (s *Server) newImageStore() *imagestore.Store {
 	return imagestore.New(imagestore.Config{
 		State: s.deps.Store, Host: s.deps.Host, Node: s.deps.RPC.Node, ReadyNode: s.deps.RPC.ReadyNode, Logger: s.deps.Logger,
+		Region: s.cfg.Region, In: s.inRegion,
 		Saved: func(ctx context.Context, blob images.Blob) (io.Reader, error) { return s.backups.OpenBlob(ctx, blob) },
 		Pull: func(ctx context.Context, nodeID string, a *model.Allocation, t *model.Task, digest string) (string, error) {
 			return s.newPuller().PullDigest(ctx, nodeID, a, t, digest)
@@ -105,6 +106,7 @@ func (s *Server) leaderTasks() []loop.Task {
 		loop.Continuous(s.newPuller().Run),
 		loop.Continuous(s.queries.Run),
 	})
+	tasks = append(tasks, s.federation.LeaderTasks()...)
 	if s.deps.LeaderTasks != nil {
 		tasks = append(tasks, s.deps.LeaderTasks()...)
 	}
@@ -134,7 +136,7 @@ func (s *Server) pipeline(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { return workers.Run(ctx) })
 	all := components.List(components.Config{
 		Broker: queue, Liveness: s.lease, Autoscaler: s.scaler,
-		Alerts: alerts.NewRules(s.serversForAlerts, s.usage.RouteRates, s.deps.Logger).With(s.door.Troubles),
+		Alerts: alerts.NewRules(s.serversForAlerts, s.usage.RouteRates, s.deps.Logger).With(s.troubles),
 		GC:     s.cfg.GC, History: s.cfg.History, Initial: s.cfg.Initial, ServiceRange: s.cfg.ServiceRange,
 		ClusterID: proposal.RandomID(), Moved: s.metrics.moved.Inc,
 	})

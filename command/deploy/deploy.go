@@ -13,6 +13,8 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/build"
 	"github.com/steppe-project/steppe/command/follow"
+	"github.com/steppe-project/steppe/command/region"
+	"github.com/steppe-project/steppe/internal/apply"
 	"github.com/steppe-project/steppe/internal/deploy"
 	"github.com/steppe-project/steppe/model"
 )
@@ -25,7 +27,7 @@ var Deploy = &base.Command{
 		"Compose, job and Kubernetes files are applied instead. So is the URL of a Compose file, which may be one of Coolify's templates.\n" +
 		"The cluster fetches a git repository itself, and with -watch deploys every push. See also steppe git and steppe preview.\n" +
 		"Domains, databases and the variables of source code are settings, so later deploys keep them.",
-	Example: "steppe deploy\nsteppe deploy -db postgres -domain shop.example.com -env-file .env.production\n" +
+	Example: "steppe deploy\nsteppe deploy -db postgres -domain shop.example.com -env-file .env.production\nsteppe deploy -regions eu,us\n" +
 		"steppe deploy https://example.com/templates/umami.yaml\nsteppe deploy git@git.example.com:acme/shop -watch main -previews",
 	New: func() base.Runner { return &deployer{} },
 }
@@ -35,6 +37,7 @@ type deployer struct {
 	build        build.Options
 	repository   repository
 	env          base.Strings
+	regions      region.Names
 	detach, json bool
 }
 
@@ -42,6 +45,7 @@ func (d *deployer) Flags(fs *flag.FlagSet) {
 	o := &d.options
 	d.build.Flags(fs)
 	d.repository.flags(fs)
+	d.regions.Flag(fs)
 	fs.Lookup("f").Usage = "Build the directory with this Docker`file`, even if it has a Compose file."
 	fs.StringVar(&o.Name, "name", "", "The app's `name`. Default: that of the Compose project, the directory or the URL's file.")
 	fs.Var((*base.Strings)(&o.Domains), "domain", "Serve the app under this `host` name. Can be repeated.")
@@ -71,18 +75,50 @@ func (d *deployer) Run(ctx context.Context, o *base.IO, args []string) (err erro
 		return err
 	}
 	o.AwaitAgent(ctx)
-	if isRepository {
+	switch {
+	case isRepository && d.regions != nil:
+		return model.Errorf(model.CodeInvalid, "each region fetches a repository by itself: deploy it with -region in each, or deploy a checkout with -regions")
+	case isRepository:
 		return d.connect(ctx, o)
+	case d.regions != nil:
+		return d.spread(ctx, o)
 	}
-	var out outcome
-	if out.ApplyResult, err = deploy.Run(ctx, o.Client, d.options); err == nil {
-		err = d.follow(ctx, o, &out)
-	}
+	out, err := d.release(ctx, o, nil)
 	if d.json {
 		return cmp.Or(err, o.PrintJSON(out))
 	}
+	return err
+}
+
+// release deploys in the region of o, and prints the URLs unless they go into the JSON.
+func (d *deployer) release(ctx context.Context, o *base.IO, spread *apply.Spread) (out outcome, err error) {
+	options := d.options
+	options.Spread, options.Log = spread, o.Err
+	options.Say = func(text string) { o.Say("%s", base.Clean(text)) }
+	if out.ApplyResult, err = deploy.Run(ctx, o.Client, options); err == nil && !spread.Rehearsing() {
+		err = d.follow(ctx, o, &out)
+	}
 	for _, url := range out.URLs {
-		o.Print("%s", base.Clean(url))
+		if !d.json {
+			o.Print("%s", base.Clean(url))
+		}
+	}
+	return out, err
+}
+
+// spread deploys in one region after the other.
+func (d *deployer) spread(ctx context.Context, o *base.IO) error {
+	results := map[string]outcome{}
+	rollout := &region.Rollout{Only: d.regions, Namespace: cmp.Or(o.Client.Config().Namespace, model.DefaultNamespace), Detach: d.detach}
+	err := rollout.Run(ctx, o, func(ctx context.Context, o *base.IO, spread *apply.Spread) error {
+		out, err := d.release(ctx, o, spread)
+		if !spread.Rehearsing() {
+			results[o.Client.Config().Region] = out
+		}
+		return err
+	})
+	if d.json {
+		return cmp.Or(err, o.PrintJSON(results))
 	}
 	return err
 }
@@ -90,8 +126,7 @@ func (d *deployer) Run(ctx context.Context, o *base.IO, args []string) (err erro
 // read completes the options.
 func (d *deployer) read(o *base.IO, path string) (err error) {
 	in := &d.options
-	in.Path, in.Dockerfile, in.Log = path, d.build.File(), o.Err
-	in.Say = func(text string) { o.Say("%s", base.Clean(text)) }
+	in.Path, in.Dockerfile = path, d.build.File()
 	in.Env = map[string]string{}
 	for _, text := range d.env {
 		key, value, given := strings.Cut(text, "=")

@@ -2,18 +2,22 @@ package job
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/follow"
+	"github.com/steppe-project/steppe/command/region"
 	"github.com/steppe-project/steppe/internal/apply"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
@@ -36,7 +40,7 @@ Several Compose projects can run side by side. If a job with a service's name al
 		`and the project's containers still reach it by the plain name.
 The exit codes are those of job run.`,
 	Example: "steppe apply shop/\nsteppe apply -dry-run -prune shop/\nsteppe apply compose.yaml compose.prod.yaml\n" +
-		"helm template shop | steppe apply -set shop -",
+		"helm template shop | steppe apply -set shop -\nsteppe apply -regions eu,us shop/",
 	New: func() base.Runner { return &applier{} },
 }
 
@@ -46,7 +50,11 @@ type applier struct {
 	file      File
 	keep      keepOptions
 	yes, json bool
-	changed   bool // set by Run
+	regions   region.Names
+
+	// These are set by Run.
+	changed, rehearses bool
+	input              []byte // standard input, which each region reads again
 }
 
 func (a *applier) Flags(fs *flag.FlagSet) {
@@ -58,6 +66,7 @@ func (a *applier) Flags(fs *flag.FlagSet) {
 		"replacing or removing containers whose data is not in a volume, and, with -prune, removing jobs that may belong to another project."
 	a.file.Register(fs)
 	a.keep.register(fs)
+	a.regions.Flag(fs)
 	fs.StringVar(&a.options.Set, "set", "", "The set's `name`. Default: that of the Compose project, or of the first argument's directory.")
 	fs.BoolVar(&a.options.Prune, "prune", false, "Remove the set's jobs, variables and network policies that the files do not have.")
 	fs.BoolVar(&a.options.DryRun, "dry-run", false, "Show the difference, and change nothing.")
@@ -74,21 +83,45 @@ func (a *applier) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	a.options.Files, a.options.Register = a.file.options, *register
 	o.AwaitAgent(ctx)
-	set := apply.NewSet(session(o), a.options)
-	if !a.json {
-		return a.run(ctx, o, set, args)
+	if slices.Contains(args, "-") {
+		if a.input, err = io.ReadAll(io.LimitReader(o.In, convert.MaxSourceBytes+1)); err != nil { // reading it again refuses the size
+			return err
+		}
+	}
+	if a.regions != nil {
+		return a.spread(ctx, o, nil, args)
 	}
 	text := *o
-	text.Out = o.Err // keep standard output free for the result
-	err = a.run(ctx, &text, set, args)
-	return cmp.Or(err, o.PrintJSON(set.Result(err)))
+	if a.json {
+		text.Out = o.Err // keep standard output free for the result
+	}
+	set := apply.NewSet(a.session(&text), a.options)
+	b, err := set.Read(ctx, args)
+	var block *model.Multiregion
+	if err == nil {
+		block, err = b.Multiregion()
+	}
+	if block != nil {
+		return a.spread(ctx, o, block, args)
+	}
+	if err == nil {
+		err = a.carryOut(ctx, &text, set, b)
+	}
+	if a.json {
+		return cmp.Or(err, o.PrintJSON(set.Result(err)))
+	}
+	return err
 }
 
-func (a *applier) run(ctx context.Context, o *base.IO, set *apply.Set, paths []string) error {
-	b, err := set.Read(ctx, paths)
-	if err != nil {
-		return err
+func (a *applier) session(o *base.IO) *apply.Session {
+	s := session(o)
+	if a.input != nil {
+		s.Input = bytes.NewReader(a.input)
 	}
+	return s
+}
+
+func (a *applier) carryOut(ctx context.Context, o *base.IO, set *apply.Set, b *apply.Bundle) error {
 	if err := report(o, b, a.options.Force); err != nil {
 		return err
 	}
@@ -97,7 +130,7 @@ func (a *applier) run(ctx context.Context, o *base.IO, set *apply.Set, paths []s
 		return err
 	}
 	a.show(o, set.Name(), steps)
-	if a.options.DryRun {
+	if a.options.DryRun || a.rehearses {
 		return nil
 	}
 	if !a.agreed(ctx, o, steps) {

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/follow"
+	"github.com/steppe-project/steppe/command/region"
 	"github.com/steppe-project/steppe/command/why"
 	"github.com/steppe-project/steppe/internal/apply"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -49,11 +50,13 @@ type plan struct {
 	verbose bool
 	keep    keepOptions
 	data    base.DataOptions
+	regions region.Names
 }
 
 func (p *plan) Flags(fs *flag.FlagSet) {
 	fileFlags(fs, &p.file)
 	p.keep.register(fs)
+	p.regions.Flag(fs)
 	fs.Lookup("json").Usage = "Print the plan as JSON. If the job file is the API's JSON, this option only says so, as with job run; use -json-output then."
 	fs.BoolVar(&p.data.JSON, "json-output", false, "Print the plan as JSON, whatever form the file has.")
 	fs.StringVar(&p.data.Template, "t", "", "Print the plan through a Go `template`.")
@@ -92,17 +95,17 @@ func (p *plan) Run(ctx context.Context, o *base.IO, args []string) error {
 	} else if asJSON && p.data == (base.DataOptions{}) {
 		o.Say("-json only says that this file is JSON. For the plan as JSON: -json-output")
 	}
-	out, err := o.Client.Jobs().PlanWith(ctx, l.Job, req, p.diff, &api.Query{Params: map[string]string{"context": strconv.FormatBool(p.verbose)}})
+	if isSpread(l, p.regions) {
+		return p.spread(ctx, o, l, req)
+	}
+	out, err := p.ask(ctx, o, l.Job, req)
 	if err != nil {
 		return err
 	}
-	warn(o, out.Warnings)
-	if len(out.DataLoss) == 0 {
-		apply.NoteAnonymous(ctx, session(o), l.Job)
-	}
 	done, err := o.Data(p.data, out)
 	if !done {
-		p.print(o, l.Job, out, args[0])
+		p.print(o, l.Job, out)
+		p.printIndex(o, out, args[0])
 	}
 	if err == nil && changes(out) {
 		return &base.Exit{Code: planChanges}
@@ -110,12 +113,25 @@ func (p *plan) Run(ctx context.Context, o *base.IO, args []string) error {
 	return err
 }
 
+// ask has the servers plan a job, and prints their warnings.
+func (p *plan) ask(ctx context.Context, o *base.IO, job *model.Job, req *api.Register) (*api.JobPlan, error) {
+	out, err := o.Client.Jobs().PlanWith(ctx, job, req, p.diff, &api.Query{Params: map[string]string{"context": strconv.FormatBool(p.verbose)}})
+	if err != nil {
+		return nil, err
+	}
+	warn(o, out.Warnings)
+	if len(out.DataLoss) == 0 {
+		apply.NoteAnonymous(ctx, session(o), job)
+	}
+	return out, nil
+}
+
 // bundle runs the equivalent of steppe apply -dry-run, but with the exit codes of job plan.
 func (p *plan) bundle(ctx context.Context, o *base.IO, args []string) error {
 	if p.data.Template != "" {
 		return model.Errorf(model.CodeInvalid, "-t works only with a single job file: steppe convert writes job files")
 	}
-	a := &applier{file: File{p.file}, keep: p.keep, options: apply.Options{DryRun: true}, json: p.file.JSON || p.data.JSON}
+	a := &applier{file: File{p.file}, keep: p.keep, options: apply.Options{DryRun: true}, json: p.file.JSON || p.data.JSON, regions: p.regions}
 	a.file.options.JSON = false
 	if err := a.Run(ctx, o, args); err != nil {
 		return &base.Exit{Code: planError, Text: err.Error()}
@@ -126,7 +142,7 @@ func (p *plan) bundle(ctx context.Context, o *base.IO, args []string) error {
 	return nil
 }
 
-func (p *plan) print(o *base.IO, job *model.Job, out *api.JobPlan, path string) {
+func (p *plan) print(o *base.IO, job *model.Job, out *api.JobPlan) {
 	if p.diff && out.Diff != nil {
 		countLater(out)
 		o.Print("%s", diffText(o, out.Diff, p.verbose))
@@ -137,6 +153,10 @@ func (p *plan) print(o *base.IO, job *model.Job, out *api.JobPlan, path string) 
 	p.dryRun(o, job, out)
 	p.replaced(o, out)
 	p.placements(o, out)
+}
+
+// printIndex prints the command that runs just what was planned.
+func (p *plan) printIndex(o *base.IO, out *api.JobPlan, path string) {
 	options := map[string]bool{"-preserve-counts": p.keep.counts, "-preserve-resources": p.keep.resources, "-reset-counts": p.keep.reset}
 	args := append(slices.DeleteFunc(seq.SortedKeys(options), func(name string) bool { return !options[name] }), path)
 	same := ""

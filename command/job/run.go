@@ -5,7 +5,9 @@ import (
 	"flag"
 	"strconv"
 
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/command/region"
 	"github.com/steppe-project/steppe/internal/apply"
 	"github.com/steppe-project/steppe/model"
 )
@@ -13,7 +15,8 @@ import (
 // Run is "job run".
 var Run = &base.Command{
 	Name: "job run", Synopsis: "Run a job file, or update the job", Args: "FILE", MinArgs: 1, MaxArgs: 1,
-	Long: `Reads a job file (- is standard input) and submits the job. It goes to the region that the file names, or else to that of -region or of the agent.
+	Long: `Reads a job file (- is standard input) and submits the job. It goes to the region that the file names, or else to that of -region or of the agent. ` +
+		`A job with a multiregion block goes through its regions in turn; run the command again to resume after an interruption.
 The command then follows the job. For a service, it waits until all instances run the new version and are healthy, ` +
 		`or until the canaries are healthy and ready for job promote. For a batch job, it waits until all instances have completed. ` +
 		`A periodic or parameterized job is only registered. If instances cannot start, the command says why and what would help. ` +
@@ -32,6 +35,7 @@ type run struct {
 	bundle       apply.Options
 	output       bool
 	keep         keepOptions
+	regions      region.Names
 	checkIndex   string
 	evalPriority int
 }
@@ -42,6 +46,7 @@ func (r *run) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&r.output, "output", false, "Print the job as the API's JSON and register nothing.")
 	r.keep.register(fs)
 	forceFlag(fs, &r.bundle)
+	r.regions.Flag(fs)
 	fs.StringVar(&r.checkIndex, "check-index", "", "Register only if the job's modify `index` is still this; 0: only if there is no such job.")
 	fs.IntVar(&r.evalPriority, "eval-priority", 0, "The evaluation's `priority`, 1 to 100. Default: the job's.")
 }
@@ -52,7 +57,7 @@ func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
 			return model.Errorf(model.CodeInvalid,
 				"-output, -check-index and -eval-priority are for one job file: see steppe convert and steppe apply -dry-run")
 		}
-		return (&applier{following: r.following, options: r.bundle, file: File{r.file}, keep: r.keep}).Run(ctx, o, args)
+		return (&applier{following: r.following, options: r.bundle, file: File{r.file}, keep: r.keep, regions: r.regions}).Run(ctx, o, args)
 	}
 	req, err := r.keep.request()
 	if err != nil {
@@ -80,6 +85,13 @@ func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
 	if l.Region != "" {
 		o.Client = o.Client.WithRegion(l.Region)
 	}
+	if isSpread(l, r.regions) {
+		return r.spread(ctx, o, l, req)
+	}
+	return r.submit(ctx, o, l, req)
+}
+
+func (r *run) submit(ctx context.Context, o *base.IO, l *apply.JobFile, req *api.Register) error {
 	req.Submission = l.Submission
 	out, err := o.Client.Jobs().Register(ctx, l.Job, req)
 	if req.JobModifyIndex != 0 && overtaken(ctx, o, l.Job, req, err) {

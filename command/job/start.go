@@ -8,8 +8,10 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/command/region"
 	"github.com/steppe-project/steppe/internal/apply"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -29,7 +31,11 @@ func (s *start) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
-	return s.each(ctx, o, jobs, startJob)
+	shares, err := region.Shares(ctx, o, jobs, false, acl.SubmitJob, acl.RegisterJob)
+	if err != nil {
+		return err
+	}
+	return region.Each(ctx, shares, func(in *region.Share) error { return s.each(ctx, in.IO, in.Jobs, startJob) })
 }
 
 // namedJobs looks up all the jobs before any is changed. If prefixes is true, an id may be abbreviated.
@@ -37,7 +43,7 @@ func namedJobs(ctx context.Context, o *base.IO, ids []string, prefixes bool) ([]
 	var jobs []*model.Job
 	seen := map[model.NamespacedID]bool{}
 	for _, id := range ids {
-		job, err := o.Job(ctx, id)
+		job, err := region.Job(ctx, o, id)
 		if err == nil && job.ID != id && job.Meta[model.MetaServices] != id && !prefixes {
 			err = notAnID(id, job)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/deployment"
+	"github.com/steppe-project/steppe/command/region"
 	"github.com/steppe-project/steppe/command/route"
 	"github.com/steppe-project/steppe/command/service"
 	"github.com/steppe-project/steppe/command/stats"
@@ -46,7 +47,7 @@ var Delete = &base.Command{
 	Name: "job delete", Synopsis: "Stop jobs, and move them to the trash", Args: "JOB...", MinArgs: 1, MaxArgs: -1,
 	Long:    "Stops the jobs, and deletes them with their history. Their volumes stay. For seven days, steppe undo brings a job back.",
 	Example: "steppe job delete web\nsteppe job delete -app shop",
-	New:     Stop.Without("purge=true", "global"),
+	New:     Stop.Without("purge=true"),
 }
 
 type status struct {
@@ -69,9 +70,12 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	if len(args) == 0 {
 		return s.list(ctx, o)
 	}
-	job, err := o.Job(ctx, args[0])
+	job, err := region.Job(ctx, o, args[0])
 	if err != nil {
 		return err
+	}
+	if job.Rollout() > 0 {
+		o.Client = o.Client.WithRegion(job.Region)
 	}
 	if done, err := o.Data(s.DataOptions, job); done {
 		return err
@@ -86,6 +90,9 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 		"Priority", fmt.Sprint(job.Priority), "Datacenters", strings.Join(job.Datacenters, ","), "Namespace", job.Namespace,
 		"Node Pool", job.NodePool, "Status", standing.OfJob(job, allocs).String(), "Version", fmt.Sprint(job.Version),
 	}
+	if job.Rollout() > 0 {
+		fields = append(fields, "Region", job.Region)
+	}
 	if len(job.Idle) > 0 {
 		fields = append(fields, "Idle Groups", strings.Join(job.Idle, ", ")+" (until the next request)")
 	}
@@ -97,6 +104,7 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	for _, text := range warnings {
 		o.Say("Warning: %s", base.Clean(text))
 	}
+	region.Section(ctx, o, job)
 	if s.short {
 		return nil
 	}

@@ -10,8 +10,10 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/command/region"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/trash"
 )
@@ -21,7 +23,8 @@ var Stop = &base.Command{
 	Name: "job stop", Synopsis: "Stop jobs", Args: "JOB...", MinArgs: 1, MaxArgs: -1,
 	Long: "Stops all tasks of the jobs, and waits until they have ended. A stopped job stays until you start it again with job start, " +
 		"or delete it with -purge, which steppe undo takes back for seven days. If any of the named jobs does not exist, none is stopped. " +
-		"Stopping a periodic or parameterized job prevents further launches, but its children keep running.",
+		"Stopping a periodic or parameterized job prevents further launches, but its children keep running. " +
+		"A job of several regions is stopped in all of them, unless you give -region.",
 	Example: "steppe job stop web\nsteppe job stop -purge web db",
 	New:     func() base.Runner { return &stop{} },
 }
@@ -29,8 +32,8 @@ var Stop = &base.Command{
 type stop struct {
 	following
 	base.TrashOptions
-	purge, yes, app, noShutdownDelay bool
-	evalPriority                     int
+	purge, yes, app, noShutdownDelay, global bool
+	evalPriority                             int
 }
 
 func (s *stop) Flags(fs *flag.FlagSet) {
@@ -42,7 +45,7 @@ func (s *stop) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&s.yes, "yes", false, "Stop the job even if JOB is only a prefix of its id.")
 	fs.BoolVar(&s.noShutdownDelay, "no-shutdown-delay", false, "Skip the shutdown_delay of groups and tasks.")
 	fs.IntVar(&s.evalPriority, "eval-priority", 0, "The evaluation's `priority`, 1 to 100. Default: the job's.")
-	fs.Bool("global", false, "Accepted for compatibility. It has no effect, because a job is only in one region.")
+	fs.BoolVar(&s.global, "global", false, "Stop a job in all of its regions, even if -region or STEPPE_REGION names one.")
 }
 
 func (s *stop) Run(ctx context.Context, o *base.IO, args []string) error {
@@ -64,10 +67,20 @@ func (s *stop) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
-	if s.purge {
-		defer sayWhatStays(ctx, o, jobs)
+	needs := []acl.Capability{acl.SubmitJob, acl.PurgeJob}
+	if !s.purge {
+		needs = append(needs, acl.DeregisterJob)
 	}
-	return s.each(ctx, o, jobs, s.stop)
+	shares, err := region.Shares(ctx, o, jobs, s.global, needs...)
+	if err != nil {
+		return err
+	}
+	return region.Each(ctx, shares, func(in *region.Share) error {
+		if s.purge {
+			defer sayWhatStays(ctx, in.IO, in.Jobs)
+		}
+		return s.each(ctx, in.IO, in.Jobs, s.stop)
+	})
 }
 
 // jobsOfApp returns the IDs of an app's jobs, without the cron jobs, which follow their service.

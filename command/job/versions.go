@@ -10,7 +10,9 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/command/region"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/jobdiff"
 )
 
@@ -20,14 +22,16 @@ var Revert = &base.Command{
 	Long: "Submits an older version of the job again, as a new version. If you name no version, it uses the last stable one before the current one " +
 		"that differs in more than counts, keeps the present counts, and takes back the values that apply stored for the job. " +
 		"Any deployment in progress is cancelled, and canaries are skipped. Instances are replaced according to that version's update block. " +
-		"The command follows the update like job run, and has the same exit codes. Reverting a stopped job starts it again.",
+		"The command follows the update like job run, and has the same exit codes. Reverting a stopped job starts it again.\n" +
+		"A job of several regions returns to the same rollout in all of them, unless you give -region.",
 	Example: "steppe job revert web\nsteppe job revert web 3\nsteppe job revert web golden",
 	New:     func() base.Runner { return &revert{} },
 }
 
 type revert struct {
 	following
-	prior string
+	prior       string
+	keepsCounts bool // set by Run
 }
 
 func (r *revert) Flags(fs *flag.FlagSet) {
@@ -36,11 +40,24 @@ func (r *revert) Flags(fs *flag.FlagSet) {
 }
 
 func (r *revert) Run(ctx context.Context, o *base.IO, args []string) error {
-	job, err := o.Job(ctx, args[0])
+	job, err := region.Job(ctx, o, args[0])
 	if err != nil {
 		return err
 	}
-	in, err := revertTarget(ctx, o, job, args[1:])
+	shares, err := region.Shares(ctx, o, []*model.Job{job}, false, acl.SubmitJob, acl.RevertJob)
+	if err != nil {
+		return err
+	}
+	home := ""
+	if r.keepsCounts = len(args) == 1; !r.keepsCounts || r.prior != "" { // each region numbers its versions by itself
+		home = job.Region
+	}
+	return region.Back(ctx, shares, home, func(s *region.Share) error { return r.revert(ctx, s.IO, s.Jobs[0], args[1:]) },
+		func(s *region.Share, rollouts map[string]int) error { return r.alignVersion(ctx, s, rollouts) })
+}
+
+func (r *revert) revert(ctx context.Context, o *base.IO, job *model.Job, target []string) error {
+	in, err := revertTarget(ctx, o, job, target)
 	if err != nil {
 		return err
 	}
@@ -51,6 +68,10 @@ func (r *revert) Run(ctx context.Context, o *base.IO, args []string) error {
 		}
 		in.EnforcePriorVersion = &n
 	}
+	return r.submit(ctx, o, job, in)
+}
+
+func (r *revert) submit(ctx context.Context, o *base.IO, job *model.Job, in *api.Revert) error {
 	out, err := o.Client.Jobs().Revert(ctx, in, &api.Query{Namespace: job.Namespace})
 	if err != nil {
 		return err

@@ -65,6 +65,9 @@ func readiness(s *insight.Service) string {
 			total++
 		}
 	}
+	if s.Failover != "" && s.Ready == 0 {
+		return fmt.Sprintf("0/%d (failed over to %d in %s)", total, s.FailoverReady, base.Clean(s.Failover))
+	}
 	return fmt.Sprintf("%d/%d", s.Ready, total)
 }
 
@@ -131,6 +134,9 @@ func Show(o *base.IO, s *insight.Service, instances []*insight.ServiceInstance, 
 	fields := []string{
 		"Service Name", s.Name, "Namespace", s.Namespace, "Address", Address(s), "Names", base.Dash(strings.Join(s.Names, ", ")),
 		"Jobs", base.Dash(strings.Join(s.Jobs, ", ")), "Ready", readiness(s),
+	}
+	if s.Failover != "" {
+		fields = append(fields, "Failover", fmt.Sprintf("%d ready in region %s", s.FailoverReady, s.Failover))
 	}
 	if s.Headless {
 		fields = append(fields, "Headless", "the names answer with the instances' own addresses")

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/command/eval"
 	"github.com/steppe-project/steppe/command/job"
 	"github.com/steppe-project/steppe/command/node"
+	"github.com/steppe-project/steppe/command/region"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -64,6 +65,9 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	switch len(rows) {
 	case 0:
+		if region.Elsewhere(ctx, o, args[0]) != nil {
+			return s.as(ctx, o, job.Status, args)
+		}
 		return model.Errorf(model.CodeNotFound, "nothing has an id that begins with %q", args[0])
 	case 1:
 		return s.as(ctx, o, only, args)

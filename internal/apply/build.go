@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/build/remote"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/alert"
 )
 
 // builtTag tells the images that apply builds from those that users load under a service's name.
@@ -20,8 +21,19 @@ const builtTag = ":built"
 // Build builds an image, and returns it by its digest, so that new code changes the job. A dry run only looks for one that is up to date.
 func (s *Set) Build(ctx context.Context, p *remote.Project, repository string, o remote.Options) (convert.Built, error) {
 	o.Request.Name = repository + builtTag
+	if spread := s.o.Spread; spread != nil {
+		o.Log = spread.Log
+		o.Say = func(format string, args ...any) {
+			fmt.Fprintln(spread.Log, " ", alert.Line(fmt.Sprintf(format, args...), alert.MaxText))
+		}
+		return spread.build(repository, func() (convert.Built, error) { return s.build(ctx, p, repository, o) })
+	}
 	o.Log = cmp.Or(s.o.Log, io.Discard)
 	o.Say = func(format string, args ...any) { s.o.note("  "+format, args...) }
+	return s.build(ctx, p, repository, o)
+}
+
+func (s *Set) build(ctx context.Context, p *remote.Project, repository string, o remote.Options) (convert.Built, error) {
 	build := p.Build
 	if s.options.DryRun {
 		build = p.Find

@@ -67,6 +67,11 @@ func (x *ImageIndex) find(ref string) *api.Image {
 		return image
 	}
 	x.found[ref] = nil
+	if spread := x.o.Spread; spread != nil {
+		if x.found[ref] = spread.inspect(x.ctx, x.o, ref); x.found[ref] != nil {
+			return x.found[ref]
+		}
+	}
 	name := images.Canonical(ref)
 	if slices.ContainsFunc(x.loaded, func(i *images.Status) bool { return i.Digest == name || slices.Contains(i.Names, name) }) {
 		x.found[ref], _ = x.o.Client.Images().Inspect(x.ctx, ref, false) // on failure, fall back to asking the nodes

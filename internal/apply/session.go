@@ -21,6 +21,8 @@ type Session struct {
 	Note, Warn func(text string)
 	// Log, if set, gets the output of builds.
 	Log io.Writer
+	// Spread is set if the files go to several regions, of which this session has one.
+	Spread *Spread
 
 	mu   sync.Mutex // guards said, which a timed-out conversion may still append to
 	said []string

@@ -156,6 +156,9 @@ func (s *Set) compare(ctx context.Context, b *Bundle) error {
 		return err
 	}
 	for _, l := range b.jobs {
+		if err := s.localize(ctx, l); err != nil {
+			return fmt.Errorf("%s: %w", l.from, err)
+		}
 		if err := s.job(ctx, l); err != nil {
 			return fmt.Errorf("%s: %w%s", l.from, err, b.portAdvice(err.Error()))
 		}
@@ -294,6 +297,7 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 		if !isProjectJob(job) { // for Compose projects, checkData reports data loss
 			s.o.warn("%s", strings.Join(plan.DataLoss, "\n"))
 		}
+		s.o.Spread.Differs(have)
 		st.Verb = VerbUpdate
 		st.unguards = unguards(have, job)
 		st.Plan, st.index = plan, plan.JobModifyIndex

@@ -52,6 +52,8 @@ type Options struct {
 	// Say gets each line of the progress, which must be escaped for a terminal. Log gets the output of builds.
 	Say func(text string)
 	Log io.Writer
+	// Spread is set if the deploy goes to several regions. While it is rehearsing, nothing but the build is written.
+	Spread *apply.Spread
 
 	// awaitTurn is set for a commit of the app's repository. It is called between the builds and the first write.
 	awaitTurn func(isCode bool) error
@@ -147,7 +149,7 @@ func (r *run) deploy(ctx context.Context) error {
 		return err
 	}
 	steps, err := r.set.Plan(ctx)
-	if err != nil {
+	if err != nil || r.Spread.Rehearsing() {
 		return err
 	}
 	if err := r.storeGenerated(ctx, bundle); err != nil {

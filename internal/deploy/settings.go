@@ -89,6 +89,12 @@ func (r *run) askedValues(ctx context.Context, app *apps.App) (map[string]value,
 		if slices.ContainsFunc(app.Databases, func(d apps.Database) bool { return d.Engine == engine && cmp.Or(version, d.Version) == d.Version }) {
 			continue
 		}
+		if r.Spread.Rehearsing() {
+			continue
+		}
+		if r.Spread != nil {
+			r.warn("each region gets its own " + engine + " database, and their data is not shared")
+		}
 		d, err := r.database(ctx, &apps.NewDatabase{Engine: engine, Version: version, Name: NameFor(r.set.Name()) + databaseSuffixes[engine]})
 		if err != nil {
 			return nil, err

@@ -26,6 +26,7 @@ const (
 	CommandList      Phrase = "command is a JSON list"
 	BodyTooLarge     Phrase = "request body is"
 	Token            Phrase = "ACL token"
+	NoRegion         Phrase = "No path to region"
 )
 
 // Phrases in errors that the state machine stores as request outcomes. They are replicated state, so all versions must use the same text.

@@ -21,6 +21,9 @@ type Service struct {
 	Headless  bool
 	Ready     int // how many of the instances get connections
 	Instances []*ServiceInstance
+	// Failover is the region whose instances get the connections while Ready is 0, and FailoverReady their number.
+	Failover      string `json:",omitempty"`
+	FailoverReady int    `json:",omitempty"`
 	// Problems say why instances or nodes are left out.
 	Problems []*ServiceProblem
 }

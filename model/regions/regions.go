@@ -56,6 +56,8 @@ type Failover struct {
 type Endpoint struct {
 	ID, JobID, Address  string
 	VirtualPort, Weight int
+	// NodePort is set if the service has the same one in both regions.
+	NodePort int `msg:",omitempty"`
 }
 
 //msgp:ignore Status Follow

@@ -144,13 +144,15 @@ func (v *view) instances(name plugins.ServiceName) *routing.Service {
 		return out
 	}
 	endpoints := v.endpoints(name, s)
+	best := v.bestRanks(endpoints)
 	for _, id := range seq.SortedKeys(endpoints) {
 		e := endpoints[id]
 		address := v.target(e)
-		if e.Ready && address.Port() != 0 {
+		failsOver := e.Failover && best[e.Route.VirtualPort] == rankFailover
+		if (e.Ready || failsOver) && address.Port() != 0 {
 			out.Instances = append(out.Instances, routing.Instance{
 				ID: id, JobID: e.JobID, Address: address, VirtualPort: e.Route.VirtualPort, Weight: max(e.Route.Weight, 1), Canary: e.Canary,
-				Standby: v.rank(e) != rankSure || e.Route.PreferLocal && e.NodeID != v.self, Claimed: s.claimed(e),
+				Standby: v.rank(e) < rankFailover || e.Route.PreferLocal && e.NodeID != v.self, Claimed: s.claimed(e),
 			})
 		}
 	}

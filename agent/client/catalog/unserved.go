@@ -53,15 +53,29 @@ func (c *Catalog) Unserved() (mask uint64, changed <-chan struct{}) {
 const (
 	rankUnserved = iota + 1
 	rankDoubtful
+	rankFailover
 	rankSure
 )
 
 func (v *view) rank(e *msg.CatalogEndpoint) int {
 	switch {
+	case e.Failover:
+		return rankFailover
 	case v.local != nil && v.local.unserved[e.NodeID]&bitOf(e) != 0:
 		return rankUnserved
 	case v.doubts(e.NodeID):
 		return rankDoubtful
 	}
 	return rankSure
+}
+
+// bestRanks returns, by port, the best rank of the endpoints that are ready here or in another region.
+func (v *view) bestRanks(endpoints map[string]*msg.CatalogEndpoint) map[int]int {
+	best := map[int]int{}
+	for _, e := range endpoints {
+		if e.Ready || e.Failover {
+			best[e.Route.VirtualPort] = max(best[e.Route.VirtualPort], v.rank(e))
+		}
+	}
+	return best
 }

@@ -194,17 +194,15 @@ func (v *view) describe(name plugins.ServiceName, s *service) *plugins.Service {
 	out := &plugins.Service{ServiceName: name, Address: s.addresses[""], Instances: maps.Clone(s.addresses), Unused: s.unused}
 	delete(out.Instances, "")
 	endpoints := v.endpoints(name, s)
-	best := map[int]int{} // by port, the best rank of a ready instance
-	for _, e := range endpoints {
-		if e.Ready {
-			best[e.Route.VirtualPort] = max(best[e.Route.VirtualPort], v.rank(e))
-		}
-	}
+	best := v.bestRanks(endpoints)
 	for _, id := range seq.SortedKeys(endpoints) {
 		e := endpoints[id]
+		if e.Failover && best[e.Route.VirtualPort] != rankFailover {
+			continue
+		}
 		to := plugins.Endpoint{
 			Port: e.Route.VirtualPort, Local: e.NodeID == v.self, Weight: e.Route.Weight, Instance: e.Route.Instance, Tags: e.Tags,
-			Ready: e.Ready && v.rank(e) == best[e.Route.VirtualPort], NodePort: e.Route.NodePort,
+			Ready: (e.Ready || e.Failover) && v.rank(e) == best[e.Route.VirtualPort], NodePort: e.Route.NodePort,
 		}
 		if e.NodeID == "" && slices.Contains(e.Tags, model.TagAlias) {
 			to.Tags = []string{plugins.AliasTag + e.Address}

@@ -26,6 +26,8 @@ type Config struct {
 	Proposer Proposer
 	// Region is this cluster's region. Jobs for other regions are refused.
 	Region string
+	// KnowsRegion, if set, reports whether a region is this one or federated with it.
+	KnowsRegion func(region string) bool
 	// ServiceRange is this server's service_range setting; "" means the default.
 	ServiceRange string
 	// Queries is true if this server is configured with a Prometheus address, which the metric queries of scaling blocks need.

@@ -82,7 +82,7 @@ func (h *Handlers) JobRegister(ctx context.Context, r *msg.JobRegisterRequest) (
 	routeWarnings, routeNotes := routeRemarks(h.cfg.Store.Snapshot(), job)
 	exposures := exposureWarnings(snap, h.cfg.Store.Snapshot(), job.Namespace, job.ID)
 	policyWarnings := netpolicy.NewView(ctx, h.cfg.Store.Snapshot()).JobWarnings(job)
-	resp.Warnings = warningsText(slices.Concat(warnings, ruleWarnings(snap, job), routeWarnings, exposures, policyWarnings))
+	resp.Warnings = warningsText(slices.Concat(warnings, ruleWarnings(snap, job), routeWarnings, exposures, policyWarnings, regionWarnings(job, now)))
 	resp.Notes = append(notes, routeNotes...)
 	return resp, nil
 }
@@ -113,7 +113,7 @@ func (h *Handlers) checkJob(ctx context.Context, snap *state.Snapshot, job *mode
 	if err := model.ProblemsError(rules.Problems(job)); err != nil {
 		return err
 	}
-	if err := cmp.Or(checkApp(ctx, snap, job), fitPreview(snap, job)); err != nil {
+	if err := cmp.Or(h.checkRegions(snap, job), checkApp(ctx, snap, job), fitPreview(snap, job)); err != nil {
 		return err
 	}
 	job.SettleOrder()

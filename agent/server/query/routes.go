@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/regions"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -69,6 +70,10 @@ func routeStatus(snap *state.Snapshot, e *routing.Entry, nodes *routing.Nodes, o
 			if r.Ready() && r.Route.Local != "" && !reachedFromOthers(snap, r) {
 				s.Local++
 			}
+		}
+		if f := snap.Failover(e.Namespace, name); f != nil && s.Ready == 0 {
+			s.Ready = len(seq.Select(f.Endpoints, func(to regions.Endpoint) bool { return e.Selects(to.ID, to.JobID) }))
+			s.Instances = max(s.Instances, s.Ready)
 		}
 	}
 	if auth := e.Route.ForwardAuth; auth != nil {

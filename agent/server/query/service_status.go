@@ -330,6 +330,9 @@ func (d *describer) usedUp(who string) *insight.ServiceProblem {
 }
 
 func (d *describer) finish(s *insight.Service) {
+	if f := d.snap.Failover(s.Namespace, s.Name); f != nil {
+		s.Failover, s.FailoverReady = f.Region, len(f.Endpoints)
+	}
 	slices.Sort(s.Ports)
 	slices.SortFunc(s.Instances, func(a, b *insight.ServiceInstance) int {
 		return cmp.Or(strings.Compare(a.NodeName, b.NodeName), strings.Compare(a.ID, b.ID))

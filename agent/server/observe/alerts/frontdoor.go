@@ -19,7 +19,7 @@ const (
 // Troubles returns the causes that keep clients from the cluster, by the kind of alert, a slash and a name.
 type Troubles func(*state.Snapshot) map[string]string
 
-// With adds the rules on DNS and the floating address.
+// With adds the rules on DNS, the floating address and copies from other regions.
 func (r *Rules) With(troubles Troubles) *Rules {
 	r.troubles = troubles
 	return r
@@ -50,6 +50,9 @@ func (p *pass) door(key string) (rep report) {
 		rep.about.Subject = "zone " + name
 		f.severity = alert.Warning
 		f.after = dnsAfter
+	case alert.CopiesStale:
+		rep.about.Subject = "the copies from region " + name
+		f.severity, f.after, f.next = alert.Warning, 0, "steppe region status"
 	case alert.FloatingDown:
 		rep.about.Subject = "floating address " + name
 		f.next = "steppe ingress status"

@@ -6,7 +6,7 @@
 //   - Access control starts only when every server, and every node that is not down, enforces it.
 //   - The leader makes ids, secrets and times, and parses policies, before it proposes.
 //   - Secrets are sealed before they are proposed.
-//   - Nothing is replicated between regions.
+//   - Global tokens are not made in a region that follows another: package federation copies them from there.
 //
 // Example:
 //

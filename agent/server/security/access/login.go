@@ -190,7 +190,7 @@ func (h *Handlers) grant(ctx context.Context, u user) (*msg.ACLRowResponse, erro
 	name = strings.Join(strings.FieldsFunc(name[:min(len(name), maxText)], unicode.IsControl), " ")
 	t := &acl.Token{
 		AccessorID: proposal.RandomID(), SecretID: proposal.RandomID(), Name: strings.ToValidUTF8(name, ""), Type: acl.TokenClient,
-		Global: m.TokenLocality == "global" && !h.deps.Federated(), CreateTime: now,
+		Global: m.TokenLocality == "global" && snap.Follows() == "", CreateTime: now,
 		ExpirationTTL: m.MaxTokenTTL, ExpirationTime: new(now.Add(time.Duration(m.MaxTokenTTL))),
 	}
 	for row := range snap.ACLRows(acl.BindingRules, state.Range{}) {

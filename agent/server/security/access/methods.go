@@ -50,8 +50,8 @@ func (h *Handlers) admitMethod(snap *state.Snapshot, m *acl.AuthMethod) error {
 		return invalid("the type of an auth method is JWT or OIDC, not %q", m.Type)
 	case m.TokenLocality != "local" && m.TokenLocality != "global":
 		return invalid("the token locality is local or global, not %q", m.TokenLocality)
-	case m.TokenLocality == "global" && h.deps.Federated():
-		return errGlobal
+	case m.TokenLocality == "global" && snap.Follows() != "":
+		return errGlobal(snap)
 	}
 	return cmp.Or(checkName(acl.AuthMethods, m.Name), h.checkTTL("MaxTokenTTL", time.Duration(m.MaxTokenTTL)),
 		checkTemplate(m, "TokenNameFormat", m.TokenNameFormat), checkIssuer(m))

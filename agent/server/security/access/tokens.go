@@ -24,7 +24,9 @@ const (
 	maxCollect = 4096
 )
 
-var errGlobal = invalid("a global token would work in this region only, because nothing is replicated between regions: make a local one in each")
+func errGlobal(snap *state.Snapshot) error {
+	return invalid("global tokens are made in the authoritative region: add -region %s", snap.Follows())
+}
 
 func isUUID(s string) bool { return len(s) == 36 && uuid.Validate(s) == nil }
 
@@ -38,8 +40,8 @@ func (h *Handlers) admitToken(snap *state.Snapshot, t *acl.Token) error {
 		return keepFixed(t, now)
 	}
 	switch {
-	case t.Global && h.deps.Federated():
-		return errGlobal
+	case t.Global && snap.Follows() != "":
+		return errGlobal(snap)
 	case t.AccessorID == "" && t.SecretID == "":
 		t.AccessorID, t.SecretID = proposal.RandomID(), proposal.RandomID()
 	case t.SecretID == "" || t.CreateIndex != 0: // an update of a token that has since been deleted
@@ -142,6 +144,9 @@ func (h *Handlers) invite(ctx context.Context, snap *state.Snapshot, r *msg.Name
 
 // putOneTime stores a new one-time token, which replaces any earlier one for the same token.
 func (h *Handlers) putOneTime(ctx context.Context, accessor string, ttl time.Duration) (*msg.ACLRowResponse, error) {
+	if t := h.deps.Store.Snapshot().ACLToken(accessor); t != nil && t.SecretID == "" {
+		return nil, invalid("this token is a copy, and only the region that made it has its secret: ask that region, with -region")
+	}
 	secret := proposal.RandomID()
 	once := &acl.OneTimeToken{Digest: acl.Digest(secret), AccessorID: accessor, ExpiresAt: h.deps.Now().Add(ttl)}
 	out, err := h.propose(ctx, "", &fsm.PutACL{Row: acl.Row{OneTime: once}})
@@ -186,8 +191,9 @@ func (h *Handlers) collect(ctx context.Context) error {
 	at := h.deps.Now().Add(-h.cfg.KeepExpired)
 	for _, noun := range []acl.Noun{acl.Tokens, acl.OneTimeTokens} {
 		var keys []string
-		for row := range h.deps.Store.Snapshot().ACLRows(noun, state.Range{}) {
-			if row.ExpiredAt(at) {
+		snap := h.deps.Store.Snapshot()
+		for row := range snap.ACLRows(noun, state.Range{}) {
+			if row.ExpiredAt(at) && !snap.IsCopy(*row.Origin()) {
 				keys = append(keys, *row.Head().Key)
 			}
 		}

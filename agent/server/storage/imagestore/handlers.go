@@ -108,6 +108,10 @@ func (s *Store) record(ctx context.Context, n *model.Node, i msg.ImportedImage, 
 	if len(put.Names) == 0 {
 		put.Names = []string{put.Digest}
 	}
+	return s.put(ctx, put)
+}
+
+func (s *Store) put(ctx context.Context, put *fsm.PutImage) error {
 	if err := s.propose(ctx, put); err != nil {
 		return err
 	}

@@ -63,6 +63,9 @@ type Config struct {
 	// Node and ReadyNode return a caller for a node. If the node is not connected, Node's caller fails at once, while
 	// ReadyNode's waits a moment.
 	Node, ReadyNode func(id string) rpc.Caller
+	// Region is this region, and In returns a caller for the servers of any.
+	Region string
+	In     func(region string) rpc.Caller
 	// Saved reads a blob from the backups, until ctx ends.
 	Saved func(ctx context.Context, blob images.Blob) (io.Reader, error)
 	// Pull has a node get the image of a task, with the given digest unless that is empty. It returns the digest.
@@ -100,6 +103,9 @@ func (s *Store) Register(srv *rpc.Server) {
 	rpc.HandleStream(srv, msg.ImageFetch, s.fetch)
 	rpc.HandleStream(srv, msg.LayerTurn, s.layerTurn)
 	rpc.HandleStream(srv, msg.LayerRead, s.layerRead)
+	rpc.HandleStream(srv, msg.ImageExport, s.export)
+	rpc.Handle(srv, msg.ImageOffered, s.offered)
+	rpc.Handle(srv, msg.ImageCopy, s.copyImage)
 	rpc.Handle(srv, msg.ImageList, s.list)
 	rpc.Handle(srv, msg.ImageRemove, s.remove)
 	rpc.Handle(srv, msg.ImageRecorded, s.recorded)

@@ -154,6 +154,15 @@ func offerOf(img *images.Image, n *model.Node) *msg.ImageOffer {
 
 // send transfers the blobs that a node lacks, and waits until it has stored them. It calls progress with the number of bytes that remain.
 func (s *Store) send(ctx context.Context, node rpc.Caller, offer *msg.ImageOffer, img *images.Image, progress func(left int64)) error {
+	return transfer(ctx, node, offer, progress, func(blob images.Blob, send func(*msg.ImagePart) error) error {
+		return s.ReadBlob(ctx, img, blob, func(in io.Reader) error { return sendBlob(send, in) })
+	})
+}
+
+// transfer is like send, with the parts of each blob coming from source.
+func transfer(ctx context.Context, node rpc.Caller, offer *msg.ImageOffer, progress func(left int64),
+	source func(images.Blob, func(*msg.ImagePart) error) error,
+) error {
 	st, err := msg.ClientImageReceive.Open(ctx, node)
 	if err != nil {
 		return err
@@ -166,17 +175,18 @@ func (s *Store) send(ctx context.Context, node rpc.Caller, offer *msg.ImageOffer
 	}
 	left := (&images.Image{Blobs: wants.Blobs}).Size()
 	for _, blob := range wants.Blobs {
-		if !slices.Contains(img.Blobs, blob) {
-			return model.Errorf(model.CodeDenied, "Permission denied: blob %.19s is not a part of image %s", blob.Digest, img)
+		if !slices.Contains(offer.Blobs, blob) {
+			return model.Errorf(model.CodeDenied, "Permission denied: blob %.19s is not a part of image %.19s", blob.Digest, offer.Digest)
 		}
-		err := s.ReadBlob(ctx, img, blob, func(in io.Reader) error {
-			var sent int64
-			_, err := io.CopyBuffer(msg.ImagePartWriter(func(p *msg.ImagePart) error {
-				sent += int64(len(p.Data))
+		var sent int64
+		err := source(blob, func(p *msg.ImagePart) error {
+			sent += int64(len(p.Data))
+			if p.Again {
+				sent = 0
+			} else if !p.End {
 				progress(left - sent)
-				return st.Send(p)
-			}), in, make([]byte, msg.ImagePartBytes))
-			return cmp.Or(err, st.Send(&msg.ImagePart{End: err == nil, Again: err != nil}))
+			}
+			return st.Send(p)
 		})
 		if errors.Is(err, io.EOF) { // the node has ended the stream, and Recv says why
 			break

@@ -45,7 +45,7 @@ const (
 // contents are the tables whose rows make up the catalogue, besides the nodes and the network.
 var contents = []state.Table{
 	state.TableRegistrations, state.TableServiceAddresses, state.TableRoutes, state.TableCertificates, state.TableIngressSettings,
-	state.TableNetworkPolicies,
+	state.TableNetworkPolicies, state.TableFailovers,
 }
 
 // meshTables are part of the service catalogue only while the cluster's WireGuard network is active.

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"cmp"
+	"net/netip"
 	"reflect"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -10,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/regions"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -63,6 +65,9 @@ func wholeOf(snap *state.Snapshot) []*msg.CatalogUpdate {
 	for r := range snap.AllRegistrations() {
 		b.endpoint(nil, r)
 	}
+	for f := range snap.Failovers() {
+		b.failover(nil, f)
+	}
 	for n := range snap.Nodes(state.Range{}) {
 		b.node(nil, n)
 	}
@@ -86,6 +91,8 @@ func updateOf(changes []state.Change, now setup, snap *state.Snapshot, d *demand
 			b.address(state.Rows[model.ServiceAddress](&c))
 		case state.TableRegistrations:
 			b.endpoint(state.Rows[model.ServiceRegistration](&c))
+		case state.TableFailovers:
+			b.failover(state.Rows[regions.Failover](&c))
 		case state.TableNodes:
 			b.node(state.Rows[model.Node](&c))
 		case state.TableRoutes:
@@ -132,6 +139,22 @@ func (b *builder) endpoint(before, after *model.ServiceRegistration) {
 		row.Tags = seq.Select(r.Tags, func(tag string) bool { return model.PlainName(tag, maxLabel, "_-") })
 	}
 	u.Endpoints = append(u.Endpoints, row)
+}
+
+// failover replaces the instances of another region that stand by for a service.
+func (b *builder) failover(before, after *regions.Failover) {
+	for _, f := range []*regions.Failover{before, after} {
+		for _, e := range cmp.Or(f, &regions.Failover{}).Endpoints {
+			row := &msg.CatalogEndpoint{Namespace: f.Namespace, Name: f.Name, ID: "_failover-" + e.ID, Removed: f != after}
+			if at, err := netip.ParseAddrPort(e.Address); err == nil && !row.Removed {
+				row.Failover, row.JobID = true, e.JobID
+				row.Address, row.Port = at.Addr().String(), int(at.Port())
+				row.Route = model.ServiceRoute{VirtualPort: e.VirtualPort, Remote: e.Address, Weight: e.Weight, NodePort: e.NodePort}
+			}
+			u := b.part()
+			u.Endpoints = append(u.Endpoints, row)
+		}
+	}
 }
 
 func (b *builder) node(before, after *model.Node) {

@@ -1,0 +1,186 @@
+package federation
+
+import (
+	"bytes"
+	"fmt"
+	"reflect"
+	"slices"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/tenancy"
+)
+
+// plan has the writes that make a region's copies match what its source shares.
+type plan struct {
+	snap    *state.Snapshot
+	source  string
+	replace bool
+	// continued is set if what is missing from the answer was deleted on purpose.
+	continued bool
+
+	put, delete   []acl.Row
+	namespaces    []*fsm.CopyNamespace
+	skipped, kept []string
+
+	// usable has the policies that mean the same here, and copied the rows that are to be copies.
+	usable map[string]bool
+	copied map[[2]string]bool
+}
+
+func keyOf(row acl.Row) [2]string { return [2]string{string(row.Head().Noun), *row.Head().Key} }
+
+func nameOf(row acl.Row) string {
+	switch {
+	case row.Token != nil:
+		return fmt.Sprintf("token %s (%q)", row.Token.AccessorID, row.Token.Name)
+	case row.Role != nil:
+		return fmt.Sprintf("role %q", row.Role.Name)
+	}
+	return fmt.Sprintf("policy %q", row.Policy.Name)
+}
+
+// planCopies takes over the rows of shared, which come in the order of accessRows.
+func planCopies(snap *state.Snapshot, shared *msg.Shared, replace bool) *plan {
+	p := &plan{snap: snap, source: snap.Follows(), replace: replace, usable: map[string]bool{}, copied: map[[2]string]bool{}}
+	r := snap.Region().Replication
+	p.continued = continues(r, shared)
+	for _, row := range shared.Rows {
+		if !p.admit(row) {
+			continue
+		}
+		p.copied[keyOf(row)] = true
+		*row.Origin() = p.source
+		if !sameRow(row, snap.ACLRow(row.Head().Noun, *row.Head().Key)) {
+			p.put = append(p.put, row)
+		}
+	}
+	for row := range copiesIn(snap) {
+		switch {
+		case p.copied[keyOf(row)]:
+		case p.continued:
+			p.delete = append(p.delete, row)
+		default:
+			own := clone(row)
+			*own.Origin() = ""
+			p.put, p.kept = append(p.put, own), append(p.kept, nameOf(row))
+		}
+	}
+	p.planNamespaces(shared, p.continued && shared.Lineage == r.Lineage)
+	return p
+}
+
+func (p *plan) skip(what, why string) bool {
+	p.skipped = append(p.skipped, what+": "+why)
+	return false
+}
+
+// admit reports whether a row is to be copied. It takes from the row the policies that would mean something else here.
+func (p *plan) admit(row acl.Row) bool {
+	switch {
+	case row.Policy != nil:
+		own := p.snap.ACLPolicy(row.Policy.Name)
+		copied := own == nil || own.Origin != "" || p.replace
+		p.usable[row.Policy.Name] = copied || reflect.DeepEqual(own.Parsed, row.Policy.Parsed)
+		if !p.usable[row.Policy.Name] {
+			p.skip(nameOf(row), "this region has a different one of its own, from which copied tokens and roles get no rights")
+		}
+		return copied
+	case row.Role != nil:
+		row.Role.Policies = slices.DeleteFunc(row.Role.Policies, func(l *acl.PolicyLink) bool { return !p.usable[l.Name] })
+		if other := p.snap.ACLRoleNamed(row.Role.Name); other != nil && other.ID != row.Role.ID && !p.givesWay(other.Origin) {
+			return p.skip(nameOf(row), "this region has one of its own: rename or delete that")
+		}
+		return true
+	}
+	t := row.Token
+	t.Policies = slices.DeleteFunc(t.Policies, func(name string) bool { return !p.usable[name] })
+	t.Roles = slices.DeleteFunc(t.Roles, func(l *acl.RoleLink) bool { return !p.copied[[2]string{string(acl.Roles), l.ID}] })
+	own, twin := p.snap.ACLToken(t.AccessorID), p.snap.ACLTokenByDigest(t.Digest)
+	if own != nil && !own.Global || twin != nil && twin != own && !p.givesWay(twin.Origin) {
+		return p.skip(nameOf(row), "this region has a token of its own with that ID or secret: delete that")
+	}
+	return true
+}
+
+// givesWay reports whether a row that holds a unique name will be renamed or deleted. A copy will, since the source has given
+// its name to another row. That does not hold in a new lineage, whose missing rows are kept.
+func (p *plan) givesWay(origin string) bool { return p.snap.IsCopy(origin) && p.continued }
+
+func clone(row acl.Row) (out acl.Row) {
+	data, _ := row.MarshalMsg(nil) // a stored row encodes and decodes
+	_, _ = out.UnmarshalMsg(data)
+	return out
+}
+
+// sameRow compares two rows but for their indexes, which it takes over from the stored one.
+func sameRow(row, stored acl.Row) bool {
+	if stored.Head().Value == nil {
+		return false
+	}
+	*row.Head().CreateIndex, *row.Head().ModifyIndex = *stored.Head().CreateIndex, *stored.Head().ModifyIndex
+	a, _ := row.MarshalMsg(nil)
+	b, _ := stored.MarshalMsg(nil)
+	return bytes.Equal(a, b)
+}
+
+// planNamespaces deletes copies only if deletes is set. Otherwise a restore may have lost them.
+func (p *plan) planNamespaces(shared *msg.Shared, deletes bool) {
+	seen := p.snap.Index()
+	if shared.Level > int(p.snap.FeatureLevel()) {
+		p.skip("all namespaces", "the authoritative region is upgraded and this one is not, so rules could get lost")
+		return
+	}
+	there := map[string]bool{}
+	for _, ns := range shared.Namespaces {
+		there[ns.Name] = true
+		ns.Origin = p.source
+		switch now := p.snap.Namespace(ns.Name); {
+		case now != nil && now.Origin == "" && !p.replace:
+			if !sameRules(*ns, *now) {
+				p.skip(fmt.Sprintf("namespace %q", ns.Name), "this region has a different one of its own")
+			}
+		case now == nil || now.Origin != p.source || !sameRules(*ns, *now):
+			p.namespaces = append(p.namespaces, &fsm.CopyNamespace{Namespace: *ns, Seen: seen})
+		}
+	}
+	for ns := range p.snap.Namespaces(state.Range{}) {
+		if there[ns.Name] || !p.snap.IsCopy(ns.Origin) {
+			continue
+		}
+		c := &fsm.CopyNamespace{Namespace: *ns, Gone: deletes, Seen: seen}
+		c.Namespace.Origin = ""
+		p.namespaces = append(p.namespaces, c)
+		if !deletes {
+			p.kept = append(p.kept, fmt.Sprintf("namespace %q", ns.Name))
+		}
+	}
+}
+
+func sameRules(a, b tenancy.Namespace) bool {
+	a.CreateIndex, a.ModifyIndex, a.Origin = b.CreateIndex, b.ModifyIndex, b.Origin
+	return reflect.DeepEqual(a, b)
+}
+
+// accessCommands returns the deletions first, since a revoked token is what cannot wait.
+func (p *plan) accessCommands() (out []*fsm.CopyAccess) {
+	size := maxCommandBytes
+	next := func(row acl.Row) *fsm.CopyAccess {
+		if size >= maxCommandBytes {
+			out, size = append(out, &fsm.CopyAccess{Seen: p.snap.Index()}), 0
+		}
+		size += row.Msgsize()
+		return out[len(out)-1]
+	}
+	for _, row := range p.delete {
+		c := next(row)
+		c.Delete = append(c.Delete, row)
+	}
+	for _, row := range p.put {
+		c := next(row)
+		c.Put = append(c.Put, row)
+	}
+	return out
+}
