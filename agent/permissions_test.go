@@ -252,6 +252,7 @@ func callRoute(method, base, path string, a *model.Allocation, secret string) st
 
 // routeBodies are the fields without which a route does not get as far as its check.
 var routeBodies = map[string]string{
+	"/images/copy":                `"Name": "x", "From": ["x"]`,
 	"/var/":                       `"Items":{"k":"v"}`,
 	`/jobs$|/job/{id}(/plan)?$`:   jobJSON("default", "web", ""),
 	`/jobs/check`:                 `"Jobs":[{` + jobJSON("default", "web", "") + `}]`,

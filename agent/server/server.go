@@ -212,8 +212,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	})
 	s.autopilot = autopilot.New(deps.Host, s.autopilotConfig())
 	s.catalog = catalog.NewFeed(deps.Store)
-	s.door = s.newDoor()
-	s.federation = s.newFederation()
+	s.door, s.federation = s.newDoor(), s.newFederation()
 	s.certs = certificates.New(certificates.Config{
 		Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Now: deps.Now, Logger: deps.Logger,
 		AwaitNodes: s.awaitNodes, Zones: s.door,

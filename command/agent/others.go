@@ -17,7 +17,7 @@ var otherFlags = []struct {
 	refuse          bool
 }{
 	{switches: "rejoin", texts: "retry-max retry-interval", why: "an agent tries to join until it succeeds"},
-	{texts: "acl-replication-token authoritative-region", why: "nothing is replicated between regions: each has its own tokens and policies"},
+	{texts: "acl-replication-token authoritative-region", why: "steppe region follow copies from another region, and needs no token for that"},
 	{texts: "client-intro-token", why: "a client presents its token with steppe join"},
 	{texts: "network-speed", why: "bandwidth is not shared out"},
 	{texts: "raft-protocol license-path alloc-mounts-dir host-volume-plugin-dir eventlog-level",

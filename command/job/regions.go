@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -118,17 +119,47 @@ func (a *applier) spread(ctx context.Context, o *base.IO, block *model.Multiregi
 	return err
 }
 
-// alignVersion reverts a region's copy of a job to its newest version of a rollout.
-func (r *revert) alignVersion(ctx context.Context, s *region.Share, rollouts map[string]int) error {
-	job := s.Jobs[0]
-	versions, _, err := s.IO.Client.Jobs().Versions(ctx, job.ID, &api.Query{Namespace: job.Namespace})
-	if err != nil {
-		return err
+// spread reverts a job to one rollout in all of its regions. A version or tag in target is that of the region of home.
+func (r *revert) spread(ctx context.Context, shares []*region.Share, home *model.Job, target []string) (err error) {
+	if r.prior != "" {
+		return model.Errorf(model.CodeInvalid, "each region numbers its versions by itself, so -if-version needs -region")
 	}
-	versions = seq.Select(versions, func(v *model.Job) bool { return v.Rollout() == rollouts[job.ID] && !v.Stop })
-	if len(versions) == 0 {
-		return model.Errorf(model.CodeNotFound, "job %q has no version of rollout %d here: run that rollout's file again", job.ID, rollouts[job.ID])
+	versions := map[*region.Share][]*model.Job{}
+	for _, s := range shares {
+		if versions[s], _, err = s.IO.Client.Jobs().Versions(ctx, home.ID, &api.Query{Namespace: home.Namespace}); err != nil {
+			return fmt.Errorf("region %q: %w", s.Jobs[0].Region, err)
+		}
+		versions[s] = seq.Select(versions[s], func(v *model.Job) bool { return !v.Stop && (v.Stable || len(target) > 0) })
 	}
-	to := cmp.Or(seq.Find(slices.Values(versions), func(v *model.Job) bool { return v.Stable }), versions[0])
-	return r.submit(ctx, s.IO, job, &api.Revert{JobID: job.ID, JobVersion: to.Version, EnforcePriorVersion: &job.Version, CodeAndVariables: r.keepsCounts})
+	of := func(s *region.Share, rollout int) *model.Job {
+		return seq.Find(slices.Values(versions[s]), func(v *model.Job) bool { return v.Rollout() == rollout })
+	}
+	lead := region.Lead(shares, "")
+	wanted := func(v *model.Job) bool { return v.Rollout() < lead.Jobs[0].Rollout() }
+	if len(target) > 0 {
+		lead = region.Lead(shares, home.Region)
+		wanted = func(v *model.Job) bool {
+			return fmt.Sprint(v.Version) == target[0] || v.VersionTag != nil && v.VersionTag.Name == target[0]
+		}
+	}
+	// A rollout that was stable only in the first regions is one that failed.
+	chosen := seq.Find(slices.Values(versions[lead]), func(v *model.Job) bool {
+		return wanted(v) && !slices.ContainsFunc(shares, func(s *region.Share) bool { return of(s, v.Rollout()) == nil })
+	})
+	if chosen == nil {
+		return model.Errorf(model.CodeNotFound, "job %q has no such version, or no earlier stable one, that all of its regions have had. "+
+			"Run the earlier file again, or revert one region with -region", home.ID)
+	}
+	return region.Each(ctx, shares, func(s *region.Share) error {
+		job, to := s.Jobs[0], of(s, chosen.Rollout())
+		if s == lead {
+			to = chosen
+		} else if job.Rollout() == to.Rollout() && !job.Stop {
+			s.IO.Say("This region runs rollout %d already.", to.Rollout())
+			return nil
+		}
+		s.IO.Say("Going back to rollout %d, which is version %d here.", to.Rollout(), to.Version)
+		in := &api.Revert{JobID: job.ID, JobVersion: to.Version, EnforcePriorVersion: &job.Version, CodeAndVariables: len(target) == 0}
+		return r.submit(ctx, s.IO, job, in)
+	})
 }

@@ -15,7 +15,8 @@ import (
 // Run is "job run".
 var Run = &base.Command{
 	Name: "job run", Synopsis: "Run a job file, or update the job", Args: "FILE", MinArgs: 1, MaxArgs: 1,
-	Long: `Reads a job file (- is standard input) and submits the job. It goes to the region that the file names, or else to that of -region or of the agent. ` +
+	Long: `Reads a job file (- is standard input) and submits the job. It goes to the region that the file names, ` +
+		`or else to that of -region or of the agent. ` +
 		`A job with a multiregion block goes through its regions in turn; run the command again to resume after an interruption.
 The command then follows the job. For a service, it waits until all instances run the new version and are healthy, ` +
 		`or until the canaries are healthy and ready for job promote. For a batch job, it waits until all instances have completed. ` +

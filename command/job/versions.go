@@ -30,8 +30,7 @@ var Revert = &base.Command{
 
 type revert struct {
 	following
-	prior       string
-	keepsCounts bool // set by Run
+	prior string
 }
 
 func (r *revert) Flags(fs *flag.FlagSet) {
@@ -48,12 +47,10 @@ func (r *revert) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
-	home := ""
-	if r.keepsCounts = len(args) == 1; !r.keepsCounts || r.prior != "" { // each region numbers its versions by itself
-		home = job.Region
+	if len(shares) > 1 {
+		return r.spread(ctx, shares, job, args[1:])
 	}
-	return region.Back(ctx, shares, home, func(s *region.Share) error { return r.revert(ctx, s.IO, s.Jobs[0], args[1:]) },
-		func(s *region.Share, rollouts map[string]int) error { return r.alignVersion(ctx, s, rollouts) })
+	return r.revert(ctx, shares[0].IO, shares[0].Jobs[0], args[1:])
 }
 
 func (r *revert) revert(ctx context.Context, o *base.IO, job *model.Job, target []string) error {

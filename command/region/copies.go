@@ -271,33 +271,3 @@ func Lead(shares []*Share, home string) *Share {
 	lead := slices.MaxFunc(shares, func(a, b *Share) int { return progress(a) - progress(b) })
 	return cmp.Or(seq.Find(slices.Values(shares), func(s *Share) bool { return s.IO.Client.Config().Region == home }), lead)
 }
-
-// Back takes jobs back to an earlier rollout. back chooses that in the region that Lead returns. align then takes each other region that
-// differs to the rollouts which the first has now.
-func Back(ctx context.Context, shares []*Share, home string, back func(*Share) error, align func(*Share, map[string]int) error) error {
-	if len(shares) == 1 {
-		return back(shares[0])
-	}
-	lead := Lead(shares, home)
-	if err := back(lead); err != nil {
-		lead.IO.Say("The other regions are left as they are.")
-		return reported(lead.IO, err)
-	}
-	wanted := map[string]int{}
-	for _, job := range lead.Jobs {
-		now, _, err := lead.IO.Client.Jobs().Get(ctx, job.ID, &api.Query{Namespace: job.Namespace})
-		if err != nil && model.CodeOf(err) != model.CodeNotFound {
-			return fmt.Errorf("%w. The other regions are left as they are", err)
-		}
-		if err == nil {
-			wanted[job.ID] = now.Rollout()
-		}
-	}
-	return Each(ctx, seq.Select(shares, func(s *Share) bool { return s != lead }), func(s *Share) error {
-		if !slices.ContainsFunc(s.Jobs, func(job *model.Job) bool { return job.Rollout() != wanted[job.ID] || job.Stop }) {
-			s.IO.Say("This region runs that rollout already.")
-			return nil
-		}
-		return align(s, wanted)
-	})
-}

@@ -178,7 +178,8 @@ func (r *Rollout) roll(ctx context.Context, step Step) (first error) {
 		}
 	}
 	for i, name := range names {
-		if o := r.o.InRegion(name); doomed[i] {
+		o := r.o.InRegion(name)
+		if doomed[i] {
 			_ = reported(o, r.takeBack(ctx, o)) // the command fails anyway
 		} else if i >= len(cancels) && ctx.Err() == nil {
 			o.Say("Not started, because of the failure above.")

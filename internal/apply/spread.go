@@ -167,7 +167,7 @@ func (b *Bundle) Multiregion() (*model.Multiregion, error) {
 	block := first.Job.Multiregion
 	for _, l := range b.jobs {
 		if m := l.Job.Multiregion; m == nil || !slices.Equal(m.Names(), block.Names()) || *m.Strategy != *block.Strategy {
-			return nil, model.Errorf(model.CodeInvalid, "%s and %s differ in their regions or their strategy: apply them apart, or name the regions with -regions",
+			return nil, model.Errorf(model.CodeInvalid, "%s and %s differ in their regions or strategy: apply them apart, or name the regions with -regions",
 				first.from, l.from)
 		}
 	}

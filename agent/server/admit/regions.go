@@ -20,7 +20,8 @@ func (h *Handlers) checkRegions(snap *state.Snapshot, job *model.Job) error {
 	}
 	for _, region := range failoverRegions(job) {
 		if h.cfg.KnowsRegion != nil && !h.cfg.KnowsRegion(region) && !slices.Contains(failoverRegions(snap.Job(job.Namespace, job.ID)), region) {
-			return model.Errorf(model.CodeInvalid, "job %q: a service fails over to region %.64q, which is not known here: see steppe region list", job.ID, region)
+			return model.Errorf(model.CodeInvalid, "job %q: a service fails over to region %.64q, which is not known here: see steppe region list",
+				job.ID, region)
 		}
 	}
 	return nil
@@ -49,7 +50,7 @@ func regionWarnings(job, now *model.Job) (out []string) {
 	}
 	left := seq.Select(now.Multiregion.Names(), func(name string) bool { return !slices.Contains(job.Multiregion.Names(), name) })
 	if names := elsewhere(left); names != "" {
-		out = append(out, fmt.Sprintf("job %q also runs in %s, and no longer names that: it stays there as it is, until you stop it with -region", job.ID, names))
+		out = append(out, fmt.Sprintf("job %q also runs in %s, and no longer names that: it stays there until you stop it with -region", job.ID, names))
 	}
 	return out
 }

@@ -3,12 +3,14 @@ package federation
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -138,10 +140,9 @@ func (p *plan) planNamespaces(shared *msg.Shared, deletes bool) {
 		there[ns.Name] = true
 		ns.Origin = p.source
 		switch now := p.snap.Namespace(ns.Name); {
-		case now != nil && now.Origin == "" && !p.replace:
-			if !sameRules(*ns, *now) {
-				p.skip(fmt.Sprintf("namespace %q", ns.Name), "this region has a different one of its own")
-			}
+		case now != nil && now.Origin == "" && !p.replace && sameRules(*ns, *now):
+		case now != nil && now.Origin == "" && !p.replace && !untouched(now):
+			p.skip(fmt.Sprintf("namespace %q", ns.Name), "this region has a different one of its own")
 		case now == nil || now.Origin != p.source || !sameRules(*ns, *now):
 			p.namespaces = append(p.namespaces, &fsm.CopyNamespace{Namespace: *ns, Seen: seen})
 		}
@@ -159,7 +160,15 @@ func (p *plan) planNamespaces(shared *msg.Shared, deletes bool) {
 	}
 }
 
+// untouched reports whether a namespace is the default one as every region begins with it.
+func untouched(ns *tenancy.Namespace) bool {
+	return ns.Name == model.DefaultNamespace && ns.ModifyIndex == ns.CreateIndex
+}
+
 func sameRules(a, b tenancy.Namespace) bool {
+	if maps.Equal(a.Meta, b.Meta) { // nil or empty
+		a.Meta = b.Meta
+	}
 	a.CreateIndex, a.ModifyIndex, a.Origin = b.CreateIndex, b.ModifyIndex, b.Origin
 	return reflect.DeepEqual(a, b)
 }

@@ -24,6 +24,7 @@ const shownProblems = 5
 func (q *Queries) routeList(ctx context.Context, r *msg.RouteQuery) (*msg.RouteListResponse, error) {
 	tables := []state.Table{
 		state.TableRoutes, state.TableIngressSettings, state.TableCertificates, state.TableRegistrations, state.TableNodes, state.TableJobs,
+		state.TableFailovers,
 		state.TableMeshConfig, state.TableMeshPeers,
 	}
 	return run(ctx, q, &r.QueryOptions, table(tables...),

@@ -139,7 +139,7 @@ func choose(list []*model.ServiceRegistration, count int, key string) []*model.S
 
 func (q *Queries) serviceStatus(ctx context.Context, r *msg.ServiceQuery) (*msg.ServiceStatusResponse, error) {
 	tables := []state.Table{state.TableJobs, state.TableAllocs, state.TableNodes, state.TableServiceAddresses,
-		state.TableServiceNetwork, state.TableMeshConfig, state.TableMeshPeers}
+		state.TableServiceNetwork, state.TableMeshConfig, state.TableMeshPeers, state.TableFailovers}
 	return run(ctx, q, &r.QueryOptions, table(tables...),
 		func(snap *state.Snapshot) (res result[msg.ServiceStatusResponse], err error) {
 			c := &insight.Catalog{

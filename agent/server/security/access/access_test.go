@@ -22,6 +22,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/regions"
 )
 
 type rig struct {
@@ -171,7 +172,11 @@ func TestTokenLife(t *testing.T) {
 	}
 	r.fails("not found")(r.put(short))
 	r.d.deps.Federated = func() bool { return true }
-	r.fails("nothing is replicated")(r.put(&acl.Token{Type: acl.TokenManagement, Global: true}))
+	r.ok(r.put(&acl.Token{Type: acl.TokenManagement, Global: true}))
+	if _, err := r.d.propose(t.Context(), "", &fsm.SetReplication{Replication: regions.Replication{Source: "eu"}}); err != nil {
+		t.Fatal(err)
+	}
+	r.fails("add -region eu")(r.put(&acl.Token{Type: acl.TokenManagement, Global: true}))
 }
 
 func TestOneTimeTokens(t *testing.T) {

@@ -194,7 +194,8 @@ func (s *Server) lookup(snap *state.Snapshot, secret string) (*acl.Principal, er
 	t := snap.ACLTokenOf(secret)
 	if t == nil {
 		return nil, model.Errorf(model.CodeDenied,
-			"%s not found in region %q: it is mistyped or deleted, or of another region, and not copied here (see steppe region status)", errtext.Token, s.Region)
+			"%s not found in region %q: it is mistyped or deleted, or of another region, and not copied here (see steppe region status)",
+			errtext.Token, s.Region)
 	}
 	who := &acl.Principal{Kind: acl.KindToken, ID: t.AccessorID, Name: t.Name, Management: t.Type == acl.TokenManagement}
 	if t.ExpirationTime != nil {

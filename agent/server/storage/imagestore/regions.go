@@ -102,7 +102,8 @@ func (s *Store) takeAll(ctx context.Context, r *msg.ImageCopyRequest, region str
 		}
 	}
 	if len(lacking) > 0 && !out.Value && len(meant(snap, r.RequestNamespace(), r.Name)) == 0 {
-		return nil, model.Errorf(model.CodeConflict, "no ready node of this region can run image %s of region %q: check their architectures", lacking[0], region)
+		return nil, model.Errorf(model.CodeConflict, "no ready node of this region can run image %s of region %q: check their architectures",
+			lacking[0], region)
 	}
 	return out, nil
 }

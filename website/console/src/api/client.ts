@@ -29,6 +29,17 @@ export function saveToken(secret: string): void {
   }
 }
 
+export const regionKey = 'steppe.region';
+
+/** inRegion sends a request to the region that the viewer has chosen, unless it names one. Only the agent lists the regions. */
+function inRegion(address: string): string {
+  const chosen = sessionStorage.getItem(regionKey);
+  if (!chosen || /[?&]region=/.test(address) || address === '/v1/regions') {
+    return address;
+  }
+  return `${address}${address.includes('?') ? '&' : '?'}region=${encodeURIComponent(chosen)}`;
+}
+
 /** path is a template tag that escapes every value as one segment: path`/v1/job/${id}`. */
 export function path(parts: TemplateStringsArray, ...values: (string | number)[]): string {
   return String.raw(parts, ...values.map(encodeURIComponent));
@@ -61,7 +72,7 @@ export const costs = new WeakMap<AbortSignal, number>();
 export async function request(address: string, { method, body, signal, secret = token() }: Options = {}): Promise<Response> {
   let response: Response;
   try {
-    response = await fetch(address, {
+    response = await fetch(inRegion(address), {
       method,
       signal,
       cache: 'no-store',
@@ -127,7 +138,7 @@ export async function* lines(response: Response): AsyncGenerator<string[]> {
 /** socket opens a websocket. Browsers cannot set its headers, so the token is the first message. */
 export function socket(base: string, params: Params): WebSocket {
   const scheme = location.protocol === 'https:' ? 'wss' : 'ws';
-  const connection = new WebSocket(`${scheme}://${location.host}${url(base, { ...params, ws_handshake: true })}`);
+  const connection = new WebSocket(`${scheme}://${location.host}${inRegion(url(base, { ...params, ws_handshake: true }))}`);
   connection.addEventListener('open', () => connection.send(JSON.stringify({ version: 1, auth_token: token() })));
   return connection;
 }

@@ -27,6 +27,8 @@ export interface TaskGroup {
 
 export interface Job {
   ID: string;
+  Region: string;
+  Multiregion: { Regions: { Name: string }[]; Rollout?: number } | null;
   Namespace: string;
   Type: string;
   Priority: number;

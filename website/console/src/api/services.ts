@@ -22,6 +22,8 @@ export interface Service {
   Names: string[] | null;
   Jobs: string[] | null;
   Ready: number;
+  Failover?: string;
+  FailoverReady?: number;
   Instances: ServiceInstance[] | null;
   Problems: { Reason: string; Remedy: string }[] | null;
 }

@@ -1,5 +1,5 @@
 // Who the viewer is and what their token allows. The servers enforce it; this only decides what is offered.
-import { ApiError, get, messageOf, saveToken, token, tokenKey } from '../api/client';
+import { ApiError, get, messageOf, regionKey, saveToken, token, tokenKey } from '../api/client';
 
 type Capabilities = string[] | null;
 
@@ -60,6 +60,12 @@ class Session {
   }
 
   #failed(error: unknown, secret: string): void {
+    // Without the navigation there is no way back from a chosen region, and the token may still be good in the agent's own.
+    if (sessionStorage.getItem(regionKey) && (!this.permissions || (error instanceof ApiError && error.status === 403))) {
+      sessionStorage.removeItem(regionKey);
+      location.assign('/ui/');
+      return;
+    }
     if (!(error instanceof ApiError && error.status === 403)) {
       this.problem = messageOf(error);
       return;

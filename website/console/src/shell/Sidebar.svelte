@@ -4,6 +4,7 @@
   import { links } from '../lib/links';
   import { allAlerts } from '../lib/lists';
   import { live } from '../lib/live.svelte';
+  import { query } from '../lib/query.svelte';
   import { session } from '../lib/session.svelte';
   import { theme } from '../lib/theme.svelte';
   import Button from '../ui/Button.svelte';
@@ -11,6 +12,7 @@
   import Status from '../ui/Status.svelte';
   import Time from '../ui/Time.svelte';
   import Logo from './Logo.svelte';
+  import RegionChoice from './RegionChoice.svelte';
   import { sections, type Section } from './sections';
 
   let { open, section, onfind }: { open: boolean; section: string; onfind: () => void } = $props();
@@ -19,6 +21,7 @@
   let unfolded = $derived(inCluster);
   const alerts = allAlerts();
   const firing = $derived(alerts.stale ? [] : (alerts.data ?? []).filter((alert) => !alert.SilencedUntil));
+  const regions = query<string[]>(() => '/v1/regions', { minor: true });
   const who = $derived(session.permissions);
   const states = {
     live: { word: 'Live', tone: 'good' },
@@ -48,6 +51,7 @@
 
 <aside class={{ open }}>
   <a class="logo" href="/ui/"><Logo /></a>
+  {#if regions.data && regions.data.length > 1}<RegionChoice names={regions.data} />{/if}
   <button class="find muted" type="button" onclick={onfind}>
     <Icon icon={Search} /><span class="grow">Search…</span><kbd>Ctrl K</kbd>
   </button>

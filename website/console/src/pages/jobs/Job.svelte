@@ -25,6 +25,7 @@
   import Definition from './Definition.svelte';
   import JobActions from './JobActions.svelte';
   import JobLogs from './JobLogs.svelte';
+  import Regions from './Regions.svelte';
   import Rollout from './Rollout.svelte';
   import Summary from './Summary.svelte';
   import Versions from './Versions.svelte';
@@ -138,6 +139,7 @@
           {:else if current}
             <AppTab tab={current} {app} {releases} job={name} />
           {:else}
+            {#if data.Multiregion && isApp}<Regions job={data} names={data.Multiregion.Regions.map((each) => each.Name)} />{/if}
             <Summary job={data} {row} {instances} hasRoutes={(ownRoutes ?? []).length > 0} />
             {#if shown && !shown.app.Locked && data.Type === 'service'}<Crons {...shown} />{/if}
           {/if}

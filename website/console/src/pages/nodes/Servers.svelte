@@ -14,6 +14,7 @@
   import Time from '../../ui/Time.svelte';
   import JoinButton from './JoinButton.svelte';
   import Keys from './Keys.svelte';
+  import Replication from './Replication.svelte';
 
   // An unhealthy cluster answers with status 429 and the usual body.
   async function load(address: string, signal: AbortSignal): Promise<Autopilot> {
@@ -106,5 +107,6 @@
     <Forbidden what="the servers" />
   {/if}
 
+  <Replication />
   {#if session.management}<Keys />{/if}
 </Page>

@@ -57,6 +57,11 @@
               ['Names in DNS', service.Names && names],
               ['Virtual address', service.Address],
               ['Ports', service.Ports?.join(', ')],
+              [
+                'Failover',
+                service.Failover &&
+                  `${service.FailoverReady} ready in region ${service.Failover}, ${service.Ready ? 'standing by' : 'in use'}`,
+              ],
               ['Provided by', service.Jobs && jobs],
               ['Tags', [...new Set(instances.flatMap((each) => each.Tags ?? []))].join(', ')],
             ]}
