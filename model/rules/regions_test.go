@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/rules"
 )
 
 func TestRegions(t *testing.T) {

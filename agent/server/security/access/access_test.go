@@ -173,9 +173,8 @@ func TestTokenLife(t *testing.T) {
 	r.fails("not found")(r.put(short))
 	r.d.deps.Federated = func() bool { return true }
 	r.ok(r.put(&acl.Token{Type: acl.TokenManagement, Global: true}))
-	if _, err := r.d.propose(t.Context(), "", &fsm.SetReplication{Replication: regions.Replication{Source: "eu"}}); err != nil {
-		t.Fatal(err)
-	}
+	r.log.Must(&fsm.FeatureLevel{Level: feature.Regions})
+	r.log.Must(&fsm.SetReplication{Replication: regions.Replication{Source: "eu"}})
 	r.fails("add -region eu")(r.put(&acl.Token{Type: acl.TokenManagement, Global: true}))
 }
 
