@@ -101,7 +101,7 @@ func (c *Copier) restore(ctx context.Context, start *msg.CopyStart, conn *msg.Co
 		return nil, err
 	}
 	restored := &backup.Restored{Info: backup.Info{ID: start.BackupID}}
-	r := &replacement{Copier: c, volume: &start.Volume, backupID: start.BackupID, set: c.setOf(start), resumable: true}
+	r := &replacement{Copier: c, volume: &start.Volume, backupID: start.BackupID, set: c.setOf(start), resumable: true, disposable: start.Disposable}
 	r.fill = func(dir string) (err error) {
 		options := backup.RestoreOptions{Progress: reporter(conn), MarkDamage: true, Resume: true, Room: roomFor(r.volume, dir)}
 		restored, err = repository.Extract(ctx, start.BackupID, dir, options)

@@ -19,10 +19,11 @@ import (
 
 // A mount point cannot be renamed, so its new data is written to the subdirectory partialName. Renaming that to wholeName
 // commits the data, and the entries are then moved up into the mount point. After a crash, partialName is removed, and the move
-// out of wholeName is finished.
+// out of wholeName is finished. Data that replaces disposable files is committed as nextName, and renamed once those are removed.
 const (
 	partialName = ".steppe-partial"
 	wholeName   = ".steppe-whole"
+	nextName    = ".steppe-next"
 	lostFound   = "lost+found"
 )
 
@@ -73,7 +74,7 @@ func checkVacant(v *model.HostVolume, path string) error {
 }
 
 func hasDraft(dir string) bool {
-	return exists(filepath.Join(dir, partialName)) || exists(filepath.Join(dir, wholeName))
+	return exists(filepath.Join(dir, partialName)) || exists(filepath.Join(dir, wholeName)) || exists(filepath.Join(dir, nextName))
 }
 
 // checkFilled returns an error if a path's new data has not been completely moved into place.
@@ -105,7 +106,9 @@ func (r *replacement) fillMountPoint(ctx context.Context, path string) (err erro
 		if v.Closed == model.VolumeRestoring && backupID != "" && string(last) == receipt {
 			return nil
 		}
-		return err
+		if !r.disposable {
+			return err
+		}
 	}
 	resume, err := c.suspend(ctx, v, path)
 	if err != nil {
@@ -137,10 +140,11 @@ func (r *replacement) commitDraft(ctx context.Context, path, receipt string) err
 	}
 	if hasDraft(draft) {
 		return model.Errorf(model.CodeConflict,
-			"the new data has %s or %s at its top, and Steppe needs these names in a mount point: put it into another volume", partialName, wholeName)
+			"the new data has %s, %s or %s at its top, and Steppe needs these names in a mount point: put it into another volume",
+			partialName, wholeName, nextName)
 	}
 	// Check again: tasks may have written while stopping, and tasks that mount the path without a claim may have started since.
-	if err := checkVacant(v, path); err != nil {
+	if err := checkVacant(v, path); err != nil && !r.disposable {
 		return err
 	}
 	if v.Managed() {
@@ -157,7 +161,30 @@ func (r *replacement) commitDraft(ctx context.Context, path, receipt string) err
 	if err := meet(ctx, r.set, (*plannedSwap)(nil), c.swapAll); err != nil {
 		return err
 	}
+	if r.disposable {
+		return rename(draft, filepath.Join(path, nextName))
+	}
 	return rename(draft, filepath.Join(path, wholeName))
+}
+
+// makeWay empties a mount point for the data that is committed as nextName, if any. It is idempotent.
+func makeWay(path string) error {
+	next := filepath.Join(path, nextName)
+	if !exists(next) {
+		return nil
+	}
+	entries, err := os.ReadDir(path)
+	err = errors.Join(err, checkNoMountsBelow(path))
+	for _, e := range entries {
+		stays := e.Name() == nextName || e.Name() == lostFound && !exists(filepath.Join(next, lostFound))
+		if err == nil && !stays {
+			err = os.RemoveAll(filepath.Join(path, e.Name()))
+		}
+	}
+	if err := errors.Join(err, durable.SyncDir(path)); err != nil {
+		return err
+	}
+	return rename(next, filepath.Join(path, wholeName))
 }
 
 // settle finishes or rolls back an interrupted restore into a mount point, as recorded in the volume's home directory. The
@@ -196,8 +223,8 @@ func settleAt(home, path string) error {
 // moveUp moves the entries of a committed draft, if any, up into the mount point, and applies the draft's metadata. It is idempotent.
 func moveUp(path string) error {
 	whole := filepath.Join(path, wholeName)
-	if !exists(whole) {
-		return nil
+	if err := makeWay(path); err != nil || !exists(whole) {
+		return err
 	}
 	top, err := tree.Dir(whole).Top()
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 	"golang.org/x/sys/unix"
 
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/test/treetest"
 	"github.com/steppe-project/steppe/model"
 )
@@ -154,5 +155,31 @@ func TestBackupsNoticeAMissingDisk(t *testing.T) {
 	must(t, os.Remove(n.sourcePath(&v)))
 	if warned, err := backUp(0); err != nil || warned {
 		t.Errorf("the new state is not accepted: %v", err)
+	}
+}
+
+func TestDisposableDataIsNotKept(t *testing.T) {
+	n, disk := newNode(t), onDisk(t)
+	path := model.HostVolume{ID: uuid.NewString(), Name: "path", HostPath: filepath.Join(t.TempDir(), "path")}
+	for _, v := range []model.HostVolume{disk, path} {
+		v.Closed = model.VolumeRestoring
+		refresh := func(id string, fill func(string) error) (*msg.CopyResult, error) {
+			return (&replacement{Copier: n.Copier, volume: &v, backupID: id, fill: fill, disposable: true}).run(t.Context())
+		}
+		_, err := n.Replace(t.Context(), &v, "1", func(dir string) error {
+			return errors.Join(fillWith("first")(dir), os.Mkdir(filepath.Join(dir, "deleted"), 0o700))
+		})
+		must(t, err)
+		_, err = refresh("2", func(dir string) error { return errors.Join(fillWith("half")(dir), io.ErrUnexpectedEOF) })
+		wantError(t, err, "unexpected EOF")
+		wantFile(t, v.HostPath, "first")
+
+		result, err := refresh("2", fillWith("second"))
+		must(t, err, n.attach(v))
+		wantFile(t, v.HostPath, "second")
+		aside, _ := os.ReadDir(filepath.Join(v.HostPath+homeSuffix, asideName))
+		if result.SetAside != "" || len(aside) > 0 || exists(filepath.Join(v.HostPath, "deleted")) {
+			t.Errorf("volume %s keeps old data: %q, %v", v.Name, result.SetAside, aside)
+		}
 	}
 }

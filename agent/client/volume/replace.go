@@ -33,6 +33,8 @@ type replacement struct {
 	set *set
 	// resumable is set if fill can resume from the partial data of an earlier attempt with the same backup.
 	resumable bool
+	// disposable is set if the old data is removed once the new data is whole, instead of being set aside.
+	disposable bool
 }
 
 func (r *replacement) run(ctx context.Context) (*msg.CopyResult, error) {
@@ -56,6 +58,9 @@ func (r *replacement) run(ctx context.Context) (*msg.CopyResult, error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	if r.disposable && result.SetAside != "" && (holder{dir: result.SetAside}).remove() == nil { // otherwise it expires
+		result.SetAside = ""
 	}
 	if v.Managed() {
 		MarkOwner(v.ID, path, v.NodeID, v.NodeName)

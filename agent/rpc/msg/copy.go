@@ -72,6 +72,8 @@ type CopyStart struct {
 	// Key decrypts the backup repository of one volume. BackupID names a backup in that repository.
 	Key      []byte `msg:",omitempty"`
 	BackupID string `msg:",omitempty"`
+	// Disposable tells CopyRestore that the volume's data is only an earlier backup, which is removed instead of set aside.
+	Disposable bool `msg:",omitempty"`
 	// Strip is how many leading elements CopyImport removes from each name.
 	Strip int `msg:",omitempty"`
 }

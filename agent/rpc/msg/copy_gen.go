@@ -491,8 +491,8 @@ func (z *CopyResult) Msgsize() (s int) {
 func (z *CopyStart) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(11)
-	var zb0001Mask uint16 /* 11 bits */
+	zb0001Len := uint32(12)
+	var zb0001Mask uint16 /* 12 bits */
 	_ = zb0001Mask
 	if z.Set == "" {
 		zb0001Len--
@@ -522,9 +522,13 @@ func (z *CopyStart) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.Strip == 0 {
+	if z.Disposable == false {
 		zb0001Len--
 		zb0001Mask |= 0x400
+	}
+	if z.Strip == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x800
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -580,6 +584,11 @@ func (z *CopyStart) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendString(o, z.BackupID)
 		}
 		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "Disposable"
+			o = append(o, 0xaa, 0x44, 0x69, 0x73, 0x70, 0x6f, 0x73, 0x61, 0x62, 0x6c, 0x65)
+			o = msgp.AppendBool(o, z.Disposable)
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "Strip"
 			o = append(o, 0xa5, 0x53, 0x74, 0x72, 0x69, 0x70)
 			o = msgp.AppendInt(o, z.Strip)
@@ -666,6 +675,12 @@ func (z *CopyStart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "BackupID")
 				return
 			}
+		case "Disposable":
+			z.Disposable, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Disposable")
+				return
+			}
 		case "Strip":
 			z.Strip, bts, err = msgp.ReadIntBytes(bts)
 			if err != nil {
@@ -686,6 +701,6 @@ func (z *CopyStart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *CopyStart) Msgsize() (s int) {
-	s = 1 + 7 + msgp.StringPrefixSize + len(z.NodeID) + 3 + msgp.StringPrefixSize + len(z.Op) + 7 + z.Volume.Msgsize() + 4 + msgp.StringPrefixSize + len(z.Set) + 8 + msgp.IntSize + 5 + msgp.StringPrefixSize + len(z.Mode) + 9 + msgp.BoolSize + 9 + msgp.BoolSize + 4 + msgp.BytesPrefixSize + len(z.Key) + 9 + msgp.StringPrefixSize + len(z.BackupID) + 6 + msgp.IntSize
+	s = 1 + 7 + msgp.StringPrefixSize + len(z.NodeID) + 3 + msgp.StringPrefixSize + len(z.Op) + 7 + z.Volume.Msgsize() + 4 + msgp.StringPrefixSize + len(z.Set) + 8 + msgp.IntSize + 5 + msgp.StringPrefixSize + len(z.Mode) + 9 + msgp.BoolSize + 9 + msgp.BoolSize + 4 + msgp.BytesPrefixSize + len(z.Key) + 9 + msgp.StringPrefixSize + len(z.BackupID) + 11 + msgp.BoolSize + 6 + msgp.IntSize
 	return
 }
