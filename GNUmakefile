@@ -81,6 +81,7 @@ accept: accept-hosts test-upgrade year conformance ## what takes long: virtual m
 	$(GO) test ./internal/test/faults -run '^TestUpgradeUnderFaults$$' -count=1 -v -timeout 40m -upgrade-faults
 	internal/tools/setup/setup.sh bind9
 	$(GO) test ./internal/test/faults -run '^TestFrontDoor' -count=1 -v -timeout 30m -front-door
+	$(GO) test ./internal/test/faults -run '^TestStandbyTakesOver$$' -count=1 -v -timeout 30m -front-door -standby-mb 1024
 	./internal/test/containerd/accept.sh
 	internal/tools/setup/setup.sh wrk
 	$(GO) test ./internal/test/faults -run '^TestReleases$$' -count=1 -v -timeout 30m -wrk

@@ -255,10 +255,22 @@ func badArchive(why string, cause error) error {
 // RestoreSnapshot verifies an archive and replaces the cluster's state with it. The cluster's membership is
 // unchanged: only the state is taken from the archive. It fails with CodeNotLeader on a follower.
 func (h *Host) RestoreSnapshot(ctx context.Context, r io.Reader) (ArchiveMeta, error) {
+	return h.restore(ctx, r, h.cfg.CheckState, h.cfg.Adopt)
+}
+
+// StateAdopter reads the state of an archive, and returns the state to restore in its place.
+type StateAdopter = func(ctx context.Context, state io.Reader) (io.WriterTo, error)
+
+// RestoreSnapshotWith is like RestoreSnapshot, with adopt in place of Config.CheckState and Config.Adopt.
+func (h *Host) RestoreSnapshotWith(ctx context.Context, r io.Reader, adopt StateAdopter) (ArchiveMeta, error) {
+	return h.restore(ctx, r, nil, adopt)
+}
+
+func (h *Host) restore(ctx context.Context, r io.Reader, check StateReader, adopt StateAdopter) (ArchiveMeta, error) {
 	if !h.Leadership().Self {
 		return ArchiveMeta{}, errNotLeader
 	}
-	return h.unpack(ctx, r, h.cfg.CheckState, func(meta ArchiveMeta, state *os.File) error {
+	return h.unpack(ctx, r, check, func(meta ArchiveMeta, state *os.File) error {
 		// Pause writes until the restore is done. Adopt copies rows from the current state, and would miss a write that is
 		// acknowledged in between.
 		resume, err := h.batch.pause(ctx)
@@ -267,7 +279,7 @@ func (h *Host) RestoreSnapshot(ctx context.Context, r io.Reader) (ArchiveMeta, e
 		}
 		defer resume()
 		before := h.Leadership()
-		size, err := h.adopt(ctx, state)
+		size, err := rewrite(ctx, state, adopt)
 		if err != nil {
 			return err
 		}
@@ -283,13 +295,13 @@ func (h *Host) RestoreSnapshot(ctx context.Context, r io.Reader) (ArchiveMeta, e
 	})
 }
 
-// adopt lets Config.Adopt rewrite a snapshot's state in its temporary file. It returns the resulting size, including the header.
-func (h *Host) adopt(ctx context.Context, spool *os.File) (size int64, err error) {
+// rewrite lets adopt, if set, rewrite a snapshot's state in its temporary file. It returns the resulting size, including the header.
+func rewrite(ctx context.Context, spool *os.File, adopt StateAdopter) (size int64, err error) {
 	const header = int64(headerBytes)
-	if size, err = spool.Seek(0, io.SeekEnd); err != nil || h.cfg.Adopt == nil {
+	if size, err = spool.Seek(0, io.SeekEnd); err != nil || adopt == nil {
 		return size, err
 	}
-	state, err := h.cfg.Adopt(ctx, io.NewSectionReader(spool, header, size-header))
+	state, err := adopt(ctx, io.NewSectionReader(spool, header, size-header))
 	if err != nil || state == nil {
 		return size, err
 	}

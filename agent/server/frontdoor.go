@@ -14,6 +14,7 @@ func (s *Server) newDoor() *frontdoor.Door {
 	return frontdoor.New(frontdoor.Config{
 		Store: s.deps.Store, Host: s.deps.Host, Secrets: s.secrets, Resolver: net.DefaultResolver, Node: s.deps.RPC.ReadyNode, Logger: s.deps.Logger,
 		Cloudflare: provider.CloudflareAPI, Command: s.cfg.DNSCommand, ServerName: port.ServerName(s.cfg.Region), Servers: s.serverAddrs,
+		Unsure: s.backups.Unsure,
 	})
 }
 

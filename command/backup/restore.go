@@ -196,7 +196,8 @@ var releaseCommand = &base.Command{
 The cluster takes the address of the backups over, so that the original makes no more backups if it still runs. ` +
 		`Volumes whose node has no namesake go to other nodes, the old nodes are forgotten, and each job starts as soon as its volumes are back. ` +
 		`The command asks first if the address has a newer backup than the restored one, if some data is not in the backup, ` +
-		`or if DNS records or a floating address would move.`,
+		`or if DNS records or a floating address would move.
+A standby cluster first takes the newest backup, and then stops following. After steppe backup disable it starts with the data that it has.`,
 	Example: "steppe backup release",
 	New:     func() base.Runner { return &Release{} },
 }
@@ -223,10 +224,16 @@ func (r *Release) Run(ctx context.Context, o *base.IO, _ []string) error {
 		o.Say("The cluster was not on hold; nothing was changed.")
 		return nil
 	}
+	standby := plan.At != 0
+	if standby {
+		o.Say("The standby cluster starts from the backup of %s.", when(plan.At))
+	}
 	for _, w := range plan.Warnings {
 		o.Say("%s", base.Clean(w))
 	}
-	if plan.Newer != 0 {
+	if plan.Newer != 0 && standby {
+		o.Say("The original cluster began another backup at %s. It is not finished, so it is not used.", when(plan.Newer))
+	} else if plan.Newer != 0 {
 		o.Say("The original cluster has made a newer backup than the restored one, at %s. "+
 			"If it still runs, both clusters will run the same jobs, and it will make no more backups.", when(plan.Newer))
 	}
@@ -239,8 +246,15 @@ func (r *Release) Run(ctx context.Context, o *base.IO, _ []string) error {
 			return err
 		}
 	}
-	if _, err := o.Client.Backups().Release(ctx, backup.Release{Force: plan.Newer != 0}); err != nil {
+	done, err := o.Client.Backups().Release(ctx, backup.Release{Force: plan.Newer != 0 || standby && len(plan.Warnings) > 0})
+	if err != nil {
 		return err
+	}
+	if done.At > plan.At {
+		o.Say("Warning: the original cluster has just finished another backup, so it still runs. This one starts from that, of %s.", when(done.At))
+		for _, w := range done.Warnings {
+			o.Say("%s", base.Clean(w))
+		}
 	}
 	o.Say("Released. Each job starts as soon as its volumes are back.")
 	if r.detach {

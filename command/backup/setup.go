@@ -229,11 +229,13 @@ var enableCommand = &base.Command{
 var disableCommand = &base.Command{
 	Name: "backup disable", Synopsis: "Turn backups off",
 	Long: "The cluster no longer writes to the address, deletes nothing there, and raises no alerts about backups. " +
-		"It keeps the address and the key, so volumes can still be restored.",
+		"It keeps the address and the key, so volumes can still be restored. A standby cluster stops following.",
 	Example: "steppe backup disable",
 	New: base.Plain(func(ctx context.Context, o *base.IO, _ []string) error {
-		_, err := o.Client.Backups().Change(ctx, &backup.Change{Disabled: new(true)})
-		if err == nil {
+		c, err := o.Client.Backups().Change(ctx, &backup.Change{Disabled: new(true)})
+		if err == nil && c.Follows() {
+			o.Say("The standby takes no new backups, and steppe backup release starts it with the data that it has. To follow again: steppe backup enable")
+		} else if err == nil {
 			o.Say("Backups are off. Those that were made are kept. To turn them on: steppe backup enable")
 		}
 		return err

@@ -23,7 +23,8 @@ const notSetUp = "Backups are not set up. To begin: steppe backup init ADDRESS"
 var statusCommand = &base.Command{
 	Name: "backup status", Synopsis: "Show the state of backups and restores, and the data that is not covered",
 	Long: "Each piece of data that backups do not cover is listed with the command that includes it. " +
-		"In a restored cluster, the command shows which volumes are back.",
+		"In a restored cluster, the command shows which volumes are back. " +
+		"In a standby cluster it shows the age of the data, and exits with 1 if the standby is not current.",
 	Example: "steppe backup status",
 	New: base.WithData(func(ctx context.Context, o *base.IO, _ []string, data base.DataOptions) error {
 		s, err := o.Client.Backups().Status(ctx)
@@ -31,17 +32,34 @@ var statusCommand = &base.Command{
 			return err
 		}
 		if done, err := o.Data(data, s); done {
-			return err
+			return cmp.Or(err, standbyProblem(s.Config))
 		}
 		if s.Config == nil {
 			o.Print(notSetUp)
 			return nil
 		}
-		o.Fields(slices.Concat(settingFields(s.Config), outcomeFields(s))...)
+		if s.Config.Follows() {
+			o.Fields("Standby of", s.Config.Destination.String(), "Data of", when(s.DataAt), "Last looked", when(s.LookedAt),
+				"On hold", "no job runs and no backup is made until you run: steppe backup release")
+		} else {
+			o.Fields(slices.Concat(settingFields(s.Config), outcomeFields(s))...)
+		}
 		showVolumes(o, s.Volumes)
 		showUncovered(o, s)
-		return nil
+		return standbyProblem(s.Config)
 	}),
+}
+
+// standbyProblem returns an error for a standby cluster that is not current. c may be nil.
+func standbyProblem(c *backup.Config) error {
+	switch {
+	case !c.Follows():
+	case c.Settings.Disabled:
+		return errors.New("the standby takes no new backups until you run: steppe backup enable")
+	case c.Recovery.Following.Problem != "":
+		return fmt.Errorf("the standby is not current: %s", base.Clean(c.Recovery.Following.Problem))
+	}
+	return nil
 }
 
 // outcome describes the result of the last backup or verification.
@@ -99,6 +117,8 @@ func restoreOutcome(r *backup.Restore) string {
 	switch {
 	case r.Phase == backup.Failed:
 		return "restore failed: " + r.Problem
+	case r.Phase == backup.Skipped && r.Earlier != nil:
+		return "not restored: it has the backup of " + stamp(r.Earlier.At)
 	case r.Phase == backup.Skipped:
 		return "not restored: it has what its node had"
 	case r.SetAside != "":
@@ -121,6 +141,8 @@ func standing(v *backup.Volume) string {
 		return "closed, because the restored backup lacks it: steppe volume restore takes its backup of " + stamp(v.Last().At)
 	case r.Phase == backup.Missing:
 		return "closed, because it is in no backup: see steppe volume restore -skip"
+	case r.Pending() && r.Earlier != nil:
+		return "still has the backup of " + stamp(r.Earlier.At) + ": " + cmp.Or(r.Problem, "waits for its turn")
 	case r.Pending():
 		return "not restored yet: " + cmp.Or(r.Problem, "waits for its turn")
 	case v.Damage != "":

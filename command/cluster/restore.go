@@ -18,13 +18,14 @@ import (
 )
 
 // restoreFlags are the options of init that only go with -restore.
-var restoreFlags = []string{"at", "key-file", "endpoint", "s3-endpoint", "s3-region", "s3-ca-cert", "ca-cert"}
+var restoreFlags = []string{"at", "follow", "key-file", "endpoint", "s3-endpoint", "s3-region", "s3-ca-cert", "ca-cert"}
 
 // recovery is the backup from which init makes a cluster.
 type recovery struct {
 	source.Options
 	address string
 	at      source.Moment
+	follow  bool
 
 	opened *source.Opened
 	run    *engine.Run
@@ -36,6 +37,7 @@ type recovery struct {
 
 func (r *recovery) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&r.address, "restore", "", "Restore the cluster whose backups are at this `address`: s3://BUCKET/PREFIX, or a directory of this machine.")
+	fs.BoolVar(&r.follow, "follow", false, "With -restore, make a standby cluster: it restores each new backup until you release it.")
 	r.at.Flag(fs)
 	r.Options.Flags(fs)
 }
@@ -62,6 +64,8 @@ func (c *initCmd) restoreCluster(ctx context.Context, o *base.IO) error {
 	switch {
 	case c.noStart:
 		return refuse("-restore needs a running agent: leave out -no-start")
+	case r.follow && base.Given(c.flags, "at"):
+		return refuse("with -follow the cluster always has the newest backup: leave out -at")
 	case c.email != "":
 		return refuse("the backup has the settings for certificates: leave out -email")
 	}
@@ -76,13 +80,24 @@ func (c *initCmd) restoreCluster(ctx context.Context, o *base.IO) error {
 	if err := c.inspect("init", false); err != nil {
 		return err
 	}
-	o.Say("Restoring the backup of %s (%s).", r.time(), base.Ago(r.run.Started))
+	if r.follow {
+		o.Say("Starting a standby cluster.")
+	} else {
+		o.Say("Restoring the backup of %s (%s).", r.time(), base.Ago(r.run.Started))
+	}
 	c.founded = r.load
 	if err := c.found(ctx, o, r.keys); err != nil {
 		return err
 	}
 	if warning := backups.AccessOf(r.opened.S3).Warning(); warning != "" {
 		o.Say("Warning: %s", warning)
+	}
+	if r.follow {
+		o.Say("\nThe cluster is a standby: it restores each new backup, runs nothing and writes no backups. Next:")
+		o.Say("  - Join its other machines now. One that has the name of a node of the original gets that node's volumes.")
+		o.Say("  - See the age of its data: steppe backup status")
+		o.Say("  - When the original is lost: steppe backup release")
+		return nil
 	}
 	o.Say("\nThe cluster is on hold: it runs nothing and writes no backups. Its old tokens work too. Next:")
 	o.Say("  - Join the other machines. One that has the name of an old node gets that node's volumes at once.")
@@ -94,6 +109,11 @@ func (c *initCmd) restoreCluster(ctx context.Context, o *base.IO) error {
 // load restores the backed-up state into a new cluster, and has the cluster fetch the volumes' data.
 func (r *recovery) load(ctx context.Context, c *api.Client) error {
 	setup := &backup.Setup{Address: r.opened.Address, Access: backups.AccessOf(r.opened.S3), Key: r.opened.Key.String(), RunID: r.run.ID}
+	if r.follow { // the leader takes the first backup as it does all later ones
+		setup.RunID, setup.Follow = "", true
+		_, err := c.Backups().Setup(ctx, setup)
+		return err
+	}
 	if err := c.Cluster().RestoreSnapshot(ctx, r.snapshot); err != nil {
 		return fmt.Errorf("the state was not restored: %w", err)
 	}

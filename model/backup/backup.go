@@ -71,12 +71,19 @@ func (d Destination) String() string {
 // Recovering reports whether the cluster was restored from a backup and has not resumed scheduling. c may be nil.
 func (c *Config) Recovering() bool { return c != nil && c.Recovery != nil && c.Recovery.ResumedAt == 0 }
 
+// Follows reports whether the cluster is a standby that has not been released. c may be nil.
+func (c *Config) Follows() bool {
+	return c.Recovering() && c.Recovery.Following != nil && c.Recovery.ReleasedAt == 0
+}
+
 // HoldText tells operators why scheduling is on hold, and how to resume it. c may be nil.
 func (c *Config) HoldText() string {
 	const held = "scheduling is on hold, because the cluster was restored from a backup: "
 	switch {
 	case !c.Recovering():
 		return model.RestoreHoldText
+	case c.Follows():
+		return "scheduling is on hold, because this is a standby cluster: no job runs, and the next backup undoes changes, until you run: steppe backup release"
 	case c.Recovery.ReleasedAt == 0:
 		return held + "no job runs, whatever the old nodes have last reported, until you run: steppe backup release"
 	}

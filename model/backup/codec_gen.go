@@ -177,8 +177,8 @@ func (z *Activity) Msgsize() (s int) {
 func (z *Config) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(13)
-	var zb0001Mask uint16 /* 13 bits */
+	zb0001Len := uint32(14)
+	var zb0001Mask uint16 /* 14 bits */
 	_ = zb0001Mask
 	if z.Sealed == "" {
 		zb0001Len--
@@ -196,13 +196,17 @@ func (z *Config) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x100
 	}
-	if z.Unpruned == "" {
+	if z.Yielded == "" {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.Recovery == nil {
+	if z.Unpruned == "" {
 		zb0001Len--
 		zb0001Mask |= 0x400
+	}
+	if z.Recovery == nil {
+		zb0001Len--
+		zb0001Mask |= 0x800
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -261,11 +265,16 @@ func (z *Config) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendBool(o, z.Displaced)
 		}
 		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "Yielded"
+			o = append(o, 0xa7, 0x59, 0x69, 0x65, 0x6c, 0x64, 0x65, 0x64)
+			o = msgp.AppendString(o, z.Yielded)
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "Unpruned"
 			o = append(o, 0xa8, 0x55, 0x6e, 0x70, 0x72, 0x75, 0x6e, 0x65, 0x64)
 			o = msgp.AppendString(o, z.Unpruned)
 		}
-		if (zb0001Mask & 0x400) == 0 { // if not omitted
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "Recovery"
 			o = append(o, 0xa8, 0x52, 0x65, 0x63, 0x6f, 0x76, 0x65, 0x72, 0x79)
 			if z.Recovery == nil {
@@ -360,6 +369,12 @@ func (z *Config) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Displaced")
 				return
 			}
+		case "Yielded":
+			z.Yielded, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Yielded")
+				return
+			}
 		case "Unpruned":
 			z.Unpruned, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
@@ -409,7 +424,7 @@ func (z *Config) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Config) Msgsize() (s int) {
-	s = 1 + 12 + z.Destination.Msgsize() + 9 + z.Settings.Msgsize() + 7 + msgp.StringPrefixSize + len(z.Sealed) + 10 + msgp.StringPrefixSize + len(z.FreshKeys) + 8 + msgp.BoolSize + 7 + z.Saving.Msgsize() + 10 + z.Verifying.Msgsize() + 10 + msgp.Int64Size + 10 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.Unpruned) + 9
+	s = 1 + 12 + z.Destination.Msgsize() + 9 + z.Settings.Msgsize() + 7 + msgp.StringPrefixSize + len(z.Sealed) + 10 + msgp.StringPrefixSize + len(z.FreshKeys) + 8 + msgp.BoolSize + 7 + z.Saving.Msgsize() + 10 + z.Verifying.Msgsize() + 10 + msgp.Int64Size + 10 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.Yielded) + 9 + msgp.StringPrefixSize + len(z.Unpruned) + 9
 	if z.Recovery == nil {
 		s += msgp.NilSize
 	} else {
@@ -526,11 +541,161 @@ func (z *Destination) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *Following) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
+	_ = zb0001Mask
+	if z.Problem == "" {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	if z.ProblemSince == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	if z.AsIs == false {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	if z.Tokens == nil {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Since"
+		o = append(o, 0xa5, 0x53, 0x69, 0x6e, 0x63, 0x65)
+		o = msgp.AppendInt64(o, z.Since)
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "Problem"
+			o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
+			o = msgp.AppendString(o, z.Problem)
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "ProblemSince"
+			o = append(o, 0xac, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d, 0x53, 0x69, 0x6e, 0x63, 0x65)
+			o = msgp.AppendInt64(o, z.ProblemSince)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "AsIs"
+			o = append(o, 0xa4, 0x41, 0x73, 0x49, 0x73)
+			o = msgp.AppendBool(o, z.AsIs)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Tokens"
+			o = append(o, 0xa6, 0x54, 0x6f, 0x6b, 0x65, 0x6e, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Tokens)))
+			for za0001 := range z.Tokens {
+				o = msgp.AppendString(o, z.Tokens[za0001])
+			}
+		}
+		// string "Index"
+		o = append(o, 0xa5, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.Index)
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Following) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Since":
+			z.Since, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Since")
+				return
+			}
+		case "Problem":
+			z.Problem, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Problem")
+				return
+			}
+		case "ProblemSince":
+			z.ProblemSince, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ProblemSince")
+				return
+			}
+		case "AsIs":
+			z.AsIs, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AsIs")
+				return
+			}
+		case "Tokens":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Tokens")
+				return
+			}
+			if cap(z.Tokens) >= int(zb0002) {
+				z.Tokens = (z.Tokens)[:zb0002]
+			} else {
+				z.Tokens = make([]string, zb0002)
+			}
+			for za0001 := range z.Tokens {
+				z.Tokens[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Tokens", za0001)
+					return
+				}
+			}
+		case "Index":
+			z.Index, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Index")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Following) Msgsize() (s int) {
+	s = 1 + 6 + msgp.Int64Size + 8 + msgp.StringPrefixSize + len(z.Problem) + 13 + msgp.Int64Size + 5 + msgp.BoolSize + 7 + msgp.ArrayHeaderSize
+	for za0001 := range z.Tokens {
+		s += msgp.StringPrefixSize + len(z.Tokens[za0001])
+	}
+	s += 6 + msgp.Uint64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *Point) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(10)
-	var zb0001Mask uint16 /* 10 bits */
+	zb0001Len := uint32(11)
+	var zb0001Mask uint16 /* 11 bits */
 	_ = zb0001Mask
 	if z.Set == "" {
 		zb0001Len--
@@ -551,6 +716,10 @@ func (z *Point) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Damaged == false {
 		zb0001Len--
 		zb0001Mask |= 0x200
+	}
+	if z.Content == "" {
+		zb0001Len--
+		zb0001Mask |= 0x400
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -596,6 +765,11 @@ func (z *Point) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Damaged"
 			o = append(o, 0xa7, 0x44, 0x61, 0x6d, 0x61, 0x67, 0x65, 0x64)
 			o = msgp.AppendBool(o, z.Damaged)
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "Content"
+			o = append(o, 0xa7, 0x43, 0x6f, 0x6e, 0x74, 0x65, 0x6e, 0x74)
+			o = msgp.AppendString(o, z.Content)
 		}
 	}
 	return
@@ -679,6 +853,12 @@ func (z *Point) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Damaged")
 				return
 			}
+		case "Content":
+			z.Content, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Content")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -693,7 +873,7 @@ func (z *Point) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Point) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 3 + msgp.Int64Size + 6 + msgp.Int64Size + 5 + msgp.Int64Size + 7 + msgp.Int64Size + 4 + msgp.StringPrefixSize + len(z.Set) + 7 + msgp.DurationSize + 6 + msgp.StringPrefixSize + len(z.RunID) + 13 + msgp.StringPrefixSize + len(z.OtherCluster) + 8 + msgp.BoolSize
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 3 + msgp.Int64Size + 6 + msgp.Int64Size + 5 + msgp.Int64Size + 7 + msgp.Int64Size + 4 + msgp.StringPrefixSize + len(z.Set) + 7 + msgp.DurationSize + 6 + msgp.StringPrefixSize + len(z.RunID) + 13 + msgp.StringPrefixSize + len(z.OtherCluster) + 8 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.Content)
 	return
 }
 
@@ -771,8 +951,8 @@ func (z Progress) Msgsize() (s int) {
 func (z *Recovery) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(4)
-	var zb0001Mask uint8 /* 4 bits */
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
 	_ = zb0001Mask
 	if z.ReleasedAt == 0 {
 		zb0001Len--
@@ -781,6 +961,10 @@ func (z *Recovery) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.ResumedAt == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x8
+	}
+	if z.Following == nil {
+		zb0001Len--
+		zb0001Mask |= 0x10
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -802,6 +986,19 @@ func (z *Recovery) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "ResumedAt"
 			o = append(o, 0xa9, 0x52, 0x65, 0x73, 0x75, 0x6d, 0x65, 0x64, 0x41, 0x74)
 			o = msgp.AppendInt64(o, z.ResumedAt)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Following"
+			o = append(o, 0xa9, 0x46, 0x6f, 0x6c, 0x6c, 0x6f, 0x77, 0x69, 0x6e, 0x67)
+			if z.Following == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Following.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Following")
+					return
+				}
+			}
 		}
 	}
 	return
@@ -849,6 +1046,23 @@ func (z *Recovery) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "ResumedAt")
 				return
 			}
+		case "Following":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Following = nil
+			} else {
+				if z.Following == nil {
+					z.Following = new(Following)
+				}
+				bts, err = z.Following.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Following")
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -863,7 +1077,12 @@ func (z *Recovery) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Recovery) Msgsize() (s int) {
-	s = 1 + 6 + msgp.StringPrefixSize + len(z.RunID) + 3 + msgp.Int64Size + 11 + msgp.Int64Size + 10 + msgp.Int64Size
+	s = 1 + 6 + msgp.StringPrefixSize + len(z.RunID) + 3 + msgp.Int64Size + 11 + msgp.Int64Size + 10 + msgp.Int64Size + 10
+	if z.Following == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Following.Msgsize()
+	}
 	return
 }
 
@@ -871,8 +1090,8 @@ func (z *Recovery) Msgsize() (s int) {
 func (z *Restore) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(12)
-	var zb0001Mask uint16 /* 12 bits */
+	zb0001Len := uint32(14)
+	var zb0001Mask uint16 /* 14 bits */
 	_ = zb0001Mask
 	if z.Job == "" {
 		zb0001Len--
@@ -886,21 +1105,29 @@ func (z *Restore) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x40
 	}
-	if z.Problem == "" {
+	if z.Earlier == nil {
 		zb0001Len--
 		zb0001Mask |= 0x80
 	}
-	if z.Swapping == false {
+	if z.EarlierNodeID == "" {
 		zb0001Len--
 		zb0001Mask |= 0x100
 	}
-	if z.SetAside == "" {
+	if z.Problem == "" {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.Ended == 0 {
+	if z.Swapping == false {
+		zb0001Len--
+		zb0001Mask |= 0x400
+	}
+	if z.SetAside == "" {
 		zb0001Len--
 		zb0001Mask |= 0x800
+	}
+	if z.Ended == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x2000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -939,16 +1166,34 @@ func (z *Restore) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendBool(o, z.Unplaced)
 		}
 		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "Earlier"
+			o = append(o, 0xa7, 0x45, 0x61, 0x72, 0x6c, 0x69, 0x65, 0x72)
+			if z.Earlier == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Earlier.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Earlier")
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "EarlierNodeID"
+			o = append(o, 0xad, 0x45, 0x61, 0x72, 0x6c, 0x69, 0x65, 0x72, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
+			o = msgp.AppendString(o, z.EarlierNodeID)
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "Problem"
 			o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
 			o = msgp.AppendString(o, z.Problem)
 		}
-		if (zb0001Mask & 0x100) == 0 { // if not omitted
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "Swapping"
 			o = append(o, 0xa8, 0x53, 0x77, 0x61, 0x70, 0x70, 0x69, 0x6e, 0x67)
 			o = msgp.AppendBool(o, z.Swapping)
 		}
-		if (zb0001Mask & 0x200) == 0 { // if not omitted
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "SetAside"
 			o = append(o, 0xa8, 0x53, 0x65, 0x74, 0x41, 0x73, 0x69, 0x64, 0x65)
 			o = msgp.AppendString(o, z.SetAside)
@@ -956,7 +1201,7 @@ func (z *Restore) MarshalMsg(b []byte) (o []byte, err error) {
 		// string "Began"
 		o = append(o, 0xa5, 0x42, 0x65, 0x67, 0x61, 0x6e)
 		o = msgp.AppendInt64(o, z.Began)
-		if (zb0001Mask & 0x800) == 0 { // if not omitted
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
 			// string "Ended"
 			o = append(o, 0xa5, 0x45, 0x6e, 0x64, 0x65, 0x64)
 			o = msgp.AppendInt64(o, z.Ended)
@@ -1025,6 +1270,29 @@ func (z *Restore) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Unplaced")
 				return
 			}
+		case "Earlier":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Earlier = nil
+			} else {
+				if z.Earlier == nil {
+					z.Earlier = new(Point)
+				}
+				bts, err = z.Earlier.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Earlier")
+					return
+				}
+			}
+		case "EarlierNodeID":
+			z.EarlierNodeID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "EarlierNodeID")
+				return
+			}
 		case "Problem":
 			z.Problem, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
@@ -1069,7 +1337,13 @@ func (z *Restore) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Restore) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 6 + msgp.StringPrefixSize + len(z.Phase) + 4 + msgp.StringPrefixSize + len(z.Job) + 7 + msgp.StringPrefixSize + len(z.Source) + 6 + z.Point.Msgsize() + 11 + msgp.StringPrefixSize + len(z.LostNodeID) + 9 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.Problem) + 9 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.SetAside) + 6 + msgp.Int64Size + 6 + msgp.Int64Size
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 6 + msgp.StringPrefixSize + len(z.Phase) + 4 + msgp.StringPrefixSize + len(z.Job) + 7 + msgp.StringPrefixSize + len(z.Source) + 6 + z.Point.Msgsize() + 11 + msgp.StringPrefixSize + len(z.LostNodeID) + 9 + msgp.BoolSize + 8
+	if z.Earlier == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Earlier.Msgsize()
+	}
+	s += 14 + msgp.StringPrefixSize + len(z.EarlierNodeID) + 8 + msgp.StringPrefixSize + len(z.Problem) + 9 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.SetAside) + 6 + msgp.Int64Size + 6 + msgp.Int64Size
 	return
 }
 

@@ -39,6 +39,8 @@ type Setup struct {
 	TakeOver bool `json:",omitempty"`
 	// RunID is set only after the cluster's state was restored from that run, so that its volumes are restored too.
 	RunID string `json:",omitempty"`
+	// Follow makes a new cluster a standby: it is put on hold, and restores the newest backup at the destination and each later one.
+	Follow bool `json:",omitempty"`
 }
 
 // SetupResult holds the stored configuration, and the encryption key if it is new. No other response contains the key.
@@ -84,6 +86,9 @@ type Status struct {
 	Config *Config
 	// OnHold is set while a restored cluster runs nothing and writes no backups.
 	OnHold bool
+	// In a standby cluster, DataAt is the time of the oldest data, and LookedAt is when the leader last listed the backups.
+	DataAt   int64 `json:",omitempty"`
+	LookedAt int64 `json:",omitempty"`
 	// Saving and Verifying are set while the leader is making or verifying backups.
 	Saving, Verifying bool
 	// Volumes lists the volumes that are backed up or being restored, each with only its newest backup.
@@ -170,7 +175,7 @@ type JobRestorePlan struct {
 
 // Release is the request to resume scheduling in a cluster that is on hold after a restore.
 type Release struct {
-	// Force proceeds even if the destination has newer backups than the restored one.
+	// Force proceeds even if the destination has newer backups than the restored one, or a standby cluster has warnings.
 	Force  bool `json:",omitempty"`
 	DryRun bool `json:",omitempty"`
 }
@@ -179,6 +184,8 @@ type Release struct {
 type ReleaseResult struct {
 	// Held is false if scheduling was not paused after a restore, in which case nothing was done.
 	Held bool
+	// At is set for a standby cluster, to the time of the backup that it starts from. Warnings names any data of another time.
+	At int64 `json:",omitempty"`
 	// Newer is the time of the newest backup at the destination, if an older one was restored.
 	Newer    int64    `json:",omitempty"`
 	Warnings []string `json:",omitempty"`

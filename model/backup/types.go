@@ -25,6 +25,8 @@ type Config struct {
 	OverdueAt int64
 	// Displaced is set if the last run found that another cluster has taken over the destination.
 	Displaced bool `msg:",omitempty" json:",omitempty"`
+	// Yielded is the floating address that this cluster leaves to the one that has taken the destination over.
+	Yielded string `msg:",omitempty" json:",omitempty"`
 	// Unpruned is why the last run could not remove old backups.
 	Unpruned string `msg:",omitempty" json:",omitempty"`
 	// Recovery is set in a cluster that was restored from a backup.
@@ -88,6 +90,21 @@ type Recovery struct {
 	// the restore of host paths that jobs can mount without a volume.
 	ReleasedAt int64 `msg:",omitempty" json:",omitempty"`
 	ResumedAt  int64 `msg:",omitempty" json:",omitempty"`
+	// Following is set in a standby cluster, which restores each new backup until it is released.
+	Following *Following `msg:",omitempty" json:",omitempty"`
+}
+
+// Following describes how a standby cluster follows the backups of another.
+type Following struct {
+	Since int64
+	// Problem is why the standby is not current, as of its last look. It has had some problem since ProblemSince.
+	Problem      string `msg:",omitempty" json:",omitempty"`
+	ProblemSince int64  `msg:",omitempty" json:",omitempty"`
+	// AsIs is set if the cluster was released with the data that it had, without waiting for newer backups of its volumes.
+	AsIs bool `msg:",omitempty" json:",omitempty"`
+	// Tokens are the accessors of the tokens that were made in the standby before its last restore, at the log index Index.
+	Tokens []string `msg:",omitempty" json:"-"`
+	Index  uint64   `json:"-"`
 }
 
 // Run summarizes one backup of the cluster.
@@ -121,6 +138,8 @@ type Point struct {
 	OtherCluster string `msg:",omitempty" json:",omitempty"`
 	// Damaged is set if the last verification found this backup to be corrupt.
 	Damaged bool `msg:",omitempty" json:",omitempty"`
+	// Content is set in the restores of a standby cluster. Backups of one volume with the same Content have the same files.
+	Content string `msg:",omitempty" json:"-"`
 }
 
 // Volume lists the backups of a volume. After the volume is deleted, this record stays for as long as its backups are kept.
@@ -161,6 +180,9 @@ type Restore struct {
 	// LostNodeID is the node that had the volume, and is set during a Recovery. Unplaced is set until the volume has a new node.
 	LostNodeID string `msg:",omitempty" json:",omitempty"`
 	Unplaced   bool   `msg:",omitempty" json:",omitempty"`
+	// Earlier is the backup that a standby cluster has on the node EarlierNodeID until this restore has succeeded.
+	Earlier       *Point `msg:",omitempty" json:",omitempty"`
+	EarlierNodeID string `msg:",omitempty" json:"-"`
 	// Problem says what the restore waits for, or why it failed.
 	Problem string `msg:",omitempty" json:",omitempty"`
 	// Swapping is set once the node may replace the data. Until then nothing has changed.

@@ -3,12 +3,15 @@ package backup
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/steppe-project/steppe/drivers/storage/tree"
 )
 
 const (
@@ -65,6 +68,27 @@ func (r *Repository) head(ctx context.Context, id string) (*head, error) {
 		return nil, fmt.Errorf("the backup is %w or was deleted: the object %s is missing", ErrDamaged, headsPrefix+id)
 	}
 	return h, err
+}
+
+// Content returns a digest of a backup's files and their metadata, however they are stored. It reads only the manifest.
+func (r *Repository) Content(ctx context.Context, id string) (string, error) {
+	h, err := r.head(ctx, id)
+	if err != nil {
+		return "", err
+	}
+	sum := sha256.New()
+	for next, err := range r.records(ctx, h) {
+		switch {
+		case err != nil:
+			return "", err
+		case next.entry != nil:
+			next.entry.Version = tree.Version{}
+			sum.Write(tree.AppendEntry([]byte{entryTag}, next.entry))
+		default:
+			sum.Write((&block{index: next.block.index, id: next.block.id}).append([]byte{blockTag}))
+		}
+	}
+	return fmt.Sprintf("%x", sum.Sum(nil)), nil
 }
 
 // List returns the backups, oldest first. If the top-level objects of some backups are damaged, it returns the other backups

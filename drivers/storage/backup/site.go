@@ -51,6 +51,8 @@ func markerOf(k Key) marker {
 type Owner struct {
 	ClusterID, Name string
 	Since           int64
+	// Floating is the cluster's floating address, if it has one.
+	Floating string `json:",omitempty"`
 }
 
 // Run is one backup of a cluster. Times are unix nanoseconds.
@@ -224,6 +226,11 @@ func (s *Site) PutRun(ctx context.Context, run *Run) error {
 // error that matches ErrDamaged. Such a partial list may be used for a restore, but not to decide what to prune.
 func (s *Site) Runs(ctx context.Context) ([]*Run, error) {
 	return getAll[Run](ctx, s.store, s.sealer(), runsPrefix)
+}
+
+// RunIDs returns the sorted IDs of the backup runs, without reading their records.
+func (s *Site) RunIDs(ctx context.Context) ([]string, error) {
+	return listIDs(ctx, s.store, runsPrefix)
 }
 
 // getAll reads the objects below a prefix that are named by ids. It goes on after damage, and skips what is deleted

@@ -11,6 +11,9 @@ import (
 // closedAfter is how long a move or restore may keep a volume from being backed up before an alert is raised.
 const closedAfter = 15 * time.Minute
 
+// staleAfter is how long a standby cluster may have a problem before an alert is raised.
+const staleAfter = 5 * time.Minute
+
 // backups checks the alert rules for the backups of a namespace's volumes. If namespace is empty, it checks those for the
 // cluster's own backups.
 func (p *pass) backups(namespace string) report {
@@ -20,6 +23,8 @@ func (p *pass) backups(namespace string) report {
 		return report{gone: "backups are turned off"}
 	case namespace != "":
 		return p.volumeBackups(namespace)
+	case c.Follows():
+		return p.following(c.Recovery.Following)
 	}
 	const next = "steppe backup status"
 	rep := report{about: alert.Alert{Subject: "backups"}}
@@ -44,6 +49,19 @@ func (p *pass) backups(namespace string) report {
 		add(alert.BackupOverdue, alert.Critical, "no backup has saved everything yet")
 	default:
 		add(alert.BackupOverdue, alert.Critical, "no backup has saved everything since "+time.Unix(0, c.Saving.Succeeded).UTC().Format("2006-01-02 15:04 UTC"))
+	}
+	return rep
+}
+
+// following checks that a standby cluster is current. The problem's age comes from the state, because each backup resets the rules.
+func (p *pass) following(f *backup.Following) report {
+	rep := report{about: alert.Alert{Subject: "the standby cluster"}}
+	switch {
+	case f.Problem == "":
+	case p.within(f.ProblemSince, staleAfter):
+		rep.again = tick
+	default:
+		rep.findings = []finding{{kind: alert.BackupOverdue, severity: alert.Critical, cause: f.Problem, next: "steppe backup status"}}
 	}
 	return rep
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/backup"
 )
 
@@ -21,6 +22,21 @@ func TestBackups(t *testing.T) {
 		c.Settings.Disabled = true
 		w.put(new(c))
 		w.after(2 * tick)
+	})
+	story(t, "a standby cluster reports only that it is not current", func(w *world) {
+		standby := func(f backup.Following) *backup.Config {
+			return &backup.Config{Recovery: &backup.Recovery{Following: &f}}
+		}
+		w.put(&model.SchedulerConfiguration{RestoreHold: true}, newNode("n1", model.NodeStatusDown),
+			standby(backup.Following{Problem: "the bucket is gone", ProblemSince: time.Now().UnixNano()}))
+		w.receiver(alert.Receiver{Name: "chat"})
+		w.receiver(alert.Receiver{Name: "beat", Kind: alert.Heartbeat, Interval: time.Minute})
+		w.after(4 * time.Minute)
+		w.after(2*time.Minute, "critical backup_overdue the standby cluster")
+		w.put(standby(backup.Following{}))
+		w.after(2 * time.Minute)
+		w.told("chat", "firing 1", "resolved 1")
+		w.told("beat")
 	})
 	story(t, "backups that never run become overdue", func(w *world) {
 		w.put(new(config()))

@@ -46,16 +46,18 @@ func (h *Handlers) LeaderTask() loop.Task {
 	run := func(ctx context.Context) error {
 		snap := h.cfg.Store.Snapshot()
 		// A cluster restored from another cluster's snapshot must not send notifications in the original's name. Its heartbeats
-		// would hide an outage of the original.
-		held := snap.SchedulerConfig().RestoreHold
+		// would hide an outage of the original. A standby cluster has only alerts of its own.
+		held := func(r *alert.Receiver) bool {
+			return snap.SchedulerConfig().RestoreHold && (r.Kind == alert.Heartbeat || !snap.BackupConfig().Follows())
+		}
 		for name, c := range couriers {
-			if r := snap.Receiver(name); held || r == nil || r.ModifyIndex != c.index {
+			if r := snap.Receiver(name); r == nil || held(r) || r.ModifyIndex != c.index {
 				c.stop()
 				delete(couriers, name)
 			}
 		}
 		for r := range snap.Receivers() {
-			if _, runs := couriers[r.Name]; !runs && !held {
+			if _, runs := couriers[r.Name]; !runs && !held(r) {
 				own, stop := context.WithCancel(ctx)
 				couriers[r.Name] = running{r.ModifyIndex, stop}
 				wg.Go(func() { h.serve(own, r) })

@@ -128,6 +128,9 @@ func NewRules(servers func() []Server, traffic Traffic, logger *slog.Logger) *Ru
 // Name implements loop.Component.
 func (r *Rules) Name() string { return "alerts" }
 
+// RunsOnHold implements loop.OnHold. A standby cluster reports that it is not current, and nothing else.
+func (r *Rules) RunsOnHold() {}
+
 // Reads implements loop.Component.
 func (r *Rules) Reads() []state.Table {
 	return []state.Table{state.TableJobs, state.TableAllocs, state.TableEvals, state.TableDeployments,
@@ -226,7 +229,8 @@ func (r *Rules) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.T
 		}
 	}
 	r.lost = nil
-	if snap.FeatureLevel() < feature.Alerts {
+	held := snap.SchedulerConfig().RestoreHold
+	if snap.FeatureLevel() < feature.Alerts || held && !snap.BackupConfig().Follows() {
 		return nil, r.next
 	}
 	p := &pass{now: now, snap: snap, passed: r.passed, servers: map[string]Server{}, room: maxRows - snap.Count(state.TableAlerts)}
@@ -241,7 +245,7 @@ func (r *Rules) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.T
 	r.noteTroubles(p)
 	var due []string
 	for key, t := range r.subjects {
-		if !now.Before(t.due) && !now.Before(t.restUntil) {
+		if !now.Before(t.due) && !now.Before(t.restUntil) && (!held || key == backupKey) {
 			due = append(due, key)
 		}
 	}

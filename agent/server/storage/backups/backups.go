@@ -14,6 +14,8 @@
 //   - Volumes that share a writer are a set. A run has a new backup of all of them, as of one instant, or of none.
 //   - A volume without its data is closed. Its restore is in the state, and is repeated until it has succeeded.
 //     A restore in place is never repeated, because tasks may have written since.
+//   - A standby cluster takes the state of a run in one step, which closes the volumes whose backup has changed. They keep
+//     their earlier data until the new data is whole, and open with it only after an operator has agreed.
 //   - A node only swaps data once the state says so. A restore that has ended before that has replaced nothing.
 //
 // Example:
@@ -39,6 +41,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/backup"
@@ -49,6 +52,7 @@ type Host interface {
 	loop.Proposer
 	ReadIndex(ctx context.Context) (uint64, error)
 	SaveSnapshot(ctx context.Context, w io.Writer) (consensus.ArchiveMeta, error)
+	RestoreSnapshotWith(ctx context.Context, r io.Reader, adopt consensus.StateAdopter) (consensus.ArchiveMeta, error)
 }
 
 // Secrets encrypts and decrypts the backup key and the destination's credentials.
@@ -57,6 +61,8 @@ type Secrets interface {
 	OpenBackup(ctx context.Context, sealed string) (string, error)
 	// HasKey reports whether a variable encryption key is available. If only another server has the key, HasKey fetches it into Config.KeyDir.
 	HasKey(ctx context.Context, id string) bool
+	// AdoptSnapshot gives the servers the keys of a state, out of those that secrets.WithKey has put into ctx.
+	AdoptSnapshot(ctx context.Context, snap *state.Snapshot) (adopted bool, err error)
 }
 
 // Config is what Handlers needs.
@@ -89,6 +95,11 @@ type Handlers struct {
 	reading           sync.RWMutex
 	saving, verifying atomic.Bool
 	progress          sync.Map // by volume ID: *backup.Progress
+	// refreshing is held while a standby cluster takes a run. lookedAt is when it last listed the runs.
+	refreshing keylock.Set[struct{}]
+	lookedAt   atomic.Int64
+	// unsureUntil is set from the start of a term until the leader knows who owns the destination.
+	unsureUntil atomic.Pointer[time.Time]
 }
 
 // New makes the handlers.

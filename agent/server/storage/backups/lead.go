@@ -15,7 +15,7 @@ const longestSleep = time.Minute
 // step performs the work that is due, and returns the delay until its next call, or 0 to wait for a state change.
 type step func(ctx context.Context, snap *state.Snapshot, c *backup.Config) (again time.Duration, err error)
 
-// LeaderTasks returns the tasks that restore, save and verify backups during one term of leadership.
+// LeaderTasks returns the tasks that restore, save, verify and follow backups during one term of leadership.
 func (h *Handlers) LeaderTasks() []loop.Task {
 	r := newRestorer(h)
 	restoring := h.task(r.step, "cannot go on with the restore of volumes")
@@ -28,6 +28,8 @@ func (h *Handlers) LeaderTasks() []loop.Task {
 		restoring,
 		saving,
 		h.task(h.verifyIfDue, "cannot record the outcome of a verification of backups"),
+		h.task(h.follower(), "cannot record the state of the standby cluster"),
+		h.ownerTask(),
 	}
 }
 

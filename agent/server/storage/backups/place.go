@@ -117,16 +117,22 @@ func heirOf(snap *state.Snapshot, lostID string, volumes []*model.HostVolume, no
 	return emptiest(snap, seq.Select(nodes, func(n *model.Node) bool { return refused(n) == fewest }))
 }
 
+// placesAnywhere reports whether volumes no longer wait for a node with the name of their old one.
+func (h *Handlers) placesAnywhere(c *backup.Config) bool {
+	return c.Recovery.ReleasedAt != 0 || c.Follows() && h.cfg.Now().UnixNano() > c.Recovery.Following.Since+int64(joinTime)
+}
+
 // place assigns the volumes of a restored cluster to its nodes.
 func (r *restorer) place(ctx context.Context, c *backup.Config) error {
 	waiting := unplaced(r.cfg.Store.Snapshot())
 	// First assign volumes to nodes with the same name as their lost node, so that the remaining volumes go to the nodes that
 	// are emptiest afterwards.
-	for _, released := range slices.Compact([]bool{false, c.Recovery.ReleasedAt != 0}) {
+	anywhere := r.placesAnywhere(c)
+	for _, released := range slices.Compact([]bool{false, anywhere}) {
 		for _, lostID := range seq.SortedKeys(waiting) {
 			snap, volumes := r.cfg.Store.Snapshot(), waiting[lostID]
 			heir := heirOf(snap, lostID, volumes, r.presentNodes(snap), released)
-			if heir == nil && !released && c.Recovery.ReleasedAt != 0 {
+			if heir == nil && !released && anywhere {
 				continue
 			}
 			for _, v := range volumes {
@@ -148,6 +154,9 @@ func (r *restorer) placeVolume(ctx context.Context, v *model.HostVolume, heir *m
 	}
 	next := fsm.AdvanceRestore{Phase: row.Restore.Phase}
 	switch {
+	case heir == nil && !released && snap.BackupConfig().Follows():
+		next.Problem = fmt.Sprintf("it waits for a node called %s in node pool %q, and goes to another one after %s",
+			v.NodeName, v.NodePool, day(snap.BackupConfig().Recovery.Following.Since+int64(joinTime)))
 	case heir == nil && !released:
 		next.Problem = fmt.Sprintf("it waits for a node called %s in node pool %q, or for steppe backup release", v.NodeName, v.NodePool)
 	case heir == nil:

@@ -20,6 +20,9 @@ import (
 // beginRecovery starts restoring a backup run's volumes, after the cluster has restored that run's state. It only reads the
 // backup destination, which still belongs to the original cluster.
 func (h *Handlers) beginRecovery(ctx context.Context, next backup.Config, in *backup.Setup) (*msg.BackupSetupResponse, error) {
+	if in.Follow {
+		return h.beginFollowing(ctx, next, in)
+	}
 	snap := h.cfg.Store.Snapshot()
 	if !snap.SchedulerConfig().RestoreHold || snap.BackupConfig().Recovering() {
 		return nil, conflict("only steppe init -restore, on a new machine, restores a whole cluster")
@@ -40,21 +43,31 @@ func (h *Handlers) beginRecovery(ctx context.Context, next backup.Config, in *ba
 	if next.Sealed, err = h.seal(ctx, secret); err != nil {
 		return nil, err
 	}
-	next.Recovery = &backup.Recovery{RunID: run.ID, At: run.Started}
-	next.Saving.Started, next.Saving.Ended = run.Started, run.Ended
+	h.recoverFrom(&next, run)
+	return h.install(ctx, next, runs, func(c backup.Config) fsm.Body {
+		return &fsm.BeginRecovery{Config: c, Points: h.pointsOf(run), Static: staticInUse(snap)}
+	})
+}
+
+// recoverFrom records in a configuration that the cluster is restored from a run.
+func (h *Handlers) recoverFrom(c *backup.Config, run *engine.Run) {
+	c.Recovery = &backup.Recovery{RunID: run.ID, At: run.Started}
+	c.Saving.Started, c.Saving.Ended = run.Started, run.Ended
 	if h.summarize(run).Failed == 0 {
-		next.Saving.Succeeded = run.Ended
+		c.Saving.Succeeded = run.Ended
 	}
-	reschedule(&next, h.cfg.Now())
+	reschedule(c, h.cfg.Now())
+}
+
+// pointsOf returns the backups that a run names, by volume ID.
+func (h *Handlers) pointsOf(run *engine.Run) map[string]backup.Point {
 	points := map[string]backup.Point{}
 	for _, v := range run.Volumes {
 		if v.BackupID != "" {
 			points[v.ID] = h.pointOf(run, v)
 		}
 	}
-	return h.install(ctx, next, runs, func(c backup.Config) fsm.Body {
-		return &fsm.BeginRecovery{Config: c, Points: points, Static: staticInUse(snap)}
-	})
+	return points
 }
 
 // Release answers msg.BackupRelease, the request to resume scheduling after a cluster was restored. Scheduling resumes once the
@@ -62,7 +75,7 @@ func (h *Handlers) beginRecovery(ctx context.Context, next backup.Config, in *ba
 func (h *Handlers) Release(ctx context.Context, r *msg.BackupReleaseRequest) (*msg.BackupReleaseResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, trialTime)
 	defer cancel()
-	snap, err := h.current(ctx)
+	snap, err := h.caughtUp(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -75,6 +88,12 @@ func (h *Handlers) Release(ctx context.Context, r *msg.BackupReleaseRequest) (*m
 		return out, nil
 	}
 	out.Result.Warnings = h.releaseWarnings(snap)
+	if c.Follows() {
+		out.Result.At, out.Result.Warnings = c.Recovery.At, append(h.standbyWarnings(snap), out.Result.Warnings...)
+		if len(out.Result.Warnings) > 0 && !r.Release.DryRun && !r.Release.Force {
+			return nil, conflict("%s The cluster is still on hold: steppe backup release asks whether to go on", out.Result.Warnings[0])
+		}
+	}
 	if !c.Settings.Disabled {
 		if err := h.takeOver(ctx, c, r.Release, &out.Result); err != nil {
 			return nil, err
@@ -87,6 +106,9 @@ func (h *Handlers) Release(ctx context.Context, r *msg.BackupReleaseRequest) (*m
 		next.Recovery = new(*next.Recovery)
 		next.Recovery.ReleasedAt = h.cfg.Now().UnixNano()
 		reschedule(next, h.cfg.Now())
+		if c.Follows() {
+			changeFollowing(next, func(f *backup.Following) { f.AsIs, f.Problem, f.ProblemSince = c.Settings.Disabled, "", 0 })
+		}
 	})
 	if err != nil {
 		return nil, err
@@ -106,7 +128,7 @@ func (h *Handlers) takeOver(ctx context.Context, c *backup.Config, r backup.Rele
 	if err != nil {
 		return conflict("%v. %s", err, instead)
 	}
-	if n := len(runs); n > 0 && runs[n-1].Started > c.Recovery.At {
+	if n := len(runs); n > 0 && runs[n-1].ID > c.Recovery.RunID {
 		result.Newer = runs[n-1].Started
 	}
 	switch {
@@ -117,7 +139,7 @@ func (h *Handlers) takeOver(ctx context.Context, c *backup.Config, r backup.Rele
 			"Nothing was changed: steppe backup release asks whether to go on", s.at, day(result.Newer))
 	}
 	if err := h.claim(ctx, s); err != nil {
-		return conflict("%s: %v. %s", s.at, err, instead)
+		return conflict("%s: %v. If the credentials are read-only, replace them with steppe backup set -credentials. %s", s.at, err, instead)
 	}
 	return nil
 }

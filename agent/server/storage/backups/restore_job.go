@@ -257,6 +257,11 @@ func (q *restoreRequest) noteOthers(plan *backup.RestorePlan) {
 
 // together returns row, and the backup records of the other volumes whose restores were started together with row's.
 func together(snap *state.Snapshot, row *backup.Volume) []*backup.Volume {
+	if set := row.Restore.Point.Set; set != "" && row.Restore.Earlier != nil { // a standby must not have half of a set's new data
+		return slices.Collect(seq.Filter(snap.BackupVolumes(), func(v *backup.Volume) bool {
+			return v.Restore != nil && v.Restore.Earlier != nil && v.Restore.Point.Set == set
+		}))
+	}
 	if row.Restore.Job == "" {
 		return []*backup.Volume{row}
 	}

@@ -87,6 +87,8 @@ func (r *restorer) step(ctx context.Context, snap *state.Snapshot, c *backup.Con
 		lost := seq.Find(slices.Values(all), func(o *backup.Volume) bool { return o.Restore.Phase == backup.Failed })
 		all = seq.Select(all, func(o *backup.Volume) bool { return o.Restore.Pending() })
 		switch {
+		case v != nil && opensAsIs(snap, row):
+			failed = cmp.Or(failed, r.openAsIs(ctx, snap, row))
 		case last != nil && last.runs():
 		case v == nil || v.State != model.VolumeReady:
 			failed = cmp.Or(failed,
@@ -202,6 +204,9 @@ func (r *restorer) start(ctx context.Context, c *backup.Config, snap *state.Snap
 				r.cfg.Logger.Warn("cannot record the outcome of a restore", "volume", t.volume.Name, "error", err)
 			}
 		}
+		if failure == nil {
+			r.dropMoved(ctx, targets)
+		}
 		a.ended = time.Now()
 	})
 }
@@ -234,7 +239,7 @@ func (r *restorer) restore(ctx context.Context, c *backup.Config, targets []*tar
 			return err
 		}
 		op.parts = append(op.parts, &t.part)
-		if t.volume.Closed != model.VolumeRestoring {
+		if t.volume.Closed != model.VolumeRestoring || t.row.Restore.Earlier != nil {
 			inUse[t.volume.NodeID] = append(inUse[t.volume.NodeID], &t.part)
 		}
 	}
@@ -266,7 +271,10 @@ func (r *restorer) prepare(ctx context.Context, c *backup.Config, t *target) err
 	}
 	t.start = &msg.CopyStart{Op: msg.CopyRestore, Volume: withPresentPath(snap, *v), BackupID: restore.Point.ID}
 	t.repository = engine.VolumeRepository(restore.Source)
-	if drill := c.Recovering() && c.Recovery.ReleasedAt == 0; drill && restore.ID == c.Recovery.RunID && !v.Managed() {
+	// A path that was empty and then got files from a backup is not on storage that the original uses.
+	t.start.Disposable = restore.EarlierNodeID == v.NodeID && (v.Managed() || restore.Earlier.Size > 0)
+	_, ofRun := engine.TimeOf(restore.ID) // a restore that an operator has asked for has a random ID
+	if drill := c.Recovering() && c.Recovery.ReleasedAt == 0; drill && ofRun && !v.Managed() && !t.start.Disposable {
 		if err := r.checkUnused(ctx, t.start.Volume); err != nil {
 			return err
 		}

@@ -123,7 +123,8 @@ func (h *Handlers) saveIfDue(ctx context.Context, snap *state.Snapshot, c *backu
 		}
 		ended := h.cfg.Now()
 		conclude(&next.Saving, last, r.started, ended, r.failed, fault)
-		next.Displaced, next.Unpruned = errors.As(fault, new(*displacedError)), problem(r.unpruned)
+		next.Unpruned = problem(r.unpruned)
+		h.noteOwner(next, fault)
 		if scheduled {
 			next.Saving.Next = slotAfter(next.Settings, ended.UnixNano())
 		}

@@ -114,7 +114,7 @@ func (h *Handlers) setUp(ctx context.Context, r *msg.BackupSetupRequest) (*msg.B
 	if next.Destination, err = h.destination(snap, in); err != nil {
 		return nil, err
 	}
-	if in.RunID != "" {
+	if in.Follow || in.RunID != "" {
 		return h.beginRecovery(ctx, next, in)
 	}
 	if err := mayReplace(snap, in); err != nil {
@@ -240,6 +240,9 @@ func (h *Handlers) change(ctx context.Context, r *msg.BackupChangeRequest) (*msg
 		}
 		if before.VerifyEvery != c.Settings.VerifyEvery {
 			scheduleVerification(c, h.cfg.Now())
+		}
+		if in.TakeOver {
+			c.Yielded = ""
 		}
 		if sealed != "" {
 			c.Sealed, c.Destination.Endpoint = sealed, endpoint

@@ -62,6 +62,11 @@ func (h *Handlers) openToRead(ctx context.Context, c *backup.Config) (*site, err
 	if err != nil || h.mayWrite(ctx, s, c) == nil {
 		return s, err
 	}
+	return h.openReadOnly(ctx, c)
+}
+
+// openReadOnly opens the backup destination like open, and discards all writes.
+func (h *Handlers) openReadOnly(ctx context.Context, c *backup.Config) (*site, error) {
 	secret, err := h.unseal(ctx, c)
 	if err != nil {
 		return nil, err
@@ -220,7 +225,8 @@ func (h *Handlers) claim(ctx context.Context, s *site) error {
 	slices.Sort(servers)
 	id := h.clusterID()
 	name := fmt.Sprintf("%.8s, with the servers %s", id, strings.Join(servers, ", "))
-	return s.Claim(ctx, engine.Owner{ClusterID: id, Name: name, Since: h.cfg.Now().UnixNano()})
+	floating := h.cfg.Store.Snapshot().IngressSettings().Floating()
+	return s.Claim(ctx, engine.Owner{ClusterID: id, Name: name, Since: h.cfg.Now().UnixNano(), Floating: floating})
 }
 
 // mayWrite returns an error unless this cluster may write to the address of c now.

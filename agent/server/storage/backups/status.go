@@ -65,6 +65,9 @@ func (h *Handlers) status(ctx context.Context, _ *msg.StatusRequest) (*msg.Backu
 	}
 	who := rpc.PrincipalOf(ctx)
 	out := &backup.Status{Config: public(snap.BackupConfig()), OnHold: snap.SchedulerConfig().RestoreHold, Saving: saving, Verifying: verifying}
+	if snap.BackupConfig().Follows() {
+		out.DataAt, out.LookedAt = dataAt(snap), h.lookedAt.Load()
+	}
 	records := slices.Collect(seq.Filter(snap.BackupVolumes(), func(v *backup.Volume) bool {
 		now := snap.Volume(v.ID)
 		return (now == nil || !now.BackedUp()) && (v.Restore.Pending() || slices.ContainsFunc(v.Points, isDamaged))

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/hex"
@@ -23,6 +24,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/memlog"
 	engine "github.com/steppe-project/steppe/drivers/storage/backup"
 	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/backup"
@@ -59,6 +61,18 @@ func (w *world) SaveSnapshot(_ context.Context, to io.Writer) (consensus.Archive
 	return consensus.ArchiveMeta{}, err
 }
 
+func (w *world) RestoreSnapshotWith(ctx context.Context, r io.Reader, adopt consensus.StateAdopter) (consensus.ArchiveMeta, error) {
+	var saved bytes.Buffer
+	next, err := adopt(ctx, r)
+	if err == nil {
+		must(next.WriteTo(&saved))
+		err = w.Restore(&saved)
+	}
+	return consensus.ArchiveMeta{}, err
+}
+
+func (*world) AdoptSnapshot(context.Context, *state.Snapshot) (bool, error) { return true, nil }
+
 func (*world) SealBackup(_ context.Context, plain string) (string, error) {
 	return hex.EncodeToString([]byte(plain)), nil
 }
@@ -90,6 +104,9 @@ func newWorld(t *testing.T, clusterID string) *world {
 	rpc.Handle(srv, msg.ClientVolume, func(_ context.Context, r *msg.ClientVolumeRequest) (*msg.VolumeResponse, error) {
 		if _, err := os.Stat(w.file(&r.Volume)); err != nil {
 			return nil, invalid("%v", err)
+		}
+		if r.Delete {
+			return &msg.VolumeResponse{}, os.Remove(w.file(&r.Volume))
 		}
 		return &msg.VolumeResponse{Volume: &r.Volume, Copy: &msg.VolumeCopy{Files: 1}}, nil
 	})

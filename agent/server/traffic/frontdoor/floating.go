@@ -86,11 +86,15 @@ func (d *Door) report(_ context.Context, r *msg.FloatReport) (*msg.FloatOrder, e
 	if !d.leading {
 		return nil, model.Errorf(model.CodeUnavailable, "this server does not lead")
 	}
-	if d.float.address != address || held(snap) {
+	theirs := held(snap) || yielded(snap)
+	if d.float.address != address || theirs {
 		d.float = election{address: address, heard: time.Now()}
 	}
-	if held(snap) || r.Address != address {
+	if theirs || r.Address != address {
 		return &msg.FloatOrder{Release: true}, nil
+	}
+	if r.Command && !r.Holds && d.cfg.Unsure != nil && d.cfg.Unsure() { // the command would take the address from a successor
+		return &msg.FloatOrder{}, nil
 	}
 	patience := silence
 	restarts := func(n *model.Node) bool {
@@ -119,6 +123,8 @@ func (d *Door) floating(snap *state.Snapshot) *routing.FloatingStatus {
 		return nil
 	case held(snap):
 		s.Problem = errHeld.Error()
+	case yielded(snap):
+		s.Problem = "it is left to the cluster that has taken this one's backups over: see steppe backup status"
 	case e.address == s.Address && e.holder.Holds && time.Since(e.heard) <= silence:
 		s.Node = e.holder.name
 		s.Problem = alert.Line(e.holder.Unable, alert.MaxText)

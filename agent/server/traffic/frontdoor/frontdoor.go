@@ -6,7 +6,8 @@
 //   - The state has only the connections. Which records are the cluster's is written in the zone itself, so a new leader and
 //     a cluster from an old backup know it too.
 //   - Other records are never changed, and a name in use never loses its last address.
-//   - A restored cluster that is on hold calls no provider, and gives the floating address to no node.
+//   - A restored cluster that is on hold calls no provider, and gives the floating address to no node. Nor does a cluster
+//     whose backups were taken over by one with the same floating address.
 //
 // Example:
 //
@@ -53,7 +54,7 @@ type Resolver interface {
 	LookupNS(ctx context.Context, name string) ([]*net.NS, error)
 }
 
-// Config is what a Door needs. Only Command may be empty.
+// Config is what a Door needs. Only Command and Unsure may be empty.
 type Config struct {
 	Store    *state.Store
 	Host     Host
@@ -64,8 +65,10 @@ type Config struct {
 	// ServerName is in the certificates of all servers, and Servers returns the RPC addresses of the live ones.
 	ServerName string
 	Servers    func() []string
-	Node       func(id string) rpc.Caller
-	Logger     *slog.Logger
+	// Unsure reports whether the leader is about to learn whether another cluster has replaced this one.
+	Unsure func() bool
+	Node   func(id string) rpc.Caller
+	Logger *slog.Logger
 }
 
 // Door answers the calls of this package, and does the leader's work.
@@ -112,6 +115,12 @@ func (d *Door) reset(leading bool) {
 }
 
 func held(snap *state.Snapshot) bool { return snap.SchedulerConfig().RestoreHold }
+
+// yielded reports whether the floating address now belongs to the cluster that has replaced this one.
+func yielded(snap *state.Snapshot) bool {
+	c := snap.BackupConfig()
+	return c != nil && c.Yielded != "" && c.Yielded == snap.IngressSettings().Floating()
+}
 
 var errHeld = errors.New("this cluster was restored and is on hold, so it leaves DNS and the floating address to the original")
 

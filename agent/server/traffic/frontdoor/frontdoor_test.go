@@ -24,6 +24,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -204,6 +205,28 @@ func TestTeamsGetOnlyTheirNames(t *testing.T) {
 	}
 	w.points("a.team", both)
 	w.points("*.apps", both)
+}
+
+func TestReplacedClusterLeavesTheFloatingAddress(t *testing.T) {
+	w := newWorld(t)
+	w.put(&routing.Settings{FloatingAddress: new("10.0.0.50")})
+	unsure := true
+	w.door.cfg.Unsure = func() bool { return unsure }
+	w.door.float = election{address: "10.0.0.50"}
+	orders := func(want msg.FloatOrder) {
+		t.Helper()
+		got, err := w.door.report(t.Context(), &msg.FloatReport{NodeProof: msg.NodeProof{NodeID: "1", SecretID: "s"}, Address: "10.0.0.50", Command: true})
+		if err != nil || *got != want {
+			t.Errorf("got %+v, %v, want %+v", got, err, want)
+		}
+	}
+	orders(msg.FloatOrder{})
+	unsure = false
+	w.put(&backup.Config{Yielded: "10.0.0.99"})
+	orders(msg.FloatOrder{Take: true})
+	w.put(&backup.Config{Yielded: "10.0.0.50"})
+	orders(msg.FloatOrder{Release: true})
+	says(t, w.door.floating(w.Store.Snapshot()).Problem, "backups over")
 }
 
 func TestRestoredCopy(t *testing.T) {
