@@ -28,12 +28,21 @@ export interface BackupConfig {
   Displaced?: boolean;
   Unpruned?: string;
   /** Recovery is set in a cluster that was restored from a backup. */
-  Recovery?: { At: number; ReleasedAt?: number; ResumedAt?: number };
+  Recovery?: {
+    At: number;
+    ReleasedAt?: number;
+    ResumedAt?: number;
+    /** Following is set in a standby cluster, also after its release. */
+    Following?: { Problem?: string };
+  };
 }
 
 export interface BackupStatus {
   Config: BackupConfig | null;
   OnHold: boolean;
+  /** In a standby cluster, DataAt is the time of the oldest data, and LookedAt when it last listed the backups. */
+  DataAt?: number;
+  LookedAt?: number;
   Saving: boolean;
   Verifying: boolean;
   /** Volumes have only their newest point here. */
@@ -76,6 +85,8 @@ export interface Restore {
   Phase: 'waiting' | 'running' | 'missing' | 'restored' | 'skipped' | 'failed';
   Job?: string;
   Point: Point;
+  /** Earlier is the backup that a standby cluster has until the restore has succeeded. */
+  Earlier?: Point;
   Problem?: string;
   SetAside?: string;
   Ended?: number;
@@ -112,6 +123,8 @@ export interface JobRestorePlan {
 }
 
 export interface Release {
+  /** At is the time of the backup that a standby cluster starts from. */
+  At?: number;
   /** Newer is the time of a backup at the address that is newer than the restored one. */
   Newer?: number;
   Warnings?: string[];

@@ -10,7 +10,7 @@
   import Action from '../../ui/Action.svelte';
   import DryRun from '../../ui/DryRun.svelte';
   import Notice from '../../ui/Notice.svelte';
-  import { isPending, stamp } from './state';
+  import { follows, isPending, stamp } from './state';
 
   let { status }: { status: BackupStatus } = $props();
   let asking = $state(false);
@@ -21,8 +21,9 @@
 
   async function release(): Promise<string> {
     if (recovery) {
-      // Force covers only the newer backup that the dialog has warned of.
-      await put('/v1/backup/release', { Force: Boolean(plan.data?.Newer) });
+      // Force covers only what the dialog has warned of.
+      const { At, Newer, Warnings } = plan.data ?? {};
+      await put('/v1/backup/release', { Force: Boolean(Newer || (At && Warnings?.length)) });
     } else {
       await put('/v1/operator/snapshot/release');
     }
@@ -55,10 +56,12 @@
         </p>
       {/if}
       <DryRun query={plan}>
-        {#snippet children({ Newer, Warnings })}
+        {#snippet children({ At, Newer, Warnings })}
+          {#if At}<p>It starts from the backup of {stamp(At)}.</p>{/if}
           {#if Newer}
             <Notice tone="bad" title="The original cluster may still run">
-              It made a newer backup on {stamp(Newer)}. If it runs, both clusters will run the same applications.
+              It {At ? 'began' : 'made'} a newer backup on {stamp(Newer)}. If it runs, both clusters will run the same
+              applications.
             </Notice>
           {/if}
           {#each Warnings ?? [] as warning (warning)}<Notice tone="warn">{warning}</Notice>{/each}
@@ -71,6 +74,11 @@
 {#if recovery?.ReleasedAt}
   <Notice tone="busy" title="This cluster is released, and waits for its data">
     Applications start once the included paths and static volumes are back.
+  </Notice>
+{:else if follows(status)}
+  <Notice tone="warn" title="This is a standby cluster" actions={session.management ? button : undefined}>
+    It has the data of {stamp(status.DataAt ?? 0)}, and shows instances as they were then. It starts nothing until it is released,
+    and the next backup undoes changes.
   </Notice>
 {:else}
   <Notice tone="warn" title="This cluster is on hold" actions={session.management ? button : undefined}>

@@ -4,13 +4,17 @@
   import { count, sentence } from '../../lib/format';
   import Notice from '../../ui/Notice.svelte';
   import Time from '../../ui/Time.svelte';
-  import { savesNothing } from './state';
+  import { follows, savesNothing } from './state';
 
   let { status, config }: { status: BackupStatus; config: BackupConfig } = $props();
   const { Saving, Verifying } = $derived(config);
 </script>
 
-{#if config.Settings.Disabled}
+{#if follows(status) && config.Settings.Disabled}
+  <Notice tone="bad" title="The standby takes no new backups"><code>steppe backup enable</code> lets it follow again.</Notice>
+{:else if config.Recovery?.Following?.Problem}
+  <Notice tone="bad" title="The standby is not current">{sentence(config.Recovery.Following.Problem)}</Notice>
+{:else if config.Settings.Disabled}
   <Notice tone="warn" title="Backups are turned off">
     Those that exist can still be restored. <code>steppe backup enable</code> turns them on again.
   </Notice>

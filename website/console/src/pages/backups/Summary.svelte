@@ -7,7 +7,7 @@
   import Status from '../../ui/Status.svelte';
   import Time from '../../ui/Time.svelte';
   import Schedule from './Schedule.svelte';
-  import { isSaving, isVerifying, savesNothing, stamp } from './state';
+  import { follows, isSaving, isVerifying, savesNothing, stamp } from './state';
 
   let { status, config }: { status: BackupStatus; config: BackupConfig } = $props();
   const { Destination, Settings, Saving, Verifying } = $derived(config);
@@ -54,12 +54,16 @@
 {#snippet lastVerification()}{@render outcome(Verifying, isVerifying(status), 'intact', 'damaged')}{/snippet}
 {#snippet nextBackup()}<Time at={Saving.Next} />{/snippet}
 {#snippet nextVerification()}<Time at={Verifying.Next} />{/snippet}
+{#snippet dataAge()}<Time at={status.DataAt ?? 0} />{/snippet}
+{#snippet lastLook()}{#if status.LookedAt}<Time at={status.LookedAt} />{:else}Not yet{/if}{/snippet}
 {#snippet address()}<span class="mono">{Destination.Address}</span>{/snippet}
 
 <div class="columns" style:--column="400px">
   <Card title="Status">
     <Facts
       facts={[
+        ['Data of the standby', follows(status) ? dataAge : undefined],
+        ['Last looked for a backup', follows(status) ? lastLook : undefined],
         ['Last backup', lastBackup],
         ['Next backup', scheduled ? nextBackup : 'Not scheduled'],
         ['Last verification', lastVerification],

@@ -23,6 +23,9 @@ export const isWorking = ({ Progress, Restore }: SavedVolume) =>
 
 const isAskedFor = (activity: Activity | undefined) => activity !== undefined && activity.Requested > activity.Served;
 
+/** follows is true for a standby cluster that has not been released. */
+export const follows = ({ Config }: BackupStatus) => Boolean(Config?.Recovery?.Following && !Config.Recovery.ReleasedAt);
+
 /** savesNothing is true while the schedule does not apply. */
 export const savesNothing = (status: BackupStatus) => status.OnHold || Boolean(status.Config?.Settings.Disabled);
 export const isSaving = (status: BackupStatus) => status.Saving || (isAskedFor(status.Config?.Saving) && !savesNothing(status));
@@ -42,7 +45,8 @@ function endedRestore({ Restore, Points }: SavedVolume): Standing | undefined {
     return { word: 'restore failed', tone: 'bad', detail: sentence(Restore.Problem ?? '') };
   }
   if (Restore.Phase === 'skipped') {
-    return { word: 'not restored', tone: 'neutral', detail: 'It was opened with what its node had.' };
+    const data = Restore.Earlier ? `the backup of ${stamp(Restore.Earlier.At)}` : 'what its node had';
+    return { word: 'not restored', tone: 'neutral', detail: `It was opened with ${data}.` };
   }
   const aside = Restore.SetAside ? ` The data that it replaced is in ${Restore.SetAside}.` : '';
   return { word: 'restored', tone: 'good', detail: `It got the backup of ${stamp(Restore.Point.At)}.${aside}` };
