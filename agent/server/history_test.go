@@ -61,11 +61,12 @@ func TestServerWithoutHistoryAsksAnother(t *testing.T) {
 	}
 }
 
-// BenchmarkHistoryCost registers jobs until their instances run, in turn with and without a history, and compares the medians.
+// BenchmarkHistoryCost registers jobs until their instances run, in turn with and without a history, and compares the pairs.
 func BenchmarkHistoryCost(b *testing.B) {
 	var used, took [2][]time.Duration
 	for turn := range 2 * b.N {
-		c := start(b, server.Config{Past: []history.Limits{{}, noHistory}[turn%2]})
+		kind := (turn + turn/2) % 2 // each goes first in every other pair
+		c := start(b, server.Config{Past: []history.Limits{{}, noHistory}[kind]})
 		nodes := c.machines(50)
 		var jobs []*model.Job
 		for i := range 1000 {
@@ -74,23 +75,26 @@ func BenchmarkHistoryCost(b *testing.B) {
 		runtime.GC()
 		before, began := proc.Used(), time.Now()
 		c.place(b, jobs, time.Minute)
-		took[turn%2] = append(took[turn%2], time.Since(began))
+		took[kind] = append(took[kind], time.Since(began))
 		if err := c.server.Close(); err != nil { // records the rest
 			b.Fatal(err)
 		}
-		used[turn%2] = append(used[turn%2], proc.Used()-before)
+		used[kind] = append(used[kind], proc.Used()-before)
 		for _, n := range nodes {
 			n.stop()
 		}
 		c.stop()
 	}
+	// The machine's speed drifts by more than the history costs, so each turn is compared with its neighbour.
 	more := func(d [2][]time.Duration) float64 {
-		slices.Sort(d[0])
-		slices.Sort(d[1])
-		return 100 * (d[0][b.N/2].Seconds()/d[1][b.N/2].Seconds() - 1)
+		var ratios []float64
+		for i := range b.N {
+			ratios = append(ratios, d[0][i].Seconds()/d[1][i].Seconds())
+		}
+		slices.Sort(ratios)
+		return 100 * (ratios[b.N/2] - 1)
 	}
 	b.ReportMetric(more(took), "%time")
 	b.ReportMetric(more(used), "%cpu")
-	b.ReportMetric(float64(used[1][b.N/2].Milliseconds()), "cpu-ms-without")
 	b.ReportMetric(0, "ns/op")
 }

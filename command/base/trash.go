@@ -46,5 +46,8 @@ func (t *TrashOptions) SayTrashed(ctx context.Context, o *IO, ref trash.Ref) {
 		o.Say("Warning: the agent cannot confirm that the trash has no copy (%v): check with steppe undo on a server", err)
 	case t.Forever:
 		o.Say("The %s is erased, and cannot be brought back from the trash. Earlier snapshots and backups still have it.", ref.Label())
+		if ref.Kind == trash.Job {
+			o.Say("So does the history, for job inspect -at: replace any password that was in its env or config.")
+		}
 	}
 }

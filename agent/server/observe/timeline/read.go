@@ -105,7 +105,9 @@ type selection struct {
 	snap      *state.Snapshot
 	who       *acl.Principal
 	namespace string
-	rights    map[string]rights
+	// namespaceFound is set once an event of the namespace was seen.
+	namespaceFound bool
+	rights         map[string]rights
 	// nodes and cluster are the caller's permissions to read those.
 	nodes, cluster bool
 
@@ -215,6 +217,7 @@ func (s *selection) wants(e *timeline.Event) bool {
 	if e.Namespace != "" && e.Namespace != s.namespace && s.namespace != model.AllNamespaces || !s.visible(e) {
 		return false
 	}
+	s.namespaceFound = s.namespaceFound || e.Namespace == s.namespace
 	ofApp := s.App == "" || s.ofApp(e)
 	onNode := s.Node == "" || s.onNode(e.Node, e.NodeID)
 	switch {
@@ -304,10 +307,12 @@ func (s *selection) onNode(name, id string) bool {
 	return false
 }
 
-// unknown returns an error if neither the present nor the events have the app or node that was asked for.
+// unknown returns an error if neither the present nor the events have the namespace, app or node that was asked for.
 func (s *selection) unknown(span timeline.Range) error {
 	what, names := fmt.Sprintf("no node is named %.80q", s.Node), s.nodeNames
 	switch {
+	case !s.namespaceFound && s.namespace != model.AllNamespaces && s.snap.Namespace(s.namespace) == nil:
+		what, names = fmt.Sprintf("no namespace is named %.80q", s.namespace), nil
 	case !s.appFound:
 		what, names = fmt.Sprintf("no app, job or service in namespace %q is named %.80q", s.namespace, s.App), s.appNames
 	case s.nodeFound:

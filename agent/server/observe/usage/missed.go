@@ -10,10 +10,14 @@ import (
 	"github.com/steppe-project/steppe/model/usage"
 )
 
-const stepSeconds = int64(usage.Step / time.Second)
+const (
+	stepSeconds = int64(usage.Step / time.Second)
+	// catchUpFor is how long after its start a server keeps asking while no other answers.
+	catchUpFor = 10 * time.Minute
+)
 
 // catchUp fetches, once in a run, what the other servers recorded of the last day while this one did not. It returns false if
-// this server has not begun to record.
+// it must be called again: this server has not begun to record, or no other has answered yet.
 func (d *disk) catchUp(ctx context.Context, now time.Time, peers []rpc.Caller) bool {
 	d.mu.Lock()
 	resumed := d.resumed
@@ -22,31 +26,43 @@ func (d *disk) catchUp(ctx context.Context, now time.Time, peers []rpc.Caller) b
 		return resumed != 0
 	}
 	d.stopped = max(d.stopped, now.Add(-fineKept).Unix())
+	silent := 0
 	for _, peer := range peers {
-		for d.stopped+stepSeconds < resumed && d.fetchMissed(ctx, peer, resumed) {
+		var err error
+		for moved := true; moved && d.stopped+stepSeconds < resumed; {
+			moved, err = d.fetchMissed(ctx, peer, resumed)
 		}
+		if err != nil {
+			silent++
+		}
+	}
+	if silent == len(peers) && now.Sub(time.Unix(resumed, 0)) < catchUpFor {
+		return false
 	}
 	d.stopped = resumed
 	return true
 }
 
 // fetchMissed stores one message of records, and reports whether that has moved stopped forward.
-func (d *disk) fetchMissed(ctx context.Context, peer rpc.Caller, before int64) bool {
+func (d *disk) fetchMissed(ctx context.Context, peer rpc.Caller, before int64) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, fetchPatience)
 	defer cancel()
 	got, err := msg.UsageHours.Call(ctx, peer, &msg.UsageHoursRequest{After: d.stopped, Before: before})
 	if err != nil {
-		return false
+		return false, err
 	}
 	began := d.stopped
 	for _, data := range got.Records {
 		var r record
-		if _, err := r.UnmarshalMsg(data); err != nil || d.fine.Append(time.Unix(r.From, 0), data) != nil {
-			return false
+		if _, err := r.UnmarshalMsg(data); err != nil {
+			return false, err
+		}
+		if err := d.fine.Append(time.Unix(r.From, 0), data); err != nil {
+			return false, err
 		}
 		d.stopped = max(d.stopped, r.To)
 	}
-	return d.stopped > began
+	return d.stopped > began, nil
 }
 
 // between returns the oldest records with samples between two times, cut to those.

@@ -122,6 +122,10 @@ func TestRestartedServerFetchesWhatItMissed(t *testing.T) {
 		}
 		c.now = c.now.Add(usage.Step)
 	}
+	peers := second.cfg.Peers
+	second.cfg.Peers = func() []rpc.Caller { return []rpc.Caller{rpc.NewServer(rpc.Config{}).Caller()} } // it fails every call
+	second.maintainer(t.Context())()
+	second.cfg.Peers = peers
 	second.maintainer(t.Context())()
 	out, err := second.namespaces(t.Context(), &msg.UsageQuery{QueryOptions: msg.QueryOptions{Namespace: "*"}, Window: usage.Window{Since: month}})
 	if err != nil || out.Namespaces[0].Measured != 120*usage.Step {
