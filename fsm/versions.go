@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"slices"
 	"strconv"
 
 	"github.com/steppe-project/steppe/fsm/state/message"
@@ -112,9 +113,27 @@ func (x *tx) rollBack(now, to *model.Job, deployment string) *model.Job {
 	d := model.NewDeployment(deployment, &next, x.now(), func(*model.TaskGroup) bool { return false })
 	if d = d.WithoutPartitioned(&next, x.AllocsByJob(next.Namespace, next.ID)); d != nil && x.FeatureLevel() >= (&next).DeploymentLevel() {
 		d.CreateIndex = x.index
+		x.checkImagesFirst(d)
 		x.putDeployment(d)
 	}
 	return &next
+}
+
+// maxCheckingNodes limits the nodes that check the images of a rollback for one group.
+const maxCheckingNodes = 32
+
+// checkImagesFirst makes a rollback wait for nodes to check its images, if the namespace has rules that they may not meet any more.
+func (x *tx) checkImagesFirst(d *model.Deployment) {
+	if x.Txn.Namespace(d.Namespace).NodeLevel() == 0 {
+		return
+	}
+	for a := range x.AllocsByJob(d.Namespace, d.JobID) {
+		s := d.TaskGroups[a.TaskGroup]
+		if s != nil && !a.Terminal() && a.ClientStatus == model.ClientRunning && len(s.PullOn) < maxCheckingNodes && !slices.Contains(s.PullOn, a.NodeID) {
+			s.PullOn = append(s.PullOn, a.NodeID)
+		}
+	}
+	d.StatusDescription = d.Describe()
 }
 
 // changeVersion changes server-owned fields of a job version, and of the job itself if that version is current.

@@ -40,6 +40,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/watch"
 	"github.com/steppe-project/steppe/agent/ingress"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/drivers/cri"
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/drivers/storage/btrfs"
 	"github.com/steppe-project/steppe/internal/keylock"
@@ -226,7 +227,7 @@ func (c *Client) assemble(ctx context.Context) error {
 		ParallelStarts: max(minStarts, startsPerCore*runtime.NumCPU()), Cgroups: cgroup.NewWarmer(),
 		Lease: c.lease.State, Foreign: c.lease.Foreign, Boot: c.gate.Booted(), Gate: c.gate,
 		Attacher: attach.Set{c.volumes, c.nets, c.csi}, FetchDisk: c.fetchDisk, KeepLogs: c.keepLogs,
-		Sweep: driverset.Sweep, Processes: driverset.Processes, Place: driverset.Place, Logger: c.log, IdentityEpoch: cfg.IdentityEpoch,
+		Sweep: driverset.Sweep, End: driverset.End, Processes: driverset.Processes, Place: driverset.Place, Logger: c.log, IdentityEpoch: cfg.IdentityEpoch,
 		TaskConns: cfg.TaskConns, Sign: atServer(c, msg.IdentitySign), Withdrawn: func(ctx context.Context, allocID string, ids []string) {
 			c.session.Withdrawn(ctx, allocID, ids)
 		},
@@ -261,6 +262,9 @@ func (c *Client) assembleDrivers(ctx context.Context, topology *plugins.Topology
 	}
 	found, err := local.Find(ctx)
 	if err != nil {
+		return err
+	}
+	if err := local.Settle(ctx, found); err != nil {
 		return err
 	}
 	if c.place, err = network.FindPlace(c.cfg.StateDir); err != nil {
@@ -482,7 +486,7 @@ func (c *Client) stopEverything(ctx context.Context) error {
 	if c.retired.Load() {
 		c.closeNode(ctx)
 	}
-	errs := []error{c.allocs.StopAll(ctx)}
+	errs := []error{c.allocs.StopAll(ctx), cri.Leave(ctx, c.cfg.StateDir)}
 	ids, err := allocdir.List(c.cfg.AllocDir)
 	errs = append(errs, err)
 	for _, id := range ids {

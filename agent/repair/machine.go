@@ -31,6 +31,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/storage/btrfs"
 	"github.com/steppe-project/steppe/drivers/storage/host"
 	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/internal/idrange"
 	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model/join"
 )
@@ -263,8 +264,12 @@ func (m Machine) RemoveFiles() error {
 		names = append(names, formerFile)
 	}
 	err := m.remove(names...)
-	for _, dir := range []string{m.path("host_volumes"), m.path("plugins"), m.Config.DataDir, "/run/steppe/networks", "/run/steppe"} {
+	for _, dir := range []string{m.path("host_volumes"), m.path("plugins"), m.Config.DataDir, "/run/steppe/networks", "/run/steppe", "/run/steppe-pods"} {
 		_ = syscall.Rmdir(dir) // fails, as intended, if the directory is not empty
+	}
+	others := leftover.Processes(func(p leftover.Process) bool { return p.Is("agent") || p.Is("__shim") })
+	if len(others) == 0 && os.Geteuid() == 0 { // all agents of a machine share the ranges
+		err = errors.Join(err, os.RemoveAll(idrange.Dir))
 	}
 	return err
 }

@@ -26,6 +26,8 @@ type Resource[T any] struct {
 	Name  func(*T) string
 	// Stored, if set, is called after a resource was applied.
 	Stored func(context.Context, *IO, *T)
+	// Replaced, if set, is called after that if the resource existed before.
+	Replaced func(ctx context.Context, o *IO, before, after *T)
 
 	// Columns and Row make the table of List. Paged adds -filter and the flags for pages.
 	Columns []string
@@ -52,6 +54,12 @@ func (r Resource[T]) Apply() Runner {
 
 // Store sends a resource to the servers and prints a confirmation.
 func (r Resource[T]) Store(ctx context.Context, o *IO, item *T) error {
+	var before *T
+	if r.Replaced != nil {
+		if now, _, err := r.API(o.Client).Get(ctx, r.Name(item), nil); err == nil { // Apply reports any trouble
+			before = now
+		}
+	}
 	if err := r.API(o.Client).Apply(ctx, item); err != nil {
 		return err
 	}
@@ -59,6 +67,9 @@ func (r Resource[T]) Store(ctx context.Context, o *IO, item *T) error {
 	o.Say("%s %s is applied", r.title(), Clean(r.Name(item)))
 	if r.Stored != nil {
 		r.Stored(ctx, o, item)
+	}
+	if before != nil {
+		r.Replaced(ctx, o, before, item)
 	}
 	return nil
 }

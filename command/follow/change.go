@@ -22,7 +22,7 @@ func Change(ctx context.Context, o *base.IO, r *apps.Result, detach bool) error 
 	}
 	o.Result("Releases", r.Release)
 	if detach {
-		o.Say("v%d has begun. See: steppe releases %s", r.Release.Number, base.Clean(r.Release.App))
+		o.Say("v%d has begun. See: steppe releases %s", r.Release.Number, base.InNamespace(r.Release.Namespace, r.Release.App))
 		return nil
 	}
 	return Release(ctx, o, r.Release)

@@ -31,7 +31,7 @@ const (
 
 // conclude reports the outcome, its cause and what to do about it, and returns the command's result.
 func (f *Follower) conclude(ctx context.Context, v *rollout.View, p *rollout.Progress) error {
-	id := base.Clean(f.jobID)
+	id, job := base.Clean(f.jobID), base.InNamespace(f.namespace, f.jobID)
 	switch p.Outcome {
 	case rollout.Reached:
 		if p.NothingRan() {
@@ -66,15 +66,15 @@ func (f *Follower) conclude(ctx context.Context, v *rollout.View, p *rollout.Pro
 			return &base.Exit{Code: base.ExitError}
 		}
 		f.o.Say("\nNo more instances are updated to this version. Change the job and run it again, or go back to the last stable version: steppe job revert %s",
-			id)
+			job)
 		return &base.Exit{Code: base.ExitError}
 	case rollout.AwaitsPromotion:
 		f.display.Final(base.Green,
 			"Job %q, version %d: its canaries are healthy. Promote them with steppe job promote %s, or end this with steppe deployment fail %s",
-			id, p.Deployment.JobVersion, id, base.ShortID(p.Deployment.ID, f.display.verbose))
+			id, p.Deployment.JobVersion, job, base.InNamespace(f.namespace, base.ShortID(p.Deployment.ID, f.display.verbose)))
 		return nil
 	case rollout.Superseded:
-		f.display.Final(base.Yellow, "Version %d of job %q was registered meanwhile. See: steppe job status %s", v.Job.Version, id, id)
+		f.display.Final(base.Yellow, "Version %d of job %q was registered meanwhile. See: steppe job status %s", v.Job.Version, id, job)
 		return &base.Exit{Code: base.ExitError}
 	case rollout.Unplaced:
 		f.display.Final(base.Red, "Job %q: not everything could be placed; %s", id, base.Clean(p.Summary()))
@@ -87,11 +87,11 @@ func (f *Follower) conclude(ctx context.Context, v *rollout.View, p *rollout.Pro
 		if p.NothingRan() {
 			f.o.Say("\nNothing ran: job %q has failed before, and its tasks have not changed. %s", id, runAgain(v.Job))
 		} else if slices.ContainsFunc(p.Instances, givenUp) {
-			f.o.Say("\nFailed instances are not retried automatically. To replace them: steppe job eval -force-reschedule %s", id)
+			f.o.Say("\nFailed instances are not retried automatically. To replace them: steppe job eval -force-reschedule %s", job)
 		}
 		return &base.Exit{Code: base.ExitError}
 	}
-	f.display.Final(base.Red, "Job %q makes no progress: %s of %d wanted. See: steppe job status %s", id, base.Clean(p.Summary()), p.Desired, id)
+	f.display.Final(base.Red, "Job %q makes no progress: %s of %d wanted. See: steppe job status %s", id, base.Clean(p.Summary()), p.Desired, job)
 	return &base.Exit{Code: base.ExitError}
 }
 
@@ -113,7 +113,7 @@ func runAgain(job *model.Job) string {
 	if job.ParentID != "" {
 		return fmt.Sprintf("Launch job %q anew to run it again.", job.ParentID)
 	}
-	return "To run it again: steppe job start " + base.Clean(job.ID)
+	return "To run it again: steppe job start " + base.InNamespace(job.Namespace, job.ID)
 }
 
 // givenUp reports whether an instance has failed and nothing is to take its place.
@@ -198,7 +198,7 @@ func (f *Follower) failing(ctx context.Context, p *rollout.Progress) {
 			continue
 		}
 		if where == "" {
-			where = base.ShortID(i.ID, false)
+			where = base.InNamespace(f.namespace, base.ShortID(i.ID, false))
 		}
 		f.o.Say("\n%s on node %s, allocation %s:", base.Clean(i.Name), base.Clean(i.NodeName), base.ShortID(i.ID, f.display.verbose))
 		for _, t := range seq.SortedKeys(i.TaskStates) {
@@ -221,7 +221,7 @@ func (f *Follower) unhealthy(p *rollout.Progress) {
 			for _, e := range slices.Backward(i.TaskStates[name].Events) {
 				if e.Type == model.EventUnhealthy && i.JobVersion == p.Deployment.JobVersion {
 					f.o.Say("\n%s on node %s: %s\nLook at: steppe alloc checks %s",
-						base.Clean(i.Name), base.Clean(i.NodeName), base.Clean(e.DisplayMessage), base.ShortID(i.ID, false))
+						base.Clean(i.Name), base.Clean(i.NodeName), base.Clean(e.DisplayMessage), base.InNamespace(f.namespace, base.ShortID(i.ID, false)))
 					return
 				}
 			}

@@ -4,8 +4,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/why"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/rollout"
 )
 
 func TestExplanations(t *testing.T) {
@@ -36,5 +38,20 @@ func TestWaitingIsNoFailure(t *testing.T) {
 	m := &model.AllocationMetric{Waits: []string{"waits until db is healthy"}, Kept: []model.NamespacedID{{ID: "web"}}}
 	if got := why.Lines(m); len(got) != 1 || got[0] != "* It waits until db is healthy." || Shortfall(m) != "not begun yet" {
 		t.Errorf("%s: %q", Shortfall(m), got)
+	}
+}
+
+func TestHintsNameTheNamespace(t *testing.T) {
+	for outcome, want := range map[rollout.Outcome]string{
+		rollout.DeploymentFailed: "steppe job revert -namespace shop web",
+		rollout.AwaitsPromotion:  "steppe job promote -namespace shop web, or end this with steppe deployment fail -namespace shop d",
+		rollout.Superseded:       "steppe job status -namespace shop web",
+	} {
+		var talk strings.Builder
+		f := New(&base.IO{Out: &talk, Err: &talk}, "web", "shop", "", false)
+		_ = f.conclude(t.Context(), &rollout.View{Job: &model.Job{}}, &rollout.Progress{Outcome: outcome, Deployment: &model.Deployment{ID: "d", JobVersion: 1}})
+		if !strings.Contains(talk.String(), want) {
+			t.Errorf("got %q, want %q", talk.String(), want)
+		}
 	}
 }

@@ -78,7 +78,7 @@ func (f *Follower) run(ctx context.Context) error {
 	}
 	err := f.loop(ctx, changed)
 	if errors.Is(err, context.Canceled) {
-		f.o.Say("No longer following; the job continues. See: steppe job status %s", f.jobID)
+		f.o.Say("No longer following; the job continues. See: steppe job status %s", base.InNamespace(f.namespace, f.jobID))
 	}
 	return err
 }

@@ -39,7 +39,7 @@ func Release(ctx context.Context, o *base.IO, r *apps.Release) error {
 		o.Say("v%d still serves.", r.Serving)
 	}
 	if r.FailedAlloc != "" {
-		o.Say("Look at: steppe alloc status %s; steppe logs %[1]s", base.ShortID(r.FailedAlloc, false))
+		o.Say("Look at: steppe alloc status %s; steppe logs %[1]s", base.InNamespace(r.Namespace, base.ShortID(r.FailedAlloc, false)))
 	}
 	if r.Unplaced {
 		return &base.Exit{Code: base.ExitPlacement}
@@ -65,7 +65,7 @@ func AwaitRelease(ctx context.Context, o *base.IO, r *apps.Release, say func(for
 		wake.Sleep(ctx, pace)
 		list, err := base.Patiently(ctx, o, say, read)
 		if errors.Is(err, context.Canceled) {
-			say("No longer following; the release continues. See: steppe releases %s", base.Clean(r.App))
+			say("No longer following; the release continues. See: steppe releases %s", base.InNamespace(r.Namespace, r.App))
 		}
 		if err != nil {
 			return err

@@ -180,7 +180,7 @@ func (r *restart) batches(ctx context.Context, o *base.IO, job *model.Job, alloc
 	}
 	if back == len(allocs) {
 		d.Final(base.Yellow, "Job %q: %d of %d are restarted, %d did not run. To replace failed instances: steppe job eval -force-reschedule %s",
-			base.Clean(job.ID), back, total, len(absent), base.Clean(job.ID))
+			base.Clean(job.ID), back, total, len(absent), base.InNamespace(job.Namespace, job.ID))
 		return nil
 	}
 	d.Final(base.Red, "Job %q: %d of %d are restarted, %d were left alone", base.Clean(job.ID), back, total, total-tried)
@@ -261,6 +261,9 @@ func (r *restart) inPlace(ctx context.Context, o *base.IO, job *model.Job, a *mo
 
 // replace stops an allocation and waits until its replacement runs.
 func (r *restart) replace(ctx context.Context, o *base.IO, job *model.Job, old *model.AllocListStub) error {
+	if why := standing.AllocNotice(old, standing.CannotStart); why != "" {
+		return fmt.Errorf("not replaced, because at its node's last check %s", why)
+	}
 	evalID, err := o.Client.Allocations().Stop(ctx, old.ID, r.noShutdownDelay)
 	if err != nil {
 		return err
@@ -279,7 +282,7 @@ func (r *restart) replace(ctx context.Context, o *base.IO, job *model.Job, old *
 			stopping = stopping || a.ID == old.ID && standing.Live(a)
 		}
 		if !stopping && rollout.Measure(v).Outcome != rollout.Waiting {
-			return fmt.Errorf("stopped, and no replacement was placed. See: steppe explain %s", job.ID)
+			return fmt.Errorf("stopped, and no replacement was placed. See: steppe explain %s", base.InNamespace(job.Namespace, job.ID))
 		}
 	}
 }

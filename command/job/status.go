@@ -94,7 +94,7 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	if ns, _, err := o.Client.Namespaces().Get(ctx, job.Namespace, nil); err == nil { // the token may lack permission to read the namespace
 		warnings = append(warnings, ns.Warnings(job)...)
 	}
-	for _, text := range warnings {
+	for _, text := range append(warnings, standing.Notices(allocs)...) {
 		o.Say("Warning: %s", base.Clean(text))
 	}
 	if s.short {

@@ -87,7 +87,7 @@ func crowdedNotes(job *model.Job, live []*model.AllocListStub, nodes []*model.No
 			notes = append(notes,
 				fmt.Sprintf("All %d instances of group %s run on node %s, and other nodes have joined since. "+
 					"To place them anew, one at a time: steppe job restart -reschedule %s",
-					len(own), g.Name, own[0].NodeName, job.ID))
+					len(own), g.Name, own[0].NodeName, base.InNamespace(job.Namespace, job.ID)))
 		}
 	}
 	return notes

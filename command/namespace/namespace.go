@@ -29,6 +29,12 @@ var resource = base.Resource[tenancy.Namespace]{
 		warnOfViolations(ctx, o, n)
 		warnOfServedHosts(ctx, o, n)
 	},
+	Replaced: func(ctx context.Context, o *base.IO, before, after *tenancy.Namespace) {
+		for _, text := range changedRules(before, after) {
+			o.Say("%s", base.Clean(text))
+		}
+		warnOfRunning(ctx, o, before, after)
+	},
 	Columns: []string{"Name", "Quota", "Description"},
 	Row: func(n *tenancy.Namespace) []string {
 		return []string{n.Name, base.Dash(n.Quota), base.Dash(n.Description)}
@@ -199,9 +205,6 @@ var Status = &base.Command{
 
 func show(ctx context.Context, o *base.IO, n *tenancy.Namespace) error {
 	fields := []string{"Name", n.Name, "Description", base.Dash(n.Description), "Quota", base.Dash(n.Quota)}
-	if n.Closed {
-		fields = append(fields, "Closed", base.YesNo(true))
-	}
 	o.Fields(append(fields, rules(n)...)...)
 	o.Section("Meta", nil, base.Pairs(n.Meta))
 	if n.Quota == "" {
@@ -222,6 +225,9 @@ func rules(n *tenancy.Namespace) []string {
 		if len(list) > 0 {
 			out = append(out, name, strings.Join(list, ", "))
 		}
+	}
+	if n.Closed {
+		out = append(out, "Closed", base.YesNo(true))
 	}
 	if c := n.Capabilities; c != nil {
 		add("Enabled Drivers", c.EnabledTaskDrivers)

@@ -75,7 +75,11 @@ func (d *Driver) PullImage(ctx context.Context, p *plugins.ImagePull, report fun
 			r.Auth = &image.Auth{Username: t.pull.username, Password: t.pull.password}
 		}
 	}
-	return d.obtain(ctx, p, t, r, report)
+	img, err := d.obtain(ctx, p, t, r, report)
+	if err == nil && t.userns && p.Task.User == "" && img.Digest != "" {
+		err = checkImageUser(images, img.Digest)
+	}
+	return img, err
 }
 
 // obtain finds or pulls the image of a request, by the rules for tags that may move.
@@ -93,8 +97,8 @@ func (d *Driver) obtain(ctx context.Context, p *plugins.ImagePull, t *taskConfig
 		findErr = image.ErrNotFound
 	}
 	// A pull by an operator, or of the tag "latest", checks the registry for a newer image. A "latest" that was
-	// loaded from an archive is not checked.
-	moves := name.Digest == "" && name.Tag == "latest" && r.Digest == "" && (findErr != nil || !here.Loaded)
+	// loaded from an archive is not checked. Where signatures count, every tag is checked, so that all nodes judge the same image.
+	moves := name.Digest == "" && (name.Tag == "latest" || r.Trust != nil) && r.Digest == "" && (findErr != nil || !here.Loaded)
 	r.Fresh = r.Digest == "" && (t.pull.force || moves || p.Task == nil)
 	r.Local = p.AskLogin && (r.Auth == nil || t.pull.softFail)
 	if p.Username != "" {
@@ -109,7 +113,7 @@ func (d *Driver) obtain(ctx context.Context, p *plugins.ImagePull, t *taskConfig
 		img, err = pull(ctx, conf, t, images, r, report)
 	}
 	spare := !image.Untrusted(err) && (moves && !t.pull.force || r.Fresh && image.RateLimited(err))
-	if err != nil && spare && findErr == nil && here.Meets(r.Trust) && p.Task != nil && ctx.Err() == nil {
+	if err != nil && spare && findErr == nil && here.Meets(name, r.Trust) && p.Task != nil && ctx.Err() == nil {
 		d.Emit(p.Task, fmt.Sprintf("Using the node's copy of %s, because its registry did not say what is current: %v", r.Ref, err))
 		img = here
 		err = nil
@@ -125,7 +129,7 @@ func (d *Driver) obtain(ctx context.Context, p *plugins.ImagePull, t *taskConfig
 		return nil, err
 	}
 	out := public(img)
-	out.Trusted = r.Trust != nil && img.Meets(r.Trust)
+	out.Trusted = r.Trust != nil && img.Meets(name, r.Trust)
 	return out, nil
 }
 

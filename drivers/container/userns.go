@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -21,6 +22,20 @@ import (
 func (t *taskConfig) readUsers(b *settings.Block) (err error) {
 	t.userns, err = footprint.UserNamespace(map[string]any{"userns": b.String("userns"), "userns_mode": b.String("userns_mode")})
 	return err
+}
+
+// checkImageUser refuses an image whose USER is a number that no user namespace has, so that an update fails before it stops anything.
+func checkImageUser(images store, digest string) error {
+	img, err := images.Find(digest)
+	if err != nil {
+		return err
+	}
+	for id := range strings.SplitSeq(img.Config.User, ":") {
+		if n, _ := strconv.Atoi(id); n >= idrange.Size { // a name is resolved at the start
+			return fmt.Errorf("the image's USER has the ID %s, and a user namespace has only the IDs up to %d: give the task a lower user", id, idrange.Size-1)
+		}
+	}
+	return nil
 }
 
 // mapUsers gives the task a user namespace with the range of its Steppe namespace. It follows the planning of mounts.

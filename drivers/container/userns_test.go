@@ -4,9 +4,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/container/image"
 	"github.com/steppe-project/steppe/drivers/shim/tasks"
@@ -16,11 +19,35 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
+// lacksUserNamespaces tells without the driver's trial why the machine cannot run these tests, or returns "".
+func lacksUserNamespaces(t *testing.T) string {
+	var major, minor int
+	release, _ := os.ReadFile("/proc/sys/kernel/osrelease")
+	if _, err := fmt.Sscanf(string(release), "%d.%d", &major, &minor); err != nil || major*100+minor < 519 {
+		return "needs Linux 5.19"
+	}
+	if limit, _ := os.ReadFile("/proc/sys/user/max_user_namespaces"); len(limit) == 0 || limit[0] == '0' {
+		return "user namespaces are turned off"
+	}
+	if ids, _ := os.ReadFile("/proc/self/uid_map"); !strings.Contains(string(ids), "4294967295") {
+		return "needs all IDs of the machine"
+	}
+	var fs unix.Statfs_t
+	mapped := []uint32{unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC}
+	if err := unix.Statfs(t.TempDir(), &fs); err != nil || !slices.Contains(mapped, uint32(fs.Type)) {
+		return "needs a file system with idmapped mounts"
+	}
+	return ""
+}
+
 // mappedTask returns a task in a user namespace, with a network like the agent's.
 func mappedTask(t *testing.T, d *Driver, script string, more ...any) *plugins.TaskConfig {
 	t.Helper()
 	if f := d.fingerprint(); !*f.Attributes[footprint.UsersAttribute(Name)].Bool {
-		t.Skip(f.Description)
+		if why := lacksUserNamespaces(t); why != "" {
+			t.Skip(why)
+		}
+		t.Fatalf("this machine can have user namespaces, and the driver says: %s", f.Description)
 	}
 	c := task(t, d, sh(script, append(more, "userns", true)...))
 	path := filepath.Join(t.TempDir(), "net")
@@ -123,6 +150,24 @@ func TestUserNamespaceRefusals(t *testing.T) {
 	} {
 		if _, _, err := d.StartTask(t.Context(), c); err == nil || !strings.Contains(err.Error(), text) {
 			t.Errorf("want %q, got %v", text, err)
+		}
+	}
+}
+
+// userStore has one image, with a USER.
+type userStore struct {
+	store
+	user string
+}
+
+func (s userStore) Find(string) (*image.Image, error) {
+	return &image.Image{Config: image.Config{User: s.user}}, nil
+}
+
+func TestImageUserMustFitTheUserNamespace(t *testing.T) {
+	for user, fits := range map[string]bool{"": true, "app": true, "65535:0": true, "100000": false, "app:65536": false} {
+		if err := checkImageUser(userStore{user: user}, ""); (err == nil) != fits {
+			t.Errorf("USER %s: %v", user, err)
 		}
 	}
 }

@@ -36,6 +36,7 @@ import (
 type fake struct {
 	api.UnimplementedRuntimeServiceServer
 	noNetwork bool
+	info      map[string]string
 	// onStatus gives the container's status for the nth call.
 	onStatus func(n int) (*api.ContainerStatus, error)
 	onReopen func()
@@ -65,6 +66,7 @@ func (f *fake) Version(context.Context, *api.VersionRequest) (*api.VersionRespon
 func (f *fake) Status(context.Context, *api.StatusRequest) (*api.StatusResponse, error) {
 	return &api.StatusResponse{
 		Status:          &api.RuntimeStatus{Conditions: []*api.RuntimeCondition{{Type: api.NetworkReady, Status: !f.noNetwork}}},
+		Info:            f.info,
 		RuntimeHandlers: []*api.RuntimeHandler{{Name: ""}, {Name: "kata"}, {Name: "crun"}},
 	}, nil
 }
@@ -102,6 +104,31 @@ func TestWhatARuntimeOffers(t *testing.T) {
 	if _, err := (&fake{noNetwork: true}).serve(t).describe(t.Context()); err == nil || !strings.Contains(err.Error(), "of the type steppe") {
 		t.Errorf("a runtime without a network: %v", err)
 	}
+}
+
+func TestRuntimeWithAnotherNetwork(t *testing.T) {
+	const network = `{"Networks": [{"IFName": "lo", "Config": {"Name": "cni-loopback", "Plugins": [{"Network": {"type": "loopback"}}]}},
+		{"IFName": "eth0", "Config": {"Name": "first", "Plugins": [{"Network": {"type": %q}}]}}]}`
+	for _, c := range []struct{ plugin, ownDir, want string }{
+		{"steppe", "", "[crun kata]"}, {"bridge", "", `the CNI network "first"`}, {"bridge", "/etc/steppe-cni", "[kata]"},
+	} {
+		config := fmt.Sprintf(`{"containerd": {"runtimes": {"kata": {"cniConfDir": %q}}}}`, c.ownDir)
+		f, err := (&fake{info: map[string]string{"cniconfig": fmt.Sprintf(network, c.plugin), "config": config}}).serve(t).describe(t.Context())
+		if got := fmt.Sprint(f, err); !strings.Contains(got, c.want) {
+			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
+
+func TestRuntimeWithoutPodsNeedNotAnswer(t *testing.T) {
+	dir := t.TempDir()
+	for _, socket := range []string{"mistyped", "corrected"} {
+		check(t, Join(t.Context(), dir, map[string]any{"data_dir": dir, Name: map[string]any{"socket": filepath.Join(dir, socket)}}))
+	}
+	if u, err := readUsed(dir); err != nil || filepath.Base(u.Socket) != "corrected" {
+		t.Errorf("the agent remembers %+v: %v", u, err)
+	}
+	check(t, Leave(t.Context(), dir))
 }
 
 func TestNoSignalGoesToAnUnknownProcess(t *testing.T) {

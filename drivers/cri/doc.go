@@ -15,5 +15,6 @@
 //   - Pods, containers and images carry the label of their agent, and no others are touched.
 //   - A container whose follower has ended is stopped before its task is reported as ended.
 //   - A pod is removed with its last container. What a crash or a reboot leaves is removed by the next sweep.
+//   - An agent remembers its runtime, and removes its pods and images from it before it goes on without (see Leave).
 //   - The tasks of an allocation share a pod if they share a network and agree in the settings that CRI has only for whole pods.
 package cri

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"strings"
 	"sync"
 
 	"github.com/steppe-project/steppe/drivers/container"
@@ -56,11 +55,11 @@ func (d *Driver) SetConfig(ctx context.Context, c *plugins.Config) error {
 	if own == nil {
 		return errors.New(`plugin "cri" needs a socket`)
 	}
-	socket := strings.TrimPrefix(own.String("socket"), "unix://")
-	if !filepath.IsAbs(socket) {
-		return fmt.Errorf(`plugin "cri": socket %q is not an absolute path, such as "/run/containerd/containerd.sock"`, socket)
-	}
 	values := settings.Values(c.Msgpack)
+	u := usedBy(own.String("socket"), values)
+	if !filepath.IsAbs(u.Socket) {
+		return fmt.Errorf(`plugin "cri": socket %q is not an absolute path, such as "/run/containerd/containerd.sock"`, u.Socket)
+	}
 	delete(values, Name)
 	rest := *c
 	var err error
@@ -74,8 +73,8 @@ func (d *Driver) SetConfig(ctx context.Context, c *plugins.Config) error {
 		return nil // a restarted agent repeats the configuration; for another one, it replaces this process
 	}
 	d.allowed = own.Strings("runtimes")
-	d.owner = shortHash(values["data_dir"], values["alloc_dir"])
-	d.runtime, err = connect(socket)
+	d.owner = u.Owner
+	d.runtime, err = connect(u.Socket)
 	return err
 }
 

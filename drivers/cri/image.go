@@ -97,11 +97,15 @@ func (d *Driver) pruneCopies(ctx context.Context) error {
 	names, err := d.copies(ctx)
 	for digest, name := range names {
 		if _, lookup := d.Stored(digest); errors.Is(lookup, image.ErrNotFound) {
-			_, removal := d.runtime.RemoveImage(ctx, &api.RemoveImageRequest{Image: &api.ImageSpec{Image: name}})
-			err = errors.Join(err, failed("remove an image", removal))
+			err = errors.Join(err, d.removeCopy(ctx, name))
 		}
 	}
 	return err
+}
+
+func (d *Driver) removeCopy(ctx context.Context, name string) error {
+	_, err := d.runtime.RemoveImage(ctx, &api.RemoveImageRequest{Image: &api.ImageSpec{Image: name}})
+	return failed("remove an image", err)
 }
 
 // registry serves one image.

@@ -56,12 +56,12 @@ type pod struct {
 	id      string // "" until it has been found or started
 }
 
-// podOf describes a task's pod. Its cgroup's name tells it from the allocation's other pods.
+// podOf describes a task's pod. Its cgroup's name tells it from the allocation's other pods, and from those of other agents.
 func (d *Driver) podOf(c *plugins.TaskConfig, f *container.Foreign, handler string, systemd bool) *pod {
 	cfg := f.Spec.Config
 	network := cfg.Namespaces.PathOf(configs.NEWNET)
 	key := shortHash(handler, network, cfg.Hostname, cfg.Sysctl, f.Privileged, f.HostPID, f.HostIPC)
-	parent := d.Tree().PodParent(c.AllocID, key, systemd)
+	parent := d.Tree().PodParent(c.AllocID, d.owner+key, systemd)
 	config := &api.PodSandboxConfig{
 		Metadata:     &api.PodSandboxMetadata{Name: c.AllocID, Namespace: "steppe", Uid: rand.Text()},
 		LogDirectory: c.AllocDir,
@@ -204,19 +204,24 @@ func (d *Driver) tidyPod(ctx context.Context, p *api.PodSandbox) error {
 	if err != nil {
 		return err
 	}
-	used := false
+	inUse := false
 	for _, c := range all {
 		if d.followed(c) {
-			used = true
+			inUse = true
 			continue
 		}
 		if _, err := d.runtime.RemoveContainer(ctx, &api.RemoveContainerRequest{ContainerId: c.Id}); unlessGone(err) != nil {
 			return failed("remove a container", err)
 		}
 	}
-	if used {
+	if inUse {
 		return nil
 	}
+	return d.removePod(ctx, p)
+}
+
+// removePod removes a pod with its containers.
+func (d *Driver) removePod(ctx context.Context, p *api.PodSandbox) error {
 	if _, err := d.runtime.StopPodSandbox(ctx, &api.StopPodSandboxRequest{PodSandboxId: p.Id}); unlessGone(err) != nil {
 		return failed("stop a pod", err)
 	}
@@ -224,7 +229,7 @@ func (d *Driver) tidyPod(ctx context.Context, p *api.PodSandbox) error {
 	if err := errors.Join(podnet.Reclaim(p.Labels[labelNetwork]), removeCgroup(p.Labels[labelCgroup])); err != nil {
 		return err
 	}
-	_, err = d.runtime.RemovePodSandbox(ctx, &api.RemovePodSandboxRequest{PodSandboxId: p.Id})
+	_, err := d.runtime.RemovePodSandbox(ctx, &api.RemovePodSandboxRequest{PodSandboxId: p.Id})
 	return failed("remove a pod", unlessGone(err))
 }
 

@@ -102,7 +102,10 @@ func (r *runtime) describe(ctx context.Context) (*facts, error) {
 	// Before version 2, containerd tells its handlers and their cgroup driver only as a part of its configuration.
 	var config struct {
 		Containerd struct {
-			Runtimes map[string]struct{ Options struct{ SystemdCgroup bool } }
+			Runtimes map[string]struct {
+				Options    struct{ SystemdCgroup bool }
+				CNIConfDir string
+			}
 		}
 	}
 	_ = json.Unmarshal([]byte(state.Info["config"]), &config) // other runtimes have other formats
@@ -114,10 +117,38 @@ func (r *runtime) describe(ctx context.Context) (*facts, error) {
 	f.handlers = append(f.handlers, seq.Map(state.RuntimeHandlers, (*api.RuntimeHandler).GetName)...)
 	slices.Sort(f.handlers)
 	f.handlers = slices.DeleteFunc(slices.Compact(f.handlers), func(name string) bool { return name == "" })
+	if other := otherNetwork(state); other != "" { // only handlers with networks of their own are left
+		f.handlers = slices.DeleteFunc(f.handlers, func(name string) bool { return config.Containerd.Runtimes[name].CNIConfDir == "" })
+		if len(f.handlers) == 0 {
+			return nil, fmt.Errorf("%s puts pods into the CNI network %q: give it one of the type steppe whose file's name sorts first, "+
+				"as the manual's page on the cri driver shows", version.RuntimeName, other)
+		}
+	}
 	if told, err := r.RuntimeConfig(ctx, &api.RuntimeConfigRequest{}); err == nil && told.Linux != nil {
 		f.systemd = told.Linux.CgroupDriver == api.CgroupDriver_SYSTEMD
 	}
 	return f, nil
+}
+
+// otherNetwork returns the name of containerd's default CNI network if that is not Steppe's. Other runtimes do not tell.
+func otherNetwork(state *api.StatusResponse) string {
+	type plugin struct{ Network struct{ Type string } }
+	var cni struct {
+		Networks []struct {
+			IFName string
+			Config struct {
+				Name    string
+				Plugins []plugin
+			}
+		}
+	}
+	_ = json.Unmarshal([]byte(state.Info["cniconfig"]), &cni) // without it, a wrong network shows when a pod starts
+	for _, n := range cni.Networks {
+		if n.IFName == "eth0" && !slices.ContainsFunc(n.Config.Plugins, func(p plugin) bool { return p.Network.Type == "steppe" }) {
+			return n.Config.Name
+		}
+	}
+	return ""
 }
 
 // errNoSignals is the error for a container that signal has no way to reach.

@@ -164,3 +164,12 @@ func serviceTrouble(a *model.AllocListStub) string {
 	}
 	return ""
 }
+
+// stopping describes an instance that runs although it should not.
+func stopping(a *model.AllocListStub) Instance {
+	state := a.ClientStatus + " (stopping)"
+	if why := standing.AllocNotice(a, standing.CannotStop); why != "" {
+		state += ": " + why
+	}
+	return Instance{AllocListStub: a, State: state, Phase: Stopping}
+}

@@ -294,7 +294,7 @@ func (p *Progress) collect(v *View) {
 		}
 		if a.DesiredStatus != model.DesiredRun {
 			if a.ClientStatus == model.ClientRunning || a.ClientStatus == model.ClientPending {
-				p.Instances = append(p.Instances, Instance{AllocListStub: a, State: a.ClientStatus + " (stopping)", Phase: Stopping})
+				p.Instances = append(p.Instances, stopping(a))
 			}
 			continue
 		}

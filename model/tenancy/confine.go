@@ -30,11 +30,12 @@ func FootprintTask(g *model.TaskGroup, t *model.Task) footprint.Task {
 func (n *Namespace) admitsTasks(job *model.Job, g *model.TaskGroup) error {
 	c := n.Capabilities
 	for _, t := range g.Tasks {
-		if !n.AllowsDriver(t.Driver) {
+		switch {
+		case !t.InPod() && !n.AllowsDriver(t.Driver):
 			return n.refuseDriver(job, g, t)
-		}
-		if t.InPod() && c != nil && slices.Contains(c.DisabledTaskDrivers, footprint.CRI) {
-			return n.refuse(job, "it does not allow driver %q, which the runtime of task %q in group %q needs", footprint.CRI, t.Name, g.Name)
+		case t.InPod() && !n.AllowsDriver(footprint.CRI):
+			return n.refuse(job, "it does not allow driver %q, which runs task %q in group %q as a pod of another runtime%s",
+				footprint.CRI, t.Name, g.Name, listed(c.EnabledTaskDrivers))
 		}
 	}
 	for _, net := range g.Networks {

@@ -3,16 +3,23 @@ package tenancy
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
+// maxMappedID is the highest user or group that a user namespace has.
+const maxMappedID = 65535
+
+// UserNamespaces reports whether the namespace has the rule user_namespaces. n may be nil.
+func (n *Namespace) UserNamespaces() bool { return n != nil && n.rules().UserNamespaces }
+
 // MapsUsers reports whether the namespace's rule puts the containers of a job into user namespaces. It spares only a job that
 // cannot obey, which must be older than the rule, and of which Warnings tells. n may be nil.
 func (n *Namespace) MapsUsers(job *model.Job) bool {
-	if n == nil || job == nil || !n.rules().UserNamespaces {
+	if job == nil || !n.UserNamespaces() {
 		return false
 	}
 	return !slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool {
@@ -35,6 +42,11 @@ func UserNamespaceProblem(g *model.TaskGroup, t *model.Task) string {
 		return "a task in a pod of another runtime cannot have a user namespace: remove runtime (runtimeClassName)"
 	}
 	conflicts := footprint.UserNamespaceConflicts(FootprintTask(g, t))
+	for _, id := range slices.Concat(strings.Split(t.User, ":"), footprint.Texts(t.Config["group_add"]), footprint.Texts(t.Config["fs_group"])) {
+		if n, _ := strconv.ParseFloat(id, 64); n > maxMappedID { // a number from JSON may have an exponent
+			conflicts = append(conflicts, fmt.Sprintf("the user or group %.0f, because its IDs end at %d", n, maxMappedID))
+		}
+	}
 	for _, m := range t.VolumeMounts {
 		if v := g.Volumes[m.Volume]; v != nil && v.NFS != "" && !v.ReadOnly && !m.ReadOnly {
 			conflicts = append(conflicts, fmt.Sprintf("the NFS volume %q for writing", m.Volume))

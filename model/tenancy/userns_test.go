@@ -24,6 +24,7 @@ func TestNoJobEscapesTheRuleOnUserNamespaces(t *testing.T) {
 		{"docker", config{"userns": false}, "cannot turn it off"},
 		{"docker", config{"userns_mode": "${meta.mode}"}, "cannot turn it off"},
 		{"docker", config{"privileged": "${meta.root}"}, "privileged"},
+		{"docker", config{"group_add": []string{"100000"}}, "the user or group 100000"},
 		{"docker", config{"pid_mode": "host"}, "pid_mode"},
 		{"docker", config{"network_mode": "host"}, "the node's network"},
 		{"docker", config{"cap_add": []string{"NET_ADMIN"}}, "NET_ADMIN"},

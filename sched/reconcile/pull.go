@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/tenancy"
 )
 
 // maxPullNodes limits how many nodes pre-pull the images of one group. Further nodes pull when their instance
@@ -12,8 +13,9 @@ import (
 const maxPullNodes = 32
 
 // NewImages lists the tasks of a group whose image may differ from the one that an allocation runs.
-// An image that a task loads from its own files is not pulled.
-func NewImages(g *model.TaskGroup, a *model.Allocation) []*model.Task {
+// An image that a task loads from its own files is not pulled. Nodes may refuse an image that they have run before if the namespace
+// has rules on containers (checked) or the task a user namespace, so it then counts as new.
+func NewImages(g *model.TaskGroup, a *model.Allocation, checked bool) []*model.Task {
 	had := map[string]string{}
 	if old := Find(a.Job, a.TaskGroup); old != nil {
 		for _, t := range old.Tasks {
@@ -23,7 +25,7 @@ func NewImages(g *model.TaskGroup, a *model.Allocation) []*model.Task {
 	var out []*model.Task
 	for _, t := range g.Tasks {
 		image, _ := t.Config["image"].(string)
-		if image != "" && t.Config["load"] == nil && (image != had[t.Name] || strings.Contains(image, "${")) {
+		if image != "" && t.Config["load"] == nil && (checked || tenancy.AsksUserNamespace(t) || image != had[t.Name] || strings.Contains(image, "${")) {
 			out = append(out, t)
 		}
 	}
@@ -36,7 +38,7 @@ func (r *reconciler) pullNodes(g *model.TaskGroup, allocs []*model.Allocation) [
 	var nodes []string
 	needed := false
 	for _, a := range allocs {
-		if a.Terminal() || a.ClientStatus != model.ClientRunning || !r.outdated(a) || len(NewImages(g, a)) == 0 {
+		if a.Terminal() || a.ClientStatus != model.ClientRunning || !r.outdated(a) || len(NewImages(g, a, r.in.ChecksImages)) == 0 {
 			continue
 		}
 		needed = true

@@ -64,6 +64,8 @@ type Input struct {
 	NewID      func() string
 	// Pulls makes an update wait until nodes have pulled its images.
 	Pulls bool
+	// ChecksImages extends that to images whose names stay the same, because nodes check them against rules of the namespace.
+	ChecksImages bool
 	// Waits holds, by name, the groups that are waiting for their dependencies.
 	Waits map[string]Wait
 	// Tied, if set, reports whether a volume pins an allocation's replacement to the same node, in a version of the job.

@@ -35,6 +35,9 @@ func (s *Set) PullAhead(ctx context.Context, r *msg.PullAheadRequest) (*msg.Pull
 	if !known || !pulls || !driver.Caps.Images {
 		return &msg.PullAheadResponse{}, nil
 	}
+	if r.MapsUsers {
+		config["userns"] = true
+	}
 	b.Caps = driver.Caps
 	encoded, err := driver.Schema.Decode(config, hook.NewEnv(b).Vars())
 	if err != nil {
@@ -42,7 +45,7 @@ func (s *Set) PullAhead(ctx context.Context, r *msg.PullAheadRequest) (*msg.Pull
 	}
 	want := &plugins.ImagePull{Digest: r.Digest, AskLogin: r.Login == nil, Trust: (*plugins.ImageTrust)(r.Trust), Task: &plugins.TaskConfig{
 		ID: b.TaskID, Name: r.Task, AllocID: r.Alloc.ID, Namespace: r.Alloc.Namespace, JobID: r.Job.ID, JobName: r.Job.Name, GroupName: b.Group.Name,
-		Msgpack: encoded, Confined: r.Job.Confined,
+		Msgpack: encoded, User: b.Task.User, Confined: r.Job.Confined,
 	}}
 	if r.Login != nil {
 		want.Username, want.Password = r.Login.Username, r.Login.Password

@@ -38,6 +38,9 @@ func (r *Runner) ask(ctx context.Context, f func()) error {
 // Restart restarts the named task, or every running task if name is empty. With all, tasks that have ended start
 // again too. It returns once the restarts have begun.
 func (r *Runner) Restart(ctx context.Context, name string, all bool) error {
+	if err := r.checkRestart(ctx, name); err != nil {
+		return err
+	}
 	var refused error
 	err := r.ask(ctx, func() {
 		t, err := r.find(name)
@@ -88,6 +91,7 @@ type Live struct {
 	Driver string
 	ID     string
 
+	spec     *model.Task
 	instance *instance
 }
 
@@ -113,7 +117,7 @@ func (r *Runner) Live(ctx context.Context, name string) ([]Live, error) {
 		}
 		for _, t := range r.tasks {
 			if t.running != nil && (name == "" || t.task.Name == name) {
-				out = append(out, Live{Task: t.task.Name, Driver: t.task.Driver, ID: t.running.id, instance: t.running})
+				out = append(out, Live{Task: t.task.Name, Driver: t.task.Driver, ID: t.running.id, spec: t.task, instance: t.running})
 			}
 		}
 	})

@@ -105,6 +105,8 @@ type Deps struct {
 	FetchDisk func(ctx context.Context, allocID, from string, read func(io.Reader) error) error
 	// Sweep kills the processes that are left in a task's control group when no driver knows the task any more.
 	Sweep func(allocID, task string) error
+	// End kills a task whose driver is gone, and reports whether it has certainly ended. It may be nil.
+	End func(context.Context, *plugins.TaskConfig) bool
 	// KeepLogs is called before an allocation's directory is removed, which an error prevents. It may be nil.
 	KeepLogs func(context.Context, *Runner) error
 	// Processes returns the process ids of a task. It may be nil.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/driverset"
@@ -22,6 +23,7 @@ type machine struct {
 	block    chan struct{}        // starts wait for it, when set
 	foreign  bool                 // the driver writes into pipes
 	driver   *driverset.Driver    // the process that lives now
+	removed  atomic.Bool          // the agent no longer has the driver
 	gone     chan struct{}
 	up       chan struct{} // closed while a process lives
 }
@@ -71,7 +73,7 @@ func (m *machine) Use(context.Context, string) {}
 
 // Get implements Drivers.
 func (m *machine) Get(ctx context.Context, name string) (*driverset.Driver, error) {
-	if name != "fake" {
+	if name != "fake" || m.removed.Load() {
 		return nil, fmt.Errorf("%w: %q", driverset.ErrUnknown, name)
 	}
 	for {

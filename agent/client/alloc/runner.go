@@ -55,6 +55,9 @@ type Runner struct {
 	suspensions atomic.Int32 // callers of Suspend that have not resumed
 	moved       []movedPort  // ports whose address has changed since the agent last ran
 
+	// rules is nil until the servers have repeated or changed the assignment.
+	rules atomic.Pointer[rules]
+
 	// Only the loop uses these.
 	ctx       context.Context // ends when the agent shuts down
 	core      *Core
@@ -107,6 +110,8 @@ type instance struct {
 	hooked   atomic.Bool   // its pre_stop hook has begun
 	killBy   time.Time     // when its kill timeout ends; only the loop uses it
 
+	// endReview cancels the check of its image against the namespace's rules. It may be nil, and only the loop uses it.
+	endReview func()
 	// process is the driver process that has started or recovered this run of the task.
 	process atomic.Pointer[driverset.Driver]
 }

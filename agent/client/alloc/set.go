@@ -197,6 +197,7 @@ func (s *Set) admit(a *msg.AssignedAlloc) (fresh *Runner, changed bool, err erro
 	var have *msg.AssignedAlloc
 	if r != nil {
 		have = r.Assigned()
+		defer r.followRules(a.Trust, a.MapsUsers)
 	}
 	verdict, err := Judge(have, a, s.strays[a.Alloc.ID] != nil)
 	switch {

@@ -323,4 +323,5 @@ func (r *Runner) watch(index int, in *instance) {
 	}
 	t.gone = make(chan struct{})
 	r.follow(t, in)
+	r.review(t)
 }

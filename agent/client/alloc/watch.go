@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -63,7 +64,7 @@ func (f *follower) once(ctx context.Context) (seen task.Observed, over bool) {
 	d, err := f.r.deps.Drivers.Get(ctx, f.driver)
 	switch {
 	case errors.Is(err, driverset.ErrUnknown):
-		return f.lost(err), true
+		return f.lost(ctx, err), true
 	case err != nil:
 		wake.Sleep(ctx, retryPause)
 		return seen, false
@@ -78,6 +79,9 @@ func (f *follower) once(ctx context.Context) (seen task.Observed, over bool) {
 	f.in.process.Store(d)
 	if !isClosed(f.in.known) {
 		close(f.in.known)
+		if f.in.restored {
+			f.r.notify(f.index, f.in, standing.CannotStop, "")
+		}
 	}
 	result, err := d.WaitTask(ctx, f.in.id)
 	if err == nil {
@@ -146,8 +150,14 @@ func (f *follower) vanished(ctx context.Context, d *driverset.Driver, why error)
 	return task.Observed{Kind: task.Vanished, Err: fmt.Sprintf("task could not be found again: %v", why)}
 }
 
-// lost kills a task whose driver is no longer available on this node.
-func (f *follower) lost(why error) task.Observed {
+// lost kills a task whose driver is no longer available on this node. One that may outlive that counts as running until the agent
+// has the driver again or the machine has rebooted, because the servers would give its volumes to another.
+func (f *follower) lost(ctx context.Context, why error) task.Observed {
+	if end := f.r.deps.End; !f.r.deps.Boot && (end == nil || !end(ctx, f.in.handle.Config)) {
+		f.r.notify(f.index, f.in, standing.CannotStop, fmt.Sprintf("cannot be watched or stopped until the agent has its driver again, or the machine reboots: %v", why))
+		<-ctx.Done()
+		return task.Observed{}
+	}
 	f.r.sweep(f.name)
 	return task.Observed{Kind: task.Exited, Err: fmt.Sprintf("task was ended: %v", why)}
 }
@@ -187,6 +197,9 @@ func (r *Runner) kill(ctx context.Context, t *taskRun, a task.Action) {
 			if ctx.Err() == nil {
 				r.log.Warn("cannot stop a task, trying again", "task", name, "error", err)
 			}
+			if ctx.Err() == nil && !errors.Is(err, plugins.ErrUnavailable) { // the driver's process is back in a moment
+				r.notify(t.index, in, standing.CannotStop, "cannot be stopped yet: "+r.mask(err.Error()))
+			}
 			wake.Sleep(ctx, retryPause)
 		}
 	})
@@ -221,6 +234,9 @@ func (r *Runner) dispose(ctx context.Context, t *taskRun) {
 		return
 	}
 	close(in.ended)
+	if in.endReview != nil {
+		in.endReview()
+	}
 	if in.unfollow != nil {
 		in.unfollow()
 	}

@@ -97,16 +97,22 @@ func start(t *testing.T, dir, path, mode string, patience time.Duration) *node {
 		cfg.Plugins = []string{"cards"}
 	}
 	n.Set = New(cfg)
+	n.stop = run(t, n.Set)
+	return n
+}
+
+// run runs a Set until the test ends or stop is called, and waits until it is ready.
+func run(t *testing.T, s *Set) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
-	wg.Go(func() { _ = n.Run(ctx) })
-	n.stop = func() {
+	wg.Go(func() { _ = s.Run(ctx) })
+	stop = func() {
 		cancel()
 		wg.Wait()
 	}
-	t.Cleanup(n.stop)
-	<-n.Ready()
-	return n
+	t.Cleanup(stop)
+	<-s.Ready()
+	return stop
 }
 
 func grant(name, id string) []*model.AllocatedDeviceResource {

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -76,15 +75,7 @@ func startKubelet(t *testing.T, dir string, patience time.Duration) *kubeletNode
 		CDIDirs: []string{dir}, KubeletDir: dir, File: filepath.Join(dir, "saved"), Patience: patience,
 		Changed: func() {}, Logger: slog.New(slog.DiscardHandler),
 	})}
-	ctx, cancel := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	wg.Go(func() { _ = n.Run(ctx) })
-	n.stop = func() {
-		cancel()
-		wg.Wait()
-	}
-	t.Cleanup(n.stop)
-	<-n.Ready()
+	n.stop = run(t, n.Set)
 	return n
 }
 

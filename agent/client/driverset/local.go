@@ -153,6 +153,14 @@ func (l *Local) Find(ctx context.Context) (*Found, error) {
 	return found, nil
 }
 
+// Settle ends the pods of a runtime that the agent has used and no longer has. Call it before any task is restored.
+func (l *Local) Settle(ctx context.Context, found *Found) error {
+	if found.Aliases[cri.Name] == "" {
+		return cri.Leave(ctx, l.SocketDir)
+	}
+	return cri.Join(ctx, l.SocketDir, l.config(container.Name))
+}
+
 // hasPods reports whether the container driver is to be connected to another runtime.
 func (l *Local) hasPods() bool {
 	_, configured := l.Blocks[cri.Name]

@@ -1,13 +1,17 @@
 package driverset
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"syscall"
 
+	"github.com/steppe-project/steppe/drivers/shim"
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
+	"github.com/steppe-project/steppe/drivers/shim/tasks"
+	"github.com/steppe-project/steppe/plugins"
 )
 
 // Sweep kills all processes in a task's cgroup and removes the cgroup. If task is "", it does so for every task of
@@ -41,6 +45,15 @@ func Sweep(allocID, task string) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// End kills a task without its driver. It returns false if the task may be out of reach, as the container of another daemon is.
+func End(ctx context.Context, c *plugins.TaskConfig) bool {
+	if held, err := shim.Load(tasks.ControlDir(c)); err == nil {
+		defer held.Release()
+		return held.Kill(ctx) == nil
+	}
+	return len(Processes(c.AllocID, c.Name)) > 0 && Sweep(c.AllocID, c.Name) == nil
 }
 
 // RemoveGroups removes the parent cgroups of tasks if they are empty. It skips those that it has no permission to

@@ -31,6 +31,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/csi"
 	"github.com/steppe-project/steppe/agent/client/driverset"
 	"github.com/steppe-project/steppe/agent/client/network"
+	"github.com/steppe-project/steppe/drivers/cri"
 	"github.com/steppe-project/steppe/drivers/network/bridge"
 	"github.com/steppe-project/steppe/internal/subpath"
 )
@@ -74,6 +75,9 @@ func Remove(ctx context.Context, c Client) error {
 		return err
 	}
 	defer place.Close()
+	if err := cri.Leave(ctx, c.StateDir); err != nil {
+		return err
+	}
 	if err := c.stopTasks(ctx); err != nil {
 		return err
 	}

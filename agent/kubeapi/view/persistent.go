@@ -52,7 +52,7 @@ func (r *Reader) volume(v *corev1.PersistentVolume) {
 	bound := v.Spec.ClaimRef != nil
 	for row := range r.snap.ObjectsOfKind("", claimKind, "") {
 		mentions := bytes.Contains(row.Manifest, []byte(v.Name)) || strings.Contains(row.Memo[kube.MemoVolumes], v.Name)
-		likely := mentions || offers(r.snap.NodesOffering(row.Key.Name), row.Key.Name, v)
+		likely := mentions || directoryOf(v) != "" && offers(r.snap.NodesOffering(row.Key.Name), row.Key.Name, v)
 		if likely && r.boundVolume(r.manifest(row).(*corev1.PersistentVolumeClaim)) == v.Name {
 			bound = true
 			dependsOn(v, row.ModifyIndex)
@@ -85,19 +85,22 @@ func (r *Reader) boundVolume(c *corev1.PersistentVolumeClaim) string {
 
 // offers reports whether one of the nodes has the directory of a PersistentVolume as its host_volume of that name.
 func offers(nodes []*model.Node, name string, v *corev1.PersistentVolume) bool {
-	var dir string
-	switch {
-	case v.Spec.HostPath != nil:
-		dir = v.Spec.HostPath.Path
-	case v.Spec.Local != nil:
-		dir = v.Spec.Local.Path
-	default:
-		return false
-	}
+	dir := directoryOf(v)
 	for _, n := range nodes {
-		if path.Clean(n.HostVolumes[name].Path) == path.Clean(dir) {
+		if dir != "" && path.Clean(n.HostVolumes[name].Path) == path.Clean(dir) {
 			return true
 		}
 	}
 	return false
+}
+
+// directoryOf returns the path of a PersistentVolume on its node, or "" if it is of another kind.
+func directoryOf(v *corev1.PersistentVolume) string {
+	switch {
+	case v.Spec.HostPath != nil:
+		return v.Spec.HostPath.Path
+	case v.Spec.Local != nil:
+		return v.Spec.Local.Path
+	}
+	return ""
 }

@@ -22,6 +22,8 @@ type PullAheadRequest struct {
 	Login *RegistryLogin
 	// Trust is set if the namespace demands signed images.
 	Trust *images.Trust `msg:",omitempty"`
+	// MapsUsers is set if the namespace puts the task into a user namespace.
+	MapsUsers bool `msg:",omitempty"`
 }
 
 // PullAheadResponse is empty if the task has no image to pull ahead.

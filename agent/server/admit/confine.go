@@ -3,6 +3,7 @@ package admit
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -52,6 +53,13 @@ func isStatic(a *model.Allocation, port int) bool {
 // checkUserNamespaces refuses a task that asks for a user namespace and cannot have one.
 func checkUserNamespaces(snap *state.Snapshot, job *model.Job) error {
 	for _, g := range job.TaskGroups {
+		for _, t := range g.Tasks {
+			// Only the node knows the values of variables, and whether its podman is a plugin with other words for userns.
+			open := strings.Contains(fmt.Sprint(t.Config["userns"], t.Config["userns_mode"]), "${") || t.Driver == "podman" && t.Config["userns_mode"] == nil
+			if _, err := footprint.UserNamespace(t.Config); err != nil && !open && footprint.Driver(t.Driver) == footprint.Container {
+				return model.Errorf(model.CodeInvalid, "task %q in group %q: %w", t.Name, g.Name, err)
+			}
+		}
 		for _, t := range seq.Select(g.Tasks, tenancy.AsksUserNamespace) {
 			if problem := tenancy.UserNamespaceProblem(g, t); problem != "" {
 				return model.Errorf(model.CodeInvalid, "task %q in group %q has userns = true (hostUsers: false), and %s", t.Name, g.Name, problem)

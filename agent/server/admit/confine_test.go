@@ -1,6 +1,7 @@
 package admit
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -173,6 +174,32 @@ func TestWarningsAboutTheBoundary(t *testing.T) {
 		txn.Put(changed)
 		if got := strings.Join(confinementWarnings(&txn.Snapshot, changed, before), "\n"); !strings.Contains(got, c.changed) || c.changed == "" && got != "" {
 			t.Errorf("%s, once changed: %q", name, got)
+		}
+	}
+}
+
+func TestUserNamespaceThatCannotStartIsRefused(t *testing.T) {
+	type config = map[string]any
+	s := newStage()
+	s.Must(&fsm.FeatureLevel{Level: feature.Newest})
+	for _, c := range []struct {
+		user   string
+		config config
+		want   string
+	}{
+		{"65535:65535", config{"userns": true}, "<nil>"},
+		{"100000", config{"userns_mode": "${meta.mode}"}, "<nil>"},
+		{"100000", config{"userns": true}, "the user or group 100000"},
+		{"app:65536", config{"userns": true}, "the user or group 65536"},
+		{"", config{"userns": true, "group_add": []any{"70000"}}, "the user or group 70000"},
+		{"", config{"userns": true, "fs_group": 2e9}, "the user or group 2000000000"},
+		{"", config{"userns": true, "userns_mode": "host"}, "contradicts"},
+		{"", config{"userns": "yes"}, "not supported"},
+	} {
+		job := jobWith("docker", "image", "x")
+		job.TaskGroups[0].Tasks[0].User, job.TaskGroups[0].Tasks[0].Config = c.user, c.config
+		if _, err := msg.JobRegister.Call(t.Context(), s.call, &msg.JobRegisterRequest{Job: job}); !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("user %q with %v: got %v, want %s", c.user, c.config, err, c.want)
 		}
 	}
 }

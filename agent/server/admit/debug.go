@@ -69,6 +69,10 @@ func debugTask(ctx context.Context, snap *state.Snapshot, a *model.Allocation, a
 	}
 	job := a.Job.Copy()
 	g := job.Group(a.TaskGroup)
+	if handler, _ := footprint.Handler(g.Tasks[0].Driver, g.Tasks[0].Config); handler != "" {
+		return nil, model.Errorf(model.CodeInvalid,
+			"a debug container cannot join a pod of the runtime %q: use kubectl exec, or add a container with your tools to its template", handler)
+	}
 	t := model.NewTask(g)
 	t.Name, t.Driver, t.User = asked.Name, "docker", asked.User
 	t.Config, t.Env = asked.Config, asked.Env

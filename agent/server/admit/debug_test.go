@@ -32,6 +32,7 @@ func TestDebugTaskGivesNoMoreRights(t *testing.T) {
 		{"default", config{}, config{"cap_add": []any{"sys_ptrace"}}, acl.SubmitJob, "<nil>"},
 		{"default", config{}, config{"privileged": true}, acl.SubmitJob, "alloc-node-exec"},
 		{"default", config{"privileged": true}, config{"pid_mode": "task:t"}, acl.SubmitJob, "alloc-node-exec"},
+		{"default", config{"runtime": "runsc"}, config{}, acl.SubmitJob, "use kubectl exec"},
 		{"strict", config{}, config{}, acl.SubmitJob, "no_root"},
 	} {
 		job := web()

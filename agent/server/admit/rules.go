@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/routing/tags"
+	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
@@ -117,13 +118,19 @@ func hostViolations(snap *state.Snapshot, ns *tenancy.Namespace, job *model.Job)
 	return slices.Compact(list)
 }
 
-// ruleWarnings names the rules that a stored job breaks.
+// ruleWarnings names the rules that a stored job or its running instances break.
 func ruleWarnings(snap *state.Snapshot, job *model.Job) []string {
 	ns := snap.Namespace(job.Namespace)
 	if ns == nil {
 		return nil
 	}
-	return firstViolations(append(ns.Warnings(job), hostViolations(snap, ns, job)...))
+	var allocs []*model.AllocListStub
+	if ns.Capabilities.RestrictsContainers() {
+		for a := range snap.AllocsByJob(job.Namespace, job.ID) {
+			allocs = append(allocs, a.Stub(false, true))
+		}
+	}
+	return firstViolations(slices.Concat(ns.Warnings(job), hostViolations(snap, ns, job), standing.Notices(allocs)))
 }
 
 // storedViolations checks a namespace's existing jobs against its new rules, and returns one violation for each job that breaks them.

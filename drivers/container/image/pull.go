@@ -66,7 +66,7 @@ func (s *Store) Pull(ctx context.Context, r Request, report func(Progress)) (*Im
 		if t := r.Tenant; t != nil && t.Exempt {
 			err = s.Keep(img.Digest, t.Namespace)
 		}
-		if img.Meets(r.Trust) {
+		if img.Meets(n, r.Trust) {
 			return img, joinErrors(err, s.touch(img.Digest))
 		}
 		if img.Loaded && !r.Fresh && !r.Local {
@@ -168,7 +168,7 @@ func (s *Store) wait(ctx context.Context, key string, p *pull, report func(Progr
 func (s *Store) pull(ctx context.Context, n Name, auth *registry.Credentials, p *pull) (*Image, error) {
 	var failed error
 	here, err := s.Find(n.String())
-	impatient := err == nil && here.Serves(p.tenant) && here.Meets(p.trust)
+	impatient := err == nil && here.Serves(p.tenant) && here.Meets(n, p.trust)
 	for _, m := range s.o.Registries[n.Host].Mirrors {
 		src, err := s.mirror(ctx, m, n, impatient)
 		if err == nil {
@@ -211,7 +211,7 @@ func (s *Store) pullFrom(ctx context.Context, src *registry.Client, n Name, p *p
 	}
 	img, err := s.install(ctx, c, []string{n.String()}, p)
 	if err == nil {
-		err = s.noteSigner(img.Digest, signer)
+		err = s.noteSigner(n, img.Digest, signer)
 	}
 	if err == nil {
 		img, err = s.grant(img.Digest, p.owner)

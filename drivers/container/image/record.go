@@ -27,7 +27,7 @@ type record struct {
 	// Boot holds the boot ID until the image's files are synced. A record with another boot's ID is discarded.
 	Boot string `json:",omitempty"`
 	audience
-	// Signers are the IDs of the keys whose signatures this node has checked.
+	// Signers are the signatures that this node has checked, as signedIn writes them.
 	Signers []string `json:",omitempty"`
 
 	use *use

@@ -41,11 +41,14 @@ func keysOf(t *plugins.ImageTrust) (keys []signing.Key) {
 	return keys
 }
 
-// Meets reports whether the image is known to meet t, which may be nil. It asks no registry.
-func (i *Image) Meets(t *plugins.ImageTrust) bool {
+// Meets reports whether the image is known to meet t, which may be nil, under a name. It asks no registry.
+func (i *Image) Meets(n Name, t *plugins.ImageTrust) bool {
 	return t == nil || slices.Contains(t.Digests, i.Digest) ||
-		slices.ContainsFunc(keysOf(t), func(k signing.Key) bool { return slices.Contains(i.signers, k.ID) })
+		slices.ContainsFunc(keysOf(t), func(k signing.Key) bool { return slices.Contains(i.signers, signedIn(n, k.ID)) })
 }
+
+// signedIn is how a record notes a signature. It counts only for its repository, where a node without the record would look for it.
+func signedIn(n Name, keyID string) string { return n.repository() + " " + keyID }
 
 // refuseLoaded explains why an image that the cluster holds cannot run.
 func refuseLoaded(ref string, img *Image) error {
@@ -63,7 +66,7 @@ func (s *Store) checkSignature(ctx context.Context, src *registry.Client, n Name
 	if err != nil || img.Digest != c.digest {
 		img = &Image{Digest: c.digest, Manifest: c.manifest}
 	}
-	if img.Meets(t) {
+	if img.Meets(n, t) {
 		return "", nil
 	}
 	keys := keysOf(t)
@@ -88,31 +91,39 @@ func (s *Store) checkSignature(ctx context.Context, src *registry.Client, n Name
 	return "", untrusted(fmt.Sprintf("%s. To allow it: cosign sign --key KEY %s@%s", text, n.repository(), img.Digest))
 }
 
+// maxOtherImages limits how many images of a repository are checked for a hint.
+const maxOtherImages = 5
+
 // movedTag says what points to a tag that was moved after its image had been signed. A signature does not name its tag, so only a node
 // that has the earlier image can be sure.
 func (s *Store) movedTag(ctx context.Context, src *registry.Client, n Name, t *plugins.ImageTrust) string {
 	if n.Digest != "" {
 		return ""
 	}
-	if before, err := s.Find(n.String()); err == nil && before.Meets(t) {
+	if before, err := s.Find(n.String()); err == nil && before.Meets(n, t) {
 		return fmt.Sprintf(": the tag was moved to it from %.19s, which is signed", before.Digest)
 	}
 	ctx, cancel := context.WithTimeout(ctx, tagsTimeout)
 	defer cancel()
 	tags, _ := src.Tags(ctx) // only for the hint
-	if slices.ContainsFunc(tags, func(tag string) bool { return strings.HasPrefix(tag, "sha256-") }) {
+	tags = seq.Select(tags, func(tag string) bool { return strings.HasPrefix(tag, "sha256-") && !strings.HasSuffix(tag, ".att") })
+	signed := func(tag string) bool { // the tag of a bundle may hold only attestations
+		_, err := cosign.Verify(ctx, src, strings.Replace(strings.TrimSuffix(tag, ".sig"), "-", ":", 1), keysOf(t))
+		return err == nil
+	}
+	if slices.ContainsFunc(tags[:min(len(tags), maxOtherImages)], signed) {
 		return ": other images of this repository are, so the tag may have been moved after signing"
 	}
 	return ""
 }
 
 // noteSigner stores that a key has signed an image, so that later starts need no registry. It does nothing for an empty ID.
-func (s *Store) noteSigner(digest, signer string) error {
+func (s *Store) noteSigner(n Name, digest, signer string) error {
 	return s.amend(digest, func(r *record) bool {
-		if signer == "" || slices.Contains(r.Signers, signer) {
+		if signer == "" || slices.Contains(r.Signers, signedIn(n, signer)) {
 			return false
 		}
-		r.Signers = append(slices.Clip(r.Signers), signer)
+		r.Signers = append(slices.Clip(r.Signers), signedIn(n, signer))
 		return true
 	})
 }

@@ -28,7 +28,7 @@ func pulls(t *testing.T, s *Store, r Request, want string) {
 	r.Tenant = teamA
 	img, err := s.Pull(t.Context(), r, nil)
 	if strings.HasPrefix(want, "sha256:") {
-		if err != nil || img.Digest != want || !img.Meets(r.Trust) {
+		if n, _ := r.name(); err != nil || img.Digest != want || !img.Meets(n, r.Trust) {
 			t.Fatalf("%s: %+v, %v; want %s", r.Ref, img, err, want)
 		}
 	} else if !Untrusted(err) || plugins.IsRecoverable(err) || !strings.Contains(err.Error(), want) {
@@ -60,7 +60,9 @@ func TestOnlySignedImagesArePulled(t *testing.T) {
 	t.Log("the tag moves to an unsigned image")
 	third := r.Push("web", "1", tarOf(t, file{name: "third"}))
 	pulls(t, s, Request{Ref: web.Ref, Fresh: true, Trust: web.Trust}, "the tag was moved to it from "+second[:19])
-	r.Files.Store("web/tags/list", []byte(`{"tags": ["1", "sha256-00.sig"]}`))
+	r.Files.Store("web/tags/list", []byte(`{"tags": ["1", "sha256-00"]}`)) // as for an attestation
+	pulls(t, open(t, Options{}), web, "is not signed. To allow it")
+	r.Files.Store("web/tags/list", fmt.Appendf(nil, `{"tags": ["1", "sha256-00", "sha256-%s.sig"]}`, strings.TrimPrefix(second, "sha256:")))
 	pulls(t, open(t, Options{}), web, "the tag may have been moved")
 	pulls(t, s, Request{Ref: web.Ref, Digest: third, Trust: &plugins.ImageTrust{Digests: []string{third}}}, third)
 
@@ -73,6 +75,17 @@ func TestOnlySignedImagesArePulled(t *testing.T) {
 	if _, err := s.Pull(t.Context(), Request{Ref: web.Ref, Trust: trusting(other)}, nil); !plugins.IsRecoverable(err) {
 		t.Errorf("with another key and no registry: %v, want an error that is tried again", err)
 	}
+}
+
+func TestSignatureCountsOnlyInItsRepository(t *testing.T) {
+	r, host := signingRegistry(t)
+	key, layer, s := imagetest.NewKey(), tarOf(t, file{name: "a"}), open(t, Options{})
+	digest := r.Push("web", "1", layer)
+	r.Sign("web", digest, key)
+	r.Push("copy", "1", layer)
+	pulls(t, s, Request{Ref: host + "/web:1", Trust: trusting(key)}, digest)
+	pulls(t, s, Request{Ref: host + "/copy:1", Trust: trusting(key)}, "is not signed")
+	pulls(t, s, Request{Ref: host + "/copy@" + digest, Trust: trusting(key)}, "is not signed")
 }
 
 func TestSignedIndex(t *testing.T) {

@@ -158,6 +158,16 @@ func (r *Runtime) Pods() ([]*api.PodSandbox, error) {
 	return list.GetItems(), err
 }
 
+// Images returns the names of the runtime's images.
+func (r *Runtime) Images() string {
+	r.t.Helper()
+	out, err := exec.Command("ctr", "--address", r.Socket, "--namespace", "k8s.io", "images", "list", "--quiet").Output()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return string(out)
+}
+
 // Left returns an error that names the pods, mounts and shims that the runtime has.
 func (r *Runtime) Left() error {
 	pods, err := r.Pods()

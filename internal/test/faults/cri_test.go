@@ -280,3 +280,43 @@ func TestCRIUnderGVisor(t *testing.T) {
 	s.expect("the page", "run", "-once", containerd.Image, "wget", "-qO-", "pod:8080")
 	s.end("pod")
 }
+
+func TestCRIPodsEndWithTheirDriver(t *testing.T) {
+	s := newRuntimeSite(t)
+	run := func() {
+		t.Helper()
+		s.do("job", "run", s.file("pod.hcl", strings.NewReplacer("DRIVER", "cri", "RUNTIME", "").Replace(runtimeJob)))
+	}
+	left := func(when string) {
+		t.Helper()
+		if pods, images := must(s.runtime.Pods()), s.runtime.Images(); len(pods) > 0 || strings.Contains(images, "/steppe/") {
+			t.Errorf("%s, the runtime has %d pods, and the images %s", when, len(pods), images)
+		}
+	}
+	run()
+	s.runtime.Kill()
+	s.do("job", "stop", "-detach", "pod")
+	s.expect("cannot be stopped yet: the runtime cannot", "job", "status", "pod")
+
+	t.Log("the block is removed")
+	s.agent.Signal(syscall.SIGTERM)
+	withBlock := must(os.ReadFile(s.agent.Conf()))
+	s.agent.Configure(bothRoles)
+	if out := s.agent.Fails(); !strings.Contains(out, "still run as pods of the runtime at "+s.runtime.Socket) {
+		t.Errorf("while the runtime is down, the agent says: %s", out)
+	}
+	s.runtime.Resume()
+	s.agent.Start()
+	s.agent.AwaitGone("pod")
+	left("without the block")
+
+	t.Log("the machine is reset while its agent is down")
+	s.agent.Signal(syscall.SIGTERM)
+	must(0, os.WriteFile(s.agent.Conf(), withBlock, 0o644))
+	s.agent.Start()
+	s.expect("driver.cri.runtimes", "node", "status", "-self", "-json")
+	run()
+	s.agent.Signal(syscall.SIGKILL)
+	s.do("reset", "-yes", "-force", "-config-dir", filepath.Dir(s.agent.Conf()))
+	left("after a reset")
+}

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/steppe-project/steppe/internal/test/imagetest"
 	"github.com/steppe-project/steppe/model"
@@ -157,6 +158,74 @@ func TestOnlySignedImagesStart(t *testing.T) {
 	s.server.Register(s.job("later", model.JobTypeService, "web")) // its assignment arrives after the new key
 	s.awaitEvent("later", "none of the namespace's keys")
 	s.server.AwaitRunning("web", 1)
-	_, _ = s.server.CLI("alloc", "restart", id) // it may report the refusal
-	s.awaitEvent("web", "none of the namespace's keys")
+	awaitOutput(s.Site, s.server, "would not start again", "job", "status", "web")
+	for _, restart := range [][]string{{"job", "restart", "web"}, {"job", "restart", "-reschedule", "web"}} {
+		if out, err := s.server.CLI(restart...); err == nil || !strings.Contains(out, "none of the namespace's keys") {
+			t.Errorf("%s: %v\n%s", restart, err, out)
+		}
+	}
+	if a := must(s.server.Allocs("web"))[0]; a.ID != id || a.DesiredStatus != model.DesiredRun || a.TaskStates["t"].State != model.TaskRunning {
+		t.Errorf("the refused restarts have left %+v", a.TaskStates["t"])
+	}
+}
+
+func TestUpdateChecksSignaturesFirst(t *testing.T) {
+	s := newPullSite(t, 1, 1)
+	key := imagetest.NewKey()
+	push := func(name string) string { return s.registry.Push("web", "1", s.program, imagetest.Layer(name, nil)) }
+	update := func(env string) {
+		job := s.job("web", model.JobTypeService, "web:1")
+		job.TaskGroups[0].Update = model.NewUpdateStrategy()
+		job.TaskGroups[0].Update.MinHealthyTime = time.Millisecond
+		job.TaskGroups[0].Tasks[0].Env = map[string]string{"STEP": env}
+		s.server.Register(job)
+	}
+	// ends waits for a version's deployment, and returns the instance that then runs the image.
+	ends := func(version uint64, status, digest string) (id string) {
+		t.Helper()
+		s.Await(fmt.Sprint("version ", version, " is ", status), Patience, func() error {
+			if d, _, err := s.server.API.Jobs().Deployment(short(), "web", nil); err != nil || d == nil || d.JobVersion != version || d.Status != status {
+				return fmt.Errorf("%+v: %v", d, err)
+			}
+			return nil
+		})
+		for _, a := range must(s.server.Allocs("web")) {
+			if a.DesiredStatus == model.DesiredRun && a.ClientStatus == model.ClientRunning && a.TaskStates["t"].Image == digest {
+				return a.ID
+			}
+		}
+		t.Fatalf("after version %d, no instance runs %s", version, digest)
+		return ""
+	}
+	unsigned := push("unsigned")
+	update("before the rule")
+	first := ends(0, model.DeploymentSuccessful, unsigned)
+	rule := filepath.Join(s.dir, "rule.hcl")
+	must(0, os.WriteFile(rule, fmt.Appendf(nil, "name = \"default\"\ncapabilities {\n signed_images { keys = [%q] }\n}", key.Public), 0o600))
+	if out := s.server.succeeds("namespace", "apply", rule); !strings.Contains(out, `job "web" runs on, but starts again only if`) {
+		t.Errorf("namespace apply says: %s", out)
+	}
+	update("after the rule")
+	if ends(1, model.DeploymentFailed, unsigned) != first {
+		t.Error("the instance was replaced")
+	}
+
+	t.Log("the tag moves to signed images, and then to an unsigned one")
+	second := push("second")
+	s.registry.Sign("web", second, key)
+	update("second")
+	ends(2, model.DeploymentSuccessful, second)
+	third := push("third")
+	s.registry.Sign("web", third, key)
+	update("third")
+	ends(3, model.DeploymentSuccessful, third)
+	push("moved")
+	update("moved")
+	ends(4, model.DeploymentFailed, third)
+
+	t.Log("a revert runs the image of its version, and checks that first")
+	s.server.succeeds("job", "revert", "-detach", "web", "2")
+	ends(5, model.DeploymentSuccessful, second)
+	s.server.succeeds("job", "revert", "-detach", "web", "0")
+	ends(6, model.DeploymentFailed, second)
 }

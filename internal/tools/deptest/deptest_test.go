@@ -59,7 +59,8 @@ var rules = []rule{
 		why: "it knows its contract, and unmounts the images of a volume that it deletes"},
 	{pkgs: "drivers/storage/archive", only: []string{"drivers/storage/tree", "drivers/storage/untar"}, why: "it knows tar and trees"},
 	{pkgs: "drivers/cri", only: []string{"plugins", "model/tenancy/footprint", "drivers/container", "drivers/cri", "drivers/entry", "drivers/shim",
-		"drivers/storage/archive", "drivers/storage/tree", "internal/keylock", "internal/memtrim", "internal/wake"}, why: "it extends the container driver"},
+		"drivers/storage/archive", "drivers/storage/tree", "internal/durable", "internal/keylock", "internal/memtrim", "internal/wake"},
+		why: "it extends the container driver"},
 	{pkgs: "drivers/device/...", only: []string{"plugins", "model/devicename"}, why: "devices have the names that job files use"},
 	{pkgs: "drivers/...",
 		but: "drivers/storage/archive drivers/storage/mirror drivers/storage/btrfs drivers/storage/host drivers/storage/backup " +

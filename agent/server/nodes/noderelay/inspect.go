@@ -86,7 +86,8 @@ func containerNodes(snap *state.Snapshot, namespace string) ([]string, error) {
 	if ns == nil {
 		return nil, model.Errorf(model.CodeNotFound, "namespace %q not found", namespace)
 	}
-	if !ns.AllowsDriver(footprint.Container) {
+	demandsPods := ns.Capabilities != nil && slices.Contains(ns.Capabilities.EnabledTaskDrivers, footprint.CRI)
+	if !ns.AllowsDriver(footprint.Container) && !demandsPods {
 		return nil, nil
 	}
 	var out []string

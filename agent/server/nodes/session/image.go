@@ -47,11 +47,12 @@ func digestOf(snap *state.Snapshot, a *model.Allocation, t *model.Task) string {
 	return ""
 }
 
-// changesTrust returns the namespace in which a change may alter which images can run, or "".
+// changesTrust returns the namespace in which a change may alter which images can run or how, or "".
 func changesTrust(snap *state.Snapshot, c *state.Change) string {
 	switch c.Table {
 	case state.TableNamespaces:
-		if before, after := state.Rows[tenancy.Namespace](c); !reflect.DeepEqual(before.SignedImages(), after.SignedImages()) {
+		before, after := state.Rows[tenancy.Namespace](c)
+		if !reflect.DeepEqual(before.SignedImages(), after.SignedImages()) || before.UserNamespaces() != after.UserNamespaces() {
 			return cmp.Or(after, before).Name
 		}
 	case state.TableImages:

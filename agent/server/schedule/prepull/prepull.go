@@ -169,10 +169,10 @@ func (p *Puller) pullGroup(ctx context.Context, snap *state.Snapshot, d *model.D
 	var old *model.Allocation
 	tasks := map[string]*model.Task{}
 	for a := range snap.AllocsByJob(d.Namespace, d.JobID) {
-		if a.TaskGroup != group || a.Terminal() || a.DeploymentID == d.ID {
+		if a.TaskGroup != group || a.Terminal() || a.DeploymentID == d.ID || !reconcile.Changed(a.Job, job, group) && a.Job.CreateIndex == job.CreateIndex {
 			continue
 		}
-		for _, t := range reconcile.NewImages(job.Group(group), a) {
+		for _, t := range reconcile.NewImages(job.Group(group), a, snap.Namespace(d.Namespace).NodeLevel() > 0) {
 			old, tasks[t.Name] = a, t
 		}
 	}
@@ -209,7 +209,11 @@ func (p *Puller) PullDigest(ctx context.Context, nodeID string, a *model.Allocat
 	if err := p.cfg.Deliver(ctx, nodeID, digest); err != nil {
 		return "", model.Errorf(model.CodeUnavailable, "node %s: %v", n.Name, err)
 	}
-	r := &msg.PullAheadRequest{NodeID: nodeID, Alloc: a, Job: a.Job, Task: t.Name, Digest: digest, Trust: imagestore.Trust(p.cfg.Store.Snapshot(), a)}
+	snap := p.cfg.Store.Snapshot()
+	r := &msg.PullAheadRequest{
+		NodeID: nodeID, Alloc: a, Job: a.Job, Task: t.Name, Digest: digest,
+		Trust: imagestore.Trust(snap, a), MapsUsers: snap.Namespace(a.Namespace).MapsUsers(a.Job),
+	}
 	resp, err := msg.ClientPullAhead.Call(ctx, p.cfg.Node(nodeID), r)
 	if err == nil && resp.NeedsLogin != "" {
 		r.Login, err = p.cfg.Login(ctx, a, t, resp.NeedsLogin)

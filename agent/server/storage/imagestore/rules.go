@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
+	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
 // maxSiblings bounds how many instances are searched for the image that they run. If none of that many has reported
@@ -39,7 +40,8 @@ func containerNodes(snap *state.Snapshot) []*model.Node {
 }
 
 // Digest returns the digest of the image that a task must run on a node, or "" if the node resolves the name itself. It prefers
-// the digest that instances of the same job version run, then that of its release, and then the loaded image that the version names.
+// the digest that instances of the same job version run, then that of its release, then the loaded image that the version names,
+// and after a revert the digest that ran before.
 func Digest(snap *state.Snapshot, a *model.Allocation, t *model.Task, nodeID string) string {
 	if t.Config["image"] == nil {
 		return ""
@@ -66,7 +68,32 @@ func Digest(snap *state.Snapshot, a *model.Allocation, t *model.Task, nodeID str
 			return img.Digest
 		}
 	}
-	return ""
+	return revertedDigest(snap, a, t)
+}
+
+// revertedDigest returns the image of a registry that the newest earlier instance with the same tasks ran, if a's version is a revert.
+func revertedDigest(snap *state.Snapshot, a *model.Allocation, t *model.Task) (digest string) {
+	// Only a revert writes a version together with its deployment. The start of a stopped job is one too, but means the present images.
+	reverts := func(d *model.Deployment) bool { return d.IsOf(a.Job) && d.CreateIndex == a.Job.JobModifyIndex }
+	before := snap.JobVersion(a.Namespace, a.JobID, a.JobVersion-1)
+	if before == nil || before.Stop || seq.Find(snap.DeploymentsByJob(a.Namespace, a.JobID), reverts) == nil {
+		return ""
+	}
+	changed := map[uint64]bool{} // by version
+	var newest uint64
+	for other := range snap.AllocsByJob(a.Namespace, a.JobID) {
+		ran := other.TaskStates[t.Name]
+		if ran == nil || ran.Image == "" || other.TaskGroup != a.TaskGroup || other.CreateIndex < max(newest, a.Job.CreateIndex) || snap.Image(ran.Image) != nil {
+			continue
+		}
+		if _, known := changed[other.JobVersion]; !known {
+			changed[other.JobVersion] = reconcile.Changed(other.Job, a.Job, a.TaskGroup)
+		}
+		if !changed[other.JobVersion] {
+			digest, newest = ran.Image, other.CreateIndex
+		}
+	}
+	return digest
 }
 
 // Trust returns what a node must demand of an allocation's images, or nil if its namespace demands no signatures.
