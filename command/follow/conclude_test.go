@@ -49,7 +49,8 @@ func TestHintsNameTheNamespace(t *testing.T) {
 	} {
 		var talk strings.Builder
 		f := New(&base.IO{Out: &talk, Err: &talk}, "web", "shop", "", false)
-		_ = f.conclude(t.Context(), &rollout.View{Job: &model.Job{}}, &rollout.Progress{Outcome: outcome, Deployment: &model.Deployment{ID: "d", JobVersion: 1}})
+		p := &rollout.Progress{Outcome: outcome, Deployment: &model.Deployment{ID: "d", JobVersion: 1}}
+		_ = f.conclude(t.Context(), &rollout.View{Job: &model.Job{}}, p)
 		if !strings.Contains(talk.String(), want) {
 			t.Errorf("got %q, want %q", talk.String(), want)
 		}

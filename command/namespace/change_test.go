@@ -13,7 +13,8 @@ func TestLiftedRulesAreNamed(t *testing.T) {
 	}}
 	after := &tenancy.Namespace{Closed: true, Capabilities: &tenancy.Capabilities{NoRoot: true, Registries: []string{"a", "b"}}}
 	want := []string{
-		"Changed: Registries is a, b (was a)", "Lifted: User Namespaces (was true)", "Lifted: Images Signed By (was the cluster's builds)", "Lifted: Quota (was q)",
+		"Changed: Registries is a, b (was a)", "Lifted: User Namespaces (was true)",
+		"Lifted: Images Signed By (was the cluster's builds)", "Lifted: Quota (was q)",
 	}
 	if got := changedRules(before, after); !slices.Equal(got, want) {
 		t.Errorf("got %q", got)

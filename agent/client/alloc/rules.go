@@ -91,7 +91,7 @@ func (r *Runner) checkImage(ctx context.Context, t *model.Task, in *instance, ma
 	if mapped {
 		values := map[string]any{}
 		maps.Copy(values, settings.Values(config.Msgpack))
-		values["userns"] = true
+		values["userns"] = "true"
 		if config.Msgpack, err = settings.Encode(values); err != nil {
 			return err
 		}

@@ -154,7 +154,8 @@ func (f *follower) vanished(ctx context.Context, d *driverset.Driver, why error)
 // has the driver again or the machine has rebooted, because the servers would give its volumes to another.
 func (f *follower) lost(ctx context.Context, why error) task.Observed {
 	if end := f.r.deps.End; !f.r.deps.Boot && (end == nil || !end(ctx, f.in.handle.Config)) {
-		f.r.notify(f.index, f.in, standing.CannotStop, fmt.Sprintf("cannot be watched or stopped until the agent has its driver again, or the machine reboots: %v", why))
+		const text = "cannot be watched or stopped until the agent has its driver again, or the machine reboots: "
+		f.r.notify(f.index, f.in, standing.CannotStop, text+why.Error())
 		<-ctx.Done()
 		return task.Observed{}
 	}

@@ -307,6 +307,7 @@ func TestCRIPodsEndWithTheirDriver(t *testing.T) {
 	}
 	s.runtime.Resume()
 	s.agent.Start()
+	s.Await("the agent is ready", Patience, func() error { return s.agent.Nodes(1) })
 	s.agent.AwaitGone("pod")
 	left("without the block")
 

@@ -177,7 +177,7 @@ func TestUpdateChecksSignaturesFirst(t *testing.T) {
 		job := s.job("web", model.JobTypeService, "web:1")
 		job.TaskGroups[0].Update = model.NewUpdateStrategy()
 		job.TaskGroups[0].Update.MinHealthyTime = time.Millisecond
-		job.TaskGroups[0].Tasks[0].Env = map[string]string{"STEP": env}
+		job.TaskGroups[0].Tasks[0].Env["STEP"] = env
 		s.server.Register(job)
 	}
 	// ends waits for a version's deployment, and returns the instance that then runs the image.

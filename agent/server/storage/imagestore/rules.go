@@ -83,7 +83,8 @@ func revertedDigest(snap *state.Snapshot, a *model.Allocation, t *model.Task) (d
 	var newest uint64
 	for other := range snap.AllocsByJob(a.Namespace, a.JobID) {
 		ran := other.TaskStates[t.Name]
-		if ran == nil || ran.Image == "" || other.TaskGroup != a.TaskGroup || other.CreateIndex < max(newest, a.Job.CreateIndex) || snap.Image(ran.Image) != nil {
+		candidate := other.TaskGroup == a.TaskGroup && other.CreateIndex >= max(newest, a.Job.CreateIndex)
+		if !candidate || ran == nil || ran.Image == "" || snap.Image(ran.Image) != nil {
 			continue
 		}
 		if _, known := changed[other.JobVersion]; !known {
