@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -91,9 +90,4 @@ func TestASwappedRunHidesNoOther(t *testing.T) {
 	if len(runs) != 2 || runs[0].ID != ids[0] || runs[1].ID != ids[2] || !slices.Equal(must(site.RunIDs(ctx)), ids) {
 		t.Errorf("got %v", runs)
 	}
-}
-
-// RunIDs returns the ids of all runs, also of damaged ones, the oldest first.
-func (s *Site) RunIDs(ctx context.Context) ([]string, error) {
-	return listIDs(ctx, s.store, runsPrefix)
 }
