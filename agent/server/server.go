@@ -208,7 +208,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.setUpScaling()
 	s.access = access.New(cfg.ACL, access.Deps{
 		Store: deps.Store, Proposer: deps.Host, Secrets: s.secrets, Servers: s.featureServers, Now: deps.Now, Logger: deps.Logger,
-		Federated: func() bool { return len(deps.Federated()) > 0 }, TimeInDoubt: s.clocks.InDoubt,
+		TimeInDoubt: s.clocks.InDoubt,
 	})
 	s.autopilot = autopilot.New(deps.Host, s.autopilotConfig())
 	s.catalog = catalog.NewFeed(deps.Store)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -38,7 +39,7 @@ var tokens = noun[acl.Token]{
 		}
 		return []string{
 			"Accessor ID", base.Dash(t.AccessorID), "Secret ID", base.Dash(t.SecretID), "Name", base.Dash(t.Name), "Type", t.Type,
-			"Create Time", base.Time(t.CreateTime), "Expiry Time", expiry,
+			"Global", strconv.FormatBool(t.Global), "Create Time", base.Time(t.CreateTime), "Expiry Time", expiry,
 			"Policies", base.Dash(strings.Join(t.Policies, ",")), "Roles", base.Dash(strings.Join(roles, ",")),
 		}
 	},
@@ -66,7 +67,7 @@ func tokenOptions(e *editor[acl.Token]) {
 	e.on("policy", func(t *acl.Token) { t.Policies = *names })
 	roleIDs, roleNames := e.many("role-id", "The token's roles, by `id`."), e.many("role-name", "The token's roles, by `name`.")
 	if e.create {
-		global := e.fs.Bool("global", false, "Refused in a federation: a token works in its own region only.")
+		global := e.fs.Bool("global", false, "The token also works in the regions that follow this one; see steppe region follow.")
 		ttl := e.fs.Duration("ttl", 0, "The token expires after this `duration`. Default: never.")
 		e.on("global", func(t *acl.Token) { t.Global = *global })
 		e.on("ttl", func(t *acl.Token) { t.ExpirationTTL = acl.Duration(*ttl) })

@@ -49,6 +49,10 @@ func (r *rollback) spread(ctx context.Context, shares []*region.Share, app, home
 	if target == nil {
 		return cmp.Or[error](err, model.Errorf(model.CodeNotFound, "no release of %q was live in every region: roll back with -region", app))
 	}
+	if len(history) > 0 && target != history[0] && maps.Equal(target.rollouts, history[0].rollouts) {
+		return model.Errorf(model.CodeConflict, "release %d of region %q differs only by a change that was made in that region alone: roll back with -region",
+			target.number, lead.Jobs[0].Region)
+	}
 	numbers := map[*region.Share]int{lead: r.request.To}
 	for _, s := range shares {
 		if s == lead || !slices.ContainsFunc(s.Jobs, func(job *model.Job) bool { return job.Rollout() != target.rollouts[job.ID] }) {

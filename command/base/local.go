@@ -118,7 +118,7 @@ func SaveDataDir(address, dir string) error {
 
 // explainSavedToken tells the user which file a token came from, if the cluster rejected a saved one.
 func (o *IO) explainSavedToken(err error) {
-	if o.Client == nil || o.client.Token != "" || o.Client.Config().Token == "" || !errtext.Token.In(err) {
+	if o.Client == nil || o.client.Token != "" || o.Client.Config().Token == "" || model.CodeOf(err) != model.CodeDenied || !errtext.Token.In(err) {
 		return
 	}
 	if o.ContextName != "" {

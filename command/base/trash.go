@@ -41,6 +41,9 @@ func (t *TrashOptions) SayTrashed(ctx context.Context, o *IO, ref trash.Ref) {
 		if e.Namespace != "" && e.Namespace != model.DefaultNamespace {
 			kind = "-namespace " + e.Namespace + " " + kind
 		}
+		if region := o.Client.Config().Region; region != "" {
+			kind = "-region " + Clean(region) + " " + kind
+		}
 		o.Say("The %s is in the trash%s until %s. To bring it back: steppe undo %s %s", e.Label(), how, Time(time.Unix(0, e.ExpireTime)), kind, Clean(e.Name))
 	case t.Forever && err != nil:
 		o.Say("Warning: the agent cannot confirm that the trash has no copy (%v): check with steppe undo on a server", err)

@@ -60,6 +60,7 @@ func (c *initCmd) Flags(fs *flag.FlagSet) {
 		"Have Let's Encrypt issue certificates for routes, with this contact `address`. You thereby agree to its terms. Failures raise alerts, not mail.")
 	c.network.Flags(fs)
 	c.recovery.Flags(fs)
+	fs.BoolVar(&c.recovery.follow, "follow", false, "With -restore, make a standby cluster: it restores each new backup until you release it.")
 	c.example.Flags(fs)
 	fs.Lookup("short").Usage = base.Unlisted
 }
@@ -95,14 +96,15 @@ func (c *initCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	c.server = true
-	if base.Given(c.flags, "restore") {
-		return c.restoreCluster(ctx, o)
+	if err := c.recovery.prepare(ctx, o, &c.machine); err != nil {
+		return err
 	}
-	if i := slices.IndexFunc(restoreFlags, func(name string) bool { return base.Given(c.flags, name) }); i >= 0 {
-		return refuse("-%s only goes with -restore ADDRESS", restoreFlags[i])
-	}
+	defer c.recovery.close()
 	if err := c.inspect("init", false); err != nil {
 		return err
+	}
+	if c.recovery.run != nil {
+		return c.restoreCluster(ctx, o)
 	}
 	if err := c.planNetwork(o); err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"flag"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -42,13 +43,15 @@ The command also repairs a machine that was a member before, even if it has lost
 		`The machine gets its volumes back and keeps its settings. If it still has its node identity, its tasks keep running. ` +
 		`You can use this to turn a client into a server, or a server into a client, by joining with a token for the other role.
 To keep the token out of the process list and sudo's log, give - and write it to standard input, or use -token-file or STEPPE_JOIN_TOKEN.
-A token from steppe join-token create -agent lets an existing agent back in, and only replaces its certificate.`,
+A token from steppe join-token create -agent lets an existing agent back in, and only replaces its certificate.
+With -federate and -restore, a lost region returns to its federation from a backup, as with steppe init -restore.`,
 	Example: "sudo steppe join 10.0.0.1 steppe-client-...\nsudo steppe join 10.0.0.1 - < token.txt",
 	New:     func() base.Runner { return &joinCmd{} },
 }
 
 type joinCmd struct {
 	machine
+	recovery    recovery
 	tokenFile   string
 	federate    bool
 	takesShared bool
@@ -60,6 +63,7 @@ func (c *joinCmd) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&c.region, "region", "", "The region's `name`. Default: the token's.")
 	fs.BoolVar(&c.takesShared, "cluster-settings", true, "Take the settings that steppe init -with gave; -cluster-settings=false does without.")
 	fs.BoolVar(&c.federate, "federate", false, "With a token for servers: start the new region that -region names, federated with the token's.")
+	c.recovery.Flags(fs)
 }
 
 func (c *joinCmd) ticket(ctx context.Context, o *base.IO, args []string) (join.Ticket, error) {
@@ -113,6 +117,8 @@ func (c *joinCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	case c.federate && (!c.server || t.Readmits || c.region == t.Region):
 		return refuse("-federate needs a token for servers, and -region with a name other than %q", t.Region)
+	case !c.federate && base.Given(c.flags, "restore"):
+		return refuse("-restore starts a region: give -federate and -region, or use steppe init -restore")
 	case !c.federate && c.region != t.Region:
 		return refuse("the join token is of region %q, not %q: get one of that region, or start it with -federate", t.Region, c.region)
 	case !c.server && !c.client:
@@ -127,6 +133,10 @@ func (c *joinCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 	if tasks, _ := filepath.Glob(filepath.Join(base.DefaultDataDir, "alloc", "*-*")); c.packaged && !c.federate && len(tasks) > 0 {
 		return refuse("this machine is a cluster of its own and has allocations: run steppe reset -force first, which keeps its volumes")
 	}
+	if err := c.recovery.prepare(ctx, o, &c.machine); err != nil {
+		return err
+	}
+	defer c.recovery.close()
 	admitted, err := c.apply(ctx, addr, t)
 	if err != nil {
 		return cmp.Or(ctx.Err(), err) // after Ctrl-C, report the cancellation instead of the request's error
@@ -134,16 +144,20 @@ func (c *joinCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 	if c.bind+c.advertise == "" && (c.before == nil || c.before.Advertise.Serf == "" && c.before.BindAddr == config.Default().BindAddr) {
 		c.advertise = routeTo(addr)
 	}
-	if !c.federate {
-		if err := c.takeShared(o, admitted.grant.Settings); err != nil {
-			return err
-		}
-		if err := c.checkAdvertised(ctx, o, addr, admitted.grant.Gossip, admitted.grant.NetworkPort); err != nil || ctx.Err() != nil {
-			return cmp.Or(ctx.Err(), err)
-		}
-		return unfinished(ctx, c.enter(ctx, o, addr, t, admitted))
+	if err := c.takeShared(o, admitted.grant.Settings); err != nil {
+		return err
 	}
-	grant := admitted.grant
+	if c.federate {
+		return c.foundRegion(ctx, o, t, admitted.grant)
+	}
+	if err := c.checkAdvertised(ctx, o, addr, admitted.grant.Gossip, admitted.grant.NetworkPort); err != nil || ctx.Err() != nil {
+		return cmp.Or(ctx.Err(), err)
+	}
+	return unfinished(ctx, c.enter(ctx, o, addr, t, admitted))
+}
+
+// foundRegion starts a region that shares the authority and the gossip key of the one that has granted them.
+func (c *joinCmd) foundRegion(ctx context.Context, o *base.IO, t join.Ticket, grant *trust.Grant) error {
 	if len(grant.WAN) == 0 {
 		return refuse("the servers of region %q do not federate: their ports.wan is -1", t.Region)
 	}
@@ -153,7 +167,18 @@ func (c *joinCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 	c.key = grant.GossipKeys[0]
 	c.peers = nil
 	c.wanPeers = grant.WAN
-	return c.createCluster(ctx, o, map[string][]byte{trust.AuthorityKey: grant.SignerKey()})
+	keys := map[string][]byte{}
+	maps.Copy(keys, c.recovery.keys)
+	keys[trust.AuthorityKey] = grant.SignerKey()
+	if err := c.createCluster(ctx, o, keys); err != nil {
+		return err
+	}
+	if c.recovery.run != nil {
+		c.recovery.sayNext(o)
+	} else {
+		o.Say("Traffic between this region's nodes is in the clear until you run: steppe network enable")
+	}
+	return nil
 }
 
 // enter configures and starts the agent of a machine that the cluster has admitted.

@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
@@ -17,10 +18,10 @@ import (
 	"github.com/steppe-project/steppe/model/backup"
 )
 
-// restoreFlags are the options of init that only go with -restore.
+// restoreFlags are the options that only go with -restore.
 var restoreFlags = []string{"at", "follow", "key-file", "endpoint", "s3-endpoint", "s3-region", "s3-ca-cert", "ca-cert"}
 
-// recovery is the backup from which init makes a cluster.
+// recovery is the backup from which init, or join -federate, makes a cluster.
 type recovery struct {
 	source.Options
 	address string
@@ -37,12 +38,11 @@ type recovery struct {
 
 func (r *recovery) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&r.address, "restore", "", "Restore the cluster whose backups are at this `address`: s3://BUCKET/PREFIX, or a directory of this machine.")
-	fs.BoolVar(&r.follow, "follow", false, "With -restore, make a standby cluster: it restores each new backup until you release it.")
 	r.at.Flag(fs)
 	r.Options.Flags(fs)
 }
 
-// fetch reads the state and the keys of a backup. The caller closes r.snapshot if there is no error.
+// fetch reads the state and the keys of a backup.
 func (r *recovery) fetch(ctx context.Context, o *base.IO) (err error) {
 	if r.opened, err = r.Open(ctx, o, r.address); err != nil {
 		return err
@@ -58,37 +58,54 @@ func (r *recovery) fetch(ctx context.Context, o *base.IO) (err error) {
 
 func (r *recovery) time() string { return base.Time(time.Unix(0, r.run.Started)) }
 
-// restoreCluster creates a cluster from a backup's state. The cluster gets a new CA and gossip key, so that it cannot talk to the original.
-func (c *initCmd) restoreCluster(ctx context.Context, o *base.IO) error {
-	r := &c.recovery
-	switch {
-	case c.noStart:
+// prepare reads the backup of -restore, if that is given, and has m load it once its cluster is founded. The caller calls close.
+func (r *recovery) prepare(ctx context.Context, o *base.IO, m *machine) error {
+	given := func(name string) bool { return base.Given(m.flags, name) }
+	switch i := slices.IndexFunc(restoreFlags, given); {
+	case !given("restore") && i >= 0:
+		return refuse("-%s only goes with -restore ADDRESS", restoreFlags[i])
+	case !given("restore"):
+		return nil
+	case m.noStart:
 		return refuse("-restore needs a running agent: leave out -no-start")
-	case r.follow && base.Given(c.flags, "at"):
+	case r.follow && given("at"):
 		return refuse("with -follow the cluster always has the newest backup: leave out -at")
-	case c.email != "":
+	case m.email != "":
 		return refuse("the backup has the settings for certificates: leave out -email")
 	}
 	if err := r.fetch(ctx, o); err != nil {
 		return refuse("%w. Nothing was changed", err)
 	}
-	defer r.snapshot.Close()
-	if base.Given(c.flags, "region") && c.region != r.region {
-		return refuse("the backup is of the cluster's region %q: leave out -region. For the bucket's region, give -s3-region", r.region)
+	if given("region") && m.region != r.region {
+		r.close()
+		return refuse("the backup is of the cluster's region %q, not %q. For the bucket's region, give -s3-region", r.region, m.region)
 	}
-	c.region = r.region
-	if err := c.inspect("init", false); err != nil {
-		return err
+	m.region, m.founded = r.region, r.load
+	return nil
+}
+
+func (r *recovery) close() {
+	if r.snapshot != nil {
+		r.snapshot.Close()
 	}
+}
+
+// restoreCluster creates a cluster from a backup's state. The cluster gets a new CA and gossip key, so that it cannot talk to the original.
+func (c *initCmd) restoreCluster(ctx context.Context, o *base.IO) error {
+	r := &c.recovery
 	if r.follow {
 		o.Say("Starting a standby cluster.")
 	} else {
 		o.Say("Restoring the backup of %s (%s).", r.time(), base.Ago(r.run.Started))
 	}
-	c.founded = r.load
 	if err := c.found(ctx, o, r.keys); err != nil {
 		return err
 	}
+	r.sayNext(o)
+	return nil
+}
+
+func (r *recovery) sayNext(o *base.IO) {
 	if warning := backups.AccessOf(r.opened.S3).Warning(); warning != "" {
 		o.Say("Warning: %s", warning)
 	}
@@ -97,13 +114,12 @@ func (c *initCmd) restoreCluster(ctx context.Context, o *base.IO) error {
 		o.Say("  - Join its other machines now. One that has the name of a node of the original gets that node's volumes.")
 		o.Say("  - See the age of its data: steppe backup status")
 		o.Say("  - When the original is lost: steppe backup release")
-		return nil
+		return
 	}
 	o.Say("\nThe cluster is on hold: it runs nothing and writes no backups. Its old tokens work too. Next:")
 	o.Say("  - Join the other machines. One that has the name of an old node gets that node's volumes at once.")
 	o.Say("  - See which volumes are back: steppe backup status")
 	o.Say("  - Start the jobs, unless this is a drill: steppe backup release")
-	return nil
 }
 
 // load restores the backed-up state into a new cluster, and has the cluster fetch the volumes' data.

@@ -89,7 +89,7 @@ func (c *Copy) read(ctx context.Context, jobs api.Jobs, id model.NamespacedID) e
 		if d.IsOf(c.Job) {
 			c.deployment = d
 		}
-		if len(versions) > 1 && d.IsOf(versions[1]) && d.Status == model.DeploymentFailed && versions[1].Rollout() > c.Job.Rollout() {
+		if len(versions) > 1 && d.IsOf(versions[1]) && d.Status != model.DeploymentSuccessful && versions[1].Rollout() > c.Job.Rollout() {
 			c.reverted = versions[1]
 		}
 	}
@@ -114,7 +114,8 @@ func Section(ctx context.Context, o *base.IO, job *model.Job) {
 }
 
 func table(o *base.IO, w io.Writer, all []*Copy) {
-	newest := slices.Max(seq.Map(all, func(c *Copy) int { return c.Job.Rollout() }))
+	ahead := slices.MaxFunc(all, func(a, b *Copy) int { return a.Job.Rollout() - b.Job.Rollout() })
+	newest := ahead.Job.Rollout()
 	differ := false
 	rows := base.Rows(all, func(c *Copy) []string {
 		if c.Job == nil {
@@ -125,6 +126,8 @@ func table(o *base.IO, w io.Writer, all []*Copy) {
 		switch {
 		case c.Job.Rollout() == 0:
 			rollout, differ = "its own", true
+		case c.Job.Rollout() < newest && !slices.Contains(ahead.Job.Multiregion.Names(), c.Region):
+			rollout += " (left out since)"
 		case c.Job.Rollout() < newest:
 			rollout, differ = rollout+" (behind)", true
 		}
@@ -204,7 +207,7 @@ func Shares(ctx context.Context, o *base.IO, jobs []*model.Job, global bool, any
 			case c.Job.Rollout() > 0:
 				add(c.Region, c.Job)
 			case c.Job != nil:
-				o.Say("Job %q in region %s was changed by itself since, and is left alone.", base.Clean(job.ID), base.Clean(c.Region))
+				o.Say("Job %q in region %s is that region's own, and is left alone.", base.Clean(job.ID), base.Clean(c.Region))
 			}
 		}
 	}

@@ -209,6 +209,8 @@ func await(ctx context.Context, o *base.IO, id model.NamespacedID, number int) e
 		switch {
 		case err != nil:
 			return err
+		case c.reverted.Rollout() == number:
+			return model.Errorf(model.CodeConflict, "job %q has failed here, and was reverted", id.ID)
 		case c.Job == nil || c.Job.Stop || c.Job.Rollout() != number && c.Job.Rollout() != 0:
 			return model.Errorf(model.CodeConflict, "job %q is not at rollout %d here: it was reverted, stopped or changed meanwhile", id.ID, number)
 		case c.Word == standing.Failed:

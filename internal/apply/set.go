@@ -268,7 +268,7 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 	if d.affected {
 		workload.JoinSet(job, d.Set)
 		req = &api.Register{PreserveCounts: d.KeepCount, KeepScaled: true}
-	} else if err := cmp.Or(s.claim(l, have), s.settle(ctx, job, have)); err != nil || d.Waiting != "" {
+	} else if err := cmp.Or(s.checkRegions(l, have), s.claim(l, have), s.settle(ctx, job, have)); err != nil || d.Waiting != "" {
 		return err
 	}
 	st := s.add(VerbCreate, "job", job.Namespace, job.ID, nil)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/steppe-project/steppe/api"
@@ -34,7 +35,7 @@ type Spread struct {
 // rolloutNumber is the newest rollout of a job in any region, and the first that none has had.
 type rolloutNumber struct {
 	newest, unused int
-	// changes is set if the files differ from the newest rollout. Otherwise the command resumes that one.
+	// changes is set if the files differ from the newest rollout, or that has failed. Otherwise the command resumes that one.
 	changes bool
 }
 
@@ -88,20 +89,30 @@ func (s *Spread) number(ctx context.Context, client *api.Client, job *model.Job)
 	if n := s.rollouts[idOf(job)]; n != nil {
 		return n.newest, nil
 	}
-	n := &rolloutNumber{unused: 1}
+	n, failed := &rolloutNumber{unused: 1}, 0
+	q := &api.Query{Namespace: job.Namespace}
 	for _, region := range s.Regions {
-		versions, _, err := client.WithRegion(region).Jobs().Versions(ctx, job.ID, &api.Query{Namespace: job.Namespace})
+		jobs := client.WithRegion(region).Jobs()
+		versions, _, err := jobs.Versions(ctx, job.ID, q)
 		if err != nil && !notFound(err) {
 			return 0, fmt.Errorf("region %q: %w", region, err)
 		}
-		for i, v := range versions { // the newest comes first
-			n.unused = max(n.unused, v.Rollout()+1)
-			if i == 0 {
-				n.newest = max(n.newest, v.Rollout())
-			}
+		if len(versions) == 0 {
+			continue
+		}
+		now := versions[0]
+		n.newest = max(n.newest, now.Rollout())
+		n.unused = max(n.unused, slices.Max(seq.Map(versions, (*model.Job).Rollout))+1)
+		d, _, err := jobs.Deployment(ctx, job.ID, q)
+		if err != nil {
+			return 0, fmt.Errorf("region %q: %w", region, err)
+		}
+		if d != nil && d.IsOf(now) && d.Status == model.DeploymentFailed {
+			failed = max(failed, now.Rollout())
 		}
 	}
 	n.newest = cmp.Or(n.newest, n.unused)
+	n.changes = failed == n.newest // only a new version is tried again
 	if s.rollouts == nil {
 		s.rollouts = map[model.NamespacedID]*rolloutNumber{}
 	}
@@ -180,4 +191,18 @@ func (s *Set) localize(ctx context.Context, l *JobFile) error {
 		return nil
 	}
 	return s.o.Spread.Localize(ctx, s.o, l)
+}
+
+// checkRegions refuses to make a job of several regions into a job of one, which a forgotten -regions would do. It also gives
+// new variables a rollout of their own, by which a rollback tells releases apart.
+func (s *Set) checkRegions(l *JobFile, have *model.Job) error {
+	if have != nil && s.restartsForVariable(have) {
+		s.o.Spread.Differs(have)
+	}
+	meant := s.options.Force || l.Region != "" || s.o.Client.Config().Region != ""
+	if meant || have.Rollout() == 0 || len(have.Multiregion.Regions) == 1 || l.Job.Multiregion != nil {
+		return nil
+	}
+	return model.Errorf(model.CodeConflict, "job %q runs in several regions: give -regions %s to update them all, "+
+		"or -region %s to part this one from the others", have.ID, strings.Join(have.Multiregion.Names(), ","), have.Region)
 }

@@ -456,8 +456,8 @@ func (z *Record) Msgsize() (s int) {
 func (z *Replication) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(7)
-	var zb0001Mask uint8 /* 7 bits */
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
 	_ = zb0001Mask
 	if z.Paused == "" {
 		zb0001Len--
@@ -466,10 +466,6 @@ func (z *Replication) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Skipped == nil {
 		zb0001Len--
 		zb0001Mask |= 0x20
-	}
-	if z.Kept == nil {
-		zb0001Len--
-		zb0001Mask |= 0x40
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -503,14 +499,6 @@ func (z *Replication) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Skipped)))
 			for za0001 := range z.Skipped {
 				o = msgp.AppendString(o, z.Skipped[za0001])
-			}
-		}
-		if (zb0001Mask & 0x40) == 0 { // if not omitted
-			// string "Kept"
-			o = append(o, 0xa4, 0x4b, 0x65, 0x70, 0x74)
-			o = msgp.AppendArrayHeader(o, uint32(len(z.Kept)))
-			for za0002 := range z.Kept {
-				o = msgp.AppendString(o, z.Kept[za0002])
 			}
 		}
 	}
@@ -584,25 +572,6 @@ func (z *Replication) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
-		case "Kept":
-			var zb0003 uint32
-			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "Kept")
-				return
-			}
-			if cap(z.Kept) >= int(zb0003) {
-				z.Kept = (z.Kept)[:zb0003]
-			} else {
-				z.Kept = make([]string, zb0003)
-			}
-			for za0002 := range z.Kept {
-				z.Kept[za0002], bts, err = msgp.ReadStringBytes(bts)
-				if err != nil {
-					err = msgp.WrapError(err, "Kept", za0002)
-					return
-				}
-			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -620,10 +589,6 @@ func (z *Replication) Msgsize() (s int) {
 	s = 1 + 7 + msgp.StringPrefixSize + len(z.Source) + 8 + z.Lineage.Msgsize() + 6 + msgp.Uint64Size + 10 + msgp.Int64Size + 7 + msgp.StringPrefixSize + len(z.Paused) + 8 + msgp.ArrayHeaderSize
 	for za0001 := range z.Skipped {
 		s += msgp.StringPrefixSize + len(z.Skipped[za0001])
-	}
-	s += 5 + msgp.ArrayHeaderSize
-	for za0002 := range z.Kept {
-		s += msgp.StringPrefixSize + len(z.Kept[za0002])
 	}
 	return
 }

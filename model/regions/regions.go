@@ -41,8 +41,8 @@ type Replication struct {
 	Paused string `msg:",omitempty" json:",omitempty"`
 	// Skipped says which objects are not copied as they are, and why.
 	Skipped []string `msg:",omitempty" json:",omitempty"`
-	// Kept names former copies that the source has lost, and that now belong to this region.
-	Kept []string `msg:",omitempty" json:",omitempty"`
+	// Kept names former copies that the source has lost, and that now belong to this region. It is not stored.
+	Kept []string `msg:"-" json:",omitempty"`
 }
 
 // Failover has the ready instances of another region for one service. Nodes use them only while there is none at home.

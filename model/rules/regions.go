@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
 // maxRegions limits the regions of a job, and of a service's failover.
@@ -60,6 +61,19 @@ func (c *checker) failovers(p model.Path, g *model.TaskGroup) {
 			c.add(at, "only a service with a fixed name and one virtual address can fail over", "not headless, and not in a periodic or parameterized job")
 		case s.Address != "" || !slices.ContainsFunc(g.Ports(), func(port model.GroupPort) bool { return port.Label == s.PortLabel }):
 			c.add(at, "other regions reach only published ports", "give the service the label of a port of the network block, and no address")
+		case staysInContainers(g, s.PortLabel):
+			c.add(at, "other regions reach only published ports", fmt.Sprintf("add ports = [%q] to the task's config", s.PortLabel))
 		}
 	}
+}
+
+// staysInContainers reports whether each of a group's tasks has a network of its own, to which the port is not forwarded.
+func staysInContainers(g *model.TaskGroup, label string) bool {
+	if len(g.Networks) > 0 && g.Networks[0] != nil && g.Networks[0].Mode != "" && g.Networks[0].Mode != footprint.HostNetwork {
+		return false
+	}
+	return !slices.ContainsFunc(g.Tasks, func(t *model.Task) bool {
+		elsewhere := footprint.Driver(t.Driver) != footprint.Container || t.InPod() || t.Config["network_mode"] != nil
+		return elsewhere || t.Config["port_map"] != nil || slices.Contains(footprint.Texts(t.Config["ports"]), label)
+	})
 }

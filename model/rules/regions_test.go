@@ -55,3 +55,16 @@ func TestLocalize(t *testing.T) {
 		t.Errorf("got %swant %s", got, want)
 	}
 }
+
+func TestFailoverNeedsAForwardedPort(t *testing.T) {
+	j := spreadJob()
+	task := j.TaskGroups[0].Tasks[0]
+	task.Driver, task.Config = "docker", map[string]any{"image": "nginx"}
+	if got := fmt.Sprint(rules.Problems(j)); !strings.Contains(got, `add ports = ["http"]`) {
+		t.Errorf("without ports: %s", got)
+	}
+	task.Config["ports"] = []any{"http"}
+	if got := rules.Problems(j); len(got) > 0 {
+		t.Errorf("with ports: %s", got)
+	}
+}

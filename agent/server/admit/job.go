@@ -82,7 +82,7 @@ func (h *Handlers) JobRegister(ctx context.Context, r *msg.JobRegisterRequest) (
 	routeWarnings, routeNotes := routeRemarks(h.cfg.Store.Snapshot(), job)
 	exposures := exposureWarnings(snap, h.cfg.Store.Snapshot(), job.Namespace, job.ID)
 	policyWarnings := netpolicy.NewView(ctx, h.cfg.Store.Snapshot()).JobWarnings(job)
-	resp.Warnings = warningsText(slices.Concat(warnings, ruleWarnings(snap, job), routeWarnings, exposures, policyWarnings, regionWarnings(job, now)))
+	resp.Warnings = warningsText(slices.Concat(warnings, ruleWarnings(snap, job), routeWarnings, exposures, policyWarnings, regionWarnings(snap, job, now)))
 	resp.Notes = append(notes, routeNotes...)
 	return resp, nil
 }

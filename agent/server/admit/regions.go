@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/images"
 )
 
 // checkRegions refuses a multiregion block that the command line has not expanded, and a failover to a region that nobody knows.
@@ -38,19 +39,29 @@ func failoverRegions(job *model.Job) (names []string) {
 }
 
 // regionWarnings compares a job with the version that it replaces, which may be nil.
-func regionWarnings(job, now *model.Job) (out []string) {
+func regionWarnings(snap *state.Snapshot, job, now *model.Job) (out []string) {
 	elsewhere := func(names []string) string {
 		return strings.Join(seq.Select(names, func(name string) bool { return name != job.Region }), ", ")
 	}
 	if names := elsewhere(failoverRegions(job)); names != "" {
 		out = append(out, fmt.Sprintf("job %q: connections that fail over to %s go to published ports there, and Steppe does not encrypt them", job.ID, names))
 	}
+	if now != nil && len(job.Multiregion.Names()) > max(1, len(now.Multiregion.Names())) {
+		for ref := range images.Refs(now) {
+			name := images.Canonical(ref)
+			if images.Resolve(snap.Images(), name, now, "") != images.Resolve(snap.Images(), name, images.NextJob(job.Namespace), "") {
+				out = append(out, fmt.Sprintf("job %q: the new regions get the latest build of %s, "+
+					"and instances here keep an earlier one until they are replaced", job.ID, ref))
+			}
+		}
+	}
 	if now.Rollout() == 0 {
 		return out
 	}
 	left := seq.Select(now.Multiregion.Names(), func(name string) bool { return !slices.Contains(job.Multiregion.Names(), name) })
 	if names := elsewhere(left); names != "" {
-		out = append(out, fmt.Sprintf("job %q also runs in %s, and no longer names that: it stays there until you stop it with -region", job.ID, names))
+		out = append(out, fmt.Sprintf("job %q also runs in %s, and no longer names that: it stays there until you name it again, as with -regions, "+
+			"or stop it with -region", job.ID, names))
 	}
 	return out
 }

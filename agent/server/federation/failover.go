@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/traffic/netpolicy"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -63,10 +64,14 @@ func published(snap *state.Snapshot, i *model.ServiceRegistration) bool {
 }
 
 // wishes returns the regions to which each service fails over. A group that sleeps gets none, or no request would wake it.
-func (h *Handlers) wishes(snap *state.Snapshot) map[model.NamespacedID][]string {
+func (h *Handlers) wishes(ctx context.Context, snap *state.Snapshot) map[model.NamespacedID][]string {
 	out := map[model.NamespacedID][]string{}
+	policies := netpolicy.NewView(ctx, snap)
 	for job := range snap.JobsWithFailover() {
 		for _, g := range job.TaskGroups {
+			if policies.BarsFailover(job, g) != nil {
+				continue
+			}
 			for t, s := range g.EachService {
 				name, _ := job.ServiceName(g, t, s)
 				id := model.NamespacedID{Namespace: job.Namespace, ID: name}
@@ -92,7 +97,7 @@ func (h *Handlers) importEndpoints(ctx context.Context) {
 	answers := map[string]*answer{}
 	for {
 		snap := h.cfg.Store.Snapshot()
-		wishes := h.wishes(snap)
+		wishes := h.wishes(ctx, snap)
 		h.askRegions(ctx, snap, wishes, answers)
 		var err error
 		if changed := changedFailovers(snap, wishes, answers); len(changed) > 0 {

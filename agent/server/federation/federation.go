@@ -23,6 +23,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/version"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/alert"
@@ -83,7 +84,7 @@ func (h *Handlers) LeaderTasks() []loop.Task {
 	return []loop.Task{
 		{Run: h.obeySetting, Tables: []state.Table{state.TableConfig}, Failure: "cannot follow the authoritative_region"},
 		loop.Continuous(h.replicate, state.TableRegion),
-		loop.Continuous(h.importEndpoints, state.TableJobs),
+		loop.Continuous(h.importEndpoints, state.TableJobs, state.TableNetworkPolicies),
 	}
 }
 
@@ -121,14 +122,22 @@ func (h *Handlers) describe(snap *state.Snapshot) regions.Status {
 	}
 	out.Replication, out.Problem = h.progress(snap)
 	out.Copies = map[string]int{}
-	for row := range copiesIn(snap) {
-		out.Copies[string(row.Head().Noun)]++
-	}
-	for ns := range snap.Namespaces(state.Range{}) {
-		if snap.IsCopy(ns.Origin) {
-			out.Copies["namespace"]++
+	var kept []string
+	count := func(origin, kind, name string) {
+		switch origin {
+		case snap.Follows():
+			out.Copies[kind]++
+		case lostBy(snap.Follows()):
+			kept = append(kept, name)
 		}
 	}
+	for row := range accessRows(snap) {
+		count(*row.Origin(), string(row.Head().Noun), nameOf(row))
+	}
+	for ns := range snap.Namespaces(state.Range{}) {
+		count(ns.Origin, "namespace", fmt.Sprintf("namespace %q", ns.Name))
+	}
+	out.Replication.Kept = seq.Abridge(kept, maxListed)
 	return out
 }
 

@@ -20,6 +20,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/mesh"
+	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/regions"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -224,10 +226,14 @@ func TestALossDeletesNothing(t *testing.T) {
 	if cause := us.Troubles(us.Store.Snapshot())["copies_stale/eu"]; !strings.Contains(cause, "restored or replaced") {
 		t.Errorf("the alert says %q", cause)
 	}
-	if kept := us.follows("eu", false).Replication.Kept; len(kept) != 1 || !strings.Contains(kept[0], "id-all") {
+	if kept := us.follows("eu", false).Replication.Kept; len(kept) != 2 || !strings.Contains(kept[0], "id-all") {
 		t.Errorf("it names %q", kept)
 	}
 	us.has("default late id-all[] id-new*[]")
+	us.Must(&fsm.DeleteACL{Noun: acl.Tokens, Keys: []string{"id-all"}})
+	if kept := us.describe(us.Store.Snapshot()).Replication.Kept; len(kept) != 1 || kept[0] != `namespace "late"` {
+		t.Errorf("it still names %q", kept)
+	}
 }
 
 func TestOldCopiesRaiseAnAlert(t *testing.T) {
@@ -285,6 +291,22 @@ func TestFailoverTakesTheFirstRegionThatServes(t *testing.T) {
 	expect("ap")
 	answers["ap"] = newAnswer(nil)
 	expect("")
+}
+
+func TestAGuardedGroupDoesNotFailOver(t *testing.T) {
+	eu, _ := pair(t)
+	job := &model.Job{ID: "web", Namespace: "default", TaskGroups: []*model.TaskGroup{{
+		Name: "g", Services: []*model.Service{{Name: "web", Failover: []string{"us"}}}, Tasks: []*model.Task{{Name: "t", Driver: "docker"}},
+	}}}
+	job.Canonicalize()
+	eu.Must(&fsm.RegisterJob{Job: job})
+	eu.Must(&fsm.SetMesh{Config: mesh.Config{Mode: mesh.On, Range: mesh.DefaultRange, Port: mesh.DefaultPort}})
+	for want, rules := range []model.NetworkPolicy{{Inbound: &model.NetworkRules{}}, {Outbound: &model.NetworkRules{}}} {
+		eu.Must(&fsm.PutNetworkPolicy{Policy: policy.Policy{Namespace: "default", Name: "closed", Rules: rules}})
+		if got := eu.wishes(t.Context(), eu.Store.Snapshot()); len(got) != want {
+			t.Errorf("with %+v, these fail over: %v", rules, got)
+		}
+	}
 }
 
 func TestOneRegionDoesNothing(t *testing.T) {

@@ -23,14 +23,18 @@ type plan struct {
 	// continued is set if what is missing from the answer was deleted on purpose.
 	continued bool
 
-	put, delete   []acl.Row
-	namespaces    []*fsm.CopyNamespace
-	skipped, kept []string
+	put, delete []acl.Row
+	namespaces  []*fsm.CopyNamespace
+	skipped     []string
 
 	// usable has the policies that mean the same here, and copied the rows that are to be copies.
 	usable map[string]bool
 	copied map[[2]string]bool
 }
+
+// lostBy returns the Origin of a former copy that its source has lost. It can be changed and deleted like a region's own object.
+// If it is left as it is, it becomes a copy again when the source has one of that name.
+func lostBy(source string) string { return source + " (lost there)" }
 
 func keyOf(row acl.Row) [2]string { return [2]string{string(row.Head().Noun), *row.Head().Key} }
 
@@ -66,8 +70,8 @@ func planCopies(snap *state.Snapshot, shared *msg.Shared, replace bool) *plan {
 			p.delete = append(p.delete, row)
 		default:
 			own := clone(row)
-			*own.Origin() = ""
-			p.put, p.kept = append(p.put, own), append(p.kept, nameOf(row))
+			*own.Origin() = lostBy(p.source)
+			p.put = append(p.put, own)
 		}
 	}
 	p.planNamespaces(shared, p.continued && shared.Lineage == r.Lineage)
@@ -152,11 +156,8 @@ func (p *plan) planNamespaces(shared *msg.Shared, deletes bool) {
 			continue
 		}
 		c := &fsm.CopyNamespace{Namespace: *ns, Gone: deletes, Seen: seen}
-		c.Namespace.Origin = ""
+		c.Namespace.Origin = lostBy(p.source)
 		p.namespaces = append(p.namespaces, c)
-		if !deletes {
-			p.kept = append(p.kept, fmt.Sprintf("namespace %q", ns.Name))
-		}
 	}
 }
 

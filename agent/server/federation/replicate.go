@@ -81,7 +81,7 @@ func (h *Handlers) follow(ctx context.Context, r *msg.RegionFollowRequest) (*msg
 		}
 	}
 	was := cmp.Or(snap.Region().Replication, &regions.Replication{})
-	err = h.record(ctx, regions.Replication{Source: source, Lineage: was.Lineage, Index: was.Index, Kept: was.Kept})
+	err = h.record(ctx, regions.Replication{Source: source, Lineage: was.Lineage, Index: was.Index})
 	h.last.Store(&attempt{})
 	if err == nil && shared != nil {
 		var refused error
@@ -198,7 +198,7 @@ func (h *Handlers) copyFrom(ctx context.Context, shared *msg.Shared, replace boo
 	}
 	for _, c := range p.namespaces {
 		_, err := h.writer.Propose(ctx, "", c)
-		if code := model.CodeOf(err); err != nil && (c.Namespace.Origin == "" || code != model.CodeInvalid && code != model.CodeConflict) {
+		if code := model.CodeOf(err); err != nil && (!snap.IsCopy(c.Namespace.Origin) || code != model.CodeInvalid && code != model.CodeConflict) {
 			return nil, err
 		} else if err != nil {
 			refused = cmp.Or(refused, fmt.Errorf("namespace %q cannot be copied: %w", c.Namespace.Name, err))
@@ -207,9 +207,6 @@ func (h *Handlers) copyFrom(ctx context.Context, shared *msg.Shared, replace boo
 	next := *was
 	next.Lineage, next.Index = shared.Lineage, shared.Index
 	next.Skipped = seq.Abridge(p.skipped, maxListed)
-	if len(p.kept) > 0 {
-		next.Kept = seq.Abridge(p.kept, maxListed)
-	}
 	// Writing the record causes another round, so it is written only if it has news.
 	if next.Lineage == was.Lineage && slices.Equal(next.Skipped, was.Skipped) && len(p.put)+len(p.delete) == 0 && was.CheckedAt != 0 {
 		return refused, nil

@@ -2,11 +2,13 @@ package query
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/agent/server/traffic/netpolicy"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -133,6 +135,9 @@ func (d *describer) job(j *model.Job) {
 			if model.IsPodChecks(name) || g.BindsLate() && idle == nil {
 				continue
 			}
+			if p := d.failover(j, g, name, block); p != nil {
+				note(d.service(j.Namespace, name, j.ID), p)
+			}
 			if idle != nil {
 				note(d.service(j.Namespace, name, j.ID), idle)
 				continue
@@ -145,6 +150,18 @@ func (d *describer) job(j *model.Job) {
 			}
 		}
 	}
+}
+
+// failover returns why a service could not fail over now, or nil.
+func (d *describer) failover(j *model.Job, g *model.TaskGroup, name string, s *model.Service) *insight.ServiceProblem {
+	others := seq.Select(s.Failover, func(region string) bool { return region != j.Region })
+	if len(others) == 0 || j.Stop || slices.Contains(j.Idle, g.Name) || d.snap.Failover(j.Namespace, name) != nil {
+		return nil
+	}
+	if p := netpolicy.NewView(context.Background(), d.snap).BarsFailover(j, g); p != nil {
+		return problem("remove the failover or the policy", "it cannot fail over, because another region cannot enforce network policy %q", p.Name)
+	}
+	return problem("run the service there, and publish its port", "it cannot fail over: no ready instance is offered by %s", strings.Join(others, ", "))
 }
 
 // undeclared adds the services that no current job declares: instances of older job versions, and addresses that

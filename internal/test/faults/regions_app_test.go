@@ -151,6 +151,22 @@ func TestOneAppInThreeRegions(t *testing.T) {
 	s.says(true, `(?s)eu: Going back to rollout 1.*ap: Going back to rollout 1`, "job", "revert", "web")
 	s.runs("141312 14131 141") // six versions are kept
 	s.says(true, `(?s)eu: .*is stopped.*us: .*is stopped.*ap: .*is stopped`, "stop", "web")
+	s.changedVariable()
+}
+
+// changedVariable changes nothing but a variable of a project, and takes that back.
+func (s *spread) changedVariable() {
+	dir := filepath.Join(s.dir, "shop")
+	compose := fmt.Sprintf("services:\n  front:\n    image: %s\n    command: [web, \"80\"]\n    env_file: a.env\n    environment: {%s: %q}\n",
+		webImage, Mark, s.tag)
+	must(0, os.Mkdir(dir, 0o700))
+	must(0, os.WriteFile(filepath.Join(dir, "compose.yaml"), []byte(compose), 0o600))
+	for _, value := range []string{"1", "2"} {
+		must(0, os.WriteFile(filepath.Join(dir, "a.env"), []byte("A="+value), 0o600))
+		s.says(true, "rollout "+value, "apply", "-regions", "eu,us", dir)
+	}
+	s.says(false, "give -regions eu,us", "apply", dir)
+	s.says(true, `(?s)eu: v3 is live.*us: v3 is live`, "rollback", "shop")
 }
 
 func (s *spread) oneLogin() {

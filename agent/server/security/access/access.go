@@ -59,10 +59,8 @@ type Deps struct {
 	Proposer admit.Proposer
 	Secrets  *secrets.Handlers
 	Servers  func() []feature.Server
-	// Federated tells whether other regions are known.
-	Federated func() bool
-	Now       func() time.Time
-	Logger    *slog.Logger
+	Now      func() time.Time
+	Logger   *slog.Logger
 }
 
 // Handlers answers the calls of this package.

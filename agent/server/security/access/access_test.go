@@ -48,8 +48,7 @@ func newRig(t *testing.T) *rig {
 	r := &rig{T: t, log: memlog.New(), now: time.Unix(1_800_000_000, 0)}
 	r.d = New(Config{Enabled: true, Dir: t.TempDir(), Parse: config.ParsePolicy}, Deps{
 		Store: r.log.Store, Proposer: r.log, Now: func() time.Time { return r.now }, Logger: slog.New(slog.DiscardHandler),
-		Secrets:   secrets.New(secrets.Config{Store: r.log.Store, Host: alone{r.log}, Logger: slog.New(slog.DiscardHandler)}),
-		Federated: func() bool { return false },
+		Secrets: secrets.New(secrets.Config{Store: r.log.Store, Host: alone{r.log}, Logger: slog.New(slog.DiscardHandler)}),
 		Servers: func() []feature.Server {
 			return []feature.Server{{Name: "elder", Understands: feature.Counts, Member: true}}
 		},
@@ -171,7 +170,6 @@ func TestTokenLife(t *testing.T) {
 		}
 	}
 	r.fails("not found")(r.put(short))
-	r.d.deps.Federated = func() bool { return true }
 	r.ok(r.put(&acl.Token{Type: acl.TokenManagement, Global: true}))
 	r.log.Must(&fsm.FeatureLevel{Level: feature.Regions})
 	r.log.Must(&fsm.SetReplication{Replication: regions.Replication{Source: "eu"}})

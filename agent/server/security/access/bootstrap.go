@@ -177,7 +177,7 @@ func (h *Handlers) enable(ctx context.Context, cmd *fsm.EnableACL) (*msg.ACLRowR
 func (h *Handlers) bootstrapToken(secret string) *acl.Token {
 	return &acl.Token{
 		AccessorID: proposal.RandomID(), SecretID: secret, Name: "Bootstrap Token", Type: acl.TokenManagement,
-		Global: !h.deps.Federated(), CreateTime: h.deps.Now(),
+		Global: true, CreateTime: h.deps.Now(),
 	}
 }
 

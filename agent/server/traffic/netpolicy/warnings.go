@@ -44,6 +44,13 @@ func (v *View) Status(p *policy.Policy) *policy.Status {
 			unguarded = append(unguarded, text)
 		}
 	}
+	for job := range v.snap.JobsWithFailover() {
+		for _, g := range job.TaskGroups {
+			if bar := v.BarsFailover(job, g); bar != nil && bar.Namespace == p.Namespace && bar.Name == p.Name {
+				unguarded = append(unguarded, noFailover(job, g, p))
+			}
+		}
+	}
 	if found, _ := v.search(subject, []string{p.Namespace}); !found {
 		s.Warnings = append(s.Warnings, fmt.Sprintf("the policy applies to nothing now: no group matches %s", p.Subject))
 	}
@@ -63,6 +70,9 @@ func (v *View) JobWarnings(job *model.Job) []string {
 				warnings = append(warnings, fmt.Sprintf("network_policy of group %q: %s", g.Name, text))
 			}
 		}
+		if p := v.BarsFailover(job, g); p != nil {
+			warnings = append(warnings, noFailover(job, g, p))
+		}
 		why, _ := Outside(g)
 		if why == "" {
 			continue
@@ -75,6 +85,22 @@ func (v *View) JobWarnings(job *model.Job) []string {
 		}
 	}
 	return bounded(warnings)
+}
+
+// BarsFailover returns a policy that keeps a group's services from failing over, or nil. The other region sees only the
+// addresses of this one's nodes, so it would admit the clients that the policy shuts out.
+func (v *View) BarsFailover(job *model.Job, g *model.TaskGroup) *policy.Policy {
+	if !g.HasFailover() {
+		return nil
+	}
+	if inbound, _ := v.restrictions(v.groupEnd(job, g).self, policy.Inbound); len(inbound) > 0 {
+		return inbound[0]
+	}
+	return nil
+}
+
+func noFailover(job *model.Job, g *model.TaskGroup, p *policy.Policy) string {
+	return fmt.Sprintf("the services of %s.%s do not fail over, because another region cannot enforce network policy %q", job.ID, g.Name, p.Name)
 }
 
 // idleRules describes the rules that match no instance.
