@@ -219,7 +219,9 @@ var enableCommand = &base.Command{
 	Example: "steppe backup enable",
 	New: base.Plain(func(ctx context.Context, o *base.IO, _ []string) error {
 		c, err := o.Client.Backups().Change(ctx, &backup.Change{Disabled: new(false)})
-		if err == nil {
+		if err == nil && c.Follows() {
+			o.Say("The standby takes new backups again.")
+		} else if err == nil {
 			o.Say("Backups are on. The next one is at %s.", stamp(c.Saving.Next))
 		}
 		return err

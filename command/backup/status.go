@@ -32,7 +32,7 @@ var statusCommand = &base.Command{
 			return err
 		}
 		if done, err := o.Data(data, s); done {
-			return cmp.Or(err, standbyProblem(s.Config))
+			return cmp.Or(err, standbyProblem(s))
 		}
 		if s.Config == nil {
 			o.Print(notSetUp)
@@ -46,18 +46,23 @@ var statusCommand = &base.Command{
 		}
 		showVolumes(o, s.Volumes)
 		showUncovered(o, s)
-		return standbyProblem(s.Config)
+		return standbyProblem(s)
 	}),
 }
 
-// standbyProblem returns an error for a standby cluster that is not current. c may be nil.
-func standbyProblem(c *backup.Config) error {
-	switch {
+// standbyProblem returns an error for a standby cluster that is not current.
+func standbyProblem(s *backup.Status) error {
+	empty := func(v *backup.Volume) bool {
+		return v.Restore.Pending() && v.Restore.Phase != backup.Missing && v.Restore.Earlier == nil
+	}
+	switch c := s.Config; {
 	case !c.Follows():
 	case c.Settings.Disabled:
 		return errors.New("the standby takes no new backups until you run: steppe backup enable")
 	case c.Recovery.Following.Problem != "":
 		return fmt.Errorf("the standby is not current: %s", base.Clean(c.Recovery.Following.Problem))
+	case slices.ContainsFunc(s.Volumes, empty):
+		return errors.New("the standby is not ready: some volumes have no data here yet")
 	}
 	return nil
 }

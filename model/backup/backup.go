@@ -76,6 +76,14 @@ func (c *Config) Follows() bool {
 	return c.Recovering() && c.Recovery.Following != nil && c.Recovery.ReleasedAt == 0
 }
 
+// CheckOwnsVolumes refuses to change a volume of a standby cluster, which takes its copies to equal their backups. c may be nil.
+func (c *Config) CheckOwnsVolumes() error {
+	if !c.Follows() {
+		return nil
+	}
+	return model.Errorf(model.CodeConflict, "this is a standby cluster, whose volumes are copies: change them in the original, or after steppe backup release")
+}
+
 // HoldText tells operators why scheduling is on hold, and how to resume it. c may be nil.
 func (c *Config) HoldText() string {
 	const held = "scheduling is on hold, because the cluster was restored from a backup: "

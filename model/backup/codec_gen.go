@@ -544,24 +544,28 @@ func (z *Destination) Msgsize() (s int) {
 func (z *Following) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(6)
-	var zb0001Mask uint8 /* 6 bits */
+	zb0001Len := uint32(7)
+	var zb0001Mask uint8 /* 7 bits */
 	_ = zb0001Mask
-	if z.Problem == "" {
+	if z.ClusterID == "" {
 		zb0001Len--
 		zb0001Mask |= 0x2
 	}
-	if z.ProblemSince == 0 {
+	if z.Problem == "" {
 		zb0001Len--
 		zb0001Mask |= 0x4
 	}
-	if z.AsIs == false {
+	if z.ProblemSince == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x8
 	}
-	if z.Tokens == nil {
+	if z.AsIs == false {
 		zb0001Len--
 		zb0001Mask |= 0x10
+	}
+	if z.Tokens == nil {
+		zb0001Len--
+		zb0001Mask |= 0x20
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -572,21 +576,26 @@ func (z *Following) MarshalMsg(b []byte) (o []byte, err error) {
 		o = append(o, 0xa5, 0x53, 0x69, 0x6e, 0x63, 0x65)
 		o = msgp.AppendInt64(o, z.Since)
 		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "ClusterID"
+			o = append(o, 0xa9, 0x43, 0x6c, 0x75, 0x73, 0x74, 0x65, 0x72, 0x49, 0x44)
+			o = msgp.AppendString(o, z.ClusterID)
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
 			// string "Problem"
 			o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
 			o = msgp.AppendString(o, z.Problem)
 		}
-		if (zb0001Mask & 0x4) == 0 { // if not omitted
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
 			// string "ProblemSince"
 			o = append(o, 0xac, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d, 0x53, 0x69, 0x6e, 0x63, 0x65)
 			o = msgp.AppendInt64(o, z.ProblemSince)
 		}
-		if (zb0001Mask & 0x8) == 0 { // if not omitted
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
 			// string "AsIs"
 			o = append(o, 0xa4, 0x41, 0x73, 0x49, 0x73)
 			o = msgp.AppendBool(o, z.AsIs)
 		}
-		if (zb0001Mask & 0x10) == 0 { // if not omitted
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
 			// string "Tokens"
 			o = append(o, 0xa6, 0x54, 0x6f, 0x6b, 0x65, 0x6e, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Tokens)))
@@ -623,6 +632,12 @@ func (z *Following) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			z.Since, bts, err = msgp.ReadInt64Bytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Since")
+				return
+			}
+		case "ClusterID":
+			z.ClusterID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ClusterID")
 				return
 			}
 		case "Problem":
@@ -682,7 +697,7 @@ func (z *Following) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Following) Msgsize() (s int) {
-	s = 1 + 6 + msgp.Int64Size + 8 + msgp.StringPrefixSize + len(z.Problem) + 13 + msgp.Int64Size + 5 + msgp.BoolSize + 7 + msgp.ArrayHeaderSize
+	s = 1 + 6 + msgp.Int64Size + 10 + msgp.StringPrefixSize + len(z.ClusterID) + 8 + msgp.StringPrefixSize + len(z.Problem) + 13 + msgp.Int64Size + 5 + msgp.BoolSize + 7 + msgp.ArrayHeaderSize
 	for za0001 := range z.Tokens {
 		s += msgp.StringPrefixSize + len(z.Tokens[za0001])
 	}

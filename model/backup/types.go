@@ -97,6 +97,8 @@ type Recovery struct {
 // Following describes how a standby cluster follows the backups of another.
 type Following struct {
 	Since int64
+	// ClusterID is that of the original. Another cluster's backups are taken only after an operator has cleared it.
+	ClusterID string `msg:",omitempty" json:",omitempty"`
 	// Problem is why the standby is not current, as of its last look. It has had some problem since ProblemSince.
 	Problem      string `msg:",omitempty" json:",omitempty"`
 	ProblemSince int64  `msg:",omitempty" json:",omitempty"`

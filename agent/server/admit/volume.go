@@ -168,6 +168,9 @@ func (h *Handlers) VolumeDelete(ctx context.Context, r *msg.VolumeDeleteRequest)
 	case v == nil || v.Namespace != r.RequestNamespace():
 		return nil, model.Errorf(model.CodeNotFound, "volume not found")
 	}
+	if err := snap.BackupConfig().CheckOwnsVolumes(); err != nil {
+		return nil, err
+	}
 	if s := snap.VolumeCopies(v.ID).Standby; s != nil && s.At != 0 && r.Force && abandoned(snap, snap.Node(v.NodeID)) {
 		return nil, model.Errorf(model.CodeConflict, "node %s has a standby of volume %q, which may be the last copy: "+
 			"run steppe volume promote %[2]s, and delete it then if you still want to", s.NodeName, v.Name)

@@ -54,6 +54,8 @@ func (t *Routes) beginArchive(ctx context.Context, down *archiveStream, op strin
 		err = model.Errorf(model.CodeConflict, "volume %q is on node %s, which is down", v.Name, v.NodeName)
 	case op == msg.CopyImport && node.HostVolumes[v.Name] != nil && node.HostVolumes[v.Name].ReadOnly:
 		err = model.Errorf(model.CodeConflict, "the configuration of node %s makes volume %q read-only", v.NodeName, v.Name)
+	case op == msg.CopyImport:
+		err = snap.BackupConfig().CheckOwnsVolumes()
 	}
 	if err != nil {
 		return nil, nil, err

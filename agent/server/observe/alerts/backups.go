@@ -33,7 +33,7 @@ func (p *pass) backups(namespace string) report {
 	}
 	switch {
 	case c.Displaced:
-		add(alert.BackupFailed, alert.Critical, c.Saving.Problem)
+		rep.findings = []finding{{kind: alert.BackupFailed, severity: alert.Critical, cause: c.Saving.Problem, next: next, exact: true}}
 	case c.Saving.Problem != "" && !c.Saving.Canceled:
 		add(alert.BackupFailed, alert.Warning, "no backup was made: "+c.Saving.Problem)
 	case c.Unpruned != "":

@@ -338,7 +338,8 @@ func (p *pass) end(t *tracked, rep *report, firing []*alert.Alert) {
 	var clear map[string]time.Time
 	for _, a := range firing {
 		if f := rep.find(a.Kind); f != nil {
-			if f.exact && a.Cause != alert.Line(f.cause, alert.MaxText) {
+			regained := a.Kind == alert.BackupFailed && a.Severity != f.severity // the address of backups is this cluster's again
+			if regained || f.exact && a.Cause != alert.Line(f.cause, alert.MaxText) {
 				p.ends = append(p.ends, fsm.AlertEnd{ID: a.ID, Reason: "a newer failure has taken its place"})
 			}
 			continue

@@ -157,6 +157,10 @@ func (h *Handlers) refresh(ctx context.Context, c *backup.Config) error {
 		return damage
 	}
 	run := finished[len(finished)-1]
+	if original := c.Recovery.Following.ClusterID; original != "" && run.ClusterID != original {
+		return fmt.Errorf("the backup of %s is of cluster %.8s, and not of the original, %.8s, so it may have older data. "+
+			"To follow that cluster from now on, run steppe backup enable", day(run.Started), run.ClusterID, original)
+	}
 	switch err := h.take(ctx, s, c, run); {
 	case errors.Is(err, errOvertaken):
 		return damage
@@ -249,7 +253,8 @@ func (h *Handlers) merge(ctx context.Context, r io.Reader, first *backup.Config,
 	next.Settings.Disabled = false
 	following := next.Recovery.Following
 	h.recoverFrom(&next, run)
-	next.Recovery.Following = following
+	next.Recovery.Following = new(*following)
+	next.Recovery.Following.ClusterID = run.ClusterID
 	if at, ok := engine.TimeOf(run.State); ok && isBehind(at.UnixNano(), run.Started) { // the run failed to save the state, and names an earlier one
 		next.Recovery.At = at.UnixNano()
 	}

@@ -261,6 +261,22 @@ func (p *pair) rewrite(change func(*engine.Run)) {
 	must(0, s.PutRun(p.t.Context(), runs[len(runs)-1]))
 }
 
+func TestStandbyKeepsToItsOriginal(t *testing.T) {
+	p := newPair(t)
+	p.old.write("db", "other")
+	p.old.after(aDay)
+	p.rewrite(func(run *engine.Run) { run.ClusterID = "outdated" })
+	has(t, p.looks(), "not of the original")
+	p.settle()
+	p.holds("db", "x", "db")
+	failsWith(t, p.Store.Snapshot().BackupConfig().CheckOwnsVolumes(), "this is a standby")
+
+	must(p.change(p.ctx(), &msg.BackupChangeRequest{Change: backup.Change{Disabled: new(false)}}))
+	p.looks()
+	p.settle()
+	p.holds("db", "x", "other")
+}
+
 func TestStandbyRefuses(t *testing.T) {
 	p := newPair(t)
 	first := p.Store.Snapshot().BackupConfig().Recovery.RunID

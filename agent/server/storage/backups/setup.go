@@ -242,7 +242,10 @@ func (h *Handlers) change(ctx context.Context, r *msg.BackupChangeRequest) (*msg
 			scheduleVerification(c, h.cfg.Now())
 		}
 		if in.TakeOver {
-			c.Yielded = ""
+			c.Yielded, c.Displaced = "", false
+		}
+		if c.Follows() && in.Disabled != nil && !*in.Disabled && !before.Disabled {
+			changeFollowing(c, func(f *backup.Following) { f.ClusterID = "" })
 		}
 		if sealed != "" {
 			c.Sealed, c.Destination.Endpoint = sealed, endpoint

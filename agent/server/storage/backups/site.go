@@ -219,7 +219,7 @@ func (h *Handlers) claim(ctx context.Context, s *site) error {
 	var servers []string
 	for _, m := range h.cfg.Members() {
 		if m.Meta.Server && m.Status == gossip.StatusAlive {
-			servers = append(servers, m.Meta.Name)
+			servers = append(servers, m.Meta.Name+" at "+m.Addr)
 		}
 	}
 	slices.Sort(servers)
