@@ -264,7 +264,12 @@ func (sub *Subscription) Next(ctx context.Context) ([]Change, error) {
 func (sub *Subscription) Ready() <-chan struct{} { return sub.ready }
 
 // Poll is a non-blocking Next. It returns no changes and no error if nothing is pending.
-func (sub *Subscription) Poll() ([]Change, error) {
+func (sub *Subscription) Poll() ([]Change, error) { return sub.poll(maxChangesPerRead) }
+
+// PollOne is like Poll, but returns one published batch, and so saves copying several into one slice.
+func (sub *Subscription) PollOne() ([]Change, error) { return sub.poll(0) }
+
+func (sub *Subscription) poll(limit int) ([]Change, error) {
 	f := sub.feed
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -278,7 +283,7 @@ func (sub *Subscription) Poll() ([]Change, error) {
 	for sub.next < f.start+uint64(len(f.batches)) {
 		b := &f.batches[sub.next-f.start]
 		if b.tables&sub.tables != 0 {
-			if len(out) > 0 && len(out)+len(b.changes) > maxChangesPerRead {
+			if len(out) > 0 && len(out)+len(b.changes) > limit {
 				sub.signal()
 				return out, nil
 			}

@@ -128,6 +128,9 @@ func (l *Log) adopt(s segment) error {
 	return nil
 }
 
+// copyUpTo is the size up to which copying a record costs less than a second write.
+const copyUpTo = 4 << 10
+
 // write adds a record to the open segment, or to a new one.
 func (l *Log) write(t time.Time, data []byte) error {
 	if l.file == nil {
@@ -141,16 +144,22 @@ func (l *Log) write(t time.Time, data []byte) error {
 		}
 		l.file, l.segments = f, append(l.segments, s)
 	}
-	record := make([]byte, headerSize, headerSize+len(data))
+	record := make([]byte, headerSize)
 	binary.LittleEndian.PutUint32(record[4:], uint32(len(data)))
 	binary.LittleEndian.PutUint64(record[8:], uint64(t.UnixNano()))
-	record = append(record, data...)
-	binary.LittleEndian.PutUint32(record, crc32.ChecksumIEEE(record[4:]))
+	binary.LittleEndian.PutUint32(record, crc32.Update(crc32.ChecksumIEEE(record[4:]), crc32.IEEETable, data))
+	if len(data) <= copyUpTo {
+		record, data = append(record, data...), nil
+	}
 	s := &l.segments[len(l.segments)-1]
-	if _, err := l.file.WriteAt(record, s.size); err != nil {
+	_, err := l.file.WriteAt(record, s.size)
+	if err == nil && len(data) > 0 {
+		_, err = l.file.WriteAt(data, s.size+headerSize)
+	}
+	if err != nil {
 		return errors.Join(err, l.file.Truncate(s.size))
 	}
-	s.size += int64(len(record))
+	s.size += int64(len(record) + len(data))
 	s.last = t
 	return nil
 }

@@ -68,6 +68,7 @@ type mark struct {
 type recording struct {
 	sub     *state.Subscription
 	pending []state.Change // read from the feed, but newer than the snapshot of the last sync
+	buffers writer
 	closed  bool
 	opened  int64
 	// restored is when a snapshot last replaced the state, and told the time up to which all was recorded then.
@@ -215,10 +216,16 @@ var errLate = errors.New("the recorder's time is up")
 
 // drain records the entries up to a snapshot.
 func (r *Recorder) drain(snap *state.Snapshot, deadline time.Time) (err error) {
-	var w writer
+	w := r.buffers
+	defer func() {
+		r.buffers = writer{}
+		if err == errLate {
+			r.buffers = w
+		}
+	}()
 	for {
 		if len(r.pending) == 0 {
-			if r.pending, err = r.sub.Poll(); len(r.pending) == 0 {
+			if r.pending, err = r.sub.PollOne(); len(r.pending) == 0 {
 				return err
 			}
 		}
@@ -245,7 +252,7 @@ func run(changes []state.Change, alike func(*state.Change) bool) (n int) {
 	return n
 }
 
-// writer has the buffers of one drain, so that an idle server keeps none.
+// writer has the buffers of a drain. They are kept only while the recorder is behind, so that an idle server keeps none.
 type writer struct {
 	record []byte
 	kept   []state.Change
@@ -411,10 +418,12 @@ type partWriter struct {
 	rows   *timelog.Log
 	time   time.Time
 	header header
+	record []byte
 }
 
 func (w *partWriter) Write(p []byte) (int, error) {
-	if err := w.rows.Append(w.time, append(w.header.append(nil), p...)); err != nil {
+	w.record = append(w.header.append(w.record[:0]), p...)
+	if err := w.rows.Append(w.time, w.record); err != nil {
 		return 0, err
 	}
 	return len(p), nil
