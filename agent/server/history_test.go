@@ -61,12 +61,27 @@ func TestServerWithoutHistoryAsksAnother(t *testing.T) {
 	}
 }
 
+// scope cleans up after one turn of a benchmark. Otherwise the heap would keep every server, and the collector would hardly run.
+type scope struct {
+	testing.TB
+	cleanups []func()
+}
+
+func (s *scope) Cleanup(f func()) { s.cleanups = append(s.cleanups, f) }
+
+func (s *scope) end() {
+	for _, f := range slices.Backward(s.cleanups) {
+		f()
+	}
+}
+
 // BenchmarkHistoryCost registers jobs until their instances run, in turn with and without a history, and compares the pairs.
 func BenchmarkHistoryCost(b *testing.B) {
 	var used, took [2][]time.Duration
 	for turn := range 2 * b.N {
 		kind := (turn + turn/2) % 2 // each goes first in every other pair
-		c := start(b, server.Config{Past: []history.Limits{{}, noHistory}[kind]})
+		own := &scope{TB: b}
+		c := start(own, server.Config{Past: []history.Limits{{}, noHistory}[kind]})
 		nodes := c.machines(50)
 		var jobs []*model.Job
 		for i := range 1000 {
@@ -84,6 +99,7 @@ func BenchmarkHistoryCost(b *testing.B) {
 			n.stop()
 		}
 		c.stop()
+		own.end()
 	}
 	// The machine's speed drifts by more than the history costs, so each turn is compared with its neighbour.
 	more := func(d [2][]time.Duration) float64 {
