@@ -153,7 +153,7 @@ var parts = []part{
 	}},
 	{name: "history", commands: []string{
 		goBench("agent/server/observe/history", "Month$", "1x {,-short}"),
-		goBench("agent/server", "HistoryCost$", "{75x,3x}"),
+		goBench("agent/server", "HistoryCost$", "{250x,3x}"),
 	}, rows: []row{
 		{name: "timeline of 30 days of 1,000 starts, processor time", unit: " ms", most: 300, find: metric("Month", "timeline-ms")},
 		{name: "-at in them, processor time", unit: " ms", most: 1000, find: metric("Month", "at-ms")},

@@ -37,7 +37,7 @@ const (
 	tickEvery = 10 * time.Second
 	// The recorder rests so that it uses 1/cpuShare of all processors at most. The change feed holds a burst meanwhile; a
 	// longer one at the server's full speed leaves a gap, and does not slow the writes.
-	cpuShare = 64
+	cpuShare = 100
 	maxRest  = time.Minute
 	// sliceTime is how long the recorder works between two rests.
 	sliceTime = 3 * time.Millisecond
