@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/api"
-	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/trash"
 )
 
@@ -38,9 +37,7 @@ func (t *TrashOptions) SayTrashed(ctx context.Context, o *IO, ref trash.Ref) {
 		if kind == trash.Variable {
 			kind, how = "var", ", still encrypted,"
 		}
-		if e.Namespace != "" && e.Namespace != model.DefaultNamespace {
-			kind = "-namespace " + e.Namespace + " " + kind
-		}
+		kind = InNamespace(e.Namespace, kind)
 		if region := o.Client.Config().Region; region != "" {
 			kind = "-region " + Clean(region) + " " + kind
 		}

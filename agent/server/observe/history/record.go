@@ -187,9 +187,12 @@ func (r *Recorder) syncUntil(deadline time.Time) bool {
 		return true
 	}
 	snap := r.cfg.Store.Snapshot()
-	if err := r.drain(snap, deadline); err == errLate {
+	err := r.drain(snap, deadline)
+	if err == errLate {
 		return false
-	} else if err != nil {
+	}
+	r.buffers = writer{}
+	if err != nil {
 		old := r.sub
 		snap, r.sub = r.cfg.Store.Subscribe()
 		old.Close() // which wakes Run, to wait for the new one
@@ -216,13 +219,6 @@ var errLate = errors.New("the recorder's time is up")
 
 // drain records the entries up to a snapshot.
 func (r *Recorder) drain(snap *state.Snapshot, deadline time.Time) (err error) {
-	w := r.buffers
-	defer func() {
-		r.buffers = writer{}
-		if err == errLate {
-			r.buffers = w
-		}
-	}()
 	for {
 		if len(r.pending) == 0 {
 			if r.pending, err = r.sub.PollOne(); len(r.pending) == 0 {
@@ -235,7 +231,7 @@ func (r *Recorder) drain(snap *state.Snapshot, deadline time.Time) (err error) {
 		}
 		n := run(r.pending, func(c *state.Change) bool { return c.Index == index })
 		if r.pending[0].Origin != nil {
-			r.record(&w, snap, r.pending[:n])
+			r.record(&r.buffers, snap, r.pending[:n])
 		}
 		r.pending = r.pending[n:]
 		if !deadline.IsZero() && time.Now().After(deadline) {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/policy"
 )
@@ -44,9 +45,9 @@ func (v *View) Status(p *policy.Policy) *policy.Status {
 			unguarded = append(unguarded, text)
 		}
 	}
-	for job := range v.snap.JobsWithFailover() {
+	for job := range seq.Filter(v.snap.JobsWithFailover(), func(job *model.Job) bool { return job.Namespace == p.Namespace }) {
 		for _, g := range job.TaskGroups {
-			if bar := v.BarsFailover(job, g); bar != nil && bar.Namespace == p.Namespace && bar.Name == p.Name {
+			if bar := v.BarsFailover(job, g); bar != nil && bar.Name == p.Name {
 				unguarded = append(unguarded, noFailover(job, g, p))
 			}
 		}
