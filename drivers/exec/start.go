@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -159,8 +158,7 @@ func checkWorkDir(dir string, v *view) error {
 	return nil
 }
 
-// joinLast lists the v1 cgroups that the task joins after libcontainer has set up its own: those that the job names, and the
-// cpuset that the agent manages.
+// joinLast lists the v1 cgroups that the job names. The task joins them after libcontainer has set up its own.
 func (p *planner) joinLast(tree *cgroup.Tree) ([]string, error) {
 	var files []string
 	if len(p.t.groupsV1) > 0 && tree.Version() != cgroup.V1 {
@@ -168,13 +166,6 @@ func (p *planner) joinLast(tree *cgroup.Tree) ([]string, error) {
 	}
 	for controller, path := range p.t.groupsV1 {
 		files = append(files, tree.Resolve(controller, path))
-	}
-	r := p.c.Resources
-	if tree.Version() == cgroup.V1 && r != nil && r.Linux != nil && r.Linux.CpusetCgroup != "" && p.t.groupsV1["cpuset"] == "" {
-		file := filepath.Join(r.Linux.CpusetCgroup, "cgroup.procs")
-		if _, err := os.Stat(file); err == nil {
-			files = append(files, file)
-		}
 	}
 	return files, nil
 }

@@ -559,3 +559,18 @@ func BenchmarkStart(b *testing.B) {
 		b.StartTimer()
 	}
 }
+
+// Another agent on the machine may remove the shared cpuset at any moment, so no start depends on it.
+func TestSharedCpusetIsNotJoined(t *testing.T) {
+	c := task(t, map[string]any{"command": "/bin/true"})
+	c.Resources.Linux = &plugins.LinuxResources{CpusetCgroup: t.TempDir()}
+	shared := filepath.Join(c.Resources.Linux.CpusetCgroup, "cgroup.procs")
+	if err := os.WriteFile(shared, nil, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	d := newDriver(t, cgroup.Detect(), map[string]any{})
+	p, err := d.plan(d.settings(), c, &taskConfig{command: "/bin/true"})
+	if err != nil || slices.Contains(p.Shim.Join, shared) {
+		t.Errorf("got %+v and %v, want a plan without %s", p, err, shared)
+	}
+}

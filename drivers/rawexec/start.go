@@ -93,7 +93,7 @@ func (d *Driver) plan(conf config, c *plugins.TaskConfig, t *taskConfig) (*tasks
 	s.Args = append([]string{t.command}, t.args...)
 	s.Env = env
 	s.WorkDir = cmp.Or(t.workDir, dir)
-	if s.Join, err = d.join(p.Scope, t, c); err != nil {
+	if s.Join, err = d.join(p.Scope, t); err != nil {
 		return nil, err
 	}
 	if user != nil {
@@ -110,9 +110,9 @@ func (d *Driver) plan(conf config, c *plugins.TaskConfig, t *taskConfig) (*tasks
 	return p, nil
 }
 
-// join lists the cgroups that the task enters: those that the job names, or else the task's own. On cgroup v1 it adds the
-// cpuset that holds the task's cores.
-func (d *Driver) join(scope *cgroup.Scope, t *taskConfig, c *plugins.TaskConfig) ([]string, error) {
+// join lists the cgroups that the task enters: those that the job names, or else the task's own. The cpuset that the agent
+// names for third-party drivers is not among them: it limits nothing, and another agent on the machine removes it when it is empty.
+func (d *Driver) join(scope *cgroup.Scope, t *taskConfig) ([]string, error) {
 	if t.groupV2 != "" {
 		if d.Tree().Version() != cgroup.V2 {
 			return nil, errors.New("cgroup_v2_override needs a machine with cgroup v2")
@@ -123,13 +123,6 @@ func (d *Driver) join(scope *cgroup.Scope, t *taskConfig, c *plugins.TaskConfig)
 		return nil, errors.New("cgroup_v1_override needs a machine with cgroup v1")
 	}
 	files := scope.JoinFiles()
-	if scope.Version() == cgroup.V1 && c.Resources != nil && c.Resources.Linux != nil && c.Resources.Linux.CpusetCgroup != "" {
-		cpuset := filepath.Join(c.Resources.Linux.CpusetCgroup, "cgroup.procs")
-		if _, err := os.Stat(cpuset); err == nil && t.groupsV1["cpuset"] == "" {
-			files = slices.DeleteFunc(files, func(f string) bool { return d.Tree().Controller(f) == "cpuset" })
-			files = append(files, cpuset)
-		}
-	}
 	for controller, path := range t.groupsV1 {
 		files = slices.DeleteFunc(files, func(f string) bool { return d.Tree().Controller(f) == controller })
 		files = append(files, d.Tree().Resolve(controller, path))

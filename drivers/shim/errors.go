@@ -54,7 +54,7 @@ func (e *StartError) Error() string {
 	case StageFork:
 		return "cannot create a process for the task" + e.suffix()
 	case StageCgroup:
-		return fmt.Sprintf("cannot put the task into its cgroup %s%s", e.cfg.KillDir, e.suffix())
+		return fmt.Sprintf("cannot put the task into its cgroups (%s)%s", strings.Join(e.cfg.Join, ", "), e.suffix())
 	case StageNetwork:
 		return fmt.Sprintf("cannot enter the network namespace %s%s", e.cfg.Network, e.suffix())
 	case StageInit:
@@ -86,6 +86,8 @@ func (e *StartError) Recoverable() bool {
 	switch e.Errno {
 	case syscall.EAGAIN, syscall.ENOMEM, syscall.ENFILE, syscall.EMFILE, syscall.ENOSPC, syscall.ETXTBSY:
 		return true
+	case syscall.ENOENT, syscall.ENODEV: // whoever cleans up empty cgroups may have been quicker, and the next start makes them again
+		return e.Stage == StageCgroup
 	}
 	return false
 }

@@ -135,7 +135,7 @@ func TestStartFailsInWords(t *testing.T) {
 		{func(c *Config) { c.Path = "/etc" }, "permission denied"},
 		{func(c *Config) { c.WorkDir = "/no/such" }, "working directory /no/such does not exist"},
 		{func(c *Config) { c.WorkDir = "/etc/passwd" }, "is not a directory"},
-		{func(c *Config) { c.Join = []string{"/no/cgroup.procs"} }, "cannot put the task into its cgroup"},
+		{func(c *Config) { c.Join = []string{"/no/cgroup.procs"} }, "cannot put the task into its cgroups (/no/cgroup.procs)"},
 		{func(c *Config) { c.Logs.Dir = "/no/such" }, "cannot open the task's output files"},
 		{func(c *Config) { c.Args = append(c.Args, strings.Repeat("x", 1<<20)) }, "larger than the kernel accepts"},
 		{func(c *Config) { c.Env = []string{"a\x00b"} }, "zero byte"},
@@ -147,6 +147,9 @@ func TestStartFailsInWords(t *testing.T) {
 		_, err := Start(t.Context(), c)
 		if err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("want %q, got %v", tc.want, err)
+		}
+		if failed := new(StartError); errors.As(err, &failed) && failed.Recoverable() != (len(c.Join) > 0) {
+			t.Errorf("%s: recoverable is %v, and only a missing cgroup is", tc.want, failed.Recoverable())
 		}
 		if _, err := os.Stat(c.Dir); err == nil {
 			t.Errorf("%s: control directory left behind", tc.want)
