@@ -154,9 +154,3 @@ var ownDigest = sync.OnceValues(func() (string, error) {
 	}
 	return DigestOf(self)
 })
-
-// Unfinished reports whether the agent of a data directory is in the middle of an upgrade.
-func Unfinished(dataDir string) bool {
-	r, _ := load(dataDir) // a caller who may not read it has nothing to wait for
-	return r.Phase != ""
-}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -16,7 +17,6 @@ import (
 
 	"github.com/steppe-project/steppe/agent/admin"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/upgrade"
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/errtext"
@@ -65,7 +65,7 @@ func (f *fleet) survey(ctx context.Context, o *base.IO, patience time.Duration) 
 		conn, err := admin.Dial(ctx, f.dataDir)
 		if err != nil {
 			code := model.CodeDenied
-			if upgrade.Unfinished(f.dataDir) { // the agent may be restarting
+			if _, closed := os.ReadDir(f.dataDir); closed == nil && !errors.Is(err, os.ErrPermission) { // the agent may be restarting
 				code = model.CodeUnavailable
 			}
 			return model.Errorf(code, "this needs root on a server whose agent runs, and no token replaces that: the socket in %s: %v", f.dataDir, err)

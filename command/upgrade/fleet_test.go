@@ -1,0 +1,32 @@
+package upgrade
+
+import (
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/admin"
+)
+
+// An agent restarts after the last step of an upgrade, when nothing on its disk tells of that any more.
+func TestSurveyWaitsForARestartingAgent(t *testing.T) {
+	f := &fleet{dataDir: t.TempDir()}
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "[]") })}
+	defer server.Close()
+	time.AfterFunc(100*time.Millisecond, func() {
+		if l, err := admin.Listen(f.dataDir); err == nil {
+			_ = server.Serve(l)
+		}
+	})
+	if err := f.survey(t.Context(), nil, time.Second); err != nil {
+		t.Errorf("got %v, want the survey to wait for the socket", err)
+	}
+
+	f = &fleet{dataDir: filepath.Join(t.TempDir(), "none")}
+	if err := f.survey(t.Context(), nil, time.Second); err == nil || !strings.Contains(err.Error(), "needs root on a server") {
+		t.Errorf("got %v, want a refusal on a machine without an agent", err)
+	}
+}
