@@ -27,6 +27,7 @@ import (
 	"path/filepath"
 	"runtime/debug"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 	"unsafe"
@@ -338,6 +339,7 @@ func comm(pid int) string {
 func (s *Spec) Process() *libcontainer.Process {
 	return &libcontainer.Process{
 		Args: s.Args, Env: s.Env, Cwd: s.Cwd, UID: s.UID, GID: s.GID, AdditionalGroups: s.allGroups(),
+		LogLevel: strconv.Itoa(int(logrus.WarnLevel)), // otherwise init sends dozens of lines, only to have them dropped
 	}
 }
 
