@@ -373,6 +373,7 @@ func (d *Driver) Detach(_ context.Context, id string) error {
 	}
 	n := d.lockNetwork(id)
 	defer d.unlockNetwork(n)
+	d.spare(n)
 	if err := d.detach(n); err != nil {
 		return fmt.Errorf("network %q: %w", id, err)
 	}
@@ -396,7 +397,7 @@ func (d *Driver) detach(n *network) error {
 	}
 	d.forget(n.record)
 	d.set(n, nil)
-	return errors.Join(d.enforce(), d.tearDown(), d.serve())
+	return d.dropUnused()
 }
 
 // Attached implements plugins.NetworkAttacher.

@@ -193,7 +193,7 @@ func (d *Driver) hasWork() bool {
 			return true
 		}
 	}
-	return d.services.forwards.Load() || d.lease().Peers
+	return d.services.forwards.Load() || d.lease().Peers || !d.sparedAt.IsZero()
 }
 
 // chooseBridge fixes the bridge's name and subnet at its first use. The caller holds d.base.

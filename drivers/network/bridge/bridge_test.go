@@ -377,6 +377,32 @@ func TestNothingLeft(t *testing.T) {
 	}
 }
 
+// TestBridgeIsSpared checks that the next network finds the bridge of the last, and that nothing is left in the end.
+func TestBridgeIsSpared(t *testing.T) {
+	d := started(t, nil)
+	d.mu.Lock()
+	d.spareFor = time.Hour
+	d.mu.Unlock()
+	before := state(t, d.files.dir)
+	indexes := map[int]bool{}
+	for _, id := range []string{"first", "second"} {
+		if _, err := d.Attach(t.Context(), &plugins.NetworkRequest{ID: id}); err != nil {
+			t.Fatal(err)
+		}
+		indexes[d.bridgeIndex()] = true
+		if err := d.Detach(t.Context(), id); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if len(indexes) != 1 {
+		t.Errorf("got the bridges %v, want one", indexes)
+	}
+	d.endSpare(true)
+	if after := state(t, d.files.dir); after != before {
+		t.Errorf("before\n%s\nafter\n%s", before, after)
+	}
+}
+
 // TestDatagrams checks that a UDP client that keeps sending from one port reaches the port's current owner, not
 // the previous one.
 func TestDatagrams(t *testing.T) {

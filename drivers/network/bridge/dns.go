@@ -42,7 +42,7 @@ func (d *Driver) needsDNS() bool {
 			return true
 		}
 	}
-	return false
+	return !d.sparedAt.IsZero()
 }
 
 // clientNamespace returns the namespace of the DNS client at addr: "" for the host, and false for an unknown client.

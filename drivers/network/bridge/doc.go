@@ -27,7 +27,7 @@
 //     mounted there and the aliases of links, and reserves their ports before it serves requests.
 //   - If another program removes the bridge, links, addresses, routes, sysctls or rules, they are restored within
 //     seconds and the repair is logged. A missing namespace is left for Attach to recreate.
-//   - Removing the last network also removes the bridge, table, sysctls and records.
+//   - A few seconds after the last network, or when the process ends, the bridge, table, sysctls and records are removed too.
 //   - The balancer (package vip) and the name server (package dns) run while there is a service or a network that
 //     needs DNS. A new process serves the last saved catalogue.
 //   - Docker's 127.0.0.11, upstreams and loopback ports are implemented by rules inside the network's own

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"time"
 
 	"github.com/steppe-project/steppe/drivers/network/dns"
 	"github.com/steppe-project/steppe/drivers/network/firewall"
@@ -63,6 +64,8 @@ type Driver struct {
 	portTurn           int           // number of ports chosen so far, for round-robin
 	changed            chan struct{} // closed and replaced when a fingerprint may change
 	stop               func()        // nil before the first SetConfig
+	spareFor           time.Duration // see spareTime; zero outside the plugin's own process
+	sparedAt           time.Time     // when a network was last removed; zero once spareFor has passed
 
 	watching       sync.WaitGroup
 	lastStaleError string // the last error of removeStale, which only watch calls

@@ -22,8 +22,10 @@ const lingerTime = 1900 * time.Millisecond
 func Serve(dir string) {
 	d := New(dir)
 	d.handsOver = true
+	d.spareFor = spareTime
 	serve.Network(d)
 	d.stopWork()
+	d.endSpare(true)
 	d.services.mu.Lock() // never unlocked: this process must not change the kernel again
 	d.mu.Lock()
 	d.turn.Close()

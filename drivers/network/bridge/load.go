@@ -45,6 +45,7 @@ func (d *Driver) SetConfig(_ context.Context, c *plugins.Config) error {
 		d.loadServices()
 	}
 	if changed {
+		d.endSpare(true)
 		d.wantTrial()
 		d.resume()
 	}

@@ -106,7 +106,7 @@ func (d *Driver) takeLease(next lease) error {
 	}
 	errs := []error{d.assignAliases(next), d.refreshBase()}
 	if changed {
-		errs = append(errs, d.enforce(), d.tearDown(), d.serve())
+		errs = append(errs, d.dropUnused())
 	}
 	return errors.Join(errs...)
 }

@@ -31,6 +31,7 @@ func (d *Driver) watch(ctx context.Context) {
 	var janitor firewall.Janitor
 	defer janitor.Close()
 	for n := 0; ; n++ {
+		d.endSpare(false)
 		repaired := append(d.repairPolicy(), d.repairServices()...)
 		if len(repaired) > 0 || n%perCompare == 0 {
 			repaired = append(repaired, d.reconcile()...)
