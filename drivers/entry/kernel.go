@@ -3,8 +3,11 @@ package entry
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/opencontainers/cgroups"
 	"github.com/opencontainers/cgroups/manager"
@@ -71,24 +74,27 @@ type cgroupBind struct {
 	sharing []string // the hierarchy's controllers, if it has several
 }
 
+// cgroupBinds lists the hierarchies in which libcontainer makes a cgroup. Asking it is quicker than reading the machine's mounts.
 func (s *Spec) cgroupBinds(m *configs.Mount) ([]cgroupBind, error) {
-	hierarchies, err := cgroups.GetCgroupMounts(false)
-	if err != nil {
-		return nil, err
-	}
 	groups, err := manager.New(s.Config.Cgroups)
 	if err != nil {
 		return nil, err
 	}
-	var binds []cgroupBind
-	for _, h := range hierarchies {
-		own := cmp.Or(groups.Path(h.Subsystems[0]), groups.Path(cgroups.CgroupNamePrefix+h.Subsystems[0]))
-		if own == "" {
-			return nil, errLater // a hierarchy in which libcontainer makes no cgroup
+	controllers := map[string][]string{} // by the container's cgroup
+	for controller, own := range groups.GetPaths() {
+		if controller != "" { // the v2 hierarchy beside them is not mounted
+			controllers[own] = append(controllers[own], controller)
 		}
-		b := cgroupBind{Mount: configs.Mount{Source: own, Destination: filepath.Base(h.Mountpoint), Flags: m.Flags}}
-		if len(h.Subsystems) > 1 {
-			b.sharing = h.Subsystems
+	}
+	var binds []cgroupBind
+	for _, own := range slices.Sorted(maps.Keys(controllers)) {
+		hierarchy, ok := strings.CutSuffix(own, s.Config.Cgroups.Path)
+		if !ok || !filepath.IsAbs(s.Config.Cgroups.Path) {
+			return nil, errLater
+		}
+		b := cgroupBind{Mount: configs.Mount{Source: own, Destination: filepath.Base(hierarchy), Flags: m.Flags}}
+		if len(controllers[own]) > 1 {
+			b.sharing = controllers[own]
 		}
 		binds = append(binds, b)
 	}

@@ -38,20 +38,24 @@ func (w *Warmer) Expect() {
 
 // Run works until ctx ends. w may be nil.
 func (w *Warmer) Run(ctx context.Context) {
+	var known, dir string
 	for w != nil {
 		select {
 		case <-ctx.Done():
 			return
 		case <-w.expected:
-			warm(ctx)
+			// Listing a cgroup's members is slow, so that is done only when this process has been moved.
+			if groups, _ := os.ReadFile("/proc/self/cgroup"); string(groups) != known {
+				known = string(groups)
+				dir = ownGroup(mountPoint, known, os.Getpid())
+			}
+			warm(ctx, dir)
 		}
 	}
 }
 
 // warm ignores errors: without the right to move processes, there is no wait to save either.
-func warm(ctx context.Context) {
-	groups, _ := os.ReadFile("/proc/self/cgroup")
-	dir := ownGroup(mountPoint, string(groups), os.Getpid())
+func warm(ctx context.Context, dir string) {
 	if dir == "" {
 		return
 	}
