@@ -25,8 +25,9 @@ const (
 	// A search sends probes in the manner of RFC 5227, but much faster.
 	probes     = 4
 	probePause = 150 * time.Millisecond
-	// maxWitnesses is how many neighbours are asked whether the network is still there.
-	maxWitnesses = 16
+	// witnessesAtOnce is how many neighbours are asked in one step whether the network is still there. Switches that inspect ARP
+	// close a port that sends more than 15 packets a second.
+	witnessesAtOnce = 3
 	// maxReads bounds the work of one step in a flood of packets.
 	maxReads = 1024
 	// ping is an ICMP echo request with its checksum.
@@ -58,6 +59,9 @@ type lan struct {
 	// heard is when any other machine last sent a packet, and claimed when a chosen node last searched for the address.
 	heard, claimed time.Time
 	user           net.HardwareAddr // of another machine that has the address
+	// unanswered counts the neighbours that were asked since the last answer, the last of them at asked.
+	unanswered int
+	asked      time.Time
 }
 
 // findLAN returns the network of this machine that contains an address. It is not open yet.
@@ -179,7 +183,12 @@ func (l *lan) askNeighbours() {
 	slices.SortFunc(neighbours, func(a, b netlink.Neigh) int { return cmp.Compare(a.Confirmed, b.Confirmed) })
 	all := append(seq.Map(routes, func(r netlink.Route) net.IP { return r.Gw }), seq.Map(neighbours, func(n netlink.Neigh) net.IP { return n.IP })...)
 	all = seq.Select(all, func(ip net.IP) bool { return ip.IsGlobalUnicast() && ip.To4() != nil })
-	for _, ip := range all[:min(len(all), maxWitnesses)] {
-		l.ask(l.own, [4]byte(ip.To4()), [6]byte{})
+	if l.heard.After(l.asked) {
+		l.unanswered = 0
+	}
+	l.asked = time.Now()
+	for range min(len(all), witnessesAtOnce) {
+		l.ask(l.own, [4]byte(all[l.unanswered%len(all)].To4()), [6]byte{})
+		l.unanswered++
 	}
 }

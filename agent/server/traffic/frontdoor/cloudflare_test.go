@@ -15,6 +15,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/routing"
 )
 
 const token = "the-token"
@@ -42,6 +43,10 @@ func (c *cloudflare) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.requests++
 	refuse := func(status, code int, message string) {
 		w.WriteHeader(status)
+		if code == 9003 || code == 9021 {
+			fmt.Fprintf(w, `{"errors": [{"code": 1004, "message": "DNS Validation Error", "error_chain": [{"code": %d, "message": %q}]}]}`, code, message)
+			return
+		}
 		fmt.Fprintf(w, `{"success": false, "result": null, "errors": [{"code": %d, "message": %q}]}`, code, message)
 	}
 	answer := func(result, info any) {
@@ -85,6 +90,8 @@ func (c *cloudflare) batch(body io.Reader) (code int, message string) {
 		switch {
 		case r.TTL < 60 && r.TTL != 1:
 			return 9021, "Invalid TTL."
+		case r.Proxied && strings.HasPrefix(r.Content, "10."):
+			return 9003, "Invalid 'proxied' value."
 		case slices.ContainsFunc(next, func(o record) bool { return o.Name == r.Name && o.Content == r.Content }):
 			return 81058, "An identical record already exists."
 		case len(next) >= cmp.Or(c.quota, 1000):
@@ -129,4 +136,31 @@ func TestCloudflareLimits(t *testing.T) {
 	if w.api.requests != 1201 {
 		t.Errorf("got %d requests beyond the limit, want 1", w.api.requests-1200)
 	}
+}
+
+func TestNamesBelowAProxiedWildcardAreProxied(t *testing.T) {
+	w := newWorld(t)
+	w.put(&routing.Settings{Domain: zone})
+	w.compare()
+	for i, r := range w.api.records {
+		w.api.records[i].Proxied = r.Type == "A"
+	}
+	w.route("default", "api.shop")
+	w.door.cfg.Servers = func() []string { return []string{"192.0.2.1:4647"} }
+	w.compare()
+	w.points("shop", both)
+	for _, r := range w.api.records {
+		if want := r.Type == "A" && r.Name != apiName(w.keeper.zone); r.Proxied != want {
+			t.Errorf("%s %s: proxied is %v, want %v", r.Type, r.Name, r.Proxied, want)
+		}
+	}
+}
+
+func TestCloudflareGivesItsReason(t *testing.T) {
+	w := newWorld(t)
+	w.route("default", "shop")
+	w.compare()
+	w.api.records[1].Proxied = true
+	w.node(1, "192.0.2.1", model.NodeStatusReady, routing.AttrPublicAddress, "10.0.0.1")
+	says(t, w.compare().problem, "DNS Validation Error (1004), Invalid 'proxied' value")
 }

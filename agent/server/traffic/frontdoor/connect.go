@@ -38,7 +38,7 @@ const (
 func (d *Door) provider(z *routing.Zone, secret string) (provider.Provider, error) {
 	switch {
 	case z.Provider == routing.ProviderCloudflare:
-		return &provider.Cloudflare{URL: d.cfg.Cloudflare, Zone: z.Name, Token: secret}, nil
+		return &provider.Cloudflare{URL: d.cfg.Cloudflare, Zone: z.Name, Token: secret, Direct: apiName(z)}, nil
 	case z.Provider == routing.ProviderRFC2136:
 		return provider.RFC2136{Server: z.Server, Zone: z.Name, KeyName: z.KeyName, Algorithm: z.Algorithm, Secret: secret}, nil
 	case d.cfg.Command == "":

@@ -191,6 +191,20 @@ func TestOthersRecordsStay(t *testing.T) {
 	w.points("www", both+" 203.0.113.2")
 }
 
+func TestChallengeHidesNoName(t *testing.T) {
+	w := newWorld(t)
+	w.byHand("*", "A", "203.0.113.1")
+	for _, host := range []string{"shop", "*.apps", "a.b"} {
+		host += "." + zone
+		w.put(&routing.Certificate{Host: host, Challenge: &routing.Challenge{Type: routing.ChallengeDNS, KeyAuthorization: host}})
+		says(t, w.compare().names[challengeName(host)].Problem, "from your record *.example.com")
+	}
+	says(t, len(w.api.records), "1")
+	w.byHand("*.apps", "A", "203.0.113.1")
+	w.compare()
+	says(t, len(w.values("_acme-challenge.apps")), "1")
+}
+
 func TestTeamsGetOnlyTheirNames(t *testing.T) {
 	w := newWorld(t)
 	w.put(&routing.Settings{Domain: "apps." + zone})

@@ -96,16 +96,18 @@ func (l *listing) obstacle(name string) string {
 		}
 	}
 	c := l.claim(name)
-	advice := fmt.Sprintf(": to hand it over, add the TXT record %s with the text %q", markerName(name), handOver)
+	advice := fmt.Sprintf("to hand it over, add the TXT record %s with the text %q", markerName(name), handOver)
 	switch {
 	case len(l.records(name, "CNAME")) > 0:
 		return "it has a CNAME record: to hand it over, delete that"
-	case c.given || strings.HasPrefix(name, challengeLabel): // texts of several owners do not disturb each other
+	case strings.HasPrefix(name, challengeLabel): // texts of several owners do not disturb each other
+		return l.hides(parent(name))
+	case c.given:
 		return ""
 	case c.other:
-		return "another cluster keeps it" + advice
+		return "another cluster keeps it: " + advice
 	case slices.ContainsFunc(l.records(name, "A", "AAAA"), func(r provider.Record) bool { return !slices.Contains(c.values, r.Value) }):
-		return "it has a record that this cluster did not make" + advice
+		return "it has a record that this cluster did not make: " + advice
 	case len(c.markers) > 0 || name == apiName(l.zone):
 		return ""
 	}
@@ -114,10 +116,31 @@ func (l *listing) obstacle(name string) string {
 			break
 		}
 		if len(l.records("*."+above, "A", "AAAA", "CNAME")) > 0 {
-			return "the record *." + above + " answers for it" + advice
+			// The TXT record alone would hide the name from the wildcard; see hides.
+			return "the record *." + above + " answers for it: first give it an A record of its own with the same address; then, " + advice
 		}
 	}
 	return ""
+}
+
+// hides says why no record may be added below a name, or returns "". A wildcard answers neither for a name that has
+// records below it, nor for the other names there (RFC 4592, 2.2.2), and resolvers remember such a gap for long.
+func (l *listing) hides(name string) string {
+	exists := map[string]bool{}
+	for below := range l.byName {
+		for ; l.zone.Contains(below) && !exists[below]; below = parent(below) {
+			exists[below] = true
+		}
+	}
+	closest := name
+	for l.zone.Contains(closest) && !exists[closest] {
+		closest = parent(closest)
+	}
+	wildcard := "*." + closest
+	if closest == name || len(l.records(wildcard, "A", "AAAA", "CNAME")) == 0 || len(l.claim(wildcard).markers) > 0 {
+		return ""
+	}
+	return fmt.Sprintf("it would hide %s and the names below it from your record %s: give them records of their own", name, wildcard)
 }
 
 // change brings one name to its values.

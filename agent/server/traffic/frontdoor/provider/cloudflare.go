@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -25,6 +26,8 @@ const (
 // Cloudflare is a zone at Cloudflare.
 type Cloudflare struct {
 	URL, Zone, Token string
+	// Direct is a name that is not for the web, and so does not follow a wildcard behind Cloudflare's proxy.
+	Direct string
 
 	id           string
 	listed       map[Record]string // the IDs from the last List
@@ -41,14 +44,18 @@ type cloudflareRecord struct {
 	Proxied bool   `json:"proxied,omitempty"`
 }
 
+type cloudflareError struct {
+	Code    int
+	Message string
+	// Chain has the real reason below a general one, such as "DNS Validation Error".
+	Chain []cloudflareError `json:"error_chain"`
+}
+
 type cloudflareAnswer struct {
 	Success bool
-	Errors  []struct {
-		Code    int
-		Message string
-	}
-	Result any
-	Info   struct {
+	Errors  []cloudflareError
+	Result  any
+	Info    struct {
 		Pages int `json:"total_pages"`
 		Count int `json:"total_count"`
 	} `json:"result_info"`
@@ -80,7 +87,9 @@ func (c *Cloudflare) call(ctx context.Context, method, path string, body []byte,
 	}
 	why := resp.Status
 	for _, e := range answer.Errors {
-		why += fmt.Sprintf(", %.200s (%d)", e.Message, e.Code)
+		for _, e := range append([]cloudflareError{e}, e.Chain...) {
+			why += fmt.Sprintf(", %.200s (%d)", e.Message, e.Code)
+		}
 	}
 	// A token of the wrong form gets status 400.
 	if resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden || resp.StatusCode == http.StatusBadRequest && c.id == "" {
@@ -124,7 +133,9 @@ func (c *Cloudflare) List(ctx context.Context) (all []Record, err error) {
 		for _, from := range records {
 			r := canonical(from.Name, from.Type, from.Content)
 			c.listed[r] = from.ID
-			c.proxied[r.Name] = c.proxied[r.Name] || from.Proxied
+			if r.Type != "TXT" {
+				c.proxied[r.Name] = c.proxied[r.Name] || from.Proxied
+			}
 			all = append(all, r)
 		}
 		if page >= answer.Info.Pages {
@@ -143,7 +154,7 @@ func (c *Cloudflare) Apply(ctx context.Context, add, remove []Record) error {
 		to := cloudflareRecord{Name: r.Name, Type: r.Type, Content: r.Value, TTL: TTL}
 		if r.Type == "TXT" {
 			to.Content = `"` + r.Value + `"`
-		} else if c.proxied[r.Name] {
+		} else if c.isProxied(r.Name) {
 			to.Proxied = true
 			to.TTL = 1 // automatic
 		}
@@ -154,4 +165,14 @@ func (c *Cloudflare) Apply(ctx context.Context, add, remove []Record) error {
 		_, err = c.call(ctx, http.MethodPost, "/zones/"+c.id+"/dns_records/batch", body, nil)
 	}
 	return err
+}
+
+// isProxied reports whether a name is behind Cloudflare's proxy, by its own records or by the wildcard that answers for it.
+func (c *Cloudflare) isProxied(name string) bool {
+	proxied, known := c.proxied[name]
+	for above := name; !known && above != "" && name != c.Direct; {
+		_, above, _ = strings.Cut(above, ".")
+		proxied, known = c.proxied["*."+above]
+	}
+	return proxied
 }
