@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 
+	"golang.org/x/sync/singleflight"
+
 	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/internal/seq"
 )
@@ -21,15 +23,37 @@ const (
 	udpUnconnected = "07"
 )
 
-// Open reports whether a TCP socket listens at the target, or a UDP socket is bound to it.
-// It reads the kernel's tables, because some programs log or count an empty connection.
-func (t *Target) Open() (open bool) {
-	err := netns.Within(t.Path, func() error {
-		open = t.listed("tcp", tcpListening) || t.listed("tcp6", tcpListening) || t.listed("udp", udpUnconnected) || t.listed("udp6", udpUnconnected)
+// bound holds the sockets of a network that accept traffic from any peer.
+type bound struct{ tcp, udp []*net.TCPAddr }
+
+// readings lets all who ask about a network at once share one reading. That takes milliseconds, because the kernel walks
+// through the connections of the whole machine, and an instance may wait for hundreds of ports.
+var readings singleflight.Group
+
+// boundIn reads the kernel's tables of the network at path. It is a variable for tests.
+var boundIn = func(path string) (b bound, err error) {
+	err = netns.Within(path, func() error {
+		b.tcp = append(sockets("tcp", tcpListening), sockets("tcp6", tcpListening)...)
+		b.udp = append(sockets("udp", udpUnconnected), sockets("udp6", udpUnconnected)...)
 		return nil
 	})
-	if err != nil || open {
-		return open
+	return b, err
+}
+
+func (t *Target) bound() (bound, error) {
+	b, err, _ := readings.Do(t.Path, func() (any, error) { return boundIn(t.Path) })
+	return b.(bound), err
+}
+
+// Open reports whether a TCP socket listens at the target, or a UDP socket is bound to it.
+// It reads the kernel's tables, because some programs log or count an empty connection.
+func (t *Target) Open() bool {
+	b, err := t.bound()
+	if err != nil {
+		return false
+	}
+	if slices.ContainsFunc(b.tcp, t.isAt) || slices.ContainsFunc(b.udp, t.isAt) {
+		return true
 	}
 	if outside := t.outside(); outside != nil { // the kernel's tables lack the sockets of a sandbox
 		conn, err := outside.Dial(context.Background())
@@ -39,20 +63,16 @@ func (t *Target) Open() (open bool) {
 }
 
 // Listeners returns the TCP addresses at which anything listens in the target's own network. Those of the host's are not its business.
-func (t *Target) Listeners() (list []string) {
-	if t.Path != "" {
-		_ = netns.Within(t.Path, func() error { // a network that is gone has none
-			list = seq.Map(append(sockets("tcp", tcpListening), sockets("tcp6", tcpListening)...), (*net.TCPAddr).String)
-			return nil
-		})
+func (t *Target) Listeners() []string {
+	if t.Path == "" {
+		return nil
 	}
-	return list
+	b, _ := t.bound() // a network that is gone has none
+	return seq.Map(b.tcp, (*net.TCPAddr).String)
 }
 
-func (t *Target) listed(table, state string) bool {
-	return slices.ContainsFunc(sockets(table, state), func(a *net.TCPAddr) bool {
-		return a.Port == t.Port && (a.IP.IsUnspecified() || slices.Contains(t.Hosts, a.IP.String()))
-	})
+func (t *Target) isAt(a *net.TCPAddr) bool {
+	return a.Port == t.Port && (a.IP.IsUnspecified() || slices.Contains(t.Hosts, a.IP.String()))
 }
 
 func sockets(table, state string) (list []*net.TCPAddr) {

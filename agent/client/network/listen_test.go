@@ -2,7 +2,12 @@ package network
 
 import (
 	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -20,14 +25,14 @@ func TestOpen(t *testing.T) {
 	}
 	name, _ := unix.Getsockname(fd)
 	tcp := &Target{Hosts: []string{host}, Port: name.(*unix.SockaddrInet4).Port}
-	if tcp.listed("tcp", tcpListening) {
+	if slices.ContainsFunc(sockets("tcp", tcpListening), tcp.isAt) {
 		t.Error("a TCP port is open before it listens")
 	}
 	if err := unix.Listen(fd, 1); err != nil || !tcp.Open() {
 		t.Errorf("a TCP port that listens is not open: %v", err)
 	}
 	tcp.Hosts[0] = "127.0.24.2"
-	if tcp.listed("tcp", tcpListening) {
+	if slices.ContainsFunc(sockets("tcp", tcpListening), tcp.isAt) {
 		t.Error("it is open at another address")
 	}
 	udp, err := net.ListenUDP("udp", nil)
@@ -38,4 +43,29 @@ func TestOpen(t *testing.T) {
 	if !(&Target{Hosts: []string{host}, Port: udp.LocalAddr().(*net.UDPAddr).Port}).Open() {
 		t.Error("a UDP port at all addresses is not open")
 	}
+}
+
+func TestPortsShareAReading(t *testing.T) {
+	read := boundIn
+	defer func() { boundIn = read }()
+	synctest.Test(t, func(t *testing.T) {
+		var count atomic.Int32
+		boundIn = func(string) (bound, error) {
+			count.Add(1)
+			time.Sleep(time.Millisecond)
+			return bound{tcp: []*net.TCPAddr{{IP: net.IPv4zero, Port: 7}}}, nil
+		}
+		var asking sync.WaitGroup
+		for port := range 500 {
+			asking.Go(func() {
+				if got := (&Target{Port: port}).Open(); got != (port == 7) {
+					t.Errorf("port %d: open is %v", port, got)
+				}
+			})
+		}
+		asking.Wait()
+		if count.Load() != 1 {
+			t.Errorf("got %d readings, want 1", count.Load())
+		}
+	})
 }
