@@ -10,12 +10,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+const (
+	mountPoint = "/sys/fs/cgroup"
+	// topGroups names the topmost control groups that this process sees, in the form of /proc/self/cgroup.
+	topGroups = "0::/\n1:memory:/\n"
+)
+
+// Machine returns the machine's memory. If the machine is itself a container, such as one of LXC, that is the container's limit.
+func Machine() uint64 {
+	var system unix.Sysinfo_t
+	_ = unix.Sysinfo(&system) // it fails only for a bad pointer
+	return lowestLimit(mountPoint, topGroups, uint64(system.Totalram)*uint64(system.Unit))
+}
+
 // Bytes returns the machine's memory, or the limit of the process' control groups if that is lower.
 func Bytes() uint64 {
-	var system unix.Sysinfo_t
-	_ = unix.Sysinfo(&system)                     // it fails only for a bad pointer
 	groups, _ := os.ReadFile("/proc/self/cgroup") // without control groups, there is no lower limit
-	return lowestLimit("/sys/fs/cgroup", string(groups), uint64(system.Totalram)*uint64(system.Unit))
+	return lowestLimit(mountPoint, string(groups), Machine())
 }
 
 // lowestLimit lowers memory to the limits of the listed control groups and their parents.

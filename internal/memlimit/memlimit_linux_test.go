@@ -15,7 +15,7 @@ func TestLowestLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for groups, want := range map[string]uint64{"0::/a/b\n": 500, "0::/c\n": 1000, "3:cpu:/a\n2:memory:/x\n": 300, "": 1000} {
+	for groups, want := range map[string]uint64{"0::/a/b\n": 500, "0::/c\n": 1000, "3:cpu:/a\n2:memory:/x\n": 300, "": 1000, topGroups: 300} {
 		if got := lowestLimit(mount, groups, 1000); got != want {
 			t.Errorf("%q: got %d, want %d", groups, got, want)
 		}

@@ -29,6 +29,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/steppe-project/steppe/internal/memlimit"
 	"github.com/steppe-project/steppe/internal/version"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
@@ -155,16 +156,11 @@ func (f *Facts) cgroups() part {
 	return part{attrs: map[string]string{"os.cgroups.version": "1"}}
 }
 
-// memory reads the machine's total memory. A cgroup limit on the agent is not detected; the operator has to
-// configure it.
+// memory reads the machine's total memory. A limit on the agent alone does not count, since tasks are outside its cgroup.
 func (f *Facts) memory(c Config) part {
 	bytes := uint64(c.MemoryMB) << 20
 	if bytes == 0 {
-		var info unix.Sysinfo_t
-		if err := unix.Sysinfo(&info); err != nil {
-			return part{err: err}
-		}
-		bytes = uint64(info.Totalram) * uint64(info.Unit)
+		bytes = memlimit.Machine()
 	}
 	f.Resources.Memory.MemoryMB = int64(bytes >> 20)
 	return part{attrs: map[string]string{"memory.totalbytes": strconv.FormatUint(bytes, 10)}}
