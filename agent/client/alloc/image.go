@@ -167,7 +167,7 @@ func (s *Set) digestOf(b build, task string) string {
 		return r.Assigned().Images[task]
 	}
 	for _, r := range s.runners {
-		if a := r.Assigned(); sameVersion(a.Alloc, b.alloc) && a.Alloc.TaskGroup == b.alloc.TaskGroup {
+		if a := r.Assigned(); sameVersion(a.Job, b.job) && a.Alloc.TaskGroup == b.alloc.TaskGroup {
 			if digest := r.digest(task); digest != "" {
 				return digest
 			}
@@ -176,6 +176,8 @@ func (s *Set) digestOf(b build, task string) string {
 	return ""
 }
 
-func sameVersion(a, b *model.Allocation) bool {
-	return a.JobID == b.JobID && a.Namespace == b.Namespace && a.JobVersion == b.JobVersion
+// sameVersion does not rely on a version's number, which is given again after a purge or the restore of a snapshot, while the node
+// still has the earlier allocations.
+func sameVersion(a, b *model.Job) bool {
+	return a.ID == b.ID && a.Namespace == b.Namespace && a.Version == b.Version && a.JobModifyIndex == b.JobModifyIndex
 }
