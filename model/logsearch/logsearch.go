@@ -5,7 +5,7 @@ package logsearch
 
 import (
 	"hash/fnv"
-	"regexp"
+	"regexp/syntax"
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
@@ -16,6 +16,8 @@ const (
 	MaxLast = 10_000
 	// maxPattern is the longest Query.Grep.
 	maxPattern = 1000
+	// maxProgram limits the instructions that it compiles to. A node may need a step of each for every byte that it searches.
+	maxProgram = 4000
 	// shortID is the length of an allocation's id as commands print it.
 	shortID = 8
 )
@@ -50,9 +52,13 @@ func (q *Query) Validate() error {
 	case len(q.Grep) > maxPattern:
 		return model.Errorf(model.CodeInvalid, "the pattern has %d bytes, and may have %d", len(q.Grep), maxPattern)
 	}
-	if _, err := regexp.Compile(q.Grep); err != nil {
+	tree, err := syntax.Parse(q.Grep, syntax.Perl)
+	if err != nil {
 		return model.Errorf(model.CodeInvalid, `the pattern %q is no regular expression: %s. Write \ before a character that stands for itself`,
 			q.Grep, strings.TrimPrefix(err.Error(), "error parsing regexp: "))
+	}
+	if program, err := syntax.Compile(tree.Simplify()); err != nil || len(program.Inst) > maxProgram {
+		return model.Errorf(model.CodeInvalid, "the pattern is too large once its repetitions are written out: use * or + in place of counts such as {500}")
 	}
 	return nil
 }

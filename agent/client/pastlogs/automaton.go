@@ -8,8 +8,9 @@ import (
 )
 
 const (
-	// maxStates bounds an automaton's memory, and the work of building it.
-	maxStates = 1024
+	// maxStates and maxThreads, which all states share, bound an automaton's memory and the work of building it.
+	maxStates  = 1024
+	maxThreads = 64 << 10
 	// endOfLine is the input after a line's last byte.
 	endOfLine = utf8.RuneSelf
 )
@@ -29,6 +30,7 @@ type automaton struct {
 	next    [][endOfLine + 1]uint16
 	states  []position
 	numbers map[string]uint16
+	threads int
 }
 
 // position is how far the attempts at a match have come. before stands for the last byte, as far as ^ and \b care.
@@ -120,9 +122,10 @@ func (a *automaton) number(p position) uint16 {
 	if n, known := a.numbers[key]; known {
 		return n
 	}
-	if len(a.states) == maxStates {
+	if len(a.states) == maxStates || a.threads+len(p.threads) > maxThreads {
 		return giveUp
 	}
+	a.threads += len(p.threads)
 	a.numbers[key] = uint16(len(a.states))
 	a.states = append(a.states, p)
 	a.next = append(a.next, [endOfLine + 1]uint16{})

@@ -1,10 +1,13 @@
 package pastlogs
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/steppe-project/steppe/model/logsearch"
 )
 
 func TestMatcherAgreesWithRegexp(t *testing.T) {
@@ -39,5 +42,28 @@ func TestMatcherAgreesWithRegexp(t *testing.T) {
 				t.Fatalf("%q on %q = %t, want %t", pattern, line, got, !got)
 			}
 		}
+	}
+}
+
+func TestPatternTakesBoundedMemory(t *testing.T) {
+	const many = `(?:.?){900}Z`
+	q := logsearch.Query{Name: "web", Grep: strings.Repeat(many, 60)}
+	if err := q.Validate(); !strings.Contains(fmt.Sprint(err), "too large") {
+		t.Errorf("a pattern of 100,000 instructions: got %v, want a refusal", err)
+	}
+	q.Grep = many + `|a.{9}Y`
+	if err := q.Validate(); err != nil {
+		t.Fatal(err)
+	}
+	m, _ := newMatcher(q.Grep)
+	for n := range 128 {
+		m.matches([]byte(strings.NewReplacer("0", "a", "1", "b").Replace(fmt.Sprintf("%07b", n))))
+	}
+	threads := 0
+	for _, s := range m.quick.states {
+		threads += len(s.threads)
+	}
+	if threads > maxThreads || !m.matches([]byte("abababababY")) {
+		t.Errorf("the automaton has %d threads, or no longer matches", threads)
 	}
 }
