@@ -29,7 +29,7 @@ func TestPast(t *testing.T) {
 			Now: func() time.Time { return time.Unix(0, now) }, Short: func() bool { return false }, Logger: slog.New(slog.DiscardHandler),
 		}
 		r := history.Open(cfg)
-		r.Sync()
+		r.Tick()
 		var states []*state.Snapshot
 		reads := make([]int, len(entries))
 		for range 100 {
@@ -40,7 +40,7 @@ func TestPast(t *testing.T) {
 			machine.Apply(e)
 			states = append(states, machine.Store().Snapshot())
 			if dice.IntN(3) == 0 {
-				r.Sync()
+				r.Tick()
 			}
 			if dice.IntN(100) == 0 {
 				r.Close()

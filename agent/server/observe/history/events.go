@@ -53,7 +53,10 @@ func (r *Recorder) Events(ctx context.Context, from, to int64, visit func(*timel
 	return gaps, err
 }
 
-// piece is a time whose events are read from one source. Reason is set if that has a gap too.
+// minOutage is how long all servers must have been down for a gap to be shown. A restart takes less.
+const minOutage = time.Minute
+
+// piece is a time whose events are read from one source. Reason is set if that has a gap too, or was down.
 type piece struct {
 	timeline.Gap
 	source int
@@ -66,15 +69,22 @@ func (r *Recorder) merge(ctx context.Context, span msg.HistoryRange, retry bool,
 		return nil, err
 	}
 	for _, p := range divide(span.From, span.To, known) {
-		if p.Reason != "" {
+		lost, quiet := p.Reason != "" && p.Reason != reasonOutage, true
+		if lost {
 			gaps = append(gaps, p.Gap)
 		}
-		found, err := sources[p.source](ctx, msg.HistoryRange{From: p.From, To: p.To, Applied: span.Applied}, emit)
+		found, err := sources[p.source](ctx, msg.HistoryRange{From: p.From, To: p.To, Applied: span.Applied}, func(events []byte) error {
+			quiet = false // so a server ran that does not answer now
+			return emit(events)
+		})
 		if err != nil {
 			return gaps, err
 		}
+		if p.Reason == reasonOutage && quiet && time.Duration(p.To-p.From) >= minOutage {
+			gaps = append(gaps, p.Gap)
+		}
 		for _, g := range found {
-			if p.Reason != "" || g.Reason != timelog.ReasonDamaged || !retry {
+			if lost || g.Reason != timelog.ReasonDamaged || !retry {
 				continue
 			}
 			rest, err := r.merge(ctx, msg.HistoryRange{From: max(g.From+1, p.From), To: min(g.To, p.To), Applied: span.Applied}, false, emit)
@@ -130,18 +140,18 @@ func divide(from, to int64, known [][]timeline.Gap) (pieces []piece) {
 	return pieces
 }
 
-// harmAt is 0 for a time without a gap, 1 if only notes are missing, and 2 with a reason if events are.
+// harmAt is 0 for a time without a gap, 1 if only notes are missing, and 2 if events are. The reason holds if no source is better.
 func harmAt(gaps []timeline.Gap, t int64) (harm int, reason string) {
 	for _, g := range gaps {
 		switch {
 		case t < g.From || t > g.To:
 		case g.Reason == reasonDown:
-			harm = 1
+			harm, reason = 1, reasonOutage
 		default:
 			return 2, g.Reason
 		}
 	}
-	return harm, ""
+	return harm, reason
 }
 
 // ownEvents is the source of this server's events and notes.

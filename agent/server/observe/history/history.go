@@ -57,7 +57,8 @@ const (
 	reasonRestored = "the state was restored from a snapshot"
 	reasonClock    = "the clock was set back"
 	// reasonDown is no loss of changes, which the Raft log repeats, but another server has better notes.
-	reasonDown = "the server was down"
+	reasonDown   = "the server was down"
+	reasonOutage = "none of the present servers was running"
 )
 
 // Limits say where the history is kept and how much of it. Without Dir, nothing is recorded.
@@ -176,6 +177,7 @@ func (r *Recorder) Tick() {
 	for _, l := range r.logs() {
 		l.Trim(now)
 	}
+	r.markAlive()
 	r.dropOldMarks()
 	r.scratch.dropIfIdle()
 }
@@ -188,6 +190,7 @@ func (r *Recorder) Close() error {
 		return nil
 	}
 	r.sync()
+	r.markAlive()
 	r.closed = true
 	r.sub.Close()
 	return r.closeLogs()

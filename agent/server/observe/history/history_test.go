@@ -111,6 +111,25 @@ func TestRestartSkipsWhatIsRecorded(t *testing.T) {
 	w.wantGap(hour(-1), reasonBegin)
 }
 
+func TestOutageOfAllServersIsAGap(t *testing.T) {
+	w := newWorld(t, 30*day)
+	w.play(1, 3)
+	restartBetween := func(from, to time.Time) {
+		w.now = from
+		w.Close()
+		w.now = to
+		w.restart(w.snapshot(), nil)
+	}
+	restartBetween(hour(5), hour(5).Add(10*time.Second))
+	w.wantEvents([]int{1, 3})
+	restartBetween(hour(6), hour(8))
+	w.play(9, 10)
+	gaps, err := w.Events(w.Context(), hour(1).UnixNano(), math.MaxInt64, func(*timeline.Event) bool { return true })
+	if want := []timeline.Gap{{From: hour(6).UnixNano() + 1, To: hour(8).UnixNano(), Reason: reasonOutage}}; !slices.Equal(gaps, want) {
+		t.Errorf("got the gaps %v (%v), want %v", gaps, err, want)
+	}
+}
+
 func TestMissedEntriesAreAGap(t *testing.T) {
 	w := newWorld(t, 30*day)
 	w.play(1, 5)
@@ -274,7 +293,7 @@ func TestEachTimeComesFromTheBestServer(t *testing.T) {
 	})
 	want := []piece{
 		{timeline.Gap{From: 0, To: 9, Reason: reasonBegin}, 0}, {timeline.Gap{From: 10, To: 29}, 1}, {timeline.Gap{From: 30, To: 49}, 0},
-		{timeline.Gap{From: 50, To: 59}, 1}, {timeline.Gap{From: 60, To: 99}, 0},
+		{timeline.Gap{From: 50, To: 59}, 1}, {timeline.Gap{From: 60, To: 69, Reason: reasonOutage}, 0}, {timeline.Gap{From: 70, To: 99}, 0},
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)

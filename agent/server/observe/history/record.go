@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
+	"os"
 	"slices"
 	"time"
 
@@ -125,7 +126,7 @@ func (r *Recorder) resume() error {
 		r.lose(reasonBegin)
 		return nil
 	}
-	markGap(r.notes, r.complete+1, r.opened, reasonDown)
+	markGap(r.notes, r.lastAlive()+1, r.opened, reasonDown)
 	torn := slices.ContainsFunc(gapsOf(r.rows.Gaps(at(rowTime), at(math.MaxInt64))), func(g timeline.Gap) bool { return g.To > rowTime })
 	switch {
 	case r.missed(row.index):
@@ -134,6 +135,19 @@ func (r *Recorder) resume() error {
 		r.loseRows(rowTime+1, reasonMissed)
 	}
 	return nil
+}
+
+// markAlive notes that the server runs, which the logs of a quiet cluster do not show. The note is the time of their directory.
+func (r *Recorder) markAlive() {
+	_ = os.Chtimes(r.cfg.Dir, time.Time{}, r.cfg.Now()) // without it, an outage only seems longer
+}
+
+// lastAlive returns when the server was last known to run before this start.
+func (r *Recorder) lastAlive() int64 {
+	if info, err := os.Stat(r.cfg.Dir); err == nil && info.ModTime().UnixNano() <= r.opened {
+		return max(r.complete, info.ModTime().UnixNano())
+	}
+	return r.complete
 }
 
 // missed reports whether the state has changes after an index that the feed no longer has.
@@ -158,16 +172,8 @@ func (r *Recorder) loseRows(from int64, reason string) {
 	r.rowGap = cmp.Or(r.rowGap, &timeline.Gap{From: from, Reason: reason})
 }
 
-// Sync records all that the store has applied. The channel is signalled when there is more.
-func (r *Recorder) Sync() <-chan struct{} {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.sync()
-	return r.sub.Ready()
-}
-
-// slice is like Sync, but stops after about sliceTime, so that a burst of writes never competes with a burst of recording.
-// pause is the least time until the next slice.
+// slice records what the store has applied. It stops after about sliceTime, so that a burst of writes never competes with a burst
+// of recording. more is signalled when there is work again, and pause is the least time until the next slice.
 func (r *Recorder) slice() (more <-chan struct{}, pause time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

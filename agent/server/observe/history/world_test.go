@@ -54,6 +54,13 @@ func (w *world) open() {
 	w.Sync()
 }
 
+// Sync records all that the store has applied.
+func (w *world) Sync() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.sync()
+}
+
 // apply commits an entry without recording it.
 func (w *world) apply(body fsm.Body) fsm.Entry {
 	w.Helper()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -184,7 +185,8 @@ func (s *selection) rightsIn(namespace string) rights {
 	}
 	may := func(anyOf ...acl.Capability) bool { return rpc.Can(acl.Namespace, anyOf...).Allows(s.who, namespace) }
 	r = rights{jobs: may(acl.ReadJob), logs: may(acl.ReadLogs, acl.ReadFS), volumes: may(acl.HostVolumeRead, acl.CSIReadVolume)}
-	if ns := s.snap.Namespace(namespace); ns != nil && !s.who.Management {
+	r.from = math.MaxUint64
+	if ns := s.snap.Namespace(namespace); ns != nil {
 		r.from = ns.CreateIndex
 	}
 	s.rights[namespace] = r

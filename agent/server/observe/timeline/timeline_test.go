@@ -274,6 +274,7 @@ func TestPermissions(t *testing.T) {
 	const crash = "web[0] on w1 ran out of memory"
 	w.tells(with(jobs), "*", timeline.Query{}, crash)
 	w.tells(with(jobs, logs), "*", timeline.Query{}, crash+" | my line")
+	w.tells(with(jobs, rule(acl.Namespace, "theirs", acl.ReadJob)), "*", timeline.Query{}, crash) // no such namespace exists any more
 	w.tells(with(nodes), "*", timeline.Query{Node: "w1"}, "node w1 joined the cluster", "node w1 went down")
 	w.tells(with(jobs, nodes), "mine", timeline.Query{App: "web"}, "web[0] on w1 started with version 0", crash, "node w1 went down")
 	w.tells(with(rule(acl.Operator, "", acl.Read)), "*", timeline.Query{}, "server s1 became the leader")
