@@ -1,9 +1,11 @@
 package tenancy_test
 
 import (
+	"strconv"
 	"strings"
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/idrange"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -38,6 +40,15 @@ func TestNoJobEscapesTheRuleOnUserNamespaces(t *testing.T) {
 		}
 		if new(tenancy.Namespace).MapsUsers(job) {
 			t.Errorf("%s %v is mapped without the rule", c.driver, c.config)
+		}
+	}
+}
+
+func TestAdmittedIDsAreThoseOfANodesRange(t *testing.T) {
+	for id, fits := range map[int]bool{idrange.Size - 1: true, idrange.Size: false} {
+		problem := tenancy.UserNamespaceProblem(&model.TaskGroup{}, &model.Task{Driver: "docker", User: strconv.Itoa(id)})
+		if (problem == "") != fits {
+			t.Errorf("user %d: %q", id, problem)
 		}
 	}
 }

@@ -16,7 +16,7 @@ const staleAfter = 5 * time.Minute
 
 // backups checks the alert rules for the backups of a namespace's volumes. If namespace is empty, it checks those for the
 // cluster's own backups.
-func (p *pass) backups(namespace string) report {
+func (p *pass) backups(namespace string, firing []*alert.Alert) report {
 	c := p.snap.BackupConfig()
 	switch {
 	case c == nil || c.Settings.Disabled:
@@ -29,7 +29,8 @@ func (p *pass) backups(namespace string) report {
 	const next = "steppe backup status"
 	rep := report{about: alert.Alert{Subject: "backups"}}
 	add := func(kind, severity, cause string) {
-		rep.findings = append(rep.findings, finding{kind: kind, severity: severity, cause: cause, next: next})
+		a := firingOf(firing, kind) // once the address of backups is this cluster's again, a lesser failure replaces that alert
+		rep.findings = append(rep.findings, finding{kind: kind, severity: severity, cause: cause, next: next, exact: a != nil && a.Severity != severity})
 	}
 	switch {
 	case c.Displaced:

@@ -38,6 +38,15 @@ func TestBackups(t *testing.T) {
 		w.told("chat", "firing 1", "resolved 1")
 		w.told("beat")
 	})
+	story(t, "a lesser failure replaces that of a lost address", func(w *world) {
+		c := config()
+		c.Displaced, c.Saving.Problem = true, "another cluster has the address"
+		w.put(new(c))
+		w.after(2*tick, "critical backup_failed backups")
+		c.Displaced, c.Saving.Problem = false, "the bucket is full"
+		w.put(new(c))
+		w.after(3*tick, "warning backup_failed backups")
+	})
 	story(t, "backups that never run become overdue", func(w *world) {
 		w.put(new(config()))
 		w.after(59 * time.Minute)

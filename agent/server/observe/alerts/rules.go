@@ -316,7 +316,7 @@ func (r *Rules) look(p *pass, key string) {
 	case sourceKey:
 		rep = p.source(name)
 	case backupKey:
-		rep = p.backups(name)
+		rep = p.backups(name, firing)
 	}
 	rep.about.Key = key
 	t := r.subjects[key]
@@ -338,8 +338,7 @@ func (p *pass) end(t *tracked, rep *report, firing []*alert.Alert) {
 	var clear map[string]time.Time
 	for _, a := range firing {
 		if f := rep.find(a.Kind); f != nil {
-			regained := a.Kind == alert.BackupFailed && a.Severity != f.severity // the address of backups is this cluster's again
-			if regained || f.exact && a.Cause != alert.Line(f.cause, alert.MaxText) {
+			if f.exact && a.Cause != alert.Line(f.cause, alert.MaxText) {
 				p.ends = append(p.ends, fsm.AlertEnd{ID: a.ID, Reason: "a newer failure has taken its place"})
 			}
 			continue

@@ -1,12 +1,14 @@
 package usage
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/usage"
 )
 
@@ -67,28 +69,28 @@ func (d *disk) fetchMissed(ctx context.Context, peer rpc.Caller, before int64) (
 
 // between returns the oldest records with samples between two times, cut to those.
 func (d *disk) between(ctx context.Context, after, before int64) (*msg.UsageHoursResponse, error) {
-	out := &msg.UsageHoursResponse{}
-	// A server that has caught up itself has written its records out of order.
-	var starts []int64
+	type encoded struct {
+		from int64
+		data []byte
+	}
+	var oldest []encoded
+	size := 0
 	err := d.read(ctx, time.Unix(after, 0).Truncate(fineStep), time.Unix(before, 0), fineStep, func(r *record) {
-		if r.To >= after+stepSeconds && r.From <= before-stepSeconds {
-			starts = append(starts, r.From)
+		if r.To < after+stepSeconds || r.From > before-stepSeconds {
+			return
+		}
+		r.cut(after+stepSeconds, before-stepSeconds)
+		data, _ := r.MarshalMsg(nil) // strings and numbers always encode
+		// A server that has caught up itself has written its records out of order.
+		at, _ := slices.BinarySearchFunc(oldest, r.From, func(e encoded, from int64) int { return cmp.Compare(e.from, from) })
+		oldest = slices.Insert(oldest, at, encoded{r.From, data})
+		size += len(data)
+		for last := len(oldest) - 1; size-len(oldest[last].data) > hoursBytes; last-- {
+			size -= len(oldest[last].data)
+			oldest = oldest[:last]
 		}
 	})
-	slices.Sort(starts)
-	size := 0
-	for _, start := range slices.Compact(starts) {
-		if err != nil || size > hoursBytes {
-			break
-		}
-		err = d.read(ctx, time.Unix(start, 0), time.Unix(start, 0), fineStep, func(r *record) {
-			r.cut(after+stepSeconds, before-stepSeconds)
-			data, _ := r.MarshalMsg(nil) // strings and numbers always encode
-			out.Records = append(out.Records, data)
-			size += len(data)
-		})
-	}
-	return out, err
+	return &msg.UsageHoursResponse{Records: seq.Map(oldest, func(e encoded) []byte { return e.data })}, err
 }
 
 // cut narrows a record to the samples of a shorter time. Its means stay, and weigh less.
