@@ -55,6 +55,7 @@ const (
 	NodePortsClosed Phrase = "closed node ports: "
 	NoImage         Phrase = "the image is not on this machine"
 	LastMirror      Phrase = "its last mirror:"
+	MirrorsVerdict  Phrase = "A mirror says so, and the registry itself failed:"
 )
 
 // Phrases of operating system errors, for cases where a library or another agent passes on only the text.
@@ -77,11 +78,11 @@ func (p Phrase) Ends(err error) bool { return err != nil && strings.HasSuffix(er
 // Groups returns the match in the text of err and then its groups, or nil.
 func (p Pattern) Groups(err error) []string { return p().FindStringSubmatch(err.Error()) }
 
-// UnknownToMirror reports whether a registry mirror answered that the image does not exist. On a node that can reach
+// UnknownToMirror reports whether a registry mirror answered that the image does not exist, or had no valid signature. On a node that can reach
 // only the mirror, retrying will not help.
 func UnknownToMirror(err error) bool {
 	_, answer, _ := strings.Cut(err.Error(), string(LastMirror))
-	return strings.Contains(answer, "unknown") || strings.Contains(answer, "not found")
+	return strings.Contains(answer, "unknown") || strings.Contains(answer, "not found") || MirrorsVerdict.In(err)
 }
 
 // IsTLSAlert reports whether the peer ended a handshake with an alert, which is given as a tls.AlertError.

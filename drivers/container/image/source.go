@@ -106,10 +106,13 @@ func explain(ctx context.Context, n Name, src *registry.Client, err, mirror erro
 			err = unknown(ctx, n, src)
 		}
 	}
-	err = fmt.Errorf("image %s: %w", n, err)
-	if mirror != nil {
+	switch {
+	case Untrusted(mirror) && !Untrusted(err):
+		err = fmt.Errorf("%w. %s %w", mirror, errtext.MirrorsVerdict, err)
+	case mirror != nil:
 		err = fmt.Errorf("%w; %s %w", err, errtext.LastMirror, mirror)
 	}
+	err = fmt.Errorf("image %s: %w", n, err)
 	local := n.Host == "localhost" && !errors.Is(err, errFull) || n.Host == registry.DockerHub && !temporary // such names are used for locally built images
 	if local && !Untrusted(err) {
 		err = fmt.Errorf("%w. If no registry has this image, load it with steppe image load", err)

@@ -75,7 +75,7 @@ func (s *Store) checkSignature(ctx context.Context, src *registry.Client, n Name
 		signer, err := cosign.Verify(ctx, src, digest, keys)
 		switch err {
 		case cosign.ErrUnsigned:
-		case cosign.ErrWrongKey, cosign.ErrCopied:
+		case cosign.ErrWrongKey, cosign.ErrCopied, cosign.ErrCrowded:
 			why = err
 		default:
 			return signer, err

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/test/imagetest"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -120,6 +121,11 @@ func TestSignatureIsSoughtInMirrorAndRegistry(t *testing.T) {
 	origin.Sign("web", digest, key)
 	pulls(t, open(t, options), request, digest)
 	origin.Down.Store(true)
+	_, err := open(t, options).Pull(t.Context(), request, nil)
+	verdict, _, _ := strings.Cut(fmt.Sprint(err), string(errtext.MirrorsVerdict))
+	if !strings.Contains(verdict, "is not signed") || !errtext.UnknownToMirror(err) || !plugins.IsRecoverable(err) {
+		t.Errorf("with only the mirror: %v; want its verdict first, which fails an update while a start is tried again", err)
+	}
 	mirror.Sign("web", mirror.Push("web", "1", layer), key)
 	pulls(t, open(t, options), request, digest)
 }

@@ -72,7 +72,8 @@ func (k Key) Signed(message, signature []byte) bool {
 		return ed25519.Verify(public, message, signature) ||
 			ed25519.VerifyWithOptions(public, sum512[:], signature, &ed25519.Options{Hash: crypto.SHA512}) == nil
 	case *rsa.PublicKey:
-		return rsa.VerifyPKCS1v15(public, crypto.SHA256, sum256[:], signature) == nil
+		return rsa.VerifyPKCS1v15(public, crypto.SHA256, sum256[:], signature) == nil ||
+			rsa.VerifyPSS(public, crypto.SHA256, sum256[:], signature, nil) == nil
 	}
 	return false
 }

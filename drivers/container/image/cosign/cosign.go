@@ -28,9 +28,12 @@ const (
 	statementType   = "application/vnd.in-toto+json"
 	signedPredicate = "https://sigstore.dev/cosign/sign/v1"
 
+	predicateAnnotation = "dev.sigstore.bundle.predicateType"
+
 	// maxRequests limits the manifests and blobs that are read for one image, and maxSignatures the signatures of one bundle.
 	maxRequests   = 200
 	maxSignatures = 16
+	maxPages      = 20
 	maxBlobBytes  = 256 << 10
 )
 
@@ -39,6 +42,7 @@ var (
 	ErrUnsigned = errors.New("is not signed")
 	ErrWrongKey = errors.New("is signed, but with none of the namespace's keys")
 	ErrCopied   = errors.New("has a signature that was made for another image")
+	ErrCrowded  = errors.New("has too many attestations and signatures to read all, and none of those that were read is a signature by the namespace's keys")
 )
 
 // descriptor and manifest are more lenient than the library's types, so that one odd referrer does not hide the others.
@@ -72,20 +76,67 @@ type search struct {
 func Verify(ctx context.Context, src *registry.Client, digest string, keys []signing.Key) (string, error) {
 	s := &search{src: src, keys: keys, digest: digest, why: ErrUnsigned}
 	tag := strings.Replace(digest, ":", "-", 1)
-	for _, get := range []func() (*registry.Manifest, error){
-		func() (*registry.Manifest, error) { return src.Manifest(ctx, tag+".sig") },
-		func() (*registry.Manifest, error) { return src.Manifest(ctx, tag) },
-		func() (*registry.Manifest, error) { return src.Referrers(ctx, digest) },
-	} {
-		m, err := get()
+	for _, name := range []string{tag + ".sig", tag} {
+		m, err := src.Manifest(ctx, name)
 		if err == nil {
-			err = s.walk(ctx, m, true)
+			err = s.walk(ctx, parseManifest(m), true)
 		}
 		if s.signer != "" || !absent(err) {
 			return s.signer, err
 		}
 	}
+	all, err := s.referrers(ctx)
+	if absent(err) {
+		err = s.walk(ctx, all, true)
+	}
+	switch {
+	case s.signer != "" || !absent(err):
+		return s.signer, err
+	case s.requests > maxRequests:
+		return "", ErrCrowded
+	}
 	return "", s.why
+}
+
+// referrers joins the pages of the registry's list.
+func (s *search) referrers(ctx context.Context) (all manifest, err error) {
+	page := ""
+	for range maxPages {
+		var m *registry.Manifest
+		if m, page, err = s.src.Referrers(ctx, s.digest, page); err != nil {
+			break
+		}
+		all.Manifests = append(all.Manifests, parseManifest(m).Manifests...)
+		if page == "" {
+			break
+		}
+	}
+	return all, err
+}
+
+func parseManifest(from *registry.Manifest) (m manifest) {
+	if json.Unmarshal(from.Body, &m) != nil {
+		return manifest{}
+	}
+	return m
+}
+
+// likeliestFirst orders referrers for a search that may not reach all. Those that claim to be signatures come first. The others are
+// taken from both ends, because an image is signed when it is built or when a key changes, and collects attestations in between.
+func likeliestFirst(all []descriptor) []descriptor {
+	var claimed, others []descriptor
+	for i := range all {
+		d := all[i/2]
+		if i%2 == 0 {
+			d = all[len(all)-1-i/2]
+		}
+		if d.Annotations[predicateAnnotation] == signedPredicate {
+			claimed = append(claimed, d)
+		} else {
+			others = append(others, d)
+		}
+	}
+	return append(claimed, others...)
 }
 
 // absent reports whether a request succeeded or found nothing. Registries answer in many ways for what they lack, and this one has
@@ -97,23 +148,19 @@ func absent(err error) bool {
 
 // walk checks the layers of a manifest, and with top set those of the manifests that it lists. The types in a list of referrers are
 // ignored, because cosign has written wrong ones.
-func (s *search) walk(ctx context.Context, from *registry.Manifest, top bool) error {
-	var m manifest
-	if json.Unmarshal(from.Body, &m) != nil {
-		return nil
-	}
+func (s *search) walk(ctx context.Context, m manifest, top bool) error {
 	for _, l := range slices.Backward(m.Layers) { // the newest signature is the likeliest
 		if err := s.check(ctx, l); s.signer != "" || !absent(err) {
 			return err
 		}
 	}
-	for _, d := range slices.Backward(m.Manifests) {
+	for _, d := range likeliestFirst(m.Manifests) {
 		if !top || !s.mayRead(d) {
 			continue
 		}
 		referrer, err := s.src.Manifest(ctx, d.Digest)
 		if err == nil {
-			err = s.walk(ctx, referrer, false)
+			err = s.walk(ctx, parseManifest(referrer), false)
 		}
 		if s.signer != "" || !absent(err) {
 			return err

@@ -3,10 +3,14 @@ package cosign
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"slices"
+	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/steppe-project/steppe/drivers/container/image/registry"
@@ -102,4 +106,45 @@ func TestRegistryInTroubleIsNoVerdict(t *testing.T) {
 	if e, ok := errors.AsType[*registry.Error](err); !ok || !e.Temporary() {
 		t.Errorf("error = %v, want a temporary one", err)
 	}
+}
+
+func TestSignatureAmongManyAttestations(t *testing.T) {
+	f := newFixture(t)
+	var signed, attested manifest
+	list := "/manifests/" + tagOf(signedImage)
+	if err := errors.Join(json.Unmarshal([]byte(f.files["bundle-ours"+list]), &signed), json.Unmarshal([]byte(f.files["attestation"+list]), &attested)); err != nil {
+		t.Fatal(err)
+	}
+	for path, body := range f.files {
+		if rest, ok := strings.CutPrefix(path, "attestation/"); ok {
+			f.Files.Store("bundle-ours/"+rest, []byte(body))
+		}
+	}
+	f.Files.Delete("bundle-ours" + list)
+	signature, scans := signed.Manifests[:1], slices.Repeat(attested.Manifests[:1], 120)
+	var pages atomic.Pointer[[][]descriptor]
+	paged := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.Contains(r.URL.Path, "/referrers/") {
+			f.ServeHTTP(w, r)
+			return
+		}
+		n, _ := strconv.Atoi(r.URL.Query().Get("page"))
+		if n+1 < len(*pages.Load()) {
+			w.Header().Set("Link", fmt.Sprintf(`<%s?page=%d>; rel="next"`, r.URL.Path, n+1))
+		}
+		json.NewEncoder(w).Encode(manifest{Manifests: (*pages.Load())[n]})
+	}))
+	defer paged.Close()
+	f.host = paged.Listener.Addr().String()
+	expect := func(want error, list ...[]descriptor) {
+		t.Helper()
+		pages.Store(&list)
+		f.expect("bundle-ours", signedImage, want, "ours")
+	}
+	signature[0].Annotations = nil
+	expect(nil, slices.Concat(signature, scans))
+	expect(nil, scans, signature)
+	expect(ErrCrowded, scans, signature, scans)
+	signature[0].Annotations = map[string]string{predicateAnnotation: signedPredicate}
+	expect(nil, scans, signature, scans)
 }

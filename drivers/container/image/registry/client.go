@@ -85,26 +85,31 @@ var accepted = strings.Join([]string{
 
 // Manifest fetches the manifest with a tag or digest.
 func (c *Client) Manifest(ctx context.Context, reference string) (*Manifest, error) {
-	return c.manifest(ctx, "manifests/"+reference)
+	m, _, err := c.manifest(ctx, "manifests/"+reference)
+	return m, err
 }
 
-func (c *Client) manifest(ctx context.Context, path string) (*Manifest, error) {
-	var m *Manifest
-	err := c.retry(ctx, func() error {
-		body, header, err := c.read(ctx, http.MethodGet, path, accepted)
-		if err != nil {
+func (c *Client) manifest(ctx context.Context, path string) (m *Manifest, header http.Header, err error) {
+	err = c.retry(ctx, func() (err error) {
+		var body []byte
+		if body, header, err = c.read(ctx, http.MethodGet, path, accepted); err != nil {
 			return err
 		}
 		kind, _, _ := strings.Cut(header.Get("Content-Type"), ";")
 		m = &Manifest{MediaType: strings.TrimSpace(kind), Body: body}
 		return nil
 	})
-	return m, err
+	return m, header, err
 }
 
-// Referrers fetches the index of the manifests that refer to a digest, or its first page.
-func (c *Client) Referrers(ctx context.Context, digest string) (*Manifest, error) {
-	return c.manifest(ctx, "referrers/"+digest)
+// Referrers fetches a page of the index of the manifests that refer to a digest. page is "" for the first, and next is "" after the last.
+func (c *Client) Referrers(ctx context.Context, digest, page string) (m *Manifest, next string, err error) {
+	m, header, err := c.manifest(ctx, "referrers/"+digest+page)
+	link, _, _ := strings.Cut(header.Get("Link"), ">")
+	if _, query, more := strings.Cut(link, "?"); more { // only the query is followed, so that no request goes elsewhere
+		next = "?" + query
+	}
+	return m, next, err
 }
 
 // Digest resolves a tag to a digest with a HEAD request, which Docker Hub does not count as a pull. It returns "" if the
