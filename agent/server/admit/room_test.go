@@ -7,8 +7,10 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -65,5 +67,33 @@ func TestOlderClientsRemoveNoLimit(t *testing.T) {
 	}
 	if err := put(tenancy.Resources{CPU: 200}, true); err != nil || s.Store.Snapshot().Quota("team").LimitsStored() {
 		t.Errorf("a client that knows the limit has not removed it: %v", err)
+	}
+}
+
+func TestVolumesTakeTurnsUnderAQuota(t *testing.T) {
+	s := bounded(tenancy.Namespace{})
+	s.Must(&fsm.FeatureLevel{Level: feature.Sharing})
+	s.Must(&fsm.UpsertQuota{Quota: &tenancy.Quota{Name: "team", Limits: []*tenancy.Limit{{RegionLimit: &tenancy.Resources{Volumes: 1}}}}})
+	s.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "default", Quota: "team"}})
+	w := proposal.Writer{Store: s.Store}
+	volume := func(id string) fsm.Body {
+		return &fsm.PutCSIVolume{Volume: model.CSIVolume{Namespace: "default", ID: id, Name: id, PluginID: "disks"}}
+	}
+	release, err := w.HoldRoom(t.Context(), volume("a"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	second := make(chan error)
+	go func() {
+		_, err := w.HoldRoom(t.Context(), volume("b"))
+		second <- err
+	}()
+	if _, err := msg.JobRegister.Call(t.Context(), s.call, &msg.JobRegisterRequest{Job: web()}); err != nil {
+		t.Errorf("a job that is submitted meanwhile: %v", err)
+	}
+	s.Must(volume("a"))
+	release()
+	if err := <-second; !strings.Contains(fmt.Sprint(err), "volumes = 1") {
+		t.Errorf("the second volume gets %v, want a refusal", err)
 	}
 }

@@ -130,7 +130,21 @@ func ruleWarnings(snap *state.Snapshot, job *model.Job) []string {
 			allocs = append(allocs, a.Stub(false, true))
 		}
 	}
-	return firstViolations(slices.Concat(ns.Warnings(job), hostViolations(snap, ns, job), standing.Notices(allocs)))
+	return firstViolations(slices.Concat(ns.Warnings(job), hostViolations(snap, ns, job), standing.Notices(allocs), uncheckedUpdates(ns, job)))
+}
+
+// uncheckedUpdates names the groups that have no deployment, which is what checks signatures before an update stops anything.
+func uncheckedUpdates(ns *tenancy.Namespace, job *model.Job) (list []string) {
+	if ns.SignedImages() == nil || job.Type != model.JobTypeService && job.Type != model.JobTypeSystem {
+		return nil
+	}
+	for _, g := range job.TaskGroups {
+		if job.DeploymentStrategy(g) == nil {
+			list = append(list, fmt.Sprintf("group %q: with max_parallel = 0, an update stops all instances even if its image turns out not to be signed: "+
+				"set max_parallel to their number instead", g.Name))
+		}
+	}
+	return list
 }
 
 // storedViolations checks a namespace's existing jobs against its new rules, and returns one violation for each job that breaks them.

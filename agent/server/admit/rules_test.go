@@ -1,6 +1,8 @@
 package admit
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -35,4 +37,19 @@ func TestStoredJobGetsNoNewBackend(t *testing.T) {
 	s.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "default", Capabilities: &tenancy.Capabilities{OutsideBackends: []string{"none"}}}})
 	run("9000", "")
 	run("9001", model.CodeInvalid)
+}
+
+func TestUpdateWithoutDeploymentWarnsWhereImagesAreSigned(t *testing.T) {
+	s := bounded(tenancy.Namespace{})
+	s.Must(&fsm.FeatureLevel{Level: feature.Runtimes})
+	rule := &tenancy.Capabilities{SignedImages: &tenancy.SignedImages{TrustBuilds: true}}
+	s.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "default", Capabilities: rule}})
+	for parallel, want := range []bool{true, false} {
+		job := web()
+		job.Namespace = "default"
+		job.TaskGroups[0].Update = &model.UpdateStrategy{MaxParallel: parallel}
+		if got := ruleWarnings(s.Store.Snapshot(), job); strings.Contains(fmt.Sprint(got), "max_parallel") != want {
+			t.Errorf("with max_parallel = %d, the warnings are %q", parallel, got)
+		}
+	}
 }

@@ -66,9 +66,11 @@ func (h *Handlers) putVolume(ctx context.Context, o *msg.WriteOptions, asked *mo
 			return nil, err
 		}
 	}
-	if err := (proposal.Writer{Store: h.cfg.Store}).CheckRoom(&fsm.PutVolume{Volume: v}); err != nil {
+	release, err := proposal.Writer{Store: h.cfg.Store}.HoldRoom(ctx, &fsm.PutVolume{Volume: v})
+	if err != nil {
 		return nil, err
 	}
+	defer release()
 	made, err := msg.ClientVolume.Call(ctx, h.cfg.Node(v.NodeID), &msg.ClientVolumeRequest{Volume: v})
 	if err != nil {
 		return nil, err

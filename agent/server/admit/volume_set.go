@@ -36,9 +36,11 @@ func (h *Handlers) volumeSet(ctx context.Context, r *msg.VolumeSetRequest) (*msg
 		}
 	}
 	if v.SizeMB != now.SizeMB {
-		if err := (proposal.Writer{Store: h.cfg.Store}).CheckRoom(&fsm.PutVolume{Volume: v}); err != nil {
+		release, err := proposal.Writer{Store: h.cfg.Store}.HoldRoom(ctx, &fsm.PutVolume{Volume: v})
+		if err != nil {
 			return nil, err
 		}
+		defer release()
 		if _, err := msg.ClientVolume.Call(ctx, h.cfg.Node(v.NodeID), &msg.ClientVolumeRequest{Volume: v}); err != nil {
 			return nil, err
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/keylock"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -15,7 +16,7 @@ import (
 const namespaceShare = 3
 
 // growing returns the namespaces in which a command may increase the stored user data. bytes is false for commands that are
-// exempt from the byte limit: they must work in a full namespace, and the limit on job versions bounds their growth.
+// exempt from the byte limit: they must work in a full namespace, and their growth is small or bounded by the limit on job versions.
 func growing(body fsm.Body) (namespaces []string, bytes bool) {
 	switch c := body.(type) {
 	case *fsm.ScaleJob:
@@ -38,6 +39,10 @@ func growing(body fsm.Body) (namespaces []string, bytes bool) {
 		return []string{c.Policy.Namespace}, true
 	case *fsm.Undelete:
 		return []string{c.Item.Namespace}, true
+	case *fsm.BeginRestore:
+		return []string{c.Volume.Namespace}, false
+	case *fsm.BeginRestores:
+		return seq.Map(c.Restores, func(r fsm.BeginRestore) string { return r.Volume.Namespace }), false
 	}
 	return nil, true
 }
@@ -72,14 +77,30 @@ var quotaTurns keylock.Set[quotaOfStore]
 type quotaOfStore struct {
 	store *state.Store
 	name  string
+	// volumes have turns of their own, so that a slow node or plugin holds up no other write.
+	volumes bool
 }
 
-// holdRoom is like CheckRoom, but also blocks other writes under the same quota until release is called.
-func (w Writer) holdRoom(ctx context.Context, body fsm.Body) (release func(), err error) {
+// writesVolume reports whether a command records a volume, which has been made by then.
+func writesVolume(body fsm.Body) bool {
+	return fsm.KindOf(body) == fsm.KindPutVolume || fsm.KindOf(body) == fsm.KindPutCSIVolume
+}
+
+func addsVolumes(body fsm.Body) bool {
+	switch body.(type) {
+	case *fsm.BeginRestore, *fsm.BeginRestores:
+		return true
+	}
+	return writesVolume(body)
+}
+
+// HoldRoom is like CheckRoom, but also blocks other writes under the same quota until release is called. Propose calls it,
+// except for volumes, whose handlers call it before they create the volume.
+func (w Writer) HoldRoom(ctx context.Context, body fsm.Body) (release func(), err error) {
 	release = func() {}
 	if namespaces, _ := growing(body); len(namespaces) > 0 {
 		if quota := w.storageQuota(w.Store.Snapshot(), namespaces[0]); quota != nil {
-			if release, err = quotaTurns.Lock(ctx, quotaOfStore{w.Store, quota.Name}); err != nil {
+			if release, err = quotaTurns.Lock(ctx, quotaOfStore{w.Store, quota.Name, addsVolumes(body)}); err != nil {
 				return nil, err
 			}
 		}
@@ -92,8 +113,7 @@ func (w Writer) holdRoom(ctx context.Context, body fsm.Body) (release func(), er
 }
 
 // CheckRoom refuses a command that would store more than a quota or the servers' memory allows. A write that stores no more
-// than before always passes. Propose calls it, except for volumes, whose handlers call it before they create the volume. For
-// WriteObjects, the caller names the namespaces.
+// than before always passes. For WriteObjects, the caller names the namespaces.
 func (w Writer) CheckRoom(body fsm.Body, namespaces ...string) error {
 	before := w.Store.Snapshot()
 	own, countsBytes := growing(body)

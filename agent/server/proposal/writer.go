@@ -27,10 +27,9 @@ func (w Writer) Gate(body fsm.Body) error {
 // machine is returned as the error. Commands with the same requestID are applied only once; it may be empty.
 // The commands in before are applied first, in the same log entry; the first refusal is returned.
 func (w Writer) Propose(ctx context.Context, requestID string, body fsm.Body, before ...fsm.Body) (fsm.Outcome, error) {
-	made := fsm.KindOf(body) == fsm.KindPutVolume || fsm.KindOf(body) == fsm.KindPutCSIVolume // the volume already exists, so record it even over the limit
 	retry := requestID != "" && w.Store.Snapshot().Request(requestID) != nil
-	if !made && !retry {
-		release, err := w.holdRoom(ctx, body)
+	if !writesVolume(body) && !retry { // a volume exists already, so it is recorded even over the limit
+		release, err := w.HoldRoom(ctx, body)
 		if err != nil {
 			return fsm.Outcome{}, err
 		}

@@ -125,6 +125,19 @@ func TestNothingIsSavedWithAStolenKey(t *testing.T) {
 	}
 }
 
+func TestRestoreObeysTheQuota(t *testing.T) {
+	w, _, _ := newCluster(t)
+	w.after(aDay)
+	w.Must(&fsm.FeatureLevel{Level: feature.Sharing})
+	w.Must(&fsm.UpsertQuota{Quota: &tenancy.Quota{Name: "team", Limits: []*tenancy.Limit{{RegionLimit: &tenancy.Resources{Volumes: 1}}}}})
+	w.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "default", Quota: "team"}})
+	for _, dry := range []bool{true, false} {
+		_, err := w.restore(backup.RestoreRequest{Volume: "db", As: "extra", DryRun: dry})
+		failsWith(t, err, "allows volumes = 1")
+	}
+	must(w.restore(backup.RestoreRequest{Volume: "db"})) // in place, which takes no more
+}
+
 func TestRestores(t *testing.T) {
 	w, _, _ := newCluster(t)
 	first := w.after(aDay).Saving.Ended

@@ -67,7 +67,7 @@ func (h *Handlers) requestRestore(ctx context.Context, r *msg.BackupRestoreReque
 		q.noteOthers(&out.Plan)
 	}
 	if q.DryRun {
-		return out, nil
+		return out, h.writer.CheckRoom(body)
 	}
 	written, err := h.writer.Propose(ctx, "", body)
 	out.Index = written.Index

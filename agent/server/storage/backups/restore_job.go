@@ -61,7 +61,7 @@ func (h *Handlers) requestJobRestore(ctx context.Context, r *msg.BackupRestoreJo
 	}
 	out := &msg.BackupRestoreJobResponse{Plan: j.plan}
 	if in.DryRun {
-		return out, nil
+		return out, h.writer.CheckRoom(body)
 	}
 	written, err := h.writer.Propose(ctx, "", body)
 	out.Index = written.Index

@@ -48,9 +48,11 @@ func (h *Handlers) put(ctx context.Context, r *msg.CSIVolumeRequest, fresh func(
 		return nil, model.Errorf(model.CodeInvalid, "volume %q is in nonexistent namespace %q", v.ID, v.Namespace)
 	}
 	now := snap.CSIVolume(v.Namespace, v.ID)
-	if err := h.checkRoom(now, v); err != nil {
+	release, err := h.holdRoom(ctx, now, v)
+	if err != nil {
 		return nil, err
 	}
+	defer release()
 	if now != nil {
 		v, err = h.update(ctx, now, v)
 	} else if err = h.checkSource(ctx, snap, v); err == nil {
@@ -74,13 +76,13 @@ func (h *Handlers) put(ctx context.Context, r *msg.CSIVolumeRequest, fresh func(
 	return &msg.CSIVolumeResponse{WriteMeta: msg.WriteMeta{Index: out.Index}, Volume: status, Warnings: unusable(snap, v)}, nil
 }
 
-// checkRoom checks the quota before a plugin creates or expands a disk. now is the stored volume, or nil for a new one.
-func (h *Handlers) checkRoom(now, asked *model.CSIVolume) error {
+// holdRoom checks the quota before a plugin creates or expands a disk. now is the stored volume, or nil for a new one.
+func (h *Handlers) holdRoom(ctx context.Context, now, asked *model.CSIVolume) (release func(), err error) {
 	next := *cmp.Or(now, asked)
 	next.Secrets = nil
 	next.RequestedCapacityMin = asked.RequestedCapacityMin
 	next.RequestedCapacityMax = asked.RequestedCapacityMax
-	return h.writer.CheckRoom(&fsm.PutCSIVolume{Volume: next})
+	return h.writer.HoldRoom(ctx, &fsm.PutCSIVolume{Volume: next})
 }
 
 // requested returns the fields of a request's volume that users may set.
