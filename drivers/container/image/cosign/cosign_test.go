@@ -112,7 +112,8 @@ func TestSignatureAmongManyAttestations(t *testing.T) {
 	f := newFixture(t)
 	var signed, attested manifest
 	list := "/manifests/" + tagOf(signedImage)
-	if err := errors.Join(json.Unmarshal([]byte(f.files["bundle-ours"+list]), &signed), json.Unmarshal([]byte(f.files["attestation"+list]), &attested)); err != nil {
+	err := errors.Join(json.Unmarshal([]byte(f.files["bundle-ours"+list]), &signed), json.Unmarshal([]byte(f.files["attestation"+list]), &attested))
+	if err != nil {
 		t.Fatal(err)
 	}
 	for path, body := range f.files {
