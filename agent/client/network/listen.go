@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
+	"github.com/steppe-project/steppe/drivers/cri/podnet"
 	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/internal/seq"
 )
@@ -24,7 +25,10 @@ const (
 )
 
 // bound holds the sockets of a network that accept traffic from any peer.
-type bound struct{ tcp, udp []*net.TCPAddr }
+type bound struct {
+	tcp, udp []*net.TCPAddr
+	lent     bool // to a sandbox, whose sockets the kernel's tables lack
+}
 
 // readings lets all who ask about a network at once share one reading. That takes milliseconds, because the kernel walks
 // through the connections of the whole machine, and an instance may wait for hundreds of ports.
@@ -37,6 +41,7 @@ var boundIn = func(path string) (b bound, err error) {
 		b.udp = append(sockets("udp", udpUnconnected), sockets("udp6", udpUnconnected)...)
 		return nil
 	})
+	b.lent = podnet.Lent(path) != ""
 	return b, err
 }
 
@@ -55,7 +60,10 @@ func (t *Target) Open() bool {
 	if slices.ContainsFunc(b.tcp, t.isAt) || slices.ContainsFunc(b.udp, t.isAt) {
 		return true
 	}
-	if outside := t.outside(); outside != nil { // the kernel's tables lack the sockets of a sandbox
+	if !b.lent {
+		return false
+	}
+	if outside := t.outside(); outside != nil {
 		conn, err := outside.Dial(context.Background())
 		return err == nil && conn.Close() == nil
 	}
