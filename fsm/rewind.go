@@ -65,6 +65,7 @@ func (w Rewind) Merge(scratch *state.Store) error {
 		r.keepRegion()
 		r.keepRotation()
 		r.keepRoles()
+		r.keepAccounts()
 		r.keepImages()
 		r.keepSources()
 		r.carry(state.TableZones) // an old credential may be revoked, and a disconnected zone must stay untouched
@@ -137,6 +138,24 @@ func (r *rewinder) keepRoles() {
 		default:
 			next := *saved
 			next.Ceiling = nil
+			r.Put(&next)
+		}
+	}
+}
+
+// keepAccounts gives back no token of a ServiceAccount that was deleted since. A token does not count for an account that is
+// newer than itself, so such an account keeps the index of its successor, or counts as created now.
+func (r *rewinder) keepAccounts() {
+	if !r.past && !r.descends() {
+		return
+	}
+	for saved := range r.saved.ObjectsOfKind("", "ServiceAccount", "") {
+		next := *saved
+		next.CreateIndex = r.index
+		if live := r.Live.Object(saved.Key); live != nil {
+			next.CreateIndex = live.CreateIndex
+		}
+		if next.CreateIndex != saved.CreateIndex {
 			r.Put(&next)
 		}
 	}
