@@ -320,9 +320,12 @@ func TestAccountTokens(t *testing.T) {
 	team.do(403, "POST /api/v1/namespaces/bank/serviceaccounts/default/token", "{}")
 	a.do(403, "POST /api/v1/namespaces/shop/serviceaccounts/a/token", "{}")
 	borrowed := team.tokenOf("a", "")
-	borrowed.do(200, "GET /api", "")
+	root.post(201, rbacVersion, "RoleBinding", "shop", "edit", binding("ClusterRole", "edit", "a"))
+	renewed := borrowed.tokenOf("a", "")
+	renewed.do(200, "GET /api", "")
 	root.want(200, rootSecret, "DELETE /v1/acl/token/"+review(team, "").at("status.user.uid"), "")
 	borrowed.do(401, "GET /api", "")
+	renewed.do(401, "GET /api", "")
 	root.do(200, "DELETE /api/v1/namespaces/shop/serviceaccounts/a", "")
 	root.account("a").do(200, "GET /api", "")
 	a.do(401, "GET /api", "")
@@ -393,6 +396,20 @@ func TestRolesSurviveTheLossOfAllServers(t *testing.T) {
 	a, path := fresh.tokenOf("a", ""), collection("apps/v1", "Deployment", "shop")
 	a.do(200, "GET "+path, "")
 	a.do(403, "POST "+path, withHostVolume)
+}
+
+func TestRestoreRevivesNoAccountToken(t *testing.T) {
+	root, _ := startTeams(t)
+	kept, deleted, replaced := root.account("kept"), root.account("deleted"), root.account("replaced")
+	saved := root.save()
+	for _, name := range []string{"deleted", "replaced"} {
+		root.do(200, "DELETE /api/v1/namespaces/shop/serviceaccounts/"+name, "")
+	}
+	successor := root.account("replaced")
+	must(0, root.restore(saved, root.exportKey()))
+	for a, status := range map[front]int{kept: 200, deleted: 401, replaced: 401, successor: 200, root.tokenOf("deleted", ""): 200} {
+		a.do(status, "GET /api", "")
+	}
 }
 
 // The secret with which the Kubernetes API acts for an account has the rights of its role's authors.

@@ -349,3 +349,22 @@ func TestDeletingANamespaceDeletesItsObjects(t *testing.T) {
 	f.awaitGone(shop)
 	f.do(403, "DELETE /api/v1/namespaces/"+model.DefaultNamespace, "")
 }
+
+func TestNamespaceEndsAfterItsLastObstacle(t *testing.T) {
+	f := startFront(t)
+	const shop = "/api/v1/namespaces/shop"
+	f.do(201, "POST /api/v1/namespaces", kubeObject("v1", "Namespace", `"name":"shop","finalizers":["a.b/c"]`, ""))
+	f.do(200, "DELETE "+shop, "")
+	f.until("only the other finalizer is left", func() bool { return f.do(200, "GET "+shop, "").at("metadata.finalizers.*") == "a.b/c" })
+	f.want(400, rootSecret, "PUT /v1/apply/commit?namespace=shop",
+		`{"Put":[{"Kind":"ServiceAccount","Name":"late","Manifest":"{\"kind\":\"ServiceAccount\",\"metadata\":{\"name\":\"late\"}}"}]}`)
+
+	f.want(200, rootSecret, "PUT /v1/var/other?namespace=shop", `{"Items":{"k":"v"}}`)
+	f.do(200, "MERGE "+shop, `{"metadata":{"finalizers":null}}`)
+	f.expect(f.do(200, "GET "+shop, ""), "status.phase", "Terminating")
+	f.until("the namespace says what holds it", func() bool {
+		return strings.Contains(f.do(200, "GET "+shop, "").at("status.conditions.*.message"), "has variables")
+	})
+	f.want(204, rootSecret, "DELETE /v1/var/other?namespace=shop", "")
+	f.awaitGone(shop)
+}

@@ -54,6 +54,7 @@ func TestWebhooksChangeAndRefusePods(t *testing.T) {
 
 	f.mentions(f.do(201, "POST "+deploymentsPath, deployment("web", "", "")).warnings, "part of its template")
 	f.do(200, "MERGE "+deploymentsPath+"/web", `{"spec":{"replicas":3}}`)
+	f.do(200, "MERGE "+deploymentsPath+"/web", `{"spec":{"template":{"metadata":{"annotations":{"restarted":"now"}}}}}`)
 	if tasks := f.job("web").TaskGroups[0].Tasks; len(tasks) != 2 {
 		t.Errorf("the job has %d tasks, want 2", len(tasks))
 	}
@@ -66,6 +67,38 @@ func TestWebhooksChangeAndRefusePods(t *testing.T) {
 		f.mentions(string(must(io.ReadAll(resp.Body))), want)
 		resp.Body.Close()
 	}
+}
+
+func TestWebhooksSeeCascadingDeletions(t *testing.T) {
+	f := startFront(t)
+	const shop = "/api/v1/namespaces/shop"
+	var askedByOwner atomic.Bool
+	f.post(201, "v1", "Namespace", "", "shop", "")
+	owner := f.post(201, "v1", "ConfigMap", "shop", "owner", "").at("metadata.uid")
+	f.do(201, "POST "+shop+"/configmaps", fmt.Sprintf(
+		`{"metadata":{"name":"keep","ownerReferences":[{"apiVersion":"v1","kind":"ConfigMap","name":"owner","uid":%q}]}}`, owner))
+	f.want(200, rootSecret, "PUT /v1/var/secrets/keep?namespace=shop", `{"Items":{"a":"b"}}`)
+	hook := f.serveHook(func(r reply) string {
+		if r.at("userInfo.username") == "system:serviceaccount:kube-system:generic-garbage-collector" {
+			askedByOwner.Store(true)
+		}
+		return fmt.Sprintf(`"allowed":%t,"status":{"message":"protected"}`, r.at("name") != "keep" || r.at("options.kind") != "DeleteOptions")
+	})
+	f.register("Validating", "configmaps", hook, "")
+	path := f.register("Mutating", "secrets", hook, "")
+	f.do(200, "DELETE "+shop+"/configmaps/owner", "")
+	f.until("the webhook is asked about the dependent", askedByOwner.Load)
+
+	f.do(200, "DELETE "+shop, "")
+	awaitKept := func(kind string) {
+		f.until("the status names the "+kind, func() bool { return strings.Contains(f.do(200, "GET "+shop, "").text(), kind+" keep in shop stays") })
+		f.do(200, "GET "+shop+"/"+strings.ToLower(kind)+"s/keep", "")
+	}
+	awaitKept("ConfigMap")
+	f.do(200, "DELETE "+hookConfigurations+"validatingwebhookconfigurations/h", "")
+	awaitKept("Secret")
+	f.do(200, "DELETE "+path, "")
+	f.awaitGone(shop)
 }
 
 func TestBrokenWebhooks(t *testing.T) {

@@ -24,6 +24,9 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
+// injectedAnnotation records on a workload what webhooks have changed in its template; see webhook.Changes.
+const injectedAnnotation = "steppe.io/injected"
+
 // subject is an operation that admission webhooks are asked about. next is nil for a deletion, and current for a creation.
 type subject struct {
 	res                    *kinds.Resource
@@ -31,7 +34,7 @@ type subject struct {
 	next, current          kinds.Object
 }
 
-// byUser reports whether webhooks are asked about the request. Steppe's own work never waits for one.
+// byUser reports whether webhooks are asked about the request. Of Steppe's own work, only a cascading deletion waits for one.
 func (q *request) byUser() bool { return q.r != nil || q.planned }
 
 // admit returns the object to store: changed by LimitRanges and mutating webhooks, and valid by its kind's rules and the validating webhooks.
@@ -67,26 +70,67 @@ func (q *request) mutated(next, current kinds.Object) (subject, error) {
 // when the pods start, so a broken webhook cannot keep them from being replaced.
 func (q *request) admitTemplate(s subject) error {
 	template := kinds.PodTemplate(s.next)
-	if template == nil || s.subresource != "" || !q.hasAdmission() {
+	if template == nil || s.subresource != "" {
+		return nil
+	}
+	injected := ""
+	if q.r != nil {
+		injected = cmp.Or(s.current, s.next).GetAnnotations()[injectedAnnotation]
+	}
+	if injected == "" && !q.hasAdmission() {
 		return nil
 	}
 	if s.current != nil && equality.Semantic.DeepEqual(kinds.PodTemplate(s.res.Effective(s.next)), kinds.PodTemplate(s.current)) {
+		q.noteInjected(s.next, injected)
 		return nil
 	}
 	pods := kinds.Lookup("", "Pod")
 	pod := pods.New().(*corev1.Pod)
 	pod.ObjectMeta = metav1.ObjectMeta{GenerateName: q.name + "-", Namespace: q.namespace, Labels: template.Labels, Annotations: template.Annotations}
 	pod.Spec = template.Spec
-	created := subject{res: pods, operation: "CREATE", next: pod.DeepCopy()}
+	clean := withoutInjected(pod, injected)
+	q.applyLimitRanges(clean)
+	created := subject{res: pods, operation: "CREATE", next: clean.DeepCopy()}
 	if err := q.mutate(&created); err != nil {
 		return err
 	}
-	if !equality.Semantic.DeepEqual(pods.Effective(pod), pods.Effective(created.next)) {
+	result := pods.Effective(created.next)
+	q.noteInjected(s.next, webhook.Changes(jsontree.Of(pods.Effective(clean)), jsontree.Of(result)))
+	if !equality.Semantic.DeepEqual(pods.Effective(pod), result) {
 		pod = created.next.(*corev1.Pod)
 		template.Labels, template.Annotations, template.Spec = pod.Labels, pod.Annotations, pod.Spec
 		q.warn("a LimitRange or a webhook has changed its pods, and the changes are now part of its template")
 	}
 	return q.validate(created)
+}
+
+// withoutInjected returns a copy of a pod without the earlier changes of webhooks, which do not expect to see their own output.
+func withoutInjected(pod *corev1.Pod, injected string) *corev1.Pod {
+	clean := new(corev1.Pod)
+	if injected == "" || jsontree.Into(webhook.Undo(jsontree.Of(kinds.Lookup("", "Pod").Effective(pod)), injected), clean) != nil {
+		return pod.DeepCopy()
+	}
+	clean.TypeMeta = pod.TypeMeta
+	defaults.Strip(clean)
+	return clean
+}
+
+// noteInjected sets or removes a workload's injectedAnnotation. A plan's objects cannot be changed.
+func (q *request) noteInjected(workload kinds.Object, changes string) {
+	if q.r == nil {
+		return
+	}
+	annotations := labels.Merge(workload.GetAnnotations(), labels.Set{injectedAnnotation: changes})
+	if changes == "" {
+		delete(annotations, injectedAnnotation)
+	}
+	workload.SetAnnotations(annotations)
+}
+
+func (q *request) applyLimitRanges(pod *corev1.Pod) {
+	for _, item := range q.limitRanges() {
+		quota.Default(&pod.Spec, item)
+	}
 }
 
 // hasAdmission reports whether the request may meet a webhook or a LimitRange.
@@ -96,9 +140,7 @@ func (q *request) hasAdmission() bool {
 
 func (q *request) mutate(s *subject) error {
 	if pod, ok := s.next.(*corev1.Pod); ok && s.current == nil {
-		for _, item := range q.limitRanges() {
-			quota.Default(&pod.Spec, item)
-		}
+		q.applyLimitRanges(pod)
 	}
 	// A webhook can ask to be called once more if a later one has changed the object.
 	hooks := q.webhooks(webhook.Mutating)
@@ -161,7 +203,7 @@ func (q *request) admitConnection() error {
 // webhooks returns the mutating or the validating webhooks in the order of their calls. None is asked about their own
 // configurations, so a broken one can always be removed.
 func (q *request) webhooks(kind string) []webhook.Hook {
-	if !q.byUser() || q.res.Group == webhook.Group {
+	if !q.byUser() && q.controller == "" || q.res.Group == webhook.Group {
 		return nil
 	}
 	cache := &q.validating
@@ -188,6 +230,7 @@ func (q *request) reviewOf(h *webhook.Hook, s *subject) (webhook.Request, *kinds
 	if s.res == q.res {
 		r.Name = q.name
 	}
+	r.Options = q.optionsOf(s.operation)
 	res := seq.Find(slices.Values(s.res.Versions()), func(res *kinds.Resource) bool {
 		r.Resource = resourceOf(res)
 		return h.Covers(&r)
@@ -204,6 +247,25 @@ func (q *request) reviewOf(h *webhook.Hook, s *subject) (webhook.Request, *kinds
 		return r, nil
 	}
 	return r, res
+}
+
+// optionsOf returns the CreateOptions, UpdateOptions or DeleteOptions of an operation, and nil for CONNECT.
+func (q *request) optionsOf(operation string) any {
+	kind := map[string]string{"CREATE": "Create", "UPDATE": "Update", "DELETE": "Delete"}[operation]
+	if kind == "" {
+		return nil
+	}
+	options := jsontree.Map{}
+	if operation == "DELETE" {
+		options = jsontree.At(jsontree.Clone(valueOf(q.deletion)))
+	} else if q.r != nil && q.param("fieldManager") != "" {
+		options["fieldManager"] = q.param("fieldManager")
+	}
+	if q.dryRun {
+		options["dryRun"] = []string{metav1.DryRunAll}
+	}
+	options["apiVersion"], options["kind"] = "meta.k8s.io/v1", kind+"Options"
+	return options
 }
 
 // consult asks a webhook if it is responsible, and applies its patch to the subject.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"runtime/debug"
 	"slices"
 	"time"
 
@@ -15,6 +16,8 @@ import (
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/kubeapi/translate"
+	"github.com/steppe-project/steppe/agent/kubeapi/view"
+	"github.com/steppe-project/steppe/agent/kubeapi/webhook"
 	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -31,9 +34,24 @@ const collectorTurn = time.Second
 
 // refusal records the state in which an object's deletion was refused. The deletion is not retried until that state changes.
 type refusal struct {
+	state  refusalState
+	reason error
+}
+
+type refusalState struct {
 	basis  kube.Basis
+	writes uint64 // changes with the object and with the configurations of webhooks
 	minute int64
 }
+
+// errNotAdmitted marks a deletion that a webhook has refused, or that it could not be asked about.
+var errNotAdmitted = errors.New("its deletion is not admitted")
+
+// Webhooks know the controllers of Kubernetes by these accounts.
+const (
+	ownerController     = "generic-garbage-collector"
+	namespaceController = "namespace-controller"
+)
 
 // collector is one pass of the leader's garbage collection of Kubernetes objects.
 type collector struct {
@@ -42,7 +60,7 @@ type collector struct {
 	snap     *state.Snapshot
 	failures []error
 	spent    map[string]time.Duration // time spent deleting, by namespace
-	// refused holds the objects that were not deleted, because deleting them would switch a job to a different volume.
+	// refused holds the objects that were not deleted, because of a webhook, or because that would switch a job to a different volume.
 	refused map[kube.Key]refusal
 }
 
@@ -55,7 +73,9 @@ func (f *Front) CollectorTask(asRoot func(context.Context) context.Context) loop
 	return loop.Task{
 		Run: func(ctx context.Context) error {
 			c := &collector{Front: f, ctx: asRoot(ctx), snap: f.cfg.Store.Snapshot(), spent: map[string]time.Duration{}, refused: refused}
-			maps.DeleteFunc(refused, func(key kube.Key, _ refusal) bool { return c.snap.Object(key) == nil })
+			maps.DeleteFunc(refused, func(key kube.Key, r refusal) bool {
+				return c.snap.Object(key) == nil && r.state.minute < time.Now().Unix()/60 // some are not stored as objects
+			})
 			if c.snap.Count(state.TableObjects) > 0 {
 				c.collect()
 			}
@@ -74,26 +94,41 @@ func (f *Front) CollectorTask(asRoot func(context.Context) context.Context) loop
 
 func (c *collector) collect() {
 	for row := range c.snap.OwnedObjects() {
-		if row.DeleteTime == 0 && !slices.ContainsFunc(row.Owners, func(o kube.Owner) bool { return c.keeps(o, row) }) {
-			c.delete(row.Key, row.UID)
-		}
+		c.isolate(row.Key, func() {
+			if row.DeleteTime == 0 && !slices.ContainsFunc(row.Owners, func(o kube.Owner) bool { return c.keeps(o, row) }) {
+				c.delete(row.Key, row.UID, ownerController)
+			}
+		})
 	}
 	for row := range c.snap.ObjectsOfKind("", "Event", "") {
 		if time.Since(time.Unix(0, row.CreateTime)) > eventLifetime {
-			c.delete(row.Key, row.UID)
+			c.delete(row.Key, row.UID, "")
 		}
 	}
 	for row := range c.snap.DeletedObjects() {
-		c.finalize(row)
+		c.isolate(row.Key, func() { c.finalize(row) })
 	}
+}
+
+// isolate turns a panic during the work on one object into a failure. The work reads manifests that users have written, and
+// each new leader would meet the same object, so one of them could otherwise end all servers.
+func (c *collector) isolate(key kube.Key, work func()) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			c.note(key, fmt.Errorf("internal error: %v\n%s", cause, debug.Stack()))
+		}
+	}()
+	work()
 }
 
 // trimHistories deletes the finished Jobs that CronJobs do not keep.
 func (c *collector) trimHistories() {
 	for row := range c.snap.ObjectsOfKind(kube.Batch, "CronJob", "") {
-		for _, job := range c.requestFor(row.Key).viewOf(c.snap).BeyondHistory(row) {
-			c.delete(kube.Key{Group: kube.Batch, Kind: "Job", Namespace: job.Namespace, Name: job.Name}, "")
-		}
+		c.isolate(row.Key, func() {
+			for _, job := range c.requestFor(row.Key).viewOf(c.snap).BeyondHistory(row) {
+				c.delete(kube.Key{Group: kube.Batch, Kind: "Job", Namespace: job.Namespace, Name: job.Name}, "", "")
+			}
+		})
 	}
 }
 
@@ -135,33 +170,63 @@ func (c *collector) note(key kube.Key, err error) {
 	}
 }
 
-// delete deletes an object as a client would. uid may be empty.
-func (c *collector) delete(key kube.Key, uid string) {
+// delete deletes an object as a client would. uid may be empty. Webhooks are asked in the name of controller, unless that is empty.
+func (c *collector) delete(key kube.Key, uid, controller string) {
 	c.try(key, func() error {
-		_, err := c.requestFor(key).deleteObject(&metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(uid)})
+		q := c.requestFor(key)
+		q.controller = controller
+		_, err := q.deleteObject(&metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(uid)}, q.admitCascade)
 		return err
 	})
 }
 
-// try runs a deletion, unless the namespace has used up its time in this pass, or the deletion was already refused in the same state.
-func (c *collector) try(key kube.Key, deletion func() error) {
-	began := time.Now()
-	present := func() refusal { return refusal{c.snap.ObjectBasis(key.Namespace), began.Unix() / 60} }
-	last, wasRefused := c.refused[key]
-	if c.spent[key.Namespace] > collectorTurn || wasRefused && last == present() {
-		return
+func (q *request) admitCascade(current kinds.Object) error {
+	if q.controller == "" {
+		return nil
 	}
-	switch err := deletion(); {
-	case err == nil: // charge only successes, because only a write is sure to trigger another pass
+	err := q.admitDeletion(current)
+	if err == nil || errors.Is(err, errStale) || apierrors.IsTooManyRequests(err) {
+		return err
+	}
+	return fmt.Errorf("%w: %.1000v", errNotAdmitted, err)
+}
+
+// try runs a deletion, unless the namespace has used up its time in this pass, or the deletion was already refused in the same state.
+// It reports whether the deletion has succeeded.
+func (c *collector) try(key kube.Key, deletion func() error) bool {
+	began := time.Now()
+	last, wasRefused := c.refused[key]
+	if c.spent[key.Namespace] > collectorTurn || wasRefused && last.state == c.stateOf(key) {
+		return false
+	}
+	err := deletion()
+	switch {
+	case err == nil: // a write is sure to trigger another pass
 		c.spent[key.Namespace] += time.Since(began)
-	case errors.Is(err, translate.ErrNewVolume):
-		c.refused[key] = present()
+		delete(c.refused, key)
+	case errors.Is(err, translate.ErrNewVolume), errors.Is(err, errNotAdmitted):
+		c.refused[key] = refusal{c.stateOf(key), err}
 		if !wasRefused {
-			c.cfg.Logger.Warn("a Kubernetes object is kept while a workload uses it", "object", key.String(), "reason", err)
+			c.cfg.Logger.Warn("a Kubernetes object is kept", "object", key.String(), "reason", err)
+		}
+		if errors.Is(err, errNotAdmitted) { // a webhook that hangs must not hold up the other namespaces once for each object
+			c.spent[key.Namespace] += time.Since(began)
 		}
 	default:
 		c.note(key, err)
 	}
+	return err == nil
+}
+
+func (c *collector) stateOf(key kube.Key) refusalState {
+	s := refusalState{c.snap.ObjectBasis(key.Namespace), valueOf(c.snap.Object(key)).ModifyIndex, time.Now().Unix() / 60}
+	s.writes += valueOf(c.snap.Variable(key.Namespace, key.VariablePath())).ModifyIndex
+	for _, kind := range []string{webhook.Mutating, webhook.Validating} {
+		for row := range c.snap.ObjectsOfKind(webhook.Group, kind, "") {
+			s.writes += row.ModifyIndex
+		}
+	}
+	return s
 }
 
 // finalize runs the built-in finalizers of an object that is being deleted. It removes a finalizer only once the state shows
@@ -178,7 +243,7 @@ func (c *collector) finalize(row *kube.Object) {
 			return len(c.release(row, true)) == 0
 		case contentFinalizer:
 			left := c.empty(row)
-			next.Waiting = heldBy(left)
+			next.Waiting = c.heldBy(left)
 			return len(left) == 0
 		}
 		return false
@@ -188,9 +253,8 @@ func (c *collector) finalize(row *kube.Object) {
 	case len(next.Finalizers) == len(row.Finalizers) && next.Waiting == row.Waiting:
 	case len(next.Finalizers) > 0:
 		c.note(row.Key, q.putRow("finalize", next))
-	case q.is("Namespace"): // deleting a namespace fails while its tasks are still stopping
-		_, err := msg.NamespaceDelete.Call(c.ctx, c.cfg.Servers, &msg.NameRequest{Name: row.Key.Name})
-		c.note(row.Key, err)
+	case q.is("Namespace"):
+		c.note(row.Key, q.removeNamespace(*row))
 	default:
 		c.try(row.Key, q.remove)
 	}
@@ -219,6 +283,9 @@ func (c *collector) empty(holder *kube.Object) []*kube.Object {
 	if holder.Key == namespaceKey(holder.Key.Name) {
 		content = slices.Collect(c.snap.ObjectsIn(holder.Key.Name))
 		if len(content) == 0 {
+			if kept := c.protected(holder.Key.Name); kept != nil {
+				return []*kube.Object{kept}
+			}
 			c.deleteVariables(holder.Key.Name)
 		}
 	} else if group, kind, ok := definedKind(holder); ok {
@@ -229,15 +296,47 @@ func (c *collector) empty(holder *kube.Object) []*kube.Object {
 	hasPods := holder.Key == namespaceKey(holder.Key.Name) && slices.ContainsFunc(content, servesPods) && c.awaitsPods(holder.Key.Name, content)
 	for _, row := range content {
 		if row.DeleteTime == 0 && !(hasPods && servesPods(row)) {
-			c.delete(row.Key, row.UID)
+			c.delete(row.Key, row.UID, namespaceController)
 		}
 	}
 	return content
 }
 
-// heldBy names one of the objects that wait for another program's finalizer, or returns "".
-func heldBy(content []*kube.Object) string {
+// protected asks the webhooks about what ends with a namespace without being stored as an object: the claims of StatefulSets, and
+// variables. It returns a stand-in for the first one that must stay, or nil.
+func (c *collector) protected(namespace string) *kube.Object {
+	ctx, cancel := context.WithTimeout(c.ctx, time.Minute/2)
+	defer cancel()
+	for _, kind := range []string{"PersistentVolumeClaim", "Secret", "ConfigMap"} {
+		q := c.request(kinds.Lookup("", kind), namespace, "")
+		q.ctx, q.controller = ctx, namespaceController
+		if !q.hasAdmission() {
+			return nil
+		}
+		reader := q.viewOf(c.snap)
+		for _, name := range reader.Names(q.res, view.Query{Namespace: namespace}) {
+			q.name = name.Name
+			delete(c.spent, namespace) // these questions change nothing, so a later pass could not go on from here
+			if !reader.IsBuiltin(q.res, name) && !c.try(q.key(), func() error {
+				o, err := reader.Get(q.res, name)
+				if o == nil {
+					return err
+				}
+				return q.admitCascade(o)
+			}) {
+				return &kube.Object{Key: q.key()}
+			}
+		}
+	}
+	return nil
+}
+
+// heldBy names one of the objects that wait for a webhook or for another program's finalizer, or returns "".
+func (c *collector) heldBy(content []*kube.Object) string {
 	for _, row := range content {
+		if reason := c.refused[row.Key].reason; errors.Is(reason, errNotAdmitted) {
+			return fmt.Sprintf("the %s %s in %s stays, because %v", row.Key.Kind, row.Key.Name, cmp.Or(row.Key.Namespace, "the cluster"), reason)
+		}
 		if row.DeleteTime != 0 && len(row.Finalizers) > 0 {
 			return fmt.Sprintf("the %s %s in %s waits for the finalizers %q",
 				row.Key.Kind, row.Key.Name, cmp.Or(row.Key.Namespace, "the cluster"), row.Finalizers)

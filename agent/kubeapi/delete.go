@@ -84,6 +84,7 @@ func (q *request) deleteCollection(options *metav1.DeleteOptions) error {
 // deleteObject deletes the request's object, or marks it if it has finalizers. It returns the answer for the client.
 // Each of checks may refuse the deletion.
 func (q *request) deleteObject(options *metav1.DeleteOptions, checks ...func(kinds.Object) error) (answer any, err error) {
+	q.deletion = options
 	err = q.attempt(func() error {
 		current, err := q.viewOf(q.snap).Get(q.res, q.viewName())
 		if err != nil {

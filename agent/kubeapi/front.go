@@ -26,6 +26,7 @@ import (
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/kubeapi/rbac"
@@ -92,6 +93,9 @@ type request struct {
 	party      string // the key for concurrency limits: a namespace or a caller; see findParty
 	unattended bool   // the request comes from the garbage collector, not from a user
 	planned    bool   // it is a part of a plan of steppe apply
+	// controller is the account of kube-system in whose name the garbage collector asks webhooks. It asks none if that is empty.
+	controller string
+	deletion   *metav1.DeleteOptions
 	holds      []*hold
 	dryRun     bool
 	warnings   []string

@@ -12,6 +12,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -65,6 +66,9 @@ func (q *request) namespaceToDelete(current kinds.Object) (*kube.Object, error) 
 	if q.name == model.DefaultNamespace || slices.Contains(kube.SystemNamespaces, q.name) {
 		return nil, apierrors.NewForbidden(q.res.GroupResource(), q.name, errors.New("this namespace may not be deleted"))
 	}
+	if origin := valueOf(q.snap.Namespace(q.name)).Origin; q.snap.IsCopy(origin) {
+		return nil, q.conflict(fmt.Sprintf("it is a read-only copy from region %q: delete its objects here, and the namespace there", origin))
+	}
 	if what := foreignContent(q.snap, q.name); what != "" {
 		return nil, q.conflict("it has " + what)
 	}
@@ -79,6 +83,17 @@ func (q *request) namespaceToDelete(current kinds.Object) (*kube.Object, error) 
 	return &kube.Object{Key: q.key(), UID: string(current.GetUID()), Manifest: manifest}, err
 }
 
+// removeNamespace deletes an emptied namespace. That is refused while tasks are still stopping, or if Steppe's commands have put
+// something into it meanwhile. The reason then goes into its status.
+func (q *request) removeNamespace(row kube.Object) error {
+	_, err := msg.NamespaceDelete.Call(q.ctx, q.cfg.Servers, &msg.NameRequest{Name: q.name})
+	if model.CodeOf(err) == model.CodeConflict && row.Waiting != err.Error() {
+		row.Waiting = err.Error()
+		return q.putRow("finalize", row)
+	}
+	return err
+}
+
 // foreignContent looks for something in a namespace that is invisible to kubectl, and that deleting the namespace with kubectl
 // must therefore not destroy. It returns a description with advice on how to remove it, or "" if there is nothing.
 func foreignContent(snap *state.Snapshot, namespace string) string {
@@ -87,6 +102,9 @@ func foreignContent(snap *state.Snapshot, namespace string) string {
 		if job.Status != model.JobStatusDead && job.ParentID == "" && snap.ObjectOfJob(namespace, job.ID) == nil {
 			return fmt.Sprintf("jobs that are no Kubernetes objects, such as %q: stop them with steppe job stop -namespace %s", job.ID, namespace)
 		}
+	}
+	for s := range snap.Sources(all) {
+		return fmt.Sprintf("repositories, such as that of %q: disconnect them with steppe git delete -namespace %s", s.App, namespace)
 	}
 	const volumeAdvice = "volumes, such as %q, whose data is deleted only on request: run kubectl delete all --all -n %s, then steppe volume delete"
 	for v := range snap.Volumes(all) {

@@ -183,7 +183,7 @@ func (e *evictor) run(ctx context.Context, now time.Time) error {
 				}
 				e.since[key] = cmp.Or(known[key], now)
 				if t := g.Toleration(taint); t == nil || t.EvictAfter > 0 && now.Sub(e.since[key]) >= t.EvictAfter {
-					c.failures = append(c.failures, c.evictAlloc(a))
+					c.isolate(kube.Key{Namespace: a.Namespace, Kind: "Pod", Name: a.Name}, func() { c.failures = append(c.failures, c.evictAlloc(a)) })
 				}
 			}
 		}

@@ -80,6 +80,9 @@ func (f *Front) admitPlan(ctx context.Context, snap *state.Snapshot, plan *msg.O
 
 // admitRow admits one object of a plan. Its job has been converted already, so the object cannot be changed any more.
 func (q *request) admitRow(row *kube.Object, plan *msg.ObjectsWriteRequest) error {
+	if err := q.checkNotTerminating(); err != nil && row.Manifest != nil {
+		return err
+	}
 	if !q.hasAdmission() {
 		return nil
 	}

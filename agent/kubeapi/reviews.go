@@ -197,12 +197,12 @@ func (q *request) signToken(r *authenticationv1.TokenRequest) (err error) {
 	if life < minTokenLife {
 		return translate.Refusal{{Field: "spec.expirationSeconds", Text: "may not specify a duration less than 10 minutes"}}
 	}
-	requester := ""
-	if real := rpc.PrincipalOf(q.pass); real.Kind == acl.KindToken && !real.Management { // or it would outlast the revocation of a user
-		requester = real.ID
-		if real.Expires != 0 {
-			life = min(life, time.Until(time.Unix(0, real.Expires)))
-		}
+	requester, expires, err := q.requester()
+	if err != nil {
+		return err
+	}
+	if expires != 0 {
+		life = min(life, time.Until(time.Unix(0, expires)))
 	}
 	if len(r.Spec.Audiences) == 0 {
 		r.Spec.Audiences = []string{model.APIAudience}
@@ -212,4 +212,16 @@ func (q *request) signToken(r *authenticationv1.TokenRequest) (err error) {
 	r.Status.ExpirationTimestamp = metav1.NewTime(time.Now().Add(life))
 	r.Status.Token, err = q.cfg.Accounts.Request(q.ctx, account, r.Spec.Audiences, r.Status.ExpirationTimestamp.Time, requester)
 	return err
+}
+
+// requester returns the accessor and the expiry of the ACL token with which a requested token ends, so that it does not outlast
+// the revocation of a user. A token that is requested with another one inherits that one's.
+func (q *request) requester() (accessor string, expires int64, err error) {
+	switch real := rpc.PrincipalOf(q.pass); {
+	case real.Account != nil:
+		return q.cfg.Accounts.Requester(rpc.CredentialOf(q.pass).Secret)
+	case real.Kind == acl.KindToken && !real.Management:
+		return real.ID, real.Expires, nil
+	}
+	return "", 0, nil
 }

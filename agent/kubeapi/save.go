@@ -25,6 +25,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -153,7 +154,10 @@ func (q *request) save(verb string, next, current kinds.Object) (kinds.Object, e
 			Text: contentFinalizer + " goes with the last of its objects: " + cmp.Or(e.old.Waiting, "they are being deleted")}}
 	}
 	if e.old != nil && e.old.DeleteTime != 0 && len(e.Row.Finalizers) == 0 && len(e.old.Finalizers) > 0 {
-		return next, q.remove()
+		if !q.is("Namespace") {
+			return next, q.remove()
+		}
+		e.Row.Finalizers = []string{contentFinalizer} // the collector deletes Steppe's namespace, and with it the row
 	}
 	if same, err := q.unchanged(e, current); same || err != nil {
 		return current, err
@@ -197,6 +201,9 @@ func (q *request) checkWritable(current kinds.Object) error {
 	if q.res.Role == kinds.Derived || current != nil && q.snap.Object(key) == nil && !adoptable {
 		return q.viewOnly(current)
 	}
+	if q.res.Custom != nil && q.who().App != "" && repos.OwnerOf(q.snap.Namespace(q.namespace)) != "" {
+		return model.Errorf(model.CodeDenied, "a preview cannot have the %s %q, because its controller would act outside the preview", q.res.Kind, q.name)
+	}
 	if current != nil {
 		return nil
 	}
@@ -207,6 +214,11 @@ func (q *request) checkWritable(current kinds.Object) error {
 	if q.res.Namespaced && !q.hasNamespace() && q.writer == nil { // not checked for a `steppe apply` plan, which may create the namespace
 		return apierrors.NewNotFound(schema.GroupResource{Resource: "namespaces"}, q.namespace)
 	}
+	return q.checkNotTerminating()
+}
+
+// checkNotTerminating refuses an object that the collector would delete at once, with its namespace or its definition.
+func (q *request) checkNotTerminating() error {
 	for _, holder := range []*kube.Object{q.snap.Object(namespaceKey(q.namespace)), definitionOf(q.snap, q.res)} {
 		if holder != nil && holder.DeleteTime != 0 {
 			return apierrors.NewForbidden(q.res.GroupResource(), q.name, fmt.Errorf("its %s %s is being terminated", holder.Key.Kind, holder.Key.Name))

@@ -28,6 +28,7 @@ import (
 type Accounts interface {
 	Request(ctx context.Context, a acl.Account, audiences []string, expires time.Time, requester string) (string, error)
 	Review(token string, audiences []string) (*acl.Principal, []string, error)
+	Requester(token string) (accessor string, expires int64, err error)
 	TokenRules(accessor string) acl.Rules
 	Delegate(ctx context.Context, who *acl.Principal, parent string) (string, error)
 	Authority(ctx context.Context, purpose string) (string, error)
@@ -61,6 +62,9 @@ func newSubject(user authenticationv1.UserInfo, own *acl.Principal) *roleSubject
 func (q *request) user() authenticationv1.UserInfo {
 	if q.subject != nil {
 		return q.subject.user
+	}
+	if q.controller != "" {
+		return userOf(&acl.Principal{Account: &acl.Account{Namespace: "kube-system", Name: q.controller}})
 	}
 	return userOf(q.who())
 }

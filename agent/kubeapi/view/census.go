@@ -66,7 +66,7 @@ func (c *census) count(o *origin, a *model.Allocation) {
 		one.available = choose[int32](o.proven(a, since), 1, 0)
 	}
 	// Compare job versions instead of revisions, because a Service or a new ConfigMap key changes only the job version.
-	if o.owner.current(o.job) {
+	if o.owner != nil && o.owner.current(o.job) {
 		one.updated = 1
 	}
 	c.add(one)

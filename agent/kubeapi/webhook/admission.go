@@ -112,6 +112,7 @@ type Request struct {
 	UserInfo           authenticationv1.UserInfo   `json:"userInfo"`
 	Object             any                         `json:"object"`
 	OldObject          any                         `json:"oldObject"`
+	Options            any                         `json:"options"`
 	DryRun             bool                        `json:"dryRun"`
 }
 

@@ -9,6 +9,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -19,6 +20,7 @@ import (
 
 	registrationv1 "k8s.io/api/admissionregistration/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/uuid"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
@@ -187,16 +189,21 @@ func (c *Caller) Do(ctx context.Context, peer Peer, method string, u *url.URL, h
 func (c *Caller) Convert(ctx context.Context, client Client, versions []string, object jsontree.Map, apiVersion string) (jsontree.Map, error) {
 	var answer struct {
 		Response struct {
+			UID              types.UID
 			ConvertedObjects [1]json.RawMessage
 			Result           struct{ Status, Message string }
 		}
 	}
+	uid, version := uuid.NewUUID(), reviewVersion(versions)
 	review := jsontree.Map{
-		"apiVersion": "apiextensions.k8s.io/" + reviewVersion(versions), "kind": "ConversionReview",
-		"request": jsontree.Map{"uid": uuid.NewUUID(), "desiredAPIVersion": apiVersion, "objects": []any{object}},
+		"apiVersion": "apiextensions.k8s.io/" + version, "kind": "ConversionReview",
+		"request": jsontree.Map{"uid": uid, "desiredAPIVersion": apiVersion, "objects": []any{object}},
 	}
-	if err := c.post(ctx, client, defaultTimeout, review, &answer); err != nil {
+	if err := c.post(ctx, client, maxTimeoutSeconds*time.Second, review, &answer); err != nil {
 		return nil, err
+	}
+	if answer.Response.UID != uid && version == "v1" {
+		return nil, errors.New("its answer has no response with the request's uid")
 	}
 	if result := answer.Response.Result; result.Status != metav1.StatusSuccess {
 		return nil, fmt.Errorf("it answers: %.1000s", result.Message)

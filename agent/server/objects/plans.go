@@ -1,7 +1,6 @@
 package objects
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -106,7 +105,7 @@ func (h *Handlers) listWrite(ctx context.Context, snap *state.Snapshot, c *sets.
 func (h *Handlers) rejoin(ctx context.Context, snap *state.Snapshot, command *fsm.Undelete) error {
 	item, change := &command.Item, &sets.Change{}
 	change.Namespace, change.Name, _ = strings.Cut(item.Set, "/")
-	prefix := cmp.Or(item.Namespace, change.Namespace) + "/"
+	prefix := item.Namespace + "/"
 	if v := item.Variable; v != nil && !strings.HasPrefix(v.Path, sets.Lists) {
 		change.Add = []string{prefix + v.Path}
 	}

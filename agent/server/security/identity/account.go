@@ -136,6 +136,20 @@ func (s *Signer) Review(token string, audiences []string) (*acl.Principal, []str
 	return who, audiences, err
 }
 
+// Requester returns the accessor and the expiry of the ACL token with which an account's token was requested, if any.
+func (s *Signer) Requester(token string) (accessor string, expires int64, err error) {
+	snap := s.Store.Snapshot()
+	t, err := Parse(snap, token)
+	if err != nil || t.claims.Account == nil {
+		return "", 0, err
+	}
+	accessor = t.claims.Account.Requester
+	if requester := snap.ACLToken(accessor); requester != nil && requester.ExpirationTime != nil {
+		expires = requester.ExpirationTime.UnixNano()
+	}
+	return accessor, expires, nil
+}
+
 // TokenRules returns the rules of the ACL token with an accessor.
 func (s *Signer) TokenRules(accessor string) acl.Rules {
 	snap := s.Store.Snapshot()
