@@ -95,6 +95,7 @@ type conversion struct {
 	options convert.Options
 	pruned  []string
 	outcome [sha256.Size]byte
+	failure error // of the first lookup in the Kubernetes API that has failed
 }
 
 // run converts the manifests, and returns a digest of what is to be written.
@@ -105,7 +106,7 @@ func (v *conversion) run(ctx context.Context, objects *objectIndex) (r *kubernet
 	}
 	files := seq.Map(r.Jobs, func(j *convert.Job) []byte { return j.HCL })
 	text, err := json.Marshal([]any{files, r.Policies, r.Records, r.Count(convert.Refused)})
-	return r, c, sha256.Sum256(text), cmp.Or(err, c.err)
+	return r, c, sha256.Sum256(text), cmp.Or(err, c.err, v.failure)
 }
 
 // holds reports whether converting again with the cluster's newer objects gives the same result. The receiver is nil if there

@@ -59,7 +59,7 @@ type Options struct {
 func NewSet(o *Session, options Options) *Set {
 	return &Set{
 		options: &options, o: o, bundle: &Bundle{}, wanted: map[string]string{}, decided: map[string]decision{}, objects: newObjectIndex(o),
-		edits: map[*model.Job][]Edit{},
+		edits: map[*model.Job][]Edit{}, clusterWide: map[string]bool{},
 	}
 }
 

@@ -1,8 +1,10 @@
 package apply
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -14,16 +16,53 @@ import (
 
 // isDefined reports whether the cluster's API serves a Kubernetes kind.
 func (s *Set) isDefined(ctx context.Context, apiVersion, kind string) bool {
-	type resource struct{ Kind string }
+	type resource struct {
+		Kind       string
+		Namespaced bool
+	}
 	var served struct{ Resources []resource }
 	path := "/apis/" + apiVersion
+	group, _, _ := strings.Cut(apiVersion, "/")
 	if apiVersion == "v1" {
-		path = "/api/v1"
+		path, group = "/api/v1", ""
 	}
-	if _, err := s.o.Client.Get(ctx, path, nil, &served); err != nil && !notFound(err) {
-		s.o.warn("the cluster's kinds of %s cannot be read: %v", apiVersion, err)
+	s.lookUp(ctx, path, "kinds of "+apiVersion, &served)
+	i := slices.IndexFunc(served.Resources, func(r resource) bool { return r.Kind == kind })
+	if i >= 0 {
+		s.clusterWide[kind+"."+group] = !served.Resources[i].Namespaced
 	}
-	return slices.Contains(served.Resources, resource{kind})
+	return i >= 0
+}
+
+// dropNamespaces clears the namespace of the objects that belong to the whole cluster. All sets then list such an object under
+// one key, so none prunes or overwrites it as another.
+func (s *Set) dropNamespaces() {
+	for i, o := range s.custom { // the definitions come first
+		var definition struct {
+			Spec struct {
+				Group, Scope string
+				Names        struct{ Kind string }
+			}
+		}
+		if o.Kind == kube.DefinitionKind && json.Unmarshal([]byte(o.Manifest), &definition) == nil {
+			s.clusterWide[definition.Spec.Names.Kind+"."+definition.Spec.Group] = definition.Spec.Scope == "Cluster"
+		}
+		if s.clusterWide[o.Kind] {
+			s.custom[i].Namespace = ""
+		}
+	}
+}
+
+// lookUp reads from the Kubernetes API for a conversion. A failure ends the apply, because a claim whose StorageClass seemed to
+// be missing would get a host volume, and keep it.
+func (s *Set) lookUp(ctx context.Context, path, what string, into any) {
+	switch _, err := s.o.Client.Get(ctx, path, nil, into); {
+	case err == nil, notFound(err):
+	case model.CodeOf(err) == model.CodeDenied:
+		s.o.warn("the cluster's %s cannot be read: %v", what, err)
+	default:
+		s.conversion.failure = cmp.Or(s.conversion.failure, fmt.Errorf("reading the cluster's %s: %w", what, err))
+	}
 }
 
 // clusterObjects returns a function for convert.Options.ClusterObjects, which reads each kind once.
@@ -33,9 +72,7 @@ func (s *Set) clusterObjects(ctx context.Context) func(group, kind string) [][]b
 		if _, read := known[kind]; !read {
 			var list struct{ Items []json.RawMessage }
 			plural := map[string]string{"StorageClass": "storageclasses", "APIService": "apiservices", "RuntimeClass": "runtimeclasses"}[kind]
-			if _, err := s.o.Client.Get(ctx, "/apis/"+group+"/v1/"+plural, nil, &list); err != nil && !notFound(err) {
-				s.o.warn("the cluster's %s cannot be read: %v", plural, err)
-			}
+			s.lookUp(ctx, "/apis/"+group+"/v1/"+plural, plural, &list)
 			known[kind] = seq.Map(list.Items, func(item json.RawMessage) []byte { return item })
 		}
 		return known[kind]
@@ -48,20 +85,29 @@ func (s *Set) addCustom(ctx context.Context) error {
 	if len(s.custom) == 0 {
 		return nil
 	}
+	s.dropNamespaces()
 	check := requestOf(seq.Select(s.steps, func(st *Step) bool { return st.Verb == VerbCreate })) // include the new namespaces that the objects may be in
 	check.Custom = s.custom
 	out, err := s.rehearse(ctx, check)
 	for i, o := range s.custom {
-		key := keyOf(o.Namespace, kube.Records+o.Kind+"/"+o.Name)
+		record := kube.Records + o.Kind + "/" + o.Name
+		key := keyOf(o.Namespace, record)
 		if s.wanted[key] != "" {
 			return model.Errorf(model.CodeInvalid, "the files have the %s %q twice: rename or delete one", o.Kind, o.Name)
 		}
 		if o.Kind != kube.DefinitionKind { // never prune a CRD: that would also delete objects applied by others
 			s.wanted[key] = "variable"
 		}
-		if err == nil {
-			if st := s.add(Verb(out.Custom[i]), strings.TrimSuffix(o.Kind, "."), o.Namespace, o.Name, nil); st.Verb != VerbUnchanged {
-				st.part = &api.ObjectsWrite{Custom: []kube.Custom{o}}
+		if err != nil {
+			continue
+		}
+		st := s.add(Verb(out.Custom[i]), strings.TrimSuffix(o.Kind, "."), o.Namespace, o.Name, nil)
+		if st.Verb != VerbUnchanged {
+			st.part = &api.ObjectsWrite{Custom: []kube.Custom{o}}
+		}
+		if st.Verb == VerbUpdate {
+			if err := s.claimMember(ctx, o.Namespace, record); err != nil {
+				return err
 			}
 		}
 	}

@@ -58,7 +58,7 @@ func planned(t *testing.T, agent http.Handler, manifests string) *Set {
 	s := NewSet(&Session{Client: client}, Options{})
 	s.readList(t.Context())
 	if _, err = s.manifests(t.Context(), []convert.Source{{Name: "f", Data: []byte(manifests)}}, convert.Options{}); err == nil {
-		err = s.addRecords()
+		err = s.addRecords(t.Context())
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -112,5 +112,28 @@ func TestOlderServersGetRecordsAsVariables(t *testing.T) {
 		"{kind: ServiceAccount, metadata: {name: a}}\n---\n{kind: Service, metadata: {name: s}, spec: {selector: {a: b}, ports: [{port: 80}]}}")
 	if err := s.CarryOut(t.Context()); err != nil || !slices.Equal(written, []string{"/v1/var/steppe/kubernetes/Service/s"}) {
 		t.Errorf("got %q, %v", written, err)
+	}
+}
+
+func TestUnreadStorageClassesEndTheApply(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/v1/objects":
+			_ = json.NewEncoder(w).Encode(api.ObjectList{Commits: true})
+		case "/apis/storage.k8s.io/v1/storageclasses":
+			http.Error(w, "broken", http.StatusInternalServerError)
+		default:
+			http.NotFound(w, r)
+		}
+	}))
+	defer server.Close()
+	client, err := api.New(api.Config{Address: server.URL})
+	if err != nil {
+		t.Fatal(err)
+	}
+	claim := convert.Source{Name: "f", Data: []byte("{kind: PersistentVolumeClaim, metadata: {name: data}, spec: {storageClassName: fast}}")}
+	_, err = NewSet(&Session{Client: client}, Options{}).manifests(t.Context(), []convert.Source{claim}, convert.Options{})
+	if err == nil || !strings.Contains(err.Error(), "storageclasses") {
+		t.Errorf("got %v, want the failed lookup", err)
 	}
 }

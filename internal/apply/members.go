@@ -4,8 +4,10 @@ import (
 	"context"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
@@ -77,20 +79,48 @@ func (s *Set) unwanted(ctx context.Context) ([]string, error) {
 	return seq.Select(gone, func(key string) bool { return s.elsewhere[key] == "" }), err
 }
 
-// claimVariable checks whether a variable belongs to another applied set of files. Changing that set's ConfigMap or Secret is
-// an error, unless this set lists it too, which gives a warning. Other variables only give a warning, because the other set's
-// jobs may be gone.
-func (s *Set) claimVariable(ctx context.Context, v *model.Variable) error {
-	key, err := keyOf(v.Namespace, v.Path), s.readOtherLists(ctx)
+// keepRefused marks the listed objects that the files still have, although the report refuses them. -force goes on without
+// these, which must not prune them.
+func (s *Set) keepRefused() {
+	refused := map[string]bool{}
+	for _, n := range s.bundle.Notes {
+		refused[n.Object] = refused[n.Object] || n.Verdict == convert.Refused
+	}
+	for key, what := range s.listed {
+		_, variable, _ := strings.Cut(key, "/")
+		kind, name, _ := recordName(variable)
+		if kind, _, _ = strings.Cut(kind, "."); refused[kind+" "+name] {
+			s.wanted[key] = what
+		}
+	}
+}
+
+// claimMember checks whether a variable or a Kubernetes object that is about to change belongs to another set. For an object
+// that is an error, unless this set lists it too. A plain variable only gets a warning, because the other set's jobs may be gone.
+func (s *Set) claimMember(ctx context.Context, namespace, variable string) error {
+	key, err := keyOf(namespace, variable), s.readOtherLists(ctx)
 	other := s.elsewhere[key]
 	if other == "" {
+		if object, is := kube.KeyOfVariable(namespace, variable); is && err == nil && s.unlisted == nil && s.listed[key] == "" {
+			s.o.warn("the %s %q exists with other values, which this overwrites: it then belongs to the set %q",
+				object.Kind, object.Name, s.options.Set)
+		}
 		return unlessAbsent(err)
 	}
-	if object, is := kube.KeyOfVariable(v.Namespace, v.Path); is && s.listed[key] == "" && !s.options.Force {
-		return model.Errorf(model.CodeConflict, "the %s %q belongs to the set %q, not %q: rename it, update it with steppe apply -set %[3]s, "+
-			"or overwrite it with -force", object.Kind, object.Name, other, s.options.Set)
+	kind, name, _ := recordName(variable)
+	what := strings.TrimSuffix(kind, ".") + " " + name
+	if object, is := kube.KeyOfVariable(namespace, variable); is {
+		kind, name = object.Kind, object.Name
 	}
-	s.o.warn("the variable %s is in the set %q too, whose values this overwrites", v.Path, other)
+	if kind != "variable" && s.listed[key] == "" && !s.options.Force {
+		if other == s.options.Set {
+			return model.Errorf(model.CodeConflict, "the %s %q belongs to a set %q of another namespace: rename it, update it with that -namespace, "+
+				"or overwrite it with -force", strings.TrimSuffix(kind, "."), name, other)
+		}
+		return model.Errorf(model.CodeConflict, "the %s %q belongs to the set %q, not %q: rename it, update it with steppe apply -set %[3]s, "+
+			"or overwrite it with -force", strings.TrimSuffix(kind, "."), name, other, s.options.Set)
+	}
+	s.o.warn("the %s is in the set %q too, whose values this overwrites", what, other)
 	return nil
 }
 

@@ -16,7 +16,7 @@ import (
 
 // addRecords adds the steps that store the Kubernetes objects. A workload is stored together with its job. Other objects are
 // stored after the jobs, so that a retry after a partial failure still sees them as changed.
-func (s *Set) addRecords() error {
+func (s *Set) addRecords(ctx context.Context) error {
 	for _, v := range slices.Concat(s.records, s.affected) {
 		d := s.decided[keyOf(v.Namespace, v.Items[kube.RecordJob])]
 		if d.Waiting != "" && !d.affected {
@@ -25,6 +25,12 @@ func (s *Set) addRecords() error {
 		o, err := kube.FromRecord(v)
 		if err != nil {
 			return err
+		}
+		stored := s.recorded[keyOf(v.Namespace, v.Path)]
+		if _, _, shown := recordName(v.Path); shown && stored != nil && !kube.SameManifest([]byte(stored[kube.RecordManifest]), o.Manifest) {
+			if err := s.claimMember(ctx, v.Namespace, v.Path); err != nil { // the others are claimed through their job, variable or policy
+				return err
+			}
 		}
 		put := []api.Object{{
 			Namespace: v.Namespace, Kind: o.Key.Kind, Name: o.Key.Name, Manifest: string(o.Manifest), Job: o.Job, Memo: o.Memo, WaitsFor: d.Waiting,
@@ -139,7 +145,7 @@ func (s *Set) leftWorkloads(ctx context.Context, gone []string) (map[string]bool
 	jobs := map[string]bool{}
 	for _, key := range gone {
 		namespace, path, _ := strings.Cut(key, "/")
-		if !strings.HasPrefix(path, kubernetes.Records) {
+		if namespace == "" || !strings.HasPrefix(path, kubernetes.Records) {
 			continue
 		}
 		if _, err := s.objects.list(ctx, namespace); err != nil {

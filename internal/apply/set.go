@@ -87,6 +87,7 @@ type Set struct {
 	conversion      *conversion       // the conversion of the Kubernetes manifests, or nil
 	affected        []*model.Variable // workloads from other files that this apply blocks or unblocks
 	custom          []kube.Custom
+	clusterWide     map[string]bool              // by the Kind of a kube.Custom
 	earlierPolicies map[*convert.Policy]bool     // policies of other files that these objects change
 	records         []*model.Variable            // records of the Kubernetes objects in the files
 	recorded        map[string]map[string]string // the items of those records as stored in the cluster
@@ -139,6 +140,7 @@ func (s *Set) compare(ctx context.Context, b *Bundle) error {
 	for _, v := range slices.Concat(b.Variables, s.records) {
 		s.wanted[keyOf(v.Namespace, v.Path)] = "variable"
 	}
+	s.keepRefused()
 	s.changeList(sets.Change{Add: keysOnlyIn(s.wanted, s.listed)}, "the new variables and objects do not join the set, so -prune will not remove them")
 	if err := s.policies(b); err != nil { // before the jobs, so that no job starts without its network policy
 		return err
@@ -164,7 +166,7 @@ func (s *Set) compare(ctx context.Context, b *Bundle) error {
 		}
 	}
 	s.steps = unguardingLast(s.steps)
-	if err := cmp.Or(s.addRecords(), s.leftPolicies(b)); err != nil {
+	if err := cmp.Or(s.addRecords(ctx), s.leftPolicies(b)); err != nil {
 		return err
 	}
 	s.leftVariables(gone)
@@ -222,7 +224,7 @@ func (s *Set) variable(ctx context.Context, v *model.Variable) error {
 		s.add(VerbUnchanged, "variable", v.Namespace, v.Path, nil)
 		return nil
 	default:
-		if err := s.claimVariable(ctx, v); err != nil {
+		if err := s.claimMember(ctx, v.Namespace, v.Path); err != nil {
 			return err
 		}
 	}

@@ -102,8 +102,7 @@ var staticOptions = [...]struct{ parts, text string }{
 	{".trustedips", "trustedIPs: name the proxies in front of the nodes with steppe ingress set -trusted-proxies"},
 	{".forwardedheaders.insecure .proxyprotocol.insecure", "forwarded headers count only from the proxies named with steppe ingress set -trusted-proxies"},
 	{"acme.dnschallenge",
-		"dnsChallenge: the ingress has no DNS challenge, so a wildcard, or a host that the internet does not reach, gets no trusted certificate: " +
-			"put your own into a variable, and name it in x-steppe: {route: {certificate: PATH}}"},
+		"dnsChallenge: a wildcard, or a host that the internet does not reach, gets a trusted certificate once you connect its zone with steppe dns connect"},
 	{"acme.caserver", "caServer: choose the authority with steppe ingress set -directory URL"},
 	{".tls.domains", "tls.domains has no effect: each host gets a certificate of its own"},
 	{".defaultrule", "defaultRule has no effect: give each router a rule with Host"},

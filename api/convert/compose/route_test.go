@@ -98,7 +98,7 @@ func TestLabelsBecomeRoutes(t *testing.T) {
 			[]string{`timeout = "30m0s"`}, nil},
 		"Traefik's options": {webService + traefikService + points +
 			"--certificatesresolvers.le.acme.dnschallenge.provider=x --entrypoints.web.http.sanitizePath=false --log.level=INFO",
-			[]string{"no DNS challenge", "entrypoints.web.http.sanitizepath has no counterpart"}, []string{"log.level"}},
+			[]string{"steppe dns connect", "entrypoints.web.http.sanitizepath has no counterpart"}, []string{"log.level"}},
 		"attributes for labels": {webService + usesGuard + guard +
 			"headers.framedeny=true\n    x-steppe: {route: {timeout: 10m, compress: true, response_headers: {x-a: 1}, cors: {origins: '*'}}}",
 			[]string{`timeout = "10m0s" compress = true`, `"x-a" = "1"`, "DENY", `cors { origins = ["*"] }`}, []string{"refused"}},

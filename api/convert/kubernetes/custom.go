@@ -13,7 +13,7 @@ import (
 
 // storedKinds are the built-in kinds that take effect in the Kubernetes API, and not in a job.
 const storedKinds = "Role ClusterRole RoleBinding ClusterRoleBinding APIService MutatingWebhookConfiguration ValidatingWebhookConfiguration " +
-	"ResourceQuota LimitRange RuntimeClass"
+	"ResourceQuota LimitRange RuntimeClass Endpoints EndpointSlice"
 
 // mayStore reports whether an object goes to the Kubernetes API if that serves its kind. unmapped is the kind's rule, or nil.
 func (c *converter) mayStore(group, kind string, unmapped *rule) bool {
@@ -42,14 +42,14 @@ func (c *converter) collectCustom() {
 		}
 		kind := d.Kind + "." + group
 		defined[kind] = defined[kind] || plainName().MatchString(group+version) && inCluster(apiVersion, d.Kind)
-		if !defined[kind] {
+		if !defined[kind] || c.derivesEndpoints(d) {
 			c.collect(d.place.File, d.node, d.Kind)
 			continue
 		}
 		if group != kube.RBAC || d.name == "" { // roles often have colons in their names, which the API checks
 			d.checkName(0, "metadata.name", d.name)
 		}
-		namespace := cmp.Or(child(d.node, "metadata", "namespace").Value, c.options.Namespace, model.DefaultNamespace)
+		namespace := c.namespaceOf(d)
 		object := dataOf(d.node, true).(plainObject)
 		// Drop the metadata that an exported object got from its original cluster, because it applies only there.
 		maps.DeleteFunc(plainAt(object, "metadata"), func(key string, _ any) bool { return hasWord("uid resourceVersion managedFields", key) })
@@ -66,4 +66,21 @@ func (c *converter) collectCustom() {
 		c.result.Namespaces = append(c.result.Namespaces, namespace)
 		c.unknown = append(c.unknown, d)
 	}
+}
+
+func (c *converter) namespaceOf(d *document) string {
+	return cmp.Or(child(d.node, "metadata", "namespace").Value, c.options.Namespace, model.DefaultNamespace)
+}
+
+// derivesEndpoints reports whether an object is an Endpoints or EndpointSlice that clusters make by themselves, as in an export.
+func (c *converter) derivesEndpoints(d *document) bool {
+	label := func(key string) string { return child(d.node, "metadata", "labels", key).Value }
+	switch d.Kind {
+	case "EndpointSlice":
+		return strings.HasSuffix(label("endpointslice.kubernetes.io/managed-by"), ".k8s.io") || label("kubernetes.io/service-name") == kube.APIService
+	case "Endpoints":
+		s := c.named[identity{"Service", c.namespaceOf(d), d.name}]
+		return d.name == kube.APIService || s != nil && len(child(s.node, "spec", "selector").Content) > 0
+	}
+	return false
 }

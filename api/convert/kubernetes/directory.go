@@ -103,7 +103,11 @@ func (t *task) scratch(m mount) {
 	}
 	switch {
 	case e.Medium == "Memory":
-		b.Set("memory", cmp.Or(size, t.memoryLimit(), unlimitedShm))
+		// As in Kubernetes, the pod's limit bounds it: after a restart, the files no longer count for the container that wrote them.
+		if limit := t.memoryLimit(); limit > 0 {
+			size = min(cmp.Or(size, limit), limit)
+		}
+		b.Set("memory", cmp.Or(size, unlimitedShm))
 	case e.Medium != "":
 		t.note(line, refused, "medium: nodes offer no huge pages: write Memory, or delete it")
 	case size > 0:

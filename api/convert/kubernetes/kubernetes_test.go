@@ -137,7 +137,7 @@ func TestOutcomes(t *testing.T) {
 		{container("imagePullPolicy: Always"), "force_pull = true"},
 		{container("tty: true, terminationMessagePath: /t"), `tty = true termination_log = "/t"`},
 		{container("}, {name: other, image: redis"), `ipc_mode = "group"`},
-		{"kind: RoleBinding", "differs f:1: RoleBinding: it has no effect"},
+		{"kind: RoleBinding", "differs f:1: RoleBinding: no job file stands for it"},
 		{"{kind: NetworkPolicy, spec: {ingress: [{ports: [{port: 1}]}, {from: [{podSelector: {}}]}]}}", "differs"},
 		{"{kind: NetworkPolicy, spec: {ingress: [{ports: [{port: 1}]}, {from: [{ipBlock: {cidr: 10.0.0.0/8}}]}]}}", "refused"},
 		{"{kind: PodDisruptionBudget, metadata: {name: a}, spec: {maxUnavailable: 1, selector: {matchLabels: {a: b}}}}",

@@ -31,6 +31,8 @@ func TestLatePods(t *testing.T) {
 		{"dnsPolicy: None, dnsConfig: {nameservers: [192.0.2.1]}", "", "direct = true"},
 		{"volumes: [{name: v, emptyDir: {medium: Memory}}]", "volumeMounts: [{name: v, mountPath: /v}], resources: {limits: {memory: 1G}}",
 			"memory = 1000000000"},
+		{"volumes: [{name: v, emptyDir: {medium: Memory, sizeLimit: 8G}}]", "volumeMounts: [{name: v, mountPath: /v}], resources: {limits: {memory: 1G}}",
+			"memory = 1000000000"},
 		{volume, mounted + "env: [{name: A, value: a}]", `path = "a/b"`},
 		{volume, mounted + "env: [{name: A, value: ..}]", `STEPPE_SUBPATH_0={{ localPath (print ".." "/b") | toJSON }}`},
 		{volume, mounted, "names a variable that the container does not have"},

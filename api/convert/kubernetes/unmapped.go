@@ -19,7 +19,7 @@ const (
 	// recorded is the single note for all server-set fields of an object, because kubectl get prints many of them.
 	recorded             = "what the cluster recorded (status, uid, addresses and the like) is left out"
 	noClientCertificates = "it may ask for client certificates, which the ingress does not check: delete it if the services are safe without"
-	noRoles              = "it has no effect: ACL policies say what a job may do"
+	noRoles              = "no job file stands for it, and it takes effect only with kubectl or steppe apply"
 )
 
 // rule gives the note for fields that are not mapped. An entry name=value means that this value needs no note,
@@ -151,8 +151,8 @@ var unmappedFields = map[string][]rule{
 }
 
 var unmappedKinds = []rule{
-	{"Role ClusterRole", dropped, noRoles + "; kubectl apply stores the object for programs that read it"},
-	{"RoleBinding ClusterRoleBinding", differs, noRoles + ", and the application may need one, such as for discovery; kubectl apply stores the object"},
+	{"Role ClusterRole", dropped, noRoles},
+	{"RoleBinding ClusterRoleBinding", differs, noRoles + "; the application may need it, such as for discovery"},
 	{"CustomResourceDefinition APIService MutatingWebhookConfiguration ValidatingWebhookConfiguration", refused,
 		"no job file stands for it: use kubectl, or steppe apply once all servers are upgraded"},
 	{"RuntimeClass", mapped, "the pods of these files that name it run under its handler"},
