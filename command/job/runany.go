@@ -41,12 +41,14 @@ If the argument is a file, or - for standard input, it is read as a job file. Th
 type runAny struct {
 	run
 	apply.Container
+	flags   *flag.FlagSet
 	write   string
 	yes     bool
 	release *apps.Release // set once the job is registered, if the command has to follow it
 }
 
 func (r *runAny) Flags(fs *flag.FlagSet) {
+	r.flags = fs
 	r.run.Flags(fs)
 	c := &r.Container
 	fs.Var((*base.Strings)(&c.Ports), "p", "Publish a `port`: HOST:CONTAINER, 127.0.0.1:HOST:CONTAINER for the machine alone, "+
@@ -124,9 +126,15 @@ func (r *runAny) Run(ctx context.Context, o *base.IO, args []string) error {
 		if r.Release != "" {
 			return model.Errorf(model.CodeInvalid, "-release is for an image. For %s, use steppe set APP -release", args[0])
 		}
+		if unused := r.given("p domain-port e v name m cpu count u w entrypoint init network hostname privileged once rm o"); unused != "" {
+			warn(o, fmt.Sprintf("-%s is for an image, and has no effect on %s", unused, args[0]))
+		}
 		r.bundle.EnvFiles = r.EnvFiles
 		r.bundle.Reason = r.Reason
 		return r.run.Run(ctx, o, args)
+	}
+	if name := r.given("regions output check-index"); name != "" {
+		return model.Errorf(model.CodeInvalid, "-%s is for a job file: write one with -o FILE, and run that", name)
 	}
 	r.Image, r.Command = args[0], args[1:]
 	r.Parsing = r.file
@@ -148,6 +156,16 @@ func (r *runAny) Run(ctx context.Context, o *base.IO, args []string) error {
 		return r.save(o)
 	}
 	return r.start(ctx, o, images)
+}
+
+// given returns the first of some options that the command line has, or "".
+func (r *runAny) given(names string) string {
+	for name := range strings.FieldsSeq(names) {
+		if base.Given(r.flags, name) {
+			return name
+		}
+	}
+	return ""
 }
 
 // save writes the job file.

@@ -49,3 +49,19 @@ func TestRepositoriesAreToldFromImages(t *testing.T) {
 		}
 	}
 }
+
+func TestRunNamesOptionsThatDoNotApply(t *testing.T) {
+	for _, c := range []struct{ args, want string }{
+		{"-regions eu,us -o - nginx", "-regions is for a job file"},
+		{"-output -o - nginx", "-output is for a job file"},
+		{"-output -e A=b -", "-e is for an image"},
+	} {
+		agent := httptest.NewServer(http.NotFoundHandler())
+		var out strings.Builder
+		RunAny.Run(append([]string{"-address", agent.URL}, strings.Fields(c.args)...), strings.NewReader(`job "a" {}`), &out, &out)
+		agent.Close()
+		if !strings.Contains(out.String(), c.want) {
+			t.Errorf("%s: got %s, want %s", c.args, &out, c.want)
+		}
+	}
+}
