@@ -73,6 +73,7 @@ func (r *rewinder) follow(f Follow) error {
 		r.Put(&config)
 	}
 	r.keepMachines()
+	r.inheritTheft()
 	r.keepRegion()
 	r.cancelReleaseCommands()
 	r.followImages(f.Images)

@@ -143,3 +143,17 @@ func TestRewindGivesBackNoRole(t *testing.T) {
 		}
 	}
 }
+
+func TestANewClusterInheritsATheft(t *testing.T) {
+	old, next := newMachine(t), newMachine(t)
+	old.found("old")
+	next.found("new")
+	old.must(&fsm.FeatureLevel{Level: feature.Upkeep}, &fsm.PutRotation{DeleteTokens: true})
+	snap, err := next.rewound(old)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := snap.Rotation(), old.snap().Rotation().TheftIndex; got.TheftIndex != want || want == 0 || got.OwesToken {
+		t.Errorf("got %+v, want only the theft at index %d, which suspends login methods", got, want)
+	}
+}

@@ -122,6 +122,7 @@ func (r *rewinder) keepRotation() {
 	if live.ModifyIndex != 0 {
 		r.Put(live)
 	}
+	r.inheritTheft()
 	var stolen []state.Table // also in a snapshot of the cluster from which this one was restored
 	if live.CertificatesIndex != 0 {
 		stolen = append(stolen, state.TableCertificates, state.TableIngressAuthority, state.TableACMEAccounts)
@@ -146,4 +147,13 @@ func (r *rewinder) keepRotation() {
 	}
 	r.Put(&former)
 	r.Put(r.Live.VariableKey())
+}
+
+// inheritTheft keeps in force what a theft has suspended in the cluster that the restored state comes from, such as its login methods.
+func (r *rewinder) inheritTheft() {
+	own := *r.Rotation()
+	if index := r.saved.Rotation().TheftIndex; index != 0 && own.TheftIndex == 0 {
+		own.TheftIndex, own.ModifyIndex = index, r.index
+		r.Put(&own)
+	}
 }

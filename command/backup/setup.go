@@ -126,7 +126,7 @@ func (s *set) Flags(fs *flag.FlagSet) {
 	})
 	fs.BoolVar(&s.credentials, "credentials", false,
 		"Store the credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and what else the AWS variables say.")
-	fs.BoolVar(&s.TakeOver, "take-over", false, "Take the address back from another cluster, which then stops making backups.")
+	fs.BoolVar(&s.TakeOver, "take-over", false, "Take the address back from another cluster, which then stops making backups. In a terminal it asks first.")
 	fs.BoolVar(&s.yes, "yes", false, "Do not ask.")
 	s.S3Flags(fs)
 }
@@ -156,11 +156,26 @@ func (s *set) Run(ctx context.Context, o *base.IO, _ []string) error {
 			return err
 		}
 	}
+	if s.TakeOver {
+		if err := s.confirmTakeOver(ctx, o); err != nil {
+			return err
+		}
+	}
 	c, err := o.Client.Backups().Change(ctx, &s.Change)
 	if err == nil {
 		o.Fields(settingFields(c)...)
 	}
 	return err
+}
+
+// confirmTakeOver asks only in a terminal, because scripts use the option without -yes.
+func (s *set) confirmTakeOver(ctx context.Context, o *base.IO) error {
+	o.Say("The cluster that has the address now stops making backups, and those that it has made expire as this one makes new ones. " +
+		"If it has replaced this cluster, the newest backup will then have this cluster's outdated data.")
+	if s.yes || base.Terminal(o.In) == nil {
+		return nil
+	}
+	return o.Confirm(ctx)
 }
 
 // confirmRetention asks for confirmation before a retention change that would delete most backups.

@@ -417,7 +417,7 @@ func reportRun(o *base.IO, s *backup.Status) error {
 		o.Say("Warning: old backups were not removed: %s", base.Clean(s.Config.Unpruned))
 	}
 	if a.Failed > 0 {
-		return fmt.Errorf("%s could not be saved. The leader tries again, and keeps the last good backup of each", count(a.Failed))
+		return fmt.Errorf("%s could not be saved. The leader tries again, and keeps the backups that it has of them", count(a.Failed))
 	}
 	return nil
 }

@@ -73,13 +73,13 @@ func mountsLoosely(a *model.Allocation, g *model.TaskGroup, v *model.HostVolume)
 	return len(a.Volumes) == 0 && !a.Job.OnEveryNode() && slices.ContainsFunc(dataPaths(g), func(p string) bool { return overlap(p, v.HostPath) })
 }
 
-// pinned reports whether a constraint allows a group only one node.
-func pinned(job *model.Job, g *model.TaskGroup) bool {
+// pins returns the constraints that allow a group only one node.
+func pins(job *model.Job, g *model.TaskGroup) []*model.Constraint {
 	all := slices.Concat(job.Constraints, g.Constraints)
 	for _, t := range g.Tasks {
 		all = append(all, t.Constraints...)
 	}
-	return slices.ContainsFunc(all, func(c *model.Constraint) bool {
+	return seq.Select(all, func(c *model.Constraint) bool {
 		return strings.Contains(c.LTarget, ".unique.") && slices.Contains([]string{"=", "==", "is"}, c.Operand)
 	})
 }
@@ -89,7 +89,7 @@ func pinned(job *model.Job, g *model.TaskGroup) bool {
 func untiedJobs(who *acl.Principal, snap *state.Snapshot, v *model.HostVolume) (out []string) {
 	for a := range snap.AllocsByNode(v.NodeID) {
 		g := a.Job.Group(a.TaskGroup)
-		if g != nil && !a.Terminal() && mountsLoosely(a, g, v) && !pinned(a.Job, g) && who.May(acl.Namespace, a.Namespace, acl.ReadJob) {
+		if g != nil && !a.Terminal() && mountsLoosely(a, g, v) && len(pins(a.Job, g)) == 0 && who.May(acl.Namespace, a.Namespace, acl.ReadJob) {
 			out = append(out, a.JobID)
 		}
 	}

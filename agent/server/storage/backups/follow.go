@@ -142,6 +142,9 @@ var errOvertaken = errors.New("the standby has changed meanwhile")
 
 // refresh replaces a standby's state by that of the newest finished run, unless it has that. The restorer then fetches the volumes.
 func (h *Handlers) refresh(ctx context.Context, c *backup.Config) error {
+	if c.Recovery.RunID != "" && exposed(h.cfg.Store.Snapshot(), c) { // a backup would bring the stolen tokens back, or be the thief's own
+		return errors.New("the key of the backups was on a stolen server: give the original a new address, and make a new standby from that")
+	}
 	ctx, cancel := context.WithTimeout(ctx, refreshTime)
 	defer cancel()
 	s, runs, damage, err := h.news(ctx, cancel, c)
@@ -249,7 +252,8 @@ func (h *Handlers) merge(ctx context.Context, r io.Reader, first *backup.Config,
 	if _, err := h.cfg.Secrets.AdoptSnapshot(ctx, saved); err != nil {
 		return nil, err
 	}
-	next.Settings = cmp.Or(saved.BackupConfig(), &next).Settings
+	original := cmp.Or(saved.BackupConfig(), &next)
+	next.Settings, next.FreshKeys = original.Settings, original.FreshKeys
 	next.Settings.Disabled = false
 	following := next.Recovery.Following
 	h.recoverFrom(&next, run)

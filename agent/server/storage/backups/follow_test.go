@@ -14,6 +14,7 @@ import (
 	engine "github.com/steppe-project/steppe/drivers/storage/backup"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/feature"
@@ -298,4 +299,86 @@ func TestStandbyRefuses(t *testing.T) {
 	used.volume("own", "z")
 	_, err := used.begin(backup.Setup{Address: p.address, Key: p.key, Follow: true})
 	failsWith(t, err, "only a new cluster")
+}
+
+func TestStandbyStopsFollowingAfterATheft(t *testing.T) {
+	p := newPair(t)
+	p.Must(&fsm.PutRotation{DeleteTokens: true})
+	p.old.after(aDay)
+	has(t, p.looks(), "stolen server")
+	if p.Store.Snapshot().ACLToken("revoked") != nil {
+		t.Error("a backup has brought a stolen token back")
+	}
+}
+
+func TestStandbyInheritsATheft(t *testing.T) {
+	old, _, _ := newCluster(t)
+	old.Must(&fsm.FeatureLevel{Level: feature.Upkeep})
+	old.Must(&fsm.PutRotation{DeleteTokens: true})
+	fresh := backup.Setup{Address: t.TempDir(), Replace: true}
+	fresh.Key = must(old.begin(fresh))
+	old.after(aDay)
+	p := &pair{world: newWorld(t, "second"), old: old}
+	p.Must(&fsm.FeatureLevel{Level: feature.Regions})
+	p.node("x", "m1", "")
+	p.node("y", "m2", "")
+	must(p.begin(backup.Setup{Address: fresh.Address, Key: fresh.Key, Follow: true}))
+	p.settle()
+	old.write("db", "next")
+	p.nextDay()
+	p.holds("db", "x", "next")
+	if got, want := p.Store.Snapshot().Rotation().TheftIndex, old.Store.Snapshot().Rotation().TheftIndex; got != want {
+		t.Errorf("login methods are suspended up to index %d, want %d", got, want)
+	}
+	must(p.release(backup.Release{Force: true}))
+	p.settle()
+	if c := p.after(aDay); !c.Saving.OK() {
+		t.Errorf("got %+v, want a backup with the key from after the theft", c.Saving)
+	}
+}
+
+func TestAMistakenReleaseLeavesNoDataInTheOriginalsBackups(t *testing.T) {
+	p := newPair(t)
+	own := p.old.Store.Snapshot().BackupVolume("files").Last().ID
+	must(p.release(backup.Release{Force: true}))
+	p.settle()
+	p.write("files", "of the rehearsal")
+	p.after(aDay)
+	p.old.clock.Store(p.clock.Load())
+	must(p.old.change(p.ctx(), &msg.BackupChangeRequest{Change: backup.Change{TakeOver: true}}))
+	p.old.setStatus("b", model.NodeStatusDown)
+	p.old.after(aDay)
+	p.rewrite(func(run *engine.Run) {
+		if got := p.pointsOf(run)["files"].ID; run.ClusterID != "first" || got != own {
+			t.Errorf("the run of cluster %s names the backup %s for the volume that it could not save, want %s", run.ClusterID, got, own)
+		}
+	})
+}
+
+func TestReleaseNamesJobsWithoutTheirNode(t *testing.T) {
+	p := newPair(t)
+	for _, node := range []string{"m1", "m9"} {
+		job := &model.Job{ID: "on-" + node, Namespace: "default", TaskGroups: []*model.TaskGroup{{Name: "g"}}}
+		job.Constraints = []*model.Constraint{{LTarget: "${node.unique.name}", Operand: "=", RTarget: node}}
+		p.put(job, &model.Allocation{ID: node, Namespace: "default", JobID: job.ID, Job: job, TaskGroup: "g", ClientStatus: model.ClientRunning})
+	}
+	if got := must(p.release(backup.Release{DryRun: true})); !strings.Contains(got, `on-m9 is tied to node "m9"`) || strings.Contains(got, "on-m1") {
+		t.Errorf("got the warnings %q, want one for on-m9", got)
+	}
+}
+
+func TestATheftFailsBackupsAtOnce(t *testing.T) {
+	w, _, _ := newCluster(t)
+	w.Must(&fsm.FeatureLevel{Level: feature.Upkeep})
+	w.after(aDay)
+	w.Must(&fsm.PutRotation{DeleteTokens: true})
+	has(t, w.after(time.Second).Saving.Problem, "stolen server")
+}
+
+func TestANewAddressNamesTheVolumesThatItCannotGet(t *testing.T) {
+	w, _, _ := newCluster(t)
+	w.after(aDay)
+	w.setStatus("b", model.NodeStatusDown)
+	out := must(w.setUp(w.ctx(), &msg.BackupSetupRequest{Setup: backup.Setup{Address: t.TempDir(), Machine: "server", Replace: true}}))
+	has(t, strings.Join(out.Result.Warnings, "\n"), "default/files. Keep that address")
 }

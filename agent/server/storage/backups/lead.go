@@ -23,7 +23,7 @@ func (h *Handlers) LeaderTasks() []loop.Task {
 	restoring.Wake = r.wake
 	restoring.Close = r.running.Wait
 	saving := h.task(h.saveIfDue, "cannot record the outcome of a backup")
-	saving.Tables = append(saving.Tables, state.TableReleases)
+	saving.Tables = append(saving.Tables, state.TableReleases, state.TableRotation)
 	return []loop.Task{
 		restoring,
 		saving,

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -182,8 +183,27 @@ func (h *Handlers) releaseWarnings(snap *state.Snapshot) (out []string) {
 			}
 		}
 	}
+	out = append(out, h.strandedJobs(snap)...)
 	slices.Sort(out)
 	return slices.Compact(out)
+}
+
+// strandedJobs names the jobs that a constraint ties to a node which this cluster lacks.
+func (h *Handlers) strandedJobs(snap *state.Snapshot) (out []string) {
+	present := map[[2]string]bool{}
+	for _, n := range h.presentNodes(snap) {
+		present[[2]string{"${node.unique.name}", n.Name}] = true
+		present[[2]string{"${node.unique.id}", n.ID}] = true
+	}
+	for a, g := range running(snap) {
+		for _, c := range pins(a.Job, g) {
+			if strings.HasPrefix(c.LTarget, "${node.unique.") && !present[[2]string{c.LTarget, c.RTarget}] {
+				out = append(out, fmt.Sprintf("Job %s is tied to node %.64q, which this cluster lacks, so it waits. Join that node, or change the constraint.",
+					a.JobID, c.RTarget))
+			}
+		}
+	}
+	return out
 }
 
 // delaysScheduling reports whether scheduling must wait for a volume's restore. That is so if jobs can mount its path without

@@ -212,7 +212,8 @@ func (q *restoreRequest) choose() (source *backup.Volume, point backup.Point, er
 		return nil, point, model.Errorf(model.CodeNotFound, "volume %q has no backup: put its data in place or do without, then run %s",
 			name, skipCommand(q.snap, q.live))
 	case oldest == 0:
-		return nil, point, model.Errorf(model.CodeNotFound, "volume %q has no backup: see steppe backup status", name)
+		return nil, point, model.Errorf(model.CodeNotFound, "volume %q has no backup: see steppe backup status. "+
+			"If backups went to another address before, steppe backup init -replace -key-file goes back to it", name)
 	case q.PointID != "":
 		return nil, point, model.Errorf(model.CodeNotFound, "volume %q has no backup %.64q: see steppe backup list %[1]s", name, q.PointID)
 	default:

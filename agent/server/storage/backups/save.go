@@ -98,6 +98,7 @@ func (h *Handlers) saveIfDue(ctx context.Context, snap *state.Snapshot, c *backu
 	scheduled := last.Requested > last.Served || now >= last.Next
 	switch waiting := seq.Select(included(snap), func(v *model.HostVolume) bool { return owed(snap, v) }); {
 	case scheduled, len(slices.Collect(awaiting(snap))) > 0:
+	case exposed(snap, c) && last.Problem == "": // the run fails at once, and so raises the alert before the next one is due
 	case last.OK() || last.Canceled:
 		return time.Duration(last.Next - now), nil
 	case now < retryAt(last):
@@ -260,7 +261,7 @@ func (r *run) beginRecord(ctx context.Context, now *backup.Config, started time.
 		if len(runs) == 0 {
 			return r.unsaved
 		}
-		record.State = runs[len(runs)-1].State
+		record.State = r.ownLast(runs)[len(runs)-1].State
 	}
 	r.startSets(ctx, r.record == nil)
 	r.unsaved = cmp.Or(r.unsaved, r.saveImages(ctx, record))
@@ -366,10 +367,14 @@ func (r *run) saveState(ctx context.Context) (id string, err error) {
 
 // checkKey refuses to write with a key that was on a stolen server. Its thief would get the new key of variables.
 func (r *run) checkKey() error {
-	if r.config.Exposed || r.config.CreateIndex < r.cfg.Store.Snapshot().Rotation().TheftIndex {
+	if exposed(r.cfg.Store.Snapshot(), r.config) {
 		return errors.New("the key of the backups was on a stolen server: " + beginAnew)
 	}
 	return nil
+}
+
+func exposed(snap *state.Snapshot, c *backup.Config) bool {
+	return c.Exposed || c.CreateIndex < snap.Rotation().TheftIndex
 }
 
 func copyKeys(from, to string) error {

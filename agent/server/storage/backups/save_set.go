@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/backup"
 )
 
 var errNotYet = errors.New("the run had not saved it yet")
@@ -181,7 +183,7 @@ func withPresentPath(snap *state.Snapshot, v model.HostVolume) model.HostVolume 
 // describe returns the volume entries for the backup run's record. A volume that got no new backup is listed with its last good one.
 func (r *run) describe() []engine.RunVolume {
 	lastGood := map[string]engine.RunVolume{}
-	for _, run := range r.earlier {
+	for _, run := range r.ownLast(r.earlier) {
 		for _, v := range run.Volumes {
 			if v.BackupID != "" {
 				lastGood[v.ID] = v
@@ -206,4 +208,12 @@ func (r *run) describe() []engine.RunVolume {
 		out = append(out, entry)
 	}
 	return out
+}
+
+// ownLast orders runs so that this cluster's, and those that it was restored from, come last. A cluster that had the address
+// in between has other data under the same volume IDs.
+func (r *run) ownLast(runs []*engine.Run) []*engine.Run {
+	restored := cmp.Or(r.config.Recovery, &backup.Recovery{}).RunID
+	own := func(run *engine.Run) bool { return run.ClusterID == r.clusterID() || run.ID == restored }
+	return slices.Concat(slices.DeleteFunc(slices.Clone(runs), own), seq.Select(runs, own))
 }

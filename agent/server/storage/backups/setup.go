@@ -128,7 +128,8 @@ func (h *Handlers) setUp(ctx context.Context, r *msg.BackupSetupRequest) (*msg.B
 	if err != nil {
 		return nil, err
 	}
-	warnings := seq.Select([]string{in.Access.Warning(), s.VersionsWarning(ctx)}, func(text string) bool { return text != "" })
+	warnings := []string{in.Access.Warning(), s.VersionsWarning(ctx), leftBehind(snap, next.Destination)}
+	warnings = seq.Select(warnings, func(text string) bool { return text != "" })
 	key, _ := engine.ParseKey(secret.Key) // it has just opened the destination
 	switch digest := fmt.Sprintf("%x ", sha256.Sum256([]byte(key.String()))); {
 	case snap.Rotation().TheftIndex == 0:
@@ -148,6 +149,22 @@ func (h *Handlers) setUp(ctx context.Context, r *msg.BackupSetupRequest) (*msg.B
 		out.Result.Key = secret.Key
 	}
 	return out, nil
+}
+
+// leftBehind warns of the volumes that cannot be saved at a new address, and whose backups stay at the present one.
+func leftBehind(snap *state.Snapshot, next backup.Destination) string {
+	var names []string
+	for _, v := range included(snap) {
+		if snap.BackupVolume(v.ID).Last() != nil && unavailable(snap, v) != nil {
+			names = append(names, v.Namespace+"/"+v.Name)
+		}
+	}
+	now := snap.BackupConfig()
+	if len(names) == 0 || now == nil || now.Destination.String() == next.String() {
+		return ""
+	}
+	return fmt.Sprintf("these volumes cannot be read now, so their only backups are at %s: %s. Keep that address and its key. "+
+		"To restore them, go back to it with steppe backup init -replace -key-file", now.Destination.String(), strings.Join(seq.Abridge(names, 20), ", "))
 }
 
 // install proposes the configuration of a new backup destination, and records the runs already stored there.
