@@ -15,7 +15,7 @@ import (
 
 // Commands lists the commands of this package.
 func Commands() []*base.Command {
-	return []*base.Command{create, attach, detach, list, shell, dump, restore}
+	return []*base.Command{create, attach, detach, list, shell, dump, restore, password}
 }
 
 var create = &base.Command{

@@ -9,6 +9,8 @@ type scripts struct {
 	// restore replaces all data with that of the file $1, and may write files named $1.*. It checks the file first, because
 	// the clients take half of a dump for a whole one.
 	restore string
+	// setPassword makes $new the password. hasPassword succeeds if the container has that one, and the server accepts it.
+	setPassword, hasPassword string
 }
 
 const prelude = `set -e
@@ -37,6 +39,8 @@ SELECT lo_unlink(oid) FROM pg_largeobject_metadata;
 CREATE SCHEMA public;
 END
 psql -X -q --single-transaction -v ON_ERROR_STOP=1 -f "$1.clear" -f "$1" -c ANALYZE >/dev/null`,
+		setPassword: `echo "SET log_statement = none; ALTER USER postgres PASSWORD '$new'" | psql -X -q -v ON_ERROR_STOP=1`,
+		hasPassword: `[ "$PGPASSWORD" = "$new" ] && psql -X -c ''`,
 	},
 	"mariadb": {
 		login: `export MYSQL_PWD="$MARIADB_PASSWORD"
@@ -56,6 +60,8 @@ if ! load "$1"; then
   exit 1
 fi
 rm "$earlier"`,
+		setPassword: `echo "ALTER USER app IDENTIFIED BY '$new', root@localhost IDENTIFIED BY '$new'" | mariadb -u root`,
+		hasPassword: `[ "$MYSQL_PWD" = "$new" ] && sql -e 'DO 1'`,
 	},
 	"valkey": {
 		shell: `exec valkey-cli "$@"`,
@@ -77,5 +83,7 @@ settle
 ask bgrewriteaof
 settle
 valkey-cli info persistence | grep -q '^aof_last_bgrewrite_status:ok'`,
+		setPassword: `printf %s "$new" | valkey-cli -e -x config set requirepass >/dev/null`,
+		hasPassword: `[ "$REDISCLI_AUTH" = "$new" ] && valkey-cli -e ping`,
 	},
 }

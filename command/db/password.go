@@ -1,0 +1,109 @@
+package db
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/apps"
+)
+
+// restartPatience is how long a database may take to restart with its new password.
+const restartPatience = 2 * time.Minute
+
+var password = &base.Command{
+	Name: "db password", Synopsis: "Give a database a new password, and its apps the new URL", Args: "DB", MinArgs: 1, MaxArgs: 1,
+	Long: "Generates a password, sets it in the database and stores it in the database's variable. The database restarts, which ends all sessions, " +
+		"and its apps are released with the new URL. They cannot connect until then.",
+	Example: "steppe db password shop-db",
+	New:     base.Plain(changePassword),
+}
+
+func changePassword(ctx context.Context, o *base.IO, args []string) error {
+	name := args[0]
+	i, err := find(ctx, o, name)
+	if err != nil {
+		return err
+	}
+	users, err := usersOf(ctx, o, name)
+	if err != nil {
+		return err
+	}
+	next := rand.Text()
+	if err := i.replacePassword(context.WithoutCancel(ctx), name, next); err != nil {
+		return err
+	}
+	o.Say("%s has a new password, and restarts.", name)
+	failed := awaitPassword(ctx, o, name, next)
+	for _, u := range users {
+		err := failed
+		if ctx.Err() == nil {
+			err = (&attaching{request: u}).Run(ctx, o, []string{name, u.For})
+		}
+		if err != nil || ctx.Err() != nil {
+			o.Say("%s still has the old password: steppe db attach -variable %s %s %[1]s", base.Clean(u.For), base.Clean(u.Variable), name)
+			failed = errors.Join(failed, err)
+		}
+	}
+	return failed
+}
+
+// usersOf returns the services that have a database's URL. Cron jobs follow their service.
+func usersOf(ctx context.Context, o *base.IO, database string) (users []apps.Attachment, err error) {
+	stubs, _, err := o.Client.Jobs().List(ctx, nil)
+	for _, stub := range stubs {
+		job, _, err := o.Client.Jobs().Get(ctx, stub.ID, nil)
+		if model.CodeOf(err) == model.CodeNotFound || err == nil && (job.ParentID != "" || job.Meta[apps.MetaApp] != "") {
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		for _, u := range apps.Units(job) {
+			for _, s := range u.EnvSettings() {
+				if s.Database == database {
+					users = append(users, apps.Attachment{For: apps.NameOf(job) + "/" + u.Name(), Variable: s.Name})
+				}
+			}
+		}
+	}
+	return users, err
+}
+
+// replacePassword changes the password in the database, and then in its variable, from which the container gets it.
+func (i *instance) replacePassword(ctx context.Context, name, next string) error {
+	variables := i.o.Client.Variables()
+	v, _, err := variables.Get(ctx, acl.JobVariables+"/"+name, nil)
+	if err != nil {
+		return err
+	}
+	if v, _, err = variables.Put(ctx, v, &v.ModifyIndex, nil); err != nil { // the same items, which shows that the token may write it
+		return err
+	}
+	if err := i.run(ctx, strings.NewReader(next+"\n"), nil, "read -r new\n"+i.setPassword); err != nil {
+		return failure(ctx, "the password was not changed", err)
+	}
+	v.Items["password"] = next
+	if _, _, err := variables.Put(ctx, v, nil, nil); err != nil {
+		return fmt.Errorf("the database has a new password, which was not stored: %w\nRun this, and then the command again: "+
+			"steppe var put %s password=%s format=%q", err, v.Path, next, v.Items["format"])
+	}
+	return nil
+}
+
+// awaitPassword waits until the database has restarted with a password, and accepts it.
+func awaitPassword(ctx context.Context, o *base.IO, name, next string) error {
+	for end := time.Now().Add(restartPatience); time.Now().Before(end) && ctx.Err() == nil; wake.Sleep(ctx, time.Second) {
+		i, err := find(ctx, o, name)
+		if err == nil && i.run(ctx, strings.NewReader(next+"\n"), nil, "exec 2>/dev/null\nread -r new\n"+i.hasPassword) == nil {
+			return nil
+		}
+	}
+	return failure(ctx, "waiting for the restart", fmt.Errorf("see steppe explain %s", name))
+}
