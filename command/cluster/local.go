@@ -17,6 +17,16 @@ const localPatience = 30 * time.Second
 // local returns a client of the agent's socket.
 func (m *machine) local() (*api.Client, error) { return admin.Client(m.dataDir) }
 
+// dialAdmin returns a client of root's socket, if an agent listens there and the user may open it.
+func dialAdmin(ctx context.Context, dataDir string) (*api.Client, error) {
+	conn, err := admin.Dial(ctx, dataDir)
+	if err != nil {
+		return nil, err
+	}
+	_ = conn.Close() // nothing was sent
+	return admin.Client(dataDir)
+}
+
 // standing returns the local agent's role in its cluster, or nil if the agent does not answer.
 func (m *machine) standing(ctx context.Context) *admin.Standing {
 	ctx, cancel := context.WithTimeout(ctx, localPatience)

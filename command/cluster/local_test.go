@@ -6,10 +6,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/steppe-project/steppe/agent/admin"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model/rotation"
 )
 
 func TestAnInterruptedRepairSaysThatTheAgentIsStopped(t *testing.T) {
@@ -22,5 +28,28 @@ func TestAnInterruptedRepairSaysThatTheAgentIsStopped(t *testing.T) {
 	}
 	if err := unfinished(ctx, nil); err != nil {
 		t.Errorf("a command that came to its end: %v", err)
+	}
+}
+
+func TestATheftIsReportedFromALongDataDirectory(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), strings.Repeat("d", 120)) // too long for the address of a socket
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	l, err := admin.Listen(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	agent := &httptest.Server{Listener: l, Config: &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"Problem": "heard"}`)
+	})}}
+	agent.Start()
+	defer agent.Close()
+	ask, err := theftCaller(t.Context(), dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if s, err := ask(t.Context(), rotation.Theft{}); err != nil || s.Problem != "heard" {
+		t.Errorf("got %+v, %v", s, err)
 	}
 }

@@ -5,9 +5,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"net"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/google/uuid"
@@ -247,17 +245,14 @@ func tellAway(o *base.IO, r *rotation.Rotation) {
 
 // theftCaller returns a function that calls root's socket on this machine.
 func theftCaller(ctx context.Context, dataDir string) (func(context.Context, rotation.Theft) (*rotation.Status, error), error) {
-	socket := filepath.Join(cmp.Or(dataDir, base.DataDir()), api.LocalSocket)
-	conn, err := new(net.Dialer).DialContext(ctx, "unix", socket)
+	client, err := dialAdmin(ctx, cmp.Or(dataDir, base.DataDir()))
 	if err != nil {
 		return nil, refuse("-stolen needs root on a server whose agent runs, and a token is not enough: %v", err)
 	}
-	_ = conn.Close() // nothing was sent
-	client, err := api.New(api.Config{Address: "unix://" + socket})
 	return func(ctx context.Context, t rotation.Theft) (*rotation.Status, error) {
 		return insist(ctx, func(ctx context.Context) (s *rotation.Status, err error) {
 			_, err = client.Put(ctx, rotation.TheftPath, nil, t, &s)
 			return s, err
 		})
-	}, err
+	}, nil
 }

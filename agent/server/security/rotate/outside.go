@@ -2,6 +2,7 @@ package rotate
 
 import (
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -12,7 +13,9 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/rotation"
+	"github.com/steppe-project/steppe/model/trash"
 )
 
 // maxListed bounds the names in a line of advice, which is stored.
@@ -36,7 +39,7 @@ var advice = map[state.Table]string{
 	state.TableIngressSettings:  "Get a new account binding for the new ACME account: steppe ingress set -eab-id ID -eab-key-file FILE.",
 	state.TableIngressAuthority: "Where the ingress's own authority is installed, replace it with that of steppe ingress authority.",
 	state.TableBackupConfig: "No backup is made with the key that the thief has. Change the bucket's credentials, restore the volumes that you need, " +
-		"and run steppe backup init -replace with a new address.",
+		"and run steppe backup init -replace with a new address. A standby cluster still accepts the stolen tokens: reset it, and make it anew.",
 }
 
 // outside lists what a machine's thief has that the cluster cannot replace.
@@ -51,10 +54,20 @@ func outside(snap *state.Snapshot, lost rotation.Machine) (lines []string) {
 			lines = append(lines, text+": "+strings.Join(seq.Abridge(items, maxListed), ", "))
 		}
 	}
+	if lost.Server && snap.BackupConfig().Follows() {
+		lines = append(lines, "This is a standby, so the thief has the tokens and secrets of the original too. "+
+			"Run steppe rotate -server -stolen there, with a name that no machine has.")
+	}
 	if lost.Server {
 		for _, table := range fsm.SealedTables {
 			rows := snap.RowsOf(table)
-			add(advice[table], seq.Select(seq.SortedKeys(rows), func(key string) bool { return len(fsm.SecretsOf(rows[key])) > 0 }))
+			keys := seq.Select(seq.SortedKeys(rows), func(key string) bool { return len(fsm.SecretsOf(rows[key])) > 0 })
+			add(advice[table], seq.Map(keys, func(key string) string {
+				if item, is := rows[key].(*trash.Item); is {
+					return path.Join(item.Namespace, item.Name)
+				}
+				return key
+			}))
 		}
 		add("Make these tokens again, and all kubeconfigs", seq.Map(slices.Collect(snap.ACLRows(acl.Tokens, state.Range{})), func(r acl.Row) string {
 			return fmt.Sprintf("%q", r.Token.Name)
@@ -67,6 +80,7 @@ func outside(snap *state.Snapshot, lost rotation.Machine) (lines []string) {
 	} else {
 		add("Change the passwords and keys in these variables, which its tasks could read", readableOn(snap, lost.ID))
 	}
+	add("Run steppe db password for these databases, instead of changing their variables", databasesKnownTo(snap, lost))
 	var hosts, volumes []string
 	for c := range snap.Certificates() {
 		if c.Trusted() || !lost.Server && c.Host != model.AnyHost {
@@ -93,6 +107,24 @@ func outside(snap *state.Snapshot, lost rotation.Machine) (lines []string) {
 	}
 	return append(lines, "Change the secrets that are written into jobs, images and the machine's own files: saved tokens, SSH keys, "+
 		"and those in the agent's configuration, which other machines may share.")
+}
+
+// databasesKnownTo returns the databases whose password a machine had.
+func databasesKnownTo(snap *state.Snapshot, m rotation.Machine) (names []string) {
+	var there []model.NamespacedID
+	for a := range snap.AllocsByNode(m.ID) {
+		if a.Job != nil {
+			for _, id := range append(apps.DatabasesOf(a.Job), a.JobID) {
+				there = append(there, model.NamespacedID{Namespace: a.Namespace, ID: id})
+			}
+		}
+	}
+	for job := range snap.Jobs(state.Range{}) {
+		if job.Meta[apps.MetaDatabase] != "" && (m.Server || slices.Contains(there, model.NamespacedID{Namespace: job.Namespace, ID: job.ID})) {
+			names = append(names, job.Namespace+"/"+job.ID)
+		}
+	}
+	return names
 }
 
 func withTokenInEnvironment(snap *state.Snapshot) (jobs []string) {

@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/security/auth"
 	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -74,16 +75,33 @@ func (h *Handlers) find(t *rotation.Theft) (rotation.Machine, error) {
 	for _, m := range h.Members() {
 		consider(m.ID, m.Meta.Name)
 	}
+	present := map[string]bool{}
 	for _, a := range h.agents(&rotation.Rotation{}) {
 		consider(a.ID, a.Name)
+		present[a.ID] = a.up || a.Server
 	}
-	switch ids := seq.SortedKeys(found); {
+	return choose(snap, t, found, present)
+}
+
+// choose picks among the machines that match. present has those that are up or are in Raft.
+func choose(snap *state.Snapshot, t *rotation.Theft, found map[string]rotation.Machine, present map[string]bool) (rotation.Machine, error) {
+	ids := seq.SortedKeys(found)
+	restored := snap.BackupConfig() != nil && snap.BackupConfig().Recovery != nil
+	switch {
+	case len(ids) == 1 && restored && t.Server && present[ids[0]] && found[ids[0]].Name == t.Machine: // the former cluster's founder has no row
+		return rotation.Machine{}, refuse("%s is a member of this cluster, which was restored from another. If this member is stolen, give its ID: %s. "+
+			"If the other cluster's machine was, give a name that no machine has", t.Machine, ids[0])
 	case len(ids) == 1:
 		return found[ids[0]], nil
 	case len(ids) > 1:
 		for i, id := range ids {
-			if row := snap.Joined(id); row != nil && row.Revoked {
+			switch row := snap.Joined(id); {
+			case row != nil && row.Revoked:
 				ids[i] += " (removed)"
+			case present[id]:
+				ids[i] += " (the present member)"
+			case restored && (row == nil || row.JoinTime < snap.ClusterMetadata().CreateTime):
+				ids[i] += " (of the cluster that this one was restored from)"
 			}
 		}
 		return rotation.Machine{}, refuse("several machines have had the name %.80q. Give the ID of the stolen one: %s", t.Machine, names(ids))
@@ -106,7 +124,8 @@ func (h *Handlers) shutOut(ctx context.Context, before *rotation.Rotation, lost 
 	cmd := &fsm.PutRotation{Rotation: h.next(before, rotation.Stolen, slices.Concat(steps, rest)), WithdrawJoinTokens: true, DeleteTokens: lost.Server}
 	r, snap := &cmd.Rotation, h.Store.Snapshot()
 	r.Lost = append(slices.Clip(r.Lost), lost)
-	r.Outside = slices.Concat(r.Outside, seq.Select(outside(snap, lost), func(line string) bool { return !slices.Contains(r.Outside, line) }))
+	todo := append(namesakes(h.agents(r), lost), outside(snap, lost)...)
+	r.Outside = slices.Concat(r.Outside, seq.Select(todo, func(line string) bool { return !slices.Contains(r.Outside, line) }))
 	if err := h.prepare(ctx, cmd); err != nil {
 		return err
 	}
@@ -127,6 +146,16 @@ func (h *Handlers) shutOut(ctx context.Context, before *rotation.Rotation, lost 
 		return model.Errorf(model.CodeUnavailable, "%v", err)
 	}
 	return err
+}
+
+// namesakes warns of the members that have the name of a removed machine, which the operator may have meant.
+func namesakes(members []agent, lost rotation.Machine) (lines []string) {
+	for _, a := range members {
+		if a.Name == lost.Name && (a.up || a.Server) {
+			lines = append(lines, fmt.Sprintf("ANOTHER %s IS STILL A MEMBER. If that is the stolen one, run: steppe rotate -stolen %s", a.Name, a.ID))
+		}
+	}
+	return lines
 }
 
 func (h *Handlers) unseat(ctx context.Context, id string) error {
