@@ -105,11 +105,20 @@ func copiesOf(ctx context.Context, o *base.IO, id model.NamespacedID, names []st
 	return inEach(ctx, o, names, func(ctx context.Context, client *api.Client) *Copy { return inspect(ctx, client, id) })
 }
 
+// leftOut returns a job's copies that still run in regions which it no longer names, as far as those answer soon.
+func leftOut(ctx context.Context, o *base.IO, job *model.Job) []*Copy {
+	ctx, cancel := context.WithTimeout(ctx, patience/4)
+	defer cancel()
+	known, _ := o.Client.Cluster().Regions(ctx) // the job's own regions report a failure
+	others := seq.Select(known, func(name string) bool { return !slices.Contains(job.Multiregion.Names(), name) })
+	return seq.Select(copiesOf(ctx, o, idOf(job), others), func(c *Copy) bool { return c.Job.Rollout() > 0 && !c.Job.Stop })
+}
+
 // Section prints a job's regions side by side, if it has several.
 func Section(ctx context.Context, o *base.IO, job *model.Job) {
 	if job.Rollout() > 0 {
 		o.Title("Regions")
-		table(o, o.Out, copiesOf(ctx, o, idOf(job), job.Multiregion.Names()))
+		table(o, o.Out, append(copiesOf(ctx, o, idOf(job), job.Multiregion.Names()), leftOut(ctx, o, job)...))
 	}
 }
 
@@ -199,6 +208,10 @@ func Shares(ctx context.Context, o *base.IO, jobs []*model.Job, global bool, any
 		}
 		if _, err := check(ctx, o, job.Multiregion.Names(), job.Namespace, anyOf); err != nil {
 			return nil, fmt.Errorf("%w. To act on one region, give -region", err)
+		}
+		for _, c := range leftOut(ctx, o, job) {
+			o.Say("Job %q also runs in region %s, which is not in its multiregion block, and is left alone there. To act on that, give -region %[2]s",
+				base.Clean(job.ID), base.Clean(c.Region))
 		}
 		for _, c := range copiesOf(ctx, o, idOf(job), job.Multiregion.Names()) {
 			switch {

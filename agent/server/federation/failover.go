@@ -22,7 +22,7 @@ const (
 	// Instances are imported ahead of any need, so these times do not delay a failover. They bound how long a dead one is used.
 	importEvery   = time.Second
 	importTimeout = 2 * time.Second
-	// silentAfter is how long a region's last answer stands while it gives none. It outlasts an election there.
+	// silentAfter is how long a region's last answer stands while it gives none, if no other region can serve. It outlasts an election there.
 	silentAfter = 10 * time.Second
 	// maxEndpoints bounds the instances of one service that are stored, and sent to every node.
 	maxEndpoints = 64
@@ -90,6 +90,8 @@ func (h *Handlers) wishes(ctx context.Context, snap *state.Snapshot) map[model.N
 type answer struct {
 	at       time.Time
 	services map[model.NamespacedID]regions.Failover
+	// silent is set if the region has not answered the last question.
+	silent bool
 }
 
 // importEndpoints keeps the table of failovers current. It returns when no service has one.
@@ -129,9 +131,12 @@ func (h *Handlers) askRegions(ctx context.Context, snap *state.Snapshot, wishes 
 		}
 		last := answers[region]
 		calls.Go(func() {
-			if out, err := msg.RegionEndpoints.Call(ctx, h.cfg.In(region), &msg.EndpointsRequest{Services: services}); err == nil {
-				*last = *newAnswer(out.Services)
+			out, err := msg.RegionEndpoints.Call(ctx, h.cfg.In(region), &msg.EndpointsRequest{Services: services})
+			if err != nil {
+				last.silent = true
+				return
 			}
+			*last = *newAnswer(out.Services)
 		})
 	}
 	calls.Wait()
@@ -145,11 +150,12 @@ func newAnswer(services []regions.Failover) *answer {
 	return a
 }
 
-// changedFailovers gives each service the instances of the first of its regions that has any.
+// changedFailovers gives each service the instances of the first of its regions that has any. Silent regions come last.
 func changedFailovers(snap *state.Snapshot, wishes map[model.NamespacedID][]string, answers map[string]*answer) (out []regions.Failover) {
 	served := map[model.NamespacedID]bool{}
 	for id, names := range wishes {
-		for _, region := range names {
+		silent := func(region string) bool { return answers[region].silent }
+		for _, region := range slices.Concat(slices.DeleteFunc(slices.Clone(names), silent), seq.Select(names, silent)) {
 			f, has := answers[region].services[id]
 			if !has || time.Since(answers[region].at) > silentAfter {
 				continue

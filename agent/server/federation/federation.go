@@ -110,7 +110,10 @@ func (h *Handlers) status(ctx context.Context, r *msg.RegionQuery) (*msg.RegionR
 	}
 	out := h.describe(h.cfg.Store.Snapshot())
 	if out.Replication != nil && !who.Management {
-		out.Replication.Skipped, out.Replication.Kept, out.Problem = nil, nil, ""
+		out.Replication.Skipped, out.Replication.Kept = nil, nil
+		if out.Problem != "" { // it may name a namespace
+			out.Problem = "copying fails, and a management token shows why"
+		}
 	}
 	return &msg.RegionResponse{Status: out}, nil
 }

@@ -261,6 +261,10 @@ func TestOldCopiesRaiseAnAlert(t *testing.T) {
 	eu.namespace(tenancy.Namespace{Name: "team", Quota: "small"})
 	eu.Must(&fsm.DeleteACL{Noun: acl.Tokens, Keys: []string{"id-all"}})
 	later(`quota "small" does not exist`)
+	out, err := us.status(rpc.WithPrincipal(t.Context(), &acl.Principal{Kind: acl.KindToken}), &msg.RegionQuery{})
+	if err != nil || out.Status.Problem == "" || strings.Contains(out.Status.Problem, "team") {
+		t.Errorf("a client token gets %+v, %v; want a problem without names", out, err)
+	}
 	us.has("default")
 	us.Must(quota)
 	later("")
@@ -287,6 +291,13 @@ func TestFailoverTakesTheFirstRegionThatServes(t *testing.T) {
 	if out, _ := eu.endpoints(t.Context(), &msg.EndpointsRequest{Services: []model.NamespacedID{web}}); len(out.Services) > 0 {
 		t.Errorf("it passes on %v", out.Services)
 	}
+	eu.world["us"].cut = true
+	eu.askRegions(t.Context(), eu.Store.Snapshot(), map[model.NamespacedID][]string{web: {"us"}}, answers)
+	expect("ap")
+	answers["ap"] = newAnswer(nil)
+	expect("us") // it may only be electing a leader
+	answers["ap"] = serving("ap")
+	answers["ap"].silent = true
 	answers["us"].at = time.Now().Add(-silentAfter - time.Second)
 	expect("ap")
 	answers["ap"] = newAnswer(nil)

@@ -167,6 +167,8 @@ func (s *spread) changedVariable() {
 	}
 	s.says(false, "give -regions eu,us", "apply", dir)
 	s.says(true, `(?s)eu: v3 is live.*us: v3 is live`, "rollback", "shop")
+	s.says(true, "", "apply", "-regions", "eu", dir)
+	s.says(true, "also runs in region us", "stop", "front")
 }
 
 func (s *spread) oneLogin() {
