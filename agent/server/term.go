@@ -134,10 +134,12 @@ func (s *Server) pipeline(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { return view.Run(ctx) })
 	g.Go(func() error { return plans.Run(ctx) })
 	g.Go(func() error { return workers.Run(ctx) })
+	gc := s.cfg.GC
+	gc.TimeInDoubt = s.clocks.InDoubt
 	all := components.List(components.Config{
 		Broker: queue, Liveness: s.lease, Autoscaler: s.scaler,
 		Alerts: alerts.NewRules(s.serversForAlerts, s.usage.RouteRates, s.deps.Logger).With(s.troubles),
-		GC:     s.cfg.GC, History: s.cfg.History, Initial: s.cfg.Initial, ServiceRange: s.cfg.ServiceRange,
+		GC:     gc, History: s.cfg.History, Initial: s.cfg.Initial, ServiceRange: s.cfg.ServiceRange,
 		ClusterID: proposal.RandomID(), Moved: s.metrics.moved.Inc,
 	})
 	for _, c := range all {

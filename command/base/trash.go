@@ -42,6 +42,7 @@ func (t *TrashOptions) SayTrashed(ctx context.Context, o *IO, ref trash.Ref) {
 			kind = "-region " + Clean(region) + " " + kind
 		}
 		o.Say("The %s is in the trash%s until %s. To bring it back: steppe undo %s %s", e.Label(), how, Time(time.Unix(0, e.ExpireTime)), kind, Clean(e.Name))
+		warnOfFullTrash(ctx, o, e.Namespace)
 	case t.Forever && err != nil:
 		o.Say("Warning: the agent cannot confirm that the trash has no copy (%v): check with steppe undo on a server", err)
 	case t.Forever:
@@ -49,5 +50,20 @@ func (t *TrashOptions) SayTrashed(ctx context.Context, o *IO, ref trash.Ref) {
 		if ref.Kind == trash.Job {
 			o.Say("So does the history, for job inspect -at: replace any password that was in its env or config.")
 		}
+	}
+}
+
+// warnOfFullTrash says so if a namespace's trash is about to erase items before their time, or does already.
+func warnOfFullTrash(ctx context.Context, o *IO, namespace string) {
+	entries, _, _ := o.Client.Trash().List(ctx, &api.Query{Namespace: namespace}) // the deletion has succeeded anyway
+	used := 0
+	for _, e := range entries {
+		if e.Namespace == namespace && !e.Collected {
+			used += e.Weight()
+		}
+	}
+	if used > trash.MaxBytes*3/4 {
+		o.Say("Warning: the trash has %s of its %s, and erases its oldest items early to make room. See steppe undo",
+			Bytes(int64(used)), Bytes(trash.MaxBytes))
 	}
 }

@@ -39,6 +39,8 @@ type GCConfig struct {
 	Deployment time.Duration
 	// Trash is for the items in the trash; default 7 days. 0 keeps them, so that a forced collection does not empty the trash.
 	Trash time.Duration
+	// TimeInDoubt, if set, reports whether the cluster's clock may be wrong. The trash does not expire meanwhile.
+	TimeInDoubt func() bool
 }
 
 // DefaultGC returns the default ages.
@@ -138,6 +140,9 @@ func (s *gcPass) old(unixNano int64, age time.Duration) bool {
 
 // expireTrash erases the items that have been in the trash for long enough.
 func (s *gcPass) expireTrash() {
+	if s.cfg.TimeInDoubt != nil && s.cfg.TimeInDoubt() {
+		return
+	}
 	var expired []trash.Ref
 	for item := range s.snap.Trash(model.AllNamespaces) {
 		if s.cfg.Trash > 0 && s.old(item.DeleteTime, s.cfg.Trash) {

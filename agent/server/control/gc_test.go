@@ -259,11 +259,13 @@ func TestCollectorKeepsWhatUsersMade(t *testing.T) {
 		w.Must(&fsm.WriteObjects{Put: []kube.Object{{Key: kube.Key{Namespace: ns, Kind: "Job", Name: id}, Job: id, Manifest: []byte(manifest)}}})
 	}
 	const day = 24 * time.Hour
+	inDoubt := DefaultGC()
+	inDoubt.TimeInDoubt = func() bool { return true }
 	for _, pass := range []struct {
 		after   time.Duration
 		cfg     GCConfig
 		trashed int
-	}{{0, GCConfig{}, 2}, {day, GCConfig{}, 2}, {6 * day, DefaultGC(), 2}, {30 * day, DefaultGC(), 0}} {
+	}{{0, GCConfig{}, 2}, {day, GCConfig{}, 2}, {6 * day, DefaultGC(), 2}, {30 * day, inDoubt, 2}, {30 * day, DefaultGC(), 0}} {
 		w.collect(w.Now().Add(pass.after), pass.cfg)
 		const want = "[alloc applied alloc awaited alloc object alloc tagged " +
 			"job applied job awaited job batch job object job service job system job tagged job template node n1]"
