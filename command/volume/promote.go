@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/copies"
 )
 
@@ -49,6 +50,10 @@ func (p *promote) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	describePromotion(o, plan)
+	if !plan.Lossless {
+		saved, _ := o.Client.Backups().Volumes(ctx, v.ID, inNamespace(v.Namespace)) // the token may not read backups, or there are none
+		mentionBackup(o, saved, plan)
+	}
 	if p.dryRun {
 		return nil
 	}
@@ -111,6 +116,16 @@ func describePromotion(o *base.IO, p *copies.Promotion) {
 	}
 	if p.Warning != "" {
 		o.Say("Warning: node %s does not suit the volume now, because %s.", to, base.Clean(p.Warning))
+	}
+}
+
+// mentionBackup says so if a backup would lose less than the standby.
+func mentionBackup(o *base.IO, saved []*backup.Volume, p *copies.Promotion) {
+	for _, v := range saved {
+		if last := v.Last(); last != nil && !last.Damaged && last.At > p.At {
+			o.Say("The backup of %s (%s) is newer than the standby. To use that instead: steppe job restore -node %s JOB",
+				base.Time(time.Unix(0, last.At)), ago(last.At), base.Clean(p.NodeName))
+		}
 	}
 }
 
