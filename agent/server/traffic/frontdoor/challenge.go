@@ -31,8 +31,9 @@ func challengeValue(c *routing.Challenge) string {
 // Keeps reports whether the cluster is free to keep a host's records. It waits for the zone to be read once.
 func (d *Door) Keeps(ctx context.Context, host string) bool {
 	for {
-		last := d.outcomeOf(d.cfg.Store.Snapshot().ZoneOf(host))
-		if last.at != 0 || !wake.Sleep(ctx, challengePoll) {
+		z := d.cfg.Store.Snapshot().ZoneOf(host)
+		last := d.outcomeOf(z)
+		if z == nil || last.at != 0 || !wake.Sleep(ctx, challengePoll) {
 			return last.listing != nil && last.listing.obstacle(host) == ""
 		}
 	}

@@ -191,6 +191,14 @@ func TestOthersRecordsStay(t *testing.T) {
 	w.points("www", both+" 203.0.113.2")
 }
 
+func TestNobodyWaitsForAZoneThatIsGone(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if newWorld(t).door.Keeps(ctx, "shop.elsewhere.test") || ctx.Err() != nil {
+		t.Errorf("a host outside the zones is kept, or was waited for: %v", ctx.Err())
+	}
+}
+
 func TestChallengeHidesNoName(t *testing.T) {
 	w := newWorld(t)
 	w.byHand("*", "A", "203.0.113.1")
