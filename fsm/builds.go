@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/builds"
-	"github.com/steppe-project/steppe/model/images"
 )
 
 // PutBuild records a build or its progress, and drops the oldest records of its namespace. It fails with conflict if the build
@@ -48,16 +47,4 @@ func (x *tx) checkBuilding(namespace, id string) error {
 		return model.Errorf(model.CodeConflict, "build %s has ended", id)
 	}
 	return nil
-}
-
-// dropNamespaceBuilds leaves no builds and no names of images to a later namespace of the same name, which may be another team's.
-func (x *tx) dropNamespaceBuilds(namespace string) {
-	for _, b := range slices.Collect(x.Builds(state.Range{Namespace: namespace})) {
-		x.Delete(b)
-	}
-	for _, img := range slices.Collect(x.Images()) {
-		if img.Namespace == namespace {
-			x.endNames(img, func(images.Name) bool { return true })
-		}
-	}
 }

@@ -57,7 +57,7 @@ func (c *PutImage) apply(x *tx) (result, error) {
 		next = *now
 	}
 	next.Removed = false
-	next.Namespace = c.Namespace
+	next.Namespace, next.OrphanedAt = c.Namespace, 0
 	next.LoadedAt = x.time
 	next.Holders = withHolder(next.Holders, c.NodeID)
 	for _, b := range c.Blobs { // each archive of a multi-platform image may hold only some platforms
@@ -143,6 +143,7 @@ func (x *tx) reviveImages(saved []*images.Image, to *model.Job) {
 // pinImage adds a name to an image. The name resolves to this image only for the job version that was just written.
 func (x *tx) pinImage(img images.Image, n images.Name, job *model.Job) {
 	img.Names = withName(img.Names, images.Name{Ref: n.Ref, Arch: n.Arch, Since: x.index, Until: x.index, Job: images.JobKey(job)})
+	img.OrphanedAt = 0 // an undo has brought the job of a deleted namespace into a later one
 	x.putImage(img)
 }
 

@@ -60,6 +60,9 @@ func (x *tx) putNamespace(next tenancy.Namespace) error {
 	if pool := next.Pool(); x.NodePool(pool) == nil {
 		return model.Errorf(model.CodeInvalid, "namespace %q: its default node pool %q does not exist", next.Name, pool)
 	}
+	if now == nil {
+		x.dropLeftovers(next.Name)
+	}
 	x.Put(&next)
 	if err := x.deriveClosed(&next); err != nil {
 		return err
@@ -124,6 +127,9 @@ func (c *DeleteNamespace) apply(x *tx) (result, error) {
 	for v := range x.CSIVolumes(state.Range{Namespace: c.Name}) {
 		return nil, model.Errorf(model.CodeConflict, "namespace %q has volumes, such as %q: delete or deregister them first", c.Name, v.ID)
 	}
+	if err := x.dropApplyRecords(c.Name, c.Forever); err != nil {
+		return nil, err
+	}
 	for range x.Variables(state.Range{Namespace: c.Name}) {
 		return nil, model.Errorf(model.CodeConflict, "namespace %q has variables: purge them first (steppe var list -namespace %[1]s)", c.Name)
 	}
@@ -135,13 +141,15 @@ func (c *DeleteNamespace) apply(x *tx) (result, error) {
 	if err := x.dropNamespacePolicies(c.Name); err != nil {
 		return nil, err
 	}
+	item := x.NamespaceItem(now)
+	x.revokeGrants(item)
+	x.dropLeftovers(c.Name)
 	if c.Forever {
 		x.eraseNamed("", trash.Namespace, c.Name)
 		x.eraseContent(c.Name, 0, x.index)
 	} else {
-		x.discard(x.NamespaceItem(now))
+		x.discard(item)
 	}
-	x.dropNamespaceBuilds(c.Name)
 	if err := x.dropNamespaceObjects(c.Name); err != nil {
 		return nil, err
 	}

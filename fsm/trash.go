@@ -209,7 +209,7 @@ func (c *Undelete) restoreContent(x *tx) error {
 		if item.Index != 0 { // keep the CreateIndex, so the namespace still owns its trash items
 			item.Tenant.ModifyIndex = x.index
 			x.Put(item.Tenant)
-			x.reviveVolumes(item.Ref)
+			x.reviveNamespace(item)
 		}
 	case x.holdsVolumes(item):
 		x.reviveVolumes(item.Ref)

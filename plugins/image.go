@@ -37,6 +37,8 @@ type ImagePull struct {
 	Username, Password string
 	// Trust is set if the task's namespace demands signed images. The agent then starts the task only if the Image is Trusted.
 	Trust *ImageTrust
+	// NamespaceIndex tells the task's namespace from deleted ones of the same name, whose private images it must not get. It is 0 if unknown.
+	NamespaceIndex uint64
 }
 
 // ImageTrust says which images may run.

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/alloc"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/drivers/container/image"
 	"github.com/steppe-project/steppe/drivers/shim/settings"
 	"github.com/steppe-project/steppe/internal/build/builder"
 	"github.com/steppe-project/steppe/internal/build/cache"
@@ -44,11 +45,11 @@ type buildSessions struct {
 // buildSession answers the calls of one build's process. It outlasts the uploads, so the build needs no client and no single server.
 type buildSession struct {
 	*Client
-	runner    *alloc.Runner
-	conn      *net.UnixConn
-	call      msg.BuildCall
-	namespace string
-	bases     []builds.Base
+	runner *alloc.Runner
+	conn   *net.UnixConn
+	call   msg.BuildCall
+	tenant image.Tenant
+	bases  []builds.Base
 }
 
 // runBuilds runs the sessions and keeps the cache within its bound, until ctx ends.
@@ -143,7 +144,7 @@ func (c *Client) openBuild(ctx context.Context, r *alloc.Runner, allocID string)
 	if err != nil {
 		return err
 	}
-	s.namespace = setup.Build.Namespace
+	s.tenant = image.Tenant{Namespace: setup.Build.Namespace, Index: setup.NamespaceIndex}
 	ranges := append(setup.Ranges, cmp.Or(c.Node().Attributes["network.bridge.subnet"], c.cfg.Bridge.Subnet, c.place.Subnet))
 	for s.conn == nil {
 		s.conn, err = builder.Dial(r.Dir().PrivatePath(builds.Task), builder.AgentSocket)
@@ -242,8 +243,8 @@ func (s *buildSession) pullBase(ctx context.Context, base *builder.BaseCall, fou
 		return err
 	}
 	_, err = k.PullImage(ctx, &plugins.ImagePull{
-		Task:     &plugins.TaskConfig{ID: task.ID, AllocID: s.call.AllocID, Name: builds.Task, Namespace: s.namespace, Msgpack: config, Confined: true},
-		Username: found.Login.Username, Password: found.Login.Password,
+		Task:     &plugins.TaskConfig{ID: task.ID, AllocID: s.call.AllocID, Name: builds.Task, Namespace: s.tenant.Namespace, Msgpack: config, Confined: true},
+		Username: found.Login.Username, Password: found.Login.Password, NamespaceIndex: s.tenant.Index,
 	}, func(plugins.ImageProgress) {})
 	return err
 }
@@ -272,7 +273,7 @@ func (s *buildSession) hold(ctx context.Context, result *builder.Result) (*msg.I
 		return nil, err
 	}
 	defer staged.Close()
-	staged.Namespace = s.namespace
+	staged.Namespace = s.tenant.Key()
 	if err := staged.Adopt(result.Dir); err != nil {
 		return nil, err
 	}

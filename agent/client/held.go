@@ -151,7 +151,7 @@ func (c *Client) receiveImage(ctx context.Context, st *rpc.Stream[msg.ImageWants
 		return err
 	}
 	defer s.Close()
-	s.Namespace = offer.Namespace
+	s.Namespace = image.Tenant{Namespace: offer.Namespace, Index: offer.NamespaceIndex}.Key()
 	if err := receiveBlobs(st, s, offer.Blobs); err != nil {
 		return err
 	}
@@ -174,7 +174,7 @@ func (c *Client) hasUnpacked(ctx context.Context, offer *msg.ImageOffer) bool {
 		return false
 	}
 	defer release()
-	want := &plugins.ImagePull{Ref: offer.Digest, Digest: offer.Digest, AskLogin: true}
+	want := &plugins.ImagePull{Ref: offer.Digest, Digest: offer.Digest, AskLogin: true, NamespaceIndex: offer.NamespaceIndex}
 	if offer.Namespace != "" {
 		want.Task = &plugins.TaskConfig{Namespace: offer.Namespace, Confined: true}
 		if want.Task.Msgpack, err = settings.Encode(map[string]any{"image": offer.Digest}); err != nil {

@@ -42,6 +42,12 @@ func warnOfRunning(ctx context.Context, o *base.IO, before, after *tenancy.Names
 	if !signing && !mapping {
 		return
 	}
+	for _, each := range withPreviews(ctx, o, after) {
+		warnOfInstances(ctx, o, each, signing, mapping)
+	}
+}
+
+func warnOfInstances(ctx context.Context, o *base.IO, after *tenancy.Namespace, signing, mapping bool) {
 	q := &api.Query{Namespace: after.Name}
 	allocs, _, err := o.Client.Allocations().List(ctx, q)
 	if err != nil {

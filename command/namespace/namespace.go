@@ -98,10 +98,20 @@ func (a *apply) Run(ctx context.Context, o *base.IO, args []string) error {
 	return resource.Store(ctx, o, ns)
 }
 
-// warnOfViolations names the stored jobs that break the namespace's rules.
+// warnOfViolations names the stored jobs that break the namespace's rules, also in its previews.
 func warnOfViolations(ctx context.Context, o *base.IO, n *tenancy.Namespace) {
 	if !n.Capabilities.RestrictsContent() && !n.Capabilities.RestrictsContainers() && n.Meta[tenancy.PodSecurityEnforce] == "" {
 		return
+	}
+	for _, each := range withPreviews(ctx, o, n) {
+		warnOfJobs(ctx, o, each, each != n)
+	}
+}
+
+func warnOfJobs(ctx context.Context, o *base.IO, n *tenancy.Namespace, isPreview bool) {
+	where := ""
+	if isPreview {
+		where = "in " + n.Name + ", "
 	}
 	q := &api.Query{Namespace: n.Name}
 	stubs, _, err := o.Client.Jobs().List(ctx, q)
@@ -114,7 +124,7 @@ func warnOfViolations(ctx context.Context, o *base.IO, n *tenancy.Namespace) {
 			break
 		}
 		if len(n.Violations(job)) > 0 {
-			o.Say("Warning: %s", base.Clean(n.Warnings(job)[0]))
+			o.Say("Warning: %s", base.Clean(where+n.Warnings(job)[0]))
 		}
 	}
 	if err != nil {
@@ -157,7 +167,8 @@ func warnUnguarded(ctx context.Context, o *base.IO, n *tenancy.Namespace) {
 // Delete is "namespace delete".
 var Delete = &base.Command{
 	Name: "namespace delete", Synopsis: "Delete a namespace", Args: "NAME", MinArgs: 1, MaxArgs: 1,
-	Long:    "This is refused while the namespace has jobs that have not ended. Jobs that have ended go to the trash with it; see steppe undo.",
+	Long: "This is refused while the namespace has jobs that have not ended. Jobs that have ended go to the trash with it; see steppe undo. " +
+		"ACL policies are detached from its tasks, and Kubernetes bindings lose its accounts.",
 	Example: "steppe namespace delete team-a",
 	New:     func() base.Runner { return &remove{} },
 }
@@ -171,11 +182,13 @@ func (r *remove) Run(ctx context.Context, o *base.IO, args []string) error {
 	if r.Forever {
 		send = o.Client.Namespaces().Erase
 	}
+	policies, _, _ := o.Client.ACL().Policies().List(ctx, nil) // this fails while access control is off
 	if err := send(ctx, args[0]); err != nil {
 		return err
 	}
 	o.Say("Namespace %s is deleted", base.Clean(args[0]))
 	r.SayTrashed(ctx, o, trash.Ref{Kind: trash.Namespace, Name: args[0]})
+	sayWhatNames(ctx, o, args[0], policies)
 	return nil
 }
 

@@ -55,9 +55,19 @@ func (s *Snapshot) TrashedJobs() iter.Seq[*model.Job] {
 }
 
 // Inherited reports whether a trash item comes from a deleted namespace of the same name, which may have belonged to another team.
-func (s *Snapshot) Inherited(item *trash.Item) bool {
-	ns := s.Namespace(item.Namespace)
-	return ns != nil && ns.CreateIndex > item.Index
+func (s *Snapshot) Inherited(item *trash.Item) bool { return s.Predates(item.Namespace, item.Index) }
+
+// Predates reports whether a log index is from before the namespace that now has a name was created.
+func (s *Snapshot) Predates(namespace string, index uint64) bool {
+	return s.NamespaceIndex(namespace) > index
+}
+
+// NamespaceIndex returns the CreateIndex of a namespace, which tells it from others that had its name, or 0 if there is none.
+func (s *Snapshot) NamespaceIndex(name string) uint64 {
+	if ns := s.Namespace(name); ns != nil {
+		return ns.CreateIndex
+	}
+	return 0
 }
 
 // JobItem returns a job as a trash item. It returns nil for a nil job, and for a child of a periodic or parameterized job,

@@ -16,15 +16,11 @@ import (
 	"github.com/steppe-project/steppe/api/convert/compose"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/sets"
 )
 
-const (
-	// projectRecords is the path prefix of the variables that record a namespace's Compose projects. Each is named
-	// after its project's prefix.
-	projectRecords = "steppe/projects/"
-	// parallelReads bounds the jobs that are read at once.
-	parallelReads = 8
-)
+// parallelReads bounds the jobs that are read at once.
+const parallelReads = 8
 
 // projectRecord is the stored description of a Compose project. It is kept in a variable rather than in the jobs'
 // meta, because changing that would restart them.
@@ -210,14 +206,14 @@ func (s *Set) recordProject(b *Bundle) {
 	if maps.Equal(s.place.before, s.place.items()) {
 		return
 	}
-	st := s.add(VerbUpdate, "project", "", s.place.name, variableWrite(namespaceOf(s.o), projectRecords+s.place.prefix, s.place.items(), nil))
+	st := s.add(VerbUpdate, "project", "", s.place.name, variableWrite(namespaceOf(s.o), sets.Projects+s.place.prefix, s.place.items(), nil))
 	st.excuse = model.CodeDenied // a token without rights to variables can still apply jobs
 	st.hidden = true
 }
 
 func (c *projectFinder) readRecords(ctx context.Context, client *api.Client) error {
 	q := &api.Query{Namespace: c.namespace}
-	list, _, err := client.Variables().List(ctx, &api.Query{Namespace: c.namespace, Prefix: projectRecords})
+	list, _, err := client.Variables().List(ctx, &api.Query{Namespace: c.namespace, Prefix: sets.Projects})
 	for _, stub := range list {
 		v, _, err := client.Variables().Get(ctx, stub.Path, q)
 		if err == nil {

@@ -71,28 +71,32 @@ func (z Blob) Msgsize() (s int) {
 func (z *Image) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(13)
-	var zb0001Mask uint16 /* 13 bits */
+	zb0001Len := uint32(14)
+	var zb0001Mask uint16 /* 14 bits */
 	_ = zb0001Mask
 	if z.Namespace == "" {
 		zb0001Len--
 		zb0001Mask |= 0x2
 	}
-	if z.Holders == nil {
+	if z.OrphanedAt == 0 {
 		zb0001Len--
-		zb0001Mask |= 0x40
+		zb0001Mask |= 0x4
 	}
-	if z.SavedTo == "" {
+	if z.Holders == nil {
 		zb0001Len--
 		zb0001Mask |= 0x80
 	}
-	if z.Problem == "" {
+	if z.SavedTo == "" {
 		zb0001Len--
 		zb0001Mask |= 0x100
 	}
-	if z.Removed == false {
+	if z.Problem == "" {
 		zb0001Len--
 		zb0001Mask |= 0x200
+	}
+	if z.Removed == false {
+		zb0001Len--
+		zb0001Mask |= 0x400
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -106,6 +110,11 @@ func (z *Image) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Namespace"
 			o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
 			o = msgp.AppendString(o, z.Namespace)
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "OrphanedAt"
+			o = append(o, 0xaa, 0x4f, 0x72, 0x70, 0x68, 0x61, 0x6e, 0x65, 0x64, 0x41, 0x74)
+			o = msgp.AppendUint64(o, z.OrphanedAt)
 		}
 		// string "Names"
 		o = append(o, 0xa5, 0x4e, 0x61, 0x6d, 0x65, 0x73)
@@ -141,7 +150,7 @@ func (z *Image) MarshalMsg(b []byte) (o []byte, err error) {
 		for za0004 := range z.Volumes {
 			o = msgp.AppendString(o, z.Volumes[za0004])
 		}
-		if (zb0001Mask & 0x40) == 0 { // if not omitted
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
 			// string "Holders"
 			o = append(o, 0xa7, 0x48, 0x6f, 0x6c, 0x64, 0x65, 0x72, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Holders)))
@@ -149,17 +158,17 @@ func (z *Image) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendString(o, z.Holders[za0005])
 			}
 		}
-		if (zb0001Mask & 0x80) == 0 { // if not omitted
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
 			// string "SavedTo"
 			o = append(o, 0xa7, 0x53, 0x61, 0x76, 0x65, 0x64, 0x54, 0x6f)
 			o = msgp.AppendString(o, z.SavedTo)
 		}
-		if (zb0001Mask & 0x100) == 0 { // if not omitted
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "Problem"
 			o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
 			o = msgp.AppendString(o, z.Problem)
 		}
-		if (zb0001Mask & 0x200) == 0 { // if not omitted
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "Removed"
 			o = append(o, 0xa7, 0x52, 0x65, 0x6d, 0x6f, 0x76, 0x65, 0x64)
 			o = msgp.AppendBool(o, z.Removed)
@@ -205,6 +214,12 @@ func (z *Image) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			z.Namespace, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Namespace")
+				return
+			}
+		case "OrphanedAt":
+			z.OrphanedAt, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "OrphanedAt")
 				return
 			}
 		case "Names":
@@ -381,7 +396,7 @@ func (z *Image) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Image) Msgsize() (s int) {
-	s = 1 + 7 + msgp.StringPrefixSize + len(z.Digest) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 6 + msgp.ArrayHeaderSize
+	s = 1 + 7 + msgp.StringPrefixSize + len(z.Digest) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 11 + msgp.Uint64Size + 6 + msgp.ArrayHeaderSize
 	for za0001 := range z.Names {
 		s += z.Names[za0001].Msgsize()
 	}

@@ -159,7 +159,7 @@ func NextJob(namespace string) *model.Job {
 func Resolve(all iter.Seq[*Image], name string, job *model.Job, arch string) (found *Image) {
 	var best Name
 	for img := range all {
-		if img.Namespace != "" && (job == nil || job.Namespace != img.Namespace) {
+		if img.Namespace != "" && (job == nil || job.Namespace != img.Namespace || img.OrphanedAt != 0 && job.JobModifyIndex > img.OrphanedAt) {
 			continue
 		}
 		if img.Digest == name && !img.Removed {

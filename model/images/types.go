@@ -15,6 +15,8 @@ type Image struct {
 	Digest string
 	// Namespace is set for a built image. Only that namespace can use it, and its names mean nothing in others.
 	Namespace string `msg:",omitempty"`
+	// OrphanedAt is the log index at which that namespace was deleted, or 0. Only older job versions can use the image then.
+	OrphanedAt uint64 `msg:",omitempty"`
 	// Names has the present and former names. An image that was loaded without one has its digest as a name.
 	Names []Name
 	// Blobs are its manifests, configurations and layers, each once.

@@ -1,6 +1,12 @@
 package kube
 
-import "bytes"
+import (
+	"bytes"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/model/acl"
+)
 
 // RBAC is the API group of roles and their bindings.
 const RBAC = "rbac.authorization.k8s.io"
@@ -37,4 +43,25 @@ func SameGrant(a, b *Object) bool {
 	// Labels decide which roles a ClusterRole is aggregated into.
 	moves := a.Key.Kind == "ClusterRole" && !same(at(first, "metadata", "labels"), at(second, "metadata", "labels"))
 	return errFirst == nil && errSecond == nil && !moves && same(content(first), content(second))
+}
+
+// WithoutAccountsOf returns the manifest of a binding without the subjects that stand for a namespace's accounts, or nil if it has none.
+func WithoutAccountsOf(namespace string, manifest []byte) []byte {
+	binding, _ := plainManifest(manifest) // one that cannot be read binds nobody
+	subjects, _ := binding["subjects"].([]any)
+	kept := slices.DeleteFunc(slices.Clone(subjects), func(s any) bool {
+		name, _ := at(s, "name").(string)
+		switch at(s, "kind") {
+		case "ServiceAccount":
+			return at(s, "namespace") == namespace
+		case "Group":
+			return name == "system:serviceaccounts:"+namespace
+		}
+		return strings.HasPrefix(name, acl.AccountPrefix+namespace+":")
+	})
+	if len(kept) == len(subjects) {
+		return nil
+	}
+	binding["subjects"] = kept
+	return encode(binding)
 }

@@ -2,11 +2,22 @@
 // together. Jobs and network policies are not listed here, because each records its own set.
 package sets
 
-import "maps"
+import (
+	"maps"
+	"strings"
+)
 
 // Lists is the path prefix of the variables that list the objects managed by each `steppe apply` set. Each has one item,
 // NAMESPACE/PATH, per object.
 const Lists = "steppe/sets/"
+
+// Projects is the path prefix of the variables that record a namespace's Compose projects. Each is named after its project's prefix.
+const Projects = "steppe/projects/"
+
+// IsRecord reports whether a variable is one that `steppe apply` keeps for itself.
+func IsRecord(path string) bool {
+	return strings.HasPrefix(path, Lists) || strings.HasPrefix(path, Projects)
+}
 
 // Change adds objects to and removes objects from the list that one `steppe apply` manages. It is a delta rather than a full
 // list, so concurrent changes do not overwrite each other.

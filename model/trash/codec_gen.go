@@ -11,6 +11,71 @@ import (
 )
 
 // MarshalMsg implements msgp.Marshaler
+func (z *Attachment) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "Policy"
+	o = append(o, 0x82, 0xa6, 0x50, 0x6f, 0x6c, 0x69, 0x63, 0x79)
+	o = msgp.AppendString(o, z.Policy)
+	// string "Tasks"
+	o = append(o, 0xa5, 0x54, 0x61, 0x73, 0x6b, 0x73)
+	o, err = z.Tasks.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "Tasks")
+		return
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Attachment) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Policy":
+			z.Policy, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Policy")
+				return
+			}
+		case "Tasks":
+			bts, err = z.Tasks.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Tasks")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Attachment) Msgsize() (s int) {
+	s = 1 + 7 + msgp.StringPrefixSize + len(z.Policy) + 6 + z.Tasks.Msgsize()
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *Entry) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
@@ -176,8 +241,8 @@ func (z *Entry) Msgsize() (s int) {
 func (z *Item) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(8)
-	var zb0001Mask uint8 /* 8 bits */
+	zb0001Len := uint32(10)
+	var zb0001Mask uint16 /* 10 bits */
 	_ = zb0001Mask
 	if z.Jobs == nil {
 		zb0001Len--
@@ -206,6 +271,14 @@ func (z *Item) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Set == "" {
 		zb0001Len--
 		zb0001Mask |= 0x80
+	}
+	if z.Attachments == nil {
+		zb0001Len--
+		zb0001Mask |= 0x100
+	}
+	if z.Bindings == nil {
+		zb0001Len--
+		zb0001Mask |= 0x200
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -299,6 +372,36 @@ func (z *Item) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Set"
 			o = append(o, 0xa3, 0x53, 0x65, 0x74)
 			o = msgp.AppendString(o, z.Set)
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "Attachments"
+			o = append(o, 0xab, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x6d, 0x65, 0x6e, 0x74, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Attachments)))
+			for za0005 := range z.Attachments {
+				// map header, size 2
+				// string "Policy"
+				o = append(o, 0x82, 0xa6, 0x50, 0x6f, 0x6c, 0x69, 0x63, 0x79)
+				o = msgp.AppendString(o, z.Attachments[za0005].Policy)
+				// string "Tasks"
+				o = append(o, 0xa5, 0x54, 0x61, 0x73, 0x6b, 0x73)
+				o, err = z.Attachments[za0005].Tasks.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Attachments", za0005, "Tasks")
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "Bindings"
+			o = append(o, 0xa8, 0x42, 0x69, 0x6e, 0x64, 0x69, 0x6e, 0x67, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Bindings)))
+			for za0006 := range z.Bindings {
+				o, err = z.Bindings[za0006].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Bindings", za0006)
+					return
+				}
+			}
 		}
 	}
 	return
@@ -451,6 +554,73 @@ func (z *Item) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Set")
 				return
 			}
+		case "Attachments":
+			var zb0005 uint32
+			zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Attachments")
+				return
+			}
+			if cap(z.Attachments) >= int(zb0005) {
+				z.Attachments = (z.Attachments)[:zb0005]
+			} else {
+				z.Attachments = make([]Attachment, zb0005)
+			}
+			for za0005 := range z.Attachments {
+				var zb0006 uint32
+				zb0006, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Attachments", za0005)
+					return
+				}
+				for zb0006 > 0 {
+					zb0006--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Attachments", za0005)
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "Policy":
+						z.Attachments[za0005].Policy, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Attachments", za0005, "Policy")
+							return
+						}
+					case "Tasks":
+						bts, err = z.Attachments[za0005].Tasks.UnmarshalMsg(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Attachments", za0005, "Tasks")
+							return
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Attachments", za0005)
+							return
+						}
+					}
+				}
+			}
+		case "Bindings":
+			var zb0007 uint32
+			zb0007, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Bindings")
+				return
+			}
+			if cap(z.Bindings) >= int(zb0007) {
+				z.Bindings = (z.Bindings)[:zb0007]
+			} else {
+				z.Bindings = make([]kube.Object, zb0007)
+			}
+			for za0006 := range z.Bindings {
+				bts, err = z.Bindings[za0006].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Bindings", za0006)
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -498,7 +668,14 @@ func (z *Item) Msgsize() (s int) {
 	} else {
 		s += z.Object.Msgsize()
 	}
-	s += 4 + msgp.StringPrefixSize + len(z.Set)
+	s += 4 + msgp.StringPrefixSize + len(z.Set) + 12 + msgp.ArrayHeaderSize
+	for za0005 := range z.Attachments {
+		s += 1 + 7 + msgp.StringPrefixSize + len(z.Attachments[za0005].Policy) + 6 + z.Attachments[za0005].Tasks.Msgsize()
+	}
+	s += 9 + msgp.ArrayHeaderSize
+	for za0006 := range z.Bindings {
+		s += z.Bindings[za0006].Msgsize()
+	}
 	return
 }
 

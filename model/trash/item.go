@@ -9,6 +9,7 @@ package trash
 
 import (
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -55,6 +56,15 @@ type Item struct {
 	// Set is the NAMESPACE/NAME of the `steppe apply` set (files applied together) that pruned the item. A restored item
 	// belongs to that set again.
 	Set string `msg:",omitempty"`
+	// Attachments and Bindings gave rights to a namespace's tasks and accounts until it was deleted. A binding has only its key and manifest.
+	Attachments []Attachment  `msg:",omitempty"`
+	Bindings    []kube.Object `msg:",omitempty"`
+}
+
+// Attachment says to which tasks an ACL policy was attached.
+type Attachment struct {
+	Policy string
+	Tasks  acl.Workload
 }
 
 // JobVersion is a version of a job with its source text, which may be nil.

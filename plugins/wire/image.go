@@ -12,6 +12,7 @@ func ToImagePull(p *plugins.ImagePull) *image.PullRequest {
 		return nil
 	}
 	out := &image.PullRequest{Task: ToTaskConfig(p.Task), Ref: p.Ref, Digest: p.Digest, AskLogin: p.AskLogin, Username: p.Username, Password: p.Password}
+	out.NamespaceIndex = p.NamespaceIndex
 	if t := p.Trust; t != nil {
 		out.Trust = &image.Trust{Keys: t.Keys, Digests: t.Digests}
 	}
@@ -24,6 +25,7 @@ func FromImagePull(p *image.PullRequest) *plugins.ImagePull {
 		return nil
 	}
 	out := &plugins.ImagePull{Task: FromTaskConfig(p.Task), Ref: p.Ref, Digest: p.Digest, AskLogin: p.AskLogin, Username: p.Username, Password: p.Password}
+	out.NamespaceIndex = p.NamespaceIndex
 	if t := p.Trust; t != nil {
 		out.Trust = &plugins.ImageTrust{Keys: filled(t.Keys), Digests: filled(t.Digests)}
 	}

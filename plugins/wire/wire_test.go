@@ -183,7 +183,7 @@ func TestRoundTripImage(t *testing.T) {
 		i := generate[plugins.Image](t, nil)
 		check(t, &i, ToImage, FromImage)
 		trust := &plugins.ImageTrust{Keys: []string{"key"}, Digests: []string{"digest"}}
-		pull := plugins.ImagePull{Trust: trust,
+		pull := plugins.ImagePull{Trust: trust, NamespaceIndex: 7,
 			Ref: rapid.String().Draw(t, "ref"), Digest: rapid.String().Draw(t, "digest"), Task: &plugins.TaskConfig{ID: "a"}}
 		check(t, &pull, ToImagePull, FromImagePull)
 		p := generate[plugins.ImageProgress](t, nil)

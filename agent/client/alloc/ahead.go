@@ -47,6 +47,7 @@ func (s *Set) PullAhead(ctx context.Context, r *msg.PullAheadRequest) (*msg.Pull
 		ID: b.TaskID, Name: r.Task, AllocID: r.Alloc.ID, Namespace: r.Alloc.Namespace, JobID: r.Job.ID, JobName: r.Job.Name, GroupName: b.Group.Name,
 		Msgpack: encoded, User: b.Task.User, Confined: r.Job.Confined,
 	}}
+	want.NamespaceIndex = r.NamespaceIndex
 	if r.Login != nil {
 		want.Username, want.Password = r.Login.Username, r.Login.Password
 	}

@@ -49,7 +49,7 @@ func debugAssignment(of *msg.AssignedAlloc, t *model.Task) *msg.AssignedAlloc {
 	a, job := of.Alloc, *of.Job
 	job.Type, job.Confined = model.JobTypeBatch, true
 	job.TaskGroups = []*model.TaskGroup{{Name: a.TaskGroup, Tasks: []*model.Task{t}}}
-	return &msg.AssignedAlloc{Job: &job, MapsUsers: of.MapsUsers, Trust: of.Trust, Alloc: &model.Allocation{
+	return &msg.AssignedAlloc{Job: &job, MapsUsers: of.MapsUsers, Trust: of.Trust, NamespaceIndex: of.NamespaceIndex, Alloc: &model.Allocation{
 		ID: a.ID, Namespace: a.Namespace, Name: a.Name, JobID: a.JobID, TaskGroup: a.TaskGroup, NodeID: a.NodeID,
 		DesiredStatus: model.DesiredRun, ClientStatus: model.ClientPending, AllocatedResources: &model.AllocatedResources{},
 	}}

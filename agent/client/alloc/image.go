@@ -73,6 +73,7 @@ const loginTimeout = 3 * time.Second
 // obtain finds an image on the node, or else gets it from the cluster or from its registry.
 func (p *startPlan) obtain(ctx context.Context, images plugins.ImageKeeper, want plugins.ImagePull,
 	report func(plugins.ImageProgress)) (*plugins.Image, error) {
+	want.NamespaceIndex = p.r.Assigned().NamespaceIndex
 	offer := want
 	offer.AskLogin = p.r.deps.RegistryLogin != nil
 	image, err := images.PullImage(ctx, &offer, report)

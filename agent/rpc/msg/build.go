@@ -64,6 +64,8 @@ type BuildSetup struct {
 	Build *builds.Build
 	// Tenant separates the caches of namespaces, also of two that had the same name.
 	Tenant string
+	// NamespaceIndex is the CreateIndex of the build's namespace.
+	NamespaceIndex uint64
 	// Ranges are the addresses of the cluster's instances and services, and Machines those of its nodes.
 	Ranges, Machines []string
 }

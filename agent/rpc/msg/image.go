@@ -122,8 +122,9 @@ type ImageOffer struct {
 	Names          []string
 	Blobs          []images.Blob
 	Hold           bool
-	// Namespace is set if only that namespace may use the image.
-	Namespace string
+	// Namespace is set if only that namespace may use the image. NamespaceIndex is its CreateIndex.
+	Namespace      string
+	NamespaceIndex uint64
 }
 
 // ImageWants answers an ImageOffer with the blobs to send, in this order.

@@ -19,7 +19,8 @@ type ImageInspectRequest struct {
 	Ref string
 	// Pull lets a node pull the image if no node has it.
 	Pull bool
-	// NodeID and Login are set by the server.
-	NodeID string
-	Login  *RegistryLogin `msg:",omitempty" json:"-"`
+	// NodeID, NamespaceIndex and Login are set by the server.
+	NodeID         string
+	NamespaceIndex uint64         `msg:",omitempty" json:"-"`
+	Login          *RegistryLogin `msg:",omitempty" json:"-"`
 }

@@ -83,6 +83,8 @@ type AssignedAlloc struct {
 	// MapsUsers is set if the namespace puts the allocation's containers into user namespaces. A node keeps the first value that
 	// it gets, because the tasks of a group share files and processes, and must not differ.
 	MapsUsers bool `msg:",omitempty"`
+	// NamespaceIndex is the CreateIndex of the namespace, which tells it from others that had its name.
+	NamespaceIndex uint64 `msg:",omitempty"`
 }
 
 // NodeRenewed acknowledges a lease renewal that the servers have recorded.

@@ -12,8 +12,8 @@ import (
 func (z *AssignedAlloc) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(6)
-	var zb0001Mask uint8 /* 6 bits */
+	zb0001Len := uint32(7)
+	var zb0001Mask uint8 /* 7 bits */
 	_ = zb0001Mask
 	if z.Images == nil {
 		zb0001Len--
@@ -30,6 +30,10 @@ func (z *AssignedAlloc) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.MapsUsers == false {
 		zb0001Len--
 		zb0001Mask |= 0x20
+	}
+	if z.NamespaceIndex == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x40
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -101,6 +105,11 @@ func (z *AssignedAlloc) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "MapsUsers"
 			o = append(o, 0xa9, 0x4d, 0x61, 0x70, 0x73, 0x55, 0x73, 0x65, 0x72, 0x73)
 			o = msgp.AppendBool(o, z.MapsUsers)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "NamespaceIndex"
+			o = append(o, 0xae, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
+			o = msgp.AppendUint64(o, z.NamespaceIndex)
 		}
 	}
 	return
@@ -248,6 +257,12 @@ func (z *AssignedAlloc) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "MapsUsers")
 				return
 			}
+		case "NamespaceIndex":
+			z.NamespaceIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NamespaceIndex")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -299,7 +314,7 @@ func (z *AssignedAlloc) Msgsize() (s int) {
 	} else {
 		s += z.Trust.Msgsize()
 	}
-	s += 10 + msgp.BoolSize
+	s += 10 + msgp.BoolSize + 15 + msgp.Uint64Size
 	return
 }
 

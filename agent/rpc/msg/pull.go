@@ -24,6 +24,8 @@ type PullAheadRequest struct {
 	Trust *images.Trust `msg:",omitempty"`
 	// MapsUsers is set if the namespace puts the task into a user namespace.
 	MapsUsers bool `msg:",omitempty"`
+	// NamespaceIndex is the CreateIndex of the namespace, which tells it from others that had its name.
+	NamespaceIndex uint64 `msg:",omitempty"`
 }
 
 // PullAheadResponse is empty if the task has no image to pull ahead.

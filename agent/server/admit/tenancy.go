@@ -65,10 +65,6 @@ func (h *Handlers) namespaceUpsert(ctx context.Context, r *msg.NamespaceUpsertRe
 	return h.write(ctx, r.RequestID, &fsm.UpsertNamespace{Namespace: r.Tenant})
 }
 
-func (h *Handlers) namespaceDelete(ctx context.Context, r *msg.NameRequest) (*msg.WriteMeta, error) {
-	return h.write(ctx, r.RequestID, &fsm.DeleteNamespace{Name: r.Name, Forever: r.Forever})
-}
-
 // quotaUpsert creates or changes a quota. A limit that names no region is for this one.
 func (h *Handlers) quotaUpsert(ctx context.Context, r *msg.QuotaUpsertRequest) (*msg.WriteMeta, error) {
 	if r.Quota == nil {

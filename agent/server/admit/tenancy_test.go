@@ -147,3 +147,14 @@ func TestOlderClientsAndServersDoNotDropSignedImages(t *testing.T) {
 	apply(msg.NamespaceUpsertRequest{Tenant: &tenancy.Namespace{Name: "a"}, DropRules: true}, "drop_container_rules")
 	apply(msg.NamespaceUpsertRequest{Tenant: &tenancy.Namespace{Name: "a"}, DropContainerRules: true}, "<nil>")
 }
+
+func TestRefusedNamespaceDeletionNamesAllObstacles(t *testing.T) {
+	s := newStage()
+	s.Must(&fsm.FeatureLevel{Level: feature.Newest})
+	s.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "team"}})
+	s.Must(&fsm.PutVolume{Volume: model.HostVolume{ID: "v", Namespace: "team", Name: "data", NodeID: "n"}})
+	s.Must(&fsm.UseVariableKey{ID: "k"})
+	s.Must(&fsm.PutVariable{Namespace: "team", Path: "db", KeyID: "k"})
+	_, err := msg.NamespaceDelete.Call(t.Context(), s.call, &msg.NameRequest{Name: "team"})
+	expectRefusal(t, err, "volumes data (steppe volume delete); variables db (steppe var delete)")
+}

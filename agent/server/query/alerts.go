@@ -41,6 +41,9 @@ func (q *Queries) alertList(ctx context.Context, r *msg.AlertQuery) (*msg.AlertL
 					a.Namespace != "" && !visible(&r.QueryOptions, a.Namespace) || !a.VisibleTo(who) {
 					continue
 				}
+				if !who.Management && !a.Fires() && snap.Predates(a.Namespace, a.CreateIndex) {
+					continue
+				}
 				public := *a
 				public.ToldBegin, public.ToldEnd = nil, nil // only operators may see which receivers were notified
 				if a.Fires() {

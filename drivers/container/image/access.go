@@ -13,16 +13,32 @@ import (
 // Tenant identifies the namespace on whose behalf an image is requested.
 type Tenant struct {
 	Namespace string
+	// Index tells the namespace from others that had its name. It is 0 if the servers are too old to say.
+	Index uint64
 	// Exempt marks a job that was stored before access to images was restricted by namespace. It may use the
 	// images that were stored then, which have no owner.
 	Exempt bool
+}
+
+// Key returns the form in which an image's record lists the tenant.
+func (t Tenant) Key() string {
+	if t.Index == 0 {
+		return t.Namespace
+	}
+	return fmt.Sprint(t.Namespace, "@", t.Index)
+}
+
+// is reports whether a key stands for the tenant. The name alone decides if either side has no index.
+func (t Tenant) is(key string) bool {
+	name, _, indexed := strings.Cut(key, "@")
+	return name == t.Namespace && (!indexed || t.Index == 0 || key == t.Key())
 }
 
 // audience records who may use an image.
 type audience struct {
 	// Access is public or restricted. It is empty for an image that was stored before images had owners.
 	Access string `json:",omitempty"`
-	// Namespaces lists the namespaces that have proved that they can pull the image.
+	// Namespaces lists the keys of the tenants that have proved that they can pull the image.
 	Namespaces []string `json:",omitempty"`
 }
 
@@ -43,7 +59,7 @@ func (a audience) serves(t *Tenant, loaded bool) bool {
 	case a.Access == "" && (t == nil || t.Exempt || loaded): // an image from an archive has no registry that could grant access
 		return true
 	}
-	return t != nil && slices.Contains(a.Namespaces, t.Namespace)
+	return t != nil && slices.ContainsFunc(a.Namespaces, t.is)
 }
 
 // Serves reports whether a tenant may use the image without asking its registry.
@@ -153,7 +169,7 @@ func (s *Store) verify(ctx context.Context, l layerSource, key string, done *ato
 	return nil
 }
 
-// grant gives a namespace access to an image. An empty namespace makes the image public.
+// grant gives a namespace, named by its Tenant.Key, access to an image. An empty namespace makes the image public.
 func (s *Store) grant(digest, namespace string) (*Image, error) {
 	s.change.Lock()
 	defer s.change.Unlock()

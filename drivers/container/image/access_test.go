@@ -118,3 +118,19 @@ func TestImageFromBeforeOwners(t *testing.T) {
 		}
 	}
 }
+
+func TestLaterNamespaceOfTheNameGetsNoPrivateImage(t *testing.T) {
+	_, ref, _ := privateImage(t, tarOf(t, file{name: "secret", body: "b"}))
+	s := open(t, Options{})
+	if _, err := s.Pull(t.Context(), Request{Ref: ref, Auth: login, Tenant: &Tenant{Namespace: "b", Index: 7}}, nil); err != nil {
+		t.Fatal(err)
+	}
+	for index, want := range map[uint64]bool{7: true, 0: true, 9: false} {
+		if _, err := s.Pull(t.Context(), Request{Ref: ref, Tenant: &Tenant{Namespace: "b", Index: index}}, nil); (err == nil) != want {
+			t.Errorf("index %d: %v, want access: %v", index, err, want)
+		}
+	}
+	if !(Tenant{Namespace: "b", Index: 7}).is("b") {
+		t.Error("a record of an older version no longer counts")
+	}
+}

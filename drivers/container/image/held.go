@@ -126,7 +126,7 @@ type Staged struct {
 	Digest string
 	// Names are the names under which WriteArchive lists the image.
 	Names []string
-	// Namespace is set for a built image, which no other namespace may use.
+	// Namespace is set for a built image, which no other namespace may use. It is a Tenant.Key.
 	Namespace string
 	// Blobs has the size of each blob that has arrived, by digest.
 	Blobs map[string]int64

@@ -213,8 +213,12 @@ func (s *Store) pullFrom(ctx context.Context, src *registry.Client, n Name, p *p
 	if err == nil {
 		err = s.noteSigner(n, img.Digest, signer)
 	}
+	owner := ""
+	if p.owner != "" {
+		owner = p.tenant.Key()
+	}
 	if err == nil {
-		img, err = s.grant(img.Digest, p.owner)
+		img, err = s.grant(img.Digest, owner)
 	}
 	if err != nil || !img.Loaded {
 		return img, err

@@ -227,6 +227,11 @@ func (s *gitShop) preview() {
 		}
 		return nil
 	})
+	s.t.Log("a new rule reaches the preview")
+	s.sh(`echo '{"Name":"default","Capabilities":{"NoRoot":true}}' >strict.json; echo '{"Name":"default"}' >plain.json`)
+	s.prints("Warning: in preview-fix--web, job", "namespace", "apply", s.repo+"/strict.json")
+	s.prints(`"NoRoot": true`, "namespace", "inspect", "preview-fix--web")
+	s.cli("namespace", "apply", s.repo+"/plain.json")
 	s.sh("cd web; git checkout -q main; git branch -qD fix")
 	s.callHook("X-Gitea-Signature", s.signature(), http.StatusOK)
 	s.prints("No previews", "preview", "list")

@@ -28,16 +28,17 @@ const (
 )
 
 type PullRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Task          *driver.TaskConfig     `protobuf:"bytes,1,opt,name=task,proto3" json:"task,omitempty"`
-	Ref           string                 `protobuf:"bytes,2,opt,name=ref,proto3" json:"ref,omitempty"`
-	Digest        string                 `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
-	AskLogin      bool                   `protobuf:"varint,4,opt,name=ask_login,json=askLogin,proto3" json:"ask_login,omitempty"`
-	Username      string                 `protobuf:"bytes,5,opt,name=username,proto3" json:"username,omitempty"`
-	Password      string                 `protobuf:"bytes,6,opt,name=password,proto3" json:"password,omitempty"`
-	Trust         *Trust                 `protobuf:"bytes,7,opt,name=trust,proto3" json:"trust,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Task           *driver.TaskConfig     `protobuf:"bytes,1,opt,name=task,proto3" json:"task,omitempty"`
+	Ref            string                 `protobuf:"bytes,2,opt,name=ref,proto3" json:"ref,omitempty"`
+	Digest         string                 `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
+	AskLogin       bool                   `protobuf:"varint,4,opt,name=ask_login,json=askLogin,proto3" json:"ask_login,omitempty"`
+	Username       string                 `protobuf:"bytes,5,opt,name=username,proto3" json:"username,omitempty"`
+	Password       string                 `protobuf:"bytes,6,opt,name=password,proto3" json:"password,omitempty"`
+	Trust          *Trust                 `protobuf:"bytes,7,opt,name=trust,proto3" json:"trust,omitempty"`
+	NamespaceIndex uint64                 `protobuf:"varint,8,opt,name=namespace_index,json=namespaceIndex,proto3" json:"namespace_index,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PullRequest) Reset() {
@@ -117,6 +118,13 @@ func (x *PullRequest) GetTrust() *Trust {
 		return x.Trust
 	}
 	return nil
+}
+
+func (x *PullRequest) GetNamespaceIndex() uint64 {
+	if x != nil {
+		return x.NamespaceIndex
+	}
+	return 0
 }
 
 type Trust struct {
@@ -676,7 +684,7 @@ var File_plugins_wire_image_image_proto protoreflect.FileDescriptor
 
 const file_plugins_wire_image_image_proto_rawDesc = "" +
 	"\n" +
-	"\x1eplugins/wire/image/image.proto\x12\x17steppe.plugins.image.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a plugins/wire/driver/driver.proto\"\x89\x02\n" +
+	"\x1eplugins/wire/image/image.proto\x12\x17steppe.plugins.image.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a plugins/wire/driver/driver.proto\"\xb2\x02\n" +
 	"\vPullRequest\x12E\n" +
 	"\x04task\x18\x01 \x01(\v21.hashicorp.nomad.plugins.drivers.proto.TaskConfigR\x04task\x12\x10\n" +
 	"\x03ref\x18\x02 \x01(\tR\x03ref\x12\x16\n" +
@@ -684,7 +692,8 @@ const file_plugins_wire_image_image_proto_rawDesc = "" +
 	"\task_login\x18\x04 \x01(\bR\baskLogin\x12\x1a\n" +
 	"\busername\x18\x05 \x01(\tR\busername\x12\x1a\n" +
 	"\bpassword\x18\x06 \x01(\tR\bpassword\x124\n" +
-	"\x05trust\x18\a \x01(\v2\x1e.steppe.plugins.image.v1.TrustR\x05trust\"5\n" +
+	"\x05trust\x18\a \x01(\v2\x1e.steppe.plugins.image.v1.TrustR\x05trust\x12'\n" +
+	"\x0fnamespace_index\x18\b \x01(\x04R\x0enamespaceIndex\"5\n" +
 	"\x05Trust\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\tR\x04keys\x12\x18\n" +
 	"\adigests\x18\x02 \x03(\tR\adigests\"\x83\x01\n" +

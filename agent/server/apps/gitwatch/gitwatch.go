@@ -78,6 +78,8 @@ func (h *Handlers) LeaderTasks() []loop.Task {
 	return []loop.Task{h.pollTask(), h.driveTask(), {
 		Run: h.collect, Tables: []state.Table{state.TableSources, state.TableNamespaces}, MaxBackoff: 10 * time.Second,
 		Failure: "the namespace of a preview is not deleted yet",
+	}, {
+		Run: h.inherit, Tables: []state.Table{state.TableNamespaces}, Failure: "a preview does not have the rules of its app's namespace yet",
 	}}
 }
 

@@ -20,7 +20,9 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/repos"
+	"github.com/steppe-project/steppe/model/tenancy"
 )
 
 func newChange() (*Handlers, *memlog.Log, *change) {
@@ -63,6 +65,22 @@ func TestPreviewsFollowBranches(t *testing.T) {
 		if got := strings.Join(seq.Map(c.Previews, func(b repos.Branch) string { return b.Name }), " "); got != step.want {
 			t.Errorf("step %d: previews %q, want %q", i, got, step.want)
 		}
+	}
+}
+
+func TestPreviewsFollowTheRulesOfTheirNamespace(t *testing.T) {
+	h, log, c := newChange()
+	c.record(heads("main=1 fix=1"))
+	name := c.Previews[0].Namespace
+	log.Must(&fsm.SetMesh{Config: mesh.Config{Mode: mesh.On, Range: mesh.DefaultRange, Port: mesh.DefaultPort}})
+	log.Must(&fsm.PutSource{Source: *c.Source})
+	log.Must(&fsm.UpsertNamespace{Namespace: previewNamespace(c.snap.Namespace("default"), c.Source, &c.Previews[0])})
+	log.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "default", Capabilities: &tenancy.Capabilities{NoRoot: true}}})
+	wantError(t, h.inherit(t.Context()), "")
+	changed := log.Store.Snapshot().Namespace(name)
+	wantError(t, h.inherit(t.Context()), "")
+	if again := log.Store.Snapshot().Namespace(name); !changed.Capabilities.NoRoot || again != changed {
+		t.Errorf("got %+v, and then %+v; want no_root, written once", changed, again)
 	}
 }
 

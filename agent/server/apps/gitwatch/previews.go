@@ -29,6 +29,8 @@ const (
 	linkLocal = "169.254.0.0/16"
 	// maxDismissed bounds the record of a repository with many branches.
 	maxDismissed = 1000
+	// metaRules is the meta key of a preview's namespace that has the ModifyIndex of the namespace whose rules it has.
+	metaRules = "steppe.preview.rules"
 )
 
 func (c *change) dropPreviews(drop func(position int, b *repos.Branch) bool) {
@@ -99,7 +101,7 @@ func previewNamespace(parent *tenancy.Namespace, s *repos.Source, b *repos.Branc
 	}
 	return &tenancy.Namespace{
 		Name: b.Namespace, Description: "A preview of " + s.App + ". It is deleted with its branch.", Closed: true,
-		Meta:  map[string]string{repos.MetaPreview: s.Key(), tenancy.PodSecurityEnforce: level},
+		Meta:  map[string]string{repos.MetaPreview: s.Key(), metaRules: fmt.Sprint(parent.ModifyIndex), tenancy.PodSecurityEnforce: level},
 		Quota: parent.Quota, Capabilities: &rules, NodePoolConfiguration: parent.NodePoolConfiguration, SchedulerConfiguration: &scheduling,
 	}
 }
@@ -128,6 +130,28 @@ func (h *Handlers) preparePreview(ctx context.Context, c *change, b *repos.Branc
 		}
 		if err == nil {
 			err = h.CopyDatabase(ctx, job, b.Namespace, c.App, restore)
+		}
+	}
+	return err
+}
+
+// inherit passes a change of a namespace on to the previews of its apps.
+func (h *Handlers) inherit(ctx context.Context) (err error) {
+	snap := h.Store.Snapshot()
+	for s := range snap.Sources(state.Range{}) {
+		parent := snap.Namespace(s.Namespace)
+		for _, b := range s.Previews {
+			now := snap.Namespace(b.Namespace)
+			if parent == nil || repos.OwnerOf(now) != s.Key() || now.Meta[metaRules] == fmt.Sprint(parent.ModifyIndex) {
+				continue
+			}
+			next := previewNamespace(parent, s, &b)
+			failure := h.propose(ctx, &fsm.UpsertNamespace{Namespace: next})
+			if model.CodeOf(failure) == model.CodeConflict { // a new quota without room for the preview must not hold the rules back
+				next.Quota = now.Quota
+				failure = h.propose(ctx, &fsm.UpsertNamespace{Namespace: next})
+			}
+			err = errors.Join(err, failure)
 		}
 	}
 	return err

@@ -47,7 +47,7 @@ func (t *Routes) findImage(ctx context.Context, r *msg.ImageInspectRequest) (*ms
 		loaded := &msg.Image{Digest: img.Digest, Names: []string{name}, Size: img.Size(), Ports: img.Ports, Volumes: img.Volumes, VolumesKnown: true}
 		return &msg.ImagesResponse{Images: []*msg.Image{loaded}}, nil
 	}
-	ask := &msg.ImageInspectRequest{Ref: r.Ref}
+	ask := &msg.ImageInspectRequest{Ref: r.Ref, NamespaceIndex: t.cfg.Store.Snapshot().NamespaceIndex(r.RequestNamespace())}
 	ask.Namespace = r.RequestNamespace()
 	answered := ""
 	for _, id := range nodes {

@@ -92,6 +92,7 @@ func (s *Streams) serve(ctx context.Context, stream *rpc.Stream[msg.EventBatch, 
 	if err != nil && soon.Err() == nil {
 		return err
 	}
+	f.began = s.cfg.Store.Snapshot().Index()
 	sub, gapless := s.cfg.Store.SubscribeFrom(req.Index, tables...)
 	defer sub.Close()
 	first := &msg.EventBatch{}
@@ -115,7 +116,7 @@ func (s *Streams) serve(ctx context.Context, stream *rpc.Stream[msg.EventBatch, 
 		if err != nil {
 			return err
 		}
-		if err := send(stream, rpc.PrincipalOf(ctx), f, changes); err != nil {
+		if err := send(stream, rpc.PrincipalOf(ctx), f, s.cfg.Store.Snapshot(), changes); err != nil {
 			return err
 		}
 		if len(changes) > 0 {
@@ -134,7 +135,7 @@ func (s *Streams) serve(ctx context.Context, stream *rpc.Stream[msg.EventBatch, 
 }
 
 // send sends the events that the subscriber wants and may read. A message holds events of one index only.
-func send(stream *rpc.Stream[msg.EventBatch, msg.EventStreamRequest], who *acl.Principal, f *filter, changes []state.Change) error {
+func send(stream *rpc.Stream[msg.EventBatch, msg.EventStreamRequest], who *acl.Principal, f *filter, snap *state.Snapshot, changes []state.Change) error {
 	var batch []model.Event
 	flush := func() error {
 		if len(batch) == 0 {
@@ -150,7 +151,7 @@ func send(stream *rpc.Stream[msg.EventBatch, msg.EventStreamRequest], who *acl.P
 	}
 	for i := range changes {
 		e, ok := of(&changes[i])
-		if !ok || !f.wants(&e) || !mayRead(who, &e) {
+		if !ok || !f.wants(&e) || !mayRead(who, &e) || !who.Management && f.isFormer(snap, &e) {
 			continue
 		}
 		if len(batch) == maxBatch || len(batch) > 0 && batch[0].Index != e.Index {
@@ -195,6 +196,13 @@ type filter struct {
 	namespace string // "" = all
 	topics    map[string][]string
 	noPayload bool
+	began     uint64 // the index at which it subscribed
+}
+
+// isFormer reports whether an event is from a deleted namespace, whose name may pass to another team. A subscriber still
+// sees the deletion itself.
+func (f *filter) isFormer(snap *state.Snapshot, e *model.Event) bool {
+	return e.Namespace != "" && e.Index < cmp.Or(snap.NamespaceIndex(e.Namespace), f.began+1)
 }
 
 func newFilter(req *msg.EventStreamRequest) (*filter, error) {

@@ -197,3 +197,21 @@ func TestResume(t *testing.T) {
 		t.Errorf("from the beginning: first %q", first)
 	}
 }
+
+func TestEventsOfDeletedNamespaceAreFormer(t *testing.T) {
+	log := memlog.New()
+	create := &fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "team"}}
+	latest := func() *model.Event { return &model.Event{Namespace: "team", Index: log.Store.Snapshot().Index()} }
+	log.Must(create)
+	old := latest()
+	f := &filter{began: old.Index}
+	log.Must(&fsm.DeleteNamespace{Name: "team"})
+	if snap := log.Store.Snapshot(); !f.isFormer(snap, old) || f.isFormer(snap, latest()) {
+		t.Error("after the deletion, only what happened since the subscription must show")
+	}
+	deletion := latest()
+	log.Must(create)
+	if snap := log.Store.Snapshot(); !f.isFormer(snap, deletion) || f.isFormer(snap, latest()) {
+		t.Error("only the events of the new namespace must show")
+	}
+}

@@ -180,7 +180,7 @@ func (d *deriver) setting(c *state.Change) {
 func (d *deriver) variable(before, after *model.SealedVariable) {
 	v := cmp.Or(after, before)
 	resealed := before != nil && after != nil && before.ModifyIndex == after.ModifyIndex
-	if resealed || strings.HasPrefix(v.Path, sets.Lists) || strings.HasPrefix(v.Path, "steppe/projects/") { // apply keeps these for itself
+	if resealed || sets.IsRecord(v.Path) {
 		return
 	}
 	e := timeline.Event{Kind: timeline.Variable, Namespace: v.Namespace}

@@ -211,7 +211,7 @@ func (p *Puller) PullDigest(ctx context.Context, nodeID string, a *model.Allocat
 	}
 	snap := p.cfg.Store.Snapshot()
 	r := &msg.PullAheadRequest{
-		NodeID: nodeID, Alloc: a, Job: a.Job, Task: t.Name, Digest: digest,
+		NodeID: nodeID, Alloc: a, Job: a.Job, Task: t.Name, Digest: digest, NamespaceIndex: snap.NamespaceIndex(a.Namespace),
 		Trust: imagestore.Trust(snap, a), MapsUsers: snap.Namespace(a.Namespace).MapsUsers(a.Job),
 	}
 	resp, err := msg.ClientPullAhead.Call(ctx, p.cfg.Node(nodeID), r)

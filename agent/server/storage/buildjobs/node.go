@@ -50,7 +50,8 @@ func (h *Handlers) begin(ctx context.Context, call *msg.BuildCall) (*msg.BuildSe
 	if err != nil {
 		return nil, err
 	}
-	out := &msg.BuildSetup{Build: b, Tenant: fmt.Sprint(b.Namespace, "/", snap.Namespace(b.Namespace).CreateIndex)}
+	index := snap.NamespaceIndex(b.Namespace)
+	out := &msg.BuildSetup{Build: b, Tenant: fmt.Sprint(b.Namespace, "/", index), NamespaceIndex: index}
 	if c := snap.ClusterMetadata(); c != nil { // a machine may move to another cluster with its cache
 		out.Tenant += "/" + c.ClusterID
 	}

@@ -150,7 +150,7 @@ func checkRoom(snap *state.Snapshot, ns *tenancy.Namespace, r *builds.Request) e
 func checkBytes(snap *state.Snapshot, ns *tenancy.Namespace) error {
 	var used, disks int64
 	counted := map[string]bool{}
-	for img := range seq.Filter(snap.Images(), func(img *images.Image) bool { return img.Namespace == ns.Name && !img.Removed }) {
+	for img := range seq.Filter(snap.Images(), func(img *images.Image) bool { return img.Namespace == ns.Name && !img.Removed && img.OrphanedAt == 0 }) {
 		for _, blob := range seq.Select(img.Blobs, func(b images.Blob) bool { return !counted[b.Digest] }) {
 			counted[blob.Digest] = true
 			used += blob.Size * int64(len(img.Holders))

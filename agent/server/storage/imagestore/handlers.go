@@ -145,6 +145,9 @@ func reach(who *acl.Principal, namespace string, onNodes, inNamespace acl.Capabi
 		if img.Namespace == "" {
 			return !img.Removed && denied == nil
 		}
+		if img.OrphanedAt != 0 && !who.Management {
+			return false
+		}
 		return !img.Removed && (img.Namespace == namespace || namespace == model.AllNamespaces) && who.May(acl.Namespace, img.Namespace, inNamespace)
 	}, nil
 }

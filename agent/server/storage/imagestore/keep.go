@@ -218,7 +218,7 @@ func (s *Store) replicate(ctx context.Context, snap *state.Snapshot, img *images
 func (s *Store) hold(ctx context.Context, img *images.Image, n *model.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, copyTimeout+time.Duration(img.Size()/slowestRate)*time.Second)
 	defer cancel()
-	offer := offerOf(img, n)
+	offer := s.offerOf(img, n)
 	offer.Hold = true
 	if err := s.send(ctx, s.cfg.Node(n.ID), offer, img, func(int64) {}); err != nil || slices.Contains(img.Holders, n.ID) {
 		return err

@@ -117,7 +117,7 @@ func (s *Store) take(ctx context.Context, r *msg.ImageCopyRequest, from rpc.Call
 	if img.Namespace != "" && len(img.PresentNames()) > 0 { // under its name, a built image is dropped when the next one comes
 		names = img.PresentNames()
 	}
-	offer := offerOf(img, n)
+	offer := s.offerOf(img, n)
 	offer.Hold = true
 	if offer.Names != nil {
 		offer.Names = seq.Select(offer.Names, func(name string) bool { return name == names[0] })

@@ -116,7 +116,8 @@ func Trust(snap *state.Snapshot, a *model.Allocation) *images.Trust {
 		return slices.ContainsFunc(refs, func(ref string) bool { return images.Matches(ref, name) })
 	}
 	for img := range snap.Images() {
-		if img.Namespace == a.Namespace && (named(img.Digest) || slices.ContainsFunc(img.Names, func(n images.Name) bool { return named(n.Ref) })) {
+		own := img.Namespace == a.Namespace && img.OrphanedAt == 0
+		if own && (named(img.Digest) || slices.ContainsFunc(img.Names, func(n images.Name) bool { return named(n.Ref) })) {
 			trust.Digests = append(trust.Digests, img.Digest)
 		}
 	}

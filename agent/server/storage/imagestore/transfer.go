@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash"
 	"io"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -135,19 +136,23 @@ func (s *Store) Deliver(ctx context.Context, nodeID, digest string) error {
 	if img == nil || img.Removed || !understands(n) {
 		return nil
 	}
-	return s.send(ctx, s.cfg.ReadyNode(nodeID), offerOf(img, n), img, func(int64) {})
+	return s.send(ctx, s.cfg.ReadyNode(nodeID), s.offerOf(img, n), img, func(int64) {})
 }
 
 // Lend brings an image with its blobs to a node that builds on it. The node's next survey finds the copy, which is then trimmed.
 func (s *Store) Lend(ctx context.Context, n *model.Node, img *images.Image) error {
-	offer := offerOf(img, n)
+	offer := s.offerOf(img, n)
 	offer.Hold = true
 	return s.send(ctx, s.cfg.ReadyNode(n.ID), offer, img, func(int64) {})
 }
 
-func offerOf(img *images.Image, n *model.Node) *msg.ImageOffer {
+func (s *Store) offerOf(img *images.Image, n *model.Node) *msg.ImageOffer {
 	if img.Namespace != "" { // a name on a node would count for all namespaces
-		return &msg.ImageOffer{NodeID: n.ID, Digest: img.Digest, Blobs: img.Blobs, Namespace: img.Namespace}
+		index := s.cfg.State.Snapshot().NamespaceIndex(img.Namespace)
+		if img.OrphanedAt != 0 {
+			index = math.MaxUint64 // nobody's
+		}
+		return &msg.ImageOffer{NodeID: n.ID, Digest: img.Digest, Blobs: img.Blobs, Namespace: img.Namespace, NamespaceIndex: index}
 	}
 	return &msg.ImageOffer{NodeID: n.ID, Digest: img.Digest, Names: img.PresentNames(), Blobs: img.Blobs}
 }
@@ -227,7 +232,7 @@ func (s *Store) fetch(ctx context.Context, st *rpc.Stream[msg.ImageFetchReport, 
 		}
 	}
 	progress(img.Size())
-	if err := s.send(ctx, s.cfg.ReadyNode(n.ID), offerOf(img, n), img, progress); err != nil {
+	if err := s.send(ctx, s.cfg.ReadyNode(n.ID), s.offerOf(img, n), img, progress); err != nil {
 		return model.Errorf(model.CodeUnavailable, "%v", err)
 	}
 	return nil
