@@ -96,7 +96,8 @@ func (r *Remote) Fetch(ctx context.Context, c Checkout) (commit Commit, err erro
 
 func (f *fetch) download(s *session, commit string) error {
 	var request bytes.Buffer
-	_ = pktline.NewEncoder(&request).EncodeString("want "+commit+" side-band-64k shallow no-progress\n", "deepen 1\n", pktline.FlushString, "done\n")
+	want := "want " + commit + s.acks + " side-band-64k shallow no-progress\n"
+	_ = pktline.NewEncoder(&request).EncodeString(want, "deepen 1\n", pktline.FlushString, "done\n")
 	answer, err := s.ask(request.Bytes())
 	if err != nil {
 		return err

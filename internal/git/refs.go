@@ -28,6 +28,8 @@ type Refs struct {
 	// Heads maps their names to their commits.
 	Heads   map[string]string
 	Default string
+	// acks is the way of acknowledging commits that the server offers, if any. Azure's refuses a client that takes none.
+	acks string
 }
 
 // Head returns a branch's commit.
@@ -71,6 +73,11 @@ func readRefs(from io.Reader) (*Refs, error) {
 		line, capabilities, _ := strings.Cut(strings.TrimSuffix(string(lines.Bytes()), "\n"), "\x00")
 		if _, rest, found := strings.Cut(capabilities, "symref=HEAD:refs/heads/"); found {
 			refs.Default, _, _ = strings.Cut(rest, " ")
+		}
+		for _, acks := range []string{" multi_ack", " multi_ack_detailed"} {
+			if strings.Contains(" "+capabilities+" ", acks+" ") {
+				refs.acks = acks
+			}
 		}
 		switch commit, name, isBranch := strings.Cut(line, " refs/heads/"); {
 		case line == "":

@@ -35,7 +35,7 @@ var ErrRefused = errors.New("the server refuses access")
 
 var (
 	shortForm = lazy.Regexp(`^([\w.-]+)@([\w.-]+):(.+)$`)
-	pathForm  = lazy.Regexp(`^[\w/~][\w/~.+@ -]*$`)
+	pathForm  = lazy.Regexp(`^[\w/~][\w/~.+@% -]*$`)
 )
 
 // IsAddress reports whether a text is meant as the address of a repository, rather than as a local path.
