@@ -2,7 +2,9 @@ package build
 
 import (
 	"context"
+	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/command/base"
@@ -57,6 +59,11 @@ func find(ctx context.Context, o *base.IO, name string) (*builds.Build, error) {
 		return nil, err
 	}
 	b := seq.Find(slices.Values(all), func(b *builds.Build) bool { return b.ID == name || images.Canonical(b.Name) == images.Canonical(name) })
+	if b == nil { // steppe deploy builds localhost/APP
+		b = seq.Find(slices.Values(all), func(b *builds.Build) bool {
+			return slices.Contains([]string{images.Repository(name), "localhost/" + name}, images.Repository(b.Name)) && !strings.Contains(path.Base(name), ":")
+		})
+	}
 	if b == nil {
 		return nil, model.Errorf(model.CodeNotFound, "there is no build %q: see steppe build list", name)
 	}

@@ -28,7 +28,7 @@ const (
 var (
 	processLine   = lazy.Regexp(`^([\w-]+)\s*:\s*(\S.*)$`)
 	versionNumber = lazy.Regexp(`\d+(\.\d+){0,2}`)
-	compound      = lazy.Regexp(`[;&|(]|^\w+=|^exec `)
+	compound      = lazy.Regexp(`[;&|(]|^\w+=|^(exec|exit|eval|cd|command|export|\.|:)( |$)`)
 	nodeCommand   = lazy.Regexp(`^(node|npm|npx|yarn|pnpm|bun) `)
 )
 

@@ -67,3 +67,11 @@ func TestTag(t *testing.T) {
 		}
 	}
 }
+
+func TestBuiltinsStayInTheShell(t *testing.T) {
+	for command, want := range map[string]string{"exit 0": "exit 0", ". ./run": ". ./run", "./run": "exec ./run", "exiter": "exec exiter"} {
+		if got := WithExec(command); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -14,9 +14,16 @@ import (
 	"github.com/moby/buildkit/frontend/dockerfile/instructions"
 	"github.com/moby/buildkit/frontend/dockerfile/parser"
 	"github.com/moby/buildkit/frontend/dockerfile/shell"
+
+	"github.com/steppe-project/steppe/internal/lazy"
 )
 
 const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
+var (
+	replacement       = lazy.Regexp(`\$\{\w+//`)
+	nestedReplacement = lazy.Regexp(`\$\{\w+//[^}]*\$\{\w+//`)
+)
 
 type planner struct {
 	*file
@@ -26,6 +33,9 @@ type planner struct {
 	planned  map[int]*scope // by the index in the file; nil while the stage is being planned
 	images   map[string]*scope
 	expanded int // bytes
+	// factors are the lengths of the word that is being expanded and of its variables. replacements counts its ${A//a/b}.
+	factors      []int
+	replacements int
 }
 
 // scope is the state of a stage between two instructions.
@@ -35,6 +45,8 @@ type scope struct {
 	index  int // in the plan
 	image  v1.ConfigFile
 	values map[string]string // of ARG
+	// hiding has the names whose ARG came after their ENV. As in BuildKit, the later one counts, though not in the image.
+	hiding map[string]bool
 	ownCmd bool
 	line   int
 	text   string
@@ -101,7 +113,7 @@ func (p *planner) planStage(i int) (*scope, error) {
 	if s.envIndex("PATH") < 0 {
 		s.setEnv("PATH", defaultPath)
 	}
-	s.values = maps.Clone(base.values)
+	s.values, s.hiding = maps.Clone(base.values), maps.Clone(base.hiding)
 	for _, trigger := range base.image.Config.OnBuild {
 		if err := s.trigger(trigger); err != nil {
 			return nil, p.at(line, fmt.Errorf("ONBUILD %.100s: %w", trigger, err))
@@ -217,6 +229,7 @@ func (s *scope) declare(c *instructions.ArgCommand) (err error) {
 		}
 		if ok {
 			put(&s.values, arg.Key, value)
+			put(&s.hiding, arg.Key, true)
 		}
 	}
 	return nil
@@ -227,6 +240,7 @@ func (s *scope) envIndex(name string) int {
 }
 
 func (s *scope) setEnv(name, value string) {
+	delete(s.hiding, name)
 	if i := s.envIndex(name); i >= 0 {
 		s.image.Config.Env[i] = name + "=" + value
 	} else {
@@ -234,13 +248,14 @@ func (s *scope) setEnv(name, value string) {
 	}
 }
 
-// Get implements shell.EnvGetter. ENV takes precedence over ARG.
+// Get implements shell.EnvGetter.
 func (s *scope) Get(name string) (string, bool) {
 	value, ok := s.values[name]
-	if i := s.envIndex(name); i >= 0 {
+	if i := s.envIndex(name); i >= 0 && !s.hiding[name] {
 		value, ok = s.image.Config.Env[i][len(name)+1:], true
 	}
-	if s.spend(len(value)) != nil {
+	s.factors = append(s.factors, len(value))
+	if s.spend(len(value)+s.overflow()) != nil {
 		return "", ok // the caller of the lexer reports it
 	}
 	return value, ok
@@ -257,12 +272,42 @@ func (p *planner) spend(bytes int) error {
 	return nil
 }
 
+// overflow returns a size beyond the limit if the replacements of a word could reach that, and otherwise 0. Each may put one
+// value in place of every character of another, and the lexer does that before its result can be measured.
+func (p *planner) overflow() int {
+	if p.replacements == 0 {
+		return 0
+	}
+	slices.SortFunc(p.factors, func(a, b int) int { return b - a })
+	p.factors = p.factors[:min(len(p.factors), p.replacements+1)]
+	size := 1
+	for _, factor := range p.factors {
+		if size *= max(factor, 1); size > maxExpanded {
+			return maxExpanded + 1
+		}
+	}
+	return 0
+}
+
+// begin notes the text that is expanded next. Only replacements within one another multiply.
+func (p *planner) begin(text string) {
+	p.factors, p.replacements = []int{len(text)}, 0
+	if replacement().MatchString(text) {
+		p.replacements = 1
+	}
+	if nestedReplacement().MatchString(text) {
+		p.replacements = len(replacement().FindAllStringIndex(text, -1))
+	}
+}
+
 func (s *scope) expand(word string) (string, error) {
+	s.begin(word)
 	word, _, err := shell.NewLex(s.escape).ProcessWord(word, s)
 	return word, cmp.Or(s.spend(0), err)
 }
 
 func (s *scope) expandHeredoc(text string) (string, error) {
+	s.begin(text)
 	lexer := shell.NewLex('\\')
 	lexer.SkipProcessQuotes = true
 	text, _, err := lexer.ProcessWord(text, s)

@@ -42,8 +42,10 @@ func (s *scope) run(c *instructions.RunCommand) error {
 	}
 	r := &Run{Env: slices.Clone(s.image.Config.Env), Dir: s.absolute("."), User: s.image.Config.User, NoNetwork: network == instructions.NetworkNone}
 	for _, name := range slices.Sorted(maps.Keys(s.values)) {
-		if s.envIndex(name) < 0 {
+		if i := s.envIndex(name); i < 0 {
 			r.Env = append(r.Env, name+"="+s.values[name])
+		} else if s.hiding[name] {
+			r.Env[i] = name + "=" + s.values[name]
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.options.Args)) {

@@ -2,6 +2,7 @@ package remote
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"sync"
@@ -25,9 +26,11 @@ type follower struct {
 	build  *builds.Build
 	say    func(format string, args ...any)
 	log    io.Writer
+	// unread says why the log is incomplete.
+	unread error
 }
 
-// Follow copies a build's log until the build has ended, and returns an error unless it is then complete. It cancels nothing.
+// Follow copies a build's log until the build has ended, and returns an error unless both are complete. It cancels nothing.
 func Follow(ctx context.Context, c *api.Client, b *builds.Build, say func(format string, args ...any), log io.Writer) (*builds.Build, error) {
 	f := &follower{client: c.WithNamespace(b.Namespace), build: b, say: say, log: log}
 	err := f.await(ctx, placed)
@@ -37,7 +40,7 @@ func Follow(ctx context.Context, c *api.Client, b *builds.Build, say func(format
 	if err != nil {
 		return f.build, err
 	}
-	return f.build, f.outcome()
+	return f.build, errors.Join(f.outcome(), f.unread)
 }
 
 func placed(b *builds.Build) bool { return b.Status != builds.Pending }
@@ -90,10 +93,19 @@ func (f *follower) follow(ctx context.Context) error {
 	}
 	// The log is complete before the build is, so the task's end need not be awaited.
 	output.Follow = false
-	if err := CopyLog(ctx, f.client, allocID, output, f.log); err != nil {
-		f.say("The build's log cannot be read: %v", err)
-	}
+	f.unread = Unread(CopyLog(ctx, f.client, allocID, output, f.log))
 	return nil
+}
+
+// Unread explains an error of CopyLog, which may be nil.
+func Unread(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case model.CodeOf(err) == model.CodeNotFound:
+		return errors.New("the log is no longer kept")
+	}
+	return fmt.Errorf("the log cannot be read: %w", err)
 }
 
 // CopyLog copies a task's output, and moves the request's cursor past it.

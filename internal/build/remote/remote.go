@@ -117,6 +117,9 @@ func (p *Project) Build(ctx context.Context, c *api.Client, o Options) (*builds.
 		}
 		return f.build, err
 	}
+	if f.unread != nil {
+		o.Say("Warning: %v", f.unread)
+	}
 	return f.build, f.outcome()
 }
 

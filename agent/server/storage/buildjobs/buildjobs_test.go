@@ -2,6 +2,7 @@ package buildjobs
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/model/builds"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -115,5 +117,14 @@ func TestImagesAreBoundedInBytes(t *testing.T) {
 		if err := checkBytes(log.Store.Snapshot(), &tenancy.Namespace{Name: "team"}); (err != nil) != full {
 			t.Errorf("with %d images: got %v, want a refusal: %t", i+1, err, full)
 		}
+	}
+}
+
+func TestFloatingAddressCountsAsAMachine(t *testing.T) {
+	log, _ := withBuild()
+	log.Must(&fsm.FeatureLevel{Level: feature.Newest})
+	log.Must(&fsm.IngressSettings{Settings: routing.Settings{FloatingAddress: new("192.0.2.9")}})
+	if got := machinesOf(log.Store.Snapshot()); !slices.Contains(got, "192.0.2.9") {
+		t.Errorf("a build is kept only from %v", got)
 	}
 }

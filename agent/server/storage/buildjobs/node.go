@@ -61,22 +61,28 @@ func (h *Handlers) begin(ctx context.Context, call *msg.BuildCall) (*msg.BuildSe
 	if mesh := snap.MeshConfig(); mesh != nil {
 		out.Ranges = append(out.Ranges, mesh.Range)
 	}
+	out.Machines = machinesOf(snap)
+	return out, nil
+}
+
+// machinesOf returns the addresses of the cluster's machines. It may have empty ones.
+func machinesOf(snap *state.Snapshot) []string {
+	addresses := []string{snap.IngressSettings().Floating()}
 	for n := range snap.Nodes(state.Range{}) {
 		host, _, _ := net.SplitHostPort(n.HTTPAddr)
-		out.Machines = append(out.Machines, host, n.Attributes[model.AttrAddress])
+		addresses = append(addresses, host, n.Attributes[model.AttrAddress])
 		if n.NodeResources == nil {
 			continue
 		}
 		for _, network := range n.NodeResources.NodeNetworks {
-			out.Machines = append(out.Machines, seq.Map(network.Addresses, func(a model.NodeNetworkAddress) string { return a.Address })...)
+			addresses = append(addresses, seq.Map(network.Addresses, func(a model.NodeNetworkAddress) string { return a.Address })...)
 		}
 	}
 	for peer := range snap.MeshPeers() {
-		out.Machines = append(out.Machines, peer.Address)
+		addresses = append(addresses, peer.Address)
 	}
-	slices.Sort(out.Machines)
-	out.Machines = slices.Compact(out.Machines)
-	return out, nil
+	slices.Sort(addresses)
+	return slices.Compact(addresses)
 }
 
 func (h *Handlers) base(ctx context.Context, r *msg.BuildBaseRequest) (*msg.BuildBaseResponse, error) {
