@@ -184,6 +184,9 @@ async function addDatabaseAndCron() {
   await submit(page, 'Add', { Command: 'echo "good night"' });
   await see(page, 'echo good night');
   assert.deepEqual((await api('/v1/app/blog')).Crons[0].Command, ['echo', 'good night']);
+  await press(page, 'Schedule a command');
+  await submit(page, 'Add', { Command: 'echo $MODE && exit 3' });
+  await see(page, '/bin/sh -c echo $MODE && exit 3');
 }
 
 async function changeAProject() {

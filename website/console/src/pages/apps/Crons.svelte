@@ -16,8 +16,10 @@
     form = { command: '', schedule: '0 3 * * *', service: mainOf(services)?.Name ?? '' };
   }
 
+  // Some images have no shell, so only a command that needs one gets it.
+  const commandOf = (text: string) => (/[|&;<>$`*?~(]|^\s*\w+=/.test(text) ? ['/bin/sh', '-c', text] : wordsOf(text));
   const add = () =>
-    change(app, { Service: form.service, AddCron: { Schedule: form.schedule.trim(), Command: wordsOf(form.command) } });
+    change(app, { Service: form.service, AddCron: { Schedule: form.schedule.trim(), Command: commandOf(form.command) } });
 </script>
 
 <Card title="Scheduled commands" flush>

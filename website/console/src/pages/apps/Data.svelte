@@ -14,12 +14,13 @@
   import BackupAge from '../volumes/BackupAge.svelte';
   import { hostVolumes, pageOf } from '../volumes/volume';
   import ServiceChoice from './ServiceChoice.svelte';
-  import { mayChange, reported, type Shown } from './app';
+  import { choicesOf, mayChange, reported, type Shown } from './app';
 
   let { app, services }: Shown = $props();
   let form = $state({ engine: '', name: '', existing: '', service: '' });
   const engines = { postgres: 'PostgreSQL', mariadb: 'MariaDB', valkey: 'Valkey (like Redis)' };
   const volumes = hostVolumes();
+  const choices = $derived(choicesOf({ app, services }));
   const scope = $derived({ namespace: app.Namespace });
   const databases = query<{ Name: string }[]>(() => mayChange(app) && url('/v1/databases', scope));
   const others = $derived(
@@ -40,7 +41,7 @@
   }
 
   function reset(): void {
-    form = { engine: 'postgres', name: '', existing: '', service: services.length > 1 ? '' : (services[0]?.Name ?? '') };
+    form = { engine: 'postgres', name: '', existing: '', service: choices.length > 1 ? '' : (choices[0]?.Name ?? '') };
   }
 
   async function add(): Promise<string> {
@@ -87,7 +88,7 @@
           </Field>
           <Field label="Name"><input placeholder="After the application" spellcheck="false" bind:value={form.name} /></Field>
         {/if}
-        <ServiceChoice {services} shared bind:value={form.service} />
+        <ServiceChoice services={choices} shared bind:value={form.service} />
       </Action>
     {/if}
   {/snippet}

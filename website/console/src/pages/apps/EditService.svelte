@@ -27,7 +27,8 @@
     const values = { ...form, Image: form.Image?.trim(), ReleaseCommand: form.ReleaseCommand?.trim() };
     const emptied = edited.filter((field) => (values[field] ?? '') === '');
     const set = edited.filter((field) => !emptied.includes(field)).map((field) => [field, values[field]]);
-    return change(app, { ...Object.fromEntries(set), Service: before?.Name, Unset: emptied.map((field) => settings[field]) });
+    const name = before?.Main ? undefined : before?.Name; // the main service's new image also goes to its workers
+    return change(app, { ...Object.fromEntries(set), Service: name, Unset: emptied.map((field) => settings[field]) });
   }
 </script>
 

@@ -8,7 +8,7 @@
   import Status from '../../ui/Status.svelte';
   import Table from '../../ui/Table.svelte';
   import SetVariable from './SetVariable.svelte';
-  import { change, mayChange, sources, type Shown } from './app';
+  import { change, choicesOf, mayChange, sources, type Shown } from './app';
 
   type Row = EnvVariable & { service: Service };
 
@@ -46,8 +46,8 @@
 <Card title="Variables" flush>
   {#snippet actions()}
     {#if mayChange(app)}
-      <SetVariable {app} {services} secret />
-      <SetVariable {app} {services} secret={false} />
+      <SetVariable {app} services={choicesOf({ app, services })} secret />
+      <SetVariable {app} services={choicesOf({ app, services })} secret={false} />
     {/if}
   {/snippet}
   <Table

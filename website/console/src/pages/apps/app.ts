@@ -41,3 +41,6 @@ export async function change(app: AppName, body: Change): Promise<string> {
 }
 
 export const mainOf = (services: Service[]) => services.find((service) => service.Main) ?? services[0];
+
+/** choicesOf widens the page of the main service to the whole application, so that its workers get a new variable too. */
+export const choicesOf = ({ app, services }: Shown) => (services.some(({ Main }) => Main) ? (app.Services ?? []) : services);

@@ -23,6 +23,7 @@
   let progress = $state('');
 
   const may = (...capabilities: string[]) => session.may(job.Namespace, ...capabilities);
+  const fullName = $derived(job.Namespace === 'default' ? job.ID : `${job.ID} in ${job.Namespace}`);
   const editor = $derived(links.run({ edit: job.ID, namespace: job.Namespace }));
   const hasEnded = $derived(job.Stop || ['complete', 'failed'].includes(row.Standing.Word));
   const hasInstances = $derived(!hasEnded && !isTemplate(row));
@@ -86,7 +87,7 @@
   <Scale {job} />
 {/if}
 {#if ((hasInstances && running.length > 0) || progress) && may('alloc-lifecycle')}
-  <Action label="Restart" opens="restart" icon={RotateCw} title="Restart {job.ID}?" run={restartAll}>
+  <Action label="Restart" opens="restart" icon={RotateCw} title="Restart {fullName}?" run={restartAll}>
     <p>
       Its running instances restart on their nodes, one after the other. If one does not come back, the rest are left alone. Keep
       this tab open until it is done.
@@ -100,14 +101,14 @@
   <Button label="Edit" icon={Pencil} href={editor} />
 {/if}
 {#if !job.Stop && row.Standing.Word !== 'complete' && may('submit-job', 'deregister-job')}
-  <Action label="Stop" opens="stop" icon={Square} kind="danger" title="Stop {job.ID}?" run={stop}>
+  <Action label="Stop" opens="stop" icon={Square} kind="danger" title="Stop {fullName}?" run={stop}>
     <p>
       {isTemplate(row) ? 'It launches nothing more.' : 'All of its instances end.'} Its versions and volumes stay, and you can start
       it again.
     </p>
   </Action>
 {:else if hasEnded && may('submit-job', 'purge-job')}
-  <Action label="Delete" opens="delete" icon={Trash2} kind="danger" title="Delete {job.ID}?" run={purge}>
+  <Action label="Delete" opens="delete" icon={Trash2} kind="danger" title="Delete {fullName}?" run={purge}>
     <p>
       {#if job.ParentID}This launch is forgotten.{:else}The job and its versions go to the trash, from which you can bring them
         back.{/if} Its volumes stay.

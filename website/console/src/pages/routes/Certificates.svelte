@@ -59,12 +59,13 @@
 
 {#if hosts.length > 0}
   <Card title="Certificates" flush>
-    {#snippet actions()}<a
-        class="small"
-        href={session.mayOn('Operator', 'write') ? '/ui/routes?do=certificates' : links.manual('https')}
-      >
-        Get trusted ones
-      </a>{/snippet}
+    {#snippet actions()}
+      {#if hosts.some((route) => route.Certificate?.Source === 'cluster')}
+        <a class="small" href={session.mayOn('Operator', 'write') ? '/ui/routes?do=certificates' : links.manual('https')}>
+          Get trusted ones
+        </a>
+      {/if}
+    {/snippet}
     <Table
       label="Certificates"
       rows={hosts}
