@@ -138,24 +138,30 @@ func (x *tx) dropUnusedReleases(namespace, app string, derived bool) {
 	if len(history) == 0 || seq.Any(x.JobsIn(namespace), belongs) {
 		return
 	}
-	deleteAll(x.Txn, slices.Values(x.TrashedReleases(namespace, app)))
 	x.moveReleases(history, x.index)
 	x.settleTrashedReleases(namespace, app, nil)
 }
 
 // settleTrashedReleases brings back a deleted app's releases if the item that has left the trash, which may be nil, was undone.
-// Otherwise it erases them with the last of the app's jobs.
+// Otherwise it erases them with the last of the app's jobs. Each deleted app of the name has its own releases.
 func (x *tx) settleTrashedReleases(namespace, app string, left *trash.Item) {
-	history := x.TrashedReleases(namespace, app)
-	belongs := func(item *trash.Item) bool { // a later app of the name may be another team's
-		return item != nil && len(item.Jobs) > 0 && apps.NameOf(item.Jobs[0].Job) == app && item.Index <= history[0].Deleted
-	}
-	switch {
-	case len(history) == 0:
-	case belongs(left) && cmp.Or(x.Job(namespace, left.Name), &model.Job{}).CreateIndex == x.index && len(x.Releases(namespace, app)) == 0:
-		x.moveReleases(history, 0)
-	case !seq.Any(x.Trash(namespace), belongs):
-		deleteAll(x.Txn, slices.Values(history))
+	undone := left != nil && cmp.Or(x.Job(namespace, left.Name), &model.Job{}).CreateIndex == x.index
+	var earlier uint64 // when the app before this one was deleted
+	for rest := x.TrashedReleases(namespace, app); len(rest) > 0; {
+		deleted := rest[0].Deleted
+		history := seq.Select(rest, func(r *apps.Record) bool { return r.Deleted == deleted })
+		belongs := func(item *trash.Item) bool { // a later app of the name may be another team's
+			return len(item.Jobs) > 0 && apps.NameOf(item.Jobs[0].Job) == app && earlier < item.Index && item.Index <= deleted
+		}
+		present := x.Releases(namespace, app)
+		switch {
+		case undone && belongs(left) && !slices.ContainsFunc(present, func(r *apps.Record) bool { return r.WasLive() || r.Status.Active() }):
+			deleteAll(x.Txn, slices.Values(present)) // these are failed attempts to make the app anew
+			x.moveReleases(history, 0)
+		case !seq.Any(x.Trash(namespace), belongs):
+			deleteAll(x.Txn, slices.Values(history))
+		}
+		earlier, rest = deleted, rest[len(history):]
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
 )
 
@@ -61,6 +62,9 @@ func (c *RevertJob) apply(x *tx) (result, error) {
 	}
 	if c.KeepCounts {
 		to = withCountsOf(to, now)
+	}
+	if x.FeatureLevel() >= feature.Apps {
+		to = apps.WithAttachments(to, now)
 	}
 	if err := model.CheckJobUpdate(now, to); err != nil {
 		return nil, err

@@ -18,6 +18,8 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/mesh"
+	"github.com/steppe-project/steppe/model/routing"
 )
 
 const secretPath = "nomad/jobs/web"
@@ -286,6 +288,19 @@ func TestFailedMigrationChangesNothing(t *testing.T) {
 	s.wantText(err, "has never been live")
 }
 
+// addData makes the volume data, whose backups fail.
+func (s *shop) addData() {
+	volume := model.HostVolume{ID: "v", Namespace: model.DefaultNamespace, Name: "data",
+		NodeID: s.node.ID, PluginID: model.VolumePlugin, State: model.VolumeReady}
+	config := backup.Config{Destination: backup.Destination{Address: s.t.TempDir()}, Sealed: "unreadable", Saving: backup.Activity{Next: 1 << 62}}
+	s.must(s.host.Propose(s.t.Context(), proposal.Of(&fsm.PutVolume{Volume: volume}), proposal.Of(&fsm.PutBackupConfig{Config: config})))
+}
+
+func withData(j *model.Job) *model.Job {
+	j.TaskGroups[0].Volumes = map[string]*model.VolumeRequest{"data": {Name: "data", Type: model.VolumeTypeHost, Source: "data"}}
+	return j
+}
+
 func TestFailedBackupStopsTheRelease(t *testing.T) {
 	s := newShop(t, 3)
 	s.await(s.begin(deploy("one", web("a"))), apps.Live)
@@ -294,12 +309,9 @@ func TestFailedBackupStopsTheRelease(t *testing.T) {
 		config.RestoreHold = on
 		return proposal.Of(&fsm.SchedulerConfig{Config: &config})
 	}
-	volume := model.HostVolume{ID: "v", Namespace: model.DefaultNamespace, Name: "data",
-		NodeID: s.node.ID, PluginID: model.VolumePlugin, State: model.VolumeReady}
-	config := backup.Config{Destination: backup.Destination{Address: t.TempDir()}, Sealed: "unreadable", Saving: backup.Activity{Next: 1 << 62}}
-	s.must(s.host.Propose(t.Context(), hold(true), proposal.Of(&fsm.PutVolume{Volume: volume}), proposal.Of(&fsm.PutBackupConfig{Config: config})))
-	site := web("b")
-	site.TaskGroups[0].Volumes = map[string]*model.VolumeRequest{"data": {Name: "data", Type: model.VolumeTypeHost, Source: "data"}}
+	s.must(s.host.Propose(t.Context(), hold(true)))
+	s.addData()
+	site := withData(web("b"))
 	private := site.Copy()
 	private.TaskGroups[0].Volumes["data"].PerAlloc = true
 	_, err := msg.ObjectsWrite.Call(t.Context(), s.call, withCommand(deploy("two", private)))
@@ -416,4 +428,110 @@ func TestEachRollbackGoesFurtherBack(t *testing.T) {
 	back("a")
 	_, err := s.rollBack(0)
 	s.wantText(err, "no earlier release")
+}
+
+func TestFirstReleaseBacksUpAnEarlierDatabase(t *testing.T) {
+	s := newShop(t, 1)
+	s.addData()
+	db, site := withData(worker("db", "a")), web("a")
+	db.Meta = nil
+	s.register(db)
+	apps.Units(site)[0].SetSecret("DATABASE_URL", "db")
+	s.wantText(s.await(s.begin(withCommand(deploy("one", site))), apps.Failed).Failure, "the backup of volume data failed")
+	s.want("the runs of the command", len(s.allocs("web-release")), 0)
+}
+
+func TestRollbackDropsAVolumeOnlyByNumber(t *testing.T) {
+	s := newShop(t, 1)
+	s.addData()
+	s.await(s.begin(deploy("one", web("a"))), apps.Live)
+	idle := withData(web("b"))
+	idle.TaskGroups[0].Count = 0
+	s.await(s.begin(deploy("one", idle)), apps.Live)
+	_, err := s.rollBack(0)
+	s.wantText(err, "does not mount the volume data in v1")
+	s.must(s.rollBack(1))
+}
+
+func TestDomainDoesNotGetAroundTags(t *testing.T) {
+	s := newShop(t, 1)
+	s.must(s.host.Propose(t.Context(), proposal.Of(&fsm.IngressSettings{Settings: routing.Settings{Tags: true}})))
+	open := []string{"traefik.enable=true", "traefik.http.routers.web.rule=Host(`shop.test`)"}
+	guard := []string{"traefik.http.routers.web.middlewares=office", "traefik.http.middlewares.office.ipallowlist.sourcerange=10.0.0.0/8"}
+	for want, tags := range map[string][]string{"would end with": open, "would get around": slices.Concat(open, guard)} {
+		site := web("a")
+		service := site.TaskGroups[0].Services[0]
+		service.Routes, service.Tags = nil, tags
+		s.must(nil, apps.Units(site)[0].AddDomain("new.test", 0))
+		_, err := msg.ObjectsWrite.Call(t.Context(), s.call, deploy("one", site))
+		s.wantText(err, want)
+	}
+}
+
+func TestOversizedChangesAreRefused(t *testing.T) {
+	s := newShop(t, 1)
+	s.await(s.begin(deploy("one", web("a"))), apps.Live)
+	values := map[string]string{}
+	for i := range 20 {
+		values[fmt.Sprint("A", i)] = strings.Repeat("x", apps.MaxValueBytes)
+	}
+	for want, change := range map[string]apps.Change{
+		"512 bytes":      {RemoveCron: strings.Repeat("x", 513)},
+		"1 MiB together": {Env: values},
+		"1000 words":     {AddCron: &apps.Cron{Schedule: "@daily", Command: slices.Repeat([]string{"a"}, 1001)}},
+		"1000 bytes":     {AddCron: &apps.Cron{Schedule: strings.Repeat("1,", 500) + "1 * * * *", Command: []string{"a"}}},
+	} {
+		_, err := msg.AppChange.Call(t.Context(), s.call, &msg.AppChangeRequest{Name: "shop", Change: change})
+		s.wantText(err, want)
+	}
+}
+
+func TestRollbackDropsADatabaseURLOnlyByNumber(t *testing.T) {
+	s := newShop(t, 1)
+	attached, outside := web("a"), web("b")
+	apps.Units(attached)[0].SetSecret("DATABASE_URL", "db")
+	apps.Units(outside)[0].SetEnv("DATABASE_URL", "postgres://elsewhere")
+	s.await(s.begin(deploy("one", attached)), apps.Live)
+	s.await(s.begin(deploy("one", outside)), apps.Live)
+	_, err := s.rollBack(0)
+	s.wantText(err, "web would have no DATABASE_URL")
+}
+
+func TestRevertedDatabaseAdmitsItsPresentApps(t *testing.T) {
+	s := newShop(t, 1)
+	network := s.store.Snapshot().MeshConfig().OrDefault()
+	network.Mode = mesh.On
+	s.must(s.host.Propose(t.Context(), proposal.Of(&fsm.SetMesh{Config: network})))
+	for _, app := range []string{"detached", "attached"} {
+		db := worker("db", app)
+		db.Meta = map[string]string{apps.MetaDatabase: "postgres"}
+		db.TaskGroups[0].NetworkPolicy = &model.NetworkPolicy{Inbound: &model.NetworkRules{Allow: []*model.NetworkRule{{Job: app}}}}
+		s.register(db)
+	}
+	s.must(msg.JobRevert.Call(t.Context(), s.call, &msg.JobRevertRequest{JobID: "db"}))
+	s.want("the code", codeOf(s.job("db")), "detached")
+	s.want("the app that it admits", s.job("db").TaskGroups[0].NetworkPolicy.Inbound.Allow[0].Job, "attached")
+}
+
+func TestReleasesOutliveALaterAppOfTheirName(t *testing.T) {
+	s := newShop(t, 1)
+	purge := func() uint64 {
+		s.must(msg.JobDeregister.Call(t.Context(), s.call, &msg.JobDeregisterRequest{JobID: "web", Purge: true}))
+		var newest uint64
+		for item := range s.store.Snapshot().Trash(model.DefaultNamespace) {
+			newest = max(newest, item.Index)
+		}
+		return newest
+	}
+	s.await(s.begin(deploy("one", web("a"))), apps.Live)
+	s.await(s.begin(deploy("one", web("b"))), apps.Live)
+	first := purge()
+	s.await(s.begin(deploy("one", web("c"))), apps.Live)
+	purge()
+	s.fate["web-release d"] = "crash"
+	s.await(s.begin(withCommand(deploy("one", web("d")))), apps.Failed)
+
+	s.must(msg.TrashUndo.Call(t.Context(), s.call, &msg.TrashRequest{Noun: "job", Name: "web", Index: first}))
+	s.want("the code of v1", codeOf(s.await(1, apps.Replaced).Job("web")), "a")
+	s.want("the releases of the later app", len(s.store.Snapshot().TrashedReleases(model.DefaultNamespace, "shop")), 1)
 }

@@ -116,7 +116,7 @@ func (a *attaching) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	o.Result("Databases", out.Database)
 	if out.Release == nil {
-		o.Say("The app's variables need no change. The database's policy matches them.")
+		o.Say("The app's variables need no change. The database's policy now matches them.")
 	}
 	err = follow.Change(ctx, o, &out.Result, a.noWait)
 	if err != nil && a.request.Detach {

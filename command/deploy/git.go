@@ -3,6 +3,7 @@ package deploy
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"strings"
@@ -94,7 +95,9 @@ func sourceLogs(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
-	return followCommit(ctx, o, s, append(args, "")[1], o.Out)
+	var unread error
+	err = followCommit(ctx, o, s, append(args, "")[1], o.Out, func(err error) { unread = err })
+	return errors.Join(err, unread)
 }
 
 type syncer struct{ detach, json bool }
@@ -111,7 +114,7 @@ func (c *syncer) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	if !c.detach {
-		err = followCommit(ctx, o, s, branch, o.Err)
+		err = followCommit(ctx, o, s, branch, o.Err, warner(o))
 	}
 	return printURLs(o, c.json, s, s.Branch(branch), err)
 }

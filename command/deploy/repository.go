@@ -133,7 +133,7 @@ func (d *deployer) connect(ctx context.Context, o *base.IO) error {
 		o.Say("The server's host key is now pinned: %s\nAdd this read-only key to the repository:\n  %s", s.HostKey, s.DeployKey)
 		err = fmt.Errorf("%s. Once it has the key, run this command again", s.Problem)
 	} else if !d.detach {
-		err = followCommit(ctx, o, s, "", o.Err)
+		err = followCommit(ctx, o, s, "", o.Err, warner(o))
 	}
 	return printURLs(o, d.json, out, &s.Main, err)
 }
@@ -151,8 +151,13 @@ func printURLs(o *base.IO, asJSON bool, all any, b *repos.Branch, failure error)
 	return failure
 }
 
-// followCommit copies the log of a branch's commit until that is deployed or has failed, and keeps *s up to date.
-func followCommit(ctx context.Context, o *base.IO, s *repos.Source, branch string, log io.Writer) error {
+func warner(o *base.IO) func(error) {
+	return func(err error) { o.Say("Warning: %v", err) }
+}
+
+// followCommit copies the log of a branch's commit until that is deployed or has failed, and keeps *s up to date. unread
+// is told if the log is incomplete.
+func followCommit(ctx context.Context, o *base.IO, s *repos.Source, branch string, log io.Writer, unread func(error)) error {
 	var said string
 	outputs := map[string]*api.Output{} // by allocation
 	q := &api.Query{Namespace: s.Namespace, Wait: logInterval}
@@ -164,7 +169,7 @@ func followCommit(ctx context.Context, o *base.IO, s *repos.Source, branch strin
 		if id := b.AllocID; id != "" {
 			outputs[id] = cmp.Or(outputs[id], &api.Output{Task: repos.Task})
 			if err := remote.CopyLog(ctx, o.Client, id, outputs[id], log); err != nil && b.Ended() {
-				o.Say("The log cannot be read: %v", err)
+				unread(remote.Unread(err))
 			}
 		}
 		switch {

@@ -37,7 +37,7 @@ func (s *Snapshot) Releases(namespace, app string) []*apps.Record {
 	return s.releases(namespace, app, false)
 }
 
-// TrashedReleases returns the releases of the last deleted app of a name.
+// TrashedReleases returns the releases of the deleted apps of a name, in the order of their deletion.
 func (s *Snapshot) TrashedReleases(namespace, app string) []*apps.Record {
 	return s.releases(namespace, app, true)
 }

@@ -10,6 +10,13 @@ import (
 	"github.com/steppe-project/steppe/api/jobspec"
 )
 
+func TestBadLineOfAnEnvFileIsNotQuoted(t *testing.T) {
+	_, _, err := (&Container{Secrets: []string{"9So0/JS7=="}}).readEnv()
+	if err == nil || strings.Contains(err.Error(), "JS7") {
+		t.Errorf("got %v, want a refusal without the line", err)
+	}
+}
+
 // TestContainerJob: the job file of a container is one, and says what the options said.
 func TestContainerJob(t *testing.T) {
 	t.Setenv("FROM_HERE", "here")

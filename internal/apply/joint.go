@@ -106,7 +106,8 @@ func (j *joint) write(ctx context.Context, steps []*Step) error {
 	w := requestOf(steps)
 	if w.Release = j.set.intent(steps); w.Release != nil && len(steps) < len(seq.Select(j.set.steps, j.set.joins)) {
 		hasCommand := func(l *JobFile) bool { return apps.ReleaseCommand(l.Job) != "" }
-		if len(w.Release.Gates) > 0 || slices.ContainsFunc(j.set.bundle.jobs, hasCommand) {
+		migrates := slices.ContainsFunc(j.set.steps, func(st *Step) bool { return st.migrates })
+		if migrates || len(w.Release.Gates) > 0 || slices.ContainsFunc(j.set.bundle.jobs, hasCommand) {
 			return model.Errorf(model.CodeInvalid, "the project has a migration, and is too large for one release: move large files into an image")
 		}
 		j.set.o.warn("%d steps are written apart from the others, so they are no release, and a failure does not take them back", len(steps))

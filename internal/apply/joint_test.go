@@ -137,3 +137,13 @@ func TestUnreadStorageClassesEndTheApply(t *testing.T) {
 		t.Errorf("got %v, want the failed lookup", err)
 	}
 }
+
+func TestSplitWriteSkipsNoMigration(t *testing.T) {
+	s := planned(t, &objectServer{limit: 1 << 20}, "{kind: ServiceAccount, metadata: {name: a}}")
+	step := func() *Step { return &Step{kind: "job", part: &api.ObjectsWrite{}, migrates: true} }
+	s.conversion, s.objects.releases, s.objects.commits = nil, true, true
+	s.bundle, s.steps = &Bundle{jobs: []*JobFile{{Job: &model.Job{ID: "web"}}}}, []*Step{step(), step()}
+	if err := (&joint{set: s}).write(t.Context(), s.steps[:1]); err == nil || !strings.Contains(err.Error(), "has a migration") {
+		t.Errorf("got %v, want a refusal", err)
+	}
+}

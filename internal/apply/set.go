@@ -43,6 +43,7 @@ type Step struct {
 	Verb       Verb
 	What, Diff string
 	unguards   bool // the step removes an access-restricted route
+	migrates   bool // its job has a release command so far, which may be a setting
 	hidden     bool
 	done       bool
 
@@ -302,6 +303,7 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 		s.o.Spread.Differs(have)
 		st.Verb = VerbUpdate
 		st.unguards = unguards(have, job)
+		st.migrates = apps.ReleaseCommand(have) != ""
 		st.Plan, st.index = plan, plan.JobModifyIndex
 		req.JobModifyIndex = plan.JobModifyIndex
 	}
@@ -336,6 +338,10 @@ func (s *Set) registered(st *Step, out *api.Registered) {
 // set. A job that is uploaded on its own gets no label.
 func (s *Set) claim(l *JobFile, have *model.Job) error {
 	a, job := s.options, l.Job
+	if have != nil && have.Meta[apps.MetaDatabase] != "" && job.Meta[apps.MetaDatabase] == "" {
+		return model.Errorf(model.CodeConflict, "the job %q is a database, which this would replace: choose another name, "+
+			"or first remove it with steppe job delete %[1]s", job.ID)
+	}
 	if a.Set == "" {
 		return nil
 	}

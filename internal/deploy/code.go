@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 
@@ -41,7 +42,7 @@ func (r *run) readCode(ctx context.Context) (*apply.Bundle, error) {
 		return nil, err
 	}
 	processes, err := detect.Procfile(os.DirFS(dir))
-	if err := cmp.Or(err, r.checkName(ctx), r.checkWatch(ctx, r.Name)); err != nil {
+	if err := cmp.Or(err, r.checkName(ctx, processes), r.checkWatch(ctx, r.Name)); err != nil {
 		return nil, err
 	}
 	port, err := r.chosenPort(ctx)
@@ -84,8 +85,22 @@ func (r *run) readCode(ctx context.Context) (*apply.Bundle, error) {
 	return bundle, nil
 }
 
-// checkName refuses to replace an app that was made in another way, and would lose its volumes and variables.
-func (r *run) checkName(ctx context.Context) error {
+// jobOf returns the ID of a process's job. The web process has the app's name.
+func (r *run) jobOf(process string) string {
+	if process == web {
+		return r.Name
+	}
+	return r.Name + "-" + NameFor(process)
+}
+
+// checkName refuses to replace an app or a job that was made in another way, and would lose its volumes and variables.
+func (r *run) checkName(ctx context.Context, processes map[string]string) error {
+	for _, text := range r.Databases {
+		engine, _, _ := strings.Cut(text, ":")
+		if name := databaseSuffixes[engine][1:]; processes[name] != "" {
+			return conflict("Procfile: the process %s would have the name of the app's database: rename the process", name)
+		}
+	}
 	jobs, _, err := r.client.Jobs().List(ctx, &api.Query{Params: map[string]string{"meta": "true"}})
 	for _, j := range jobs {
 		own := j.Meta[standing.SetMeta] != "" && apps.NameOf(&model.Job{Meta: j.Meta}) == r.Name
@@ -94,6 +109,11 @@ func (r *run) checkName(ctx context.Context) error {
 		}
 		if !own && j.ID == r.Name {
 			return conflict("a job named %q exists, which is not from source code: choose another -name, or remove it with steppe job delete", r.Name)
+		}
+		for name := range processes {
+			if !own && name != release && j.ID == r.jobOf(name) {
+				return conflict("Procfile: the process %s would take the name of the job %q, which is not from this source code: rename the process", name, j.ID)
+			}
 		}
 	}
 	return err
@@ -113,7 +133,7 @@ func (r *run) chosenPort(ctx context.Context) (int, error) {
 	return port, err
 }
 
-// services returns a Compose service for each process. The web process has the app's name.
+// services returns a Compose service for each process.
 func (r *run) services(processes map[string]string, image convert.Built, port int) (map[string]fields, error) {
 	names := seq.Select(seq.SortedKeys(processes), func(name string) bool { return name != web && name != release })
 	if processes[web] != "" || len(names) == 0 || len(image.Ports) > 0 {
@@ -133,9 +153,8 @@ func (r *run) services(processes map[string]string, image convert.Built, port in
 		if i == 0 && processes[release] != "" {
 			extension[release] = processes[release]
 		}
-		id := r.Name + "-" + NameFor(name)
+		id := r.jobOf(name)
 		if name == web {
-			id = r.Name
 			r.addRoute(extension, r.serve(s, image.Ports, port))
 		}
 		if services[id] != nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/api/convert/compose"
 	"github.com/steppe-project/steppe/internal/build/remote"
 	"github.com/steppe-project/steppe/internal/git"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -70,10 +72,29 @@ func ServeCommit(log io.Writer) error {
 	}
 	c.client = client.WithNamespace(c.Branch.Namespace)
 	if err := c.deploy(ctx); err != nil {
-		c.outcome.Failure = strings.ReplaceAll(err.Error(), " -force", " -force (only in a checkout)")
+		c.outcome.Failure = strings.ReplaceAll(conceal(err.Error(), c.Credentials.Env, envFile), " -force", " -force (only in a checkout)")
 		c.outcome.Retry = c.outcome.Retry || remote.Passing(err)
 	}
 	return patiently(ctx, func() error { return client.Git().Report(ctx, &c.outcome) })
+}
+
+// conceal hides the repository's secret variables in a failure, which anybody who may see the app can read.
+func conceal(text string, env map[string]string, file string) string {
+	const leastSecret = 6                                          // a shorter value would match ordinary words and numbers
+	secrets, _ := compose.ReadEnv([]string{file}, func(string) {}) // there may be no such file
+	values := slices.Collect(maps.Values(secrets))
+	for name, value := range env {
+		if compose.LooksSecret(name, value) {
+			values = append(values, value)
+		}
+	}
+	slices.SortFunc(values, func(a, b string) int { return len(b) - len(a) })
+	for _, value := range values {
+		if len(value) >= leastSecret {
+			text = strings.ReplaceAll(text, value, "***")
+		}
+	}
+	return text
 }
 
 // patiently repeats a call while there is no agent or no leader. The leader ends a task that takes too long.

@@ -191,7 +191,7 @@ func (r *run) admit(ctx context.Context, id string, values map[string]value) err
 func (r *run) setValues(ctx context.Context, u apps.Unit, values map[string]value) (stored []*model.Variable, err error) {
 	for _, name := range seq.SortedKeys(values) {
 		v, before := values[name], *cmp.Or(u.Setting(apps.KindEnv, name), &model.Setting{})
-		if v.database != before.Database && slices.ContainsFunc(u.Variables(), func(have apps.Variable) bool { return have.Name == name }) {
+		if v.database != before.Database && u.HasVariable(name) {
 			return nil, conflict("%s has a %s, and another would cut it off from its data: see steppe db attach -variable, and steppe db detach",
 				u.Name(), name)
 		}
@@ -210,5 +210,6 @@ func (r *run) setValues(ctx context.Context, u apps.Unit, values map[string]valu
 		}
 		into.Items[name] = v.text
 	}
+	u.WriteTemplate()
 	return stored, nil
 }

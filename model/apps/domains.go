@@ -141,6 +141,13 @@ func (u Unit) RemoveDomain(host string) error {
 }
 
 func (u Unit) addHost(setting *model.Setting) {
+	routes := 0
+	for _, s := range u.Group.EachService {
+		routes += len(s.Routes)
+	}
+	if routes > model.MaxJobRoutes { // validation refuses the job, and each further host would copy them
+		return
+	}
 	port := setting.Port
 	if told := u.HTTPPorts(); !setting.PortGiven && len(told) == 1 {
 		port = told[0]

@@ -67,7 +67,6 @@ func (u Unit) SetEnv(name, value string) {
 	s := u.Mark(KindEnv, name)
 	s.Secret, s.Database = false, ""
 	u.put(s, "="+reference().ReplaceAllString(value, "$$$0"))
-	u.writeTemplate()
 }
 
 // SetSecret makes the task read an environment variable from SecretsPath. database is "" for an ordinary secret.
@@ -75,7 +74,6 @@ func (u Unit) SetSecret(name, database string) {
 	s := u.Mark(KindEnv, name)
 	s.Secret, s.Database = true, database
 	u.put(s, "")
-	u.writeTemplate()
 }
 
 // UnsetEnv ends the setting of a variable, or takes away one that the file gives. It reports whether the task had it.
@@ -85,7 +83,7 @@ func (u Unit) UnsetEnv(name string) bool {
 		u.Unset(s)
 		return true
 	}
-	templated := slices.Contains(u.templated(), name)
+	templated := u.isTemplated(name)
 	if plain {
 		u.put(u.Mark(KindEnv, name), "")
 	}
@@ -133,25 +131,38 @@ func (u Unit) templated() (names []string) {
 	return names
 }
 
+// passes returns a test for the line of a template that passes one encrypted variable.
+func passes(name string) func(line string) bool {
+	prefix := name + "="
+	return func(line string) bool { return strings.HasPrefix(line, prefix) && templateLine().MatchString(line) }
+}
+
+func (u Unit) isTemplated(name string) bool {
+	return slices.ContainsFunc(u.fileTemplates(), func(t *model.Template) bool { return seq.Any(strings.Lines(t.EmbeddedTmpl), passes(name)) })
+}
+
 func (u Unit) withhold(name string) {
 	for _, t := range u.fileTemplates() {
-		t.EmbeddedTmpl = templateLine().ReplaceAllStringFunc(t.EmbeddedTmpl, func(line string) string {
-			if strings.HasPrefix(line, name+"=") {
-				return ""
-			}
-			return line
-		})
+		t.EmbeddedTmpl = strings.Join(slices.DeleteFunc(slices.Collect(strings.Lines(t.EmbeddedTmpl)), passes(name)), "")
 	}
 }
 
-// writeTemplate generates the task's last template, whose values override all others. It repeats the plain settings if the
-// file has templates, which would override them.
-func (u Unit) writeTemplate() {
+// HasVariable reports whether Variables lists a name. It reads no value.
+func (u Unit) HasVariable(name string) bool {
+	_, plain := u.Task.Env[name]
+	s := u.Setting(KindEnv, name)
+	return plain || s != nil && s.Secret || u.isTemplated(name)
+}
+
+// WriteTemplate must follow the changes of a unit's variables. It generates the task's last template, whose values override
+// all others. It repeats the plain settings if the file has templates, which would override them.
+func (u Unit) WriteTemplate() {
 	var lines []string
+	repeats := len(u.fileTemplates()) > 0
 	for _, s := range u.EnvSettings() {
 		if s.Secret {
 			lines = append(lines, fmt.Sprintf("%s={{ with nomadVar %q }}{{ index . %[1]q | toJSON }}{{ end }}\n", s.Name, u.SecretsPath(s.Database != "")))
-		} else if u.get(s) != "" && len(u.fileTemplates()) > 0 {
+		} else if repeats && u.get(s) != "" {
 			quoted, _ := json.Marshal(u.envValue(s.Name)) // a string always has a JSON form
 			lines = append(lines, s.Name+"="+strings.ReplaceAll(string(quoted), "{", `\u007b`)+"\n")
 		}

@@ -148,6 +148,9 @@ func (t *Target) choices(units []Unit) string {
 // Select narrows the target to a service or a job.
 func (t *Target) Select(service string) error {
 	t.Named = named(Units(t.Jobs...), service)
+	if len(t.Named) == 0 { // the jobs of a Procfile begin with the app's name
+		t.Named = named(Units(t.Jobs...), t.App+"-"+service)
+	}
 	if len(t.Named) == 0 {
 		return model.Errorf(model.CodeNotFound, "app %q has no service %q: write one of %s", t.App, service, t.choices(Units(t.Jobs...)))
 	}

@@ -99,7 +99,7 @@ func carry(s model.Setting, old Unit, sent, job *model.Job, isFile bool) string 
 		return fmt.Sprintf("%s %s (the file has %s)", s.Kind, set, file)
 	case value == "" && !s.Secret:
 		return "no " + Describe(&s)
-	case s.File != "" || slices.Contains(u.templated(), s.Name):
+	case s.File != "" || u.isTemplated(s.Name):
 		return Describe(&s) + " (instead of the file's)"
 	}
 	return Describe(&s)
@@ -108,7 +108,7 @@ func carry(s model.Setting, old Unit, sent, job *model.Job, isFile bool) string 
 func finish(job *model.Job) {
 	for _, g := range job.TaskGroups {
 		for _, t := range g.Tasks {
-			Unit{job, g, t}.writeTemplate()
+			Unit{job, g, t}.WriteTemplate()
 		}
 	}
 	job.Canonicalize()
@@ -119,9 +119,24 @@ func survivesRollback(s *model.Setting) bool {
 	return s.Kind == KindDomain || s.Kind == KindCount || s.Kind == KindAutoscale || s.Database != ""
 }
 
+// WithAttachments returns an earlier version of a database with the present network policy, which lists the apps that are
+// attached. It returns any other job as it is.
+func WithAttachments(earlier, now *model.Job) *model.Job {
+	if now.Meta[MetaDatabase] == "" {
+		return earlier
+	}
+	job := earlier.Copy()
+	for _, g := range now.Copy().TaskGroups {
+		if target := job.Group(g.Name); target != nil {
+			target.NetworkPolicy = g.NetworkPolicy
+		}
+	}
+	return job
+}
+
 // RolledBack returns an earlier version of a job with the counts, autoscaling, domains and databases of the present one.
 func RolledBack(earlier, now *model.Job) *model.Job {
-	job := earlier.Copy()
+	job := WithAttachments(earlier, now).Copy()
 	for _, s := range seq.Select(job.Settings, survivesRollback) {
 		if u, found := UnitOf(job, s.Group, s.Task); found {
 			u.Unset(s)
@@ -146,14 +161,32 @@ func RolledBack(earlier, now *model.Job) *model.Job {
 	return job
 }
 
-// matchHosts gives the unit the host names of another version. Those that it lacks come with their routes.
+// guards lists the paths of a host that ask for a login, and those that admit only some addresses.
+func (u Unit) guards(host string) (list []string) {
+	for _, s := range u.Group.EachService {
+		for _, r := range routesOf(s, host) {
+			if r.BasicAuth != nil || r.ForwardAuth != nil {
+				list = append(list, "login "+r.Path)
+			}
+			if r.Closed != "" || len(r.Allow) > 0 {
+				list = append(list, "addresses "+r.Path)
+			}
+		}
+	}
+	return list
+}
+
+// matchHosts gives the unit the host names of another version. Those that it lacks, or would open to more people, come with
+// their routes.
 func (u Unit) matchHosts(other Unit) {
 	had, ports := u.Hosts(), u.HTTPPorts()
 	for _, host := range had {
-		if !slices.Contains(other.Hosts(), host) {
+		lacks := func(guard string) bool { return !slices.Contains(u.guards(host), guard) }
+		if !slices.Contains(other.Hosts(), host) || slices.ContainsFunc(other.guards(host), lacks) {
 			u.removeHost(host)
+		} else {
+			other.removeHost(host)
 		}
-		other.removeHost(host)
 	}
 	for _, s := range other.Group.EachService {
 		if len(s.Routes) == 0 {

@@ -101,6 +101,10 @@ func (o *oracle) command(t *rapid.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	u.WriteTemplate()
+	if has := u.HasVariable(key); len(key) == 1 && has != (valuesOf(o.job)[key] != "") {
+		t.Fatalf("it has %s: %t, unlike its list", key, has)
+	}
 	o.set[key] = value
 	if value == "" && wasSet || isHost && value == o.file[key] {
 		delete(o.set, key)
@@ -187,5 +191,55 @@ func TestRolledBack(t *testing.T) {
 	want := values{KindImage: "old", KindMemory: "10", KindCount: "3", "A": "x", "URL": "secret", "b.test": "on", "c.test": "on"}
 	if got := valuesOf(job); !maps.Equal(got, want) || !slices.Equal(DatabasesOf(job), []string{"db"}) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestRollbackOpensNoRoute(t *testing.T) {
+	earlier, now := fileOf(values{"a.test": "on"}), fileOf(values{"a.test": "on"})
+	u := Units(now)[0]
+	u.Task.Services[0].Routes[0].Allow = []string{"10.0.0.0/8"}
+	if err := u.AddDomain("new.test", 0); err != nil {
+		t.Fatal(err)
+	}
+	service := Units(RolledBack(earlier, now))[0].Task.Services[0]
+	for _, host := range []string{"a.test", "new.test"} {
+		if routes := routesOf(service, host); len(routes) != 1 || !routes[0].Guarded() {
+			t.Errorf("%s has the routes %v, want a guarded one", host, routes)
+		}
+	}
+}
+
+func TestRolledBackDatabaseAdmitsItsPresentApps(t *testing.T) {
+	admitting := func(app string) *model.Job {
+		job := fileOf(nil)
+		job.Meta = map[string]string{MetaDatabase: "postgres"}
+		job.TaskGroups[0].NetworkPolicy = &model.NetworkPolicy{Inbound: &model.NetworkRules{Allow: []*model.NetworkRule{{Job: app}}}}
+		return job
+	}
+	if got := RolledBack(admitting("detached"), admitting("attached")).TaskGroups[0].NetworkPolicy.Inbound.Allow[0].Job; got != "attached" {
+		t.Errorf("it admits %s", got)
+	}
+}
+
+func TestDomainsDoNotMultiplyRoutesWithoutEnd(t *testing.T) {
+	u := Units(fileOf(values{"a.test": "on"}))[0]
+	service := u.Task.Services[0]
+	service.Routes = slices.Repeat(service.Routes, model.MaxJobRoutes)
+	for i := range 5 {
+		if err := u.AddDomain(fmt.Sprint(i, ".test"), 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if len(service.Routes) != 2*model.MaxJobRoutes {
+		t.Errorf("got %d routes, want no more once there are too many", len(service.Routes))
+	}
+}
+
+func TestProcessIsFoundWithoutItsAppsName(t *testing.T) {
+	worker := fileOf(nil)
+	worker.ID, worker.Meta = "shop-worker", map[string]string{MetaApp: "shop"}
+	found, err := Find(slices.Values([]*model.Job{fileOf(nil), worker}), "shop/worker")
+	if err != nil || found.Named[0].Job != worker {
+		t.Errorf("got %+v, %v, want the worker", found, err)
 	}
 }

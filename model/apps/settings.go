@@ -37,7 +37,7 @@ func (u Unit) get(s *model.Setting) string {
 			return "=" + value
 		}
 	case KindWithheld:
-		return presence(slices.Contains(u.templated(), s.Name))
+		return presence(u.isTemplated(s.Name))
 	case KindDomain:
 		return presence(slices.Contains(u.Hosts(), s.Name))
 	case KindImage:
@@ -155,7 +155,6 @@ func (u Unit) Set(kind, value string) { u.put(u.Mark(kind, ""), value) }
 func (u Unit) Unset(s *model.Setting) {
 	u.put(s, s.File)
 	u.Job.Settings = slices.DeleteFunc(u.Job.Settings, func(other *model.Setting) bool { return other == s })
-	u.writeTemplate()
 }
 
 // Describe names a setting for people, without the value of a variable.

@@ -42,6 +42,9 @@ func (h *Handlers) JobRegister(ctx context.Context, r *msg.JobRegisterRequest) (
 		rpc.SetCommand(ctx, msg.JobRegister.Name, msg.JobStart)
 	}
 	notes, err := h.settle(ctx, snap, r, job)
+	if err == nil {
+		err = checkDomains(snap, job)
+	}
 	if err != nil {
 		return nil, err
 	}

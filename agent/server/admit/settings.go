@@ -5,9 +5,13 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/routing"
+	"github.com/steppe-project/steppe/model/routing/tags"
 )
 
 // settle gives a valid job the settings of its present version, and returns notes on them.
@@ -45,4 +49,32 @@ func (h *Handlers) settle(ctx context.Context, snap *state.Snapshot, r *msg.JobR
 		return nil, model.Errorf(model.CodeOf(err), "with what was set by command (see steppe set %s): %w", apps.NameOf(job), err)
 	}
 	return notes, nil
+}
+
+// checkDomains refuses a domain that is set by command beside routes in tags. It cannot copy their rules, and the tags of a
+// service with a route of its own are not served.
+func checkDomains(snap *state.Snapshot, job *model.Job) error {
+	added := seq.Select(job.Settings, func(s *model.Setting) bool { return s.Kind == apps.KindDomain && s.File == "" })
+	if len(added) == 0 || !tags.Uses(job) {
+		return nil
+	}
+	plain := job.Copy()
+	for _, s := range added {
+		if u, found := apps.UnitOf(plain, s.Group, s.Task); found {
+			u.Unset(s)
+		}
+	}
+	shared := control.Middlewares(snap, job.Namespace)
+	without, _ := tags.Entries(plain, shared)
+	with, _ := tags.Entries(job, shared)
+	const advice = "write the host into those tags instead, and if it is set already: steppe domain delete %[3]s %[2]s"
+	switch {
+	case slices.ContainsFunc(without, func(e *routing.Entry) bool { return e.Route.Guarded() }):
+		return model.Errorf(model.CodeConflict, "the tags of job %q restrict who may use it, and the domain %s would get around that: "+advice,
+			job.ID, added[0].Name, apps.NameOf(job))
+	case len(with) < len(without) && snap.IngressSettings().Tags:
+		return model.Errorf(model.CodeConflict, "the routes in the tags of job %q would end with the domain %s: "+advice,
+			job.ID, added[0].Name, apps.NameOf(job))
+	}
+	return nil
 }

@@ -54,7 +54,8 @@ func (h *Handlers) rollback(ctx context.Context, r *msg.RollbackRequest) (*msg.R
 	case out.Release == nil && plan.target != nil:
 		plan.notes[0] = fmt.Sprintf("Nothing changes: what runs has the %s.", plan.reason)
 	}
-	return &msg.RollbackResponse{WriteMeta: out.WriteMeta, Result: apps.Result{Release: out.Release, Notes: plan.notes, Warnings: out.Warnings}}, nil
+	result := apps.Result{Release: out.Release, Notes: plan.notes, Warnings: append(plan.losses, out.Warnings...)}
+	return &msg.RollbackResponse{WriteMeta: out.WriteMeta, Result: result}, nil
 }
 
 // cancel takes back the release that is in progress.
@@ -84,11 +85,16 @@ type rollbackPlan struct {
 	notes  []string
 	// differs is set if the release has other code or variables than what runs.
 	differs bool
+	// losses say what the release would run without, although that stays. It then comes back only by its number.
+	losses []string
 }
 
 // chooseRollback plans the return to a release. Without a number, that is the newest one that was live with other code or
 // variables, so that a change of counts or domains does not hide the release before it. What a rollback has left is passed over.
 func (h *Handlers) chooseRollback(ctx context.Context, snap *state.Snapshot, history *releases.History, number int) (*rollbackPlan, error) {
+	if len(history.Records) == 0 { // its first release has just failed
+		return nil, model.Errorf(model.CodeNotFound, "the app has no release any more")
+	}
 	app := history.Records[0].App
 	for _, job := range history.Jobs {
 		if o := snap.ObjectOfJob(job.Namespace, job.ID); o != nil {
@@ -111,6 +117,9 @@ func (h *Handlers) chooseRollback(ctx context.Context, snap *state.Snapshot, his
 		plan, err := h.planRollback(ctx, snap, history.Jobs, history.Records[i:])
 		if err != nil {
 			return nil, err
+		}
+		if plan.differs && number == 0 && len(plan.losses) > 0 {
+			return nil, model.Errorf(model.CodeConflict, "%s To go back all the same: steppe rollback %s %d", strings.Join(plan.losses, " "), app, r.Number)
 		}
 		if plan.differs || number != 0 {
 			return plan, plan.checkImages(snap)
@@ -143,6 +152,7 @@ func (h *Handlers) planRollback(ctx context.Context, snap *state.Snapshot, jobs 
 					earlier.Update = g.Update
 				}
 			}
+			p.losses = append(p.losses, seq.Abridge(lossesOf(to, then.Job, now), 5)...)
 			apps.SetRevision(then.Job, now.Meta[apps.MetaRevision])
 			p.write.Jobs = append(p.write.Jobs, replacing(now, then))
 			p.differs = p.differs || releases.Replaces(now, then.Job) || releases.OtherImages(snap, now, to)
@@ -162,6 +172,26 @@ func (h *Handlers) planRollback(ctx context.Context, snap *state.Snapshot, jobs 
 		}
 	}
 	return p, nil
+}
+
+// lossesOf describes the volumes and the URLs of databases that a job has now, and would lack in the version back of a release.
+func lossesOf(to *apps.Record, back, now *model.Job) (losses []string) {
+	had := releases.VolumeNames(back)
+	for _, name := range releases.VolumeNames(now) {
+		if !slices.Contains(had, name) {
+			losses = append(losses, fmt.Sprintf("%s does not mount the volume %s in v%d, so it would not see that data, and could lose what it writes there.",
+				now.ID, name, to.Number))
+		}
+	}
+	for _, s := range to.Job(now.ID).Settings {
+		present, found := apps.UnitOf(now, s.Group, s.Task)
+		earlier, _ := apps.UnitOf(back, s.Group, s.Task)
+		if s.Database != "" && found && present.HasVariable(s.Name) && earlier.Task != nil && !earlier.HasVariable(s.Name) {
+			losses = append(losses, fmt.Sprintf("%s would have no %s, because v%d got it from %s, which is no longer attached.",
+				now.ID, s.Name, to.Number, s.Database))
+		}
+	}
+	return losses
 }
 
 // planVariable adds an earlier value to a rollback, unless the variable has it.

@@ -161,7 +161,7 @@ func checkPreviews(snap *state.Snapshot, s *repos.Source) error {
 		engines = append(engines, job.Meta[apps.MetaDatabase])
 	}
 	if s.CopyData && !slices.ContainsFunc(engines, func(engine string) bool { return strings.HasPrefix(engine, postgres) }) {
-		return invalid("-preview-data copies only a database of -db postgres or steppe db create postgres, and the app has none")
+		return invalid("-preview-data copies only the database of -db postgres or steppe db create postgres in DATABASE_URL, and the app has none")
 	}
 	return nil
 }
@@ -220,6 +220,9 @@ func (h *Handlers) sync(ctx context.Context, r *msg.GitRequest) (*repos.Connecte
 		b := c.Branch(r.Branch)
 		if b == nil {
 			return noPreview(c.Source, r.Branch)
+		}
+		if err := c.checkDeleted(); err != nil && b == &c.Main {
+			return err
 		}
 		if b.Ended() {
 			c.want(b, b.Commit)

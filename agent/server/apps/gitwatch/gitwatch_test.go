@@ -201,3 +201,31 @@ func TestPushIsDeployedOnceTheAppIsBack(t *testing.T) {
 		c.snap = log.Store.Snapshot()
 	}
 }
+
+func TestPreviewGetsOneOfSeveralDatabases(t *testing.T) {
+	h, log, c := newChange()
+	app := h.jobOf(c)
+	app.ID = "shop"
+	for _, d := range [][3]string{{"old", "postgres", "OLD_URL"}, {"own", "postgres", "DATABASE_URL"}, {"kv", "valkey", "REDIS_URL"}} {
+		job := h.jobOf(c)
+		job.ID, job.Meta[apps.MetaDatabase] = d[0], d[1]
+		log.Must(&fsm.RegisterJob{Job: job})
+		apps.Units(app)[0].SetSecret(d[2], d[0])
+	}
+	log.Must(&fsm.RegisterJob{Job: app})
+	if got := seq.Map(databasesOf(log.Store.Snapshot(), c.Source), func(job *model.Job) string { return job.ID }); strings.Join(got, " ") != "own kv" {
+		t.Errorf("got %v, want own and kv", got)
+	}
+}
+
+func TestSyncLeavesADeletedAppToUndo(t *testing.T) {
+	h, log, c := newChange()
+	job := h.jobOf(c)
+	job.ID, job.Type, c.Main.Deployed = "shop", model.JobTypeService, "1"
+	log.Must(&fsm.FeatureLevel{Level: feature.Newest})
+	wantError(t, c.checkDeleted(), "")
+	log.Must(&fsm.RegisterJob{Job: job})
+	log.Must(&fsm.DeregisterJob{Namespace: job.Namespace, ID: job.ID, Purge: true})
+	c.snap = log.Store.Snapshot()
+	wantError(t, c.checkDeleted(), "steppe undo -namespace default job shop")
+}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/apps/settings"
 	"github.com/steppe-project/steppe/agent/server/security/identity"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -79,10 +80,19 @@ func lists(s *repos.Source, namespace string) bool {
 	return s != nil && slices.ContainsFunc(s.Previews, func(b repos.Branch) bool { return b.Namespace == namespace })
 }
 
-// databasesOf returns the jobs of the app's databases.
+// databasesOf returns the database and the cache of the app that its previews get too: those in the usual variables. Any
+// others may be another app's.
 func databasesOf(snap *state.Snapshot, s *repos.Source) []*model.Job {
-	ids := apps.DatabasesOf(apps.Of(snap.JobsIn(s.Namespace), s.App).Jobs...)
-	return slices.Collect(seq.Filter(snap.JobsIn(s.Namespace), func(job *model.Job) bool { return slices.Contains(ids, job.ID) }))
+	chosen := map[string]*model.Job{} // by variable
+	for _, job := range apps.Of(snap.JobsIn(s.Namespace), s.App).Jobs {
+		for _, setting := range job.Settings {
+			database := snap.Job(s.Namespace, setting.Database)
+			if database != nil && setting.Name == settings.UsualVariable(database) && (chosen[setting.Name] == nil || job.ID == s.App) {
+				chosen[setting.Name] = database
+			}
+		}
+	}
+	return seq.Map(seq.SortedKeys(chosen), func(variable string) *model.Job { return chosen[variable] })
 }
 
 // previewNamespace has the quota and the rules of the app's namespace, and takes nothing from a node.

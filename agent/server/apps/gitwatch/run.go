@@ -83,7 +83,22 @@ func (h *Handlers) drive(ctx context.Context, s *repos.Source, seen *repos.Branc
 
 // stoppedReason says why a push does not start the app.
 func (c *change) stoppedReason() string {
-	return fmt.Sprintf("the app is stopped or deleted: steppe git sync -namespace %s %s starts it, and steppe git delete ends the watch", c.Namespace, c.App)
+	return fmt.Sprintf("the app is stopped or deleted: steppe git sync -namespace %s %s starts a stopped one, steppe undo brings back a deleted one, "+
+		"and steppe git delete ends the watch", c.Namespace, c.App)
+}
+
+// checkDeleted keeps a deleted app from being made anew, without its settings and in the way of an undo.
+func (c *change) checkDeleted() error {
+	if c.Main.Deployed == "" || len(apps.Of(c.snap.JobsIn(c.Namespace), c.App).Jobs) > 0 {
+		return nil
+	}
+	for item := range c.snap.Trash(c.Namespace) {
+		if len(item.Jobs) > 0 && apps.NameOf(item.Jobs[0].Job) == c.App && item.Jobs[0].Job.ActsFor == nil {
+			return conflict("the app is in the trash with its variables, domains and databases: bring it back with steppe undo -namespace %s job %s, "+
+				"or make a new one with steppe deploy -namespace %[1]s -name %[3]s %[4]s", c.Namespace, item.Name, c.App, c.Repository)
+		}
+	}
+	return nil
 }
 
 func (c *change) appRuns() bool {
@@ -185,7 +200,7 @@ func (c *change) follow(b *repos.Branch) error {
 
 func (c *change) fail(b *repos.Branch, reason string, retry bool) {
 	c.stop(b)
-	b.Status, b.Reason = repos.Failed, alert.Line(reason, maxReason)
+	b.Status, b.Reason = repos.Failed, alert.Line(strings.ReplaceAll(reason, "\n", " "), maxReason)
 	if retry && b.Attempts < maxAttempts {
 		b.Status, b.Reason = repos.Waiting, "it is tried again after this failure: "+b.Reason
 	}

@@ -3,6 +3,7 @@ package releases
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -276,9 +277,12 @@ func (c *Change) describe(p *pass) {
 // summary describes a change whose author has given no reason.
 func (c *Change) summary() string {
 	var fresh, changed []string
+	had := map[string]string{}
+	for _, job := range c.jobs {
+		maps.Copy(had, imagesOf(cmp.Or(c.was(job), &model.Job{}), nil))
+	}
 	for _, job := range seq.Select(c.jobs, c.writes) {
 		changed = append(changed, job.ID)
-		had := imagesOf(cmp.Or(c.was(job), &model.Job{}), nil)
 		for _, name := range seq.SortedKeys(imagesOf(job, nil)) {
 			if _, old := had[name]; !old && !slices.Contains(fresh, name) {
 				fresh = append(fresh, name)

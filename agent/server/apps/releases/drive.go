@@ -151,7 +151,11 @@ func (p *pass) backedUp(late bool) (bool, *failure) {
 	for _, id := range seq.SortedKeys(p.Work.Volumes) {
 		v, saved := p.snap.Volume(id), cmp.Or(p.snap.BackupVolume(id), &backup.Volume{})
 		switch ended := c.Saving.Started >= p.CreateTime; {
-		case v == nil || !v.BackedUp() || ended && saved.Problem == "" && lastBackup(p.snap, id) != p.Work.Volumes[id]:
+		case v == nil || !v.BackedUp():
+		case ended && saved.Problem == "" && lastBackup(p.snap, id) != p.Work.Volumes[id]:
+			if last := saved.Last(); last != nil {
+				p.say("to go back to this data: steppe volume restore -namespace %s -at %s %s", v.Namespace, last.RunID, v.Name)
+			}
 		case ended || late:
 			why := cmp.Or(c.Saving.Problem, saved.Problem, "it was not saved in time")
 			return false, failed("", "the backup of volume %s failed, so nothing was changed: %s; see steppe backup status", v.Name, why)

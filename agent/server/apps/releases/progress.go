@@ -143,7 +143,8 @@ func (p *pass) judge(id string) (bool, *failure) {
 	if desired(job) == 0 || p.Status == apps.TakingBack && !outdated && len(kept) >= desired(job) {
 		return true, nil
 	}
-	if p.Status == apps.TakingBack && len(kept) == 0 {
+	serves := func(a *model.Allocation) bool { return a.Healthy() && !a.Terminal() }
+	if p.Status == apps.TakingBack && len(kept) == 0 && !seq.Any(p.snap.AllocsByJob(job.Namespace, job.ID), serves) {
 		p.say("%s is down until its earlier version has started again", id)
 	}
 	d := deploymentOf(p.snap, job)

@@ -173,15 +173,19 @@ func jobOf(step fsm.Step) string {
 }
 
 // askForBackup has the release wait for a backup of what its commands may change: the app's databases, the commands' own
-// volumes, and those of the jobs that they depend on.
+// volumes, and those of the jobs that they depend on. Of a first release, only the databases can have data.
 func (o *order) askForBackup(p *pass) {
-	if o.first || len(o.commands) == 0 {
+	if len(o.commands) == 0 {
 		return
+	}
+	ids := seq.Select(apps.DatabasesOf(o.jobs...), func(id string) bool { return !o.first || !o.isEmpty(id) })
+	if !o.first {
+		ids = append(ids, seq.SortedKeys(o.rank)...)
 	}
 	c := o.Before.BackupConfig()
 	p.Work.Volumes = map[string]string{}
-	for _, id := range slices.Concat(apps.DatabasesOf(o.jobs...), seq.SortedKeys(o.rank)) {
-		for _, name := range volumeNames(cmp.Or(o.After.Job(o.Namespace, id), &model.Job{})) {
+	for _, id := range ids {
+		for _, name := range VolumeNames(cmp.Or(o.After.Job(o.Namespace, id), &model.Job{})) {
 			if o.Before.CSIVolume(o.Namespace, name) != nil {
 				p.say("volume %s is not backed up first: see steppe backup status", name)
 			}
@@ -197,8 +201,22 @@ func (o *order) askForBackup(p *pass) {
 	}
 }
 
-// volumeNames returns the names of the volumes that a job can write to.
-func volumeNames(job *model.Job) (names []string) {
+// isEmpty reports whether a database is still starting, and has taken over no earlier volume.
+func (o *order) isEmpty(id string) bool {
+	job := o.Before.Job(o.Namespace, id)
+	if job == nil {
+		return true
+	}
+	for _, name := range VolumeNames(job) {
+		if slices.ContainsFunc(o.Before.VolumesNamed(o.Namespace, name), func(v *model.HostVolume) bool { return v.CreateIndex < job.CreateIndex }) {
+			return false
+		}
+	}
+	return o.isStarting(job)
+}
+
+// VolumeNames returns the names of the volumes that a job can write to.
+func VolumeNames(job *model.Job) (names []string) {
 	for _, g := range job.TaskGroups {
 		for _, r := range g.VolumeRequests() {
 			for i := 0; !r.ReadOnly && (i == 0 || r.PerAlloc && i < g.Count); i++ {

@@ -15,6 +15,12 @@ import (
 	"github.com/steppe-project/steppe/model/routing"
 )
 
+const (
+	// maxChangeBytes limits the values of one change. Linux usually starts no program with more than 2 MiB of them.
+	maxChangeBytes = 1 << 20
+	maxNameBytes   = 512
+)
+
 var imageName = lazy.Regexp(`^[\w\[][\w.:/@\]-]{0,511}$`)
 
 func (h *Handlers) change(ctx context.Context, r *msg.AppChangeRequest) (*msg.AppChangeResponse, error) {
@@ -24,6 +30,10 @@ func (h *Handlers) change(ctx context.Context, r *msg.AppChangeRequest) (*msg.Ap
 	switch crons := c.AddCron != nil || c.RemoveCron != ""; {
 	case listed > apps.MaxSettings:
 		return nil, invalid("the change has %d settings, and the limit is %d", listed, apps.MaxSettings)
+	case valueBytes(c.Env)+valueBytes(c.Secrets) > maxChangeBytes:
+		return nil, invalid("the values have more than %d MiB together: pass large ones as files, with a template", maxChangeBytes>>20)
+	case hasLongName(c):
+		return nil, invalid("a name in the change has more than %d bytes", maxNameBytes)
 	case sets == crons:
 		return nil, invalid("a change needs either settings or a cron job")
 	}
@@ -49,8 +59,17 @@ func (h *Handlers) change(ctx context.Context, r *msg.AppChangeRequest) (*msg.Ap
 	})
 }
 
-func hasVariable(u apps.Unit, name string) bool {
-	return slices.ContainsFunc(u.Variables(), func(v apps.Variable) bool { return v.Name == name })
+func hasLongName(c *apps.Change) bool {
+	names := slices.Concat([]string{c.Service, c.Image, c.RemoveCron, cmp.Or(c.AddCron, &apps.Cron{}).Name},
+		seq.SortedKeys(c.Env), seq.SortedKeys(c.Secrets), c.UnsetEnv, c.AddDomains, c.RemoveDomains, c.Unset)
+	return slices.ContainsFunc(names, func(name string) bool { return len(name) > maxNameBytes })
+}
+
+func valueBytes(values map[string]string) (size int) {
+	for _, value := range values {
+		size += len(value)
+	}
+	return size
 }
 
 func (d *draft) env(units []apps.Unit, c *apps.Change) error {
@@ -63,7 +82,7 @@ func (d *draft) env(units []apps.Unit, c *apps.Change) error {
 			return err
 		}
 		verb := "added"
-		if slices.ContainsFunc(units, func(u apps.Unit) bool { return hasVariable(u, name) }) {
+		if slices.ContainsFunc(units, func(u apps.Unit) bool { return u.HasVariable(name) }) {
 			verb = "changed"
 		}
 		if slices.Contains(c.UnsetEnv, name) {
@@ -78,12 +97,20 @@ func (d *draft) env(units []apps.Unit, c *apps.Change) error {
 				return err
 			}
 		}
+	}
+	if len(names) > 0 {
+		for _, u := range units {
+			u.WriteTemplate()
+		}
 		d.noteShared(units)
 	}
 	return nil
 }
 
 func (d *draft) editVariable(u apps.Unit, name string, c *apps.Change) error {
+	if len(u.Job.Settings) > apps.MaxSettings {
+		return invalid("job %q would have more than %d settings: move some into its file", u.Job.ID, apps.MaxSettings)
+	}
 	before := *cmp.Or(u.Setting(apps.KindEnv, name), &model.Setting{})
 	if before.Database != "" {
 		return conflict("%s is the URL of the database %s: first run steppe db detach %[2]s %s", name, before.Database, d.app.App)
@@ -102,7 +129,7 @@ func (d *draft) editVariable(u apps.Unit, name string, c *apps.Change) error {
 		}
 	case plain:
 		u.SetEnv(name, value)
-	case u.UnsetEnv(name) && hasVariable(u, name):
+	case u.UnsetEnv(name) && u.HasVariable(name):
 		d.note("%s has the file's value again. To remove that too, unset it once more.", name)
 	}
 	return nil
@@ -200,7 +227,7 @@ func (d *draft) domains(ctx context.Context, u apps.Unit, c *apps.Change) error 
 		return invalid("%d is not a port: write a number from 1 to %d", c.DomainPort, model.MaxPort)
 	}
 	for _, host := range seq.Map(c.AddDomains, model.CanonicalHost) { // first, so that a renamed domain keeps its rules
-		if err := d.checkHost(u, host); err != nil {
+		if err := d.checkHost(host); err != nil {
 			return err
 		}
 		port := c.DomainPort
@@ -225,18 +252,13 @@ func (d *draft) domains(ctx context.Context, u apps.Unit, c *apps.Change) error 
 }
 
 // checkHost refuses a host name that the service cannot have. Admission refuses those of other namespaces, without naming jobs.
-func (d *draft) checkHost(u apps.Unit, host string) error {
+func (d *draft) checkHost(host string) error {
 	if err := model.CheckHost(host); err != nil {
 		return invalid("%v", err)
 	}
 	for e := range d.snap.RoutesOfHost(host) {
 		if job := d.snap.Job(e.Namespace, e.JobID); job != nil && e.Namespace == d.namespace && apps.NameOf(job) != d.app.App {
 			return conflict("%s is taken by the app %q: first run steppe domain delete %[2]s %[1]s", host, apps.NameOf(job))
-		}
-	}
-	for e := range d.snap.RoutesOfJob(d.namespace, u.Job.ID) {
-		if e.Origin != "" && e.Route.Guarded() {
-			return conflict("the tags of job %q restrict who may use it, and a new domain would get around that: add the host to those tags", u.Job.ID)
 		}
 	}
 	return nil

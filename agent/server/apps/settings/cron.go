@@ -12,8 +12,12 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 )
 
-// maxCrons limits an app's cron jobs, which every release writes anew.
-const maxCrons = 50
+// These limit an app's cron jobs, which every release writes anew.
+const (
+	maxCrons         = 50
+	maxCronWords     = 1000
+	maxScheduleBytes = 1000
+)
 
 func cronName(job *model.Job) string {
 	return strings.TrimPrefix(job.ID, apps.CronID(job.ActsFor.Job, ""))
@@ -40,6 +44,12 @@ func (d *draft) removeCron(name string) error {
 func (d *draft) addCron(c *apps.Cron) error {
 	if c == nil {
 		return nil
+	}
+	switch {
+	case len(c.Command) > maxCronWords || len(strings.Join(c.Command, "")) > apps.MaxValueBytes:
+		return invalid("a command has at most %d words and %d KiB: put it into a script of the image", maxCronWords, apps.MaxValueBytes>>10)
+	case len(c.Schedule)+len(c.TimeZone) > maxScheduleBytes:
+		return invalid("a schedule with its time zone has at most %d bytes", maxScheduleBytes)
 	}
 	units, err := d.services()
 	if err != nil {

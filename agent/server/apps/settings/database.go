@@ -168,6 +168,9 @@ func (d *draft) claim(ctx context.Context, r *apps.NewDatabase) error {
 	switch {
 	case hasData && v.Items["format"] == format:
 		d.note("The volume %s has the data of an earlier database of this name, which it takes over.", volumeName(r.Name))
+	case hasData && len(v.Items) == 0:
+		return conflict("the volume %s exists, and the variable with its password does not: bring that back with steppe undo var %s, "+
+			"or use steppe db create with another -name", volumeName(r.Name), v.Path)
 	case hasData:
 		return conflict("the volume %s exists, and is not known to hold data of %s: "+
 			"ask for the version that it has, use steppe db create with another -name, or give up its data with steppe volume delete %[1]s",
@@ -248,12 +251,13 @@ func (d *draft) attach(ctx context.Context, r *apps.NewDatabase) error {
 			return invalid("%s is a database, and not an app that uses one", u.Name())
 		case why != "" && d.snap.MeshConfig().InUse():
 			return conflict(`the database's policy cannot admit %s, because %s: give it network { mode = "bridge" }`, u.Name(), why)
-		case s.Database != r.Name && hasVariable(u, name) && r.Variable == "":
+		case s.Database != r.Name && u.HasVariable(name) && r.Variable == "":
 			return conflict("%s has a %s: to replace it, give -variable %[2]s, or else name another variable", u.Name(), name)
 		case s.Database != r.Name && s.Database != "":
 			d.note("%s no longer leads to %s. To close that to the app: steppe db detach %[2]s %s", name, s.Database, d.app.App)
 		}
 		u.SetSecret(name, r.Name)
+		u.WriteTemplate()
 		d.secretsOf(u, true)[name] = fmt.Sprintf(e.url, url.QueryEscape(v.Items["password"]), r.Name, e.port)
 		if command := apps.ReleaseCommand(u.Job); command != "" && r.Engine != "valkey" { // a new database has no tables yet
 			d.intent.Commands[u.Job.ID] = command
@@ -275,6 +279,7 @@ func (d *draft) detach(database string) error {
 				return errStopped(u.Job)
 			}
 			u.Unset(s)
+			u.WriteTemplate()
 			d.secretsOf(u, true)
 			d.because("%s detached", database)
 		}

@@ -78,6 +78,9 @@ func prepareValkey(t *model.Task, _ string) string {
 	return "/data"
 }
 
+// UsualVariable returns the variable that usually gets a database's URL, or "" for another job.
+func UsualVariable(job *model.Job) string { return engines[job.Meta[apps.MetaDatabase]].variable }
+
 // passwordPath is the variable with a database's password. Like the volume, it stays when the job is deleted.
 func passwordPath(name string) string { return acl.JobVariables + "/" + name }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/standing"
@@ -132,6 +133,12 @@ func volumesOf(u apps.Unit) (volumes []apps.Volume) {
 	return volumes
 }
 
+// shutsOut reports whether a database's group admits only certain jobs, and not this one.
+func shutsOut(g *model.TaskGroup, job *model.Job) bool {
+	rules := cmp.Or(g.NetworkPolicy, &model.NetworkPolicy{}).Inbound
+	return rules != nil && job.ParentID == "" && !slices.ContainsFunc(rules.Allow, func(r *model.NetworkRule) bool { return r.Job == job.ID || r.Job == policy.Any })
+}
+
 // DatabaseView describes a database's job.
 func DatabaseView(snap *state.Snapshot, job *model.Job) apps.Database {
 	g := job.TaskGroups[0]
@@ -145,6 +152,9 @@ func DatabaseView(snap *state.Snapshot, job *model.Job) apps.Database {
 	for other := range snap.JobsIn(job.Namespace) {
 		if slices.Contains(apps.DatabasesOf(other), job.ID) {
 			addOnce(&d.Apps, "%s", apps.NameOf(other))
+			if shutsOut(g, other) {
+				addOnce(&d.Warnings, "its network policy shuts out %s: steppe db attach %s %s", other.ID, job.ID, apps.NameOf(other))
+			}
 		}
 	}
 	if repos.OwnerOf(snap.Namespace(job.Namespace)) != "" { // its data is disposable, and its namespace is closed
