@@ -505,6 +505,7 @@ func TestRevertedDatabaseAdmitsItsPresentApps(t *testing.T) {
 	for _, app := range []string{"detached", "attached"} {
 		db := worker("db", app)
 		db.Meta = map[string]string{apps.MetaDatabase: "postgres"}
+		db.TaskGroups[0].Networks = []*model.NetworkResource{{Mode: model.NetworkBridge}}
 		db.TaskGroups[0].NetworkPolicy = &model.NetworkPolicy{Inbound: &model.NetworkRules{Allow: []*model.NetworkRule{{Job: app}}}}
 		s.register(db)
 	}

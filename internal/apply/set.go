@@ -338,10 +338,6 @@ func (s *Set) registered(st *Step, out *api.Registered) {
 // set. A job that is uploaded on its own gets no label.
 func (s *Set) claim(l *JobFile, have *model.Job) error {
 	a, job := s.options, l.Job
-	if have != nil && have.Meta[apps.MetaDatabase] != "" && job.Meta[apps.MetaDatabase] == "" {
-		return model.Errorf(model.CodeConflict, "the job %q is a database, which this would replace: choose another name, "+
-			"or first remove it with steppe job delete %[1]s", job.ID)
-	}
 	if a.Set == "" {
 		return nil
 	}

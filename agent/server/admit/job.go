@@ -43,7 +43,7 @@ func (h *Handlers) JobRegister(ctx context.Context, r *msg.JobRegisterRequest) (
 	}
 	notes, err := h.settle(ctx, snap, r, job)
 	if err == nil {
-		err = checkDomains(snap, job)
+		err = cmp.Or(checkDatabase(job, now), checkDomains(snap, job))
 	}
 	if err != nil {
 		return nil, err

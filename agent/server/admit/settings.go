@@ -51,6 +51,15 @@ func (h *Handlers) settle(ctx context.Context, snap *state.Snapshot, r *msg.JobR
 	return notes, nil
 }
 
+// checkDatabase keeps another job from taking a database's place, which would leave its apps without their data.
+func checkDatabase(job, now *model.Job) error {
+	if now == nil || now.Meta[apps.MetaDatabase] == "" || job.Meta[apps.MetaDatabase] != "" {
+		return nil
+	}
+	return model.Errorf(model.CodeConflict, "the job %q is a database, which this would replace: choose another name, "+
+		"change it with steppe set %[1]s, or first remove it with steppe job delete %[1]s", job.ID)
+}
+
 // checkDomains refuses a domain that is set by command beside routes in tags. It cannot copy their rules, and the tags of a
 // service with a route of its own are not served.
 func checkDomains(snap *state.Snapshot, job *model.Job) error {
