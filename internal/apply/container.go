@@ -354,7 +354,8 @@ func (c *Container) readEnv() (plain, secrets map[string]string, err error) {
 			}
 		}
 		if !variableName().MatchString(key) && i < len(lines) { // it may be a part of a secret
-			return nil, nil, model.Errorf(model.CodeInvalid, "a secret or a line of -env-file is not KEY=value: for a value of several lines, use steppe env set -secret")
+			return nil, nil, model.Errorf(model.CodeInvalid,
+				"a secret or a line of -env-file is not KEY=value: for a value of several lines, use steppe env set -secret")
 		}
 		if !variableName().MatchString(key) {
 			return nil, nil, model.Errorf(model.CodeInvalid, "-e: %q is not a valid variable name: write KEY=value", key)

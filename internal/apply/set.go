@@ -302,8 +302,7 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 		}
 		s.o.Spread.Differs(have)
 		st.Verb = VerbUpdate
-		st.unguards = unguards(have, job)
-		st.migrates = apps.ReleaseCommand(have) != ""
+		st.unguards, st.migrates = unguards(have, job), apps.ReleaseCommand(have) != ""
 		st.Plan, st.index = plan, plan.JobModifyIndex
 		req.JobModifyIndex = plan.JobModifyIndex
 	}

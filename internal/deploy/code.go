@@ -112,7 +112,7 @@ func (r *run) checkName(ctx context.Context, processes map[string]string) error 
 		}
 		for name := range processes {
 			if !own && name != release && j.ID == r.jobOf(name) {
-				return conflict("Procfile: the process %s would take the name of the job %q, which is not from this source code: rename the process", name, j.ID)
+				return conflict("Procfile: the process %s would take the name of the job %q, which is another app's: rename the process", name, j.ID)
 			}
 		}
 	}

@@ -282,7 +282,8 @@ func (p *planner) overflow() int {
 	p.factors = p.factors[:min(len(p.factors), p.replacements+1)]
 	size := 1
 	for _, factor := range p.factors {
-		if size *= max(factor, 1); size > maxExpanded {
+		size *= max(factor, 1)
+		if size > maxExpanded {
 			return maxExpanded + 1
 		}
 	}

@@ -136,7 +136,8 @@ func volumesOf(u apps.Unit) (volumes []apps.Volume) {
 // shutsOut reports whether a database's group admits only certain jobs, and not this one.
 func shutsOut(g *model.TaskGroup, job *model.Job) bool {
 	rules := cmp.Or(g.NetworkPolicy, &model.NetworkPolicy{}).Inbound
-	return rules != nil && job.ParentID == "" && !slices.ContainsFunc(rules.Allow, func(r *model.NetworkRule) bool { return r.Job == job.ID || r.Job == policy.Any })
+	admits := func(r *model.NetworkRule) bool { return r.Job == job.ID || r.Job == policy.Any }
+	return rules != nil && job.ParentID == "" && !slices.ContainsFunc(rules.Allow, admits)
 }
 
 // DatabaseView describes a database's job.
