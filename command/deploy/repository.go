@@ -46,8 +46,8 @@ func (r *repository) flags(fs *flag.FlagSet) {
 	fs.StringVar(&r.tokenFile, "git-token-file", "", "A `file` with TOKEN or USER:TOKEN for a private repository over https, or - for standard input.")
 	fs.BoolVar(&r.request.NewHostKey, "new-host-key", false, "Accept that the repository's SSH server has another key now.")
 	fs.BoolVar(&r.previews, "previews", false, "Give each other branch a preview with its own URL. -previews=false deletes them.")
-	fs.IntVar(&r.most, "max-previews", repos.DefaultPreviews, "The highest `number` of previews.")
-	fs.BoolVar(&r.data, "preview-data", false, "Restore the Postgres database of each new preview from the app's last backup.")
+	fs.IntVar(&r.most, "max-previews", repos.DefaultPreviews, "The highest `number` of previews. Those beyond it are deleted.")
+	fs.BoolVar(&r.data, "preview-data", false, "Restore each new preview's Postgres from the app's last backup. -preview-data=false deletes the previews.")
 }
 
 // refuse fails if one of the options was given.
@@ -112,7 +112,7 @@ func (d *deployer) connect(ctx context.Context, o *base.IO) error {
 		return err
 	}
 	app := cmp.Or(d.options.Name, deploy.NameFor(strings.TrimSuffix(path.Base(origin.URL.Path), ".git")), "app")
-	_, _, err = o.Client.Git().List(ctx, &api.Query{Prefix: app})
+	before, _, err := o.Client.Git().List(ctx, &api.Query{Prefix: app})
 	if model.CodeOf(err) == model.CodeNotFound {
 		return model.Errorf(model.CodeInvalid, "this cluster cannot deploy repositories yet: upgrade its agents")
 	}
@@ -128,6 +128,7 @@ func (d *deployer) connect(ctx context.Context, o *base.IO) error {
 		}
 		o.Say("Checking every minute. For instant releases, add a webhook with the secret %s:\n  %s%s", out.HookSecret, address, out.HookPath)
 	}
+	sayDeleted(o, before, s)
 	sayLeftOut(o, s)
 	if s.Problem != "" {
 		o.Say("The server's host key is now pinned: %s\nAdd this read-only key to the repository:\n  %s", s.HostKey, s.DeployKey)
@@ -136,6 +137,17 @@ func (d *deployer) connect(ctx context.Context, o *base.IO) error {
 		err = followCommit(ctx, o, s, "", o.Err, warner(o))
 	}
 	return printURLs(o, d.json, out, &s.Main, err)
+}
+
+// sayDeleted names the previews that a change of a repository's options has ended.
+func sayDeleted(o *base.IO, before []*repos.Source, now *repos.Source) {
+	for _, s := range before {
+		for _, b := range s.Previews {
+			if s.Key() == now.Key() && now.Branch(b.Name) == nil {
+				o.Say("The preview of %q is deleted with its data.", b.Name)
+			}
+		}
+	}
 }
 
 // printURLs prints the URLs of a deployed branch, or else all as JSON, and passes a failure on.
