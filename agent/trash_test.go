@@ -50,14 +50,11 @@ func TestTrashIsGuarded(t *testing.T) {
 		}
 	}
 
-	// A new namespace of the same name does not inherit the trash, but the one that comes back does.
+	// The trash of a deleted namespace is hidden until that comes back.
 	f.want(200, rootSecret, "DELETE /v1/namespace/shop", "")
-	first := answer[[]trash.Entry](f.guarded, rootSecret, "GET /v1/trash", "")[0]
-	f.want(200, rootSecret, "PUT /v1/namespace", `{"Name":"shop"}`)
 	f.wantTrash(team)
-	f.want(404, team, "PUT /v1/trash/job/web?namespace=shop", "")
-	f.want(200, rootSecret, "DELETE /v1/namespace/shop", "")
-	must(f.api().Trash().Undo(t.Context(), first.Ref))
+	f.want(404, team, "DELETE /v1/trash/job/web?namespace=shop", "")
+	f.want(200, rootSecret, "PUT /v1/trash/namespace/shop", "")
 	for range 2 {
 		f.want(200, team, "PUT /v1/trash/variable/open/a?namespace=shop&idempotency_token=1", "")
 	}
@@ -66,6 +63,39 @@ func TestTrashIsGuarded(t *testing.T) {
 	f.want(200, rootSecret, "PUT /v1/namespace", `{"Name":"shop","Capabilities":{"DisabledTaskDrivers":["exec"]}}`)
 	says(t, f.want(400, team, "PUT /v1/trash/job/web?namespace=shop", ""), "exec")
 	f.wantTrash(team, "job web")
+
+	// A new namespace of the same name does not inherit the trash, and leaves nothing to the earlier one.
+	f.want(204, rootSecret, "DELETE /v1/var/open/a?namespace=shop", "")
+	f.want(200, rootSecret, "DELETE /v1/namespace/shop", "")
+	first := answer[[]trash.Entry](f.guarded, rootSecret, "GET /v1/trash", "")[0]
+	f.want(200, rootSecret, "PUT /v1/namespace", `{"Name":"shop"}`)
+	f.wantTrash(team)
+	f.want(404, team, "PUT /v1/trash/job/web?namespace=shop", "")
+	f.want(200, rootSecret, "PUT /v1/var/open/later?namespace=shop", `{"Items":{"k":"v"}}`)
+	f.want(204, rootSecret, "DELETE /v1/var/open/later?namespace=shop", "")
+	f.want(200, rootSecret, "DELETE /v1/namespace/shop", "")
+	says(t, fmt.Sprint(must(f.api().Trash().Undo(t.Context(), first.Ref)).Notes), "only management tokens")
+	f.wantTrash(team)
+	f.want(404, team, "PUT /v1/trash/variable/open/later?namespace=shop", "")
+	f.want(200, rootSecret, "PUT /v1/trash/variable/open/a?namespace=shop", "")
+	says(t, f.want(200, team, "GET /v1/var/open/a?namespace=shop", ""), planted)
+}
+
+func TestUndoKeepsToResourceQuotas(t *testing.T) {
+	f := startFront(t)
+	f.do(201, "POST "+inDefault+"secrets", kubeObject("v1", "Secret", `"name":"key"`, `,"stringData":{"k":"v"}`))
+	f.do(201, "POST "+deploymentsPath, deployment("web", "", ""))
+	f.do(200, "DELETE "+inDefault+"secrets/key", "")
+	f.do(200, "DELETE "+deploymentsPath+"/web", "")
+	f.do(201, "POST "+inDefault+"resourcequotas", `{"metadata":{"name":"q"},"spec":{"hard":{"pods":"1","secrets":"0"}}}`)
+	items := []string{"secret/key", "deployment/web"}
+	for _, item := range items {
+		says(t, f.want(403, rootSecret, "PUT /v1/trash/"+item, ""), "exceeded quota: q")
+	}
+	f.do(200, "MERGE "+inDefault+"resourcequotas/q", `{"spec":{"hard":{"pods":"2","secrets":"1"}}}`)
+	for _, item := range items {
+		f.want(200, rootSecret, "PUT /v1/trash/"+item, "")
+	}
 }
 
 func TestUndoOfKubernetesObjects(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/admit"
 	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/agent/server/query"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -36,7 +37,7 @@ func (h *Handlers) find(ctx context.Context, r *msg.TrashRequest, c acl.Capabili
 		return nil, model.Errorf(model.CodeInvalid, `the %s needs one namespace, not "*"`, ref.Label())
 	}
 	found := seq.Select(slices.AppendSeq(slices.Collect(snap.Trash("")), snap.Trash(ref.Namespace)), func(item *trash.Item) bool {
-		return item.Matches(ref) && msg.CheckTrash(who, &item.Entry, c) == nil && (who.Management || !snap.Inherited(item))
+		return item.Matches(ref) && msg.CheckTrash(who, &item.Entry, c) == nil && !query.HidesTrash(who, snap, item)
 	})
 	if len(found) > 0 {
 		return found, nil
@@ -124,6 +125,10 @@ func (h *Handlers) undelete(ctx context.Context, requestID string, stored *trash
 		return nil, err
 	}
 	notes = append(notes, lowerCeiling(rpc.PrincipalOf(ctx), item.Object)...)
+	if nameWasReused(snap, item) {
+		item.Tenant.CreateIndex = snap.Index() + 1 // its tokens read all that has happened under its name since this index
+		notes = append(notes, "another namespace has had its name since, so only management tokens see the earlier trash, logs and history")
+	}
 	if err := h.rehearseUndo(ctx, snap, command, parts); err != nil {
 		return nil, err
 	}
@@ -134,6 +139,13 @@ func (h *Handlers) undelete(ctx context.Context, requestID string, stored *trash
 	return h.commitUndo(ctx, requestID, command, trash.Restored{
 		Notes:      slices.Concat(notes, remarks(snap, command), removedImages(snap, loaded), missing),
 		Incomplete: len(missing)+len(parts.Later) > 0,
+	})
+}
+
+// nameWasReused reports whether an item is a deleted namespace, and another one of its name was deleted after it.
+func nameWasReused(snap *state.Snapshot, item *trash.Item) bool {
+	return item.Tenant != nil && item.Index != 0 && seq.Any(snap.Trash(""), func(other *trash.Item) bool {
+		return other.Tenant != nil && other.Name == item.Name && other.Index > item.Index
 	})
 }
 
@@ -193,6 +205,13 @@ func (h *Handlers) rehearseUndo(ctx context.Context, snap *state.Snapshot, comma
 	stage.steps = nil
 	if _, err := admission.WriteParts(ctx, parts); err != nil {
 		return err
+	}
+	if key := command.Item.ObjectKey; key != nil && key.Namespace != "" && h.cfg.Front != nil {
+		for quota := range snap.ObjectsOfKind("", "ResourceQuota", key.Namespace) {
+			if err := h.cfg.Front().CheckQuota(snap, stage.machine.Store().Snapshot(), quota); err != nil {
+				return err
+			}
+		}
 	}
 	command.Effects = &fsm.WriteObjects{Bases: parts.Bases, Steps: slices.Clone(stage.steps)}
 	for _, put := range parts.Put {
