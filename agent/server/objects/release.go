@@ -66,6 +66,12 @@ func (h *Handlers) rehearseRelease(ctx context.Context, snap *state.Snapshot, r 
 		}
 		out.Jobs = out.Jobs[len(out.Jobs)-sent:]
 	}
+	if err := c.CheckDatabaseNames(); err != nil {
+		return nil, nil, err
+	}
+	if target == nil { // a rollback names its own losses
+		out.Warnings = append(out.Warnings, c.Unmounted()...)
+	}
 	if !c.Empty() {
 		out.Release, write.Steps, err = c.Begin(write.Steps, h.cfg.Now())
 	}

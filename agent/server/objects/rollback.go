@@ -149,9 +149,10 @@ func (h *Handlers) planRollback(ctx context.Context, snap *state.Snapshot, jobs 
 			then.Job = apps.RolledBack(then.Job, now)
 			for _, g := range now.TaskGroups {
 				if earlier := then.Job.Group(g.Name); earlier != nil && g.Order() == model.OrderAuto { // the way back must be as safe as the way here
-					earlier.Update = g.Update
+					earlier.Update = new(*g.Update)
 				}
 			}
+			then.Job.SettleOrder() // with a volume or a fixed port, the earlier version cannot start first
 			p.losses = append(p.losses, seq.Abridge(lossesOf(to, then.Job, now), 5)...)
 			apps.SetRevision(then.Job, now.Meta[apps.MetaRevision])
 			p.write.Jobs = append(p.write.Jobs, replacing(now, then))

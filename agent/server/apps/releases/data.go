@@ -1,0 +1,81 @@
+package releases
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+)
+
+// Unmounted returns a warning for each volume that a job of the app mounts before the write, and not after it.
+func (c *Change) Unmounted() (warnings []string) {
+	for _, job := range c.jobs {
+		was := c.was(job)
+		if was == nil {
+			continue
+		}
+		kept := mounted(job)
+		for _, name := range mounted(was) {
+			if !slices.Contains(kept, name) {
+				warnings = append(warnings, fmt.Sprintf("%s no longer mounts the volume %s. Its data is kept, but what %[1]s now writes to that path "+
+					"ends with the instance, unless another volume is there. If that is a mistake: steppe rollback %[3]s", job.ID, name, c.App))
+			}
+		}
+	}
+	return seq.Abridge(warnings, 5)
+}
+
+// mounted names a job's volumes, with only the first of those that exist for each instance, so that the count does not matter.
+func mounted(job *model.Job) (names []string) {
+	for _, g := range job.TaskGroups {
+		for _, r := range g.VolumeRequests() {
+			names = append(names, r.SourceFor(0))
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(names)))
+}
+
+// hiding is a job that answers to the name of a database within the containers of one that uses it.
+type hiding struct{ database, user, by string }
+
+// CheckDatabaseNames refuses a write after which the URL of a database would lead to another job. It lets an existing clash pass,
+// so that it does not stand in the way of other changes.
+func (c *Change) CheckDatabaseNames() error {
+	before := hidings(c.Before, c.Namespace)
+	for _, h := range hidings(c.After, c.Namespace) {
+		if !slices.Contains(before, h) {
+			return model.Errorf(model.CodeConflict, "within %q, the name of its database %s would lead to the job %q: "+
+				"rename the service, alias or container that is called %[2]s", h.user, h.database, h.by)
+		}
+	}
+	return nil
+}
+
+// hidings finds the services that a job's search domains put before its databases.
+func hidings(snap *state.Snapshot, namespace string) (found []hiding) {
+	qualified := map[string][]hiding{}
+	for job := range snap.JobsIn(namespace) {
+		for _, database := range apps.DatabasesOf(job) {
+			for _, domain := range job.SearchDomains() {
+				qualified[database+"."+domain] = append(qualified[database+"."+domain], hiding{database: database, user: cmp.Or(job.Principal(), job.ID)})
+			}
+		}
+	}
+	if len(qualified) == 0 {
+		return nil
+	}
+	for job := range snap.JobsIn(namespace) {
+		for _, name := range job.ServiceNames() {
+			for _, h := range qualified[strings.ToLower(name)] {
+				h.by = job.ID
+				found = append(found, h)
+			}
+		}
+	}
+	return found
+}
