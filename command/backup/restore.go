@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/backup"
 )
 
@@ -68,6 +69,9 @@ func (r *restore) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	r.explain(o, plan)
 	warnOfOthers(o, plan)
+	if !r.Skip {
+		warnOfPassword(ctx, o, plan)
+	}
 	if (plan.Replaces || r.Skip) && !r.yes {
 		if err := o.Confirm(ctx); err != nil {
 			return err
@@ -108,6 +112,22 @@ func warnOfOthers(o *base.IO, plan *backup.RestorePlan) {
 	o.Say("Warning: volume %s shares a writer with %s, which this command does not restore. A database that spans them needs all from one instant.",
 		plan.Volume.Name, base.Clean(strings.Join(plan.Others, ", ")))
 	o.Say("To restore them together: steppe job restore %s", base.Clean(cmp.Or(plan.Job, "JOB")))
+}
+
+// warnOfPassword warns if a database's backup may have an earlier password than its apps. A token that may not look gets no warning.
+func warnOfPassword(ctx context.Context, o *base.IO, plan *backup.RestorePlan) {
+	databases, _, _ := o.Client.Apps().Databases(ctx, &api.Query{Namespace: plan.Volume.Namespace})
+	for _, d := range databases {
+		if d.Volume != plan.Volume.Name || d.Engine == "valkey" { // it keeps no password in its data
+			continue
+		}
+		v, _, err := o.Client.Variables().Get(ctx, acl.JobVariables+"/"+d.Name, &api.Query{Namespace: d.Namespace})
+		if err == nil && v.ModifyTime > plan.Restore.Point.At {
+			o.Say("Warning: the password of %s was written after that backup. If it has changed, nobody can log in to the restored database.\n"+
+				"Then go back to the earlier one with steppe var history and var revert of %s, wait for the restart, and run steppe db password %[1]s",
+				base.Clean(d.Name), base.Clean(v.Path))
+		}
+	}
 }
 
 // outlast returns a context that ends a few seconds after ctx.

@@ -55,6 +55,7 @@ func (r *jobRestore) Run(ctx context.Context, o *base.IO, args []string) error {
 	ask := len(plan.Warnings) > 0
 	for _, p := range plan.Volumes {
 		new(restore).explain(o, &p)
+		warnOfPassword(ctx, o, &p)
 		request.Expect = append(request.Expect, p.Restore.Point.ID)
 		ask = ask || p.Replaces
 		if p.Replaces && !p.Occupied && p.LostNodeName == "" { // only a restore in place can be canceled

@@ -12,11 +12,11 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 )
 
-var appTables = []state.Table{state.TableJobs, state.TableVolumes, state.TableBackupConfig, state.TableBackupVolumes}
+var appTables = []state.Table{state.TableJobs, state.TableVariables, state.TableVolumes, state.TableBackupConfig, state.TableBackupVolumes}
 
 func (q *Queries) appGet(ctx context.Context, r *msg.IDQuery) (*msg.AppResponse, error) {
 	return run(ctx, q, &r.QueryOptions, table(appTables...), func(snap *state.Snapshot) (result[msg.AppResponse], error) {
-		app, err := settings.View(snap, r.RequestNamespace(), r.ID)
+		app, err := settings.View(snap, q.cfg.Secrets, r.RequestNamespace(), r.ID)
 		return result[msg.AppResponse]{&msg.AppResponse{App: app}, tableIndex(snap, appTables...), ""}, err
 	})
 }
@@ -30,7 +30,7 @@ func (q *Queries) databaseList(ctx context.Context, r *msg.StatusRequest) (*msg.
 		resp := &msg.DatabasesResponse{}
 		for job := range snap.Jobs(scope) {
 			if job.Meta[apps.MetaDatabase] != "" && rpc.PrincipalOf(ctx).May(acl.Namespace, job.Namespace, acl.ReadJob) {
-				resp.Databases = append(resp.Databases, settings.DatabaseView(snap, job))
+				resp.Databases = append(resp.Databases, settings.DatabaseView(snap, q.cfg.Secrets, job))
 			}
 		}
 		return result[msg.DatabasesResponse]{resp, tableIndex(snap, appTables...), ""}, nil

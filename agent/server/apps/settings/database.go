@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"fmt"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -137,7 +135,7 @@ func (h *Handlers) writeDatabase(ctx context.Context, o msg.WriteOptions, r *app
 	resp := &msg.DatabaseResponse{WriteMeta: out.WriteMeta, Result: apps.DatabaseResult{Result: out.Result}}
 	snap := h.Store.Snapshot()
 	if job := snap.Job(o.RequestNamespace(), r.Name); job != nil {
-		resp.Result.Database = DatabaseView(snap, job)
+		resp.Result.Database = DatabaseView(snap, h.Secrets, job)
 		for e := range snap.EvalsByJob(job.Namespace, job.ID) {
 			if e.CreateIndex == own.Index {
 				resp.Result.EvalID = e.ID
@@ -258,7 +256,7 @@ func (d *draft) attach(ctx context.Context, r *apps.NewDatabase) error {
 		}
 		u.SetSecret(name, r.Name)
 		u.WriteTemplate()
-		d.secretsOf(u, true)[name] = fmt.Sprintf(e.url, url.QueryEscape(v.Items["password"]), r.Name, e.port)
+		d.secretsOf(u, true)[name] = e.urlOf(r.Name, v.Items["password"])
 		if command := apps.ReleaseCommand(u.Job); command != "" && r.Engine != "valkey" { // a new database has no tables yet
 			d.intent.Commands[u.Job.ID] = command
 		}

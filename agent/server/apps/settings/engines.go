@@ -3,6 +3,7 @@ package settings
 import (
 	"cmp"
 	"fmt"
+	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -85,6 +86,11 @@ func UsualVariable(job *model.Job) string { return engines[job.Meta[apps.MetaDat
 func passwordPath(name string) string { return acl.JobVariables + "/" + name }
 
 func volumeName(name string) string { return name + "-data" }
+
+// urlOf returns the URL with which apps log in to a database.
+func (e engine) urlOf(name, password string) string {
+	return fmt.Sprintf(e.url, url.QueryEscape(password), name, e.port)
+}
 
 // job returns the job of a database whose name and version are filled in.
 func (e engine) job(namespace string, r *apps.NewDatabase) *model.Job {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -45,7 +46,7 @@ func locked(snap *state.Snapshot, jobs ...*model.Job) (why string) {
 }
 
 // View describes an app.
-func View(snap *state.Snapshot, namespace, name string) (*apps.App, error) {
+func View(snap *state.Snapshot, keys *secrets.Handlers, namespace, name string) (*apps.App, error) {
 	t, err := find(snap, namespace, name)
 	if err != nil {
 		return nil, err
@@ -68,7 +69,7 @@ func View(snap *state.Snapshot, namespace, name string) (*apps.App, error) {
 	}
 	for _, id := range apps.DatabasesOf(t.Jobs...) {
 		if job := snap.Job(namespace, id); job != nil {
-			app.Databases = append(app.Databases, DatabaseView(snap, job))
+			app.Databases = append(app.Databases, DatabaseView(snap, keys, job))
 		} else {
 			app.Databases = append(app.Databases, apps.Database{Namespace: namespace, Name: id, Warnings: []string{"it is deleted: steppe undo job " + id}})
 		}
@@ -140,8 +141,38 @@ func shutsOut(g *model.TaskGroup, job *model.Job) bool {
 	return rules != nil && job.ParentID == "" && !slices.ContainsFunc(rules.Allow, admits)
 }
 
+// oldURLs returns a warning for each variable of a job whose URL lacks the present password of a database.
+// A variable that this server cannot decrypt is passed over.
+func oldURLs(snap *state.Snapshot, keys *secrets.Handlers, database, job *model.Job) (warnings []string) {
+	item := func(path, name string) string {
+		sealed := snap.Variable(job.Namespace, path)
+		if sealed == nil {
+			return ""
+		}
+		v, err := keys.OpenLocal(sealed)
+		if err != nil {
+			return ""
+		}
+		return v.Items[name]
+	}
+	e, known := engines[database.Meta[apps.MetaDatabase]]
+	password := item(passwordPath(database.ID), "password")
+	if !known || password == "" || job.Principal() != "" { // cron jobs and release commands follow their service
+		return nil
+	}
+	for _, u := range apps.Units(job) {
+		for _, s := range seq.Select(u.EnvSettings(), func(s *model.Setting) bool { return s.Database == database.ID }) {
+			if has := item(u.SecretsPath(true), s.Name); has != "" && has != e.urlOf(database.ID, password) {
+				warnings = append(warnings, fmt.Sprintf("%s has an old password: steppe db attach -variable %s %s %s/%[1]s",
+					u.Name(), s.Name, database.ID, apps.NameOf(job)))
+			}
+		}
+	}
+	return warnings
+}
+
 // DatabaseView describes a database's job.
-func DatabaseView(snap *state.Snapshot, job *model.Job) apps.Database {
+func DatabaseView(snap *state.Snapshot, keys *secrets.Handlers, job *model.Job) apps.Database {
 	g := job.TaskGroups[0]
 	d := apps.Database{Namespace: job.Namespace, Name: job.ID, Engine: job.Meta[apps.MetaDatabase], Version: job.Meta[metaVersion]}
 	if e, known := engines[d.Engine]; known {
@@ -156,6 +187,7 @@ func DatabaseView(snap *state.Snapshot, job *model.Job) apps.Database {
 			if shutsOut(g, other) {
 				addOnce(&d.Warnings, "its network policy shuts out %s: steppe db attach %s %s", other.ID, job.ID, apps.NameOf(other))
 			}
+			d.Warnings = append(d.Warnings, oldURLs(snap, keys, job, other)...)
 		}
 	}
 	if repos.OwnerOf(snap.Namespace(job.Namespace)) != "" { // its data is disposable, and its namespace is closed
