@@ -56,7 +56,7 @@ func Recover(cfg Config, write, left bool) (r *Recovery, err error) {
 	rc.LocalID, rc.Logger = raft.ServerID(cfg.ID), logger
 	_, transport := raft.NewInmemTransport(raft.ServerAddress(cfg.Addr)) // only supplies this server's address; nothing is sent
 	alone := raft.Configuration{Servers: []raft.Server{{ID: rc.LocalID, Address: raft.ServerAddress(cfg.Addr), Suffrage: raft.Voter}}}
-	machine := &adapter{machine: cfg.Machine, fatal: fatal, noted: func(int64, uint64) {}}
+	machine := &adapter{machine: cfg.Machine, fatal: fatal, noted: func(int64, uint64) {}, now: func() int64 { return 0 }, rewound: func() {}}
 	if err := raft.RecoverCluster(rc, machine, s.logs, s.stable, s.snapshots, transport, alone); err != nil || broken != nil {
 		return nil, model.Errorf(model.CodeInvalid, "cannot recover from the data in %s: %w", cfg.Dir, errors.Join(err, broken))
 	}

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"io"
 	"log/slog"
 	"slices"
 	"strings"
@@ -68,6 +69,33 @@ func TestRecover(t *testing.T) {
 }
 
 // TestRecoverRefused checks that recovery fails if there is no data, or data that this version cannot read.
+// TestRecoverFromASnapshot recovers a server whose data is partly in a snapshot, as it is after any backup.
+func TestRecoverFromASnapshot(t *testing.T) {
+	m := startAlone(t, t.TempDir())
+	if _, err := m.Propose(testCtx(t), command("saved")); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := m.SaveSnapshot(testCtx(t), io.Discard); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := m.Propose(testCtx(t), command("logged")); err != nil {
+		t.Fatal(err)
+	}
+	if err := m.stop(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := recoverAt(t, m, true); err != nil {
+		t.Fatal(err)
+	}
+	again := start(t, &member{id: m.id, addr: m.addr, dir: m.dir})
+	waitLeader(t, again)
+	again.ledger.mu.Lock()
+	defer again.ledger.mu.Unlock()
+	if want := []string{"saved", "logged"}; !slices.Equal(again.bodies, want) {
+		t.Errorf("got %q, want %q", again.bodies, want)
+	}
+}
+
 func TestRecoverRefused(t *testing.T) {
 	empty := &member{id: "a", addr: "127.0.0.1:1", dir: t.TempDir()}
 	if _, err := recoverAt(t, empty, true); model.CodeOf(err) != model.CodeInvalid || !strings.Contains(err.Error(), "never belonged") {
