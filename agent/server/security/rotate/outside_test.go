@@ -1,6 +1,7 @@
 package rotate
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -67,5 +68,22 @@ func TestNamesInARestoredCluster(t *testing.T) {
 	}
 	if got := namesakes([]agent{{Machine: member, up: true}}, former); len(got) != 1 {
 		t.Errorf("got %q, want a warning that m1 is still a member", got)
+	}
+}
+
+func TestAdviceOfAnEarlierTheftIsMarked(t *testing.T) {
+	m1 := rotation.Machine{ID: "new", Name: "m1"}
+	first := append(namesakes([]agent{{Machine: m1, up: true}}, m1), "restore a", "change keys")
+	got := addAdvice(first, []string{"restore b", "change keys"}, true)
+	if want := []string{"restore b", "change keys", earlierAdvice + "restore a"}; !slices.Equal(got, want) {
+		t.Errorf("after a second theft: got %q, want %q", got, want)
+	}
+	got = addAdvice(got, []string{"restore c"}, false)
+	if want := []string{"restore c", "restore b", "change keys", earlierAdvice + "restore a"}; !slices.Equal(got, want) {
+		t.Errorf("after a third during the second's rotation: got %q, want %q", got, want)
+	}
+	got = addAdvice(got, []string{"restore a", "restore b", "change keys"}, true)
+	if want := []string{"restore a", "restore b", "change keys", earlierAdvice + "restore c"}; !slices.Equal(got, want) {
+		t.Errorf("after a fourth: got %q, want %q", got, want)
 	}
 }

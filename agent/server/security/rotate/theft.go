@@ -125,7 +125,7 @@ func (h *Handlers) shutOut(ctx context.Context, before *rotation.Rotation, lost 
 	r, snap := &cmd.Rotation, h.Store.Snapshot()
 	r.Lost = append(slices.Clip(r.Lost), lost)
 	todo := append(namesakes(h.agents(r), lost), outside(snap, lost)...)
-	r.Outside = slices.Concat(r.Outside, seq.Select(todo, func(line string) bool { return !slices.Contains(r.Outside, line) }))
+	r.Outside = addAdvice(r.Outside, todo, len(r.Lost) == 1)
 	if err := h.prepare(ctx, cmd); err != nil {
 		return err
 	}
@@ -148,11 +148,33 @@ func (h *Handlers) shutOut(ctx context.Context, before *rotation.Rotation, lost 
 	return err
 }
 
+// Beginnings of lines of advice.
+const (
+	earlierAdvice  = "From an earlier theft, only if you have not done it yet: "
+	namesakeAdvice = "ANOTHER "
+)
+
+// addAdvice puts the advice for a theft before what is kept. If that is from a finished rotation, it is marked, because to restore
+// a volume once more would lose data.
+func addAdvice(kept, todo []string, finished bool) []string {
+	for _, line := range kept {
+		plain := strings.TrimPrefix(line, earlierAdvice)
+		switch {
+		case slices.Contains(todo, plain), finished && strings.HasPrefix(line, namesakeAdvice):
+		case finished:
+			todo = append(todo, earlierAdvice+plain)
+		default:
+			todo = append(todo, line)
+		}
+	}
+	return todo
+}
+
 // namesakes warns of the members that have the name of a removed machine, which the operator may have meant.
 func namesakes(members []agent, lost rotation.Machine) (lines []string) {
 	for _, a := range members {
 		if a.Name == lost.Name && (a.up || a.Server) {
-			lines = append(lines, fmt.Sprintf("ANOTHER %s IS STILL A MEMBER. If that is the stolen one, run: steppe rotate -stolen %s", a.Name, a.ID))
+			lines = append(lines, fmt.Sprintf(namesakeAdvice+"%s IS STILL A MEMBER. If that is the stolen one, run: steppe rotate -stolen %s", a.Name, a.ID))
 		}
 	}
 	return lines
