@@ -75,6 +75,7 @@ func (w Rewind) Merge(scratch *state.Store) error {
 			return err
 		}
 		r.keepTrashedVolumes()
+		r.keepDatabaseLogins()
 		for _, id := range r.jobsWithVolumes() {
 			r.keepInstances(id)
 		}

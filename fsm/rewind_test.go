@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -155,5 +156,46 @@ func TestANewClusterInheritsATheft(t *testing.T) {
 	}
 	if got, want := snap.Rotation(), old.snap().Rotation().TheftIndex; got.TheftIndex != want || want == 0 || got.OwesToken {
 		t.Errorf("got %+v, want only the theft at index %d, which suspends login methods", got, want)
+	}
+}
+
+func TestRewindKeepsDatabaseLogins(t *testing.T) {
+	m := newMachine(t)
+	m.found("ours")
+	m.must(&fsm.FeatureLevel{Level: feature.Newest}, &fsm.UseVariableKey{ID: "k"}, &fsm.RegisterNode{Node: testNode(1)})
+	write := func(value string, paths ...string) {
+		for _, path := range paths {
+			m.must(&fsm.PutVariable{Namespace: "default", Path: path, KeyID: "k", Data: []byte(value)})
+		}
+	}
+	database := func(name string) string {
+		job := testJob(name, 1)
+		job.Meta = map[string]string{apps.MetaDatabase: "postgres"}
+		job.TaskGroups[0].Volumes = map[string]*model.VolumeRequest{"data": {Source: name + "-data"}}
+		m.must(&fsm.RegisterJob{Job: job})
+		m.must(&fsm.PutVolume{Volume: model.HostVolume{ID: name, Namespace: "default", Name: name + "-data", NodeID: testNode(1).ID}})
+		return acl.JobVariables + "/" + name
+	}
+	app := func(name, database string) string {
+		u := apps.Units(testJob(name, 1))[0]
+		u.SetSecret("DATABASE_URL", database)
+		m.must(&fsm.RegisterJob{Job: u.Job})
+		return u.SecretsPath(true)
+	}
+	password, url, switched := database("db"), app("shop", "db"), app("admin", "db")
+	write("then", password, url, switched, "other")
+	saved := m.restored()
+	later := database("later")
+	app("admin", "later")
+	write("now", password, url, switched, "other", later)
+
+	got, err := m.rewound(saved)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for path, want := range map[string]string{password: "now", url: "now", later: "now", switched: "then", "other": "then"} {
+		if v := got.Variable("default", path); v == nil || string(v.Data) != want {
+			t.Errorf("%s = %+v, want the value of %s", path, v, want)
+		}
 	}
 }
