@@ -21,9 +21,9 @@ func (c *Client) assemblePastLogs() {
 	c.searches = keylock.NewPool(maxSearches)
 	c.pastLogs = pastlogs.New(pastlogs.Config{
 		Dir: filepath.Join(c.cfg.StateDir, "logs"), MaxAge: c.cfg.GC.LogsMaxAge, MaxBytes: c.cfg.GC.LogsMaxBytes, Logger: c.log,
-		Short: func() bool { // well before the disk counts as full
+		Short: func() bool { // before the disk counts as full
 			s, err := c.spaceOf(c.cfg.StateDir)
-			return err == nil && (s.bytes.free < 2*s.bytes.limit() || s.inodes.free < 2*s.inodes.limit())
+			return err == nil && (s.bytes.low() || s.inodes.low())
 		},
 	})
 }

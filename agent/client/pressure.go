@@ -30,6 +30,9 @@ func (r amount) limit() uint64 { return min(r.total/fullShare, r.ample) }
 
 func (r amount) short() bool { return r.free < r.limit() }
 
+// low reports whether the disk is about to be full. The margin is a share of a small disk, and fixed for a large one.
+func (r amount) low() bool { return r.free < r.limit()+min(r.limit(), r.ample/5) }
+
 // recovered reports whether a full disk has enough free space again. It requires a fifth more than the limit, so that
 // the condition does not flap.
 func (r amount) recovered() bool { return r.free >= r.limit()+r.limit()/5 }

@@ -37,3 +37,14 @@ func TestReleasedReserveIsNoRoom(t *testing.T) {
 		}
 	}
 }
+
+func TestLogsGiveWayShortlyBeforeADiskIsFull(t *testing.T) {
+	for _, c := range []struct {
+		free, total uint64 // in GiB
+		low         bool
+	}{{19, 250, false}, {11, 250, true}, {2, 20, false}, {1, 20, true}} {
+		if got := (amount{c.free << 30, c.total << 30, ampleBytes}).low(); got != c.low {
+			t.Errorf("%d of %d GiB are free: low is %v", c.free, c.total, got)
+		}
+	}
+}
