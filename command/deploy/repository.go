@@ -180,7 +180,9 @@ func followCommit(ctx context.Context, o *base.IO, s *repos.Source, branch strin
 		}
 		if id := b.AllocID; id != "" {
 			outputs[id] = cmp.Or(outputs[id], &api.Output{Task: repos.Task})
-			if err := remote.CopyLog(ctx, o.Client, id, outputs[id], log); err != nil && b.Ended() {
+			if !b.Ended() {
+				_ = remote.CopyLog(ctx, o.Client, id, outputs[id], log) // the next turn goes on from the cursor
+			} else if err := remote.CopyRest(ctx, o.Client, id, outputs[id], log); err != nil {
 				unread(remote.Unread(err))
 			}
 		}

@@ -18,6 +18,8 @@ const (
 	retryPause = 500 * time.Millisecond
 	// patience is how long the servers may fail to answer, as during an election or an upgrade.
 	patience = 2 * time.Minute
+	// endPatience is how long a task may take to end after it has reported its result.
+	endPatience = 5 * time.Second
 )
 
 // follower follows one build.
@@ -91,10 +93,22 @@ func (f *follower) follow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// The log is complete before the build is, so the task's end need not be awaited.
-	output.Follow = false
-	f.unread = Unread(CopyLog(ctx, f.client, allocID, output, f.log))
+	f.unread = Unread(CopyRest(ctx, f.client, allocID, output, f.log))
 	return nil
+}
+
+// CopyRest copies the remaining output of a task that has reported its result. It waits for the task's end, because
+// the result can arrive before the node has stored the last lines.
+func CopyRest(ctx context.Context, c *api.Client, allocID string, request *api.Output, log io.Writer) error {
+	ending, cancel := context.WithTimeout(ctx, endPatience)
+	defer cancel()
+	request.Follow = true
+	err := CopyLog(ending, c, allocID, request, log)
+	request.Follow = false
+	if err == nil {
+		return nil
+	}
+	return CopyLog(ctx, c, allocID, request, log)
 }
 
 // Unread explains an error of CopyLog, which may be nil.
