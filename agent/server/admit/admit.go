@@ -62,7 +62,7 @@ func New(cfg Config) *Handlers {
 
 // Register adds the handlers to srv.
 func (h *Handlers) Register(srv *rpc.Server) {
-	handle(h, srv, msg.JobRegister, h.JobRegister)
+	handle(h, srv, msg.JobRegister, h.jobRegister)
 	handle(h, srv, msg.JobDeregister, h.jobDeregister)
 	handle(h, srv, msg.JobEvaluate, h.jobEvaluate)
 	handle(h, srv, msg.JobScale, h.jobScale)

@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
 )
 
@@ -24,10 +25,16 @@ type stage struct {
 	call rpc.Caller
 	// seen are the nodes that were heard of, heard those before the newest entry.
 	seen, heard []string
+	// overtake, if set, runs once before the next proposal.
+	overtake func()
 }
 
 // Propose notes who was heard of before there was an entry.
 func (s *stage) Propose(ctx context.Context, cmds ...fsm.Command) ([]fsm.Outcome, error) {
+	if first := s.overtake; first != nil {
+		s.overtake = nil
+		first()
+	}
 	s.heard = slices.Clone(s.seen)
 	return s.Log.Propose(ctx, cmds...)
 }
@@ -100,6 +107,31 @@ func TestRegister(t *testing.T) {
 			t.Errorf("preserved count within new bounds: %d, version %d, %+v", now.TaskGroups[0].Count, now.Version, p)
 		}
 		changed.TaskGroups[0].Scaling.ID, changed.TaskGroups[0].Scaling.CreateIndex = "y", 9
+	}
+}
+
+func TestRegisterKeepsASettingThatOvertakesIt(t *testing.T) {
+	s := newStage()
+	if _, err := (proposal.Writer{Store: s.Store, Proposer: s}).Propose(t.Context(), "", &fsm.FeatureLevel{Level: feature.Newest}); err != nil {
+		t.Fatal(err)
+	}
+	s.register(t, &msg.JobRegisterRequest{Job: web()})
+	s.overtake = func() {
+		set := web()
+		set.TaskGroups[0].Tasks[0].Env = map[string]string{"MODE": "fast"}
+		set.Settings = []*model.Setting{{Group: "g", Task: "t", Kind: apps.KindEnv, Name: "MODE"}}
+		s.register(t, &msg.JobRegisterRequest{Job: set, Settled: true})
+	}
+	file := web()
+	file.Priority = 60
+	r := &msg.JobRegisterRequest{Job: file, KeepScaled: true, WriteOptions: msg.WriteOptions{RequestID: "once"}}
+	first, again := s.register(t, r), s.register(t, r)
+	now := s.Store.Snapshot().Job(model.DefaultNamespace, "web")
+	if env := now.TaskGroups[0].Tasks[0].Env; env["MODE"] != "fast" || now.Priority != 60 || now.Version != 2 {
+		t.Errorf("version %d has the priority %d and %v, want 2 with 60 and MODE=fast", now.Version, now.Priority, env)
+	}
+	if first.Index != again.Index || first.EvalID != again.EvalID {
+		t.Errorf("the repeated request got %+v, and the first %+v", again, first)
 	}
 }
 

@@ -9,9 +9,11 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/traffic/netpolicy"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
@@ -21,12 +23,40 @@ import (
 
 var errRegistration = model.Errorf(model.CodeDenied, "job registration, dispatch, and scale are disabled by the scheduler configuration")
 
+// jobRegister answers the RPC. A request that keeps something of the job's present version, such as its settings, begins again if
+// another version is written in the meantime. It would otherwise take that change back.
+func (h *Handlers) jobRegister(ctx context.Context, sent *msg.JobRegisterRequest) (*msg.JobRegisterResponse, error) {
+	keeps := sent.KeepScaled || sent.KeepSettings != nil || sent.PreserveCounts || sent.PreserveResources
+	if !keeps || sent.EnforceIndex || sent.Job == nil {
+		return h.JobRegister(ctx, sent)
+	}
+	r := *sent
+	r.EnforceIndex = true
+	for {
+		snap := h.cfg.Store.Snapshot()
+		r.JobModifyIndex = 0
+		if now := snap.Job(cmp.Or(r.Job.Namespace, model.DefaultNamespace), r.Job.ID); now != nil {
+			r.JobModifyIndex = now.JobModifyIndex
+		}
+		resp, err := h.register(ctx, snap, &r)
+		if !errtext.JobChanged.Begins(err) {
+			return resp, err
+		}
+		if r.RequestID != "" { // the refusal is remembered under this ID, so a repeated request arrives at the same next one
+			r.RequestID = proposal.ID("next attempt of request", r.RequestID)
+		}
+	}
+}
+
 // JobRegister creates or updates a job. It is exported because dry runs, such as job plan, call it too.
 func (h *Handlers) JobRegister(ctx context.Context, r *msg.JobRegisterRequest) (*msg.JobRegisterResponse, error) {
 	if r.Job == nil {
 		return nil, model.Errorf(model.CodeInvalid, "missing job for registration")
 	}
-	snap := h.cfg.Store.Snapshot()
+	return h.register(ctx, h.cfg.Store.Snapshot(), r)
+}
+
+func (h *Handlers) register(ctx context.Context, snap *state.Snapshot, r *msg.JobRegisterRequest) (*msg.JobRegisterResponse, error) {
 	if snap.SchedulerConfig().RejectJobRegistration {
 		return nil, errRegistration
 	}
