@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -123,4 +124,17 @@ func TestOwnerWaitsOnlyForBlockingDependents(t *testing.T) {
 	f.do(200, "DELETE "+path+"/owner?propagationPolicy=Foreground", "")
 	f.awaitGone(path + "/owner")
 	f.mentions(f.do(200, "GET "+path+"/held", "").text(), "deletionTimestamp")
+}
+
+func TestJobScaleKeepsToResourceQuotas(t *testing.T) {
+	f := startFront(t)
+	f.do(201, "POST "+deploymentsPath, deployment("web", "", ""))
+	f.do(201, "POST "+inDefault+"resourcequotas", `{"metadata":{"name":"q"},"spec":{"hard":{"pods":"3"}}}`)
+	to := func(count int) string {
+		return fmt.Sprintf(`{"Count":%d,"Target":{"Group":%q}}`, count, f.job("web").TaskGroups[0].Name)
+	}
+	says(t, f.want(403, rootSecret, "POST /v1/job/web/scale", to(4)), "exceeded quota: q")
+	f.want(200, rootSecret, "POST /v1/job/web/scale", to(3))
+	f.do(200, "MERGE "+inDefault+"resourcequotas/q", `{"spec":{"hard":{"pods":"1"}}}`)
+	f.want(200, rootSecret, "POST /v1/job/web/scale", to(2)) // a step towards the quota
 }

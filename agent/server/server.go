@@ -255,9 +255,10 @@ func (s *Server) register() {
 		Store: d.Store, Proposer: d.Host, Region: s.cfg.Region, ServiceRange: s.cfg.ServiceRange, Now: d.Now, Seen: s.lease.Seen, Node: srv.Node,
 		Queries: s.cfg.Prometheus.URL != "", AwaitNodes: s.awaitNodes, PrepareIngress: s.prepareIngress, KnowsRegion: s.knowsRegion,
 	}
-	admit.New(admission).Register(srv)
 	s.objects = objects.New(objects.Config{Store: d.Store, Host: d.Host, Secrets: s.secrets, Admission: admission, Now: d.Now, Front: d.Front})
 	s.objects.Register(srv)
+	admission.CheckScale = s.objects.CheckScale
+	admit.New(admission).Register(srv)
 	changes := &settings.Handlers{
 		Store: d.Store, ReadIndex: d.Host.ReadIndex, Secrets: s.secrets, Write: s.objects.Write, Images: s.images, Caller: srv.Caller(),
 	}

@@ -20,7 +20,7 @@ type Proposer interface {
 	Propose(ctx context.Context, cmds ...fsm.Command) ([]fsm.Outcome, error)
 }
 
-// Config is what Handlers needs. All fields but Seen, NewID and AwaitNodes are required.
+// Config is what Handlers needs. Store, Proposer, Region and Now are required.
 type Config struct {
 	Store    *state.Store
 	Proposer Proposer
@@ -44,6 +44,8 @@ type Config struct {
 	AwaitNodes func(ctx context.Context, index uint64) error
 	// PrepareIngress, if set, checks a new floating address, and seals an account binding.
 	PrepareIngress func(context.Context, *routing.Settings) error
+	// CheckScale, if set, refuses to scale a Kubernetes workload beyond a ResourceQuota.
+	CheckScale func(context.Context, *state.Snapshot, *fsm.ScaleJob) error
 }
 
 // Handlers answers the RPCs that change the cluster's state.

@@ -51,6 +51,11 @@ func (h *Handlers) jobScale(ctx context.Context, r *msg.JobScaleRequest) (*msg.J
 		}
 		scale.Count = int(*r.Count)
 		scale.Eval = h.eval(job, model.TriggerScaling, 0, r.RequestID)
+		if h.cfg.CheckScale != nil {
+			if err := h.cfg.CheckScale(ctx, snap, scale); err != nil {
+				return nil, err
+			}
+		}
 	}
 	out, err := h.propose(ctx, r.RequestID, scale)
 	if err != nil {

@@ -2,7 +2,6 @@ package objects
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -74,18 +73,6 @@ func (h *Handlers) writePlan(ctx context.Context, sent *msg.ObjectsWriteRequest)
 	}
 }
 
-// quotasOf returns the ResourceQuotas that a write may exceed.
-func quotasOf(snap *state.Snapshot, write *fsm.WriteObjects) (quotas []*kube.Object) {
-	seen := map[string]bool{"": true}
-	for _, row := range write.Put {
-		if namespace := row.Key.Namespace; !seen[namespace] && row.Key.Kind != "Event" && (row.ModifyIndex == 0 || row.Key.Converted()) {
-			seen[namespace] = true
-			quotas = slices.AppendSeq(quotas, snap.ObjectsOfKind("", "ResourceQuota", namespace))
-		}
-	}
-	return quotas
-}
-
 // listWrite returns the check-and-set write that updates the member list of a set, the group of objects that `steppe apply`
 // manages together. The list is stored in a variable.
 func (h *Handlers) listWrite(ctx context.Context, snap *state.Snapshot, c *sets.Change) (r *msg.VariableRequest, err error) {
@@ -145,10 +132,8 @@ func (h *Handlers) rehearseWhole(ctx context.Context, snap *state.Snapshot, r *m
 	if _, err := stage.apply(ctx, write); err != nil {
 		return err
 	}
-	for _, quota := range quotas {
-		if err := h.cfg.Front().CheckQuota(snap, stage.machine.Store().Snapshot(), quota); err != nil {
-			return err
-		}
+	if err := h.checkQuotas(snap, stage, quotas); err != nil {
+		return err
 	}
 	for _, put := range waiting {
 		jobs, err := h.cfg.Front().LaterJobs(ctx, stage.machine.Store().Snapshot(), put.Object)

@@ -206,11 +206,9 @@ func (h *Handlers) rehearseUndo(ctx context.Context, snap *state.Snapshot, comma
 	if _, err := admission.WriteParts(ctx, parts); err != nil {
 		return err
 	}
-	if key := command.Item.ObjectKey; key != nil && key.Namespace != "" && h.cfg.Front != nil {
-		for quota := range snap.ObjectsOfKind("", "ResourceQuota", key.Namespace) {
-			if err := h.cfg.Front().CheckQuota(snap, stage.machine.Store().Snapshot(), quota); err != nil {
-				return err
-			}
+	if key := command.Item.ObjectKey; key != nil && key.Namespace != "" {
+		if err := h.checkQuotas(snap, stage, quotasIn(snap, key.Namespace)); err != nil {
+			return err
 		}
 	}
 	command.Effects = &fsm.WriteObjects{Bases: parts.Bases, Steps: slices.Clone(stage.steps)}
