@@ -16,11 +16,13 @@ import (
 	"context"
 	"errors"
 	"net/url"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/rollout"
@@ -51,6 +53,14 @@ func Job(ctx context.Context, o *base.IO, jobID, namespace, evalID string, verbo
 	return New(o, jobID, namespace, evalID, verbose).run(ctx)
 }
 
+// Container is like Job for the first run of an image, but does not wait for a port on which nothing listens. Its program may
+// need a setup through steppe exec first, and there is no earlier version to protect.
+func Container(ctx context.Context, o *base.IO, jobID, namespace, evalID string, verbose bool) error {
+	f := New(o, jobID, namespace, evalID, verbose)
+	f.closedPorts = true
+	return f.run(ctx)
+}
+
 // New returns a follower that starts at an evaluation.
 func New(o *base.IO, jobID, namespace, evalID string, verbose bool) *Follower {
 	return &Follower{o: o, evalID: evalID, jobID: jobID, namespace: namespace, display: NewDisplay(o, verbose)}
@@ -61,6 +71,7 @@ type Follower struct {
 	o                        *base.IO
 	evalID, jobID, namespace string
 	display                  *Display
+	closedPorts              bool // a closed port ends the following, with a warning
 
 	restarts map[string]uint64 // restart counts of tasks that were already running
 	since    time.Time         // when all instances were first seen running
@@ -106,6 +117,11 @@ func (f *Follower) loop(ctx context.Context, changed <-chan struct{}) error {
 		if p.Outcome != rollout.Waiting {
 			return f.conclude(ctx, v, p)
 		}
+		if why := closedPort(p); f.closedPorts && why != "" {
+			f.display.Final(base.Yellow, "Job %q runs, but gets no requests: %s. See: steppe job status %s",
+				base.Clean(f.jobID), base.Clean(why), base.InNamespace(f.namespace, f.jobID))
+			return nil
+		}
 		timer.Reset(f.pause(rest))
 		select {
 		case <-ctx.Done():
@@ -116,6 +132,18 @@ func (f *Follower) loop(ctx context.Context, changed <-chan struct{}) error {
 			look = rest > 0 || v.Waits != nil
 		}
 	}
+}
+
+// closedPort returns the node's complaint if all instances run, and none has opened the port of its route. Otherwise it returns "".
+func closedPort(p *rollout.Progress) (why string) {
+	for _, i := range p.Instances {
+		_, rest, closed := strings.Cut(i.FailingCheck, string(errtext.PortClosed))
+		if !closed || i.Phase != rollout.Running || len(p.Instances) < p.Desired {
+			return ""
+		}
+		why = string(errtext.PortClosed) + rest
+	}
+	return why
 }
 
 // settling returns how much longer the new instances must keep running to count as a success.

@@ -356,3 +356,23 @@ func (s *scene) alloc(index int, status string, change func(*model.AllocListStub
 	s.Allocs = append(s.Allocs, a)
 	return s
 }
+
+func TestAFirstContainerDoesNotWaitForItsPort(t *testing.T) {
+	t.Parallel()
+	closed := func(a *model.AllocListStub) {
+		a.FailingCheck = `check "port" of service "j" fails: nothing listens on 0.0.0.0:80 yet`
+	}
+	s := serviceJob().alloc(0, model.ClientRunning, closed).alloc(1, model.ClientRunning, closed)
+	s.Deployment = &model.Deployment{JobSpecModifyIndex: s.Eval.JobModifyIndex, Status: model.DeploymentRunning}
+	_, o, talk := newStage(t, s)
+	if err := Container(t.Context(), o, "j", "", "e", false); err != nil {
+		t.Fatal(err)
+	}
+	if want := `Job "j" runs, but gets no requests: nothing listens on 0.0.0.0:80 yet. See: steppe job status j`; !strings.Contains(talk.String(), want) {
+		t.Errorf("no %q in:\n%s", want, talk)
+	}
+	s.Allocs[1].FailingCheck = `check "alive" of service "j" fails: exit code 1`
+	if why := closedPort(rollout.Measure(&s.View)); why != "" {
+		t.Errorf("another failing check passes for %q", why)
+	}
+}

@@ -12,7 +12,10 @@ import (
 )
 
 // following holds the options of commands that cause an evaluation and then show its progress.
-type following struct{ detach, verbose bool }
+type following struct {
+	detach, verbose bool
+	container       bool // the job is the first run of an image
+}
 
 func (f *following) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&f.detach, "detach", false, "Return at once with the evaluation's id.")
@@ -29,6 +32,9 @@ func (f *following) end(ctx context.Context, o *base.IO, out *api.Registered, jo
 	if f.detach {
 		o.Print("Evaluation ID: %s", out.EvalID)
 		return nil
+	}
+	if f.container {
+		return follow.Container(ctx, o, jobID, namespace, out.EvalID, f.verbose)
 	}
 	return follow.Job(ctx, o, jobID, namespace, out.EvalID, f.verbose)
 }

@@ -214,6 +214,7 @@ func (r *runAny) start(ctx context.Context, o *base.IO, images *apply.ImageIndex
 			}
 			return r.addresses(ctx, o, l.Job)
 		}
+		r.container = true
 		err = r.end(ctx, o, out, l.Job.ID, l.Job.Namespace)
 		switch {
 		case r.detach:

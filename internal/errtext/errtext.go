@@ -27,6 +27,7 @@ const (
 	BodyTooLarge     Phrase = "request body is"
 	Token            Phrase = "ACL token"
 	NoRegion         Phrase = "No path to region"
+	PortClosed       Phrase = "nothing listens on 0.0.0.0" // in the output of a service's check
 )
 
 // Phrases in errors that the state machine stores as request outcomes. They are replicated state, so all versions must use the same text.

@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/network"
 	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
@@ -282,7 +283,7 @@ func (r *Runner) awaitPort(s *service, spec *serviceSpec) {
 		if !spec.mustOpen {
 			break
 		}
-		why := fmt.Sprintf("nothing listens on 0.0.0.0:%d yet", spec.port.Port)
+		why := fmt.Sprintf("%s:%d yet", errtext.PortClosed, spec.port.Port)
 		if others := spec.port.Listeners(); len(others) > 0 {
 			why += ", only on " + strings.Join(seq.Abridge(others, 3), ", ") + ": have the program listen there, or change the port"
 		}
