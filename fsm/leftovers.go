@@ -25,16 +25,10 @@ func (x *tx) dropLeftovers(namespace string) {
 	if x.FeatureLevel() < feature.Regions {
 		return
 	}
-	deleteMatching(x, x.AllocsIn(namespace), (*model.Allocation).ClientTerminal)
-	deleteMatching(x, x.Evals(state.Range{Namespace: namespace}), (*model.Evaluation).Terminal)
-	deleteMatching(x, x.Silences(), func(s *alert.Silence) bool { return s.Namespace == namespace })
-	deleteMatching(x, x.Certificates(), func(c *routing.Certificate) bool { return c.Namespace == namespace })
-}
-
-func deleteMatching[T any](x *tx, rows func(func(*T) bool), match func(*T) bool) {
-	for _, row := range slices.Collect(seq.Filter(rows, match)) {
-		x.Delete(row)
-	}
+	deleteAll(x.Txn, seq.Filter(x.AllocsIn(namespace), (*model.Allocation).ClientTerminal))
+	deleteAll(x.Txn, seq.Filter(x.Evals(state.Range{Namespace: namespace}), (*model.Evaluation).Terminal))
+	deleteAll(x.Txn, seq.Filter(x.Silences(), func(s *alert.Silence) bool { return s.Namespace == namespace }))
+	deleteAll(x.Txn, seq.Filter(x.Certificates(), func(c *routing.Certificate) bool { return c.Namespace == namespace }))
 }
 
 // dropApplyRecords deletes the variables that steppe apply keeps for itself, so that they do not block the deletion of a namespace.

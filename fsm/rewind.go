@@ -409,8 +409,9 @@ func (r *rewinder) keepHistory(job *model.Job) {
 	r.updateRoutes(job)
 }
 
+// deleteAll reads the rows first, since they may come from the transaction itself.
 func deleteAll[T any](x *state.Txn, rows iter.Seq[*T]) {
-	for row := range rows {
+	for _, row := range slices.Collect(rows) {
 		x.Delete(row)
 	}
 }
