@@ -102,15 +102,15 @@ func BenchmarkHistoryCost(b *testing.B) {
 		own.end()
 	}
 	// The machine's speed drifts by more than the history costs, so each turn is compared with its neighbour.
-	more := func(d [2][]time.Duration) float64 {
+	times := func(d [2][]time.Duration) float64 {
 		var ratios []float64
 		for i := range b.N {
 			ratios = append(ratios, d[0][i].Seconds()/d[1][i].Seconds())
 		}
 		slices.Sort(ratios)
-		return 100 * (ratios[b.N/2] - 1)
+		return ratios[b.N/2]
 	}
-	b.ReportMetric(more(took), "%time")
-	b.ReportMetric(more(used), "%cpu")
+	b.ReportMetric(times(took), "time-times")
+	b.ReportMetric(times(used), "cpu-times")
 	b.ReportMetric(0, "ns/op")
 }

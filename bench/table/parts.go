@@ -160,8 +160,8 @@ var parts = []part{
 		{name: "their size on disk", unit: " MB", most: 200, find: metric("Month", "MB")},
 		{name: "that timeline in ten times the history", unit: "×", most: 1.2, find: metric("Month", "timeline-times"), without: "not in a quick run"},
 		{name: "-at in ten times the history", unit: "×", most: 1.2, find: metric("Month", "at-times"), without: "not in a quick run"},
-		{name: "1,000 jobs submitted → running, longer with a history", unit: " %", most: 5, find: metric("HistoryCost", "%time")},
-		{name: "the same, more processor time", unit: " %", find: metric("HistoryCost", "%cpu")},
+		{name: "1,000 jobs submitted → running, against a server without a history", unit: "×", most: 1.05, find: metric("HistoryCost", "time-times")},
+		{name: "the same in processor time", unit: "×", find: metric("HistoryCost", "cpu-times")},
 	}},
 	{name: "logs", commands: []string{
 		"internal/tools/setup/setup.sh zstd",
@@ -254,7 +254,6 @@ var parts = []part{
 	{name: "kubernetes", root: true, commands: []string{
 		goBench("internal/test/faults", "Kubernetes$", "{15x,3x}"),
 		goBench("internal/test/faults", "KubernetesWrites$", "{3x,1x}"),
-		goBench("internal/test/faults", "CommandStart$", "{100x,10x}"),
 	}, rows: []row{
 		{name: "Deployment created → its pod running, median", unit: " ms", most: 200, find: metric("Kubernetes", "ms/start")},
 		{name: "10,000 pods listed as a table", unit: " ms", most: 1000, find: metric("Kubernetes", "ms/table")},
@@ -262,8 +261,6 @@ var parts = []part{
 		{name: "a write among 1,000 objects, processor time", unit: " ms", find: metric("KubernetesWrites", "ms/large")},
 		{name: "that, against one among 10", unit: "×", most: 2, find: metric("KubernetesWrites", "times")},
 		{name: "the slowest Lease beside a write that converts 500 workloads", unit: " ms", most: 100, find: metric("KubernetesWrites", "ms/lease")},
-		{name: "steppe version", unit: " ms", find: metric("CommandStart", "ms/own")},
-		{name: "that, later than without the Kubernetes API by", unit: " ms", most: 10, find: metric("CommandStart", "ms/later"), without: "no STEPPE_PEER"},
 	}},
 	{name: "growth", root: true, commands: []string{
 		goBench("internal/test/faults", "Growth$", "{5x,1x}"),

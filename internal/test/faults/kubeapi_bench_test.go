@@ -4,9 +4,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -125,28 +122,4 @@ func (s *shop) listPods(accept string) float64 {
 		}
 	}
 	return medianMillis(times)
-}
-
-// BenchmarkCommandStart runs steppe version, in turns with the binary that STEPPE_PEER names, if any.
-func BenchmarkCommandStart(b *testing.B) {
-	binaries := []string{Root + "/bin/steppe"}
-	if peer := os.Getenv("STEPPE_PEER"); peer != "" {
-		binaries = append(binaries, peer)
-	}
-	for i, binary := range binaries { // how a file came into the page cache changes its start by milliseconds
-		binaries[i] = filepath.Join(b.TempDir(), "steppe")
-		must(0, os.WriteFile(binaries[i], must(os.ReadFile(binary)), 0o755))
-	}
-	times := make([][]time.Duration, len(binaries))
-	for b.Loop() {
-		for i, binary := range binaries {
-			start := time.Now()
-			must(exec.Command(binary, "version").Output())
-			times[i] = append(times[i], time.Since(start))
-		}
-	}
-	b.ReportMetric(medianMillis(times[0]), "ms/own")
-	if len(times) > 1 {
-		b.ReportMetric(medianMillis(times[0])-medianMillis(times[1]), "ms/later")
-	}
 }

@@ -2,7 +2,8 @@ package history
 
 import (
 	"fmt"
-	"math"
+	"runtime"
+	"slices"
 	"testing"
 	"time"
 
@@ -100,58 +101,81 @@ func (c *busy) report(id, status, taskState string, events int) {
 	}})
 }
 
-// measure returns the processor time of the cluster's timeline of the last 30 days, and the most that a state of them takes.
-// Each is the best of five.
-func (c *busy) measure() (events, past time.Duration) {
-	best := func(read func()) time.Duration {
-		least := time.Duration(math.MaxInt64)
-		for range 5 {
-			before := proc.Used()
-			read()
-			least = min(least, proc.Used()-before)
-		}
-		return least
-	}
+func newBusy(b *testing.B, days int) *busy {
+	c := &busy{world: newWorld(b, 300*day)}
+	c.setUp()
+	c.live(days)
+	return c
+}
+
+// timeline returns a function that reads the cluster's timeline of the last 30 days.
+func (c *busy) timeline() func() {
 	srv := rpc.NewServer(rpc.Config{Logger: c.cfg.Logger})
 	(&derive.Handlers{Store: c.cfg.Store, History: c.Recorder, Now: c.cfg.Now, Logger: c.cfg.Logger}).Register(srv)
-	events = best(func() {
+	return func() {
 		q := &msg.TimelineQuery{Query: timeline.Query{Range: timeline.Range{Since: c.now.Add(-30 * day).UnixNano()}}}
 		q.Namespace = model.AllNamespaces
 		if out, err := msg.TimelineRead.Call(c.Context(), srv.Caller(), q); err != nil || len(out.Events) == 0 {
 			c.Fatalf("no timeline: %v", err)
 		}
-	})
-	for range 20 {
-		t := c.now.UnixNano() - c.dice.Int64N(int64(29*day))
-		past = max(past, best(func() {
-			t++ // not the one that is in memory
-			if store, gap, err := c.StateAt(c.Context(), t); store == nil || store.Snapshot().Count(state.TableAllocs) < len(c.running) {
-				c.Fatalf("no state: %+v, %v", gap, err)
-			}
-		}))
 	}
-	return events, past
 }
 
-// BenchmarkMonth reads 30 days of history, and then the same range of 300 days.
+// past returns a function that reads the state of some time ago.
+func (c *busy) past(ago time.Duration) func() {
+	t := c.now.Add(-ago).UnixNano()
+	return func() {
+		t++ // not the one that is in memory
+		if store, gap, err := c.StateAt(c.Context(), t); store == nil || store.Snapshot().Count(state.TableAllocs) < len(c.running) {
+			c.Fatalf("no state: %+v, %v", gap, err)
+		}
+	}
+}
+
+// inTurns returns the median processor time of two reads. They take turns, because the machine's speed drifts within minutes.
+func inTurns(turns int, first, second func()) (median [2]time.Duration) {
+	var used [2][]time.Duration
+	for range turns {
+		for i, read := range []func(){first, second} {
+			runtime.GC()
+			before := proc.Used()
+			read()
+			used[i] = append(used[i], proc.Used()-before)
+		}
+	}
+	for i := range used {
+		slices.Sort(used[i])
+		median[i] = used[i][turns/2]
+	}
+	return median
+}
+
+// BenchmarkMonth reads 30 days of history, and the same range of a history of 300 days.
 func BenchmarkMonth(b *testing.B) {
-	c := &busy{world: newWorld(b, 300*day)}
-	c.setUp()
-	c.live(30)
-	events, past := c.measure()
+	month := newBusy(b, 30)
+	longer := month
+	if !testing.Short() {
+		longer = newBusy(b, 300)
+	}
+	events := inTurns(31, month.timeline(), longer.timeline())
+	var past [2]time.Duration // the slowest instant of each
+	for range 20 {
+		ago := time.Duration(month.dice.Int64N(int64(29 * day)))
+		for i, used := range inTurns(5, month.past(ago), longer.past(ago)) {
+			past[i] = max(past[i], used)
+		}
+	}
 	var disk int64
-	for _, l := range c.logs() {
+	for _, l := range month.logs() {
 		_, _, bytes := l.Extent()
 		disk += bytes
 	}
-	b.ReportMetric(events.Seconds()*1e3, "timeline-ms")
-	b.ReportMetric(past.Seconds()*1e3, "at-ms")
+	b.ReportMetric(events[0].Seconds()*1e3, "timeline-ms")
+	b.ReportMetric(past[0].Seconds()*1e3, "at-ms")
 	b.ReportMetric(float64(disk)/1e6, "MB")
 	b.ReportMetric(0, "ns/op")
 	if !testing.Short() {
-		c.live(270)
-		laterEvents, laterPast := c.measure()
-		b.ReportMetric(laterEvents.Seconds()/events.Seconds(), "timeline-times")
-		b.ReportMetric(laterPast.Seconds()/past.Seconds(), "at-times")
+		b.ReportMetric(events[1].Seconds()/events[0].Seconds(), "timeline-times")
+		b.ReportMetric(past[1].Seconds()/past[0].Seconds(), "at-times")
 	}
 }
