@@ -5,7 +5,7 @@ package version
 import "runtime"
 
 // Number is the semantic version of this source tree.
-const Number = "0.3.0-dev"
+const Number = "0.3.0"
 
 // Compat is the version of the API and job language that clients and
 // constraints on ${attr.nomad.version} may count on.
