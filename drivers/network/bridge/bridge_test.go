@@ -377,12 +377,29 @@ func TestNothingLeft(t *testing.T) {
 	}
 }
 
-// TestBridgeIsSpared checks that the next network finds the bridge of the last, and that nothing is left in the end.
-func TestBridgeIsSpared(t *testing.T) {
+// sparing returns a driver that keeps an unused bridge until the test ends.
+func sparing(t *testing.T) *Driver {
+	t.Helper()
 	d := started(t, nil)
 	d.mu.Lock()
 	d.spareFor = time.Hour
 	d.mu.Unlock()
+	t.Cleanup(func() { d.endSpare(true) })
+	return d
+}
+
+// attachBriefly makes a network, and removes it at once.
+func attachBriefly(t *testing.T, d *Driver, id string) {
+	t.Helper()
+	attach(t, d, id)
+	if err := d.Detach(t.Context(), id); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestBridgeIsSpared checks that the next network finds the bridge of the last, and that nothing is left in the end.
+func TestBridgeIsSpared(t *testing.T) {
+	d := sparing(t)
 	before := state(t, d.files.dir)
 	indexes := map[int]bool{}
 	for _, id := range []string{"first", "second"} {
@@ -400,6 +417,37 @@ func TestBridgeIsSpared(t *testing.T) {
 	d.endSpare(true)
 	if after := state(t, d.files.dir); after != before {
 		t.Errorf("before\n%s\nafter\n%s", before, after)
+	}
+}
+
+// TestEmptyBridgeKeepsTheMTU checks a bridge that is set up again while it has no ports, when the kernel has reset its MTU.
+func TestEmptyBridgeKeepsTheMTU(t *testing.T) {
+	const mtu = 1400
+	d := sparing(t)
+	machine(t, "192.0.2.1/24", "192.0.2.2/24")
+	run(t, "ip", "link", "set", "lan0", "mtu", fmt.Sprint(mtu))
+	run(t, "ip", "route", "add", "default", "via", "192.0.2.2")
+	attachBriefly(t, d, "first")
+	d.resume()
+	link, err := netlink.LinkByName(hostLinkName(netip.MustParseAddr(attach(t, d, "second").Address)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := link.Attrs().MTU; got != mtu {
+		t.Errorf("got the MTU %d, want the uplink's %d", got, mtu)
+	}
+}
+
+// TestFormerSubnetIsNotSpared checks that a new subnet takes effect although one container follows another at once.
+func TestFormerSubnetIsNotSpared(t *testing.T) {
+	d := sparing(t)
+	attach(t, d, "first")
+	configure(t, d, map[string]any{"bridge_network_subnet": "10.77.0.0/24"})
+	if err := d.Detach(t.Context(), "first"); err != nil {
+		t.Fatal(err)
+	}
+	if got := attach(t, d, "second").Address; got != "10.77.0.2" {
+		t.Errorf("got the address %s, want the first of the new subnet", got)
 	}
 }
 

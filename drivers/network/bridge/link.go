@@ -278,7 +278,11 @@ func ensureBridge(c sharedState, owner string) (index, mtu int, err error) {
 	if err != nil {
 		return 0, 0, fmt.Errorf("route to %s over bridge %s: %w", c.Subnet, c.Bridge, err)
 	}
-	return link.Attrs().Index, link.Attrs().MTU, nil
+	mtu = link.Attrs().MTU
+	if c.Made { // the kernel resets the MTU of a bridge that loses its last port
+		mtu = min(mtu, uplinkMTU())
+	}
+	return link.Attrs().Index, mtu, nil
 }
 
 // alias returns the alias for a bridge, shortened to fit the kernel's limit of 255 bytes.

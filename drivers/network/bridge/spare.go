@@ -9,8 +9,12 @@ import (
 // another at once, as in an update or a series of batch jobs, and setting them up takes a fifth of its start.
 const spareTime = 3 * time.Second
 
-// spare keeps the shared setup for a while, although the network n is about to be removed.
+// spare keeps the shared setup for a while, although the network n is about to be removed. It does not keep a bridge
+// of an earlier configuration, which a series of containers could otherwise keep forever.
 func (d *Driver) spare(n *network) {
+	if used, c := d.used(), d.settings(); used.Bridge != c.bridge || used.Subnet != c.subnet {
+		return
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.spareFor > 0 && n.id != trialID && n.record != nil && !n.record.Isolated {
