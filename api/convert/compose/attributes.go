@@ -103,6 +103,9 @@ func (s *service) extendVolume(b *convert.Block, name string) {
 		if key == "name" || key == "source" {
 			reader.refuseExtension(extensionField+"."+key, "write the volume's own field name instead")
 		}
+		if reader.refusesSecret(key, given[key]) {
+			delete(given, key)
+		}
 	}
 	var request model.VolumeRequest
 	reader.decode(extensionField, given, reflect.ValueOf(&request).Elem())

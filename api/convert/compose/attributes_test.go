@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -46,6 +47,22 @@ volumes:
 		"{window: 0s}": "[]", "average: 10}": "average: 10}, null"} {
 		if r := run(strings.Replace(file, good, bad, 1)); r.Count(convert.Refused) != 1 {
 			t.Errorf("%s: want one refusal in %v", bad, r.Notes)
+		}
+	}
+}
+
+func TestExtensionPutsNoPasswordIntoTheJob(t *testing.T) {
+	const file = "services:\n  web: {image: web, volumes: [data:/data], x-steppe: {%s}}\nvolumes:\n  data: {x-steppe: {%s}}\n"
+	for text, refusals := range map[string]int{
+		fmt.Sprintf(file, `release: "migrate -p ${DB_PASSWORD}"`, ""):                                            1,
+		fmt.Sprintf(file, `release: "migrate -p $$DB_PASSWORD -h ${DB_HOST}"`, ""):                               0,
+		fmt.Sprintf(file, `scaling: {max: 2, metric: {name: q, query: "up{a='${DB_PASSWORD}'}", value: 1}}`, ""): 1,
+		fmt.Sprintf(file, "", `before_backup: [redis-cli, -a, "${DB_PASSWORD}", SAVE]`):                          1,
+	} {
+		r, err := Convert([]convert.Source{{Name: "compose.yaml", Data: []byte(text)}}, convert.Options{Env: []string{"DB_PASSWORD=hunter2", "DB_HOST=db"}})
+		must(t, err)
+		if all := fmt.Sprint(string(r.Jobs[0].HCL), r.Notes); r.Count(convert.Refused) != refusals || strings.Contains(all, "hunter2") {
+			t.Errorf("%s: want %d refusals and no password in %s", text, refusals, all)
 		}
 	}
 }

@@ -32,12 +32,31 @@ func (s *service) readExtension() {
 	if value := s.Extensions[extensionField]; value != nil {
 		s.decode(extensionField, value, reflect.ValueOf(&s.extension).Elem())
 	}
+	given, _ := s.Extensions[extensionField].(map[string]any)
+	if s.refusesSecret("release", given["release"]) {
+		s.extension.Release = ""
+	}
+	if s.refusesSecret("scaling", given["scaling"]) {
+		s.extension.Scaling = nil
+	}
 	if s.extension.Release != "" && (s.isGuest() || s.ends() || s.everywhere()) {
 		s.refuseExtension(extensionField+".release", "only a replicated service with a network of its own can have a release command")
 	}
 	if s.extension.Scaling != nil && s.isGuest() {
 		s.refuseExtension(extensionField+".scaling", "it is a task in the job of %s: move the field there", s.host.Name)
 	}
+}
+
+// refusesSecret refuses an attribute of the extension into which interpolation has put a secret, and reports whether it has.
+func (s *service) refusesSecret(attribute string, value any) bool {
+	for _, text := range publicTexts(value) {
+		for _, name := range s.p.filledWith[text] {
+			s.note(extensionField+"."+attribute, refused, "${%s} looks secret, and this is part of the job, which others can read: "+
+				"write $$%[1]s in a shell's command and give the service that variable, or rename the variable if it is no secret", name)
+			return true
+		}
+	}
+	return false
 }
 
 // noteStrayExtension reports Steppe's extension field at the top level of a file, where it has no effect. It reports nothing if
