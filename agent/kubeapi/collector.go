@@ -345,8 +345,8 @@ func (c *collector) heldBy(content []*kube.Object) string {
 	return ""
 }
 
-// deleteVariables deletes a namespace's ConfigMaps and Secrets that exist only as variables, and the lists in which steppe
-// apply tracks its sets.
+// deleteVariables deletes a namespace's ConfigMaps and Secrets that exist only as variables, and the records that steppe
+// apply keeps for itself.
 func (c *collector) deleteVariables(namespace string) {
 	if what := foreignContent(c.snap, namespace); what != "" {
 		c.note(namespaceKey(namespace), model.Errorf(model.CodeConflict, "it has %s", what))

@@ -116,7 +116,7 @@ func foreignContent(snap *state.Snapshot, namespace string) string {
 		return fmt.Sprintf(volumeAdvice, v.ID, namespace)
 	}
 	for v := range snap.Variables(all) {
-		if _, shown := kube.KeyOfVariable(namespace, v.Path); !shown && !strings.HasPrefix(v.Path, sets.Lists) {
+		if _, shown := kube.KeyOfVariable(namespace, v.Path); !shown && !sets.IsRecord(v.Path) {
 			return fmt.Sprintf("variables that are no ConfigMaps or Secrets, such as %q: remove them with steppe var delete -namespace %s", v.Path, namespace)
 		}
 	}

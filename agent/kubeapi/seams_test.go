@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/regions"
 	"github.com/steppe-project/steppe/model/repos"
+	"github.com/steppe-project/steppe/model/sets"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -64,6 +65,18 @@ func TestPreviewHasNoCustomObjects(t *testing.T) {
 		_, _, err := f.PlanCustom(rpc.WithPrincipal(t.Context(), who), f.cfg.Store.Snapshot(), plan)
 		if refused != (model.CodeOf(err) == model.CodeDenied) || refused != (len(plan.Put) == 0) {
 			t.Errorf("in %s: got %v and %d rows", namespace, err, len(plan.Put))
+		}
+	}
+}
+
+func TestRecordsOfApplyDoNotKeepANamespace(t *testing.T) {
+	for path, keeps := range map[string]bool{sets.Projects + "shop": false, sets.Lists + "shop": false, "shop/keys": true} {
+		v := &model.SealedVariable{}
+		v.Namespace, v.Path = "team", path
+		f := frontWith(t, &tenancy.Namespace{Name: "team"}, v)
+		q := (&collector{Front: f, snap: f.cfg.Store.Snapshot()}).requestFor(namespaceKey("team"))
+		if _, err := q.namespaceToDelete(q.res.New()); (err != nil) != keeps {
+			t.Errorf("%s: got %v, want a refusal: %t", path, err, keeps)
 		}
 	}
 }
