@@ -27,7 +27,8 @@ const (
 // bound holds the sockets of a network that accept traffic from any peer.
 type bound struct {
 	tcp, udp []*net.TCPAddr
-	lent     bool // to a sandbox, whose sockets the kernel's tables lack
+	// lent is the network's address if a sandbox has taken it. The kernel's tables lack the sandbox's sockets.
+	lent string
 }
 
 // readings lets all who ask about a network at once share one reading. That takes milliseconds, because the kernel walks
@@ -41,7 +42,7 @@ var boundIn = func(path string) (b bound, err error) {
 		b.udp = append(sockets("udp", udpUnconnected), sockets("udp6", udpUnconnected)...)
 		return nil
 	})
-	b.lent = podnet.Lent(path) != ""
+	b.lent = podnet.Lent(path)
 	return b, err
 }
 
@@ -60,14 +61,11 @@ func (t *Target) Open() bool {
 	if slices.ContainsFunc(b.tcp, t.isAt) || slices.ContainsFunc(b.udp, t.isAt) {
 		return true
 	}
-	if !b.lent {
+	if b.lent == "" {
 		return false
 	}
-	if outside := t.outside(); outside != nil {
-		conn, err := outside.Dial(context.Background())
-		return err == nil && conn.Close() == nil
-	}
-	return false
+	conn, err := t.fromOutside(b.lent).Dial(context.Background())
+	return err == nil && conn.Close() == nil
 }
 
 // Listeners returns the TCP addresses at which anything listens in the target's own network. Those of the host's are not its business.

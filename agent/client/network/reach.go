@@ -178,8 +178,8 @@ func (t *Target) Dial(ctx context.Context) (*net.TCPConn, error) {
 		}
 		first = cmp.Or(first, err)
 	}
-	if outside := t.outside(); outside != nil {
-		return outside.Dial(ctx)
+	if address := podnet.Lent(t.Path); address != "" {
+		return t.fromOutside(address).Dial(ctx)
 	}
 	if errors.Is(first, unix.ECONNREFUSED) {
 		return nil, model.Errorf(model.CodeUnavailable, "connection refused: nothing in the allocation listens on port %d", t.Port)
@@ -187,12 +187,8 @@ func (t *Target) Dial(ctx context.Context) (*net.TCPConn, error) {
 	return nil, model.Errorf(model.CodeUnavailable, "port %d of the allocation: %w", t.Port, first)
 }
 
-// outside returns the target as the node reaches it, if a sandbox with a network stack of its own has its network. Otherwise it returns nil.
-func (t *Target) outside() *Target {
-	address := podnet.Lent(t.Path)
-	if address == "" {
-		return nil
-	}
+// fromOutside returns the target as the node reaches it when a sandbox with a network stack of its own has taken its network.
+func (t *Target) fromOutside(address string) *Target {
 	return &Target{Hosts: []string{address}, Port: t.Port}
 }
 

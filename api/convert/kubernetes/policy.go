@@ -201,36 +201,46 @@ func (d *document) peerRule(peer policyPeer) (r model.NetworkRule) {
 	return r
 }
 
-// selectorText formats a selector in the syntax of policy.ParseLabels. A missing or match-all selector gives "".
+// selectorText checks a selector, and returns its text. A missing selector gives "".
 func (d *document) selectorText(line int, s *selector) string {
 	if s == nil {
 		return ""
 	}
-	word := func(text string) string {
-		if strings.ContainsAny(text, "!=(), \t\r\n") {
-			d.fail(line, "%q cannot be the key or the value of a label: use letters, digits, dashes, underscores and dots", text)
+	check := func(words ...string) {
+		for _, word := range words {
+			if strings.ContainsAny(word, "!=(), \t\r\n") {
+				d.fail(line, "%q cannot be the key or the value of a label: use letters, digits, dashes, underscores and dots", word)
+			}
 		}
-		return text
 	}
-	var terms []string
 	for _, key := range keys(s.MatchLabels) {
-		terms = append(terms, word(key)+"="+word(s.MatchLabels[key]))
+		check(key, s.MatchLabels[key])
 	}
 	for _, r := range s.MatchExpressions {
 		operator := d.oneOf(r.origin, "operator", r.Operator, "In", "NotIn", "Exists", "DoesNotExist")
 		if r.Key == "" || strings.HasSuffix(operator, "In") != (len(r.Values) > 0) {
 			d.fail(r.line("operator"), "an expression needs a key, and has values only and always with In and NotIn")
 		}
-		for _, value := range r.Values {
-			word(value)
-		}
-		switch operator {
+		check(r.Values...)
+		check(r.Key)
+	}
+	return s.text()
+}
+
+// text formats a selector as policy.ParseLabels and kubectl's -l take it. One that matches everything gives "".
+func (s *selector) text() string {
+	var terms []string
+	for _, key := range keys(s.MatchLabels) {
+		terms = append(terms, key+"="+s.MatchLabels[key])
+	}
+	for _, r := range s.MatchExpressions {
+		switch operator := cmp.Or(r.Operator, "In"); operator {
 		case "Exists":
-			terms = append(terms, word(r.Key))
+			terms = append(terms, r.Key)
 		case "DoesNotExist":
-			terms = append(terms, "!"+word(r.Key))
+			terms = append(terms, "!"+r.Key)
 		default:
-			terms = append(terms, fmt.Sprintf("%s %s (%s)", word(r.Key), strings.ToLower(operator), strings.Join(r.Values, ",")))
+			terms = append(terms, fmt.Sprintf("%s %s (%s)", r.Key, strings.ToLower(operator), strings.Join(r.Values, ",")))
 		}
 	}
 	return strings.Join(terms, ",")

@@ -2,14 +2,12 @@ package kubernetes
 
 import (
 	"cmp"
-	"fmt"
 	"net/url"
 	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/autoscale"
 )
@@ -61,7 +59,7 @@ func (a *autoscaler) adapterOf(kind string) string {
 
 // adapterMetric has the leader ask an adapter, as Kubernetes does.
 func (a *autoscaler) adapterMetric(kind string, s *metricSource, m *model.ScalingMetric) *model.ScalingMetric {
-	path, query := s.metricName(), url.Values{"metricLabelSelector": {selectorText(s.selector())}}
+	path, query := s.metricName(), url.Values{"metricLabelSelector": {s.selector().text()}}
 	switch kind {
 	case "External":
 		query = url.Values{"labelSelector": query["metricLabelSelector"]}
@@ -69,7 +67,7 @@ func (a *autoscaler) adapterMetric(kind string, s *metricSource, m *model.Scalin
 		var pods selector
 		a.of.read(a.of.spec.Selector, "selector", &pods)
 		path = "pods/*/" + path
-		query.Set("labelSelector", selectorText(&pods))
+		query.Set("labelSelector", pods.text())
 	default:
 		plural := strings.ToLower(cmp.Or(s.DescribedObject.Kind, s.Target.Kind)) + "s"
 		plural = strings.NewReplacer("sss/", "sses", "cys/", "cies", "/", "").Replace(plural + "/")
@@ -82,14 +80,4 @@ func (a *autoscaler) adapterMetric(kind string, s *metricSource, m *model.Scalin
 	m.Query = a.adapterOf(kind) + "/" + path + "?" + query.Encode()
 	a.note(s.line("metric"), mapped, "the metrics adapter is asked for %s", m.Query)
 	return m
-}
-
-// selectorText returns a selector as kubectl's -l takes it.
-func selectorText(s *selector) string {
-	terms := seq.Map(keys(s.MatchLabels), func(key string) string { return key + "=" + s.MatchLabels[key] })
-	for _, r := range s.MatchExpressions {
-		list := fmt.Sprintf("%s %s (%s)", r.Key, strings.ToLower(r.Operator), strings.Join(r.Values, ","))
-		terms = append(terms, cmp.Or(map[string]string{"Exists": r.Key, "DoesNotExist": "!" + r.Key}[r.Operator], list))
-	}
-	return strings.Join(terms, ",")
 }

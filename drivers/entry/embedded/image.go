@@ -6,7 +6,7 @@
 // and tests do not. The file is sealed, so that no container can modify the launcher of later ones and
 // libcontainer need not copy it for each (CVE-2019-5736). It exists as long as this process.
 //
-//	sc := &shim.Config{Launcher: image.Path(), Launch: payload, ...}
+//	sc := &shim.Config{Launcher: embedded.Path(), Launch: payload, ...}
 package embedded
 
 import (
