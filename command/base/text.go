@@ -12,7 +12,7 @@ import (
 	"github.com/agext/levenshtein"
 	"github.com/dustin/go-humanize"
 
-	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -40,12 +40,7 @@ func Clean(s string) string {
 func isControl(r rune) bool { return !unicode.IsPrint(r) }
 
 // InNamespace returns the arguments with which a suggested command finds an object of a namespace.
-func InNamespace(namespace, name string) string {
-	if namespace == "" || namespace == model.DefaultNamespace {
-		return Clean(name)
-	}
-	return Clean("-namespace " + namespace + " " + name)
-}
+func InNamespace(namespace, name string) string { return Clean(hint.InNamespace(namespace, name)) }
 
 // ShortID returns the first 8 characters, or the whole id when verbose.
 func ShortID(id string, verbose bool) string {

@@ -49,7 +49,7 @@ func find(ctx context.Context, o *base.IO, name string) (*instance, error) {
 		return a.ClientStatus == model.ClientRunning && a.DesiredStatus == model.DesiredRun
 	})
 	if a == nil {
-		return nil, model.Errorf(model.CodeConflict, "%s is not running: see steppe explain %[1]s", name)
+		return nil, model.Errorf(model.CodeConflict, "%s is not running: see steppe explain %s", name, here(o, name))
 	}
 	return &instance{scripts: engine, o: o, allocID: a.ID, task: apps.MainTask(job.TaskGroups[0]).Name}, nil
 }
@@ -105,7 +105,7 @@ func fileOf(args []string) string {
 func runDump(ctx context.Context, o *base.IO, args []string) error {
 	path := fileOf(args)
 	if path == "" && base.Terminal(o.Out) != nil {
-		return model.Errorf(model.CodeInvalid, "a dump is not for a terminal: name a file, as in steppe db dump %s %[1]s.dump", args[0])
+		return model.Errorf(model.CodeInvalid, "a dump is not for a terminal: name a file, as in steppe db dump %s %s.dump", here(o, args[0]), args[0])
 	}
 	i, err := find(ctx, o, args[0])
 	if err != nil {

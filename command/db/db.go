@@ -66,13 +66,18 @@ func (c *creating) Run(ctx context.Context, o *base.IO, args []string) (err erro
 	o.Say("%s is %s %s, with its data in the volume %s.", d.Name, d.Engine, d.Version, d.Volume)
 	defer warn(o, d) // last, where it is read
 	if err := follow.Change(ctx, o, &out.Result, c.detach); err != nil {
-		o.Say("The database stays. To try again: steppe db attach %s %s", d.Name, base.Clean(c.request.For))
+		o.Say("The database stays. To try again: steppe db attach %s %s", here(o, d.Name), base.Clean(c.request.For))
 		return err
 	}
 	if out.Release != nil || c.detach {
 		return nil
 	}
 	return follow.Job(ctx, o, d.Name, d.Namespace, out.EvalID, false)
+}
+
+// here returns the arguments of a suggested command for the namespace in which this one runs.
+func here(o *base.IO, arguments string) string {
+	return base.InNamespace(o.Client.Config().Namespace, arguments)
 }
 
 func warn(o *base.IO, d *apps.Database) {
@@ -120,7 +125,7 @@ func (a *attaching) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	err = follow.Change(ctx, o, &out.Result, a.noWait)
 	if err != nil && a.request.Detach {
-		o.Say("The app can no longer connect. To let it in again: steppe db attach %s %s", base.Clean(args[0]), base.Clean(args[1]))
+		o.Say("The app can no longer connect. To let it in again: steppe db attach %s %s", here(o, args[0]), base.Clean(args[1]))
 	}
 	return err
 }

@@ -48,7 +48,7 @@ func changePassword(ctx context.Context, o *base.IO, args []string) error {
 			err = (&attaching{request: u}).Run(ctx, o, []string{name, u.For})
 		}
 		if err != nil || ctx.Err() != nil {
-			o.Say("%s still has the old password: steppe db attach -variable %s %s %[1]s", base.Clean(u.For), base.Clean(u.Variable), name)
+			o.Say("%s still has the old password: steppe db attach %s %[1]s", base.Clean(u.For), here(o, "-variable "+u.Variable+" "+name))
 			failed = errors.Join(failed, err)
 		}
 	}
@@ -92,7 +92,7 @@ func (i *instance) replacePassword(ctx context.Context, name, next string) error
 	v.Items["password"] = next
 	if _, _, err := variables.Put(ctx, v, nil, nil); err != nil {
 		return fmt.Errorf("the database has a new password, which was not stored: %w\nRun this, and then the command again: "+
-			"steppe var put %s password=%s format=%q", err, v.Path, next, v.Items["format"])
+			"steppe var put %s password=%s format=%q", err, here(i.o, v.Path), next, v.Items["format"])
 	}
 	return nil
 }
@@ -105,5 +105,5 @@ func awaitPassword(ctx context.Context, o *base.IO, name, next string) error {
 			return nil
 		}
 	}
-	return failure(ctx, "waiting for the restart", fmt.Errorf("see steppe explain %s", name))
+	return failure(ctx, "waiting for the restart", fmt.Errorf("see steppe explain %s", here(o, name)))
 }

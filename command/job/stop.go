@@ -101,7 +101,7 @@ func sayWhatStays(ctx context.Context, o *base.IO, deleted []*model.Job) {
 	seen := map[string]bool{}
 	for _, job := range deleted {
 		app := apps.NameOf(job)
-		argument := base.Clean(strings.TrimPrefix("-namespace "+job.Namespace+" "+app, "-namespace default "))
+		argument := base.InNamespace(job.Namespace, app)
 		if seen[argument] {
 			continue
 		}

@@ -360,10 +360,7 @@ func (w *drainWatch) reason(ctx context.Context, allocs []*model.Allocation) {
 		if !slices.ContainsFunc(evals, func(e *model.Evaluation) bool { return unplaceable(e, a.TaskGroup) }) {
 			continue
 		}
-		job := base.Clean(a.JobID)
-		if w.o.Name(a.Namespace, "") != "" {
-			job = "-namespace " + base.Clean(a.Namespace) + " " + job
-		}
+		job := base.InNamespace(a.Namespace, a.JobID)
 		w.said[key] = "no place"
 		w.o.Say("There is no place elsewhere for %s; why, and what would help: steppe explain %s", base.Clean(w.o.Name(a.Namespace, a.Name)), job)
 	}

@@ -280,12 +280,9 @@ func setCommand(job *model.Job, g *usage.Group, a *usage.Advice) string {
 	if unit < 0 {
 		return ""
 	}
-	text := " Or run: steppe set " + apps.NameOf(job)
+	text := " Or run: steppe set " + base.InNamespace(g.Namespace, apps.NameOf(job))
 	if name := apps.Units(job)[unit].Name(); name != apps.NameOf(job) {
 		text += "/" + name
-	}
-	if g.Namespace != model.DefaultNamespace {
-		text += " -namespace " + g.Namespace
 	}
 	if a.CPU != nil {
 		text += fmt.Sprintf(" -cpu %d", a.CPU.Advised)

@@ -162,16 +162,13 @@ func sayNext(o *base.IO, t *timeline.Timeline, ofSeveral bool) {
 		return
 	}
 	e := t.Events[i]
-	namespace := ""
-	if e.Namespace != "" && e.Namespace != model.DefaultNamespace {
-		namespace = " -namespace " + e.Namespace
-	}
 	o.Say("\nTo look closer at %s:", stamp(e.Time))
 	if e.App != "" && ofSeveral {
-		o.Say("  steppe timeline%s %s -since %s", namespace, base.Clean(e.App), quoted(t.Since))
+		o.Say("  steppe timeline %s -since %s", base.InNamespace(e.Namespace, e.App), quoted(t.Since))
 	}
 	if e.Job != "" {
-		o.Say("  steppe logs%s %s -since %s -until %s", namespace, base.Clean(e.Job), quoted(e.Time-int64(5*time.Minute)), quoted(e.Time+int64(time.Minute)))
+		o.Say("  steppe logs %s -since %s -until %s",
+			base.InNamespace(e.Namespace, e.Job), quoted(e.Time-int64(5*time.Minute)), quoted(e.Time+int64(time.Minute)))
 	}
-	o.Say("  steppe ps%s -at %s", namespace, quoted(min(e.Time+int64(time.Second), t.Until)))
+	o.Say("  steppe ps %s %s", base.InNamespace(e.Namespace, "-at"), quoted(min(e.Time+int64(time.Second), t.Until)))
 }

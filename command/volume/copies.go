@@ -26,13 +26,11 @@ func findHost(ctx context.Context, o *base.IO, text string) (*model.HostVolume, 
 
 // commandFor returns the command line that runs a steppe volume subcommand on the given volume.
 func commandFor(name string, v *model.HostVolume) string {
-	if v.Namespace != model.DefaultNamespace {
-		name += " -namespace " + base.Clean(v.Namespace)
+	volume := v.Name
+	if strings.Contains(volume, "[") {
+		volume = "'" + volume + "'"
 	}
-	if strings.Contains(v.Name, "[") {
-		return "steppe volume " + name + " '" + base.Clean(v.Name) + "'"
-	}
-	return "steppe volume " + name + " " + base.Clean(v.Name)
+	return "steppe volume " + name + " " + base.InNamespace(v.Namespace, volume)
 }
 
 func ago(unixNano int64) string {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/steppe-project/steppe/drivers/storage/tree"
 	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -63,11 +64,8 @@ func checkVacant(v *model.HostVolume, path string) error {
 	}
 	next := "Stop the jobs that use it, move its files elsewhere, and try again"
 	if v.Closed == model.VolumeRestoring {
-		next = "Move its files elsewhere, and the restore goes on. To keep them instead, run steppe volume restore -skip "
-		if v.Namespace != model.DefaultNamespace {
-			next += "-namespace " + v.Namespace + " "
-		}
-		next += v.Name
+		next = "Move its files elsewhere, and the restore goes on. To keep them instead, run steppe volume restore -skip " +
+			hint.InNamespace(v.Namespace, v.Name)
 	}
 	return model.Errorf(model.CodeConflict, "%s is a mount point, which can only be filled while it is empty, and it has %.64q. %s",
 		path, entries[i].Name(), next)

@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/query"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -248,20 +249,13 @@ func remarks(snap *state.Snapshot, command *fsm.Undelete) (notes []string) {
 	job := command.Register.Job
 	if missing := missingVolumes(snap, job); len(missing) > 0 {
 		return []string{fmt.Sprintf("it is stopped, because it would start with an empty volume in place of %s. "+
-			"Get the data back with steppe volume restore, and then run: steppe job start %s", strings.Join(missing, ", "), flagFor(job.Namespace)+job.ID)}
+			"Get the data back with steppe volume restore, and then run: steppe job start %s",
+			strings.Join(missing, ", "), hint.InNamespace(job.Namespace, job.ID))}
 	}
 	if job.Stop {
-		notes = append(notes, "it was not running, so it is stopped: steppe job start "+flagFor(job.Namespace)+job.ID)
+		notes = append(notes, "it was not running, so it is stopped: steppe job start "+hint.InNamespace(job.Namespace, job.ID))
 	}
 	return notes
-}
-
-// flagFor returns the option that a suggested command needs for a namespace.
-func flagFor(namespace string) string {
-	if namespace == model.DefaultNamespace {
-		return ""
-	}
-	return "-namespace " + namespace + " "
 }
 
 // removedImages returns a note for each image of a saved state that is no longer on any node.
@@ -307,9 +301,9 @@ func missingVariables(who *acl.Principal, snap *state.Snapshot, job *trash.Item)
 		if strings.HasPrefix(other.Variable.Path, acl.OwnedVariables(job.Name)) { // it comes back with the job
 			continue
 		}
-		note := "its variable is in the trash too: steppe undo " + flagFor(job.Namespace) + "var " + other.Name
+		note := "its variable is in the trash too: steppe undo " + hint.InNamespace(job.Namespace, "var "+other.Name)
 		if key := other.ObjectKey; key != nil {
-			note = fmt.Sprintf("its %s is in the trash too: steppe undo %s%s %s", key.Kind, flagFor(job.Namespace), strings.ToLower(key.Kind), key.Name)
+			note = fmt.Sprintf("its %s is in the trash too: steppe undo %s %s", key.Kind, hint.InNamespace(job.Namespace, strings.ToLower(key.Kind)), key.Name)
 		}
 		if !snap.Inherited(other) && msg.CheckTrash(who, &other.Entry, acl.List) == nil && !slices.Contains(notes, note) {
 			notes = append(notes, note)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
@@ -83,11 +84,7 @@ func (d *document) store(kind string, ref reference) *store {
 
 // putLine returns the `steppe var put` command that creates the store's variable.
 func (d *document) putLine(s *store, key string) string {
-	flag := ""
-	if d.namespace != model.DefaultNamespace {
-		flag = "-namespace " + d.namespace + " "
-	}
-	return fmt.Sprintf("steppe var put %s%s %s=VALUE", flag, s.path(), key)
+	return fmt.Sprintf("steppe var put %s %s=VALUE", hint.InNamespace(d.namespace, s.path()), key)
 }
 
 // anyKey is the placeholder for a key in a suggested `steppe var put` command.

@@ -76,6 +76,7 @@ var rules = []rule{
 	{pkgs: "internal/seq", only: []string{"-"}, ban: []string{"os", "io", "time", "sync"}, why: "the pure core imports it"},
 	{pkgs: "internal/lazy", only: []string{"-"}, ban: []string{"os", "io", "time"}, why: "the pure core imports it"},
 	{pkgs: "internal/errtext", only: []string{"-"}, ban: []string{"os", "io", "time"}, why: "the pure core imports it"},
+	{pkgs: "internal/hint", only: []string{"-"}, ban: []string{"os", "io", "time"}, why: "every floor may import it"},
 	{pkgs: "internal/startup", only: []string{"-"}, ban: []string{"github.com"}, why: "it must be initialized early"},
 	{pkgs: "internal/hclmeter", only: []string{"-"}, why: "the SDK and the plugin host evaluate HCL through it"},
 	{pkgs: "internal/apply/...", only: []string{"model", "api", "agent/jobcheck", "internal"},
@@ -131,7 +132,7 @@ var rules = []rule{
 }
 
 // pure lists the packages without side effects that every floor may use.
-var pure = []string{"internal/subpath", "internal/seq", "internal/lazy", "internal/errtext"}
+var pure = []string{"internal/subpath", "internal/seq", "internal/lazy", "internal/errtext", "internal/hint"}
 
 // onlyAllowed lists who may import something at all.
 var onlyAllowed = map[string][]string{

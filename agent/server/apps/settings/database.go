@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/agent/server/traffic/netpolicy"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -167,12 +168,12 @@ func (d *draft) claim(ctx context.Context, r *apps.NewDatabase) error {
 	case hasData && v.Items["format"] == format:
 		d.note("The volume %s has the data of an earlier database of this name, which it takes over.", volumeName(r.Name))
 	case hasData && len(v.Items) == 0:
-		return conflict("the volume %s exists, and the variable with its password does not: bring that back with steppe undo var %s, "+
-			"or use steppe db create with another -name", volumeName(r.Name), v.Path)
+		return conflict("the volume %s exists, and the variable with its password does not: bring that back with steppe undo %s, "+
+			"or use steppe db create with another -name", volumeName(r.Name), hint.InNamespace(d.namespace, "var "+v.Path))
 	case hasData:
 		return conflict("the volume %s exists, and is not known to hold data of %s: "+
-			"ask for the version that it has, use steppe db create with another -name, or give up its data with steppe volume delete %[1]s",
-			volumeName(r.Name), format)
+			"ask for the version that it has, use steppe db create with another -name, or give up its data with steppe volume delete %s",
+			volumeName(r.Name), format, hint.InNamespace(d.namespace, volumeName(r.Name)))
 	case len(v.Items) > 0 && v.Items["format"] == "":
 		return conflict("the variable %s exists: choose another -name, or delete it", v.Path)
 	default: // an earlier password stays, because the backups of its volume need it
@@ -238,7 +239,7 @@ func (d *draft) attach(ctx context.Context, r *apps.NewDatabase) error {
 	}
 	if d.snap.Job(d.namespace, r.Name) != nil { // a new one does not exist during the rehearsal
 		if v.Items["password"] == "" {
-			return conflict("the variable %s with the database's password is gone: steppe undo var %[1]s", v.Path)
+			return conflict("the variable %s with the database's password is gone: steppe undo %s", v.Path, hint.InNamespace(d.namespace, "var "+v.Path))
 		}
 		d.intent.Gates = []string{r.Name}
 	}
@@ -252,7 +253,8 @@ func (d *draft) attach(ctx context.Context, r *apps.NewDatabase) error {
 		case s.Database != r.Name && u.HasVariable(name) && r.Variable == "":
 			return conflict("%s has a %s: to replace it, give -variable %[2]s, or else name another variable", u.Name(), name)
 		case s.Database != r.Name && s.Database != "":
-			d.note("%s no longer leads to %s. To close that to the app: steppe db detach %[2]s %s", name, s.Database, d.app.App)
+			d.note("%s no longer leads to %s. To close that to the app: steppe db detach %s %s",
+				name, s.Database, hint.InNamespace(d.namespace, s.Database), d.app.App)
 		}
 		u.SetSecret(name, r.Name)
 		u.WriteTemplate()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -163,8 +164,8 @@ func oldURLs(snap *state.Snapshot, keys *secrets.Handlers, database, job *model.
 	for _, u := range apps.Units(job) {
 		for _, s := range seq.Select(u.EnvSettings(), func(s *model.Setting) bool { return s.Database == database.ID }) {
 			if has := item(u.SecretsPath(true), s.Name); has != "" && has != e.urlOf(database.ID, password) {
-				warnings = append(warnings, fmt.Sprintf("%s has an old password: steppe db attach -variable %s %s %s/%[1]s",
-					u.Name(), s.Name, database.ID, apps.NameOf(job)))
+				warnings = append(warnings, fmt.Sprintf("%s has an old password: steppe db attach %s %s %s/%[1]s",
+					u.Name(), hint.InNamespace(job.Namespace, "-variable "+s.Name), database.ID, apps.NameOf(job)))
 			}
 		}
 	}

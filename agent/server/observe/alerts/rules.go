@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
@@ -443,11 +444,9 @@ func word(name string) string {
 
 // command returns a CLI command to suggest for an object in a namespace.
 func command(name, namespace, argument string) string {
-	if namespace != model.DefaultNamespace {
-		name += " -namespace " + word(namespace)
-	}
+	quoted := word(argument)
 	if strings.HasPrefix(argument, "-") {
-		name += " --"
+		quoted = "-- " + quoted
 	}
-	return "steppe " + name + " " + word(argument)
+	return "steppe " + name + " " + hint.InNamespace(word(namespace), quoted)
 }
