@@ -189,6 +189,10 @@ func (r *remove) Run(ctx context.Context, o *base.IO, args []string) error {
 	o.Say("Namespace %s is deleted", base.Clean(args[0]))
 	r.SayTrashed(ctx, o, trash.Ref{Kind: trash.Namespace, Name: args[0]})
 	sayWhatNames(ctx, o, args[0], policies)
+	if regions, _ := o.Client.Cluster().Regions(ctx); len(regions) > 1 {
+		o.Say("Warning: a region that follows this one keeps its copy if anything is in it, and the tokens of a new namespace of that name "+
+			"could use all of that. To check: steppe namespace status -region REGION %s", base.Clean(args[0]))
+	}
 	return nil
 }
 

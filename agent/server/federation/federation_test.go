@@ -173,6 +173,30 @@ func TestCopiesFollowAndAreReadOnly(t *testing.T) {
 	}
 }
 
+func TestACopyEndsWithItsNamespace(t *testing.T) {
+	eu, us := pair(t)
+	us.follows("eu", false)
+	copied := func() uint64 {
+		for range 3 {
+			us.sync()
+		}
+		us.has("default shop*")
+		return us.Store.Snapshot().NamespaceIndex("shop")
+	}
+	eu.namespace(tenancy.Namespace{Name: "shop"})
+	us.sync()
+	first := us.Store.Snapshot().NamespaceIndex("shop")
+	eu.namespace(tenancy.Namespace{Name: "shop", Description: "changed"})
+	if copied() != first {
+		t.Error("a change has replaced the copy")
+	}
+	eu.Must(&fsm.DeleteNamespace{Name: "shop"})
+	eu.namespace(tenancy.Namespace{Name: "shop", Description: "changed"})
+	if copied() == first {
+		t.Error("the new namespace has the old one's copy, and so its trash and logs")
+	}
+}
+
 func TestARegionKeepsItsOwn(t *testing.T) {
 	eu, us := pair(t)
 	for _, r := range []*region{eu, us} {

@@ -26,6 +26,10 @@ type plan struct {
 	put, delete []acl.Row
 	namespaces  []*fsm.CopyNamespace
 	skipped     []string
+	// replaced ends the copies of namespaces that the source has deleted and made again since the last round, and
+	// created is set if it has made any namespace since.
+	replaced []*fsm.CopyNamespace
+	created  bool
 
 	// usable has the policies that mean the same here, and copied the rows that are to be copies.
 	usable map[string]bool
@@ -143,7 +147,11 @@ func (p *plan) planNamespaces(shared *msg.Shared, deletes bool) {
 	for _, ns := range shared.Namespaces {
 		there[ns.Name] = true
 		ns.Origin = p.source
+		created := deletes && ns.CreateIndex > p.snap.Region().Replication.Index
+		p.created = p.created || created
 		switch now := p.snap.Namespace(ns.Name); {
+		case created && now != nil && now.Origin == p.source: // the next round copies the new one
+			p.replaced = append(p.replaced, &fsm.CopyNamespace{Namespace: *now, Gone: true, Seen: seen})
 		case now != nil && now.Origin == "" && !p.replace && sameRules(*ns, *now):
 		case now != nil && now.Origin == "" && !p.replace && !untouched(now):
 			p.skip(fmt.Sprintf("namespace %q", ns.Name), "this region has a different one of its own")

@@ -196,6 +196,18 @@ func (h *Handlers) copyFrom(ctx context.Context, shared *msg.Shared, replace boo
 			return nil, err
 		}
 	}
+	for _, c := range p.replaced {
+		if _, err := h.writer.Propose(ctx, "", c); err != nil {
+			return nil, err
+		}
+	}
+	next := *was
+	next.Lineage, next.Index = shared.Lineage, shared.Index
+	if p.created { // before its copy is made, or a later round could take that for a predecessor's
+		if err := h.record(ctx, next); err != nil {
+			return nil, err
+		}
+	}
 	for _, c := range p.namespaces {
 		_, err := h.writer.Propose(ctx, "", c)
 		if code := model.CodeOf(err); err != nil && (!snap.IsCopy(c.Namespace.Origin) || code != model.CodeInvalid && code != model.CodeConflict) {
@@ -204,8 +216,6 @@ func (h *Handlers) copyFrom(ctx context.Context, shared *msg.Shared, replace boo
 			refused = cmp.Or(refused, fmt.Errorf("namespace %q cannot be copied: %w", c.Namespace.Name, err))
 		}
 	}
-	next := *was
-	next.Lineage, next.Index = shared.Lineage, shared.Index
 	next.Skipped = seq.Abridge(p.skipped, maxListed)
 	// Writing the record causes another round, so it is written only if it has news.
 	if next.Lineage == was.Lineage && slices.Equal(next.Skipped, was.Skipped) && len(p.put)+len(p.delete) == 0 && was.CheckedAt != 0 {
