@@ -359,6 +359,8 @@ func TestNamespaceEndsAfterItsLastObstacle(t *testing.T) {
 	f.want(400, rootSecret, "PUT /v1/apply/commit?namespace=shop",
 		`{"Put":[{"Kind":"ServiceAccount","Name":"late","Manifest":"{\"kind\":\"ServiceAccount\",\"metadata\":{\"name\":\"late\"}}"}]}`)
 
+	says(t, f.want(500, rootSecret, "PUT /v1/jobs", "{"+jobJSON("shop", "late", "")+"}"), "is being deleted")
+
 	f.want(200, rootSecret, "PUT /v1/var/other?namespace=shop", `{"Items":{"k":"v"}}`)
 	f.do(200, "MERGE "+shop, `{"metadata":{"finalizers":null}}`)
 	f.expect(f.do(200, "GET "+shop, ""), "status.phase", "Terminating")

@@ -243,7 +243,7 @@ func (c *collector) finalize(row *kube.Object) {
 			return len(c.release(row, true)) == 0
 		case contentFinalizer:
 			left := c.empty(row)
-			next.Waiting = c.heldBy(left)
+			next.Waiting = c.heldBy(row, left)
 			return len(left) == 0
 		}
 		return false
@@ -295,7 +295,9 @@ func (c *collector) empty(holder *kube.Object) []*kube.Object {
 	slices.SortStableFunc(content, func(a, b *kube.Object) int { return cmp.Compare(b.Job, a.Job) })
 	hasPods := holder.Key == namespaceKey(holder.Key.Name) && slices.ContainsFunc(content, servesPods) && c.awaitsPods(holder.Key.Name, content)
 	for _, row := range content {
-		if row.DeleteTime == 0 && !(hasPods && servesPods(row)) {
+		if hasPods && servesPods(row) {
+			delete(c.refused, row.Key) // no webhook is asked meanwhile, so its last answer may be out of date
+		} else if row.DeleteTime == 0 {
 			c.delete(row.Key, row.UID, namespaceController)
 		}
 	}
@@ -331,8 +333,9 @@ func (c *collector) protected(namespace string) *kube.Object {
 	return nil
 }
 
-// heldBy names one of the objects that wait for a webhook or for another program's finalizer, or returns "".
-func (c *collector) heldBy(content []*kube.Object) string {
+// heldBy names one of the objects that wait for a webhook or for another program's finalizer, or what kubectl does not see in a
+// namespace, or returns "".
+func (c *collector) heldBy(holder *kube.Object, content []*kube.Object) string {
 	for _, row := range content {
 		if reason := c.refused[row.Key].reason; errors.Is(reason, errNotAdmitted) {
 			return fmt.Sprintf("the %s %s in %s stays, because %v", row.Key.Kind, row.Key.Name, cmp.Or(row.Key.Namespace, "the cluster"), reason)
@@ -340,6 +343,11 @@ func (c *collector) heldBy(content []*kube.Object) string {
 		if row.DeleteTime != 0 && len(row.Finalizers) > 0 {
 			return fmt.Sprintf("the %s %s in %s waits for the finalizers %q",
 				row.Key.Kind, row.Key.Name, cmp.Or(row.Key.Namespace, "the cluster"), row.Finalizers)
+		}
+	}
+	if len(content) > 0 && holder.Key == namespaceKey(holder.Key.Name) {
+		if what := foreignContent(c.snap, holder.Key.Name); what != "" {
+			return "it has " + what
 		}
 	}
 	return ""

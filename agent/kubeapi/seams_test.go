@@ -49,6 +49,17 @@ func TestCollectorSurvivesAPanic(t *testing.T) {
 	}
 }
 
+func TestWaitingForPodsReplacesAnOldRefusal(t *testing.T) {
+	holder := &kube.Object{Key: namespaceKey("default"), DeleteTime: 1}
+	account := &kube.Object{Key: kube.Key{Namespace: "default", Kind: "ServiceAccount", Name: "a"}}
+	job := &model.Job{Namespace: "default", ID: "late", Status: model.JobStatusRunning}
+	f := frontWith(t, holder, account, job, &model.Allocation{ID: "a1", Namespace: "default", JobID: "late", Job: job, ClientStatus: model.ClientRunning})
+	c := &collector{Front: f, snap: f.cfg.Store.Snapshot(), refused: map[kube.Key]refusal{account.Key: {reason: errNotAdmitted}}}
+	if got := c.heldBy(holder, c.empty(holder)); !strings.Contains(got, `such as "late"`) {
+		t.Errorf("the namespace says %q", got)
+	}
+}
+
 func TestPreviewHasNoCustomObjects(t *testing.T) {
 	const preview = "preview-fix--shop"
 	f := frontWith(t, &tenancy.Namespace{Name: preview, Meta: map[string]string{repos.MetaPreview: "default/shop"}}, &kube.Object{

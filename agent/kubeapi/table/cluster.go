@@ -28,6 +28,7 @@ func addCluster(all map[string]layout) {
 	all["ConfigMap"] = columns("Name|Data#|Age", func(c *corev1.ConfigMap, _ time.Time) []any { return []any{int64(len(c.Data) + len(c.BinaryData))} })
 	all["Secret"] = columns("Name|Type|Data#|Age", func(s *corev1.Secret, _ time.Time) []any { return []any{string(s.Type), int64(len(s.Data))} })
 	all["ServiceAccount"] = columns("Name|Secrets#|Age", func(a *corev1.ServiceAccount, _ time.Time) []any { return []any{int64(len(a.Secrets))} })
+	all["ResourceQuota"] = columns("Name|Request|Limit|Age", quotaCells)
 	all["Lease"] = columns("Name|Holder|Age", func(l *coordinationv1.Lease, _ time.Time) []any { return []any{valueOf(l.Spec.HolderIdentity)} })
 	all["PersistentVolumeClaim"] = columns("Name|Status|Volume|Capacity|Access Modes|StorageClass|VolumeAttributesClass|Age|+VolumeMode", claimCells)
 	all["PersistentVolume"] = columns("Name|Capacity|Access Modes|Reclaim Policy|Status|Claim|StorageClass|VolumeAttributesClass|Reason|Age|+VolumeMode",
@@ -98,6 +99,20 @@ func eventCells(e *corev1.Event, now time.Time) []any {
 		age(last, now), e.Type, e.Reason, strings.ToLower(about.Kind) + "/" + about.Name, about.FieldPath, source, strings.TrimSpace(e.Message),
 		age(first, now), int64(count),
 	}
+}
+
+func quotaCells(q *corev1.ResourceQuota, _ time.Time) []any {
+	var requests, limits []string
+	for _, name := range seq.SortedKeys(q.Status.Hard) {
+		used, hard := q.Status.Used[name], q.Status.Hard[name]
+		text := fmt.Sprintf("%s: %s/%s", name, &used, &hard)
+		if strings.HasPrefix(string(name), "limits.") {
+			limits = append(limits, text)
+		} else {
+			requests = append(requests, text)
+		}
+	}
+	return []any{strings.Join(requests, ", "), strings.Join(limits, ", ")}
 }
 
 func claimCells(c *corev1.PersistentVolumeClaim, _ time.Time) []any {

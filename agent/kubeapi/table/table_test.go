@@ -81,6 +81,8 @@ func TestRows(t *testing.T) {
 		{"networking.k8s.io", "Ingress", `"spec":{"tls":[{}],"rules":[{"host":"a.example"}]}`, "x|<none>|a.example||80, 443|60m"},
 		{"", "Event", `"type":"Warning","reason":"Failed","message":"no","involvedObject":{"kind":"Pod","name":"p"},"lastTimestamp":"2026-01-01T11:59:50Z"`,
 			"10s|Warning|Failed|pod/p|||no|60m|1|x"},
+		{"", "ResourceQuota", `"status":{"hard":{"pods":"3","limits.cpu":"2","requests.memory":"1Gi"},"used":{"pods":"1","limits.cpu":"500m"}}`,
+			"x|pods: 1/3, requests.memory: 0/1Gi|limits.cpu: 500m/2|60m"},
 		{"", "Secret", `"type":"Opaque","data":{"a":"Yg=="}`, "x|Opaque|1|60m"},
 	} {
 		if got := printed(t, kinds.Lookup(c.group, c.kind), c.fields); got != c.want {

@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -92,11 +93,15 @@ func (h *Handlers) quotaDelete(ctx context.Context, r *msg.NameRequest) (*msg.Wr
 	return h.write(ctx, r.RequestID, &fsm.DeleteQuota{Name: r.Name})
 }
 
-// checkPlace refuses a job whose namespace or node pool does not exist. The state machine enforces their rules
-// when it applies the job.
+// checkPlace refuses a job whose namespace or node pool does not exist, and a new one that would keep its namespace from
+// ending. The state machine enforces their rules when it applies the job.
 func checkPlace(snap *state.Snapshot, job *model.Job) error {
 	if snap.Namespace(job.Namespace) == nil {
 		return model.Errorf(model.CodeInvalid, "job %q is in nonexistent namespace %q", job.ID, job.Namespace)
+	}
+	if o := snap.Object(kube.Key{Kind: "Namespace", Name: job.Namespace}); o != nil && o.DeleteTime != 0 && snap.Job(job.Namespace, job.ID) == nil {
+		return model.Errorf(model.CodeInvalid, "namespace %q is being deleted, and takes no new job: kubectl describe namespace %[1]s says what it waits for",
+			job.Namespace)
 	}
 	if snap.NodePool(job.NodePool) == nil {
 		return model.Errorf(model.CodeInvalid, "job %q is in nonexistent node pool %q", job.ID, job.NodePool)
