@@ -49,7 +49,11 @@ func (a *audit) Run(ctx context.Context, o *base.IO, _ []string) (err error) {
 	if a.Verbose {
 		header = append(header, "From", "Token", "Server", "Call")
 	}
-	o.TableOr("No record matches. To look further back, give -since 7d.", header, base.Rows(out.Records, func(r timeline.Record) []string {
+	none := "No record matches. To look further back, give -since 7d."
+	if ns := a.query.Namespace; ns != "" && ns != model.AllNamespaces {
+		none += " Only the namespace " + base.Clean(ns) + " was searched: for all, give -namespace '*'."
+	}
+	o.TableOr(none, header, base.Rows(out.Records, func(r timeline.Record) []string {
 		action := r.Action
 		if r.DryRun {
 			action += " (dry run)"
