@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/rewind"
 	"github.com/steppe-project/steppe/model/trash"
 )
@@ -74,11 +75,35 @@ func TestTrashIsGuarded(t *testing.T) {
 	f.want(200, rootSecret, "PUT /v1/var/open/later?namespace=shop", `{"Items":{"k":"v"}}`)
 	f.want(204, rootSecret, "DELETE /v1/var/open/later?namespace=shop", "")
 	f.want(200, rootSecret, "DELETE /v1/namespace/shop", "")
+	later := seq.Select(answer[[]trash.Entry](f.guarded, rootSecret, "GET /v1/trash", ""), func(e trash.Entry) bool {
+		return e.Kind == trash.Namespace && e.Index > first.Index
+	})[0]
+	says(t, f.want(409, rootSecret, fmt.Sprintf("DELETE /v1/trash/namespace/shop?deleted=%d", later.Index), ""), fmt.Sprintf("-index %d", first.Index))
 	says(t, fmt.Sprint(must(f.api().Trash().Undo(t.Context(), first.Ref)).Notes), "only management tokens")
 	f.wantTrash(team)
 	f.want(404, team, "PUT /v1/trash/variable/open/later?namespace=shop", "")
 	f.want(200, rootSecret, "PUT /v1/trash/variable/open/a?namespace=shop", "")
 	says(t, f.want(200, team, "GET /v1/var/open/a?namespace=shop", ""), planted)
+	f.want(200, rootSecret, fmt.Sprintf("DELETE /v1/trash/namespace/shop?deleted=%d", later.Index), "")
+}
+
+func TestRestorePlanNamesAReusedNamespace(t *testing.T) {
+	t.Parallel()
+	g := startGuarded(t, withACL)
+	g.want(200, rootSecret, "PUT /v1/namespace", `{"Name":"shop"}`)
+	archive := g.save()
+	for i, reused := range []bool{false, true, true} {
+		if i == 1 {
+			g.want(200, rootSecret, "PUT /v1/namespace", `{"Name":"shop"}`)
+		} else {
+			g.want(200, rootSecret, "DELETE /v1/namespace/shop", "")
+		}
+		if plan := g.want(200, rootSecret, "PUT /v1/operator/snapshot/plan", archive); strings.Contains(plan, "has had its name") != reused {
+			t.Errorf("step %d: the plan is %s", i, plan)
+		}
+	}
+	g.want(200, rootSecret, "DELETE /v1/trash/namespace/shop", "") // both at once
+	g.wantTrash(rootSecret)
 }
 
 func TestUndoKeepsToResourceQuotas(t *testing.T) {

@@ -55,9 +55,28 @@ func (h *Handlers) erase(ctx context.Context, r *msg.TrashRequest) (*msg.WriteMe
 	if err != nil {
 		return nil, err
 	}
+	if err := checkErase(h.cfg.Store.Snapshot(), found); err != nil {
+		return nil, err
+	}
 	command := &fsm.EraseTrash{Items: seq.Map(found, func(item *trash.Item) trash.Ref { return item.Ref })}
 	out, err := proposal.Writer{Store: h.cfg.Store, Proposer: h.cfg.Host}.Propose(ctx, r.RequestID, command)
 	return &msg.WriteMeta{Index: out.Index}, err
+}
+
+// checkErase refuses to erase a namespace before an earlier one of its name, because nameWasReused would no longer know of it.
+// Items expire in the order of their deletion, and -forever erases all of a name.
+func checkErase(snap *state.Snapshot, items []*trash.Item) error {
+	if len(items) == 0 || items[0].Tenant == nil {
+		return nil
+	}
+	oldest := items[0]
+	for other := range snap.Trash("") {
+		if other.Tenant != nil && other.Name == oldest.Name && other.Index < oldest.Index {
+			return model.Errorf(model.CodeConflict, "an earlier namespace %q is in the trash, and could then come back with this one's logs and backups. "+
+				"First bring that back or erase it, with -index %d, or erase both without -index", other.Name, other.Index)
+		}
+	}
+	return nil
 }
 
 func (h *Handlers) undo(ctx context.Context, r *msg.TrashRequest) (*msg.TrashResponse, error) {
