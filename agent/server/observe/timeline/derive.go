@@ -202,6 +202,8 @@ func (d *deriver) volume(before, after *model.HostVolume) {
 	e.Node, e.NodeID = v.NodeName, v.NodeID
 	if before == nil || after == nil {
 		d.add(e, written(before, after)+" on "+v.NodeName)
+	} else if before.NodeID != after.NodeID && before.NodeName == after.NodeName {
+		d.add(e, "moved to the new "+after.NodeName)
 	} else if before.NodeID != after.NodeID {
 		d.add(e, "moved from "+before.NodeName+" to "+after.NodeName)
 	}
