@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/backup/source"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/command/db"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -69,8 +70,9 @@ func (r *restore) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	r.explain(o, plan)
 	warnOfOthers(o, plan)
+	var databases []string
 	if !r.Skip {
-		warnOfPassword(ctx, o, plan)
+		databases = withEarlierPassword(ctx, o, plan, r.detach)
 	}
 	if (plan.Replaces || r.Skip) && !r.yes {
 		if err := o.Confirm(ctx); err != nil {
@@ -85,7 +87,9 @@ func (r *restore) Run(ctx context.Context, o *base.IO, args []string) error {
 	asking, stop := outlast(ctx)
 	defer stop()
 	if plan, err = o.Client.Backups().Restore(asking, &r.RestoreRequest, nil); err == nil && !r.detach {
-		err = awaitRestore(ctx, o, plan)
+		if err = awaitRestore(ctx, o, plan); err == nil {
+			return keepPasswords(ctx, o, plan.Volume.Namespace, databases)
+		}
 	}
 	if ctx.Err() == nil || err == nil || r.Skip {
 		return err
@@ -114,20 +118,44 @@ func warnOfOthers(o *base.IO, plan *backup.RestorePlan) {
 	o.Say("To restore them together: steppe job restore %s", base.Clean(cmp.Or(plan.Job, "JOB")))
 }
 
-// warnOfPassword warns if a database's backup may have an earlier password than its apps. A token that may not look gets no warning.
-func warnOfPassword(ctx context.Context, o *base.IO, plan *backup.RestorePlan) {
+// withEarlierPassword returns the database, if any, whose backup may have an earlier password than its apps. A token that may not look gets none.
+func withEarlierPassword(ctx context.Context, o *base.IO, plan *backup.RestorePlan, detach bool) (names []string) {
 	databases, _, _ := o.Client.Apps().Databases(ctx, &api.Query{Namespace: plan.Volume.Namespace})
 	for _, d := range databases {
 		if d.Volume != plan.Volume.Name || d.Engine == "valkey" { // it keeps no password in its data
 			continue
 		}
 		v, _, err := o.Client.Variables().Get(ctx, acl.JobVariables+"/"+d.Name, &api.Query{Namespace: d.Namespace})
-		if err == nil && v.ModifyTime > plan.Restore.Point.At {
-			o.Say("Warning: the password of %s was written after that backup. If it has changed, nobody can log in to the restored database.\n"+
-				"Then go back to the earlier one with steppe var history and var revert of %s, wait for the restart, and run steppe db password %[1]s",
-				base.Clean(d.Name), base.Clean(v.Path))
+		if err != nil || v.ModifyTime <= plan.Restore.Point.At {
+			continue
+		}
+		names = append(names, d.Name)
+		if detach {
+			o.Say("Warning: the password of %s was written after that backup, so its apps may be locked out. After the restore, run: %s",
+				base.Clean(d.Name), passwordCommand(d.Namespace, d.Name))
+		} else {
+			o.Say("The password of %s was written after that backup. This command sets it again in the restored database.", base.Clean(d.Name))
 		}
 	}
+	return names
+}
+
+func passwordCommand(namespace, name string) string {
+	return "steppe db password " + base.InNamespace(namespace, name)
+}
+
+// keepPasswords lets the apps of restored databases log in again.
+func keepPasswords(ctx context.Context, o *base.IO, namespace string, databases []string) (failed error) {
+	for _, name := range databases {
+		o.Say("Waiting for %s to start.", base.Clean(name))
+		if err := db.KeepPassword(ctx, o, name); err != nil {
+			failed = errors.Join(failed, fmt.Errorf("the data of %s is restored, but may have an earlier password than its apps: %s\nWhen it runs: %s",
+				name, err.Error(), passwordCommand(namespace, name)))
+		} else {
+			o.Say("%s has its present password.", base.Clean(name))
+		}
+	}
+	return failed
 }
 
 // outlast returns a context that ends a few seconds after ctx.
@@ -280,11 +308,11 @@ func (r *Release) Run(ctx context.Context, o *base.IO, _ []string) error {
 	if r.detach {
 		return nil
 	}
-	return awaitRecovery(ctx, o)
+	return awaitRecovery(ctx, o, len(plan.Warnings) > 0)
 }
 
 // awaitRecovery waits until the volumes are restored, or the leader can make no more progress on them.
-func awaitRecovery(ctx context.Context, o *base.IO) error {
+func awaitRecovery(ctx context.Context, o *base.IO, warned bool) error {
 	var pending []*backup.Volume
 	// A volume may still show a problem from before the release. Wait this many polls, so that the leader can recheck it first.
 	const patience = 15
@@ -309,6 +337,10 @@ func awaitRecovery(ctx context.Context, o *base.IO) error {
 		showVolumes(o, pending)
 		return &base.Exit{Code: base.ExitPlacement, Text: "These volumes stay closed, and their jobs wait: see steppe backup status"}
 	}
-	o.Say("All volumes are back.")
+	if warned { // such as of a standby's volume that is restored, but on a node that is off
+		o.Say("All volumes are back, except for any that a warning above names.")
+	} else {
+		o.Say("All volumes are back.")
+	}
 	return nil
 }

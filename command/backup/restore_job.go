@@ -53,9 +53,10 @@ func (r *jobRestore) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	cancel := &backup.RestoreRequest{Volume: plan.Volumes[0].Volume.ID, Cancel: true}
 	ask := len(plan.Warnings) > 0
+	var databases []string
 	for _, p := range plan.Volumes {
 		new(restore).explain(o, &p)
-		warnOfPassword(ctx, o, &p)
+		databases = append(databases, withEarlierPassword(ctx, o, &p, r.detach)...)
 		request.Expect = append(request.Expect, p.Restore.Point.ID)
 		ask = ask || p.Replaces
 		if p.Replaces && !p.Occupied && p.LostNodeName == "" { // only a restore in place can be canceled
@@ -74,7 +75,9 @@ func (r *jobRestore) Run(ctx context.Context, o *base.IO, args []string) error {
 	asking, stop := outlast(ctx)
 	defer stop()
 	if plan, err = o.Client.Backups().RestoreJob(asking, request, nil); err == nil && !r.detach {
-		err = awaitJobRestore(ctx, o, plan.Volumes)
+		if err = awaitJobRestore(ctx, o, plan.Volumes); err == nil {
+			return keepPasswords(ctx, o, plan.Volumes[0].Volume.Namespace, databases)
+		}
 	}
 	if ctx.Err() == nil || err == nil {
 		return err

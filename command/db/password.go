@@ -1,6 +1,7 @@
 package db
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -21,7 +22,7 @@ const restartPatience = 2 * time.Minute
 var password = &base.Command{
 	Name: "db password", Synopsis: "Give a database a new password, and its apps the new URL", Args: "DB", MinArgs: 1, MaxArgs: 1,
 	Long: "Generates a password, sets it in the database and stores it in the database's variable. The database restarts, which ends all sessions, " +
-		"and its apps are released with the new URL. They cannot connect until then.",
+		"and its apps are released with the new URL. They cannot connect until then. It also repairs a database whose data has an earlier password.",
 	Example: "steppe db password shop-db",
 	New:     base.Plain(changePassword),
 }
@@ -86,7 +87,7 @@ func (i *instance) replacePassword(ctx context.Context, name, next string) error
 	if v, _, err = variables.Put(ctx, v, &v.ModifyIndex, nil); err != nil { // the same items, which shows that the token may write it
 		return err
 	}
-	if err := i.run(ctx, strings.NewReader(next+"\n"), nil, "read -r new\n"+i.setPassword); err != nil {
+	if err := i.set(ctx, name, next); err != nil {
 		return failure(ctx, "the password was not changed", err)
 	}
 	v.Items["password"] = next
@@ -95,6 +96,52 @@ func (i *instance) replacePassword(ctx context.Context, name, next string) error
 			"steppe var put %s password=%s format=%q", err, here(i.o, v.Path), next, v.Items["format"])
 	}
 	return nil
+}
+
+// set makes next the password in a database's data, which may have any that its variable has had.
+func (i *instance) set(ctx context.Context, name, next string) error {
+	history, _, err := i.o.Client.Variables().History(ctx, acl.JobVariables+"/"+name, nil)
+	if err != nil {
+		return err
+	}
+	lines := next + "\n"
+	for _, v := range history {
+		lines += v.Items["password"] + "\n"
+	}
+	return i.run(ctx, strings.NewReader(lines), nil, i.setPasswordFromAny())
+}
+
+// KeepPassword gives a database whose data has just been restored the password that its apps have.
+func KeepPassword(ctx context.Context, o *base.IO, name string) error {
+	job, _, err := o.Client.Jobs().Get(ctx, name, nil)
+	if err != nil {
+		return err
+	}
+	if job.Stop {
+		return errors.New("it is stopped")
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, restartPatience, errors.New("it has not started yet"))
+	defer cancel()
+	for ; ctx.Err() == nil; wake.Sleep(ctx, time.Second) {
+		v, _, err := o.Client.Variables().Get(ctx, acl.JobVariables+"/"+name, nil)
+		if err != nil {
+			return cmp.Or(context.Cause(ctx), err)
+		}
+		if strings.ContainsAny(v.Items["password"], "'\\\n") {
+			return errors.New("its password has a quote, a backslash or a line break")
+		}
+		i, err := find(ctx, o, name)
+		if err == nil {
+			err = i.run(ctx, nil, nil, "exec >/dev/null 2>&1\n"+i.ready)
+		}
+		if err == nil {
+			return i.set(ctx, name, v.Items["password"])
+		}
+		if model.CodeOf(err) == model.CodeDenied {
+			return err
+		}
+	}
+	return context.Cause(ctx)
 }
 
 // awaitPassword waits until the database has restarted with a password, and accepts it.

@@ -11,6 +11,8 @@ type scripts struct {
 	restore string
 	// setPassword makes $new the password. hasPassword succeeds if the container has that one, and the server accepts it.
 	setPassword, hasPassword string
+	// secret is the variable from which the client takes its password. ready succeeds once the server answers, even with a refusal.
+	secret, ready string
 }
 
 const prelude = `set -e
@@ -19,6 +21,19 @@ incomplete() {
   exit 1
 }
 `
+
+// setPasswordFromAny reads the new password, and then earlier ones. It logs in with those if the container's own is refused,
+// because restored data has the password of its time.
+func (s scripts) setPasswordFromAny() string {
+	return `read -r new
+change() { ` + s.setPassword + `; }
+said=$(change 2>&1) && exit
+while read -r ` + s.secret + `; do
+  change >/dev/null 2>&1 && exit
+done
+echo "$said" >&2
+exit 1`
+}
 
 var engines = map[string]scripts{
 	"postgres": {
@@ -41,6 +56,8 @@ END
 psql -X -q --single-transaction -v ON_ERROR_STOP=1 -f "$1.clear" -f "$1" -c ANALYZE >/dev/null`,
 		setPassword: `echo "SET log_statement = none; ALTER USER postgres PASSWORD '$new'" | psql -X -q -v ON_ERROR_STOP=1`,
 		hasPassword: `[ "$PGPASSWORD" = "$new" ] && psql -X -c ''`,
+		secret:      "PGPASSWORD",
+		ready:       `pg_isready -q`,
 	},
 	"mariadb": {
 		login: `export MYSQL_PWD="$MARIADB_PASSWORD"
@@ -62,6 +79,8 @@ fi
 rm "$earlier"`,
 		setPassword: `echo "ALTER USER app IDENTIFIED BY '$new', root@localhost IDENTIFIED BY '$new'" | mariadb -u root`,
 		hasPassword: `[ "$MYSQL_PWD" = "$new" ] && sql -e 'DO 1'`,
+		secret:      "MYSQL_PWD",
+		ready:       `mariadb-admin -h 127.0.0.1 -u app ping`,
 	},
 	"valkey": {
 		shell: `exec valkey-cli "$@"`,
@@ -85,5 +104,6 @@ settle
 valkey-cli info persistence | grep -q '^aof_last_bgrewrite_status:ok'`,
 		setPassword: `printf %s "$new" | valkey-cli -e -x config set requirepass >/dev/null`,
 		hasPassword: `[ "$REDISCLI_AUTH" = "$new" ] && valkey-cli -e ping`,
+		secret:      "REDISCLI_AUTH",
 	},
 }
