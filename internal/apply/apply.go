@@ -37,6 +37,8 @@ type Options struct {
 	Set                  string
 	Prune, DryRun, Force bool
 	Files                FileOptions
+	// KeepMounts refuses an update that drops a volume, unless Force is set.
+	KeepMounts bool
 	// Profiles, EnvFiles and Project are for Compose files.
 	Profiles, EnvFiles []string
 	Project            string

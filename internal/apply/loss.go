@@ -3,6 +3,7 @@ package apply
 import (
 	"context"
 	"fmt"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -93,6 +94,37 @@ func (s *Set) noteDetached(have, next *model.Job) {
 	}
 }
 
+// noteUnmounted records the paths at which the running job (have) writes to a volume that its replacement (next) drops, with nothing
+// in its place. The application may well go on writing there. A release that is let through warns of them itself.
+func (s *Set) noteUnmounted(have, next *model.Job) {
+	if s.options.Force || !s.options.KeepMounts {
+		return
+	}
+	for _, t := range have.TaskGroups[0].Tasks {
+		successor := taskNamed(next, t.Name)
+		if successor == nil {
+			continue
+		}
+		for _, m := range t.VolumeMounts {
+			moved := slices.ContainsFunc(successor.VolumeMounts, func(other *model.VolumeMount) bool { return other.Volume == m.Volume })
+			where := pathOfJob(m.Destination, have)
+			if !m.ReadOnly && !moved && !isMounted(successor, m.Destination) && !slices.Contains(s.detached, where) {
+				s.unmounted = append(s.unmounted, where)
+			}
+		}
+	}
+}
+
+// isMounted reports whether a task mounts something at a directory, or above it.
+func isMounted(t *model.Task, dir string) bool {
+	for dir = path.Join("/", dir); dir != "/"; dir = path.Dir(dir) {
+		if !slices.Contains(images.AnonymousPaths(t, []string{dir}), dir) {
+			return true
+		}
+	}
+	return false
+}
+
 // reads reports whether a template of the job names a variable.
 func reads(job *model.Job, variable string) bool {
 	return job.TemplatesContain(strconv.Quote(variable))
@@ -126,6 +158,10 @@ func (s *Set) checkData() error {
 	if len(s.detached) > 0 {
 		losses = append(losses, "detaches the data in "+strings.Join(s.detached, ", ")+", because with order: start-first a volume without a name starts empty")
 		remedies = append(remedies, "Leave out start-first, or apply with -force: the data then stays in a volume that nothing mounts")
+	}
+	if len(s.unmounted) > 0 {
+		losses = append(losses, "drops the volume at "+strings.Join(s.unmounted, ", ")+", so what is written there would end with each instance")
+		remedies = append(remedies, "Put the VOLUME line or the mount back, or if that is meant, give -force: the volume keeps its earlier data")
 	}
 	if len(losses) == 0 {
 		return nil

@@ -100,6 +100,7 @@ type Set struct {
 	place      *projectPlace     // the Compose project, if the files have one
 	endangered []string          // paths at which an update would lose data
 	detached   []string          // paths at which an update would detach an anonymous volume
+	unmounted  []string          // paths at which an update would mount no volume any more
 	rewritten  []*model.Variable // variables whose items change
 	replaced   []*model.Variable // the same variables as the cluster has them
 }

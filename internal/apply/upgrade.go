@@ -44,6 +44,7 @@ func (u *upgrade) choose(ctx context.Context, l *JobFile, plan *api.JobPlan) (*J
 		return l, plan, nil
 	}
 	u.set.noteDetached(u.have, l.Job)
+	u.set.noteUnmounted(u.have, l.Job)
 	if u.runs {
 		u.set.endangered = append(u.set.endangered, u.set.unkept(u.have, l.Job)...)
 	}

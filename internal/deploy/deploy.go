@@ -57,6 +57,8 @@ type Options struct {
 
 	// awaitTurn is set for a commit of the app's repository. It is called between the builds and the first write.
 	awaitTurn func(isCode bool) error
+	// preview is set for a commit of another branch, whose data is not meant to last.
+	preview bool
 }
 
 // run is one deploy.

@@ -55,7 +55,7 @@ func (r *run) read(ctx context.Context) (*apply.Bundle, error) {
 func (r *run) newSet(conversion func(*convert.Options)) {
 	r.set = apply.NewSet(&apply.Session{Client: r.client, Note: r.Say, Warn: r.warn, Log: r.Log, Spread: r.Spread}, apply.Options{
 		Set: r.Name, Project: r.Name, Reason: r.Reason, Prune: r.Prune || r.code != nil, Force: r.Force, EnvFiles: r.EnvFiles,
-		Register: api.Register{KeepScaled: true}, Build: r.Build, Conversion: conversion,
+		Register: api.Register{KeepScaled: true}, Build: r.Build, Conversion: conversion, KeepMounts: !r.preview,
 	})
 }
 
