@@ -13,6 +13,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -146,6 +147,21 @@ func (r *Remote) call(ctx context.Context, method, address string, body []byte) 
 	return resp, nil
 }
 
+// hostKeyAlgorithms puts those of the pinned key first, so that a server may add a key of another kind. It has none for
+// certificates, which would change with each renewal.
+func hostKeyAlgorithms(pinned string) []string {
+	rsa := []string{ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256}
+	others := []string{ssh.KeyAlgoED25519, ssh.KeyAlgoECDSA256, ssh.KeyAlgoECDSA384, ssh.KeyAlgoECDSA521}
+	kind, _, _ := strings.Cut(pinned, " ")
+	if kind == ssh.KeyAlgoRSA {
+		return slices.Concat(rsa, others)
+	}
+	if i := slices.Index(others, kind); i > 0 {
+		others[0], others[i] = others[i], others[0]
+	}
+	return slices.Concat(others, rsa)
+}
+
 func (r *Remote) login(ctx context.Context) (*ssh.Client, error) {
 	address := net.JoinHostPort(r.URL.Hostname(), cmp.Or(r.URL.Port(), "22"))
 	conn, err := r.Dialer.DialContext(ctx, "tcp", address)
@@ -168,9 +184,7 @@ func (r *Remote) login(ctx context.Context) (*ssh.Client, error) {
 			}
 			return nil
 		},
-		// A certificate would change with each renewal.
-		HostKeyAlgorithms: []string{ssh.KeyAlgoED25519, ssh.KeyAlgoECDSA256, ssh.KeyAlgoECDSA384,
-			ssh.KeyAlgoECDSA521, ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256},
+		HostKeyAlgorithms: hostKeyAlgorithms(pinned),
 	}
 	c, channels, requests, err := ssh.NewClientConn(conn, address, config)
 	if len(seen) == 0 {
