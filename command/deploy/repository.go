@@ -193,6 +193,8 @@ func followCommit(ctx context.Context, o *base.IO, s *repos.Source, branch strin
 			return fmt.Errorf("commit %.7s was not deployed: %s", b.Commit, b.Reason)
 		case b.Ended():
 			return nil
+		case s.Main.Deployed == "" && s.Main.Status == repos.Failed:
+			return fmt.Errorf("the preview follows once the app itself is deployed, and that has failed: %s", s.Main.Reason)
 		case b.Reason != said && b.Reason != "":
 			o.Say("Waiting: %s", base.Clean(b.Reason))
 		}
