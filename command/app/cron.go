@@ -5,6 +5,7 @@ import (
 	"flag"
 	"strings"
 
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model/apps"
 )
@@ -59,6 +60,10 @@ func listCrons(ctx context.Context, o *base.IO, args []string, data base.DataOpt
 		return err
 	}
 	rows := base.Rows(app.Crons, func(c apps.Cron) []string {
+		job, _, err := o.Client.Jobs().Get(ctx, c.Job, &api.Query{Namespace: app.Namespace})
+		if err == nil && job.Stop {
+			c.Schedule += " (stopped)"
+		}
 		return []string{c.Name, c.Schedule, c.TimeZone, base.Dash(c.Service), c.Job, strings.Join(c.Command, " ")}
 	})
 	o.TableOr("No cron jobs. To add one: steppe cron add APP SCHEDULE COMMAND", []string{"Name", "Schedule", "Time Zone", "Service", "Job", "Command"}, rows)
