@@ -174,7 +174,7 @@ func (s *logSession) resolve(ctx context.Context, args []string, a *model.Alloca
 	}
 	s.began = meta.Index
 	if len(all) == 0 && (!s.follow || job.Status == model.JobStatusDead) {
-		return nil, model.Errorf(model.CodeNotFound, "job %q has no allocations, so no task has started. See: steppe explain %s", job.ID, job.ID)
+		return nil, noAllocations(job)
 	}
 	if len(all) == 0 {
 		s.printer.note("job %q has no allocations yet. See: steppe explain %s", job.ID, job.ID)

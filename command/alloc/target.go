@@ -116,7 +116,7 @@ func allocOf(ctx context.Context, o *base.IO, name, group string, isJob bool) (*
 		return nil, err
 	}
 	if len(all) == 0 {
-		return nil, model.Errorf(model.CodeNotFound, "job %q has no allocations", job.ID)
+		return nil, noAllocations(job)
 	}
 	all = slices.DeleteFunc(all, func(a *model.AllocListStub) bool { return group != "" && a.TaskGroup != group })
 	if len(all) == 0 {
@@ -149,4 +149,12 @@ func mainTask(a *model.Allocation) string {
 		return ""
 	}
 	return left[0]
+}
+
+// noAllocations is the error for a job that has had none, or whose last ones have been collected.
+func noAllocations(job *model.Job) error {
+	if len(job.Idle) > 0 {
+		return model.Errorf(model.CodeNotFound, "job %q has no allocations, because it is idle: a request to its route starts it", job.ID)
+	}
+	return model.Errorf(model.CodeNotFound, "job %q has no allocations. See: steppe explain %[1]s", job.ID)
 }
