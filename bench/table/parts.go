@@ -268,7 +268,7 @@ var parts = []part{
 		growthRow("configmap-keys", "keys of a ConfigMap, 80,000 against 8,000"),
 		growthRow("applied-keys", "the same, by server-side apply and a merge patch"),
 		growthRow("custom-keys", "keys of a custom object, 100,000 against 10,000"),
-		growthRow("containers", "containers that mount 2,000 keys, refused, 100 against 10"),
+		growthRow("containers", "containers that mount 2,000 keys, 100 against 10"),
 		growthRow("list", "one list, 30 MB against 3"),
 		growthRow("rules", "rules of a Role, 90,000 against 9,000"),
 		growthRow("properties", "properties of a schema, 10,000 against 1,000"),

@@ -169,7 +169,7 @@ var growingInputs = []growing{
 	{"containers", 10, func(u tenant, n int, restart func()) {
 		u.do(201, "POST "+configMapsPath, manyKeys(2000, "a"))
 		restart()
-		u.do(422, dryDeployment, manyMounts(n))
+		u.do(201, dryDeployment, manyMounts(n))
 	}},
 	{"list", 3, func(u tenant, n int, restart func()) {
 		u.storeMegabytes(n)

@@ -23,7 +23,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-var badNeighbour = flag.Duration("bad-neighbour", 0, "run TestBadNeighbour, and give each refusal so much time")
+var badNeighbour = flag.Duration("bad-neighbour", 0, "run TestBadNeighbour, and give each answer so much time")
 
 const teamPolicy = `namespace %q {
   policy       = "write"
@@ -246,14 +246,14 @@ func (s *neighbours) workAsB() (stop func()) {
 	}
 }
 
-// refused checks the time that a refusal takes.
-func (s *neighbours) refused(what string, send func() error) {
+// quickly checks the time that an answer takes.
+func (s *neighbours) quickly(what string, send func() error) {
 	began := time.Now()
 	err := send()
 	took := time.Since(began)
 	s.t.Logf("%s: %v", what, took)
 	if err != nil || took > *badNeighbour {
-		s.t.Errorf("%s: got %v after %v, want a refusal within %v", what, err, took, *badNeighbour)
+		s.t.Errorf("%s: got %v after %v, want the answer within %v", what, err, took, *badNeighbour)
 	}
 }
 
@@ -265,14 +265,15 @@ func (s *neighbours) deepPatches() {
 		for i := range copies {
 			patch += fmt.Sprintf(`,{"op":"copy","from":"/a","path":%q}`, strings.Repeat("/a", 1<<i+1))
 		}
-		s.refused("a patch that doubles its depth", func() error { return s.a.try(422, "JSON "+leases+"/l", patch+"]") })
+		s.quickly("a patch that doubles its depth", func() error { return s.a.try(422, "JSON "+leases+"/l", patch+"]") })
 	}
 }
 
+// largeConversions are allowed, since a mounted ConfigMap is one template however many keys it has.
 func (s *neighbours) largeConversions() {
 	s.a.do(201, "POST "+configMapsPath, manyKeys(2000, "a"))
 	for _, n := range []int{100, 500} {
-		s.refused(fmt.Sprint(n, " containers with 2,000 files"), func() error { return s.a.try(422, dryDeployment, manyMounts(n)) })
+		s.quickly(fmt.Sprint(n, " containers with 2,000 files"), func() error { return s.a.try(201, dryDeployment, manyMounts(n)) })
 	}
 }
 
@@ -282,7 +283,7 @@ func (s *neighbours) wrongLogins() {
 		s.a.putUsers(lines, func(i int) string { return fmt.Sprintf("u:%s%05d", hash[:len(hash)-5], i) })
 		for range 3 { // the proxy gets the variable meanwhile
 			time.Sleep(time.Second)
-			s.refused(fmt.Sprint("a login against ", lines, " hashes"), func() error { return s.login(addressA, "a.test", "u", "wrong", 401, 503) })
+			s.quickly(fmt.Sprint("a login against ", lines, " hashes"), func() error { return s.login(addressA, "a.test", "u", "wrong", 401, 503) })
 		}
 	}
 }
@@ -315,7 +316,7 @@ func (s *neighbours) fillNamespace() {
 	for i := 30; i < 460; i++ {
 		status, text := s.a.send("POST "+configMapsPath, megabyte(i))
 		if status/100 == 4 {
-			s.refused(text, func() error { return s.a.try(status, "POST "+configMapsPath, megabyte(i)) })
+			s.quickly(text, func() error { return s.a.try(status, "POST "+configMapsPath, megabyte(i)) })
 			return
 		} else if status != 201 {
 			s.t.Fatalf("ConfigMap %d: status %d, want 201 or a refusal: %s", i, status, text)
