@@ -91,7 +91,7 @@ accept: accept-hosts test-upgrade year conformance ## what takes long: virtual m
 	$(GO) test ./internal/test/faults -run '^TestKubernetesPolicies$$' -count=1 -v -timeout 30m -kubernetes-policies
 	STEPPE_PREVIOUS=1671f1d2 $(GO) test ./internal/test/faults -run '^TestManifestsAfterUpgrade$$' -count=1 -timeout 30m -objects-upgrade
 	STEPPE_PREVIOUS=$(LAST_RELEASE) $(GO) test ./internal/test/faults -run '^TestWayBackFromAnUpgrade$$' -count=1 -timeout 30m
-	$(GO) test ./internal/test/faults -run '^TestBadNeighbour$$' -count=1 -v -timeout 30m -bad-neighbour 2s
+	STEPPE_BIN=$(CURDIR)/bin/steppe $(GO) test ./internal/test/faults -run '^TestBadNeighbour$$' -count=1 -v -timeout 30m -bad-neighbour 2s
 	./internal/test/e2e/toolchains.sh $(HOME)/.cache/steppe/toolchains
 	STEPPE_TOOLCHAINS=$(HOME)/.cache/steppe/toolchains $(GO) test ./internal/test/e2e -run '^TestBuildScripts$$' -count=1 -timeout 30m
 	./internal/test/csiplugin/sanity.sh

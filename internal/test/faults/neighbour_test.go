@@ -179,7 +179,8 @@ func (s *neighbours) setInA(setting, value, usual string) string {
 	return ""
 }
 
-// TestBadNeighbour has team A send what would exhaust a machine of 1 GB, while team B goes on working.
+// TestBadNeighbour has team A send what would exhaust a machine of 1 GB, while team B goes on working. STEPPE_BIN should name
+// a binary of make build: one without the embedded launcher is copied into that memory for each probe.
 func TestBadNeighbour(t *testing.T) {
 	if *badNeighbour == 0 {
 		t.Skip("needs -bad-neighbour")
