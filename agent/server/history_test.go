@@ -3,6 +3,7 @@ package server_test
 import (
 	"context"
 	"fmt"
+	"os"
 	"runtime"
 	"slices"
 	"strings"
@@ -68,6 +69,13 @@ type scope struct {
 }
 
 func (s *scope) Cleanup(f func()) { s.cleanups = append(s.cleanups, f) }
+
+// TempDir is removed after the turn, since the logs of 500 servers take 40 GB.
+func (s *scope) TempDir() string {
+	dir := s.TB.TempDir()
+	s.Cleanup(func() { _ = os.RemoveAll(dir) }) // the benchmark's end tries again, and reports a failure
+	return dir
+}
 
 func (s *scope) end() {
 	for _, f := range slices.Backward(s.cleanups) {
