@@ -58,8 +58,8 @@ END
 [Unit]
 Wants=network-online.target
 After=network-online.target
-SuccessAction=poweroff-force
-FailureAction=poweroff-force
+SuccessAction=poweroff-immediate
+FailureAction=poweroff-immediate
 [Service]
 User=root
 WorkingDirectory=/root/files
