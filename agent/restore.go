@@ -9,12 +9,9 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/rewind"
-	"github.com/steppe-project/steppe/model/tenancy"
-	"github.com/steppe-project/steppe/model/trash"
 )
 
 // loadState reads a snapshot into a scratch store, and refuses one that is unreadable or from another region.
@@ -51,20 +48,7 @@ func (a *Agent) planRestore(ctx context.Context, r io.Reader) (*rewind.Plan, err
 	if err := a.mergeState(ctx, s, live); err != nil {
 		return nil, err
 	}
-	plan := fsm.PlanRewind(live, saved, s.Snapshot())
-	for i, c := range plan.Changes {
-		if !plan.Foreign && c.Kind == trash.Namespace && hasSuccessor(live, saved.Namespace(c.Name)) {
-			plan.Changes[i].Note = "another namespace has had its name since, and its tokens will read the data, trash, logs and backups of both"
-		}
-	}
-	return plan, nil
-}
-
-// hasSuccessor reports whether a later namespace has, or has had, the name of one that may be nil.
-func hasSuccessor(live *state.Snapshot, ns *tenancy.Namespace) bool {
-	return ns != nil && (live.Predates(ns.Name, ns.CreateIndex) || seq.Any(live.Trash(""), func(item *trash.Item) bool {
-		return item.Tenant != nil && item.Name == ns.Name && item.Tenant.CreateIndex > ns.CreateIndex
-	}))
+	return fsm.PlanRewind(live, saved, s.Snapshot()), nil
 }
 
 // mergeState copies into a snapshot the running cluster's rows that a restore must not roll back.

@@ -98,7 +98,7 @@ func TestRestorePlanNamesAReusedNamespace(t *testing.T) {
 		} else {
 			g.want(200, rootSecret, "DELETE /v1/namespace/shop", "")
 		}
-		if plan := g.want(200, rootSecret, "PUT /v1/operator/snapshot/plan", archive); strings.Contains(plan, "has had its name") != reused {
+		if plan := g.want(200, rootSecret, "PUT /v1/operator/snapshot/plan", archive); strings.Contains(plan, `"Reused":["shop"]`) != reused {
 			t.Errorf("step %d: the plan is %s", i, plan)
 		}
 	}

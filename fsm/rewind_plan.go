@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/rewind"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/trash"
@@ -46,6 +47,11 @@ func PlanRewind(live, saved, merged *state.Snapshot) *rewind.Plan {
 	for job := range live.Jobs(state.Range{}) {
 		for _, tag := range lostTags(live, merged, job) {
 			add(rewind.Remove, "version tag", &state.Change{Key: job.Namespace + "/" + job.ID + " " + tag}, "")
+		}
+	}
+	for ns := range saved.Namespaces(state.Range{}) {
+		if !plan.Foreign && repos.OwnerOf(ns) == "" && live.NameReused(ns) { // a preview's successor belongs to the same app
+			plan.Reused = append(plan.Reused, ns.Name)
 		}
 	}
 	return plan

@@ -3,6 +3,7 @@ package operator
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
@@ -34,6 +35,13 @@ func sayPlan(o *base.IO, plan *rewind.Plan) {
 		o.Print("%s: %d more", base.Clean(group), plan.Unlisted[group])
 	}
 	o.Say("Instances that started after the snapshot are replaced, unless they use volumes. Batch work that was under way then may run again.")
+}
+
+func refuseToMerge(namespaces []string) error {
+	return model.Errorf(model.CodeConflict, "nothing was restored, because these namespaces were deleted and made again since the snapshot: %s. "+
+		"The tokens of each would read the data, trash, logs and backups of both its earlier and its later team. "+
+		"If that is the same team, add -merge-namespaces. Otherwise get single things back with steppe undo -from",
+		base.Clean(strings.Join(seq.Abridge(namespaces, 10), ", ")))
 }
 
 // sayNextSteps tells the operator what follows a restore.

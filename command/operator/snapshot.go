@@ -78,13 +78,14 @@ and scheduling is paused until you run steppe operator snapshot release.`,
 
 type snapshotRestore struct {
 	keyOptions
-	yes, dryRun bool
+	yes, dryRun, merge bool
 }
 
 func (s *snapshotRestore) Flags(fs *flag.FlagSet) {
 	s.keyOptions.Flags(fs)
 	fs.BoolVar(&s.yes, "yes", false, "Do not ask.")
 	fs.BoolVar(&s.dryRun, "dry-run", false, "Only list what the restore would undo.")
+	fs.BoolVar(&s.merge, "merge-namespaces", false, "Restore even if a namespace was deleted and made again since. Its tokens then read the data of both.")
 }
 
 func (s *snapshotRestore) Run(ctx context.Context, o *base.IO, args []string) error {
@@ -97,6 +98,9 @@ func (s *snapshotRestore) Run(ctx context.Context, o *base.IO, args []string) er
 			return err
 		default:
 			sayPlan(o, plan)
+			if len(plan.Reused) > 0 && !s.merge {
+				return refuseToMerge(plan.Reused)
+			}
 		}
 		if s.dryRun {
 			return nil

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -60,6 +61,13 @@ func (s *Snapshot) Inherited(item *trash.Item) bool { return s.Predates(item.Nam
 // Predates reports whether a log index is from before the namespace that now has a name was created.
 func (s *Snapshot) Predates(namespace string, index uint64) bool {
 	return s.NamespaceIndex(namespace) > index
+}
+
+// NameReused reports whether a namespace that is newer than ns has its name, or is in the trash under that name.
+func (s *Snapshot) NameReused(ns *tenancy.Namespace) bool {
+	return s.Predates(ns.Name, ns.CreateIndex) || seq.Any(s.Trash(""), func(item *trash.Item) bool {
+		return item.Tenant != nil && item.Name == ns.Name && item.Tenant.CreateIndex > ns.CreateIndex
+	})
 }
 
 // NamespaceIndex returns the CreateIndex of a namespace, which tells it from others that had its name, or 0 if there is none.

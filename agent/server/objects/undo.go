@@ -63,7 +63,7 @@ func (h *Handlers) erase(ctx context.Context, r *msg.TrashRequest) (*msg.WriteMe
 	return &msg.WriteMeta{Index: out.Index}, err
 }
 
-// checkErase refuses to erase a namespace before an earlier one of its name, because nameWasReused would no longer know of it.
+// checkErase refuses to erase a namespace before an earlier one of its name, because NameReused would no longer know of it.
 // Items expire in the order of their deletion, and -forever erases all of a name.
 func checkErase(snap *state.Snapshot, items []*trash.Item) error {
 	if len(items) == 0 || items[0].Tenant == nil {
@@ -145,7 +145,7 @@ func (h *Handlers) undelete(ctx context.Context, requestID string, stored *trash
 		return nil, err
 	}
 	notes = append(notes, lowerCeiling(rpc.PrincipalOf(ctx), item.Object)...)
-	if nameWasReused(snap, item) {
+	if item.Tenant != nil && item.Index != 0 && snap.NameReused(item.Tenant) { // an item from a backup has no index, and may be another cluster's
 		item.Tenant.CreateIndex = snap.Index() + 1 // its tokens read all that has happened under its name since this index
 		notes = append(notes, "another namespace has had its name since, so only management tokens see the earlier trash, logs and history")
 	}
@@ -159,13 +159,6 @@ func (h *Handlers) undelete(ctx context.Context, requestID string, stored *trash
 	return h.commitUndo(ctx, requestID, command, trash.Restored{
 		Notes:      slices.Concat(notes, remarks(snap, command), removedImages(snap, loaded), missing),
 		Incomplete: len(missing)+len(parts.Later) > 0,
-	})
-}
-
-// nameWasReused reports whether an item is a deleted namespace, and another one of its name was deleted after it.
-func nameWasReused(snap *state.Snapshot, item *trash.Item) bool {
-	return item.Tenant != nil && item.Index != 0 && seq.Any(snap.Trash(""), func(other *trash.Item) bool {
-		return other.Tenant != nil && other.Name == item.Name && other.Index > item.Index
 	})
 }
 
