@@ -6,6 +6,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/regions"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -82,7 +83,8 @@ func (c *CopyNamespace) apply(x *tx) (result, error) {
 	x.Put(&own)
 	// Deleting a namespace would take these with it. Anything else makes the deletion fail, and the namespace stays too.
 	in := state.Range{Namespace: name}
-	if !exists(x.Jobs(in)) && !exists(x.Volumes(in)) && !exists(x.NetworkPolicies(in)) {
+	written := seq.Filter(x.NetworkPolicies(in), func(p *policy.Policy) bool { return !p.Derived() })
+	if !exists(x.Jobs(in)) && !exists(x.Volumes(in)) && !exists(written) {
 		_ = x.Do(func() error {
 			_, err := (&DeleteNamespace{Name: name}).apply(x)
 			return err

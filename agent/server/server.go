@@ -258,6 +258,7 @@ func (s *Server) register() {
 	s.objects = objects.New(objects.Config{Store: d.Store, Host: d.Host, Secrets: s.secrets, Admission: admission, Now: d.Now, Front: d.Front})
 	s.objects.Register(srv)
 	admission.CheckScale = s.objects.CheckScale
+	admission.CheckCopies = s.federation.CheckCopiesAreEmpty
 	admit.New(admission).Register(srv)
 	changes := &settings.Handlers{
 		Store: d.Store, ReadIndex: d.Host.ReadIndex, Secrets: s.secrets, Write: s.objects.Write, Images: s.images, Caller: srv.Caller(),

@@ -7,6 +7,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/tenantspec"
@@ -189,11 +190,25 @@ func (r *remove) Run(ctx context.Context, o *base.IO, args []string) error {
 	o.Say("Namespace %s is deleted", base.Clean(args[0]))
 	r.SayTrashed(ctx, o, trash.Ref{Kind: trash.Namespace, Name: args[0]})
 	sayWhatNames(ctx, o, args[0], policies)
-	if regions, _ := o.Client.Cluster().Regions(ctx); len(regions) > 1 {
-		o.Say("Warning: a region that follows this one keeps its copy if anything is in it, and the tokens of a new namespace of that name "+
-			"could use all of that. To check: steppe namespace status -region REGION %s", base.Clean(args[0]))
-	}
+	warnOfSilentRegions(ctx, o, args[0])
 	return nil
+}
+
+// warnOfSilentRegions names the regions that the servers cannot have asked whether the namespace is in use there.
+func warnOfSilentRegions(ctx context.Context, o *base.IO, name string) {
+	regions, _ := o.Client.Cluster().Regions(ctx)
+	if len(regions) < 2 {
+		return
+	}
+	for _, region := range regions {
+		asking, cancel := context.WithTimeout(ctx, 3*time.Second)
+		_, _, err := o.Client.WithRegion(region).Namespaces().List(asking, nil)
+		cancel()
+		if err != nil && model.CodeOf(err) != model.CodeDenied {
+			o.Say("Warning: region %s does not answer. If it follows this one and has anything in the namespace, it keeps it. "+
+				"Before another team gets the name, run: steppe namespace delete -region %[1]s %s", base.Clean(region), base.Clean(name))
+		}
+	}
 }
 
 // List is "namespace list".

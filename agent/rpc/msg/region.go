@@ -17,6 +17,7 @@ var (
 	// The leaders of other regions call these.
 	RegionShared    = rpc.Method[SharedRequest, Shared]{Name: "Region.Shared", Forward: rpc.Leader, Idempotent: true, Needs: rpc.ServerOnly}
 	RegionEndpoints = rpc.Method[EndpointsRequest, EndpointsResponse]{Name: "Region.Endpoints", Forward: rpc.Leader, Idempotent: true, Needs: rpc.ServerOnly}
+	RegionContents  = rpc.Method[ContentsRequest, ContentsResponse]{Name: "Region.Contents", Forward: rpc.Leader, Idempotent: true, Needs: rpc.ServerOnly}
 )
 
 // RegionQuery asks for the status of a region. If AnyOf is set, the caller must have one of these capabilities in the namespace.
@@ -56,3 +57,9 @@ type EndpointsRequest struct{ Services []model.NamespacedID }
 
 // EndpointsResponse lists the services that have any.
 type EndpointsResponse struct{ Services []regions.Failover }
+
+// ContentsRequest asks what a region has in its copy of a namespace of the region Source.
+type ContentsRequest struct{ Source, Namespace string }
+
+// ContentsResponse lists kinds, such as "jobs". It is empty if the region has no such copy.
+type ContentsResponse struct{ Kinds []string }

@@ -46,6 +46,8 @@ type Config struct {
 	PrepareIngress func(context.Context, *routing.Settings) error
 	// CheckScale, if set, refuses to scale a Kubernetes workload beyond a ResourceQuota.
 	CheckScale func(context.Context, *state.Snapshot, *fsm.ScaleJob) error
+	// CheckCopies, if set, refuses to delete a namespace that is in use in another region.
+	CheckCopies func(ctx context.Context, namespace string) error
 }
 
 // Handlers answers the RPCs that change the cluster's state.

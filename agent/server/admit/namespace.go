@@ -19,6 +19,11 @@ import (
 
 // namespaceDelete adds all obstacles to a refusal, because the state machine names only the first.
 func (h *Handlers) namespaceDelete(ctx context.Context, r *msg.NameRequest) (*msg.WriteMeta, error) {
+	if h.cfg.CheckCopies != nil && r.Name != model.DefaultNamespace && h.cfg.Store.Snapshot().Namespace(r.Name) != nil {
+		if err := h.cfg.CheckCopies(ctx, r.Name); err != nil {
+			return nil, err
+		}
+	}
 	out, err := h.write(ctx, r.RequestID, &fsm.DeleteNamespace{Name: r.Name, Forever: r.Forever})
 	if model.CodeOf(err) != model.CodeConflict {
 		return out, err

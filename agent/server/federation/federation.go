@@ -3,11 +3,11 @@
 //
 // Contract and invariants:
 //
-//   - Regions only pull, and pass on nothing that they have pulled. So there are no loops, and nobody waits for a region that is cut off.
+//   - Regions only pull, and pass on nothing that they have pulled. So there are no loops, and nothing fails for a region that is cut off.
 //   - A copy never replaces a region's own object, and a copied token gets no right from one that differs.
 //   - A copy is deleted only if it is gone from the lineage in which it was seen. Another lineage pauses the copying.
 //   - The secrets of tokens stay in their region: a digest is enough to check one.
-//   - A region that follows none and has no service with a failover sends nothing.
+//   - A region that follows none and has no service with a failover sends nothing, except for one question before it deletes a namespace.
 package federation
 
 import (
@@ -43,6 +43,8 @@ type Config struct {
 	Authoritative string
 	Store         *state.Store
 	Host          Host
+	// Others returns the names of the other regions.
+	Others func() []string
 	// In returns a caller for the servers of another region.
 	In     func(region string) rpc.Caller
 	Now    func() time.Time
@@ -77,6 +79,7 @@ func (h *Handlers) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.RegionFollow, h.follow)
 	rpc.Handle(srv, msg.RegionShared, h.share)
 	rpc.Handle(srv, msg.RegionEndpoints, h.endpoints)
+	rpc.Handle(srv, msg.RegionContents, h.contents)
 }
 
 // LeaderTasks returns the tasks for one term of leadership.

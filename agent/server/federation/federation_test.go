@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -59,6 +60,9 @@ func found(t *testing.T, world map[string]*region, name, cluster string) *region
 	r := &region{Log: memlog.New(), t: t, srv: rpc.NewServer(rpc.Config{Logger: logger}), world: world}
 	r.Handlers = New(Config{
 		Region: name, Store: r.Store, Host: r.Log, Now: func() time.Time { return r.Now() }, Logger: logger,
+		Others: func() []string {
+			return slices.DeleteFunc(seq.SortedKeys(world), func(other string) bool { return other == name })
+		},
 		In: func(other string) rpc.Caller { return world[other] },
 	})
 	r.Register(r.srv)
@@ -194,6 +198,29 @@ func TestACopyEndsWithItsNamespace(t *testing.T) {
 	eu.namespace(tenancy.Namespace{Name: "shop", Description: "changed"})
 	if copied() == first {
 		t.Error("the new namespace has the old one's copy, and so its trash and logs")
+	}
+}
+
+func TestANamespaceInUseElsewhereIsNotDeleted(t *testing.T) {
+	eu, us := pair(t)
+	us.namespace(tenancy.Namespace{Name: "own"})
+	for _, name := range []string{"own", "shop", "empty"} {
+		eu.namespace(tenancy.Namespace{Name: name})
+	}
+	us.follows("eu", false)
+	for _, name := range []string{"own", "shop"} {
+		us.Must(&fsm.PutVariable{Namespace: name, Path: "password"})
+	}
+	for name, want := range map[string]string{
+		"own": "<nil>", "empty": "<nil>", "shop": `namespace "shop" has variables in region "us": delete them first, with -region us`,
+	} {
+		if got := fmt.Sprint(eu.CheckCopiesAreEmpty(t.Context(), name)); got != want {
+			t.Errorf("deleting %s: %s, want %s", name, got, want)
+		}
+	}
+	us.cut = true
+	if err := eu.CheckCopiesAreEmpty(t.Context(), "shop"); err != nil {
+		t.Errorf("a region that is cut off blocks the deletion: %v", err)
 	}
 }
 
