@@ -5,7 +5,6 @@ import (
 	"flag"
 	"strings"
 
-	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model/apps"
 )
@@ -60,8 +59,7 @@ func listCrons(ctx context.Context, o *base.IO, args []string, data base.DataOpt
 		return err
 	}
 	rows := base.Rows(app.Crons, func(c apps.Cron) []string {
-		job, _, err := o.Client.Jobs().Get(ctx, c.Job, &api.Query{Namespace: app.Namespace})
-		if err == nil && job.Stop {
+		if c.Stopped {
 			c.Schedule += " (stopped)"
 		}
 		return []string{c.Name, c.Schedule, c.TimeZone, base.Dash(c.Service), c.Job, strings.Join(c.Command, " ")}

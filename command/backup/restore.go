@@ -16,7 +16,6 @@ import (
 	"github.com/steppe-project/steppe/command/db"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/backup"
 )
 
@@ -72,7 +71,7 @@ func (r *restore) Run(ctx context.Context, o *base.IO, args []string) error {
 	warnOfOthers(o, plan)
 	var databases []string
 	if !r.Skip {
-		databases = withEarlierPassword(ctx, o, plan, r.detach)
+		databases = withEarlierPassword(o, plan, r.detach)
 	}
 	if (plan.Replaces || r.Skip) && !r.yes {
 		if err := o.Confirm(ctx); err != nil {
@@ -118,26 +117,19 @@ func warnOfOthers(o *base.IO, plan *backup.RestorePlan) {
 	o.Say("To restore them together: steppe job restore %s", base.Clean(cmp.Or(plan.Job, "JOB")))
 }
 
-// withEarlierPassword returns the database, if any, whose backup may have an earlier password than its apps. A token that may not look gets none.
-func withEarlierPassword(ctx context.Context, o *base.IO, plan *backup.RestorePlan, detach bool) (names []string) {
-	databases, _, _ := o.Client.Apps().Databases(ctx, &api.Query{Namespace: plan.Volume.Namespace})
-	for _, d := range databases {
-		if d.Volume != plan.Volume.Name || d.Engine == "valkey" { // it keeps no password in its data
-			continue
-		}
-		v, _, err := o.Client.Variables().Get(ctx, acl.JobVariables+"/"+d.Name, &api.Query{Namespace: d.Namespace})
-		if err != nil || v.ModifyTime <= plan.Restore.Point.At {
-			continue
-		}
-		names = append(names, d.Name)
-		if detach {
-			o.Say("Warning: the password of %s was written after that backup, so its apps may be locked out. After the restore, run: %s",
-				base.Clean(d.Name), passwordCommand(d.Namespace, d.Name))
-		} else {
-			o.Say("The password of %s was written after that backup. This command sets it again in the restored database.", base.Clean(d.Name))
-		}
+// withEarlierPassword returns the database, if any, whose backup may have an earlier password than its apps.
+func withEarlierPassword(o *base.IO, plan *backup.RestorePlan, detach bool) []string {
+	name := plan.EarlierPassword
+	switch {
+	case name == "":
+		return nil
+	case detach:
+		o.Say("Warning: the password of %s was written after that backup, so its apps may be locked out. After the restore, run: %s",
+			base.Clean(name), passwordCommand(plan.Volume.Namespace, name))
+	default:
+		o.Say("The password of %s was written after that backup. This command sets it again in the restored database.", base.Clean(name))
 	}
-	return names
+	return []string{name}
 }
 
 func passwordCommand(namespace, name string) string {

@@ -56,7 +56,7 @@ func (r *jobRestore) Run(ctx context.Context, o *base.IO, args []string) error {
 	var databases []string
 	for _, p := range plan.Volumes {
 		new(restore).explain(o, &p)
-		databases = append(databases, withEarlierPassword(ctx, o, &p, r.detach)...)
+		databases = append(databases, withEarlierPassword(o, &p, r.detach)...)
 		request.Expect = append(request.Expect, p.Restore.Point.ID)
 		ask = ask || p.Replaces
 		if p.Replaces && !p.Occupied && p.LostNodeName == "" { // only a restore in place can be canceled

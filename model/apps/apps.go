@@ -21,6 +21,8 @@ const (
 	MetaApp = "steppe.app"
 	// MetaDatabase names the engine of a job that `steppe db create` made.
 	MetaDatabase = "steppe.database"
+	// DataSuffix follows a database's name in that of its volume.
+	DataSuffix = "-data"
 )
 
 // NameOf returns the name of a job's app.
@@ -97,8 +99,9 @@ type Cron struct {
 	// Name is chosen by the servers if it is empty.
 	Name, Schedule, TimeZone string
 	Command                  []string
-	// Job and Service are set in answers.
+	// Job, Service and Stopped are set in answers.
 	Job, Service string
+	Stopped      bool `json:",omitempty"`
 }
 
 // Change edits the settings of an app, in one release.

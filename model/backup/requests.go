@@ -148,6 +148,8 @@ type RestorePlan struct {
 	// Others names the volumes that share a writer with this volume but are not restored with it. Job is one of the jobs that write to both.
 	Others []string `json:",omitempty"`
 	Job    string   `json:",omitempty"`
+	// EarlierPassword names the database whose data this is, if its password was written after the backup.
+	EarlierPassword string `json:",omitempty"`
 }
 
 // JobRestoreRequest asks to restore the volumes that a job writes to. If another job also writes to one of them, the other

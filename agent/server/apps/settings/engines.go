@@ -85,7 +85,7 @@ func UsualVariable(job *model.Job) string { return engines[job.Meta[apps.MetaDat
 // passwordPath is the variable with a database's password. Like the volume, it stays when the job is deleted.
 func passwordPath(name string) string { return acl.JobVariables + "/" + name }
 
-func volumeName(name string) string { return name + "-data" }
+func volumeName(name string) string { return name + apps.DataSuffix }
 
 // urlOf returns the URL with which apps log in to a database.
 func (e engine) urlOf(name, password string) string {

@@ -62,7 +62,8 @@ func View(snap *state.Snapshot, keys *secrets.Handlers, namespace, name string) 
 		})
 	}
 	for _, job := range t.Crons {
-		c := apps.Cron{Name: cronName(job), Schedule: job.Periodic.Spec, TimeZone: job.Periodic.TimeZone, Command: apps.CommandOf(job), Job: job.ID}
+		c := apps.Cron{Name: cronName(job), Schedule: job.Periodic.Spec, TimeZone: job.Periodic.TimeZone, Command: apps.CommandOf(job)}
+		c.Job, c.Stopped = job.ID, job.Stop
 		if u, found := apps.UnitOf(snap.Job(namespace, job.ActsFor.Job), job.TaskGroups[0].Name, job.TaskGroups[0].Tasks[0].Name); found {
 			c.Service = t.Label(u)
 		}

@@ -32,6 +32,7 @@ export interface Cron {
   Command: string[];
   Job: string;
   Service: string;
+  Stopped?: boolean;
 }
 
 export interface App {

@@ -1,8 +1,6 @@
 <script lang="ts">
   import { Plus, Trash2 } from 'lucide';
-  import { url } from '../../api/client';
   import { links } from '../../lib/links';
-  import { query } from '../../lib/query.svelte';
   import { wordsOf } from '../../lib/words';
   import Action from '../../ui/Action.svelte';
   import Card from '../../ui/Card.svelte';
@@ -13,10 +11,6 @@
   let { app, services }: Shown = $props();
   let form = $state({ command: '', schedule: '', service: '' });
   const crons = $derived((app.Crons ?? []).filter((cron) => services.some(({ Name }) => Name === cron.Service)));
-  const stopped = query<{ ID: string }[]>(
-    () => crons.length > 0 && url('/v1/jobs', { namespace: app.Namespace, filter: 'Stop == true and ID contains "-cron-"' }),
-    { minor: true },
-  );
 
   function reset(): void {
     form = { command: '', schedule: '0 3 * * *', service: mainOf(services)?.Name ?? '' };
@@ -46,7 +40,7 @@
     {#each crons as cron (cron.Job)}
       <li class="row">
         <a class="grow mono" href={links.job(app.Namespace, cron.Job)}>{cron.Command.join(' ')}</a>
-        {#if stopped.data?.some(({ ID }) => ID === cron.Job)}<strong>stopped</strong>{/if}
+        {#if cron.Stopped}<strong>stopped</strong>{/if}
         <span class="mono muted">{cron.Schedule} {cron.TimeZone}</span>
         {#if mayChange(app)}
           <Action

@@ -4,6 +4,7 @@
   import { bytes } from '../../lib/format';
   import Notice from '../../ui/Notice.svelte';
   import { stamp } from '../backups/state';
+  import EarlierPassword from './EarlierPassword.svelte';
 
   let { plan }: { plan: JobRestorePlan } = $props();
 </script>
@@ -17,4 +18,5 @@
   {/each}
   <p>Once all are fetched, their instances stop for the swap, and start again. The present data is set aside for 30 days.</p>
 </Notice>
+{#each plan.Volumes as each (each.Volume.ID)}<EarlierPassword plan={each} />{/each}
 {#each plan.Warnings ?? [] as warning (warning)}<Notice tone="warn">{warning}</Notice>{/each}

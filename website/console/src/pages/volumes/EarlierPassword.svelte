@@ -1,0 +1,14 @@
+<!-- @component Warns that a restored database may refuse its apps. -->
+<script lang="ts">
+  import type { RestorePlan } from '../../api/backups';
+  import Notice from '../../ui/Notice.svelte';
+
+  let { plan }: { plan: RestorePlan } = $props();
+</script>
+
+{#if plan.EarlierPassword}
+  <Notice tone="warn" title="This backup of {plan.EarlierPassword} may have an earlier password">
+    Its apps may be locked out after the restore, until you run
+    <code>steppe db password -namespace {plan.Volume.Namespace} {plan.EarlierPassword}</code>.
+  </Notice>
+{/if}
