@@ -117,12 +117,12 @@ steppe operator snapshot release
 eventually has_orders
 eventually route_answers
 
-step "removing the package leaves the volumes only, also if the agent is dead"
+step "removing the package leaves only the volumes and the key of the variables, also if the agent is dead"
 systemctl stop steppe
 rm -r /var/lib/steppe/server # so the removal has no cluster to protect
 dpkg -r steppe
 nothing_is_left
-[ "$(ls /var/lib/steppe | xargs)" = "former-node host_volumes" ]
+[[ $(ls /var/lib/steppe | xargs) =~ ^former-node\ host_volumes\ variables-[0-9a-f]+\.key$ ]]
 find /var/lib/steppe/host_volumes -name PG_VERSION | grep -q .
 
 echo "vm: all passed" >/dev/ttyS0
