@@ -175,7 +175,7 @@ func (a *Agent) serverConfig() server.Config {
 		DNSCommand: s.DNSCommand, AuthoritativeRegion: s.AuthoritativeRegion,
 		Past: a.historyLimits(),
 		Usage: usage.Limits{
-			Dir: filepath.Join(a.dir.Path(), "usage"), MaxAge: config.Duration(s.UsageMaxAge), MaxBytes: int64(s.UsageMaxMB) << 20,
+			Dir: filepath.Join(a.dir.Path(), "server", "usage"), MaxAge: config.Duration(s.UsageMaxAge), MaxBytes: int64(s.UsageMaxMB) << 20,
 		},
 		Prometheus: autoscaler.PrometheusConfig{
 			URL: s.Autoscaling.Prometheus, CAFile: s.Autoscaling.CAFile, TokenFile: s.Autoscaling.TokenFile, Headers: s.Autoscaling.Headers,

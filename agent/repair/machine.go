@@ -255,7 +255,7 @@ func (m Machine) DeleteVolumes(ctx context.Context) error {
 
 // RemoveFiles removes the files that a reset leaves behind, except volumes and files that are not the agent's.
 func (m Machine) RemoveFiles() error {
-	names := []string{"images", "audit", "agent.log"}
+	names := []string{"images", "audit", "agent.log", trust.JoinFile}
 	aside, _ := filepath.Glob(m.path("before-join-*"))
 	for _, path := range aside {
 		names = append(names, filepath.Base(path))

@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -176,6 +177,11 @@ func (r *repairs) losesTheServer(t *testing.T) {
 	r.says(oldMachine, true, "steppe node delete machine", "uninstall", "-yes", "-config-dir", oldMachine.conf)
 
 	r.says(old, true, "belongs to no cluster", "reset", "-yes", "-config-dir", old.conf)
+	for _, e := range must(os.ReadDir(old.DataDir)) {
+		if !slices.Contains([]string{"agent.log", "audit"}, e.Name()) && filepath.Ext(e.Name()) != ".key" {
+			t.Errorf("the reset of the server has left %s to its next cluster", e.Name())
+		}
+	}
 	r.init(old, "-client=false")
 	r.machine = r.Agent("successor", "")
 	r.machine.Name = oldMachine.Name
