@@ -342,6 +342,9 @@ func (x *tx) abandonCopies(volumeID string) {
 
 // putCopies writes the record of a volume's copies, or deletes it if it is empty.
 func (x *tx) putCopies(row model.VolumeCopies) {
+	if len(row.Leftovers) == 0 && x.FeatureLevel() >= feature.Regions {
+		row.Leftovers = nil // as after a snapshot restore, or the state hashes differ
+	}
 	if row.Move != nil || row.Standby != nil || len(row.Leftovers) > 0 {
 		row.ModifyIndex = x.index
 		x.Put(&row)

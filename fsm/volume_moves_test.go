@@ -67,6 +67,16 @@ func TestMoveSwitchesOnlyWhileItsTasksAreSuspended(t *testing.T) {
 	}
 }
 
+func TestLastLeftoverGoesAlikeOnRestoredServers(t *testing.T) {
+	m, v := movingCluster(t)
+	m.must(&fsm.FeatureLevel{Level: feature.Newest})
+	m.must(&fsm.AdvanceMove{ID: "move", Phase: model.MoveFailed})
+	m.must(&fsm.ForgetLeftover{VolumeID: v.ID, NodeID: testNode(1).ID, ModifyIndex: m.snap().VolumeCopies(v.ID).ModifyIndex})
+	if restored := m.restored().snap(); len(restored.VolumeCopies(v.ID).Leftovers) > 0 || restored.Hash() != m.snap().Hash() {
+		t.Errorf("the states differ, or the leftover stays: %#v", m.snap().VolumeCopies(v.ID))
+	}
+}
+
 func TestStandbyMarksClaimsAndBecomesALeftover(t *testing.T) {
 	m, v := movingCluster(t)
 	other := testNode(1).ID
