@@ -126,16 +126,27 @@ func (r regions) Name() string { return r.a.cfg.Region }
 
 // Servers implements rpc.Regions.
 func (r regions) Servers(region string) (addrs []string, known bool) {
-	for _, m := range r.a.federated() {
-		if m.Meta.Region != region || m.Status == gossip.StatusLeft {
-			continue
-		}
-		known = true
-		if m.Status == gossip.StatusAlive {
-			addrs = append(addrs, m.Meta.RPCAddr)
+	addrs = serversToTry(r.a.federated(), region)
+	return addrs, len(addrs) > 0
+}
+
+// serversToTry returns the addresses of a region's live servers, or else of its failed ones. Gossip can be wrong for a moment:
+// a region that returns from a partition reports the others as failed, until they refute that.
+func serversToTry(members []gossip.Member, region string) []string {
+	var alive, failed []string
+	for _, m := range members {
+		switch {
+		case m.Meta.Region != region || m.Status == gossip.StatusLeft:
+		case m.Status == gossip.StatusAlive:
+			alive = append(alive, m.Meta.RPCAddr)
+		default:
+			failed = append(failed, m.Meta.RPCAddr)
 		}
 	}
-	return addrs, known
+	if len(alive) > 0 {
+		return alive
+	}
+	return failed
 }
 
 // wanAddr adds the default WAN port to an address that has none.

@@ -3,10 +3,12 @@ package agent
 import (
 	"bytes"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/steppe-project/steppe/agent/config"
+	"github.com/steppe-project/steppe/agent/gossip"
 )
 
 // A taken port stops an agent only if its configuration asks for that port.
@@ -47,5 +49,22 @@ func TestTakenDefaultPorts(t *testing.T) {
 	}
 	if err := a.release(); err != nil || !strings.Contains(said.String(), "federates on its serf port") {
 		t.Errorf("%v; the log: %s", err, &said)
+	}
+}
+
+func TestFailedServersOfARegionAreTriedLast(t *testing.T) {
+	member := func(region, addr string, status gossip.Status) (m gossip.Member) {
+		m.Meta.Region, m.Meta.RPCAddr, m.Status = region, addr, status
+		return m
+	}
+	members := []gossip.Member{
+		member("us", "us1", gossip.StatusFailed), member("us", "us2", gossip.StatusAlive),
+		member("ap", "ap1", gossip.StatusFailed), member("ap", "ap2", gossip.StatusLeft),
+		member("gone", "gone1", gossip.StatusLeft),
+	}
+	for region, want := range map[string][]string{"us": {"us2"}, "ap": {"ap1"}, "gone": nil, "moon": nil} {
+		if got := serversToTry(members, region); !slices.Equal(got, want) {
+			t.Errorf("region %s: %v, want %v", region, got, want)
+		}
 	}
 }
