@@ -24,7 +24,7 @@ func (s *Server) inRegion(region string) rpc.Caller { return rpc.InRegion(s.deps
 func (s *Server) otherRegions() []string {
 	names := seq.Map(s.deps.Federated(), func(m gossip.Member) string { return m.Meta.Region })
 	slices.Sort(names)
-	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == s.cfg.Region })
+	return slices.Compact(names)
 }
 
 // knowsRegion reports whether a region is this one, or federated with it.
