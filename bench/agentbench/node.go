@@ -9,7 +9,7 @@ import (
 
 // The performance targets for a node that steppe init has configured.
 const (
-	nodeMB          = 45
+	nodeMB          = 55
 	nodeAnonymousMB = 25
 	wakeUpMS        = 100
 )

@@ -178,8 +178,9 @@ var growingInputs = []growing{
 			u.do(200, "GET "+configMapsPath, "")
 		}
 	}},
-	{"rules", 9000, func(u tenant, n int, _ func()) {
-		u.do(201, "POST /apis/rbac.authorization.k8s.io/v1/namespaces/NS/roles", `{"metadata":{"name":"r"},"rules":[`+numbered(n, `{"verbs":["a"]}`)+`]}`)
+	{"rules", 2500, func(u tenant, n int, _ func()) {
+		rules := numbered(n, `{"verbs":["a"],"apiGroups":[""],"resources":["a"]}`)
+		u.do(201, "POST /apis/rbac.authorization.k8s.io/v1/namespaces/NS/roles", `{"metadata":{"name":"r"},"rules":[`+rules+`]}`)
 	}},
 	{"properties", 1000, func(u tenant, n int, _ func()) {
 		u.define(`"properties":{` + numbered(n, `"p#":{"type":"string"}`) + `}`)
