@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"os/exec"
 	"slices"
@@ -31,6 +32,10 @@ const (
 	browserScript = "website/console/bench/measure.js"
 	// targetViewer is the target for the server CPU load per viewer, in percent of a core.
 	targetViewer = 5
+	// Several viewers are measured at once, because one costs less than the servers' load varies by itself. Browsers are few,
+	// because they share the servers' cores.
+	pageViewers = 3
+	topViewers  = 10
 )
 
 // viewing benchmarks the web console and the steppe top command.
@@ -159,46 +164,52 @@ func (v *viewing) page(path string) viewer {
 	}
 }
 
-// costs measures the servers' load with each viewer in turn, relative to a baseline without viewers taken before and after.
+// costs measures what a viewer of each page and each list adds to the servers' load.
 func (v *viewing) costs(ctx context.Context) error {
 	viewers := []struct {
-		name string
-		open viewer
+		name  string
+		count int
+		open  viewer
 	}{
-		{"the overview", v.page("")},
-		{"the instances", v.page("allocations")},
-		{"the nodes", v.page("clients")},
-		{"a job", v.page("jobs/app-0")},
-		{"top jobs", v.top("jobs")},
-		{"top instances", v.top("instances")},
-		{"top nodes", v.top("nodes")},
+		{"the overview", pageViewers, v.page("")},
+		{"the instances", pageViewers, v.page("allocations")},
+		{"the nodes", pageViewers, v.page("clients")},
+		{"a job", pageViewers, v.page("jobs/app-0")},
+		{"top jobs", topViewers, v.top("jobs")},
+		{"top instances", topViewers, v.top("instances")},
+		{"top nodes", topViewers, v.top("nodes")},
 	}
 	before, err := v.load(ctx)
 	if err != nil {
 		return err
 	}
-	var loads []float64
 	for _, one := range viewers {
-		leave, err := one.open(ctx)
+		load, err := v.loadWith(ctx, one.count, one.open)
 		if err != nil {
 			return fmt.Errorf("%s: %w", one.name, err)
 		}
-		load, err := v.load(ctx)
-		if err := errors.Join(err, leave()); err != nil {
-			return fmt.Errorf("%s: %w", one.name, err)
+		after, err := v.load(ctx)
+		if err != nil {
+			return err
 		}
-		loads = append(loads, load)
-	}
-	after, err := v.load(ctx)
-	if err != nil {
-		return err
-	}
-	row("servers without a viewer, before", before, 0, "%")
-	row("servers without a viewer, after", after, 0, "%")
-	for i, one := range viewers {
-		row("viewer of "+one.name, loads[i]-(before+after)/2, targetViewer, "%")
+		count := float64(one.count)
+		row("viewer of "+one.name, (load-(before+after)/2)/count, targetViewer, "%")
+		row("noise in that", math.Abs(before-after)/count, 0, "%")
+		before = after
 	}
 	return nil
+}
+
+// loadWith returns the servers' load while count viewers are open.
+func (v *viewing) loadWith(ctx context.Context, count int, open viewer) (load float64, err error) {
+	for range count {
+		leave, failure := open(ctx)
+		if failure != nil {
+			return 0, failure
+		}
+		defer func() { err = errors.Join(err, leave()) }()
+	}
+	return v.load(ctx)
 }
 
 // load returns the percent of a core that all servers take from now on.

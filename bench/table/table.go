@@ -104,6 +104,9 @@ func (p part) render(output, commit, machine string) (string, error) {
 		} else if err != nil {
 			return "", fmt.Errorf("%s: %w", r.name, err)
 		}
+		if v < 0 {
+			return "", fmt.Errorf("%s: %s is below zero, so it is noise: measure again on a quiet machine", r.name, figure)
+		}
 		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", r.name, figure, target, verdict, commit)
 	}
 	return b.String(), nil

@@ -79,6 +79,13 @@ func TestFigureThatMayBeMissing(t *testing.T) {
 	}
 }
 
+func TestNegativeFigureIsRefused(t *testing.T) {
+	p := part{name: "p", rows: []row{{name: "cost", most: 5, find: "cost #"}}}
+	if got, err := p.render("cost -2.3", "c", "m"); err == nil || !strings.Contains(err.Error(), "cost: -2.3 is below zero") {
+		t.Errorf("got %q, %v", got, err)
+	}
+}
+
 func TestPageHasEveryRow(t *testing.T) {
 	page := read(t, "../README.md")
 	for _, p := range parts {
