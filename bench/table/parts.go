@@ -270,7 +270,7 @@ var parts = []part{
 		growthRow("custom-keys", "keys of a custom object, 100,000 against 10,000"),
 		growthRow("containers", "containers that mount 2,000 keys, 100 against 10"),
 		growthRow("list", "one list, 30 MB against 3"),
-		growthRow("rules", "rules of a Role, 25,000 against 2,500"),
+		growthRow("rules", "rules of a Role, 20,000 against 2,000"),
 		growthRow("properties", "properties of a schema, 10,000 against 1,000"),
 		growthRow("hosts", "hosts of routes, 10,000 against 1,000"),
 		growthRow("import", "files of an import, 20,000 against 2,000"),

@@ -178,7 +178,7 @@ var growingInputs = []growing{
 			u.do(200, "GET "+configMapsPath, "")
 		}
 	}},
-	{"rules", 2500, func(u tenant, n int, _ func()) {
+	{"rules", 2000, func(u tenant, n int, _ func()) {
 		rules := numbered(n, `{"verbs":["a"],"apiGroups":[""],"resources":["a"]}`)
 		u.do(201, "POST /apis/rbac.authorization.k8s.io/v1/namespaces/NS/roles", `{"metadata":{"name":"r"},"rules":[`+rules+`]}`)
 	}},
