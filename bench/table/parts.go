@@ -13,6 +13,8 @@ const (
 	isolated = `unshare --net sh -c 'ip link set lo up && exec "$@"' sh `
 	// The agent runs in its own network namespace, because it creates a bridge for containers.
 	agentbench = isolated + "bin/agentbench {,-quick} -only "
+	// withMakeBuild gives a benchmark the binary that users get. The tests' own build starts more slowly, and so does each container.
+	withMakeBuild = `STEPPE_BIN="$PWD/bin/steppe" `
 )
 
 func goBench(pkg, pattern, benchtime string) string {
@@ -252,8 +254,8 @@ var parts = []part{
 			per: cell("joining 100, processor time", "ms")},
 	}},
 	{name: "kubernetes", root: true, commands: []string{
-		goBench("internal/test/faults", "Kubernetes$", "{15x,3x}"),
-		goBench("internal/test/faults", "KubernetesWrites$", "{3x,1x}"),
+		withMakeBuild + goBench("internal/test/faults", "Kubernetes$", "{15x,3x}"),
+		withMakeBuild + goBench("internal/test/faults", "KubernetesWrites$", "{3x,1x}"),
 	}, rows: []row{
 		{name: "Deployment created → its pod running, median", unit: " ms", most: 200, find: metric("Kubernetes", "ms/start")},
 		{name: "10,000 pods listed as a table", unit: " ms", most: 1000, find: metric("Kubernetes", "ms/table")},
