@@ -167,10 +167,13 @@ const (
 	Runtimes Level = 50
 	// Regions allows jobs in several regions, copies from an authoritative region, failover, and clusters that follow backups.
 	Regions Level = 51
+	// Operations records the operations that the leader drives, keeps deleted volumes in the trash, and runs some work at most once.
+	// Older servers have no table of operations, and would erase a deleted volume.
+	Operations Level = 52
 )
 
 // Newest is the highest level that this binary supports.
-const Newest = Regions
+const Newest = Operations
 
 // Description says what a feature level enables.
 type Description struct {
@@ -235,6 +238,7 @@ func All() []Description {
 		{Past, "past", "Changes are recorded with their author and reason."},
 		{Runtimes, "runtimes", "Containers can have user namespaces and other runtimes, and namespaces can demand signed images."},
 		{Regions, "regions", "Regions can share jobs and logins, and take over from each other."},
+		{Operations, "operations", "The leader drives restores, new passwords and reboots, and deleted volumes go to the trash."},
 	}
 }
 
