@@ -1,5 +1,26 @@
 package apps
 
+import "github.com/steppe-project/steppe/model"
+
+// MetaOwner is the meta key of the role that owns a PostgreSQL database of the same name. Without it, apps log in as the superuser.
+const MetaOwner = "steppe.database.owner"
+
+// LoginOf returns the user as which apps log in to a database's job, and the database that they use. Valkey has no database.
+func LoginOf(job *model.Job) (user, database string) {
+	switch job.Meta[MetaDatabase] {
+	case "postgres":
+		if owner := job.Meta[MetaOwner]; owner != "" {
+			return owner, owner
+		}
+		return "postgres", "postgres"
+	case "mariadb":
+		return "app", "app"
+	case "valkey":
+		return "default", ""
+	}
+	return "", ""
+}
+
 // Database is a job that `steppe db create` made. It is an app of its own, so it outlives the apps that use it.
 type Database struct {
 	Namespace, Name, Engine, Version, Volume string
