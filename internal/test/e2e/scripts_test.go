@@ -14,6 +14,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"golang.org/x/sys/unix"
 
+	"github.com/steppe-project/steppe/internal/test/dbimages"
 	"github.com/steppe-project/steppe/internal/test/faults"
 )
 
@@ -117,6 +118,16 @@ func cmdCSIPlugin(ts *testscript.TestScript, neg bool, args []string) {
 	usage(ts, neg, args, 3, "csiplugin PROGRAM ARCHIVE IMAGE")
 	ts.Check(ts.Exec("cp", filepath.Join(filepath.Dir(binary), "csiplugin"), args[0]))
 	ts.Check(faults.WriteImage(ts.MkAbs(args[1]), args[2], ts.MkAbs(args[0])))
+}
+
+// cmdDBImage links ENGINE.tar to an image of the real server, whose name is localhost/ENGINE:test.
+func cmdDBImage(ts *testscript.TestScript, neg bool, args []string) {
+	usage(ts, neg, args, 1, "dbimage ENGINE...")
+	for _, engine := range args {
+		archive, err := dbimages.Archive(engine)
+		ts.Check(err)
+		ts.Check(os.Symlink(archive, ts.MkAbs(engine+".tar")))
+	}
 }
 
 // cmdExamples builds programs of examples/plugins.
