@@ -42,6 +42,12 @@ type Release struct {
 	Serving int
 	// Restores is the number of the release to which this one has rolled back, or 0.
 	Restores int `msg:",omitempty" json:",omitempty"`
+	// Migrated is the time at which its release commands had all succeeded, or 0.
+	Migrated int64 `msg:",omitempty" json:",omitempty"`
+	// NoBackup is set if its author chose to run the release commands without a backup.
+	NoBackup bool `msg:",omitempty" json:",omitempty"`
+	// BackupDue has the IDs of the volumes that are yet to be backed up now that it is live, so that a backup has the migrated data.
+	BackupDue []string `msg:",omitempty" json:",omitempty"`
 }
 
 // Part is one job of a release.
@@ -65,6 +71,8 @@ type Intent struct {
 	Gates []string `json:",omitempty"`
 	// Commands maps the ID of a job to its release command, which a shell runs in the job's new image.
 	Commands map[string]string `json:",omitempty"`
+	// NoBackup runs the release commands without a backup before them, for when none can be made.
+	NoBackup bool `json:",omitempty"`
 }
 
 // Rollback asks for the code and variables of an earlier release.

@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
+	"github.com/steppe-project/steppe/model/feature"
 )
 
 // StageLimit is how long a backup, a release command or any other stage may take. A deployment that is under way has its own deadline.
@@ -91,10 +92,29 @@ func (p *pass) step() {
 	case p.Status == apps.TakingBack:
 		p.Status = ending(p.Work)
 	case p.Status == apps.Starting:
+		p.noteMigration()
 		p.goLive()
 	default:
+		p.noteMigration()
 		p.nextStage()
 	}
+}
+
+// noteMigration records the time at which the last stage with a release command has succeeded.
+func (p *pass) noteMigration() {
+	ran := func(id string) bool { return apps.RunsOnce(cmp.Or(p.snap.Job(p.Namespace, id), &model.Job{})) }
+	if p.snap.FeatureLevel() >= feature.Operations && slices.ContainsFunc(p.Work.Awaited, ran) && !slices.ContainsFunc(p.Work.Stages, hasCommand) {
+		p.Migrated = p.now.UnixNano()
+	}
+}
+
+// hasCommand reports whether a stage starts a job that runs once, and waits for it.
+func hasCommand(stage apps.Stage) bool {
+	return slices.ContainsFunc(stage.Commands, func(encoded apps.Command) bool {
+		command, _ := fsm.Step(encoded).Decode() // the rehearsal has decoded it before
+		c, ok := command.(*fsm.RegisterJob)
+		return ok && apps.RunsOnce(c.Job) && slices.Contains(stage.Awaited, c.Job.ID)
+	})
 }
 
 // ending returns the last state of a release that does not go live.
