@@ -33,6 +33,7 @@ import (
 	"github.com/steppe-project/steppe/command/network"
 	"github.com/steppe-project/steppe/command/node"
 	"github.com/steppe-project/steppe/command/nodepool"
+	"github.com/steppe-project/steppe/command/operation"
 	"github.com/steppe-project/steppe/command/operator"
 	"github.com/steppe-project/steppe/command/plugin"
 	"github.com/steppe-project/steppe/command/quota"
@@ -94,6 +95,7 @@ func Tree() []*base.Command {
 	list = append(list, alerts.Commands()...)
 	list = append(list, app.SettingCommands()...)
 	list = append(list, db.Commands()...)
+	list = append(list, operation.Commands()...)
 	list = append(list, region.Commands()...)
 	list = append(list, timeline.Timeline, timeline.Audit)
 	list = append(list, backup.Commands()...)

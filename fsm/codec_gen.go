@@ -1249,6 +1249,175 @@ func (z *BeginMove) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *BeginOperation) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
+	_ = zb0001Mask
+	if z.Replaces == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	if z.Steps == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Operation"
+		o = append(o, 0xa9, 0x4f, 0x70, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e)
+		o, err = z.Operation.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Operation")
+			return
+		}
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "Replaces"
+			o = append(o, 0xa8, 0x52, 0x65, 0x70, 0x6c, 0x61, 0x63, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Replaces)))
+			for za0001 := range z.Replaces {
+				o = msgp.AppendString(o, z.Replaces[za0001])
+			}
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Steps"
+			o = append(o, 0xa5, 0x53, 0x74, 0x65, 0x70, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Steps)))
+			for za0002 := range z.Steps {
+				// map header, size 2
+				// string "Kind"
+				o = append(o, 0x82, 0xa4, 0x4b, 0x69, 0x6e, 0x64)
+				o = msgp.AppendUint16(o, z.Steps[za0002].Kind)
+				// string "Body"
+				o = append(o, 0xa4, 0x42, 0x6f, 0x64, 0x79)
+				o = msgp.AppendBytes(o, z.Steps[za0002].Body)
+			}
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *BeginOperation) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Operation":
+			bts, err = z.Operation.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Operation")
+				return
+			}
+		case "Replaces":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Replaces")
+				return
+			}
+			if cap(z.Replaces) >= int(zb0002) {
+				z.Replaces = (z.Replaces)[:zb0002]
+			} else {
+				z.Replaces = make([]string, zb0002)
+			}
+			for za0001 := range z.Replaces {
+				z.Replaces[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Replaces", za0001)
+					return
+				}
+			}
+		case "Steps":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Steps")
+				return
+			}
+			if cap(z.Steps) >= int(zb0003) {
+				z.Steps = (z.Steps)[:zb0003]
+			} else {
+				z.Steps = make([]Step, zb0003)
+			}
+			for za0002 := range z.Steps {
+				var zb0004 uint32
+				zb0004, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Steps", za0002)
+					return
+				}
+				for zb0004 > 0 {
+					zb0004--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Steps", za0002)
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "Kind":
+						z.Steps[za0002].Kind, bts, err = msgp.ReadUint16Bytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Steps", za0002, "Kind")
+							return
+						}
+					case "Body":
+						z.Steps[za0002].Body, bts, err = msgp.ReadBytesBytes(bts, z.Steps[za0002].Body)
+						if err != nil {
+							err = msgp.WrapError(err, "Steps", za0002, "Body")
+							return
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Steps", za0002)
+							return
+						}
+					}
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *BeginOperation) Msgsize() (s int) {
+	s = 1 + 10 + z.Operation.Msgsize() + 9 + msgp.ArrayHeaderSize
+	for za0001 := range z.Replaces {
+		s += msgp.StringPrefixSize + len(z.Replaces[za0001])
+	}
+	s += 6 + msgp.ArrayHeaderSize
+	for za0002 := range z.Steps {
+		s += 1 + 5 + msgp.Uint16Size + 5 + msgp.BytesPrefixSize + len(z.Steps[za0002].Body)
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *BeginRecovery) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
@@ -11842,6 +12011,62 @@ func (z *UpdateAllocs) Msgsize() (s int) {
 			s += z.Evals[za0002].Msgsize()
 		}
 	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *UpdateOperation) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 1
+	// string "Operation"
+	o = append(o, 0x81, 0xa9, 0x4f, 0x70, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e)
+	o, err = z.Operation.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "Operation")
+		return
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *UpdateOperation) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Operation":
+			bts, err = z.Operation.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Operation")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *UpdateOperation) Msgsize() (s int) {
+	s = 1 + 10 + z.Operation.Msgsize()
 	return
 }
 

@@ -220,4 +220,7 @@ var kinds = map[Kind]kind{
 	381: {new(CopyAccess), nil, feature.Regions, Frees}, // a full disk must not keep a deleted token working
 	382: {new(CopyNamespace), nil, feature.Regions, Tracks},
 	383: {new(PutFailovers), nil, feature.Regions, Tracks},
+
+	390: {new(BeginOperation), nil, feature.Operations, Tracks},
+	391: {new(UpdateOperation), nil, feature.Operations, Frees}, // a full disk must not leave one half done
 }

@@ -22,6 +22,7 @@ import (
 // evaluations that ended late, and for a predecessor that a restore or an older version has removed.
 func (x *tx) dropLeftovers(namespace string) {
 	x.dropNamespaceBuilds(namespace)
+	deleteAll(x.Txn, x.OperationsIn(namespace))
 	if x.FeatureLevel() < feature.Regions {
 		return
 	}

@@ -38,6 +38,11 @@ func (c *PutRelease) apply(x *tx) (result, error) {
 		return nil, changedMeanwhile("the release")
 	}
 	next.Release, next.Work, next.ModifyIndex = c.Release, cmp.Or(c.Work, next.Work), x.index
+	if c.IfIndex == 0 {
+		if err := x.checkDataIsFree(&next); err != nil {
+			return nil, err
+		}
+	}
 	if !next.Status.Active() {
 		next.Work, next.EndTime = nil, cmp.Or(next.EndTime, x.time)
 	} else if next.Work == nil {

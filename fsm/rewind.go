@@ -76,6 +76,7 @@ func (w Rewind) Merge(scratch *state.Store) error {
 		}
 		r.keepTrashedVolumes()
 		r.keepDatabaseLogins()
+		r.keepOperations()
 		for _, id := range r.jobsWithVolumes() {
 			r.keepInstances(id)
 		}

@@ -141,6 +141,7 @@ func (s *Server) table() []Route {
 		s.variableRoutes(), s.profileRoutes(), s.evalRoutes(), s.clientRoutes(), s.agentRoutes(), s.joinRoutes(),
 		s.trashRoutes(),
 		s.buildRoutes(),
+		s.operationRoutes(),
 		s.gitRoutes(),
 		s.releaseRoutes(),
 		s.operatorRoutes(), s.keyringRoutes(), s.signingRoutes(), s.whatIfRoutes(), s.deploymentRoutes(), s.serviceRoutes(),

@@ -59,6 +59,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/observe/logmerge"
 	"github.com/steppe-project/steppe/agent/server/observe/timeline"
 	"github.com/steppe-project/steppe/agent/server/observe/usage"
+	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/agent/server/operator"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/query"
@@ -161,6 +162,7 @@ type Server struct {
 	metrics   *metrics
 
 	federation *federation.Handlers
+	operations *operations.Driver
 	schedulers schedulers
 	preview    preview
 	removed    removedServers
@@ -190,6 +192,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.secrets = secrets.New(secrets.Config{ID: cfg.ID, Dir: cfg.KeyDir, Store: deps.Store, Host: deps.Host,
 		Reach: s.reachPeer, WriteRecord: s.writeRecord, Follow: s.followVariable, Logger: deps.Logger})
 	s.serveTasks()
+	s.operations = operations.New(operations.Config{Store: deps.Store, Host: deps.Host, Logger: deps.Logger})
 	s.images = s.newImageStore()
 	s.volumes = csi.New(csi.Config{Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Node: deps.RPC.ReadyNode, Now: deps.Now, Logger: deps.Logger})
 	s.mover = mover.New(mover.Config{
@@ -286,6 +289,7 @@ func (s *Server) register() {
 	(&enroll.Handlers{ID: s.cfg.ID, Addr: s.cfg.Addr, Region: s.cfg.Region, Store: d.Store, Host: d.Host, Members: d.Members,
 		Federated: d.Federated, Reach: s.reach, Node: srv.Node}).Register(srv)
 	s.features.Register(srv)
+	s.operations.Register(srv)
 	s.access.Register(srv)
 	s.serveRotations()
 	s.secrets.Register(srv)

@@ -99,6 +99,7 @@ func (s *Server) leaderTasks() []loop.Task {
 		s.newTimeline().LeaderTask(),
 		s.mover.LeaderTask(),
 		s.builds.LeaderTask(),
+		s.operations.LeaderTask(),
 		s.objects.MigrationTask(),
 		s.objects.ReleaseTask(),
 		s.objects.VolumeTrashTask(),

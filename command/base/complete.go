@@ -24,6 +24,7 @@ var nameLists = map[string]struct{ path, field string }{
 	"job":             {"/v1/jobs", "ID"},
 	"alloc":           {"/v1/allocations", "ID"},
 	"build":           {"/v1/builds", "ID"},
+	"operation":       {"/v1/operations", "ID"},
 	"node":            {"/v1/nodes", "Name"},
 	"eval":            {"/v1/evaluations", "ID"},
 	"deployment":      {"/v1/deployments", "ID"},

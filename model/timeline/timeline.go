@@ -9,6 +9,7 @@ import "time"
 const (
 	Change      = "change" // somebody has created, changed, stopped, started or purged a job
 	Release     = "release"
+	Operation   = "operation" // a restore, a new password, a promotion or a reboot
 	Rollout     = "rollout"
 	Scale       = "scale"
 	Instance    = "instance" // it has started, stopped or completed
@@ -28,7 +29,8 @@ const (
 
 // Kinds lists the kinds of event.
 var Kinds = []string{
-	Change, Release, Rollout, Scale, Instance, Crash, Move, Variable, Volume, Alert, Node, Server, Backup, Certificate, Upgrade, Rotation, Setting,
+	Change, Release, Operation, Rollout, Scale, Instance, Crash, Move, Variable, Volume, Alert, Node, Server, Backup, Certificate, Upgrade, Rotation,
+	Setting,
 }
 
 // The limits of an answer's lines, and how far it reaches back by default.

@@ -95,6 +95,7 @@ func (q *Queries) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.ObjectsList, q.objectsList)
 	rpc.Handle(srv, msg.TrashList, q.trashList)
 	rpc.Handle(srv, msg.BuildList, q.buildList)
+	rpc.Handle(srv, msg.OperationList, q.operationList)
 	rpc.Handle(srv, msg.GitList, q.gitList)
 	rpc.Handle(srv, msg.ObjectRows, q.objectRows)
 	rpc.Handle(srv, msg.NetworkPolicyList, q.networkPolicies)

@@ -23,6 +23,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/operation"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/rotation"
 	"github.com/steppe-project/steppe/model/routing"
@@ -73,6 +74,8 @@ func (d *deriver) change(c *state.Change) {
 		d.deployment(state.Rows[model.Deployment](c))
 	case state.TableReleases:
 		d.release(state.Rows[apps.Record](c))
+	case state.TableOperations:
+		d.operation(state.Rows[operation.Operation](c))
 	case state.TableNodes:
 		d.node(state.Rows[model.Node](c))
 	case state.TableAlerts:
@@ -288,6 +291,27 @@ func (d *deriver) rotation(before, after *rotation.Rotation) {
 	}
 	if after.Step() == "" && (began || before.Step() != "") {
 		d.add(e, "ended")
+	}
+}
+
+func (d *deriver) operation(before, after *operation.Operation) {
+	if after == nil || before != nil && after.Status.Active() {
+		return
+	}
+	e := timeline.Event{Kind: timeline.Operation, Namespace: after.Namespace}
+	if job := d.snap.Job(after.Namespace, after.Subject); job != nil {
+		e = ofJob(timeline.Operation, job)
+	}
+	e.Subject = after.Name()
+	switch after.Status {
+	case operation.Done:
+		d.add(e, "succeeded")
+	case operation.Failed:
+		d.problem(e, because("failed", after.Failure))
+	case operation.Cancelled:
+		d.add(e, because("was cancelled", after.Failure))
+	default:
+		d.add(e, "began")
 	}
 }
 

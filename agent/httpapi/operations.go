@@ -1,0 +1,51 @@
+package httpapi
+
+import (
+	"net/http"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+)
+
+func (s *Server) operationRoutes() []Route {
+	return []Route{
+		get("/v1/operations", "List the operations that the leader drives or has driven, newest first.", s.listOperations),
+		get("/v1/operation/{id}", "Read an operation, or cancel it.", s.getOperation).with(http.MethodDelete, s.cancelOperation),
+	}
+}
+
+func (s *Server) listOperations(q *request) (any, error) {
+	out, err := msg.OperationList.Call(q.r.Context(), q.servers(), q.status())
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	return orEmpty(out.Operations), nil
+}
+
+func (s *Server) getOperation(q *request) (any, error) {
+	r := q.status()
+	r.Prefix = q.r.PathValue("id")
+	out, err := msg.OperationList.Call(q.r.Context(), q.servers(), r)
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	if len(out.Operations) == 0 || out.Operations[0].ID != r.Prefix {
+		return nil, model.Errorf(model.CodeNotFound, "there is no operation %.100q: see steppe operation list", r.Prefix)
+	}
+	return out.Operations[0], nil
+}
+
+func (s *Server) cancelOperation(q *request) (any, error) {
+	force, err := q.flag("force")
+	if err != nil {
+		return nil, err
+	}
+	r := &msg.OperationCancelRequest{WriteOptions: q.writeOptions(), ID: q.r.PathValue("id"), Force: force}
+	out, err := msg.OperationCancel.Call(q.r.Context(), q.servers(), r)
+	if err != nil {
+		return nil, err
+	}
+	return out.Operation, nil
+}

@@ -1,0 +1,206 @@
+// Package operations drives work that takes several steps, such as a restore. Its progress is a record in the state, so it
+// depends neither on the command that has started it nor on one leader.
+//
+// Contract and invariants:
+//
+//   - A step runs until it succeeds, and again after a change of leader, so it must be safe to repeat.
+//   - An error with the code unavailable, as from Wait or an absent node, means that the step is tried again. Any other error
+//     fails the operation.
+//   - After a failure or a cancellation the step's context ends, and Undo runs once the step has returned.
+//   - Steps have the rights of a management token. The handler that starts an operation checks its author's permissions.
+//   - A cluster that was restored from another's backup undoes that cluster's operations, unless their kind is Portable.
+//
+// Example:
+//
+//	driver.Add(operations.Kind{Name: "db password", Needs: needs, Steps: []operations.Step{{Name: "restart", Run: restart}}})
+//	op, err := driver.Start(ctx, operations.Request{Kind: "db password", Namespace: "default", Subject: "shop-db"})
+package operations
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"log/slog"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/loop"
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/operation"
+)
+
+// Kind describes the operations of one name.
+type Kind struct {
+	Name string
+	// Needs is the permission to cancel, in the operation's namespace. Without it, only a management token may.
+	Needs rpc.Needs
+	Steps []Step
+	// Undo, if set, cleans up after a failure or a cancellation at any step. Like a step, it must be safe to repeat.
+	Undo func(context.Context, *Run) error
+	// Portable is set if the operation is also right for a cluster that is restored from a backup made in the middle of it.
+	Portable bool
+}
+
+// Step is one step of a Kind. Its name is stored, so it must stay the same in later versions.
+type Step struct {
+	Name string
+	Run  func(context.Context, *Run) error
+	// Final is set if the operation cannot be cancelled from this step on.
+	Final bool
+	// Limit is the time after which a step that still waits fails. Zero means that it waits until it is cancelled.
+	Limit time.Duration
+}
+
+// Host is the replicated log.
+type Host interface {
+	loop.Proposer
+	ReadIndex(context.Context) (uint64, error)
+}
+
+// Config is what a Driver needs.
+type Config struct {
+	Store  *state.Store
+	Host   Host
+	Logger *slog.Logger
+}
+
+// Driver starts operations, and on the leader runs their steps.
+type Driver struct {
+	cfg   Config
+	kinds map[string]*Kind
+}
+
+// New makes a driver that knows no kind yet.
+func New(cfg Config) *Driver { return &Driver{cfg: cfg, kinds: map[string]*Kind{}} }
+
+// Add makes a kind known. It must be called before the server runs.
+func (d *Driver) Add(k Kind) { d.kinds[k.Name] = &k }
+
+// Register adds the handlers to srv. Package query answers reads.
+func (d *Driver) Register(srv *rpc.Server) { rpc.Handle(srv, msg.OperationCancel, d.cancel) }
+
+// Request asks for an operation. Its first fields are those of operation.Operation.
+type Request struct {
+	Kind, Namespace, Subject string
+	Holds, Apps              []string
+	// Data is stored as JSON.
+	Data any
+	// RequestID, if set, makes a repeated request return the first one's operation.
+	RequestID string
+	// With, if set, is committed together with the record.
+	With fsm.Body
+	// Replaces, if set, reports whether an operation that holds the same thing is abandoned, instead of being in the way.
+	Replaces func(*operation.Operation) bool
+	// DryRun only checks that nothing is in the way. The operation is then nil.
+	DryRun bool
+}
+
+// Start records an operation, whose author is the principal of ctx.
+func (d *Driver) Start(ctx context.Context, r Request) (*operation.Operation, error) {
+	if _, err := d.cfg.Host.ReadIndex(ctx); err != nil {
+		return nil, err
+	}
+	snap := d.cfg.Store.Snapshot()
+	id := proposal.ID("operation", cmp.Or(r.RequestID, proposal.RandomID()))
+	if first := snap.Operation(id); first != nil {
+		return first, nil
+	}
+	begin, err := d.command(ctx, snap, id, &r)
+	if err != nil {
+		return nil, err
+	}
+	if err := d.writer().Gate(begin); err != nil {
+		return nil, err
+	}
+	if err := fsm.CheckOperation(snap, &begin.Operation, begin.Replaces); err != nil || r.DryRun {
+		return nil, err
+	}
+	if _, err := d.writer().Propose(ctx, "", begin); err != nil {
+		return nil, err
+	}
+	return cmp.Or(d.cfg.Store.Snapshot().Operation(id), &begin.Operation), nil
+}
+
+func (d *Driver) command(ctx context.Context, snap *state.Snapshot, id string, r *Request) (*fsm.BeginOperation, error) {
+	data, err := json.Marshal(r.Data)
+	if err != nil {
+		return nil, err
+	}
+	first := d.kinds[r.Kind].Steps[0]
+	begin := &fsm.BeginOperation{Operation: operation.Operation{
+		ID: id, Namespace: r.Namespace, Kind: r.Kind, Subject: r.Subject, Author: rpc.AuthorOf(ctx),
+		Step: first.Name, Final: first.Final, Holds: r.Holds, Apps: r.Apps, Data: data,
+	}}
+	for _, rival := range fsm.Rivals(snap, &begin.Operation) {
+		if r.Replaces != nil && r.Replaces(rival) {
+			begin.Replaces = append(begin.Replaces, rival.ID)
+		}
+	}
+	if r.With != nil {
+		begin.Steps, err = fsm.Steps([]fsm.Body{r.With})
+	}
+	return begin, err
+}
+
+func (d *Driver) writer() proposal.Writer {
+	return proposal.Writer{Store: d.cfg.Store, Proposer: d.cfg.Host}
+}
+
+var errEnded = model.Errorf(model.CodeConflict, "the operation has ended")
+
+// update lets edit change a copy of an active operation's newest record, and stores that.
+func (d *Driver) update(ctx context.Context, id string, edit func(*operation.Operation) error) error {
+	for {
+		now := d.cfg.Store.Snapshot().Operation(id)
+		if now == nil || !now.Status.Active() {
+			return errEnded
+		}
+		next := *now
+		if err := edit(&next); err != nil {
+			return err
+		}
+		_, err := d.writer().Propose(ctx, "", &fsm.UpdateOperation{Operation: next})
+		if model.CodeOf(err) != model.CodeConflict {
+			return err
+		}
+	}
+}
+
+func (d *Driver) cancel(ctx context.Context, r *msg.OperationCancelRequest) (*msg.OperationResponse, error) {
+	if _, err := d.cfg.Host.ReadIndex(ctx); err != nil {
+		return nil, err
+	}
+	who, op := rpc.PrincipalOf(ctx), d.cfg.Store.Snapshot().Operation(r.ID)
+	if err := msg.OperationList.Needs.Check(who, r.RequestNamespace()); err != nil {
+		return nil, err
+	}
+	if op == nil || !who.Management && op.Namespace != r.RequestNamespace() {
+		return nil, model.Errorf(model.CodeNotFound, "there is no operation %.100q: see steppe operation list", r.ID)
+	}
+	if needs := cmp.Or(d.kinds[op.Kind], &Kind{}).Needs; !who.Management {
+		if err := needs.Check(who, op.Namespace); err != nil {
+			return nil, err
+		}
+	}
+	by := cmp.Or(rpc.AuthorOf(ctx), "a user")
+	err := d.update(ctx, op.ID, func(o *operation.Operation) error {
+		switch {
+		case r.Force:
+			o.Status, o.Cancelled, o.Failure = operation.Cancelled, true, by+" abandoned it at the step "+o.Step+", and it did not clean up"
+		case o.Status == operation.Undoing:
+		case o.Final:
+			return model.Errorf(model.CodeConflict, "it is too late to cancel %s, which is at the step %s. If that cannot end, -force abandons it", o.Name(), o.Step)
+		default:
+			o.Status, o.Cancelled, o.Failure = operation.Undoing, true, by+" cancelled it"
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &msg.OperationResponse{Operation: cmp.Or(d.cfg.Store.Snapshot().Operation(op.ID), op)}, nil
+}

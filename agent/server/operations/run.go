@@ -1,0 +1,74 @@
+package operations
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/operation"
+)
+
+// Limits of an operation's texts.
+const (
+	maxLog       = 200
+	maxLineBytes = 2000
+)
+
+// Run is a step's view of its operation.
+type Run struct {
+	// Operation is the record as it was when this call of the step began.
+	operation.Operation
+	driver   *Driver
+	progress *atomic.Value
+	next     string
+}
+
+// Wait returns the error with which a step asks to be called again soon. The text says what it waits for.
+func Wait(format string, args ...any) error {
+	return model.Errorf(model.CodeUnavailable, format, args...)
+}
+
+// Snapshot returns the present state.
+func (r *Run) Snapshot() *state.Snapshot { return r.driver.cfg.Store.Snapshot() }
+
+// Data decodes what Start or the last Save has stored.
+func (r *Run) Data(v any) error { return json.Unmarshal(r.Operation.Data, v) }
+
+// Save stores data for this step's next call, and for the later steps. It must hold no secret.
+func (r *Run) Save(ctx context.Context, v any) error {
+	data, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	err = r.driver.update(ctx, r.ID, func(o *operation.Operation) error {
+		o.Data = data
+		return nil
+	})
+	if err == nil {
+		r.Operation.Data = data
+	}
+	return err
+}
+
+// Say adds a sentence to the operation's log, unless it is there already.
+func (r *Run) Say(ctx context.Context, format string, args ...any) error {
+	text := alert.Line(fmt.Sprintf(format, args...), maxLineBytes)
+	if now := r.Snapshot().Operation(r.ID); now != nil && (slices.Contains(now.Log, text) || len(now.Log) >= maxLog) {
+		return nil
+	}
+	return r.driver.update(ctx, r.ID, func(o *operation.Operation) error {
+		o.Log = append(slices.Clip(o.Log), text)
+		return nil
+	})
+}
+
+// Progress says how far the step is. It may be called often and from any goroutine, since only a sample of the texts is stored.
+func (r *Run) Progress(text string) { r.progress.Store(alert.Line(text, maxLineBytes)) }
+
+// Continue names the step that follows if this one succeeds, in place of the next in the list.
+func (r *Run) Continue(step string) { r.next = step }

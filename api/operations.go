@@ -1,0 +1,35 @@
+package api
+
+import (
+	"context"
+	"strconv"
+
+	"github.com/steppe-project/steppe/model/operation"
+)
+
+// Operations has the calls for the work of several steps that the leader drives, such as restores.
+type Operations struct{ c *Client }
+
+// Operations returns the calls for operations.
+func (c *Client) Operations() Operations { return Operations{c} }
+
+// List lists operations, newest first.
+func (o Operations) List(ctx context.Context, q *Query) ([]*operation.Operation, Meta, error) {
+	return get[[]*operation.Operation](ctx, o.c, "/v1/operations", q)
+}
+
+// Get reads an operation.
+func (o Operations) Get(ctx context.Context, id string, q *Query) (*operation.Operation, Meta, error) {
+	return getObject[operation.Operation](ctx, o.c, "/v1/operation/"+esc(id), q)
+}
+
+// Cancel asks an operation to clean up and end. It fails with CodeConflict if it is too late for that. With force the operation
+// ends at once, at whatever step, and does not clean up.
+func (o Operations) Cancel(ctx context.Context, op *operation.Operation, force bool) (*operation.Operation, error) {
+	q := &Query{Namespace: op.Namespace, Params: map[string]string{"force": strconv.FormatBool(force)}}
+	var out operation.Operation
+	if _, err := o.c.Delete(ctx, "/v1/operation/"+esc(op.ID), q, &out); err != nil {
+		return nil, err
+	}
+	return &out, nil
+}

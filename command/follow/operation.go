@@ -1,0 +1,98 @@
+package follow
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model/operation"
+)
+
+const (
+	// cancelPatience is how long an interrupted command waits for its operation to clean up.
+	cancelPatience = 10 * time.Second
+	// progressPause is the least time between two lines of progress.
+	progressPause = 10 * time.Second
+)
+
+// Operation prints the log of an operation that the command has started, unless detach is set, and keeps *op up to date. It
+// fails unless the operation succeeds. Ctrl-C cancels the operation, so the command should be marked StopsSlowly.
+func Operation(ctx context.Context, o *base.IO, op *operation.Operation, detach bool) error {
+	o.Result("Operations", op)
+	if detach {
+		o.Say("%s has begun. To follow it: %s", base.Clean(op.Name()), statusCommand(op))
+		return nil
+	}
+	w := &operationWatch{o: o, op: op}
+	err := w.await(ctx)
+	if ctx.Err() == nil {
+		return err
+	}
+	later, stop := context.WithTimeout(context.WithoutCancel(ctx), cancelPatience)
+	defer stop()
+	if _, err := o.Client.Operations().Cancel(later, op, false); err != nil {
+		o.Say("Interrupted, but not cancelled: %s", base.Clean(err.Error()))
+		o.Say("To follow it: %s", statusCommand(op))
+	} else if err := w.await(later); op.Status.Active() {
+		o.Say("It is cancelled, and still cleans up. To follow it: %s", statusCommand(op))
+	} else if err != nil {
+		o.Say("%s", err)
+	}
+	return ctx.Err()
+}
+
+// WatchOperation is like Operation, but Ctrl-C ends only the watching.
+func WatchOperation(ctx context.Context, o *base.IO, op *operation.Operation) error {
+	return (&operationWatch{o: o, op: op}).await(ctx)
+}
+
+func statusCommand(op *operation.Operation) string {
+	return "steppe operation status -follow " + base.InNamespace(op.Namespace, base.ShortID(op.ID, false))
+}
+
+// operationWatch remembers what it has printed.
+type operationWatch struct {
+	o          *base.IO
+	op         *operation.Operation
+	lines      int
+	progress   string
+	progressAt time.Time
+}
+
+func (w *operationWatch) await(ctx context.Context) error {
+	q := &api.Query{Namespace: w.op.Namespace, Wait: followWait}
+	read := func(ctx context.Context) (*operation.Operation, error) {
+		now, meta, err := w.o.Client.Operations().Get(ctx, w.op.ID, q)
+		q.Index = meta.Index
+		return now, err
+	}
+	for w.print(); w.op.Status.Active(); w.print() {
+		now, err := base.Patiently(ctx, w.o, w.o.Say, read)
+		if err != nil {
+			if ctx.Err() == nil {
+				w.o.Say("The operation goes on without this command. To follow it: %s", statusCommand(w.op))
+			}
+			return err
+		}
+		*w.op = *now
+	}
+	switch w.op.Status {
+	case operation.Done:
+		return nil
+	case operation.Cancelled:
+		return errors.New(base.Clean(w.op.Name() + " was cancelled: " + w.op.Failure))
+	}
+	return errors.New(base.Clean(w.op.Name() + " failed: " + w.op.Failure))
+}
+
+func (w *operationWatch) print() {
+	for ; w.lines < len(w.op.Log); w.lines++ {
+		w.o.Say("%s", base.Clean(w.op.Log[w.lines]))
+	}
+	if text := w.op.Progress; text != "" && text != w.progress && time.Since(w.progressAt) >= progressPause {
+		w.progress, w.progressAt = text, time.Now()
+		w.o.Say("  %s", base.Clean(text))
+	}
+}
