@@ -26,7 +26,7 @@ func (c *Client) inspectImage(ctx context.Context, r *msg.ImageInspectRequest) (
 		return nil, err
 	}
 	defer release()
-	config, err := settings.Encode(map[string]any{"image": r.Ref})
+	config, err := settings.Encode(map[string]any{"image": r.Ref, "force_pull": r.Pull && r.Fresh})
 	if err != nil {
 		return nil, err
 	}

@@ -265,6 +265,7 @@ func (s *Server) register() {
 	admit.New(admission).Register(srv)
 	changes := &settings.Handlers{
 		Store: d.Store, ReadIndex: d.Host.ReadIndex, Secrets: s.secrets, Write: s.objects.Write, Images: s.images, Caller: srv.Caller(),
+		Region: s.cfg.Region,
 	}
 	changes.Register(srv)
 	s.git = gitwatch.New(gitwatch.Config{

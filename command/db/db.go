@@ -36,6 +36,7 @@ const (
 type creating struct {
 	request apps.NewDatabase
 	memory  string
+	size    string
 	detach  bool
 }
 
@@ -46,6 +47,7 @@ func (c *creating) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&c.request.Version, "version", "", "The engine's major `version`. Default: that of -image, else 17, 11.4 or 8.")
 	fs.StringVar(&c.request.Image, "image", "", "An `image` that works like the engine's official one, such as one with extensions.")
 	fs.StringVar(&c.memory, "memory", "", "The `amount` of memory. Default: 512m, or 256m for valkey.")
+	fs.StringVar(&c.size, "size", "", "The `amount` to which the volume is limited, such as 10g. Default: no limit, unless a quota demands one.")
 	fs.BoolVar(&c.request.Force, "force", false, forceUsage)
 	fs.BoolVar(&c.detach, "detach", false, detachUsage)
 }
@@ -54,6 +56,11 @@ func (c *creating) Run(ctx context.Context, o *base.IO, args []string) (err erro
 	c.request.Engine = args[0]
 	if c.memory != "" {
 		if c.request.MemoryMB, err = apply.Megabytes("-memory", c.memory); err != nil {
+			return err
+		}
+	}
+	if c.size != "" {
+		if c.request.SizeMB, err = apply.Megabytes("-size", c.size); err != nil {
 			return err
 		}
 	}

@@ -2,7 +2,8 @@ package apps
 
 import "github.com/steppe-project/steppe/model"
 
-// MetaOwner is the meta key of the role that owns a PostgreSQL database of the same name. Without it, apps log in as the superuser.
+// MetaOwner is the meta key of the user who owns a database of the same name, and as whom apps log in. Without it, they have the
+// superuser's password.
 const MetaOwner = "steppe.database.owner"
 
 // LoginOf returns the user as which apps log in to a database's job, and the database that they use. Valkey has no database.
@@ -42,6 +43,8 @@ type NewDatabase struct {
 	// Image replaces the engine's official image.
 	Image    string
 	MemoryMB int
+	// SizeMB limits the volume. Without it, the volume has a size only if a quota demands one.
+	SizeMB int `json:",omitempty" msg:",omitempty"`
 	Attachment
 }
 
@@ -55,6 +58,13 @@ type Attachment struct {
 	Detach bool
 	// Force replaces instances even if they have data in no named volume.
 	Force bool
+}
+
+// Extension is an extension that the image of a PostgreSQL database has.
+type Extension struct {
+	Name, Version, Comment string
+	// Installed is set if the apps' database has it.
+	Installed bool
 }
 
 // DatabaseResult is the answer to a change of a database. Its release is that of the app.

@@ -19,6 +19,8 @@ type ImageInspectRequest struct {
 	Ref string
 	// Pull lets a node pull the image if no node has it.
 	Pull bool
+	// Fresh, with Pull, asks the registry even if a node has the tag.
+	Fresh bool `msg:",omitempty" json:"-"`
 	// NodeID, NamespaceIndex and Login are set by the server.
 	NodeID         string
 	NamespaceIndex uint64         `msg:",omitempty" json:"-"`

@@ -55,6 +55,9 @@ func (h *Handlers) change(ctx context.Context, r *msg.AppChangeRequest) (*msg.Ap
 		if err := cmp.Or(d.unset(units, c.Unset), d.env(units, c), d.size(units[0], c), d.code(units, c), d.domains(ctx, units[0], c)); err != nil {
 			return err
 		}
+		if err := d.settleDatabase(ctx, units[0], c); err != nil {
+			return err
+		}
 		return d.release(ctx, c.Reason)
 	})
 }

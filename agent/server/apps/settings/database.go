@@ -3,27 +3,31 @@ package settings
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
+	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/agent/server/traffic/netpolicy"
+	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/tenancy"
 )
 
 var (
 	plainName     = lazy.Regexp(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 	versionNumber = lazy.Regexp(`^\d{1,3}(\.\d{1,3})?$`)
 	versionInTag  = lazy.Regexp(`:(?:pg|v)?((\d+)(?:\.\d+)?)[^/:]*$`)
+	// postgresInTag finds the version in the tag of an extension's image, such as 0.8.1-pg17.
+	postgresInTag = lazy.Regexp(`:(?:[^/:]*[_.-])?pg(\d+)[^/:]*$`)
 )
 
 func (h *Handlers) createDatabase(ctx context.Context, r *msg.DatabaseRequest) (*msg.DatabaseResponse, error) {
@@ -44,6 +48,8 @@ func (h *Handlers) createDatabase(ctx context.Context, r *msg.DatabaseRequest) (
 	case !versionNumber().MatchString(want.Version):
 		return nil, invalid("%.40q is not a version such as %s: a tag that moves would one day start a server that cannot read the data",
 			want.Version, e.version)
+	case want.SizeMB < 0:
+		return nil, invalid("the size of a database cannot be negative")
 	case want.Image != "" && !imageName().MatchString(want.Image):
 		return nil, invalid("%.80q is not the name of an image", want.Image)
 	case r.RequestID == "" || h.Store.Snapshot().Request(proposal.ID(databaseStep, r.RequestID)) == nil:
@@ -52,25 +58,16 @@ func (h *Handlers) createDatabase(ctx context.Context, r *msg.DatabaseRequest) (
 		}
 	}
 	return h.writeDatabase(ctx, r.WriteOptions, &want, func(d *draft) (*model.Job, error) {
-		job := e.job(d.namespace, &want)
-		if err := d.claim(ctx, &want); err != nil {
+		job, err := d.claim(ctx, e, want)
+		if err != nil {
 			return nil, err
 		}
-		return job, d.checkImage(ctx, apps.Units(job)[0].Image())
+		d.renew(e, job)
+		if err := d.pinImage(ctx, serverOf(job), false); err != nil { // before a volume is tied to the version
+			return nil, invalid("no database was made, because %v", err)
+		}
+		return job, nil
 	})
-}
-
-// checkImage refuses an image that cannot be pulled, before a volume is tied to its version. It does not wait for a slow pull.
-func (d *draft) checkImage(ctx context.Context, image string) error {
-	const patience = 40 * time.Second
-	began := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	_, err := msg.ImageInspect.Call(ctx, d.Caller, &msg.ImageInspectRequest{WriteOptions: msg.WriteOptions{Namespace: d.namespace}, Ref: image, Pull: true})
-	if err != nil && time.Since(began) < patience {
-		return invalid("no database was made, because %s cannot be pulled: %v", image, err)
-	}
-	return nil
 }
 
 func (h *Handlers) attachDatabase(ctx context.Context, r *msg.DatabaseRequest) (*msg.DatabaseResponse, error) {
@@ -146,40 +143,77 @@ func (h *Handlers) writeDatabase(ctx context.Context, o msg.WriteOptions, r *app
 	return resp, nil
 }
 
-// claim checks that a new database's name is free, and generates its password. The data of a deleted one is used again.
-func (d *draft) claim(ctx context.Context, r *apps.NewDatabase) error {
+// checkName checks that a new database's name is free.
+func (d *draft) checkName(name string) error {
 	for job := range d.snap.JobsIn(d.namespace) {
-		if job.ID == r.Name || apps.NameOf(job) == r.Name || slices.Contains(job.ServiceNames(), r.Name) {
-			return conflict("job %q already uses the name %s: choose another -name", job.ID, r.Name)
+		if job.ID == name || apps.NameOf(job) == name || slices.Contains(job.ServiceNames(), name) {
+			return conflict("job %q already uses the name %s: choose another -name", job.ID, name)
 		}
 	}
-	if d.snap.KubeService(d.namespace, r.Name) != nil {
-		return conflict("a Kubernetes Service already has the name %s: choose another -name", r.Name)
+	if d.snap.KubeService(d.namespace, name) != nil {
+		return conflict("a Kubernetes Service already has the name %s: choose another -name", name)
+	}
+	return nil
+}
+
+// claim returns the bare job of a new database, and generates its passwords. The data of a deleted one is used again, with its login.
+func (d *draft) claim(ctx context.Context, e engine, r apps.NewDatabase) (*model.Job, error) {
+	if err := d.checkName(r.Name); err != nil {
+		return nil, err
 	}
 	if err := secrets.Authorize(ctx, d.namespace, passwordPath(r.Name), acl.Write); err != nil {
-		return err
+		return nil, err
 	}
 	v, err := d.variable(ctx, passwordPath(r.Name))
 	if err != nil {
-		return err
+		return nil, err
 	}
-	format, hasData := r.Engine+" "+r.Version, len(d.snap.VolumesNamed(d.namespace, volumeName(r.Name))) > 0
-	switch {
-	case hasData && v.Items["format"] == format:
-		d.note("The volume %s has the data of an earlier database of this name, which it takes over.", volumeName(r.Name))
+	format, volume := r.Engine+" "+r.Version, volumeName(r.Name)
+	owned := e.superuser != "" && d.snap.FeatureLevel() >= feature.Operations
+	switch hasData := len(d.snap.VolumesNamed(d.namespace, volume)) > 0; {
+	case hasData && v.Items[itemFormat] == format && r.SizeMB != 0:
+		return nil, conflict("the volume %s has the data of an earlier database of this name, and keeps its size: leave out -size", volume)
+	case hasData && v.Items[itemFormat] == format:
+		d.note("The volume %s has the data of an earlier database of this name, which it takes over.", volume)
+		owned = owned && v.Items[itemSuperuser] != ""
 	case hasData && len(v.Items) == 0:
-		return conflict("the volume %s exists, and the variable with its password does not: bring that back with steppe undo %s, "+
-			"or use steppe db create with another -name", volumeName(r.Name), hint.InNamespace(d.namespace, "var "+v.Path))
+		return nil, conflict("the volume %s exists, and the variable with its password does not: bring that back with steppe undo %s, "+
+			"or use steppe db create with another -name. It makes the volume itself, and takes a -size", volume, hint.InNamespace(d.namespace, "var "+v.Path))
 	case hasData:
-		return conflict("the volume %s exists, and is not known to hold data of %s: "+
+		return nil, conflict("the volume %s exists, and is not known to hold data of %s: "+
 			"ask for the version that it has, use steppe db create with another -name, or give up its data with steppe volume delete %s",
-			volumeName(r.Name), format, hint.InNamespace(d.namespace, volumeName(r.Name)))
-	case len(v.Items) > 0 && v.Items["format"] == "":
-		return conflict("the variable %s exists: choose another -name, or delete it", v.Path)
-	default: // an earlier password stays, because the backups of its volume need it
-		d.store(v, map[string]string{"password": cmp.Or(v.Items["password"], rand.Text()), "format": format})
+			volume, format, hint.InNamespace(d.namespace, volume))
+	case len(v.Items) > 0 && v.Items[itemFormat] == "":
+		return nil, conflict("the variable %s exists: choose another -name, or delete it", v.Path)
+	case r.SizeMB == 0:
+		r.SizeMB = d.sizeUnderQuota(volume)
 	}
-	return nil
+	job := e.job(d.namespace, &r, owned)
+	items, err := completeItems(job, v.Items) // an earlier password stays, because apps may still have it
+	if err == nil && !maps.Equal(items, v.Items) {
+		d.store(v, items)
+	}
+	return job, err
+}
+
+// sizeUnderQuota returns the size of a database's volume if the namespace's quota demands one, and else 0. It leaves room for others.
+func (d *draft) sizeUnderQuota(volume string) int {
+	const least, most = 256, 10 << 10
+	name := cmp.Or(d.snap.Namespace(d.namespace), &tenancy.Namespace{}).Quota
+	limit := cmp.Or(d.snap.Quota(name), &tenancy.Quota{}).Limit(d.Region)
+	if limit == nil || limit.VolumeSizeMB == 0 {
+		return 0
+	}
+	free := limit.VolumeSizeMB
+	for ns := range d.snap.Namespaces(state.Range{}) {
+		if ns.Quota == name {
+			free -= d.snap.Stored(ns.Name).VolumeMB
+		}
+	}
+	size := min(max(free/2, least), most)
+	d.note("The quota %s demands a size, so the volume has %d MB. To enlarge it: steppe volume set -size SIZE %s",
+		name, size, hint.InNamespace(d.namespace, volume))
+	return size
 }
 
 // admit makes a database's network policy follow the jobs of an app.
@@ -237,7 +271,10 @@ func (d *draft) attach(ctx context.Context, r *apps.NewDatabase) error {
 	if err != nil {
 		return err
 	}
-	if d.snap.Job(d.namespace, r.Name) != nil { // a new one does not exist during the rehearsal
+	database := d.snap.Job(d.namespace, r.Name)
+	if database == nil { // a new one does not exist during the rehearsal
+		database = &model.Job{ID: r.Name}
+	} else {
 		if v.Items["password"] == "" {
 			return conflict("the variable %s with the database's password is gone: steppe undo %s", v.Path, hint.InNamespace(d.namespace, "var "+v.Path))
 		}
@@ -258,7 +295,7 @@ func (d *draft) attach(ctx context.Context, r *apps.NewDatabase) error {
 		}
 		u.SetSecret(name, r.Name)
 		u.WriteTemplate()
-		d.secretsOf(u, true)[name] = e.urlOf(r.Name, v.Items["password"])
+		d.secretsOf(u, true)[name] = e.urlOf(database, v.Items["password"])
 		if command := apps.ReleaseCommand(u.Job); command != "" && r.Engine != "valkey" { // a new database has no tables yet
 			d.intent.Commands[u.Job.ID] = command
 		}
@@ -293,6 +330,9 @@ func (d *draft) detach(database string) error {
 // imageVersion returns the part of an image's tag that decides the format of the data, or "".
 func imageVersion(engine, image string) string {
 	name, _, _ := strings.Cut(image, "@")
+	if match := postgresInTag().FindStringSubmatch(name); match != nil && engine == "postgres" {
+		return match[1]
+	}
 	switch match := versionInTag().FindStringSubmatch(name); {
 	case match == nil:
 		return ""
@@ -303,6 +343,13 @@ func imageVersion(engine, image string) string {
 	}
 }
 
+// sameTag reports whether two images have the same name, and that names a version.
+func sameTag(a, b string) bool {
+	a, _, _ = strings.Cut(a, "@")
+	b, _, _ = strings.Cut(b, "@")
+	return a == b && versionInTag().MatchString(a)
+}
+
 // checkDatabaseChange refuses the settings that would put a database's data at risk.
 func checkDatabaseChange(u apps.Unit, c *apps.Change) error {
 	engine, version := u.Job.Meta[apps.MetaDatabase], u.Job.Meta[metaVersion]
@@ -311,7 +358,7 @@ func checkDatabaseChange(u apps.Unit, c *apps.Change) error {
 		return nil
 	case c.Count != nil || len(c.AddDomains) > 0 || c.ReleaseCommand != "":
 		return invalid("%s is a database: it has one instance, and neither domains nor a release command", u.Name())
-	case c.Image != "" && imageVersion(engine, c.Image) != imageVersion(engine, ":"+version):
+	case c.Image != "" && !sameTag(c.Image, u.Image()) && imageVersion(engine, c.Image) != imageVersion(engine, ":"+version):
 		return invalid("%s has the data of %s %s, and the image's tag does not name that version: "+
 			"to upgrade, create another database, and use steppe db dump and restore", u.Name(), engine, version)
 	}

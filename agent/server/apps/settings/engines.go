@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -22,45 +23,39 @@ type engine struct {
 	port, memoryMB int
 	// suffix follows an app's name in that of its database.
 	suffix string
-	// variable receives url, in which the password, the host and the port are filled in.
+	// variable receives url, in which the user, the password, the host, the port and the database are filled in.
 	variable, url string
-	// passwords are the variables that hold the password. check is a shell command.
-	passwords []string
-	check     string
+	// password and superuser name the environment variables with the passwords of the apps and of the superuser.
+	password, superuser string
+	// user is the one to which the image's entrypoint changes if it starts as root.
+	user string
+	// check is a shell command.
+	check string
 	// prepare adds the engine's own settings to a task, and returns the path of its data.
 	prepare func(t *model.Task, version string) string
+	// tune adds the settings that are safe for the data of any database, and keeps those that a user has edited in.
+	tune func(job *model.Job, t *model.Task)
 }
 
 var engines = map[string]engine{
 	"postgres": {
 		image: "postgres", version: "17", port: 5432, memoryMB: 512, suffix: "-db",
-		variable: "DATABASE_URL", url: "postgresql://postgres:%s@%s:%d/postgres?sslmode=disable",
-		passwords: []string{"POSTGRES_PASSWORD"}, check: "pg_isready -h 127.0.0.1 -U postgres", prepare: preparePostgres,
+		variable: "DATABASE_URL", url: "postgresql://%s:%s@%s:%d/%s?sslmode=disable", // the only mode that all usual clients take alike
+		password: "APP_PASSWORD", superuser: "POSTGRES_PASSWORD", user: "postgres",
+		check: "pg_isready -h 127.0.0.1 -U postgres", prepare: preparePostgres, tune: tunePostgres,
 	},
 	"mariadb": {
 		image: "mariadb", version: "11.4", port: 3306, memoryMB: 512, suffix: "-db",
-		variable: "DATABASE_URL", url: "mysql://app:%s@%s:%d/app",
-		passwords: []string{"MARIADB_PASSWORD", "MARIADB_ROOT_PASSWORD"},
-		check:     `MYSQL_PWD="$MARIADB_PASSWORD" mariadb-admin -h 127.0.0.1 -u app ping`, prepare: prepareMariaDB,
+		variable: "DATABASE_URL", url: "mysql://%s:%s@%s:%d/%s",
+		password: "MARIADB_PASSWORD", superuser: "MARIADB_ROOT_PASSWORD", user: "mysql",
+		check: `MYSQL_PWD="$MARIADB_PASSWORD" mariadb-admin -h 127.0.0.1 -u app ping`, prepare: prepareMariaDB, tune: tuneMariaDB,
 	},
 	"valkey": {
 		image: "valkey/valkey", version: "8", port: 6379, memoryMB: 256, suffix: "-cache",
-		variable: "REDIS_URL", url: "redis://default:%s@%s:%d",
-		passwords: []string{"REDISCLI_AUTH"}, check: "valkey-cli ping | grep PONG", prepare: prepareValkey,
+		variable: "REDIS_URL", url: "redis://%s:%s@%s:%d%s",
+		password: "REDISCLI_AUTH", user: "999",
+		check: "valkey-cli ping | grep PONG", prepare: prepareValkey, tune: tuneValkey,
 	},
-}
-
-// preparePostgres mounts the volume where the image declares one, which changed with version 18. PGDATA keeps the data there in any image.
-func preparePostgres(t *model.Task, version string) string {
-	dir := "/var/lib/postgresql/data"
-	t.Env = map[string]string{"PGDATA": dir + "/pgdata"}
-	if number, _ := strconv.ParseFloat(version, 64); number >= 18 {
-		dir = "/var/lib/postgresql"
-		t.Env["PGDATA"] = fmt.Sprintf("%s/%d/docker", dir, int(number))
-	}
-	t.Config["shm_size"] = int64(256 << 20) // parallel queries fail with the usual 64 MiB
-	t.KillSignal = "SIGINT"                 // after SIGTERM, it waits for its clients
-	return dir
 }
 
 func prepareMariaDB(t *model.Task, _ string) string {
@@ -68,15 +63,43 @@ func prepareMariaDB(t *model.Task, _ string) string {
 	return "/var/lib/mysql"
 }
 
+// mariaDBPassword sets an account's password before the server accepts connections. The image's entrypoint passes the server's
+// options on to a temporary one without a network, in which root must have no password yet.
+const mariaDBPassword = `SET @change = CONCAT('ALTER USER IF EXISTS %s IDENTIFIED BY PASSWORD ',
+  QUOTE(PASSWORD(FROM_BASE64('{{ $v.%s | print | base64Encode }}'))));
+SET @change = IF(@@skip_networking, 'DO 0', @change);
+EXECUTE IMMEDIATE @change;
+`
+
+// tuneMariaDB allows the largest packets, because a row takes twice its size in a dump.
+func tuneMariaDB(job *model.Job, t *model.Task) {
+	addTemplate(job, t, "secrets/passwords.sql",
+		fmt.Sprintf(mariaDBPassword, "app", itemPassword)+fmt.Sprintf(mariaDBPassword, "root@localhost", superuserItem(job)))
+	addTemplate(job, t, "local/memory", "INNODB_POOL_MB={{ $mb | subtract 128 | multiply 6 | divide 10 | maximum 16 }}\n").Envvars = true
+	addArgs(t, "mariadbd", "--init-file=/secrets/passwords.sql", "--innodb-buffer-pool-size=${INNODB_POOL_MB}M", "--max-allowed-packet=1G")
+}
+
+const valkeyConfig = "secrets/valkey.conf"
+
 // prepareValkey logs every write instead of saving snapshots. `steppe db restore` needs the command DEBUG.
 func prepareValkey(t *model.Task, _ string) string {
 	config := model.NewTemplate()
-	config.DestPath = "secrets/valkey.conf"
+	config.DestPath = valkeyConfig
 	config.EmbeddedTmpl = "dir /data\nappendonly yes\nsave \"\"\nenable-debug-command local\n" +
 		fmt.Sprintf("requirepass {{ with nomadVar %q }}{{ .password }}{{ end }}\n", passwordPath(t.Name))
 	t.Templates = append(t.Templates, config)
 	t.Config["args"] = []any{"valkey-server", "/" + config.DestPath}
 	return "/data"
+}
+
+// tuneValkey leaves room for the process that rewrites the log. A full server evicts only keys that expire, so a queue loses nothing.
+func tuneValkey(job *model.Job, t *model.Task) {
+	for _, f := range t.Templates {
+		if f.DestPath == valkeyConfig {
+			f.EmbeddedTmpl = templateHead(job) + "maxmemory {{ $mb | multiply 6 | divide 10 }}mb\nmaxmemory-policy volatile-lru\n" +
+				strings.Replace(f.EmbeddedTmpl, "{{ .password }}", `{{ .password | printf "%q" }}`, 1)
+		}
+	}
 }
 
 // UsualVariable returns the variable that usually gets a database's URL, or "" for another job.
@@ -88,15 +111,56 @@ func passwordPath(name string) string { return acl.JobVariables + "/" + name }
 func volumeName(name string) string { return name + apps.DataSuffix }
 
 // urlOf returns the URL with which apps log in to a database.
-func (e engine) urlOf(name, password string) string {
-	return fmt.Sprintf(e.url, url.QueryEscape(password), name, e.port)
+func (e engine) urlOf(job *model.Job, password string) string {
+	user, database := apps.LoginOf(job)
+	return fmt.Sprintf(e.url, user, strings.ReplaceAll(url.QueryEscape(password), "+", "%20"), job.ID, e.port, database)
 }
 
-// job returns the job of a database whose name and version are filled in.
-func (e engine) job(namespace string, r *apps.NewDatabase) *model.Job {
+// hasOwner reports whether a database's superuser has a password of its own, which its apps do not know.
+func hasOwner(job *model.Job) bool { return job.Meta[apps.MetaOwner] != "" }
+
+// superuserItem returns the item of a database's variable that has the superuser's password.
+func superuserItem(job *model.Job) string {
+	if hasOwner(job) {
+		return itemSuperuser
+	}
+	return itemPassword
+}
+
+// addTemplate gives a task a file. Its text may use $v for the database's variable, and $mb for its memory.
+func addTemplate(job *model.Job, t *model.Task, path, text string) *model.Template {
+	f := model.NewTemplate()
+	f.DestPath, f.EmbeddedTmpl, f.ErrMissingKey = path, templateHead(job)+text, true
+	t.Templates = append(t.Templates, f)
+	return f
+}
+
+func templateHead(job *model.Job) string {
+	return fmt.Sprintf(`{{ $v := nomadVar %q }}{{ $mb := env "NOMAD_MEMORY_LIMIT" | parseInt }}`, passwordPath(job.ID))
+}
+
+// addArgs makes a task start its server with options. Those that a user has edited in follow, so that they win.
+func addArgs(t *model.Task, server string, options ...any) {
+	args, _ := t.Config["args"].([]any)
+	if t.Config["command"] != nil {
+		t.Config["args"] = append(options, args...)
+		return
+	}
+	program := any(server)
+	if len(args) > 0 && !strings.HasPrefix(fmt.Sprint(args[0]), "-") {
+		program, args = args[0], args[1:]
+	}
+	t.Config["args"] = slices.Concat([]any{program}, options, args)
+}
+
+// job returns the bare job of a database whose name and version are filled in. renew completes it.
+func (e engine) job(namespace string, r *apps.NewDatabase, owned bool) *model.Job {
 	job := model.NewJob(model.JobTypeService)
 	job.Namespace, job.ID = namespace, r.Name
 	job.Meta = map[string]string{apps.MetaDatabase: r.Engine, metaVersion: r.Version}
+	if owned {
+		job.Meta[apps.MetaOwner] = "app"
+	}
 
 	g := model.NewTaskGroup(job)
 	g.Name = r.Name
@@ -104,17 +168,21 @@ func (e engine) job(namespace string, r *apps.NewDatabase) *model.Job {
 	g.RestartPolicy.Delay = 2 * time.Second
 	g.ReschedulePolicy.MaxDelay = time.Minute
 	g.Volumes = map[string]*model.VolumeRequest{
-		"data": {Type: model.VolumeTypeHost, Source: volumeName(r.Name), Create: true, AccessMode: model.AccessSingleWriter},
+		"data": {Type: model.VolumeTypeHost, Source: volumeName(r.Name), Create: true, SizeMB: r.SizeMB, AccessMode: model.AccessSingleWriter},
 	}
 
 	t := model.NewTask(g)
 	t.Name, t.Driver, t.KillTimeout = r.Name, "docker", 30*time.Second
 	t.Config = map[string]any{"image": cmp.Or(r.Image, e.image+":"+r.Version)}
 	t.Resources.MemoryMB = cmp.Or(r.MemoryMB, e.memoryMB)
+	const line = "%s={{ .%s | toJSON }}\n"
+	passwords := fmt.Sprintf(line, e.password, itemPassword)
+	if e.superuser != "" {
+		passwords += fmt.Sprintf(line, e.superuser, superuserItem(job))
+	}
 	env := model.NewTemplate()
-	env.DestPath, env.Envvars = "secrets/env", true
-	const value = "={{ .password | toJSON }}\n"
-	env.EmbeddedTmpl = fmt.Sprintf("{{ with nomadVar %q }}\n%s{{ end }}\n", passwordPath(r.Name), strings.Join(e.passwords, value)+value)
+	env.DestPath, env.Envvars, env.ErrMissingKey = "secrets/env", true, true
+	env.EmbeddedTmpl = fmt.Sprintf("{{ with nomadVar %q }}\n%s{{ end }}\n", passwordPath(r.Name), passwords)
 	t.Templates = []*model.Template{env}
 	t.VolumeMounts = []*model.VolumeMount{{Volume: "data", Destination: e.prepare(t, r.Version), PropagationMode: "private"}}
 	check := &model.ServiceCheck{

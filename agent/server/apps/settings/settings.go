@@ -30,6 +30,7 @@ import (
 // Handlers answers the calls of this package.
 type Handlers struct {
 	Store     *state.Store
+	Region    string
 	ReadIndex func(context.Context) (uint64, error)
 	Secrets   *secrets.Handlers
 	Write     msg.ObjectsWriter

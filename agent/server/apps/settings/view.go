@@ -164,7 +164,7 @@ func oldURLs(snap *state.Snapshot, keys *secrets.Handlers, database, job *model.
 	}
 	for _, u := range apps.Units(job) {
 		for _, s := range seq.Select(u.EnvSettings(), func(s *model.Setting) bool { return s.Database == database.ID }) {
-			if has := item(u.SecretsPath(true), s.Name); has != "" && has != e.urlOf(database.ID, password) {
+			if has := item(u.SecretsPath(true), s.Name); has != "" && has != e.urlOf(database, password) {
 				warnings = append(warnings, fmt.Sprintf("%s has an old password: steppe db attach %s %s %s/%[1]s",
 					u.Name(), hint.InNamespace(job.Namespace, "-variable "+s.Name), database.ID, apps.NameOf(job)))
 			}
@@ -178,7 +178,7 @@ func DatabaseView(snap *state.Snapshot, keys *secrets.Handlers, job *model.Job) 
 	g := job.TaskGroups[0]
 	d := apps.Database{Namespace: job.Namespace, Name: job.ID, Engine: job.Meta[apps.MetaDatabase], Version: job.Meta[metaVersion]}
 	if e, known := engines[d.Engine]; known {
-		d.Variable, d.URL = e.variable, fmt.Sprintf(e.url, apps.PasswordMark, d.Name, e.port)
+		d.Variable, d.URL = e.variable, e.urlOf(job, apps.PasswordMark)
 	}
 	for _, r := range g.VolumeRequests() {
 		d.Volume = r.Source

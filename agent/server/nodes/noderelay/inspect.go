@@ -57,7 +57,7 @@ func (t *Routes) findImage(ctx context.Context, r *msg.ImageInspectRequest) (*ms
 		cancel()
 		switch {
 		case err != nil: // the node is too old for this call, or unreachable
-		case len(out.Images) > 0:
+		case len(out.Images) > 0 && !r.Fresh:
 			return out, nil
 		case answered == "":
 			answered = id
@@ -71,7 +71,7 @@ func (t *Routes) findImage(ctx context.Context, r *msg.ImageInspectRequest) (*ms
 		return nil, model.Errorf(model.CodeDenied, "namespace %q: %s", ns.Name, ns.ImageViolation(task))
 	}
 	ask.NodeID = answered
-	ask.Pull = true
+	ask.Pull, ask.Fresh = true, r.Fresh
 	if t.cfg.Login != nil {
 		if ask.Login, err = t.cfg.Login(ctx, r.Ref); err != nil {
 			return nil, err

@@ -1,0 +1,160 @@
+package settings
+
+import (
+	"context"
+	"crypto/rand"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/apps/releases"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/images"
+)
+
+// metaTuned marks the job of a database that has an init, follows its memory, and sets its passwords at each start.
+const metaTuned = "steppe.database.tuned"
+
+// The items of a database's variable. Only the first two are in all.
+const (
+	itemPassword    = "password"
+	itemFormat      = "format"
+	itemSuperuser   = "superuser_password"
+	itemCertificate = "certificate"
+	itemKey         = "key"
+)
+
+// completeItems returns the items of a database's variable, with new values for those that its job needs and that are missing.
+func completeItems(job *model.Job, have map[string]string) (items map[string]string, err error) {
+	items = map[string]string{}
+	maps.Copy(items, have)
+	items[itemFormat] = job.Meta[apps.MetaDatabase] + " " + job.Meta[metaVersion]
+	for _, name := range []string{itemPassword, superuserItem(job)} {
+		if items[name] == "" {
+			items[name] = rand.Text()
+		}
+	}
+	if hasOwner(job) && job.Meta[apps.MetaDatabase] == "postgres" && (items[itemCertificate] == "" || items[itemKey] == "") {
+		items[itemCertificate], items[itemKey], err = selfSigned(job.ID)
+	}
+	return items, err
+}
+
+// serverOf returns the task of a database's server.
+func serverOf(job *model.Job) apps.Unit {
+	g := job.TaskGroups[0]
+	return apps.Unit{Job: job, Group: g, Task: apps.MainTask(g)}
+}
+
+func isPinned(image string) bool { return strings.Contains(image, "@") }
+
+// renewDatabase returns a copy of a database's job with all that is safe for its data brought up to date, and with the user's
+// settings kept. Writing it restarts the database if anything has changed.
+func (d *draft) renewDatabase(_ context.Context, job *model.Job) (*model.Job, error) {
+	e, known := engines[job.Meta[apps.MetaDatabase]]
+	if !known {
+		return nil, invalid("job %q is no database: see steppe db list", job.ID)
+	}
+	next := job.Copy()
+	d.renew(e, next)
+	if u, now := serverOf(next), d.snap.Job(d.namespace, job.ID); now != nil && !isPinned(u.Image()) {
+		d.pin(u, lastDigest(d.snap, now, u.Image()))
+	}
+	return next, nil
+}
+
+// renew tunes a database's job unless that is done, and has it obey the rules of its namespace.
+func (d *draft) renew(e engine, job *model.Job) {
+	if d.snap.FeatureLevel() < feature.Operations {
+		return
+	}
+	t := serverOf(job).Task
+	if job.Meta[metaTuned] == "" {
+		job.Meta[metaTuned] = "1"
+		t.Config["init"] = true // as process 1, PostgreSQL takes any orphan that is killed for a crash of its own
+		e.tune(job, t)
+		for _, f := range t.Templates {
+			f.Splay = 0 // a new password must not wait
+		}
+	}
+	ns := d.snap.Namespace(d.namespace)
+	if ns == nil || len(ns.Violations(job)) == 0 {
+		return
+	}
+	if t.User == "" {
+		t.User = e.user
+		if id, err := strconv.ParseInt(e.user, 10, 32); err == nil { // the image's directory may be another user's
+			t.Config["fs_group"] = id
+		}
+	}
+	ns.DropRights(job)
+}
+
+// lastDigest returns the digest with which a database has last run an image, or "" if that is not known.
+func lastDigest(snap *state.Snapshot, job *model.Job, image string) string {
+	digest, newest := releases.Digests(snap, job)[image], uint64(0)
+	for a := range snap.AllocsByJob(job.Namespace, job.ID) {
+		u := serverOf(a.Job)
+		if ran := a.TaskStates[u.Task.Name]; ran != nil && ran.Image != "" && a.CreateIndex > newest && u.Image() == image {
+			digest, newest = ran.Image, a.CreateIndex
+		}
+	}
+	return digest
+}
+
+// pin writes a digest into a database's job. A tag may move to another C library, which sorts text differently than the indexes.
+// A registry's digest covers all architectures. That of a loaded or built image is for one, so the job is tied to it.
+func (d *draft) pin(u apps.Unit, digest string) {
+	if digest == "" || d.snap.FeatureLevel() < feature.Operations {
+		return
+	}
+	name, _, _ := strings.Cut(u.Image(), "@")
+	u.Task.Config["image"] = name + "@" + digest
+	const arch = "${attr.cpu.arch}"
+	u.Task.Constraints = slices.DeleteFunc(u.Task.Constraints, func(c *model.Constraint) bool { return c.LTarget == arch })
+	if img := d.snap.Image(digest); img != nil {
+		if i := slices.IndexFunc(img.Names, func(n images.Name) bool { return n.Arch != "" }); i >= 0 {
+			u.Task.Constraints = append(u.Task.Constraints, &model.Constraint{LTarget: arch, Operand: "=", RTarget: img.Names[i].Arch})
+		}
+	}
+}
+
+// pinImage pins the image that a database's tag names now, and fails if that cannot be pulled. With fresh, the nodes' copies do not
+// count. It does not wait for a slow pull: the job then gets the digest that it has run at its next restart.
+func (d *draft) pinImage(ctx context.Context, u apps.Unit, fresh bool) error {
+	const patience = 40 * time.Second
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	ask := &msg.ImageInspectRequest{WriteOptions: msg.WriteOptions{Namespace: d.namespace}, Ref: u.Image(), Pull: true, Fresh: fresh}
+	out, err := msg.ImageInspect.Call(ctx, d.Caller, ask)
+	switch {
+	case err != nil && time.Since(began) < patience:
+		return invalid("%s cannot be pulled: %v", u.Image(), err)
+	case err == nil && len(out.Images) > 0:
+		d.pin(u, out.Images[0].Digest)
+	}
+	return nil
+}
+
+// settleDatabase completes a change of a database's settings, which restarts it anyway. It does nothing for another job.
+func (d *draft) settleDatabase(ctx context.Context, u apps.Unit, c *apps.Change) error {
+	e, known := engines[u.Job.Meta[apps.MetaDatabase]]
+	if !known {
+		return nil
+	}
+	d.renew(e, u.Job)
+	if c.Image != "" || slices.Contains(c.Unset, apps.KindImage) {
+		return d.pinImage(ctx, u, !isPinned(u.Image()))
+	}
+	if !isPinned(u.Image()) {
+		d.pin(u, lastDigest(d.snap, d.snap.Job(d.namespace, u.Job.ID), u.Image()))
+	}
+	return nil
+}
