@@ -12,7 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model/trash"
 )
 
-// Trash is the API for deleted jobs, variables, namespaces and Kubernetes objects.
+// Trash is the API for deleted jobs, variables, volumes, namespaces and Kubernetes objects.
 type Trash struct{ c *Client }
 
 // Trash returns the API for the trash.

@@ -52,9 +52,23 @@ func (v Volumes) put(ctx context.Context, path string, volume *model.HostVolume)
 	return put[VolumeResult](ctx, v.c, path, nil, map[string]any{"Volume": volume})
 }
 
-// Delete removes a volume, and also its data if Steppe created it. If force is true, it removes the record even if
-// the volume's node is down.
+// Delete moves a volume to the trash. It erases one that the trash cannot keep, such as a plugin's, and only forgets a registered
+// one. With force, it does so even if the volume's node is down.
 func (v Volumes) Delete(ctx context.Context, namespace, id string, force bool) error {
-	_, err := v.c.Delete(ctx, "/v1/volume/host/"+esc(id), &Query{Namespace: namespace, Params: map[string]string{"force": strconv.FormatBool(force)}}, nil)
+	return v.delete(ctx, &Query{Namespace: namespace}, id, force)
+}
+
+// Trash is like Delete, but fails with CodeConflict rather than erase any data.
+func (v Volumes) Trash(ctx context.Context, namespace, id string, force bool) error {
+	return v.delete(ctx, with(&Query{Namespace: namespace}, "trash", "true"), id, force)
+}
+
+// Erase is like Delete, but removes the data at once. Earlier volumes of that name stay in the trash.
+func (v Volumes) Erase(ctx context.Context, namespace, id string, force bool) error {
+	return v.delete(ctx, Forever(&Query{Namespace: namespace}), id, force)
+}
+
+func (v Volumes) delete(ctx context.Context, q *Query, id string, force bool) error {
+	_, err := v.c.Delete(ctx, "/v1/volume/host/"+esc(id), with(q, "force", strconv.FormatBool(force)), nil)
 	return err
 }

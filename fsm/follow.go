@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/steppe-project/steppe/fsm/state"
@@ -169,7 +170,8 @@ func brings(r *backup.Restore, p backup.Point) bool {
 	return same && slices.Contains([]string{backup.Waiting, backup.Running, backup.Restored}, r.Phase)
 }
 
-// trashDeletedVolumes has the standby's nodes remove their copies of the volumes that the original has deleted.
+// trashDeletedVolumes has the standby's nodes remove their copies of the volumes that the original has deleted, once
+// these have left its trash.
 func (r *rewinder) trashDeletedVolumes() {
 	for v := range r.Live.TrashedVolumes() {
 		if r.Node(v.Volume.NodeID) != nil {
@@ -179,7 +181,9 @@ func (r *rewinder) trashDeletedVolumes() {
 	for row := range r.Live.BackupVolumes() {
 		v, copied := r.Live.Volume(row.ID), row.Restore != nil && row.Restore.Source == row.ID
 		if copied && v != nil && v.Managed() && r.Volume(v.ID) == nil && r.Node(v.NodeID) != nil {
-			r.Put(&trash.Volume{Volume: *v})
+			next := *cmp.Or(r.saved.TrashedVolume(v.ID), &trash.Volume{})
+			next.Volume = *v
+			r.Put(&next)
 		}
 	}
 }

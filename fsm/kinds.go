@@ -223,4 +223,6 @@ var kinds = map[Kind]kind{
 
 	390: {new(BeginOperation), nil, feature.Operations, Tracks},
 	391: {new(UpdateOperation), nil, feature.Operations, Frees}, // a full disk must not leave one half done
+
+	400: {new(TrashVolume), nil, feature.Operations, Frees},
 }

@@ -163,11 +163,11 @@ func (r *rewinder) keepAccounts() {
 	}
 }
 
-// keepTrashedVolumes keeps the volumes of deleted namespaces, and returns them to the namespaces that the restore brings back.
+// keepTrashedVolumes keeps the volumes in the trash, and returns those of namespaces to the namespaces that the restore brings back.
 func (r *rewinder) keepTrashedVolumes() {
 	r.carry(state.TableTrashedVolumes)
 	for v := range r.Live.TrashedVolumes() { // likewise the claims that it brings back
-		if r.past && v.Of.Namespace != "" && r.saved.Volume(v.Volume.ID) != nil && r.Live.Trashed(v.Of) != nil {
+		if r.past && v.Of.Namespace != "" && v.Of.Kind != trash.HostVolume && r.saved.Volume(v.Volume.ID) != nil && r.Live.Trashed(v.Of) != nil {
 			r.reviveVolumes(v.Of)
 		}
 	}

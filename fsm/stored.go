@@ -7,13 +7,18 @@ import (
 )
 
 // StoredUnder returns how much the namespaces of a quota store. It includes the volumes that their jobs will create on first
-// use, so that an admitted job is not blocked by the quota later.
+// use, so that an admitted job is not blocked by the quota later, and the disk space of the volumes in their trash.
 func StoredUnder(s *state.Snapshot, quota string) (sum tenancy.Stored) {
 	for ns := range s.Namespaces(state.Range{}) {
 		if ns.Quota != quota {
 			continue
 		}
 		sum.Add(s.Stored(ns.Name), 1)
+		for v := range s.VolumesInTrash(ns.Name) {
+			disk := tenancy.StoredVolume(0, v.Volume.SizeMB, false)
+			disk.Volumes, disk.TrashMB = 0, disk.VolumeMB
+			sum.Add(disk, 1)
+		}
 		planned := map[string]*model.VolumeRequest{}
 		for job := range s.JobsIn(ns.Name) {
 			if !job.Stop && job.Status != model.JobStatusDead {

@@ -1,14 +1,17 @@
 package fsm
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/claims"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
-	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/trash"
 )
 
@@ -94,11 +97,32 @@ func (x *tx) makeRoom(namespace string, added []*trash.Item) error {
 	}
 	if total > trash.MaxBytes {
 		candidates := slices.Collect(seq.Filter(x.Trash(namespace), func(item *trash.Item) bool { return !stays[item] && !x.holdsVolumes(item) }))
-		for _, item := range trash.Displaced(candidates, total-trash.MaxBytes) {
+		displaced := trash.Displaced(candidates, total-trash.MaxBytes)
+		for _, item := range displaced {
 			x.erase(item)
 		}
+		x.reportDisplaced(namespace, seq.Select(displaced, func(item *trash.Item) bool { return !item.Collected }))
 	}
 	return nil
+}
+
+// reportDisplaced raises an alert about items that were erased before their time, unless one fires for the namespace already.
+// The leader's rules could not tell such an item from one that a user has erased. They end the alert.
+func (x *tx) reportDisplaced(namespace string, items []*trash.Item) {
+	key := alert.TrashFull + "/" + namespace
+	if len(items) == 0 || x.FeatureLevel() < feature.Operations || seq.Any(x.AlertsAbout(key), (*alert.Alert).Fires) {
+		return
+	}
+	subject, next := "the trash of the cluster", "steppe undo"
+	if namespace != "" {
+		subject, next = "the trash of namespace "+namespace, "steppe undo -namespace "+namespace
+	}
+	names := seq.Abridge(seq.Map(items, func(item *trash.Item) string { return item.Label() }), 5)
+	cause := fmt.Sprintf("it holds only %d MiB, and erases items before their time, beginning with %s", trash.MaxBytes>>20, strings.Join(names, ", "))
+	x.Put(&alert.Alert{
+		ID: claims.DerivedID(fmt.Sprint(x.index), key), Key: key, Kind: alert.TrashFull, Severity: alert.Warning, Namespace: namespace,
+		Subject: subject, Cause: alert.Line(cause, alert.MaxText), Next: next, StartedAt: x.time, CreateIndex: x.index, ModifyIndex: x.index,
+	})
 }
 
 // EraseTrash removes items from the trash for good. Those that are gone already are ignored. No value.
@@ -156,6 +180,8 @@ func CheckUndelete(snap *state.Snapshot, item *trash.Item) error {
 		item.Kind == trash.Variable && snap.Variable(item.Namespace, item.Name) != nil,
 		item.Kind == trash.Namespace && snap.Namespace(item.Name) != nil:
 		return model.Errorf(model.CodeConflict, "a %s %s", item.Label(), advice)
+	case item.Kind == trash.HostVolume:
+		return checkVolumeReturns(snap, item)
 	case item.ObjectKey != nil && (snap.Object(*item.ObjectKey) != nil || snap.Variable(item.Namespace, item.ObjectKey.VariablePath()) != nil):
 		return model.Errorf(model.CodeConflict, "the %s %q %s", item.ObjectKey.Kind, item.ObjectKey.Name, advice)
 	}
@@ -211,6 +237,8 @@ func (c *Undelete) restoreContent(x *tx) error {
 			x.Put(item.Tenant)
 			x.reviveNamespace(item)
 		}
+	case item.Kind == trash.HostVolume:
+		x.reviveVolumes(item.Ref)
 	case x.holdsVolumes(item):
 		x.reviveVolumes(item.Ref)
 		if x.holdsVolumes(item) {
@@ -253,61 +281,4 @@ func (c *Undelete) restoreJob(x *tx) error {
 		})
 	}
 	return nil
-}
-
-// discardVolumes moves the host volumes of a namespace to the trash, if the namespace is being deleted through the Kubernetes API.
-func (x *tx) discardVolumes(namespace string) error {
-	o := x.Object(kube.Key{Kind: "Namespace", Name: namespace})
-	if o == nil || o.DeleteTime == 0 || x.FeatureLevel() < feature.Operators {
-		return nil
-	}
-	return x.trashVolumes(slices.Collect(x.Volumes(state.Range{Namespace: namespace})), trash.Ref{Kind: trash.Namespace, Name: namespace, Index: x.index})
-}
-
-// discardClaim moves the volume of a StatefulSet's claim to the trash. The claim has no row, so its item has only a name.
-func (x *tx) discardClaim(ref kube.Ref) error {
-	if ref.Volume == "" {
-		return nil
-	}
-	volumes := x.VolumesNamed(ref.Key.Namespace, ref.Volume)
-	for _, v := range volumes {
-		for a := range x.Claimants(v) {
-			return x.volumeInUse(v.Name, a)
-		}
-	}
-	item := state.ObjectItem(&kube.Object{Key: kube.Key{Namespace: ref.Key.Namespace, Kind: "PersistentVolumeClaim", Name: ref.Key.Name}})
-	item.Object = nil
-	x.discard(item)
-	return x.trashVolumes(volumes, item.Ref)
-}
-
-func (x *tx) trashVolumes(volumes []*model.HostVolume, of trash.Ref) error {
-	for _, v := range volumes {
-		copies, n := x.VolumeCopies(v.ID), x.Node(v.NodeID)
-		if v.Closed != "" || copies.Move.Active() || copies.Standby != nil && (n == nil || !serves(n)) {
-			return model.Errorf(model.CodeConflict,
-				"volume %q is being moved or restored, or its standby may be the last copy: see steppe volume status", v.Name)
-		}
-		x.Delete(v)
-		x.abandonCopies(v.ID)
-		x.Put(&trash.Volume{Volume: *v, Of: of})
-	}
-	return nil
-}
-
-// holdsVolumes reports whether data would be lost with an item. Other deletions do not displace such an item.
-func (x *tx) holdsVolumes(item *trash.Item) bool {
-	return (item.Tenant != nil || item.ObjectKey != nil && item.Object == nil) &&
-		seq.Any(x.TrashedVolumes(), func(v *trash.Volume) bool { return v.Of == item.Ref })
-}
-
-// reviveVolumes brings back the volumes that were deleted with a namespace, unless a later namespace of that name has such a volume.
-func (x *tx) reviveVolumes(namespace trash.Ref) {
-	free := func(v *trash.Volume) bool {
-		return v.Of == namespace && x.Volume(v.Volume.ID) == nil && len(x.VolumesNamed(v.Volume.Namespace, v.Volume.Name)) == 0
-	}
-	for _, v := range slices.Collect(seq.Filter(x.TrashedVolumes(), free)) {
-		x.Delete(v)
-		x.putVolume(v.Volume)
-	}
 }

@@ -101,3 +101,67 @@ func TestTooLargeForTheTrashIsRefused(t *testing.T) {
 		t.Errorf("%d items in the trash, want 0", got)
 	}
 }
+
+func volumeOn(id, node string) fsm.Body {
+	return &fsm.PutVolume{Volume: model.HostVolume{ID: id, Namespace: "default", Name: "data", NodeID: node, SizeMB: 100, State: model.VolumeReady}}
+}
+
+func undoVolume(m *machine, id string) fsm.Body {
+	return &fsm.Undelete{Item: *m.snap().Trashed(m.snap().TrashedVolume(id).Of)}
+}
+
+func TestDeletedVolumeReturnsUnlessItHasASuccessor(t *testing.T) {
+	m := newMachine(t)
+	m.must(&fsm.FeatureLevel{Level: feature.Operations}, volumeOn("a", "node1"), volumeOn("b", "node2"))
+	m.must(&fsm.TrashVolume{ID: "a"})
+	m.must(&fsm.TrashVolume{ID: "b"})
+	m.must(volumeOn("new", "node3"))
+	m.fails(model.CodeConflict, undoVolume(m, "a"))
+	m.must(&fsm.TrashVolume{ID: "new"})
+	m.must(undoVolume(m, "a"))
+	m.must(undoVolume(m, "b"))
+	m.fails(model.CodeConflict, undoVolume(m, "new"))
+	if got := seq.Map(m.snap().VolumesNamed("default", "data"), func(v *model.HostVolume) string { return v.ID }); !slices.Equal(got, []string{"a", "b"}) {
+		t.Errorf("volumes = %q, want a and b", got)
+	}
+}
+
+func TestTrashedVolumeCountsForTheQuotaAndOutlastsARestore(t *testing.T) {
+	m := newMachine(t)
+	m.found("ours")
+	m.must(&fsm.FeatureLevel{Level: feature.Operations}, volumeOn("a", "node1"))
+	saved := m.restored()
+	m.must(&fsm.TrashVolume{ID: "a"})
+	if got := fsm.StoredUnder(m.snap(), ""); got.VolumeMB != 100 || got.Volumes != 0 {
+		t.Errorf("stored = %+v, want 100 MB and no volume", got)
+	}
+	restored, err := m.rewound(saved)
+	if err != nil {
+		t.Fatal(err)
+	}
+	item := m.snap().TrashedVolume("a").Of
+	if restored.Volume("a") != nil || fsm.CheckUndelete(restored, restored.Trashed(item)) != nil {
+		t.Error("after a restore, the volume is not in the trash")
+	}
+	m.must(&fsm.EraseTrash{Items: []trash.Ref{item}})
+	if got := fsm.StoredUnder(m.snap(), "").VolumeMB; got != 0 {
+		t.Errorf("%d MB count after the erasure, want 0", got)
+	}
+}
+
+func TestFullTrashKeepsVolumesAndRaisesAnAlert(t *testing.T) {
+	m := newMachine(t)
+	m.must(&fsm.FeatureLevel{Level: feature.Operations}, volumeOn("a", "node1"), &fsm.TrashVolume{ID: "a"})
+	for i := range 4 {
+		path := fmt.Sprint("big", i)
+		m.must(&fsm.PutVariable{Namespace: "default", Path: path, Data: make([]byte, 6<<20)})
+		m.must(&fsm.DeleteVariable{Namespace: "default", Path: path})
+		if got, want := m.snap().Count(state.TableAlerts), i/2; got != want {
+			t.Errorf("%d alerts after %d deletions, want %d", got, i+1, want)
+		}
+	}
+	if a := slices.Collect(m.snap().Alerts())[0]; a.Namespace != "default" || !strings.Contains(a.Cause, `variable "big0"`) {
+		t.Errorf("the alert does not name what was erased: %+v", a)
+	}
+	m.must(undoVolume(m, "a"))
+}

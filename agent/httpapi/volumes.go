@@ -81,8 +81,14 @@ func (s *Server) deleteVolume(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.VolumeDelete.Call(q.r.Context(), q.servers(),
-		&msg.VolumeDeleteRequest{WriteOptions: q.writeOptions(), ID: q.r.PathValue("id"), Force: force})
+	r := &msg.VolumeDeleteRequest{WriteOptions: q.writeOptions(), ID: q.r.PathValue("id"), Force: force}
+	if r.Forever, err = q.flag("forever"); err != nil {
+		return nil, err
+	}
+	if r.Trash, err = q.flag("trash"); err != nil {
+		return nil, err
+	}
+	out, err := msg.VolumeDelete.Call(q.r.Context(), q.servers(), r)
 	if err != nil {
 		return nil, err
 	}

@@ -22,6 +22,15 @@ func (o *IO) Confirm(ctx context.Context) error {
 	return nil
 }
 
+// ConfirmErasure says what is about to be lost. At a terminal it also asks, unless yes is set.
+func (o *IO) ConfirmErasure(ctx context.Context, yes bool, effect string) error {
+	o.Say("%s", effect)
+	if yes || Terminal(o.In) == nil {
+		return nil
+	}
+	return o.Confirm(ctx)
+}
+
 // AskSecret reads a line from a terminal without showing it. Ctrl-C ends that, and restores the echo.
 func (o *IO) AskSecret(ctx context.Context, tty *os.File, prompt string) (string, error) {
 	before, err := term.GetState(int(tty.Fd()))

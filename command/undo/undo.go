@@ -20,11 +20,11 @@ import (
 // Command is "undo".
 var Command = &base.Command{
 	Name: "undo", Synopsis: "List what was deleted, or bring it back", Args: "[KIND NAME]", MaxArgs: 2,
-	Long: `Deleted jobs, variables, namespaces and Kubernetes objects stay in the trash for seven days. Without arguments, the command lists it.
-KIND is job, var, namespace, or a Kubernetes kind such as deployment or secret. The item comes back with its versions, unless its name is taken.
-A job that was running starts again, and is followed like job run. The data of deleted volumes is not in the trash.
+	Long: `Deleted jobs, variables, volumes, namespaces and Kubernetes objects stay in the trash for seven days. Without arguments, the command lists it.
+KIND is job, var, volume, namespace, or a Kubernetes kind such as deployment or secret. The item comes back with its versions, unless its name is taken.
+A job that was running starts again, and is followed like job run. A volume comes back with its data.
 With -from, the item is taken out of a snapshot or a backup, and nothing else changes. That needs a management token.`,
-	Example: "steppe undo\nsteppe undo job web\nsteppe undo var db/main\nsteppe undo job web -from s3://backups/prod -at " +
+	Example: "steppe undo\nsteppe undo job web\nsteppe undo volume pgdata\nsteppe undo job web -from s3://backups/prod -at " +
 		"2026-12-26\nsteppe undo -erase var db/main",
 	New: func() base.Runner { return &undo{} },
 }
@@ -37,6 +37,7 @@ type undo struct {
 	from, key     string
 	index         uint64
 	erase, detach bool
+	yes           bool
 }
 
 func (u *undo) Flags(fs *flag.FlagSet) {
@@ -44,6 +45,7 @@ func (u *undo) Flags(fs *flag.FlagSet) {
 	u.data.DataFlags(fs)
 	fs.Uint64Var(&u.index, "index", 0, "The `index` in the list, if the name was deleted several times. Default: the newest, and for -erase all.")
 	fs.BoolVar(&u.erase, "erase", false, "Erase the item from the trash for good, instead of bringing it back.")
+	fs.BoolVar(&u.yes, "yes", false, "Do not ask before -erase erases a volume's data.")
 	fs.BoolVar(&u.detach, "detach", false, "Do not wait for a job to start.")
 	fs.StringVar(&u.from, "from", "", "Take the item from this `source` instead of the trash: a snapshot's file, or the address of backups.")
 	fs.StringVar(&u.key, "key", "", "For a variable in another cluster's snapshot, the `file` that var key export wrote there.")
@@ -104,11 +106,7 @@ func (u *undo) Run(ctx context.Context, o *base.IO, args []string) error {
 		ref.Name = strings.Trim(ref.Name, "/")
 	}
 	if u.erase {
-		if err := o.Client.Trash().Erase(ctx, ref); err != nil {
-			return err
-		}
-		o.Say("Erased %s from the trash", ref.Label())
-		return nil
+		return u.eraseItem(ctx, o, ref)
 	}
 	out, err := u.bringBack(ctx, o, ref)
 	if err != nil {
@@ -129,6 +127,23 @@ func (u *undo) Run(ctx context.Context, o *base.IO, args []string) error {
 		return nil
 	}
 	return follow.Job(ctx, o, out.Entry.Name, out.Entry.Namespace, out.EvalID, u.data.Verbose)
+}
+
+func (u *undo) eraseItem(ctx context.Context, o *base.IO, ref trash.Ref) error {
+	if ref.Kind == trash.HostVolume {
+		effect := "This erases the data of every deleted " + ref.Label() + " for good."
+		if ref.Index != 0 {
+			effect = "This erases the data of that " + ref.Label() + " for good."
+		}
+		if err := o.ConfirmErasure(ctx, u.yes, effect); err != nil {
+			return err
+		}
+	}
+	if err := o.Client.Trash().Erase(ctx, ref); err != nil {
+		return err
+	}
+	o.Say("Erased %s from the trash", ref.Label())
+	return nil
 }
 
 func (u *undo) bringBack(ctx context.Context, o *base.IO, ref trash.Ref) (*trash.Restored, error) {
@@ -183,6 +198,8 @@ func (u *undo) list(ctx context.Context, o *base.IO) error {
 		note := "-"
 		if e.Collected {
 			note = "finished"
+		} else if e.NodeName != "" {
+			note = "on node " + e.NodeName
 		} else if e.ObjectKey != nil && e.Kind != trash.KindOf(*e.ObjectKey) {
 			note = e.ObjectKey.Kind + " " + e.ObjectKey.Name
 		}

@@ -245,6 +245,11 @@ func (r *remove) removeCSI(ctx context.Context, o *base.IO, v *model.CSIVolumeSt
 	if err != nil {
 		return err
 	}
+	if !isNFS(v) {
+		if err := o.ConfirmErasure(ctx, r.yes, pluginErases(v.PluginID, v.ID)); err != nil {
+			return err
+		}
+	}
 	if err := o.Client.CSI().Delete(ctx, v.Namespace, v.ID, secrets); err != nil {
 		return err
 	}

@@ -117,7 +117,7 @@ func (im *importer) create(ctx context.Context, o *base.IO, name string) (*model
 func undoCreate(ctx context.Context, o *base.IO, v *model.HostVolume) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 	defer cancel()
-	if err := o.Client.Volumes().Delete(ctx, v.Namespace, v.ID, false); err != nil {
+	if err := o.Client.Volumes().Erase(ctx, v.Namespace, v.ID, false); err != nil {
 		o.Say("Warning: the new volume %s stays, and is empty: %v", base.Clean(v.Name), err)
 	}
 }

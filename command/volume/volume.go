@@ -53,16 +53,6 @@ var Status = &base.Command{
 	New:     func() base.Runner { return &status{} },
 }
 
-// Delete is "volume delete".
-var Delete = &base.Command{
-	Name: "volume delete", Synopsis: "Delete a volume and its data", Args: "VOLUME", MinArgs: 1, MaxArgs: 1,
-	Long: "Give a host volume's name or at least 8 characters of its id, or the whole id of a CSI or NFS volume. " +
-		"This is refused while an allocation uses the volume. The data of an NFS volume, or of a registered or static host volume, is not deleted. " +
-		"A CSI plugin deletes the data of its volume, even of one that was registered: to keep it, use steppe volume deregister.",
-	Example: "steppe volume delete pgdata",
-	New:     func() base.Runner { return &remove{} },
-}
-
 // Init is "volume init".
 var Init = &base.Command{
 	Name: "volume init", Synopsis: "Write an example volume file", Args: "[FILE]", MaxArgs: 1, Offline: true,
@@ -323,40 +313,5 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 		claims = append(claims, []string{base.ShortID(a.ID, s.data.Verbose), a.Name, a.DesiredStatus, a.ClientStatus})
 	}
 	o.Section("Allocations", []string{"ID", "Name", "Desired", "Status"}, claims)
-	return nil
-}
-
-type remove struct {
-	kind    string
-	force   bool
-	secrets pairs
-}
-
-func (r *remove) Flags(fs *flag.FlagSet) {
-	typeFlag(fs, &r.kind, "Needed only if volumes of both types have the name.")
-	fs.BoolVar(&r.force, "force", false, "Forget a host volume even if its node cannot remove the data.")
-	r.secrets.secretFlag(fs)
-}
-
-func (r *remove) Run(ctx context.Context, o *base.IO, args []string) error {
-	found, err := find(ctx, o, r.kind, args[0], true) // match exactly: a name such as "db" must not match a prefix of another volume's id
-	if err != nil {
-		return err
-	}
-	if len(found.csi) > 0 {
-		return r.removeCSI(ctx, o, found.csi[0])
-	}
-	v := found.host[0]
-	if len(r.secrets.given) > 0 {
-		return model.Errorf(model.CodeInvalid, "-secret is for CSI volumes, and %s is a host volume", base.Clean(v.Name))
-	}
-	if err := o.Client.Volumes().Delete(ctx, v.Namespace, v.ID, r.force); err != nil {
-		return err
-	}
-	if v.PluginID == "" || r.force && v.State != model.VolumeReady {
-		o.Say("Volume %s is forgotten. %s on node %s was not deleted", base.Clean(v.Name), base.Clean(v.HostPath), base.Clean(v.NodeName))
-	} else {
-		o.Say("Volume %s is deleted", v.Name)
-	}
 	return nil
 }

@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 	"iter"
+	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/internal/seq"
@@ -21,13 +22,30 @@ var trashSchema = declare(schema[trash.Item]{
 	indexes: []index[trash.Item]{{order: func(a, b *trash.Item) int { return a.Compare(b.Ref) }}},
 })
 
-// TableTrashedVolumes holds the host volumes of deleted namespaces.
+// TableTrashedVolumes holds the deleted host volumes whose data has not been removed yet.
 const TableTrashedVolumes Table = "trashed_volumes"
 
 var trashedVolumeSchema = declare(keyed(TableTrashedVolumes, 84, func(v *trash.Volume) string { return v.Volume.ID }))
 
-// TrashedVolumes yields the host volumes of deleted namespaces.
+// TrashedVolumes yields the deleted host volumes whose data has not been removed yet.
 func (s *Snapshot) TrashedVolumes() iter.Seq[*trash.Volume] { return trashedVolumeSchema.all(s) }
+
+// TrashedVolume returns one of those, or nil.
+func (s *Snapshot) TrashedVolume(id string) *trash.Volume {
+	return trashedVolumeSchema.tree(s, byKey).Get(func(v *trash.Volume) int { return strings.Compare(v.Volume.ID, id) })
+}
+
+// VolumesOfItem returns the volumes that were deleted with an item.
+func (s *Snapshot) VolumesOfItem(item trash.Ref) []*trash.Volume {
+	return slices.Collect(seq.Filter(s.TrashedVolumes(), func(v *trash.Volume) bool { return v.Of == item }))
+}
+
+// VolumesInTrash yields the deleted volumes that an undo can bring back to a namespace.
+func (s *Snapshot) VolumesInTrash(namespace string) iter.Seq[*trash.Volume] {
+	return seq.Filter(s.TrashedVolumes(), func(v *trash.Volume) bool {
+		return v.Of.Namespace == namespace && s.Trashed(v.Of) != nil && !s.Predates(namespace, v.Of.Index)
+	})
+}
 
 // Trashed returns the item with exactly this reference, or nil.
 func (s *Snapshot) Trashed(ref trash.Ref) *trash.Item {
@@ -127,6 +145,11 @@ func (s *Snapshot) NamespaceItem(n *tenancy.Namespace) *trash.Item {
 	}
 	item := &trash.Item{Tenant: n, Object: s.Object(kube.Key{Kind: "Namespace", Name: n.Name})}
 	return describe(item, trash.Ref{Kind: trash.Namespace, Name: n.Name}, 1)
+}
+
+// VolumeItem returns the trash item of a host volume.
+func VolumeItem(v *model.HostVolume) *trash.Item {
+	return describe(&trash.Item{Entry: trash.Entry{NodeName: v.NodeName}}, trash.Ref{Namespace: v.Namespace, Kind: trash.HostVolume, Name: v.Name}, 1)
 }
 
 // ObjectItem returns a trash item that holds only a Kubernetes object. It returns nil for a nil object and for an Event.

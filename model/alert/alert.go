@@ -53,6 +53,7 @@ const (
 	DNSFailing       = "dns_failing"
 	FloatingDown     = "floating_address_down"
 	CopiesStale      = "copies_stale"
+	TrashFull        = "trash_full"
 )
 
 // Kinds lists the kinds of alert.
@@ -60,7 +61,7 @@ var Kinds = []string{
 	OutOfMemory, CrashLoop, Unplaced, DeploymentFailed, RunFailed, NoInstances, NodeDown, ServerDown, DiskFull, TunnelDown, ClockWrong, CertificateEnds,
 	BackupFailed, BackupOverdue, BackupUnverified, StandbyBehind, StandbyPromoted,
 	InstanceDown, RouteErrors, NoCertificate, RenewalFailed, LogsStuck, LogsLost, CommitFailed, RepositoryDown, HostDown, DNSFailing, FloatingDown,
-	CopiesStale,
+	CopiesStale, TrashFull,
 }
 
 // A node has the attribute AttrLogsStuck while its log destination is not accepting some logs, and AttrLogsLost for a few

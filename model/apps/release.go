@@ -46,8 +46,6 @@ type Release struct {
 	Migrated int64 `msg:",omitempty" json:",omitempty"`
 	// NoBackup is set if its author chose to run the release commands without a backup.
 	NoBackup bool `msg:",omitempty" json:",omitempty"`
-	// BackupDue has the IDs of the volumes that are yet to be backed up now that it is live, so that a backup has the migrated data.
-	BackupDue []string `msg:",omitempty" json:",omitempty"`
 }
 
 // Part is one job of a release.

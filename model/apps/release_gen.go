@@ -136,8 +136,8 @@ func (z *Part) Msgsize() (s int) {
 func (z *Release) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(19)
-	var zb0001Mask uint32 /* 19 bits */
+	zb0001Len := uint32(18)
+	var zb0001Mask uint32 /* 18 bits */
 	_ = zb0001Mask
 	if z.Parts == nil {
 		zb0001Len--
@@ -158,10 +158,6 @@ func (z *Release) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.NoBackup == false {
 		zb0001Len--
 		zb0001Mask |= 0x20000
-	}
-	if z.BackupDue == nil {
-		zb0001Len--
-		zb0001Mask |= 0x40000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -241,14 +237,6 @@ func (z *Release) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "NoBackup"
 			o = append(o, 0xa8, 0x4e, 0x6f, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70)
 			o = msgp.AppendBool(o, z.NoBackup)
-		}
-		if (zb0001Mask & 0x40000) == 0 { // if not omitted
-			// string "BackupDue"
-			o = append(o, 0xa9, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70, 0x44, 0x75, 0x65)
-			o = msgp.AppendArrayHeader(o, uint32(len(z.BackupDue)))
-			for za0003 := range z.BackupDue {
-				o = msgp.AppendString(o, z.BackupDue[za0003])
-			}
 		}
 	}
 	return
@@ -410,25 +398,6 @@ func (z *Release) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "NoBackup")
 				return
 			}
-		case "BackupDue":
-			var zb0005 uint32
-			zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "BackupDue")
-				return
-			}
-			if cap(z.BackupDue) >= int(zb0005) {
-				z.BackupDue = (z.BackupDue)[:zb0005]
-			} else {
-				z.BackupDue = make([]string, zb0005)
-			}
-			for za0003 := range z.BackupDue {
-				z.BackupDue[za0003], bts, err = msgp.ReadStringBytes(bts)
-				if err != nil {
-					err = msgp.WrapError(err, "BackupDue", za0003)
-					return
-				}
-			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -451,10 +420,7 @@ func (z *Release) Msgsize() (s int) {
 	for za0002 := range z.Steps {
 		s += msgp.StringPrefixSize + len(z.Steps[za0002])
 	}
-	s += 8 + msgp.StringPrefixSize + len(z.Failure) + 12 + msgp.StringPrefixSize + len(z.FailedAlloc) + 11 + msgp.StringPrefixSize + len(z.FailedTask) + 9 + msgp.BoolSize + 8 + msgp.IntSize + 9 + msgp.IntSize + 9 + msgp.Int64Size + 9 + msgp.BoolSize + 10 + msgp.ArrayHeaderSize
-	for za0003 := range z.BackupDue {
-		s += msgp.StringPrefixSize + len(z.BackupDue[za0003])
-	}
+	s += 8 + msgp.StringPrefixSize + len(z.Failure) + 12 + msgp.StringPrefixSize + len(z.FailedAlloc) + 11 + msgp.StringPrefixSize + len(z.FailedTask) + 9 + msgp.BoolSize + 8 + msgp.IntSize + 9 + msgp.IntSize + 9 + msgp.Int64Size + 9 + msgp.BoolSize
 	return
 }
 

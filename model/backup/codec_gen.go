@@ -177,8 +177,8 @@ func (z *Activity) Msgsize() (s int) {
 func (z *Config) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(14)
-	var zb0001Mask uint16 /* 14 bits */
+	zb0001Len := uint32(15)
+	var zb0001Mask uint16 /* 15 bits */
 	_ = zb0001Mask
 	if z.Sealed == "" {
 		zb0001Len--
@@ -192,21 +192,25 @@ func (z *Config) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x10
 	}
-	if z.Displaced == false {
+	if z.Wanted == nil {
 		zb0001Len--
 		zb0001Mask |= 0x100
 	}
-	if z.Yielded == "" {
+	if z.Displaced == false {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.Unpruned == "" {
+	if z.Yielded == "" {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.Recovery == nil {
+	if z.Unpruned == "" {
 		zb0001Len--
 		zb0001Mask |= 0x800
+	}
+	if z.Recovery == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -260,21 +264,30 @@ func (z *Config) MarshalMsg(b []byte) (o []byte, err error) {
 		o = append(o, 0xa9, 0x4f, 0x76, 0x65, 0x72, 0x64, 0x75, 0x65, 0x41, 0x74)
 		o = msgp.AppendInt64(o, z.OverdueAt)
 		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "Wanted"
+			o = append(o, 0xa6, 0x57, 0x61, 0x6e, 0x74, 0x65, 0x64)
+			o = msgp.AppendMapHeader(o, uint32(len(z.Wanted)))
+			for za0001, za0002 := range z.Wanted {
+				o = msgp.AppendString(o, za0001)
+				o = msgp.AppendUint64(o, za0002)
+			}
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "Displaced"
 			o = append(o, 0xa9, 0x44, 0x69, 0x73, 0x70, 0x6c, 0x61, 0x63, 0x65, 0x64)
 			o = msgp.AppendBool(o, z.Displaced)
 		}
-		if (zb0001Mask & 0x200) == 0 { // if not omitted
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "Yielded"
 			o = append(o, 0xa7, 0x59, 0x69, 0x65, 0x6c, 0x64, 0x65, 0x64)
 			o = msgp.AppendString(o, z.Yielded)
 		}
-		if (zb0001Mask & 0x400) == 0 { // if not omitted
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "Unpruned"
 			o = append(o, 0xa8, 0x55, 0x6e, 0x70, 0x72, 0x75, 0x6e, 0x65, 0x64)
 			o = msgp.AppendString(o, z.Unpruned)
 		}
-		if (zb0001Mask & 0x800) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "Recovery"
 			o = append(o, 0xa8, 0x52, 0x65, 0x63, 0x6f, 0x76, 0x65, 0x72, 0x79)
 			if z.Recovery == nil {
@@ -363,6 +376,34 @@ func (z *Config) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "OverdueAt")
 				return
 			}
+		case "Wanted":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Wanted")
+				return
+			}
+			if z.Wanted == nil {
+				z.Wanted = make(map[string]uint64, zb0002)
+			} else if len(z.Wanted) > 0 {
+				clear(z.Wanted)
+			}
+			for zb0002 > 0 {
+				var za0002 uint64
+				zb0002--
+				var za0001 string
+				za0001, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Wanted")
+					return
+				}
+				za0002, bts, err = msgp.ReadUint64Bytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Wanted", za0001)
+					return
+				}
+				z.Wanted[za0001] = za0002
+			}
 		case "Displaced":
 			z.Displaced, bts, err = msgp.ReadBoolBytes(bts)
 			if err != nil {
@@ -424,7 +465,14 @@ func (z *Config) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Config) Msgsize() (s int) {
-	s = 1 + 12 + z.Destination.Msgsize() + 9 + z.Settings.Msgsize() + 7 + msgp.StringPrefixSize + len(z.Sealed) + 10 + msgp.StringPrefixSize + len(z.FreshKeys) + 8 + msgp.BoolSize + 7 + z.Saving.Msgsize() + 10 + z.Verifying.Msgsize() + 10 + msgp.Int64Size + 10 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.Yielded) + 9 + msgp.StringPrefixSize + len(z.Unpruned) + 9
+	s = 1 + 12 + z.Destination.Msgsize() + 9 + z.Settings.Msgsize() + 7 + msgp.StringPrefixSize + len(z.Sealed) + 10 + msgp.StringPrefixSize + len(z.FreshKeys) + 8 + msgp.BoolSize + 7 + z.Saving.Msgsize() + 10 + z.Verifying.Msgsize() + 10 + msgp.Int64Size + 7 + msgp.MapHeaderSize
+	if z.Wanted != nil {
+		for za0001, za0002 := range z.Wanted {
+			_ = za0002
+			s += msgp.StringPrefixSize + len(za0001) + msgp.Uint64Size
+		}
+	}
+	s += 10 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.Yielded) + 9 + msgp.StringPrefixSize + len(z.Unpruned) + 9
 	if z.Recovery == nil {
 		s += msgp.NilSize
 	} else {
@@ -1445,20 +1493,32 @@ func (z *Retention) Msgsize() (s int) {
 func (z *Run) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(10)
-	var zb0001Mask uint16 /* 10 bits */
+	zb0001Len := uint32(13)
+	var zb0001Mask uint16 /* 13 bits */
 	_ = zb0001Mask
-	if z.OtherCluster == "" {
+	if z.Partial == false {
+		zb0001Len--
+		zb0001Mask |= 0x20
+	}
+	if z.Older == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x40
+	}
+	if z.Oldest == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x80
 	}
+	if z.OtherCluster == "" {
+		zb0001Len--
+		zb0001Mask |= 0x400
+	}
 	if z.Unfinished == false {
 		zb0001Len--
-		zb0001Mask |= 0x100
+		zb0001Mask |= 0x800
 	}
 	if z.Damaged == false {
 		zb0001Len--
-		zb0001Mask |= 0x200
+		zb0001Mask |= 0x1000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1480,23 +1540,38 @@ func (z *Run) MarshalMsg(b []byte) (o []byte, err error) {
 		// string "Failed"
 		o = append(o, 0xa6, 0x46, 0x61, 0x69, 0x6c, 0x65, 0x64)
 		o = msgp.AppendInt(o, z.Failed)
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "Partial"
+			o = append(o, 0xa7, 0x50, 0x61, 0x72, 0x74, 0x69, 0x61, 0x6c)
+			o = msgp.AppendBool(o, z.Partial)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "Older"
+			o = append(o, 0xa5, 0x4f, 0x6c, 0x64, 0x65, 0x72)
+			o = msgp.AppendInt(o, z.Older)
+		}
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "Oldest"
+			o = append(o, 0xa6, 0x4f, 0x6c, 0x64, 0x65, 0x73, 0x74)
+			o = msgp.AppendInt64(o, z.Oldest)
+		}
 		// string "Size"
 		o = append(o, 0xa4, 0x53, 0x69, 0x7a, 0x65)
 		o = msgp.AppendInt64(o, z.Size)
 		// string "Stored"
 		o = append(o, 0xa6, 0x53, 0x74, 0x6f, 0x72, 0x65, 0x64)
 		o = msgp.AppendInt64(o, z.Stored)
-		if (zb0001Mask & 0x80) == 0 { // if not omitted
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "OtherCluster"
 			o = append(o, 0xac, 0x4f, 0x74, 0x68, 0x65, 0x72, 0x43, 0x6c, 0x75, 0x73, 0x74, 0x65, 0x72)
 			o = msgp.AppendString(o, z.OtherCluster)
 		}
-		if (zb0001Mask & 0x100) == 0 { // if not omitted
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "Unfinished"
 			o = append(o, 0xaa, 0x55, 0x6e, 0x66, 0x69, 0x6e, 0x69, 0x73, 0x68, 0x65, 0x64)
 			o = msgp.AppendBool(o, z.Unfinished)
 		}
-		if (zb0001Mask & 0x200) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "Damaged"
 			o = append(o, 0xa7, 0x44, 0x61, 0x6d, 0x61, 0x67, 0x65, 0x64)
 			o = msgp.AppendBool(o, z.Damaged)
@@ -1553,6 +1628,24 @@ func (z *Run) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Failed")
 				return
 			}
+		case "Partial":
+			z.Partial, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Partial")
+				return
+			}
+		case "Older":
+			z.Older, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Older")
+				return
+			}
+		case "Oldest":
+			z.Oldest, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Oldest")
+				return
+			}
 		case "Size":
 			z.Size, bts, err = msgp.ReadInt64Bytes(bts)
 			if err != nil {
@@ -1597,7 +1690,7 @@ func (z *Run) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Run) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 8 + msgp.Int64Size + 6 + msgp.Int64Size + 8 + msgp.IntSize + 7 + msgp.IntSize + 5 + msgp.Int64Size + 7 + msgp.Int64Size + 13 + msgp.StringPrefixSize + len(z.OtherCluster) + 11 + msgp.BoolSize + 8 + msgp.BoolSize
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 8 + msgp.Int64Size + 6 + msgp.Int64Size + 8 + msgp.IntSize + 7 + msgp.IntSize + 8 + msgp.BoolSize + 6 + msgp.IntSize + 7 + msgp.Int64Size + 5 + msgp.Int64Size + 7 + msgp.Int64Size + 13 + msgp.StringPrefixSize + len(z.OtherCluster) + 11 + msgp.BoolSize + 8 + msgp.BoolSize
 	return
 }
 

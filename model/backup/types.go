@@ -23,6 +23,8 @@ type Config struct {
 	Saving, Verifying Activity
 	// OverdueAt is when backups count as overdue, unless a run has saved everything by then.
 	OverdueAt int64
+	// Wanted has the IDs of the volumes that a release has migrated, each with the log index at which it asked for a new backup.
+	Wanted map[string]uint64 `msg:",omitempty" json:"-"`
 	// Displaced is set if the last run found that another cluster has taken over the destination.
 	Displaced bool `msg:",omitempty" json:",omitempty"`
 	// Yielded is the floating address that this cluster leaves to the one that has taken the destination over.
@@ -70,7 +72,7 @@ type Activity struct {
 	// Next is the time of the next scheduled run; 0 for none.
 	Next           int64
 	Started, Ended int64
-	// Succeeded is when a run last ended without any failure.
+	// Succeeded is when a run that dealt with everything last ended without any failure.
 	Succeeded int64
 	// Problem is why the whole run failed. Failed counts the individual volumes that failed.
 	Problem string `msg:",omitempty" json:",omitempty"`
@@ -115,6 +117,11 @@ type Run struct {
 	Started, Ended int64
 	// Volumes is the number of volumes in the run. Failed counts those that could not be saved, and so have only an earlier backup or none.
 	Volumes, Failed int
+	// Partial is set if the run saved only some volumes, for a release or after a failure. It has earlier backups of the others.
+	Partial bool `msg:",omitempty" json:",omitempty"`
+	// Older counts the volumes whose data is from before the run, and Oldest is the time of the oldest such data.
+	Older  int   `msg:",omitempty" json:",omitempty"`
+	Oldest int64 `msg:",omitempty" json:",omitempty"`
 	// Size is the total size of the volumes' files. Stored is how much the run added to the destination.
 	Size, Stored int64
 	// OtherCluster is the ID of the cluster that made the run, or empty if this cluster did.

@@ -1,6 +1,7 @@
 package tenancy
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/steppe-project/steppe/model"
@@ -13,6 +14,8 @@ type Stored struct {
 	Objects, Variables, Volumes int
 	// VolumeMB adds up the volumes' sizes. Unsized counts those that can grow without a limit.
 	VolumeMB, Unsized int
+	// TrashMB is the part of VolumeMB that volumes in the trash have.
+	TrashMB int
 }
 
 // Add adds o if by is 1, and subtracts it if by is -1.
@@ -23,6 +26,7 @@ func (s *Stored) Add(o Stored, by int) {
 	s.Volumes += by * o.Volumes
 	s.VolumeMB += by * o.VolumeMB
 	s.Unsized += by * o.Unsized
+	s.TrashMB += by * o.TrashMB
 }
 
 // MB returns Bytes in whole megabytes, rounded up.
@@ -66,8 +70,12 @@ func (q *Quota) CheckStored(region string, before, after Stored) error {
 		{"state", l.StateMB, after.MB(), after.Bytes > before.Bytes},
 	} {
 		if c.grows && over(int64(c.limit), int64(c.used)) {
-			return model.Errorf(model.CodeConflict, "quota %q allows %s = %d, and this would make it %d: delete what is not needed, or raise the quota",
-				q.Name, c.name, max(0, c.limit), c.used)
+			advice := "delete what is not needed"
+			if c.name == "volume_size" && after.TrashMB > 0 {
+				advice = fmt.Sprintf("free the %d MB of volumes in the trash with steppe undo -erase volume NAME", after.TrashMB)
+			}
+			return model.Errorf(model.CodeConflict, "quota %q allows %s = %d, and this would make it %d: %s, or raise the quota",
+				q.Name, c.name, max(0, c.limit), c.used, advice)
 		}
 	}
 	if l.VolumeSizeMB != 0 && after.Unsized > before.Unsized {

@@ -79,20 +79,24 @@ func (z *Attachment) Msgsize() (s int) {
 func (z *Entry) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(7)
-	var zb0001Mask uint8 /* 7 bits */
+	zb0001Len := uint32(8)
+	var zb0001Mask uint8 /* 8 bits */
 	_ = zb0001Mask
 	if z.ObjectKey == nil {
 		zb0001Len--
 		zb0001Mask |= 0x2
 	}
-	if z.Collected == false {
+	if z.NodeName == "" {
 		zb0001Len--
 		zb0001Mask |= 0x4
 	}
+	if z.Collected == false {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
 	if z.ExpireTime == 0 {
 		zb0001Len--
-		zb0001Mask |= 0x40
+		zb0001Mask |= 0x80
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -120,6 +124,11 @@ func (z *Entry) MarshalMsg(b []byte) (o []byte, err error) {
 			}
 		}
 		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "NodeName"
+			o = append(o, 0xa8, 0x4e, 0x6f, 0x64, 0x65, 0x4e, 0x61, 0x6d, 0x65)
+			o = msgp.AppendString(o, z.NodeName)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
 			// string "Collected"
 			o = append(o, 0xa9, 0x43, 0x6f, 0x6c, 0x6c, 0x65, 0x63, 0x74, 0x65, 0x64)
 			o = msgp.AppendBool(o, z.Collected)
@@ -133,7 +142,7 @@ func (z *Entry) MarshalMsg(b []byte) (o []byte, err error) {
 		// string "DeleteTime"
 		o = append(o, 0xaa, 0x44, 0x65, 0x6c, 0x65, 0x74, 0x65, 0x54, 0x69, 0x6d, 0x65)
 		o = msgp.AppendInt64(o, z.DeleteTime)
-		if (zb0001Mask & 0x40) == 0 { // if not omitted
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
 			// string "ExpireTime"
 			o = append(o, 0xaa, 0x45, 0x78, 0x70, 0x69, 0x72, 0x65, 0x54, 0x69, 0x6d, 0x65)
 			o = msgp.AppendInt64(o, z.ExpireTime)
@@ -182,6 +191,12 @@ func (z *Entry) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					err = msgp.WrapError(err, "ObjectKey")
 					return
 				}
+			}
+		case "NodeName":
+			z.NodeName, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodeName")
+				return
 			}
 		case "Collected":
 			z.Collected, bts, err = msgp.ReadBoolBytes(bts)
@@ -233,7 +248,7 @@ func (z *Entry) Msgsize() (s int) {
 	} else {
 		s += z.ObjectKey.Msgsize()
 	}
-	s += 10 + msgp.BoolSize + 9 + msgp.IntSize + 6 + msgp.IntSize + 11 + msgp.Int64Size + 11 + msgp.Int64Size
+	s += 9 + msgp.StringPrefixSize + len(z.NodeName) + 10 + msgp.BoolSize + 9 + msgp.IntSize + 6 + msgp.IntSize + 11 + msgp.Int64Size + 11 + msgp.Int64Size
 	return
 }
 
@@ -886,20 +901,41 @@ func (z *Ref) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Volume) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 2
-	// string "Volume"
-	o = append(o, 0x82, 0xa6, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65)
-	o, err = z.Volume.MarshalMsg(o)
-	if err != nil {
-		err = msgp.WrapError(err, "Volume")
-		return
+	// check for omitted fields
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
+	_ = zb0001Mask
+	if z.Siblings == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4
 	}
-	// string "Of"
-	o = append(o, 0xa2, 0x4f, 0x66)
-	o, err = z.Of.MarshalMsg(o)
-	if err != nil {
-		err = msgp.WrapError(err, "Of")
-		return
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Volume"
+		o = append(o, 0xa6, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65)
+		o, err = z.Volume.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Volume")
+			return
+		}
+		// string "Of"
+		o = append(o, 0xa2, 0x4f, 0x66)
+		o, err = z.Of.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Of")
+			return
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Siblings"
+			o = append(o, 0xa8, 0x53, 0x69, 0x62, 0x6c, 0x69, 0x6e, 0x67, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Siblings)))
+			for za0001 := range z.Siblings {
+				o = msgp.AppendString(o, z.Siblings[za0001])
+			}
+		}
 	}
 	return
 }
@@ -934,6 +970,25 @@ func (z *Volume) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Of")
 				return
 			}
+		case "Siblings":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Siblings")
+				return
+			}
+			if cap(z.Siblings) >= int(zb0002) {
+				z.Siblings = (z.Siblings)[:zb0002]
+			} else {
+				z.Siblings = make([]string, zb0002)
+			}
+			for za0001 := range z.Siblings {
+				z.Siblings[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Siblings", za0001)
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -948,6 +1003,9 @@ func (z *Volume) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Volume) Msgsize() (s int) {
-	s = 1 + 7 + z.Volume.Msgsize() + 3 + z.Of.Msgsize()
+	s = 1 + 7 + z.Volume.Msgsize() + 3 + z.Of.Msgsize() + 9 + msgp.ArrayHeaderSize
+	for za0001 := range z.Siblings {
+		s += msgp.StringPrefixSize + len(z.Siblings[za0001])
+	}
 	return
 }

@@ -1,4 +1,4 @@
-// Package trash describes deleted jobs, variables, namespaces and Kubernetes objects, which can be brought back.
+// Package trash describes deleted jobs, variables, volumes, namespaces and Kubernetes objects, which can be brought back.
 //
 // Contract and invariants:
 //
@@ -20,7 +20,7 @@ import (
 // Ref names something that was deleted.
 type Ref struct {
 	Namespace string
-	// Kind is Job, Variable, Namespace, or the kind of a Kubernetes object.
+	// Kind is Job, Variable, HostVolume, Namespace, or the kind of a Kubernetes object.
 	Kind string
 	Name string
 	// Index is the log index of the deletion, which distinguishes items with the same name. In a request, 0 means the newest.
@@ -32,6 +32,8 @@ type Entry struct {
 	Ref
 	// ObjectKey names the item's Kubernetes object, such as the Deployment of a job.
 	ObjectKey *kube.Key `msg:",omitempty" json:",omitempty"`
+	// NodeName is the node that has a volume's data.
+	NodeName string `msg:",omitempty" json:",omitempty"`
 	// Collected is set for a finished batch job that the garbage collector has removed.
 	Collected  bool `msg:",omitempty" json:",omitempty"`
 	Versions   int
@@ -73,9 +75,11 @@ type JobVersion struct {
 	Source *model.JobSubmission `msg:",omitempty"`
 }
 
-// Volume is a host volume of a namespace that is in the trash. The row outlasts that item, until the node has removed the data.
+// Volume is a deleted host volume, whose data is still on its node. The row outlasts its item, until the node has removed the data.
 type Volume struct {
 	Volume model.HostVolume
-	// Of is the namespace's item.
+	// Of is the item of the volume itself, of its claim or of its namespace.
 	Of Ref
+	// Siblings are the IDs of the volumes that had its name on other nodes. They alone do not keep it from coming back.
+	Siblings []string `msg:",omitempty"`
 }

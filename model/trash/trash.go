@@ -16,6 +16,8 @@ const (
 	Job       = "job"
 	Variable  = "variable"
 	Namespace = "namespace"
+	// HostVolume is the kind of an item that stands for the Volume rows that name it.
+	HostVolume = "volume"
 )
 
 // DefaultRetention is how long an item stays unless the servers are configured otherwise.
@@ -25,6 +27,8 @@ const DefaultRetention = 7 * 24 * time.Hour
 const (
 	// MaxBytes bounds the trash of one namespace.
 	MaxBytes = 16 << 20
+	// MaxVolumes bounds the deleted volumes of one namespace. They are never displaced, so further ones are refused.
+	MaxVolumes = 1000
 	// minBytes is the minimum size charged for an item, which also limits the number of items.
 	minBytes = 4 << 10
 )

@@ -57,6 +57,9 @@ func CheckTrash(who *acl.Principal, e *trash.Entry, c acl.Capability) error {
 			return nil
 		}
 		return rpc.Denied(who, fmt.Sprintf("variables:%s on %q in %q", c, e.Name, e.Namespace))
+	case e.Kind == trash.HostVolume:
+		needs := map[acl.Capability]acl.Capability{acl.List: acl.HostVolumeRead, acl.Write: acl.HostVolumeCreate, acl.Destroy: acl.HostVolumeDelete}
+		return named(needs[c]).Check(who, e.Namespace)
 	case e.Kind != trash.Job && e.ObjectKey != nil:
 		if c == acl.List {
 			c = acl.Read

@@ -69,11 +69,13 @@ type VolumeCopy struct {
 	Digest string
 }
 
-// VolumeDeleteRequest deletes a volume. Force removes it from the state even if its node cannot delete the data.
+// VolumeDeleteRequest deletes a volume. Force does so even if its node is down, or cannot remove the data.
 type VolumeDeleteRequest struct {
 	WriteOptions
 	ID    string
 	Force bool
+	// Forever erases the data at once. Trash refuses to erase it, also if the trash cannot keep it.
+	Forever, Trash bool
 }
 
 // ClientVolumeRequest is about a volume of the receiving node.

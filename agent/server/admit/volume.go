@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/claims"
 	"github.com/steppe-project/steppe/model/copies"
@@ -160,7 +161,7 @@ func (h *Handlers) volumeNode(snap *state.Snapshot, v *model.HostVolume) (best *
 	return best, nil
 }
 
-// VolumeDelete deletes a host volume with its data. The caller checks the permission.
+// VolumeDelete moves a host volume to the trash, or erases it. The caller checks the permission.
 func (h *Handlers) VolumeDelete(ctx context.Context, r *msg.VolumeDeleteRequest) (*msg.WriteMeta, error) {
 	snap := h.cfg.Store.Snapshot()
 	v := snap.Volume(r.ID)
@@ -180,21 +181,46 @@ func (h *Handlers) VolumeDelete(ctx context.Context, r *msg.VolumeDeleteRequest)
 	if snap.VolumeCopies(v.ID).Move.Active() {
 		return nil, model.Errorf(model.CodeConflict, "volume %q is being moved: wait, or run steppe volume move -cancel %[1]s", v.Name)
 	}
-	const force = "-force forgets the volume and leaves its data there"
-	switch n := snap.Node(v.NodeID); {
-	case v.PluginID == "": // the operator chose the path, so the data is never deleted
-	case n != nil && n.Status == model.NodeStatusReady:
+	if v.PluginID == "" { // the operator chose the path, so the data is never deleted
+		return h.write(ctx, r.RequestID, &fsm.DeleteVolume{ID: v.ID})
+	}
+	n := snap.Node(v.NodeID)
+	ready := n != nil && n.Status == model.NodeStatusReady
+	if !ready && !r.Force {
+		return nil, model.Errorf(model.CodeConflict, "volume %q is on node %s, which is down: -force deletes it all the same. "+
+			"A job that makes the volume on first use then starts empty. "+
+			"If you have a backup or a copy of the data, use steppe volume restore or steppe volume adopt instead", v.Name, v.NodeName)
+	}
+	switch obstacle := trashObstacle(snap, v); {
+	case r.Forever && r.Trash:
+		return nil, model.Errorf(model.CodeInvalid, "give either forever or trash")
+	case !r.Forever && obstacle == "":
+		return h.write(ctx, r.RequestID, &fsm.TrashVolume{ID: v.ID})
+	case r.Trash:
+		return nil, model.Errorf(model.CodeConflict, "the trash cannot keep volume %q, because %s. To erase it: steppe volume delete -forever %s",
+			v.Name, obstacle, hint.InNamespace(v.Namespace, v.Name))
+	case ready:
 		if _, err := h.propose(ctx, "", &fsm.DeleteVolume{ID: v.ID, Begin: true}); err != nil {
 			return nil, err
 		}
 		if _, err := msg.ClientVolume.Call(ctx, h.cfg.Node(n.ID), &msg.ClientVolumeRequest{Volume: *v, Delete: true}); err != nil && !r.Force {
-			return nil, model.Errorf(model.CodeConflict, "%v: delete it again; %s", err, force)
+			return nil, model.Errorf(model.CodeConflict, "%v: delete it again with -forever; -force forgets the volume and leaves its data there", err)
 		}
-	case !r.Force:
-		return nil, model.Errorf(model.CodeConflict, "volume %q is on node %s, which is down: %s. A job that makes the volume on first use then starts empty. "+
-			"If you have a backup or a copy of the data, use steppe volume restore or steppe volume adopt instead", v.Name, v.NodeName, force)
 	}
 	return h.write(ctx, r.RequestID, &fsm.DeleteVolume{ID: v.ID})
+}
+
+// trashObstacle returns why the trash cannot keep a volume's data, or "".
+func trashObstacle(snap *state.Snapshot, v *model.HostVolume) string {
+	switch {
+	case v.External():
+		return "the plugin " + v.PluginID + " has its data"
+	case v.State != model.VolumeReady:
+		return "it may be erased in part already"
+	case snap.FeatureLevel() < feature.Operations:
+		return "the upgrade of the servers is not finished"
+	}
+	return ""
 }
 
 // checkCanaries rejects a group with canaries if it uses a single-writer CSI volume. Job validation cannot catch that when the

@@ -99,6 +99,9 @@ func (h *Handlers) undo(ctx context.Context, r *msg.TrashRequest) (*msg.TrashRes
 
 // Take restores one item from a saved snapshot into the cluster.
 func (h *Handlers) Take(ctx context.Context, saved *state.Snapshot, ref trash.Ref) (*msg.TrashResponse, error) {
+	if ref.Kind == trash.HostVolume {
+		return nil, model.Errorf(model.CodeInvalid, "a saved state has no data of volumes: use steppe volume restore")
+	}
 	item := saved.ItemNamed(ref)
 	if item == nil {
 		return nil, model.Errorf(model.CodeNotFound, "the saved state has no %s in namespace %q: check the name and -namespace, or choose another time",
@@ -255,14 +258,23 @@ func remarks(snap *state.Snapshot, command *fsm.Undelete) (notes []string) {
 	if item.Tenant != nil && seq.Any(snap.Trash(item.Name), func(*trash.Item) bool { return true }) {
 		return []string{"what was deleted in it is still in the trash: steppe undo -namespace " + item.Name}
 	}
+	for _, v := range snap.VolumesOfItem(item.Ref) {
+		if n := snap.Node(v.Volume.NodeID); n == nil || n.Status != model.NodeStatusReady {
+			notes = append(notes, fmt.Sprintf("the data of volume %s is on node %s, which is down or gone. If that is lost, use steppe volume restore -node",
+				v.Volume.Name, v.Volume.NodeName))
+		}
+	}
 	if command.Register == nil {
-		return nil
+		return notes
 	}
 	job := command.Register.Job
 	if missing := missingVolumes(snap, job); len(missing) > 0 {
+		remedy := "steppe volume restore"
+		if seq.Any(snap.VolumesInTrash(job.Namespace), func(v *trash.Volume) bool { return v.Of.Kind == trash.HostVolume && v.Of.Name == missing[0] }) {
+			remedy = "steppe undo " + hint.InNamespace(job.Namespace, "volume "+missing[0])
+		}
 		return []string{fmt.Sprintf("it is stopped, because it would start with an empty volume in place of %s. "+
-			"Get the data back with steppe volume restore, and then run: steppe job start %s",
-			strings.Join(missing, ", "), hint.InNamespace(job.Namespace, job.ID))}
+			"Get the data back with %s, and then run: steppe job start %s", strings.Join(missing, ", "), remedy, hint.InNamespace(job.Namespace, job.ID))}
 	}
 	if job.Stop {
 		notes = append(notes, "it was not running, so it is stopped: steppe job start "+hint.InNamespace(job.Namespace, job.ID))

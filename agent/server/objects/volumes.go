@@ -14,11 +14,11 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// VolumeTrashTask removes the data of a deleted namespace's volumes, once the namespace has left the trash.
+// VolumeTrashTask removes the data of deleted volumes, once they have left the trash.
 func (h *Handlers) VolumeTrashTask() loop.Task {
 	return loop.Task{
 		Run: h.eraseVolumes, Tables: []state.Table{state.TableTrash, state.TableTrashedVolumes},
-		Failure: "the data of a deleted namespace cannot be removed yet",
+		Failure: "the data of a deleted volume cannot be removed yet",
 	}
 }
 

@@ -192,7 +192,7 @@ func (h *Handlers) erase(ctx context.Context, snap *state.Snapshot, namespace st
 		return cmp.Or(err, errors.New("its instances are stopping"))
 	}
 	for v := range snap.Volumes(all) {
-		request := &msg.VolumeDeleteRequest{WriteOptions: msg.WriteOptions{Namespace: namespace}, ID: v.ID, Force: snap.Node(v.NodeID) == nil}
+		request := &msg.VolumeDeleteRequest{WriteOptions: msg.WriteOptions{Namespace: namespace}, ID: v.ID, Force: snap.Node(v.NodeID) == nil, Forever: true}
 		_, failure := h.DeleteVolume(ctx, request)
 		err = cmp.Or(err, failure)
 	}

@@ -85,11 +85,11 @@ func (p *pass) machine(id string, firing []*alert.Alert) report {
 	case server.Disk != "":
 		rep.findings = append(rep.findings, finding{
 			kind: alert.DiskFull, severity: alert.Critical, after: diskAfter,
-			cause: "the disk of its data directory: " + server.Disk, next: "steppe operator autopilot health",
+			cause: "the disk of its data directory: " + server.Disk + p.trashOn(server.ID), next: "steppe operator autopilot health",
 		})
 	case node != nil && node.DiskProblem() != "":
 		rep.findings = append(rep.findings,
-			finding{kind: alert.DiskFull, severity: alert.Warning, after: diskAfter, cause: node.DiskProblem(), next: nodeStatus(node)})
+			finding{kind: alert.DiskFull, severity: alert.Warning, after: diskAfter, cause: node.DiskProblem() + p.trashOn(node.ID), next: nodeStatus(node)})
 	}
 	rep.findings = append(rep.findings, p.tunnels(node)...)
 	rep.findings = append(rep.findings, shippedLogs(node)...)

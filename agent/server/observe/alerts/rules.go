@@ -52,6 +52,7 @@ const (
 	hostKey    = "host/"
 	sourceKey  = "git/"
 	standbyKey = "standby/"
+	trashKey   = alert.TrashFull + "/"
 	backupKey  = "backup/" // followed by a namespace, or by nothing for the cluster
 )
 
@@ -318,6 +319,8 @@ func (r *Rules) look(p *pass, key string) {
 		rep = p.source(name)
 	case backupKey:
 		rep = p.backups(name, firing)
+	case trashKey:
+		rep = p.trash(firing)
 	}
 	rep.about.Key = key
 	t := r.subjects[key]

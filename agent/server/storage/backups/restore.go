@@ -267,6 +267,9 @@ func (q *restoreRequest) newVolume(source *backup.Volume) (v model.HostVolume, e
 		&model.HostVolume{ID: source.ID, Namespace: source.Namespace, Name: source.Name, PluginID: model.VolumePlugin})
 	v.State, v.KeptBy, v.CreateIndex, v.ModifyIndex = model.VolumeReady, nil, 0, 0
 	v.Epoch++
+	if v.Managed() && q.snap.TrashedVolume(v.ID) != nil { // the directory of that ID has the data that is in the trash
+		v.ID = proposal.RandomID()
+	}
 	switch {
 	case q.As == "" && v.PluginID == "":
 		return v, mayRegister.Check(q.who, q.namespace)

@@ -1,0 +1,134 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/trash"
+)
+
+// A volume in the trash is only a moved row. Its data stays in the directory that its ID names, which no other volume gets, and
+// the leader has the node remove it once the volume's item has left the trash.
+
+// TrashVolume moves a volume to the trash, if it exists. It fails with conflict while the volume is claimed or being replaced, and
+// if the trash has too many volumes. No value.
+type TrashVolume struct{ ID string }
+
+func (c *TrashVolume) apply(x *tx) (result, error) {
+	v := x.Volume(c.ID)
+	if v == nil {
+		return nil, nil
+	}
+	if saved := x.BackupVolume(v.ID); x.VolumeCopies(v.ID).Move.Active() || v.Closed == "" && saved != nil && saved.Restore.Pending() {
+		return nil, model.Errorf(model.CodeConflict, "volume %q is being moved or restored: see steppe volume status", v.Name)
+	}
+	others := slices.Collect(seq.Filter(x.Trash(v.Namespace), func(item *trash.Item) bool { return item.Kind == trash.HostVolume && !x.Inherited(item) }))
+	if len(others) >= trash.MaxVolumes {
+		return nil, model.Errorf(model.CodeConflict, "the trash of namespace %q has %d volumes, and takes no more: "+
+			"erase some with steppe undo -erase volume NAME, or this one with -forever", v.Namespace, len(others))
+	}
+	if _, err := (&DeleteVolume{ID: v.ID}).apply(x); err != nil {
+		return nil, err
+	}
+	item := state.VolumeItem(v)
+	x.discard(item)
+	x.Put(&trash.Volume{Volume: *v, Of: item.Ref, Siblings: x.siblingsOf(v)})
+	return nil, nil
+}
+
+// siblingsOf returns the IDs of the other volumes that have had a volume's name at the same time as it.
+func (x *tx) siblingsOf(v *model.HostVolume) (ids []string) {
+	for _, other := range x.VolumesNamed(v.Namespace, v.Name) {
+		ids = append(ids, other.ID)
+	}
+	for other := range x.TrashedVolumes() {
+		if slices.Contains(other.Siblings, v.ID) {
+			ids = append(ids, other.Volume.ID)
+		}
+	}
+	return ids
+}
+
+// successorOf returns a volume that has taken the place of a deleted one, or nil. With both, a job could start on the wrong data.
+func successorOf(snap *state.Snapshot, v *trash.Volume) *model.HostVolume {
+	for _, other := range snap.VolumesNamed(v.Volume.Namespace, v.Volume.Name) {
+		if other.NodeID == v.Volume.NodeID || !slices.Contains(v.Siblings, other.ID) {
+			return other
+		}
+	}
+	return snap.Volume(v.Volume.ID)
+}
+
+func checkVolumeReturns(snap *state.Snapshot, item *trash.Item) error {
+	volumes := snap.VolumesOfItem(item.Ref)
+	if len(volumes) == 0 {
+		return model.Errorf(model.CodeConflict, "this cluster does not have the data of the %s: take it from a backup with steppe volume restore", item.Label())
+	}
+	for _, v := range volumes {
+		if other := successorOf(snap, v); other != nil {
+			return model.Errorf(model.CodeConflict, "a new %s exists on node %s, and undo replaces nothing: delete it first, "+
+				"which moves it to the trash, and then choose the earlier one with -index %d", item.Label(), other.NodeName, item.Index)
+		}
+	}
+	return snap.BackupConfig().CheckOwnsVolumes()
+}
+
+// discardVolumes moves the host volumes of a namespace to the trash, if the namespace is being deleted through the Kubernetes API.
+func (x *tx) discardVolumes(namespace string) error {
+	o := x.Object(kube.Key{Kind: "Namespace", Name: namespace})
+	if o == nil || o.DeleteTime == 0 || x.FeatureLevel() < feature.Operators {
+		return nil
+	}
+	return x.trashVolumes(slices.Collect(x.Volumes(state.Range{Namespace: namespace})), trash.Ref{Kind: trash.Namespace, Name: namespace, Index: x.index})
+}
+
+// discardClaim moves the volume of a StatefulSet's claim to the trash. The claim has no row, so its item has only a name.
+func (x *tx) discardClaim(ref kube.Ref) error {
+	if ref.Volume == "" {
+		return nil
+	}
+	volumes := x.VolumesNamed(ref.Key.Namespace, ref.Volume)
+	for _, v := range volumes {
+		for a := range x.Claimants(v) {
+			return x.volumeInUse(v.Name, a)
+		}
+	}
+	item := state.ObjectItem(&kube.Object{Key: kube.Key{Namespace: ref.Key.Namespace, Kind: "PersistentVolumeClaim", Name: ref.Key.Name}})
+	item.Object = nil
+	x.discard(item)
+	return x.trashVolumes(volumes, item.Ref)
+}
+
+func (x *tx) trashVolumes(volumes []*model.HostVolume, of trash.Ref) error {
+	for _, v := range volumes {
+		copies, n := x.VolumeCopies(v.ID), x.Node(v.NodeID)
+		if v.Closed != "" || copies.Move.Active() || copies.Standby != nil && (n == nil || !serves(n)) {
+			return model.Errorf(model.CodeConflict,
+				"volume %q is being moved or restored, or its standby may be the last copy: see steppe volume status", v.Name)
+		}
+		x.Delete(v)
+		x.abandonCopies(v.ID)
+		x.Put(&trash.Volume{Volume: *v, Of: of})
+	}
+	return nil
+}
+
+// holdsVolumes reports whether data would be lost with an item. Other deletions do not displace such an item.
+func (x *tx) holdsVolumes(item *trash.Item) bool {
+	holds := func(v *trash.Volume) bool { // erasing a namespace erases its trash too
+		return v.Of == item.Ref || item.Tenant != nil && v.Of.Namespace == item.Name && x.Trashed(v.Of) != nil
+	}
+	return item.Kind == trash.HostVolume || (item.Tenant != nil || item.ObjectKey != nil && item.Object == nil) && seq.Any(x.TrashedVolumes(), holds)
+}
+
+// reviveVolumes brings back the volumes that were deleted with an item, but none whose place another has taken.
+func (x *tx) reviveVolumes(item trash.Ref) {
+	for _, v := range seq.Select(x.VolumesOfItem(item), func(v *trash.Volume) bool { return successorOf(&x.Snapshot, v) == nil }) {
+		x.Delete(v)
+		x.putVolume(v.Volume)
+	}
+}
