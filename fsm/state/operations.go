@@ -17,7 +17,7 @@ const (
 )
 
 var operationSchema = declare(schema[operation.Operation]{
-	name: TableOperations, section: 120,
+	name: TableOperations, section: 93,
 	key: func(o *operation.Operation) string { return o.ID },
 	indexes: []index[operation.Operation]{
 		{order: func(a, b *operation.Operation) int { return strings.Compare(a.ID, b.ID) }},
