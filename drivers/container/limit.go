@@ -68,9 +68,7 @@ func (p *planner) limit(d *Driver) error {
 		r.CpusetCpus = p.t.limits.cpuset
 	}
 	p.limitCPU(l.Resources)
-	if adj := int(p.t.limits.oomScoreAdj); adj != 0 {
-		p.plan.Shim.OOMScoreAdj = &adj
-	}
+	p.plan.SetOOMScore(p.t.limits.oomScoreAdj, p.c.Resources, r.Memory)
 	return nil
 }
 

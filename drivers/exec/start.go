@@ -91,10 +91,7 @@ func (d *Driver) plan(c *plugins.TaskConfig) (*tasks.Plan, error) {
 	plan.Warnings = p.warnings
 	plan.Shim.Files = p.files
 	plan.Shim.Init = t.pidMode == modePrivate
-	if t.oomScoreAdj != 0 {
-		adj := int(t.oomScoreAdj)
-		plan.Shim.OOMScoreAdj = &adj
-	}
+	plan.SetOOMScore(t.oomScoreAdj, c.Resources, spec.Config.Cgroups.Memory)
 	return plan, oci.Launch(plan, spec)
 }
 

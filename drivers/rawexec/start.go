@@ -103,10 +103,7 @@ func (d *Driver) plan(conf config, c *plugins.TaskConfig, t *taskConfig) (*tasks
 	if n := c.NetworkIsolation; n != nil {
 		s.Network = n.Path
 	}
-	if t.oomScoreAdj != 0 {
-		adj := int(t.oomScoreAdj)
-		s.OOMScoreAdj = &adj
-	}
+	p.SetOOMScore(t.oomScoreAdj, c.Resources, 0)
 	return p, nil
 }
 

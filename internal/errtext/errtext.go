@@ -55,6 +55,7 @@ const (
 	NotSupported    Phrase = "not support"
 	NodePortsClosed Phrase = "closed node ports: "
 	NoImage         Phrase = "the image is not on this machine"
+	NodeRanShort    Phrase = "out of memory: the node ran short"
 	LastMirror      Phrase = "its last mirror:"
 	MirrorsVerdict  Phrase = "A mirror says so, and the registry itself failed:"
 )
@@ -67,6 +68,9 @@ const (
 
 // In reports whether the text of err contains the phrase. Like Begins and Ends, it accepts nil.
 func (p Phrase) In(err error) bool { return err != nil && strings.Contains(err.Error(), string(p)) }
+
+// InText reports whether a message, such as that of a task's event, contains the phrase.
+func (p Phrase) InText(text string) bool { return strings.Contains(text, string(p)) }
 
 // Begins reports whether the text of err begins with the phrase.
 func (p Phrase) Begins(err error) bool {

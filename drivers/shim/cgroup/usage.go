@@ -110,6 +110,22 @@ func (s *Scope) OOMKills() int64 {
 	return 0
 }
 
+// MemoryShortage reports whether the kernel's kills in the scope were for a shortage outside of it, and the most bytes that the scope
+// has used, or -1. Version 1 does not count the scope's own shortages, so a peak near its limit is taken for one.
+func (s *Scope) MemoryShortage() (outside bool, peak int64) {
+	switch s.version {
+	case V1:
+		if dir, ok := s.dirs["memory"]; ok {
+			peak = readNumber(dir, "memory.max_usage_in_bytes")
+			return peak >= 0 && peak < readNumber(dir, "memory.limit_in_bytes")/10*9, peak
+		}
+	case V2:
+		dir := s.dirs[""]
+		return readTable(dir, "memory.events").get("oom") == 0, max(readNumber(dir, "memory.peak"), s.peak.Load())
+	}
+	return false, -1
+}
+
 // PIDLimitHits counts the forks that the limit on processes refused.
 func (s *Scope) PIDLimitHits() int64 {
 	dir, ok := s.dirs["pids"]

@@ -22,7 +22,7 @@ func (s *Set) Scope(c *plugins.TaskConfig, state State) *cgroup.Scope {
 func (s *Set) result(t *Task) *plugins.ExitResult {
 	t.explain.Do(func() {
 		exit, _ := t.Shim.Exited()
-		oomKills, pidHits := t.Scope.OOMKills(), t.Scope.PIDLimitHits()
+		oomKills, pidHits := t.kills(), t.Scope.PIDLimitHits()
 		limits := t.limits()
 		t.exit = explain(exit, oomKills, pidHits, limits)
 		for _, text := range limitWarnings(exit, oomKills, pidHits, limits) {
@@ -45,18 +45,22 @@ func (t *Task) limits() *plugins.Resources {
 }
 
 // OutOfMemory returns the error text for a task that was killed for lack of memory.
-func (t *Task) OutOfMemory() string { return explain(shim.Exit{Code: 1}, 1, 0, t.limits()).Err }
+func (t *Task) OutOfMemory() string {
+	return explain(shim.Exit{Code: 1}, kills{count: 1, byNode: memoryLimitMB(t.limits()) == 0}, 0, t.limits()).Err
+}
 
 // limitWarnings describes the limits that a task hit although it exited with code 0. A refused fork or an OOM-killed
 // child often explains incomplete work. These become events, because an error text in the exit result would mark
 // the task as failed.
-func limitWarnings(e shim.Exit, oomKills, pidHits int64, r *plugins.Resources) (texts []string) {
+func limitWarnings(e shim.Exit, oomKills kills, pidHits int64, r *plugins.Resources) (texts []string) {
 	if e.Lost || e.Code != 0 {
 		return nil
 	}
-	if oomKills > 0 {
-		text := fmt.Sprintf("out of memory: the task ended well, but the kernel killed %d of its processes", oomKills)
-		if limit := memoryLimitMB(r); limit > 0 {
+	if oomKills.count > 0 {
+		text := fmt.Sprintf("out of memory: the task ended well, but the kernel killed %d of its processes", oomKills.count)
+		if oomKills.byNode {
+			text += " because the node ran short"
+		} else if limit := memoryLimitMB(r); limit > 0 {
 			text += fmt.Sprintf(" at its memory limit of %d MB", limit)
 		}
 		texts = append(texts, text)
@@ -76,13 +80,15 @@ func pidsText(hits int64) string {
 }
 
 // explain builds an exit result, with an error text if a limit or the loss of the shim caused the failure.
-func explain(e shim.Exit, oomKills, pidHits int64, r *plugins.Resources) plugins.ExitResult {
+func explain(e shim.Exit, oomKills kills, pidHits int64, r *plugins.Resources) plugins.ExitResult {
 	out := plugins.ExitResult{ExitCode: e.Code, Signal: e.Signal}
 	switch {
 	case e.Lost:
 		out.Err = "the task was lost: its supervising process was killed or the machine restarted, so its exit status is unknown"
 	case e.Code == 0:
-	case oomKills > 0:
+	case oomKills.byNode:
+		out.OOMKilled, out.Err = true, oomKills.shortage()
+	case oomKills.count > 0:
 		out.OOMKilled = true
 		out.Err = "out of memory: the kernel killed the task"
 		if limit := memoryLimitMB(r); limit > 0 {

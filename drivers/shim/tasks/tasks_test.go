@@ -52,15 +52,38 @@ func TestExplain(t *testing.T) {
 		{"pids", shim.Exit{Code: 2}, 0, 7, limit,
 			plugins.ExitResult{ExitCode: 2, Err: "the task hit its limit on processes: 7 times the kernel refused it a new process or thread"}},
 	} {
-		if got := explain(tc.exit, tc.oom, tc.pids, tc.r); got != tc.want {
+		if got := explain(tc.exit, kills{count: tc.oom}, tc.pids, tc.r); got != tc.want {
 			t.Errorf("%s: %+v", tc.name, got)
 		}
 	}
-	if got := explain(shim.Exit{Lost: true, Code: 137, Signal: 9}, 0, 0, nil); !strings.Contains(got.Err, "lost") {
+	if got := explain(shim.Exit{Lost: true, Code: 137, Signal: 9}, kills{}, 0, nil); !strings.Contains(got.Err, "lost") {
 		t.Errorf("%+v", got)
 	}
-	if got := explain(shim.Exit{Code: 159, Signal: 31}, 0, 0, nil); !strings.Contains(got.Err, "bad system call") {
+	if got := explain(shim.Exit{Code: 159, Signal: 31}, kills{}, 0, nil); !strings.Contains(got.Err, "bad system call") {
 		t.Errorf("%+v", got)
+	}
+}
+
+func TestShortageOfTheNode(t *testing.T) {
+	short := kills{count: 1, byNode: true, peak: 400 << 20, reservedMB: 64}
+	got := explain(shim.Exit{Code: 137, Signal: 9}, short, 0, &plugins.Resources{MemoryMB: 64, MemoryMaxMB: 1000})
+	if want := "out of memory: the node ran short; the task's peak was 400 MB, and it has reserved 64 MB"; !got.OOMKilled || got.Err != want {
+		t.Errorf("got %+v, want %q", got, want)
+	}
+}
+
+// The kernel kills the process for which its memory plus its adjustment, in thousandths of the machine, is highest.
+func TestTasksBeyondTheirReservationDieFirst(t *testing.T) {
+	const machine = 2000
+	badness := func(uses, reserved, limit int64) int64 { return uses + oomScore(reserved, limit, machine)*machine/1000 }
+	inOrder := []int64{badness(600, 16, 0), badness(500, 400, 1000), badness(900, 1100, 1500), badness(1500, 1500, 1500)}
+	for i := 1; i < len(inOrder); i++ {
+		if inOrder[i] >= inOrder[i-1] {
+			t.Errorf("got the scores %v, want them to fall", inOrder)
+		}
+	}
+	if got := oomScore(512, 512, machine); got != 0 {
+		t.Errorf("a task that cannot exceed its reservation has the adjustment %d", got)
 	}
 }
 
@@ -78,11 +101,11 @@ func TestSurvived(t *testing.T) {
 		{shim.Exit{Code: 1}, 2, 3, ""},
 		{shim.Exit{Lost: true}, 2, 3, ""},
 	} {
-		if got := strings.Join(limitWarnings(tc.exit, tc.oom, tc.pids, limit), "|"); got != tc.want {
+		if got := strings.Join(limitWarnings(tc.exit, kills{count: tc.oom}, tc.pids, limit), "|"); got != tc.want {
 			t.Errorf("%+v: %s", tc, got)
 		}
 	}
-	if got := limitWarnings(shim.Exit{}, 1, 1, nil); len(got) != 2 {
+	if got := limitWarnings(shim.Exit{}, kills{count: 1}, 1, nil); len(got) != 2 {
 		t.Errorf("%q", got)
 	}
 }

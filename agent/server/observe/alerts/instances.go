@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/standing"
@@ -102,6 +103,8 @@ type crashes struct {
 	// killed is the time of the newest kill for lack of memory, and killedTask the task that had it.
 	killed     int64
 	killedTask string
+	// killedWhy is the driver's message for it.
+	killedWhy string
 }
 
 func (p *pass) crashesOf(a *model.Allocation) crashes {
@@ -119,7 +122,7 @@ func (p *pass) crashesOf(a *model.Allocation) crashes {
 				c.last, c.task = e.Time, task
 			}
 			if e.Details["oom_killed"] == "true" && (e.Time > c.killed || e.Time == c.killed && task < c.killedTask) {
-				c.killed, c.killedTask = e.Time, task
+				c.killed, c.killedTask, c.killedWhy = e.Time, task, e.Message
 			}
 		}
 		// A task keeps only a few events, and downloads or hooks add some on each start, so recent failures may have been
@@ -150,10 +153,13 @@ func outOfMemory(a *model.Allocation, c crashes) finding {
 		}
 		advice = fmt.Sprintf("its limit is %d MB, so raise %s in its resources", max(memory.MemoryMB, memory.MemoryMaxMB), setting)
 	}
+	cause := fmt.Sprintf("task %q of %s ran out of memory on node %s: %s", c.killedTask, a.Name, a.NodeName, advice)
+	if errtext.NodeRanShort.InText(c.killedWhy) {
+		cause = fmt.Sprintf("task %q of %s was killed on node %s: %s: have that node's tasks reserve what they use", c.killedTask, a.Name, a.NodeName, c.killedWhy)
+	}
 	return finding{
 		kind: alert.OutOfMemory, after: memoryAfter, event: c.killed,
-		cause: fmt.Sprintf("task %q of %s ran out of memory on node %s: %s", c.killedTask, a.Name, a.NodeName, advice),
-		next:  allocStatus(a),
+		cause: cause, next: allocStatus(a),
 	}
 }
 

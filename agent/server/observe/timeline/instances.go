@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
@@ -159,6 +160,8 @@ func failureText(a *model.Allocation, task, inTask string, e *model.TaskEvent) s
 		return because("had to be restarted"+inTask, e.RestartReason)
 	case e.Type != model.EventTerminated:
 		return because("could not start"+inTask, e.DisplayMessage)
+	case errtext.NodeRanShort.InText(e.Message):
+		return because("was killed"+inTask, e.Message)
 	case e.Details["oom_killed"] == "true":
 		text := "ran out of memory" + inTask
 		if r := a.AllocatedResources; r != nil && r.Tasks[task] != nil {
