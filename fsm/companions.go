@@ -11,6 +11,23 @@ import (
 	"github.com/steppe-project/steppe/model/trash"
 )
 
+// awaitingDatabases makes a cron job's new run wait until the databases of its service are healthy, because it gets no second try.
+func (x *tx) awaitingDatabases(run *model.Job) *model.Job {
+	if x.FeatureLevel() < feature.Operations || run.ActsFor == nil {
+		return run
+	}
+	service := x.Job(run.Namespace, run.ActsFor.Job)
+	if service == nil {
+		return run
+	}
+	for _, id := range apps.DatabasesOf(service) {
+		if x.Job(run.Namespace, id) != nil {
+			run.DependsOn = append(slices.Clip(run.DependsOn), &model.Dependency{Name: id, Job: id})
+		}
+	}
+	return run
+}
+
 // purgeCompanions deletes a job's cron jobs and secrets with it, so that a later job of its name does not inherit them.
 func (x *tx) purgeCompanions(job *model.Job, forever, collected bool) {
 	if x.FeatureLevel() < feature.Apps || job.Principal() != "" {

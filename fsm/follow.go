@@ -77,6 +77,7 @@ func (r *rewinder) follow(f Follow) error {
 	r.inheritTheft()
 	r.keepRegion()
 	r.cancelReleaseCommands()
+	r.endRuns()
 	r.followImages(f.Images)
 	for _, v := range slices.Collect(r.Volumes(state.Range{})) {
 		if err := r.followVolume(v); err != nil {

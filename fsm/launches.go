@@ -91,7 +91,7 @@ func (c *LaunchJob) apply(x *tx) (result, error) {
 		if existing != nil {
 			return nil, model.Errorf(model.CodeConflict, "job %q was launched in this second already", c.ParentID)
 		}
-		return x.launch(parent.PeriodicChild(c.ID), c.Eval)
+		return x.launch(x.awaitingDatabases(parent.PeriodicChild(c.ID)), c.Eval)
 	}
 	skip, err := x.recordSlot(parent, c, existing == nil)
 	switch {
@@ -102,7 +102,7 @@ func (c *LaunchJob) apply(x *tx) (result, error) {
 	case skip:
 		return &Launched{JobID: c.ID, Skipped: true}, nil
 	}
-	return x.launch(parent.PeriodicChild(c.ID), c.Eval)
+	return x.launch(x.awaitingDatabases(parent.PeriodicChild(c.ID)), c.Eval)
 }
 
 // recordSlot records that a scheduled launch time has been handled, and returns whether to skip the launch. fresh

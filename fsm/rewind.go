@@ -80,6 +80,7 @@ func (w Rewind) Merge(scratch *state.Store) error {
 		for _, id := range r.jobsWithVolumes() {
 			r.keepInstances(id)
 		}
+		r.endRuns()
 		r.bindAll()
 		r.deriveRegistrations(r.Changes())
 		err := r.keepTrash()

@@ -526,6 +526,9 @@ func buildJob(id string, args map[string]string, input string) *model.Job {
 		Region: "global", Namespace: "default", ID: id, Name: id, Type: jobType, Priority: number(args, "priority", 50),
 		Datacenters: []string{"*"}, NodePool: "default",
 	}
+	if _, ok := args["once"]; ok {
+		j.ActsFor = &model.ActsFor{Job: "shop"}
+	}
 	if v, ok := args["dcs"]; ok {
 		j.Datacenters = strings.Split(v, ",")
 	}

@@ -52,6 +52,13 @@ func Derive(job *model.Job, group, task, id string, command []string) *model.Job
 	return out
 }
 
+// AtMostOnce reports whether a job is a release command, a cron job or one of its runs. An instance of it that may have started is
+// neither started again nor replaced, because it may have done a part of its work.
+func AtMostOnce(job *model.Job) bool { return job != nil && job.ActsFor != nil }
+
+// CutOff describes such an instance after it has become lost.
+const CutOff = "It was cut off, and is not started again"
+
 // runOnce changes a copy of a task so that it runs a command, and serves nothing.
 func runOnce(t *model.Task, command []string) *model.Task {
 	t.Lifecycle, t.Leader, t.RestartPolicy, t.ShutdownDelay = nil, false, nil, 0

@@ -1,7 +1,12 @@
 package reconcile
 
 import (
+	"cmp"
+	"maps"
+
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 // slot holds the allocations of one instance name, such as web[2]. Only the first field that is set is acted on.
@@ -100,6 +105,16 @@ func (r *reconciler) reconcileSlot(out *Group, roll *rollout, i int, s *slot) {
 		r.keep(out, roll, s.live)
 	case s.done != nil:
 		out.Ignored++
+	case r.hadItsRun(s):
+		for _, a := range []*model.Allocation{s.fenced, s.migrating} {
+			if a != nil {
+				r.end(a, DescMigrating)
+			}
+		}
+		if a := s.disconnected; a != nil && !r.waitsFor(out.Group, a) {
+			r.end(a, DescLost)
+		}
+		out.Ignored++
 	case s.fenced != nil:
 		if r.current(s.fenced) || unproven(s.fenced) {
 			roll.unhealthy++ // counts like an instance that has not started yet
@@ -130,6 +145,18 @@ func (r *reconciler) reconcileSlot(out *Group, roll *rollout, i int, s *slot) {
 	case roll.template != nil && (out.Group.Autoscaled() || i < groupOf(roll.template, out.Group).Count): // use the same version as the other instances
 		out.Places = append(out.Places, Place{Index: i, OldVersion: true, Template: roll.template})
 	}
+}
+
+// hadItsRun reports whether an instance that runs at most once has an allocation that would be replaced, and may have started.
+func (r *reconciler) hadItsRun(s *slot) bool {
+	a := cmp.Or(s.fenced, s.migrating, s.gone, s.disconnected)
+	if a == nil || !apps.AtMostOnce(r.in.Job) || r.outdated(a) {
+		return false
+	}
+	if !a.ClientTerminal() || a.ClientStatus == model.ClientLost {
+		return true
+	}
+	return seq.Any(maps.Values(a.TaskStates), func(t *model.TaskState) bool { return !t.StartedAt.IsZero() })
 }
 
 // awaitFence delays the replacement of an allocation on a lost node until it has certainly stopped, and schedules

@@ -103,3 +103,33 @@ func TestRunsOnOverABoot(t *testing.T) {
 		t.Errorf("%s", words(a.status(as.Alloc.ID)))
 	}
 }
+
+func TestCronRunIsLostWithItsMachine(t *testing.T) {
+	a := newAgent(t)
+	run, plain := allocation(1, model.JobTypeBatch, plainTask("run")), allocation(2, model.JobTypeBatch, plainTask("plain"))
+	run.Job.ActsFor = &model.ActsFor{Job: "shop"}
+	a.assign(run, nil)
+	a.assign(plain, nil)
+	a.await(run.Alloc.ID, model.ClientRunning)
+	a.await(plain.Alloc.ID, model.ClientRunning)
+	a.stop()
+	a.m, a.boot = newMachine(), true
+	a.start()
+	a.await(run.Alloc.ID, model.ClientLost)
+	a.eventually("an ordinary batch job runs again", func() bool { return a.m.running("plain") != nil })
+	if a.m.running("run") != nil {
+		t.Error("the cron run was started again")
+	}
+}
+
+func TestCronRunIsLostWithTheRecordsOfItsNode(t *testing.T) {
+	a := newAgent(t)
+	run := allocation(1, model.JobTypeBatch, plainTask("run"))
+	run.Job.ActsFor = &model.ActsFor{Job: "shop"}
+	run.Alloc.TaskStates = map[string]*model.TaskState{"run": {State: model.TaskRunning, StartedAt: time.Now()}}
+	a.assign(run, nil)
+	a.await(run.Alloc.ID, model.ClientLost)
+	if a.m.count() != 0 {
+		t.Error("the cron run was started again")
+	}
+}

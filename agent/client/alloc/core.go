@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 // Core is the part of a Runner that makes decisions. It keeps the statuses of an allocation's tasks,
@@ -81,6 +82,10 @@ func NewCore(a *msg.AssignedAlloc, maxKill time.Duration) (*Core, error) {
 	c := &Core{id: a.Alloc.ID, maxKill: maxKill, group: group}
 	for i, t := range group.Tasks {
 		c.tasks = append(c.tasks, &coreTask{index: i, task: t, role: roleOf(t)})
+		if ran := a.Alloc.TaskStates[t.Name]; apps.AtMostOnce(a.Job) && ran != nil && !ran.StartedAt.IsZero() {
+			// Resume replaces this, unless the node has lost its records.
+			c.tasks[i].status = task.Status{Phase: task.Dead, Started: true, Failed: true, Lost: true, StartedAt: ran.StartedAt, FinishedAt: ran.StartedAt}
+		}
 	}
 	return c, nil
 }
@@ -239,8 +244,8 @@ func (c *Core) desired(o Order, t *coreTask, w intent, now time.Time) task.Desir
 		Start: w.start, Hold: o.holds(t.role), Stop: w.stop != causeNone, Fails: t.status.Overran || overruns(w, t.status),
 		NoDelay:      o.noDelay() || w.stop == causeNever,
 		RestartNonce: t.nonce, Revive: t.revive, GroupDelay: c.group.ShutdownDelay,
-		RestartOnSuccess: t.role.restartsOnSuccess(o.Assigned.Job.Type),
-		KillTimeout:      t.task.KillTimeout, KillSignal: t.task.KillSignal, ShutdownDelay: t.task.ShutdownDelay,
+		RestartOnSuccess: t.role.restartsOnSuccess(o.Assigned.Job.Type), Once: apps.AtMostOnce(o.Assigned.Job),
+		KillTimeout: t.task.KillTimeout, KillSignal: t.task.KillSignal, ShutdownDelay: t.task.ShutdownDelay,
 		Seed: seedOf(c.id, t.task.Name), Routed: t.routed && !c.skipsDrain(o), Unhealthy: t.unhealthy, Warms: t.task.Warms(),
 	}
 	d.StayUp, d.StayDown = c.restartTurn(t)

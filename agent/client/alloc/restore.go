@@ -54,6 +54,7 @@ func (r *Runner) restartInterrupted(ctx context.Context, t *taskRun) {
 	driver := t.task.Driver
 	name := t.task.Name
 	id := t.recorder.record.ID
+	launched := t.recorder.record.Launched
 	t.status.Phase = task.Starting
 	r.wg.Go(func() {
 		r.destroy(ctx, driver, name, id)
@@ -61,7 +62,8 @@ func (r *Runner) restartInterrupted(ctx context.Context, t *taskRun) {
 		if ctx.Err() != nil {
 			return
 		}
-		r.post(event{task: index, seen: task.Observed{Kind: task.Vanished, Err: fmt.Sprintf("the agent ended while %s was being started", name)}})
+		why := fmt.Sprintf("the agent ended while %s was being started", name)
+		r.post(event{task: index, seen: task.Observed{Kind: task.Vanished, Err: why, Launched: launched}})
 	})
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -82,6 +83,10 @@ func (p *startPlan) run(wait, call context.Context) {
 	p.r.deps.Cgroups.Expect() // again, after a long preparation
 	driver := p.driver
 	defer p.holdSlot()()
+	if err := p.markLaunched(wait); err != nil {
+		p.fail(task.SetupFailed, err)
+		return
+	}
 	pump, err := p.prepareForPlugin(driver, p.config)
 	if err != nil {
 		p.fail(task.SetupFailed, plugins.Recoverable(err))
@@ -258,6 +263,18 @@ func (p *startPlan) markStarting(ctx context.Context) error {
 		return nil
 	}
 	done, err := p.recorder.change(ctx, p.r.deps.DB, p.r.id, func(rec *db.TaskRecord) { rec.ID, rec.Handle = p.id, nil })
+	if err != nil {
+		return err
+	}
+	return waitFor(ctx, done)
+}
+
+// markLaunched waits until the disk says that a task that runs at most once may have started.
+func (p *startPlan) markLaunched(ctx context.Context) error {
+	if !apps.AtMostOnce(p.assigned.job) {
+		return nil
+	}
+	done, err := p.recorder.change(ctx, p.r.deps.DB, p.r.id, func(rec *db.TaskRecord) { rec.Launched = true })
 	if err != nil {
 		return err
 	}

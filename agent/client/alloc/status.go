@@ -5,6 +5,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 // dismissed reports whether a task was stopped by the servers, or because the agent is leaving.
@@ -19,13 +20,17 @@ func clientStatus(members []taskSummary) (status, description string) {
 	failed := false
 	started := false
 	fenced := false
+	lost := false
 	for _, m := range members {
 		dead = dead && m.status.Phase == task.Dead
 		failed = failed || m.status.Phase == task.Dead && (m.status.Failed || m.status.Overran)
 		started = started || m.status.Started
 		fenced = fenced || m.status.Fenced
+		lost = lost || m.status.Lost
 	}
 	switch {
+	case dead && lost:
+		return model.ClientLost, apps.CutOff
 	case dead && failed:
 		return model.ClientFailed, "Failed tasks"
 	case dead && fenced: // stopped by stop_on_client_after, so neither failed nor complete

@@ -33,6 +33,8 @@ type TaskRecord struct {
 	Events []*model.TaskEvent
 	// Handle lets the driver reattach to the running task. It is nil before the task has started.
 	Handle *plugins.TaskHandle `json:",omitempty"`
+	// Launched is written before the driver is told to start a task that runs at most once.
+	Launched bool `json:",omitempty"`
 	// Network is the network that the driver has made for the task, if any.
 	Network *plugins.NetworkOverride `json:",omitempty"`
 	// Change is a variable change that the task has applied but not yet been healthy with. Rejected is true if its

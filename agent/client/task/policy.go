@@ -13,6 +13,7 @@ const (
 	reasonWithinPolicy  = "Restart within policy"
 	reasonNoRestarts    = "Policy allows no restarts"
 	reasonUnrecoverable = "Error was unrecoverable"
+	reasonOnce          = "It runs at most once, and may have done a part of its work"
 	reasonDelay         = "Exceeded allowed attempts, applying a delay"
 )
 

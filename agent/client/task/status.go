@@ -48,6 +48,8 @@ type Status struct {
 	Dismissed bool `json:",omitempty"`
 	// Overran is true if the task was stopped because of max_run_duration.
 	Overran bool `json:",omitempty"`
+	// Lost is true if a task that runs at most once was cut off.
+	Lost bool `json:",omitempty"`
 	// FirstStart is when it started the first time; see RanSince.
 	FirstStart time.Time `json:",omitzero"`
 	// Warming is true from a start until the task has passed its post_start hook and its startup_check.
@@ -133,6 +135,8 @@ type Desired struct {
 	Policy model.RestartPolicy
 	// RestartOnSuccess restarts the task even after exit code 0.
 	RestartOnSuccess bool
+	// Once ends the task as lost where it would otherwise be started again without anybody having asked for that.
+	Once bool
 	// KillTimeout is already bounded by the node's maximum.
 	KillTimeout   time.Duration
 	KillSignal    string
@@ -161,6 +165,7 @@ type Observed struct {
 	Exit        *plugins.ExitResult
 	Err         string
 	Recoverable bool
+	Launched    bool      // for Vanished: the driver had been told to start it
 	Stderr      string    // for Exited: the last lines of standard error
 	Message     string    // for Exited: its termination message
 	At          time.Time // when it happened, zero = now

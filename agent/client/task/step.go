@@ -104,6 +104,8 @@ func (m *machine) exited(o Observed) {
 	case m.s.Unhealthy:
 		m.s.Restarting = false
 		m.again()
+	case m.d.Once && m.d.StayDown && m.s.Phase == Killing: // it was suspended for the sake of a volume
+		m.lose()
 	case m.s.Phase == Killing || m.s.Restarting:
 		m.restartNow()
 	case !failed && !m.d.RestartOnSuccess:
@@ -117,7 +119,7 @@ func (m *machine) exited(o Observed) {
 }
 
 // vanished handles a task that its driver has lost, because the machine rebooted or the driver's record is gone.
-// The task is started again, without counting against the restart policy.
+// Unless it runs at most once, it is started again, without counting against the restart policy.
 func (m *machine) vanished(o Observed) {
 	if !m.s.Alive() {
 		return
@@ -130,7 +132,18 @@ func (m *machine) vanished(o Observed) {
 		m.die(m.d.Fails)
 		return
 	}
+	if m.d.Once && (m.s.Up() || o.Launched) {
+		m.lose()
+		return
+	}
 	m.restartNow()
+}
+
+// lose ends a task that runs at most once, and was cut off.
+func (m *machine) lose() {
+	m.event(notRestartingEvent(m.now, reasonOnce))
+	m.s.Lost = true
+	m.die(true)
 }
 
 // again restarts or fails the task, as its restart policy says.

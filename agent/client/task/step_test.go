@@ -53,6 +53,8 @@ func TestStep(t *testing.T) {
 	delayed.ShutdownDelay = 2 * time.Second
 	restart := service(2, model.RestartModeFail)
 	restart.RestartNonce = 1
+	once := batch
+	once.Once = true
 	up := Status{Phase: Running, Started: true}
 	for _, tc := range []struct {
 		name  string
@@ -90,6 +92,9 @@ func TestStep(t *testing.T) {
 		{"restart asked for", up, restart, []Observed{{}, exit(143)}, Starting, false, VerbStart,
 			"Task signaled to restart|Sent interrupt. Waiting 5s before force killing|Exit Code: 143"},
 		{"restart while delaying", Status{Phase: Delaying, WakeAt: epoch.Add(time.Hour)}, restart, []Observed{{}}, Starting, false, VerbStart, ""},
+		{"once, vanished", up, once, []Observed{{Kind: Vanished, Err: "gone"}}, Dead, true, VerbNone, "Exit Code: -1|It runs at most once"},
+		{"once, launched", Status{Phase: Starting}, once, []Observed{{Kind: Vanished, Launched: true}}, Dead, true, VerbNone, "It runs at most once"},
+		{"once, only prepared", Status{Phase: Starting}, once, []Observed{{Kind: Vanished}}, Starting, false, VerbStart, ""},
 		{"vanished comes back at once", up, batch, []Observed{{Kind: Vanished, Err: "gone"}}, Starting, false, VerbStart,
 			`Exit Code: -1, Exit Message: "gone"`},
 	} {

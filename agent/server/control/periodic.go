@@ -24,6 +24,8 @@ const (
 	maxLaunches = 256
 	// maxLaunchSleep is the longest sleep, so that a clock set ahead is noticed soon.
 	maxLaunchSleep = 10 * time.Second
+	// staleHealth is how long a new leader may take a database for healthy that has lost power along with the servers.
+	staleHealth = 30 * time.Second
 )
 
 // Launcher launches periodic jobs on schedule.
@@ -38,6 +40,9 @@ const (
 //   - The state machine decides on prohibit_overlap, because this loop may see a child too late.
 type Launcher struct {
 	jobs map[string]*timetable // the jobs with an active schedule, by state.JobKey
+	runs map[string]*model.Job // the runs of apps' cron jobs that have not ended
+	// began is the time of this leader's first step.
+	began time.Time
 }
 
 // timetable tracks the schedule of one job.
@@ -51,7 +56,9 @@ type timetable struct {
 }
 
 // NewLauncher makes the component.
-func NewLauncher() *Launcher { return &Launcher{jobs: make(map[string]*timetable)} }
+func NewLauncher() *Launcher {
+	return &Launcher{jobs: make(map[string]*timetable), runs: make(map[string]*model.Job)}
+}
 
 // Name implements loop.Component.
 func (l *Launcher) Name() string { return "periodic" }
@@ -62,6 +69,8 @@ func (l *Launcher) Reads() []state.Table { return []state.Table{state.TableJobs,
 // Reset implements loop.Component.
 func (l *Launcher) Reset(snap *state.Snapshot) {
 	clear(l.jobs)
+	clear(l.runs)
+	l.began = time.Time{}
 	for job := range snap.Jobs(state.Range{}) {
 		l.note(state.JobKey(job.Namespace, job.ID), job)
 	}
@@ -74,6 +83,10 @@ func (l *Launcher) Observe(changes []state.Change) {
 
 // note records a job's current version. job is nil if it was purged.
 func (l *Launcher) note(key string, job *model.Job) {
+	delete(l.runs, key)
+	if apps.AtMostOnce(job) && job.ParentID != "" && !job.Stop && job.Status != model.JobStatusDead {
+		l.runs[key] = job
+	}
 	if job == nil || job.Periodic == nil || job.Stop || !job.Periodic.Enabled {
 		delete(l.jobs, key)
 		return
@@ -92,6 +105,11 @@ func (l *Launcher) note(key string, job *model.Job) {
 
 // Step implements loop.Component.
 func (l *Launcher) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
+	if l.began.IsZero() {
+		l.began = now
+	}
+	settled := l.began.Add(staleHealth)
+	cmds := l.stopOrphans(now, snap)
 	var due []*timetable
 	updates := map[string]fsm.Command{}
 	wake := now.Add(maxLaunchSleep)
@@ -102,6 +120,10 @@ func (l *Launcher) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, tim
 		t.findNext(snap)
 		switch {
 		case t.next.IsZero() || actsForStopped(snap, t.job):
+		case !t.next.After(now) && now.Before(settled) && usesDatabase(snap, t.job):
+			if settled.Before(wake) {
+				wake = settled
+			}
 		case !t.next.After(now):
 			due = append(due, t)
 		case t.next.Before(wake):
@@ -109,10 +131,9 @@ func (l *Launcher) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, tim
 		}
 	}
 	if len(l.jobs) == 0 {
-		return nil, time.Time{}
+		return cmds, time.Time{}
 	}
 	slices.SortFunc(due, func(a, b *timetable) int { return strings.Compare(a.key, b.key) })
-	var cmds []fsm.Command
 	for _, key := range seq.SortedKeys(updates) {
 		cmds = append(cmds, updates[key])
 	}
@@ -131,6 +152,27 @@ func (l *Launcher) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, tim
 		}
 	}
 	return cmds, wake
+}
+
+// stopOrphans stops the cron runs whose service has been deleted.
+func (l *Launcher) stopOrphans(now time.Time, snap *state.Snapshot) (cmds []fsm.Command) {
+	for _, key := range seq.SortedKeys(l.runs) {
+		run := l.runs[key]
+		if service := snap.Job(run.Namespace, run.ActsFor.Job); service != nil && service.CreateIndex < run.CreateIndex {
+			continue
+		}
+		eval := &model.Evaluation{
+			ID: proposal.ID("orphan", key, strconv.FormatUint(run.JobModifyIndex, 10)), Namespace: run.Namespace, JobID: run.ID, Type: run.Type,
+			Priority: run.Priority, TriggeredBy: model.TriggerJobDeregister, Status: model.EvalPending, CreateTime: now.UnixNano(), ModifyTime: now.UnixNano(),
+		}
+		cmds = append(cmds, proposal.Of(&fsm.DeregisterJob{Namespace: run.Namespace, ID: run.ID, Eval: eval}))
+	}
+	return cmds
+}
+
+// usesDatabase reports whether a job is a cron job of a service that has a database.
+func usesDatabase(snap *state.Snapshot, job *model.Job) bool {
+	return job.ActsFor != nil && len(apps.DatabasesOf(snap.Job(job.Namespace, job.ActsFor.Job))) > 0
 }
 
 // findNext finds the job's next scheduled time that has been neither launched nor skipped. It does nothing for a job

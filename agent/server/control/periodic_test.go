@@ -288,3 +288,51 @@ func TestPeriodicProperties(t *testing.T) {
 		})
 	})
 }
+
+// cronOfApp registers a service with a database, and its cron job.
+func (s *periodicStage) cronOfApp() {
+	s.Must(&fsm.FeatureLevel{Level: feature.Operations})
+	for _, id := range []string{"db", "shop"} {
+		job := model.NewJob(model.JobTypeService)
+		job.ID, job.Name, job.Settings = id, id, []*model.Setting{{Kind: "env", Name: "DATABASE_URL", Database: "db"}}
+		s.Must(&fsm.RegisterJob{Job: job})
+	}
+	s.register("shop-cron-1", nil)
+	job := s.Store.Snapshot().Job(model.DefaultNamespace, "shop-cron-1").Copy()
+	job.ActsFor = &model.ActsFor{Job: "shop"}
+	s.Must(&fsm.RegisterJob{Job: job})
+}
+
+func TestMissedCronRunWaitsForItsDatabase(t *testing.T) {
+	s := newPeriodicStage(t)
+	s.cronOfApp()
+	s.now = s.now.Add(15 * time.Minute) // a power cut
+	s.lead()
+	if got := s.step(); len(got) > 0 {
+		t.Fatalf("%v was launched before the database's node could report", got)
+	}
+	s.now = s.now.Add(staleHealth)
+	got := s.step()
+	if len(got) != 1 {
+		t.Fatalf("got the runs %v, want the missed one", got)
+	}
+	if on := s.Store.Snapshot().Job(model.DefaultNamespace, got[0]).DependsOn; len(on) != 1 || on[0].Job != "db" || on[0].Asks() != model.ConditionHealthy {
+		t.Errorf("the run depends on %+v, want its database", on)
+	}
+}
+
+func TestCronRunEndsWithItsApp(t *testing.T) {
+	s := newPeriodicStage(t)
+	s.cronOfApp()
+	s.step()
+	s.now = s.now.Add(10 * time.Minute)
+	run := s.step()[0]
+	if s.Store.Snapshot().Job(model.DefaultNamespace, run).Stop {
+		t.Fatal("the run is stopped while its app exists")
+	}
+	s.Must(&fsm.DeregisterJob{Namespace: model.DefaultNamespace, ID: "shop", Purge: true})
+	s.step()
+	if !s.Store.Snapshot().Job(model.DefaultNamespace, run).Stop {
+		t.Error("the run goes on after its app was deleted")
+	}
+}

@@ -87,8 +87,11 @@ func completion(snap *state.Snapshot, job *model.Job) (bool, *failure) {
 			succeeded++
 		case a.ClientStatus == model.ClientFailed:
 			f = crash(a, 0)
-		case a.Terminal() || a.ClientStatus == model.ClientUnknown:
-			f = failed(job.ID, "%s was stopped or cut off on node %s, and may have done a part of its work", job.ID, a.NodeName)
+		case a.ClientStatus == model.ClientLost || a.ClientStatus == model.ClientUnknown:
+			f = failed(job.ID, "%s was lost: it was cut off on node %s, and may have done a part of its work", job.ID, a.NodeName)
+			f.alloc = a.ID
+		case a.Terminal():
+			f = failed(job.ID, "%s was stopped on node %s, and may have done a part of its work", job.ID, a.NodeName)
 			f.alloc = a.ID
 		}
 	}
