@@ -15,9 +15,11 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/rpc/port"
+	"github.com/steppe-project/steppe/agent/server/nodes/reboot"
 	"github.com/steppe-project/steppe/agent/server/security/auth"
 	"github.com/steppe-project/steppe/agent/upgrade"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/join"
@@ -37,9 +39,35 @@ func (a *Agent) newUpkeep() {
 	if a.srv != nil {
 		rpc.Handle(a.srv.rpc, msg.AgentUpkeep, a.takeOrder)
 		rpc.Handle(a.srv.rpc, msg.NodeReopen, a.reopenNode)
+		a.serveReboots()
 	} else if a.cl != nil {
 		rpc.Handle(a.cl.handlers, msg.AgentUpkeep, a.takeOrder)
 	}
+}
+
+func (a *Agent) serveReboots() {
+	reboots := reboot.New(reboot.Config{
+		Store: a.srv.store, Driver: a.srv.server.Operations(), Now: a.srv.host.Now, Voters: a.voters,
+		Order: a.sendOrder,
+		Drain: func(ctx context.Context, r *msg.NodeDrainRequest) error {
+			_, err := msg.NodeDrain.Call(auth.AsRoot(ctx), a.srv.rpc.Caller(), r)
+			return err
+		},
+	})
+	rpc.Handle(a.srv.rpc, msg.NodeReboot, func(ctx context.Context, r *msg.RebootRequest) (*msg.RebootResponse, error) {
+		if err := a.fromOwnServer(ctx); err != nil {
+			return nil, err
+		}
+		return reboots.Start(ctx, r)
+	})
+}
+
+func (a *Agent) voters() []msg.RebootMachine {
+	servers, _ := a.srv.host.Servers() // a leader knows them
+	return seq.Map(seq.Select(servers, func(s consensus.Server) bool { return s.Voter }), func(s consensus.Server) msg.RebootMachine {
+		m, _ := a.gossip.Member(s.ID)
+		return msg.RebootMachine{ID: s.ID, Name: cmp.Or(m.Meta.Name, s.ID)}
+	})
 }
 
 func (a *Agent) upkeepRefusal() string {
@@ -168,6 +196,7 @@ func (a *Agent) upkeepRoutes(mux *http.ServeMux) {
 	handle("GET "+admin.MachinesPath, true, a.listMachines)
 	handle("PUT "+admin.MachinePath, true, a.passOrder)
 	handle("PUT "+admin.MachineFilePath, true, a.passFile)
+	handle("PUT "+admin.RebootPath, true, a.passReboot)
 }
 
 func (a *Agent) listMachines(r *http.Request) (any, error) {
@@ -212,10 +241,30 @@ func (a *Agent) passOrder(r *http.Request) (any, error) {
 	if err := json.NewDecoder(r.Body).Decode(order); err != nil {
 		return nil, err
 	}
-	out, err := msg.AgentUpkeep.Call(r.Context(), a.callerOf(order.AgentID), order)
+	return a.sendOrder(r.Context(), order)
+}
+
+func (a *Agent) passReboot(r *http.Request) (any, error) {
+	request := new(msg.RebootRequest)
+	if err := json.NewDecoder(r.Body).Decode(request); err != nil {
+		return nil, err
+	}
+	who, err := a.guard.Source.Resolve(r.Context(), request.Token)
+	if err != nil {
+		return nil, err
+	}
+	if !who.Management {
+		return nil, rpc.Denied(who, "a management token")
+	}
+	request.Token, request.Author = "", who.Name
+	return msg.NodeReboot.Call(r.Context(), a.srv.rpc.Caller(), request)
+}
+
+func (a *Agent) sendOrder(ctx context.Context, order *msg.UpkeepRequest) (*msg.UpkeepStatus, error) {
+	out, err := msg.AgentUpkeep.Call(ctx, a.callerOf(order.AgentID), order)
 	if order.Op != "" {
-		root, _ := a.guard.Resolve(auth.AsRoot(r.Context()), "") // never fails for root
-		a.guard.Record(r.Context(), root, msg.AgentUpkeep.Name+" "+order.Op, &join.Agent{ID: order.AgentID, Name: order.Digest}, err)
+		root, _ := a.guard.Resolve(auth.AsRoot(ctx), "") // never fails for root
+		a.guard.Record(ctx, root, msg.AgentUpkeep.Name+" "+order.Op, &join.Agent{ID: order.AgentID, Name: order.Digest}, err)
 	}
 	return out, err
 }

@@ -33,3 +33,8 @@ func (o Operations) Cancel(ctx context.Context, op *operation.Operation, force b
 	}
 	return &out, nil
 }
+
+// ChangePassword starts the operation that gives a database a new password, and its apps the new URL.
+func (a Apps) ChangePassword(ctx context.Context, database string, q *Query) (*operation.Operation, error) {
+	return put[operation.Operation](ctx, a.c, "/v1/database/"+esc(database)+"/password", q, nil)
+}

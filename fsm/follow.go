@@ -78,6 +78,7 @@ func (r *rewinder) follow(f Follow) error {
 	r.keepRegion()
 	r.cancelReleaseCommands()
 	r.endRuns()
+	r.keepOperations()
 	r.followImages(f.Images)
 	for _, v := range slices.Collect(r.Volumes(state.Range{})) {
 		if err := r.followVolume(v); err != nil {

@@ -127,12 +127,12 @@ func (x *tx) putOperation(o operation.Operation) {
 
 // keepOperations keeps the running cluster's operations, because they work on data and machines, which a restore does not take back.
 func (r *rewinder) keepOperations() {
-	if !SameCluster(r.saved, r.Live) {
-		return // the leader ends those of another cluster
+	deleteAll(r.Txn, r.OperationsIn("")) // only root may start these, so a snapshot must not bring one
+	if SameCluster(r.saved, r.Live) {    // the leader ends those of another cluster
+		deleteAll(r.Txn, r.Operations())
 	}
-	deleteAll(r.Txn, r.saved.Operations())
 	for o := range r.Live.Operations() {
-		if o.Namespace == "" || r.Namespace(o.Namespace) != nil {
+		if o.Namespace == "" || SameCluster(r.saved, r.Live) && r.Namespace(o.Namespace) != nil {
 			r.Put(o)
 		}
 	}

@@ -497,6 +497,7 @@ var areas = map[string]func(draw) fsm.Body{
 	"joining":      draw.joining,
 	"network":      draw.networking,
 	"objects":      draw.objects,
+	"operations":   draw.operating,
 	"policies":     draw.guarding,
 	"releases":     draw.releasing,
 	"routes":       func(d draw) fsm.Body { return d.routing(state.New().Snapshot()) },

@@ -15,6 +15,8 @@ const (
 	MachineFilePath = "/v1/local/machine/file"
 	// MachinesPath lists the region's agents, on a server.
 	MachinesPath = "/v1/local/machines"
+	// RebootPath passes a msg.RebootRequest to the leader, on a server.
+	RebootPath = "/v1/local/reboot"
 )
 
 // Machine is an agent of the region.

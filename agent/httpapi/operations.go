@@ -11,6 +11,7 @@ func (s *Server) operationRoutes() []Route {
 	return []Route{
 		get("/v1/operations", "List the operations that the leader drives or has driven, newest first.", s.listOperations),
 		get("/v1/operation/{id}", "Read an operation, or cancel it.", s.getOperation).with(http.MethodDelete, s.cancelOperation),
+		put("/v1/database/{id}/password", "Start the operation that gives a database a new password, and its apps the new URL.", s.changePassword),
 	}
 }
 
@@ -44,6 +45,14 @@ func (s *Server) cancelOperation(q *request) (any, error) {
 	}
 	r := &msg.OperationCancelRequest{WriteOptions: q.writeOptions(), ID: q.r.PathValue("id"), Force: force}
 	out, err := msg.OperationCancel.Call(q.r.Context(), q.servers(), r)
+	if err != nil {
+		return nil, err
+	}
+	return out.Operation, nil
+}
+
+func (s *Server) changePassword(q *request) (any, error) {
+	out, err := msg.DatabasePassword.Call(q.r.Context(), q.servers(), &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id")})
 	if err != nil {
 		return nil, err
 	}

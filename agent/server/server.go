@@ -77,6 +77,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/storage/csi"
 	"github.com/steppe-project/steppe/agent/server/storage/imagestore"
 	"github.com/steppe-project/steppe/agent/server/storage/mover"
+	"github.com/steppe-project/steppe/agent/server/storage/restores"
 	"github.com/steppe-project/steppe/agent/server/timekeeper"
 	"github.com/steppe-project/steppe/agent/server/traffic/catalog"
 	"github.com/steppe-project/steppe/agent/server/traffic/certificates"
@@ -163,6 +164,7 @@ type Server struct {
 
 	federation *federation.Handlers
 	operations *operations.Driver
+	restores   *restores.Starter
 	schedulers schedulers
 	preview    preview
 	removed    removedServers
@@ -192,12 +194,12 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.secrets = secrets.New(secrets.Config{ID: cfg.ID, Dir: cfg.KeyDir, Store: deps.Store, Host: deps.Host,
 		Reach: s.reachPeer, WriteRecord: s.writeRecord, Follow: s.followVariable, Logger: deps.Logger})
 	s.serveTasks()
-	s.operations = operations.New(operations.Config{Store: deps.Store, Host: deps.Host, Logger: deps.Logger})
+	s.serveOperations()
 	s.images = s.newImageStore()
 	s.volumes = csi.New(csi.Config{Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Node: deps.RPC.ReadyNode, Now: deps.Now, Logger: deps.Logger})
 	s.mover = mover.New(mover.Config{
 		Region: cfg.Region, Store: deps.Store, Proposer: deps.Host, Node: deps.RPC.Node, Basis: s.worlds.Basis,
-		Pull: s.newPuller().PullOn, Now: deps.Now, Logger: deps.Logger,
+		Pull: s.newPuller().PullOn, Restores: s.restores, Now: deps.Now, Logger: deps.Logger,
 	})
 	s.turns = turns.New(deps.Store, deps.Host.Leadership)
 	s.usage = usage.New(usage.Config{Store: deps.Store, Peers: s.otherServers, Limits: cfg.Usage, Logger: deps.Logger})
@@ -206,7 +208,8 @@ func New(cfg Config, deps Deps) (*Server, error) {
 		Secrets: s.secrets, Send: notify.Send, Now: deps.Now, Logger: deps.Logger})
 	s.backups = backups.New(backups.Config{
 		Region: cfg.Region, KeyDir: cfg.KeyDir, Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Node: deps.RPC.ReadyNode,
-		Members: deps.Members, Reach: s.reach, Images: s.images, Now: deps.Now, TimeInDoubt: s.clocks.InDoubt, Logger: deps.Logger,
+		Members: deps.Members, Reach: s.reach, Images: s.images, Restores: s.restores,
+		Now: deps.Now, TimeInDoubt: s.clocks.InDoubt, Logger: deps.Logger,
 	})
 	s.setUpScaling()
 	s.access = access.New(cfg.ACL, access.Deps{
@@ -241,6 +244,15 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	return s, nil
 }
 
+func (s *Server) serveOperations() {
+	s.operations = operations.New(operations.Config{Store: s.deps.Store, Host: s.deps.Host, Logger: s.deps.Logger})
+	s.restores = restores.New(s.operations, proposal.Writer{Store: s.deps.Store, Proposer: s.deps.Host})
+	s.operations.Register(s.deps.RPC)
+}
+
+// Operations returns the driver, to which the agent adds its own kinds of operations.
+func (s *Server) Operations() *operations.Driver { return s.operations }
+
 // serveTasks makes the handlers that give tasks their tokens and variables.
 func (s *Server) serveTasks() {
 	d := s.deps
@@ -265,9 +277,11 @@ func (s *Server) register() {
 	admit.New(admission).Register(srv)
 	changes := &settings.Handlers{
 		Store: d.Store, ReadIndex: d.Host.ReadIndex, Secrets: s.secrets, Write: s.objects.Write, Images: s.images, Caller: srv.Caller(),
-		Region: s.cfg.Region,
+		Region: s.cfg.Region, Node: srv.Node,
 	}
 	changes.Register(srv)
+	changes.AddOperations(s.operations)
+	s.restores.Logins = changes
 	s.git = gitwatch.New(gitwatch.Config{
 		Store: d.Store, Host: d.Host, Secrets: s.secrets, Region: s.cfg.Region, Now: d.Now,
 		DeleteVolume: admit.New(admission).VolumeDelete, CopyVolume: s.backups.CopyVolume, CopyDatabase: changes.CopyDatabase,
@@ -290,7 +304,6 @@ func (s *Server) register() {
 	(&enroll.Handlers{ID: s.cfg.ID, Addr: s.cfg.Addr, Region: s.cfg.Region, Store: d.Store, Host: d.Host, Members: d.Members,
 		Federated: d.Federated, Reach: s.reach, Node: srv.Node}).Register(srv)
 	s.features.Register(srv)
-	s.operations.Register(srv)
 	s.access.Register(srv)
 	s.serveRotations()
 	s.secrets.Register(srv)

@@ -13,7 +13,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/backup/source"
 	"github.com/steppe-project/steppe/command/base"
-	"github.com/steppe-project/steppe/command/db"
+	following "github.com/steppe-project/steppe/command/follow"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/backup"
@@ -46,7 +46,7 @@ func (r *restore) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&r.Skip, "skip", false, "Restore nothing: open a volume that waits for its data, with whatever its node has there.")
 	fs.BoolVar(&r.Cancel, "cancel", false, "Stop a restore in place that has not swapped the data yet.")
 	fs.BoolVar(&r.yes, "yes", false, "Do not ask.")
-	fs.BoolVar(&r.detach, "detach", false, "Return at once. steppe backup list NAME shows the progress.")
+	fs.BoolVar(&r.detach, "detach", false, "Return at once. steppe operation status NAME shows the progress.")
 }
 
 func (r *restore) Run(ctx context.Context, o *base.IO, args []string) error {
@@ -69,10 +69,7 @@ func (r *restore) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	r.explain(o, plan)
 	warnOfOthers(o, plan)
-	var databases []string
-	if !r.Skip {
-		databases = withEarlierPassword(o, plan, r.detach)
-	}
+	warn(o, plan)
 	if (plan.Replaces || r.Skip) && !r.yes {
 		if err := o.Confirm(ctx); err != nil {
 			return err
@@ -87,7 +84,7 @@ func (r *restore) Run(ctx context.Context, o *base.IO, args []string) error {
 	defer stop()
 	if plan, err = o.Client.Backups().Restore(asking, &r.RestoreRequest, nil); err == nil && !r.detach {
 		if err = awaitRestore(ctx, o, plan); err == nil {
-			return keepPasswords(ctx, o, plan.Volume.Namespace, databases)
+			return following.Aftermath(ctx, o, plan.Operation)
 		}
 	}
 	if ctx.Err() == nil || err == nil || r.Skip {
@@ -117,37 +114,15 @@ func warnOfOthers(o *base.IO, plan *backup.RestorePlan) {
 	o.Say("To restore them together: steppe job restore %s", base.Clean(cmp.Or(plan.Job, "JOB")))
 }
 
-// withEarlierPassword returns the database, if any, whose backup may have an earlier password than its apps.
-func withEarlierPassword(o *base.IO, plan *backup.RestorePlan, detach bool) []string {
-	name := plan.EarlierPassword
-	switch {
-	case name == "":
-		return nil
-	case detach:
-		o.Say("Warning: the password of %s was written after that backup, so its apps may be locked out. After the restore, run: %s",
-			base.Clean(name), passwordCommand(plan.Volume.Namespace, name))
-	default:
-		o.Say("The password of %s was written after that backup. This command sets it again in the restored database.", base.Clean(name))
+// warn prints what the data of a backup does not fit any more.
+func warn(o *base.IO, plan *backup.RestorePlan) {
+	for _, text := range plan.Warnings {
+		o.Say("Warning: %s", base.Clean(text))
 	}
-	return []string{name}
-}
-
-func passwordCommand(namespace, name string) string {
-	return "steppe db password " + base.InNamespace(namespace, name)
-}
-
-// keepPasswords lets the apps of restored databases log in again.
-func keepPasswords(ctx context.Context, o *base.IO, namespace string, databases []string) (failed error) {
-	for _, name := range databases {
-		o.Say("Waiting for %s to start.", base.Clean(name))
-		if err := db.KeepPassword(ctx, o, name); err != nil {
-			failed = errors.Join(failed, fmt.Errorf("the data of %s is restored, but may have an earlier password than its apps: %s\nWhen it runs: %s",
-				name, err.Error(), passwordCommand(namespace, name)))
-		} else {
-			o.Say("%s has its present password.", base.Clean(name))
-		}
+	if name := plan.EarlierPassword; name != "" {
+		o.Say("Warning: the password of %s was written after that backup, so its apps may be locked out. "+
+			"Once all servers are upgraded, run: steppe db password %s", base.Clean(name), base.InNamespace(plan.Volume.Namespace, name))
 	}
-	return failed
 }
 
 // outlast returns a context that ends a few seconds after ctx.
@@ -222,6 +197,7 @@ func reportRestore(o *base.IO, plan *backup.RestorePlan, r *backup.Restore) erro
 		return fmt.Errorf("volume %s was not restored: %s", plan.Volume.Name, base.Clean(r.Problem))
 	case r.Phase == backup.Skipped:
 		o.Say("Volume %s is open.", plan.Volume.Name)
+	case plan.Operation != nil: // its log says the rest
 	case r.SetAside != "":
 		o.Say("Restored volume %s. Its earlier data is in %s on node %s.", plan.Volume.Name, base.Clean(r.SetAside), base.Clean(plan.Volume.NodeName))
 	default:

@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/backup/source"
 	"github.com/steppe-project/steppe/command/base"
+	following "github.com/steppe-project/steppe/command/follow"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/backup"
@@ -35,7 +36,7 @@ func (r *jobRestore) Flags(fs *flag.FlagSet) {
 	r.at.Flag(fs)
 	fs.StringVar(&r.node, "node", "", "The `node` that gets the volumes whose own node is lost.")
 	fs.BoolVar(&r.yes, "yes", false, "Do not ask.")
-	fs.BoolVar(&r.detach, "detach", false, "Return at once. steppe backup list -volumes shows the progress.")
+	fs.BoolVar(&r.detach, "detach", false, "Return at once. steppe operation status JOB shows the progress.")
 }
 
 func (r *jobRestore) Run(ctx context.Context, o *base.IO, args []string) error {
@@ -53,10 +54,9 @@ func (r *jobRestore) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	cancel := &backup.RestoreRequest{Volume: plan.Volumes[0].Volume.ID, Cancel: true}
 	ask := len(plan.Warnings) > 0
-	var databases []string
 	for _, p := range plan.Volumes {
 		new(restore).explain(o, &p)
-		databases = append(databases, withEarlierPassword(o, &p, r.detach)...)
+		warn(o, &p)
 		request.Expect = append(request.Expect, p.Restore.Point.ID)
 		ask = ask || p.Replaces
 		if p.Replaces && !p.Occupied && p.LostNodeName == "" { // only a restore in place can be canceled
@@ -75,8 +75,11 @@ func (r *jobRestore) Run(ctx context.Context, o *base.IO, args []string) error {
 	asking, stop := outlast(ctx)
 	defer stop()
 	if plan, err = o.Client.Backups().RestoreJob(asking, request, nil); err == nil && !r.detach {
+		for i := range plan.Volumes {
+			plan.Volumes[i].Operation = plan.Operation
+		}
 		if err = awaitJobRestore(ctx, o, plan.Volumes); err == nil {
-			return keepPasswords(ctx, o, plan.Volumes[0].Volume.Namespace, databases)
+			return following.Aftermath(ctx, o, plan.Operation)
 		}
 	}
 	if ctx.Err() == nil || err == nil {

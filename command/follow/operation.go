@@ -7,6 +7,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/operation"
 )
 
@@ -20,12 +21,18 @@ const (
 // Operation prints the log of an operation that the command has started, unless detach is set, and keeps *op up to date. It
 // fails unless the operation succeeds. Ctrl-C cancels the operation, so the command should be marked StopsSlowly.
 func Operation(ctx context.Context, o *base.IO, op *operation.Operation, detach bool) error {
-	o.Result("Operations", op)
 	if detach {
+		o.Result("Operations", op)
 		o.Say("%s has begun. To follow it: %s", base.Clean(op.Name()), statusCommand(op))
 		return nil
 	}
-	w := &operationWatch{o: o, op: op}
+	return OperationUntil(ctx, o, op, nil)
+}
+
+// OperationUntil is like Operation, but also returns once enough, which may be nil, reports true.
+func OperationUntil(ctx context.Context, o *base.IO, op *operation.Operation, enough func(*operation.Operation) bool) error {
+	o.Result("Operations", op)
+	w := &operationWatch{o: o, op: op, enough: enough}
 	err := w.await(ctx)
 	if ctx.Err() == nil {
 		return err
@@ -48,6 +55,19 @@ func WatchOperation(ctx context.Context, o *base.IO, op *operation.Operation) er
 	return (&operationWatch{o: o, op: op}).await(ctx)
 }
 
+// Aftermath watches the operation that follows a restore or a promotion. There is none, and op is nil, while servers are not
+// upgraded or the cluster is on hold. A token that may not read it does without.
+func Aftermath(ctx context.Context, o *base.IO, op *operation.Operation) error {
+	if op == nil {
+		return nil
+	}
+	o.Result("Operations", op)
+	if err := WatchOperation(ctx, o, op); model.CodeOf(err) != model.CodeDenied {
+		return err
+	}
+	return nil
+}
+
 func statusCommand(op *operation.Operation) string {
 	return "steppe operation status -follow " + base.InNamespace(op.Namespace, base.ShortID(op.ID, false))
 }
@@ -56,6 +76,7 @@ func statusCommand(op *operation.Operation) string {
 type operationWatch struct {
 	o          *base.IO
 	op         *operation.Operation
+	enough     func(*operation.Operation) bool
 	lines      int
 	progress   string
 	progressAt time.Time
@@ -69,6 +90,9 @@ func (w *operationWatch) await(ctx context.Context) error {
 		return now, err
 	}
 	for w.print(); w.op.Status.Active(); w.print() {
+		if w.enough != nil && w.enough(w.op) {
+			return nil
+		}
 		now, err := base.Patiently(ctx, w.o, w.o.Say, read)
 		if err != nil {
 			if ctx.Err() == nil {

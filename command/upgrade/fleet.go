@@ -1,5 +1,6 @@
 // Package upgrade has the commands that take a region's machines through an upgrade or a reboot in turn. They reach the agents
-// through root's socket on a server. They keep no plan: what is left to do follows from what the machines report.
+// through root's socket on a server. An upgrade keeps no plan: what is left to do follows from what the machines report.
+// The leader drives a reboot.
 package upgrade
 
 import (

@@ -8,6 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/command/follow"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/backup"
@@ -32,10 +33,11 @@ If the volume's node answers, nothing is lost: the volume moves to the node of i
 	New:     func() base.Runner { return &promote{} },
 }
 
-type promote struct{ yes, dryRun, force bool }
+type promote struct{ yes, dryRun, force, detach bool }
 
 func (p *promote) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&p.yes, "yes", false, "Do not ask.")
+	fs.BoolVar(&p.detach, "detach", false, "Return once the promotion has begun. steppe operation status shows the progress.")
 	fs.BoolVar(&p.dryRun, "dry-run", false, "Only say what would happen.")
 	fs.BoolVar(&p.force, "force", false, "Take the standby as it is although the volume's node answers, as after the loss of its disk.")
 }
@@ -66,11 +68,21 @@ func (p *promote) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
-	if done.Lossless || done.Forced {
-		return followMove(ctx, o, v, done.NodeID, servicesOf(ctx, o, v, done.Jobs))
+	switch {
+	case p.detach && done.Operation != nil:
+		return follow.Operation(ctx, o, done.Operation, true)
+	case p.detach:
+		return nil
+	case done.Lossless || done.Forced:
+		err = followMove(ctx, o, v, done.NodeID, nil)
+	case done.Operation == nil:
+		o.Say("Volume %s is on node %s", base.Clean(strings.Join(done.Volumes, ", ")), base.Clean(done.NodeName))
 	}
-	for _, name := range done.Volumes {
-		o.Say("Volume %s is on node %s", base.Clean(name), base.Clean(done.NodeName))
+	if err == nil {
+		err = follow.Aftermath(ctx, o, done.Operation)
+	}
+	if err != nil {
+		return err
 	}
 	return awaitUsers(ctx, o, v, servicesOf(ctx, o, v, done.Jobs))
 }

@@ -176,6 +176,16 @@ func (t *Target) Main() (Unit, error) {
 	return units[0], nil
 }
 
+// UsersOf names the apps that have the URL of a database.
+func UsersOf(jobs iter.Seq[*model.Job], database string) (names []string) {
+	for job := range jobs {
+		if name := NameOf(job); slices.Contains(DatabasesOf(job), database) && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // DatabasesOf returns the sorted IDs of the database jobs that are attached to any of the jobs.
 func DatabasesOf(jobs ...*model.Job) (ids []string) {
 	for _, job := range jobs {

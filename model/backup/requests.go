@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/operation"
 )
 
 // Access holds the connection settings and credentials for a bucket. It is write-only: the API never returns it.
@@ -148,8 +149,13 @@ type RestorePlan struct {
 	// Others names the volumes that share a writer with this volume but are not restored with it. Job is one of the jobs that write to both.
 	Others []string `json:",omitempty"`
 	Job    string   `json:",omitempty"`
-	// EarlierPassword names the database whose data this is, if its password was written after the backup.
+	// EarlierPassword names the database whose data this is, if its password was written after the backup, and if no
+	// Operation sets it again, because the servers are not all upgraded.
 	EarlierPassword string `json:",omitempty"`
+	// Warnings name the releases since the backup.
+	Warnings []string `json:",omitempty"`
+	// Operation follows the restore until the volume's apps can work again. A dry run has none.
+	Operation *operation.Operation `json:",omitempty"`
 }
 
 // JobRestoreRequest asks to restore the volumes that a job writes to. If another job also writes to one of them, the other
@@ -171,8 +177,10 @@ type JobRestoreRequest struct {
 // JobRestorePlan says what a JobRestoreRequest does.
 type JobRestorePlan struct {
 	Volumes []RestorePlan
-	// Warnings lists data that is not restored, and backups that are not from the same point in time.
+	// Warnings lists data that is not restored, backups that are not from the same point in time, and the releases since them.
 	Warnings []string `json:",omitempty"`
+	// Operation is as in RestorePlan.
+	Operation *operation.Operation `json:",omitempty"`
 }
 
 // Release is the request to resume scheduling in a cluster that is on hold after a restore.

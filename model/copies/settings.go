@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/operation"
 )
 
 const (
@@ -130,4 +131,6 @@ type Promotion struct {
 	Wait string `json:",omitempty"`
 	// Warning says why the jobs may not start on the new node.
 	Warning string `json:",omitempty"`
+	// Operation follows the promotion until the volumes' apps can work again. A dry run has none.
+	Operation *operation.Operation `json:",omitempty"`
 }

@@ -13,6 +13,9 @@ var (
 	}
 	// OperationCancel needs what starting the operation needs.
 	OperationCancel = rpc.Method[OperationCancelRequest, OperationResponse]{Name: "Operation.Cancel", Forward: rpc.Leader, Needs: rpc.HandlerDecides}
+
+	// DatabasePassword also needs the permission to write the variables of the database and its apps.
+	DatabasePassword = rpc.Method[NameRequest, OperationResponse]{Name: "Database.Password", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
 )
 
 // OperationListResponse lists operations, newest first.

@@ -4,13 +4,15 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model/operation"
 )
 
 // The methods behind steppe upgrade and steppe node reboot. Only root's socket on a server leads to them.
 // An old binary and a new one exchange these messages, so no field may change its meaning.
 var (
 	AgentUpkeep = rpc.Method[UpkeepRequest, UpkeepStatus]{Name: "Agent.Upkeep", Needs: rpc.ServerOnly, Idempotent: true, Inside: true}
-	// NodeReopen ends the drain of a server that has rebooted, and with it the command that would have done so.
+	NodeReboot  = rpc.Method[RebootRequest, RebootResponse]{Name: "Node.Reboot", Needs: rpc.ServerOnly, Forward: rpc.Leader, Idempotent: true, Inside: true}
+	// NodeReopen ends the drain of a server that the command of 0.3.0 has rebooted, which drove its reboots itself.
 	NodeReopen = rpc.Method[HasNodeRequest, Empty]{Name: "Node.Reopen", Needs: rpc.ServerOnly, Forward: rpc.Leader, Idempotent: true, Inside: true}
 )
 
@@ -67,4 +69,28 @@ type UpkeepStatus struct {
 	Working []string
 	// Tasks has the start of each running task, in Unix seconds, and 0 for one that has failed or waits to start.
 	Tasks map[string]int64
+}
+
+// RebootStepBoot is the step in which a reboot waits for the machine that has got the order.
+const RebootStepBoot = "boot"
+
+// RebootRequest asks the leader to reboot machines, in the given order.
+type RebootRequest struct {
+	Machines []RebootMachine
+	// Timeout bounds each drain and each boot. With Force, what has not left a machine by then is stopped.
+	Timeout time.Duration
+	Force   bool
+	DryRun  bool
+	// Token is a management token. The server whose socket takes the request replaces it by its Author.
+	Token, Author string
+	RequestID     string
+}
+
+// RebootMachine names an agent.
+type RebootMachine struct{ ID, Name string }
+
+// RebootResponse says what the reboots interrupt. It has no operation after a dry run.
+type RebootResponse struct {
+	Notes     []string
+	Operation *operation.Operation
 }

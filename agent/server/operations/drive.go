@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/wake"
-	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/operation"
@@ -85,6 +84,7 @@ func (d *Driver) advance(ctx context.Context, op *operation.Operation) error {
 		failure = errors.New("the cluster was restored from a backup that was made in the middle of it")
 	default:
 		next, failure = d.repeat(ctx, op, kind.Steps[at])
+		holdStep(ctx, op.Step)
 	}
 	if next != "" {
 		at = slices.IndexFunc(kind.Steps, func(s Step) bool { return s.Name == next }) - 1
@@ -93,6 +93,7 @@ func (d *Driver) advance(ctx context.Context, op *operation.Operation) error {
 		switch {
 		case failure != nil:
 			o.Status, o.Failure = operation.Undoing, alert.Line(failure.Error(), maxLineBytes)
+			_, o.Cancelled = errors.AsType[Cancellation](failure)
 		case at+1 == len(kind.Steps):
 			o.Status = operation.Done
 		default:
@@ -151,9 +152,9 @@ func (d *Driver) repeat(ctx context.Context, op *operation.Operation, step Step)
 	})
 	began := time.Now()
 	for ctx.Err() == nil {
-		run := &Run{Operation: *cmp.Or(d.cfg.Store.Snapshot().Operation(op.ID), op), driver: d, progress: progress}
+		run := &Run{Operation: *cmp.Or(d.cfg.Store.Snapshot().Operation(op.ID), op), Began: began, driver: d, progress: progress}
 		err := step.Run(ctx, run)
-		if code := model.CodeOf(err); code != model.CodeUnavailable && code != model.CodeNotLeader {
+		if !Waits(err) {
 			return run.next, err
 		}
 		// The limit begins anew with each leader, so that a cluster that was off for a day does not fail what it finds.

@@ -20,6 +20,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"log/slog"
 	"time"
 
@@ -41,6 +42,8 @@ type Kind struct {
 	Steps []Step
 	// Undo, if set, cleans up after a failure or a cancellation at any step. Like a step, it must be safe to repeat.
 	Undo func(context.Context, *Run) error
+	// Cancel, if set, is asked first when somebody cancels. It stops work that the steps only watch, or refuses.
+	Cancel func(context.Context, *operation.Operation) error
 	// Portable is set if the operation is also right for a cluster that is restored from a backup made in the middle of it.
 	Portable bool
 }
@@ -87,6 +90,8 @@ func (d *Driver) Register(srv *rpc.Server) { rpc.Handle(srv, msg.OperationCancel
 type Request struct {
 	Kind, Namespace, Subject string
 	Holds, Apps              []string
+	// Author replaces the principal of the context.
+	Author string
 	// Data is stored as JSON.
 	Data any
 	// RequestID, if set, makes a repeated request return the first one's operation.
@@ -116,6 +121,13 @@ func (d *Driver) Start(ctx context.Context, r Request) (*operation.Operation, er
 	if err := d.writer().Gate(begin); err != nil {
 		return nil, err
 	}
+	if r.With != nil && !r.DryRun {
+		release, err := d.writer().HoldRoom(ctx, r.With)
+		if err != nil {
+			return nil, err
+		}
+		defer release()
+	}
 	if err := fsm.CheckOperation(snap, &begin.Operation, begin.Replaces); err != nil || r.DryRun {
 		return nil, err
 	}
@@ -132,7 +144,7 @@ func (d *Driver) command(ctx context.Context, snap *state.Snapshot, id string, r
 	}
 	first := d.kinds[r.Kind].Steps[0]
 	begin := &fsm.BeginOperation{Operation: operation.Operation{
-		ID: id, Namespace: r.Namespace, Kind: r.Kind, Subject: r.Subject, Author: rpc.AuthorOf(ctx),
+		ID: id, Namespace: r.Namespace, Kind: r.Kind, Subject: r.Subject, Author: cmp.Or(r.Author, rpc.AuthorOf(ctx)),
 		Step: first.Name, Final: first.Final, Holds: r.Holds, Apps: r.Apps, Data: data,
 	}}
 	for _, rival := range fsm.Rivals(snap, &begin.Operation) {
@@ -181,8 +193,13 @@ func (d *Driver) cancel(ctx context.Context, r *msg.OperationCancelRequest) (*ms
 	if op == nil || !who.Management && op.Namespace != r.RequestNamespace() {
 		return nil, model.Errorf(model.CodeNotFound, "there is no operation %.100q: see steppe operation list", r.ID)
 	}
-	if needs := cmp.Or(d.kinds[op.Kind], &Kind{}).Needs; !who.Management {
-		if err := needs.Check(who, op.Namespace); err != nil {
+	kind := cmp.Or(d.kinds[op.Kind], &Kind{})
+	if err := kind.Needs.Check(who, op.Namespace); err != nil && !who.Management {
+		return nil, err
+	}
+	stopped := kind.Cancel != nil && op.Status == operation.Running && !op.Final && !r.Force
+	if stopped {
+		if err := kind.Cancel(ctx, op); err != nil {
 			return nil, err
 		}
 	}
@@ -199,7 +216,7 @@ func (d *Driver) cancel(ctx context.Context, r *msg.OperationCancelRequest) (*ms
 		}
 		return nil
 	})
-	if err != nil {
+	if err != nil && !(stopped && errors.Is(err, errEnded)) { // the step may have noticed first
 		return nil, err
 	}
 	return &msg.OperationResponse{Operation: cmp.Or(d.cfg.Store.Snapshot().Operation(op.ID), op)}, nil

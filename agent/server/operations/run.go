@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -23,6 +24,9 @@ const (
 type Run struct {
 	// Operation is the record as it was when this call of the step began.
 	operation.Operation
+	// Began is when this leader first called the step.
+	Began time.Time
+
 	driver   *Driver
 	progress *atomic.Value
 	next     string
@@ -33,11 +37,26 @@ func Wait(format string, args ...any) error {
 	return model.Errorf(model.CodeUnavailable, format, args...)
 }
 
+// Waits reports whether a step that returns err is called again.
+func Waits(err error) bool {
+	code := model.CodeOf(err)
+	return code == model.CodeUnavailable || code == model.CodeNotLeader
+}
+
+// Cancellation is the error with which a step says that somebody has cancelled the work that it watches.
+type Cancellation string
+
+// Error returns the reason.
+func (c Cancellation) Error() string { return string(c) }
+
+// DataOf decodes what Start or the last Save has stored.
+func DataOf(op *operation.Operation, v any) error { return json.Unmarshal(op.Data, v) }
+
 // Snapshot returns the present state.
 func (r *Run) Snapshot() *state.Snapshot { return r.driver.cfg.Store.Snapshot() }
 
-// Data decodes what Start or the last Save has stored.
-func (r *Run) Data(v any) error { return json.Unmarshal(r.Operation.Data, v) }
+// Data is DataOf for this operation.
+func (r *Run) Data(v any) error { return DataOf(&r.Operation, v) }
 
 // Save stores data for this step's next call, and for the later steps. It must hold no secret.
 func (r *Run) Save(ctx context.Context, v any) error {
@@ -69,6 +88,20 @@ func (r *Run) Say(ctx context.Context, format string, args ...any) error {
 
 // Progress says how far the step is. It may be called often and from any goroutine, since only a sample of the texts is stored.
 func (r *Run) Progress(text string) { r.progress.Store(alert.Line(text, maxLineBytes)) }
+
+// MakeFinal refuses cancellations from now on. It fails if the operation has been cancelled.
+func (r *Run) MakeFinal(ctx context.Context) error {
+	if r.Final {
+		return nil
+	}
+	return r.driver.update(ctx, r.ID, func(o *operation.Operation) error {
+		if o.Cancelled {
+			return errOvertaken
+		}
+		o.Final = true
+		return nil
+	})
+}
 
 // Continue names the step that follows if this one succeeds, in place of the next in the list.
 func (r *Run) Continue(step string) { r.next = step }

@@ -35,7 +35,12 @@ type upkept struct {
 
 func (u *upkept) file(a *Agent, name string) string { return filepath.Join(u.dir, a.Name, name) }
 
+// newUpkept makes a cluster whose binary is one feature level behind that of build.
 func newUpkept(t *testing.T, servers, clients int) *upkept {
+	return newUpkeptAt(t, servers, clients, feature.Newest-1)
+}
+
+func newUpkeptAt(t *testing.T, servers, clients int, level feature.Level, faults ...string) *upkept {
 	u := &upkept{shop: &shop{Site: NewSite(t, Namespaces)}}
 	with := filepath.Join(u.dir, "with.hcl")
 	u.must(os.WriteFile(with, []byte(`reboot_command = ["sh", "-c", "touch $TMPDIR/rebooting"]
@@ -49,7 +54,8 @@ func newUpkept(t *testing.T, servers, clients int) *upkept {
 		a.conf = u.file(a, "conf")
 		a.Env = []string{"XDG_CONFIG_HOME=" + u.file(a, "user")}
 		a.Faults = []string{"FAULT=" + u.file(a, "fault"), "GOOD=" + u.file(a, "good"),
-			fmt.Sprint("STEPPE_FAULTS_FEATURE_LEVEL=", int(feature.Newest-1)), fmt.Sprint("STEPPE_FAULTS_FEATURE_SIZE=", must(os.Stat(Binary)).Size())}
+			fmt.Sprint("STEPPE_FAULTS_FEATURE_LEVEL=", int(level)), fmt.Sprint("STEPPE_FAULTS_FEATURE_SIZE=", must(os.Stat(Binary)).Size())}
+		a.Faults = append(a.Faults, faults...)
 		args := []string{"init", "-with", with}
 		role := map[bool]string{true: join.Server, false: join.Client}[i < servers]
 		if i > 0 { // the settings pass from server to server
@@ -176,7 +182,7 @@ func TestUpgradeCommand(t *testing.T) {
 
 func TestNodeReboot(t *testing.T) {
 	t.Parallel()
-	u := newUpkept(t, 1, 1)
+	u := newUpkeptAt(t, 1, 1, feature.Newest)
 	web := u.Script("web", model.JobTypeService, "raw_exec", 2, Forever)
 	web.TaskGroups[0].DisruptionBudget = &model.Budget{MinAvailable: "1"}
 	db := u.Script("db", model.JobTypeService, "raw_exec", 1, Forever)
@@ -192,7 +198,7 @@ func TestNodeReboot(t *testing.T) {
 	if code, out := u.during(nil, "node", "reboot", "-all"); code != 1 || !strings.Contains(out, "The postgres database db cannot move") {
 		t.Fatalf("without an answer: got exit %d, want 1 and the database's name", code)
 	}
-	must(u.first.CLI("node", "drain", "-enable", "-detach", "-m", "steppe node reboot", "m2")) // as a killed run leaves it
+	must(u.first.CLI("node", "drain", "-enable", "-detach", "-m", "steppe node reboot", "m2")) // as an abandoned run leaves it
 	boot := func(a *Agent) {
 		if os.Remove(u.file(a, "rebooting")) != nil {
 			return

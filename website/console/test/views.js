@@ -33,7 +33,7 @@ export async function allViews() {
       `/clients/${instance.NodeID}/timeline`,
       '/audit?action=job',
     ],
-    ...['/namespaces', '/quotas', '/tokens', '/trash', '/builds', '/run?from=code'],
+    ...['/namespaces', '/quotas', '/tokens', '/trash', '/builds', '/operations', '/run?from=code'],
   ];
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/agent/server/storage/imagestore"
 	"github.com/steppe-project/steppe/fsm"
@@ -38,6 +39,10 @@ type Handlers struct {
 	Images *imagestore.Store
 	// Caller reaches this server's other handlers.
 	Caller rpc.Caller
+	// Node returns a caller for a node.
+	Node func(id string) rpc.Caller
+
+	driver *operations.Driver
 }
 
 // Register adds the handlers to srv. Package query answers reads.
@@ -45,6 +50,7 @@ func (h *Handlers) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.AppChange, h.change)
 	rpc.Handle(srv, msg.DatabaseCreate, h.createDatabase)
 	rpc.Handle(srv, msg.DatabaseAttach, h.attachDatabase)
+	rpc.Handle(srv, msg.DatabasePassword, h.changePassword)
 }
 
 func invalid(format string, args ...any) error {

@@ -39,6 +39,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/agent/server/storage/restores"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/keylock"
@@ -74,6 +75,8 @@ type Config struct {
 	Host    Host
 	Secrets Secrets
 	Images  Images
+	// Restores begins the restores that users ask for.
+	Restores *restores.Starter
 	// Node returns a caller for a node. Reach returns a caller for any of the Members, including servers without the client role.
 	Node    func(id string) rpc.Caller
 	Members func() []gossip.Member

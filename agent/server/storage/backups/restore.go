@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/agent/server/storage/restores"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/errtext"
@@ -19,6 +20,7 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
+	"github.com/steppe-project/steppe/model/feature"
 )
 
 var (
@@ -61,21 +63,47 @@ func (h *Handlers) requestRestore(ctx context.Context, r *msg.BackupRestoreReque
 	if err != nil {
 		return nil, err
 	}
-	if _, begins := body.(*fsm.BeginRestore); begins && h.occupied(ctx, q, out.Plan.Volume) {
+	_, begins := body.(*fsm.BeginRestore)
+	if begins && h.occupied(ctx, q, out.Plan.Volume) {
 		out.Plan.Replaces, out.Plan.Occupied = true, true
 	}
 	if !q.Cancel && q.As == "" {
 		q.noteOthers(&out.Plan)
+	}
+	if begins {
+		change := changeOf(restores.VolumeRestore, out.Plan.Volume.Name, body, out.Plan)
+		change.DryRun, out.Plan.Warnings = q.DryRun, missed(q.who, snap, change)
+		out.Plan.Operation, err = h.cfg.Restores.Begin(ctx, change)
+		out.Index = h.cfg.Store.Snapshot().Index()
+		return out, err
 	}
 	if q.DryRun {
 		return out, h.writer.CheckRoom(body)
 	}
 	written, err := h.writer.Propose(ctx, "", body)
 	out.Index = written.Index
-	if err == nil && (q.Cancel || q.Skip) {
+	if err == nil {
 		h.discard(ctx, snap, together(snap, recordOf(snap, q.live)))
 	}
 	return out, err
+}
+
+// changeOf describes the restore of some volumes for the operation that follows it.
+func changeOf(kind, subject string, command fsm.Body, plans ...backup.RestorePlan) restores.Change {
+	c := restores.Change{Kind: kind, Subject: subject, ID: plans[0].Restore.ID, Command: command}
+	for _, p := range plans {
+		c.Volumes = append(c.Volumes, restores.Of(p.Volume, p.Restore.Point.At))
+		c.Abandons = c.Abandons || p.LostNodeName != ""
+	}
+	return c
+}
+
+// missed names the releases since a restore's backups, for a caller who may read them.
+func missed(who *acl.Principal, snap *state.Snapshot, c restores.Change) []string {
+	if !mayReadJob.Allows(who, c.Volumes[0].Namespace) {
+		return nil
+	}
+	return restores.Missed(snap, c.Volumes...)
 }
 
 // CopyVolume restores a volume's last backup as a volume of another namespace, unless that exists. The caller checks the permission.
@@ -244,7 +272,9 @@ func (h *Handlers) planRestore(q *restoreRequest, plan *backup.RestorePlan) (fsm
 	}
 	plan.Volume = new(v.MovedTo(n))
 	plan.Restore = backup.Restore{ID: proposal.RandomID(), Phase: backup.Waiting, Source: source.ID, Point: point}
-	plan.EarlierPassword = q.databaseWithLaterPassword(&v, point.At)
+	if q.snap.FeatureLevel() < feature.Operations {
+		plan.EarlierPassword = q.databaseWithLaterPassword(&v, point.At)
+	}
 	return &fsm.BeginRestore{Volume: v, NodeID: n.ID, Restore: plan.Restore}, nil
 }
 
@@ -374,7 +404,7 @@ func planCancel(q *restoreRequest, plan *backup.RestorePlan) (fsm.Body, error) {
 			q.live.Name, skipCommand(q.snap, q.live))
 	}
 	plan.Volume, plan.Restore = q.live, *q.pending()
-	plan.Restore.Phase, plan.Restore.Problem = backup.Failed, "it was canceled. Nothing was replaced"
+	plan.Restore.Phase, plan.Restore.Problem = backup.Failed, restores.Cancelled
 	end := &fsm.AdvanceRestore{Volume: fsm.EpochOf(q.live), RestoreID: plan.Restore.ID, Phase: backup.Failed, Problem: plan.Restore.Problem, BeforeSwap: true}
 	return end, mayReplaceData.Check(q.who, q.namespace)
 }

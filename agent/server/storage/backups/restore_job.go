@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/agent/server/storage/restores"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -59,13 +60,10 @@ func (h *Handlers) requestJobRestore(ctx context.Context, r *msg.BackupRestoreJo
 	if len(in.Expect) > 0 && !slices.Equal(points, in.Expect) {
 		return nil, conflict("the volumes of job %q or their backups have changed since the plan was shown, so nothing was restored: try again", in.Job)
 	}
-	out := &msg.BackupRestoreJobResponse{Plan: j.plan}
-	if in.DryRun {
-		return out, h.writer.CheckRoom(body)
-	}
-	written, err := h.writer.Propose(ctx, "", body)
-	out.Index = written.Index
-	return out, err
+	change := changeOf(restores.JobRestore, in.Job, body, j.plan.Volumes...)
+	change.DryRun, j.plan.Warnings = in.DryRun, append(j.plan.Warnings, missed(j.who, snap, change)...)
+	j.plan.Operation, err = h.cfg.Restores.Begin(ctx, change)
+	return &msg.BackupRestoreJobResponse{WriteMeta: msg.WriteMeta{Index: h.cfg.Store.Snapshot().Index()}, Plan: j.plan}, err
 }
 
 // jobRestore is a request to restore a job's volumes, together with the volumes that it resolves to.

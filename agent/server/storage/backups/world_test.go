@@ -22,6 +22,9 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/memlog"
+	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/agent/server/storage/restores"
 	engine "github.com/steppe-project/steppe/drivers/storage/backup"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -95,7 +98,8 @@ func newWorld(t *testing.T, clusterID string) *world {
 	must(0, os.Mkdir(filepath.Join(w.dir, "keys"), 0o700))
 	w.Handlers = New(Config{
 		KeyDir: filepath.Join(w.dir, "keys"), Store: w.Store, Host: w, Secrets: w, Logger: logger,
-		Node: func(string) rpc.Caller { return w.caller }, Reach: func(gossip.Member) rpc.Caller { return w.caller },
+		Restores: restores.New(operations.New(operations.Config{Store: w.Store, Host: w, Logger: logger}), proposal.Writer{Store: w.Store, Proposer: w}),
+		Node:     func(string) rpc.Caller { return w.caller }, Reach: func(gossip.Member) rpc.Caller { return w.caller },
 		Members: func() []gossip.Member { return w.members }, Now: func() time.Time { return time.Unix(0, w.clock.Add(int64(time.Millisecond))) },
 	})
 	w.restorer = newRestorer(w.Handlers)

@@ -35,7 +35,11 @@ func (m *Mover) handleMove(ctx context.Context, r *msg.VolumeMoveRequest) (*msg.
 		return moveResponse(snap.Index(), snap, movingVolumes(snap, move.ID)), nil
 	}
 	set := copies.Together(snap, v)
-	index, err := m.begin(ctx, set, r.NodeID, 0)
+	begin, err := m.planMove(ctx, set, r.NodeID)
+	if err != nil {
+		return nil, err
+	}
+	index, err := m.propose(ctx, begin)
 	if err != nil {
 		return nil, err
 	}
@@ -65,17 +69,16 @@ func (m *Mover) cancelMove(ctx context.Context, snap *state.Snapshot, v *model.H
 	return moveResponse(index, m.cfg.Store.Snapshot(), movingVolumes(snap, move.ID)), nil
 }
 
-// begin starts a volume move that an operator requested, to the given node, or to the best node if nodeID is "". If asOf is
-// set, the move copies nothing and uses the standby copies made at that time.
-func (m *Mover) begin(ctx context.Context, set *copies.Set, nodeID string, asOf int64) (index uint64, err error) {
+// planMove returns the command for a move that an operator requested, to the given node, or to the best node if nodeID is "".
+func (m *Mover) planMove(ctx context.Context, set *copies.Set, nodeID string) (*fsm.BeginMove, error) {
 	to, why, err := m.target(ctx, set, nodeID, "")
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	if why != "" {
-		return 0, model.Errorf(model.CodeConflict, "volume %q cannot move: %s", set.Volumes[0].Name, why)
+		return nil, model.Errorf(model.CodeConflict, "volume %q cannot move: %s", set.Volumes[0].Name, why)
 	}
-	return m.propose(ctx, &fsm.BeginMove{ID: proposal.RandomID(), VolumeIDs: volumeIDs(set), NodeID: to.ID, AsOf: asOf})
+	return &fsm.BeginMove{ID: proposal.RandomID(), VolumeIDs: volumeIDs(set), NodeID: to.ID}, nil
 }
 
 // target returns the node to which a set of volumes can move, or why there is none.

@@ -35,6 +35,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
+	"github.com/steppe-project/steppe/agent/server/storage/restores"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/keylock"
@@ -65,6 +66,8 @@ type Config struct {
 	Node func(id string) rpc.Caller
 	// Basis returns the current state with the scheduler's index.
 	Basis func(context.Context) (*fleet.Basis, error)
+	// Restores begins promotions.
+	Restores *restores.Starter
 	// Pull has a node pull the image of an allocation's task.
 	Pull   func(ctx context.Context, nodeID string, a *model.Allocation, t *model.Task) error
 	Now    func() time.Time

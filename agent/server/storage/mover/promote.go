@@ -9,11 +9,14 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
+	"github.com/steppe-project/steppe/agent/server/storage/restores"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/claims"
 	"github.com/steppe-project/steppe/model/copies"
+	"github.com/steppe-project/steppe/model/operation"
 )
 
 // A standby is not promoted automatically if, when the volume's node was lost, it lagged by more than both staleAfter and
@@ -43,25 +46,48 @@ func (m *Mover) handlePromote(ctx context.Context, r *msg.VolumePromoteRequest) 
 		p.Lossless = false
 		p.Forced = true
 	}
-	resp := &msg.VolumePromoteResponse{WriteMeta: msg.WriteMeta{Index: snap.Index()}, Promotion: *p}
 	switch {
 	case r.DryRun:
 	case p.Lossless:
-		resp.Index, err = m.begin(ctx, set, p.NodeID, 0)
+		p.Operation, err = m.promoteByMove(ctx, set, p)
 	case p.Wait != "":
 		err = model.Errorf(model.CodeConflict, "the standby of volume %q cannot be promoted yet: %s", v.Name, p.Wait)
 	case !r.AcceptLoss:
 		err = model.Errorf(model.CodeConflict, "the promotion loses what was written to volume %q on node %s after %s: ask again, and accept that loss",
 			v.Name, p.FromNodeName, instant(p.At))
 	case p.Forced:
-		resp.Index, err = m.begin(ctx, set, p.NodeID, p.At)
+		p.Operation, err = m.promoteByMove(ctx, set, p)
 	default:
-		resp.Index, err = m.seizeAndPromote(ctx, set, p)
+		p.Operation, err = m.seizeAndPromote(ctx, set, p)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return resp, nil
+	return &msg.VolumePromoteResponse{WriteMeta: msg.WriteMeta{Index: m.cfg.Store.Snapshot().Index()}, Promotion: *p}, nil
+}
+
+// changeOf describes a promotion for the operation that follows it.
+func changeOf(set *copies.Set, p *copies.Promotion, command fsm.Body) restores.Change {
+	at := p.At
+	if p.Lossless {
+		at = 0
+	}
+	volumes := seq.Map(set.Volumes, func(v *model.HostVolume) restores.Volume { return restores.Of(v, at) })
+	return restores.Change{Kind: restores.Promotion, Subject: set.Volumes[0].Name, Volumes: volumes, Abandons: !p.Lossless, Command: command}
+}
+
+// promoteByMove begins a promotion whose old node answers. A forced one copies nothing.
+func (m *Mover) promoteByMove(ctx context.Context, set *copies.Set, p *copies.Promotion) (*operation.Operation, error) {
+	move, err := m.planMove(ctx, set, p.NodeID)
+	if err != nil {
+		return nil, err
+	}
+	if p.Forced {
+		move.AsOf = p.At
+	}
+	change := changeOf(set, p, move)
+	change.ID = move.ID
+	return m.cfg.Restores.Begin(ctx, change)
 }
 
 func instant(unixNano int64) string { return time.Unix(0, unixNano).UTC().Format(time.RFC3339) }
@@ -164,31 +190,31 @@ func fenceEnd(set *copies.Set, n *model.Node) time.Time {
 	return time.Unix(n.StatusUpdatedAt+1, 0).Add(after) // add a second, because StatusUpdatedAt is rounded down
 }
 
-func (m *Mover) seizeAndPromote(ctx context.Context, set *copies.Set, p *copies.Promotion) (index uint64, err error) {
+func (m *Mover) seizeAndPromote(ctx context.Context, set *copies.Set, p *copies.Promotion) (*operation.Operation, error) {
 	ctx, release, err := m.tasks.seize(ctx, kindPromote, set.Volumes)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	defer release()
 	return m.promote(ctx, set, p, false)
 }
 
 // promote turns the standby copies into the active volumes. The caller has claimed the volumes.
-func (m *Mover) promote(ctx context.Context, set *copies.Set, p *copies.Promotion, automatic bool) (index uint64, err error) {
+func (m *Mover) promote(ctx context.Context, set *copies.Set, p *copies.Promotion, automatic bool) (*operation.Operation, error) {
 	to := m.cfg.Store.Snapshot().Node(p.NodeID)
 	if to == nil {
-		return 0, model.Errorf(model.CodeConflict, "node %s is gone", p.NodeName)
+		return nil, model.Errorf(model.CodeConflict, "node %s is gone", p.NodeName)
 	}
 	switched, err := m.activate(ctx, set.Volumes, to)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	index, err = m.propose(ctx, &fsm.SwitchVolumes{Volumes: switched, NodeID: to.ID, AsOf: p.At, Automatic: automatic})
+	op, err := m.cfg.Restores.Begin(ctx, changeOf(set, p, &fsm.SwitchVolumes{Volumes: switched, NodeID: to.ID, AsOf: p.At, Automatic: automatic}))
 	if err == nil {
 		m.cfg.Logger.Warn("a standby has been promoted; later writes on the old node are lost", "volumes", p.Volumes, "from", p.FromNodeName, "to", to.Name,
 			"as_of", instant(p.At))
 	}
-	return index, err
+	return op, err
 }
 
 // promoteIfFenced fails over the volumes of a node that is down to their standby copies, once the node has certainly stopped

@@ -117,6 +117,8 @@ export interface RestorePlan {
   Job?: string;
   /** EarlierPassword names the database whose password was written after the backup. */
   EarlierPassword?: string;
+  /** Warnings name the releases since the backup. */
+  Warnings?: string[];
 }
 
 export interface JobRestorePlan {

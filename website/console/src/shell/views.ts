@@ -17,6 +17,7 @@ import Nodes from '../pages/nodes/Nodes.svelte';
 import Servers from '../pages/nodes/Servers.svelte';
 import ObjectPage from '../pages/objects/ObjectPage.svelte';
 import Objects from '../pages/objects/Objects.svelte';
+import Operations from '../pages/operations/Operations.svelte';
 import Overview from '../pages/overview/Overview.svelte';
 import Project from '../pages/projects/Project.svelte';
 import Routes from '../pages/routes/Routes.svelte';
@@ -55,6 +56,7 @@ function view<P extends Record<string, unknown>>(section: string, component: Com
 const plain: Record<string, [section: string, component: Component]> = {
   alerts: ['alerts', Alerts],
   timeline: ['timeline', TimelinePage],
+  operations: ['operations', Operations],
   audit: ['audit', Audit],
   jobs: ['jobs', Jobs],
   run: ['jobs', Run],

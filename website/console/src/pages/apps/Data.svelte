@@ -11,8 +11,10 @@
   import Card from '../../ui/Card.svelte';
   import Field from '../../ui/Field.svelte';
   import Notice from '../../ui/Notice.svelte';
+  import OperationList from '../operations/OperationList.svelte';
   import BackupAge from '../volumes/BackupAge.svelte';
   import { hostVolumes, pageOf } from '../volumes/volume';
+  import NewPassword from './NewPassword.svelte';
   import ServiceChoice from './ServiceChoice.svelte';
   import { choicesOf, mayChange, reported, type Shown } from './app';
 
@@ -98,6 +100,7 @@
         <div class="row">
           <a href={links.job(app.Namespace, Name)}>{Name}</a>
           <span class="grow muted">{Engine} {Version}</span>
+          {#if mayChange(app)}<NewPassword name={Name} namespace={app.Namespace} />{/if}
           {#if mayChange(app) && Name !== app.Name}
             <Action
               label="Detach"
@@ -117,6 +120,8 @@
     {/each}
   </ul>
 </Card>
+
+<OperationList namespace={app.Namespace} most={3} about={[app.Name, ...mounts.map(({ Name }) => Name)]} />
 
 <Card title="Volumes" flush>
   <ul class="list">

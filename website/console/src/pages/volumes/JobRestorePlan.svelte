@@ -4,7 +4,7 @@
   import { bytes } from '../../lib/format';
   import Notice from '../../ui/Notice.svelte';
   import { stamp } from '../backups/state';
-  import EarlierPassword from './EarlierPassword.svelte';
+  import RestoreWarnings from './RestoreWarnings.svelte';
 
   let { plan }: { plan: JobRestorePlan } = $props();
 </script>
@@ -18,5 +18,5 @@
   {/each}
   <p>Once all are fetched, their instances stop for the swap, and start again. The present data is set aside for 30 days.</p>
 </Notice>
-{#each plan.Volumes as each (each.Volume.ID)}<EarlierPassword plan={each} />{/each}
+{#each plan.Volumes as each (each.Volume.ID)}<RestoreWarnings plan={each} />{/each}
 {#each plan.Warnings ?? [] as warning (warning)}<Notice tone="warn">{warning}</Notice>{/each}

@@ -13,7 +13,7 @@
   import Notice from '../../ui/Notice.svelte';
   import Time from '../../ui/Time.svelte';
   import { stamp } from '../backups/state';
-  import EarlierPassword from './EarlierPassword.svelte';
+  import RestoreWarnings from './RestoreWarnings.svelte';
   import PlanOfJob from './JobRestorePlan.svelte';
   import NodeChoice from './NodeChoice.svelte';
   import { pageOf } from './volume';
@@ -105,7 +105,7 @@
     <DryRun query={plan}>
       {#snippet children(planned)}
         {const { Volume, Replaces, LostNodeName, Others } = $derived(planned)}
-        <EarlierPassword plan={planned} />
+        <RestoreWarnings plan={planned} />
         {#if Others}
           <Notice tone="warn" title="This does not restore {Others.join(', ')}">
             These volumes share a writer, and a database that spans them needs all from one instant.

@@ -14,6 +14,7 @@
   import Notice from '../../ui/Notice.svelte';
   import Page from '../../ui/Page.svelte';
   import Status from '../../ui/Status.svelte';
+  import OperationList from '../operations/OperationList.svelte';
   import { isWorking } from '../backups/state';
   import BackupNews from './BackupNews.svelte';
   import DeleteAction from './DeleteAction.svelte';
@@ -133,6 +134,7 @@
             {#if host && canMove(host)}<Standby {host} />{/if}
           </div>
         {/if}
+        {#if host}<OperationList namespace={host.Namespace} most={3} about={[host.Name]} />{/if}
         {#if saved}<VolumeBackups {saved} host={host && { ...host, Allocations: volume?.Allocations }} />{/if}
         {#each earlier as record (record.ID)}
           <Notice>

@@ -1,0 +1,85 @@
+package settings
+
+import (
+	"context"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/server/nodes/taskexec"
+	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/internal/hint"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+)
+
+// loginPatience bounds one attempt to log in.
+const loginPatience = 20 * time.Second
+
+// logins has for each engine a script that logs in as the user $1 to the database $2, with $password.
+var logins = map[string]string{
+	"postgres": `PGPASSWORD=$password exec psql -Xw -h 127.0.0.1 -U "$1" -d "$2" -c ''`,
+	"mariadb":  `MYSQL_PWD=$password exec mariadb -h 127.0.0.1 -u "$1" -e 'DO 1' "$2"`,
+	"valkey":   `[ "$(REDISCLI_AUTH=$password valkey-cli ping)" = PONG ]`,
+}
+
+// AwaitLogin is a step of an operation. It waits until a database accepts the password of its variable. A job from an earlier
+// version is first renewed, because it would keep the password that its data has.
+func (h *Handlers) AwaitLogin(ctx context.Context, run *operations.Run, name string) error {
+	var password string
+	err := h.edit(ctx, run, func(d *draft) error {
+		v, err := d.variable(ctx, passwordPath(name))
+		if err != nil {
+			return err
+		}
+		password = v.Items[itemPassword]
+		return d.renewIfOld(ctx, d.snap.Job(d.namespace, name))
+	})
+	snap := run.Snapshot()
+	job := snap.Job(run.Namespace, name)
+	switch {
+	case err != nil || job == nil:
+		return err
+	case job.Stop:
+		return run.Say(ctx, "%s is stopped, and takes the password of its apps when it starts.", name)
+	}
+	task, explain := serverOf(job).Task.Name, "see steppe explain "+hint.InNamespace(job.Namespace, name)
+	a := seq.Find(snap.AllocsByJob(job.Namespace, name), func(a *model.Allocation) bool {
+		state := a.TaskStates[task]
+		return !a.Terminal() && a.Job.Meta[metaTuned] != "" && state != nil && state.State == model.TaskRunning && !state.Warming
+	})
+	if a == nil {
+		return operations.Wait("waiting for %s to start: %s", name, explain)
+	}
+	if err := h.logIn(ctx, a, password); err != nil {
+		return operations.Wait("waiting for %s to accept its password: %s", name, explain)
+	}
+	return run.Say(ctx, "%s runs, and accepts its password.", name)
+}
+
+func (d *draft) renewIfOld(ctx context.Context, job *model.Job) error {
+	if job == nil || job.Meta[metaTuned] != "" {
+		return nil
+	}
+	next, err := d.renewDatabase(ctx, job)
+	if err == nil {
+		d.register(next)
+	}
+	return err
+}
+
+// logIn logs in to a database as its apps do. It also demands that the container has the password, because the data of older
+// databases lets anybody in on the loopback address.
+func (h *Handlers) logIn(ctx context.Context, a *model.Allocation, password string) error {
+	ctx, cancel := context.WithTimeout(ctx, loginPatience)
+	defer cancel()
+	engine := a.Job.Meta[apps.MetaDatabase]
+	own := engines[engine].password
+	if engine == "postgres" && !hasOwner(a.Job) {
+		own = engines[engine].superuser
+	}
+	user, database := apps.LoginOf(a.Job)
+	script := `set -e; password=$(cat); [ "$password" = "$` + own + `" ]` + "\n" + logins[engine]
+	return taskexec.Run(ctx, h.Node(a.NodeID), a, taskexec.Command{
+		Task: serverOf(a.Job).Task.Name, Args: []string{"/bin/sh", "-c", script, "sh", user, database}, In: taskexec.Text(password),
+	})
+}

@@ -1,0 +1,206 @@
+// Package reboot takes machines through a reboot in turn, as an operation that the leader drives.
+//
+//	check ─► drain ─► stop ─► reboot ─► boot ─► reopen ─► the next machine
+//
+// Contract and invariants:
+//
+//   - Only root's socket on a server leads to Start.
+//   - A machine reboots once, whoever leads: the order names the boot that is to end.
+//   - However the operation ends, the node that it has closed for work is opened again.
+package reboot
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+)
+
+const (
+	kind         = "node reboot"
+	drainMessage = "steppe node reboot"
+	// answerPatience bounds one call of an agent, which first reads its whole binary.
+	answerPatience = 15 * time.Second
+)
+
+// Config is what Handlers needs.
+type Config struct {
+	Store  *state.Store
+	Driver *operations.Driver
+	// Order passes an order to an agent. Drain starts or ends a node's drain.
+	Order func(context.Context, *msg.UpkeepRequest) (*msg.UpkeepStatus, error)
+	Drain func(context.Context, *msg.NodeDrainRequest) error
+	// Voters returns the servers that vote.
+	Voters func() []msg.RebootMachine
+	Now    func() time.Time
+}
+
+// Handlers starts reboots, and has their steps.
+type Handlers struct{ cfg Config }
+
+// New makes the handlers, and adds their kind of operation to the driver.
+func New(cfg Config) *Handlers {
+	h := &Handlers{cfg: cfg}
+	cfg.Driver.Add(operations.Kind{Name: kind, Undo: h.step((*turn).undo), Steps: []operations.Step{
+		{Name: "check", Run: h.step((*turn).check)},
+		{Name: "drain", Run: h.step((*turn).drain)},
+		{Name: "stop", Run: h.step((*turn).stop)},
+		{Name: "reboot", Run: h.step((*turn).reboot)},
+		{Name: msg.RebootStepBoot, Run: h.step((*turn).boot)},
+		{Name: "reopen", Run: h.step((*turn).reopen)},
+	}})
+	return h
+}
+
+// Start answers msg.NodeReboot.
+func (h *Handlers) Start(ctx context.Context, r *msg.RebootRequest) (*msg.RebootResponse, error) {
+	if len(r.Machines) == 0 || r.Timeout <= 0 {
+		return nil, model.Errorf(model.CodeInvalid, "a reboot needs machines and a positive timeout")
+	}
+	request := operations.Request{
+		Kind: kind, Subject: strings.Join(seq.Abridge(namesOf(r.Machines), 5), " "), Holds: []string{"machines"}, Author: r.Author,
+		Data: progress{Left: r.Machines, Force: r.Force, Timeout: r.Timeout}, RequestID: r.RequestID, DryRun: true,
+	}
+	op, err := h.cfg.Driver.Start(ctx, request)
+	if err != nil || op != nil {
+		return &msg.RebootResponse{Operation: op}, err
+	}
+	out, snap := &msg.RebootResponse{}, h.cfg.Store.Snapshot()
+	var refusals []string
+	for _, m := range r.Machines {
+		notes, err := interruptions(snap, m, r.Force)
+		out.Notes = append(out.Notes, notes...)
+		if err != nil {
+			refusals = append(refusals, m.Name+": "+err.Error())
+		}
+	}
+	if len(refusals) > 0 {
+		return nil, model.Errorf(model.CodeConflict, "%s", strings.Join(refusals, "\n"))
+	}
+	if !r.DryRun {
+		request.DryRun = false
+		out.Operation, err = h.cfg.Driver.Start(ctx, request)
+	}
+	return out, err
+}
+
+func namesOf(machines []msg.RebootMachine) []string {
+	return seq.Map(machines, func(m msg.RebootMachine) string { return m.Name })
+}
+
+// interruptions says what the reboot of a machine interrupts, or refuses it.
+func interruptions(snap *state.Snapshot, m msg.RebootMachine, force bool) (notes []string, err error) {
+	n, allocs := snap.Node(m.ID), work(snap, m.ID)
+	switch {
+	case n == nil || takesWork(n):
+	case len(allocs) > 0:
+		return nil, fmt.Errorf("it is closed for work, but still has some: drain it, or open it with steppe node drain -disable %s", m.Name)
+	default:
+		return []string{m.Name + " is closed for work, and stays so."}, nil
+	}
+	for _, a := range allocs {
+		name, g := qualified(a.Namespace, a.Name), a.Job.Group(a.TaskGroup)
+		promotes := slices.ContainsFunc(a.Volumes, func(v *model.VolumeClaim) bool { return v.Standby && !v.ManualPromotion })
+		switch {
+		case !stays(snap, a):
+			if a.Job.Type == model.JobTypeService && g.Count == 1 {
+				notes = append(notes, name+" is the only instance, and may be interrupted while it moves.")
+			}
+			continue
+		case promotes && g.Disconnect != nil && g.Disconnect.StopOnClientAfter > 0:
+			return nil, fmt.Errorf("the standby of %s could take over without its last writes: first move its volume with steppe volume promote", name)
+		case g.DisruptionBudget != nil && g.DisruptionBudget.Keeps(g.Count) >= g.Count && !force:
+			return nil, fmt.Errorf("%s cannot move, and its disruption_budget allows no interruption: change that, or give -force", name)
+		case a.Job.Meta[apps.MetaDatabase] != "":
+			name = "The " + a.Job.Meta[apps.MetaDatabase] + " database " + qualified(a.Namespace, a.JobID)
+		}
+		notes = append(notes, fmt.Sprintf("%s cannot move, and is interrupted while %s reboots.", name, m.Name))
+	}
+	return notes, nil
+}
+
+func qualified(namespace, name string) string {
+	if namespace == model.DefaultNamespace {
+		return name
+	}
+	return namespace + "/" + name
+}
+
+// takesWork reports whether a node is open for work, or was left closed by a reboot that was abandoned.
+func takesWork(n *model.Node) bool {
+	if n.SchedulingEligibility == model.NodeEligible {
+		return true
+	}
+	for _, e := range slices.Backward(n.Events) {
+		if strings.Contains(e.Message, "eligible") {
+			break
+		}
+		if strings.HasPrefix(e.Message, "Node drain") {
+			return n.LastDrain != nil && n.LastDrain.Meta["message"] == drainMessage && n.LastDrain.Status != model.DrainStatusCanceled
+		}
+	}
+	return false
+}
+
+// work returns the allocations of services and batch jobs that have not ended on a node.
+func work(snap *state.Snapshot, nodeID string) []*model.Allocation {
+	return slices.Collect(seq.Filter(snap.AllocsByNode(nodeID), func(a *model.Allocation) bool {
+		return !a.ClientTerminal() && a.Job.Group(a.TaskGroup) != nil && (a.Job.Type == model.JobTypeService || a.Job.Type == model.JobTypeBatch)
+	}))
+}
+
+// stays reports whether an instance of a service is tied to its machine, by a volume or because there is no other.
+func stays(snap *state.Snapshot, a *model.Allocation) bool {
+	alone := !seq.Any(snap.Nodes(state.Range{}), func(n *model.Node) bool { return n.ID != a.NodeID && n.Status != model.NodeStatusDown })
+	return a.Job.Type == model.JobTypeService && (alone || slices.ContainsFunc(a.Volumes, func(v *model.VolumeClaim) bool { return !v.IsCSI() }))
+}
+
+// group names the instances that stand in for one another.
+type group struct{ Namespace, Job, Name string }
+
+func groupOf(a *model.Allocation) group { return group{a.Namespace, a.JobID, a.TaskGroup} }
+
+// available counts the instances of a group that serve, without those on one node.
+func available(snap *state.Snapshot, g group, exceptNode string, now time.Time) (count int) {
+	for a := range snap.AllocsByJob(g.Namespace, g.Job) {
+		if a.TaskGroup != g.Name || a.NodeID == exceptNode || a.DesiredStatus != model.DesiredRun || a.ClientStatus != model.ClientRunning {
+			continue
+		}
+		update := cmp.Or(cmp.Or(a.Job.Group(g.Name), new(model.TaskGroup)).Update, new(model.UpdateStrategy))
+		starting := false
+		for _, task := range a.TaskStates {
+			starting = starting || task.Warming || task.State == model.TaskRunning && now.Sub(task.StartedAt) < update.MinHealthyTime
+		}
+		if !starting && a.FailingCheck() == "" {
+			count++
+		}
+	}
+	return count
+}
+
+// dataWork names a release command or an operation that is at work on the data of an instance, or returns "".
+func dataWork(snap *state.Snapshot, a *model.Allocation) string {
+	for r := range snap.ActiveReleases() {
+		if r.Namespace != a.Namespace || r.Status != apps.BackingUp && r.Status != apps.Migrating {
+			continue
+		}
+		if r.App == apps.NameOf(a.Job) || slices.Contains(apps.UsersOf(snap.JobsIn(a.Namespace), a.JobID), r.App) {
+			return fmt.Sprintf("v%d of %s is %s", r.Number, qualified(r.Namespace, r.App), r.Status)
+		}
+	}
+	for op := range snap.OperationsIn(a.Namespace) {
+		if op.Status.Active() && slices.Contains(op.Apps, apps.NameOf(a.Job)) {
+			return op.Name() + " is in progress"
+		}
+	}
+	return ""
+}
