@@ -16,6 +16,7 @@ const (
 	addressKey   = "steppe-from-bin"
 	reasonKey    = "steppe-reason-bin"
 	principalKey = "steppe-principal-bin" // the user's resolved permissions, sent to nodes instead of the token
+	leaderKey    = "steppe-leader"        // marks the leader's own work for a server that passes a call on to a node
 )
 
 // Credential is the token and address of a user. It is sent with every call whose context carries it.
@@ -38,6 +39,18 @@ type credentialCtx struct{}
 // WithCredential returns a context whose calls are made on behalf of the user c.
 func WithCredential(ctx context.Context, c Credential) context.Context {
 	return context.WithValue(ctx, credentialCtx{}, c)
+}
+
+type leaderCtx struct{}
+
+// AsLeader returns a context for work that the leader does by itself, on behalf of an author who is long gone. It has the rights of
+// a management token, also on a node that is connected to another server.
+func AsLeader(ctx context.Context, author string) context.Context {
+	return WithPrincipal(context.WithValue(ctx, leaderCtx{}, true), leaderFor(author))
+}
+
+func leaderFor(author string) *acl.Principal {
+	return &acl.Principal{Kind: acl.KindToken, Name: author, Management: true}
 }
 
 // CredentialOf returns the credential of the request that ctx belongs to.

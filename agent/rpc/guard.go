@@ -43,7 +43,7 @@ var errNoServer = model.Errorf(model.CodeDenied, "Permission denied: this needs 
 
 // admitHeaders rejects a call from a client agent that sets the routing headers reserved for servers.
 func admitHeaders(peer Peer, md metadata.MD) error {
-	if peer.Role == RoleClient && len(md[hopKey])+len(md[nodeKey])+len(md[regionHopKey]) > 0 {
+	if peer.Role == RoleClient && len(md[hopKey])+len(md[nodeKey])+len(md[regionHopKey])+len(md[leaderKey]) > 0 {
 		return errNoServer
 	}
 	return nil
@@ -263,10 +263,13 @@ func (w *guardedWire) Send(m Message) error {
 }
 
 // vouch resolves the caller's token for a call that another server is relaying to a node. The node then checks the
-// principal's permissions.
+// principal's permissions. The leader's own work has no token, and needs what ServerOnly does, which admitHeaders has checked.
 func (s *Server) vouch(ctx context.Context) context.Context {
 	if s.cfg.Guard == nil {
 		return ctx
+	}
+	if header(ctx, leaderKey) != "" {
+		return WithPrincipal(ctx, leaderFor("the leader"))
 	}
 	who, err := s.cfg.Guard.Resolve(ctx, CredentialOf(ctx).Secret)
 	if err != nil {

@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"google.golang.org/grpc/metadata"
+
 	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -56,6 +58,15 @@ func TestTokenCountsOnEveryWay(t *testing.T) {
 	toNode := outgoing(testCtx(t), nodeKey, "n")
 	if out, err := m.Call(WithCredential(toNode, Credential{Secret: "good"}), other.pool.At(follower.addr), &note{}); err != nil || out.Text != "" {
 		t.Errorf("a node gets the rights without the secret: %+v, %v", out, err)
+	}
+	if _, err := m.Call(AsLeader(testCtx(t), "ann"), leader.Node("n"), &note{}); err != nil {
+		t.Errorf("the leader's own work, on a node of another server: %v", err)
+	}
+	if _, err := m.Call(WithPrincipal(testCtx(t), &acl.Principal{Management: true}), leader.Node("n"), &note{}); model.CodeOf(err) != model.CodeDenied {
+		t.Errorf("a call without a token that is not the leader's own: %v", err)
+	}
+	if err := admitHeaders(Peer{Role: RoleClient}, metadata.Pairs(leaderKey, "true")); err == nil {
+		t.Error("a client passes for the leader")
 	}
 	claimed, _ := (&acl.Principal{Management: true}).MarshalMsg(nil)
 	for _, ctx := range []context.Context{toNode, testCtx(t)} {

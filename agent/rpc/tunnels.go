@@ -244,8 +244,12 @@ func atNode[T any](ctx context.Context, n nodeCaller, do func(context.Context, C
 		return do(ctx, c)
 	}
 	if n.srv.cfg.Router != nil {
+		passed := outgoing(ctx, nodeKey, n.nodeID)
+		if ctx.Value(leaderCtx{}) != nil {
+			passed = outgoing(passed, leaderKey, "true")
+		}
 		for _, addr := range t.guess(n.nodeID, n.srv.cfg.Router.Servers()) {
-			out, err := do(outgoing(ctx, nodeKey, n.nodeID), n.srv.cfg.Pool.At(addr))
+			out, err := do(passed, n.srv.cfg.Pool.At(addr))
 			if errors.Is(err, errNotHere) || isNotSent(err) {
 				continue
 			}

@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/wake"
-	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/operation"
 )
@@ -42,7 +41,7 @@ func (d *Driver) LeaderTask() loop.Task {
 			running.Go(func() {
 				defer wake.Signal(ended)
 				defer driven.Delete(op.ID)
-				d.drive(rpc.WithPrincipal(ctx, &acl.Principal{Kind: acl.KindToken, Name: op.Author, Management: true}), op.ID)
+				d.drive(rpc.AsLeader(ctx, op.Author), op.ID)
 			})
 		}
 		return nil

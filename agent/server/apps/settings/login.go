@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/server/nodes/taskexec"
+	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -51,7 +51,7 @@ func (h *Handlers) AwaitLogin(ctx context.Context, run *operations.Run, name str
 		return operations.Wait("waiting for %s to start: %s", name, explain)
 	}
 	if err := h.logIn(ctx, a, password); err != nil {
-		return operations.Wait("waiting for %s to accept its password: %s", name, explain)
+		return operations.Wait("waiting for %s to accept its password (%v): %s", name, err, explain)
 	}
 	return run.Say(ctx, "%s runs, and accepts its password.", name)
 }
@@ -79,7 +79,7 @@ func (h *Handlers) logIn(ctx context.Context, a *model.Allocation, password stri
 	}
 	user, database := apps.LoginOf(a.Job)
 	script := `set -e; password=$(cat); [ "$password" = "$` + own + `" ]` + "\n" + logins[engine]
-	return taskexec.Run(ctx, h.Node(a.NodeID), a, taskexec.Command{
-		Task: serverOf(a.Job).Task.Name, Args: []string{"/bin/sh", "-c", script, "sh", user, database}, In: taskexec.Text(password),
+	return remoteexec.Run(ctx, h.Node(a.NodeID), a, remoteexec.Command{
+		Task: serverOf(a.Job).Task.Name, Args: []string{"/bin/sh", "-c", script, "sh", user, database}, In: remoteexec.Text(password),
 	})
 }

@@ -1,5 +1,5 @@
-// Package taskexec runs a command in a running task for the leader, as steppe exec does for a user.
-package taskexec
+// Package remoteexec runs a command in a running task for the leader, as steppe exec does for a user.
+package remoteexec
 
 import (
 	"bufio"
