@@ -140,6 +140,7 @@ func (s *Server) table() []Route {
 		s.appRoutes(), s.jobRoutes(), s.allocRoutes(), s.nodeRoutes(), s.tenancyRoutes(), s.volumeRoutes(), s.csiRoutes(), s.aclRoutes(),
 		s.variableRoutes(), s.profileRoutes(), s.evalRoutes(), s.clientRoutes(), s.agentRoutes(), s.joinRoutes(),
 		s.trashRoutes(),
+		s.dumpRoutes(),
 		s.buildRoutes(),
 		s.operationRoutes(),
 		s.gitRoutes(),

@@ -85,7 +85,16 @@ func (s *Server) importVolume(q *request) (any, error) {
 		return nil, err
 	}
 	defer st.Close()
-	err = st.Send(first)
+	result, err := q.sendBody(st, first)
+	if err != nil {
+		return nil, err
+	}
+	return archiveResult(result), nil
+}
+
+// sendBody sends first and then the request's body, and returns the result.
+func (q *request) sendBody(st *archiveStream, first *msg.ArchivePart) (*msg.CopyResult, error) {
+	err := st.Send(first)
 	for end := false; err == nil && !end; {
 		part := make([]byte, archivePartBytes) // a new buffer each time, because in-process messages are not copied
 		var n int
@@ -103,7 +112,7 @@ func (s *Server) importVolume(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return archiveResult(answer.Result), nil
+	return answer.Result, nil
 }
 
 // fill is like io.ReadFull, but returns the reader's own error, so that callers can tell a complete body from a truncated one.

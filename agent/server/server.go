@@ -40,6 +40,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/admit"
+	"github.com/steppe-project/steppe/agent/server/apps/dumps"
 	"github.com/steppe-project/steppe/agent/server/apps/gitwatch"
 	"github.com/steppe-project/steppe/agent/server/apps/settings"
 	"github.com/steppe-project/steppe/agent/server/control"
@@ -282,6 +283,7 @@ func (s *Server) register() {
 	changes.Register(srv)
 	changes.AddOperations(s.operations)
 	s.restores.Logins = changes
+	dumps.New(dumps.Config{Store: d.Store, Driver: s.operations, Node: srv.Node}).Register(srv)
 	s.git = gitwatch.New(gitwatch.Config{
 		Store: d.Store, Host: d.Host, Secrets: s.secrets, Region: s.cfg.Region, Now: d.Now,
 		DeleteVolume: admit.New(admission).VolumeDelete, CopyVolume: s.backups.CopyVolume, CopyDatabase: changes.CopyDatabase,

@@ -21,6 +21,15 @@ func goBench(pkg, pattern, benchtime string) string {
 	return fmt.Sprintf("go test ./%s -vet=off -timeout 2h -run '^$' -bench '^Benchmark%s' -benchtime %s", pkg, pattern, benchtime)
 }
 
+// dumpRows has the figures of one kind of dump.
+func dumpRows(format, name string) []row {
+	return []row{
+		{name: name + ", against the engine's own client", unit: "×", most: 1.5, find: metric("Dumps/"+format, "times")},
+		{name: "peak memory of the command", unit: " MB", most: 150, find: metric("Dumps/"+format, "MB/command")},
+		{name: "peak memory of the agent", unit: " MB", most: 150, find: metric("Dumps/"+format, "MB/agent")},
+	}
+}
+
 // metric finds a figure of a Go benchmark. Log lines may stand between its name and its figures.
 func metric(name, unit string) string {
 	return `^Benchmark` + regexp.QuoteMeta(name) + `\b(?s:.*?)\s# ` + unit + `(?:\s|$)`
@@ -228,6 +237,11 @@ var parts = []part{
 		{name: "machine off, promote → first commit, worst", unit: " ms", most: 10_000, find: metric("Promotion", "ms/up")},
 		{name: "commits lost with a standby every 10 s, worst", unit: " ms", most: 15_000, find: metric("Promotion", "ms/lost")},
 	}},
+	{name: "dumps", root: true, commands: []string{
+		withMakeBuild + goBench("internal/test/faults", "Dumps$", "1x") + " -dump-mb {2048,64}",
+	}, rows: slices.Concat(
+		dumpRows("sql", "2 GB of SQL into PostgreSQL"), dumpRows("custom", "the same in the custom format"), dumpRows("mariadb", "2 GB into MariaDB"),
+	)},
 	{name: "network", root: true, commands: []string{
 		goBench("internal/test/faults", "Tunnel$", "{10x,2x}"),
 	}, rows: []row{

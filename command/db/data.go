@@ -1,20 +1,14 @@
 package db
 
 import (
-	"bufio"
 	"cmp"
-	"compress/gzip"
 	"context"
-	"crypto/rand"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/alloc"
@@ -29,6 +23,8 @@ type instance struct {
 	scripts
 	o             *base.IO
 	allocID, task string
+	// user and database are those of the apps.
+	user, database string
 }
 
 // find takes no prefix of a name, because a restore must not hit another database.
@@ -51,11 +47,13 @@ func find(ctx context.Context, o *base.IO, name string) (*instance, error) {
 	if a == nil {
 		return nil, model.Errorf(model.CodeConflict, "%s is not running: see steppe explain %s", name, here(o, name))
 	}
-	return &instance{scripts: engine, o: o, allocID: a.ID, task: apps.MainTask(job.TaskGroups[0]).Name}, nil
+	i := &instance{scripts: engine, o: o, allocID: a.ID, task: apps.MainTask(job.TaskGroups[0]).Name}
+	i.user, i.database = apps.LoginOf(job)
+	return i, nil
 }
 
 func (i *instance) command(script string, args ...string) api.Exec {
-	return api.Exec{Task: i.task, Command: append([]string{"/bin/sh", "-c", prelude + i.login + "\n" + script, "sh"}, args...)}
+	return api.Exec{Task: i.task, Command: append([]string{"/bin/sh", "-c", prelude + i.login + "\n" + script, "sh", i.user, i.database}, args...)}
 }
 
 // run runs a script, and fails unless that reports its success.
@@ -78,21 +76,40 @@ var shell = &base.Command{
 	Name: "db shell", Synopsis: "Open a database's own client", Args: "DB [ARG...]", MinArgs: 1, MaxArgs: -1,
 	Long:    "Runs psql, mariadb or valkey-cli in the database's container, logged in as its apps are. Put the client's options after --.",
 	Example: "steppe db shell shop-db\nsteppe db shell shop-db -- -c 'select count(*) from orders'",
-	New: base.Plain(func(ctx context.Context, o *base.IO, args []string) error {
-		i, err := find(ctx, o, args[0])
-		if err != nil {
-			return err
-		}
-		return alloc.Attach(ctx, o, i.allocID, i.command(i.shell, args[1:]...))
-	}),
+	New:     func() base.Runner { return &shelling{} },
+}
+
+type shelling struct{ admin bool }
+
+func (s *shelling) Flags(fs *flag.FlagSet) {
+	fs.BoolVar(&s.admin, "admin", false, "Log in as the superuser.")
+}
+
+func (s *shelling) Run(ctx context.Context, o *base.IO, args []string) error {
+	i, err := find(ctx, o, args[0])
+	if err != nil {
+		return err
+	}
+	script := i.shell
+	if s.admin {
+		script = i.adminShell
+	}
+	return alloc.Attach(ctx, o, i.allocID, i.command(script, args[1:]...))
 }
 
 var dump = &base.Command{
 	Name: "db dump", Synopsis: "Save a database's content in a file", Args: "DB [FILE]", MinArgs: 1, MaxArgs: 2,
-	Long: "Writes a consistent dump while the database serves: pg_dump's custom format, MariaDB's SQL, or Valkey's RDB. " +
+	Long: "Writes a consistent dump of the apps' database while it serves: pg_dump's custom format, MariaDB's SQL, or Valkey's RDB. " +
+		"It names the server's other databases and roles, which -all includes. " +
 		"FILE is written or replaced only if the dump is complete. Without it, the dump goes to standard output.",
-	Example: "steppe db dump shop-db shop.dump\nsteppe db dump shop-db | steppe db restore -yes staging-db",
-	New:     base.Plain(runDump),
+	Example: "steppe db dump shop-db shop.dump\nsteppe db dump -all shop-db | steppe db restore -yes staging-db",
+	New:     func() base.Runner { return &dumping{} },
+}
+
+type dumping struct{ all bool }
+
+func (d *dumping) Flags(fs *flag.FlagSet) {
+	fs.BoolVar(&d.all, "all", false, "Also save the server's other databases, and its roles with their passwords' hashes. PostgreSQL's dump is then SQL.")
 }
 
 func fileOf(args []string) string {
@@ -102,7 +119,7 @@ func fileOf(args []string) string {
 	return args[1]
 }
 
-func runDump(ctx context.Context, o *base.IO, args []string) error {
+func (d *dumping) Run(ctx context.Context, o *base.IO, args []string) error {
 	path := fileOf(args)
 	if path == "" && base.Terminal(o.Out) != nil {
 		return model.Errorf(model.CodeInvalid, "a dump is not for a terminal: name a file, as in steppe db dump %s %s.dump", here(o, args[0]), args[0])
@@ -111,8 +128,12 @@ func runDump(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
+	script := i.dump
+	if d.all {
+		script = i.dumpAll
+	}
 	if path == "" {
-		if err := i.run(ctx, nil, o.Out, i.dump); err != nil {
+		if err := i.run(ctx, nil, o.Out, script); err != nil {
 			return failure(ctx, "the dump failed, and its output is incomplete", err)
 		}
 		return nil
@@ -125,7 +146,7 @@ func runDump(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	defer os.Remove(f.Name())
-	if err := cmp.Or(i.run(ctx, nil, f, i.dump), f.Sync(), f.Close()); err != nil {
+	if err := cmp.Or(i.run(ctx, nil, f, script), f.Sync(), f.Close()); err != nil {
 		return failure(ctx, "the dump failed, and "+path+" was not written", err)
 	}
 	if err := os.Rename(f.Name(), path); err != nil {
@@ -133,94 +154,4 @@ func runDump(ctx context.Context, o *base.IO, args []string) error {
 	}
 	o.Say("%s is saved in %s.", args[0], path)
 	return nil
-}
-
-var restore = &base.Command{
-	Name: "db restore", Synopsis: "Replace a database's content with a dump", Args: "DB [FILE]", MinArgs: 1, MaxArgs: 2,
-	Long: "Reads a dump of steppe db dump or of the engine's own program, also one compressed with gzip, from FILE or standard input. " +
-		"It is copied to the database's node and checked before anything changes. To go back to a backup instead, use steppe job restore.",
-	Example: "steppe db restore shop-db shop.dump",
-	New:     func() base.Runner { return &restoring{} },
-}
-
-type restoring struct{ yes bool }
-
-func (r *restoring) Flags(fs *flag.FlagSet) { fs.BoolVar(&r.yes, "yes", false, "Do not ask.") }
-
-func (r *restoring) Run(ctx context.Context, o *base.IO, args []string) error {
-	i, err := find(ctx, o, args[0])
-	if err != nil {
-		return err
-	}
-	in := o.In
-	if path := fileOf(args); path != "" {
-		f, err := os.Open(path)
-		if err != nil {
-			return err
-		}
-		defer f.Close()
-		in = f
-	} else if !r.yes || base.Terminal(in) != nil {
-		return model.Errorf(model.CodeInvalid, "this replaces all data in %s: name the dump's file, or give -yes and pass it on standard input", args[0])
-	}
-	if !r.yes {
-		o.Say("This replaces all data in %s.", args[0])
-		if err := o.Confirm(ctx); err != nil {
-			return err
-		}
-	}
-	remote := "/tmp/restore-" + rand.Text()
-	defer func() { _ = i.run(context.WithoutCancel(ctx), nil, nil, `rm -f "$1" "$1".*`, remote) }() // else it goes with the container
-	if err := i.upload(ctx, in, remote); err != nil {
-		return failure(ctx, "the dump could not be copied, and nothing was changed", err)
-	}
-	if err := i.run(ctx, nil, nil, i.restore, remote); err != nil {
-		return failure(ctx, "the restore failed", err)
-	}
-	o.Say("%s is restored.", args[0])
-	return nil
-}
-
-// upload copies a dump into the container. It compares sizes, because a command's input ends alike after an error.
-func (i *instance) upload(ctx context.Context, in io.Reader, remote string) (err error) {
-	buffered := bufio.NewReader(in)
-	in = buffered
-	if magic, _ := buffered.Peek(2); string(magic) == "\x1f\x8b" {
-		if in, err = gzip.NewReader(buffered); err != nil {
-			return err
-		}
-	}
-	source := &counter{Reader: in, ended: make(chan error, 1)}
-	var size strings.Builder
-	if err := i.run(ctx, source, &size, `cat >"$1"; wc -c <"$1"`, remote); err != nil {
-		return err
-	}
-	select {
-	case err = <-source.ended:
-	default:
-		return io.ErrUnexpectedEOF
-	}
-	if !errors.Is(err, io.EOF) {
-		return err
-	}
-	if arrived := strings.TrimSpace(size.String()); arrived != strconv.FormatInt(source.bytes, 10) {
-		return fmt.Errorf("%s of %d bytes have arrived", arrived, source.bytes)
-	}
-	return nil
-}
-
-// counter counts what is read, and reports the error that ends it.
-type counter struct {
-	io.Reader
-	bytes int64
-	ended chan error
-}
-
-func (c *counter) Read(p []byte) (int, error) {
-	n, err := c.Reader.Read(p)
-	c.bytes += int64(n)
-	if err != nil {
-		c.ended <- err
-	}
-	return n, err
 }

@@ -79,6 +79,10 @@ func (c *Copier) operation(op string) operation {
 		return c.export
 	case msg.CopyImport:
 		return c.importArchive
+	case msg.CopySwap:
+		return c.swapStaged
+	case msg.CopyEarlier:
+		return c.listEarlier
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package volume
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -84,6 +85,8 @@ type plannedSwap struct {
 	Target string
 	// Inode is the inode of the new data. It identifies that data at every step of the swap.
 	Inode uint64
+	// Why, if set, is part of the name of the old data. That name then shows that the swap has happened, so even a single swap is journaled.
+	Why string `json:",omitempty"`
 
 	aside string
 }
@@ -111,7 +114,7 @@ func (s *plannedSwap) do() error {
 		}
 	}
 	return home.image().Unmounted(func() (err error) {
-		s.aside, err = swap(home, draft, s.Target)
+		s.aside, err = swap(home, draft, s.Target, cmp.Or(s.Why, asideReplaced))
 		return err
 	})
 }
@@ -133,7 +136,7 @@ func (s *plannedSwap) undo() error {
 // swapAll performs all swaps or none, and skips nil entries. If the agent dies partway, it finishes the remaining swaps at its next start.
 func (c *Copier) swapAll(swaps []*plannedSwap) error {
 	swaps = slices.DeleteFunc(swaps, func(s *plannedSwap) bool { return s == nil })
-	if len(swaps) == 1 {
+	if len(swaps) == 1 && swaps[0].Why == "" {
 		return swaps[0].do()
 	}
 	note := filepath.Join(c.Dir, swapsPrefix+rand.Text())

@@ -189,6 +189,7 @@ func writeEpoch(home holder, e epoch) error {
 const (
 	asideMoved    = "moved"
 	asideReplaced = "replaced"
+	asideSwapped  = "swapped-" // a tag follows
 	keepMoved     = 24 * time.Hour
 	keepReplaced  = 30 * 24 * time.Hour
 	asideTime     = "20060102T150405.000Z"

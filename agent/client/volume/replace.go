@@ -73,12 +73,7 @@ func (r *replacement) run(ctx context.Context) (*msg.CopyResult, error) {
 // returns the path to which the old data was moved.
 func (r *replacement) swapIn(ctx context.Context, path string) (aside string, err error) {
 	c, v := r.Copier, r.volume
-	home, err := c.makeHome(v)
-	target := home.content()
-	if err == nil && !v.Managed() {
-		target = path
-		home, err = homeNextTo(target, home)
-	}
+	home, target, err := c.homeFor(v, path)
 	if err != nil {
 		return "", err
 	}
@@ -114,6 +109,16 @@ func (r *replacement) swapIn(ctx context.Context, path string) (aside string, er
 		return "", err
 	}
 	return own.aside, c.restartUsers(ctx, v, withoutLinks(own.aside))
+}
+
+// homeFor creates the home directory of the volume at path, and returns it with what a swap renames.
+func (c *Copier) homeFor(v *model.HostVolume, path string) (home holder, target string, err error) {
+	home, err = c.makeHome(v)
+	if err != nil || v.Managed() {
+		return home, home.content(), err
+	}
+	home, err = homeNextTo(path, home)
+	return home, path, err
 }
 
 // restartUsers restarts the volume's tasks, in case one started during the swap and still sees the old data.
@@ -202,11 +207,11 @@ func (c *Copier) suspend(ctx context.Context, v *model.HostVolume, path string) 
 
 // swap atomically exchanges a draft's data with target, and returns the path of the old data. It first moves the draft to that
 // path, so that the old data never ends up in the draft directory, where cleanup would delete it.
-func swap(home, draft holder, target string) (aside string, err error) {
+func swap(home, draft holder, target, why string) (aside string, err error) {
 	if !exists(target) {
 		return "", rename(draft.content(), target)
 	}
-	if aside, err = newAside(home, asideReplaced); err != nil {
+	if aside, err = newAside(home, why); err != nil {
 		return "", err
 	}
 	if err := rename(draft.content(), aside); err != nil {
@@ -214,7 +219,7 @@ func swap(home, draft holder, target string) (aside string, err error) {
 	}
 	err = unix.Renameat2(unix.AT_FDCWD, aside, unix.AT_FDCWD, target, unix.RENAME_EXCHANGE)
 	if errors.Is(err, unix.EINVAL) { // some file systems, such as NFS, have no atomic exchange
-		return swapInSteps(home, aside, target)
+		return swapInSteps(home, aside, target, why)
 	}
 	if err != nil {
 		return "", errors.Join(fmt.Errorf("swap the data at %s: %w", target, err), os.RemoveAll(aside))
@@ -223,8 +228,8 @@ func swap(home, draft holder, target string) (aside string, err error) {
 }
 
 // swapInSteps is like swap, but uses two renames. If the agent dies between them, target is missing, which keeps tasks from starting.
-func swapInSteps(home holder, fresh, target string) (aside string, err error) {
-	if aside, err = newAside(home, asideReplaced); err != nil {
+func swapInSteps(home holder, fresh, target, why string) (aside string, err error) {
+	if aside, err = newAside(home, why); err != nil {
 		return "", err
 	}
 	if err := rename(target, aside); err != nil {

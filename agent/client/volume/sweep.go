@@ -126,5 +126,5 @@ func expired(name string, now time.Time) bool {
 	date, why, _ := strings.Cut(strings.TrimSuffix(name, ".btrfs"), "-")
 	since, err := time.Parse(asideTime, date)
 	age := now.Sub(since)
-	return err == nil && (why == asideMoved && age > keepMoved || why == asideReplaced && age > keepReplaced)
+	return err == nil && (why == asideMoved && age > keepMoved || (why == asideReplaced || strings.HasPrefix(why, asideSwapped)) && age > keepReplaced)
 }

@@ -32,7 +32,14 @@ const (
 	// CopyExport sends the volume as a tar archive. CopyImport replaces it with one.
 	CopyExport = "export"
 	CopyImport = "import"
+	// CopySwap replaces a volume's data with its directory StagedName, or with the data at Earlier, and sets the old data aside. It
+	// happens once for each Tag. CopyEarlier lists what it has set aside, after removing Earlier. Both need feature.Operations.
+	CopySwap    = "swap"
+	CopyEarlier = "earlier"
 )
+
+// StagedName is the directory of a volume in which a task prepares the volume's next data.
+const StagedName = ".steppe-new"
 
 // How CopySend reads a volume.
 const (
@@ -76,6 +83,9 @@ type CopyStart struct {
 	Disposable bool `msg:",omitempty"`
 	// Strip is how many leading elements CopyImport removes from each name.
 	Strip int `msg:",omitempty"`
+	// Tag and Earlier are for CopySwap and CopyEarlier.
+	Tag     string `msg:",omitempty"`
+	Earlier string `msg:",omitempty"`
 }
 
 // CopyProgress counts the bytes of files that an operation has dealt with. Size is 0 if it is not known.
@@ -94,6 +104,8 @@ type CopyResult struct {
 	// HostPath is the path of the new data on the node. SetAside is the path to which the replaced data was moved.
 	HostPath string `msg:",omitempty"`
 	SetAside string `msg:",omitempty"`
+	// Earlier has the paths that CopyEarlier lists, the oldest first.
+	Earlier []string `msg:",omitempty"`
 	// Warnings names what was left out, such as a mount inside the volume.
 	Warnings []string `msg:",omitempty"`
 }

@@ -303,8 +303,8 @@ func (z CopyProgress) Msgsize() (s int) {
 func (z *CopyResult) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(9)
-	var zb0001Mask uint16 /* 9 bits */
+	zb0001Len := uint32(10)
+	var zb0001Mask uint16 /* 10 bits */
 	_ = zb0001Mask
 	if z.At == 0 {
 		zb0001Len--
@@ -326,9 +326,13 @@ func (z *CopyResult) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x80
 	}
-	if z.Warnings == nil {
+	if z.Earlier == nil {
 		zb0001Len--
 		zb0001Mask |= 0x100
+	}
+	if z.Warnings == nil {
+		zb0001Len--
+		zb0001Mask |= 0x200
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -370,11 +374,19 @@ func (z *CopyResult) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendString(o, z.SetAside)
 		}
 		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "Earlier"
+			o = append(o, 0xa7, 0x45, 0x61, 0x72, 0x6c, 0x69, 0x65, 0x72)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Earlier)))
+			for za0001 := range z.Earlier {
+				o = msgp.AppendString(o, z.Earlier[za0001])
+			}
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "Warnings"
 			o = append(o, 0xa8, 0x57, 0x61, 0x72, 0x6e, 0x69, 0x6e, 0x67, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Warnings)))
-			for za0001 := range z.Warnings {
-				o = msgp.AppendString(o, z.Warnings[za0001])
+			for za0002 := range z.Warnings {
+				o = msgp.AppendString(o, z.Warnings[za0002])
 			}
 		}
 	}
@@ -447,22 +459,41 @@ func (z *CopyResult) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "SetAside")
 				return
 			}
-		case "Warnings":
+		case "Earlier":
 			var zb0002 uint32
 			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Earlier")
+				return
+			}
+			if cap(z.Earlier) >= int(zb0002) {
+				z.Earlier = (z.Earlier)[:zb0002]
+			} else {
+				z.Earlier = make([]string, zb0002)
+			}
+			for za0001 := range z.Earlier {
+				z.Earlier[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Earlier", za0001)
+					return
+				}
+			}
+		case "Warnings":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Warnings")
 				return
 			}
-			if cap(z.Warnings) >= int(zb0002) {
-				z.Warnings = (z.Warnings)[:zb0002]
+			if cap(z.Warnings) >= int(zb0003) {
+				z.Warnings = (z.Warnings)[:zb0003]
 			} else {
-				z.Warnings = make([]string, zb0002)
+				z.Warnings = make([]string, zb0003)
 			}
-			for za0001 := range z.Warnings {
-				z.Warnings[za0001], bts, err = msgp.ReadStringBytes(bts)
+			for za0002 := range z.Warnings {
+				z.Warnings[za0002], bts, err = msgp.ReadStringBytes(bts)
 				if err != nil {
-					err = msgp.WrapError(err, "Warnings", za0001)
+					err = msgp.WrapError(err, "Warnings", za0002)
 					return
 				}
 			}
@@ -480,9 +511,13 @@ func (z *CopyResult) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *CopyResult) Msgsize() (s int) {
-	s = 1 + 6 + msgp.Int64Size + 5 + msgp.Int64Size + 12 + msgp.Int64Size + 3 + msgp.Int64Size + 7 + msgp.Int64Size + 9 + msgp.StringPrefixSize + len(z.BackupID) + 9 + msgp.StringPrefixSize + len(z.HostPath) + 9 + msgp.StringPrefixSize + len(z.SetAside) + 9 + msgp.ArrayHeaderSize
-	for za0001 := range z.Warnings {
-		s += msgp.StringPrefixSize + len(z.Warnings[za0001])
+	s = 1 + 6 + msgp.Int64Size + 5 + msgp.Int64Size + 12 + msgp.Int64Size + 3 + msgp.Int64Size + 7 + msgp.Int64Size + 9 + msgp.StringPrefixSize + len(z.BackupID) + 9 + msgp.StringPrefixSize + len(z.HostPath) + 9 + msgp.StringPrefixSize + len(z.SetAside) + 8 + msgp.ArrayHeaderSize
+	for za0001 := range z.Earlier {
+		s += msgp.StringPrefixSize + len(z.Earlier[za0001])
+	}
+	s += 9 + msgp.ArrayHeaderSize
+	for za0002 := range z.Warnings {
+		s += msgp.StringPrefixSize + len(z.Warnings[za0002])
 	}
 	return
 }
@@ -491,8 +526,8 @@ func (z *CopyResult) Msgsize() (s int) {
 func (z *CopyStart) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(12)
-	var zb0001Mask uint16 /* 12 bits */
+	zb0001Len := uint32(14)
+	var zb0001Mask uint16 /* 14 bits */
 	_ = zb0001Mask
 	if z.Set == "" {
 		zb0001Len--
@@ -529,6 +564,14 @@ func (z *CopyStart) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Strip == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x800
+	}
+	if z.Tag == "" {
+		zb0001Len--
+		zb0001Mask |= 0x1000
+	}
+	if z.Earlier == "" {
+		zb0001Len--
+		zb0001Mask |= 0x2000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -592,6 +635,16 @@ func (z *CopyStart) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Strip"
 			o = append(o, 0xa5, 0x53, 0x74, 0x72, 0x69, 0x70)
 			o = msgp.AppendInt(o, z.Strip)
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "Tag"
+			o = append(o, 0xa3, 0x54, 0x61, 0x67)
+			o = msgp.AppendString(o, z.Tag)
+		}
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+			// string "Earlier"
+			o = append(o, 0xa7, 0x45, 0x61, 0x72, 0x6c, 0x69, 0x65, 0x72)
+			o = msgp.AppendString(o, z.Earlier)
 		}
 	}
 	return
@@ -687,6 +740,18 @@ func (z *CopyStart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Strip")
 				return
 			}
+		case "Tag":
+			z.Tag, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Tag")
+				return
+			}
+		case "Earlier":
+			z.Earlier, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Earlier")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -701,6 +766,6 @@ func (z *CopyStart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *CopyStart) Msgsize() (s int) {
-	s = 1 + 7 + msgp.StringPrefixSize + len(z.NodeID) + 3 + msgp.StringPrefixSize + len(z.Op) + 7 + z.Volume.Msgsize() + 4 + msgp.StringPrefixSize + len(z.Set) + 8 + msgp.IntSize + 5 + msgp.StringPrefixSize + len(z.Mode) + 9 + msgp.BoolSize + 9 + msgp.BoolSize + 4 + msgp.BytesPrefixSize + len(z.Key) + 9 + msgp.StringPrefixSize + len(z.BackupID) + 11 + msgp.BoolSize + 6 + msgp.IntSize
+	s = 1 + 7 + msgp.StringPrefixSize + len(z.NodeID) + 3 + msgp.StringPrefixSize + len(z.Op) + 7 + z.Volume.Msgsize() + 4 + msgp.StringPrefixSize + len(z.Set) + 8 + msgp.IntSize + 5 + msgp.StringPrefixSize + len(z.Mode) + 9 + msgp.BoolSize + 9 + msgp.BoolSize + 4 + msgp.BytesPrefixSize + len(z.Key) + 9 + msgp.StringPrefixSize + len(z.BackupID) + 11 + msgp.BoolSize + 6 + msgp.IntSize + 4 + msgp.StringPrefixSize + len(z.Tag) + 8 + msgp.StringPrefixSize + len(z.Earlier)
 	return
 }

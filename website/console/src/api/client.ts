@@ -77,7 +77,7 @@ export async function request(address: string, { method, body, signal, secret = 
       signal,
       cache: 'no-store',
       headers: secret ? { 'X-Nomad-Token': secret } : {},
-      body: body === undefined ? undefined : JSON.stringify(body),
+      body: body === undefined || body instanceof Blob ? body : JSON.stringify(body),
     });
   } catch {
     // A plan or a simulation is a PUT that changes nothing. Only those can be cancelled.

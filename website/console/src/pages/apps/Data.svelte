@@ -15,6 +15,7 @@
   import BackupAge from '../volumes/BackupAge.svelte';
   import { hostVolumes, pageOf } from '../volumes/volume';
   import NewPassword from './NewPassword.svelte';
+  import RestoreDump from './RestoreDump.svelte';
   import ServiceChoice from './ServiceChoice.svelte';
   import { choicesOf, mayChange, reported, type Shown } from './app';
 
@@ -101,6 +102,7 @@
           <a href={links.job(app.Namespace, Name)}>{Name}</a>
           <span class="grow muted">{Engine} {Version}</span>
           {#if mayChange(app)}<NewPassword name={Name} namespace={app.Namespace} />{/if}
+          <RestoreDump namespace={app.Namespace} name={Name} />
           {#if mayChange(app) && Name !== app.Name}
             <Action
               label="Detach"

@@ -1,0 +1,55 @@
+package httpapi
+
+import (
+	"net/http"
+	"strconv"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model/operation"
+)
+
+func (s *Server) dumpRoutes() []Route {
+	return []Route{
+		put("/v1/database/{id}/restore", "Start an operation that restores a dump, and waits for its upload. `size` is that of the file.", s.restoreDatabase),
+		put("/v1/operation/{id}/dump", "Upload the dump for a restore that you have started.", s.uploadDump),
+		put("/v1/database/{id}/earlier", "Bring back the data from before the last restore of a dump, or remove all such data.", s.undoRestore).
+			with(http.MethodDelete, s.discardEarlier),
+	}
+}
+
+func (q *request) startRestore(op string, size int64) (*operation.Operation, error) {
+	r := &msg.DatabaseRestoreRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id"), Op: op, Size: size}
+	out, err := msg.DatabaseRestore.Call(q.r.Context(), q.servers(), r)
+	if err != nil {
+		return nil, err
+	}
+	return out.Operation, nil
+}
+
+func (s *Server) restoreDatabase(q *request) (any, error) {
+	var size int64
+	if text := q.param("size"); text != "" {
+		var err error
+		if size, err = strconv.ParseInt(text, 10, 64); err != nil {
+			return nil, bad("size must be a number of bytes, not %q", text)
+		}
+	}
+	return q.startRestore("", size)
+}
+
+func (s *Server) undoRestore(q *request) (any, error) { return q.startRestore(msg.RestoreUndo, 0) }
+
+func (s *Server) discardEarlier(q *request) (any, error) {
+	return q.startRestore(msg.RestoreDiscard, 0)
+}
+
+// uploadDump takes a dump as the request's body.
+func (s *Server) uploadDump(q *request) (any, error) {
+	st, err := msg.DatabaseUpload.Open(q.r.Context(), q.servers())
+	if err != nil {
+		return nil, err
+	}
+	defer st.Close()
+	_, err = q.sendBody(st, &msg.ArchivePart{WriteOptions: q.writeOptions(), ID: q.r.PathValue("id")})
+	return nil, err
+}

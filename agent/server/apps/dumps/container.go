@@ -1,0 +1,286 @@
+package dumps
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+)
+
+// workName is the directory of a volume that holds an upload.
+const workName = ".steppe-restore"
+
+// container is the place where a database runs.
+type container struct {
+	job    *model.Job
+	task   *model.Task
+	volume *model.HostVolume
+	// mount is the volume's path in the container.
+	mount string
+	// alloc is nil while the database is not running.
+	alloc *model.Allocation
+	node  rpc.Caller
+}
+
+func (h *Handlers) containerOf(snap *state.Snapshot, namespace, name string) (*container, error) {
+	job := snap.Job(namespace, name)
+	if job == nil || engines[job.Meta[apps.MetaDatabase]] == nil {
+		return nil, model.Errorf(model.CodeNotFound, "no database is named %.100q: see steppe db list", name)
+	}
+	group := job.TaskGroups[0]
+	c := &container{job: job, task: apps.MainTask(group)}
+	c.alloc = seq.Find(snap.AllocsByJob(namespace, name), func(a *model.Allocation) bool {
+		return a.ClientStatus == model.ClientRunning && a.DesiredStatus == model.DesiredRun
+	})
+	for _, m := range c.task.VolumeMounts {
+		if request := group.Volumes[m.Volume]; request != nil && request.Source == name+apps.DataSuffix {
+			c.mount = m.Destination
+			c.volume = seq.Find(slices.Values(snap.VolumesNamed(namespace, request.Source)), func(v *model.HostVolume) bool {
+				return c.alloc == nil || v.NodeID == c.alloc.NodeID
+			})
+		}
+	}
+	if c.volume == nil {
+		return nil, model.Errorf(model.CodeConflict, "%s does not have its volume %s%s: see steppe explain %s", name, name, apps.DataSuffix, c.here())
+	}
+	c.node = h.cfg.Node(c.volume.NodeID)
+	return c, nil
+}
+
+func (c *container) engineName() string { return c.job.Meta[apps.MetaDatabase] }
+
+func (c *container) isPostgres() bool { return c.engineName() == "postgres" }
+
+// command is a shell script that ends at its first error. It finds the volume in $data, and the directory of the upload in $work.
+//
+// A script for PostgreSQL must exec whatever takes long. Otherwise cancelling it leaves an orphan, which a server that is process 1
+// takes for a crash of its own.
+type command struct {
+	script string
+	args   []string
+	in     func(io.Writer) error
+	out    io.Writer
+}
+
+// exitError is the failure of a command, with the end of what it has said.
+type exitError struct {
+	code int
+	said string
+}
+
+func (e *exitError) Error() string {
+	if e.said == "" {
+		return fmt.Sprintf("exit code %d", e.code)
+	}
+	return strings.Join(strings.Fields(e.said), " ")
+}
+
+const (
+	partBytes = 128 << 10
+	saidBytes = 1200
+)
+
+// run runs a command. If the container is away or ends meanwhile, the error makes a step wait.
+func (c *container) run(ctx context.Context, cmd command) error {
+	if c.alloc == nil {
+		return c.away(errors.New("it is not running"))
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	var feeding sync.WaitGroup
+	defer feeding.Wait()
+	defer cancel(nil)
+	st, err := msg.ClientExec.Open(ctx, c.node)
+	if err != nil {
+		return c.away(err)
+	}
+	defer st.Close()
+	start := &msg.ExecStart{AllocID: c.alloc.ID, Task: c.task.Name}
+	start.Namespace = c.job.Namespace
+	start.Command = slices.Concat([]string{"/bin/sh", "-c", "set -e; data=$1 work=$2; shift 2\n" + cmd.script, "sh", c.mount, path.Join(c.mount, workName)}, cmd.args)
+	_ = st.Send(&msg.ExecInput{Start: start}) // if this fails, Recv returns the error
+	feeding.Go(func() {
+		if err := feed(st, cmd.in); err != nil && !errors.Is(err, errNotRead) {
+			cancel(err)
+		}
+	})
+	var said []byte
+	for {
+		m, err := st.Recv()
+		switch {
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case err != nil:
+			return c.away(err)
+		case m.Exited && m.ExitCode == 0:
+			return nil
+		case m.Exited && (m.ExitCode > 128 || m.ExitCode < 0):
+			return c.away(errors.New("a command in it was killed"))
+		case m.Exited:
+			return &exitError{m.ExitCode, strings.ToValidUTF8(string(said), "")}
+		}
+		said = append(said, m.Stderr...)
+		said = said[max(0, len(said)-saidBytes):]
+		if cmd.out != nil && len(m.Stdout) > 0 {
+			if _, err := cmd.out.Write(m.Stdout); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// away returns the error for a container that cannot be reached.
+func (c *container) away(err error) error {
+	if model.CodeOf(err) == model.CodeDenied {
+		return err
+	}
+	return operations.Wait("waiting for %s: %s", c.job.ID, err.Error())
+}
+
+type execStream = rpc.Stream[msg.ExecInput, msg.ExecOutput]
+
+// feed ends a command's input only if all of it was written.
+func feed(st *execStream, in func(io.Writer) error) error {
+	if in != nil {
+		w := bufio.NewWriterSize(stdin{st}, partBytes)
+		if err := in(w); err != nil {
+			return err
+		}
+		if err := w.Flush(); err != nil {
+			return err
+		}
+	}
+	_ = st.Send(&msg.ExecInput{StdinEnd: true}) // if this fails, Recv returns the error
+	return nil
+}
+
+var errNotRead = errors.New("the command no longer reads its input")
+
+type stdin struct{ st *execStream }
+
+// Write implements io.Writer.
+func (s stdin) Write(p []byte) (int, error) {
+	for part := range slices.Chunk(p, partBytes) {
+		if s.st.Send(&msg.ExecInput{Stdin: bytes.Clone(part)}) != nil { // messages within a process are not copied
+			return 0, errNotRead
+		}
+	}
+	return len(p), nil
+}
+
+// text returns an input for a command.
+func text(s string) func(io.Writer) error {
+	return func(w io.Writer) error {
+		_, err := io.WriteString(w, s)
+		return err
+	}
+}
+
+// answer holds the output of a command, which comes from a tenant's image and so needs a limit.
+type answer struct{ strings.Builder }
+
+// Write implements io.Writer.
+func (a *answer) Write(p []byte) (int, error) {
+	if a.Len()+len(p) > 1<<20 {
+		return 0, errors.New("a command in the database has answered with more than 1 MiB")
+	}
+	return a.Builder.Write(p)
+}
+
+// lines runs a command, and returns the lines of its output that are not empty.
+func (c *container) lines(ctx context.Context, cmd command) ([]string, error) {
+	var out answer
+	cmd.out = &out
+	err := c.run(ctx, cmd)
+	return strings.FieldsFunc(out.String(), func(r rune) bool { return r == '\n' }), err
+}
+
+// write makes a durable file in the directory of the upload.
+func (c *container) write(ctx context.Context, name string, content func(io.Writer) error) error {
+	return c.run(ctx, command{script: `umask 077; exec dd of="$work/$1" bs=1M conv=fsync`, args: []string{name}, in: content})
+}
+
+const (
+	// A restore leaves this much of a disk, as copies of volumes do, and of a volume's size.
+	reservePercent  = 6
+	maxReserveBytes = 12 << 30
+	minReserveBytes = 16 << 20
+	// fastestWrites, in bytes a second, decides how soon the room is measured again.
+	fastestWrites = 1 << 30
+)
+
+func reserveOf(size int64) int64 {
+	return min(max(size/100*reservePercent, minReserveBytes), maxReserveBytes)
+}
+
+// room returns how many more bytes a restore may write.
+func (c *container) room(ctx context.Context) (int64, error) {
+	out, err := c.lines(ctx, command{script: `exec stat -f -c '%a %b %S' "$data"`})
+	if err != nil {
+		return 0, err
+	}
+	var free, size, block, used int64
+	if _, err := fmt.Sscan(strings.Join(out, " "), &free, &size, &block); err != nil {
+		return 0, fmt.Errorf("cannot tell the free space of %s: %w", c.volume.Name, err)
+	}
+	room := free*block - reserveOf(size*block)
+	if c.volume.SizeMB == 0 {
+		return room, nil
+	}
+	// The size is a quota, which the file system's figures do not show. du also fails when a file has vanished meanwhile.
+	out, err = c.lines(ctx, command{script: `exec du -sk "$data"`})
+	if _, unread := fmt.Sscan(strings.Join(out, " "), &used); unread != nil {
+		return 0, fmt.Errorf("cannot tell how full %s is: %w", c.volume.Name, errors.Join(err, unread))
+	}
+	limit := int64(c.volume.SizeMB) << 20
+	return min(room, limit-used<<10-reserveOf(limit)), nil
+}
+
+func (c *container) noRoom(what string) error {
+	remedy := "Free space on node " + c.volume.NodeName
+	if c.volume.SizeMB > 0 {
+		remedy = fmt.Sprintf("The volume holds %s: raise that with steppe volume set -size", humanize.IBytes(uint64(c.volume.SizeMB)<<20))
+	}
+	return model.Errorf(model.CodeConflict, "volume %s has no room for %s beside the present data. %s", c.volume.Name, what, remedy)
+}
+
+// withinRoom runs work, and ends it before it fills the volume.
+func (c *container) withinRoom(ctx context.Context, what string, work func(context.Context) error) error {
+	working, end := context.WithCancelCause(ctx)
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer end(nil)
+	watching.Go(func() {
+		for working.Err() == nil {
+			room, err := c.room(working)
+			if err == nil && room <= 0 {
+				end(c.noRoom(what))
+			} else if err != nil {
+				end(err)
+			}
+			wake.Sleep(working, min(max(time.Duration(room/(fastestWrites/1000))*time.Millisecond, 20*time.Millisecond), 5*time.Second))
+		}
+	})
+	err := work(working)
+	if err != nil && working.Err() != nil {
+		return context.Cause(working)
+	}
+	return err
+}

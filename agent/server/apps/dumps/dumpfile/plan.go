@@ -1,0 +1,163 @@
+package dumpfile
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Plan says what the names in a dump of PostgreSQL stand for in one server. It holds no secret.
+type Plan struct {
+	// User is the role of the apps.
+	User string
+	// Databases has first the one for the apps.
+	Databases []Database
+	Roles     []Role
+	// Notes tell the user how the result differs from the dump.
+	Notes []string
+}
+
+// Database is one database of a dump.
+type Database struct {
+	Number int
+	// Name is what it is to be called, or "" if it is loaded only to be thrown away.
+	Name, Owner string
+	// Options are for CREATE DATABASE.
+	Options string
+	// Described is set if the dump has the database's own settings and privileges.
+	Described bool
+}
+
+// Role is what takes the place of a dump's role.
+type Role struct {
+	Name string
+	// New is set if it must be created. Bare is set if the dump does not say how. Shared is set if the apps are to be its member.
+	New, Bare, Shared bool
+}
+
+// Plan decides on the names, once the dump has been read. exists has the server's roles.
+func (p *Postgres) Plan(exists map[string]bool) (*Plan, error) {
+	main, err := p.main()
+	if err != nil {
+		return nil, err
+	}
+	plan := &Plan{User: p.User}
+	p.planRoles(plan, main, exists)
+	for _, d := range p.databases {
+		planned := Database{Number: d.number, Name: d.name, Owner: p.User, Options: d.options, Described: d.described}
+		if d.owner != nil {
+			planned.Owner = plan.Roles[d.owner.number].Name
+		}
+		switch {
+		case d == main:
+			planned.Name = p.Database
+			plan.Databases = slices.Insert(plan.Databases, 0, planned)
+			if d.name != "" && d.name != p.Database {
+				plan.note("The dump's database %s becomes %s, which the apps use.", d.name, p.Database)
+			}
+			continue
+		case d.name == "template1" && d.filled:
+			plan.note("What the dump has in template1 is left out.")
+			planned.Name = ""
+		case !d.counts():
+			planned.Name = ""
+		}
+		plan.Databases = append(plan.Databases, planned)
+	}
+	for _, what := range p.left {
+		plan.note("The dump's %s are left out, because they belong to its own server.", what)
+	}
+	return plan, nil
+}
+
+func (p *Plan) note(format string, args ...any) {
+	p.Notes = append(p.Notes, fmt.Sprintf(format, args...))
+}
+
+// counts reports whether a database is more than one that every server has, or one that the dump only mentions.
+func (d *database) counts() bool {
+	return d.name != "template1" && (d.filled || d.described && d.name != "postgres" && d.name != "template0")
+}
+
+// main returns the database of the dump that the apps are to use.
+func (p *Postgres) main() (*database, error) {
+	var candidates []string
+	for _, d := range p.databases {
+		if d.counts() {
+			candidates = append(candidates, d.name)
+		}
+	}
+	switch {
+	case len(candidates) == 1:
+		return p.database(candidates[0]), nil
+	case len(candidates) == 0 && (!p.cluster || p.current != nil):
+		return p.here(), nil // an empty database
+	case len(candidates) == 0:
+		return nil, refuse("the dump has only roles, and would leave the database empty: run it in steppe db shell -admin")
+	case slices.Contains(candidates, ""):
+		return nil, refuse(`the dump begins in one database, and goes on in another with \connect. Dump one: %s`, programs["postgres"].command)
+	}
+	for _, usual := range []string{p.Database, "app", "postgres"} {
+		if slices.Contains(candidates, usual) {
+			return p.database(usual), nil
+		}
+	}
+	return nil, refuse("the dump has the databases %.500s, and does not tell which one the apps use. Dump that one: %s",
+		strings.Join(candidates, ", "), programs["postgres"].command)
+}
+
+// native reports whether the dump's apps had the same login as the present ones, so that all names can stay.
+func (p *Postgres) native(main *database, exists map[string]bool) bool {
+	if main.owner == nil {
+		return p.User != "postgres" && slices.ContainsFunc(p.roles, func(r *role) bool { return r.name == p.User && main.owners[r] })
+	}
+	return main.name == p.Database && (main.owner.name == p.User || main.owner.name != "postgres" && exists[main.owner.name])
+}
+
+// planRoles gives the apps what the apps of the dump's own server had. Those were the owner of the database or the superuser. If that
+// owner has no objects or is not known, they were whoever owns any and is a stranger here.
+func (p *Postgres) planRoles(plan *Plan, main *database, exists map[string]bool) {
+	native := p.native(main, exists)
+	var replaced, bare, kept []string
+	for _, r := range p.roles {
+		planned := Role{Name: r.name}
+		switch {
+		case r.name == p.User:
+		case !native && (r == main.owner || r.name == "postgres" || main.owners[r] && !main.owners[main.owner] && !exists[r.name]):
+			planned.Name = p.User
+			replaced = append(replaced, r.name)
+		case !exists[r.name]:
+			planned.New, planned.Bare, planned.Shared = true, !r.defined, !r.defined && !native && main.owners[r] && p.User != "postgres"
+			if planned.Bare {
+				bare = append(bare, r.name)
+			}
+		case r.defined && r.name != "postgres":
+			kept = append(kept, r.name)
+		}
+		plan.Roles = append(plan.Roles, planned)
+	}
+	if replaced != nil {
+		plan.note("The role %s gets what these had in the dump: %s.", p.User, strings.Join(replaced, ", "))
+	}
+	if bare != nil {
+		plan.note("These roles get their rights, but cannot log in, because the dump only names them: %s. "+
+			"ALTER ROLE NAME LOGIN PASSWORD 'SECRET' changes that.", strings.Join(bare, ", "))
+	}
+	if kept != nil {
+		plan.note("These roles exist, and keep their passwords and attributes: %s.", strings.Join(kept, ", "))
+	}
+}
+
+// Variables returns the commands that must precede a rewritten script. The name of each database is prefix and its number.
+func (p *Plan) Variables(prefix string) string {
+	quote := strings.NewReplacer(`\`, `\\`, `'`, `''`, "\n", `\n`, "\r", `\r`).Replace
+	var b strings.Builder
+	fmt.Fprintf(&b, "\\set steppe_user '%s'\n\\set steppe_database_0 %s%d\n", quote(p.User), prefix, p.Databases[0].Number)
+	for _, d := range p.Databases {
+		fmt.Fprintf(&b, "\\set steppe_database_%d %s%[1]d\n", d.Number, prefix)
+	}
+	for i, r := range p.Roles {
+		fmt.Fprintf(&b, "\\set steppe_role_%d '%s'\n\\set steppe_new_%[1]d %[3]t\n", i, quote(r.Name), r.New)
+	}
+	return b.String()
+}

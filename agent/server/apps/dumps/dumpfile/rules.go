@@ -1,0 +1,237 @@
+package dumpfile
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/steppe-project/steppe/internal/lazy"
+)
+
+const (
+	name  = `(?:"(?:[^"]|"")+"|[\pL_][\pL\d_$]*)`
+	names = name + `(?:\s*,\s*` + name + `)*`
+	// skip passes over text, but never into a quoted name or a string.
+	skip = `(?:"[^"]*"|'[^']*'|[^"'])*?`
+	// asLoader follows whatever changes the session's role.
+	asLoader = " SET ROLE " + Loader + ";"
+)
+
+// rule says what becomes of a statement. The groups "role", "owner" and "database" of its pattern become variables first.
+type rule struct {
+	pattern string
+	apply   func(p *Postgres, s *statement) (string, error)
+}
+
+// statement is one that a rule has matched, with the roles and the database that it names.
+type statement struct {
+	text     string
+	roles    []*role
+	database *database
+}
+
+// rules are tried in order. A space in a pattern stands for any white space.
+var rules = []rule{
+	{`SET standard_conforming_strings\b`, func(p *Postgres, s *statement) (string, error) {
+		p.split.escapes = strings.Contains(strings.ToLower(s.text), "off")
+		return s.text, nil
+	}},
+	{`SET (transaction_timeout|default_tablespace)\b`, drop},
+	{`(RESET (SESSION AUTHORIZATION|ROLE|ALL)|SET SESSION AUTHORIZATION DEFAULT)\b`, func(_ *Postgres, s *statement) (string, error) {
+		return s.text + asLoader, nil
+	}},
+	{`SET SESSION AUTHORIZATION (?P<owner>'[^']+'|` + name + `)`, keep},
+	{`(SET|BEGIN|COMMIT|SELECT pg_catalog\.set_config)\b`, keep},
+	{`COPY ` + skip + ` FROM stdin\b`, func(p *Postgres, s *statement) (string, error) {
+		p.split.copying = true
+		return fill(p, s)
+	}},
+	{`UPDATE pg_catalog\.pg_database SET datistemplate\b|ALTER DATABASE ` + name + ` IS_TEMPLATE\b|DROP (DATABASE|ROLE|USER|GROUP|TABLESPACE) (IF EXISTS )?` +
+		name + `( WITH \(FORCE\))?\s*;`, drop},
+	{`COPY\b|ALTER SYSTEM\b|(REASSIGN|DROP) OWNED\b|ALTER (DATABASE|ROLE|USER) ` + name + ` RENAME\b|` +
+		`(UPDATE|DELETE FROM|INSERT INTO) (pg_catalog\.)?pg_(authid|database|auth_members)\b|` +
+		`DO\b.*((ALTER|DROP) (ROLE|USER|DATABASE)\b|dblink)|SELECT (\S+\.)?dblink`, forbid},
+	{`(CREATE|ALTER|COMMENT ON|(GRANT|REVOKE) [\w, ]+ ON) TABLESPACE\b`, leave("tablespaces")},
+	{`(CREATE|ALTER|COMMENT ON) SUBSCRIPTION\b`, leave("subscriptions")},
+
+	{`CREATE DATABASE (?P<database>` + name + `)`, createDatabase},
+	{`ALTER DATABASE (?P<database>` + name + `) OWNER TO (?P<role>` + name + `)`, func(_ *Postgres, s *statement) (string, error) {
+		if len(s.roles) > 0 {
+			s.database.owner = s.roles[0]
+		}
+		return "", nil
+	}},
+	{`(ALTER|COMMENT ON|SECURITY LABEL ` + skip + `ON) DATABASE (?P<database>` + name + `)`, share},
+	{`(GRANT|REVOKE) [\w, ]+ ON DATABASE (?P<database>` + name + `) (TO|FROM) (?P<role>` + names + `)`, share},
+	{`(CREATE|ALTER) USER MAPPING (IF NOT EXISTS )?FOR (?P<role>` + name + `)`, fill},
+	{`CREATE (ROLE|USER|GROUP) (?P<role>` + name + `)`, createRole},
+	{`ALTER (ROLE|USER) (?P<role>` + name + `) (IN DATABASE (?P<database>` + name + `) )?(RE)?SET\b`, share},
+	{`(ALTER (ROLE|USER|GROUP)|(COMMENT|SECURITY LABEL ` + skip + `) ?ON ROLE) (?P<role>` + name + `)`, shareIfNew},
+	{`(GRANT|REVOKE) ` + skip + ` ON PARAMETER ` + skip + ` (TO|FROM) (?P<role>` + names + `)`, share},
+	{`(GRANT|REVOKE) ` + skip + ` ON ` + skip + ` (TO|FROM) (?P<role>` + names + `)`, fill},
+	{`(GRANT|REVOKE) (?P<role>` + names + `) (TO|FROM) (?P<role>` + names + `)`, shareMembership},
+
+	// With --clean, a dump first removes what a new database does not have.
+	{`DROP\b|SELECT pg_catalog\.lo_unlink\b|ALTER (FOREIGN )?TABLE ` + skip + ` DROP\b`, func(p *Postgres, s *statement) (string, error) {
+		if p.current == nil || !p.current.filled {
+			return "", nil
+		}
+		return s.text, nil
+	}},
+	{`CREATE SCHEMA "?public"?\s*;`, func(*Postgres, *statement) (string, error) { return "CREATE SCHEMA IF NOT EXISTS public;", nil }},
+	{`CREATE SCHEMA (` + name + ` )?AUTHORIZATION (?P<owner>` + name + `)`, fill},
+	{`CREATE EXTENSION\b`, createExtension},
+	// Only superusers can own these.
+	{`CREATE (EVENT TRIGGER|FOREIGN DATA WRAPPER)\b`, func(_ *Postgres, s *statement) (string, error) { return "RESET ROLE; " + s.text + asLoader, nil }},
+	{`ALTER (EVENT TRIGGER|FOREIGN DATA WRAPPER) ` + name + ` OWNER TO\b`, drop},
+	{`ALTER DEFAULT PRIVILEGES (FOR ROLE (?P<role>` + names + `))?` + skip + ` (TO|FROM) (?P<role>` + names + `)`, fill},
+	{`ALTER ` + skip + ` OWNER TO (?P<owner>` + name + `)\s*;`, fill},
+	{`CREATE POLICY ` + name + ` ON ` + name + `(\.` + name + `)?( AS \w+)?( FOR \w+)? TO (?P<role>` + names + `)`, fill},
+}
+
+var patterns = sync.OnceValue(func() (all []*regexp.Regexp) {
+	spaces := strings.NewReplacer(`[\w, ]`, `[\w,\s]`, ` ?`, `\s*`, ` `, `\s+`)
+	for _, r := range rules {
+		all = append(all, regexp.MustCompile(`(?is)^(?:`+spaces.Replace(r.pattern)+`)`))
+	}
+	return all
+})
+
+var oneName = lazy.Regexp(`'[^']+'|` + name)
+
+// apply returns what the first matching rule makes of a statement.
+func (p *Postgres) apply(text string) (string, error) {
+	if strings.HasPrefix(text, "INSERT INTO public.") || strings.HasPrefix(text, "SELECT pg_catalog.lowrite") { // the bulk of some dumps
+		return fill(p, &statement{text: text})
+	}
+	for i, pattern := range patterns() {
+		at := pattern.FindStringSubmatchIndex(text)
+		if at == nil {
+			continue
+		}
+		s, done := &statement{}, 0
+		for group, kind := range pattern.SubexpNames() {
+			if from, to := at[2*group], at[2*group+1]; kind != "" && from >= 0 {
+				s.text += text[done:from] + oneName().ReplaceAllStringFunc(text[from:to], func(name string) string { return p.variable(s, kind, name) })
+				done = to
+			}
+		}
+		s.text += text[done:]
+		return rules[i].apply(p, s)
+	}
+	return fill(p, &statement{text: text})
+}
+
+// variable notes a name in a statement, and returns what stands for it.
+func (p *Postgres) variable(s *statement, kind, quoted string) string {
+	name := unquote(quoted)
+	if kind == "database" {
+		s.database = p.database(name)
+		return fmt.Sprintf(`:"steppe_database_%d"`, s.database.number)
+	}
+	keyword := quoted[0] != '"' && slices.Contains([]string{"all", "current_user", "current_role", "session_user"}, name)
+	if keyword || name == "public" || strings.HasPrefix(name, "pg_") {
+		return quoted
+	}
+	r := p.role(name)
+	s.roles = append(s.roles, r)
+	if kind == "owner" {
+		p.here().owners[r] = true
+	}
+	return fmt.Sprintf(`:"steppe_role_%d"`, r.number)
+}
+
+func unquote(name string) string {
+	if quote := name[:1]; quote == `"` || quote == `'` {
+		return strings.ReplaceAll(name[1:len(name)-1], quote+quote, quote)
+	}
+	return strings.Map(func(r rune) rune { // PostgreSQL folds only these
+		if r >= 'A' && r <= 'Z' {
+			return r + 'a' - 'A'
+		}
+		return r
+	}, name)
+}
+
+func keep(_ *Postgres, s *statement) (string, error) { return s.text, nil }
+
+func drop(*Postgres, *statement) (string, error) { return "", nil }
+
+// fill keeps a statement that adds to the present database.
+func fill(p *Postgres, s *statement) (string, error) {
+	p.here().filled = true
+	return s.text, nil
+}
+
+func forbid(p *Postgres, s *statement) (string, error) {
+	return "", refuse("the statement %s at line %d of the dump would reach beyond the dump's own data: remove it, and run it in steppe db shell -admin",
+		strings.ToUpper(oneName().FindString(s.text)), p.split.line)
+}
+
+// leave drops the statements about something that belongs to the dump's own server.
+func leave(what string) func(*Postgres, *statement) (string, error) {
+	return func(p *Postgres, _ *statement) (string, error) {
+		if !slices.Contains(p.left, what) {
+			p.left = append(p.left, what)
+		}
+		return "", nil
+	}
+}
+
+func share(p *Postgres, s *statement) (string, error) {
+	fmt.Fprintln(&p.Shared, s.text)
+	return "", nil
+}
+
+// shareIfNew leaves the roles that exist as they are, and so their passwords.
+func shareIfNew(p *Postgres, s *statement) (string, error) {
+	if len(s.roles) > 0 {
+		fmt.Fprintf(&p.Shared, "\\if :steppe_new_%d\n%s\n\\endif\n", s.roles[0].number, s.text)
+	}
+	return "", nil
+}
+
+var (
+	createRoleWords = lazy.Regexp(`(?i)^CREATE\s+(\w+)\s+(:"\w+")`)
+	grantedBy       = lazy.Regexp(`(?i)\s+GRANTED\s+BY\s+` + name)
+	databaseOption  = lazy.Regexp(`(?i)\b(ENCODING|LOCALE|LOCALE_PROVIDER|LC_COLLATE|LC_CTYPE|ICU_LOCALE|ICU_RULES|BUILTIN_LOCALE)\b\s*=?\s*('[^'\\]*'|\w+)`)
+)
+
+// createRole only sets the attributes, because the role is made before the load.
+func createRole(p *Postgres, s *statement) (string, error) {
+	if len(s.roles) == 0 {
+		return "", nil
+	}
+	s.roles[0].defined = true
+	words := createRoleWords().FindStringSubmatch(s.text)
+	login := ""
+	if strings.EqualFold(words[1], "user") {
+		login = " LOGIN"
+	}
+	s.text = "ALTER ROLE " + words[2] + login + s.text[len(words[0]):]
+	return shareIfNew(p, s)
+}
+
+// shareMembership allows for two roles that have become one.
+func shareMembership(p *Postgres, s *statement) (string, error) {
+	s.text = grantedBy().ReplaceAllString(s.text, "")
+	if len(s.roles) == 2 {
+		s.text = fmt.Sprintf("SELECT :'steppe_role_%d' <> :'steppe_role_%d' AS steppe_grant \\gset\n\\if :steppe_grant\n%s\n\\endif",
+			s.roles[0].number, s.roles[1].number, s.text)
+	}
+	return share(p, s)
+}
+
+func createDatabase(_ *Postgres, s *statement) (string, error) {
+	s.database.described = true
+	s.database.options = strings.Join(databaseOption().FindAllString(s.text, -1), " ")
+	return "", nil
+}
+
+// createExtension lets the apps own an extension if they could have created it, since a dump does not tell who did.
+func createExtension(p *Postgres, s *statement) (string, error) {
+	s.text = fmt.Sprintf("SET ROLE :\"steppe_user\"; DO $steppe$ BEGIN %s EXCEPTION WHEN insufficient_privilege THEN RESET ROLE; %[1]s END $steppe$;"+asLoader, s.text)
+	return fill(p, s)
+}

@@ -1,0 +1,152 @@
+package dumps
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/server/apps/dumps/dumpfile"
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model/apps"
+)
+
+const (
+	// earlierPrefix begins the names of the databases that are set aside. The time, the operation's tag and a number follow.
+	earlierPrefix = "steppe_earlier_"
+	// nameSetting is the setting in which a database keeps its real name while it has another.
+	nameSetting = "steppe.name"
+)
+
+// renaming is the keeper for PostgreSQL. The name of earlier data is the beginning of the names of its databases.
+type renaming struct{}
+
+// waiting is a query for the databases whose names begin with :'prefix' and that wait to take the name in the column target.
+const waiting = `SELECT d.oid, d.datname, substr(setting, length('` + nameSetting + `=') + 1) AS target
+	FROM pg_database d JOIN pg_db_role_setting s ON s.setdatabase = d.oid AND s.setrole = 0, unnest(s.setconfig) setting
+	WHERE strpos(d.datname, :'prefix') = 1 AND strpos(setting, '` + nameSetting + `=') = 1`
+
+// exchange renames each waiting database, and closes the one that had the name.
+const exchange = `SELECT unnest(ARRAY[
+		format('ALTER DATABASE %I RENAME TO %I', target, aside), format('ALTER DATABASE %I ALLOW_CONNECTIONS false', aside),
+		format('ALTER DATABASE %I SET ` + nameSetting + ` = %L', aside, target)])
+	FROM (SELECT target, :'aside' || row_number() OVER (ORDER BY oid) AS aside FROM (` + waiting + `) w) n
+	WHERE target IN (SELECT datname FROM pg_database) \gexec
+SELECT unnest(ARRAY[
+		format('ALTER DATABASE %I RENAME TO %I', datname, target), format('ALTER DATABASE %I ALLOW_CONNECTIONS true', target),
+		format('ALTER DATABASE %I RESET ` + nameSetting + `', target)])
+	FROM (` + waiting + `) w \gexec
+`
+
+// inherit gives the database :'new' the settings and privileges of :'old', for a dump that has none. It copies the catalog's rows,
+// because the values of settings come from the apps, and lists among them cannot be quoted.
+const inherit = `INSERT INTO pg_db_role_setting (setdatabase, setrole, setconfig)
+	SELECT n.oid, setrole, setconfig FROM pg_db_role_setting, pg_database o, pg_database n
+	WHERE o.oid = setdatabase AND o.datname = :'old' AND n.datname = :'new' AND setrole <> 0;
+UPDATE pg_db_role_setting s SET setconfig = s.setconfig || f.setconfig FROM pg_db_role_setting f, pg_database o, pg_database n
+	WHERE (o.datname, n.datname, f.setdatabase, s.setdatabase, f.setrole, s.setrole) = (:'old', :'new', o.oid, n.oid, 0, 0);
+SELECT format('REVOKE ALL ON DATABASE %I FROM PUBLIC', :'new') FROM pg_database WHERE datname = :'old' AND datacl IS NOT NULL \gexec
+SELECT format('GRANT %s ON DATABASE %I TO %s %s', privilege_type, :'new', CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END,
+		CASE WHEN is_grantable THEN 'WITH GRANT OPTION' END)
+	FROM pg_database, aclexplode(datacl) WHERE datname = :'old' \gexec
+`
+
+func setVariable(name, value string) string {
+	return fmt.Sprintf("SELECT %s AS %s \\gset\n", literal(value), identifier(name))
+}
+
+func (k renaming) swap(ctx context.Context, r *restore) error {
+	source, before := r.Earlier, ""
+	if source == "" {
+		source, before = r.scratchPrefix(), beforeSwap(r)
+	}
+	aside := earlierPrefix + time.Unix(0, r.op.CreateTime).UTC().Format("20060102_150405") + "_" + r.tag() + "_"
+	variables := setVariable("prefix", source) + setVariable("aside", aside)
+	pending, err := r.sql(ctx, "%sSELECT coalesce(d.oid, 0) FROM (%s) w LEFT JOIN pg_database d ON d.datname = target", variables, waiting)
+	if err != nil {
+		return err
+	}
+	if len(pending) == 0 { // an earlier call has committed
+		return k.checkSwapped(ctx, r, aside)
+	}
+
+	// A rename keeps new sessions out, and waits a while for the others. These can only be ended from outside its transaction.
+	renaming, stop := context.WithCancel(ctx)
+	var ending sync.WaitGroup
+	defer ending.Wait()
+	defer stop()
+	ending.Go(func() {
+		const end = `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datid = ANY (%s::oid[])
+			AND EXISTS (SELECT FROM pg_locks WHERE classid = 'pg_database'::regclass AND objid = datid AND mode = 'AccessExclusiveLock')`
+		for ; renaming.Err() == nil; wake.Sleep(renaming, 20*time.Millisecond) {
+			_, _ = r.sql(ctx, end, literal("{"+strings.Join(pending, ",")+"}")) // if this keeps failing, so does the rename
+		}
+	})
+	err = r.run(ctx, command{
+		script: postgresLogin + `cd "$data"; ` + psql + ` -o /dev/null`,
+		in:     text(variables + "BEGIN;\n" + before + exchange + "COMMIT;\n"),
+	})
+	if errors.As(r.ifDisconnected(err), new(*exitError)) {
+		return fmt.Errorf("the data could not be put in place, and nothing was changed: %w", err)
+	}
+	return r.ifDisconnected(err)
+}
+
+// checkSwapped tells a swap that has happened from a load that is lost, as with the data of a node.
+func (renaming) checkSwapped(ctx context.Context, r *restore, aside string) error {
+	found, err := r.sql(ctx, `SELECT datname FROM pg_database WHERE strpos(datname, %s) = 1`, literal(aside))
+	if err == nil && len(found) == 0 {
+		return errors.New("the server no longer has the data that was to take the place of the present one: run the command again")
+	}
+	return err
+}
+
+// beforeSwap returns the statements that open the loaded databases, and give them and the roles their settings.
+func beforeSwap(r *restore) string {
+	var b strings.Builder
+	for _, d := range r.Plan.Databases {
+		if d.Name == "" {
+			continue
+		}
+		fmt.Fprintf(&b, "ALTER DATABASE %s CONNECTION LIMIT -1;\n", r.scratch(d))
+		if !d.Described {
+			b.WriteString(setVariable("old", d.Name) + setVariable("new", r.scratch(d)) + inherit)
+		}
+	}
+	user, _ := apps.LoginOf(r.job)
+	for _, role := range r.Plan.Roles {
+		b.WriteString(grantsTo(user, role))
+	}
+	return b.String() + "\\i " + workName + "/names.sql\n\\i " + workName + "/shared.sql\n"
+}
+
+// grantsTo lets the apps use what a new role owns, and manage a role that the dump only names, as if they had created it.
+func grantsTo(user string, role dumpfile.Role) string {
+	grant := "GRANT " + identifier(role.Name) + " TO " + identifier(user)
+	switch {
+	case role.Shared:
+		return grant + " WITH ADMIN OPTION;\n"
+	case role.Bare && user != "postgres": // before version 16, they may manage every role
+		return "SELECT " + literal(grant+" WITH ADMIN TRUE, INHERIT FALSE, SET FALSE") + " WHERE :SERVER_VERSION_NUM >= 160000 \\gexec\n"
+	}
+	return ""
+}
+
+// earlier sorts by the transaction that has set the databases aside, since two restores may begin within a second.
+func (renaming) earlier(ctx context.Context, r *restore) ([]string, error) {
+	return r.sql(ctx, `SELECT substring(datname FROM '^(%s[0-9]{8}_[0-9]{6}_[0-9a-f]{8}_)[0-9]+$') AS name FROM pg_database
+		WHERE datname ~ '^%[1]s[0-9]{8}_[0-9]{6}_[0-9a-f]{8}_[0-9]+$' GROUP BY 1 ORDER BY min(left(datname, %[2]d)), max(age(xmin)) DESC`,
+		earlierPrefix, len(earlierPrefix+"20060102_150405"))
+}
+
+func (renaming) remove(ctx context.Context, r *restore, name string) error {
+	return r.dropDatabases(ctx, name)
+}
+
+func (renaming) where(_ *restore, name string) string {
+	return "the closed databases " + name + "* of the same server"
+}
+
+func (renaming) kept() string { return "until you discard it" }

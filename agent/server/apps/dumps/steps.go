@@ -1,0 +1,248 @@
+package dumps
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/apps/dumps/dumpfile"
+	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/model"
+)
+
+const (
+	// keptRestores is the number of restores whose earlier data stays.
+	keptRestores = 3
+	// maxLoads ends a restore that itself makes the server stop.
+	maxLoads = 3
+)
+
+// progress is what the steps pass on to each other.
+type progress struct {
+	// Announced is the size of the file, if its sender knows it. Stored is that of the upload in the volume.
+	Announced, Stored int64
+	// Loads counts the attempts at loading.
+	Loads int
+	// Archive and Plan describe a dump of PostgreSQL, and Databases one of MariaDB.
+	Archive   bool           `json:",omitempty"`
+	Plan      *dumpfile.Plan `json:",omitempty"`
+	Databases []string       `json:",omitempty"`
+	// Earlier names the data that is brought back.
+	Earlier string `json:",omitempty"`
+}
+
+// restore is one call of a step.
+type restore struct {
+	*container
+	progress
+	op       *operations.Run
+	handlers *Handlers
+	engine   *engine
+}
+
+// engine has what differs between the servers. Each function must be safe to repeat.
+type engine struct {
+	// prepare refuses a database that a dump cannot replace.
+	prepare func(context.Context, *restore) error
+	// store passes a dump to restore.writeDump as load needs it.
+	store func(context.Context, *restore, *dumpfile.File) error
+	load  func(context.Context, *restore) error
+	// check describes what was loaded.
+	check func(context.Context, *restore) (string, error)
+	// clean, if set, removes what a load has made in the running server, unless that is in place.
+	clean func(context.Context, *restore) error
+	// ready is a script that succeeds once the server has started.
+	ready string
+	keeper
+}
+
+// keeper swaps the data of a database, and keeps the earlier data.
+type keeper interface {
+	// swap puts what was loaded in place, or the data that restore.Earlier names.
+	swap(context.Context, *restore) error
+	// earlier names the data that is set aside, the oldest first.
+	earlier(context.Context, *restore) ([]string, error)
+	remove(ctx context.Context, r *restore, name string) error
+	// where describes the place of earlier data.
+	where(r *restore, name string) string
+	// kept says for how long that stays.
+	kept() string
+}
+
+var engines = map[string]*engine{"postgres": &postgres, "mariadb": &mariadb, "valkey": &valkey}
+
+func (h *Handlers) step(do func(*restore, context.Context) error) func(context.Context, *operations.Run) error {
+	return func(ctx context.Context, op *operations.Run) error {
+		c, err := h.containerOf(op.Snapshot(), op.Namespace, op.Subject)
+		if err != nil {
+			return err
+		}
+		r := &restore{container: c, op: op, handlers: h, engine: engines[c.engineName()]}
+		if err := op.Data(&r.progress); err != nil {
+			return err
+		}
+		return do(r, ctx)
+	}
+}
+
+func (r *restore) save(ctx context.Context) error { return r.op.Save(ctx, r.progress) }
+
+func (r *restore) say(ctx context.Context, notes ...string) error {
+	for _, note := range notes {
+		if err := r.op.Say(ctx, "%s", note); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// tag tells what this operation makes from what others have made.
+func (r *restore) tag() string { return r.op.ID[:8] }
+
+func (r *restore) awaitServer(ctx context.Context) error {
+	err := r.run(ctx, command{script: r.engine.ready})
+	if errors.As(err, new(*exitError)) {
+		return r.away(fmt.Errorf("it does not answer (%w): see steppe logs %s", err, r.here()))
+	}
+	return err
+}
+
+func (r *restore) prepare(ctx context.Context) error {
+	if err := r.clean(ctx); err != nil { // an abandoned restore, or a backup that was made during one, may have left something
+		return err
+	}
+	if err := r.engine.prepare(ctx, r); err != nil {
+		return err
+	}
+	room, err := r.room(ctx)
+	if err != nil {
+		return err
+	}
+	if r.Announced >= room {
+		return r.noRoom("a dump of " + humanize.IBytes(uint64(r.Announced)))
+	}
+	return r.run(ctx, command{script: `exec mkdir -m 755 "$work"`})
+}
+
+func (r *restore) load(ctx context.Context) error {
+	if err := r.awaitServer(ctx); err != nil {
+		return err
+	}
+	r.Loads++
+	if r.Loads > maxLoads {
+		return fmt.Errorf("the load was interrupted %d times, and nothing was changed. If the database ran out of memory, raise it: steppe set -memory SIZE %s",
+			maxLoads, r.here())
+	}
+	if err := r.save(ctx); err != nil {
+		return err
+	}
+	size, err := r.lines(ctx, command{script: `[ ! -e "$work/dump" ] || exec stat -c %s "$work/dump"`})
+	if err != nil {
+		return err
+	}
+	if strings.Join(size, "") != strconv.FormatInt(r.Stored, 10) {
+		return errors.New("the volume no longer has the whole upload, and nothing was changed: restore the dump again")
+	}
+	if err := r.op.Say(ctx, "Loading it beside the present data, which %s still serves.", r.job.ID); err != nil {
+		return err
+	}
+	err = r.withinRoom(ctx, "the dump's data", func(ctx context.Context) error { return r.engine.load(ctx, r) })
+	if errors.As(err, new(*exitError)) {
+		return fmt.Errorf("the dump did not load, and nothing was changed: %w", err)
+	}
+	return err
+}
+
+func (r *restore) check(ctx context.Context) error {
+	if err := r.awaitServer(ctx); err != nil {
+		return err
+	}
+	content, err := r.engine.check(ctx, r)
+	if err != nil {
+		return err
+	}
+	return r.op.Say(ctx, "The dump has loaded without an error (%s).", content)
+}
+
+func (r *restore) swap(ctx context.Context) error { return r.engine.swap(ctx, r) }
+
+func (r *restore) finish(ctx context.Context) error {
+	undo := "steppe db restore -undo " + r.here()
+	if err := r.clean(ctx); err != nil {
+		return fmt.Errorf("%w. The new data is in place, and %s brings back the earlier", err, undo)
+	}
+	all, err := r.engine.earlier(ctx, r)
+	if err != nil {
+		return err
+	}
+	for ; len(all) > keptRestores; all = all[1:] {
+		if err := r.op.Say(ctx, "Only the earlier data of %d restores is kept, so this is removed: %s.", keptRestores, r.engine.where(r, all[0])); err != nil {
+			return err
+		}
+		if err := r.engine.remove(ctx, r, all[0]); err != nil {
+			return err
+		}
+	}
+	done := r.job.ID + " is restored."
+	if r.Earlier != "" {
+		done = r.job.ID + " has its earlier data again."
+	}
+	if len(all) == 0 {
+		return r.say(ctx, done)
+	}
+	return r.say(ctx, fmt.Sprintf("%s What it had until now is set aside %s: %s.", done, r.engine.kept(), r.engine.where(r, all[len(all)-1])),
+		"To bring that back: "+undo, "To be rid of it: steppe db restore -discard "+r.here())
+}
+
+func (r *restore) findEarlier(ctx context.Context) error {
+	all, err := r.engine.earlier(ctx, r)
+	if err != nil {
+		return err
+	}
+	if len(all) == 0 {
+		return model.Errorf(model.CodeNotFound, "%s has no data that a restore has set aside. To go back to a backup: steppe job restore %s", r.job.ID, r.here())
+	}
+	r.Earlier = all[len(all)-1]
+	return r.save(ctx)
+}
+
+func (r *restore) discard(ctx context.Context) error {
+	all, err := r.engine.earlier(ctx, r)
+	if err != nil {
+		return err
+	}
+	for _, name := range all {
+		if err := r.op.Say(ctx, "Removing %s.", r.engine.where(r, name)); err != nil {
+			return err
+		}
+		if err := r.engine.remove(ctx, r, name); err != nil {
+			return err
+		}
+	}
+	return r.op.Say(ctx, "%s has no earlier data now.", r.job.ID)
+}
+
+// clean removes the files first, because a server whose disk is full may need the room.
+func (r *restore) clean(ctx context.Context) error {
+	if err := r.run(ctx, command{script: exclusive + `exec rm -rf "$work" "$data/` + msg.StagedName + `"`}); err != nil {
+		return err
+	}
+	if err := r.awaitServer(ctx); err != nil || r.engine.clean == nil {
+		return err
+	}
+	return r.engine.clean(ctx, r)
+}
+
+// cleanUp is the Undo of a restore.
+func (h *Handlers) cleanUp(ctx context.Context, op *operations.Run) error {
+	job := op.Snapshot().Job(op.Namespace, op.Subject)
+	if job == nil || job.Stop || op.Step == "finish" { // no command can run, and the next restore cleans up
+		return nil
+	}
+	return h.step((*restore).clean)(ctx, op)
+}

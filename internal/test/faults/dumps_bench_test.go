@@ -1,0 +1,96 @@
+package faults
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/steppe-project/steppe/internal/test/dbimages"
+)
+
+var dumpMB = flag.Int("dump-mb", 2048, "the size of the SQL that BenchmarkDumps restores")
+
+// dumpFormat has shell commands for one kind of dump. fill makes $ROWS rows of 1 kB, and own loads the file $0 within the container.
+type dumpFormat struct{ name, engine, mount, fill, dump, own, count string }
+
+const (
+	fillPostgres = `steppe db shell db -- -c "create table t as select g as id, repeat(md5(g::text), 32) as v from generate_series(1, $ROWS) g" ` +
+		`-c 'alter table t add primary key (id)'`
+	asPostgres    = `export PGHOST=127.0.0.1 PGUSER=postgres PGPASSWORD=$POSTGRES_PASSWORD; `
+	countPostgres = `steppe db shell db -- -Atc 'select count(*) from t'`
+)
+
+var dumpFormats = []dumpFormat{
+	{
+		name: "sql", engine: "postgres", mount: "/var/lib/postgresql/data", fill: fillPostgres, count: countPostgres,
+		dump: `steppe exec db sh -c '` + asPostgres + `pg_dump app'`, own: asPostgres + `createdb own; psql -q -v ON_ERROR_STOP=1 -f "$0" own`,
+	},
+	{
+		name: "custom", engine: "postgres", mount: "/var/lib/postgresql/data", fill: fillPostgres, count: countPostgres,
+		dump: `steppe exec db sh -c '` + asPostgres + `pg_dump -Fc -Z0 app'`, own: asPostgres + `createdb own; pg_restore -e -d own "$0"`,
+	},
+	{
+		name: "mariadb", engine: "mariadb", mount: "/var/lib/mysql", dump: `steppe db dump db`, count: `steppe db shell db -- -Ne 'SELECT COUNT(*) FROM t'`,
+		fill: `steppe db shell db -- -e "CREATE TABLE t (id int PRIMARY KEY, v text) SELECT seq AS id, REPEAT(MD5(seq), 32) AS v FROM seq_1_to_$ROWS"`,
+		own:  `export MYSQL_PWD=$MARIADB_ROOT_PASSWORD; mariadb -u root -e 'CREATE DATABASE own'; mariadb -u root own <"$0"`,
+	},
+}
+
+// BenchmarkDumps compares steppe db restore, with its upload, against the engine's own client with a file that is in the volume already.
+func BenchmarkDumps(b *testing.B) {
+	for _, f := range dumpFormats {
+		b.Run(f.name, f.measure)
+	}
+}
+
+func (f dumpFormat) measure(b *testing.B) {
+	s := NewSite(b, Loopback)
+	a := s.Agent("one", "server {\n enabled = true\n bootstrap_expect = 1\n}\nclient {\n enabled = true\n}\n")
+	a.Start()
+	awaitOutput(s, a, dbimages.Name(f.engine), "image", "load", must(dbimages.Archive(f.engine)))
+	a.succeeds("db", "create", f.engine, "-name", "db", "-image", dbimages.Name(f.engine))
+	b.Cleanup(func() { a.AwaitGone("db") })
+	rows := strconv.Itoa(*dumpMB << 10)
+	shell := func(script string, args ...string) (out string, took time.Duration, peakMB float64) {
+		cmd := exec.Command("sh", append([]string{"-ec", `steppe() { "$STEPPE" "$@"; }; ` + script, "sh"}, args...)...)
+		cmd.Env = append(os.Environ(), "STEPPE="+a.bin, "STEPPE_ADDR="+a.URL(), "ROWS="+rows)
+		syscall.Sync() // what was written before must not slow this down
+		began := time.Now()
+		said, err := cmd.CombinedOutput()
+		if err != nil {
+			b.Fatalf("%s: %v: %s", script, err, said)
+		}
+		return string(said), time.Since(began), float64(cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss) / 1024
+	}
+	file, inside := filepath.Join(s.Dir(), "dump"), f.mount+"/.own"
+	shell(f.fill)
+	shell(f.dump+` >"$1"`, file)
+	shell(`steppe exec db sh -c 'cat >"$0"' "$2" <"$1"`, file, inside)
+	_, own, _ := shell(`steppe exec db sh -ec "$1" "$2"`, f.own, inside)
+	shell(`steppe exec db rm "$1"`, inside)
+	if f.engine == "mariadb" { // a restore would copy it
+		shell(`steppe db shell -admin db -- -e 'DROP DATABASE own'`)
+	}
+
+	process := fmt.Sprintf("/proc/%d/", a.PID())
+	must(0, os.WriteFile(process+"clear_refs", []byte("5"), 0o200)) // forget the peak so far
+	for b.Loop() {
+		_, took, command := shell(`steppe db restore -yes db "$1"`, file)
+		agent := must(strconv.ParseFloat(string(regexp.MustCompile(`VmHWM:\s*(\d+)`).FindSubmatch(must(os.ReadFile(process + "status")))[1]), 64))
+		b.ReportMetric(own.Seconds(), "s/own")
+		b.ReportMetric(took.Seconds()/own.Seconds(), "times")
+		b.ReportMetric(command, "MB/command")
+		b.ReportMetric(agent/1024, "MB/agent")
+	}
+	if out, _, _ := shell(f.count); strings.TrimSpace(out) != rows {
+		b.Fatalf("the table has %s rows, want %s", out, rows)
+	}
+}
