@@ -74,6 +74,7 @@ accept: accept-hosts test-upgrade year conformance ## what takes long: virtual m
 	$(GO) test ./internal/test/faults -run '^TestLargeJobs$$' -count=1 -timeout 30m -v -large-jobs 2000
 	$(GO) test ./internal/test/e2e -run '^TestScriptsWithOwnAgents$$/^unit$$' -count=1 -timeout 30m -containers 50
 	$(GO) test ./internal/test/e2e -run '^TestScriptsAlone$$/^cni$$' -count=1 -timeout 30m -cni-rounds 50
+	$(GO) test ./internal/test/faults -run '^TestDeletedAppsLeaveNothing$$' -count=1 -v -timeout 2h -cycles 500
 	$(GO) test ./internal/test/faults -run '^TestServices$$' -count=1 -v -timeout 30m -service-load 30s -service-kills 20
 	$(GO) test ./internal/test/faults -run '^TestLayersComeFromPeers$$' -count=1 -v -timeout 30m -image-mb 100
 	$(GO) test ./internal/test/faults -run '^TestRotationUnderLoad$$' -count=1 -v -timeout 30m -rotation-load

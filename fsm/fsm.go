@@ -106,6 +106,7 @@ func (x *tx) run(c *Command) Outcome {
 			x.dropOutlivedPolicies(x.Changes()[mark:])
 			err = x.boundTrash(x.Changes()[mark:])
 			x.dropOutlivedReleases(x.Changes()[mark:])
+			x.dropRemains(x.Changes()[mark:])
 		}
 		return err
 	})

@@ -225,6 +225,11 @@ func (c *Client) listHeldImages(ctx context.Context, r *msg.ImagesHeldRequest) (
 			return nil, err
 		}
 	}
+	if r.Purge != "" {
+		if _, err := c.pruneImages(ctx, &msg.ImagePruneRequest{Names: []string{r.Purge}}); err != nil && model.CodeOf(err) != model.CodeNotFound {
+			return nil, err
+		}
+	}
 	if r.SetStandby {
 		if err := c.held.SetStandby(r.Standby); err != nil {
 			return nil, err

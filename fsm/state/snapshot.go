@@ -172,3 +172,14 @@ func scanCreated[T any](ids, created *tree.Tree[T], of func(*T) (ns string, inde
 	}
 	return seq.Filter(rows, func(row *T) bool { ns, _, _ := of(row); return ns == r.Namespace })
 }
+
+// Counts returns the number of rows in each table that has any.
+func (s *Snapshot) Counts() map[Table]int {
+	counts := map[Table]int{}
+	for _, sec := range sections {
+		if n := sec.size(s); n > 0 {
+			counts[sec.table] += n
+		}
+	}
+	return counts
+}

@@ -13,14 +13,12 @@ import (
 	"github.com/steppe-project/steppe/internal/build/remote"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/images"
 )
-
-// builtTag tells the images that apply builds from those that users load under a service's name.
-const builtTag = ":built"
 
 // Build builds an image, and returns it by its digest, so that new code changes the job. A dry run only looks for one that is up to date.
 func (s *Set) Build(ctx context.Context, p *remote.Project, repository string, o remote.Options) (convert.Built, error) {
-	o.Request.Name = repository + builtTag
+	o.Request.Name = repository + images.AppTag
 	if spread := s.o.Spread; spread != nil {
 		o.Log = spread.Log
 		o.Say = func(format string, args ...any) {

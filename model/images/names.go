@@ -53,6 +53,25 @@ func Repository(ref string) string {
 	return ref[:max(0, strings.LastIndexByte(ref, ':'))]
 }
 
+// AppTag is the tag of the images that steppe deploy and steppe apply build. It tells them from those that users load or build by name.
+const AppTag = ":built"
+
+// IsOfApp reports whether a name has AppTag.
+func IsOfApp(name string) bool { return strings.HasSuffix(name, AppTag) }
+
+// AppNames yields the name with AppTag for the repository of each of a job's images. A job names its app's image by a digest.
+func AppNames(job *model.Job) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for _, g := range job.TaskGroups {
+			for _, t := range g.Tasks {
+				if Ref(job, g, t) != "" && !yield(Repository(Written(job, g, t))+AppTag) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // Written returns a task's image setting, with the job's env and meta filled in. Only a node knows the values of the
 // ${...} references that remain.
 func Written(job *model.Job, g *model.TaskGroup, t *model.Task) string {

@@ -14,6 +14,9 @@ const Lists = "steppe/sets/"
 // Projects is the path prefix of the variables that record a namespace's Compose projects. Each is named after its project's prefix.
 const Projects = "steppe/projects/"
 
+// ProjectDomain follows a Compose project's prefix in the first search domain of its jobs.
+const ProjectDomain = "_default"
+
 // IsRecord reports whether a variable is one that `steppe apply` keeps for itself.
 func IsRecord(path string) bool {
 	return strings.HasPrefix(path, Lists) || strings.HasPrefix(path, Projects)

@@ -149,6 +149,8 @@ type ImagesHeldRequest struct {
 	// Repack names an image whose blobs the node should rebuild and store, if it has only the unpacked files. If IfDigest is
 	// set, the image must have that digest.
 	Repack, IfDigest string
+	// Purge is the digest of an image whose unpacked files the node removes from its cache, unless a task uses them.
+	Purge string
 }
 
 // ImagesHeldResponse has the number of blobs of each held image, by digest.

@@ -23,6 +23,10 @@ import (
 // milliseconds only.
 const maxCollect = 4096
 
+// shortTrash is the retention below which the trash expires even while the clock is in doubt, as it is after each start. A wrong
+// clock then costs little, and the wait would outlast the retention.
+const shortTrash = 10 * time.Minute
+
 // GCConfig holds the ages at which rows are collected. An age counts from the row's last change.
 type GCConfig struct {
 	// Interval between collections; default 5 m.
@@ -39,7 +43,7 @@ type GCConfig struct {
 	Deployment time.Duration
 	// Trash is for the items in the trash; default 7 days. 0 keeps them, so that a forced collection does not empty the trash.
 	Trash time.Duration
-	// TimeInDoubt, if set, reports whether the cluster's clock may be wrong. The trash does not expire meanwhile.
+	// TimeInDoubt, if set, reports whether the cluster's clock may be wrong. The trash does not expire meanwhile, but see shortTrash.
 	TimeInDoubt func() bool
 }
 
@@ -140,7 +144,7 @@ func (s *gcPass) old(unixNano int64, age time.Duration) bool {
 
 // expireTrash erases the items that have been in the trash for long enough.
 func (s *gcPass) expireTrash() {
-	if s.cfg.TimeInDoubt != nil && s.cfg.TimeInDoubt() {
+	if s.cfg.Trash >= shortTrash && s.cfg.TimeInDoubt != nil && s.cfg.TimeInDoubt() {
 		return
 	}
 	var expired []trash.Ref

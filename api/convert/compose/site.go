@@ -10,10 +10,11 @@ import (
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/sets"
 )
 
 // These must match plugins.ProjectTag, plugins.NetworkTag and plugins.ProjectDomain, which the DNS server uses.
-const projectTag, networkTag, projectDomain = "project-", "network-", "_default"
+const projectTag, networkTag, projectDomain = "project-", "network-", sets.ProjectDomain
 
 // Outline is the information that identifies a project among others.
 type Outline struct {

@@ -215,7 +215,7 @@ func CheckImages(snap *state.Snapshot, r *apps.Record, job string) error {
 		img := cmp.Or(snap.Image(digests[name]), &images.Image{})
 		if slices.Contains(r.Loaded, digests[name]) && (img.Removed || len(img.Holders) == 0 && img.SavedTo == "") {
 			return model.Errorf(model.CodeConflict, "the image of v%d is gone, so nothing was changed: load %s (%.19s) again with steppe image load, "+
-				"or choose another release", r.Number, name, digests[name])
+				"deploy that code again, or choose another release", r.Number, name, digests[name])
 		}
 	}
 	return nil

@@ -149,7 +149,11 @@ func (h *Handlers) uncoveredOfImages(ctx context.Context, snap *state.Snapshot) 
 	}
 	const load = "steppe image load ARCHIVE"
 	for _, img := range loadedImages(snap) {
-		if len(img.Holders) == 0 && !imagestore.IsSaved(snap, img) {
+		switch {
+		case len(img.Holders) > 0 || imagestore.IsSaved(snap, img):
+		case img.Namespace != "":
+			add(img.Namespace, img.String(), "lost image", imagestore.Remedy(img))
+		default:
 			add(model.DefaultNamespace, img.String(), "lost image", load)
 		}
 	}

@@ -31,8 +31,10 @@ import (
 const (
 	attrArch = "cpu.arch"
 	maxText  = 255
-	// maxNames limits the names of a namespace's built images, which stay until a user deletes them.
+	// maxNames limits the names of a namespace's built images.
 	maxNames = 200
+	// maxNamesWithDeleted is above the number of apps that fit into a trash.
+	maxNamesWithDeleted = 5000
 
 	// Unless its author chooses, a build gets three quarters of a node's free memory, between usualLeastMB and usualMostMB.
 	leastMB      = 64
@@ -134,14 +136,29 @@ func checkRoom(snap *state.Snapshot, ns *tenancy.Namespace, r *builds.Request) e
 		return model.Errorf(model.CodeConflict, "namespace %q has %d builds in progress: wait for one, or end it with steppe build cancel",
 			ns.Name, len(active))
 	}
+	return checkNames(snap, ns.Name, r)
+}
+
+// checkNames limits the names of a namespace's built images. The images of deleted apps count only toward a far higher limit.
+func checkNames(snap *state.Snapshot, namespace string, r *builds.Request) error {
 	var names []string
 	for img := range snap.Images() {
-		if img.Namespace == ns.Name {
+		if img.Namespace == namespace {
 			names = append(names, img.PresentNames()...)
 		}
 	}
-	if len(names) >= maxNames && !slices.Contains(names, images.Canonical(r.Name)) {
-		return model.Errorf(model.CodeConflict, "namespace %q has %d built images: remove some with steppe image delete", ns.Name, len(names))
+	if len(names) < maxNames || slices.Contains(names, images.Canonical(r.Name)) {
+		return nil
+	}
+	live := map[string]bool{}
+	for job := range snap.JobsIn(namespace) {
+		for name := range images.AppNames(job) {
+			live[name] = true
+		}
+	}
+	counted := seq.Select(names, func(name string) bool { return live[name] || !images.IsOfApp(name) })
+	if len(counted) >= maxNames || len(names) >= maxNamesWithDeleted {
+		return model.Errorf(model.CodeConflict, "namespace %q has %d built images: remove some with steppe image delete", namespace, len(names))
 	}
 	return nil
 }

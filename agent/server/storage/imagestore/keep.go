@@ -261,7 +261,26 @@ func (s *Store) trim(ctx context.Context, img *images.Image, chosen []*model.Nod
 			return err
 		}
 	}
+	if now.Removed && now.Namespace != "" {
+		s.purge(ctx, now)
+	}
 	return nil
+}
+
+// purge has all nodes remove a built image from their caches, where nothing would use it again. On a node that misses this, it
+// expires like any unused image.
+func (s *Store) purge(ctx context.Context, img *images.Image) {
+	var g errgroup.Group
+	g.SetLimit(nodesAtOnce)
+	for _, n := range seq.Select(containerNodes(s.cfg.State.Snapshot()), understands) {
+		g.Go(func() error {
+			_, err := s.askHeld(ctx, &msg.ImagesHeldRequest{NodeID: n.ID, Purge: img.Digest})
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil {
+		s.cfg.Logger.Debug("a removed image stays in a node's cache", "digest", img.Digest, "error", err)
+	}
 }
 
 func (s *Store) drop(ctx context.Context, digest, nodeID string) error {

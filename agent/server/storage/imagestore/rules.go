@@ -174,7 +174,23 @@ func IsSaved(snap *state.Snapshot, img *images.Image) bool {
 	return c != nil && img.SavedTo == c.Destination.String()
 }
 
-const loadAgain = "load the same archive again with steppe image load, or load a new build and run a new version of the job"
+// Remedy says how to replace an image that is lost.
+func Remedy(img *images.Image) string {
+	switch {
+	case img.Namespace == "":
+		return "load the same archive again with steppe image load, or load a new build and run a new version of the job"
+	case slices.ContainsFunc(img.Names, func(n images.Name) bool { return images.IsOfApp(n.Ref) }):
+		return "deploy the app again, which builds a new one"
+	}
+	return "build it again with steppe build, and run a new version of the job"
+}
+
+func describe(img *images.Image) string {
+	if img.Namespace != "" {
+		return "the built image " + img.String()
+	}
+	return "the loaded image " + img.String()
+}
 
 // unavailable returns a message, with advice, if no node could get an image while the nodes in lost are down. It returns "" if
 // another node or the backups have the image.
@@ -193,10 +209,10 @@ func unavailable(snap *state.Snapshot, img *images.Image, lost []string) string 
 	case IsSaved(snap, img):
 		return ""
 	case len(down) == 0:
-		return fmt.Sprintf("the loaded image %s is gone, because no node holds it and no backup has it: %s", img, loadAgain)
+		return fmt.Sprintf("%s is gone, because no node holds it and no backup has it: %s", describe(img), Remedy(img))
 	}
-	return fmt.Sprintf("the loaded image %s is in no backup, and the nodes that hold it are down (%s): bring one back, or %s",
-		img, strings.Join(down, ", "), loadAgain)
+	return fmt.Sprintf("%s is in no backup, and the nodes that hold it are down (%s): bring one back, or %s",
+		describe(img), strings.Join(down, ", "), Remedy(img))
 }
 
 // Available reports whether a node could get an image now.

@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/security/identity"
+	"github.com/steppe-project/steppe/drivers/storage/backup"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/images"
 )
@@ -107,14 +108,16 @@ func (s *Store) ReadBlob(ctx context.Context, img *images.Image, blob images.Blo
 		if fault == nil || ctx.Err() != nil {
 			return cmp.Or(err, fault)
 		}
-		faults = append(faults, "the backups: "+fault.Error())
+		if IsSaved(snap, img) || !errors.Is(fault, backup.ErrDamaged) { // a blob that was never saved is reported as damaged
+			faults = append(faults, "the backups: "+fault.Error())
+		}
 	}
 	why := unavailable(snap, img, nil)
 	if why == "" || len(faults) > 0 {
 		if !slices.ContainsFunc(img.Holders, func(id string) bool { return isReady(snap.Node(id)) }) {
 			faults = slices.Insert(faults, 0, "no ready node holds it")
 		}
-		why = fmt.Sprintf("the loaded image %s cannot be read (%s). If that lasts, %s", img, strings.Join(faults, "; "), loadAgain)
+		why = fmt.Sprintf("%s cannot be read (%s). If that lasts, %s", describe(img), strings.Join(faults, "; "), Remedy(img))
 	}
 	return noSource(why)
 }

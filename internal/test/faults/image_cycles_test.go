@@ -1,0 +1,110 @@
+package faults
+
+import (
+	"archive/tar"
+	"compress/gzip"
+	"flag"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/steppe-project/steppe/fsm/state"
+)
+
+var cycles = flag.Int("cycles", 2, "apps that TestDeletedAppsLeaveNothing deploys and deletes; make accept has 500")
+
+const forgetful = `server {
+  enabled                 = true
+  bootstrap_expect        = 1
+  job_gc_interval         = "1s"
+  trash_gc_threshold      = "2s"
+  eval_gc_threshold       = "1s"
+  batch_eval_gc_threshold = "1s"
+  deployment_gc_threshold = "1s"
+}
+client {
+  enabled = true
+` + options + "}\n"
+
+// rowCounts returns the number of rows in each table of a cluster.
+func rowCounts(a *Agent) map[state.Table]int {
+	archive := must(a.API.Cluster().SaveSnapshot(short(), false))
+	defer archive.Close()
+	files := tar.NewReader(must(gzip.NewReader(archive)))
+	must(files.Next()) // meta.json, which the state follows
+	must(files.Next())
+	const header = 24 // the magic, the index and the time
+	must(io.CopyN(io.Discard, files, header))
+	store := state.New()
+	must(0, store.Restore(files))
+	counts := store.Snapshot().Counts()
+	delete(counts, state.TableRequests) // the outcomes of recent writes, which are bounded
+	return counts
+}
+
+// imageFiles lists the records, layers and held blobs in a node's store of images.
+func imageFiles(a *Agent) []string {
+	return must(filepath.Glob(filepath.Join(a.DataDir, "images", "*", "*")))
+}
+
+// TestDeletedAppsLeaveNothing deploys source code and Compose projects, each under a name of its own, and deletes them.
+func TestDeletedAppsLeaveNothing(t *testing.T) {
+	t.Parallel()
+	s := NewSite(t, Namespaces)
+	a := s.Agent("one", forgetful)
+	a.Start()
+	s.Await("the agent is ready", Patience, func() error { return a.Nodes(1) })
+	cli := func(args ...string) {
+		t.Helper()
+		if out, err := a.CLI(args...); err != nil {
+			t.Fatalf("%v: %v\n%s", args, err, out)
+		}
+	}
+	program := buildGuest(t, "sh")
+	must(0, WriteImage(program+".tar", siteImage, program))
+	awaitOutput(s, a, siteImage, "image", "load", program+".tar")
+	cycle := func(i int) {
+		name, dir := fmt.Sprint("app", i), t.TempDir()
+		files := map[string]string{
+			"Dockerfile": fmt.Sprintf("FROM %s\nCOPY page /\nENV %s=%s\nEXPOSE 80\nCMD [\"sh\"]\n", siteImage, Mark, s.tag), "page": name,
+		}
+		if i%2 == 0 {
+			files["compose.yaml"] = "services: {" + name + ": {build: ., secrets: [key]}}\nsecrets: {key: {file: page}}\n"
+		}
+		for file, text := range files {
+			must(0, os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600))
+		}
+		cli("deploy", "-name", name, "-e", "API_TOKEN=secret", dir)
+		cli("job", "delete", "-app", "-detach", name)
+	}
+	settled := func(check func() error) { s.Await("the apps are forgotten", 3*Patience, check) }
+	cycle(-1) // the first route and the first variable create the cluster's keys and settings
+	settled(func() error {
+		if rows := rowCounts(a); rows[state.TableImages] != 1 || rows[state.TableEvals]+rows[state.TableVariables]+rows[state.TableTrash] > 0 {
+			return fmt.Errorf("the rows are %v", rows)
+		}
+		if list := must(a.CLI("image", "list")); strings.Count(list, "sha256:") != 1 {
+			return fmt.Errorf("the node has these images:\n%s", list)
+		}
+		return nil
+	})
+	rows, files := rowCounts(a), imageFiles(a)
+	for i := range *cycles {
+		cycle(i)
+	}
+	settled(func() error {
+		if now := rowCounts(a); !maps.Equal(now, rows) {
+			return fmt.Errorf("the rows are %v, want %v", now, rows)
+		}
+		if now := imageFiles(a); !slices.Equal(now, files) {
+			return fmt.Errorf("the node's images are %q, want %q", now, files)
+		}
+		return nil
+	})
+	t.Logf("after %d cycles, as before them: %v, and in the store of images %q", *cycles, rows, files)
+}
