@@ -54,6 +54,8 @@ type Config struct {
 	Stale bool
 	// Reason says why the client's writes are made. The timeline shows it.
 	Reason string
+	// NoBackup has the releases that the client begins run their release commands without a backup before them.
+	NoBackup bool
 	// At, if set, is the Query.At of all requests, so that the client can only read the past.
 	At time.Time
 }
@@ -143,6 +145,13 @@ func (c *Client) WithRegion(region string) *Client {
 	return &other
 }
 
+// WithoutBackup returns a client of the same agent that has Config.NoBackup.
+func (c *Client) WithoutBackup() *Client {
+	other := *c
+	other.cfg.NoBackup = true
+	return &other
+}
+
 // WithNamespace returns a client of the same agent whose requests are for another namespace.
 func (c *Client) WithNamespace(namespace string) *Client {
 	other := *c
@@ -217,6 +226,9 @@ const WarningHeader = "X-Steppe-Warning"
 // ReasonHeader carries Config.Reason, percent-encoded.
 const ReasonHeader = "X-Steppe-Reason"
 
+// NoBackupHeader has the value "true" for Config.NoBackup.
+const NoBackupHeader = "X-Steppe-No-Backup"
+
 // AtHeader is in every response to a request for the past. An agent that omits it has answered for the present.
 const AtHeader = "X-Steppe-At"
 
@@ -272,6 +284,9 @@ func (c *Client) send(ctx context.Context, method, path string, q *Query, body i
 	}
 	if c.cfg.Token != "" {
 		req.Header.Set(tokenHeader, c.cfg.Token)
+	}
+	if c.cfg.NoBackup {
+		req.Header.Set(NoBackupHeader, "true")
 	}
 	if c.cfg.Reason != "" {
 		req.Header.Set(ReasonHeader, url.PathEscape(c.cfg.Reason))

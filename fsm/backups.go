@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/steppe-project/steppe/fsm/state"
@@ -34,6 +35,20 @@ func (c *PutBackupConfig) apply(x *tx) (result, error) {
 	next.ModifyIndex = x.index
 	x.Put(&next)
 	return nil, nil
+}
+
+// wantBackups has the leader save some volumes at once.
+func (x *tx) wantBackups(volumes []string) {
+	if len(volumes) == 0 || x.BackupConfig() == nil {
+		return
+	}
+	next := *x.BackupConfig()
+	next.Wanted, next.ModifyIndex = map[string]uint64{}, x.index
+	maps.Copy(next.Wanted, x.BackupConfig().Wanted)
+	for _, id := range volumes {
+		next.Wanted[id] = x.index
+	}
+	x.Put(&next)
 }
 
 // RecordBackups writes and removes the records of backup runs and volume backups. It does not change restores, and keeps a

@@ -7480,8 +7480,8 @@ func (z *PutReceiver) Msgsize() (s int) {
 func (z *PutRelease) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(5)
-	var zb0001Mask uint8 /* 5 bits */
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
 	_ = zb0001Mask
 	if z.Work == nil {
 		zb0001Len--
@@ -7494,6 +7494,10 @@ func (z *PutRelease) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Paths == nil {
 		zb0001Len--
 		zb0001Mask |= 0x10
+	}
+	if z.Backup == nil {
+		zb0001Len--
+		zb0001Mask |= 0x20
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -7534,6 +7538,14 @@ func (z *PutRelease) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Paths)))
 			for za0001 := range z.Paths {
 				o = msgp.AppendString(o, z.Paths[za0001])
+			}
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "Backup"
+			o = append(o, 0xa6, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Backup)))
+			for za0002 := range z.Backup {
+				o = msgp.AppendString(o, z.Backup[za0002])
 			}
 		}
 	}
@@ -7612,6 +7624,25 @@ func (z *PutRelease) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Backup":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Backup")
+				return
+			}
+			if cap(z.Backup) >= int(zb0003) {
+				z.Backup = (z.Backup)[:zb0003]
+			} else {
+				z.Backup = make([]string, zb0003)
+			}
+			for za0002 := range z.Backup {
+				z.Backup[za0002], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Backup", za0002)
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -7635,6 +7666,10 @@ func (z *PutRelease) Msgsize() (s int) {
 	s += 8 + msgp.BoolSize + 6 + msgp.ArrayHeaderSize
 	for za0001 := range z.Paths {
 		s += msgp.StringPrefixSize + len(z.Paths[za0001])
+	}
+	s += 7 + msgp.ArrayHeaderSize
+	for za0002 := range z.Backup {
+		s += msgp.StringPrefixSize + len(z.Backup[za0002])
 	}
 	return
 }

@@ -24,6 +24,8 @@ type PutRelease struct {
 	// Capture copies the jobs of the release's parts, and the variables at Paths, from the state into the record.
 	Capture bool     `msg:",omitempty"`
 	Paths   []string `msg:",omitempty"`
+	// Backup has the IDs of volumes of which the leader is to make a backup now.
+	Backup []string `msg:",omitempty"`
 }
 
 // ReleaseResult is the result of PutRelease.
@@ -62,6 +64,7 @@ func (c *PutRelease) apply(x *tx) (result, error) {
 		x.pinReleasedImages(&next)
 	}
 	x.putRelease(next)
+	x.wantBackups(c.Backup)
 	x.dropOldReleases(x.Releases(next.Namespace, next.App))
 	return &ReleaseResult{Number: next.Number, Status: next.Status}, nil
 }

@@ -159,7 +159,10 @@ func (q *request) writeOptions() msg.WriteOptions {
 	if id == "" && q.foreign() {
 		id = uuid.NewString()
 	}
-	return msg.WriteOptions{Region: q.query.Region, Namespace: q.query.Namespace, AuthToken: q.query.AuthToken, RequestID: id, From: q.r.RemoteAddr}
+	return msg.WriteOptions{
+		Region: q.query.Region, Namespace: q.query.Namespace, AuthToken: q.query.AuthToken, RequestID: id, From: q.r.RemoteAddr,
+		NoBackup: q.r.Header.Get(api.NoBackupHeader) == "true",
+	}
 }
 
 // body decodes the request's JSON into v. Empty is an error unless optional.

@@ -321,6 +321,14 @@ func TestFailedBackupStopsTheRelease(t *testing.T) {
 	s.must(s.host.Propose(t.Context(), hold(false)))
 	s.wantText(s.await(2, apps.Failed).Failure, "the backup of volume data failed")
 	s.want("the runs of the command", len(s.allocs("web-release")), 0)
+
+	s.wantText(s.await(2, apps.Failed).Failure, "add -no-backup")
+	anyway := withCommand(deploy("two", withData(web("b"))))
+	anyway.NoBackup = true
+	live := s.await(s.begin(anyway), apps.Live)
+	s.want("the release without a backup", [2]bool{live.NoBackup, live.Migrated != 0}, [2]bool{true, true})
+	s.handOver()
+	s.until("backup after the release", func() bool { return s.store.Snapshot().BackupConfig().Saving.Started >= live.Migrated })
 }
 
 func TestReleaseWithoutRoom(t *testing.T) {

@@ -244,7 +244,7 @@ func (r *Release) Run(ctx context.Context, o *base.IO, _ []string) error {
 	if standby {
 		o.Say("The standby cluster starts from the backup of %s.", when(plan.At))
 	}
-	for _, w := range plan.Warnings {
+	for _, w := range slices.Concat(plan.Notes, plan.Warnings) {
 		o.Say("%s", base.Clean(w))
 	}
 	if plan.Newer != 0 && standby {

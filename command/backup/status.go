@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -24,7 +23,8 @@ var statusCommand = &base.Command{
 	Name: "backup status", Synopsis: "Show the state of backups and restores, and the data that is not covered",
 	Long: "Each piece of data that backups do not cover is listed with the command that includes it. " +
 		"In a restored cluster, the command shows which volumes are back. " +
-		"In a standby cluster it shows the age of the data, and exits with 1 if the standby is not current.",
+		"In a standby cluster it shows the age of the data. " +
+		"It exits with 1 if a backup, a verification or a restore has failed, if backups are overdue, or if the standby is not current.",
 	Example: "steppe backup status",
 	New: base.WithData(func(ctx context.Context, o *base.IO, _ []string, data base.DataOptions) error {
 		s, err := o.Client.Backups().Status(ctx)
@@ -32,7 +32,7 @@ var statusCommand = &base.Command{
 			return err
 		}
 		if done, err := o.Data(data, s); done {
-			return cmp.Or(err, standbyProblem(s))
+			return cmp.Or(err, problem(s))
 		}
 		if s.Config == nil {
 			o.Print(notSetUp)
@@ -46,8 +46,36 @@ var statusCommand = &base.Command{
 		}
 		showVolumes(o, s.Volumes)
 		showUncovered(o, s)
-		return standbyProblem(s)
+		return problem(s)
 	}),
+}
+
+// problem returns an error if the status has a failure.
+func problem(s *backup.Status) error {
+	unrestored := func(v *backup.Volume) bool { return isRecent(v) && v.Restore.Phase == backup.Failed }
+	switch c := s.Config; {
+	case c == nil:
+	case c.Follows():
+		return standbyProblem(s)
+	case !c.Saving.OK() && !c.Saving.Canceled:
+		return errors.New("the last backup has failed")
+	case !c.Verifying.OK():
+		return errors.New("the last verification has failed")
+	case isOverdue(s):
+		return errors.New("backups are overdue")
+	case slices.ContainsFunc(s.Volumes, unrestored):
+		return errors.New("the restore of a volume has failed")
+	}
+	return nil
+}
+
+func isOverdue(s *backup.Status) bool {
+	return !s.Config.Settings.Disabled && !s.OnHold && time.Now().UnixNano() > s.Config.OverdueAt
+}
+
+// isRecent reports whether a volume has a finished restore to show. That is so until its next backup.
+func isRecent(v *backup.Volume) bool {
+	return v.Restore != nil && v.Restore.Ended != 0 && (v.Last() == nil || v.Restore.Ended > v.Last().At)
 }
 
 // standbyProblem returns an error for a standby cluster that is not current.
@@ -56,7 +84,6 @@ func standbyProblem(s *backup.Status) error {
 		return v.Restore.Pending() && v.Restore.Phase != backup.Missing && v.Restore.Earlier == nil
 	}
 	switch c := s.Config; {
-	case !c.Follows():
 	case c.Settings.Disabled:
 		return errors.New("the standby takes no new backups until you run: steppe backup enable")
 	case c.Recovery.Following.Problem != "":
@@ -91,12 +118,21 @@ func count(volumes int) string {
 	return strconv.Itoa(volumes) + " volumes"
 }
 
+// savedBy says how many of its volumes a run has saved itself.
+func savedBy(r *backup.Run) string {
+	return fmt.Sprintf("%d of %s", r.Volumes-r.Older, count(r.Volumes))
+}
+
 func outcomeFields(s *backup.Status) []string {
 	c := s.Config
 	fields := []string{"Last backup", outcome(c.Saving, s.Saving, "without %s")}
-	if overdue := !c.Settings.Disabled && !s.OnHold && time.Now().UnixNano() > c.OverdueAt; overdue {
+	partial := c.Saving.OK() && s.LastRun != nil && s.LastRun.Older > 0
+	if partial {
+		fields = []string{"Last partial", outcome(c.Saving, s.Saving, "") + ": " + savedBy(s.LastRun)}
+	}
+	if isOverdue(s) {
 		fields = append(fields, "Last complete", when(c.Saving.Succeeded)+", overdue")
-	} else if !c.Saving.OK() {
+	} else if partial || !c.Saving.OK() {
 		fields = append(fields, "Last complete", when(c.Saving.Succeeded))
 	}
 	if c.Unpruned != "" {
@@ -135,8 +171,7 @@ func restoreOutcome(r *backup.Restore) string {
 // standing summarizes a volume's backup status in a few words.
 func standing(v *backup.Volume) string {
 	r := cmp.Or(v.Restore, &backup.Restore{})
-	// A finished restore is shown until the next backup.
-	recent := r.Ended != 0 && (v.Last() == nil || r.Ended > v.Last().At)
+	recent := isRecent(v)
 	switch {
 	case v.Progress != nil:
 		return progress(v.Progress)
@@ -225,104 +260,6 @@ func showUncovered(o *base.IO, s *backup.Status) {
 	if s.Hidden > 0 {
 		o.Say("%d more are in namespaces whose volumes your token may not read.", s.Hidden)
 	}
-}
-
-var listCommand = &base.Command{
-	Name: "backup list", Synopsis: "List the backups of the cluster, or of one volume", Args: "[VOLUME]", MaxArgs: 1,
-	Long: "A time or an ID from the list is what -at takes in steppe job restore, steppe volume restore and steppe init -restore. The " +
-		"volume may have been deleted, and an included path may be given as NODE:/PATH.",
-	Example: "steppe backup list\nsteppe backup list pgdata\nsteppe backup list -volumes",
-	New:     func() base.Runner { return &list{} },
-}
-
-type list struct {
-	base.DataOptions
-	volumes bool
-}
-
-func (l *list) Flags(fs *flag.FlagSet) {
-	l.DataFlags(fs)
-	fs.BoolVar(&l.volumes, "volumes", false, "List the volumes, also deleted ones, with the number of their backups.")
-}
-
-func (l *list) Run(ctx context.Context, o *base.IO, args []string) error {
-	if len(args) == 0 && !l.volumes {
-		return l.runs(ctx, o)
-	}
-	name := cmp.Or(args...)
-	volumes, err := o.Client.Backups().Volumes(ctx, name, nil)
-	if err != nil {
-		return err
-	}
-	if name != "" && len(volumes) == 0 {
-		return model.Errorf(model.CodeNotFound, "no volume %q, and no backup of one: see steppe backup list -volumes", name)
-	}
-	if done, err := o.Data(l.DataOptions, volumes); done {
-		return err
-	}
-	if l.volumes {
-		o.TableOr("No volumes.", []string{"ID", "Name", "Node", "Backups", "Last Backup", "Status"}, base.Rows(volumes, func(v *backup.Volume) []string {
-			last := cmp.Or(v.Last(), &backup.Point{})
-			return []string{base.ShortID(v.ID, false), o.Name(v.Namespace, v.Name), v.NodeName, strconv.Itoa(len(v.Points)), base.Ago(last.At), standing(v)}
-		}))
-		return nil
-	}
-	for _, v := range volumes {
-		o.Say("Volume %s (%s) on node %s: %s", base.Clean(v.Name), base.ShortID(v.ID, false), base.Clean(v.NodeName), base.Clean(standing(v)))
-		showBackups(o, "No backups.", []string{"ID", "Time", "Age", "Files", "Size", "Stored", "Pause", "Note"},
-			base.Rows(v.Points, func(p backup.Point) []string {
-				return []string{
-					p.ID, stamp(p.At), base.Ago(p.At), strconv.FormatInt(p.Files, 10), base.Bytes(p.Size), base.Bytes(p.Stored),
-					pause(p), note(p.OtherCluster, p.Damaged),
-				}
-			}))
-	}
-	return nil
-}
-
-func (l *list) runs(ctx context.Context, o *base.IO) error {
-	runs, err := o.Client.Backups().Runs(ctx)
-	if err != nil {
-		return err
-	}
-	if done, err := o.Data(l.DataOptions, runs); done {
-		return err
-	}
-	damaged, err := damagedByRun(ctx, o)
-	if err != nil {
-		return err
-	}
-	showBackups(o, "No backups. See steppe backup status", []string{"ID", "Time", "Took", "Volumes", "Size", "Stored", "Note"},
-		base.Rows(runs, func(r *backup.Run) []string {
-			volumes := strconv.Itoa(r.Volumes)
-			if r.Failed > 0 {
-				volumes += fmt.Sprintf(" (%d not saved)", r.Failed)
-			}
-			if damaged[r.ID] > 0 {
-				volumes += fmt.Sprintf(" (%d damaged)", damaged[r.ID])
-			}
-			took := base.Age(time.Duration(r.Ended - r.Started))
-			if r.Unfinished {
-				took = "unfinished"
-			}
-			return []string{r.ID, stamp(r.Started), took, volumes, base.Bytes(r.Size), base.Bytes(r.Stored), note(r.OtherCluster, r.Damaged)}
-		}))
-	return nil
-}
-
-// damagedByRun counts the damaged volume backups in each backup run.
-func damagedByRun(ctx context.Context, o *base.IO) (map[string]int, error) {
-	volumes, err := o.Client.Backups().Volumes(ctx, "", &api.Query{Namespace: model.AllNamespaces})
-	if err != nil && model.CodeOf(err) != model.CodeDenied {
-		return nil, err
-	}
-	counts := map[string]int{}
-	for _, v := range volumes {
-		for _, p := range v.DamagedPoints {
-			counts[p.RunID]++
-		}
-	}
-	return counts, nil
 }
 
 var runCommand = &base.Command{

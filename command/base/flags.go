@@ -35,6 +35,7 @@ func (c *Command) flags(fs *flag.FlagSet, o *IO, r Runner) {
 	r.Flags(fs)
 	c.reasonFlag(fs, o)
 	c.atFlag(fs, o)
+	c.backupFlag(fs, o)
 	c.outcomeFlag(fs, o)
 	c.synonymFlags(fs)
 }

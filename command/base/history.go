@@ -41,6 +41,16 @@ func (c *Command) reasonFlag(fs *flag.FlagSet, o *IO) {
 	}
 }
 
+// migrators are the commands whose release may run a release command.
+const migrators = "deploy,run,apply,job run,set,env set,env unset,db create,db attach,db detach"
+
+// backupFlag gives -no-backup to those commands. It holds for all of their requests.
+func (c *Command) backupFlag(fs *flag.FlagSet, o *IO) {
+	if slices.Contains(strings.Split(migrators, ","), cmp.Or(c.Alias, c.Name)) {
+		fs.BoolVar(&o.client.NoBackup, "no-backup", false, "Run the release command without a backup before it, for when none can be made.")
+	}
+}
+
 // pastReaders are the commands that can show the past.
 const pastReaders = "ps,status,job status,job list,job inspect,job allocs,job history,job deployments,alloc status,alloc list,node status,node list," +
 	"route list,route status,service list,service status,deployment status,deployment list,eval status,eval list,alert list"

@@ -55,7 +55,7 @@ func (o *IO) useLocal(probe string) {
 	case ctx.Err() == nil && (!Passing(err) || isRefused(err)):
 		return
 	}
-	local, err := api.New(api.Config{Address: "unix://" + socket, Namespace: cfg.Namespace})
+	local, err := api.New(api.Config{Address: "unix://" + socket, Namespace: cfg.Namespace, NoBackup: cfg.NoBackup})
 	if err != nil {
 		return
 	}

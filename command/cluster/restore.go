@@ -97,12 +97,25 @@ func (c *initCmd) restoreCluster(ctx context.Context, o *base.IO) error {
 		o.Say("Starting a standby cluster.")
 	} else {
 		o.Say("Restoring the backup of %s (%s).", r.time(), base.Ago(r.run.Started))
+		r.sayOlder(o)
 	}
 	if err := c.found(ctx, o, r.keys); err != nil {
 		return err
 	}
 	r.sayNext(o)
 	return nil
+}
+
+// sayOlder names the volumes whose data is not of the backup's time.
+func (r *recovery) sayOlder(o *base.IO) {
+	for _, v := range r.run.Volumes {
+		name := base.Clean(v.Name + " of namespace " + v.Namespace)
+		if v.BackupID == "" {
+			o.Say("  Volume %s is not in it.", name)
+		} else if r.run.IsOlder(v) {
+			o.Say("  Volume %s is older: its data is of %s (%s).", name, base.Time(time.Unix(0, v.At)), base.Ago(v.At))
+		}
+	}
 }
 
 func (r *recovery) sayNext(o *base.IO) {

@@ -20,6 +20,7 @@ import (
 	"github.com/steppe-project/steppe/internal/git"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/repos"
 )
 
@@ -61,6 +62,9 @@ func (r *repository) refuse(why string, names ...string) error {
 // chosen reports whether the command's argument is a repository, and refuses the options that do not fit that.
 func (r *repository) chosen(argument string) (bool, error) {
 	if git.IsAddress(argument) && !deploy.IsFileURL(argument) {
+		if err := r.refuse("is not stored with a repository: push a commit whose first line has "+apps.NoBackupTag, "no-backup"); err != nil {
+			return true, err
+		}
 		return true, r.refuse("does not work with a repository: run steppe deploy in a checkout", "build-arg", "secret", "no-cache", "arch", "reason", "force")
 	}
 	return false, r.refuse("needs a repository, such as git@git.example.com:acme/shop",

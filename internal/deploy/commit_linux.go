@@ -134,6 +134,9 @@ func (c *commitRun) fetch(ctx context.Context) (string, error) {
 	if _, err := os.Stat(filepath.Join(".", c.Source.Dir)); err != nil {
 		return "", invalid("the commit has no %q: correct -dir", c.Source.Dir)
 	}
+	if strings.Contains(commit.Subject, apps.NoBackupTag) {
+		c.client = c.client.WithoutBackup()
+	}
 	return fmt.Sprintf("%.7s %s", commit.ID, alert.Line(commit.Subject, maxSubject)), nil
 }
 

@@ -24,6 +24,9 @@ func (s Status) Active() bool {
 	return s == BackingUp || s == Migrating || s == Starting || s == TakingBack
 }
 
+// NoBackupTag, in the subject of a commit, has its release run without a backup before its release commands.
+const NoBackupTag = "[no backup]"
+
 // Release is a release as the API shows it. Times are unix nanoseconds.
 type Release struct {
 	Namespace, App      string
@@ -69,8 +72,6 @@ type Intent struct {
 	Gates []string `json:",omitempty"`
 	// Commands maps the ID of a job to its release command, which a shell runs in the job's new image.
 	Commands map[string]string `json:",omitempty"`
-	// NoBackup runs the release commands without a backup before them, for when none can be made.
-	NoBackup bool `json:",omitempty"`
 }
 
 // Rollback asks for the code and variables of an earlier release.

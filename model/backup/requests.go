@@ -90,6 +90,8 @@ type Status struct {
 	// In a standby cluster, DataAt is the time of the oldest data, and LookedAt is when the leader last listed the backups.
 	DataAt   int64 `json:",omitempty"`
 	LookedAt int64 `json:",omitempty"`
+	// LastRun is the newest backup, if there is one. It may be partial.
+	LastRun *Run `json:",omitempty"`
 	// Saving and Verifying are set while the leader is making or verifying backups.
 	Saving, Verifying bool
 	// Volumes lists the volumes that are backed up or being restored, each with only its newest backup.
@@ -199,4 +201,6 @@ type ReleaseResult struct {
 	// Newer is the time of the newest backup at the destination, if an older one was restored.
 	Newer    int64    `json:",omitempty"`
 	Warnings []string `json:",omitempty"`
+	// Notes name the volumes whose data is older than the restored backup, in a cluster that is no standby.
+	Notes []string `json:",omitempty"`
 }

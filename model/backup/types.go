@@ -61,7 +61,7 @@ type Settings struct {
 }
 
 // Retention says which runs are kept: all runs of the last Hours, plus the last run of each of the given number of days, weeks
-// and months. Periods without a run do not count.
+// and months. Periods without a run do not count. Partial runs count only for the volumes that they have saved.
 type Retention struct{ Hours, Daily, Weekly, Monthly int }
 
 // Activity tracks a recurring task of the leader: making or verifying backups. It is written when a run ends, so a new leader
@@ -72,7 +72,7 @@ type Activity struct {
 	// Next is the time of the next scheduled run; 0 for none.
 	Next           int64
 	Started, Ended int64
-	// Succeeded is when a run that dealt with everything last ended without any failure.
+	// Succeeded is when a run last ended without any failure. After a partial backup, it is the time of the oldest volume instead.
 	Succeeded int64
 	// Problem is why the whole run failed. Failed counts the individual volumes that failed.
 	Problem string `msg:",omitempty" json:",omitempty"`

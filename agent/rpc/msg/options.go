@@ -55,6 +55,8 @@ type WriteOptions struct {
 	AuthToken string
 	RequestID string
 	From      string `msg:",omitempty"` // the user's address, for the audit log
+	// NoBackup has a release that the write begins run its release commands without a backup.
+	NoBackup bool `msg:",omitempty"`
 }
 
 // RequestRegion is the region that must answer.

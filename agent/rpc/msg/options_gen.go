@@ -337,12 +337,16 @@ func (z WriteMeta) Msgsize() (s int) {
 func (z *WriteOptions) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(5)
-	var zb0001Mask uint8 /* 5 bits */
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
 	_ = zb0001Mask
 	if z.From == "" {
 		zb0001Len--
 		zb0001Mask |= 0x10
+	}
+	if z.NoBackup == false {
+		zb0001Len--
+		zb0001Mask |= 0x20
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -365,6 +369,11 @@ func (z *WriteOptions) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "From"
 			o = append(o, 0xa4, 0x46, 0x72, 0x6f, 0x6d)
 			o = msgp.AppendString(o, z.From)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "NoBackup"
+			o = append(o, 0xa8, 0x4e, 0x6f, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70)
+			o = msgp.AppendBool(o, z.NoBackup)
 		}
 	}
 	return
@@ -418,6 +427,12 @@ func (z *WriteOptions) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "From")
 				return
 			}
+		case "NoBackup":
+			z.NoBackup, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NoBackup")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -432,6 +447,6 @@ func (z *WriteOptions) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *WriteOptions) Msgsize() (s int) {
-	s = 1 + 7 + msgp.StringPrefixSize + len(z.Region) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 10 + msgp.StringPrefixSize + len(z.AuthToken) + 10 + msgp.StringPrefixSize + len(z.RequestID) + 5 + msgp.StringPrefixSize + len(z.From)
+	s = 1 + 7 + msgp.StringPrefixSize + len(z.Region) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 10 + msgp.StringPrefixSize + len(z.AuthToken) + 10 + msgp.StringPrefixSize + len(z.RequestID) + 5 + msgp.StringPrefixSize + len(z.From) + 9 + msgp.BoolSize
 	return
 }

@@ -40,9 +40,12 @@ func (h *Handlers) rehearseRelease(ctx context.Context, snap *state.Snapshot, r 
 		return h.rehearse(ctx, snap, r)
 	}
 	who := rpc.PrincipalOf(ctx)
-	c := &releases.Change{Intent: *r.Release, Author: who.Name, Target: target, Revision: strconv.FormatUint(snap.Index(), 10)}
+	c := &releases.Change{Intent: *r.Release, Author: who.Name, NoBackup: r.NoBackup, Target: target, Revision: strconv.FormatUint(snap.Index(), 10)}
 	c.Reason = strings.ToValidUTF8(c.Reason[:min(len(c.Reason), maxReasonBytes)], "")
 	if err := cmp.Or(fsm.Gate(feature.Apps, snap.FeatureLevel()), h.catchUp(ctx, c.Namespace, c.App)); err != nil {
+		return nil, nil, err
+	}
+	if err := fsm.Gate(feature.Operations, snap.FeatureLevel()); err != nil && c.NoBackup {
 		return nil, nil, err
 	}
 	for _, sent := range seq.Select(r.Jobs, func(sent msg.JobRegisterRequest) bool { return sent.Job != nil }) {

@@ -67,6 +67,24 @@ type Run struct {
 	// Unfinished is set until the run has dealt with every volume.
 	Unfinished bool       `json:",omitempty"`
 	Images     []RunImage `json:",omitempty"`
+	// Partial is true if the run was to save only some volumes. Older versions leave it out, so read it with IsPartial.
+	Partial *bool `json:",omitempty"`
+}
+
+// clockSlack is how far the clock of a volume's node may be behind that of the leader.
+const clockSlack = 10 * time.Second
+
+// IsOlder reports whether the run names a backup of a volume that is from before the run began.
+func (r *Run) IsOlder(v RunVolume) bool {
+	return v.BackupID != "" && (v.Earlier || v.At < r.Started-int64(clockSlack))
+}
+
+// IsPartial reports whether the run was made for a release or after a failure, and was not meant to save all volumes.
+func (r *Run) IsPartial() bool {
+	if r.Partial != nil {
+		return *r.Partial
+	}
+	return slices.ContainsFunc(r.Volumes, func(v RunVolume) bool { return v.Problem == "" && r.IsOlder(v) })
 }
 
 // RunVolume is the entry for one volume in a backup run.
@@ -78,6 +96,8 @@ type RunVolume struct {
 	At                  int64
 	Files, Size, Stored int64
 	Problem             string `json:",omitempty"`
+	// Earlier is set if the run did not save the volume, and names the backup of an earlier run.
+	Earlier bool `json:",omitempty"`
 	// Set is the same for volumes that were saved at the same point in time. Paused is how long their tasks were paused for that.
 	Set    string        `json:",omitempty"`
 	Paused time.Duration `json:",omitempty"`

@@ -21,6 +21,8 @@ import (
 type Change struct {
 	apps.Intent
 	Author string
+	// NoBackup runs the release commands without a backup before them.
+	NoBackup bool
 	// Revision is the value of apps.MetaRevision for the jobs that Renewed and CommandJobs return.
 	Revision string
 	// Before and After are the states around the whole write.

@@ -33,6 +33,8 @@ type pass struct {
 	// try returns the error that commands would fail with.
 	try      func([]fsm.Body) error
 	commands []fsm.Body
+	// migrated has the IDs of the volumes to back up as the release goes live.
+	migrated []string
 }
 
 // Next returns the commands that take a release a step further, to be committed together, or none if it has to wait. With a
@@ -52,6 +54,7 @@ func Next(snap *state.Snapshot, r *apps.Record, now time.Time, cancel string, tr
 		return nil
 	}
 	record := put(&p.Record)
+	record.Backup = p.migrated
 	if moved && p.Status.Active() {
 		p.Work.Began = now.UnixNano()
 		record.Work, record.Capture, record.Paths = p.Work, p.Status == apps.Starting, p.Work.Paths
@@ -178,7 +181,8 @@ func (p *pass) backedUp(late bool) (bool, *failure) {
 			}
 		case ended || late:
 			why := cmp.Or(c.Saving.Problem, saved.Problem, "it was not saved in time")
-			return false, failed("", "the backup of volume %s failed, so nothing was changed: %s; see steppe backup status", v.Name, why)
+			return false, failed("", "the backup of volume %s failed, so nothing was changed: %.600s; see steppe backup status. "+
+				"To release without a backup, add -no-backup to the command, or %s to the first line of a commit's message", v.Name, why, apps.NoBackupTag)
 		default:
 			return false, nil
 		}
@@ -269,6 +273,30 @@ func (p *pass) goLive() {
 	for _, cron := range app.Crons {
 		if err := p.follow(cron); err != nil {
 			p.say("the cron job %s stays as it was: %v", cron.ID, err)
+		}
+	}
+	if c := p.snap.BackupConfig(); p.Migrated != 0 && c != nil && !c.Settings.Disabled {
+		p.backUpAgain(app.Jobs)
+	}
+}
+
+// backUpAgain asks for a backup of what the release commands may have changed. Without it, restoring the newest backup would
+// undo their work. A first release has named no volumes, because they were empty.
+func (p *pass) backUpAgain(jobs []*model.Job) {
+	volumes := seq.Map(seq.SortedKeys(p.Work.Volumes), p.snap.Volume)
+	writers := seq.Map(apps.DatabasesOf(jobs...), func(id string) *model.Job { return cmp.Or(p.snap.Job(p.Namespace, id), &model.Job{}) })
+	if len(volumes) == 0 {
+		writers = append(writers, jobs...)
+	}
+	for _, job := range writers {
+		for _, name := range VolumeNames(job) {
+			volumes = append(volumes, p.snap.VolumesNamed(p.Namespace, name)...)
+		}
+	}
+	for _, v := range volumes {
+		if v != nil && v.BackedUp() && !slices.Contains(p.migrated, v.ID) {
+			p.migrated = append(p.migrated, v.ID)
+			p.say("a backup of volume %s follows, with the migrated data", v.Name)
 		}
 	}
 }

@@ -194,7 +194,13 @@ func (o *order) askForBackup(p *pass) {
 					p.say("volume %s is not backed up first: see steppe backup status", name)
 					continue
 				}
-				p.Status, p.Work.Volumes[v.ID] = apps.BackingUp, lastBackup(o.Before, v.ID)
+				p.Work.Volumes[v.ID] = lastBackup(o.Before, v.ID)
+				if o.NoBackup {
+					p.NoBackup = true
+					p.say("volume %s is not backed up first, as the release's author has asked", name)
+					continue
+				}
+				p.Status = apps.BackingUp
 				p.say("backing up volume %s", name)
 			}
 		}

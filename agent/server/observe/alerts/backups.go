@@ -49,9 +49,33 @@ func (p *pass) backups(namespace string, firing []*alert.Alert) report {
 	case c.Saving.Succeeded == 0:
 		add(alert.BackupOverdue, alert.Critical, "no backup has saved everything yet")
 	default:
-		add(alert.BackupOverdue, alert.Critical, "no backup has saved everything since "+time.Unix(0, c.Saving.Succeeded).UTC().Format("2006-01-02 15:04 UTC"))
+		add(alert.BackupOverdue, alert.Critical, "no backup has saved everything since "+minute(c.Saving.Succeeded)+p.savedSince(c.Saving.Succeeded))
 	}
 	return rep
+}
+
+func minute(at int64) string { return time.Unix(0, at).UTC().Format("2006-01-02 15:04 UTC") }
+
+// savedSince counts the volumes that have a newer backup than a time, if any do. Their names are not for all who see the alert.
+func (p *pass) savedSince(at int64) string {
+	count := 0
+	for v := range p.snap.BackupVolumes() {
+		if last := v.Last(); last != nil && last.At > at {
+			count++
+		}
+	}
+	if count == 0 {
+		return ""
+	}
+	return fmt.Sprintf("; only %d of the volumes have a newer one", count)
+}
+
+// lastSaved says how old a volume's newest backup is.
+func lastSaved(v *backup.Volume) string {
+	if last := v.Last(); last != nil {
+		return " (last saved " + minute(last.At) + ")"
+	}
+	return ""
 }
 
 // following checks that a standby cluster is current. The problem's age comes from the state, because each backup resets the rules.
@@ -90,7 +114,8 @@ func (p *pass) volumeBackups(namespace string) report {
 	if len(failed) > 0 {
 		rep.findings = append(rep.findings, finding{
 			kind: alert.BackupFailed, severity: alert.Warning, after: after,
-			cause: "no backup was made of " + firstOf(failed) + ": " + failed[0].Problem, next: command("backup list", namespace, failed[0].Name),
+			cause: "no backup was made of " + firstOf(failed) + lastSaved(failed[0]) + ": " + failed[0].Problem,
+			next:  command("backup list", namespace, failed[0].Name),
 		})
 	}
 	if len(damaged) > 0 {

@@ -11,6 +11,7 @@
 //     cluster as its owner.
 //   - A run exists once its record is stored, which happens after the state is saved and again after each set. It
 //     names a backup of every volume that has one, so the last good backup of a volume that keeps failing is never pruned.
+//   - A partial run saves only the volumes that are owed. It displaces only earlier partial runs of the same volumes.
 //   - Volumes that share a writer are a set. A run has a new backup of all of them, as of one instant, or of none.
 //   - A volume without its data is closed. Its restore is in the state, and is repeated until it has succeeded.
 //     A restore in place is never repeated, because tasks may have written since.

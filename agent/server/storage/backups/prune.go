@@ -10,6 +10,7 @@ import (
 
 	engine "github.com/steppe-project/steppe/drivers/storage/backup"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/cron"
 )
 
@@ -32,13 +33,10 @@ func (r *run) prune(ctx context.Context, known []*engine.Run, own *engine.Run) (
 	if err != nil {
 		zone = time.UTC
 	}
-	starts := seq.Map(runs, func(run *engine.Run) int64 { return run.Started })
-	slices.Reverse(starts)
-	keep := settings.Keep.Select(starts, zone)
-	slices.Reverse(keep)
+	keep := retained(runs, settings.Keep, zone)
 	var kept []*engine.Run
 	for i, run := range runs {
-		if keep[i] || run.ID == own.ID { // always keep this run: after a clock error, others may look newer
+		if keep[run.ID] || run.ID == own.ID { // always keep this run: after a clock error, others may look newer
 			kept = append(kept, run)
 			continue
 		}
@@ -47,6 +45,38 @@ func (r *run) prune(ctx context.Context, known []*engine.Run, own *engine.Run) (
 		}
 	}
 	return kept, cmp.Or(r.pruneRepositories(ctx, kept), r.pruneImages(ctx, kept))
+}
+
+// retained returns the IDs of the runs to keep. The retention is applied once to the whole runs, and once for each volume to these
+// together with the partial runs that saved it. So a partial run never takes the place of a whole one, nor of another volume's.
+// The whole runs also make the backups of a deleted volume age.
+func retained(runs []*engine.Run, retention backup.Retention, zone *time.Location) map[string]bool {
+	var whole []*engine.Run
+	partial := map[string][]*engine.Run{} // by volume ID
+	for _, run := range runs {
+		if !run.IsPartial() {
+			whole = append(whole, run)
+			continue
+		}
+		for _, v := range run.Volumes {
+			if v.BackupID != "" && !run.IsOlder(v) {
+				partial[v.ID] = append(partial[v.ID], run)
+			}
+		}
+	}
+	keep := map[string]bool{}
+	choose := func(own []*engine.Run) {
+		all := slices.Concat(whole, own)
+		slices.SortFunc(all, func(a, b *engine.Run) int { return cmp.Compare(b.ID, a.ID) })
+		for i, kept := range retention.Select(seq.Map(all, func(run *engine.Run) int64 { return run.Started }), zone) {
+			keep[all[i].ID] = keep[all[i].ID] || kept
+		}
+	}
+	choose(nil)
+	for _, own := range partial {
+		choose(own)
+	}
+	return keep
 }
 
 func (r *run) pruneRepositories(ctx context.Context, kept []*engine.Run) error {

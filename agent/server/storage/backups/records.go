@@ -84,7 +84,18 @@ func (h *Handlers) summarize(run *engine.Run) backup.Run {
 			out.Failed++
 		}
 	}
+	if h.cfg.Store.Snapshot().FeatureLevel() >= feature.Operations {
+		out.Partial, out.Older, out.Oldest = run.IsPartial(), len(seq.Select(run.Volumes, run.IsOlder)), oldestOf(run)
+	}
 	return out
+}
+
+// oldestOf returns the time of the oldest data in a run, or 0 if no volume's is from before the run.
+func oldestOf(run *engine.Run) (at int64) {
+	for _, v := range seq.Select(run.Volumes, run.IsOlder) {
+		at = min(cmp.Or(at, v.At), v.At)
+	}
+	return at
 }
 
 func (h *Handlers) pointOf(run *engine.Run, v engine.RunVolume) backup.Point {

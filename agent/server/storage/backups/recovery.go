@@ -55,7 +55,7 @@ func (h *Handlers) recoverFrom(c *backup.Config, run *engine.Run) {
 	c.Recovery = &backup.Recovery{RunID: run.ID, At: run.Started}
 	c.Saving.Started, c.Saving.Ended = run.Started, run.Ended
 	if h.summarize(run).Failed == 0 {
-		c.Saving.Succeeded = run.Ended
+		c.Saving.Succeeded = cmp.Or(oldestOf(run), run.Ended)
 	}
 	reschedule(c, h.cfg.Now())
 }
@@ -94,6 +94,8 @@ func (h *Handlers) Release(ctx context.Context, r *msg.BackupReleaseRequest) (*m
 		if len(out.Result.Warnings) > 0 && !r.Release.DryRun && !r.Release.Force {
 			return nil, conflict("%s The cluster is still on hold: steppe backup release asks whether to go on", out.Result.Warnings[0])
 		}
+	} else {
+		out.Result.Notes = olderVolumes(snap)
 	}
 	if !c.Settings.Disabled {
 		if err := h.takeOver(ctx, c, r.Release, &out.Result); err != nil {
@@ -143,6 +145,18 @@ func (h *Handlers) takeOver(ctx context.Context, c *backup.Config, r backup.Rele
 		return conflict("%s: %v. If the credentials are read-only, replace them with steppe backup set -credentials. %s", s.at, err, instead)
 	}
 	return nil
+}
+
+// olderVolumes names the volumes that come back with data from before the restored run.
+func olderVolumes(snap *state.Snapshot) (out []string) {
+	for v, r := range copiedVolumes(snap) {
+		if r.Phase != backup.Skipped && isBehind(r.Point.At, snap.BackupConfig().Recovery.At) {
+			out = append(out, fmt.Sprintf("Volume %s of namespace %s has its data of %s, which is older than the jobs and variables.",
+				v.Name, v.Namespace, day(r.Point.At)))
+		}
+	}
+	slices.Sort(out)
+	return out
 }
 
 // releaseWarnings names the jobs that will not get their data.

@@ -72,10 +72,11 @@ func anyAvailable(snap *state.Snapshot, volumes []*model.HostVolume) bool {
 	})
 }
 
-// owed reports whether the last backup run left a volume without a new backup, or a release waits for one.
+// owed reports whether the last backup run left a volume without a new backup, or a release has asked for one.
 func owed(snap *state.Snapshot, v *model.HostVolume) bool {
 	saved := snap.BackupVolume(v.ID)
-	return saved.Last() == nil || saved.Problem != "" || seq.Any(awaiting(snap), func(r *apps.Record) bool {
+	_, migrated := cmp.Or(snap.BackupConfig(), &backup.Config{}).Wanted[v.ID]
+	return migrated || saved.Last() == nil || saved.Problem != "" || seq.Any(awaiting(snap), func(r *apps.Record) bool {
 		_, wanted := r.Work.Volumes[v.ID]
 		return wanted
 	})
@@ -97,7 +98,7 @@ func (h *Handlers) saveIfDue(ctx context.Context, snap *state.Snapshot, c *backu
 	now, last := h.cfg.Now().UnixNano(), c.Saving
 	scheduled := last.Requested > last.Served || now >= last.Next
 	switch waiting := seq.Select(included(snap), func(v *model.HostVolume) bool { return owed(snap, v) }); {
-	case scheduled, len(slices.Collect(awaiting(snap))) > 0:
+	case scheduled, len(c.Wanted) > 0, len(slices.Collect(awaiting(snap))) > 0:
 	case exposed(snap, c) && last.Problem == "": // the run fails at once, and so raises the alert before the next one is due
 	case last.OK() || last.Canceled:
 		return time.Duration(last.Next - now), nil
@@ -124,19 +125,40 @@ func (h *Handlers) saveIfDue(ctx context.Context, snap *state.Snapshot, c *backu
 		}
 		ended := h.cfg.Now()
 		conclude(&next.Saving, last, r.started, ended, r.failed, fault)
-		next.Unpruned = problem(r.unpruned)
+		next.Unpruned, next.Wanted = problem(r.unpruned), wantedAfter(next, snap.Index())
 		h.noteOwner(next, fault)
 		if scheduled {
 			next.Saving.Next = slotAfter(next.Settings, ended.UnixNano())
 		}
 		if next.Saving.OK() {
-			next.OverdueAt = overdueAfter(next.Settings, ended)
+			r.noteSuccess(next, last)
 		}
 		if next.Saving.OK() && !next.Verifying.OK() && next.Verifying.Next != 0 {
 			next.Verifying.Next = ended.UnixNano() // the run replaced the damaged data; verify now to clear the alert
 		}
 	})
 	return 0, err
+}
+
+// noteSuccess records as of when everything is saved. After a partial run, that is the time of its oldest volume.
+func (r *run) noteSuccess(c *backup.Config, before backup.Activity) {
+	if oldest := oldestOf(r.record); r.partial && oldest != 0 {
+		c.Saving.Succeeded = max(before.Succeeded, oldest)
+		c.OverdueAt = max(c.OverdueAt, overdueAfter(c.Settings, time.Unix(0, oldest)))
+		return
+	}
+	c.OverdueAt = overdueAfter(c.Settings, time.Unix(0, c.Saving.Succeeded))
+}
+
+// wantedAfter returns the requests for backups that were made after a log index. A run that began there has dealt with the
+// others: if it has failed to save a volume, that is tried again like any other.
+func wantedAfter(c *backup.Config, index uint64) map[string]uint64 {
+	rest := maps.Clone(c.Wanted)
+	maps.DeleteFunc(rest, func(_ string, asked uint64) bool { return asked <= index })
+	if len(rest) == 0 {
+		return nil
+	}
+	return rest
 }
 
 var errCanceled = errors.New("it was canceled")
@@ -154,7 +176,7 @@ func (h *Handlers) cancelRun(ctx context.Context, _ *msg.BackupStartRequest) (*m
 	return h.update(ctx, c, func(next *backup.Config) {
 		now := h.cfg.Now()
 		conclude(&next.Saving, next.Saving, now, now, 0, errCanceled)
-		next.Saving.Next = slotAfter(next.Settings, now.UnixNano())
+		next.Saving.Next, next.Wanted = slotAfter(next.Settings, now.UnixNano()), nil
 	})
 }
 
@@ -163,7 +185,7 @@ func (h *Handlers) cancelRun(ctx context.Context, _ *msg.BackupStartRequest) (*m
 type run struct {
 	*Handlers
 	config *backup.Config
-	// partial is set if this run saves only the volumes that the last run missed.
+	// partial is set if this run saves only the volumes that are owed.
 	partial bool
 	started time.Time
 
@@ -254,7 +276,7 @@ func (r *run) beginRecord(ctx context.Context, now *backup.Config, started time.
 	if err != nil {
 		return err
 	}
-	record := &engine.Run{ID: engine.NewID(started), ClusterID: r.clusterID(), Started: started.UnixNano()}
+	record := &engine.Run{ID: engine.NewID(started), ClusterID: r.clusterID(), Started: started.UnixNano(), Partial: new(r.partial)}
 	// Save the state first, so that every volume in the saved state is among those backed up below.
 	if record.State, r.unsaved = r.saveState(ctx); r.unsaved != nil {
 		r.unsaved = fmt.Errorf("the cluster's state was not saved: %w", r.unsaved)

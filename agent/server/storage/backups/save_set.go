@@ -194,7 +194,7 @@ func (r *run) describe() []engine.RunVolume {
 	r.failed = 0
 	for _, o := range r.outcomes {
 		v, entry := o.volume, lastGood[o.volume.ID]
-		entry.Stored = 0
+		entry.Stored, entry.Earlier = 0, entry.BackupID != ""
 		if o.result != nil {
 			entry = engine.RunVolume{BackupID: o.result.BackupID, At: o.result.At, Files: o.result.Files, Size: o.result.Size, Stored: o.result.Transferred}
 			entry.Set, entry.Paused = o.set, time.Duration(o.result.Paused)

@@ -65,6 +65,9 @@ func (h *Handlers) status(ctx context.Context, _ *msg.StatusRequest) (*msg.Backu
 	}
 	who := rpc.PrincipalOf(ctx)
 	out := &backup.Status{Config: public(snap.BackupConfig()), OnHold: snap.SchedulerConfig().RestoreHold, Saving: saving, Verifying: verifying}
+	for run := range snap.BackupRuns() {
+		out.LastRun = run
+	}
 	if snap.BackupConfig().Follows() {
 		out.DataAt, out.LookedAt = dataAt(snap), h.lookedAt.Load()
 	}
