@@ -76,6 +76,7 @@ export interface Release {
   FailedAlloc: string;
   FailedTask: string;
   Serving: number;
+  NoBackup?: boolean;
 }
 
 export interface Result {

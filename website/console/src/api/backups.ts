@@ -43,6 +43,7 @@ export interface BackupStatus {
   /** In a standby cluster, DataAt is the time of the oldest data, and LookedAt when it last listed the backups. */
   DataAt?: number;
   LookedAt?: number;
+  LastRun?: Run;
   Saving: boolean;
   Verifying: boolean;
   /** Volumes have only their newest point here. */
@@ -66,6 +67,9 @@ export interface Run {
   Ended: number;
   Volumes: number;
   Failed: number;
+  /** Older counts the volumes of which it has only an earlier backup, and Oldest is the time of the oldest. */
+  Older?: number;
+  Oldest?: number;
   Unfinished?: boolean;
   Size: number;
   Stored: number;
@@ -74,6 +78,7 @@ export interface Run {
 /** Point is one backup of one volume. */
 export interface Point {
   ID: string;
+  RunID?: string;
   At: number;
   Paused?: number;
   Files: number;
@@ -131,5 +136,7 @@ export interface Release {
   At?: number;
   /** Newer is the time of a backup at the address that is newer than the restored one. */
   Newer?: number;
+  /** Notes name the volumes whose data is older than the restored backup. */
+  Notes?: string[];
   Warnings?: string[];
 }

@@ -63,21 +63,24 @@ export interface Options {
   signal?: AbortSignal;
   /** secret is used instead of the saved token. */
   secret?: string;
+  /** noBackup has a release that the request begins run its release command without a backup. */
+  noBackup?: boolean;
 }
 
 /** costs has the milliseconds that the agent has spent on the requests with a signal. */
 export const costs = new WeakMap<AbortSignal, number>();
 
 /** request returns a successful response with its body unread, and throws an ApiError otherwise. */
-export async function request(address: string, { method, body, signal, secret = token() }: Options = {}): Promise<Response> {
+export async function request(address: string, options: Options = {}): Promise<Response> {
+  const { method, body, signal, secret = token(), noBackup } = options;
   let response: Response;
   try {
     response = await fetch(inRegion(address), {
       method,
       signal,
       cache: 'no-store',
-      headers: secret ? { 'X-Nomad-Token': secret } : {},
       body: body === undefined || body instanceof Blob ? body : JSON.stringify(body),
+      headers: { ...(secret ? { 'X-Nomad-Token': secret } : {}), ...(noBackup ? { 'X-Steppe-No-Backup': 'true' } : {}) },
     });
   } catch {
     // A plan or a simulation is a PUT that changes nothing. Only those can be cancelled.

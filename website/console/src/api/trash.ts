@@ -6,6 +6,7 @@ export interface TrashEntry {
   Name: string;
   Index: number;
   ObjectKey?: { Kind: string };
+  NodeName?: string;
   Collected?: boolean;
   Versions: number;
   DeleteTime: number;

@@ -16,11 +16,13 @@
   import { hostVolumes, pageOf } from '../volumes/volume';
   import NewPassword from './NewPassword.svelte';
   import RestoreDump from './RestoreDump.svelte';
+  import NoBackup from './NoBackup.svelte';
   import ServiceChoice from './ServiceChoice.svelte';
   import { choicesOf, mayChange, reported, type Shown } from './app';
 
   let { app, services }: Shown = $props();
   let form = $state({ engine: '', name: '', existing: '', service: '' });
+  let noBackup = $state(false);
   const engines = { postgres: 'PostgreSQL', mariadb: 'MariaDB', valkey: 'Valkey (like Redis)' };
   const volumes = hostVolumes();
   const choices = $derived(choicesOf({ app, services }));
@@ -44,6 +46,7 @@
   }
 
   function reset(): void {
+    noBackup = false;
     form = { engine: 'postgres', name: '', existing: '', service: choices.length > 1 ? '' : (choices[0]?.Name ?? '') };
   }
 
@@ -52,11 +55,13 @@
     if (form.existing) {
       return attach(form.existing, { For });
     }
-    return reported(await put<Result>(url('/v1/databases', scope), { Engine: form.engine, Name: form.name.trim(), For }));
+    return reported(
+      await put<Result>(url('/v1/databases', scope), { Engine: form.engine, Name: form.name.trim(), For }, { noBackup }),
+    );
   }
 
   async function attach(name: string, body: { For: string; Detach?: boolean }): Promise<string> {
-    return reported(await put<Result>(url(path`/v1/database/${name}/apps`, scope), body));
+    return reported(await put<Result>(url(path`/v1/database/${name}/apps`, scope), body, { noBackup }));
   }
 </script>
 
@@ -92,6 +97,7 @@
           <Field label="Name"><input placeholder="After the application" spellcheck="false" bind:value={form.name} /></Field>
         {/if}
         <ServiceChoice services={choices} shared bind:value={form.service} />
+        {#if choices.some((service) => service.ReleaseCommand)}<NoBackup bind:checked={noBackup} />{/if}
       </Action>
     {/if}
   {/snippet}
@@ -109,6 +115,7 @@
               kind="danger"
               small
               title="Detach {Name}?"
+              onopen={reset}
               run={() => attach(Name, { For: app.Name, Detach: true })}
             >
               <p>{app.Name} can no longer connect to it. The database runs on, and keeps its data.</p>

@@ -5,6 +5,7 @@
   import type { Change, Service } from '../../api/apps';
   import Action from '../../ui/Action.svelte';
   import Field from '../../ui/Field.svelte';
+  import NoBackup from './NoBackup.svelte';
   import ServiceChoice from './ServiceChoice.svelte';
   import { change, mainOf, type Shown } from './app';
 
@@ -13,6 +14,7 @@
   const fields = Object.keys(settings) as (keyof typeof settings)[];
   let before = $state.raw<Service>();
   let form = $state<Change>({});
+  let noBackup = $state(false);
   // Only these become settings, so the files go on deciding the rest.
   const edited = $derived(fields.filter((field) => (form[field] ?? '') !== (before?.[field] ?? '')));
   const isNeeded = (field: keyof typeof settings) => Boolean(before?.[field]) && !before?.Set?.includes(settings[field]);
@@ -21,6 +23,7 @@
   function choose(name?: string): void {
     before = services.find((service) => service.Name === name) ?? mainOf(services);
     form = { ...before };
+    noBackup = false;
   }
 
   function save(): Promise<string> {
@@ -28,7 +31,7 @@
     const emptied = edited.filter((field) => (values[field] ?? '') === '');
     const set = edited.filter((field) => !emptied.includes(field)).map((field) => [field, values[field]]);
     const name = before?.Main ? undefined : before?.Name; // the main service's new image also goes to its workers
-    return change(app, { ...Object.fromEntries(set), Service: name, Unset: emptied.map((field) => settings[field]) });
+    return change(app, { ...Object.fromEntries(set), Service: name, Unset: emptied.map((field) => settings[field]) }, noBackup);
   }
 </script>
 
@@ -56,6 +59,7 @@
   <Field label="Release command" hint="It runs once before each new image, to migrate a database for example.">
     <input class="mono" required={isNeeded('ReleaseCommand')} {...plain} bind:value={form.ReleaseCommand} />
   </Field>
+  {#if form.ReleaseCommand && edited.includes('Image')}<NoBackup bind:checked={noBackup} />{/if}
   {#if before?.Set?.length}
     <p class="small muted">Changed since it was deployed: {before.Set.join(', ')}. Empty a field to take that back.</p>
   {/if}

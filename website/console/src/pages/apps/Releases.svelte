@@ -27,6 +27,7 @@
             <div class="row">
               <h3>v{release.Number}</h3>
               <Status word={release.Status} tone={isActive(release) ? 'busy' : undefined} />
+              {#if release.NoBackup}<Status word="without a backup" tone="warn" />{/if}
               <span class="grow">{release.Reason}</span>
               {#if release.Status === 'replaced' && mayChange(app)}<RollBack {app} to={release.Number} />{/if}
             </div>

@@ -36,8 +36,8 @@ export function reported({ Release, Notes, Warnings }: Result): string {
   return lines.map((line) => sentence(line).replace(/\.?$/, '.')).join(' ') || 'Nothing needed a new release.';
 }
 
-export async function change(app: AppName, body: Change): Promise<string> {
-  return reported(await put<Result>(appURL(app, 'settings'), body));
+export async function change(app: AppName, body: Change, noBackup = false): Promise<string> {
+  return reported(await put<Result>(appURL(app, 'settings'), body, { noBackup }));
 }
 
 export const mainOf = (services: Service[]) => services.find((service) => service.Main) ?? services[0];

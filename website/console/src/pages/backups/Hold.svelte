@@ -56,7 +56,7 @@
         </p>
       {/if}
       <DryRun query={plan}>
-        {#snippet children({ At, Newer, Warnings })}
+        {#snippet children({ At, Newer, Notes, Warnings })}
           {#if At}<p>It starts from the backup of {stamp(At)}.</p>{/if}
           {#if Newer}
             <Notice tone="bad" title="The original cluster may still run">
@@ -64,7 +64,7 @@
               applications.
             </Notice>
           {/if}
-          {#each Warnings ?? [] as warning (warning)}<Notice tone="warn">{warning}</Notice>{/each}
+          {#each [...(Notes ?? []), ...(Warnings ?? [])] as warning (warning)}<Notice tone="warn">{warning}</Notice>{/each}
         {/snippet}
       </DryRun>
     {/if}

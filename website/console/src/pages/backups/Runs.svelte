@@ -19,23 +19,25 @@
   const chosen = $derived(runs.find((run) => run.ID === router.param('run')));
   const took = (run: Run) => (run.Unfinished ? 'unfinished' : duration(Math.max(run.Ended - run.Started, 1e9)));
 
-  /** isOf takes the nearest run for that of a point, because the point's time is from the clock of another machine. */
-  function isOf(run: Run, { At }: Point): boolean {
-    const distance = ({ Started, Ended }: Run) => Math.max(Started - At, At - Ended, 0);
-    return runs.every((other) => distance(other) >= distance(run));
-  }
-
+  /** volumesOf returns the backup of each volume that a restore of the run takes. A deleted volume may have left before it. */
   function volumesOf(run: Run): { volume: SavedVolume; point: Point }[] {
     return saved.flatMap((volume) => {
-      const point = volume.Points?.find((each) => isOf(run, each));
-      return point ? [{ volume, point }] : [];
+      const point = volume.Points?.find(({ RunID = '' }) => RunID <= run.ID);
+      const hadLeft = volume.Deleted && point === volume.Points?.[0] && point?.RunID !== run.ID;
+      return point && !hadLeft ? [{ volume, point }] : [];
     });
   }
 </script>
 
 {#snippet details(run: Run)}<Button label="Details" small onclick={() => router.setParams({ run: run.ID })} />{/snippet}
 {#snippet volumes(run: Run)}
-  {#if run.Failed > 0}<Status word="{run.Volumes - run.Failed} of {run.Volumes}" tone="warn" plain />{:else}{run.Volumes}{/if}
+  {#if run.Failed > 0}
+    <Status word="{run.Volumes - Math.max(run.Failed, run.Older ?? 0)} of {run.Volumes}" tone="warn" plain />
+  {:else if run.Older}
+    {run.Volumes - run.Older} of {run.Volumes}
+  {:else}
+    {run.Volumes}
+  {/if}
 {/snippet}
 
 <Card title="History" flush>
@@ -57,7 +59,7 @@
 
 {#if chosen}
   {const parts = $derived(volumesOf(chosen))}
-  {const others = $derived(chosen.Volumes - chosen.Failed - parts.length)}
+  {const others = $derived(chosen.Volumes - parts.length)}
   <Dialog title="Backup of {stamp(chosen.Started)}" onclose={() => router.setParams({ run: '' })}>
     <div class="stack">
       <Facts
@@ -65,6 +67,7 @@
           ['ID', chosen.ID],
           ['Took', took(chosen)],
           ['Size', `${bytes(chosen.Size)}, with ${bytes(chosen.Stored)} newly stored`],
+          ['Partial', chosen.Oldest ? `It has older data of ${count(chosen.Older ?? 0, 'volume')}` : undefined],
           ['Not saved', chosen.Failed > 0 && count(chosen.Failed, 'volume')],
         ]}
       />
@@ -73,11 +76,12 @@
         {#each parts as { volume, point } (volume.ID)}
           <div class="row">
             <span class="grow"><VolumeLink {volume} /></span>
+            {#if point.RunID !== chosen.ID}<Status word="as of {stamp(point.At)}" tone="warn" plain />{/if}
             <span class="muted">{count(point.Files, 'file')}, {bytes(point.Size)}</span>
           </div>
         {/each}
         {#if others > 0}
-          <p class="muted">And {count(others, 'volume')} from an earlier backup, or that your token may not see.</p>
+          <p class="muted">And {count(others, 'volume')} without a backup, deleted since, or hidden from your token.</p>
         {/if}
       </div>
     </div>

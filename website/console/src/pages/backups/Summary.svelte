@@ -11,6 +11,7 @@
 
   let { status, config }: { status: BackupStatus; config: BackupConfig } = $props();
   const { Destination, Settings, Saving, Verifying } = $derived(config);
+  const isPartial = $derived(Boolean(status.LastRun?.Older));
   const scheduled = $derived(!savesNothing(status));
 
   const schedule = $derived.by(() => {
@@ -50,7 +51,8 @@
     {#if running}<Status word="one is under way" tone="busy" />{/if}
   </div>
 {/snippet}
-{#snippet lastBackup()}{@render outcome(Saving, isSaving(status), 'complete', 'incomplete')}{/snippet}
+{#snippet lastBackup()}{@render outcome(Saving, isSaving(status), isPartial ? 'partial' : 'complete', 'incomplete')}{/snippet}
+{#snippet lastComplete()}<Time at={Saving.Succeeded} />{/snippet}
 {#snippet lastVerification()}{@render outcome(Verifying, isVerifying(status), 'intact', 'damaged')}{/snippet}
 {#snippet nextBackup()}<Time at={Saving.Next} />{/snippet}
 {#snippet nextVerification()}<Time at={Verifying.Next} />{/snippet}
@@ -65,6 +67,7 @@
         ['Data of the standby', follows(status) ? dataAge : undefined],
         ['Last looked for a backup', follows(status) ? lastLook : undefined],
         ['Last backup', lastBackup],
+        ['Last complete backup', isPartial && Saving.Succeeded ? lastComplete : undefined],
         ['Next backup', scheduled ? nextBackup : 'Not scheduled'],
         ['Last verification', lastVerification],
         ['Next verification', scheduled && Verifying.Next ? nextVerification : 'Not scheduled'],

@@ -15,6 +15,7 @@
   import Field from '../../ui/Field.svelte';
   import Notice from '../../ui/Notice.svelte';
   import Secret from '../../ui/Secret.svelte';
+  import NoBackup from '../apps/NoBackup.svelte';
   import ReleaseNews from '../apps/ReleaseNews.svelte';
   import { isActive } from '../apps/app';
   import { listOf, maxUploadBytes, varsOf } from '../run/draft.svelte';
@@ -25,6 +26,7 @@
   const usualPreviews = 5;
   const form = $state({ from: 'folder', name: '', domains: '', database: '', vars: '', previews: false });
   const git = $state({ Repository: '', Branch: '', Dir: '', Token: '', Watch: true });
+  let noBackup = $state(false);
   let folder = $state<FileList>();
   let result = $state.raw<ApplyResult>();
   let hook = $state.raw<Connected>();
@@ -63,12 +65,17 @@
     }
     result = undefined;
     const Files = await Promise.all(files.map(read));
-    result = await put<ApplyResult>(url('/v1/apply', { namespace }), {
-      Files,
-      Set: name,
-      Vars: varsOf(form.vars),
-      Deploy: settings,
-    });
+    result = await put<ApplyResult>(
+      url('/v1/apply', { namespace }),
+      {
+        Files,
+        Set: name,
+        Vars: varsOf(form.vars),
+        Deploy: settings,
+      },
+      { noBackup },
+    );
+    noBackup = false;
   }
 
   async function connect(): Promise<undefined> {
@@ -97,6 +104,7 @@
         <Field label="Variables" hint="One name=value on each line. Those that look secret are encrypted.">
           <textarea rows="2" spellcheck="false" bind:value={form.vars}></textarea>
         </Field>
+        <NoBackup bind:checked={noBackup} />
       {:else}
         <Field label="Repository"><input placeholder="git@github.com:acme/shop.git" bind:value={git.Repository} /></Field>
         <Field label="Branch"><input placeholder="the repository's default" bind:value={git.Branch} /></Field>

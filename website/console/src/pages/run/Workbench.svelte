@@ -13,6 +13,7 @@
   import Card from '../../ui/Card.svelte';
   import Empty from '../../ui/Empty.svelte';
   import Notice from '../../ui/Notice.svelte';
+  import NoBackup from '../apps/NoBackup.svelte';
   import FilesForm from './FilesForm.svelte';
   import ImageForm from './ImageForm.svelte';
   import Preview from './Preview.svelte';
@@ -32,6 +33,7 @@
   let form = $state<FilesForm>();
   let planned = $state.raw<{ body: string; result?: ApplyResult; problem?: string }>();
   let attempt = $state(0);
+  let noBackup = $state(false);
 
   const asked = $derived.by(() => {
     try {
@@ -77,7 +79,11 @@
     const applying = draft; // the property changes with the address
     let applied: ApplyResult;
     try {
-      applied = await put<ApplyResult>(url('/v1/apply', { namespace }), { ...JSON.parse(text), Digest: result?.Digest });
+      applied = await put<ApplyResult>(
+        url('/v1/apply', { namespace }),
+        { ...JSON.parse(text), Digest: result?.Digest },
+        { noBackup },
+      );
     } catch (error) {
       attempt++; // the cluster may have changed, and so the plan
       throw error;
@@ -137,6 +143,7 @@
         <Notice tone="bad">{asked.problem}</Notice>
       {:else if result}
         <Preview {result} {editing} onshow={form?.show} />
+        {#if changes.some((step) => step.Kind === 'job' && step.Verb === 'update')}<NoBackup bind:checked={noBackup} />{/if}
       {:else if body && planned?.problem}
         <Notice tone="bad" title="Could not make a plan">
           {sentence(planned.problem)}

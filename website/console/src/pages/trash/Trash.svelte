@@ -20,7 +20,7 @@
   import Time from '../../ui/Time.svelte';
   import { namespacesFor } from '../variables/access';
 
-  const nouns: Record<string, string> = { job: 'Application', variable: 'Variable', namespace: 'Namespace' };
+  const nouns: Record<string, string> = { job: 'Application', variable: 'Variable', volume: 'Volume', namespace: 'Namespace' };
   const kindOf = (entry: TrashEntry) => entry.ObjectKey?.Kind ?? nouns[entry.Kind] ?? entry.Kind;
   const entries = query<TrashEntry[]>(() => '/v1/trash?namespace=*', { topics: ['Job', 'Variable'] });
   const filters: ListFilter<TrashEntry>[] = [{ param: 'kind', label: 'Kind', all: 'All kinds', of: kindOf }, byNamespace];
@@ -29,7 +29,10 @@
   const rows = $derived(narrowed(all, filters, (entry) => [entry.Name, kindOf(entry)]));
   let notes = $state<string[]>([]);
 
-  function may(entry: TrashEntry, onVariable: string, onJob: string): boolean {
+  function may(entry: TrashEntry, onVariable: string, onJob: string, onVolume: string): boolean {
+    if (entry.Kind === 'volume') {
+      return session.may(entry.Namespace, onVolume);
+    }
     if (entry.Kind === 'variable') {
       return session.management || namespacesFor(onVariable).includes(entry.Namespace);
     }
@@ -52,29 +55,34 @@
 {#snippet name(entry: TrashEntry)}
   <strong title={entry.Name}>{entry.Name}</strong>
   {#if entry.Collected}<span class="muted">finished</span>{/if}
+  {#if entry.NodeName}<span class="muted">on {entry.NodeName}</span>{/if}
 {/snippet}
 {#snippet deleted(entry: TrashEntry)}<Time at={entry.DeleteTime} />{/snippet}
 {#snippet expires(entry: TrashEntry)}<Time at={entry.ExpireTime} />{/snippet}
 {#snippet buttons(entry: TrashEntry)}
-  {#if may(entry, 'write', 'register-job')}
+  {#if may(entry, 'write', 'register-job', 'host-volume-create')}
     <Action label="Bring back {entry.Name}" icon={Undo2} small iconOnly confirm="Bring back" run={() => undo(entry)}>
       <p>
-        It comes back with {count(entry.Versions, 'version')}.
-        {#if entry.Kind === 'job'}If it was running, it starts again. The data of deleted volumes does not return.{/if}
+        It comes back with {entry.Kind === 'volume' ? 'its data' : count(entry.Versions, 'version')}.
+        {#if entry.Kind === 'job'}If it was running, it starts again. If you have deleted its volumes, bring those back first.{/if}
       </p>
     </Action>
   {/if}
-  {#if may(entry, 'destroy', 'purge-job')}
+  {#if may(entry, 'destroy', 'purge-job', 'host-volume-delete')}
     <Action label="Erase {entry.Name}" icon={Trash2} kind="danger" small iconOnly confirm="Erase" run={() => erase(entry)}>
       <p>
         {#if entry.Kind === 'namespace'}Everything that was deleted in it is erased too.{/if}
+        {#if entry.Kind === 'volume'}All its data is destroyed.{/if}
         This cannot be undone.
       </p>
     </Action>
   {/if}
 {/snippet}
 
-<Page title="Trash" lead="Deleted applications, variables, namespaces and Kubernetes objects, which you can still bring back.">
+<Page
+  title="Trash"
+  lead="Deleted applications, variables, volumes, namespaces and Kubernetes objects, which you can still bring back."
+>
   {#each notes as note, i (i)}<Notice tone="warn">{note}</Notice>{/each}
   <FilterBar search="Search by name" {all} {filters} summary={count(rows.length, 'item')}>
     {#if entries.data?.some(isOwn)}<Switch param="own" label="Include Steppe’s own" />{/if}

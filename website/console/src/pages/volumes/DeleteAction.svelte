@@ -12,13 +12,22 @@
 
   let { volume }: { volume: Volume } = $props();
   let typed = $state('');
+  let forever = $state(false);
+  const canKeep = $derived(volume.host?.PluginID === 'mkdir');
+  const keeps = $derived(canKeep && !forever);
   const isUsed = $derived(volume.Allocations?.some(isLive) ?? false);
 
   async function destroy(): Promise<string> {
     const { Name, Namespace, csi } = volume;
-    await remove(url(routeOf(volume) + (csi ? '/delete' : ''), { namespace: Namespace }));
+    await remove(
+      url(routeOf(volume) + (csi ? '/delete' : ''), {
+        namespace: Namespace,
+        trash: keeps || undefined,
+        forever: forever || undefined,
+      }),
+    );
     router.go(links.volumes());
-    return `${Name} is deleted.`;
+    return keeps ? `${Name} is in the trash.` : `${Name} is deleted.`;
   }
 </script>
 
@@ -28,12 +37,16 @@
   kind="danger"
   title="Delete {volume.Name}?"
   confirm="Delete the volume"
-  ready={!isUsed && (!volume.ownsData || typed === volume.Name)}
-  onopen={() => (typed = '')}
+  ready={!isUsed && (keeps || !volume.ownsData || typed === volume.Name)}
+  onopen={() => ([typed, forever] = ['', false])}
   run={destroy}
 >
   {#if isUsed}
     <p>It can be deleted once no instance uses it.</p>
+  {:else if keeps}
+    <p>
+      It goes to the trash, from where you can bring it back with its data. Until it is erased, it takes its space on the node.
+    </p>
   {:else if volume.ownsData}
     <Notice tone="bad" title="All its data is destroyed">
       {#if volume.host?.LastBackup}
@@ -46,4 +59,5 @@
   {:else}
     <p>Steppe forgets the volume. Its data stays where it is.</p>
   {/if}
+  {#if canKeep && !isUsed}<Field label="Erase it now" inline><input type="checkbox" bind:checked={forever} /></Field>{/if}
 </Action>
