@@ -51,7 +51,8 @@ func (s *moveSite) backUp() (id string, rows int) {
 		return nil
 	})
 	if !saving.OK() {
-		s.t.Fatalf("the backup has failed: %s", must(s.server.CLI("backup", "status")))
+		status, _ := s.server.CLI("backup", "status") // it exits with 1
+		s.t.Fatalf("the backup has failed: %s", status)
 	}
 	return must(backups.Runs(s.t.Context()))[0].ID, rows
 }

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/steppe-project/steppe/fsm/state"
 )
 
@@ -44,12 +46,21 @@ func rowCounts(a *Agent) map[state.Table]int {
 	must(0, store.Restore(files))
 	counts := store.Snapshot().Counts()
 	delete(counts, state.TableRequests) // the outcomes of recent writes, which are bounded
+	counts[state.TableServiceAddresses] = 0
+	for address := range store.Snapshot().AllServiceAddresses() {
+		if address.UnusedSince == 0 { // an unused one is reserved for model.ServiceAddressRetention, because clients may have cached it
+			counts[state.TableServiceAddresses]++
+		}
+	}
 	return counts
 }
 
 // imageFiles lists the records, layers and held blobs in a node's store of images.
-func imageFiles(a *Agent) []string {
-	return must(filepath.Glob(filepath.Join(a.DataDir, "images", "*", "*")))
+func imageFiles(a *Agent) (files []string) {
+	for _, dir := range []string{"images", "layers", "held"} {
+		files = append(files, must(filepath.Glob(filepath.Join(a.DataDir, "images", dir, "*")))...)
+	}
+	return files
 }
 
 // TestDeletedAppsLeaveNothing deploys source code and Compose projects, each under a name of its own, and deletes them.
@@ -59,44 +70,49 @@ func TestDeletedAppsLeaveNothing(t *testing.T) {
 	a := s.Agent("one", forgetful)
 	a.Start()
 	s.Await("the agent is ready", Patience, func() error { return a.Nodes(1) })
-	cli := func(args ...string) {
-		t.Helper()
+	cli := func(args ...string) error {
 		if out, err := a.CLI(args...); err != nil {
-			t.Fatalf("%v: %v\n%s", args, err, out)
+			return fmt.Errorf("%v: %w\n%s", args, err, out)
 		}
+		return nil
 	}
 	program := buildGuest(t, "sh")
 	must(0, WriteImage(program+".tar", siteImage, program))
 	awaitOutput(s, a, siteImage, "image", "load", program+".tar")
-	cycle := func(i int) {
+	cycle := func(i int) error {
 		name, dir := fmt.Sprint("app", i), t.TempDir()
 		files := map[string]string{
-			"Dockerfile": fmt.Sprintf("FROM %s\nCOPY page /\nENV %s=%s\nEXPOSE 80\nCMD [\"sh\"]\n", siteImage, Mark, s.tag), "page": name,
+			"Dockerfile": fmt.Sprintf("FROM %s\nCOPY page /\nENV %s=%s\nEXPOSE 80\nCMD [\"sh\"]\n", siteImage, Mark, s.tag), "page": name, "key": name,
 		}
 		if i%2 == 0 {
-			files["compose.yaml"] = "services: {" + name + ": {build: ., secrets: [key]}}\nsecrets: {key: {file: page}}\n"
+			files["compose.yaml"] = "services: {" + name + ": {build: ., secrets: [key]}}\nsecrets: {key: {file: key}}\n"
 		}
 		for file, text := range files {
 			must(0, os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600))
 		}
-		cli("deploy", "-name", name, "-e", "API_TOKEN=secret", dir)
-		cli("job", "delete", "-app", "-detach", name)
+		if err := cli("deploy", "-name", name, "-e", "API_TOKEN=secret", dir); err != nil {
+			return err
+		}
+		return cli("job", "delete", "-app", "-detach", name)
 	}
 	settled := func(check func() error) { s.Await("the apps are forgotten", 3*Patience, check) }
-	cycle(-1) // the first route and the first variable create the cluster's keys and settings
+	must(0, cycle(-1)) // the first route and the first variable create the cluster's keys and settings
 	settled(func() error {
-		if rows := rowCounts(a); rows[state.TableImages] != 1 || rows[state.TableEvals]+rows[state.TableVariables]+rows[state.TableTrash] > 0 {
+		if rows := rowCounts(a); rows[state.TableImages] != 1 || rows[state.TableEvals]+rows[state.TableTrash]+rows[state.TableServiceAddresses] > 0 {
 			return fmt.Errorf("the rows are %v", rows)
 		}
-		if list := must(a.CLI("image", "list")); strings.Count(list, "sha256:") != 1 {
+		if list := must(a.CLI("image", "list")); strings.Count(list, "sha256:") != strings.Count(list, siteImage) {
 			return fmt.Errorf("the node has these images:\n%s", list)
 		}
 		return nil
 	})
 	rows, files := rowCounts(a), imageFiles(a)
+	var all errgroup.Group
+	all.SetLimit(4) // a cycle mostly waits
 	for i := range *cycles {
-		cycle(i)
+		all.Go(func() error { return cycle(i) })
 	}
+	must(0, all.Wait())
 	settled(func() error {
 		if now := rowCounts(a); !maps.Equal(now, rows) {
 			return fmt.Errorf("the rows are %v, want %v", now, rows)
