@@ -5,6 +5,7 @@ import (
 	"net/url"
 
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/operation"
 )
 
 // Apps has the calls for apps, their releases and their databases.
@@ -43,6 +44,22 @@ func (a Apps) Databases(ctx context.Context, q *Query) ([]*apps.Database, Meta, 
 // CreateDatabase starts a database.
 func (a Apps) CreateDatabase(ctx context.Context, r *apps.NewDatabase, q *Query) (*apps.DatabaseResult, error) {
 	return put[apps.DatabaseResult](ctx, a.c, "/v1/databases", q, r)
+}
+
+// DeleteDatabase starts the operation that moves a database to the trash.
+func (a Apps) DeleteDatabase(ctx context.Context, name string, r apps.Deletion, q *Query) (*operation.Operation, error) {
+	return put[operation.Operation](ctx, a.c, "/v1/database/"+url.PathEscape(name)+"/delete", q, r)
+}
+
+// Extensions lists the extensions in the image of a PostgreSQL database.
+func (a Apps) Extensions(ctx context.Context, database string, q *Query) ([]apps.Extension, error) {
+	return withoutMeta(get[[]apps.Extension](ctx, a.c, "/v1/database/"+url.PathEscape(database)+"/extensions", q))
+}
+
+// AddExtension installs an extension in a PostgreSQL database, and returns what Extensions then does.
+func (a Apps) AddExtension(ctx context.Context, database, name string, q *Query) ([]apps.Extension, error) {
+	all, err := put[[]apps.Extension](ctx, a.c, "/v1/database/"+url.PathEscape(database)+"/extensions", q, apps.Extension{Name: name})
+	return *all, err
 }
 
 // AttachDatabase gives an app access to a database, or takes it away.

@@ -13,6 +13,8 @@ func (s *Server) appRoutes() []Route {
 		put("/v1/app/{id}/settings", "Change an app's settings in one release, or add or remove a cron job.", s.changeApp),
 		get("/v1/databases", "List databases, or create one.", s.listDatabases).with(http.MethodPut, s.createDatabase),
 		put("/v1/database/{id}/apps", "Give an app access to a database, or take it away.", s.attachDatabase),
+		put("/v1/database/{id}/delete", "Start the operation that moves a database to the trash.", s.deleteDatabase),
+		get("/v1/database/{id}/extensions", "List the extensions of a PostgreSQL database, or add one.", s.listExtensions).with(http.MethodPut, s.addExtension),
 	}
 }
 
@@ -71,6 +73,40 @@ func (s *Server) attachDatabase(q *request) (any, error) {
 	}
 	q.index(out.Index)
 	return out.Result, nil
+}
+
+func (s *Server) deleteDatabase(q *request) (any, error) {
+	var body apps.Deletion
+	if err := q.body(&body, true); err != nil {
+		return nil, err
+	}
+	r := &msg.DatabaseDeleteRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id"), DetachApps: body.DetachApps, Force: body.Force}
+	out, err := msg.DatabaseDelete.Call(q.r.Context(), q.servers(), r)
+	if err != nil {
+		return nil, err
+	}
+	return out.Operation, nil
+}
+
+func (s *Server) listExtensions(q *request) (any, error) {
+	out, err := msg.DatabaseExtensions.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
+	if err != nil {
+		return nil, err
+	}
+	return orEmpty(out.Extensions), nil
+}
+
+func (s *Server) addExtension(q *request) (any, error) {
+	var body apps.Extension
+	if err := q.body(&body, false); err != nil {
+		return nil, err
+	}
+	r := &msg.ExtensionRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id"), Extension: body.Name}
+	out, err := msg.DatabaseExtend.Call(q.r.Context(), q.servers(), r)
+	if err != nil {
+		return nil, err
+	}
+	return orEmpty(out.Extensions), nil
 }
 
 func (q *request) databaseRequest(d apps.NewDatabase) *msg.DatabaseRequest {

@@ -142,6 +142,7 @@ type Server struct {
 	secrets   *secrets.Handlers
 	rotations *rotate.Handlers
 	objects   *objects.Handlers
+	settings  *settings.Handlers
 	signer    *identity.Signer
 	watches   *watch.Handlers
 	logins    *registrylogin.Handlers
@@ -280,6 +281,7 @@ func (s *Server) register() {
 		Store: d.Store, ReadIndex: d.Host.ReadIndex, Secrets: s.secrets, Write: s.objects.Write, Images: s.images, Caller: srv.Caller(),
 		Region: s.cfg.Region, Node: srv.Node,
 	}
+	s.settings = changes
 	changes.Register(srv)
 	changes.AddOperations(s.operations)
 	s.restores.Logins = changes

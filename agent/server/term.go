@@ -102,6 +102,7 @@ func (s *Server) leaderTasks() []loop.Task {
 		s.operations.LeaderTask(),
 		s.objects.MigrationTask(),
 		s.objects.ReleaseTask(),
+		s.settings.RenewalTask(),
 		s.objects.VolumeTrashTask(),
 		loop.Continuous(s.autopilot.Run),
 		loop.Continuous(s.newPuller().Run),

@@ -15,14 +15,14 @@ import (
 
 // Commands lists the commands of this package.
 func Commands() []*base.Command {
-	return []*base.Command{create, attach, detach, list, shell, dump, restore, password}
+	return []*base.Command{create, remove, addExtension, listExtensions, attach, detach, list, shell, dump, restore, password}
 }
 
 var create = &base.Command{
 	Name: "db create", Synopsis: "Start a database, and give an app its URL", Args: "postgres|mariadb|valkey", MinArgs: 1, MaxArgs: 1,
 	Long: "The database is an ordinary job with a volume and a generated password. It publishes no port, and only its apps may connect to it. " +
 		"The app is released with the URL once the database is healthy. Deleting the app keeps the database; " +
-		"steppe job delete removes it, and keeps its volume.",
+		"steppe db delete moves it to the trash.",
 	Example: "steppe db create postgres -for shop\nsteppe db create postgres -name search -image pgvector/pgvector:pg17",
 	New:     func() base.Runner { return &creating{} },
 }
@@ -139,7 +139,7 @@ func (a *attaching) Run(ctx context.Context, o *base.IO, args []string) error {
 
 var list = &base.Command{
 	Name: "db list", Synopsis: "List databases, their apps, and what puts their data at risk",
-	Long:    "Lists the jobs that steppe db create has made, and warns of those that are not backed up or have no network policy.",
+	Long:    "Lists the jobs that steppe db create has made, and says what they lack, such as a backup or a network policy.",
 	Example: "steppe db list",
 	New:     base.WithData(listDatabases),
 }

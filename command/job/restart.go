@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/rollout"
 	"github.com/steppe-project/steppe/model/standing"
 )
@@ -118,6 +119,9 @@ func (r *restart) Run(ctx context.Context, o *base.IO, args []string) error {
 		o.Print("Job %q is idle, so nothing needs a restart. Its next request starts new instances.", base.Clean(job.ID))
 		return nil
 	}
+	if renewed, err := renewDatabase(ctx, o, job); renewed {
+		return err
+	}
 	absent := r.notRunning(job, all)
 	allocs := slices.DeleteFunc(all, func(a *model.AllocListStub) bool { return len(r.chosen(a)) == 0 })
 	if len(allocs) == 0 {
@@ -125,6 +129,18 @@ func (r *restart) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	slices.SortFunc(allocs, standing.CompareInstances)
 	return r.batches(ctx, o, job, allocs, absent, wait)
+}
+
+// renewDatabase restarts an outdated database with what it lacks. If that is refused, the leader does it after an ordinary restart.
+func renewDatabase(ctx context.Context, o *base.IO, job *model.Job) (renewed bool, err error) {
+	if !apps.Outdated(job) {
+		return false, nil
+	}
+	out, err := o.Client.Apps().Change(ctx, job.ID, &apps.Change{Renew: true}, &api.Query{Namespace: job.Namespace})
+	if err != nil || out.Release == nil {
+		return false, nil
+	}
+	return true, follow.Change(ctx, o, out, false)
 }
 
 // notRunning returns the selected instances that should be running, but have no running task to restart.

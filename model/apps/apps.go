@@ -121,6 +121,9 @@ type Change struct {
 	// Unset lists names as in Service.Set, whose values return to those of the file.
 	Unset []string
 
+	// Renew restarts an outdated database with what it lacks.
+	Renew bool `json:",omitempty" msg:",omitempty"`
+
 	AddCron    *Cron
 	RemoveCron string
 

@@ -1,10 +1,26 @@
 package apps
 
-import "github.com/steppe-project/steppe/model"
+import (
+	"strings"
+
+	"github.com/steppe-project/steppe/model"
+)
 
 // MetaOwner is the meta key of the user who owns a database of the same name, and as whom apps log in. Without it, they have the
 // superuser's password.
 const MetaOwner = "steppe.database.owner"
+
+// MetaTuned marks the job of a database that has an init, follows its memory, and sets its passwords at each start.
+const MetaTuned = "steppe.database.tuned"
+
+// Outdated reports whether a job is a database that gains something at its next restart.
+func Outdated(job *model.Job) bool {
+	if job.Meta[MetaDatabase] == "" || len(job.TaskGroups) == 0 {
+		return false
+	}
+	image := Unit{Task: MainTask(job.TaskGroups[0])}.Image()
+	return job.Meta[MetaTuned] == "" || !strings.Contains(image, "@")
+}
 
 // LoginOf returns the user as which apps log in to a database's job, and the database that they use. Valkey has no database.
 func LoginOf(job *model.Job) (user, database string) {
@@ -57,6 +73,14 @@ type Attachment struct {
 	// Detach takes the access away instead.
 	Detach bool
 	// Force replaces instances even if they have data in no named volume.
+	Force bool
+}
+
+// Deletion has the options for deleting a database.
+type Deletion struct {
+	// DetachApps releases its apps without its URL. Otherwise a database with apps is not deleted.
+	DetachApps bool
+	// Force replaces their instances even if they have data in no named volume.
 	Force bool
 }
 

@@ -14,6 +14,12 @@ var (
 	DatabaseList   = rpc.Method[StatusRequest, DatabasesResponse]{Name: "Database.List", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
 	DatabaseCreate = rpc.Method[DatabaseRequest, DatabaseResponse]{Name: "Database.Create", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
 	DatabaseAttach = rpc.Method[DatabaseRequest, DatabaseResponse]{Name: "Database.Attach", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
+	// DatabaseDelete also needs the permissions to delete the volume and the variable.
+	DatabaseDelete = rpc.Method[DatabaseDeleteRequest, OperationResponse]{Name: "Database.Delete", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
+
+	// These run the database's client as its superuser.
+	DatabaseExtensions = rpc.Method[IDQuery, ExtensionsResponse]{Name: "Database.Extensions", Forward: rpc.Leader, Needs: named(acl.AllocExec)}
+	DatabaseExtend     = rpc.Method[ExtensionRequest, ExtensionsResponse]{Name: "Database.Extend", Forward: rpc.Leader, Needs: named(acl.AllocExec)}
 )
 
 // AppResponse has an app.
@@ -49,6 +55,22 @@ type DatabaseRequest struct {
 	Names    []string
 	Database apps.NewDatabase
 }
+
+// DatabaseDeleteRequest moves a database to the trash.
+type DatabaseDeleteRequest struct {
+	WriteOptions
+	Name              string
+	DetachApps, Force bool
+}
+
+// ExtensionRequest adds an extension to the database Name.
+type ExtensionRequest struct {
+	WriteOptions
+	Name, Extension string
+}
+
+// ExtensionsResponse has the extensions of a database's image, by name.
+type ExtensionsResponse struct{ Extensions []apps.Extension }
 
 // DatabaseResponse has the database, and the release of its app.
 type DatabaseResponse struct {

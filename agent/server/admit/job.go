@@ -96,7 +96,9 @@ func (h *Handlers) register(ctx context.Context, snap *state.Snapshot, r *msg.Jo
 	if now != nil && snap.FeatureLevel() >= feature.Apps { // without it, an unchanged file would replace the instances
 		apps.SetRevision(job, cmp.Or(job.Meta[apps.MetaRevision], now.Meta[apps.MetaRevision]))
 	}
+	stopped := r.Settled && job.Stop && job.Meta[apps.MetaDatabase] != "" // the leader's renewal must not start a database
 	clearServerFields(job)
+	job.Stop = stopped
 	job.SubmitTime = h.cfg.Now().UnixNano()
 	out, err := h.propose(ctx, r.RequestID, &fsm.RegisterJob{
 		Job: job, EnforceIndex: r.EnforceIndex, JobModifyIndex: r.JobModifyIndex,

@@ -5,8 +5,12 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/trash"
@@ -32,6 +36,38 @@ func savedCompanions(saved *state.Snapshot, job *trash.Item) (items []*trash.Ite
 		items = append(items, saved.JobItem(cron))
 	}
 	return items
+}
+
+// undeleteData brings back the volume and the password of a database, which were deleted after its job. They come first, so that
+// the job never starts without them, and an undo that was interrupted can be repeated.
+func (h *Handlers) undeleteData(ctx context.Context, job *trash.Item) error {
+	if len(job.Jobs) == 0 || job.Jobs[0].Job.Meta[apps.MetaDatabase] == "" {
+		return nil
+	}
+	snap := h.cfg.Store.Snapshot()
+	if err := fsm.CheckUndelete(snap, job); err != nil {
+		return err
+	}
+	volume, password := job.Name+apps.DataSuffix, acl.JobVariables+"/"+job.Name
+	data := seq.Find(snap.Trash(job.Namespace), func(item *trash.Item) bool {
+		return item.Kind == trash.HostVolume && item.Name == volume && item.Index > job.Index && len(snap.VolumesNamed(job.Namespace, volume)) == 0
+	})
+	login := seq.Find(snap.Trash(job.Namespace), func(item *trash.Item) bool {
+		return item.Kind == trash.Variable && item.Name == password && item.Index > job.Index && snap.Variable(job.Namespace, password) == nil
+	})
+	for _, item := range []*trash.Item{data, login} {
+		if item == nil {
+			continue
+		}
+		err := msg.CheckTrash(rpc.PrincipalOf(ctx), &item.Entry, acl.Write)
+		if err == nil {
+			_, err = h.undelete(ctx, "", item, nil)
+		}
+		if err != nil {
+			return model.Errorf(model.CodeOf(err), "the database cannot come back without its %s: %w", item.Label(), err)
+		}
+	}
+	return nil
 }
 
 // undeleteCompanions brings back those of the items that accompany a restored job.

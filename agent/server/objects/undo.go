@@ -90,6 +90,9 @@ func (h *Handlers) undo(ctx context.Context, r *msg.TrashRequest) (*msg.TrashRes
 		return h.commitUndo(ctx, r.RequestID, &fsm.Undelete{Item: trash.Item{Entry: trash.Entry{Ref: ref}}}, trash.Restored{})
 	}
 	item := found[len(found)-1]
+	if err := h.undeleteData(ctx, item); err != nil {
+		return nil, err
+	}
 	out, err := h.undelete(ctx, r.RequestID, item, nil)
 	if err == nil {
 		h.undeleteCompanions(ctx, item, slices.Collect(h.cfg.Store.Snapshot().Trash(item.Namespace)), out)

@@ -26,7 +26,7 @@ var imageName = lazy.Regexp(`^[\w\[][\w.:/@\]-]{0,511}$`)
 func (h *Handlers) change(ctx context.Context, r *msg.AppChangeRequest) (*msg.AppChangeResponse, error) {
 	c := &r.Change
 	listed := len(c.Env) + len(c.Secrets) + len(c.UnsetEnv) + len(c.AddDomains) + len(c.RemoveDomains) + len(c.Unset)
-	sets := listed > 0 || c.Image+c.ReleaseCommand != "" || c.CPU != 0 || c.MemoryMB != 0 || c.Count != nil
+	sets := listed > 0 || c.Image+c.ReleaseCommand != "" || c.CPU != 0 || c.MemoryMB != 0 || c.Count != nil || c.Renew
 	switch crons := c.AddCron != nil || c.RemoveCron != ""; {
 	case listed > apps.MaxSettings:
 		return nil, invalid("the change has %d settings, and the limit is %d", listed, apps.MaxSettings)

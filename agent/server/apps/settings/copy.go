@@ -33,6 +33,11 @@ func (h *Handlers) CopyDatabase(ctx context.Context, like *model.Job, namespace,
 		job := e.job(namespace, &want, hasOwner(like))
 		serverOf(job).Task.Constraints = serverOf(like.Copy()).Task.Constraints
 		d.renew(e, job)
+		if want.Engine == "postgres" && hasOwner(like) && restore == nil {
+			if err := h.copyExtensions(ctx, like, job); err != nil {
+				return err
+			}
+		}
 		d.register(job)
 		v, err := d.variable(ctx, passwordPath(want.Name))
 		if err != nil {

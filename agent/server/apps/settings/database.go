@@ -354,6 +354,8 @@ func sameTag(a, b string) bool {
 func checkDatabaseChange(u apps.Unit, c *apps.Change) error {
 	engine, version := u.Job.Meta[apps.MetaDatabase], u.Job.Meta[metaVersion]
 	switch {
+	case engine == "" && c.Renew:
+		return invalid("%s is no database, so it cannot be renewed", u.Name())
 	case engine == "":
 		return nil
 	case c.Count != nil || len(c.AddDomains) > 0 || c.ReleaseCommand != "":

@@ -45,7 +45,7 @@ func (h *Handlers) AwaitLogin(ctx context.Context, run *operations.Run, name str
 	task, explain := serverOf(job).Task.Name, "see steppe explain "+hint.InNamespace(job.Namespace, name)
 	a := seq.Find(snap.AllocsByJob(job.Namespace, name), func(a *model.Allocation) bool {
 		state := a.TaskStates[task]
-		return !a.Terminal() && a.Job.Meta[metaTuned] != "" && state != nil && state.State == model.TaskRunning && !state.Warming
+		return !a.Terminal() && a.Job.Meta[apps.MetaTuned] != "" && state != nil && state.State == model.TaskRunning && !state.Warming
 	})
 	if a == nil {
 		return operations.Wait("waiting for %s to start: %s", name, explain)
@@ -57,7 +57,7 @@ func (h *Handlers) AwaitLogin(ctx context.Context, run *operations.Run, name str
 }
 
 func (d *draft) renewIfOld(ctx context.Context, job *model.Job) error {
-	if job == nil || job.Meta[metaTuned] != "" {
+	if job == nil || job.Meta[apps.MetaTuned] != "" {
 		return nil
 	}
 	next, err := d.renewDatabase(ctx, job)

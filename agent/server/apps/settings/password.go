@@ -34,6 +34,7 @@ const (
 // AddOperations adds this package's kinds of operations to a driver.
 func (h *Handlers) AddOperations(driver *operations.Driver) {
 	h.driver = driver
+	driver.Add(h.deletionKind())
 	ofSubject := func(do func(context.Context, *operations.Run, string) error) func(context.Context, *operations.Run) error {
 		return func(ctx context.Context, run *operations.Run) error { return do(ctx, run, run.Subject) }
 	}

@@ -63,7 +63,7 @@ fi
 const postgresOwner = `if [ "$(sql -c "SELECT count(*) FROM pg_roles WHERE rolname = 'app'")" = 0 ]; then
   if [ "$(sql -c "SELECT count(*) FROM pg_database WHERE datname = 'app'")" = 0 ]; then
     if [ "$(sql -c 'SELECT count(*) FROM pg_stat_user_tables')" != 0 ]; then
-      echo 'the data is of a database whose apps were the superuser: see "Older databases" in the manual'
+      echo 'the data is of a database whose apps were the superuser: see "Older databases" in the manual on upgrades'
       exit 2
     fi
     sql -c 'CREATE DATABASE app'

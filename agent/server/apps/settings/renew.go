@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"maps"
@@ -17,9 +18,6 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 )
-
-// metaTuned marks the job of a database that has an init, follows its memory, and sets its passwords at each start.
-const metaTuned = "steppe.database.tuned"
 
 // The items of a database's variable. Only the first two are in all.
 const (
@@ -75,8 +73,8 @@ func (d *draft) renew(e engine, job *model.Job) {
 		return
 	}
 	t := serverOf(job).Task
-	if job.Meta[metaTuned] == "" {
-		job.Meta[metaTuned] = "1"
+	if job.Meta[apps.MetaTuned] == "" {
+		job.Meta[apps.MetaTuned] = "1"
 		t.Config["init"] = true // as process 1, PostgreSQL takes any orphan that is killed for a crash of its own
 		e.tune(job, t)
 		for _, f := range t.Templates {
@@ -100,7 +98,7 @@ func (d *draft) renew(e engine, job *model.Job) {
 func lastDigest(snap *state.Snapshot, job *model.Job, image string) string {
 	digest, newest := releases.Digests(snap, job)[image], uint64(0)
 	for a := range snap.AllocsByJob(job.Namespace, job.ID) {
-		u := serverOf(a.Job)
+		u := serverOf(cmp.Or(a.Job, job))
 		if ran := a.TaskStates[u.Task.Name]; ran != nil && ran.Image != "" && a.CreateIndex > newest && u.Image() == image {
 			digest, newest = ran.Image, a.CreateIndex
 		}
@@ -148,6 +146,9 @@ func (d *draft) settleDatabase(ctx context.Context, u apps.Unit, c *apps.Change)
 	e, known := engines[u.Job.Meta[apps.MetaDatabase]]
 	if !known {
 		return nil
+	}
+	if c.Renew {
+		d.because("brought up to date")
 	}
 	d.renew(e, u.Job)
 	if c.Image != "" || slices.Contains(c.Unset, apps.KindImage) {

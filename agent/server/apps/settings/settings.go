@@ -50,6 +50,9 @@ func (h *Handlers) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.AppChange, h.change)
 	rpc.Handle(srv, msg.DatabaseCreate, h.createDatabase)
 	rpc.Handle(srv, msg.DatabaseAttach, h.attachDatabase)
+	rpc.Handle(srv, msg.DatabaseDelete, h.deleteDatabase)
+	rpc.Handle(srv, msg.DatabaseExtensions, h.listExtensions)
+	rpc.Handle(srv, msg.DatabaseExtend, h.addExtension)
 	rpc.Handle(srv, msg.DatabasePassword, h.changePassword)
 }
 

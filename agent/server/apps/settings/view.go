@@ -173,6 +173,25 @@ func oldURLs(snap *state.Snapshot, keys *secrets.Handlers, database, job *model.
 	return warnings
 }
 
+// shortcomings names what a database lacks that a new one would have, and the cure.
+func shortcomings(snap *state.Snapshot, job *model.Job) (warnings []string) {
+	if snap.FeatureLevel() < feature.Operations {
+		return nil
+	}
+	restart := "steppe job restart " + hint.InNamespace(job.Namespace, job.ID)
+	switch {
+	case job.Meta[apps.MetaTuned] == "":
+		addOnce(&warnings, "it gets an init, caches that follow its memory and a pinned image at its next restart: %s", restart)
+	case apps.Outdated(job):
+		addOnce(&warnings, "its image is pinned only at its next restart: %s", restart)
+	}
+	if job.Meta[apps.MetaDatabase] == "postgres" && !hasOwner(job) {
+		addOnce(&warnings, "its apps log in as the superuser, and it was made without TLS or a demand for checksums. For these, copy it to a new one: "+
+			"steppe db create postgres %s, and then db dump, db restore and db attach", hint.InNamespace(job.Namespace, "-name NEW -version "+job.Meta[metaVersion]))
+	}
+	return warnings
+}
+
 // DatabaseView describes a database's job.
 func DatabaseView(snap *state.Snapshot, keys *secrets.Handlers, job *model.Job) apps.Database {
 	g := job.TaskGroups[0]
@@ -195,6 +214,7 @@ func DatabaseView(snap *state.Snapshot, keys *secrets.Handlers, job *model.Job) 
 	if repos.OwnerOf(snap.Namespace(job.Namespace)) != "" { // its data is disposable, and its namespace is closed
 		return d
 	}
+	d.Warnings = append(d.Warnings, shortcomings(snap, job)...)
 	if snap.BackupConfig() == nil {
 		addOnce(&d.Warnings, "it is NOT BACKED UP, because the cluster has no backups: see steppe backup init -help")
 	}

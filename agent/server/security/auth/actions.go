@@ -14,6 +14,7 @@ import (
 var commands = map[string]string{
 	"Job.Register": "job run", "Job.Deregister": "job stop", "Job.Evaluate": "job eval", "Objects.Write": "apply",
 	"App.Change": "app change", "App.Rollback": "rollback", "Database.Create": "db create", "Database.Attach": "db attach",
+	"Database.Extend": "db extension add", "Database.Delete": "db delete",
 	"Database.Password": "db password",
 	"ACL.Put":           "acl write", "ACL.OneTime": "ui login", "ACL.Exchange": "ui login", "ACL.Login": "login", "ACL.CompleteAuth": "login",
 	"Alert.PutReceiver": "alert notify", "Alert.DeleteReceiver": "alert receiver remove", "Alert.PutSilence": "alert silence",

@@ -35,6 +35,15 @@ export interface Cron {
   Stopped?: boolean;
 }
 
+export interface Database {
+  Name: string;
+  Engine: string;
+  Version: string;
+  Volume: string;
+  Apps: string[] | null;
+  Warnings: string[] | null;
+}
+
 export interface App {
   Namespace: string;
   Name: string;
@@ -43,7 +52,7 @@ export interface App {
   Locked?: string;
   Services: Service[] | null;
   Crons: Cron[] | null;
-  Databases: { Name: string; Engine: string; Version: string; Volume: string; Warnings: string[] | null }[] | null;
+  Databases: Database[] | null;
 }
 
 export interface Change {

@@ -1,7 +1,7 @@
 <!-- @component An application's databases and volumes, with their backups. -->
 <script lang="ts">
   import { Plus } from 'lucide';
-  import type { Result } from '../../api/apps';
+  import type { Database, Result } from '../../api/apps';
   import { path, put, url } from '../../api/client';
   import { sentence } from '../../lib/format';
   import { links } from '../../lib/links';
@@ -14,6 +14,7 @@
   import OperationList from '../operations/OperationList.svelte';
   import BackupAge from '../volumes/BackupAge.svelte';
   import { hostVolumes, pageOf } from '../volumes/volume';
+  import DeleteDatabase from './DeleteDatabase.svelte';
   import NewPassword from './NewPassword.svelte';
   import RestoreDump from './RestoreDump.svelte';
   import NoBackup from './NoBackup.svelte';
@@ -21,13 +22,16 @@
   import { choicesOf, mayChange, reported, type Shown } from './app';
 
   let { app, services }: Shown = $props();
-  let form = $state({ engine: '', name: '', existing: '', service: '' });
+  const blank = { engine: 'postgres', name: '', existing: '', image: '', memoryMB: undefined, sizeMB: undefined };
+  let form = $state({ ...blank, service: '' });
   let noBackup = $state(false);
   const engines = { postgres: 'PostgreSQL', mariadb: 'MariaDB', valkey: 'Valkey (like Redis)' };
   const volumes = hostVolumes();
   const choices = $derived(choicesOf({ app, services }));
   const scope = $derived({ namespace: app.Namespace });
-  const databases = query<{ Name: string }[]>(() => mayChange(app) && url('/v1/databases', scope));
+  const databases = query<Database[]>(() => url('/v1/databases', scope));
+  // A database is an application of its own.
+  const shown = $derived([...(app.Databases ?? []), ...(databases.data ?? []).filter(({ Name }) => Name === app.Name)]);
   const others = $derived(
     (databases.data ?? []).filter(({ Name }) => Name !== app.Name && !app.Databases?.some((own) => own.Name === Name)),
   );
@@ -47,7 +51,7 @@
 
   function reset(): void {
     noBackup = false;
-    form = { engine: 'postgres', name: '', existing: '', service: choices.length > 1 ? '' : (choices[0]?.Name ?? '') };
+    form = { ...blank, service: choices.length > 1 ? '' : (choices[0]?.Name ?? '') };
   }
 
   async function add(): Promise<string> {
@@ -55,9 +59,9 @@
     if (form.existing) {
       return attach(form.existing, { For });
     }
-    return reported(
-      await put<Result>(url('/v1/databases', scope), { Engine: form.engine, Name: form.name.trim(), For }, { noBackup }),
-    );
+    const { engine, name, image, memoryMB, sizeMB } = form;
+    const body = { Engine: engine, Name: name.trim(), Image: image.trim(), MemoryMB: memoryMB, SizeMB: sizeMB, For };
+    return reported(await put<Result>(url('/v1/databases', scope), body, { noBackup }));
   }
 
   async function attach(name: string, body: { For: string; Detach?: boolean }): Promise<string> {
@@ -95,6 +99,15 @@
             </select>
           </Field>
           <Field label="Name"><input placeholder="After the application" spellcheck="false" bind:value={form.name} /></Field>
+          <Field label="Image" hint="One that works like the official image, such as pgvector/pgvector:pg17.">
+            <input placeholder="The official one" spellcheck="false" bind:value={form.image} />
+          </Field>
+          <Field label="Memory in MB">
+            <input type="number" min="1" placeholder={form.engine === 'valkey' ? '256' : '512'} bind:value={form.memoryMB} />
+          </Field>
+          <Field label="Size in MB" hint="A volume with a size commits about half as fast.">
+            <input type="number" min="1" placeholder="No limit" bind:value={form.sizeMB} />
+          </Field>
         {/if}
         <ServiceChoice services={choices} shared bind:value={form.service} />
         {#if choices.some((service) => service.ReleaseCommand)}<NoBackup bind:checked={noBackup} />{/if}
@@ -102,7 +115,7 @@
     {/if}
   {/snippet}
   <ul class="list">
-    {#each app.Databases ?? [] as { Name, Engine, Version, Warnings } (Name)}
+    {#each shown as { Name, Engine, Version, Apps, Warnings } (Name)}
       <li class="stack tight">
         <div class="row">
           <a href={links.job(app.Namespace, Name)}>{Name}</a>
@@ -121,6 +134,7 @@
               <p>{app.Name} can no longer connect to it. The database runs on, and keeps its data.</p>
             </Action>
           {/if}
+          {#if mayChange(app) && Engine}<DeleteDatabase name={Name} namespace={app.Namespace} users={Apps ?? []} />{/if}
         </div>
         {#each Warnings ?? [] as warning, i (i)}<Notice tone="warn">{sentence(warning)}</Notice>{/each}
       </li>
