@@ -117,3 +117,30 @@ func TestOlderDatabaseKeepsItsLogin(t *testing.T) {
 		t.Errorf("the database that takes over its data has the URL %s, want %s", got, url)
 	}
 }
+
+func TestCopyOfADatabaseHasItsLoginAndOtherPasswords(t *testing.T) {
+	w := newDatabaseWorld(t, feature.Operations-1)
+	w.create(t, apps.NewDatabase{Engine: "postgres", Name: "old"})
+	w.Must(&fsm.FeatureLevel{Level: feature.Operations})
+	w.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "preview"}})
+	w.create(t, apps.NewDatabase{Engine: "postgres", Name: "new"})
+	items := func(namespace, name string) map[string]string {
+		v, err := w.cfg.Secrets.Open(w.ctx, w.Store.Snapshot().Variable(namespace, "nomad/jobs/"+name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return v.Items
+	}
+	for name, want := range map[string]string{"old": "postgres", "new": "app"} {
+		must(t)(nil, w.handlers.CopyDatabase(w.ctx, w.unit(name).Job, "preview", name, func(_, _ string) error { return nil }))
+		job := w.Store.Snapshot().Job("preview", name+"-db")
+		if user, _ := apps.LoginOf(job); user != want || apps.Units(job)[0].Task.PostStart == nil {
+			t.Errorf("the copy of %s has the user %s, want %s and a hook that sets its password", name, user, want)
+		}
+		for item, value := range items("default", name) {
+			if own := items("preview", name+"-db")[item]; own == "" || item != "format" && own == value {
+				t.Errorf("the copy of %s has no %s of its own", name, item)
+			}
+		}
+	}
+}

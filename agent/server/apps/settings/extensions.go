@@ -9,8 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/nodes/taskexec"
+	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -72,19 +73,21 @@ func (h *Handlers) extensions(ctx context.Context, namespace, name, add string) 
 	defer cancel()
 	_, database := apps.LoginOf(job)
 	var listed bytes.Buffer
-	err := taskexec.Run(ctx, h.Node(a.NodeID), a, taskexec.Command{Task: task, Args: []string{"/bin/sh", "-c", extensionScript, "sh", database, add}, Out: &listed})
-	if refusal, failed := errors.AsType[*taskexec.ExitError](err); failed {
+	args := []string{"/bin/sh", "-c", extensionScript, "sh", database, add}
+	err := remoteexec.Run(ctx, h.Node(a.NodeID), a, remoteexec.Command{Task: task, Args: args, Out: &listed})
+	if refusal, failed := errors.AsType[*remoteexec.ExitError](err); failed {
 		return nil, invalid("%s answers: %v", name, refusal)
 	} else if err != nil {
 		return nil, err
 	}
 	out := &msg.ExtensionsResponse{}
-	return out, json.Unmarshal(listed.Bytes(), &out.Extensions)
+	err = json.Unmarshal(listed.Bytes(), &out.Extensions)
+	return out, err
 }
 
 // copyExtensions has an empty copy of a database start with the original's extensions, which its owner may not be allowed to add.
 func (h *Handlers) copyExtensions(ctx context.Context, from, to *model.Job) error {
-	out, err := h.extensions(ctx, from.Namespace, from.ID, "")
+	out, err := h.extensions(rpc.AsLeader(ctx, "steppe"), from.Namespace, from.ID, "")
 	if err != nil {
 		return model.Errorf(model.CodeOf(err), "the extensions of the app's database are not known: %w", err)
 	}

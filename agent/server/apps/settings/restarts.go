@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/operation"
@@ -47,7 +46,7 @@ func outdated(snap *state.Snapshot) []*model.Job {
 
 // run returns when no database is outdated.
 func (r *renewer) run(ctx context.Context) error {
-	ctx = rpc.WithPrincipal(ctx, &acl.Principal{Kind: acl.KindToken, Name: "steppe", Management: true})
+	ctx = rpc.AsLeader(ctx, "steppe")
 	for ctx.Err() == nil {
 		jobs := outdated(r.Store.Snapshot())
 		if len(jobs) == 0 {
