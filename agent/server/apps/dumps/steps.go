@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/dustin/go-humanize"
 
@@ -20,6 +21,8 @@ const (
 	keptRestores = 3
 	// maxLoads ends a restore that itself makes the server stop.
 	maxLoads = 3
+	// usualStart is how long a server may be away after a swap before the reason is shown.
+	usualStart = 30 * time.Second
 )
 
 // progress is what the steps pass on to each other.
@@ -173,7 +176,10 @@ func (r *restore) swap(ctx context.Context) error { return r.engine.swap(ctx, r)
 
 func (r *restore) finish(ctx context.Context) error {
 	undo := "steppe db restore -undo " + r.here()
-	if err := r.clean(ctx); err != nil {
+	err := r.clean(ctx)
+	if model.CodeOf(err) == model.CodeUnavailable && time.Since(time.Unix(0, r.op.StepTime)) < usualStart {
+		return operations.Wait("waiting for %s to start", r.job.ID)
+	} else if err != nil {
 		return fmt.Errorf("%w. The new data is in place, and %s brings back the earlier", err, undo)
 	}
 	all, err := r.engine.earlier(ctx, r)
