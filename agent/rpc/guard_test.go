@@ -59,6 +59,7 @@ func TestTokenCountsOnEveryWay(t *testing.T) {
 	if out, err := m.Call(WithCredential(toNode, Credential{Secret: "good"}), other.pool.At(follower.addr), &note{}); err != nil || out.Text != "" {
 		t.Errorf("a node gets the rights without the secret: %+v, %v", out, err)
 	}
+	leader.router.servers = []string{follower.addr}
 	if _, err := m.Call(AsLeader(testCtx(t), "ann"), leader.Node("n"), &note{}); err != nil {
 		t.Errorf("the leader's own work, on a node of another server: %v", err)
 	}

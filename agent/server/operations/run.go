@@ -80,8 +80,9 @@ func (r *Run) Say(ctx context.Context, format string, args ...any) error {
 	if now := r.Snapshot().Operation(r.ID); now != nil && (slices.Contains(now.Log, text) || len(now.Log) >= maxLog) {
 		return nil
 	}
+	r.Progress("")
 	return r.driver.update(ctx, r.ID, func(o *operation.Operation) error {
-		o.Log = append(slices.Clip(o.Log), text)
+		o.Log, o.Progress = append(slices.Clip(o.Log), text), ""
 		return nil
 	})
 }
