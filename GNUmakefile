@@ -100,6 +100,9 @@ accept: accept-hosts test-upgrade year conformance ## what takes long: virtual m
 	$(GO) test ./internal/test/e2e -run '^TestScriptsWithOwnAgents$$/^databases$$' -count=1
 	$(GO) test ./internal/test/faults -run '^TestVolume(Follows|Kills)$$' -count=1 -v -timeout 30m -postgres -volume-rounds 50 -volume-seed 0
 	$(GO) test ./internal/test/faults -run '^TestBackupsOfPostgresOnTwoVolumes$$' -count=1 -v -timeout 30m -postgres-backups 20
+	for engine in postgres mariadb valkey; do \
+		$(GO) test ./internal/test/faults -run '^TestInterruptedOperations$$' -count=1 -v -timeout 1h -all-interruptions -interrupt-engine $$engine || exit; \
+	done
 	./internal/tools/setup/setup.sh rsyslog
 	$(GO) test ./internal/test/faults -run '^TestRsyslog$$' -count=1 -v -timeout 30m -rsyslog-lines 1000000
 	./website/console/build.sh browser

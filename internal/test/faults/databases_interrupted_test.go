@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/internal/test/dbimages"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/operation"
 )
@@ -188,26 +189,31 @@ func (s *interrupted) withNewData(save func()) {
 
 func (s *interrupted) makeStandby() {
 	s.cli("volume", "set", "-standby=false", "shop-db-data")
-	standby := func(want bool) func() error {
-		return func() error {
-			volumes, _, err := s.first.API.Volumes().List(short(), nil)
-			if err != nil {
-				return err
-			}
-			v, _, err := s.first.API.Volumes().Get(short(), volumes[0].ID, nil)
-			return errors.Join(err, errorIf(err == nil && (want && (v.Standby == nil || v.Standby.At == 0) || !want && v.Standby != nil), "not yet"))
-		}
-	}
-	s.Await("the earlier standby is gone", 2*Patience, standby(false))
+	s.Await("the earlier standby is gone", 2*Patience, func() error { return errorIf(s.volume().Standby != nil, "it is there") })
 	s.cli("volume", "set", "-standby", "-standby-interval", "1h", "-max-pause", "1m", "shop-db-data")
-	s.Await("the standby is whole", 4*Patience, standby(true))
+	s.Await("the standby is whole", 4*Patience, func() error {
+		standby := s.volume().Standby
+		return errorIf(standby == nil || standby.At == 0, fmt.Sprintf("%+v", standby))
+	})
+}
+
+func (s *interrupted) volume() (v *model.HostVolume) {
+	s.Await("the database's volume is read", Patience, func() error {
+		all, _, err := s.first.API.Volumes().List(short(), nil)
+		for _, each := range all {
+			if each.Name == "shop-db-data" {
+				v, _, err = s.first.API.Volumes().Get(short(), each.ID, nil)
+			}
+		}
+		return errors.Join(err, errorIf(v == nil, "it is not listed"))
+	})
+	return v
 }
 
 // machine returns the one that has the database.
 func (s *interrupted) machine() *Agent {
-	volumes, _, err := s.first.API.Volumes().List(short(), nil)
-	s.must(err)
-	return s.nodes[slices.IndexFunc(s.nodes, func(a *Agent) bool { return a.Name == volumes[0].NodeName })]
+	name := s.volume().NodeName
+	return s.nodes[slices.IndexFunc(s.nodes, func(a *Agent) bool { return a.Name == name })]
 }
 
 // newest returns the newest operation, and meanwhile does what a machine's reboot_command has asked for.
