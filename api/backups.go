@@ -73,3 +73,13 @@ func (b Backups) RestoreJob(ctx context.Context, r *backup.JobRestoreRequest, q 
 func (b Backups) Release(ctx context.Context, r backup.Release) (*backup.ReleaseResult, error) {
 	return put[backup.ReleaseResult](ctx, b.c, "/v1/backup/release", nil, r)
 }
+
+// NoBackupHeader has the value "true" for Config.NoBackup.
+const NoBackupHeader = "X-Steppe-No-Backup"
+
+// WithoutBackup returns a client of the same agent that has Config.NoBackup.
+func (c *Client) WithoutBackup() *Client {
+	other := *c
+	other.cfg.NoBackup = true
+	return &other
+}

@@ -145,13 +145,6 @@ func (c *Client) WithRegion(region string) *Client {
 	return &other
 }
 
-// WithoutBackup returns a client of the same agent that has Config.NoBackup.
-func (c *Client) WithoutBackup() *Client {
-	other := *c
-	other.cfg.NoBackup = true
-	return &other
-}
-
 // WithNamespace returns a client of the same agent whose requests are for another namespace.
 func (c *Client) WithNamespace(namespace string) *Client {
 	other := *c
@@ -225,9 +218,6 @@ const WarningHeader = "X-Steppe-Warning"
 
 // ReasonHeader carries Config.Reason, percent-encoded.
 const ReasonHeader = "X-Steppe-Reason"
-
-// NoBackupHeader has the value "true" for Config.NoBackup.
-const NoBackupHeader = "X-Steppe-No-Backup"
 
 // AtHeader is in every response to a request for the past. An agent that omits it has answered for the present.
 const AtHeader = "X-Steppe-At"

@@ -36,7 +36,14 @@ func (h *Handlers) OpenBlob(ctx context.Context, blob images.Blob) (io.Reader, e
 	if err != nil {
 		return nil, err
 	}
-	return &msg.PartReader{Next: s.Blobs().Pieces(ctx, engine.Blob(blob))}, nil
+	next := s.Blobs().Pieces(ctx, engine.Blob(blob))
+	return &msg.PartReader{Next: func() ([]byte, error) {
+		piece, err := next()
+		if errors.Is(err, engine.ErrDamaged) {
+			return nil, model.Errorf(model.CodeNotFound, "%w", err)
+		}
+		return piece, err
+	}}, nil
 }
 
 func loadedImages(snap *state.Snapshot) []*images.Image {

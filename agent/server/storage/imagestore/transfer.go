@@ -17,7 +17,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/security/identity"
-	"github.com/steppe-project/steppe/drivers/storage/backup"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/images"
 )
@@ -108,7 +107,7 @@ func (s *Store) ReadBlob(ctx context.Context, img *images.Image, blob images.Blo
 		if fault == nil || ctx.Err() != nil {
 			return cmp.Or(err, fault)
 		}
-		if IsSaved(snap, img) || !errors.Is(fault, backup.ErrDamaged) { // a blob that was never saved is reported as damaged
+		if IsSaved(snap, img) || model.CodeOf(fault) != model.CodeNotFound { // a blob that was never saved is no damage
 			faults = append(faults, "the backups: "+fault.Error())
 		}
 	}
