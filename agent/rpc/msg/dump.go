@@ -7,7 +7,9 @@ import (
 
 // Restoring a dump gives as much access as a command in the database's container.
 var (
-	DatabaseRestore = rpc.Method[DatabaseRestoreRequest, OperationResponse]{Name: "Database.Restore", Forward: rpc.Leader, Keyed: true, Needs: named(acl.AllocExec)}
+	DatabaseRestore = rpc.Method[DatabaseRestoreRequest, OperationResponse]{
+		Name: "Database.Restore", Forward: rpc.Leader, Keyed: true, Needs: named(acl.AllocExec),
+	}
 	// DatabaseUpload sends the dump to the operation that its first message names. Its only answer says that the dump is stored.
 	DatabaseUpload = rpc.StreamMethod[ArchivePart, ArchiveAnswer]{Name: "Database.Upload", Forward: rpc.Leader, Needs: named(acl.AllocExec)}
 )

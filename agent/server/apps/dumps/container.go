@@ -114,7 +114,8 @@ func (c *container) run(ctx context.Context, cmd command) error {
 	defer st.Close()
 	start := &msg.ExecStart{AllocID: c.alloc.ID, Task: c.task.Name}
 	start.Namespace = c.job.Namespace
-	start.Command = slices.Concat([]string{"/bin/sh", "-c", "set -e; data=$1 work=$2; shift 2\n" + cmd.script, "sh", c.mount, path.Join(c.mount, workName)}, cmd.args)
+	script := "set -e; data=$1 work=$2; shift 2\n" + cmd.script
+	start.Command = slices.Concat([]string{"/bin/sh", "-c", script, "sh", c.mount, path.Join(c.mount, workName)}, cmd.args)
 	_ = st.Send(&msg.ExecInput{Start: start}) // if this fails, Recv returns the error
 	feeding.Go(func() {
 		if err := feed(st, cmd.in); err != nil && !errors.Is(err, errNotRead) {

@@ -112,11 +112,13 @@ sync -f "$new"`})
 	var usable, needed int64
 	_, _ = fmt.Sscan(strings.Join(said, " "), &usable, &needed) // not every dump tells what it needs
 	if has := int64(max(r.task.Resources.MemoryMB, r.task.Resources.MemoryMaxMB)) << 20; needed > has/10*9 {
-		return model.Errorf(model.CodeConflict, "the dump's server used %s of memory, and %s has %s, so nothing was changed. Raise it: steppe set -memory SIZE %s",
+		return model.Errorf(model.CodeConflict, "the dump's server used %s of memory, and %s has %s, so nothing was changed. "+
+			"Raise it: steppe set -memory SIZE %s",
 			humanize.IBytes(uint64(needed)), r.job.ID, humanize.IBytes(uint64(has)), r.here())
 	}
 	if usable > 0 && needed > usable {
-		return r.op.Say(ctx, "The dump may not fit into maxmemory, so keys that expire may be evicted, and writes refused. Raise it: steppe set -memory SIZE %s", r.here())
+		return r.op.Say(ctx, "The dump may not fit into maxmemory, so keys that expire may be evicted, and writes refused. "+
+			"Raise it: steppe set -memory SIZE %s", r.here())
 	}
 	return nil
 }
@@ -155,7 +157,8 @@ func storeMariaDB(ctx context.Context, r *restore, file *dumpfile.File) error {
 		notes = append(notes, fmt.Sprintf("The account %s gets what these have defined in the dump: %s.", m.User, strings.Join(m.Definers, ", ")))
 	}
 	if m.System {
-		notes = append(notes, "The dump's database mysql is left out, and with it the accounts of its server. mariadb-dump --system=users --insert-ignore carries those.")
+		notes = append(notes, "The dump's database mysql is left out, and with it the accounts of its server. "+
+			"mariadb-dump --system=users --insert-ignore carries those.")
 	}
 	return r.say(ctx, notes...)
 }
@@ -180,7 +183,8 @@ echo 1000 >/proc/self/oom_score_adj || true
 umask 077
 save() { mariadb-dump -u root --max-allowed-packet=1G --hex-blob "$@"; }
 save --no-create-info --replace --skip-add-locks mysql global_priv db tables_priv columns_priv procs_priv proxies_priv roles_mapping >"$work/accounts.sql"
-save --no-create-info --replace mysql plugin func servers time_zone time_zone_name time_zone_leap_second time_zone_transition time_zone_transition_type >"$work/system.sql"
+save --no-create-info --replace mysql plugin func servers time_zone time_zone_name time_zone_leap_second \
+  time_zone_transition time_zone_transition_type >"$work/system.sql"
 mariadb -u root -Nr -e "SHOW CREATE DATABASE $database" | cut -f 2- >"$work/others.sql"
 echo ';' >>"$work/others.sql"
 [ $# = 0 ] || save --single-transaction --routines --events --databases -- "$@" >>"$work/others.sql"

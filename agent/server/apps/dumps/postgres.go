@@ -111,7 +111,8 @@ func (r *restore) plan(ctx context.Context, p *dumpfile.Postgres) error {
 // readArchive has pg_restore turn all of an archive but its rows into SQL, which is rewritten like any other. The rows never leave the node.
 func (r *restore) readArchive(ctx context.Context) error {
 	if err := r.run(ctx, command{script: `exec pg_restore --create --list --file "$work/list" "$work/dump"`}); err != nil {
-		return fmt.Errorf("%w. It is not a complete dump, or this version cannot read it. With the version that has made it, pg_restore --file=SQL FILE makes SQL", err)
+		return fmt.Errorf("%w. It is not a complete dump, or this version cannot read it. "+
+			"With the version that has made it, pg_restore --file=SQL FILE makes SQL", err)
 	}
 	const split = `rows='^[0-9]*; [0-9]* [0-9]* (TABLE DATA|BLOBS) '
 grep -aE "$rows" "$work/list" >"$work/rows" || [ $? = 1 ]
@@ -209,7 +210,8 @@ func (r *restore) createDatabase(ctx context.Context, d dumpfile.Database) error
 	if errors.As(err, new(*exitError)) && d.Options != "" {
 		refusal := err
 		if _, err = r.sql(ctx, create, r.scratch(d), identifier(d.Owner), ""); err == nil && d.Name != "" {
-			err = r.op.Say(ctx, "The database %s gets this server's encoding and locale, so it may sort differently. The dump has %s, but: %v", d.Name, d.Options, refusal)
+			err = r.op.Say(ctx, "The database %s gets this server's encoding and locale, so it may sort differently. "+
+				"The dump has %s, but: %v", d.Name, d.Options, refusal)
 		}
 	}
 	if err != nil || d.Name == "" {
@@ -236,7 +238,8 @@ func checkPostgres(ctx context.Context, r *restore) (string, error) {
 		}
 		parts, names = append(parts, fmt.Sprintf("tables in %s: %s", d.Name, strings.Join(tables, ""))), append(names, d.Name)
 	}
-	others, err := r.sql(ctx, `SELECT datname FROM pg_database WHERE NOT datistemplate AND datname !~ '^(postgres$|%s|%s)' ORDER BY 1`, loadPrefix, earlierPrefix)
+	others, err := r.sql(ctx, `SELECT datname FROM pg_database WHERE NOT datistemplate AND datname !~ '^(postgres$|%s|%s)' ORDER BY 1`,
+		loadPrefix, earlierPrefix)
 	others = slices.DeleteFunc(others, func(name string) bool { return slices.Contains(names, name) })
 	if err == nil && len(others) > 0 {
 		err = r.op.Say(ctx, "These databases are not in the dump, and stay as they are: %s.", strings.Join(others, ", "))

@@ -211,7 +211,8 @@ func (r *restore) findEarlier(ctx context.Context) error {
 		return err
 	}
 	if len(all) == 0 {
-		return model.Errorf(model.CodeNotFound, "%s has no data that a restore has set aside. To go back to a backup: steppe job restore %s", r.job.ID, r.here())
+		return model.Errorf(model.CodeNotFound, "%s has no data that a restore has set aside. To go back to a backup: steppe job restore %s",
+			r.job.ID, r.here())
 	}
 	r.Earlier = all[len(all)-1]
 	return r.save(ctx)

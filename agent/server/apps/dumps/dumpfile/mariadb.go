@@ -31,9 +31,10 @@ type MariaDB struct {
 const mariaName = "(`(?:[^`]|``)+`|'[^']*'|[\\w$]+)"
 
 var (
-	mariaDatabase = lazy.Regexp(`(?i)^\s*(?:/\*!\d+ )?(USE|(?:CREATE|DROP|ALTER) (?:DATABASE|SCHEMA))\b\s*(?:(?:/\*!\d+ )?IF (?:NOT )?EXISTS(?: ?\*/)? )?` + mariaName)
-	mariaDefiner  = lazy.Regexp(`DEFINER ?= ?` + mariaName + `@` + mariaName)
-	mariaAccount  = lazy.Regexp(`^CREATE (?:OR REPLACE )?USER (?:IF NOT EXISTS )?` + mariaName + `@` + mariaName)
+	mariaDatabase = lazy.Regexp(`(?i)^\s*(?:/\*!\d+ )?(USE|(?:CREATE|DROP|ALTER) (?:DATABASE|SCHEMA))\b\s*` +
+		`(?:(?:/\*!\d+ )?IF (?:NOT )?EXISTS(?: ?\*/)? )?` + mariaName)
+	mariaDefiner = lazy.Regexp(`DEFINER ?= ?` + mariaName + `@` + mariaName)
+	mariaAccount = lazy.Regexp(`^CREATE (?:OR REPLACE )?USER (?:IF NOT EXISTS )?` + mariaName + `@` + mariaName)
 	// mariaOutside matches what a dump says about replication, which would reach beyond the data.
 	mariaOutside = lazy.Regexp(`^(SET @@GLOBAL\.GTID_PURGED=.*;|SET GLOBAL gtid_slave_pos|CHANGE MASTER |(START|STOP) (ALL )?SLAVE)`)
 )
@@ -145,7 +146,8 @@ func (m *MariaDB) database(text []byte, verb string, from, to int) ([]byte, erro
 	case len(m.Databases) > maxNames:
 		return nil, errTooManyNames
 	case len(m.Databases) > 1 && m.Databases[0] != m.Database:
-		return nil, refuse("the dump has the databases %.64q and %.64q, and apps use only one. Dump that one: %s", m.Databases[0], name, programs["mariadb"].command)
+		return nil, refuse("the dump has the databases %.64q and %.64q, and apps use only one. Dump that one: %s",
+			m.Databases[0], name, programs["mariadb"].command)
 	case name != m.Databases[0]:
 		return text, nil
 	}

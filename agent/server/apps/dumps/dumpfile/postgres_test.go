@@ -47,7 +47,7 @@ func TestStatementsStayInTheirDatabase(t *testing.T) {
 		"ALTER TABLE ONLY t DROP CONSTRAINT c; DROP TABLE t;":             "",
 		"\\restrict abc\nSET transaction_timeout = 0;":                    "",
 		"\\c app": `COMMIT; \connect :steppe_database_1 \\` + asLoader,
-		`GRANT SELECT ON TABLE "a TO b" TO x, PUBLIC, "Y" WITH GRANT OPTION;`: `GRANT SELECT ON TABLE "a TO b" TO :"steppe_role_0", PUBLIC, :"steppe_role_1" WITH GRANT OPTION;`,
+		`GRANT ALL ON "a TO b" TO x, PUBLIC, "Y";`: `GRANT ALL ON "a TO b" TO :"steppe_role_0", PUBLIC, :"steppe_role_1";`,
 		`\! ls`:                            `refused: line 1 of the dump has the command \!`,
 		`\c app postgres elsewhere`:        `refused: line 1 of the dump has the command \c`,
 		"SELECT 1\n\\c app\n;":             "refused: line 2 of the dump has a command of psql within",

@@ -232,6 +232,7 @@ func createDatabase(_ *Postgres, s *statement) (string, error) {
 
 // createExtension lets the apps own an extension if they could have created it, since a dump does not tell who did.
 func createExtension(p *Postgres, s *statement) (string, error) {
-	s.text = fmt.Sprintf("SET ROLE :\"steppe_user\"; DO $steppe$ BEGIN %s EXCEPTION WHEN insufficient_privilege THEN RESET ROLE; %[1]s END $steppe$;"+asLoader, s.text)
+	const attempt = `SET ROLE :"steppe_user"; DO $steppe$ BEGIN %s EXCEPTION WHEN insufficient_privilege THEN RESET ROLE; %[1]s END $steppe$;`
+	s.text = fmt.Sprintf(attempt, s.text) + asLoader
 	return fill(p, s)
 }
