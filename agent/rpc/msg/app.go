@@ -15,7 +15,9 @@ var (
 	DatabaseCreate = rpc.Method[DatabaseRequest, DatabaseResponse]{Name: "Database.Create", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
 	DatabaseAttach = rpc.Method[DatabaseRequest, DatabaseResponse]{Name: "Database.Attach", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
 	// DatabaseDelete also needs the permissions to delete the volume and the variable.
-	DatabaseDelete = rpc.Method[DatabaseDeleteRequest, OperationResponse]{Name: "Database.Delete", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
+	DatabaseDelete = rpc.Method[DatabaseDeleteRequest, OperationResponse]{
+		Name: "Database.Delete", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob),
+	}
 
 	// These run the database's client as its superuser.
 	DatabaseExtensions = rpc.Method[IDQuery, ExtensionsResponse]{Name: "Database.Extensions", Forward: rpc.Leader, Needs: named(acl.AllocExec)}

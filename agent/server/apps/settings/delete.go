@@ -63,7 +63,8 @@ func (h *Handlers) deleteDatabase(ctx context.Context, r *msg.DatabaseDeleteRequ
 		return nil, err
 	}
 	if len(users) > 0 && !r.DetachApps {
-		return nil, conflict("%s is attached to %s: give -detach-apps to release them without its URL first", r.Name, strings.Join(seq.Abridge(users, 10), ", "))
+		return nil, conflict("%s is attached to %s: give -detach-apps to release them without its URL first",
+			r.Name, strings.Join(seq.Abridge(users, 10), ", "))
 	}
 	for _, app := range users {
 		if err := h.detachApp(ctx, options, r.Name, app, r.Force, true); err != nil {

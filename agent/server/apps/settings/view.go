@@ -187,7 +187,8 @@ func shortcomings(snap *state.Snapshot, job *model.Job) (warnings []string) {
 	}
 	if job.Meta[apps.MetaDatabase] == "postgres" && !hasOwner(job) {
 		addOnce(&warnings, "its apps log in as the superuser, and it was made without TLS or a demand for checksums. For these, copy it to a new one: "+
-			"steppe db create postgres %s, and then db dump, db restore and db attach", hint.InNamespace(job.Namespace, "-name NEW -version "+job.Meta[metaVersion]))
+			"steppe db create postgres %s, and then db dump, db restore and db attach",
+			hint.InNamespace(job.Namespace, "-name NEW -version "+job.Meta[metaVersion]))
 	}
 	return warnings
 }

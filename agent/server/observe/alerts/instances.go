@@ -155,7 +155,8 @@ func outOfMemory(a *model.Allocation, c crashes) finding {
 	}
 	cause := fmt.Sprintf("task %q of %s ran out of memory on node %s: %s", c.killedTask, a.Name, a.NodeName, advice)
 	if errtext.NodeRanShort.InText(c.killedWhy) {
-		cause = fmt.Sprintf("task %q of %s was killed on node %s: %s: have that node's tasks reserve what they use", c.killedTask, a.Name, a.NodeName, c.killedWhy)
+		cause = fmt.Sprintf("task %q of %s was killed on node %s: %s: have that node's tasks reserve what they use",
+			c.killedTask, a.Name, a.NodeName, c.killedWhy)
 	}
 	return finding{
 		kind: alert.OutOfMemory, after: memoryAfter, event: c.killed,
