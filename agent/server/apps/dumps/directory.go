@@ -216,6 +216,7 @@ done
 } >"$work/before.sql"
 {
   printf '\nDELIMITER ;\nCOMMIT; UNLOCK TABLES; USE mysql;\n'
+  echo "DELETE FROM proxies_priv WHERE user = 'root';"
   cat "$work/accounts.sql"
   echo "COMMIT; USE $database; SELECT CONCAT('loaded tables: ', COUNT(*)) FROM information_schema.tables WHERE table_schema = DATABASE();"
 } >"$work/after.sql"
