@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -71,7 +70,7 @@ func (f dumpFormat) measure(b *testing.B) {
 		})
 	})
 	rows := strconv.Itoa(*dumpMB << 10)
-	shell := func(script string, args ...string) (out string, took time.Duration, peakMB float64) {
+	shell := func(script string, args ...string) (out string, took time.Duration) {
 		cmd := exec.Command("sh", append([]string{"-ec", `steppe() { "$STEPPE" "$@"; }; ` + script, "sh"}, args...)...)
 		cmd.Env = append(os.Environ(), "STEPPE="+a.bin, "STEPPE_ADDR="+a.URL(), "ROWS="+rows)
 		syscall.Sync() // what was written before must not slow this down
@@ -80,29 +79,57 @@ func (f dumpFormat) measure(b *testing.B) {
 		if err != nil {
 			b.Fatalf("%s: %v: %s", script, err, said)
 		}
-		return string(said), time.Since(began), float64(cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss) / 1024
+		return string(said), time.Since(began)
 	}
 	file, inside := filepath.Join(s.Dir(), "dump"), f.mount+"/.own"
 	shell(f.fill)
 	shell(f.dump+` >"$1"`, file)
 	shell(`steppe exec db sh -c 'cat >"$0"' "$2" <"$1"`, file, inside)
-	_, own, _ := shell(`steppe exec db sh -ec "$1" "$2"`, f.own, inside)
+	_, own := shell(`steppe exec db sh -ec "$1" "$2"`, f.own, inside)
 	shell(`steppe exec db rm "$1"`, inside)
 	if f.engine == "mariadb" { // a restore would copy it
 		shell(`steppe db shell -admin db -- -e 'DROP DATABASE own'`)
 	}
 
-	process := fmt.Sprintf("/proc/%d/", a.PID())
-	must(0, os.WriteFile(process+"clear_refs", []byte("5"), 0o200)) // forget the peak so far
 	for b.Loop() {
-		_, took, command := shell(`steppe db restore -yes db "$1"`, file)
-		agent := must(strconv.ParseFloat(string(regexp.MustCompile(`VmHWM:\s*(\d+)`).FindSubmatch(must(os.ReadFile(process + "status")))[1]), 64))
+		took, command, agent := timeRestore(b, a, file)
 		b.ReportMetric(own.Seconds(), "s/own")
 		b.ReportMetric(took.Seconds()/own.Seconds(), "times")
 		b.ReportMetric(command, "MB/command")
-		b.ReportMetric(agent/1024, "MB/agent")
+		b.ReportMetric(agent, "MB/agent")
 	}
-	if out, _, _ := shell(f.count); strings.TrimSpace(out) != rows {
+	if out, _ := shell(f.count); strings.TrimSpace(out) != rows {
 		b.Fatalf("the table has %s rows, want %s", out, rows)
 	}
+}
+
+// timeRestore also samples the memory of the command and the agent, without the pages of their binary.
+func timeRestore(b *testing.B, a *Agent, file string) (took time.Duration, commandMB, agentMB float64) {
+	var said strings.Builder
+	cmd := exec.Command(a.bin, "db", "restore", "-yes", "db", file)
+	cmd.Env, cmd.Stderr = append(os.Environ(), "STEPPE_ADDR="+a.URL()), &said
+	syscall.Sync()
+	began, ended := time.Now(), make(chan error)
+	must(0, cmd.Start())
+	go func() { ended <- cmd.Wait() }()
+	for {
+		select {
+		case err := <-ended:
+			if err != nil {
+				b.Fatalf("%v: %s", err, said.String())
+			}
+			return time.Since(began), commandMB, agentMB
+		case <-time.After(50 * time.Millisecond):
+			commandMB, agentMB = max(commandMB, anonymousMB(cmd.Process.Pid)), max(agentMB, anonymousMB(a.PID()))
+		}
+	}
+}
+
+// anonymousMB returns 0 for a process that has ended.
+func anonymousMB(pid int) float64 {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	_, rest, _ := strings.Cut(string(status), "RssAnon:")
+	var kB float64
+	_, _ = fmt.Sscan(rest, &kB)
+	return kB / 1024
 }
