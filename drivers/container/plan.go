@@ -174,6 +174,9 @@ func (p *planner) args() ([]string, error) {
 			command = append([]string{p.t.command}, p.t.args...)
 		}
 	}
+	if own := p.image.Config.Cmd; p.t.keepsArgs && len(own) > 0 && len(p.t.args) > 0 && own[0] == command[0] {
+		command = slices.Concat(command, own[1:])
+	}
 	all := slices.Concat(entrypoint, command)
 	if len(all) == 0 || all[0] == "" {
 		return nil, fmt.Errorf("the image %s says no program to run: set command", p.t.image)

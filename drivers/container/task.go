@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/drivers/shim/settings"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
 // taskConfig is a job's config block.
@@ -22,6 +23,7 @@ type taskConfig struct {
 	workDir    string
 	hostname   string
 	labels     map[string]string
+	keepsArgs  bool
 	runtime    string
 
 	networkMode                      string
@@ -303,6 +305,7 @@ func (t *taskConfig) readLogging(b *settings.Block) error {
 
 func (t *taskConfig) readRest(b *settings.Block) error {
 	t.init = b.Bool("init")
+	t.keepsArgs = b.Map("labels")[footprint.KeepsArgs] == "true"
 	t.interactive = b.Bool("interactive")
 	t.tty = b.Bool("tty")
 	t.builder = b.Bool("builder")

@@ -2,11 +2,13 @@ package container
 
 import (
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/steppe-project/steppe/drivers/container/image"
 	"github.com/steppe-project/steppe/plugins/host"
 )
 
@@ -71,6 +73,16 @@ func TestParseVolume(t *testing.T) {
 	for _, bad := range []string{"", ":", "a:", ":b", "a:/", "a:/b:fast", "a:/b:noatime", "a:b:c:d", "/"} {
 		if got, err := parseVolume(bad); err == nil {
 			t.Errorf("%q: %+v", bad, got)
+		}
+	}
+}
+
+func TestArgsMayKeepThoseOfTheImage(t *testing.T) {
+	for program, want := range map[string]string{"postgres": "postgres -c ours -c theirs", "other": "other -c ours"} {
+		p := &planner{t: &taskConfig{args: []string{program, "-c", "ours"}, keepsArgs: true}, image: &image.Image{}}
+		p.image.Config.Cmd = []string{"postgres", "-c", "theirs"}
+		if got, err := p.args(); err != nil || strings.Join(got, " ") != want {
+			t.Errorf("got %q, %v, want %q", got, err, want)
 		}
 	}
 }

@@ -76,3 +76,7 @@ func RefusedInPod(config map[string]any) (out []Refusal) {
 	}
 	return out
 }
+
+// KeepsArgs is a label of a container. With the value "true", its args are followed by those that the image's CMD has for the same
+// program. It is no attribute, because nodes that do not know it must still start the task.
+const KeepsArgs = "steppe.keep_image_args"

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
 // metaVersion is the meta key of the version whose format a database's files have.
@@ -139,12 +140,16 @@ func templateHead(job *model.Job) string {
 	return fmt.Sprintf(`{{ $v := nomadVar %q }}{{ $mb := env "NOMAD_MEMORY_LIMIT" | parseInt }}`, passwordPath(job.ID))
 }
 
-// addArgs makes a task start its server with options. Those that a user has edited in follow, so that they win.
+// addArgs makes a task start its server with options. Those that a user has edited in follow, so that they win, or else those
+// of the image, whose extension may need them.
 func addArgs(t *model.Task, server string, options ...any) {
 	args, _ := t.Config["args"].([]any)
 	if t.Config["command"] != nil {
 		t.Config["args"] = append(options, args...)
 		return
+	}
+	if len(args) == 0 && t.Config["labels"] == nil {
+		t.Config["labels"] = map[string]any{footprint.KeepsArgs: "true"}
 	}
 	program := any(server)
 	if len(args) > 0 && !strings.HasPrefix(fmt.Sprint(args[0]), "-") {

@@ -46,13 +46,13 @@ const postgresLogin = `set -e
 until pg_isready -q -h 127.0.0.1 -U postgres || [ $? = 127 ]; do sleep 0.2; done
 export PGOPTIONS='-c log_statement=none -c log_min_error_statement=panic -c log_min_duration_statement=-1
   -c pg_stat_statements.track_utility=off -c default_transaction_read_only=off -c client_min_messages=error'
-sql() { psql -XqwAt -h /var/run/postgresql -U postgres -d postgres -v ON_ERROR_STOP=1 -v VERBOSITY=terse "$@"; }
+{ read -r server; read -r _; read -r _; read -r _; read -r socket; } <"$PGDATA/postmaster.pid"
+sql() { psql -XqwAt -h "$socket" -U postgres -d postgres -v ON_ERROR_STOP=1 -v VERBOSITY=terse "$@"; }
 if ! sql -c '' 2>/dev/null; then
   rules=$PGDATA/pg_hba.conf
   { echo 'local all postgres trust'; cat "$rules"; } >"$rules.new"
   sync "$rules.new" || true
   mv "$rules.new" "$rules"
-  read -r server <"$PGDATA/postmaster.pid"
   kill -HUP "$server"
   for try in 1 2 3 4 5 6 7 8 9; do sql -c '' 2>/dev/null && break; sleep 0.2; done
 fi
@@ -98,7 +98,7 @@ func tunePostgres(job *model.Job, t *model.Task) {
 		addTemplate(job, t, "secrets/server.key", "{{ $v."+itemKey+" }}").Perms = "0600"
 	}
 	addTemplate(job, t, "secrets/postgresql.conf", config)
-	addArgs(t, "postgres", "-c", "config_file=/secrets/postgresql.conf", "-c", "unix_socket_directories=/var/run/postgresql,/tmp")
+	addArgs(t, "postgres", "-c", "config_file=/secrets/postgresql.conf")
 	mounts, _ := t.Config["tmpfs"].([]any)
 	t.Config["tmpfs"] = append(mounts, "/var/run/postgresql:size=1m,mode=1777") // not every image has the socket's directory
 	t.PostStart = &model.TaskHook{Command: "/bin/sh", Args: []string{"-c", script}}
