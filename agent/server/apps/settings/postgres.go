@@ -45,7 +45,7 @@ ssl_key_file = '/secrets/server.key'
 const postgresLogin = `set -e
 until pg_isready -q -h 127.0.0.1 -U postgres || [ $? = 127 ]; do sleep 0.2; done
 export PGOPTIONS='-c log_statement=none -c log_min_error_statement=panic -c log_min_duration_statement=-1
-  -c pg_stat_statements.track_utility=off -c default_transaction_read_only=off -c client_min_messages=error'
+  -c track_activities=off -c pg_stat_statements.track_utility=off -c default_transaction_read_only=off -c client_min_messages=error'
 { read -r server; read -r _; read -r _; read -r _; read -r socket; } <"$PGDATA/postmaster.pid"
 sql() { psql -XqwAt -h "$socket" -U postgres -d postgres -v ON_ERROR_STOP=1 -v VERBOSITY=terse "$@"; }
 if ! sql -c '' 2>/dev/null; then
@@ -72,7 +72,7 @@ const postgresOwner = `if [ "$(sql -c "SELECT count(*) FROM pg_roles WHERE rolna
     echo 'CREATE EXTENSION IF NOT EXISTS :"name" CASCADE' | sql -d app -v name="$name"
   done
   sql -d app -1 -f - <<'END'
-CREATE ROLE app LOGIN CREATEDB CREATEROLE;
+CREATE ROLE app LOGIN CREATEDB CREATEROLE IN ROLE pg_read_all_stats;
 ALTER DATABASE app OWNER TO app;
 SELECT 'ALTER SCHEMA public OWNER TO app' WHERE current_setting('server_version_num')::int < 150000 \gexec
 SELECT 'ALTER ROLE app SET createrole_self_grant = ''set, inherit''' WHERE current_setting('server_version_num')::int >= 160000 \gexec
