@@ -17,8 +17,8 @@ TEST_TIMEOUT ?= 20m
 FUZZTIME  ?= 20s
 SEEDS     ?= 1000
 FROM      ?= 1
-LAST_RELEASE := 62c0bb53
-RELEASES := 3de4281 1671f1d2 $(LAST_RELEASE)
+LAST_RELEASE := 19ad942f
+RELEASES := 3de4281 1671f1d2 62c0bb53 $(LAST_RELEASE)
 
 help: ## print this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z0-9-]+:.*## / {printf "  %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -87,6 +87,7 @@ accept: accept-hosts test-upgrade year conformance ## what takes long: virtual m
 	internal/tools/setup/setup.sh wrk
 	$(GO) test ./internal/test/faults -run '^TestReleases$$' -count=1 -v -timeout 30m -wrk
 	STEPPE_PREVIOUS=$(LAST_RELEASE) $(GO) test ./internal/test/chaos -run '^TestUpgrade$$' -count=1 -timeout 30m
+	STEPPE_PREVIOUS=62c0bb53 $(GO) test ./internal/test/chaos -run '^TestUpgrade$$' -count=1 -timeout 30m
 	STEPPE_PREVIOUS=1671f1d2 $(GO) test ./internal/test/chaos -run '^TestUpgrade$$' -count=1 -timeout 30m
 	STEPPE_PREVIOUS=1671f1d2 $(GO) test ./internal/test/faults -run '^TestNetworkAfterUpgrade$$' -count=1 -v -timeout 30m -network-upgrade
 	$(GO) test ./internal/test/faults -run '^TestKubernetesPolicies$$' -count=1 -v -timeout 30m -kubernetes-policies

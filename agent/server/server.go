@@ -232,11 +232,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 		ServerID: cfg.ID, Addr: cfg.Addr, Store: deps.Store, Caller: deps.RPC.Caller(), Servers: s.serverAddrs, Cluster: deps.Host.Cluster,
 		LeaseTTL: cfg.LeaseTTL, Withdrawn: deps.Host.Withdrawn, Catalog: s.catalog, Logger: deps.Logger,
 	})
-	members := &deadMembers{members: deps.Members, now: time.Now}
-	leases := liveness.New(cfg.LeaseTTL, members)
-	leases.WatchTrials(members.OnTrial)
-	leases.WatchMachines(newMachines(deps.Members).Off)
-	s.lease = liveness.NewInbox(leases, deps.Store, deps.Host, time.Now, deps.Logger)
+	s.watchLeases()
 	s.register()
 	if deps.Metrics != nil {
 		if err := s.metrics.register(deps.Metrics, s); err != nil {
@@ -244,6 +240,14 @@ func New(cfg Config, deps Deps) (*Server, error) {
 		}
 	}
 	return s, nil
+}
+
+func (s *Server) watchLeases() {
+	members := &deadMembers{members: s.deps.Members, now: time.Now}
+	leases := liveness.New(s.cfg.LeaseTTL, members)
+	leases.WatchTrials(members.OnTrial)
+	leases.WatchMachines(newMachines(s.deps.Members).Off)
+	s.lease = liveness.NewInbox(leases, s.deps.Store, s.deps.Host, time.Now, s.deps.Logger)
 }
 
 func (s *Server) serveOperations() {

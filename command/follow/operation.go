@@ -42,7 +42,10 @@ func OperationUntil(ctx context.Context, o *base.IO, op *operation.Operation, en
 	if _, err := o.Client.Operations().Cancel(later, op, false); err != nil {
 		o.Say("Interrupted, but not cancelled: %s", base.Clean(err.Error()))
 		o.Say("To follow it: %s", statusCommand(op))
-	} else if err := w.await(later); op.Status.Active() {
+		return ctx.Err()
+	}
+	err = w.await(later)
+	if op.Status.Active() {
 		o.Say("It is cancelled, and still cleans up. To follow it: %s", statusCommand(op))
 	} else if err != nil {
 		o.Say("%s", err)

@@ -89,7 +89,8 @@ func (s *showing) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	var outcome error
 	if s.follow {
-		if outcome = follow.WatchOperation(ctx, o, op); op.Status.Active() {
+		outcome = follow.WatchOperation(ctx, o, op)
+		if op.Status.Active() {
 			return outcome
 		}
 	}
@@ -139,7 +140,8 @@ func (c *cancelling) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	o.Result("Operations", op)
-	if err := follow.WatchOperation(ctx, o, op); op.Status != operation.Cancelled {
+	err = follow.WatchOperation(ctx, o, op)
+	if op.Status != operation.Cancelled {
 		return err
 	}
 	o.Say("%s is cancelled.", base.Clean(op.Name()))

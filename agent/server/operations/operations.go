@@ -210,7 +210,8 @@ func (d *Driver) cancel(ctx context.Context, r *msg.OperationCancelRequest) (*ms
 			o.Status, o.Cancelled, o.Failure = operation.Cancelled, true, by+" abandoned it at the step "+o.Step+", and it did not clean up"
 		case o.Status == operation.Undoing:
 		case o.Final:
-			return model.Errorf(model.CodeConflict, "it is too late to cancel %s, which is at the step %s. If that cannot end, -force abandons it", o.Name(), o.Step)
+			return model.Errorf(model.CodeConflict, "it is too late to cancel %s, which is at the step %s. If that cannot end, -force abandons it",
+				o.Name(), o.Step)
 		default:
 			o.Status, o.Cancelled, o.Failure = operation.Undoing, true, by+" cancelled it"
 		}

@@ -1,8 +1,6 @@
 package dumps
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -16,7 +14,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/steppe-project/steppe/agent/rpc"
-	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -80,71 +78,14 @@ type command struct {
 	out    io.Writer
 }
 
-// exitError is the failure of a command, with the end of what it has said.
-type exitError struct {
-	code int
-	said string
-}
-
-func (e *exitError) Error() string {
-	if e.said == "" {
-		return fmt.Sprintf("exit code %d", e.code)
-	}
-	return strings.Join(strings.Fields(e.said), " ")
-}
-
-const (
-	partBytes = 128 << 10
-	saidBytes = 1200
-)
-
 // run runs a command. If the container is away or ends meanwhile, the error makes a step wait.
 func (c *container) run(ctx context.Context, cmd command) error {
 	if c.alloc == nil {
 		return c.away(errors.New("it is not running"))
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	var feeding sync.WaitGroup
-	defer feeding.Wait()
-	defer cancel(nil)
-	st, err := msg.ClientExec.Open(ctx, c.node)
-	if err != nil {
-		return c.away(err)
-	}
-	defer st.Close()
-	start := &msg.ExecStart{AllocID: c.alloc.ID, Task: c.task.Name}
-	start.Namespace = c.job.Namespace
 	script := "set -e; data=$1 work=$2; shift 2\n" + cmd.script
-	start.Command = slices.Concat([]string{"/bin/sh", "-c", script, "sh", c.mount, path.Join(c.mount, workName)}, cmd.args)
-	_ = st.Send(&msg.ExecInput{Start: start}) // if this fails, Recv returns the error
-	feeding.Go(func() {
-		if err := feed(st, cmd.in); err != nil && !errors.Is(err, errNotRead) {
-			cancel(err)
-		}
-	})
-	var said []byte
-	for {
-		m, err := st.Recv()
-		switch {
-		case ctx.Err() != nil:
-			return context.Cause(ctx)
-		case err != nil:
-			return c.away(err)
-		case m.Exited && m.ExitCode == 0:
-			return nil
-		case m.Exited && (m.ExitCode > 128 || m.ExitCode < 0):
-			return c.away(errors.New("a command in it was killed"))
-		case m.Exited:
-			return &exitError{m.ExitCode, strings.ToValidUTF8(string(said), "")}
-		}
-		said = append(said, m.Stderr...)
-		said = said[max(0, len(said)-saidBytes):]
-		if cmd.out != nil && len(m.Stdout) > 0 {
-			if _, err := cmd.out.Write(m.Stdout); err != nil {
-				return err
-			}
-		}
-	}
+	args := slices.Concat([]string{"/bin/sh", "-c", script, "sh", c.mount, path.Join(c.mount, workName)}, cmd.args)
+	return remoteexec.Run(ctx, c.node, c.alloc, remoteexec.Command{Task: c.task.Name, Args: args, In: cmd.in, Out: cmd.out})
 }
 
 // away returns the error for a container that cannot be reached.
@@ -153,45 +94,6 @@ func (c *container) away(err error) error {
 		return err
 	}
 	return operations.Wait("waiting for %s: %s", c.job.ID, err.Error())
-}
-
-type execStream = rpc.Stream[msg.ExecInput, msg.ExecOutput]
-
-// feed ends a command's input only if all of it was written.
-func feed(st *execStream, in func(io.Writer) error) error {
-	if in != nil {
-		w := bufio.NewWriterSize(stdin{st}, partBytes)
-		if err := in(w); err != nil {
-			return err
-		}
-		if err := w.Flush(); err != nil {
-			return err
-		}
-	}
-	_ = st.Send(&msg.ExecInput{StdinEnd: true}) // if this fails, Recv returns the error
-	return nil
-}
-
-var errNotRead = errors.New("the command no longer reads its input")
-
-type stdin struct{ st *execStream }
-
-// Write implements io.Writer.
-func (s stdin) Write(p []byte) (int, error) {
-	for part := range slices.Chunk(p, partBytes) {
-		if s.st.Send(&msg.ExecInput{Stdin: bytes.Clone(part)}) != nil { // messages within a process are not copied
-			return 0, errNotRead
-		}
-	}
-	return len(p), nil
-}
-
-// text returns an input for a command.
-func text(s string) func(io.Writer) error {
-	return func(w io.Writer) error {
-		_, err := io.WriteString(w, s)
-		return err
-	}
 }
 
 // answer holds the output of a command, which comes from a tenant's image and so needs a limit.

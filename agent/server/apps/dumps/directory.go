@@ -12,6 +12,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/apps/dumps/dumpfile"
+	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 )
@@ -133,7 +134,7 @@ var mariadb = engine{
 }
 
 func (r *restore) askMariaDB(ctx context.Context, query string) ([]string, error) {
-	return r.lines(ctx, command{script: mariaLogin + `exec mariadb -u root --default-character-set=utf8mb4 -Nr`, in: text(query)})
+	return r.lines(ctx, command{script: mariaLogin + `exec mariadb -u root --default-character-set=utf8mb4 -Nr`, in: remoteexec.Text(query)})
 }
 
 func storeMariaDB(ctx context.Context, r *restore, file *dumpfile.File) error {
@@ -253,7 +254,7 @@ func loadMariaDB(ctx context.Context, r *restore) error {
 		}
 	}
 	err = r.run(ctx, command{script: secondMariaDB, args: append([]string{database}, others...)})
-	if errors.As(err, new(*exitError)) && strings.Contains(err.Error(), "_0900_") {
+	if exit, failed := errors.AsType[*remoteexec.ExitError](err); failed && strings.Contains(exit.Said, "_0900_") {
 		return fmt.Errorf("%w. That collation is MySQL's: sed 's/utf8mb4_0900_[a-z_]*/utf8mb4_unicode_ci/g' FILE replaces it", err)
 	}
 	return err

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/steppe-project/steppe/agent/server/apps/dumps/dumpfile"
+	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 )
@@ -40,14 +41,14 @@ func identifier(s string) string { return `"` + strings.ReplaceAll(s, `"`, `""`)
 
 // sql runs a script of psql, and returns its rows.
 func (r *restore) sql(ctx context.Context, format string, args ...any) ([]string, error) {
-	rows, err := r.lines(ctx, command{script: postgresLogin + psql, in: text(fmt.Sprintf(format, args...))})
+	rows, err := r.lines(ctx, command{script: postgresLogin + psql, in: remoteexec.Text(fmt.Sprintf(format, args...))})
 	return rows, r.ifDisconnected(err)
 }
 
 // ifDisconnected makes a step wait if psql has lost its connection.
 func (r *restore) ifDisconnected(err error) error {
-	var exit *exitError
-	if errors.As(err, &exit) && exit.code == 2 {
+	var exit *remoteexec.ExitError
+	if errors.As(err, &exit) && exit.Code == 2 {
 		return r.away(err)
 	}
 	return err
@@ -97,10 +98,10 @@ func (r *restore) plan(ctx context.Context, p *dumpfile.Postgres) error {
 	if r.Plan, err = p.Plan(setOf(roles)); err != nil {
 		return err
 	}
-	if err := r.write(ctx, "names.sql", text(r.Plan.Variables(r.scratchPrefix()))); err != nil {
+	if err := r.write(ctx, "names.sql", remoteexec.Text(r.Plan.Variables(r.scratchPrefix()))); err != nil {
 		return err
 	}
-	if err := r.write(ctx, "shared.sql", text(p.Shared.String())); err != nil {
+	if err := r.write(ctx, "shared.sql", remoteexec.Text(p.Shared.String())); err != nil {
 		return err
 	}
 	notes := r.Plan.Notes
@@ -144,7 +145,7 @@ func (r *restore) convert(ctx context.Context, p *dumpfile.Postgres, file string
 	reading.Go(func() {
 		out.CloseWithError(r.run(ctx, command{script: `exec pg_restore --use-list "$work/schema" --file - "$@" "$work/dump"`, args: options, out: out}))
 	})
-	return r.write(ctx, file, func(w io.Writer) error { return p.Rewrite(w, bufio.NewReaderSize(in, partBytes)) })
+	return r.write(ctx, file, func(w io.Writer) error { return p.Rewrite(w, bufio.NewReaderSize(in, remoteexec.PartBytes)) })
 }
 
 func loadPostgres(ctx context.Context, r *restore) error {
@@ -207,7 +208,7 @@ func (r *restore) createRoles(ctx context.Context) error {
 func (r *restore) createDatabase(ctx context.Context, d dumpfile.Database) error {
 	const create = "CREATE DATABASE %s TEMPLATE template0 CONNECTION LIMIT 0 OWNER %s %s"
 	_, err := r.sql(ctx, create, r.scratch(d), identifier(d.Owner), d.Options)
-	if errors.As(err, new(*exitError)) && d.Options != "" {
+	if errors.As(err, new(*remoteexec.ExitError)) && d.Options != "" {
 		refusal := err
 		if _, err = r.sql(ctx, create, r.scratch(d), identifier(d.Owner), ""); err == nil && d.Name != "" {
 			err = r.op.Say(ctx, "The database %s gets this server's encoding and locale, so it may sort differently. "+

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/server/apps/dumps/dumpfile"
+	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model/apps"
 )
@@ -86,9 +87,9 @@ func (k renaming) swap(ctx context.Context, r *restore) error {
 	})
 	err = r.run(ctx, command{
 		script: postgresLogin + `cd "$data"; ` + psql + ` -o /dev/null`,
-		in:     text(variables + "BEGIN;\n" + before + exchange + "COMMIT;\n"),
+		in:     remoteexec.Text(variables + "BEGIN;\n" + before + exchange + "COMMIT;\n"),
 	})
-	if errors.As(r.ifDisconnected(err), new(*exitError)) {
+	if errors.As(r.ifDisconnected(err), new(*remoteexec.ExitError)) {
 		return fmt.Errorf("the data could not be put in place, and nothing was changed: %w", err)
 	}
 	return r.ifDisconnected(err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/apps/dumps/dumpfile"
+	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/model"
 )
@@ -109,7 +110,7 @@ func (r *restore) tag() string { return r.op.ID[:8] }
 
 func (r *restore) awaitServer(ctx context.Context) error {
 	err := r.run(ctx, command{script: r.engine.ready})
-	if errors.As(err, new(*exitError)) {
+	if errors.As(err, new(*remoteexec.ExitError)) {
 		return r.away(fmt.Errorf("it does not answer (%w): see steppe logs %s", err, r.here()))
 	}
 	return err
@@ -155,7 +156,7 @@ func (r *restore) load(ctx context.Context) error {
 		return err
 	}
 	err = r.withinRoom(ctx, "the dump's data", func(ctx context.Context) error { return r.engine.load(ctx, r) })
-	if errors.As(err, new(*exitError)) {
+	if errors.As(err, new(*remoteexec.ExitError)) {
 		return fmt.Errorf("the dump did not load, and nothing was changed: %w", err)
 	}
 	return err

@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	partBytes = 128 << 10
+	// PartBytes is the most that one message carries.
+	PartBytes = 128 << 10
 	saidBytes = 1200
 )
 
@@ -102,7 +103,7 @@ type stream = rpc.Stream[msg.ExecInput, msg.ExecOutput]
 // feed ends a command's input only if all of it was written.
 func feed(st *stream, in func(io.Writer) error) error {
 	if in != nil {
-		w := bufio.NewWriterSize(stdin{st}, partBytes)
+		w := bufio.NewWriterSize(stdin{st}, PartBytes)
 		if err := in(w); err != nil {
 			return err
 		}
@@ -120,7 +121,7 @@ type stdin struct{ st *stream }
 
 // Write implements io.Writer.
 func (s stdin) Write(p []byte) (int, error) {
-	for part := range slices.Chunk(p, partBytes) {
+	for part := range slices.Chunk(p, PartBytes) {
 		if s.st.Send(&msg.ExecInput{Stdin: bytes.Clone(part)}) != nil { // messages within a process are not copied
 			return 0, errNotRead
 		}

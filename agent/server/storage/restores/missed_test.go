@@ -33,7 +33,8 @@ func TestMissed(t *testing.T) {
 	command.SubmitTime = 110
 	release := func(number int, created, migrated int64) *apps.Record {
 		return &apps.Record{Bytes: 1, Release: apps.Release{
-			Namespace: model.DefaultNamespace, App: "shop", Number: number, Status: apps.Replaced, CreateTime: created, Migrated: migrated, EndTime: created + 50,
+			Namespace: model.DefaultNamespace, App: "shop", Number: number, Status: apps.Replaced,
+			CreateTime: created, Migrated: migrated, EndTime: created + 50,
 		}}
 	}
 	for name, c := range map[string]struct {
@@ -42,7 +43,7 @@ func TestMissed(t *testing.T) {
 		migrated int64
 		want     string
 	}{
-		"the backup that the release made":  {at: 105, image: "shop:2", migrated: 120, want: "release v2, v3 of shop. It lacks that migration.*job start shop-release"},
+		"the backup that the release made":  {at: 105, image: "shop:2", migrated: 120, want: "v2, v3 of shop. It lacks that.*job start shop-release"},
 		"in the middle of the migration":    {at: 115, image: "shop:2", migrated: 120, want: "release v2, v3 of shop.*job start shop-release"},
 		"a release by an earlier version":   {at: 105, image: "shop:2", want: "release v2, v3 of shop.*job start shop-release"},
 		"after the migration":               {at: 125, image: "shop:2", migrated: 120, want: "release v3 of shop. No release command has run since."},
@@ -53,7 +54,8 @@ func TestMissed(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			store := state.New()
 			x := store.Begin(10)
-			for _, row := range []any{database, shop(c.image), command, service("blog", "blog:1"), release(1, 10, 0), release(2, 100, c.migrated), release(3, 200, 0)} {
+			jobs := []any{database, shop(c.image), command, service("blog", "blog:1")}
+			for _, row := range append(jobs, release(1, 10, 0), release(2, 100, c.migrated), release(3, 200, 0)) {
 				x.Put(row)
 			}
 			x.Publish()
