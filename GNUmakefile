@@ -92,7 +92,7 @@ accept: accept-hosts test-upgrade year conformance ## what takes long: virtual m
 	STEPPE_PREVIOUS=1671f1d2 $(GO) test ./internal/test/faults -run '^TestNetworkAfterUpgrade$$' -count=1 -v -timeout 30m -network-upgrade
 	$(GO) test ./internal/test/faults -run '^TestKubernetesPolicies$$' -count=1 -v -timeout 30m -kubernetes-policies
 	STEPPE_PREVIOUS=1671f1d2 $(GO) test ./internal/test/faults -run '^TestManifestsAfterUpgrade$$' -count=1 -timeout 30m -objects-upgrade
-	STEPPE_PREVIOUS=$(LAST_RELEASE) $(GO) test ./internal/test/faults -run '^TestWayBackFromAnUpgrade$$' -count=1 -timeout 30m
+	STEPPE_PREVIOUS=62c0bb53 $(GO) test ./internal/test/faults -run '^TestWayBackFromAnUpgrade$$' -count=1 -timeout 30m
 	STEPPE_BIN=$(CURDIR)/bin/steppe $(GO) test ./internal/test/faults -run '^TestBadNeighbour$$' -count=1 -v -timeout 30m -bad-neighbour 2s
 	./internal/test/e2e/toolchains.sh $(HOME)/.cache/steppe/toolchains
 	STEPPE_TOOLCHAINS=$(HOME)/.cache/steppe/toolchains $(GO) test ./internal/test/e2e -run '^TestBuildScripts$$' -count=1 -timeout 30m
@@ -149,8 +149,8 @@ crash: setup ## crash a server, a client and a task's shim at every change of th
 	$(GO) test ./internal/test/crash -run '^TestMatrix$$' -count=1 -timeout 2h -crash.full
 
 year: SEEDS = 10
-year: setup ## keep three applications alive through SEEDS years of events (default 10), beginning under the last release; needs root
-	STEPPE_PREVIOUS=$(LAST_RELEASE) $(GO) test ./internal/test/faults -run '^TestYear$$' -count=1 -v -parallel 3 -timeout 24h -year-seeds $(SEEDS) -year-from $(FROM)
+year: setup ## keep three applications alive through SEEDS years of events (default 10), beginning under 0.2.0; needs root
+	STEPPE_PREVIOUS=62c0bb53 $(GO) test ./internal/test/faults -run '^TestYear$$' -count=1 -v -parallel 3 -timeout 24h -year-seeds $(SEEDS) -year-from $(FROM)
 
 soak: setup ## have a cluster suffer faults at random for MINUTES (default 5); needs root
 	$(GO) test ./internal/test/chaos -run '^TestSoak$$' -count=1 -v -timeout 24h -soak $(or $(MINUTES),5)m -seed $(or $(SEED),0)
