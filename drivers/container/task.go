@@ -305,7 +305,7 @@ func (t *taskConfig) readLogging(b *settings.Block) error {
 
 func (t *taskConfig) readRest(b *settings.Block) error {
 	t.init = b.Bool("init")
-	t.keepsArgs = b.Map("labels")[footprint.KeepsArgs] == "true"
+	t.keepsArgs = t.labels[footprint.KeepsArgs] == "true"
 	t.interactive = b.Bool("interactive")
 	t.tty = b.Bool("tty")
 	t.builder = b.Bool("builder")
