@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -174,8 +175,8 @@ func (p *planner) args() ([]string, error) {
 			command = append([]string{p.t.command}, p.t.args...)
 		}
 	}
-	if own := p.image.Config.Cmd; p.t.keepsArgs && len(own) > 0 && len(p.t.args) > 0 && own[0] == command[0] {
-		command = slices.Concat(command, own[1:])
+	if own := p.image.Config.Cmd; p.t.keepsArgs && len(own) > 0 && len(p.t.args) > 0 {
+		command = withOptions(own, command[0], command[1:])
 	}
 	all := slices.Concat(entrypoint, command)
 	if len(all) == 0 || all[0] == "" {
@@ -292,4 +293,16 @@ func (d *Driver) prepareExec(task *tasks.Task, v *tasks.ExecRequest) (session.Co
 	}
 	spec.Env, spec.Cwd = append(spec.Env, tasks.Env(v.Config)...), cmp.Or(v.WorkDir, spec.Cwd)
 	return oci.Inside(task, spec, v.User)
+}
+
+// withOptions adds the options of a program to an image's CMD. The image's own options come last, so that they win. A CMD that
+// is something else, such as a script that starts the program, stays, and gets the options as its arguments.
+func withOptions(cmd []string, program string, options []string) []string {
+	switch {
+	case path.Base(cmd[0]) == program:
+		return slices.Concat(cmd[:1], options, cmd[1:])
+	case strings.HasPrefix(cmd[0], "-"): // the entrypoint knows the program
+		return slices.Concat(options, cmd)
+	}
+	return slices.Concat(cmd, options)
 }

@@ -78,9 +78,12 @@ func TestParseVolume(t *testing.T) {
 }
 
 func TestArgsMayKeepThoseOfTheImage(t *testing.T) {
-	for program, want := range map[string]string{"postgres": "postgres -c ours -c theirs", "other": "other -c ours"} {
-		p := &planner{t: &taskConfig{args: []string{program, "-c", "ours"}, keepsArgs: true}, image: &image.Image{}}
-		p.image.Config.Cmd = []string{"postgres", "-c", "theirs"}
+	for cmd, want := range map[string]string{
+		"postgres -c theirs": "postgres -c ours -c theirs", "/bin/postgres": "/bin/postgres -c ours", "-c theirs": "-c ours -c theirs",
+		"sh start.sh": "sh start.sh -c ours", "": "postgres -c ours",
+	} {
+		p := &planner{t: &taskConfig{args: []string{"postgres", "-c", "ours"}, keepsArgs: true}, image: &image.Image{}}
+		p.image.Config.Cmd = strings.Fields(cmd)
 		if got, err := p.args(); err != nil || strings.Join(got, " ") != want {
 			t.Errorf("got %q, %v, want %q", got, err, want)
 		}
