@@ -138,6 +138,8 @@ func (l *leader) startStandby(ctx context.Context, v *model.HostVolume, standby 
 	}
 	if every := v.Policy.StandbyEvery(); every > 0 { // the interval may have been shortened
 		l.tasks.hasten(kindStandby, v.ID, max(every, recheckPause))
+	} else if copies.Together(l.snap, v).StandbyEvery() == 0 { // the standby is no longer wanted
+		l.tasks.hasten(kindStandby, v.ID, recheckPause)
 	}
 	if standby != nil && restoredAfter(l.snap.BackupVolume(v.ID), standby.At) { // refresh soon: failing over to this older copy would undo the restore
 		l.tasks.hasten(kindStandby, v.ID, recheckPause)
