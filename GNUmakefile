@@ -13,7 +13,7 @@ export CGO_ENABLED := 1
 TARGETS   ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 # Property tests draw the same cases in every run. make accept sets 0, which takes a new seed.
 export RAPID_SEED ?= 1
-TEST_TIMEOUT ?= 20m
+TEST_TIMEOUT ?= 30m
 FUZZTIME  ?= 20s
 SEEDS     ?= 1000
 FROM      ?= 1

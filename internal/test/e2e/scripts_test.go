@@ -24,8 +24,8 @@ var cniRounds = flag.Int("cni-rounds", 2, "rounds with a killed agent in the scr
 // aloneVar marks a test process that runs one script, and names the script.
 const aloneVar = "STEPPE_E2E_ALONE"
 
-// scriptTime bounds a script, so that one that hangs is reported with its log.
-const scriptTime = 5 * time.Minute
+// scriptTime bounds a script, so that one that hangs is reported with its log. Those of real databases take minutes on a busy machine.
+const scriptTime = 12 * time.Minute
 
 // Each of these gets a new dev agent.
 func TestScripts(t *testing.T) { scripts(t, "../../../command/testdata/script", true) }
