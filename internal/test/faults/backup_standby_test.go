@@ -48,7 +48,7 @@ func TestStandbyCluster(t *testing.T) {
 	awaitOutput(old.Site, old.server, "localhost/shop:1", "image", "load", program+".tar")
 	for _, args := range [][]string{
 		{"exec", "on-m1", "sh", "-c", "echo second >data/more"}, {"rotate", "variables"}, {"var", "put", "shop/db", "password=hunter2"},
-		{"acl", "token", "delete", token[1]}, {"volume", "delete", "scratch"}, {"backup", "run"},
+		{"acl", "token", "delete", token[1]}, {"volume", "delete", "-forever", "-yes", "scratch"}, {"backup", "run"},
 	} {
 		old.server.succeeds(args...)
 	}

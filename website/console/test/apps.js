@@ -137,19 +137,22 @@ async function failAndRollBack() {
   assert.equal((await api('/v1/job/blog')).TaskGroups[0].Count, 2);
 }
 
-/** loadStandIn loads an image that runs, and that passes the health check of PostgreSQL. */
+/** loadStandIn loads an image that runs, and that passes the start hook and the health check of PostgreSQL. */
 function loadStandIn(name) {
+  const run = 'mkdir -p $PGDATA; seq 5 >$PGDATA/postmaster.pid; trap exit INT TERM; sleep 9999 & wait';
   const config = JSON.stringify({
     architecture: process.arch.replace('x64', 'amd64'),
     os: 'linux',
-    config: { Env: ['PATH=/bin'], Cmd: ['sh', '-c', 'trap exit TERM; sleep 9999 & wait'] },
+    config: { Env: ['PATH=/bin'], Cmd: ['sh', '-c', run] },
     rootfs: { type: 'layers', diff_ids: ['sha256:%.64s'] },
   });
-  const script = `mkdir bin
+  const script = `mkdir bin etc
+    echo postgres:x:999:999::/:/bin/sh >etc/passwd
     cp "$(command -v busybox)" bin/sh
     echo '#!/bin/sh' >bin/pg_isready
+    { echo '#!/bin/sh'; echo echo 1; } >bin/psql
     chmod +x bin/*
-    tar cf layer.tar bin
+    tar cf layer.tar bin etc
     printf '${config}' "$(sha256sum layer.tar)" >config.json
     echo '[{"Config": "config.json", "RepoTags": ["${name}"], "Layers": ["layer.tar"]}]' >manifest.json
     tar cf image.tar config.json manifest.json layer.tar
@@ -163,7 +166,7 @@ async function addDatabaseAndCron() {
   const page = await open('/jobs/blog@default/data', developer);
   // The cluster has no registry, so the database gets the stand-in.
   await page.route('**/v1/databases*', (route) =>
-    route.continue({ postData: route.request().postData()?.replace('{', `{"Image":"${Image}",`) }),
+    route.continue({ postData: route.request().postData() ? { ...route.request().postDataJSON(), Image } : undefined }),
   );
   await press(page, 'Add a database');
   await confirm(page, 'Create');
