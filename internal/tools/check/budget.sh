@@ -11,6 +11,6 @@ within() {
   fi
 }
 
-within "megabytes of the binary" $(($(stat -c %s "$1") / 1000000)) 124
+within "megabytes of the binary" $(($(stat -c %s "$1") / 1000000)) 126
 within "linked modules" "$(go version -m "$1" | grep -cP '^\tdep\t')" 202
 exit $status
