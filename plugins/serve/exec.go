@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// execChunkBytes limits the size of one output message of a streaming exec. It is well below the 4 MiB that a gRPC client accepts.
-const execChunkBytes = 64 << 10
+// execChunkBytes limits the size of one output message of a streaming exec. For each one above 32 KiB, gRPC clears a buffer of 1 MiB.
+const execChunkBytes = 31 << 10
 
 func (s *driverServer) ExecTask(ctx context.Context, r *driver.ExecTaskRequest) (*driver.ExecTaskResponse, error) {
 	impl, ok := s.impl.(plugins.ExecTasker)
