@@ -53,7 +53,7 @@ type fleet struct {
 
 func (f *fleet) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&f.dataDir, "data-dir", "", "The `directory` of this server's state. Default: that of steppe init or join.")
-	fs.Var(&f.skip, "skip", "Leave out the machine of this `name`; may be given many times.")
+	fs.Var(&f.skip, "skip", "Leave out the machine of this `name` or ID; may be given many times.")
 }
 
 // survey lists the machines, and asks each for its status. An agent first reads its whole binary for that, which takes a while on a slow machine.
@@ -96,10 +96,17 @@ func (m *machine) is(name string) bool {
 	return name == m.Name || len(name) >= 8 && strings.HasPrefix(m.ID, name)
 }
 
+// checkNames demands that each name stands for one machine. A machine that has replaced a lost one may have its name.
 func (f *fleet) checkNames(names []string) error {
 	for _, name := range names {
-		if !slices.ContainsFunc(f.machines, func(m *machine) bool { return m.is(name) }) {
+		found := seq.Select(f.machines, func(m *machine) bool { return m.is(name) })
+		if len(found) == 0 {
 			return fmt.Errorf("there is no machine %q, only %s", name, namesOf(f.machines))
+		}
+		if len(found) > 1 {
+			ids := seq.Map(found, func(m *machine) string { return fmt.Sprintf("%.8s", m.ID) })
+			return fmt.Errorf("%d machines are named %q: give one of their IDs instead (%s), which steppe node list tells apart",
+				len(found), name, strings.Join(ids, ", "))
 		}
 	}
 	return nil

@@ -30,3 +30,14 @@ func TestSurveyWaitsForARestartingAgent(t *testing.T) {
 		t.Errorf("got %v, want a refusal on a machine without an agent", err)
 	}
 }
+
+func TestANameOfTwoMachinesIsRefused(t *testing.T) {
+	f := &fleet{machines: []*machine{{Machine: admin.Machine{ID: "0a1b2c3d-lost", Name: "m2"}}, {Machine: admin.Machine{ID: "9f8e7d6c-new", Name: "m2"}}}}
+	if err := f.checkNames([]string{"m2"}); err == nil || !strings.Contains(err.Error(), "0a1b2c3d, 9f8e7d6c") {
+		t.Errorf("got %v, want a refusal with both IDs", err)
+	}
+	f.skip = []string{"0a1b2c3d"}
+	if err, left := f.checkNames(f.skip), f.chosen(nil); err != nil || len(left) != 1 || left[0] != f.machines[1] {
+		t.Errorf("got %v and %v, want only the new machine", err, left)
+	}
+}
