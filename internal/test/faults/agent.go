@@ -86,8 +86,9 @@ func (s *Site) agentAt(name, addr, conf string) *Agent {
 	a := &Agent{Name: name, site: s, DataDir: filepath.Join(s.dir, name, "data"), Addr: addr}
 	s.agents = append(s.agents, a)
 	dir := filepath.Join(s.dir, name)
-	a.bin, a.conf = filepath.Join(dir, "steppe"), filepath.Join(dir, "agent.hcl")
-	err := os.Mkdir(dir, 0o755)
+	// If the binary's directory held the data, libcontainer could not seal it with an overlay, and would copy it for each start and exec.
+	a.bin, a.conf = filepath.Join(dir, "bin", "steppe"), filepath.Join(dir, "agent.hcl")
+	err := os.MkdirAll(filepath.Dir(a.bin), 0o755)
 	if err == nil {
 		err = os.Link(Binary, a.bin)
 	}
