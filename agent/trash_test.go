@@ -6,7 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/rewind"
 	"github.com/steppe-project/steppe/model/trash"
 )
@@ -85,6 +87,32 @@ func TestTrashIsGuarded(t *testing.T) {
 	f.want(200, rootSecret, "PUT /v1/trash/variable/open/a?namespace=shop", "")
 	says(t, f.want(200, team, "GET /v1/var/open/a?namespace=shop", ""), planted)
 	f.want(200, rootSecret, fmt.Sprintf("DELETE /v1/trash/namespace/shop?deleted=%d", later.Index), "")
+}
+
+func TestTrashedVolumeIsGuarded(t *testing.T) {
+	f := startFront(t)
+	for _, body := range []fsm.Body{
+		&fsm.RegisterNode{Node: &model.Node{ID: "n", SecretID: "s", Status: model.NodeStatusDown}},
+		&fsm.PutVolume{Volume: model.HostVolume{ID: "v", Namespace: "default", Name: "rows", NodeID: "n", PluginID: model.VolumePlugin, State: model.VolumeReady}},
+	} {
+		must(0, must(f.srv.host.Propose(t.Context(), must(fsm.NewCommand(body))))[0].Err)
+	}
+	token := func(name, namespace, capabilities string) string {
+		return f.token(name, fmt.Sprintf(`namespace %q { capabilities = [%s] }`, namespace, capabilities)).SecretID
+	}
+	deployer, stranger := token("deployer", "default", `"submit-job", "list-jobs"`), token("stranger", "shop", `"host-volume-write"`)
+	reader, creator := token("reader", "default", `"host-volume-read"`), token("creator", "default", `"host-volume-create"`)
+	f.want(200, rootSecret, "DELETE /v1/volume/host/v?force=true&trash=true", "")
+	f.wantTrash(deployer)
+	f.wantTrash(stranger)
+	f.wantTrash(reader, "volume rows")
+	for _, secret := range []string{deployer, stranger, reader} {
+		f.want(403, secret, "PUT /v1/trash/volume/rows", "")
+		f.want(403, secret, "DELETE /v1/trash/volume/rows", "")
+	}
+	f.want(403, creator, "DELETE /v1/trash/volume/rows", "")
+	f.want(200, creator, "PUT /v1/trash/volume/rows", "")
+	f.wantTrash(reader)
 }
 
 func TestRestorePlanNamesAReusedNamespace(t *testing.T) {
