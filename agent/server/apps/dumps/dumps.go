@@ -13,7 +13,6 @@ package dumps
 
 import (
 	"context"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -100,11 +99,8 @@ func (h *Handlers) start(ctx context.Context, req *msg.DatabaseRestoreRequest) (
 		return nil, err
 	}
 	var users []string
-	for job := range snap.JobsIn(c.job.Namespace) {
-		uses := job.ID == c.job.ID || slices.Contains(apps.DatabasesOf(job), c.job.ID)
-		if app := apps.NameOf(job); uses && kind != kindDiscard && !slices.Contains(users, app) {
-			users = append(users, app)
-		}
+	if kind != kindDiscard {
+		users = append(apps.UsersOf(snap.JobsIn(c.job.Namespace), c.job.ID), c.job.ID)
 	}
 	op, err := h.cfg.Driver.Start(ctx, operations.Request{
 		Kind: kind, Namespace: c.job.Namespace, Subject: c.job.ID, RequestID: req.RequestID, Apps: users,
