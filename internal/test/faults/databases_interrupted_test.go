@@ -97,8 +97,8 @@ var clients = map[string][2]string{
 		mariaDBLogin + `-Ne "select concat(a.v, ' ', b.v) from a, b"`,
 	},
 	"valkey": {
-		`valkey-cli --no-auth-warning -eu "$URL" mset a "$1" b "$1" && sleep 2`, // it writes its log to disk each second
-		`both=$(valkey-cli --no-auth-warning -eu "$URL" mget a b) && echo $both`,
+		`valkey-cli --no-auth-warning -e -u "$URL" mset a "$1" b "$1" && sleep 2`, // it writes its log to disk each second
+		`both=$(valkey-cli --no-auth-warning -e -u "$URL" mget a b) && echo $both`,
 	},
 }
 
