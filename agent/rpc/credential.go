@@ -44,9 +44,10 @@ func WithCredential(ctx context.Context, c Credential) context.Context {
 type leaderCtx struct{}
 
 // AsLeader returns a context for work that the leader does by itself, on behalf of an author who is long gone. It has the rights of
-// a management token, also on a node that is connected to another server.
+// a management token: in this server's own methods, and on every node, whichever server that is connected to.
 func AsLeader(ctx context.Context, author string) context.Context {
-	return WithPrincipal(context.WithValue(ctx, leaderCtx{}, true), leaderFor(author))
+	who := leaderFor(author)
+	return WithPrincipal(context.WithValue(ctx, leaderCtx{}, who), who)
 }
 
 func leaderFor(author string) *acl.Principal {
@@ -116,8 +117,12 @@ func (c *conn) credit(ctx context.Context) context.Context {
 	return ctx
 }
 
-// vouched returns the user identity and permissions that a server has attached to its call to this node, or nil.
+// vouched returns the identity and permissions of a call that has no token, or nil. That is the leader's own call within its process,
+// or one that a server has made to this node.
 func vouched(ctx context.Context) *acl.Principal {
+	if who, own := ctx.Value(leaderCtx{}).(*acl.Principal); own {
+		return who
+	}
 	if PeerOf(ctx).Addr != (tunnelAddr{}).String() {
 		return nil
 	}

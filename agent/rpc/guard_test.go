@@ -63,8 +63,13 @@ func TestTokenCountsOnEveryWay(t *testing.T) {
 	if _, err := m.Call(AsLeader(testCtx(t), "ann"), leader.Node("n"), &note{}); err != nil {
 		t.Errorf("the leader's own work, on a node of another server: %v", err)
 	}
-	if _, err := m.Call(WithPrincipal(testCtx(t), &acl.Principal{Management: true}), leader.Node("n"), &note{}); model.CodeOf(err) != model.CodeDenied {
-		t.Errorf("a call without a token that is not the leader's own: %v", err)
+	if _, err := m.Call(AsLeader(testCtx(t), "ann"), leader.Caller(), &note{}); err != nil {
+		t.Errorf("the leader's own work, in its process: %v", err)
+	}
+	for _, c := range []Caller{leader.Node("n"), leader.Caller()} {
+		if _, err := m.Call(WithPrincipal(testCtx(t), &acl.Principal{Management: true}), c, &note{}); model.CodeOf(err) != model.CodeDenied {
+			t.Errorf("a call without a token that is not the leader's own: %v", err)
+		}
 	}
 	if err := admitHeaders(Peer{Role: RoleClient}, metadata.Pairs(leaderKey, "true")); err == nil {
 		t.Error("a client passes for the leader")
