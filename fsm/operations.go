@@ -78,13 +78,13 @@ func inTheWay(o *operation.Operation) error {
 		o.Name(), hint.InNamespace(o.Namespace, o.ID[:min(len(o.ID), 8)]))
 }
 
-// checkDataIsFree refuses a release with commands while an operation changes the app's data, since the commands would work on
+// CheckDataIsFree refuses a release with commands while an operation changes the app's data, since the commands would work on
 // data that is about to be replaced.
-func (x *tx) checkDataIsFree(r *apps.Record) error {
+func CheckDataIsFree(snap *state.Snapshot, r *apps.Record) error {
 	if r.Work == nil || len(r.Work.Stages) == 0 {
 		return nil
 	}
-	for o := range x.OperationsIn(r.Namespace) {
+	for o := range snap.OperationsIn(r.Namespace) {
 		if o.Status.Active() && slices.Contains(o.Apps, r.App) {
 			return inTheWay(o)
 		}

@@ -41,7 +41,7 @@ func (c *PutRelease) apply(x *tx) (result, error) {
 	}
 	next.Release, next.Work, next.ModifyIndex = c.Release, cmp.Or(c.Work, next.Work), x.index
 	if c.IfIndex == 0 {
-		if err := x.checkDataIsFree(&next); err != nil {
+		if err := CheckDataIsFree(&x.Snapshot, &next); err != nil {
 			return nil, err
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/model/operation"
 )
 
 // release makes a release that has no instances to wait for.
@@ -29,6 +30,20 @@ func (w *world) release(ctx context.Context, image, secret string) error {
 		Release: &apps.Intent{Namespace: "default", App: "web", Guarded: true},
 	})
 	return cmp.Or(err, w.ReleaseTask().Run(w.ctx))
+}
+
+func TestReleaseCommandNamesTheOperationInItsWay(t *testing.T) {
+	w := newWorld(t, feature.Newest)
+	must(t)(nil, w.release(w.ctx, "web:1", "one"))
+	w.Must(&fsm.BeginOperation{Operation: operation.Operation{ID: "0123abcd", Namespace: "default", Kind: "db restore", Subject: "db", Apps: []string{"web"}}})
+	r := job("web")
+	r.EnforceIndex = false
+	_, err := w.Write(w.ctx, &msg.ObjectsWriteRequest{
+		Jobs: []msg.JobRegisterRequest{r}, Release: &apps.Intent{Namespace: "default", App: "web", Commands: map[string]string{"web": "migrate"}},
+	})
+	if want := "db restore db is in progress"; !strings.Contains(fmt.Sprint(err), want) {
+		t.Errorf("got %v, want %q", err, want)
+	}
 }
 
 func TestRollbackNeedsTheImageAndTheRights(t *testing.T) {

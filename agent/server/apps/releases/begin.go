@@ -202,6 +202,9 @@ func (c *Change) Begin(steps []fsm.Step, now time.Time) (*apps.Release, []fsm.St
 	}
 	c.describe(p)
 	steps = c.schedule(p, steps)
+	if err := fsm.CheckDataIsFree(c.Before, &p.Record); err != nil { // the commit would only say that the state has changed
+		return nil, nil, err
+	}
 	if c.Guarded || len(p.Work.Stages) > 0 {
 		p.Work.Priors = append(p.Work.Priors, c.priors...)
 	}
