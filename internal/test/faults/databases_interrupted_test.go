@@ -245,6 +245,9 @@ func (s *interrupted) interrupt(kind interruptible, step, fault string) {
 		_ = cmd.Process.Kill() // it may have ended
 		_ = cmd.Wait()
 		s.t.Logf("steppe %s\n%s", strings.Join(args, " "), &said)
+		if s.t.Failed() {
+			s.describe()
+		}
 	}()
 
 	var op *operation.Operation
@@ -270,6 +273,14 @@ func (s *interrupted) interrupt(kind interruptible, step, fault string) {
 	s.judge(kind, op, step)
 	if again := machine.boot - boots; kind.kind == "node reboot" && (again < 1 || again > 1 && fault != powerCut) {
 		s.t.Errorf("the machine has booted %d times", again)
+	}
+}
+
+// describe logs what the agents' logs do not have.
+func (s *interrupted) describe() {
+	for _, args := range [][]string{{"status", "shop"}, {"status", "shop-db"}, {"alloc", "status", "shop"}, {"alloc", "status", "shop-db"}} {
+		out, _ := s.first.CLI(args...) // the output has the error
+		s.t.Logf("steppe %s\n%s", strings.Join(args, " "), out)
 	}
 }
 

@@ -66,6 +66,16 @@ func (a *Agent) machinePIDs() (pids []int) {
 			pids = append(pids, p.pid)
 		}
 	}
+	// The shim of a container has left the host's mounts, so only its title tells whose it is. If it survived, it would record a crash.
+	titles, _ := filepath.Glob("/proc/[0-9]*/cmdline") // the pattern is valid
+	for _, file := range titles {
+		title, _ := os.ReadFile(file) // the process may have exited
+		task, isShim := strings.CutPrefix(string(title), "steppe-shim ")
+		if id, _, _ := strings.Cut(task, "/"); isShim && isOurs(id) {
+			pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(file)))
+			pids = append(pids, pid)
+		}
+	}
 	// Also search the cgroups: some programs, such as postgres, overwrite their environment, including the variable that
 	// identifies them as this test's tasks.
 	for _, group := range a.site.Groups() {
