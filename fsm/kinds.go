@@ -225,4 +225,5 @@ var kinds = map[Kind]kind{
 	391: {new(UpdateOperation), nil, feature.Operations, Frees}, // a full disk must not leave one half done
 
 	400: {new(TrashVolume), nil, feature.Operations, Frees},
+	401: {new(MoveTrashedVolume), nil, feature.Operations, Tracks},
 }

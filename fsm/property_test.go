@@ -376,7 +376,7 @@ func (d draw) volume() fsm.Body {
 		return &fsm.DeleteCSIVolume{Namespace: d.namespace(), ID: id, Begin: d.yes(), Force: d.yes()}
 	}
 	if d.yes() {
-		return []fsm.Body{&fsm.DeleteVolume{ID: id, Begin: d.yes()}, &fsm.TrashVolume{ID: id}}[d.count(1)]
+		return []fsm.Body{&fsm.DeleteVolume{ID: id, Begin: d.yes()}, &fsm.TrashVolume{ID: id}, &fsm.MoveTrashedVolume{ID: id, NodeID: "gone"}}[d.count(2)]
 	}
 	return &fsm.PutVolume{Volume: model.HostVolume{ID: id, Namespace: d.of("default", "other"),
 		Name: d.of("a", "b"), NodeID: d.node(), State: model.VolumeReady}}

@@ -40,6 +40,18 @@ func (c *TrashVolume) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
+// MoveTrashedVolume records the node that now has the data of a volume, if that is in the trash. No value.
+type MoveTrashedVolume struct{ ID, NodeID, NodeName, HostPath string }
+
+func (c *MoveTrashedVolume) apply(x *tx) (result, error) {
+	if v := x.TrashedVolume(c.ID); v != nil {
+		next := *v
+		next.Volume.NodeID, next.Volume.NodeName, next.Volume.HostPath, next.Volume.OnFirstUse = c.NodeID, c.NodeName, c.HostPath, false
+		x.Put(&next)
+	}
+	return nil, nil
+}
+
 // siblingsOf returns the IDs of the other volumes that have had a volume's name at the same time as it.
 func (x *tx) siblingsOf(v *model.HostVolume) (ids []string) {
 	for _, other := range x.VolumesNamed(v.Namespace, v.Name) {

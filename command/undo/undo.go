@@ -143,6 +143,9 @@ func (u *undo) eraseItem(ctx context.Context, o *base.IO, ref trash.Ref) error {
 		return err
 	}
 	o.Say("Erased %s from the trash", ref.Label())
+	if ref.Kind == trash.HostVolume {
+		o.Say("Its node removes the data now, or when it is back.")
+	}
 	return nil
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/join"
 )
 
@@ -40,7 +41,7 @@ func abandoned(snap *state.Snapshot, n *model.Node) bool {
 }
 
 // nodeReplace handles a machine that has rejoined under a new ID. It gives the new node the volumes of the machine's old nodes,
-// and purges the old nodes. A node whose agent still responds is never replaced.
+// also those in the trash, and purges the old nodes. A node whose agent still responds is never replaced.
 func (h *Handlers) nodeReplace(ctx context.Context, r *msg.NodeReplaceRequest) (*join.Returned, error) {
 	snap := h.cfg.Store.Snapshot()
 	heir := snap.Joined(r.AgentID)
@@ -49,13 +50,15 @@ func (h *Handlers) nodeReplace(ctx context.Context, r *msg.NodeReplaceRequest) (
 	}
 	out := new(join.Returned)
 	earlier := h.earlierNodes(ctx, snap, heir, r)
-	for v := range snap.Volumes(state.Range{}) {
-		hasData := slices.Contains(r.Return.Volumes, v.ID)
-		owner := snap.Node(v.NodeID)
-		inherited := slices.Contains(earlier, owner)
+	claim := func(v *model.HostVolume) (inherited, hasData bool) {
+		hasData, owner := slices.Contains(r.Return.Volumes, v.ID), snap.Node(v.NodeID)
 		if owner == nil && v.NodeName == heir.Name && (heir.Node.Pool == "" || heir.Node.Pool == v.NodePool) {
-			inherited = hasData || v.NodeID == r.Return.NodeID
+			return hasData || v.NodeID == r.Return.NodeID, hasData
 		}
+		return slices.Contains(earlier, owner), hasData
+	}
+	for v := range snap.Volumes(state.Range{}) {
+		inherited, hasData := claim(v)
 		switch {
 		case v.NodeID == heir.ID:
 		case v.Closed == model.VolumeRestoring: // skip it: its data is being restored from a backup
@@ -69,6 +72,16 @@ func (h *Handlers) nodeReplace(ctx context.Context, r *msg.NodeReplaceRequest) (
 			out.Missing = append(out.Missing, v.Name)
 		case hasData:
 			out.Foreign = append(out.Foreign, v.Name)
+		}
+	}
+	for v := range snap.TrashedVolumes() {
+		inherited, hasData := claim(&v.Volume)
+		if !inherited || !hasData && v.Volume.PluginID == model.VolumePlugin || snap.FeatureLevel() < feature.Operations {
+			continue
+		}
+		moved := movedTo(v.Volume, heir.ID, heir.Name, r.Return.VolumesDir)
+		if _, err := h.propose(ctx, "", &fsm.MoveTrashedVolume{ID: moved.ID, NodeID: heir.ID, NodeName: heir.Name, HostPath: moved.HostPath}); err != nil {
+			return nil, err
 		}
 	}
 	for _, n := range earlier {
@@ -88,6 +101,8 @@ func (h *Handlers) earlierNodes(ctx context.Context, snap *state.Snapshot, heir 
 	for _, id := range r.Return.Volumes {
 		if v := snap.Volume(id); v != nil {
 			hasDataOf[v.NodeID] = true
+		} else if v := snap.TrashedVolume(id); v != nil {
+			hasDataOf[v.Volume.NodeID] = true
 		}
 	}
 	var out []*model.Node
