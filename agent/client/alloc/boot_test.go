@@ -122,6 +122,16 @@ func TestCronRunIsLostWithItsMachine(t *testing.T) {
 	}
 }
 
+func TestCronRunThatIsStoppedIsNotComplete(t *testing.T) {
+	a := newAgent(t)
+	run := allocation(1, model.JobTypeBatch, plainTask("run"))
+	run.Job.ActsFor = &model.ActsFor{Job: "shop"}
+	a.assign(run, nil)
+	a.await(run.Alloc.ID, model.ClientRunning)
+	a.assign(run, stopped)
+	a.await(run.Alloc.ID, model.ClientLost)
+}
+
 func TestCronRunIsLostWithTheRecordsOfItsNode(t *testing.T) {
 	a := newAgent(t)
 	run := allocation(1, model.JobTypeBatch, plainTask("run"))

@@ -150,6 +150,7 @@ func (c *Core) step(o Order, t *coreTask, w intent, seen task.Observed, now time
 	// Mark the task as stopped by the servers, unless it exited on its own or was already stopping.
 	if w.stop == causeServer && !before.StopSeen && before.Phase != task.Dead && seen.Kind != task.Exited {
 		next.Dismissed = true
+		next.Lost = before.Started && apps.AtMostOnce(o.Assigned.Job) // as by a drain: whatever its exit code, its work is not complete
 	}
 	if overruns(w, before) && (seen.Kind != task.Exited || !next.Succeeded()) { // a task that has just succeeded does not count as timed out
 		next.Overran = true
