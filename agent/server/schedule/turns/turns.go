@@ -9,6 +9,7 @@
 //     healthy with them (see trials).
 //   - Queues exist in the leader's memory only. After an election, nodes claim the turns that they held.
 //   - An instance that fails with changed variables stops their rollout. Restarts for changed services go on.
+//   - A database's new password reaches all instances at once.
 //
 // Example:
 //
@@ -19,6 +20,7 @@ package turns
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -30,6 +32,8 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/operation"
 )
 
 // claimTime is how long a new leader waits for nodes to reclaim the restart permissions that they hold, before it
@@ -93,6 +97,23 @@ func (h *Handlers) relayTurn(ctx context.Context, node *rpc.Stream[msg.Empty, ms
 	return g.Wait()
 }
 
+// isLockedOut reports whether an operation on a job's database has written a new URL for it. The earlier password no longer works,
+// so no instance would gain by waiting.
+func isLockedOut(snap *state.Snapshot, job *model.Job) bool {
+	for op := range snap.OperationsIn(job.Namespace) {
+		holds := func(database string) bool { return slices.Contains(op.Holds, operation.HoldJob(database)) }
+		if !op.Status.Active() || !slices.ContainsFunc(apps.DatabasesOf(job), holds) {
+			continue
+		}
+		for _, u := range apps.Units(job) {
+			if urls := snap.Variable(job.Namespace, u.SecretsPath(true)); urls != nil && urls.ModifyIndex > op.CreateIndex {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // restartTurn runs on the leader. It sends one message when the allocation may restart.
 func (h *Handlers) restartTurn(ctx context.Context, st *rpc.Stream[msg.Empty, msg.RestartTurnRequest]) error {
 	r, err := st.Recv()
@@ -115,6 +136,9 @@ func (h *Handlers) restartTurn(ctx context.Context, st *rpc.Stream[msg.Empty, ms
 		limit = u.MaxParallel
 	}
 	snap := h.store.Snapshot()
+	if r.Change && isLockedOut(snap, a.Job) {
+		limit = 0
+	}
 	var delay time.Duration
 	if began, index := h.queues.begin(lead.Term, snap.Index()); a.Job.CreateIndex <= index {
 		delay = claimTime - time.Since(began)

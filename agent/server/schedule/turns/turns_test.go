@@ -4,7 +4,13 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/memlog"
+	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/operation"
 )
 
 func TestClaimedTurnsCount(t *testing.T) {
@@ -43,6 +49,23 @@ func TestTrialsHoldTurns(t *testing.T) {
 		l.advance()
 		if waiter.held != c.want {
 			t.Errorf("%s: the turn is given: %t", c.name, waiter.held)
+		}
+	}
+}
+
+func TestOnlyTheURLOfAnOperationIsNotPaced(t *testing.T) {
+	log, job := memlog.New(), model.NewJob(model.JobTypeService)
+	job.ID, job.Settings = "shop", []*model.Setting{{Database: "shop-db"}}
+	job.TaskGroups = []*model.TaskGroup{{Name: "g", Tasks: []*model.Task{{Name: "t"}}}}
+	urls := &fsm.PutVariable{Namespace: job.Namespace, Path: apps.Units(job)[0].SecretsPath(true)}
+	begin := func(database string) fsm.Body {
+		return &fsm.BeginOperation{Operation: operation.Operation{ID: database, Namespace: job.Namespace, Holds: []string{operation.HoldJob(database)}}}
+	}
+	log.Must(&fsm.FeatureLevel{Level: feature.Operations})
+	for i, command := range []fsm.Body{begin("other-db"), urls, begin("shop-db"), urls} {
+		log.Must(command)
+		if got := isLockedOut(log.Store.Snapshot(), job); got != (i == 3) {
+			t.Errorf("after command %d: got %t", i, got)
 		}
 	}
 }
