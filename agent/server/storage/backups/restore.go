@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/storage/restores"
+	engine "github.com/steppe-project/steppe/drivers/storage/backup"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/errtext"
@@ -64,6 +65,9 @@ func (h *Handlers) requestRestore(ctx context.Context, r *msg.BackupRestoreReque
 		return nil, err
 	}
 	_, begins := body.(*fsm.BeginRestore)
+	if err := h.checkReadable(ctx, snap, out.Plan); err != nil {
+		return nil, err
+	}
 	if begins && h.occupied(ctx, q, out.Plan.Volume) {
 		out.Plan.Replaces, out.Plan.Occupied = true, true
 	}
@@ -86,6 +90,24 @@ func (h *Handlers) requestRestore(ctx context.Context, r *msg.BackupRestoreReque
 		h.discard(ctx, snap, together(snap, recordOf(snap, q.live)))
 	}
 	return out, err
+}
+
+// checkReadable refuses to take a volume from an absent node while its backup cannot be read. That node may yet return with the data.
+func (h *Handlers) checkReadable(ctx context.Context, snap *state.Snapshot, plan backup.RestorePlan) error {
+	if plan.LostNodeName == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*lookTime)
+	defer cancel()
+	s, err := h.openReadOnly(ctx, snap.BackupConfig())
+	if err == nil {
+		_, err = s.Repository(engine.VolumeRepository(plan.Restore.Source)).Content(ctx, plan.Restore.Point.ID)
+	}
+	if err != nil {
+		return conflict("the backup of volume %q cannot be read, so the volume stays on node %s: %s. See steppe backup status",
+			plan.Volume.Name, plan.LostNodeName, err.Error())
+	}
+	return nil
 }
 
 // changeOf describes the restore of some volumes for the operation that follows it.

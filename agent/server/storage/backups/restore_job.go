@@ -43,6 +43,9 @@ func (h *Handlers) requestJobRestore(ctx context.Context, r *msg.BackupRestoreJo
 		if err != nil {
 			return nil, err
 		}
+		if err := h.checkReadable(ctx, snap, plan); err != nil {
+			return nil, err
+		}
 		if h.occupied(ctx, q, plan.Volume) {
 			plan.Replaces, plan.Occupied = true, true
 		}

@@ -2,6 +2,7 @@ package backups
 
 import (
 	"io"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -80,4 +81,19 @@ func TestListedTimesSelectTheirBackup(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestVolumeStaysOnItsAbsentNodeWhileTheBackupCannotBeRead(t *testing.T) {
+	w, dir, _ := newCluster(t)
+	w.after(aDay)
+	w.setStatus("a", model.NodeStatusDown)
+	w.awaitNodes()
+	must(0, os.Rename(dir, dir+".away"))
+	_, err := w.restore(backup.RestoreRequest{Volume: "db", NodeID: "b"})
+	failsWith(t, err, "cannot be read, so the volume stays on node")
+	w.holds("db", "a", "db")
+
+	must(0, os.Rename(dir+".away", dir))
+	must(w.restore(backup.RestoreRequest{Volume: "db", NodeID: "b"}))
+	w.holds("db", "b", "db")
 }

@@ -32,7 +32,7 @@ func awaitRestore(ctx context.Context, run *operations.Run) error {
 	}
 	snap := run.Snapshot()
 	var done []string
-	var waiting error
+	var waiting, skipped error
 	for i, v := range c.Volumes {
 		switch r := restoreOf(snap, &c, v); {
 		case r == nil:
@@ -45,7 +45,7 @@ func awaitRestore(ctx context.Context, run *operations.Run) error {
 			waiting = operations.Wait("volume %s: %s", v.Name, cmp.Or(r.Problem, "its node fetches the backup"))
 		case r.Phase == backup.Skipped:
 			c.Volumes[i].At = 0
-			done = append(done, fmt.Sprintf("Volume %s was opened without its backup.", v.Name))
+			skipped = operations.Cancellation("volume " + v.Name + " was opened without its backup")
 		case r.SetAside != "":
 			done = append(done, fmt.Sprintf("Restored volume %s. Its earlier data is in %s on node %s.", v.Name, r.SetAside, snap.BackupVolume(v.ID).NodeName))
 		default:
@@ -55,7 +55,10 @@ func awaitRestore(ctx context.Context, run *operations.Run) error {
 	if waiting != nil {
 		return waiting
 	}
-	return report(ctx, run, snap, &c, done)
+	if err := report(ctx, run, snap, &c, done); err != nil {
+		return err
+	}
+	return skipped
 }
 
 // cancelRestore ends one restore in place. The restorer then ends those that were begun with it.
@@ -70,8 +73,8 @@ func (s *Starter) cancelRestore(ctx context.Context, op *operation.Operation) er
 		switch live := snap.Volume(v.ID); {
 		case live == nil || !restoreOf(snap, &c, v).Pending():
 		case live.Closed == model.VolumeRestoring:
-			refusal = model.Errorf(model.CodeConflict, "volume %q is closed until it has its data, so the restore goes on. To give it up and keep "+
-				"what the node has, run steppe volume restore %s", v.Name, hint.InNamespace(v.Namespace, "-skip "+v.Name))
+			refusal = model.Errorf(model.CodeConflict, "volume %q is closed until it has its data, so the restore goes on. To give it up and open it with "+
+				"what node %s has, which may be nothing, run steppe volume restore %s", v.Name, live.NodeName, hint.InNamespace(v.Namespace, "-skip "+v.Name))
 		default:
 			end := &fsm.AdvanceRestore{Volume: fsm.EpochOf(live), RestoreID: c.ID, Phase: backup.Failed, Problem: Cancelled, BeforeSwap: true}
 			_, err := s.writer.Propose(ctx, "", end)
