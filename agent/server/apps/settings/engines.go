@@ -72,11 +72,20 @@ SET @change = IF(@@skip_networking, 'DO 0', @change);
 EXECUTE IMMEDIATE @change;
 `
 
-// tuneMariaDB allows the largest packets, because a row takes twice its size in a dump.
+// mariaDBSetUp completes a first start that was interrupted, which the image's entrypoint never does. The grant comes last, and
+// creates the account, so that this is repeated too.
+const mariaDBSetUp = `SET @done = @@skip_networking OR EXISTS (SELECT 1 FROM mysql.user WHERE user = 'app');
+EXECUTE IMMEDIATE IF(@done, 'DO 0', 'DROP USER IF EXISTS root@''127.0.0.1'', root@''::1''');
+EXECUTE IMMEDIATE IF(@done, 'DO 0', 'CREATE DATABASE IF NOT EXISTS app');
+EXECUTE IMMEDIATE IF(@done, 'DO 0', CONCAT('GRANT ALL ON app.* TO app IDENTIFIED BY ', QUOTE(UUID())));
+`
+
+// tuneMariaDB leaves room for the server itself, and for the second one that loads a dump. It allows the largest packets, because a row
+// takes twice its size in a dump.
 func tuneMariaDB(job *model.Job, t *model.Task) {
 	addTemplate(job, t, "secrets/passwords.sql",
-		fmt.Sprintf(mariaDBPassword, "app", itemPassword)+fmt.Sprintf(mariaDBPassword, "root@localhost", superuserItem(job)))
-	addTemplate(job, t, "local/memory", "INNODB_POOL_MB={{ $mb | subtract 128 | multiply 6 | divide 10 | maximum 16 }}\n").Envvars = true
+		mariaDBSetUp+fmt.Sprintf(mariaDBPassword, "app", itemPassword)+fmt.Sprintf(mariaDBPassword, "root@localhost", superuserItem(job)))
+	addTemplate(job, t, "local/memory", "INNODB_POOL_MB={{ $mb | subtract 300 | multiply 6 | divide 10 | maximum 16 }}\n").Envvars = true
 	addArgs(t, "mariadbd", "--init-file=/secrets/passwords.sql", "--innodb-buffer-pool-size=${INNODB_POOL_MB}M", "--max-allowed-packet=1G")
 }
 

@@ -58,7 +58,8 @@ if ! sql -c '' 2>/dev/null; then
 fi
 `
 
-// postgresOwner makes the owner and its database at the first start. The role comes last, so that an interrupted start is repeated.
+// postgresOwner makes the owner and its database at the first start, and the rule that admits it, which the image's entrypoint adds
+// only if it is not interrupted. The role comes last, so that an interrupted start is repeated.
 // Before version 16, a role that may create roles could join those that run programs as the server, unless they count as superusers.
 const postgresOwner = `if [ "$(sql -c "SELECT count(*) FROM pg_roles WHERE rolname = 'app'")" = 0 ]; then
   if [ "$(sql -c "SELECT count(*) FROM pg_database WHERE datname = 'app'")" = 0 ]; then
@@ -68,6 +69,11 @@ const postgresOwner = `if [ "$(sql -c "SELECT count(*) FROM pg_roles WHERE rolna
     fi
     sql -c 'CREATE DATABASE app'
   fi
+  if ! grep -Eq '^host[[:space:]]+all[[:space:]]+all[[:space:]]+all' "$PGDATA/pg_hba.conf"; then
+    printf '\nhost all all all scram-sha-256\n' >>"$PGDATA/pg_hba.conf"
+    kill -HUP "$server"
+  fi
+  sync "$PGDATA/pg_hba.conf" || true
   for name in $APP_EXTENSIONS; do
     echo 'CREATE EXTENSION IF NOT EXISTS :"name" CASCADE' | sql -d app -v name="$name"
   done

@@ -151,11 +151,28 @@ func (d *draft) settleDatabase(ctx context.Context, u apps.Unit, c *apps.Change)
 		d.because("brought up to date")
 	}
 	d.renew(e, u.Job)
+	if err := d.checkVariant(u); err != nil {
+		return err
+	}
 	if c.Image != "" || slices.Contains(c.Unset, apps.KindImage) {
 		return d.pinImage(ctx, u, !isPinned(u.Image()))
 	}
 	if !isPinned(u.Image()) {
 		d.pin(u, lastDigest(d.snap, d.snap.Job(d.namespace, u.Job.ID), u.Image()))
+	}
+	return nil
+}
+
+// checkVariant refuses to move PostgreSQL's data between Debian's and Alpine's images. Their servers have different users, and sort text
+// differently, which silently breaks indexes.
+func (d *draft) checkVariant(u apps.Unit) error {
+	now := d.snap.Job(d.namespace, u.Job.ID)
+	if now == nil || u.Job.Meta[apps.MetaDatabase] != "postgres" || !hasOwner(u.Job) {
+		return nil
+	}
+	if strings.Contains(serverOf(now).Image(), "alpine") != strings.Contains(u.Image(), "alpine") {
+		return invalid("%s cannot change between an image of Alpine and another, whose server has another user and sorts text differently. "+
+			"Create a database with %s, and copy the data: steppe db dump -all %[1]s | steppe db restore -yes NEW", u.Job.ID, u.Image())
 	}
 	return nil
 }
