@@ -20,6 +20,10 @@ var addExtension = &base.Command{
 				o.Say("%s has the extension %s %s.", base.Clean(args[0]), base.Clean(e.Name), base.Clean(e.Version))
 			}
 		}
+		if err == nil && args[1] == "pg_stat_statements" { // the others that need this say so when they are created
+			o.Say("It works only if the server loads it at its start. In steppe db shell -admin, run "+
+				"ALTER SYSTEM SET shared_preload_libraries = 'pg_stat_statements' (with any others that it has), and then: steppe job restart %s", here(o, args[0]))
+		}
 		return err
 	}),
 }

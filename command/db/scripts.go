@@ -40,18 +40,30 @@ exec pg_dump --format=custom`,
 root() { MYSQL_PWD=$MARIADB_ROOT_PASSWORD mariadb -u root --default-character-set=utf8mb4 -Nr -e "$1"; }
 others="information_schema.schemata WHERE schema_name NOT IN ('$database', 'mysql', 'sys', 'information_schema', 'performance_schema')
   AND schema_name NOT LIKE '#mysql50#%'"
-save() { MYSQL_PWD=$MARIADB_ROOT_PASSWORD mariadb-dump -u root --max-allowed-packet=1G --single-transaction --no-tablespaces --hex-blob "$@"; }`,
+save() { MYSQL_PWD=$MARIADB_ROOT_PASSWORD mariadb-dump -u root --max-allowed-packet=1G --single-transaction --no-tablespaces --hex-blob \
+  --skip-add-locks --loose-dump-history "$@"; }
+warn() {
+  found=$(root "SELECT IFNULL(GROUP_CONCAT(table_name SEPARATOR ', '), '') FROM information_schema.tables
+    WHERE table_schema $1 AND engine IN ('MyISAM', 'Aria')")
+  [ -z "$found" ] || echo "Warning: these tables have no transactions, so the dump may have them from different moments: $found. The engine InnoDB has." >&2
+  found=$(root "SELECT IFNULL(GROUP_CONCAT(c.table_name, '.', column_name SEPARATOR ', '), '') FROM information_schema.columns c
+    JOIN information_schema.tables USING (table_schema, table_name)
+    WHERE c.table_schema $1 AND data_type = 'float' AND numeric_scale IS NULL AND table_type <> 'VIEW'")
+  [ -z "$found" ] || echo "Warning: mariadb-dump keeps only six digits of these FLOAT columns: $found. Backups keep all, and so does the type DOUBLE." >&2
+}`,
 		shell:      `exec mariadb -h 127.0.0.1 -u "$user" --database "$database" "$@"`,
 		adminShell: `MYSQL_PWD=$MARIADB_ROOT_PASSWORD exec mariadb -u root --database "$database" "$@"`,
 		// Without --databases the dump can be loaded under any name, but lacks the database's own character set.
 		dump: `lacks "these databases" "$(root "SELECT IFNULL(GROUP_CONCAT(schema_name SEPARATOR ', '), '') FROM $others")"
 lacks "these accounts and their rights" "$(root "SELECT IFNULL(GROUP_CONCAT(DISTINCT user SEPARATOR ', '), '') FROM mysql.global_priv
   WHERE user NOT IN ('', '$user', 'root', 'mysql', 'mariadb.sys', 'healthcheck', 'PUBLIC')")"
+warn "= '$database'"
 root "SELECT CONCAT('/*!40100 ALTER DATABASE CHARACTER SET ', default_character_set_name, ' COLLATE ', default_collation_name, ' */;')
   FROM information_schema.schemata WHERE schema_name = '$database'"
 save --routines --events "$database"`,
 		// Rights on tables need the tables, and what an account has defined needs the account.
 		dumpAll: `names=$(root "SELECT schema_name FROM $others")
+warn "NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')"
 accounts=$(save --system=users --insert-ignore --skip-comments)
 printf '%s\n' "$accounts" | grep '^CREATE USER'
 set -f

@@ -77,10 +77,10 @@ func (r *Run) Save(ctx context.Context, v any) error {
 // Say adds a sentence to the operation's log, unless it is there already.
 func (r *Run) Say(ctx context.Context, format string, args ...any) error {
 	text := alert.Line(fmt.Sprintf(format, args...), maxLineBytes)
+	r.Progress("")
 	if now := r.Snapshot().Operation(r.ID); now != nil && (slices.Contains(now.Log, text) || len(now.Log) >= maxLog) {
 		return nil
 	}
-	r.Progress("")
 	return r.driver.update(ctx, r.ID, func(o *operation.Operation) error {
 		o.Log, o.Progress = append(slices.Clip(o.Log), text), ""
 		return nil

@@ -4,7 +4,7 @@
 //
 //   - The dump is uploaded into the database's volume, and loaded beside the live data. It replaces that in one atomic step, so
 //     whatever is interrupted, the data is wholly the old or wholly the new.
-//   - The earlier data of the last restores is set aside, and can be brought back.
+//   - The earlier data of the last restores is set aside, and can be brought back. A server that crashes with its new data gets it at once.
 //   - Neither the upload nor the load uses up the volume, or the reserve of its disk.
 //
 // PostgreSQL loads into further databases of the running server, and renames them in one transaction. The other engines prepare a
@@ -63,14 +63,14 @@ func New(cfg Config) *Handlers {
 	needs := msg.DatabaseRestore.Needs
 	swap := operations.Step{Name: "swap", Run: h.step((*restore).swap), Final: true}
 	finish := operations.Step{Name: "finish", Run: h.step((*restore).finish), Limit: startLimit}
-	cfg.Driver.Add(operations.Kind{Name: kindRestore, Needs: needs, Undo: h.cleanUp, Steps: []operations.Step{
+	cfg.Driver.Add(operations.Kind{Name: kindRestore, Needs: needs, Undo: h.undo, Steps: []operations.Step{
 		{Name: "prepare", Run: h.step((*restore).prepare), Limit: prepareLimit},
 		{Name: "upload", Run: h.step((*restore).upload)},
 		{Name: "load", Run: h.step((*restore).load)},
 		{Name: "check", Run: h.step((*restore).check)},
 		swap, finish,
 	}})
-	cfg.Driver.Add(operations.Kind{Name: kindUndo, Needs: needs, Steps: []operations.Step{
+	cfg.Driver.Add(operations.Kind{Name: kindUndo, Needs: needs, Undo: h.undo, Steps: []operations.Step{
 		{Name: "find", Run: h.step((*restore).findEarlier), Limit: prepareLimit}, swap, finish,
 	}})
 	cfg.Driver.Add(operations.Kind{Name: kindDiscard, Needs: needs, Steps: []operations.Step{

@@ -29,8 +29,8 @@ const psql = `exec psql -XqAt -v ON_ERROR_STOP=1 -v VERBOSITY=terse`
 const loadPrefix = "steppe_load_"
 
 var postgres = engine{
-	prepare: preparePostgres, store: storePostgres, load: loadPostgres, check: checkPostgres, clean: cleanPostgres, keeper: renaming{},
-	ready: postgresLogin + psql + ` -c ''`,
+	prepare: preparePostgres, store: storePostgres, load: loadPostgres, check: checkPostgres, clean: cleanPostgres, review: reviewPostgres,
+	keeper: renaming{}, ready: postgresLogin + psql + ` -c ''`,
 }
 
 func literal(s string) string {
@@ -165,31 +165,45 @@ func loadPostgres(ctx context.Context, r *restore) error {
 			return err
 		}
 	}
+	if err := r.keepExtensions(ctx); err != nil {
+		return err
+	}
 	// The commits of the load need not wait for the disk, because the last one below does.
 	const unhurried = postgresLogin + `PGOPTIONS="$PGOPTIONS -c synchronous_commit=off -c search_path=public"; cd "$work"; `
-	const script = unhurried + psql + ` -o /dev/null -f names.sql -f "$1"`
-	commands := []command{{script: script, args: []string{"dump"}}}
+	const script = unhurried + psql + ` -o /dev/null -f names.sql "$@"`
+	commands := []command{{script: script, args: []string{"-f", "dump"}}}
 	if r.Archive {
 		rows := command{script: unhurried + `[ ! -s rows ] || exec pg_restore --exit-on-error --no-owner --no-privileges --use-list rows --dbname "$1" dump`}
 		rows.args = []string{r.scratch(r.Plan.Databases[0])}
-		commands = []command{{script: script, args: []string{"before.sql"}}, rows, {script: script, args: []string{"after.sql"}}}
+		commands = []command{
+			{script: script, args: []string{"-f", "before.sql", "-c", lendPath}}, rows,
+			{script: script, args: []string{"-d", rows.args[0], "-c", takePathBack, "-f", "after.sql"}},
+		}
 	}
 	for _, cmd := range commands {
 		if err := r.run(ctx, cmd); err != nil {
 			if away := r.awaitServer(ctx); away != nil { // pg_restore ends alike after every error
 				return away
 			}
-			return r.ifDisconnected(err)
+			return r.ifDisconnected(r.withHint(err))
 		}
 	}
-	for _, d := range r.Plan.Databases { // what has no owner in the dump goes to that of its database
-		if _, err := r.sql(ctx, "\\connect %s\nREASSIGN OWNED BY %s TO %s; ANALYZE;", r.scratch(d), dumpfile.Loader, identifier(d.Owner)); err != nil {
+	for _, d := range r.Plan.Databases {
+		if _, err := r.sql(ctx, handOver, r.scratch(d), dumpfile.Loader, literal(d.Owner), identifier(d.Owner)); err != nil {
 			return err
 		}
 	}
 	_, err := r.sql(ctx, "DROP ROLE %s", dumpfile.Loader)
 	return err
 }
+
+// handOver gives what has no owner in the dump to that of its database. Tables go one by one, because one transaction cannot lock
+// thousands, and the role of a replica keeps event triggers from firing for each.
+const handOver = `\connect %s
+SET synchronous_commit = off; SET session_replication_role = replica;
+SELECT format('ALTER TABLE %%s OWNER TO %%I', oid::regclass, %[3]s) FROM pg_class
+	WHERE relowner = '%[2]s'::regrole AND relkind IN ('r', 'p', 'v', 'm', 'f') \gexec
+REASSIGN OWNED BY %[2]s TO %[4]s; ANALYZE;`
 
 // createRoles makes the roles that a dump needs. They get their attributes with the swap.
 func (r *restore) createRoles(ctx context.Context) error {
@@ -228,10 +242,16 @@ func checkPostgres(ctx context.Context, r *restore) (string, error) {
 	if _, err := r.sql(ctx, create, literal(r.Plan.Databases[0].Name)); err != nil {
 		return "", err
 	}
+	if err := r.findOwnSchemas(ctx); err != nil {
+		return "", err
+	}
 	var parts, names []string
 	for _, d := range r.Plan.Databases {
 		if d.Name == "" {
 			continue
+		}
+		if err := r.disableEventTriggers(ctx, d); err != nil {
+			return "", err
 		}
 		tables, err := r.sql(ctx, "\\connect %s\nSELECT count(*) FROM pg_stat_user_tables", r.scratch(d))
 		if err != nil {

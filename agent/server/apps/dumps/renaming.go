@@ -10,8 +10,8 @@ import (
 
 	"github.com/steppe-project/steppe/agent/server/apps/dumps/dumpfile"
 	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
-	"github.com/steppe-project/steppe/model/apps"
 )
 
 const (
@@ -19,6 +19,8 @@ const (
 	earlierPrefix = "steppe_earlier_"
 	// nameSetting is the setting in which a database keeps its real name while it has another.
 	nameSetting = "steppe.name"
+	// rolesSetting is the setting in which a database that is set aside keeps what a restore may change of roles: logins and settings.
+	rolesSetting = "steppe.roles"
 )
 
 // renaming is the keeper for PostgreSQL. The name of earlier data is the beginning of the names of its databases.
@@ -32,13 +34,42 @@ const waiting = `SELECT d.oid, d.datname, substr(setting, length('` + nameSettin
 // exchange renames each waiting database, and closes the one that had the name.
 const exchange = `SELECT unnest(ARRAY[
 		format('ALTER DATABASE %I RENAME TO %I', target, aside), format('ALTER DATABASE %I ALLOW_CONNECTIONS false', aside),
-		format('ALTER DATABASE %I SET ` + nameSetting + ` = %L', aside, target)])
+		format('ALTER DATABASE %I SET ` + nameSetting + ` = %L', aside, target), format('ALTER DATABASE %I SET ` + rolesSetting + ` = %L', aside, :'roles')])
 	FROM (SELECT target, :'aside' || row_number() OVER (ORDER BY oid) AS aside FROM (` + waiting + `) w) n
 	WHERE target IN (SELECT datname FROM pg_database) \gexec
 SELECT unnest(ARRAY[
 		format('ALTER DATABASE %I RENAME TO %I', datname, target), format('ALTER DATABASE %I ALLOW_CONNECTIONS true', target),
-		format('ALTER DATABASE %I RESET ` + nameSetting + `', target)])
+		format('ALTER DATABASE %I RESET ` + nameSetting + `', target), format('ALTER DATABASE %I RESET ` + rolesSetting + `', target)])
 	FROM (` + waiting + `) w \gexec
+`
+
+// saveRoles sets :'roles' to the present state of the roles that are named in the JSON of :'named'.
+const saveRoles = `SELECT coalesce(json_agg(r), '[]') AS roles FROM (SELECT rolname AS name, rolcanlogin AS login, rolconfig AS config FROM pg_roles
+	WHERE rolname IN (SELECT name FROM json_to_recordset(:'named') AS (name text))) r \gset
+`
+
+// savedRoles is a table of the roles in :'named' that still exist.
+const savedRoles = `json_to_recordset(:'named') AS s (name text, login boolean, config text[]) JOIN pg_roles ON rolname = name`
+
+// restoreRoles gives the roles what they had when the waiting databases were set aside. Like inherit, it writes the catalog's rows.
+const restoreRoles = `SELECT coalesce(min(substr(setting, length('` + rolesSetting + `=') + 1)), '[]') AS named
+	FROM (` + waiting + `) w JOIN pg_db_role_setting ON setdatabase = w.oid AND setrole = 0, unnest(setconfig) setting
+	WHERE strpos(setting, '` + rolesSetting + `=') = 1 \gset
+` + saveRoles + `DELETE FROM pg_db_role_setting WHERE setdatabase = 0 AND setrole IN (SELECT oid FROM ` + savedRoles + `);
+INSERT INTO pg_db_role_setting (setdatabase, setrole, setconfig) SELECT 0, oid, config FROM ` + savedRoles + ` WHERE config IS NOT NULL;
+SELECT format('ALTER ROLE %I %s', name, CASE WHEN login THEN 'LOGIN' ELSE 'NOLOGIN' END) FROM ` + savedRoles + ` WHERE login <> rolcanlogin \gexec
+`
+
+// saveMemberships sets :'had' to the roles whose member the apps are.
+const saveMemberships = `SELECT ARRAY(SELECT roleid FROM pg_auth_members WHERE pg_get_userbyid(member) = :'steppe_user') AS had \gset
+`
+
+// revokeSuperusers ends the apps' new memberships through which they could become a superuser, or act as the server.
+const revokeSuperusers = `SELECT format('REVOKE %s FROM %s %s CASCADE', roleid::regrole, member::regrole,
+		CASE WHEN :SERVER_VERSION_NUM >= 160000 THEN 'GRANTED BY ' || grantor::regrole END)
+	FROM pg_auth_members WHERE pg_get_userbyid(member) = :'steppe_user' AND roleid <> ALL (:'had') AND EXISTS (SELECT FROM pg_roles r
+		WHERE (rolsuper OR rolname IN ('pg_execute_server_program', 'pg_read_server_files', 'pg_write_server_files')) AND pg_has_role(roleid, r.oid, 'MEMBER'))
+\gexec
 `
 
 // inherit gives the database :'new' the settings and privileges of :'old', for a dump that has none. It copies the catalog's rows,
@@ -59,7 +90,7 @@ func setVariable(name, value string) string {
 }
 
 func (k renaming) swap(ctx context.Context, r *restore) error {
-	source, before := r.Earlier, ""
+	source, before := r.Earlier, restoreRoles
 	if source == "" {
 		source, before = r.scratchPrefix(), beforeSwap(r)
 	}
@@ -107,6 +138,8 @@ func (renaming) checkSwapped(ctx context.Context, r *restore, aside string) erro
 // beforeSwap returns the statements that open the loaded databases, and give them and the roles their settings.
 func beforeSwap(r *restore) string {
 	var b strings.Builder
+	named := seq.Map(r.Plan.Roles, func(role dumpfile.Role) string { return "json_build_object('name', " + literal(role.Name) + ")" })
+	fmt.Fprintf(&b, "SELECT to_json(ARRAY[%s]::json[]) AS named \\gset\n%s", strings.Join(named, ", "), saveRoles)
 	for _, d := range r.Plan.Databases {
 		if d.Name == "" {
 			continue
@@ -116,19 +149,26 @@ func beforeSwap(r *restore) string {
 			b.WriteString(setVariable("old", d.Name) + setVariable("new", r.scratch(d)) + inherit)
 		}
 	}
-	user, _ := apps.LoginOf(r.job)
-	for _, role := range r.Plan.Roles {
-		b.WriteString(grantsTo(user, role))
+	if len(r.Schemas) > 0 {
+		fmt.Fprintf(&b, "ALTER DATABASE %s SET search_path = %s, \"$user\", public;\n",
+			r.scratch(r.Plan.Databases[0]), strings.Join(seq.Map(r.Schemas, identifier), ", "))
 	}
-	return b.String() + "\\i " + workName + "/names.sql\n\\i " + workName + "/shared.sql\n"
+	b.WriteString("\\i " + workName + "/names.sql\n" + saveMemberships + "\\i " + workName + "/shared.sql\n")
+	for _, role := range r.Plan.Roles {
+		b.WriteString(grantsTo(r.Plan.User, role))
+	}
+	if r.Plan.Foreign && r.Plan.User != "postgres" {
+		b.WriteString(revokeSuperusers)
+	}
+	return b.String()
 }
 
-// grantsTo lets the apps use what a new role owns, and manage a role that the dump only names, as if they had created it.
+// grantsTo lets the apps use what another role owns, and manage a role that the dump only names, as if they had created it.
 func grantsTo(user string, role dumpfile.Role) string {
 	grant := "GRANT " + identifier(role.Name) + " TO " + identifier(user)
 	switch {
-	case role.Shared:
-		return grant + " WITH ADMIN OPTION;\n"
+	case role.Shared: // two roles cannot be members of each other
+		return fmt.Sprintf("SELECT %s WHERE NOT pg_has_role(%s, %s, 'MEMBER') \\gexec\n", literal(grant+" WITH ADMIN OPTION"), literal(role.Name), literal(user))
 	case role.Bare && user != "postgres": // before version 16, they may manage every role
 		return "SELECT " + literal(grant+" WITH ADMIN TRUE, INHERIT FALSE, SET FALSE") + " WHERE :SERVER_VERSION_NUM >= 160000 \\gexec\n"
 	}

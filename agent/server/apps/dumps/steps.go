@@ -32,12 +32,16 @@ type progress struct {
 	Announced, Stored int64
 	// Loads counts the attempts at loading.
 	Loads int
-	// Archive and Plan describe a dump of PostgreSQL, and Databases one of MariaDB.
+	// Archive, Plan and Schemas, which begin the search path, describe a dump of PostgreSQL, and Databases one of MariaDB.
 	Archive   bool           `json:",omitempty"`
 	Plan      *dumpfile.Plan `json:",omitempty"`
+	Schemas   []string       `json:",omitempty"`
 	Databases []string       `json:",omitempty"`
 	// Earlier names the data that is brought back.
 	Earlier string `json:",omitempty"`
+	// Since is when the server had last crashed at the swap, by its node's clock. GoesBack is set if it does not start with its new data.
+	Since    *int64 `json:",omitempty"`
+	GoesBack bool   `json:",omitempty"`
 }
 
 // restore is one call of a step.
@@ -60,6 +64,8 @@ type engine struct {
 	check func(context.Context, *restore) (string, error)
 	// clean, if set, removes what a load has made in the running server, unless that is in place.
 	clean func(context.Context, *restore) error
+	// review, if set, warns of what shows only once the data is in place.
+	review func(context.Context, *restore) error
 	// ready is a script that succeeds once the server has started.
 	ready string
 	keeper
@@ -105,8 +111,13 @@ func (r *restore) say(ctx context.Context, notes ...string) error {
 	return nil
 }
 
-// tag tells what this operation makes from what others have made.
-func (r *restore) tag() string { return r.op.ID[:8] }
+// tag tells what this operation makes from what others have made, and its way back from its swap.
+func (r *restore) tag() string {
+	if r.GoesBack {
+		return r.op.ID[len(r.op.ID)-8:]
+	}
+	return r.op.ID[:8]
+}
 
 func (r *restore) awaitServer(ctx context.Context) error {
 	err := r.run(ctx, command{script: r.engine.ready})
@@ -178,10 +189,20 @@ func (r *restore) swap(ctx context.Context) error { return r.engine.swap(ctx, r)
 func (r *restore) finish(ctx context.Context) error {
 	undo := "steppe db restore -undo " + r.here()
 	err := r.clean(ctx)
-	if model.CodeOf(err) == model.CodeUnavailable && time.Since(time.Unix(0, r.op.StepTime)) < usualStart {
+	if operations.Waits(err) && !r.isPostgres() {
+		if err := r.giveUpIfCrashing(ctx); err != nil {
+			return err
+		}
+	}
+	if operations.Waits(err) && time.Since(time.Unix(0, r.op.StepTime)) < usualStart {
 		return operations.Wait("waiting for %s to start", r.job.ID)
 	} else if err != nil {
-		return fmt.Errorf("%w. The new data is in place, and %s brings back the earlier", err, undo)
+		return fmt.Errorf("%w. The new data is in place. For the earlier, end this with steppe operation cancel -force, and run %s", err, undo)
+	}
+	if r.engine.review != nil {
+		if err := r.engine.review(ctx, r); err != nil {
+			return fmt.Errorf("the new data is in place, but could not be checked: %w", err)
+		}
 	}
 	all, err := r.engine.earlier(ctx, r)
 	if err != nil {
@@ -212,14 +233,19 @@ func (r *restore) findEarlier(ctx context.Context) error {
 		return err
 	}
 	if len(all) == 0 {
-		return model.Errorf(model.CodeNotFound, "%s has no data that a restore has set aside. To go back to a backup: steppe job restore %s",
-			r.job.ID, r.here())
+		return model.Errorf(model.CodeNotFound, "%s has no data that a restore has set aside%s. To go back to a backup: steppe job restore %s",
+			r.job.ID, r.elsewhere(), r.here())
 	}
 	r.Earlier = all[len(all)-1]
 	return r.save(ctx)
 }
 
 func (r *restore) discard(ctx context.Context) error {
+	if r.alloc != nil { // a promotion or a backup may have kept what an unfinished restore had loaded
+		if err := r.clean(ctx); err != nil {
+			return err
+		}
+	}
 	all, err := r.engine.earlier(ctx, r)
 	if err != nil {
 		return err
@@ -232,7 +258,16 @@ func (r *restore) discard(ctx context.Context) error {
 			return err
 		}
 	}
-	return r.op.Say(ctx, "%s has no earlier data now.", r.job.ID)
+	return r.op.Say(ctx, "%s has no earlier data now%s.", r.job.ID, r.elsewhere())
+}
+
+// elsewhere qualifies a statement about earlier data that lies beside a volume, and so does not move with it.
+func (r *restore) elsewhere() string {
+	if r.isPostgres() || r.volume.Epoch == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" on node %s. Data from before a move stays on the earlier node %s, at the path that steppe operation status shows for its restore",
+		r.volume.NodeName, r.engine.kept())
 }
 
 // clean removes the files first, because a server whose disk is full may need the room.
@@ -244,13 +279,4 @@ func (r *restore) clean(ctx context.Context) error {
 		return err
 	}
 	return r.engine.clean(ctx, r)
-}
-
-// cleanUp is the Undo of a restore.
-func (h *Handlers) cleanUp(ctx context.Context, op *operations.Run) error {
-	job := op.Snapshot().Job(op.Namespace, op.Subject)
-	if job == nil || job.Stop || op.Step == "finish" { // no command can run, and the next restore cleans up
-		return nil
-	}
-	return h.step((*restore).clean)(ctx, op)
 }

@@ -13,6 +13,11 @@ type Plan struct {
 	// Databases has first the one for the apps.
 	Databases []Database
 	Roles     []Role
+	// Foreign is set if the dump's apps had another login. Replaced has the roles whose place User takes.
+	Foreign  bool     `json:",omitempty"`
+	Replaced []string `json:",omitempty"`
+	// Extended is set if the dump creates extensions in the apps' database. One of some schemas or tables does not.
+	Extended bool `json:",omitempty"`
 	// Notes tell the user how the result differs from the dump.
 	Notes []string
 }
@@ -41,7 +46,7 @@ func (p *Postgres) Plan(exists map[string]bool) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	plan := &Plan{User: p.User}
+	plan := &Plan{User: p.User, Foreign: !p.native(main, exists), Extended: main.extended}
 	p.planRoles(plan, main, exists)
 	for _, d := range p.databases {
 		planned := Database{Number: d.number, Name: d.name, Owner: p.User, Options: d.options, Described: d.described}
@@ -87,6 +92,9 @@ func (p *Postgres) main() (*database, error) {
 			candidates = append(candidates, d.name)
 		}
 	}
+	if len(candidates) > 1 { // many servers have an extension for monitoring there
+		candidates = slices.DeleteFunc(candidates, func(name string) bool { return name == "postgres" && !p.database(name).hasTables })
+	}
 	switch {
 	case len(candidates) == 1:
 		return p.database(candidates[0]), nil
@@ -114,30 +122,49 @@ func (p *Postgres) native(main *database, exists map[string]bool) bool {
 	return main.name == p.Database && (main.owner.name == p.User || main.owner.name != "postgres" && exists[main.owner.name])
 }
 
-// planRoles gives the apps what the apps of the dump's own server had. Those were the owner of the database or the superuser. If that
-// owner has no objects or is not known, they were whoever owns any and is a stranger here.
+// isApps reports whether the apps of a foreign dump may have been a role: the owner of the database, or a superuser. If that owner
+// has no objects or is not known, they were whoever owns any and is a stranger here.
+func (d *database) isApps(r *role, exists bool) bool {
+	return r == d.owner || r.name == "postgres" || d.owners[r] && (r.superuser || !d.owners[d.owner] && !exists)
+}
+
+// planRoles gives the apps what the apps of the dump's own server had.
 func (p *Postgres) planRoles(plan *Plan, main *database, exists map[string]bool) {
-	native := p.native(main, exists)
-	var replaced, bare, kept []string
+	var bare, shared, logins, kept []string
 	for _, r := range p.roles {
 		planned := Role{Name: r.name}
 		switch {
 		case r.name == p.User:
-		case !native && (r == main.owner || r.name == "postgres" || main.owners[r] && !main.owners[main.owner] && !exists[r.name]):
+		case plan.Foreign && main.isApps(r, exists[r.name]):
 			planned.Name = p.User
-			replaced = append(replaced, r.name)
+			plan.Replaced = append(plan.Replaced, r.name)
 		case !exists[r.name]:
-			planned.New, planned.Bare, planned.Shared = true, !r.defined, !r.defined && !native && main.owners[r] && p.User != "postgres"
+			planned.New, planned.Bare = true, !r.defined
 			if planned.Bare {
 				bare = append(bare, r.name)
+			}
+			if r.login && r.superuser {
+				logins = append(logins, r.name+" (a superuser)")
+			} else if r.login {
+				logins = append(logins, r.name)
 			}
 		case r.defined && r.name != "postgres":
 			kept = append(kept, r.name)
 		}
+		planned.Shared = plan.Foreign && main.owners[r] && planned.Name != p.User && p.User != "postgres"
+		if planned.Shared {
+			shared = append(shared, r.name)
+		}
 		plan.Roles = append(plan.Roles, planned)
 	}
-	if replaced != nil {
-		plan.note("The role %s gets what these had in the dump: %s.", p.User, strings.Join(replaced, ", "))
+	if plan.Replaced != nil {
+		plan.note("The role %s gets what these had in the dump: %s.", p.User, strings.Join(plan.Replaced, ", "))
+	}
+	if shared != nil {
+		plan.note("The role %s becomes a member of these, which own objects: %s.", p.User, strings.Join(shared, ", "))
+	}
+	if logins != nil {
+		plan.note("These roles are created, and can log in with the passwords that they had: %s.", strings.Join(logins, ", "))
 	}
 	if bare != nil {
 		plan.note("These roles get their rights, but cannot log in, because the dump only names them: %s. "+

@@ -40,13 +40,16 @@ type database struct {
 	owner         *role
 	// described is set if the dump has the database's own settings, and filled if it has objects.
 	described, filled bool
-	owners            map[*role]bool
+	// extended is set if it creates extensions, and hasTables if it creates tables.
+	extended, hasTables bool
+	owners              map[*role]bool
 }
 
 type role struct {
-	name    string
-	number  int
-	defined bool
+	name   string
+	number int
+	// defined is set if the dump creates it.
+	defined, login, superuser bool
 }
 
 // maxSharedBytes limits Postgres.Shared.
@@ -62,11 +65,18 @@ func (p *Postgres) Rewrite(out io.Writer, in *bufio.Reader) error {
 	if err := p.split.run(); err != nil {
 		return err
 	}
-	if p.closed < max(p.opened, 1) {
+	switch {
+	case p.opened+p.closed == 0:
+		return refuse(`the file lacks the comments of pg_dump, so nothing tells that it is complete. `+
+			`If you know that it is, add the last line "-- PostgreSQL database dump complete". Otherwise: %s`, programs["postgres"].command)
+	case p.closed < p.opened:
 		return errIncomplete
 	}
-	return p.split.write("\nCOMMIT;\n") // psql would silently roll back a transaction that is left open
+	return p.split.write("\n" + commit + "\n")
 }
+
+// commit ends a transaction that a script has left open, which psql would silently roll back. Without BEGIN, other scripts would get a warning.
+const commit = "BEGIN; COMMIT; "
 
 func (p *Postgres) comment(line []byte) {
 	switch string(bytes.TrimSpace(line)) {
@@ -96,7 +106,7 @@ func (p *Postgres) command(line string) (string, error) {
 		target = unquote(target)
 	}
 	p.current = p.database(target)
-	return "COMMIT; " + p.connect(), nil
+	return commit + p.connect(), nil
 }
 
 // connect stays on one line, so that errors name the dump's own lines.

@@ -16,7 +16,7 @@ func rewrite(p *Postgres, dump string) (string, error) {
 	}
 	var out strings.Builder
 	err = p.Rewrite(&out, file.Reader)
-	_, text, _ := strings.Cut(strings.TrimSuffix(out.String(), "COMMIT;\n"), asLoader)
+	_, text, _ := strings.Cut(strings.TrimSuffix(out.String(), commit+"\n"), asLoader)
 	return strings.TrimSpace(text), err
 }
 
@@ -46,7 +46,7 @@ func TestStatementsStayInTheirDatabase(t *testing.T) {
 		"ALTER DATABASE app ALLOW_CONNECTIONS false;":                     "",
 		"ALTER TABLE ONLY t DROP CONSTRAINT c; DROP TABLE t;":             "",
 		"\\restrict abc\nSET transaction_timeout = 0;":                    "",
-		"\\c app": `COMMIT; \connect :steppe_database_1 \\` + asLoader,
+		"\\c app": commit + `\connect :steppe_database_1 \\` + asLoader,
 		`GRANT ALL ON "a TO b" TO x, PUBLIC, "Y";`: `GRANT ALL ON "a TO b" TO :"steppe_role_0", PUBLIC, :"steppe_role_1";`,
 		`\! ls`:                            `refused: line 1 of the dump has the command \!`,
 		`\c app postgres elsewhere`:        `refused: line 1 of the dump has the command \c`,
@@ -71,23 +71,25 @@ func TestPlan(t *testing.T) {
 	of := func(database, owner string, owners ...string) string {
 		dump := fmt.Sprintf("CREATE DATABASE %s; ALTER DATABASE %[1]s OWNER TO %s;\n\\connect %[1]s\n", database, owner)
 		for _, o := range owners {
-			dump += "ALTER TABLE t OWNER TO " + o + ";\n"
+			dump += "CREATE TABLE t (); ALTER TABLE t OWNER TO " + o + ";\n"
 		}
 		return dump
 	}
 	for name, c := range map[string]struct{ login, dump, want string }{
-		"own":                {"app", of("app", "app", "app", "postgres", "known", "gone"), "app; app postgres known +gone"},
-		"from the old form":  {"app", of("postgres", "postgres", "postgres", "known", "gone"), "app; app known ++gone"},
-		"into the old form":  {"postgres", of("app", "app", "app", "postgres"), "postgres; postgres postgres"},
-		"Heroku":             {"app", of("d1", "u1", "u1", "postgres") + "GRANT ALL ON t TO heroku;", "app; app app +heroku"},
-		"owner owns nothing": {"app", of("app", "postgres", "shop"), "app; app app"},
-		"plain":              {"app", "ALTER TABLE t OWNER TO shop; ALTER TABLE u OWNER TO known;", "app; app known"},
-		"own plain":          {"app", "ALTER TABLE t OWNER TO app; ALTER TABLE u OWNER TO postgres;", "app; app postgres"},
-		"cluster":            {"app", "\\connect template1\n" + of("shop", "shop", "shop") + "\\connect postgres\n", "app - -; app"},
-		"old cluster":        {"app", of("queue", "postgres") + of("postgres", "postgres", "postgres"), "app queue; app"},
-		"ambiguous":          {"app", of("a", "x", "x") + of("b", "x", "x"), "refused: the dump has the databases a, b"},
-		"leaves its own":     {"app", "CREATE TABLE t ();\n\\connect app\nCREATE TABLE u ();", "refused: the dump begins in one database"},
-		"only roles":         {"app", "-- PostgreSQL database cluster dump\nCREATE ROLE x;", "refused: the dump has only roles"},
+		"own":                 {"app", of("app", "app", "app", "postgres", "known", "gone"), "app; app postgres known +gone"},
+		"from the old form":   {"app", of("postgres", "postgres", "postgres", "known", "gone"), "app; app known* +gone*"},
+		"into the old form":   {"postgres", of("app", "app", "app", "postgres"), "postgres; postgres postgres"},
+		"Heroku":              {"app", of("d1", "u1", "u1", "postgres") + "GRANT ALL ON t TO heroku;", "app; app app +heroku"},
+		"owner owns nothing":  {"app", of("app", "postgres", "shop"), "app; app app"},
+		"owners of a cluster": {"app", "CREATE ROLE web; CREATE ROLE dba SUPERUSER;" + of("shop", "postgres", "postgres", "web", "dba"), "app; +web* app app"},
+		"plain":               {"app", "ALTER TABLE t OWNER TO shop; ALTER TABLE u OWNER TO known;", "app; app known*"},
+		"own plain":           {"app", "ALTER TABLE t OWNER TO app; ALTER TABLE u OWNER TO postgres;", "app; app postgres"},
+		"cluster":             {"app", "\\connect template1\n" + of("shop", "shop", "shop") + "\\connect postgres\n", "app - -; app"},
+		"old cluster":         {"app", of("queue", "postgres") + of("postgres", "postgres", "postgres"), "app queue; app"},
+		"monitored cluster":   {"app", of("crm", "x", "x") + "\\connect postgres\nCREATE EXTENSION e;", "app postgres; app"},
+		"ambiguous":           {"app", of("a", "x", "x") + of("b", "x", "x"), "refused: the dump has the databases a, b"},
+		"leaves its own":      {"app", "CREATE TABLE t ();\n\\connect app\nCREATE TABLE u ();", "refused: the dump begins in one database"},
+		"only roles":          {"app", "-- PostgreSQL database cluster dump\nCREATE ROLE x;", "refused: the dump has only roles"},
 	} {
 		p := &Postgres{User: c.login, Database: c.login}
 		if _, err := rewrite(p, c.dump+complete); err != nil {
@@ -97,6 +99,23 @@ func TestPlan(t *testing.T) {
 		if got := outcome(t, describe(plan), err); got != c.want && (err == nil || !strings.HasPrefix(got, c.want)) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+func TestNewLoginsAreNamed(t *testing.T) {
+	p := &Postgres{User: "app", Database: "app"}
+	const dump = `CREATE ROLE a; ALTER ROLE a WITH NOSUPERUSER NOLOGIN PASSWORD 'login'; CREATE USER b; CREATE ROLE c; ALTER ROLE c WITH SUPERUSER LOGIN;`
+	if _, err := rewrite(p, dump+complete); err != nil {
+		t.Fatal(err)
+	}
+	if plan, err := p.Plan(nil); err != nil || !strings.HasSuffix(plan.Notes[0], "passwords that they had: b, c (a superuser).") {
+		t.Errorf("got %+v, %v", plan, err)
+	}
+}
+
+func TestScriptWithoutCommentsIsToldWhatItLacks(t *testing.T) {
+	if _, err := rewrite(&Postgres{}, "CREATE TABLE t ();"); !strings.Contains(fmt.Sprint(err), strings.TrimSpace(complete)) {
+		t.Errorf("got %v, want the line to add", err)
 	}
 }
 
@@ -111,7 +130,7 @@ func TestDatabaseKeepsItsLocale(t *testing.T) {
 	}
 }
 
-// describe lists databases and roles. A new role has a plus, and two if the apps become its member.
+// describe lists databases and roles. A new role has a plus, and one whose member the apps become has a star.
 func describe(plan *Plan) string {
 	if plan == nil {
 		return ""
@@ -120,9 +139,8 @@ func describe(plan *Plan) string {
 	for _, d := range plan.Databases {
 		databases = append(databases, map[bool]string{true: "-"}[d.Name == ""]+d.Name)
 	}
-	plus := map[bool]string{true: "+"}
 	for _, r := range plan.Roles {
-		roles = append(roles, plus[r.New]+plus[r.Shared]+r.Name)
+		roles = append(roles, map[bool]string{true: "+"}[r.New]+r.Name+map[bool]string{true: "*"}[r.Shared])
 	}
 	return strings.Join(databases, " ") + "; " + strings.Join(roles, " ")
 }

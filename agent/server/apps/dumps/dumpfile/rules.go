@@ -43,6 +43,8 @@ var rules = []rule{
 		return s.text + asLoader, nil
 	}},
 	{`SET SESSION AUTHORIZATION (?P<owner>'[^']+'|` + name + `)`, keep},
+	// The functions that a definition calls may rely on the usual path.
+	{`SELECT pg_catalog\.set_config\('search_path', ''`, func(*Postgres, *statement) (string, error) { return "SET search_path = public;", nil }},
 	{`(SET|BEGIN|COMMIT|SELECT pg_catalog\.set_config)\b`, keep},
 	{`COPY ` + skip + ` FROM stdin\b`, func(p *Postgres, s *statement) (string, error) {
 		p.split.copying = true
@@ -83,6 +85,10 @@ var rules = []rule{
 	{`CREATE SCHEMA "?public"?\s*;`, func(*Postgres, *statement) (string, error) { return "CREATE SCHEMA IF NOT EXISTS public;", nil }},
 	{`CREATE SCHEMA (` + name + ` )?AUTHORIZATION (?P<owner>` + name + `)`, fill},
 	{`CREATE EXTENSION\b`, createExtension},
+	{`CREATE (UNLOGGED )?TABLE\b`, func(p *Postgres, s *statement) (string, error) {
+		p.here().hasTables = true
+		return fill(p, s)
+	}},
 	// Only superusers can own these.
 	{`CREATE (EVENT TRIGGER|FOREIGN DATA WRAPPER)\b`, func(_ *Postgres, s *statement) (string, error) { return "RESET ROLE; " + s.text + asLoader, nil }},
 	{`ALTER (EVENT TRIGGER|FOREIGN DATA WRAPPER) ` + name + ` OWNER TO\b`, drop},
@@ -187,15 +193,22 @@ func share(p *Postgres, s *statement) (string, error) {
 
 // shareIfNew leaves the roles that exist as they are, and so their passwords.
 func shareIfNew(p *Postgres, s *statement) (string, error) {
-	if len(s.roles) > 0 {
-		fmt.Fprintf(&p.Shared, "\\if :steppe_new_%d\n%s\n\\endif\n", s.roles[0].number, s.text)
+	if len(s.roles) == 0 {
+		return "", nil
 	}
+	r := s.roles[0]
+	for _, word := range oneName().FindAllString(s.text, -1) {
+		r.login = r.login || strings.EqualFold(word, "login")
+		r.superuser = r.superuser || strings.EqualFold(word, "superuser")
+	}
+	fmt.Fprintf(&p.Shared, "\\if :steppe_new_%d\n%s\n\\endif\n", r.number, s.text)
 	return "", nil
 }
 
 var (
 	createRoleWords = lazy.Regexp(`(?i)^CREATE\s+(\w+)\s+(:"\w+")`)
-	grantedBy       = lazy.Regexp(`(?i)\s+GRANTED\s+BY\s+` + name)
+	grantedBy       = lazy.Regexp(`(?i)\s+GRANTED\s+BY\s+(` + name + `)`)
+	withAdmin       = lazy.Regexp(`(?i)\bADMIN\b`)
 	databaseOption  = lazy.Regexp(`(?i)\b(ENCODING|LOCALE|LOCALE_PROVIDER|LC_COLLATE|LC_CTYPE|ICU_LOCALE|ICU_RULES|BUILTIN_LOCALE)\b\s*=?\s*('[^'\\]*'|\w+)`)
 )
 
@@ -214,13 +227,27 @@ func createRole(p *Postgres, s *statement) (string, error) {
 	return shareIfNew(p, s)
 }
 
-// shareMembership allows for two roles that have become one.
+// shareMembership allows for two roles that have become one. It keeps a grantor who may grant the role here, because since version 16
+// the grants of different grantors have their own options, and add up.
 func shareMembership(p *Postgres, s *statement) (string, error) {
+	whole, grantor := s.text, grantedBy().FindStringSubmatch(s.text)
 	s.text = grantedBy().ReplaceAllString(s.text, "")
-	if len(s.roles) == 2 {
-		s.text = fmt.Sprintf("SELECT :'steppe_role_%d' <> :'steppe_role_%d' AS steppe_grant \\gset\n\\if :steppe_grant\n%s\n\\endif",
-			s.roles[0].number, s.roles[1].number, s.text)
+	if len(s.roles) != 2 {
+		return share(p, s)
 	}
+	variable := func(r *role) string { return fmt.Sprintf(":'steppe_role_%d'", r.number) }
+	granted, member, may := variable(s.roles[0]), variable(s.roles[1]), "false"
+	if at := slices.IndexFunc(p.roles, func(r *role) bool { return grantor != nil && r.name == unquote(grantor[1]) }); at >= 0 {
+		by := p.roles[at]
+		whole = grantedBy().ReplaceAllLiteralString(whole, fmt.Sprintf(` GRANTED BY :"steppe_role_%d"`, by.number))
+		may = fmt.Sprintf("EXISTS (SELECT FROM pg_auth_members WHERE admin_option AND pg_get_userbyid(roleid) = %s AND pg_get_userbyid(member) = %s)",
+			granted, variable(by))
+		if withAdmin().MatchString(s.text) { // nobody can give that to themselves
+			may += " AND " + member + " <> " + variable(by)
+		}
+	}
+	s.text = fmt.Sprintf("SELECT %s = %s AS steppe_same, %s AS steppe_may \\gset\n\\if :steppe_same\n\\elif :steppe_may\n%s\n\\else\n%s\n\\endif",
+		granted, member, may, whole, s.text)
 	return share(p, s)
 }
 
@@ -230,9 +257,14 @@ func createDatabase(_ *Postgres, s *statement) (string, error) {
 	return "", nil
 }
 
-// createExtension lets the apps own an extension if they could have created it, since a dump does not tell who did.
 func createExtension(p *Postgres, s *statement) (string, error) {
-	const attempt = `SET ROLE :"steppe_user"; DO $steppe$ BEGIN %s EXCEPTION WHEN insufficient_privilege THEN RESET ROLE; %[1]s END $steppe$;`
-	s.text = fmt.Sprintf(attempt, s.text) + asLoader
+	p.here().extended = true
+	s.text = AsUserIfAllowed(s.text)
 	return fill(p, s)
+}
+
+// AsUserIfAllowed lets the apps own an extension if they could have created it, since a dump does not tell who did.
+func AsUserIfAllowed(statement string) string {
+	const attempt = `SET ROLE :"steppe_user"; DO $steppe$ BEGIN %s EXCEPTION WHEN insufficient_privilege THEN RESET ROLE; %[1]s END $steppe$;`
+	return fmt.Sprintf(attempt, statement) + asLoader
 }

@@ -1,0 +1,104 @@
+package dumps
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/server/apps/dumps/dumpfile"
+	"github.com/steppe-project/steppe/internal/seq"
+)
+
+// A dump of PostgreSQL relies on things that its own server had, and that it does not carry. These functions make up for them.
+
+// pg_restore loads rows with an empty search path, on which the functions of generated columns and checks may fail. So those that
+// set nothing themselves get the usual path for that time. The catalog is written directly, which fires no event trigger.
+const (
+	lentPath     = `'{"search_path=public, steppe_load"}'`
+	lendPath     = `UPDATE pg_catalog.pg_proc SET proconfig = ` + lentPath + ` WHERE proconfig IS NULL AND oid >= 16384`
+	takePathBack = `UPDATE pg_catalog.pg_proc SET proconfig = NULL WHERE proconfig = ` + lentPath
+)
+
+// keepExtensions gives the present database's extensions to a dump that creates none, as one of a single schema.
+func (r *restore) keepExtensions(ctx context.Context) error {
+	main := r.Plan.Databases[0]
+	found, err := r.sql(ctx, `SELECT 1 FROM pg_database WHERE datname = %s AND datallowconn`, literal(main.Name))
+	if err != nil || r.Plan.Extended || len(found) == 0 {
+		return err
+	}
+	names, err := r.sql(ctx, `\connect %s
+		SELECT extname FROM pg_extension WHERE extnamespace::regnamespace::text IN ('public', 'pg_catalog') AND extname <> 'plpgsql' ORDER BY oid`, main.Name)
+	if err != nil || len(names) == 0 {
+		return err
+	}
+	create := seq.Map(names, func(name string) string {
+		return dumpfile.AsUserIfAllowed("CREATE EXTENSION IF NOT EXISTS " + identifier(name) + " CASCADE;")
+	})
+	_, err = r.sql(ctx, "\\connect %s\n%sSET search_path = public;\n%s", r.scratch(main), r.Plan.Variables(r.scratchPrefix()), strings.Join(create, "\n"))
+	if err != nil {
+		return err
+	}
+	return r.op.Say(ctx, "The dump creates no extension, so the database keeps those that it has: %s.", strings.Join(names, ", "))
+}
+
+// withHint adds to the error of a load what helps if the dump uses an extension that it does not create.
+func (r *restore) withHint(err error) error {
+	if r.Plan.Extended {
+		return err
+	}
+	return fmt.Errorf("%w. If the dump needs an extension, add that first: steppe db extension add %s NAME", err, r.here())
+}
+
+// disableEventTriggers turns off those of another server. They are mostly its provider's, and need its roles. Their functions now belong
+// to the apps, and would run with the rights of any superuser who changes the schema.
+func (r *restore) disableEventTriggers(ctx context.Context, d dumpfile.Database) error {
+	if !r.Plan.Foreign {
+		return nil
+	}
+	const own = `FROM pg_event_trigger WHERE oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 'pg_event_trigger'::regclass AND deptype = 'e')`
+	names, err := r.sql(ctx, "\\connect %s\nSELECT format('ALTER EVENT TRIGGER %%I DISABLE', evtname) %s \\gexec\nSELECT evtname %[2]s ORDER BY 1",
+		r.scratch(d), own)
+	if err != nil || len(names) == 0 {
+		return err
+	}
+	return r.op.Say(ctx, "These event triggers of %s are disabled, because they would also run in a superuser's sessions: %s. "+
+		"In steppe db shell -admin, ALTER EVENT TRIGGER NAME ENABLE turns one on.", d.Name, strings.Join(names, ", "))
+}
+
+// findOwnSchemas notes the schemas that the dump's apps have found because they had their name, and that the present apps would miss.
+func (r *restore) findOwnSchemas(ctx context.Context) (err error) {
+	if len(r.Plan.Replaced) == 0 {
+		return nil
+	}
+	r.Schemas, err = r.sql(ctx, "\\connect %s\nSELECT nspname FROM pg_namespace WHERE nspname IN (%s) ORDER BY 1",
+		r.scratch(r.Plan.Databases[0]), strings.Join(seq.Map(r.Plan.Replaced, literal), ", "))
+	if err != nil || len(r.Schemas) == 0 {
+		return err
+	}
+	if err := r.save(ctx); err != nil {
+		return err
+	}
+	return r.op.Say(ctx, "Unless the dump sets a search_path, that begins with %s, as it did for the role of that name.", strings.Join(r.Schemas, ", "))
+}
+
+// reviewPostgres warns if the apps see less or more than those of the dump's own server may have. The roles' rights come with the swap.
+func reviewPostgres(ctx context.Context, r *restore) error {
+	if r.Plan == nil || !r.Plan.Foreign {
+		return nil
+	}
+	for _, doubt := range []struct{ condition, warning string }{
+		{`NOT has_table_privilege(%s, c.oid, 'SELECT')`, "%s may not read these tables: %s. GRANT, in steppe db shell -admin, changes that."},
+		{`relrowsecurity AND NOT relforcerowsecurity AND pg_has_role(%s, relowner, 'USAGE')`,
+			"%s is the owner of these tables, so their policies do not limit it: %s. ALTER TABLE NAME FORCE ROW LEVEL SECURITY changes that."},
+	} {
+		tables, err := r.sql(ctx, "\\connect %s\nSELECT c.oid::regclass FROM pg_class c JOIN pg_stat_user_tables ON relid = c.oid WHERE %s LIMIT 1000",
+			r.Plan.Databases[0].Name, fmt.Sprintf(doubt.condition, literal(r.Plan.User)))
+		if err == nil && len(tables) > 0 {
+			err = r.op.Say(ctx, "Warning: "+doubt.warning, r.Plan.User, strings.Join(seq.Abridge(tables, 10), ", "))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
