@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/server/apps/dumps/dumpfile"
@@ -70,13 +71,13 @@ func setOf(names []string) map[string]bool {
 }
 
 // secondMariaDB loads the dump with a small server of its own, which the kernel ends first when memory is short. $1 is the apps'
-// database, and the other arguments are databases to copy.
+// database, $2 the size of the cache in MB, and the other arguments are databases to copy.
 //
 // The accounts are copied before the dump, which may refer to them, and again after it, which may have changed their passwords.
 // All happens in one session for the same reason.
 const secondMariaDB = stage + mariaLogin + `
-database=$1
-shift
+database=$1 cache=$2
+shift 2
 echo 1000 >/proc/self/oom_score_adj || true
 umask 077
 save() { mariadb-dump -u root --max-allowed-packet=1G --hex-blob --skip-add-locks "$@"; }
@@ -94,7 +95,7 @@ if [ "$(id -u)" = 0 ]; then
   user=--user=$(stat -c %U "$data/mysql")
   chown -R "${user#*=}" "$new" "$work/run"
 fi
-small="--innodb-buffer-pool-size=64M --innodb-log-file-size=48M --aria-pagecache-buffer-size=8M --key-buffer-size=8M --skip-log-bin"
+small="--innodb-buffer-pool-size=${cache}M --aria-pagecache-buffer-size=8M --key-buffer-size=8M --skip-log-bin"
 failed() { grep -i error "$1" | tail -n 3 | cut -c 1-400 >&2; exit 1; }
 mariadb-install-db --datadir="$new" $user $small --rpm --cross-bootstrap --skip-test-db --auth-root-authentication-method=normal >"$work/log" 2>&1 ||
   failed "$work/log"
@@ -155,7 +156,8 @@ func loadMariaDB(ctx context.Context, r *restore) error {
 			return err
 		}
 	}
-	err = r.run(ctx, command{script: secondMariaDB, args: append([]string{database}, others...)})
+	cacheMB := max(64, r.task.Resources.MemoryMB/4-64) // the live server's settings leave that free
+	err = r.run(ctx, command{script: secondMariaDB, args: append([]string{database, strconv.Itoa(cacheMB)}, others...)})
 	if exit, failed := errors.AsType[*remoteexec.ExitError](err); failed && strings.Contains(exit.Said, "_0900_") {
 		return fmt.Errorf("%w. That collation is MySQL's: sed 's/utf8mb4_0900_[a-z_]*/utf8mb4_unicode_ci/g' FILE replaces it", err)
 	}
