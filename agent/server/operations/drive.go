@@ -160,6 +160,9 @@ func (d *Driver) repeat(ctx context.Context, op *operation.Operation, step Step)
 		if step.Limit > 0 && time.Since(began) > step.Limit {
 			return "", fmt.Errorf("it gave up after %v: %w", step.Limit, err)
 		}
+		if op.Status == operation.Undoing {
+			err = fmt.Errorf("%w. To end without cleaning up: steppe operation cancel -force", err)
+		}
 		run.Progress(err.Error())
 		wake.Sleep(ctx, min(max(time.Since(began)/10, leastPause), longestPause))
 	}
