@@ -232,6 +232,7 @@ func (s *interrupted) newest() *operation.Operation {
 }
 
 func (s *interrupted) interrupt(kind interruptible, step, fault string) {
+	defer s.describeIfFailed()
 	args := kind.prepare(s)
 	machine, before := s.machine(), s.newest().ID
 	boots := machine.boot
@@ -245,9 +246,6 @@ func (s *interrupted) interrupt(kind interruptible, step, fault string) {
 		_ = cmd.Process.Kill() // it may have ended
 		_ = cmd.Wait()
 		s.t.Logf("steppe %s\n%s", strings.Join(args, " "), &said)
-		if s.t.Failed() {
-			s.describe()
-		}
 	}()
 
 	var op *operation.Operation
@@ -276,9 +274,12 @@ func (s *interrupted) interrupt(kind interruptible, step, fault string) {
 	}
 }
 
-// describe logs what the agents' logs do not have.
-func (s *interrupted) describe() {
-	for _, args := range [][]string{{"status", "shop"}, {"status", "shop-db"}, {"alloc", "status", "shop"}, {"alloc", "status", "shop-db"}} {
+// describeIfFailed logs what the agents' logs do not have.
+func (s *interrupted) describeIfFailed() {
+	if !s.t.Failed() {
+		return
+	}
+	for _, args := range [][]string{{"status", "shop"}, {"status", "shop-db"}, {"timeline", "shop-db"}, {"logs", "-n", "60", "shop-db"}} {
 		out, _ := s.first.CLI(args...) // the output has the error
 		s.t.Logf("steppe %s\n%s", strings.Join(args, " "), out)
 	}
