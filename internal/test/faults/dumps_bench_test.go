@@ -20,29 +20,33 @@ import (
 
 var dumpMB = flag.Int("dump-mb", 2048, "the size of the SQL that BenchmarkDumps restores")
 
-// dumpFormat has shell commands for one kind of dump. fill makes $ROWS rows of 1 kB, and own loads the file $0 within the container.
-type dumpFormat struct{ name, engine, mount, fill, dump, own, count string }
+// dumpFormat has shell commands for one kind of dump. fill makes $ROWS rows of 1 kB. The next three run in the container: dump writes
+// the file $0, own loads it, and drop removes the tables, whose upkeep would otherwise slow down what follows.
+type dumpFormat struct{ name, engine, mount, fill, dump, own, drop, count string }
 
 const (
 	fillPostgres = `steppe db shell db -- -c "create table t as select g as id, repeat(md5(g::text), 32) as v from generate_series(1, $ROWS) g" ` +
 		`-c 'alter table t add primary key (id)'`
 	asPostgres    = `export PGHOST=127.0.0.1 PGUSER=postgres PGPASSWORD=$POSTGRES_PASSWORD; `
+	asMariaDB     = `export MYSQL_PWD=$MARIADB_ROOT_PASSWORD; `
+	dropPostgres  = asPostgres + `psql -q -c 'drop database if exists own' -c 'drop table if exists t' -c checkpoint app`
 	countPostgres = `steppe db shell db -- -Atc 'select count(*) from t'`
 )
 
 var dumpFormats = []dumpFormat{
 	{
-		name: "sql", engine: "postgres", mount: "/var/lib/postgresql/data", fill: fillPostgres, count: countPostgres,
-		dump: `steppe exec db sh -c '` + asPostgres + `pg_dump app'`, own: asPostgres + `createdb own; psql -q -v ON_ERROR_STOP=1 -f "$0" own`,
+		name: "sql", engine: "postgres", mount: "/var/lib/postgresql/data", fill: fillPostgres, drop: dropPostgres, count: countPostgres,
+		dump: asPostgres + `pg_dump -f "$0" app`, own: asPostgres + `createdb own; psql -q -v ON_ERROR_STOP=1 -f "$0" own`,
 	},
 	{
-		name: "custom", engine: "postgres", mount: "/var/lib/postgresql/data", fill: fillPostgres, count: countPostgres,
-		dump: `steppe exec db sh -c '` + asPostgres + `pg_dump -Fc -Z0 app'`, own: asPostgres + `createdb own; pg_restore -e -d own "$0"`,
+		name: "custom", engine: "postgres", mount: "/var/lib/postgresql/data", fill: fillPostgres, drop: dropPostgres, count: countPostgres,
+		dump: asPostgres + `pg_dump -Fc -Z0 -f "$0" app`, own: asPostgres + `createdb own; pg_restore -e -d own "$0"`,
 	},
 	{
-		name: "mariadb", engine: "mariadb", mount: "/var/lib/mysql", dump: `steppe db dump db`, count: `steppe db shell db -- -Ne 'SELECT COUNT(*) FROM t'`,
+		name: "mariadb", engine: "mariadb", mount: "/var/lib/mysql", count: `steppe db shell db -- -Ne 'SELECT COUNT(*) FROM t'`,
 		fill: `steppe db shell db -- -e "CREATE TABLE t (id int PRIMARY KEY, v text) SELECT seq AS id, REPEAT(MD5(seq), 32) AS v FROM seq_1_to_$ROWS"`,
-		own:  `export MYSQL_PWD=$MARIADB_ROOT_PASSWORD; mariadb -u root -e 'CREATE DATABASE own'; mariadb -u root own <"$0"`,
+		dump: asMariaDB + `mariadb-dump -u root app >"$0"`, own: asMariaDB + `mariadb -u root -e 'CREATE DATABASE own'; mariadb -u root own <"$0"`,
+		drop: asMariaDB + `mariadb -u root -e 'DROP DATABASE IF EXISTS own; DROP TABLE IF EXISTS app.t'`,
 	},
 }
 
@@ -82,14 +86,13 @@ func (f dumpFormat) measure(b *testing.B) {
 		return string(said), time.Since(began)
 	}
 	file, inside := filepath.Join(s.Dir(), "dump"), f.mount+"/.own"
+	const inContainer = `steppe exec db sh -ec "$1" "$2"`
 	shell(f.fill)
-	shell(f.dump+` >"$1"`, file)
-	shell(`steppe exec db sh -c 'cat >"$0"' "$2" <"$1"`, file, inside)
-	_, own := shell(`steppe exec db sh -ec "$1" "$2"`, f.own, inside)
-	shell(`steppe exec db rm "$1"`, inside)
-	if f.engine == "mariadb" { // a restore would copy it
-		shell(`steppe db shell -admin db -- -e 'DROP DATABASE own'`)
-	}
+	shell(inContainer, f.dump, inside)
+	shell(inContainer+` >"$3"`, `cat "$0"`, inside, file)
+	shell(inContainer, f.drop, inside)
+	_, own := shell(inContainer, f.own, inside)
+	shell(inContainer, f.drop+`; rm "$0"`, inside)
 
 	for b.Loop() {
 		took, command, agent := timeRestore(b, a, file)
