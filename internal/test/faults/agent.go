@@ -40,7 +40,9 @@ type Agent struct {
 	// read.
 	Faults []string
 
-	boot   int // number of simulated reboots; see PowerFails
+	boot int // number of simulated reboots; see PowerFails
+	// mounts, if set, is the path of the mount namespace in which the agent starts.
+	mounts string
 	secure bool
 	site   *Site
 	bin    string // this test cluster's own link to the binary
@@ -172,7 +174,9 @@ func (a *Agent) command(inside bool, args ...string) *exec.Cmd {
 		space = a.site.space(a.Name)
 	}
 	run := append([]string{a.bin}, args...)
-	if inside && a.boot > 0 {
+	if inside && a.mounts != "" {
+		run = append([]string{"nsenter", "--mount=" + a.mounts, "--wd=."}, run...)
+	} else if inside && a.boot > 0 {
 		run = append([]string{"unshare", "--mount", "sh", "-ec", `mount --bind "$0" /proc/sys/kernel/random/boot_id; exec "$@"`, a.bootPath()}, run...)
 	}
 	if a.site.ResolvConf != "" {

@@ -291,6 +291,7 @@ func (s *interrupted) killLeader() {
 		leader, err = s.first.Leader()
 		return err
 	})
+	defer leader.KeepMounts()()
 	leader.Signal(syscall.SIGKILL)
 	other := s.nodes[(slices.Index(s.nodes, leader)+1)%len(s.nodes)]
 	s.Await("another server leads", 2*Patience, func() error {

@@ -92,6 +92,18 @@ func (a *Agent) machinePIDs() (pids []int) {
 	return pids
 }
 
+// KeepMounts has the agent start in its present mount namespace until done is called. After a power cut, each start gets a new one for
+// its boot_id, in which it would not see the secrets that its plugins and tasks still use.
+func (a *Agent) KeepMounts() (done func()) {
+	space, err := os.Open(fmt.Sprintf("/proc/%d/ns/mnt", a.PID()))
+	if err != nil {
+		a.site.t.Fatal(err)
+	}
+	a.mounts = fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), space.Fd())
+	a.site.t.Cleanup(func() { space.Close() }) // the start opens the path in its own time
+	return func() { a.mounts = "" }
+}
+
 func (a *Agent) newBoot() {
 	a.boot++
 	if err := os.WriteFile(a.bootPath(), fmt.Appendf(nil, "%s-boot-%d\n", a.site.tag, a.boot), 0o644); err != nil {
