@@ -93,7 +93,9 @@ func TestTrashedVolumeIsGuarded(t *testing.T) {
 	f := startFront(t)
 	for _, body := range []fsm.Body{
 		&fsm.RegisterNode{Node: &model.Node{ID: "n", SecretID: "s", Status: model.NodeStatusDown}},
-		&fsm.PutVolume{Volume: model.HostVolume{ID: "v", Namespace: "default", Name: "rows", NodeID: "n", PluginID: model.VolumePlugin, State: model.VolumeReady}},
+		&fsm.PutVolume{Volume: model.HostVolume{
+			ID: "v", Namespace: "default", Name: "rows", NodeID: "n", PluginID: model.VolumePlugin, State: model.VolumeReady,
+		}},
 	} {
 		must(0, must(f.srv.host.Propose(t.Context(), must(fsm.NewCommand(body))))[0].Err)
 	}

@@ -22,7 +22,8 @@ var addExtension = &base.Command{
 		}
 		if err == nil && args[1] == "pg_stat_statements" { // the others that need this say so when they are created
 			o.Say("It works only if the server loads it at its start. In steppe db shell -admin, run "+
-				"ALTER SYSTEM SET shared_preload_libraries = 'pg_stat_statements' (with any others that it has), and then: steppe job restart %s", here(o, args[0]))
+				"ALTER SYSTEM SET shared_preload_libraries = 'pg_stat_statements' (with any others that it has), and then: steppe job restart %s",
+				here(o, args[0]))
 		}
 		return err
 	}),

@@ -168,7 +168,8 @@ func grantsTo(user string, role dumpfile.Role) string {
 	grant := "GRANT " + identifier(role.Name) + " TO " + identifier(user)
 	switch {
 	case role.Shared: // two roles cannot be members of each other
-		return fmt.Sprintf("SELECT %s WHERE NOT pg_has_role(%s, %s, 'MEMBER') \\gexec\n", literal(grant+" WITH ADMIN OPTION"), literal(role.Name), literal(user))
+		return fmt.Sprintf("SELECT %s WHERE NOT pg_has_role(%s, %s, 'MEMBER') \\gexec\n",
+			literal(grant+" WITH ADMIN OPTION"), literal(role.Name), literal(user))
 	case role.Bare && user != "postgres": // before version 16, they may manage every role
 		return "SELECT " + literal(grant+" WITH ADMIN TRUE, INHERIT FALSE, SET FALSE") + " WHERE :SERVER_VERSION_NUM >= 160000 \\gexec\n"
 	}
