@@ -145,11 +145,6 @@ func newInterrupted(t *testing.T) *interrupted {
 		out, err := s.first.CLI("image", "load", image)
 		return errors.Join(err, errorIf(err != nil, out))
 	})
-	t.Cleanup(func() { // their containers do not bear the site's mark
-		for _, a := range s.nodes {
-			a.PowerOff()
-		}
-	})
 	s.cli("run", "-name", "shop", "-init", "-entrypoint", "", dbimages.Name(*interruptEngine), "sleep", "9999")
 	s.cli("db", "create", *interruptEngine, "-for", "shop", "-variable", "URL", "-name", "shop-db", "-image", dbimages.Name(*interruptEngine))
 	s.cli("backup", "init", "-node", s.first.Name, filepath.Join(s.dir, "backups"))

@@ -237,3 +237,23 @@ func (s *Site) removeGroups() error {
 	}
 	return errors.Join(errs...)
 }
+
+// killUnmarked ends the tasks that lack the mark, as databases and the one that deploys a commit, and their shims.
+func (s *Site) killUnmarked() error {
+	var left []int
+	for range 200 {
+		left = nil
+		for _, a := range s.agents {
+			left = append(left, a.machinePIDs()...)
+		}
+		if len(left) == 0 {
+			return nil
+		}
+		for _, pid := range left {
+			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have exited; the next iteration checks
+		}
+		s.thawGroups()
+		time.Sleep(pollEvery)
+	}
+	return fmt.Errorf("processes that do not end: %v", left)
+}

@@ -243,7 +243,7 @@ func TestDevLeavesNothing(t *testing.T) {
 	}
 	for _, d := range dirs {
 		switch filepath.Base(d) {
-		case "steppe", "agent.hcl", "agent.log":
+		case "bin", "agent.hcl", "agent.log":
 		default:
 			t.Errorf("a file is left: %s", d)
 		}
