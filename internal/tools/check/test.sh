@@ -34,10 +34,10 @@ full() {
   GOGC=400 run ./sim
 }
 
-# Only packages with goroutine shells: the state machine, control loops and templates are pure.
+# Only packages with goroutine shells: the state machine, control loops, templates and conversions are pure.
 shells() {
   packages | grep -E '/steppe/(agent|plugins|fsm|command/(top|ui))(/|$)' |
-    grep -vE '/(fsm|agent/(server|render|jobcheck|server/control))$'
+    grep -vE '/(fsm|agent/(server|render|jobcheck|kubeapi/(kinds|view)|server/control))$'
 }
 
 compile_for_race() { GOGC=400 go list -modfile "$modfile" -race -export -test $(shells) >/dev/null; }
