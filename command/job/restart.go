@@ -303,8 +303,8 @@ func (r *restart) replace(ctx context.Context, o *base.IO, job *model.Job, old *
 	}
 }
 
-// comesBack waits until an allocation's tasks have reached the given restart counts and have kept running briefly.
-// Any further restart counts as a crash.
+// comesBack waits until an allocation's tasks have reached the given restart counts, have passed their post_start hooks and
+// startup checks, and have kept running briefly. Any further restart counts as a crash.
 func comesBack(ctx context.Context, o *base.IO, job *model.Job, id string, restarts map[string]uint64) error {
 	var since time.Time
 	for q := (&api.Query{Wait: follow.Settle / 4}); ; {
@@ -329,7 +329,7 @@ func comesBack(ctx context.Context, o *base.IO, job *model.Job, id string, resta
 			if (asked || restarts == nil) && st.Restarts > want && standing.LastCrash(st) != "" {
 				return errors.New("crashed: " + standing.LastCrash(st))
 			}
-			up = up && st.Restarts >= want
+			up = up && st.Restarts >= want && !st.Warming
 		}
 		switch {
 		case !up:
