@@ -3,8 +3,15 @@ package rpc
 import (
 	"fmt"
 
+	"google.golang.org/grpc/experimental"
 	"google.golang.org/grpc/mem"
 )
+
+// gRPC clears a whole buffer for each message, and its own pool has no size between 32 KiB and 1 MiB. The pool can only be set this early.
+func init() {
+	pool, _ := mem.NewBinaryTieredBufferPool(8, 12, 14, 15, 16, 17, 18, 19, 20) // these powers of two are valid
+	experimental.SetDefaultBufferPool(pool)
+}
 
 // codecName is the gRPC content subtype.
 const codecName = "msgp"

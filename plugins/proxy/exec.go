@@ -16,8 +16,8 @@ import (
 	"github.com/steppe-project/steppe/plugins/wire/driver"
 )
 
-// stdinChunkBytes limits how much of a command's input is sent in one message. For each one above 32 KiB, gRPC clears a buffer of 1 MiB.
-const stdinChunkBytes = 31 << 10
+// stdinChunkBytes limits how much of a command's input is sent in one message. With its header, that fits a buffer of 128 KiB.
+const stdinChunkBytes = 127 << 10
 
 // ExecTask implements plugins.ExecTasker.
 func (d *Driver) ExecTask(ctx context.Context, id string, command []string, timeout time.Duration) (*plugins.ExecResult, error) {

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// PartBytes is the most that one message carries.
-	PartBytes = 128 << 10
+	// PartBytes is the most that one message carries. With its header, that fits a buffer of 128 KiB.
+	PartBytes = 127 << 10
 	saidBytes = 1200
 )
 
