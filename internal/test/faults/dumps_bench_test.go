@@ -1,13 +1,11 @@
 package faults
 
 import (
-	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -15,7 +13,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/internal/test/dbimages"
-	"github.com/steppe-project/steppe/model"
 )
 
 var dumpMB = flag.Int("dump-mb", 2048, "the size of the SQL that BenchmarkDumps restores")
@@ -63,16 +60,6 @@ func (f dumpFormat) measure(b *testing.B) {
 	a.Start()
 	awaitOutput(s, a, dbimages.Name(f.engine), "image", "load", must(dbimages.Archive(f.engine)))
 	a.succeeds("db", "create", f.engine, "-name", "db", "-image", dbimages.Name(f.engine))
-	b.Cleanup(func() {
-		a.Stop("db")
-		s.Await("the database has stopped", 2*Patience, func() error { // the site does not know its processes, which lack the mark
-			allocs, _, err := a.API.Jobs().Allocations(short(), "db", true, nil)
-			if slices.ContainsFunc(allocs, func(a *model.AllocListStub) bool { return a.ClientStatus == model.ClientRunning }) {
-				return errors.New("it still runs")
-			}
-			return err
-		})
-	})
 	rows := strconv.Itoa(*dumpMB << 10)
 	shell := func(script string, args ...string) (out string, took time.Duration) {
 		cmd := exec.Command("sh", append([]string{"-ec", `steppe() { "$STEPPE" "$@"; }; ` + script, "sh"}, args...)...)

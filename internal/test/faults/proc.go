@@ -158,22 +158,29 @@ func (s *Site) Left() error {
 	return errors.Join(errs...)
 }
 
-// killAll kills every process of the site until none is left.
+// killAll kills every process of the site until none is left, also the tasks that lack its mark, as databases do.
 func (s *Site) killAll() error {
-	var left []process
+	var left []int
 	for range 200 {
-		if left = s.processes(); len(left) == 0 {
+		left = nil
+		for _, p := range s.processes() {
+			left = append(left, p.pid)
+		}
+		for _, a := range s.agents {
+			left = append(left, a.machinePIDs()...)
+		}
+		if len(left) == 0 {
 			return nil
 		}
-		for _, p := range left {
-			if err := syscall.Kill(p.pid, syscall.SIGKILL); err != nil && !errors.Is(err, syscall.ESRCH) {
-				return fmt.Errorf("kill %d: %w", p.pid, err)
+		for _, pid := range left {
+			if err := syscall.Kill(pid, syscall.SIGKILL); err != nil && !errors.Is(err, syscall.ESRCH) {
+				return fmt.Errorf("kill %d: %w", pid, err)
 			}
 		}
 		s.thawGroups()
 		time.Sleep(pollEvery)
 	}
-	return fmt.Errorf("processes that do not end: %+v", left)
+	return fmt.Errorf("processes that do not end: %v", left)
 }
 
 // thawGroups lets frozen tasks die. On cgroup v1 a driver freezes a task's group while it kills
@@ -236,24 +243,4 @@ func (s *Site) removeGroups() error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// killUnmarked ends the tasks that lack the mark, as databases and the one that deploys a commit, and their shims.
-func (s *Site) killUnmarked() error {
-	var left []int
-	for range 200 {
-		left = nil
-		for _, a := range s.agents {
-			left = append(left, a.machinePIDs()...)
-		}
-		if len(left) == 0 {
-			return nil
-		}
-		for _, pid := range left {
-			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have exited; the next iteration checks
-		}
-		s.thawGroups()
-		time.Sleep(pollEvery)
-	}
-	return fmt.Errorf("processes that do not end: %v", left)
 }

@@ -204,7 +204,7 @@ func (s *Site) close() {
 	for _, a := range s.agents {
 		a.reap()
 	}
-	errs = append(errs, s.killAll(), s.killUnmarked(), s.removeGroups(), s.unmount(), s.removeNetworks())
+	errs = append(errs, s.killAll(), s.removeGroups(), s.unmount(), s.removeNetworks())
 	if s.kind == Namespaces {
 		for _, a := range s.agents {
 			errs = append(errs, s.removeSpace(a.Name))
