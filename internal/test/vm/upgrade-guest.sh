@@ -8,6 +8,25 @@ shows() { steppe upgrade >status.out && grep "$1" status.out; }
 task() { pgrep -xf 'busybox sleep 100000'; }
 processes() { task && systemctl show -p MainPID -p NRestarts steppe; }
 main_runs_installed() { [ "/proc/$(systemctl show -P MainPID steppe)/exe" -ef /usr/bin/steppe ]; }
+holds() { ps -eo rss=,args= | awk -v mb="$1" '$0 ~ "bs=" mb "M" && $1 > mb * 1000 { found = 1 } END { exit !found }'; }
+
+# holder NAME MB RESOURCES starts a pod that holds that much memory.
+holder() {
+  cat >"$1.yaml" <<END
+apiVersion: v1
+kind: Pod
+metadata: {name: $1}
+spec:
+  restartPolicy: Never
+  containers:
+  - name: c
+    image: busybox
+    imagePullPolicy: Never
+    command: [busybox, sh, -c, "busybox mkfifo /p; exec 3<>/p; exec busybox dd if=/dev/zero of=/p bs=$2M count=1"]
+    resources: $3
+END
+  steppe apply -detach "$1.yaml"
+}
 
 first_boot() {
   mkdir -p /etc/systemd/system/steppe.service.d
@@ -62,6 +81,15 @@ second_boot() {
 third_boot() {
   grep -q 'Agent.Upkeep reboot' /var/lib/steppe/audit/audit.log
   eventually task
+
+  step "when the machine runs short of memory, the task beyond its reservation is killed, although it is the smaller"
+  holder reserved 800 '{requests: {memory: 850Mi}, limits: {memory: 850Mi}}'
+  eventually holds 800
+  holder first 600 '{requests: {memory: 32Mi}}'
+  eventually holds 600
+  holder second 600 '{requests: {memory: 32Mi}}'
+  eventually sh -c '{ steppe job status first; steppe job status second; } | grep "the node ran short"'
+  holds 800
   echo "vm: all passed"
   sleep 1
 }
