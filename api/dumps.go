@@ -9,10 +9,18 @@ import (
 	"github.com/steppe-project/steppe/model/operation"
 )
 
+// DumpOptions describes a dump that is to be restored.
+type DumpOptions struct {
+	// Size is that of the file, or 0 if it is not known.
+	Size int64
+	// Policies is "force" if PostgreSQL's row-level security is to limit the apps although they own the tables, and "bypass" if not.
+	// Another server's dump that has policies needs one of the two.
+	Policies string
+}
+
 // RestoreDatabase starts an operation that replaces a database's data with a dump. It fails unless UploadDump follows within 30 seconds.
-// size is that of the file, or 0 if it is not known.
-func (a Apps) RestoreDatabase(ctx context.Context, namespace, name string, size int64) (*operation.Operation, error) {
-	q := &Query{Namespace: namespace, Params: map[string]string{"size": strconv.FormatInt(size, 10)}}
+func (a Apps) RestoreDatabase(ctx context.Context, namespace, name string, dump DumpOptions) (*operation.Operation, error) {
+	q := &Query{Namespace: namespace, Params: map[string]string{"size": strconv.FormatInt(dump.Size, 10), "policies": dump.Policies}}
 	return put[operation.Operation](ctx, a.c, "/v1/database/"+esc(name)+"/restore", q, nil)
 }
 

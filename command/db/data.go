@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/alloc"
@@ -106,10 +107,11 @@ var dump = &base.Command{
 	New:     func() base.Runner { return &dumping{} },
 }
 
-type dumping struct{ all bool }
+type dumping struct{ all, round bool }
 
 func (d *dumping) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&d.all, "all", false, "Also save the server's other databases, and its roles with their passwords' hashes. PostgreSQL's dump is then SQL.")
+	fs.BoolVar(&d.round, "round", false, "Let MariaDB round the values of FLOAT columns to six digits. Without it, a dump that would change one is refused.")
 }
 
 func fileOf(args []string) string {
@@ -128,12 +130,12 @@ func (d *dumping) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
-	script := i.dump
+	script, round := i.dump, strconv.FormatBool(d.round)
 	if d.all {
 		script = i.dumpAll
 	}
 	if path == "" {
-		if err := i.run(ctx, nil, o.Out, script); err != nil {
+		if err := i.run(ctx, nil, o.Out, script, round); err != nil {
 			return failure(ctx, "the dump failed, and its output is incomplete", err)
 		}
 		return nil
@@ -146,7 +148,7 @@ func (d *dumping) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	defer os.Remove(f.Name())
-	if err := cmp.Or(i.run(ctx, nil, f, script), f.Sync(), f.Close()); err != nil {
+	if err := cmp.Or(i.run(ctx, nil, f, script, round), f.Sync(), f.Close()); err != nil {
 		return failure(ctx, "the dump failed, and "+path+" was not written", err)
 	}
 	if err := os.Rename(f.Name(), path); err != nil {

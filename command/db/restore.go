@@ -8,6 +8,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/follow"
 	"github.com/steppe-project/steppe/internal/wake"
@@ -27,13 +28,18 @@ var restore = &base.Command{
 	New:     func() base.Runner { return &restoring{} },
 }
 
-type restoring struct{ yes, detach, undo, discard bool }
+type restoring struct {
+	yes, detach, undo, discard bool
+	policies                   string
+}
 
 func (r *restoring) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&r.yes, "yes", false, "Do not ask.")
 	fs.BoolVar(&r.detach, "detach", false, "Return once the dump is uploaded.")
 	fs.BoolVar(&r.undo, "undo", false, "Bring back the data from before the last restore, and set the present data aside.")
 	fs.BoolVar(&r.discard, "discard", false, "Remove the data that restores have set aside.")
+	fs.StringVar(&r.policies, "policies", "", "For another server's dump of PostgreSQL with row-level security, whose tables the apps will own: "+
+		"with the `choice` force the policies limit the apps, and with bypass they do not.")
 }
 
 func (r *restoring) Run(ctx context.Context, o *base.IO, args []string) error {
@@ -66,7 +72,7 @@ func (r *restoring) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err := r.confirm(ctx, o, "This replaces all data in %s, and sets that aside.", name); err != nil {
 		return err
 	}
-	op, err := o.Client.Apps().RestoreDatabase(ctx, "", name, size)
+	op, err := o.Client.Apps().RestoreDatabase(ctx, "", name, api.DumpOptions{Size: size, Policies: r.policies})
 	if err != nil {
 		return err
 	}
@@ -88,6 +94,9 @@ func (r *restoring) confirm(ctx context.Context, o *base.IO, format, name string
 func (r *restoring) earlier(ctx context.Context, o *base.IO, args []string) error {
 	if len(args) > 1 || r.undo && r.discard {
 		return model.Errorf(model.CodeInvalid, "give only one of a file, -undo and -discard")
+	}
+	if r.policies != "" {
+		return model.Errorf(model.CodeInvalid, "-policies is for a dump, not for -undo or -discard")
 	}
 	start, question := o.Client.Apps().UndoRestore, "This gives %s the data from before its last restore, and sets the present data aside."
 	if r.discard {

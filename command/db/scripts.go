@@ -6,7 +6,7 @@ type scripts struct {
 	login string
 	// shell and adminShell pass their arguments on to the client.
 	shell, adminShell string
-	// dump and dumpAll write to standard output. dump names on standard error what only dumpAll has.
+	// dump and dumpAll write to standard output. dump names on standard error what only dumpAll has. If $1 is true, they may round.
 	dump, dumpAll string
 }
 
@@ -37,20 +37,17 @@ exec pg_dump --format=custom`,
 	},
 	"mariadb": {
 		login: `export MYSQL_PWD="$MARIADB_PASSWORD"
-root() { MYSQL_PWD=$MARIADB_ROOT_PASSWORD mariadb -u root --default-character-set=utf8mb4 -Nr -e "$1"; }
-others="information_schema.schemata WHERE schema_name NOT IN ('$database', 'mysql', 'sys', 'information_schema', 'performance_schema')
-  AND schema_name NOT LIKE '#mysql50#%'"
+root() { MYSQL_PWD=$MARIADB_ROOT_PASSWORD mariadb -u root --default-character-set=utf8mb4 -Nr ${1:+-e "$1"}; }
+system="'mysql', 'sys', 'information_schema', 'performance_schema'"
+others="information_schema.schemata WHERE schema_name NOT IN ('$database', $system) AND schema_name NOT LIKE '#mysql50#%'"
 save() { MYSQL_PWD=$MARIADB_ROOT_PASSWORD mariadb-dump -u root --max-allowed-packet=1G --single-transaction --no-tablespaces --hex-blob \
   --skip-add-locks --loose-dump-history "$@"; }
 warn() {
   found=$(root "SELECT IFNULL(GROUP_CONCAT(table_name SEPARATOR ', '), '') FROM information_schema.tables
     WHERE table_schema $1 AND engine IN ('MyISAM', 'Aria')")
   [ -z "$found" ] || echo "Warning: these tables have no transactions, so the dump may have them from different moments: $found. The engine InnoDB has." >&2
-  found=$(root "SELECT IFNULL(GROUP_CONCAT(c.table_name, '.', column_name SEPARATOR ', '), '') FROM information_schema.columns c
-    JOIN information_schema.tables USING (table_schema, table_name)
-    WHERE c.table_schema $1 AND data_type = 'float' AND numeric_scale IS NULL AND table_type <> 'VIEW'")
-  [ -z "$found" ] || echo "Warning: mariadb-dump keeps only six digits of these FLOAT columns: $found. Backups keep all, and so does the type DOUBLE." >&2
-}`,
+}
+` + checkFloats,
 		shell:      `exec mariadb -h 127.0.0.1 -u "$user" --database "$database" "$@"`,
 		adminShell: `MYSQL_PWD=$MARIADB_ROOT_PASSWORD exec mariadb -u root --database "$database" "$@"`,
 		// Without --databases the dump can be loaded under any name, but lacks the database's own character set.
@@ -58,12 +55,14 @@ warn() {
 lacks "these accounts and their rights" "$(root "SELECT IFNULL(GROUP_CONCAT(DISTINCT user SEPARATOR ', '), '') FROM mysql.global_priv
   WHERE user NOT IN ('', '$user', 'root', 'mysql', 'mariadb.sys', 'healthcheck', 'PUBLIC')")"
 warn "= '$database'"
+floats "= '$database'" "$1"
 root "SELECT CONCAT('/*!40100 ALTER DATABASE CHARACTER SET ', default_character_set_name, ' COLLATE ', default_collation_name, ' */;')
   FROM information_schema.schemata WHERE schema_name = '$database'"
 save --routines --events "$database"`,
 		// Rights on tables need the tables, and what an account has defined needs the account.
 		dumpAll: `names=$(root "SELECT schema_name FROM $others")
-warn "NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')"
+warn "NOT IN ($system)"
+floats "NOT IN ($system)" "$1"
 accounts=$(save --system=users --insert-ignore --skip-comments)
 printf '%s\n' "$accounts" | grep '^CREATE USER'
 set -f
@@ -75,6 +74,22 @@ save --routines --events --system=users --insert-ignore --databases -- "$databas
 		shell: `exec valkey-cli "$@"`, adminShell: `exec valkey-cli "$@"`, dump: dumpValkey, dumpAll: dumpValkey,
 	},
 }
+
+// checkFloats defines floats, which fails if mariadb-dump would change a value in the databases that match $1: the server prints only
+// six digits of a FLOAT. If $2 is true, it only warns.
+const checkFloats = `floats() {
+  queries=$(root "SELECT CONCAT('SELECT ', QUOTE(name), ' FROM ', source, ' WHERE ', f, ' <> CAST(CAST(', f, ' AS CHAR) AS FLOAT) LIMIT 1;') FROM (
+    SELECT CONCAT(c.table_name, '.', column_name) AS name, CONCAT(q, REPLACE(column_name, q, CONCAT(q, q)), q) AS f,
+      CONCAT(q, REPLACE(c.table_schema, q, CONCAT(q, q)), q, '.', q, REPLACE(c.table_name, q, CONCAT(q, q)), q,
+        IF(table_type = 'SYSTEM VERSIONED', ' FOR SYSTEM_TIME ALL', '')) AS source
+    FROM information_schema.columns c JOIN information_schema.tables t
+      ON (BINARY t.table_schema, BINARY t.table_name) = (c.table_schema, c.table_name), (SELECT CHAR(96 USING utf8mb3) AS q) backtick
+    WHERE c.table_schema $1 AND data_type = 'float' AND numeric_scale IS NULL AND is_generated = 'NEVER' AND table_type <> 'VIEW') floats")
+  found=$(printf '%s\n' "$queries" | root)
+  [ -n "$found" ] || return 0
+  echo "A dump keeps only six digits of a FLOAT, and would change values of: $(printf '%s\n' "$found" | paste -sd ' ')." >&2
+  [ "$2" = true ] || { echo "Backups keep all digits, and so does a dump of the type DOUBLE. To dump them rounded, give -round." >&2; exit 1; }
+}`
 
 const dumpValkey = `
 file=$(mktemp)

@@ -3,10 +3,13 @@ package dumps
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/apps/dumps/dumpfile"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
 )
 
 // A dump of PostgreSQL relies on things that its own server had, and that it does not carry. These functions make up for them.
@@ -21,9 +24,12 @@ const (
 
 // keepExtensions gives the present database's extensions to a dump that creates none, as one of a single schema.
 func (r *restore) keepExtensions(ctx context.Context) error {
+	if r.Plan.Extended {
+		return nil
+	}
 	main := r.Plan.Databases[0]
 	found, err := r.sql(ctx, `SELECT 1 FROM pg_database WHERE datname = %s AND datallowconn`, literal(main.Name))
-	if err != nil || r.Plan.Extended || len(found) == 0 {
+	if err != nil || len(found) == 0 {
 		return err
 	}
 	names, err := r.sql(ctx, `\connect %s
@@ -79,6 +85,34 @@ func (r *restore) findOwnSchemas(ctx context.Context) (err error) {
 		return err
 	}
 	return r.op.Say(ctx, "Unless the dump sets a search_path, that begins with %s, as it did for the role of that name.", strings.Join(r.Schemas, ", "))
+}
+
+// unforced is a query for the tables whose policies do not limit their owner.
+const unforced = `SELECT oid::regclass AS name FROM pg_class WHERE relrowsecurity AND NOT relforcerowsecurity AND oid IN (SELECT polrelid FROM pg_policy)`
+
+// settlePolicies makes the user say whether row-level security is to limit the apps, which own all tables of a foreign dump. The dump
+// does not tell whether it limited its own apps, and a wrong guess shows them either every tenant's rows or none.
+func (r *restore) settlePolicies(ctx context.Context) error {
+	main := r.Plan.Databases[0]
+	if r.Policies == msg.PoliciesForce {
+		_, err := r.sql(ctx, "\\connect %s\nSELECT format('ALTER TABLE %%s FORCE ROW LEVEL SECURITY', name) FROM (%s) t \\gexec", r.scratch(main), unforced)
+		return err
+	}
+	if r.Policies == msg.PoliciesBypass || !r.Plan.Foreign || r.Plan.User == "postgres" { // nothing limits a superuser
+		return nil
+	}
+	tables, err := r.sql(ctx, "\\connect %s\n%s ORDER BY 1", r.scratch(main), unforced)
+	if err != nil || len(tables) == 0 {
+		return err
+	}
+	bypassed, err := r.sql(ctx, "\\connect %s\n%s AND pg_has_role(%s, relowner, 'USAGE')", main.Name, unforced, literal(r.Plan.User))
+	tables = slices.DeleteFunc(tables, func(name string) bool { return slices.Contains(bypassed, name) })
+	if err != nil || len(tables) == 0 {
+		return err
+	}
+	return model.Errorf(model.CodeConflict, "%s would own these tables, so their row-level security would not limit it, and nothing was changed: %s. "+
+		"If the policies are to limit the apps, restore again with -policies force. If the apps are to see all rows, with -policies bypass",
+		r.Plan.User, strings.Join(seq.Abridge(tables, 10), ", "))
 }
 
 // reviewPostgres warns if the apps see less or more than those of the dump's own server may have. The roles' rights come with the swap.

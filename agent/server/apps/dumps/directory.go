@@ -3,6 +3,7 @@ package dumps
 import (
 	"context"
 	"fmt"
+	"path"
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -54,13 +55,18 @@ func (d directory) earlier(ctx context.Context, r *restore) ([]string, error) {
 	return result.Earlier, nil
 }
 
-func (d directory) remove(ctx context.Context, r *restore, path string) error {
-	_, err := d.call(ctx, r, msg.CopyEarlier, path)
+func (d directory) remove(ctx context.Context, r *restore, name string) error {
+	_, err := d.call(ctx, r, msg.CopyEarlier, name)
 	return err
 }
 
-func (directory) where(r *restore, path string) string {
-	return path + " on node " + r.volume.NodeName
+// hasSetAside reports whether this operation's swap has made the earlier data at a path.
+func (r *restore) hasSetAside(earlier string) bool {
+	return strings.Contains(path.Base(earlier), r.tag())
+}
+
+func (directory) where(r *restore, name string) string {
+	return name + " on node " + r.volume.NodeName
 }
 
 func (directory) kept() string { return "for 30 days" }

@@ -19,7 +19,7 @@ const mariaLogin = `export MYSQL_PWD="$MARIADB_ROOT_PASSWORD"
 `
 
 var mariadb = engine{
-	store: storeMariaDB, load: loadMariaDB, prepare: prepareDirectory, check: checkStaged, keeper: directory{},
+	store: storeMariaDB, load: loadMariaDB, prepare: prepareDirectory, check: checkStaged, clean: cleanMariaDB, keeper: lockedDirectory{},
 	// The server that an image starts for its set-up has no port.
 	ready: `MYSQL_PWD="$MARIADB_PASSWORD" exec mariadb -h 127.0.0.1 -u app -e 'DO 1'`,
 }
@@ -42,7 +42,7 @@ func storeMariaDB(ctx context.Context, r *restore, file *dumpfile.File) error {
 	if len(m.Databases) > 0 {
 		r.Databases = m.Databases[1:]
 	}
-	if m.Source != "" && m.Source != m.Database {
+	if m.IsRenamed() {
 		notes = append(notes, fmt.Sprintf("The dump's database %s becomes %s, which the apps use.", m.Source, m.Database))
 	}
 	if len(m.Unsure) > 0 {
@@ -70,8 +70,18 @@ func setOf(names []string) map[string]bool {
 	return set
 }
 
+// The databases that are not in a dump are copied at the end of its load. From then until the swap, a session of the live server blocks
+// all writes, which the copy would lack. Its named lock tells which session that is.
+const (
+	blocker       = `IS_USED_LOCK('steppe db restore')`
+	blockWrites   = `SET lock_wait_timeout = 60, max_statement_time = 0; DO GET_LOCK('steppe db restore', 60); FLUSH TABLES WITH READ LOCK; DO SLEEP(86400)`
+	writesBlocked = `SELECT 1 FROM information_schema.processlist WHERE id = ` + blocker + ` AND state = 'User sleep'`
+	allowWrites   = `EXECUTE IMMEDIATE IFNULL(CONCAT('KILL ', ` + blocker + `), 'DO 0')`
+)
+
 // secondMariaDB loads the dump with a small server of its own, which the kernel ends first when memory is short. $1 is the apps'
-// database, $2 the size of the cache in MB, and the other arguments are databases to copy.
+// database, $2 the size of the cache in MB, and the other arguments are databases to copy. The dump's views may need their tables, so
+// those are made first, and filled last.
 //
 // The accounts are copied before the dump, which may refer to them, and again after it, which may have changed their passwords.
 // All happens in one session for the same reason.
@@ -80,13 +90,14 @@ database=$1 cache=$2
 shift 2
 echo 1000 >/proc/self/oom_score_adj || true
 umask 077
+mariadb -u root -e "` + allowWrites + `"
 save() { mariadb-dump -u root --max-allowed-packet=1G --hex-blob --skip-add-locks "$@"; }
 save --no-create-info --replace mysql global_priv db tables_priv columns_priv procs_priv proxies_priv roles_mapping >"$work/accounts.sql"
 save --no-create-info --replace mysql plugin func servers time_zone time_zone_name time_zone_leap_second \
   time_zone_transition time_zone_transition_type >"$work/system.sql"
 mariadb -u root -Nr -e "SHOW CREATE DATABASE $database" | cut -f 2- >"$work/others.sql"
 echo ';' >>"$work/others.sql"
-[ $# = 0 ] || save --single-transaction --loose-dump-history --routines --events --databases -- "$@" >>"$work/others.sql"
+[ $# = 0 ] || save --single-transaction --no-data --routines --databases -- "$@" >>"$work/others.sql"
 for file in "$data"/.[!.]*; do [ ! -f "$file" ] || cp -p "$file" "$new"; done
 
 user=
@@ -103,7 +114,8 @@ mariadbd --datadir="$new" $user $small --socket="$work/run/socket" --pid-file="$
   --max-allowed-packet=1G --innodb-doublewrite=0 --innodb-flush-log-at-trx-commit=0 --innodb-buffer-pool-dump-at-shutdown=0 >"$work/log" 2>&1 &
 server=$!
 trap 'kill -9 $server 2>/dev/null' EXIT
-second() { MYSQL_PWD= mariadb -u root --socket="$work/run/socket" --default-character-set=utf8mb4 --max-allowed-packet=1G --binary-mode --comments -Nr "$@"; }
+password=
+second() { MYSQL_PWD=$password mariadb -u root --socket="$work/run/socket" --default-character-set=utf8mb4 --max-allowed-packet=1G --binary-mode --comments -Nr "$@"; }
 until second -e 'DO 1' 2>/dev/null; do
   kill -0 $server 2>/dev/null || failed "$work/log"
   sleep 0.1
@@ -119,17 +131,27 @@ done
   echo "DELETE FROM global_priv WHERE user IN ('root', 'app') AND (user, host) NOT IN (SELECT user, host FROM known);"
   echo "DELETE FROM proxies_priv WHERE user = 'root';"
   cat "$work/accounts.sql"
-  echo "COMMIT; USE $database; SELECT CONCAT('loaded tables: ', COUNT(*)) FROM information_schema.tables WHERE table_schema = DATABASE();"
+  echo "COMMIT; FLUSH PRIVILEGES; USE $database; SELECT CONCAT('loaded tables: ', COUNT(*)) FROM information_schema.tables WHERE table_schema = DATABASE();"
 } >"$work/after.sql"
 if ! cat "$work/before.sql" "$work/dump" "$work/after.sql" | second >"$work/said" 2>"$work/errors"; then
   kill -0 $server 2>/dev/null || echo "The loading server has ended, perhaps for lack of memory, which steppe set -memory raises." >&2
   awk -v before="$(wc -l <"$work/before.sql")" '/^ERROR/ { if ($5 == "line") $6 = ($6 - before) ":"; print substr($0, 1, 600) }' "$work/errors" >&2
   exit 1
 fi
+tail -n 1 "$work/said" | sed -n 's/^loaded //p' | grep . >"$work/loaded" || { echo "it ends within a statement" >&2; exit 1; }
+if [ $# != 0 ]; then
+  mariadb -u root -e "` + blockWrites + `" </dev/null >/dev/null 2>"$work/errors" 9<&- &
+  until [ "$(mariadb -u root -Ne "` + writesBlocked + `")" ]; do
+    kill -0 $! 2>/dev/null || { echo "A long query keeps the other databases from being copied." >&2; failed "$work/errors"; }
+    sleep 0.1
+  done
+  save --single-transaction --add-drop-database --loose-dump-history --routines --events --databases -- "$@" >"$work/others.sql"
+  password=$MARIADB_ROOT_PASSWORD
+  { cat "$work/others.sql"; echo 'USE mysql;'; cat "$work/accounts.sql"; echo 'COMMIT;'; } | second --skip-print-query-on-error >/dev/null
+fi
 kill $server
 wait $server || failed "$work/log"
 trap - EXIT
-tail -n 1 "$work/said" | sed -n 's/^loaded //p' | grep . >"$work/loaded" || { echo "it ends within a statement" >&2; exit 1; }
 rm -rf "$work/run" "$work/said"
 sync -f "$new"`
 
@@ -151,10 +173,14 @@ func loadMariaDB(ctx context.Context, r *restore) error {
 		if err := checkCopyIsExact(ctx, r, others); err != nil {
 			return err
 		}
-		err := r.op.Say(ctx, "These databases are not in the dump, and are copied as they are now, without later writes: %s.", strings.Join(others, ", "))
+		err := r.op.Say(ctx, "These databases are not in the dump, and are copied after its load, while all writes wait: %s.", strings.Join(others, ", "))
 		if err != nil {
 			return err
 		}
+	}
+	r.BlocksWrites = len(others) > 0
+	if err := r.save(ctx); err != nil {
+		return err
 	}
 	cacheMB := max(64, r.task.Resources.MemoryMB/4-64) // the live server's settings leave that free
 	err = r.run(ctx, command{script: secondMariaDB, args: append([]string{database, strconv.Itoa(cacheMB)}, others...)})
@@ -162,6 +188,34 @@ func loadMariaDB(ctx context.Context, r *restore) error {
 		return fmt.Errorf("%w. That collation is MySQL's: sed 's/utf8mb4_0900_[a-z_]*/utf8mb4_unicode_ci/g' FILE replaces it", err)
 	}
 	return err
+}
+
+func cleanMariaDB(ctx context.Context, r *restore) error {
+	_, err := r.askMariaDB(ctx, allowWrites)
+	return err
+}
+
+// lockedDirectory is the keeper for MariaDB. It swaps in a copy of other databases only while nothing can have been written to them.
+type lockedDirectory struct{ directory }
+
+func (d lockedDirectory) swap(ctx context.Context, r *restore) error {
+	if !r.BlocksWrites || r.GoesBack {
+		return d.directory.swap(ctx, r)
+	}
+	blocked, away := r.askMariaDB(ctx, writesBlocked)
+	if away == nil && len(blocked) > 0 {
+		return d.directory.swap(ctx, r)
+	}
+	all, err := d.earlier(ctx, r)
+	switch {
+	case err != nil:
+		return err
+	case slices.ContainsFunc(all, r.hasSetAside): // an earlier call has swapped
+		return nil
+	case away != nil:
+		return r.away(away)
+	}
+	return errors.New("the server has accepted writes since its other databases were copied, as after a restart, so nothing was changed: restore the dump again")
 }
 
 // checkCopyIsExact refuses to copy databases with columns of the type FLOAT, of which mariadb-dump keeps only six digits.

@@ -242,6 +242,9 @@ func checkPostgres(ctx context.Context, r *restore) (string, error) {
 	if _, err := r.sql(ctx, create, literal(r.Plan.Databases[0].Name)); err != nil {
 		return "", err
 	}
+	if err := r.settlePolicies(ctx); err != nil {
+		return "", err
+	}
 	if err := r.findOwnSchemas(ctx); err != nil {
 		return "", err
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -37,6 +39,10 @@ type progress struct {
 	Plan      *dumpfile.Plan `json:",omitempty"`
 	Schemas   []string       `json:",omitempty"`
 	Databases []string       `json:",omitempty"`
+	// BlocksWrites is set if the load of MariaDB ends with a copy of other databases.
+	BlocksWrites bool `json:",omitempty"`
+	// Policies is the user's choice for tables with row-level security.
+	Policies string `json:",omitempty"`
 	// Earlier names the data that is brought back.
 	Earlier string `json:",omitempty"`
 	// Since is when the server had last crashed at the swap, by its node's clock. GoesBack is set if it does not start with its new data.
@@ -113,7 +119,10 @@ func (r *restore) say(ctx context.Context, notes ...string) error {
 
 // tag tells what this operation makes from what others have made, and its way back from its swap.
 func (r *restore) tag() string {
-	if r.GoesBack {
+	switch {
+	case r.GoesBack && r.op.Kind == kindRestore:
+		return crashedTag + r.op.ID[:8]
+	case r.GoesBack:
 		return r.op.ID[len(r.op.ID)-8:]
 	}
 	return r.op.ID[:8]
@@ -232,6 +241,7 @@ func (r *restore) findEarlier(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	all = slices.DeleteFunc(all, func(name string) bool { return strings.Contains(path.Base(name), crashedTag) })
 	if len(all) == 0 {
 		return model.Errorf(model.CodeNotFound, "%s has no data that a restore has set aside%s. To go back to a backup: steppe job restore %s",
 			r.job.ID, r.elsewhere(), r.here())

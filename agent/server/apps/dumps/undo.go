@@ -3,9 +3,7 @@ package dumps
 import (
 	"context"
 	"fmt"
-	"path"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/server/operations"
@@ -14,6 +12,9 @@ import (
 
 // maxCrashes is how often a server may fail with its new data. A single failure may have another cause.
 const maxCrashes = 2
+
+// crashedTag begins the tag of a dump's data with which the server has crashed, so that -undo passes over it.
+const crashedTag = "crashed-"
 
 // crashes returns the times at which the server has ended with an error, in order.
 func (r *restore) crashes() (times []int64) {
@@ -48,7 +49,7 @@ func (r *restore) giveUpIfCrashing(ctx context.Context) error {
 	if err := r.save(ctx); err != nil {
 		return err
 	}
-	return fmt.Errorf("the server does not start with that data, so it has got back what it had. For the reason: steppe logs %s", r.here())
+	return fmt.Errorf("the server does not start with that data, so that is set aside, and the earlier data takes its place again. For the reason: steppe logs %s", r.here())
 }
 
 // undo is the Undo of the operations that swap data.
@@ -75,21 +76,14 @@ func (r *restore) undo(ctx context.Context) error {
 	return r.clean(ctx)
 }
 
-// goBack swaps the earlier data in again. A dump's data is then removed, so that it cannot pass for earlier data.
+// goBack swaps the earlier data in again. The other is set aside, because the server may have taken writes between its crashes.
 func (r *restore) goBack(ctx context.Context) error {
-	if r.Earlier != "" {
-		if err := r.engine.swap(ctx, r); err != nil {
-			return err
-		}
-		r.Earlier = ""
-		if err := r.save(ctx); err != nil {
-			return err
-		}
+	if r.Earlier == "" {
+		return nil
 	}
-	all, err := r.engine.earlier(ctx, r)
-	at := slices.IndexFunc(all, func(name string) bool { return strings.Contains(path.Base(name), r.tag()) })
-	if err != nil || at < 0 || r.op.Kind != kindRestore {
+	if err := r.engine.swap(ctx, r); err != nil {
 		return err
 	}
-	return r.engine.remove(ctx, r, all[at])
+	r.Earlier = ""
+	return r.save(ctx)
 }

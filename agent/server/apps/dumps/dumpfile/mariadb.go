@@ -126,7 +126,7 @@ func (m *MariaDB) line(text []byte) ([]byte, error) {
 		if bytes.Contains(text, []byte("DEFINER")) && (begins("/*!") || begins("CREATE ")) {
 			text = m.definer(text)
 		}
-		if m.isRenamed() && !m.skipping {
+		if m.IsRenamed() && !m.skipping {
 			text = m.qualifiers(text)
 		}
 	}
@@ -149,7 +149,7 @@ func (m *MariaDB) definer(text []byte) []byte {
 		return text
 	}
 	account := mariaUnquote(text[at[2]:at[3]]) + "@" + mariaUnquote(text[at[4]:at[5]])
-	if m.Accounts[account] && !m.isRenamed() {
+	if m.Accounts[account] && !m.IsRenamed() {
 		return text
 	}
 	if len(m.replaced) < maxNames {

@@ -18,7 +18,8 @@ var (
 	mariaBeforeTable = lazy.Regexp(`(?i)\b(FROM|JOIN|INTO|UPDATE|CALL|TABLE|TRUNCATE|REFERENCES|EXISTS|VALUE FOR|(NEXT|LAST|SET)VAL)[\s(]*$`)
 )
 
-func (m *MariaDB) isRenamed() bool { return m.Source != "" && m.Source != m.Database }
+// IsRenamed reports whether the apps' database has another name in the dump.
+func (m *MariaDB) IsRenamed() bool { return m.Source != "" && m.Source != m.Database }
 
 // qualifiers renames the database in a line of a definition or a grant. A name of two parts may also be a table and its column, so it changes
 // only where no column can stand.

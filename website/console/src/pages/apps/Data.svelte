@@ -121,7 +121,7 @@
           <a href={links.job(app.Namespace, Name)}>{Name}</a>
           <span class="grow muted">{Engine} {Version}</span>
           {#if mayChange(app)}<NewPassword name={Name} namespace={app.Namespace} />{/if}
-          <RestoreDump namespace={app.Namespace} name={Name} />
+          <RestoreDump namespace={app.Namespace} name={Name} engine={Engine} />
           {#if mayChange(app) && Name !== app.Name}
             <Action
               label="Detach"

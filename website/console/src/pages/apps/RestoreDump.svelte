@@ -5,14 +5,16 @@
   import Action from '../../ui/Action.svelte';
   import Field from '../../ui/Field.svelte';
 
-  let { namespace, name }: { namespace: string; name: string } = $props();
+  let { namespace, name, engine }: { namespace: string; name: string; engine: string } = $props();
   let files = $state<FileList>();
   let choice = $state('dump');
+  let policies = $state('');
   const file = $derived(files?.[0]);
 
   function reset(): void {
     files = undefined;
     choice = 'dump';
+    policies = '';
   }
 
   async function start(): Promise<string> {
@@ -22,7 +24,7 @@
     } else if (choice === 'discard') {
       await remove(earlier);
     } else {
-      const { ID } = await put<{ ID: string }>(url(path`/v1/database/${name}/restore`, { namespace, size: file?.size }));
+      const { ID } = await put<{ ID: string }>(url(path`/v1/database/${name}/restore`, { namespace, size: file?.size, policies }));
       await put(url(path`/v1/operation/${ID}/dump`, { namespace }), file);
     }
     return 'It has begun, and goes on without this page.';
@@ -49,6 +51,15 @@
     </Field>
     {#if choice === 'dump'}
       <Field label="Dump" hint="Keep this page open until it is uploaded."><input type="file" bind:files /></Field>
+      {#if engine === 'postgres'}
+        <Field label="Row-level security" hint="The applications will own the tables of another server's dump.">
+          <select bind:value={policies}>
+            <option value="">Refuse such a dump if it has policies</option>
+            <option value="force">Force: the policies limit the applications</option>
+            <option value="bypass">Bypass: the applications see all rows</option>
+          </select>
+        </Field>
+      {/if}
     {/if}
     {#if choice !== 'discard'}
       <p>The present data is set aside, and the connections of applications end once.</p>
