@@ -27,7 +27,7 @@ import (
 var Restart = &base.Command{
 	Name: "job restart", Synopsis: "Restart a job's instances, one after the other", Args: "JOB", MinArgs: 1, MaxArgs: 1,
 	Long: `Restarts the tasks of each instance on its node or, with -reschedule, replaces the instance. ` +
-		`Each batch of instances begins when the previous one has been running for a second. ` +
+		`Each batch of instances begins when the previous one has passed its post_start and startup_check, and has been running for a second. ` +
 		`If an instance does not come back, the command stops and leaves the remaining ones alone. ` +
 		`If you interrupt the command, no further instances are restarted.
 A job that is stopped, complete or failed is started, as with job start.`,
