@@ -13,14 +13,13 @@ import (
 type DumpOptions struct {
 	// Size is that of the file, or 0 if it is not known.
 	Size int64
-	// Policies is "force" if PostgreSQL's row-level security is to limit the apps although they own the tables, and "bypass" if not.
-	// Another server's dump that has policies needs one of the two.
-	Policies string
+	// AsOwner lets the apps own the tables of another server's dump although they have row-level security, which spares an owner.
+	AsOwner bool
 }
 
 // RestoreDatabase starts an operation that replaces a database's data with a dump. It fails unless UploadDump follows within 30 seconds.
 func (a Apps) RestoreDatabase(ctx context.Context, namespace, name string, dump DumpOptions) (*operation.Operation, error) {
-	q := &Query{Namespace: namespace, Params: map[string]string{"size": strconv.FormatInt(dump.Size, 10), "policies": dump.Policies}}
+	q := &Query{Namespace: namespace, Params: map[string]string{"size": strconv.FormatInt(dump.Size, 10), "as_owner": strconv.FormatBool(dump.AsOwner)}}
 	return put[operation.Operation](ctx, a.c, "/v1/database/"+esc(name)+"/restore", q, nil)
 }
 
@@ -34,9 +33,11 @@ func (a Apps) UploadDump(ctx context.Context, op *operation.Operation, dump io.R
 	return resp.Body.Close()
 }
 
-// UndoRestore starts an operation that exchanges a database's data for what its last restore has set aside.
-func (a Apps) UndoRestore(ctx context.Context, namespace, name string) (*operation.Operation, error) {
-	return put[operation.Operation](ctx, a.c, "/v1/database/"+esc(name)+"/earlier", &Query{Namespace: namespace}, nil)
+// UndoRestore starts an operation that exchanges a database's data for what its last restore has set aside. For MariaDB that
+// includes the server's other databases, so it fails if there are any, unless all is set.
+func (a Apps) UndoRestore(ctx context.Context, namespace, name string, all bool) (*operation.Operation, error) {
+	q := &Query{Namespace: namespace, Params: map[string]string{"all": strconv.FormatBool(all)}}
+	return put[operation.Operation](ctx, a.c, "/v1/database/"+esc(name)+"/earlier", q, nil)
 }
 
 // DiscardEarlier starts an operation that removes the data that restores of dumps have set aside.

@@ -11,15 +11,24 @@ import (
 func (s *Server) dumpRoutes() []Route {
 	return []Route{
 		put("/v1/database/{id}/restore", "Start an operation that restores a dump, and waits for its upload. `size` is that of the file. "+
-			"`policies` is `force` or `bypass`, as in `steppe db restore`.", s.restoreDatabase),
+			"`as_owner` lets the apps own tables with row-level security.", s.restoreDatabase),
 		put("/v1/operation/{id}/dump", "Upload the dump for a restore that you have started.", s.uploadDump),
-		put("/v1/database/{id}/earlier", "Bring back the data from before the last restore of a dump, or remove all such data.", s.undoRestore).
+		put("/v1/database/{id}/earlier", "Bring back the data from before the last restore of a dump, or remove all such data. "+
+			"`all` lets MariaDB's other databases go back too.", s.undoRestore).
 			with(http.MethodDelete, s.discardEarlier),
 	}
 }
 
-func (q *request) startRestore(op, policies string, size int64) (*operation.Operation, error) {
-	r := &msg.DatabaseRestoreRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id"), Op: op, Policies: policies, Size: size}
+func (q *request) startRestore(op string, size int64) (*operation.Operation, error) {
+	asOwner, err := q.flag("as_owner")
+	if err != nil {
+		return nil, err
+	}
+	all, err := q.flag("all")
+	if err != nil {
+		return nil, err
+	}
+	r := &msg.DatabaseRestoreRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id"), Op: op, Size: size, AsOwner: asOwner, All: all}
 	out, err := msg.DatabaseRestore.Call(q.r.Context(), q.servers(), r)
 	if err != nil {
 		return nil, err
@@ -35,13 +44,13 @@ func (s *Server) restoreDatabase(q *request) (any, error) {
 			return nil, bad("size must be a number of bytes, not %q", text)
 		}
 	}
-	return q.startRestore("", q.param("policies"), size)
+	return q.startRestore("", size)
 }
 
-func (s *Server) undoRestore(q *request) (any, error) { return q.startRestore(msg.RestoreUndo, "", 0) }
+func (s *Server) undoRestore(q *request) (any, error) { return q.startRestore(msg.RestoreUndo, 0) }
 
 func (s *Server) discardEarlier(q *request) (any, error) {
-	return q.startRestore(msg.RestoreDiscard, "", 0)
+	return q.startRestore(msg.RestoreDiscard, 0)
 }
 
 // uploadDump takes a dump as the request's body.

@@ -28,22 +28,22 @@ var restore = &base.Command{
 	New:     func() base.Runner { return &restoring{} },
 }
 
-type restoring struct {
-	yes, detach, undo, discard bool
-	policies                   string
-}
+type restoring struct{ yes, detach, undo, all, discard, asOwner bool }
 
 func (r *restoring) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&r.yes, "yes", false, "Do not ask.")
 	fs.BoolVar(&r.detach, "detach", false, "Return once the dump is uploaded.")
 	fs.BoolVar(&r.undo, "undo", false, "Bring back the data from before the last restore, and set the present data aside.")
 	fs.BoolVar(&r.discard, "discard", false, "Remove the data that restores have set aside.")
-	fs.StringVar(&r.policies, "policies", "", "For another server's dump of PostgreSQL with row-level security, whose tables the apps will own: "+
-		"with the `choice` force the policies limit the apps, and with bypass they do not.")
+	fs.BoolVar(&r.all, "all", false, "With -undo, let MariaDB's other databases go back too.")
+	fs.BoolVar(&r.asOwner, "as-owner", false, "Let the apps own the tables of another server's dump although they have row-level security, which spares an owner.")
 }
 
 func (r *restoring) Run(ctx context.Context, o *base.IO, args []string) error {
 	name, path := args[0], fileOf(args)
+	if r.all && !r.undo || r.asOwner && (r.undo || r.discard) {
+		return model.Errorf(model.CodeInvalid, "-all goes only with -undo, and -as-owner only with a dump")
+	}
 	if r.undo || r.discard {
 		return r.earlier(ctx, o, args)
 	}
@@ -72,7 +72,7 @@ func (r *restoring) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err := r.confirm(ctx, o, "This replaces all data in %s, and sets that aside.", name); err != nil {
 		return err
 	}
-	op, err := o.Client.Apps().RestoreDatabase(ctx, "", name, api.DumpOptions{Size: size, Policies: r.policies})
+	op, err := o.Client.Apps().RestoreDatabase(ctx, "", name, api.DumpOptions{Size: size, AsOwner: r.asOwner})
 	if err != nil {
 		return err
 	}
@@ -95,10 +95,10 @@ func (r *restoring) earlier(ctx context.Context, o *base.IO, args []string) erro
 	if len(args) > 1 || r.undo && r.discard {
 		return model.Errorf(model.CodeInvalid, "give only one of a file, -undo and -discard")
 	}
-	if r.policies != "" {
-		return model.Errorf(model.CodeInvalid, "-policies is for a dump, not for -undo or -discard")
+	start := func(ctx context.Context, namespace, name string) (*operation.Operation, error) {
+		return o.Client.Apps().UndoRestore(ctx, namespace, name, r.all)
 	}
-	start, question := o.Client.Apps().UndoRestore, "This gives %s the data from before its last restore, and sets the present data aside."
+	question := "This gives %s the data and the accounts' settings from before its last restore, and sets the present data aside."
 	if r.discard {
 		start, question = o.Client.Apps().DiscardEarlier, "This erases the data that restores of %s have set aside."
 	}

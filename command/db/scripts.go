@@ -37,7 +37,7 @@ exec pg_dump --format=custom`,
 	},
 	"mariadb": {
 		login: `export MYSQL_PWD="$MARIADB_PASSWORD"
-root() { MYSQL_PWD=$MARIADB_ROOT_PASSWORD mariadb -u root --default-character-set=utf8mb4 -Nr ${1:+-e "$1"}; }
+root() { MYSQL_PWD=$MARIADB_ROOT_PASSWORD mariadb -u root --default-character-set=utf8mb4 --init-command="SET sql_mode = ''" -Nr ${1:+-e "$1"}; }
 system="'mysql', 'sys', 'information_schema', 'performance_schema'"
 others="information_schema.schemata WHERE schema_name NOT IN ('$database', $system) AND schema_name NOT LIKE '#mysql50#%'"
 save() { MYSQL_PWD=$MARIADB_ROOT_PASSWORD mariadb-dump -u root --max-allowed-packet=1G --single-transaction --no-tablespaces --hex-blob \

@@ -20,15 +20,11 @@ const (
 	RestoreDiscard = "discard"
 )
 
-// What a DatabaseRestoreRequest can say of PostgreSQL's row-level security: that it limits the apps although they own the tables, or not.
-const (
-	PoliciesForce  = "force"
-	PoliciesBypass = "bypass"
-)
-
 // DatabaseRestoreRequest starts an operation that waits for a dump. Size is that of the file, or 0 if it is not known.
 type DatabaseRestoreRequest struct {
 	WriteOptions
-	Name, Op, Policies string
-	Size               int64
+	Name, Op string
+	Size     int64
+	// AsOwner lets the apps own tables with row-level security. All lets RestoreUndo take MariaDB's other databases back too.
+	AsOwner, All bool
 }

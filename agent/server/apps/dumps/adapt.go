@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/apps/dumps/dumpfile"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -87,31 +86,28 @@ func (r *restore) findOwnSchemas(ctx context.Context) (err error) {
 	return r.op.Say(ctx, "Unless the dump sets a search_path, that begins with %s, as it did for the role of that name.", strings.Join(r.Schemas, ", "))
 }
 
-// unforced is a query for the tables whose policies do not limit their owner.
-const unforced = `SELECT oid::regclass AS name FROM pg_class WHERE relrowsecurity AND NOT relforcerowsecurity AND oid IN (SELECT polrelid FROM pg_policy)`
+// byRole is a query for the tables whose row-level security depends on who asks: it spares their owner, or has policies for certain roles.
+const byRole = `SELECT oid::regclass FROM pg_class WHERE relrowsecurity
+	AND (NOT relforcerowsecurity OR oid IN (SELECT polrelid FROM pg_policy WHERE polroles <> '{0}'))`
 
-// settlePolicies makes the user say whether row-level security is to limit the apps, which own all tables of a foreign dump. The dump
-// does not tell whether it limited its own apps, and a wrong guess shows them either every tenant's rows or none.
-func (r *restore) settlePolicies(ctx context.Context) error {
-	main := r.Plan.Databases[0]
-	if r.Policies == msg.PoliciesForce {
-		_, err := r.sql(ctx, "\\connect %s\nSELECT format('ALTER TABLE %%s FORCE ROW LEVEL SECURITY', name) FROM (%s) t \\gexec", r.scratch(main), unforced)
-		return err
-	}
-	if r.Policies == msg.PoliciesBypass || !r.Plan.Foreign || r.Plan.User == "postgres" { // nothing limits a superuser
+// checkPolicies refuses to make the apps the owner of such tables unasked. A foreign dump does not tell which role its own apps were,
+// so they might see every tenant's rows.
+func (r *restore) checkPolicies(ctx context.Context) error {
+	if r.AsOwner || !r.Plan.Foreign || r.Plan.User == "postgres" { // nothing has ever limited a superuser
 		return nil
 	}
-	tables, err := r.sql(ctx, "\\connect %s\n%s ORDER BY 1", r.scratch(main), unforced)
+	main := r.Plan.Databases[0]
+	tables, err := r.sql(ctx, "\\connect %s\n%s ORDER BY 1", r.scratch(main), byRole)
 	if err != nil || len(tables) == 0 {
 		return err
 	}
-	bypassed, err := r.sql(ctx, "\\connect %s\n%s AND pg_has_role(%s, relowner, 'USAGE')", main.Name, unforced, literal(r.Plan.User))
-	tables = slices.DeleteFunc(tables, func(name string) bool { return slices.Contains(bypassed, name) })
+	unlimited, err := r.sql(ctx, "\\connect %s\n%s AND NOT relforcerowsecurity AND pg_has_role(%s, relowner, 'USAGE')", main.Name, byRole, literal(r.Plan.User))
+	tables = slices.DeleteFunc(tables, func(name string) bool { return slices.Contains(unlimited, name) })
 	if err != nil || len(tables) == 0 {
 		return err
 	}
-	return model.Errorf(model.CodeConflict, "%s would own these tables, so their row-level security would not limit it, and nothing was changed: %s. "+
-		"If the policies are to limit the apps, restore again with -policies force. If the apps are to see all rows, with -policies bypass",
+	return model.Errorf(model.CodeConflict, "%s would own these tables, so their row-level security would not limit it as it does other roles, "+
+		"and nothing was changed: %s. To accept that, give -as-owner. Apps that must be limited then need the login of the role that the policies are for",
 		r.Plan.User, strings.Join(seq.Abridge(tables, 10), ", "))
 }
 
@@ -123,7 +119,7 @@ func reviewPostgres(ctx context.Context, r *restore) error {
 	for _, doubt := range []struct{ condition, warning string }{
 		{`NOT has_table_privilege(%s, c.oid, 'SELECT')`, "%s may not read these tables: %s. GRANT, in steppe db shell -admin, changes that."},
 		{`relrowsecurity AND NOT relforcerowsecurity AND pg_has_role(%s, relowner, 'USAGE')`,
-			"%s is the owner of these tables, so their policies do not limit it: %s. ALTER TABLE NAME FORCE ROW LEVEL SECURITY changes that."},
+			"%s is the owner of these tables, so their policies do not limit it: %s."},
 	} {
 		tables, err := r.sql(ctx, "\\connect %s\nSELECT c.oid::regclass FROM pg_class c JOIN pg_stat_user_tables ON relid = c.oid WHERE %s LIMIT 1000",
 			r.Plan.Databases[0].Name, fmt.Sprintf(doubt.condition, literal(r.Plan.User)))

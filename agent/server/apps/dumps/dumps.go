@@ -95,9 +95,6 @@ func (h *Handlers) start(ctx context.Context, req *msg.DatabaseRestoreRequest) (
 	if kind == "" || req.Size < 0 {
 		return nil, model.Errorf(model.CodeInvalid, "a restore needs a size that is not negative, and a known action")
 	}
-	if err := c.checkPolicies(req.Policies); err != nil {
-		return nil, err
-	}
 	if err := c.checkEntry(ctx, snap, kind); err != nil {
 		return nil, err
 	}
@@ -107,23 +104,9 @@ func (h *Handlers) start(ctx context.Context, req *msg.DatabaseRestoreRequest) (
 	}
 	op, err := h.cfg.Driver.Start(ctx, operations.Request{
 		Kind: kind, Namespace: c.job.Namespace, Subject: c.job.ID, RequestID: req.RequestID, Apps: users,
-		Holds: []string{operation.HoldJob(c.job.ID), operation.HoldVolume(c.volume.ID)}, Data: progress{Announced: req.Size, Policies: req.Policies},
+		Holds: []string{operation.HoldJob(c.job.ID), operation.HoldVolume(c.volume.ID)}, Data: progress{Announced: req.Size, AsOwner: req.AsOwner, All: req.All},
 	})
 	return &msg.OperationResponse{Operation: op}, err
-}
-
-func (c *container) checkPolicies(choice string) error {
-	user, _ := apps.LoginOf(c.job)
-	switch {
-	case choice == "":
-	case choice != msg.PoliciesForce && choice != msg.PoliciesBypass:
-		return model.Errorf(model.CodeInvalid, "policies must be %s or %s, not %.100q", msg.PoliciesForce, msg.PoliciesBypass, choice)
-	case !c.isPostgres():
-		return model.Errorf(model.CodeInvalid, "only PostgreSQL has row-level security, and %s is %s: leave out -policies", c.job.ID, c.engineName())
-	case choice == msg.PoliciesForce && user == "postgres":
-		return model.Errorf(model.CodeConflict, "the apps of %s are a superuser, whom no policy limits: restore into a new database", c.job.ID)
-	}
-	return nil
 }
 
 // checkEntry refuses an operation whose steps could not work, or whose author could not run them.

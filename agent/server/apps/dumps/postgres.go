@@ -185,7 +185,7 @@ func loadPostgres(ctx context.Context, r *restore) error {
 			if away := r.awaitServer(ctx); away != nil { // pg_restore ends alike after every error
 				return away
 			}
-			return r.ifDisconnected(r.withHint(err))
+			return r.ifDisconnected(r.withHint(withoutValues(err)))
 		}
 	}
 	for _, d := range r.Plan.Databases {
@@ -242,7 +242,7 @@ func checkPostgres(ctx context.Context, r *restore) (string, error) {
 	if _, err := r.sql(ctx, create, literal(r.Plan.Databases[0].Name)); err != nil {
 		return "", err
 	}
-	if err := r.settlePolicies(ctx); err != nil {
+	if err := r.checkPolicies(ctx); err != nil {
 		return "", err
 	}
 	if err := r.findOwnSchemas(ctx); err != nil {

@@ -39,10 +39,8 @@ type progress struct {
 	Plan      *dumpfile.Plan `json:",omitempty"`
 	Schemas   []string       `json:",omitempty"`
 	Databases []string       `json:",omitempty"`
-	// BlocksWrites is set if the load of MariaDB ends with a copy of other databases.
-	BlocksWrites bool `json:",omitempty"`
-	// Policies is the user's choice for tables with row-level security.
-	Policies string `json:",omitempty"`
+	// AsOwner and All are the user's consents: see msg.DatabaseRestoreRequest.
+	AsOwner, All bool `json:",omitempty"`
 	// Earlier names the data that is brought back.
 	Earlier string `json:",omitempty"`
 	// Since is when the server had last crashed at the swap, by its node's clock. GoesBack is set if it does not start with its new data.
@@ -70,6 +68,8 @@ type engine struct {
 	check func(context.Context, *restore) (string, error)
 	// clean, if set, removes what a load has made in the running server, unless that is in place.
 	clean func(context.Context, *restore) error
+	// checkUndo, if set, refuses to bring back earlier data.
+	checkUndo func(context.Context, *restore) error
 	// review, if set, warns of what shows only once the data is in place.
 	review func(context.Context, *restore) error
 	// ready is a script that succeeds once the server has started.
@@ -182,6 +182,14 @@ func (r *restore) load(ctx context.Context) error {
 	return err
 }
 
+// withoutValues removes a dump's rows from the error of its load, since more people can read an operation than the database.
+func withoutValues(err error) error {
+	if exit, failed := errors.AsType[*remoteexec.ExitError](err); failed {
+		return &remoteexec.ExitError{Code: exit.Code, Said: dumpfile.WithoutValues(exit.Said)}
+	}
+	return err
+}
+
 func (r *restore) check(ctx context.Context) error {
 	if err := r.awaitServer(ctx); err != nil {
 		return err
@@ -245,6 +253,11 @@ func (r *restore) findEarlier(ctx context.Context) error {
 	if len(all) == 0 {
 		return model.Errorf(model.CodeNotFound, "%s has no data that a restore has set aside%s. To go back to a backup: steppe job restore %s",
 			r.job.ID, r.elsewhere(), r.here())
+	}
+	if r.engine.checkUndo != nil {
+		if err := r.engine.checkUndo(ctx, r); err != nil {
+			return err
+		}
 	}
 	r.Earlier = all[len(all)-1]
 	return r.save(ctx)

@@ -8,23 +8,23 @@
   let { namespace, name, engine }: { namespace: string; name: string; engine: string } = $props();
   let files = $state<FileList>();
   let choice = $state('dump');
-  let policies = $state('');
+  let consents = $state(false);
   const file = $derived(files?.[0]);
 
   function reset(): void {
     files = undefined;
     choice = 'dump';
-    policies = '';
+    consents = false;
   }
 
   async function start(): Promise<string> {
-    const earlier = url(path`/v1/database/${name}/earlier`, { namespace });
+    const earlier = path`/v1/database/${name}/earlier`;
     if (choice === 'undo') {
-      await put(earlier);
+      await put(url(earlier, { namespace, all: consents }));
     } else if (choice === 'discard') {
-      await remove(earlier);
+      await remove(url(earlier, { namespace }));
     } else {
-      const { ID } = await put<{ ID: string }>(url(path`/v1/database/${name}/restore`, { namespace, size: file?.size, policies }));
+      const { ID } = await put<{ ID: string }>(url(path`/v1/database/${name}/restore`, { namespace, size: file?.size, as_owner: consents }));
       await put(url(path`/v1/operation/${ID}/dump`, { namespace }), file);
     }
     return 'It has begun, and goes on without this page.';
@@ -51,15 +51,13 @@
     </Field>
     {#if choice === 'dump'}
       <Field label="Dump" hint="Keep this page open until it is uploaded."><input type="file" bind:files /></Field>
-      {#if engine === 'postgres'}
-        <Field label="Row-level security" hint="The applications will own the tables of another server's dump.">
-          <select bind:value={policies}>
-            <option value="">Refuse such a dump if it has policies</option>
-            <option value="force">Force: the policies limit the applications</option>
-            <option value="bypass">Bypass: the applications see all rows</option>
-          </select>
-        </Field>
-      {/if}
+    {/if}
+    {#if choice === 'dump' && engine === 'postgres'}
+      <Field label="Let the applications own tables with row-level security, which spares an owner" inline>
+        <input type="checkbox" bind:checked={consents} />
+      </Field>
+    {:else if choice === 'undo' && engine === 'mariadb'}
+      <Field label="Let the server's other databases go back too" inline><input type="checkbox" bind:checked={consents} /></Field>
     {/if}
     {#if choice !== 'discard'}
       <p>The present data is set aside, and the connections of applications end once.</p>
