@@ -42,7 +42,9 @@ system="'mysql', 'sys', 'information_schema', 'performance_schema'"
 others="information_schema.schemata WHERE schema_name NOT IN ('$database', $system) AND schema_name NOT LIKE '#mysql50#%'"
 save() { MYSQL_PWD=$MARIADB_ROOT_PASSWORD mariadb-dump -u root --max-allowed-packet=1G --single-transaction --no-tablespaces --hex-blob \
   --skip-add-locks --loose-dump-history "$@"; }
-warn() {
+review() {
+  [ "$(root 'SELECT @@global.sql_select_limit = ~0 LIMIT 1')" = 1 ] ||
+    { echo "The server's sql_select_limit would cut the dump short: SET GLOBAL sql_select_limit = DEFAULT, in steppe db shell -admin." >&2; exit 1; }
   found=$(root "SELECT IFNULL(GROUP_CONCAT(table_name SEPARATOR ', '), '') FROM information_schema.tables
     WHERE table_schema $1 AND engine IN ('MyISAM', 'Aria')")
   [ -z "$found" ] || echo "Warning: these tables have no transactions, so the dump may have them from different moments: $found. The engine InnoDB has." >&2
@@ -54,14 +56,14 @@ warn() {
 		dump: `lacks "these databases" "$(root "SELECT IFNULL(GROUP_CONCAT(schema_name SEPARATOR ', '), '') FROM $others")"
 lacks "these accounts and their rights" "$(root "SELECT IFNULL(GROUP_CONCAT(DISTINCT user SEPARATOR ', '), '') FROM mysql.global_priv
   WHERE user NOT IN ('', '$user', 'root', 'mysql', 'mariadb.sys', 'healthcheck', 'PUBLIC')")"
-warn "= '$database'"
+review "= '$database'"
 floats "= '$database'" "$1"
 root "SELECT CONCAT('/*!40100 ALTER DATABASE CHARACTER SET ', default_character_set_name, ' COLLATE ', default_collation_name, ' */;')
   FROM information_schema.schemata WHERE schema_name = '$database'"
 save --routines --events "$database"`,
 		// Rights on tables need the tables, and what an account has defined needs the account.
 		dumpAll: `names=$(root "SELECT schema_name FROM $others")
-warn "NOT IN ($system)"
+review "NOT IN ($system)"
 floats "NOT IN ($system)" "$1"
 accounts=$(save --system=users --insert-ignore --skip-comments)
 printf '%s\n' "$accounts" | grep '^CREATE USER'

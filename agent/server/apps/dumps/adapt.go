@@ -48,7 +48,7 @@ func (r *restore) keepExtensions(ctx context.Context) error {
 
 // withHint adds to the error of a load what helps if the dump uses an extension that it does not create.
 func (r *restore) withHint(err error) error {
-	if r.Plan.Extended {
+	if r.Plan.Extended || !strings.Contains(err.Error(), "does not exist") {
 		return err
 	}
 	return fmt.Errorf("%w. If the dump needs an extension, add that first: steppe db extension add %s NAME", err, r.here())

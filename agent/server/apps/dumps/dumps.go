@@ -119,7 +119,7 @@ func (c *container) checkEntry(ctx context.Context, snap *state.Snapshot, kind s
 		if level, _ := strconv.Atoi(node.Attributes[model.AttrLevel]); feature.Level(level) < feature.Operations {
 			return model.Errorf(model.CodeConflict, "node %s is too old to put a dump in place: upgrade it", node.Name)
 		}
-		if kind != kindRestore { // the way back must be open when the server does not start
+		if kind == kindUndo { // the way back must be open when the server does not start
 			return nil
 		}
 	}

@@ -17,12 +17,12 @@ import (
 const mariaLogin = `export MYSQL_PWD="$MARIADB_ROOT_PASSWORD"
 `
 
-// mariaClient overrides the server's SQL mode, which changes what a query means.
-const mariaClient = `mariadb -u root --default-character-set=utf8mb4 --init-command="SET sql_mode = ''" -Nr`
+// mariaClient overrides the server's settings that change what a query means.
+const mariaClient = `mariadb -u root --default-character-set=utf8mb4 --init-command="SET sql_mode = '', sql_select_limit = ~0" -Nr`
 
 var mariadb = engine{
 	store: storeMariaDB, load: loadMariaDB, prepare: prepareDirectory, check: checkStaged, clean: cleanMariaDB, checkUndo: checkUndoOfOthers,
-	keeper: guardedDirectory{},
+	keeper: guardedDirectory{}, emptyBytes: 160 << 20,
 	// The server that an image starts for its set-up has no port.
 	ready: `MYSQL_PWD="$MARIADB_PASSWORD" exec mariadb -h 127.0.0.1 -u app -e 'DO 1'`,
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/apps/dumps/dumpfile"
 	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
 	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -72,6 +72,8 @@ type engine struct {
 	checkUndo func(context.Context, *restore) error
 	// review, if set, warns of what shows only once the data is in place.
 	review func(context.Context, *restore) error
+	// emptyBytes is the room that a load needs even for an empty dump.
+	emptyBytes int64
 	// ready is a script that succeeds once the server has started.
 	ready string
 	keeper
@@ -146,6 +148,9 @@ func (r *restore) prepare(ctx context.Context) error {
 	room, err := r.room(ctx)
 	if err != nil {
 		return err
+	}
+	if r.engine.emptyBytes >= room && r.engine.emptyBytes > 0 {
+		return r.noRoom("a second server, which needs " + humanize.IBytes(uint64(r.engine.emptyBytes)) + " without any data,")
 	}
 	if r.Announced >= room {
 		return r.noRoom("a dump of " + humanize.IBytes(uint64(r.Announced)))
@@ -225,6 +230,7 @@ func (r *restore) finish(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	all = append(seq.Select(all, hasCrashed), slices.DeleteFunc(slices.Clone(all), hasCrashed)...) // those go first
 	for ; len(all) > keptRestores; all = all[1:] {
 		if err := r.op.Say(ctx, "Only the earlier data of %d restores is kept, so this is removed: %s.", keptRestores, r.engine.where(r, all[0])); err != nil {
 			return err
@@ -249,7 +255,7 @@ func (r *restore) findEarlier(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	all = slices.DeleteFunc(all, func(name string) bool { return strings.Contains(path.Base(name), crashedTag) })
+	all = slices.DeleteFunc(all, hasCrashed)
 	if len(all) == 0 {
 		return model.Errorf(model.CodeNotFound, "%s has no data that a restore has set aside%s. To go back to a backup: steppe job restore %s",
 			r.job.ID, r.elsewhere(), r.here())
@@ -264,10 +270,10 @@ func (r *restore) findEarlier(ctx context.Context) error {
 }
 
 func (r *restore) discard(ctx context.Context) error {
-	if r.alloc != nil { // a promotion or a backup may have kept what an unfinished restore had loaded
-		if err := r.clean(ctx); err != nil {
-			return err
-		}
+	// A promotion or a backup may have kept what an unfinished restore had loaded. This also waits for the server: while that does
+	// not start, the earlier data may be the only good one.
+	if err := r.clean(ctx); err != nil {
+		return err
 	}
 	all, err := r.engine.earlier(ctx, r)
 	if err != nil {
@@ -281,7 +287,7 @@ func (r *restore) discard(ctx context.Context) error {
 			return err
 		}
 	}
-	return r.op.Say(ctx, "%s has no earlier data now%s.", r.job.ID, r.elsewhere())
+	return r.op.Say(ctx, "%s has no data from before a dump's restore now%s.", r.job.ID, r.elsewhere())
 }
 
 // elsewhere qualifies a statement about earlier data that lies beside a volume, and so does not move with it.

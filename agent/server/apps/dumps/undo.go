@@ -3,7 +3,9 @@ package dumps
 import (
 	"context"
 	"fmt"
+	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/server/operations"
@@ -15,6 +17,8 @@ const maxCrashes = 2
 
 // crashedTag begins the tag of a dump's data with which the server has crashed, so that -undo passes over it.
 const crashedTag = "crashed-"
+
+func hasCrashed(earlier string) bool { return strings.Contains(path.Base(earlier), crashedTag) }
 
 // crashes returns the times at which the server has ended with an error, in order.
 func (r *restore) crashes() (times []int64) {

@@ -189,6 +189,9 @@ func (d *draft) claim(ctx context.Context, e engine, r apps.NewDatabase) (*model
 		r.SizeMB = d.sizeUnderQuota(volume)
 	}
 	job := e.job(d.namespace, &r, owned)
+	if rules := cmp.Or(d.snap.Namespace(d.namespace), &tenancy.Namespace{}).SchedulerConfiguration; rules != nil && rules.MaxPriority > 0 {
+		job.Priority = min(job.Priority, rules.MaxPriority)
+	}
 	items, err := completeItems(job, v.Items) // an earlier password stays, because apps may still have it
 	if err == nil && !maps.Equal(items, v.Items) {
 		d.store(v, items)

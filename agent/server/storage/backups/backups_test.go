@@ -171,7 +171,9 @@ func TestRestores(t *testing.T) {
 	w.holds("files", "b", "files")
 	w.Must(&fsm.DeleteVolume{ID: "db"})
 	w.volume("db", "b", func(v *model.HostVolume) { v.ID = "db2" })
-	must(w.restore(backup.RestoreRequest{Volume: "db"}))
+	if plan := must(w.restore(backup.RestoreRequest{Volume: "db"})); len(plan.Warnings) != 1 {
+		t.Errorf("the plan must say that the backup is of another volume: %q", plan.Warnings)
+	}
 	w.holds("db2", "b", "second")
 }
 

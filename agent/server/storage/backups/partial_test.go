@@ -91,4 +91,7 @@ func TestPartialRunsDisplaceOnlyTheirOwnKind(t *testing.T) {
 	if keep[surplus] {
 		t.Error("a volume keeps more than its share of recent runs")
 	}
+	if keep := retained(runs, backup.Retention{Daily: 1}, time.UTC); !keep[runs[len(runs)-2].ID] || keep[runs[len(runs)-3].ID] {
+		t.Errorf("without recent runs, a volume must keep just those before and after its last release: %v", keep)
+	}
 }

@@ -49,7 +49,8 @@ func (r *run) prune(ctx context.Context, known []*engine.Run, own *engine.Run) (
 
 // retained returns the IDs of the runs to keep. The retention is applied once to the whole runs, and once for each volume to these
 // together with the partial runs that saved it. So a partial run never takes the place of a whole one, nor of another volume's.
-// The whole runs also make the backups of a deleted volume age.
+// The whole runs also make the backups of a deleted volume age. The run before a partial one stays in any case, because the backup
+// after a release must not push out the one before it.
 func retained(runs []*engine.Run, retention backup.Retention, zone *time.Location) map[string]bool {
 	var whole []*engine.Run
 	partial := map[string][]*engine.Run{} // by volume ID
@@ -69,7 +70,7 @@ func retained(runs []*engine.Run, retention backup.Retention, zone *time.Locatio
 		all := slices.Concat(whole, own)
 		slices.SortFunc(all, func(a, b *engine.Run) int { return cmp.Compare(b.ID, a.ID) })
 		for i, kept := range retention.Select(seq.Map(all, func(run *engine.Run) int64 { return run.Started }), zone) {
-			keep[all[i].ID] = keep[all[i].ID] || kept
+			keep[all[i].ID] = keep[all[i].ID] || kept || i == 1 && all[0].IsPartial()
 		}
 	}
 	choose(nil)
