@@ -224,10 +224,12 @@ func (s *Server) guardStream(ctx context.Context, h *handler, w Wire, bare func(
 	if err != nil {
 		return err
 	}
-	if h.spec.Forward == Leader { // check the token only once: a snapshot restore may remove it mid-stream
+	if !p.needs.once {
+		guarded.pass = p
+	}
+	if h.spec.Forward == Leader { // Hold would audit a success before the result is known
 		return bare(p, guarded)
 	}
-	guarded.pass = p
 	err = p.Hold(func(ctx context.Context) error { return bare(ctx, guarded) })
 	if guarded.answered.Load() && errors.Is(err, context.Canceled) {
 		p.Finish(nil) // not a failure: callers hang up once they have their answer
@@ -235,8 +237,8 @@ func (s *Server) guardStream(ctx context.Context, h *handler, w Wire, bare func(
 	return err
 }
 
-// guardedWire replays the first message, which the guard consumed, and rechecks the caller's permission before
-// each send.
+// guardedWire replays the first message, which the guard consumed, and rechecks the caller's permission for
+// each further one.
 type guardedWire struct {
 	Wire
 	first    Message
@@ -249,7 +251,11 @@ func (w *guardedWire) Recv(empty func() Message) (Message, error) {
 		w.first = nil
 		return m, nil
 	}
-	return w.Wire.Recv(empty)
+	m, err := w.Wire.Recv(empty)
+	if err == nil && w.pass != nil {
+		err = w.pass.check()
+	}
+	return m, err
 }
 
 func (w *guardedWire) Send(m Message) error {

@@ -12,11 +12,14 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// nameGuard admits the secret "good", and counts what it records.
-type nameGuard struct{ records atomic.Int64 }
+// nameGuard admits the secret "good" until that is deleted, and counts what it records.
+type nameGuard struct {
+	records atomic.Int64
+	deleted atomic.Bool
+}
 
-func (*nameGuard) Resolve(_ context.Context, secret string) (*acl.Principal, error) {
-	return &acl.Principal{Management: secret == "good"}, nil
+func (g *nameGuard) Resolve(_ context.Context, secret string) (*acl.Principal, error) {
+	return &acl.Principal{Management: secret == "good" && !g.deleted.Load()}, nil
 }
 
 func (*nameGuard) Judge(_ context.Context, who *acl.Principal, _ Needs, _ any) error {
@@ -79,5 +82,37 @@ func TestTokenCountsOnEveryWay(t *testing.T) {
 		if _, err := m.Call(outgoing(ctx, principalKey, string(claimed)), other.pool.At(follower.addr), &note{}); model.CodeOf(err) != model.CodeDenied {
 			t.Errorf("a caller names its own rights: %v", err)
 		}
+	}
+}
+
+func TestStreamToTheLeaderEndsWithItsToken(t *testing.T) {
+	leader, _, _ := three(t)
+	guard := new(nameGuard)
+	leader.cfg.Guard = guard
+	for name, needs := range map[string]Needs{"Test.Upload": Management, "Test.Restore": Management.Once()} {
+		m := StreamMethod[note, note]{Name: name, Forward: Leader, Needs: needs}
+		var received atomic.Int64
+		HandleStream(leader.Server, m, func(_ context.Context, st *Stream[note, note]) error {
+			for range 2 {
+				if _, err := st.Recv(); err != nil {
+					return err
+				}
+				received.Add(1)
+			}
+			return st.Send(&note{})
+		})
+		guard.deleted.Store(false)
+		st, err := m.Open(WithCredential(testCtx(t), Credential{Secret: "good"}), leader.Caller())
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = st.Send(&note{}) // Recv returns any error
+		waitFor(t, func() bool { return received.Load() == 1 })
+		guard.deleted.Store(true)
+		_ = st.Send(&note{})
+		if _, err := st.Recv(); (err == nil) != needs.once || (received.Load() == 2) != needs.once {
+			t.Errorf("%s: %d messages have arrived, and the answer is %v", name, received.Load(), err)
+		}
+		st.Close()
 	}
 }

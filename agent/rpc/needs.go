@@ -18,7 +18,7 @@ type Needs struct {
 	AnyOf    []acl.Capability
 	Scope    Scope
 
-	audited, unaudited bool
+	audited, unaudited, once bool
 }
 
 // Who is the kind of caller that a method admits.
@@ -77,6 +77,12 @@ func (n Needs) In(scope Scope) Needs { n.Scope = scope; return n }
 
 // Audited adds a method to the audit log. Methods that are forwarded to the leader are audited by default.
 func (n Needs) Audited() Needs { n.audited = true; return n }
+
+// Once returns the same needs for a stream that is checked only at its start, because it may itself remove its token.
+func (n Needs) Once() Needs {
+	n.once = true
+	return n
+}
 
 // Unaudited exempts a read-only method of the leader from the audit log.
 func (n Needs) Unaudited() Needs { n.unaudited = true; return n }

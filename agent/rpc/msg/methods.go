@@ -154,7 +154,7 @@ var (
 	AutopilotHealth = rpc.Method[StatusRequest, ServersHealthResponse]{Name: "Operator.AutopilotHealth", Forward: rpc.LeaderOrStale, Needs: operatorRead}
 	SnapshotSave    = rpc.StreamMethod[StatusRequest, Chunk]{Name: "Operator.SnapshotSave",
 		Forward: rpc.LeaderOrStale, Needs: rpc.Can(acl.Operator, acl.SnapshotSave).Audited()}
-	SnapshotRestore  = rpc.StreamMethod[Chunk, WriteMeta]{Name: "Operator.SnapshotRestore", Forward: rpc.Leader, Needs: rpc.Management}
+	SnapshotRestore  = rpc.StreamMethod[Chunk, WriteMeta]{Name: "Operator.SnapshotRestore", Forward: rpc.Leader, Needs: rpc.Management.Once()}
 	SnapshotRelease  = rpc.Method[BrakeReleaseRequest, CASResponse]{Name: "Operator.SnapshotRelease", Forward: rpc.Leader, Keyed: true, Needs: rpc.Management}
 	SnapshotVerify   = rpc.StreamMethod[Chunk, WriteMeta]{Name: "Operator.SnapshotVerify", Needs: rpc.Management}
 	SystemGC         = rpc.Method[SystemGCRequest, WriteMeta]{Name: "System.GC", Forward: rpc.Leader, Needs: rpc.Management}
