@@ -19,6 +19,8 @@ const (
 	earlierPrefix = "steppe_earlier_"
 	// nameSetting is the setting in which a database keeps its real name while it has another.
 	nameSetting = "steppe.name"
+	// ownerSetting keeps the owner of a database that is set aside. Meanwhile that is the superuser, so that apps can neither open nor drop it.
+	ownerSetting = "steppe.owner"
 	// rolesSetting is the setting in which a database that is set aside keeps what a restore may change of roles: logins and settings.
 	rolesSetting = "steppe.roles"
 )
@@ -34,12 +36,16 @@ const waiting = `SELECT d.oid, d.datname, substr(setting, length('` + nameSettin
 // exchange renames each waiting database, and closes the one that had the name.
 const exchange = `SELECT unnest(ARRAY[
 		format('ALTER DATABASE %I RENAME TO %I', target, aside), format('ALTER DATABASE %I ALLOW_CONNECTIONS false', aside),
-		format('ALTER DATABASE %I SET ` + nameSetting + ` = %L', aside, target), format('ALTER DATABASE %I SET ` + rolesSetting + ` = %L', aside, :'roles')])
-	FROM (SELECT target, :'aside' || row_number() OVER (ORDER BY oid) AS aside FROM (` + waiting + `) w) n
-	WHERE target IN (SELECT datname FROM pg_database) \gexec
+		format('ALTER DATABASE %I SET ` + nameSetting + ` = %L', aside, target), format('ALTER DATABASE %I SET ` + rolesSetting + ` = %L', aside, :'roles'),
+		format('ALTER DATABASE %I SET ` + ownerSetting + ` = %L', aside, pg_get_userbyid(datdba)), format('ALTER DATABASE %I OWNER TO postgres', aside)])
+	FROM (SELECT target, :'aside' || row_number() OVER (ORDER BY oid) AS aside FROM (` + waiting + `) w) n JOIN pg_database ON datname = target \gexec
+SELECT format('ALTER DATABASE %I OWNER TO %I', datname, rolname)
+	FROM (` + waiting + `) w JOIN pg_db_role_setting ON setdatabase = w.oid AND setrole = 0, pg_roles
+	WHERE '` + ownerSetting + `=' || rolname = ANY (setconfig) \gexec
 SELECT unnest(ARRAY[
 		format('ALTER DATABASE %I RENAME TO %I', datname, target), format('ALTER DATABASE %I ALLOW_CONNECTIONS true', target),
-		format('ALTER DATABASE %I RESET ` + nameSetting + `', target), format('ALTER DATABASE %I RESET ` + rolesSetting + `', target)])
+		format('ALTER DATABASE %I RESET ` + nameSetting + `', target), format('ALTER DATABASE %I RESET ` + rolesSetting + `', target),
+		format('ALTER DATABASE %I RESET ` + ownerSetting + `', target)])
 	FROM (` + waiting + `) w \gexec
 `
 
