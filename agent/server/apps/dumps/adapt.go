@@ -48,10 +48,10 @@ func (r *restore) keepExtensions(ctx context.Context) error {
 
 // withHint adds to the error of a load what helps if the dump uses an extension that it does not create.
 func (r *restore) withHint(err error) error {
-	if r.Plan.Extended || !strings.Contains(err.Error(), "does not exist") {
+	if r.Plan.Extended {
 		return err
 	}
-	return fmt.Errorf("%w. If the dump needs an extension, add that first: steppe db extension add %s NAME", err, r.here())
+	return fmt.Errorf("%w. If that is for lack of an extension, add that first: steppe db extension add %s NAME", err, r.here())
 }
 
 // disableEventTriggers turns off those of another server. They are mostly its provider's, and need its roles. Their functions now belong

@@ -104,7 +104,8 @@ func (h *Handlers) start(ctx context.Context, req *msg.DatabaseRestoreRequest) (
 	}
 	op, err := h.cfg.Driver.Start(ctx, operations.Request{
 		Kind: kind, Namespace: c.job.Namespace, Subject: c.job.ID, RequestID: req.RequestID, Apps: users,
-		Holds: []string{operation.HoldJob(c.job.ID), operation.HoldVolume(c.volume.ID)}, Data: progress{Announced: req.Size, AsOwner: req.AsOwner, All: req.All},
+		Holds: []string{operation.HoldJob(c.job.ID), operation.HoldVolume(c.volume.ID)},
+		Data:  progress{Announced: req.Size, AsOwner: req.AsOwner, All: req.All},
 	})
 	return &msg.OperationResponse{Operation: op}, err
 }

@@ -85,8 +85,8 @@ func (d guardedDirectory) swap(ctx context.Context, r *restore) error {
 		return err
 	}
 	if len(changed) > 0 {
-		return model.Errorf(model.CodeConflict, "the restore would lose what has happened outside the dump's data during its load, so nothing was changed: %s. "+
-			"Restore again while nothing changes that, or into a new database", strings.Join(changed, "; "))
+		return model.Errorf(model.CodeConflict, "the restore would lose what has happened outside the dump's data during its load, "+
+			"so nothing was changed: %s. Restore again while nothing changes that, or into a new database", strings.Join(changed, "; "))
 	}
 	return d.directory.swap(ctx, r)
 }

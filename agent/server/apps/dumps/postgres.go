@@ -20,7 +20,7 @@ import (
 const postgresLogin = `export PGHOST=127.0.0.1 PGUSER=postgres PGDATABASE=template1 PGPASSWORD="$POSTGRES_PASSWORD"
 export PGAPPNAME='steppe db restore' PGCLIENTENCODING=UTF8
 export PGOPTIONS='-c statement_timeout=0 -c default_transaction_read_only=off -c client_min_messages=error -c log_statement=none
-  -c synchronous_commit=on -c search_path=pg_catalog'
+  -c log_min_error_statement=panic -c synchronous_commit=on -c search_path=pg_catalog'
 `
 
 const psql = `exec psql -XqAt -v ON_ERROR_STOP=1 -v VERBOSITY=terse`

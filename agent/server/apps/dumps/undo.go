@@ -53,7 +53,8 @@ func (r *restore) giveUpIfCrashing(ctx context.Context) error {
 	if err := r.save(ctx); err != nil {
 		return err
 	}
-	return fmt.Errorf("the server does not start with that data, so that is set aside, and the earlier data takes its place again. For the reason: steppe logs %s", r.here())
+	return fmt.Errorf("the server does not start with that data, so that is set aside, and the earlier data takes its place again. "+
+		"For the reason: steppe logs %s", r.here())
 }
 
 // undo is the Undo of the operations that swap data.
