@@ -8,7 +8,8 @@ shows() { steppe upgrade >status.out && grep "$1" status.out; }
 task() { pgrep -xf 'busybox sleep 100000'; }
 processes() { task && systemctl show -p MainPID -p NRestarts steppe; }
 main_runs_installed() { [ "/proc/$(systemctl show -P MainPID steppe)/exe" -ef /usr/bin/steppe ]; }
-holds() { ps -eo rss=,args= | awk -v mb="$1" '$0 ~ "bs=" mb "M" && $1 > mb * 1000 { found = 1 } END { exit !found }'; }
+# BusyBox's dd overwrites the equals signs in its arguments.
+holds() { ps -eo rss=,args= | awk -v mb="$1" '$0 ~ "bs " mb "M" && $1 > mb * 1000 { found = 1 } END { exit !found }'; }
 
 # holder NAME MB RESOURCES starts a pod that holds that much memory.
 holder() {

@@ -24,7 +24,9 @@
     } else if (choice === 'discard') {
       await remove(url(earlier, { namespace }));
     } else {
-      const { ID } = await put<{ ID: string }>(url(path`/v1/database/${name}/restore`, { namespace, size: file?.size, as_owner: consents }));
+      const { ID } = await put<{ ID: string }>(
+        url(path`/v1/database/${name}/restore`, { namespace, size: file?.size, as_owner: consents }),
+      );
       await put(url(path`/v1/operation/${ID}/dump`, { namespace }), file);
     }
     return 'It has begun, and goes on without this page.';
