@@ -84,13 +84,14 @@ third_boot() {
   eventually task
 
   step "when the machine runs short of memory, the task beyond its reservation is killed, although it is the smaller"
-  holder reserved 800 '{requests: {memory: 850Mi}, limits: {memory: 850Mi}}'
-  eventually holds 800
-  holder first 600 '{requests: {memory: 32Mi}}'
-  eventually holds 600
-  holder second 600 '{requests: {memory: 32Mi}}'
-  eventually sh -c '{ steppe job status first; steppe job status second; } | grep "the node ran short"'
-  holds 800
+  holder reserved 300 '{requests: {memory: 350Mi}, limits: {memory: 350Mi}}'
+  holder greedy 200 '{requests: {memory: 32Mi}}'
+  eventually holds 300
+  eventually holds 200
+  # In a real shortage, the emulated machine reads its programs from the disk for many minutes before the kernel kills anything.
+  echo f >/proc/sysrq-trigger
+  eventually sh -c 'steppe job status greedy | grep "the node ran short"'
+  holds 300
   echo "vm: all passed"
   sleep 1
 }

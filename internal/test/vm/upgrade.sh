@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs steppe upgrade and steppe node reboot with the package under systemd, on a stock Debian server that boots three times.
-# At last it runs out of memory.
+# At last its kernel has to choose a task to kill for lack of memory.
 set -euo pipefail
 . "$(dirname "$0")/common.sh"
 debian_server upgrade-guest.sh busybox-static
