@@ -12,6 +12,7 @@ import (
 	"path"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -20,7 +21,7 @@ const (
 	// MetaApp names the app of a job that no file describes, such as a cron job or a release command.
 	MetaApp = "steppe.app"
 	// MetaDatabase names the engine of a job that `steppe db create` made.
-	MetaDatabase = "steppe.database"
+	MetaDatabase = policy.DatabaseLabel
 	// DataSuffix follows a database's name in that of its volume.
 	DataSuffix = "-data"
 )

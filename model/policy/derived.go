@@ -9,6 +9,9 @@ import (
 // ClosedName is the name of the network policy generated for a closed namespace, which blocks inbound connections from outside it.
 const ClosedName = "namespace/closed"
 
+// DatabaseLabel is the meta key that marks the job of a managed database.
+const DatabaseLabel = "steppe.database"
+
 // Key identifies the policy in the cluster.
 func (p *Policy) Key() string { return p.Namespace + "/" + p.Name }
 
@@ -38,6 +41,7 @@ func OfGroup(namespace, jobID string, g *model.TaskGroup) *Policy {
 }
 
 // Closed returns the network policy for a closed namespace. It allows inbound connections only from that namespace's own jobs.
+// Set.For leaves it out for a database that has its own inbound rules.
 func Closed(namespace string) *Policy {
 	inbound := &model.NetworkRules{Allow: []*model.NetworkRule{{Job: Any}}}
 	return &Policy{Namespace: namespace, Name: ClosedName, Rules: model.NetworkPolicy{Inbound: inbound}}

@@ -165,3 +165,27 @@ func TestWhoReachesWhom(t *testing.T) {
 		}
 	}
 }
+
+func TestClosedNamespaceDoesNotOpenDatabases(t *testing.T) {
+	own := func(job string) *Policy {
+		return OfGroup("team", job, &model.TaskGroup{Name: "main", NetworkPolicy: &model.NetworkPolicy{Inbound: allow(&rule{Job: "shop"})}})
+	}
+	set := NewSet(slices.Values([]*Policy{Closed("team"), own("db"), own("api")}))
+	database := map[string]string{DatabaseLabel: "postgres"}
+	for _, c := range []struct {
+		job    string
+		labels map[string]string
+		want   string
+	}{{"db", database, "shop"}, {"db-without-rules", database, "shop blog"}, {"api", nil, "shop blog"}} {
+		policies, rules := set.For(&Instance{Namespace: "team", JobID: c.job, Group: "main", Labels: c.labels}, Inbound)
+		var admitted []string
+		for _, from := range []*Instance{{Namespace: "team", JobID: "shop"}, {Namespace: "team", JobID: "blog"}, {Namespace: "other", JobID: "wiki"}} {
+			if len(policies) == 0 || slices.ContainsFunc(rules, func(r *Rule) bool { return r.Allows(End{Instance: from}, TCP, 5432) }) {
+				admitted = append(admitted, from.JobID)
+			}
+		}
+		if got := strings.Join(admitted, " "); got != c.want {
+			t.Errorf("%s admits %q, want %q", c.job, got, c.want)
+		}
+	}
+}

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"iter"
+	"slices"
 
 	"github.com/steppe-project/steppe/model"
 )
@@ -94,8 +95,12 @@ func (s *Set) parse(p *Policy, rules *model.NetworkRules) []*Rule {
 // For returns the policies that restrict one direction of an instance, and their rules. i must include all of its labels. If
 // there are no policies, the direction is unrestricted.
 func (s *Set) For(i *Instance, d Direction) (policies []*Policy, rules []*Rule) {
-	for _, p := range s.byNamespace[i.Namespace] {
-		if d.Of(&p.Rules) != nil && p.subject.Matches(i) {
+	all := s.byNamespace[i.Namespace]
+	applies := func(p *parsed) bool { return d.Of(&p.Rules) != nil && p.subject.Matches(i) }
+	// A database admits only its apps. Closing its namespace must not open it to the other jobs there.
+	private := i.Labels[DatabaseLabel] != "" && slices.ContainsFunc(all, func(p *parsed) bool { return p.Name == GroupName(i.JobID, i.Group) && applies(p) })
+	for _, p := range all {
+		if applies(p) && (!private || p.Name != ClosedName) {
 			policies = append(policies, p.Policy)
 			rules = append(rules, p.rules[d]...)
 		}

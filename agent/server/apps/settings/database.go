@@ -327,10 +327,6 @@ func (d *draft) detach(database string) error {
 	if len(d.reasons) == 0 && d.snap.Job(d.namespace, database) == nil {
 		return model.Errorf(model.CodeNotFound, "no database is named %q: see steppe db list", database)
 	}
-	if len(d.reasons) > 0 && isClosed(d.snap, d.namespace) {
-		d.note("A closed namespace admits all its jobs, so connections to %s stay, and its password still works. To end both: steppe db password %s",
-			database, hint.InNamespace(d.namespace, database))
-	}
 	return nil
 }
 

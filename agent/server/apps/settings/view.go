@@ -193,12 +193,6 @@ func shortcomings(snap *state.Snapshot, job *model.Job) (warnings []string) {
 	return warnings
 }
 
-// isClosed reports whether a namespace has the policy that admits all its jobs to each other, whatever their own policies say.
-func isClosed(snap *state.Snapshot, namespace string) bool {
-	ns := snap.Namespace(namespace)
-	return ns != nil && ns.Closed
-}
-
 // DatabaseView describes a database's job.
 func DatabaseView(snap *state.Snapshot, keys *secrets.Handlers, job *model.Job) apps.Database {
 	g := job.TaskGroups[0]
@@ -238,8 +232,6 @@ func DatabaseView(snap *state.Snapshot, keys *secrets.Handlers, job *model.Job) 
 	}
 	if g.NetworkPolicy == nil {
 		addOnce(&d.Warnings, "only its password keeps other tasks out: turn on the cluster's network with steppe network enable, and attach it again")
-	} else if isClosed(snap, job.Namespace) {
-		addOnce(&d.Warnings, "only its password keeps the namespace's other jobs out, because a closed namespace admits them all")
 	}
 	return d
 }
