@@ -38,6 +38,24 @@ func LoginOf(job *model.Job) (user, database string) {
 	return "", ""
 }
 
+// DataPaths returns paths within a database's volume, of which its data has at least one, and that of another kind has none.
+func DataPaths(job *model.Job) []string {
+	switch job.Meta[MetaDatabase] {
+	case "postgres":
+		t := MainTask(job.TaskGroups[0])
+		for _, m := range t.VolumeMounts {
+			if dir, within := strings.CutPrefix(t.Env["PGDATA"]+"/", m.Destination+"/"); within {
+				return []string{dir + "PG_VERSION"}
+			}
+		}
+	case "mariadb":
+		return []string{"ibdata1"}
+	case "valkey":
+		return []string{"appendonlydir", "appendonly.aof"}
+	}
+	return nil
+}
+
 // Database is a job that `steppe db create` made. It is an app of its own, so it outlives the apps that use it.
 type Database struct {
 	Namespace, Name, Engine, Version, Volume string

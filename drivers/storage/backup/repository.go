@@ -91,6 +91,23 @@ func (r *Repository) Content(ctx context.Context, id string) (string, error) {
 	return fmt.Sprintf("%x", sum.Sum(nil)), nil
 }
 
+// HasAny reports whether a backup has at least one of some paths.
+func (r *Repository) HasAny(ctx context.Context, id string, paths ...string) (bool, error) {
+	h, err := r.head(ctx, id)
+	if err != nil {
+		return false, err
+	}
+	for next, err := range r.records(ctx, h) {
+		if err != nil {
+			return false, err
+		}
+		if next.entry != nil && slices.Contains(paths, next.entry.Path) {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
 // List returns the backups, oldest first. If the top-level objects of some backups are damaged, it returns the other backups
 // together with an error that matches ErrDamaged.
 func (r *Repository) List(ctx context.Context) ([]*Info, error) {

@@ -3,7 +3,6 @@ package backups
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -77,7 +76,11 @@ func (h *Handlers) requestRestore(ctx context.Context, r *msg.BackupRestoreReque
 	}
 	if begins {
 		change := changeOf(restores.VolumeRestore, out.Plan.Volume.Name, body, out.Plan)
-		change.DryRun, out.Plan.Warnings = q.DryRun, append(q.inheritance(out.Plan), missed(q.who, snap, change)...)
+		inherited, err := h.checkInherited(ctx, q, out.Plan)
+		if err != nil {
+			return nil, err
+		}
+		change.DryRun, out.Plan.Warnings = q.DryRun, append(inherited, missed(q.who, snap, change)...)
 		out.Plan.Operation, err = h.cfg.Restores.Begin(ctx, change)
 		out.Index = h.cfg.Store.Snapshot().Index()
 		return out, err
@@ -222,15 +225,6 @@ func (q *restoreRequest) find() error {
 	}
 	q.sources = append(slices.Clip(q.sources), deleted...)
 	return nil
-}
-
-// inheritance warns if a volume is to get the backup of a deleted one, which may have held something else.
-func (q *restoreRequest) inheritance(plan backup.RestorePlan) []string {
-	if q.live == nil || q.As != "" || plan.Restore.Source == q.live.ID {
-		return nil
-	}
-	return []string{fmt.Sprintf("This backup is not of the present volume %s, but of a deleted one that had its name. "+
-		"If that held another kind or version of database, the server will not find its data.", q.live.Name)}
 }
 
 // admission returns a predicate for the backups that match the request. An ID or time from the list of runs selects that run's

@@ -46,7 +46,11 @@ func (h *Handlers) requestJobRestore(ctx context.Context, r *msg.BackupRestoreJo
 		if err := h.checkReadable(ctx, snap, plan); err != nil {
 			return nil, err
 		}
-		j.plan.Warnings = append(j.plan.Warnings, q.inheritance(plan)...)
+		inherited, err := h.checkInherited(ctx, q, plan)
+		if err != nil {
+			return nil, err
+		}
+		j.plan.Warnings = append(j.plan.Warnings, inherited...)
 		if h.occupied(ctx, q, plan.Volume) {
 			plan.Replaces, plan.Occupied = true, true
 		}
