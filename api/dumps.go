@@ -34,7 +34,7 @@ func (a Apps) UploadDump(ctx context.Context, op *operation.Operation, dump io.R
 }
 
 // UndoRestore starts an operation that exchanges a database's data for what its last restore has set aside. For MariaDB that
-// includes the server's other databases, so it fails if there are any, unless all is set.
+// includes the server's accounts and other databases, so it fails if that could change them, unless all is set.
 func (a Apps) UndoRestore(ctx context.Context, namespace, name string, all bool) (*operation.Operation, error) {
 	q := &Query{Namespace: namespace, Params: map[string]string{"all": strconv.FormatBool(all)}}
 	return put[operation.Operation](ctx, a.c, "/v1/database/"+esc(name)+"/earlier", q, nil)

@@ -14,7 +14,7 @@ func (s *Server) dumpRoutes() []Route {
 			"`as_owner` lets the apps own tables with row-level security.", s.restoreDatabase),
 		put("/v1/operation/{id}/dump", "Upload the dump for a restore that you have started.", s.uploadDump),
 		put("/v1/database/{id}/earlier", "Bring back the data from before the last restore of a dump, or remove all such data. "+
-			"`all` lets MariaDB's other databases go back too.", s.undoRestore).
+			"`all` lets MariaDB's accounts and other databases go back too.", s.undoRestore).
 			with(http.MethodDelete, s.discardEarlier),
 	}
 }

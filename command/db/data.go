@@ -148,7 +148,10 @@ func (d *dumping) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	defer os.Remove(f.Name())
-	if err := cmp.Or(i.run(ctx, nil, f, script, round), f.Sync(), f.Close()); err != nil {
+	if err = i.run(ctx, nil, f, script, round); err == nil {
+		err = f.Sync()
+	}
+	if err := cmp.Or(err, f.Close()); err != nil {
 		return failure(ctx, "the dump failed, and "+path+" was not written", err)
 	}
 	if err := os.Rename(f.Name(), path); err != nil {

@@ -35,7 +35,7 @@ func (r *restoring) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&r.detach, "detach", false, "Return once the dump is uploaded.")
 	fs.BoolVar(&r.undo, "undo", false, "Bring back the data from before the last restore, and set the present data aside.")
 	fs.BoolVar(&r.discard, "discard", false, "Remove the data that restores have set aside.")
-	fs.BoolVar(&r.all, "all", false, "With -undo, let MariaDB's other databases go back too.")
+	fs.BoolVar(&r.all, "all", false, "With -undo, let MariaDB's accounts and other databases go back too.")
 	fs.BoolVar(&r.asOwner, "as-owner", false,
 		"Let the apps own the tables of another server's dump although they have row-level security, which spares an owner.")
 }

@@ -78,10 +78,13 @@ save --routines --events --system=users --insert-ignore --databases -- "$databas
 }
 
 // checkFloats defines floats, which fails if mariadb-dump would change a value in the databases that match $1: the server prints only
-// six digits of a FLOAT. If $2 is true, it only warns.
+// six digits of a FLOAT. If $2 is true, it only warns. The join shows a default even without a row, unless the column is NOT NULL.
 const checkFloats = `floats() {
-  queries=$(root "SELECT CONCAT('SELECT ', QUOTE(name), ' FROM ', source, ' WHERE ', f, ' <> CAST(CAST(', f, ' AS CHAR) AS FLOAT) LIMIT 1;') FROM (
-    SELECT CONCAT(c.table_name, '.', column_name) AS name, CONCAT(q, REPLACE(column_name, q, CONCAT(q, q)), q) AS f,
+  queries=$(root "SELECT CONCAT('SELECT ', QUOTE(name), ' FROM ', source, ' WHERE ', f, ' <> CAST(CAST(', f, ' AS CHAR) AS FLOAT) LIMIT 1;',
+    IF(has_default, CONCAT('SELECT ', QUOTE(CONCAT(name, '(default)')), ' FROM (SELECT DEFAULT(t.', f, ') AS f FROM (SELECT 1) one LEFT JOIN ', source,
+      ' t ON TRUE LIMIT 1) d WHERE f <> CAST(CAST(f AS CHAR) AS FLOAT);'), '')) FROM (
+    SELECT column_default REGEXP '^-?[0-9][-+0-9.e]*\$' AS has_default,
+      CONCAT(c.table_name, '.', column_name) AS name, CONCAT(q, REPLACE(column_name, q, CONCAT(q, q)), q) AS f,
       CONCAT(q, REPLACE(c.table_schema, q, CONCAT(q, q)), q, '.', q, REPLACE(c.table_name, q, CONCAT(q, q)), q,
         IF(table_type = 'SYSTEM VERSIONED', ' FOR SYSTEM_TIME ALL', '')) AS source
     FROM information_schema.columns c JOIN information_schema.tables t

@@ -25,6 +25,6 @@ type DatabaseRestoreRequest struct {
 	WriteOptions
 	Name, Op string
 	Size     int64
-	// AsOwner lets the apps own tables with row-level security. All lets RestoreUndo take MariaDB's other databases back too.
+	// AsOwner lets the apps own tables with row-level security. All lets RestoreUndo take MariaDB's accounts and other databases back too.
 	AsOwner, All bool
 }

@@ -27,8 +27,7 @@ func (r *restore) keepExtensions(ctx context.Context) error {
 		return nil
 	}
 	main := r.Plan.Databases[0]
-	found, err := r.sql(ctx, `SELECT 1 FROM pg_database WHERE datname = %s AND datallowconn`, literal(main.Name))
-	if err != nil || len(found) == 0 {
+	if exists, err := r.canEnter(ctx, main.Name); err != nil || !exists {
 		return err
 	}
 	names, err := r.sql(ctx, `\connect %s
@@ -90,25 +89,50 @@ func (r *restore) findOwnSchemas(ctx context.Context) (err error) {
 const byRole = `SELECT oid::regclass FROM pg_class WHERE relrowsecurity
 	AND (NOT relforcerowsecurity OR oid IN (SELECT polrelid FROM pg_policy WHERE polroles <> '{0}'))`
 
+// sparesUser is the condition for a table whose policies do not limit the role %s.
+const sparesUser = `relrowsecurity AND NOT relforcerowsecurity AND pg_has_role(%s, relowner, 'USAGE')`
+
 // checkPolicies refuses to make the apps the owner of such tables unasked. A foreign dump does not tell which role its own apps were,
 // so they might see every tenant's rows.
 func (r *restore) checkPolicies(ctx context.Context) error {
 	if r.AsOwner || !r.Plan.Foreign || r.Plan.User == "postgres" { // nothing has ever limited a superuser
 		return nil
 	}
-	main := r.Plan.Databases[0]
-	tables, err := r.sql(ctx, "\\connect %s\n%s ORDER BY 1", r.scratch(main), byRole)
+	tables, err := r.tablesOf(r.Plan.Databases, func(d dumpfile.Database) ([]string, error) { return r.newlyExposed(ctx, d) })
 	if err != nil || len(tables) == 0 {
 		return err
 	}
-	unlimited, err := r.sql(ctx, "\\connect %s\n%s AND NOT relforcerowsecurity AND pg_has_role(%s, relowner, 'USAGE')", main.Name, byRole, literal(r.Plan.User))
-	tables = slices.DeleteFunc(tables, func(name string) bool { return slices.Contains(unlimited, name) })
-	if err != nil || len(tables) == 0 {
-		return err
-	}
-	return model.Errorf(model.CodeConflict, "%s would own these tables, so their row-level security would not limit it as it does other roles, "+
+	return model.Errorf(model.CodeConflict, "%s may own these tables, so their row-level security would not limit it as it does other roles, "+
 		"and nothing was changed: %s. To accept that, give -as-owner. Apps that must be limited then need the login of the role that the policies are for",
 		r.Plan.User, strings.Join(seq.Abridge(tables, 10), ", "))
+}
+
+// newlyExposed returns the tables of a loaded database that match byRole, except those whose policies already spare the apps.
+func (r *restore) newlyExposed(ctx context.Context, d dumpfile.Database) ([]string, error) {
+	tables, err := r.sql(ctx, "\\connect %s\n%s ORDER BY 1", r.scratch(d), byRole)
+	if err != nil || len(tables) == 0 {
+		return nil, err
+	}
+	if exists, err := r.canEnter(ctx, d.Name); err != nil || !exists {
+		return tables, err
+	}
+	spared, err := r.sql(ctx, "%s\nSELECT oid::regclass FROM pg_class WHERE "+sparesUser, connect(d.Name), literal(r.Plan.User))
+	return slices.DeleteFunc(tables, func(name string) bool { return slices.Contains(spared, name) }), err
+}
+
+// tablesOf collects the tables that find returns for each database. Those outside the apps' database get its name.
+func (r *restore) tablesOf(databases []dumpfile.Database, find func(dumpfile.Database) ([]string, error)) (all []string, err error) {
+	for _, d := range seq.Select(databases, func(d dumpfile.Database) bool { return d.Name != "" }) {
+		tables, err := find(d)
+		if err != nil {
+			return nil, err
+		}
+		if d.Name != r.Plan.Databases[0].Name {
+			tables = seq.Map(tables, func(name string) string { return name + " in " + d.Name })
+		}
+		all = append(all, tables...)
+	}
+	return all, nil
 }
 
 // reviewPostgres warns if the apps see less or more than those of the dump's own server may have. The roles' rights come with the swap.
@@ -116,13 +140,21 @@ func reviewPostgres(ctx context.Context, r *restore) error {
 	if r.Plan == nil || !r.Plan.Foreign {
 		return nil
 	}
-	for _, doubt := range []struct{ condition, warning string }{
-		{`NOT has_table_privilege(%s, c.oid, 'SELECT')`, "%s may not read these tables: %s. GRANT, in steppe db shell -admin, changes that."},
-		{`relrowsecurity AND NOT relforcerowsecurity AND pg_has_role(%s, relowner, 'USAGE')`,
-			"%s is the owner of these tables, so their policies do not limit it: %s."},
+	for _, doubt := range []struct {
+		databases          []dumpfile.Database
+		condition, warning string
+	}{
+		{r.Plan.Databases[:1], `NOT has_table_privilege(%s, c.oid, 'SELECT')`,
+			"%s may not read these tables: %s. GRANT, in steppe db shell -admin, changes that."},
+		{r.Plan.Databases, sparesUser, "%s is the owner of these tables, so their policies do not limit it: %s."},
 	} {
-		tables, err := r.sql(ctx, "\\connect %s\nSELECT c.oid::regclass FROM pg_class c JOIN pg_stat_user_tables ON relid = c.oid WHERE %s LIMIT 1000",
-			r.Plan.Databases[0].Name, fmt.Sprintf(doubt.condition, literal(r.Plan.User)))
+		tables, err := r.tablesOf(doubt.databases, func(d dumpfile.Database) ([]string, error) {
+			if exists, err := r.canEnter(ctx, d.Name); err != nil || !exists {
+				return nil, err
+			}
+			return r.sql(ctx, "%s\nSELECT c.oid::regclass FROM pg_class c JOIN pg_stat_user_tables ON relid = c.oid WHERE %s LIMIT 1000",
+				connect(d.Name), fmt.Sprintf(doubt.condition, literal(r.Plan.User)))
+		})
 		if err == nil && len(tables) > 0 {
 			err = r.op.Say(ctx, "Warning: "+doubt.warning, r.Plan.User, strings.Join(seq.Abridge(tables, 10), ", "))
 		}

@@ -27,7 +27,11 @@ func (directory) call(ctx context.Context, r *restore, op, earlier string) (*msg
 	if r.volume.Closed != "" {
 		return nil, r.away(fmt.Errorf("its volume is %s", r.volume.Closed))
 	}
-	conn, err := msg.OpenCopy(ctx, r.node, &msg.CopyStart{NodeID: r.volume.NodeID, Op: op, Volume: *r.volume, Tag: r.tag(), Earlier: earlier})
+	tag := r.tag()
+	if r.Accounts != "" && !r.GoesBack {
+		tag += "-" + r.Accounts
+	}
+	conn, err := msg.OpenCopy(ctx, r.node, &msg.CopyStart{NodeID: r.volume.NodeID, Op: op, Volume: *r.volume, Tag: tag, Earlier: earlier})
 	if err != nil {
 		return nil, err
 	}

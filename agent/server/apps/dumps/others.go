@@ -2,12 +2,15 @@ package dumps
 
 import (
 	"context"
-	"errors"
+	"crypto/sha256"
+	"fmt"
+	"path"
 	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
+	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 )
@@ -42,10 +45,13 @@ checksums() {
 `
 
 // findChanges makes the server read-only until its restart, and then prints what has changed since the copy. A lock would not do,
-// because a server that stops lets the waiting writes through.
+// because a server that stops lets the waiting writes through. read_only does not bind administrators, so their sessions are ended,
+// and new ones begin read-only. A session may be gone before it is killed.
 const findChanges = mariaLogin + describeOthers + `[ -d "$data/` + msg.StagedName + `" ] || exit 0
 umask 077
-live -e 'SET lock_wait_timeout = 60; SET GLOBAL read_only = ON'
+live -e 'SET lock_wait_timeout = 60; SET GLOBAL read_only = ON; SET GLOBAL TRANSACTION READ ONLY'
+sessions=$(live -e "SELECT id FROM information_schema.processlist WHERE id <> CONNECTION_ID() AND user NOT IN ('app', 'system user', 'event_scheduler')")
+for id in $sessions; do live -e "KILL $id" 2>/dev/null || true; done
 said=$(live -e 'XA RECOVER')
 [ -z "$said" ] || echo 'a prepared XA transaction'
 definitions "$@" >"$work/now"
@@ -88,6 +94,9 @@ func (d guardedDirectory) swap(ctx context.Context, r *restore) error {
 		return model.Errorf(model.CodeConflict, "the restore would lose what has happened outside the dump's data during its load, "+
 			"so nothing was changed: %s. Restore again while nothing changes that, or into a new database", strings.Join(changed, "; "))
 	}
+	if r.Accounts, err = r.accountsDigest(ctx); err != nil {
+		return err
+	}
 	return d.directory.swap(ctx, r)
 }
 
@@ -96,22 +105,56 @@ func cleanMariaDB(ctx context.Context, r *restore) error {
 	if r.op.Step != "swap" {
 		return nil
 	}
-	_, err := r.askMariaDB(ctx, "SET GLOBAL read_only = OFF")
+	_, err := r.askMariaDB(ctx, "SET GLOBAL read_only = OFF; SET GLOBAL TRANSACTION READ WRITE")
 	return err
 }
 
-// checkUndoOfOthers refuses to take other databases back with the apps' own, unless the user has asked for that.
+// listAccounts lists the accounts and their rights. It leaves out the passwords that every start sets.
+const listAccounts = `USE mysql;
+SELECT user, host, IF(user IN ('app', 'root'), CONCAT_WS(' ', JSON_VALUE(priv, '$.access'), JSON_VALUE(priv, '$.account_locked')), priv)
+  FROM global_priv ORDER BY 1, 2;
+SELECT * FROM db ORDER BY 1, 2, 3;
+SELECT host, db, user, table_name, table_priv FROM tables_priv ORDER BY 1, 2, 3, 4;
+SELECT host, db, user, table_name, column_name, column_priv FROM columns_priv ORDER BY 1, 2, 3, 4, 5;
+SELECT host, db, user, routine_name, routine_type, proc_priv FROM procs_priv ORDER BY 1, 2, 3, 4, 5;
+SELECT host, user, proxied_host, proxied_user, with_grant FROM proxies_priv ORDER BY 1, 2, 3, 4;
+SELECT * FROM roles_mapping ORDER BY 1, 2, 3;`
+
+// accountsDigest identifies the present accounts and rights. It becomes part of the name of the data that is set aside with them, and
+// so tells later whether bringing that back would change them.
+func (r *restore) accountsDigest(ctx context.Context) (string, error) {
+	sum := sha256.New()
+	err := r.run(ctx, command{script: mariaLogin + `exec ` + mariaClient, in: remoteexec.Text(listAccounts), out: sum})
+	return fmt.Sprintf("%x", sum.Sum(nil)[:6]), err
+}
+
+// checkUndoOfOthers refuses to take accounts or other databases back with the apps' data, unless the user has asked for that.
 func checkUndoOfOthers(ctx context.Context, r *restore) error {
-	if r.All || r.alloc == nil { // the way back must be open when the server does not start
-		return nil
+	refuse := func(what string) error {
+		return model.Errorf(model.CodeConflict, "the earlier data is that of the whole server, so %s. If they may: steppe db restore -undo -all %s",
+			what, r.here())
 	}
-	others, err := r.otherDatabases(ctx)
-	if errors.As(err, new(*remoteexec.ExitError)) {
-		return r.away(err)
+	if err := r.awaitServer(ctx); err != nil {
+		switch {
+		case r.All: // the way back must be open when the server does not start
+			return nil
+		case !operations.Waits(err) || r.justBegan():
+			return err
+		}
+		return refuse("its accounts and other databases would go back too, and it is not there to say whether they have changed")
 	}
-	if err != nil || len(others) == 0 {
+	var err error
+	if r.Accounts, err = r.accountsDigest(ctx); err != nil || r.All {
 		return err
 	}
-	return model.Errorf(model.CodeConflict, "the earlier data is that of the whole server, so these databases would go back too: %s. "+
-		"If they may: steppe db restore -undo -all %s", strings.Join(others, ", "), r.here())
+	others, err := r.otherDatabases(ctx)
+	switch {
+	case err != nil:
+		return err
+	case len(others) > 0:
+		return refuse("the accounts and these databases would go back too: " + strings.Join(others, ", "))
+	case !strings.Contains(path.Base(r.Earlier), r.Accounts):
+		return refuse("the accounts and their rights would go back too, and they may have changed since")
+	}
+	return nil
 }

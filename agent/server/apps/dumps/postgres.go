@@ -45,6 +45,19 @@ func (r *restore) sql(ctx context.Context, format string, args ...any) ([]string
 	return rows, r.ifDisconnected(err)
 }
 
+// connect returns the command of psql that enters a database, whatever characters its name has.
+func connect(name string) string {
+	value := strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(name)
+	argument := strings.NewReplacer(`\`, `\\`, `'`, `''`, "\n", `\n`, "\r", `\r`).Replace("dbname='" + value + "'")
+	return `\connect -reuse-previous=on '` + argument + `'`
+}
+
+// canEnter reports whether a database exists and admits connections.
+func (r *restore) canEnter(ctx context.Context, name string) (bool, error) {
+	found, err := r.sql(ctx, `SELECT 1 FROM pg_database WHERE datname = %s AND datallowconn`, literal(name))
+	return len(found) > 0, err
+}
+
 // ifDisconnected makes a step wait if psql has lost its connection.
 func (r *restore) ifDisconnected(err error) error {
 	var exit *remoteexec.ExitError

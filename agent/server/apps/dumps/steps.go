@@ -43,6 +43,8 @@ type progress struct {
 	AsOwner, All bool `json:",omitempty"`
 	// Earlier names the data that is brought back.
 	Earlier string `json:",omitempty"`
+	// Accounts is the digest of MariaDB's accounts before the swap, if its server has answered.
+	Accounts string `json:",omitempty"`
 	// Since is when the server had last crashed at the swap, by its node's clock. GoesBack is set if it does not start with its new data.
 	Since    *int64 `json:",omitempty"`
 	GoesBack bool   `json:",omitempty"`
@@ -130,6 +132,9 @@ func (r *restore) tag() string {
 	return r.op.ID[:8]
 }
 
+// justBegan reports whether the step is so young that a server that is away may only be starting.
+func (r *restore) justBegan() bool { return time.Since(time.Unix(0, r.op.StepTime)) < usualStart }
+
 func (r *restore) awaitServer(ctx context.Context) error {
 	err := r.run(ctx, command{script: r.engine.ready})
 	if errors.As(err, new(*remoteexec.ExitError)) {
@@ -216,7 +221,7 @@ func (r *restore) finish(ctx context.Context) error {
 			return err
 		}
 	}
-	if operations.Waits(err) && time.Since(time.Unix(0, r.op.StepTime)) < usualStart {
+	if operations.Waits(err) && r.justBegan() {
 		return operations.Wait("waiting for %s to start", r.job.ID)
 	} else if err != nil {
 		return fmt.Errorf("%w. The new data is in place. For the earlier, end this with steppe operation cancel -force, and run %s", err, undo)
@@ -260,12 +265,12 @@ func (r *restore) findEarlier(ctx context.Context) error {
 		return model.Errorf(model.CodeNotFound, "%s has no data that a restore has set aside%s. To go back to a backup: steppe job restore %s",
 			r.job.ID, r.elsewhere(), r.here())
 	}
+	r.Earlier = all[len(all)-1]
 	if r.engine.checkUndo != nil {
 		if err := r.engine.checkUndo(ctx, r); err != nil {
 			return err
 		}
 	}
-	r.Earlier = all[len(all)-1]
 	return r.save(ctx)
 }
 

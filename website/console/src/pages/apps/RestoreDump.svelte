@@ -45,7 +45,7 @@
     run={start}
   >
     <Field label="What to do">
-      <select bind:value={choice}>
+      <select bind:value={choice} onchange={() => (consents = false)}>
         <option value="dump">Replace the data with a dump</option>
         <option value="undo">Bring back the data from before the last restore</option>
         <option value="discard">Erase the data that restores have set aside</option>
@@ -59,7 +59,9 @@
         <input type="checkbox" bind:checked={consents} />
       </Field>
     {:else if choice === 'undo' && engine === 'mariadb'}
-      <Field label="Let the server's other databases go back too" inline><input type="checkbox" bind:checked={consents} /></Field>
+      <Field label="Let the server's accounts and other databases go back too" inline>
+        <input type="checkbox" bind:checked={consents} />
+      </Field>
     {/if}
     {#if choice !== 'discard'}
       <p>The present data is set aside, and the connections of applications end once.</p>
