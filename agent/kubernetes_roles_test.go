@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"slices"
@@ -108,11 +109,12 @@ func (f front) may(request, body string, headers ...string) bool {
 		r.Header.Add(pair[0], pair[1])
 	}
 	resp := must(f.web.Do(r))
+	text := string(must(io.ReadAll(resp.Body)))
 	resp.Body.Close()
 	if resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusBadRequest || resp.StatusCode == http.StatusInternalServerError {
 		f.t.Errorf("%s: got status %d, want a verdict", request, resp.StatusCode)
 	}
-	return resp.StatusCode != http.StatusForbidden
+	return resp.StatusCode != http.StatusForbidden || strings.Contains(text, "only those with nfs or csi") // Steppe lacks other PersistentVolumes
 }
 
 // everyAccess returns requests, with their bodies, for all verbs on kinds of each class in both namespaces. None changes anything.
@@ -268,7 +270,7 @@ func TestEarlierRolesHaveNoEffect(t *testing.T) {
 	root.mentions(shown, "has no effect")
 	again := root.do(200, "PUT "+path, shown)
 	root.mentions(again.warnings, "takes effect now")
-	root.expect(again, "metadata.annotations", "")
+	root.expect(again, "metadata.annotations", "map[steppe.io/authors:Bootstrap Token]")
 	a.do(200, pods, "")
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/server/operator"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -57,7 +58,8 @@ func (a *Agent) mergeState(ctx context.Context, s *state.Store, live *state.Snap
 	eval := func(id model.NamespacedID, job *model.Job) *model.Evaluation {
 		return proposal.Eval(proposal.RandomID(), model.TriggerJobRegister, id, job, now)
 	}
-	if err := (fsm.Rewind{Live: live, Time: now.UnixNano(), Eval: eval}).Merge(s); err != nil {
+	restore := fsm.Rewind{Live: live, Time: now.UnixNano(), Eval: eval, MergeNamespaces: operator.MergesNamespaces(ctx)}
+	if err := restore.Merge(s); err != nil {
 		return err
 	}
 	state.KeepAccess(s, live)                         // another cluster's snapshot must not turn access control off

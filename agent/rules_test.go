@@ -11,6 +11,8 @@ import (
 	"github.com/steppe-project/steppe/api/jobspec"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/standing"
 )
 
 func TestPodSecurityAppliesToWhatIsSubmitted(t *testing.T) {
@@ -19,17 +21,17 @@ func TestPodSecurityAppliesToWhatIsSubmitted(t *testing.T) {
 		body := fmt.Sprintf(`{"metadata":{"labels":{"pod-security.kubernetes.io/%s":%q}}}`, mode, level)
 		return f.do(status, "MERGE /api/v1/namespaces/default", body).warnings
 	}
-	label(422, "enforce", "restricetd")
+	label(403, "enforce", "restricetd")
 	label(200, "warn", "restricted")
 	f.mentions(f.do(201, "POST "+deploymentsPath, deployment("old", "", "")).warnings, "may start as root")
 	f.mentions(label(200, "enforce", "restricted"), "runs on against a rule")
 
-	f.mentions(f.do(422, "POST "+deploymentsPath, deployment("new", "", "")).at("message"), "may start as root", "cap_drop", "no-new-privileges")
+	f.mentions(f.do(403, "POST "+deploymentsPath, deployment("new", "", "")).at("message"), "may start as root", "cap_drop", "no-new-privileges")
 	f.mentions(f.want(500, rootSecret, "PUT /v1/jobs", "{"+jobJSON("default", "plain", "")+"}"), "use a container")
 	f.do(200, "MERGE "+deploymentsPath+"/old/scale", `{"spec":{"replicas":3}}`)
 	f.do(200, "MERGE "+deploymentsPath+"/old", `{"spec":{"replicas":4}}`)
 	f.do(201, "POST "+inDefault+"services", strings.ReplaceAll(webService, `"web"`, `"old"`))
-	f.do(422, "APPLY "+deploymentsPath+"/old?fieldManager=test&force=true", deployment("old", `,"args":["x"]`, ""))
+	f.do(403, "APPLY "+deploymentsPath+"/old?fieldManager=test&force=true", deployment("old", `,"args":["x"]`, ""))
 
 	f.do(201, "POST "+inDefault+"configmaps", kubeObject("v1", "ConfigMap", `"name":"conf"`, `,"data":{"a":"1"}`))
 	f.do(201, "POST "+deploymentsPath, deployment("new",
@@ -88,7 +90,7 @@ func TestQuotaCountsStoredThings(t *testing.T) {
 		return kubeObject("v1", "ConfigMap", `"name":"`+name+`"`, `,"data":{"a":"1"}`)
 	}
 	f.do(201, "POST "+inDefault+"configmaps", configMap("first"))
-	f.mentions(f.do(422, "POST "+inDefault+"configmaps?dryRun=All", configMap("second")).at("message"), "allows objects = 1")
+	f.mentions(f.do(403, "POST "+inDefault+"configmaps?dryRun=All", configMap("second")).at("message"), "allows objects = 1")
 	f.do(200, "MERGE "+inDefault+"configmaps/first", `{"data":{"a":"2"}}`)
 
 	const items = `{"Items":{"k":"v"}}`
@@ -127,5 +129,23 @@ func TestReadsOfSecretsAreAudited(t *testing.T) {
 		`"Kubernetes.GET","namespace":"default","object":"Noun=secrets Name=db","result":"denied"`,
 	} {
 		f.until("the audit log has "+line, func() bool { return strings.Contains(string(must(os.ReadFile(f.audit.File.Path))), line) })
+	}
+}
+
+func TestRulesJudgeAJobAsItIsStored(t *testing.T) {
+	f := startFront(t)
+	f.want(200, rootSecret, "PUT /v1/namespace", `{"Name":"default","Capabilities":{"EnabledTaskDrivers":["container"],"DisabledNetworkModes":["host"]}}`)
+	f.do(201, "POST "+deploymentsPath, deployment("web", "", ""))
+}
+
+func TestSourceCodeGetsDefaultsThatFit(t *testing.T) {
+	f := startFront(t)
+	f.want(200, rootSecret, "PUT /v1/quota", `{"Name":"q","Limits":[{"RegionLimit":{"MemoryMaxMB":1000}}]}`)
+	f.want(200, rootSecret, "PUT /v1/namespace", `{"Name":"default","Quota":"q","SchedulerConfiguration":{"MaxPriority":20}}`)
+	f.want(200, rootSecret, "PUT /v1/jobs", fmt.Sprintf(`{"Job":{"ID":"web","Meta":{%q:"web",%q:"web"},
+		"TaskGroups":[{"Name":"g","Tasks":[{"Name":"t","Driver":"docker","Config":{"image":"a","memory_hard_limit":-1}}]}]}}`, standing.SetMeta, apps.MetaProcess))
+	job := f.job("web")
+	if got := fmt.Sprint(job.Priority, job.TaskGroups[0].Tasks[0].Config["memory_hard_limit"]); got != "20 512" {
+		t.Errorf("priority and memory limit are %s", got)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/kubeapi"
 	"github.com/steppe-project/steppe/agent/loop"
+	"github.com/steppe-project/steppe/agent/mask"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/rpc/port"
@@ -123,7 +124,7 @@ func (a *Agent) newServer() error {
 		return err
 	}
 	s.tunnels = rpc.NewTunnels(rpc.TunnelsConfig{Authorize: server.AuthorizeTunnel(s.store), Logger: a.log.With("component", "tunnel")})
-	s.rpc = rpc.NewServer(rpc.Config{Router: router{a}, Pool: a.pool, Regions: regions{a}, Guard: a.guard,
+	s.rpc = rpc.NewServer(rpc.Config{Router: router{a}, Pool: a.pool, Regions: regions{a}, Guard: a.guard, Mask: mask.For(s.store),
 		Tunnels: s.tunnels, Logger: a.log.With("component", "rpc")})
 	var front *kubeapi.Front // declared first, because it and the server refer to each other
 	s.server, err = server.New(a.serverConfig(), server.Deps{

@@ -56,7 +56,7 @@ func TestTrashIsGuarded(t *testing.T) {
 	// The trash of a deleted namespace is hidden until that comes back.
 	f.want(200, rootSecret, "DELETE /v1/namespace/shop", "")
 	f.wantTrash(team)
-	f.want(404, team, "DELETE /v1/trash/job/web?namespace=shop", "")
+	f.want(403, team, "DELETE /v1/trash/job/web?namespace=shop", "")
 	f.want(200, rootSecret, "PUT /v1/trash/namespace/shop", "")
 	for range 2 {
 		f.want(200, team, "PUT /v1/trash/variable/open/a?namespace=shop&idempotency_token=1", "")
@@ -73,16 +73,15 @@ func TestTrashIsGuarded(t *testing.T) {
 	first := answer[[]trash.Entry](f.guarded, rootSecret, "GET /v1/trash", "")[0]
 	f.want(200, rootSecret, "PUT /v1/namespace", `{"Name":"shop"}`)
 	f.wantTrash(team)
-	f.want(404, team, "PUT /v1/trash/job/web?namespace=shop", "")
+	f.want(403, team, "PUT /v1/trash/job/web?namespace=shop", "")
 	f.want(200, rootSecret, "PUT /v1/var/open/later?namespace=shop", `{"Items":{"k":"v"}}`)
 	f.want(204, rootSecret, "DELETE /v1/var/open/later?namespace=shop", "")
 	f.want(200, rootSecret, "DELETE /v1/namespace/shop", "")
 	later := seq.Select(answer[[]trash.Entry](f.guarded, rootSecret, "GET /v1/trash", ""), func(e trash.Entry) bool {
 		return e.Kind == trash.Namespace && e.Index > first.Index
 	})[0]
-	says(t, f.want(409, rootSecret, fmt.Sprintf("DELETE /v1/trash/namespace/shop?deleted=%d", later.Index), ""), fmt.Sprintf("-index %d", first.Index))
-	says(t, fmt.Sprint(must(f.api().Trash().Undo(t.Context(), first.Ref)).Notes), "only management tokens")
-	f.wantTrash(team)
+	must(f.api().Trash().Undo(t.Context(), first.Ref))
+	f.wantTrash(team, "job web", "variable open/a")
 	f.want(404, team, "PUT /v1/trash/variable/open/later?namespace=shop", "")
 	f.want(200, rootSecret, "PUT /v1/trash/variable/open/a?namespace=shop", "")
 	says(t, f.want(200, team, "GET /v1/var/open/a?namespace=shop", ""), planted)
@@ -115,25 +114,6 @@ func TestTrashedVolumeIsGuarded(t *testing.T) {
 	f.want(403, creator, "DELETE /v1/trash/volume/rows", "")
 	f.want(200, creator, "PUT /v1/trash/volume/rows", "")
 	f.wantTrash(reader)
-}
-
-func TestRestorePlanNamesAReusedNamespace(t *testing.T) {
-	t.Parallel()
-	g := startGuarded(t, withACL)
-	g.want(200, rootSecret, "PUT /v1/namespace", `{"Name":"shop"}`)
-	archive := g.save()
-	for i, reused := range []bool{false, true, true} {
-		if i == 1 {
-			g.want(200, rootSecret, "PUT /v1/namespace", `{"Name":"shop"}`)
-		} else {
-			g.want(200, rootSecret, "DELETE /v1/namespace/shop", "")
-		}
-		if plan := g.want(200, rootSecret, "PUT /v1/operator/snapshot/plan", archive); strings.Contains(plan, `"Reused":["shop"]`) != reused {
-			t.Errorf("step %d: the plan is %s", i, plan)
-		}
-	}
-	g.want(200, rootSecret, "DELETE /v1/trash/namespace/shop", "") // both at once
-	g.wantTrash(rootSecret)
 }
 
 func TestUndoKeepsToResourceQuotas(t *testing.T) {

@@ -58,6 +58,13 @@ func (r ACLRows[T]) Delete(ctx context.Context, key string) error {
 	return err
 }
 
+// DeleteToken deletes a token, and returns what it leaves behind.
+func (a ACL) DeleteToken(ctx context.Context, accessor string) ([]acl.Remnant, error) {
+	var out struct{ Remnants []acl.Remnant }
+	_, err := a.c.Delete(ctx, "/v1/acl/token/"+esc(accessor), nil, &out)
+	return out.Remnants, err
+}
+
 func putACL[T any](ctx context.Context, c *Client, path string, q *Query, in any) (out T, err error) {
 	_, err = c.Put(ctx, "/v1/acl/"+path, q, in, &out)
 	return out, err

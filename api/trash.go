@@ -62,6 +62,18 @@ func (c Cluster) PlanSnapshot(ctx context.Context, archive io.Reader, key string
 	return askAboutArchive[rewind.Plan](ctx, c.c, "/v1/operator/snapshot/plan", &Query{}, archive, key)
 }
 
+// PlanMerge is like PlanSnapshot, for MergeSnapshot.
+func (c Cluster) PlanMerge(ctx context.Context, archive io.Reader, key string) (*rewind.Plan, error) {
+	return askAboutArchive[rewind.Plan](ctx, c.c, "/v1/operator/snapshot/plan", params("merge_namespaces", "true"), archive, key)
+}
+
+// MergeSnapshot is like RestoreSnapshotWithKey, but takes each namespace of the snapshot to be the one that now has its name. The
+// tokens of either then read the data of both.
+func (c Cluster) MergeSnapshot(ctx context.Context, archive io.Reader, key string) error {
+	_, err := askAboutArchive[struct{}](ctx, c.c, "/v1/operator/snapshot", params("merge_namespaces", "true"), archive, key)
+	return err
+}
+
 func askAboutArchive[T any](ctx context.Context, c *Client, path string, q *Query, archive io.Reader, key string) (*T, error) {
 	q.Header = http.Header{VariableKeyHeader: {key}}
 	resp, err := c.Do(ctx, http.MethodPut, path, q, archive)

@@ -80,6 +80,9 @@ func (c *PutACL) apply(x *tx) (result, error) {
 	if err := x.checkACL(c.Row); err != nil {
 		return nil, err
 	}
+	if c.Row.Policy != nil {
+		x.bindPolicy(c.Row.Policy)
+	}
 	if once := c.Row.OneTime; once != nil { // keep one one-time token per ACL token, to bound the table
 		x.dropACL(acl.OneTimeTokens, func(r acl.Row) bool { return r.OneTime.AccessorID == once.AccessorID })
 	}

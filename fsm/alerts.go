@@ -37,7 +37,7 @@ func (c *UpdateAlerts) apply(x *tx) (result, error) {
 		}
 		same := func(b *alert.Alert) bool { return b.Fires() && b.Kind == a.Kind && b.Covers(a.Severity) }
 		if x.Alert(a.ID) == nil && !seq.Any(x.AlertsAbout(a.Key), same) {
-			a.StartedAt = x.time
+			a.StartedAt, a.NamespaceID = x.time, x.NamespaceID(a.Namespace)
 			a.CreateIndex, a.ModifyIndex = x.index, x.index
 			x.Put(a)
 		}
@@ -123,6 +123,7 @@ func (c *PutReceiver) apply(x *tx) (result, error) {
 		next.CreateTime, next.CreateIndex = x.time, x.index
 	}
 	next.ModifyIndex = x.index
+	x.bindReceiver(&next)
 	x.Put(&next)
 	return nil, nil
 }

@@ -72,9 +72,12 @@ func (c *RecordBackups) apply(x *tx) (result, error) {
 		x.Delete(&backup.Run{ID: id})
 	}
 	for _, v := range c.Volumes {
-		v.Restore = nil
+		v.Restore, v.NamespaceID = nil, ""
 		if now := x.BackupVolume(v.ID); now != nil {
-			v.Restore = now.Restore
+			v.Restore, v.NamespaceID = now.Restore, now.NamespaceID
+		}
+		if x.Volume(v.ID) != nil {
+			v.NamespaceID = x.NamespaceID(v.Namespace)
 		}
 		x.Put(&v)
 	}
@@ -149,6 +152,7 @@ func (x *tx) putRestore(volumeID string, r *backup.Restore) {
 	}
 	if v := x.Volume(volumeID); v != nil {
 		row.Namespace, row.Name, row.NodeName, row.Record = v.Namespace, v.Name, v.NodeName, new(*v)
+		row.NamespaceID = x.NamespaceID(v.Namespace)
 	}
 	row.Restore = r
 	x.Put(&row)

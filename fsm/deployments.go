@@ -144,7 +144,11 @@ func (x *tx) rollbackTarget(d *model.Deployment, revertID string) *model.Job {
 		d.StatusDescription += ": the newest stable version asks for the same, so there is nothing to go back to"
 		return nil
 	}
-	if err := x.admit(stable, job); err != nil {
+	err := x.admit(stable, job)
+	if err == nil && x.FeatureLevel() >= feature.Gates { // the gate would fail the whole command, and the deployment would stay active
+		err = CheckViolations(&x.Snapshot, stable, append(x.replacedBy(d), job)...)
+	}
+	if err != nil {
 		d.StatusDescription += ": the job does not go back to version " + number(stable.Version) + ": " + err.Error()
 		return nil
 	}

@@ -128,8 +128,9 @@ func (c *FeatureLevel) apply(x *tx) (result, error) {
 		next.CreateIndex = before.CreateIndex
 	}
 	x.Put(next)
-	if now < feature.Operators {
+	if now < feature.Operators || now < feature.Gates && x.FeatureLevel() >= feature.Gates {
 		x.bindAll()
 	}
+	x.migrateToGates(now)
 	return nil, nil
 }

@@ -28,6 +28,7 @@ type Follow struct {
 
 // Merge turns a scratch store that holds the backup's state into the next state of the standby.
 func (f Follow) Merge(scratch *state.Store) error {
+	migrate(scratch, f.Live)
 	saved := scratch.Snapshot()
 	cluster := *f.Live.ClusterMetadata()
 	if original := saved.ClusterMetadata(); original != nil { // only a younger cluster takes DNS records over

@@ -99,6 +99,9 @@ func (x *tx) run(c *Command) Outcome {
 			res, err = cmd.apply(x)
 		}
 		if err == nil {
+			err = x.enforceRules(x.Changes()[mark:])
+		}
+		if err == nil {
 			err = x.deriveBindings(x.Changes()[mark:])
 		}
 		if err == nil {

@@ -15,8 +15,8 @@ import (
 	"github.com/steppe-project/steppe/model/trash"
 )
 
-// A later namespace of a deleted one's name may be another team's. This file keeps it from inheriting anything. What has to stay,
-// such as the trash, is hidden from it by Snapshot.Predates.
+// A later namespace of a deleted one's name may be another team's. This file removes the rows that would pass to it. What has to
+// stay, such as the trash, has the namespace's ID.
 
 // dropLeftovers deletes the rows that outlast a namespace's jobs. It also runs when a namespace is created, for
 // evaluations that ended late, and for a predecessor that a restore or an older version has removed.

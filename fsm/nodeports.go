@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/steppe-project/steppe/fsm/state"
@@ -19,6 +20,8 @@ func StaticPorts(j *model.Job) (ports []int) {
 	}
 	return ports
 }
+
+const portTaken = " is taken in another namespace: choose another port"
 
 func sameJob(a, b *model.Job) bool { return a.Namespace == b.Namespace && a.ID == b.ID }
 
@@ -47,11 +50,11 @@ func (x *tx) requireNodePorts(j *model.Job) error {
 			switch name := wanted[port]; {
 			case sameJob(o, j):
 			case name != "" && (o.Namespace != j.Namespace || other != name):
-				return model.Errorf(model.CodeConflict,
+				return foreignConflict(o.Namespace, fmt.Sprintf("service %q: node port %d", name, port)+portTaken,
 					"service %q: node port %d belongs to service %q of job %q in namespace %q: choose another port, or stop that job",
 					name, port, other, o.ID, o.Namespace)
 			case slices.Contains(static, port):
-				return model.Errorf(model.CodeConflict,
+				return foreignConflict(o.Namespace, fmt.Sprint("static port ", port, portTaken),
 					"static port %d is the node port of service %q of job %q in namespace %q: choose another port, or stop that job",
 					port, other, o.ID, o.Namespace)
 			}
@@ -66,7 +69,7 @@ func (x *tx) requireNodePorts(j *model.Job) error {
 		}
 		for _, port := range StaticPorts(o) {
 			if name := wanted[port]; name != "" {
-				return model.Errorf(model.CodeConflict,
+				return foreignConflict(o.Namespace, fmt.Sprintf("service %q: node port %d", name, port)+portTaken,
 					"service %q: node port %d is a static port of job %q in namespace %q: choose another port, or stop that job",
 					name, port, o.ID, o.Namespace)
 			}

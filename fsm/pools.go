@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"fmt"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 )
@@ -45,12 +46,14 @@ func (c *DeleteNodePool) apply(x *tx) (result, error) {
 	}
 	for j := range x.Jobs(state.Range{}) {
 		if j.NodePool == c.Name && j.Status != model.JobStatusDead {
-			return nil, model.Errorf(model.CodeConflict, "node pool %q has non-terminal jobs, such as %q in namespace %q", c.Name, j.ID, j.Namespace)
+			return nil, foreignConflict(j.Namespace, fmt.Sprintf("node pool %q has non-terminal jobs in a namespace that this token cannot read", c.Name),
+				"node pool %q has non-terminal jobs, such as %q in namespace %q", c.Name, j.ID, j.Namespace)
 		}
 	}
 	for n := range x.Namespaces(state.Range{}) {
 		if n.Pool() == c.Name {
-			return nil, model.Errorf(model.CodeConflict, "node pool %q is the default of namespace %q: give that another one first", c.Name, n.Name)
+			return nil, foreignConflict(n.Name, fmt.Sprintf("node pool %q is the default of a namespace that this token cannot read", c.Name),
+				"node pool %q is the default of namespace %q: give that another one first", c.Name, n.Name)
 		}
 	}
 	x.Delete(now)

@@ -80,7 +80,7 @@ func (c *CopyNamespace) apply(x *tx) (result, error) {
 	}
 	own := *now
 	own.Origin, own.ModifyIndex = "", x.index
-	x.Put(&own)
+	x.Put(x.identified(own))
 	// Deleting a namespace would take these with it. Anything else makes the deletion fail, and the namespace stays too.
 	in := state.Range{Namespace: name}
 	written := seq.Filter(x.NetworkPolicies(in), func(p *policy.Policy) bool { return !p.Derived() })

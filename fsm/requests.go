@@ -1,9 +1,11 @@
 package fsm
 
 import (
+	"errors"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 )
 
 // MaxRequests limits the stored outcomes of commands with a request ID, at about 200 bytes each. That is far more
@@ -17,6 +19,9 @@ func (x *tx) remember(c *Command, out Outcome) {
 		return // results of this package always encode
 	}
 	r.ID = c.RequestID
+	if foreign, ok := errors.AsType[*ForeignError](out.Err); ok && x.FeatureLevel() >= feature.Gates {
+		r.Namespace, r.Public = foreign.Namespace, foreign.Public
+	}
 	_ = x.Do(func() error { // the function never fails
 		x.Put(r)
 		for old := range x.Requests() {
@@ -54,6 +59,10 @@ func requestOf(k Kind, out Outcome) (*state.Request, error) {
 
 func outcomeOf(r *state.Request) Outcome {
 	out := Outcome{Index: r.Index}
+	if r.Public != "" {
+		out.Err = &ForeignError{Full: model.Errorf(r.Code, "%s", r.Message), Namespace: r.Namespace, Public: r.Public}
+		return out
+	}
 	if r.Code != "" {
 		out.Err = model.Errorf(r.Code, "%s", r.Message)
 		return out

@@ -25,6 +25,8 @@ type Rewind struct {
 	Time int64
 	// Eval returns a new evaluation of a job, which may be nil.
 	Eval func(model.NamespacedID, *model.Job) *model.Evaluation
+	// MergeNamespaces declares each namespace of the snapshot to be the same as the one that now has its name.
+	MergeNamespaces bool
 }
 
 // rewinder holds the state of a Rewind in progress. Its transaction starts from the snapshot, saved.
@@ -48,9 +50,11 @@ func SameCluster(a, b *state.Snapshot) bool {
 }
 
 // Merge carries the running cluster's rows over into a scratch store that holds the snapshot. It fails with conflict if the
-// snapshot is from another cluster, and one of its volumes has the same name as a different volume in this cluster.
+// snapshot is from another cluster, and one of its volumes has the same name as a different volume in this cluster. It also
+// fails if a namespace of the snapshot would get the volumes or repositories of another namespace of its name.
 func (w Rewind) Merge(scratch *state.Store) error {
-	saved := scratch.Snapshot()
+	migrate(scratch, w.Live)
+	saved, whole := scratch.Snapshot(), w.Live
 	// Raft skips one index when it restores a snapshot, so no log entry will use this index.
 	index := max(saved.Index(), w.Live.Index()) + 1
 	r := &rewinder{Rewind: w, tx: &tx{Txn: scratch.Begin(index), index: index, time: w.Time}, saved: saved}
@@ -58,8 +62,8 @@ func (w Rewind) Merge(scratch *state.Store) error {
 	r.past = SameCluster(saved, w.Live) && saved.Index() <= w.Live.Index()
 	defer r.Publish()
 	return r.Do(func() error {
-		if w.Live.FeatureLevel() > saved.FeatureLevel() { // the rows carried over may need the higher feature level
-			r.Put(w.Live.Feature())
+		if err := r.separateNamespaces(); err != nil {
+			return err
 		}
 		r.keepAccess()
 		r.keepRegion()
@@ -83,7 +87,8 @@ func (w Rewind) Merge(scratch *state.Store) error {
 		r.endRuns()
 		r.bindAll()
 		r.deriveRegistrations(r.Changes())
-		err := r.keepTrash()
+		err := r.keepTrash(whole)
+		r.settleNames()
 		r.dropOutlivedReleases(r.Changes())
 		return err
 	})
@@ -173,7 +178,7 @@ func (r *rewinder) keepTrashedVolumes() {
 		}
 	}
 	for item := range r.Live.Trash("") {
-		if ns := r.Namespace(item.Name); r.past && item.Tenant != nil && ns != nil && ns.CreateIndex == item.Tenant.CreateIndex {
+		if ns := r.Namespace(item.Name); r.past && ns.Same(item.Tenant) {
 			r.reviveVolumes(item.Ref)
 		}
 	}
@@ -419,17 +424,18 @@ func deleteAll[T any](x *state.Txn, rows iter.Seq[*T]) {
 }
 
 // keepTrash keeps the running cluster's trash, and adds the items that the restore removes or reverts, as far as there is room.
-func (r *rewinder) keepTrash() error {
+// live is the running cluster's state with the namespaces that the restore replaces.
+func (r *rewinder) keepTrash(live *state.Snapshot) error {
 	r.carry(state.TableTrash)
 	mark := len(r.Changes())
 	used := map[string]int{}
 	for _, t := range []state.Table{state.TableNamespaces, state.TableVariables, state.TableJobs, state.TableObjects} {
-		for _, c := range state.Diff(r.Live, &r.Snapshot, t) {
-			item := undone(r.Live, &c)
+		for _, c := range state.Diff(live, &r.Snapshot, t) {
+			item := undone(live, &c)
 			if item == nil || used[item.Namespace]+item.Weight() > trash.MaxBytes {
 				continue
 			}
-			item.Index = r.index
+			item.Index, item.NamespaceID = r.index, live.NamespaceID(item.Namespace)
 			if r.Trashed(item.Ref) == nil {
 				used[item.Namespace] += item.Weight()
 				r.discard(item)

@@ -50,7 +50,8 @@ func PlanRewind(live, saved, merged *state.Snapshot) *rewind.Plan {
 		}
 	}
 	for ns := range saved.Namespaces(state.Range{}) {
-		if !plan.Foreign && repos.OwnerOf(ns) == "" && live.NameReused(ns) { // a preview's successor belongs to the same app
+		now := live.Namespace(ns.Name)
+		if now != nil && !plan.Foreign && repos.OwnerOf(ns) == "" && !ns.Same(now) && merged.Namespace(ns.Name).Is(now.ID) {
 			plan.Reused = append(plan.Reused, ns.Name)
 		}
 	}
@@ -130,7 +131,7 @@ func undone(live *state.Snapshot, c *state.Change) *trash.Item {
 	case *kube.Object:
 		return live.WholeItem(row)
 	case *tenancy.Namespace:
-		if c.After == nil {
+		if after, _ := c.After.(*tenancy.Namespace); after == nil || row.ID != "" && !row.Same(after) {
 			return live.NamespaceItem(row)
 		}
 	}
@@ -140,6 +141,10 @@ func undone(live *state.Snapshot, c *state.Change) *trash.Item {
 func changeNote(live, saved, merged *state.Snapshot, c *state.Change) string {
 	var notes []string
 	switch row := c.After.(type) {
+	case *tenancy.Namespace:
+		if now := live.Namespace(row.Name); now != nil && now.ID != "" && !now.Same(row) {
+			notes = append(notes, "another namespace of this name, in which the present one's policies grant nothing")
+		}
 	case *model.Node:
 		notes = append(notes, "becomes "+row.SchedulingEligibility)
 	case *model.Job:

@@ -42,28 +42,36 @@ func (c *UpsertNamespace) apply(x *tx) (result, error) {
 		return nil, model.Errorf(model.CodeInvalid, "a namespace needs a name")
 	}
 	next := *c.Namespace
-	next.Origin = ""
+	next.Origin, next.ID, next.Merged = "", "", nil
 	if now := x.Txn.Namespace(next.Name); now != nil && x.IsCopy(now.Origin) {
 		return nil, x.checkOwn(now.Origin, "namespace "+now.Name)
 	}
 	return nil, x.putNamespace(next)
 }
 
-func (x *tx) putNamespace(next tenancy.Namespace) error {
-	next.CreateIndex, next.ModifyIndex = x.index, x.index
+// putNamespace writes a namespace. One that exists keeps its identity, and absorbs the IDs of the given one.
+func (x *tx) putNamespace(given tenancy.Namespace) error {
+	next := given
+	next.CreateIndex, next.ModifyIndex, next.Since = x.index, x.index, 0
 	now := x.Txn.Namespace(next.Name)
 	if now != nil {
-		next.CreateIndex = now.CreateIndex
+		next.CreateIndex, next.Since, next.ID, next.Merged = now.CreateIndex, now.Since, now.ID, now.Merged
+		next.Absorb(&given)
 	} else if x.FeatureLevel() >= feature.Tenancy && x.Count(state.TableNamespaces) >= tenancy.MaxNamespaces {
 		return model.Errorf(model.CodeConflict, "there are %d namespaces, the most there can be: delete one first", tenancy.MaxNamespaces)
 	}
 	if pool := next.Pool(); x.NodePool(pool) == nil {
 		return model.Errorf(model.CodeInvalid, "namespace %q: its default node pool %q does not exist", next.Name, pool)
 	}
+	next = *x.identified(next)
 	if now == nil {
 		x.dropLeftovers(next.Name)
+		x.takeName(&next)
 	}
 	x.Put(&next)
+	if now == nil || now.ID != next.ID {
+		x.bindNames()
+	}
 	if err := x.deriveClosed(&next); err != nil {
 		return err
 	}
@@ -146,7 +154,7 @@ func (c *DeleteNamespace) apply(x *tx) (result, error) {
 	x.dropLeftovers(c.Name)
 	if c.Forever {
 		x.eraseNamed("", trash.Namespace, c.Name)
-		x.eraseContent(c.Name, 0, x.index)
+		deleteAll(x.Txn, x.Trash(c.Name))
 	} else {
 		x.discard(item)
 	}

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -19,7 +20,7 @@ import (
 func (x *tx) discard(item *trash.Item) {
 	if item != nil && x.FeatureLevel() >= feature.Keeping {
 		item.Index, item.DeleteTime = x.index, x.time
-		item.Set = x.pruner
+		item.Set, item.NamespaceID = x.pruner, cmp.Or(item.NamespaceID, x.NamespaceID(item.Namespace))
 		x.Put(item)
 	}
 }
@@ -28,16 +29,9 @@ func (x *tx) discard(item *trash.Item) {
 func (x *tx) erase(item *trash.Item) {
 	x.Delete(item)
 	if item.Tenant != nil {
-		x.eraseContent(item.Name, item.Tenant.CreateIndex, item.Index)
-	}
-}
-
-// eraseContent erases the trash items that were deleted from a namespace between two log indexes.
-func (x *tx) eraseContent(namespace string, from, to uint64) {
-	for _, item := range slices.Collect(x.Trash(namespace)) {
-		if from <= item.Index && item.Index <= to {
-			x.Delete(item)
-		}
+		deleteAll(x.Txn, seq.Filter(x.Trash(item.Name), func(in *trash.Item) bool {
+			return in.Index <= item.Index && item.Tenant.Owns(in.NamespaceID, in.Index)
+		}))
 	}
 }
 
@@ -121,7 +115,8 @@ func (x *tx) reportDisplaced(namespace string, items []*trash.Item) {
 	cause := fmt.Sprintf("it holds only %d MiB, and erases items before their time, beginning with %s", trash.MaxBytes>>20, strings.Join(names, ", "))
 	x.Put(&alert.Alert{
 		ID: claims.DerivedID(fmt.Sprint(x.index), key), Key: key, Kind: alert.TrashFull, Severity: alert.Warning, Namespace: namespace,
-		Subject: subject, Cause: alert.Line(cause, alert.MaxText), Next: next, StartedAt: x.time, CreateIndex: x.index, ModifyIndex: x.index,
+		NamespaceID: x.NamespaceID(namespace), Subject: subject, Cause: alert.Line(cause, alert.MaxText), Next: next,
+		StartedAt: x.time, CreateIndex: x.index, ModifyIndex: x.index,
 	})
 }
 
@@ -229,14 +224,7 @@ func (c *Undelete) restoreContent(x *tx) error {
 		x.Put(v)
 		x.announceUsers(v.Namespace, v.Path, x.index)
 	case item.Tenant != nil:
-		if _, err := (&UpsertNamespace{Namespace: item.Tenant}).apply(x); err != nil {
-			return err
-		}
-		if item.Index != 0 { // keep the CreateIndex, so the namespace still owns its trash items
-			item.Tenant.ModifyIndex = x.index
-			x.Put(item.Tenant)
-			x.reviveNamespace(item)
-		}
+		return c.restoreNamespace(x)
 	case item.Kind == trash.HostVolume:
 		x.reviveVolumes(item.Ref)
 	case x.holdsVolumes(item):
@@ -246,6 +234,29 @@ func (c *Undelete) restoreContent(x *tx) error {
 				item.Name)
 		}
 	}
+	return nil
+}
+
+// restoreNamespace brings a namespace back with its ID, and so with its rights, its trash and its history.
+func (c *Undelete) restoreNamespace(x *tx) error {
+	item, next := &c.Item, *c.Item.Tenant
+	if next.Name == "" || next.Name == model.AllNamespaces {
+		return model.Errorf(model.CodeInvalid, "a namespace needs a name")
+	}
+	next.Origin = ""
+	if x.FeatureLevel() < feature.Gates {
+		next.ID, next.Merged = "", nil
+	}
+	if err := x.putNamespace(next); err != nil || item.Index == 0 { // the indexes in a snapshot may be another cluster's
+		return err
+	}
+	item.Tenant.ModifyIndex = x.index
+	item.Tenant.Absorb(x.Txn.Namespace(next.Name))
+	if item.NameReused {
+		item.Tenant.Since = x.index
+	}
+	x.Put(item.Tenant)
+	x.reviveNamespace(item)
 	return nil
 }
 

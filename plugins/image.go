@@ -73,6 +73,8 @@ type Image struct {
 	VolumesKnown bool
 	// Trusted answers a pull with Trust: the driver has checked that the image meets it.
 	Trusted bool
+	// Private is set if only some namespaces may use the image.
+	Private bool
 }
 
 // ImagePrune selects the images to remove.

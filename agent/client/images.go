@@ -8,11 +8,14 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/agent/client/alloc"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/drivers/container"
 	"github.com/steppe-project/steppe/internal/errtext"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -44,7 +47,24 @@ func (c *Client) images(ctx context.Context, _ *msg.ImagesRequest) (*msg.ImagesR
 	}
 	defer release()
 	list, err := k.Images(ctx)
-	return &msg.ImagesResponse{Images: imagesOf(list)}, err
+	return &msg.ImagesResponse{Images: imagesOf(c.visibleImages(rpc.PrincipalOf(ctx), list))}, err
+}
+
+// visibleImages leaves out the tasks that a caller may not read, and the private images that none of the others uses.
+func (c *Client) visibleImages(who *acl.Principal, list []*plugins.Image) (visible []*plugins.Image) {
+	if who.Management {
+		return list
+	}
+	readable := seq.Select(c.allocs.All(), func(r *alloc.Runner) bool { return who.May(acl.Namespace, r.Assigned().Alloc.Namespace, acl.ReadJob) })
+	for _, img := range list {
+		img.Tasks = seq.Select(img.Tasks, func(task string) bool {
+			return slices.ContainsFunc(readable, func(r *alloc.Runner) bool { return strings.HasPrefix(task, r.Assigned().Alloc.ID) })
+		})
+		if !img.Private || len(img.Tasks) > 0 {
+			visible = append(visible, img)
+		}
+	}
+	return visible
 }
 
 func (c *Client) pullImage(ctx context.Context, st *rpc.Stream[msg.ImagePullReport, msg.ImagePullRequest]) error {

@@ -32,7 +32,7 @@ func (c *Client) inspectImage(ctx context.Context, r *msg.ImageInspectRequest) (
 	}
 	// With AskLogin set, the driver does not contact any registry.
 	want := &plugins.ImagePull{AskLogin: !r.Pull, Task: &plugins.TaskConfig{Namespace: r.RequestNamespace(), Msgpack: config, Confined: true}}
-	want.NamespaceIndex = r.NamespaceIndex
+	want.NamespaceIndex, want.Trust = r.NamespaceIndex, (*plugins.ImageTrust)(r.Trust)
 	if r.Login != nil {
 		want.Username = r.Login.Username
 		want.Password = r.Login.Password

@@ -30,7 +30,9 @@ func (c *Client) assemblePastLogs() {
 
 func instanceOf(r *alloc.Runner) pastlogs.Instance {
 	a := r.Assigned()
-	return pastlogs.Describe(a.Alloc, a.Job)
+	in := pastlogs.Describe(a.Alloc, a.Job)
+	in.NamespaceID = a.NamespaceID
+	return in
 }
 
 func (c *Client) keepLogs(ctx context.Context, r *alloc.Runner) error {

@@ -149,10 +149,16 @@ func ofOldServers(err error) error {
 func (q *request) deleteACL(noun acl.Noun) (any, error) {
 	out, err := msg.ACLDelete.Call(q.r.Context(), q.servers(), &msg.ACLDeleteRequest{WriteOptions: q.writeOptions(), Noun: noun, Key: q.r.PathValue("id")})
 	if err = ofOldServers(err); noun == acl.Policies && model.CodeOf(err) == model.CodeNotFound && !q.strict() {
-		out = &msg.WriteMeta{Index: 1}
-		err = nil
+		return q.written(&msg.WriteMeta{Index: 1}, nil)
 	}
-	return q.written(out, err)
+	if err != nil {
+		return nil, err
+	}
+	q.index(out.Index)
+	if len(out.Remnants) == 0 {
+		return nil, nil
+	}
+	return struct{ Remnants []acl.Remnant }{out.Remnants}, nil
 }
 
 func bootstrapACL(q *request) (any, error) {

@@ -87,6 +87,11 @@ func (s *Server) takeFromSnapshot(q *request) (any, error) {
 }
 
 func uploadArchive[Resp any](q *request, to rpc.StreamMethod[msg.Chunk, Resp], take *trash.Ref) (*Resp, error) {
+	merge, err := q.flag("merge_namespaces")
+	if err != nil {
+		return nil, err
+	}
+	first := msg.Chunk{VariableKey: q.r.Header.Get(api.VariableKeyHeader), Take: take, MergeNamespaces: merge}
 	ctx, cancel := context.WithCancel(q.r.Context())
 	defer cancel()
 	st, err := to.Open(ctx, q.servers())
@@ -94,7 +99,7 @@ func uploadArchive[Resp any](q *request, to rpc.StreamMethod[msg.Chunk, Resp], t
 		return nil, err
 	}
 	defer st.Close()
-	if err := sendArchive(st, http.MaxBytesReader(q.w, q.r.Body, MaxSnapshotBytes), q.r.Header.Get(api.VariableKeyHeader), take); err != nil {
+	if err := sendArchive(st, http.MaxBytesReader(q.w, q.r.Body, MaxSnapshotBytes), first); err != nil {
 		return nil, bad("the snapshot ended early, nothing was restored: %v", err)
 	}
 	_ = st.CloseSend()
@@ -118,15 +123,16 @@ type archiveSender interface{ Send(*msg.Chunk) error }
 
 // sendArchive streams a snapshot archive to a server. The server discards an archive whose last
 // chunk is not Done. Only read errors are returned: the server's reply explains a failed send.
-func sendArchive(to archiveSender, r io.Reader, key string, take *trash.Ref) error {
-	for ; ; key, take = "", nil {
+func sendArchive(to archiveSender, r io.Reader, first msg.Chunk) error {
+	for chunk := &first; ; chunk = new(msg.Chunk) {
 		buf := make([]byte, archiveChunkBytes) // a new buffer each time, because the receiver may still use the last one
 		n, err := io.ReadFull(r, buf)
 		end := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 		if err != nil && !end {
 			return err
 		}
-		if to.Send(&msg.Chunk{Data: buf[:n], Done: end, VariableKey: key, Take: take}) != nil || end {
+		chunk.Data, chunk.Done = buf[:n], end
+		if to.Send(chunk) != nil || end {
 			return nil
 		}
 	}

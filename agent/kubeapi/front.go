@@ -32,6 +32,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/rbac"
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
 	"github.com/steppe-project/steppe/agent/kubeapi/webhook"
+	"github.com/steppe-project/steppe/agent/mask"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -215,6 +216,9 @@ func (q *request) view() *view.Reader {
 
 func (q *request) viewConfig() view.Config {
 	return view.Config{
+		Mask: func(snap *state.Snapshot, a *model.Allocation) *model.Allocation {
+			return mask.Answer(snap, q.who(), "", a)
+		},
 		Authority: func(purpose string) (string, error) { return q.cfg.Accounts.Authority(q.ctx, purpose) },
 		Open:      func(v *model.SealedVariable) (*model.Variable, error) { return q.cfg.Secrets.Open(q.ctx, v) },
 		OpenText:  func(owner, text string) (string, error) { return q.cfg.Secrets.OpenText(q.ctx, owner, text) },

@@ -114,7 +114,7 @@ func (q *request) hasUnlimited(asked rbac.Request, namespace string) bool {
 	if q.subject == nil {
 		return q.who().Management
 	}
-	return slices.ContainsFunc(q.roles.Grants(q.snap, q.user(), namespace), func(g rbac.Grant) bool { return len(g.Ceiling.Limits) == 0 && g.Allows(asked) })
+	return slices.ContainsFunc(q.roles.Grants(q.snap, q.user(), namespace), func(g rbac.Grant) bool { return g.Unlimited && g.Allows(asked) })
 }
 
 // accesses lists everything that can be done with the served resources, in a namespace if they have one.
@@ -197,12 +197,12 @@ func (q *request) signToken(r *authenticationv1.TokenRequest) (err error) {
 	if life < minTokenLife {
 		return translate.Refusal{{Field: "spec.expirationSeconds", Text: "may not specify a duration less than 10 minutes"}}
 	}
-	requester, expires, err := q.requester()
+	requester, err := q.requester()
 	if err != nil {
 		return err
 	}
-	if expires != 0 {
-		life = min(life, time.Until(time.Unix(0, expires)))
+	if requester.Expires != 0 {
+		life = min(life, time.Until(time.Unix(0, requester.Expires)))
 	}
 	if len(r.Spec.Audiences) == 0 {
 		r.Spec.Audiences = []string{model.APIAudience}
@@ -214,14 +214,15 @@ func (q *request) signToken(r *authenticationv1.TokenRequest) (err error) {
 	return err
 }
 
-// requester returns the accessor and the expiry of the ACL token with which a requested token ends, so that it does not outlast
-// the revocation of a user. A token that is requested with another one inherits that one's.
-func (q *request) requester() (accessor string, expires int64, err error) {
+// requester returns what a requested token ends with, so that it outlasts neither a user's revocation nor a pod.
+func (q *request) requester() (acl.Requester, error) {
 	switch real := rpc.PrincipalOf(q.pass); {
 	case real.Account != nil:
 		return q.cfg.Accounts.Requester(rpc.CredentialOf(q.pass).Secret)
-	case real.Kind == acl.KindToken && !real.Management:
-		return real.ID, real.Expires, nil
+	case real.Kind == acl.KindWorkload:
+		return acl.Requester{AllocID: real.ID}, nil
+	case real.Kind == acl.KindToken && (!real.Management || q.snap.ACLToken(real.ID) != nil): // root of a server has no stored token
+		return acl.Requester{AccessorID: real.ID, Expires: real.Expires}, nil
 	}
-	return "", 0, nil
+	return acl.Requester{}, nil
 }

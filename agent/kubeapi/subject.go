@@ -26,9 +26,9 @@ import (
 
 // Accounts signs and checks the tokens and certificates of the Kubernetes API. identity.Signer describes the methods.
 type Accounts interface {
-	Request(ctx context.Context, a acl.Account, audiences []string, expires time.Time, requester string) (string, error)
+	Request(ctx context.Context, a acl.Account, audiences []string, expires time.Time, by acl.Requester) (string, error)
 	Review(token string, audiences []string) (*acl.Principal, []string, error)
-	Requester(token string) (accessor string, expires int64, err error)
+	Requester(token string) (acl.Requester, error)
 	TokenRules(accessor string) acl.Rules
 	Delegate(ctx context.Context, who *acl.Principal, parent string) (string, error)
 	Authority(ctx context.Context, purpose string) (string, error)
@@ -215,7 +215,7 @@ func (f *Front) rightsOf(s *roleSubject, a access) (who *acl.Principal, byRole b
 		if g.Dormant != nil {
 			why = fmt.Sprintf("the %s %q %s", g.Dormant.Kind, g.Dormant.Name, view.DormantRole)
 		} else if err := checkRights(snap, who, a); err != nil {
-			why = "the token that wrote its role or binding could not grant that (" + err.Error() + ")"
+			why = "its binding is limited to a namespace, or the token that wrote its role or binding could not grant that (" + err.Error() + ")"
 		} else {
 			return who, true, nil
 		}

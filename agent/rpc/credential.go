@@ -81,7 +81,7 @@ func AuthorOf(ctx context.Context) string {
 	case who.Name == "" && who.ID != "":
 		return fmt.Sprintf("%s %.8s", who.Kind, who.ID)
 	}
-	return bounded(who.Name)
+	return bounded(who.Label())
 }
 
 func header(ctx context.Context, key string) string {

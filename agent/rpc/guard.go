@@ -112,6 +112,13 @@ func SetCommand(ctx context.Context, action, command string) {
 	}
 }
 
+// SetCaller tells the audit log whom a request without a token has turned out to be from, as a login does.
+func SetCaller(ctx context.Context, t *acl.Token) {
+	if p, ok := ctx.Value(passCtx{}).(*Pass); ok && p.needs.Who == WhoPublic {
+		p.who.Store(&acl.Principal{Kind: acl.KindToken, ID: t.AccessorID, Name: t.Holder()})
+	}
+}
+
 // CommandOf returns what SetCommand has set, or "".
 func CommandOf(ctx context.Context) string {
 	if p, ok := ctx.Value(passCtx{}).(*Pass); ok && p.command.Load() != nil {
@@ -193,6 +200,13 @@ func (s *Server) guardCall(ctx context.Context, spec Spec, req Message, bare fun
 	}
 	if r, ok := req.(interface{ OwnKey(owner string) }); ok && !PrincipalOf(p).Management {
 		r.OwnKey(PrincipalOf(p).ID)
+	}
+	if r, ok := req.(interface{ RequestNamespace() string }); ok && s.cfg.Mask != nil {
+		defer func() {
+			if err == nil {
+				out = s.cfg.Mask(PrincipalOf(p), r.RequestNamespace(), out)
+			}
+		}()
 	}
 	if r, ok := req.(Blocking); !ok || !r.Blocks() {
 		return bare(p, req)

@@ -111,7 +111,19 @@ func (n Needs) Check(who *acl.Principal, name string) error {
 	if name == "" {
 		return Denied(who, n.String())
 	}
+	if n.Resource == acl.Namespace && who.IsFormer(name) {
+		return Denied(who, fmt.Sprintf("%s in %q. The token's policy is for a deleted namespace of that name, until an operator applies it again", n, name))
+	}
 	return Denied(who, fmt.Sprintf("%s in %q", n, name))
+}
+
+// CheckFound is Check for the namespace of an object that was found by its ID. It does not name one that the caller has no part in.
+func (n Needs) CheckFound(who *acl.Principal, name string) error {
+	err := n.Check(who, name)
+	if err != nil && n.Resource == acl.Namespace && !who.May(acl.Namespace, name, "") && !who.IsFormer(name) {
+		return Denied(who, n.String()+" in its namespace")
+	}
+	return err
 }
 
 // Denied returns the error for a principal that lacks the named permission.

@@ -19,6 +19,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 )
 
 // Config is what a Server needs. The zero value is a server without peers: all
@@ -34,6 +35,8 @@ type Config struct {
 	Tunnels *Tunnels
 	// Guard checks every call against its method's Needs; nil checks no token.
 	Guard Guard
+	// Mask, if set, returns an answer without what its caller may not see. namespace is that of the request.
+	Mask func(who *acl.Principal, namespace string, answer Message) Message
 	// Logger gets broken connections and panics; required.
 	Logger *slog.Logger
 }

@@ -165,6 +165,7 @@ type Server struct {
 	metrics   *metrics
 
 	federation *federation.Handlers
+	relay      *noderelay.Routes
 	operations *operations.Driver
 	restores   *restores.Starter
 	schedulers schedulers
@@ -214,13 +215,13 @@ func New(cfg Config, deps Deps) (*Server, error) {
 		Now: deps.Now, TimeInDoubt: s.clocks.InDoubt, Logger: deps.Logger,
 	})
 	s.setUpScaling()
+	s.door, s.federation = s.newDoor(), s.newFederation()
 	s.access = access.New(cfg.ACL, access.Deps{
 		Store: deps.Store, Proposer: deps.Host, Secrets: s.secrets, Servers: s.featureServers, Now: deps.Now, Logger: deps.Logger,
-		TimeInDoubt: s.clocks.InDoubt,
+		TimeInDoubt: s.clocks.InDoubt, Unconfirmed: s.federation.Unconfirmed,
 	})
 	s.autopilot = autopilot.New(deps.Host, s.autopilotConfig())
 	s.catalog = catalog.NewFeed(deps.Store)
-	s.door, s.federation = s.newDoor(), s.newFederation()
 	s.certs = certificates.New(certificates.Config{
 		Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Now: deps.Now, Logger: deps.Logger,
 		AwaitNodes: s.awaitNodes, Zones: s.door,
@@ -269,6 +270,15 @@ func (s *Server) serveTasks() {
 	s.logins = &registrylogin.Handlers{Store: d.Store, Refresh: s.watches.Refresh, Open: s.secrets.Open}
 }
 
+func (s *Server) registerObjects(admission admit.Config) {
+	d := s.deps
+	s.relay = noderelay.New(noderelay.Config{Store: d.Store, Server: d.RPC, Tunnels: d.Tunnels, Login: s.logins.Login})
+	s.objects = objects.New(objects.Config{
+		Store: d.Store, Host: d.Host, Secrets: s.secrets, Admission: admission, Now: d.Now, Front: d.Front, CheckSignatures: s.relay.CheckSignatures,
+	})
+	s.objects.Register(d.RPC)
+}
+
 // register adds all handlers.
 func (s *Server) register() {
 	srv, d := s.deps.RPC, s.deps
@@ -276,8 +286,7 @@ func (s *Server) register() {
 		Store: d.Store, Proposer: d.Host, Region: s.cfg.Region, ServiceRange: s.cfg.ServiceRange, Now: d.Now, Seen: s.lease.Seen, Node: srv.Node,
 		Queries: s.cfg.Prometheus.URL != "", AwaitNodes: s.awaitNodes, PrepareIngress: s.prepareIngress, KnowsRegion: s.knowsRegion,
 	}
-	s.objects = objects.New(objects.Config{Store: d.Store, Host: d.Host, Secrets: s.secrets, Admission: admission, Now: d.Now, Front: d.Front})
-	s.objects.Register(srv)
+	s.registerObjects(admission)
 	admission.CheckScale = s.objects.CheckScale
 	admission.CheckCopies = s.federation.CheckCopiesAreEmpty
 	admit.New(admission).Register(srv)
@@ -297,13 +306,13 @@ func (s *Server) register() {
 	s.git.Register(srv)
 	whatif.New(whatif.Config{
 		Source: s.worlds, Proposer: d.Host, Now: d.Now, Admit: s.admitIn, Region: s.cfg.Region, LeaseTTL: s.cfg.LeaseTTL, Contact: s.contact,
-		Autoscaling: s.scaler.Explain, Images: s.images,
+		Autoscaling: s.scaler.Explain, Images: s.images, CheckSignatures: s.relay.CheckSignatures,
 	}).Register(srv)
 	query.New(query.Config{Store: d.Store, Consensus: reader{d.Host}, Secrets: s.secrets, Leaderless: s.Leaderless, TrashRetention: s.cfg.GC.Trash}).Register(
 		srv)
 	events.New(events.Config{Store: d.Store}).Register(srv)
 	logmerge.New(logmerge.Config{Store: d.Store, Node: srv.Node, ReadyNode: srv.ReadyNode, Filter: s.usage.LogFilter, Gone: s.usage.GoneWithLogs}).Register(srv)
-	noderelay.New(noderelay.Config{Store: d.Store, Server: srv, Tunnels: d.Tunnels, Login: s.logins.Login}).Register(srv)
+	s.relay.Register(srv)
 	operator.New(operator.Config{
 		ID: s.cfg.ID, Store: d.Store, Host: d.Host, Members: d.Members, Federated: d.Federated, Health: s.autopilot.Health, Region: s.cfg.Region,
 		Restored: s.newTimeline().Restored, Caller: srv.Caller(), Reach: s.reach,

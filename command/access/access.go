@@ -77,6 +77,8 @@ type noun[T any] struct {
 	more func(*base.IO, *T) error
 	// options declares the options of create and update.
 	options func(e *editor[T])
+	// remove, if set, deletes an object, and returns what it leaves behind.
+	remove func(api.ACL, context.Context, string) ([]acl.Remnant, error)
 	// blank, if set, returns the initial object for -no-merge.
 	blank func(*T) T
 }
@@ -213,13 +215,25 @@ func (n noun[T]) info(fs *flag.FlagSet) action {
 func (n noun[T]) delete(*flag.FlagSet) action {
 	return func(ctx context.Context, o *base.IO, args []string) error {
 		row, err := n.get(ctx, o, args[0])
-		if err == nil {
-			err = n.rows(o.Client.ACL()).Delete(ctx, *acl.RowOf(row).Head().Key)
+		if err != nil {
+			return err
 		}
-		if err == nil {
-			o.Say("ACL %s %s is deleted", n.name, base.Clean(args[0]))
+		var remnants []acl.Remnant
+		key := *acl.RowOf(row).Head().Key
+		if n.remove != nil {
+			remnants, err = n.remove(o.Client.ACL(), ctx, key)
+		} else {
+			err = n.rows(o.Client.ACL()).Delete(ctx, key)
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		o.Say("ACL %s %s is deleted", n.name, base.Clean(args[0]))
+		for _, r := range remnants {
+			o.Say("%s", base.Clean(r.Text))
+			o.Say("    %s", base.Clean(r.Command))
+		}
+		return nil
 	}
 }
 

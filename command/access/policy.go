@@ -3,12 +3,16 @@ package access
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
+	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 )
@@ -21,6 +25,10 @@ var policies = noun[acl.Policy]{
 		return []string{"Name", p.Name, "Description", base.Dash(p.Description), "Tasks", tasksOf(p.JobACL)}
 	},
 	more: func(o *base.IO, p *acl.Policy) error {
+		if len(p.Former) > 0 {
+			o.Say("Warning: it is for deleted namespaces, and grants nothing under their names until it is applied again: %s",
+				base.Clean(strings.Join(p.Former, ", ")))
+		}
 		o.Title("Rules")
 		for line := range strings.Lines(p.Rules) {
 			o.Print("%s", base.Clean(strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "  ")))
@@ -64,11 +72,40 @@ func applyPolicy(fs *flag.FlagSet) action {
 			p.JobACL, suffix = &w, ", and given to the tasks "+tasksOf(&w)
 		}
 		p.Name = args[0]
+		before, _, _ := o.Client.ACL().Policies().Get(ctx, p.Name, nil) // a new policy has no holders to warn of
 		if _, err := o.Client.ACL().Policies().Put(ctx, &p); err != nil {
 			return err
 		}
 		o.Say("ACL policy %s is applied%s", p.Name, base.Clean(suffix))
+		if before != nil && len(before.Former) > 0 {
+			warnOfHolders(ctx, o, before)
+		}
 		return nil
+	}
+}
+
+// warnOfHolders names the tokens and roles that had a policy while it was for a namespace that is now deleted.
+func warnOfHolders(ctx context.Context, o *base.IO, p *acl.Policy) {
+	var holders []string
+	tokens, _, tokensErr := o.Client.ACL().Tokens().List(ctx, nil)
+	for _, t := range tokens {
+		if slices.Contains(t.Policies, p.Name) {
+			holders = append(holders, fmt.Sprintf("token %s (%s)", t.AccessorID, t.Holder()))
+		}
+	}
+	roles, _, rolesErr := o.Client.ACL().Roles().List(ctx, nil)
+	for _, r := range roles {
+		if slices.ContainsFunc(r.Policies, func(l *acl.PolicyLink) bool { return l.Name == p.Name }) {
+			holders = append(holders, "role "+r.Name)
+		}
+	}
+	if err := errors.Join(tokensErr, rolesErr); err != nil {
+		holders = append(holders, "those that could not be listed: "+err.Error())
+	}
+	if len(holders) > 0 {
+		o.Say("Warning: it was for a deleted namespace, and now applies to any new one that is called %s. "+
+			"These still have it, and may be the earlier team's: %s",
+			base.Clean(strings.Join(p.Former, " or ")), base.Clean(strings.Join(seq.Abridge(holders, 20), ", ")))
 	}
 }
 

@@ -22,7 +22,7 @@ import (
 const sampleID = "5b7fd453-d3f7-4814-81dc-fcfe6daedea5"
 
 var tokens = noun[acl.Token]{
-	name: acl.Tokens, key: "ACCESSOR", sample: sampleID, rows: api.ACL.Tokens, options: tokenOptions,
+	name: acl.Tokens, key: "ACCESSOR", sample: sampleID, rows: api.ACL.Tokens, options: tokenOptions, remove: api.ACL.DeleteToken,
 	about:   "A token is a secret that grants the rights of its policies and roles. Commands refer to a token by its accessor id, which is not secret.",
 	columns: []string{"Name", "Type", "Accessor ID", "Policies", "Roles", "Expiry Time"},
 	fields: func(t *acl.Token) []string {
@@ -38,7 +38,7 @@ var tokens = noun[acl.Token]{
 			}
 		}
 		return []string{
-			"Accessor ID", base.Dash(t.AccessorID), "Secret ID", base.Dash(t.SecretID), "Name", base.Dash(t.Name), "Type", t.Type,
+			"Accessor ID", base.Dash(t.AccessorID), "Secret ID", base.Dash(t.SecretID), "Name", base.Dash(t.Holder()), "Type", t.Type,
 			"Global", strconv.FormatBool(t.Global), "Create Time", base.Time(t.CreateTime), "Expiry Time", expiry,
 			"Policies", base.Dash(strings.Join(t.Policies, ",")), "Roles", base.Dash(strings.Join(roles, ",")),
 		}

@@ -132,8 +132,10 @@ func (e *execCmd) session(ctx context.Context, o *base.IO, id string, x api.Exec
 		e.tty.on = e.stdin && in != nil && out != nil
 	}
 	x.TTY = e.tty.on
-	x.Stdout = o.Out
-	x.Stderr = o.Err
+	x.Stdout, x.Stderr = o.Out, o.Err
+	if x.TTY {
+		x.Stdout, x.Stderr = base.Raw(o.Out), base.Raw(o.Err)
+	}
 	if e.stdin {
 		x.Stdin = o.In
 	}

@@ -66,7 +66,7 @@ func (p *printer) label(src *source) string {
 func (p *printer) note(format string, args ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.o.Say("%s", p.o.Paint(base.Yellow, noteMark+" "+base.Clean(fmt.Sprintf(format, args...))))
+	fmt.Fprintln(base.Raw(p.o.Err), p.o.Paint(base.Yellow, base.NoteMark+" "+base.Clean(fmt.Sprintf(format, args...))))
 }
 
 // failed returns the first error of a write.
@@ -97,7 +97,7 @@ func (p *printer) show(src *source, c api.OutputChunk, last bool) {
 		stream = 1
 	}
 	if p.filters(c.Stderr) {
-		c.Data = src.filters[stream].filter(c.Data, last)
+		c.Data = src.filters[stream].Apply(c.Data, last)
 	}
 	if !p.prefix && !p.logs.timestamps && !p.logs.json && p.pattern == nil {
 		p.write(c.Stderr, c.Data)
@@ -156,6 +156,9 @@ func (p *printer) write(stderr bool, data []byte) {
 	to := p.o.Out
 	if stderr && !p.logs.stderr && !p.logs.json {
 		to = p.o.Err
+	}
+	if p.logs.raw {
+		to = base.Raw(to)
 	}
 	if p.err == nil && len(data) > 0 {
 		_, p.err = to.Write(data)

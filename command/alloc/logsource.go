@@ -37,7 +37,7 @@ type source struct {
 	done    atomic.Bool // following has ended
 
 	partial [2]api.OutputChunk // the printer's partial lines, by stream
-	filters [2]logFilter       // the printer's filters, by stream
+	filters [2]base.Filter     // the printer's filters, by stream
 }
 
 func (src *source) String() string {

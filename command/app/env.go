@@ -28,9 +28,13 @@ type envSetting struct {
 func (e *envSetting) Flags(fs *flag.FlagSet) {
 	e.changing.Flags(fs)
 	fs.BoolVar(&e.secret, "secret", false, "Store the values encrypted. The value of a NAME without one is read from standard input, or asked for.")
+	fs.BoolVar(&e.change.Plain, "plain", false, "Store the values as text, even if they look like passwords or keys.")
 }
 
 func (e *envSetting) Run(ctx context.Context, o *base.IO, args []string) error {
+	if e.secret && e.change.Plain {
+		return model.Errorf(model.CodeInvalid, "-secret and -plain exclude each other")
+	}
 	values := map[string]string{}
 	for i, arg := range args[1:] {
 		name, value, given := strings.Cut(arg, "=")

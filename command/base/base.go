@@ -94,6 +94,10 @@ type Runner interface {
 
 // Run parses the arguments and runs the command; it returns the exit code.
 func (c *Command) Run(args []string, in io.Reader, out, errOut io.Writer) int {
+	out, flushOut := guard(out)
+	defer flushOut()
+	errOut, flushErr := guard(errOut)
+	defer flushErr()
 	o := &IO{In: in, Out: out, Err: errOut, client: api.FromEnv()}
 	r := c.New()
 	fs := flag.NewFlagSet(c.Name, flag.ContinueOnError)

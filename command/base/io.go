@@ -18,7 +18,8 @@ import (
 
 // IO holds a command's standard streams and its API client.
 type IO struct {
-	In       io.Reader
+	In io.Reader
+	// Out and Err pass through a Filter if they are terminals; see Raw.
 	Out, Err io.Writer
 	// Client calls the agent; nil for offline commands.
 	Client *api.Client
@@ -56,6 +57,9 @@ func (o *IO) terminal() {
 
 // Terminal returns the file of a stream that is a terminal, and nil for any other stream.
 func Terminal(stream any) *os.File {
+	if t, ok := stream.(*safeTerminal); ok {
+		return t.file
+	}
 	if f, ok := stream.(*os.File); ok && isatty.IsTerminal(f.Fd()) {
 		return f
 	}

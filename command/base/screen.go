@@ -32,7 +32,7 @@ type Screen struct {
 
 // Screen returns a Screen below the output so far. Call it only if o.Live is true.
 func (o *IO) Screen() *Screen {
-	return &Screen{w: o.Err, paint: o.Paint, size: func() (int, int) { return terminalSize(o.Err) }}
+	return &Screen{w: Raw(o.Err), paint: o.Paint, size: func() (int, int) { return terminalSize(Raw(o.Err)) }}
 }
 
 func terminalSize(w io.Writer) (columns, rows int) {
@@ -55,10 +55,10 @@ func (s *Screen) Draw(lines []Line) {
 		fmt.Fprintf(&b, "\x1b[%dA\r", up)
 	}
 	for _, l := range lines {
-		text := cut(l.Text, columns-1)
+		text := cut(Clean(l.Text), columns-1)
 		tail := ""
 		if left := columns - 1 - width(text); left > 0 {
-			tail = cut(l.Tail, left)
+			tail = cut(Clean(l.Tail), left)
 		}
 		b.WriteString(text)
 		if tail != "" {

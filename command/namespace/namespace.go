@@ -29,6 +29,7 @@ var resource = base.Resource[tenancy.Namespace]{
 		warnUnguarded(ctx, o, n)
 		warnOfViolations(ctx, o, n)
 		warnOfServedHosts(ctx, o, n)
+		warnOfFormer(ctx, o, n.Name)
 	},
 	Replaced: func(ctx context.Context, o *base.IO, before, after *tenancy.Namespace) {
 		for _, text := range changedRules(before, after) {
@@ -189,7 +190,7 @@ func (r *remove) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	o.Say("Namespace %s is deleted", base.Clean(args[0]))
 	r.SayTrashed(ctx, o, trash.Ref{Kind: trash.Namespace, Name: args[0]})
-	sayWhatNames(ctx, o, args[0], policies)
+	sayWhatIsDetached(ctx, o, args[0], policies)
 	warnOfSilentRegions(ctx, o, args[0])
 	return nil
 }

@@ -2,13 +2,13 @@ package namespace
 
 import (
 	"context"
-	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -35,30 +35,29 @@ func withPreviews(ctx context.Context, o *base.IO, n *tenancy.Namespace) []*tena
 	return list
 }
 
-// sayWhatNames names the ACL policies and receivers that still refer to a deleted namespace. They are an operator's own rules, and may
-// be meant for the next namespace of that name, so the servers leave them alone. before are the policies from before the deletion.
-func sayWhatNames(ctx context.Context, o *base.IO, name string, before []*acl.Policy) {
-	var found []string
+// sayWhatIsDetached names the ACL policies that a deletion has taken from a namespace's tasks. before are the policies from before it.
+func sayWhatIsDetached(ctx context.Context, o *base.IO, name string, before []*acl.Policy) {
 	attached := func(p *acl.Policy) bool { return p.JobACL != nil && p.JobACL.Namespace == name }
-	for _, was := range before {
-		p, _, err := o.Client.ACL().Policies().Get(ctx, was.Name, nil)
-		if err != nil {
-			continue
-		}
-		if attached(was) && !attached(p) {
+	for _, was := range seq.Select(before, attached) {
+		if p, _, err := o.Client.ACL().Policies().Get(ctx, was.Name, nil); err == nil && !attached(p) {
 			o.Say("The ACL policy %q is no longer attached to its tasks", base.Clean(p.Name))
 		}
-		if attached(p) || strings.Contains(p.Rules, strconv.Quote(name)) {
-			found = append(found, fmt.Sprintf("ACL policy %q", p.Name))
+	}
+}
+
+// warnOfFormer names the ACL policies and receivers that are for an earlier namespace of a name, and so not for this one.
+func warnOfFormer(ctx context.Context, o *base.IO, name string) {
+	policies, _, _ := o.Client.ACL().Policies().List(ctx, nil) // there are none without access control
+	for _, p := range policies {
+		if slices.Contains(p.Former, name) {
+			o.Say("The ACL policy %q is for an earlier namespace of this name. It grants nothing here unless you apply it again", base.Clean(p.Name))
 		}
 	}
 	receivers, _, _ := o.Client.Alerts().Receivers(ctx, nil) // older servers have none
-	for _, r := range receivers {
-		if slices.Contains(r.Namespaces, name) {
-			found = append(found, fmt.Sprintf("alert receiver %q", r.Name))
+	for _, r := range seq.Select(receivers, func(r *alert.Receiver) bool { return r.NamespaceIDs[name] != "" }) {
+		if ns, _, err := o.Client.Namespaces().Get(ctx, name, nil); err == nil && ns.ID != r.NamespaceIDs[name] {
+			o.Say("Warning: the receiver %q is for an earlier namespace of this name. It gets no alerts of this one unless you add it again, with -replace",
+				base.Clean(r.Name))
 		}
-	}
-	for _, what := range found {
-		o.Say("Warning: the %s still names it, and would apply to a new namespace of that name", base.Clean(what))
 	}
 }

@@ -85,12 +85,17 @@ func (s *snapshotRestore) Flags(fs *flag.FlagSet) {
 	s.keyOptions.Flags(fs)
 	fs.BoolVar(&s.yes, "yes", false, "Do not ask.")
 	fs.BoolVar(&s.dryRun, "dry-run", false, "Only list what the restore would undo.")
-	fs.BoolVar(&s.merge, "merge-namespaces", false, "Restore even if a namespace was deleted and made again since. Its tokens then read the data of both.")
+	fs.BoolVar(&s.merge, "merge-namespaces", false,
+		"Take a namespace that was deleted and made again since as the same one. Its tokens then read the data of both.")
 }
 
 func (s *snapshotRestore) Run(ctx context.Context, o *base.IO, args []string) error {
+	preview, restore := api.Cluster.PlanSnapshot, api.Cluster.RestoreSnapshotWithKey
+	if s.merge {
+		preview, restore = api.Cluster.PlanMerge, api.Cluster.MergeSnapshot
+	}
 	return s.upload(ctx, o, args[0], func(ctx context.Context, archive io.Reader, key string) error {
-		plan, err := o.Client.Cluster().PlanSnapshot(ctx, archive, key)
+		plan, err := preview(o.Client.Cluster(), ctx, archive, key)
 		switch {
 		case model.CodeOf(err) == model.CodeNotFound && !s.dryRun:
 			o.Say("Warning: the agent or the leader is too old to say what the restore undoes. An old leader also takes back tokens and the places of volumes.")
@@ -98,7 +103,7 @@ func (s *snapshotRestore) Run(ctx context.Context, o *base.IO, args []string) er
 			return err
 		default:
 			sayPlan(o, plan)
-			if len(plan.Reused) > 0 && !s.merge {
+			if len(plan.Reused) > 0 && !s.merge { // an older leader always merges
 				return refuseToMerge(plan.Reused)
 			}
 		}
@@ -110,7 +115,7 @@ func (s *snapshotRestore) Run(ctx context.Context, o *base.IO, args []string) er
 				return err
 			}
 		}
-		if err := withArchive(args[0], func(r io.Reader) error { return o.Client.Cluster().RestoreSnapshotWithKey(ctx, r, key) }); err != nil {
+		if err := withArchive(args[0], func(r io.Reader) error { return restore(o.Client.Cluster(), ctx, r, key) }); err != nil {
 			return err
 		}
 		o.Say("Restored the state of %s", args[0])

@@ -125,7 +125,7 @@ func show(o *base.IO, data base.DataOptions, s *regions.Status) error {
 		o.Fields(fields...)
 		line := func(text string) []string { return []string{text} }
 		o.Section("Not Copied", nil, base.Rows(r.Skipped, line))
-		o.Section("Lost by the Source, and Kept as This Region's Own", nil, base.Rows(r.Kept, line))
+		o.Section("Lost by the Source, and Still Valid Here Until You Delete Them", nil, base.Rows(r.Kept, line))
 	}
 	if problem := cmp.Or(r.Paused, s.Problem); problem != "" && err == nil {
 		return &base.Exit{Code: base.ExitError, Text: "The copies are not current: " + base.Clean(problem)}

@@ -54,7 +54,7 @@ func run(ctx context.Context, o *base.IO, args []string) error {
 	running.Go(func() { f.run(ctx) })
 	s := newScreen(ctx, f, &running, scope{kind: first}, newStyles(o.Colored()))
 	s.suspends = hasJobControl()
-	_, err = tea.NewProgram(s, tea.WithContext(ctx), tea.WithInput(o.In), tea.WithOutput(o.Out), tea.WithoutSignalHandler()).Run()
+	_, err = tea.NewProgram(s, tea.WithContext(ctx), tea.WithInput(o.In), tea.WithOutput(base.Raw(o.Out)), tea.WithoutSignalHandler()).Run()
 	if errors.Is(err, context.Canceled) {
 		return context.Canceled
 	}

@@ -67,8 +67,7 @@ func (l *lock) Run(ctx context.Context, o *base.IO, args []string) error {
 	if cmd.Err != nil {
 		return cmd.Err
 	}
-	cmd.Stdout = o.Out
-	cmd.Stderr = o.Err
+	cmd.Stdout, cmd.Stderr = base.Raw(o.Out), base.Raw(o.Err)
 	cmd.WaitDelay = time.Second
 	if base.Terminal(o.In) == nil { // never pass a terminal: reading it would suspend the background process group
 		cmd.Stdin = o.In

@@ -28,6 +28,9 @@ type Request struct {
 	Value   []byte     // the result's msgpack form, empty for none
 	Code    model.Code // the error's code, empty for success
 	Message string     // the error's message
+	// Namespace and Public are those of an fsm.ForeignError, from feature level Gates.
+	Namespace string `msg:",omitempty"`
+	Public    string `msg:",omitempty"`
 }
 
 // ScalingEvents are the last scaling actions on the groups of a job, newest

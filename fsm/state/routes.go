@@ -5,7 +5,9 @@ import (
 	"iter"
 	"strings"
 
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/routing"
+	"github.com/steppe-project/steppe/model/routing/tags"
 )
 
 // The tables of routes and of the ingress's settings.
@@ -101,4 +103,15 @@ func (s *Snapshot) IngressSettings() *routing.Settings {
 		return stored
 	}
 	return &routing.Settings{}
+}
+
+// Middlewares returns the Traefik middlewares that the running jobs of a namespace define.
+func (s *Snapshot) Middlewares(namespace string) *tags.Definitions {
+	var jobs []*model.Job
+	for job := range s.Jobs(Range{Namespace: namespace}) {
+		if routing.Publishes(job) && tags.Uses(job) {
+			jobs = append(jobs, job)
+		}
+	}
+	return tags.Middlewares(jobs)
 }

@@ -43,7 +43,7 @@ func (s *Snapshot) VolumesOfItem(item trash.Ref) []*trash.Volume {
 // VolumesInTrash yields the deleted volumes that an undo can bring back to a namespace.
 func (s *Snapshot) VolumesInTrash(namespace string) iter.Seq[*trash.Volume] {
 	return seq.Filter(s.TrashedVolumes(), func(v *trash.Volume) bool {
-		return v.Of.Namespace == namespace && s.Trashed(v.Of) != nil && !s.Predates(namespace, v.Of.Index)
+		return v.Of.Namespace == namespace && s.Trashed(v.Of) != nil && !s.Inherited(s.Trashed(v.Of))
 	})
 }
 
@@ -73,27 +73,10 @@ func (s *Snapshot) TrashedJobs() iter.Seq[*model.Job] {
 	}
 }
 
-// Inherited reports whether a trash item comes from a deleted namespace of the same name, which may have belonged to another team.
-func (s *Snapshot) Inherited(item *trash.Item) bool { return s.Predates(item.Namespace, item.Index) }
-
-// Predates reports whether a log index is from before the namespace that now has a name was created.
-func (s *Snapshot) Predates(namespace string, index uint64) bool {
-	return s.NamespaceIndex(namespace) > index
-}
-
-// NameReused reports whether a namespace that is newer than ns has its name, or is in the trash under that name.
-func (s *Snapshot) NameReused(ns *tenancy.Namespace) bool {
-	return s.Predates(ns.Name, ns.CreateIndex) || seq.Any(s.Trash(""), func(item *trash.Item) bool {
-		return item.Tenant != nil && item.Name == ns.Name && item.Tenant.CreateIndex > ns.CreateIndex
-	})
-}
-
-// NamespaceIndex returns the CreateIndex of a namespace, which tells it from others that had its name, or 0 if there is none.
-func (s *Snapshot) NamespaceIndex(name string) uint64 {
-	if ns := s.Namespace(name); ns != nil {
-		return ns.CreateIndex
-	}
-	return 0
+// Inherited reports whether a trash item comes from another namespace than the one that now has its name.
+func (s *Snapshot) Inherited(item *trash.Item) bool {
+	ns := s.Namespace(item.Namespace)
+	return ns != nil && !ns.Owns(item.NamespaceID, item.Index)
 }
 
 // JobItem returns a job as a trash item. It returns nil for a nil job, and for a child of a periodic or parameterized job,

@@ -15,7 +15,6 @@ import (
 	"github.com/hashicorp/hcl/v2/hclwrite"
 	"github.com/zclconf/go-cty/cty"
 
-	"github.com/steppe-project/steppe/api/convert/compose"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
@@ -362,7 +361,7 @@ func (c *Container) readEnv() (plain, secrets map[string]string, err error) {
 		}
 		delete(plain, key)
 		delete(secrets, key)
-		if value != "" && (i < len(lines) || compose.LooksSecret(key, value)) {
+		if value != "" && (i < len(lines) || apps.LooksSecret(key, value)) {
 			secrets[key] = value
 		} else {
 			plain[key] = value

@@ -25,8 +25,6 @@ import (
 )
 
 const (
-	// metaProcess marks the jobs of source code, with their names in the Procfile.
-	metaProcess  = "steppe.process"
 	web, release = "web", "release"
 	portVariable = "PORT"
 	usualPort    = 8080
@@ -43,6 +41,9 @@ func (r *run) readCode(ctx context.Context) (*apply.Bundle, error) {
 	}
 	processes, err := detect.Procfile(os.DirFS(dir))
 	if err := cmp.Or(err, r.checkName(ctx, processes), r.checkWatch(ctx, r.Name)); err != nil {
+		return nil, err
+	}
+	if err := r.checkStart(processes); err != nil {
 		return nil, err
 	}
 	port, err := r.chosenPort(ctx)
@@ -104,7 +105,7 @@ func (r *run) checkName(ctx context.Context, processes map[string]string) error 
 	jobs, _, err := r.client.Jobs().List(ctx, &api.Query{Params: map[string]string{"meta": "true"}})
 	for _, j := range jobs {
 		own := j.Meta[standing.SetMeta] != "" && apps.NameOf(&model.Job{Meta: j.Meta}) == r.Name
-		if own && j.Meta[metaProcess] == "" && !r.Force {
+		if own && j.Meta[apps.MetaProcess] == "" && !r.Force {
 			return conflict("the app %q comes from files, and this is source code: choose another -name, or replace all its jobs with -force", r.Name)
 		}
 		if !own && j.ID == r.Name {
@@ -144,7 +145,7 @@ func (r *run) services(processes map[string]string, image convert.Built, port in
 		extension := fields{}
 		s := fields{
 			"image": image.Image, "platform": "linux/" + image.Arch, "restart": "always",
-			"deploy": fields{"labels": fields{metaProcess: name}}, "x-steppe": extension,
+			"deploy": fields{"labels": fields{apps.MetaProcess: name}}, "x-steppe": extension,
 		}
 		if command := processes[name]; command != "" && (name != web || r.code.Detected == nil) { // a written Dockerfile has it as CMD
 			s["entrypoint"] = []string{"/bin/sh", "-c", detect.WithExec(command)}

@@ -84,7 +84,7 @@ func conceal(text string, env map[string]string, file string) string {
 	secrets, _ := compose.ReadEnv([]string{file}, func(string) {}) // there may be no such file
 	values := slices.Collect(maps.Values(secrets))
 	for name, value := range env {
-		if compose.LooksSecret(name, value) {
+		if apps.LooksSecret(name, value) {
 			values = append(values, value)
 		}
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
-	"github.com/steppe-project/steppe/api/convert/compose"
 	"github.com/steppe-project/steppe/internal/apply"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -81,7 +80,7 @@ func (r *run) askedValues(ctx context.Context, app *apps.App) (map[string]value,
 	values := map[string]value{}
 	for name, text := range r.Env {
 		if r.code != nil {
-			values[name] = value{text: text, secret: name != portVariable && (r.fromFiles[name] != "" || compose.LooksSecret(name, text))}
+			values[name] = value{text: text, secret: name != portVariable && (r.fromFiles[name] != "" || apps.LooksSecret(name, text))}
 		}
 	}
 	for _, text := range r.Databases {

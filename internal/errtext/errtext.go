@@ -38,14 +38,6 @@ const (
 	NoAddress   Phrase = "gets no virtual address"
 )
 
-// These patterns match state machine errors that mention a job, possibly of another namespace. The first capture group is what
-// the caller asked for, and the second is that job's namespace.
-var (
-	PortOfJob Pattern = lazy.Regexp(`^(.*? port \d+) (?:belongs to|is the node port of|is a static port of) .* in namespace "([^"]*)": ` +
-		`choose another port, or stop that job$`)
-	PoolWithJob Pattern = lazy.Regexp(`^(node pool ".*" has non-terminal jobs), such as .* in namespace "([^"]*)"$`)
-)
-
 // NodePort matches the state machine's error for a rejected node port. Its capture group is the port.
 var NodePort Pattern = lazy.Regexp(`node port (\d+)`)
 
@@ -56,6 +48,7 @@ const (
 	NodePortsClosed Phrase = "closed node ports: "
 	NoImage         Phrase = "the image is not on this machine"
 	NodeRanShort    Phrase = "out of memory: the node ran short"
+	Unsigned        Phrase = "the namespace runs only signed images"
 	LastMirror      Phrase = "its last mirror:"
 	MirrorsVerdict  Phrase = "A mirror says so, and the registry itself failed:"
 )

@@ -863,17 +863,44 @@ func (z Capability) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Ceiling) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 1
-	// string "Limits"
-	o = append(o, 0x81, 0xa6, 0x4c, 0x69, 0x6d, 0x69, 0x74, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Limits)))
-	for za0001 := range z.Limits {
-		o = msgp.AppendArrayHeader(o, uint32(len(z.Limits[za0001])))
-		for za0002 := range z.Limits[za0001] {
-			o, err = z.Limits[za0001][za0002].MarshalMsg(o)
-			if err != nil {
-				err = msgp.WrapError(err, "Limits", za0001, za0002)
-				return
+	// check for omitted fields
+	zb0001Len := uint32(2)
+	var zb0001Mask uint8 /* 2 bits */
+	_ = zb0001Mask
+	if z.Lenders == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Limits"
+		o = append(o, 0xa6, 0x4c, 0x69, 0x6d, 0x69, 0x74, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Limits)))
+		for za0001 := range z.Limits {
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Limits[za0001])))
+			for za0002 := range z.Limits[za0001] {
+				o, err = z.Limits[za0001][za0002].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Limits", za0001, za0002)
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "Lenders"
+			o = append(o, 0xa7, 0x4c, 0x65, 0x6e, 0x64, 0x65, 0x72, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Lenders)))
+			for za0003 := range z.Lenders {
+				// map header, size 2
+				// string "AccessorID"
+				o = append(o, 0x82, 0xaa, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x6f, 0x72, 0x49, 0x44)
+				o = msgp.AppendString(o, z.Lenders[za0003].AccessorID)
+				// string "Name"
+				o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+				o = msgp.AppendString(o, z.Lenders[za0003].Name)
 			}
 		}
 	}
@@ -930,6 +957,54 @@ func (z *Ceiling) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "Lenders":
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Lenders")
+				return
+			}
+			if cap(z.Lenders) >= int(zb0004) {
+				z.Lenders = (z.Lenders)[:zb0004]
+			} else {
+				z.Lenders = make([]Lender, zb0004)
+			}
+			for za0003 := range z.Lenders {
+				var zb0005 uint32
+				zb0005, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Lenders", za0003)
+					return
+				}
+				for zb0005 > 0 {
+					zb0005--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Lenders", za0003)
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "AccessorID":
+						z.Lenders[za0003].AccessorID, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Lenders", za0003, "AccessorID")
+							return
+						}
+					case "Name":
+						z.Lenders[za0003].Name, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Lenders", za0003, "Name")
+							return
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Lenders", za0003)
+							return
+						}
+					}
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -950,6 +1025,10 @@ func (z *Ceiling) Msgsize() (s int) {
 		for za0002 := range z.Limits[za0001] {
 			s += z.Limits[za0001][za0002].Msgsize()
 		}
+	}
+	s += 8 + msgp.ArrayHeaderSize
+	for za0003 := range z.Lenders {
+		s += 1 + 11 + msgp.StringPrefixSize + len(z.Lenders[za0003].AccessorID) + 5 + msgp.StringPrefixSize + len(z.Lenders[za0003].Name)
 	}
 	return
 }
@@ -1007,6 +1086,67 @@ func (z *Kind) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z Kind) Msgsize() (s int) {
 	s = msgp.StringPrefixSize + len(string(z))
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z Lender) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "AccessorID"
+	o = append(o, 0x82, 0xaa, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x6f, 0x72, 0x49, 0x44)
+	o = msgp.AppendString(o, z.AccessorID)
+	// string "Name"
+	o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+	o = msgp.AppendString(o, z.Name)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Lender) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "AccessorID":
+			z.AccessorID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AccessorID")
+				return
+			}
+		case "Name":
+			z.Name, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Name")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z Lender) Msgsize() (s int) {
+	s = 1 + 11 + msgp.StringPrefixSize + len(z.AccessorID) + 5 + msgp.StringPrefixSize + len(z.Name)
 	return
 }
 
@@ -1242,15 +1382,89 @@ func (z *OneTimeToken) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z Person) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 3
+	// string "Method"
+	o = append(o, 0x83, 0xa6, 0x4d, 0x65, 0x74, 0x68, 0x6f, 0x64)
+	o = msgp.AppendString(o, z.Method)
+	// string "Subject"
+	o = append(o, 0xa7, 0x53, 0x75, 0x62, 0x6a, 0x65, 0x63, 0x74)
+	o = msgp.AppendString(o, z.Subject)
+	// string "Name"
+	o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+	o = msgp.AppendString(o, z.Name)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Person) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Method":
+			z.Method, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Method")
+				return
+			}
+		case "Subject":
+			z.Subject, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Subject")
+				return
+			}
+		case "Name":
+			z.Name, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Name")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z Person) Msgsize() (s int) {
+	s = 1 + 7 + msgp.StringPrefixSize + len(z.Method) + 8 + msgp.StringPrefixSize + len(z.Subject) + 5 + msgp.StringPrefixSize + len(z.Name)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *Policy) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(8)
-	var zb0001Mask uint8 /* 8 bits */
+	zb0001Len := uint32(9)
+	var zb0001Mask uint16 /* 9 bits */
 	_ = zb0001Mask
 	if z.Origin == "" {
 		zb0001Len--
 		zb0001Mask |= 0x80
+	}
+	if z.Former == nil {
+		zb0001Len--
+		zb0001Mask |= 0x100
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1297,6 +1511,14 @@ func (z *Policy) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Origin"
 			o = append(o, 0xa6, 0x4f, 0x72, 0x69, 0x67, 0x69, 0x6e)
 			o = msgp.AppendString(o, z.Origin)
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "Former"
+			o = append(o, 0xa6, 0x46, 0x6f, 0x72, 0x6d, 0x65, 0x72)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Former)))
+			for za0002 := range z.Former {
+				o = msgp.AppendString(o, z.Former[za0002])
+			}
 		}
 	}
 	return
@@ -1392,6 +1614,25 @@ func (z *Policy) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Origin")
 				return
 			}
+		case "Former":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Former")
+				return
+			}
+			if cap(z.Former) >= int(zb0003) {
+				z.Former = (z.Former)[:zb0003]
+			} else {
+				z.Former = make([]string, zb0003)
+			}
+			for za0002 := range z.Former {
+				z.Former[za0002], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Former", za0002)
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1416,7 +1657,10 @@ func (z *Policy) Msgsize() (s int) {
 	} else {
 		s += z.JobACL.Msgsize()
 	}
-	s += 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 7 + msgp.StringPrefixSize + len(z.Origin)
+	s += 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 7 + msgp.StringPrefixSize + len(z.Origin) + 7 + msgp.ArrayHeaderSize
+	for za0002 := range z.Former {
+		s += msgp.StringPrefixSize + len(z.Former[za0002])
+	}
 	return
 }
 
@@ -1476,8 +1720,8 @@ func (z PolicyLink) Msgsize() (s int) {
 func (z *Principal) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(10)
-	var zb0001Mask uint16 /* 10 bits */
+	zb0001Len := uint32(12)
+	var zb0001Mask uint16 /* 12 bits */
 	_ = zb0001Mask
 	if z.App == "" {
 		zb0001Len--
@@ -1490,6 +1734,14 @@ func (z *Principal) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Limits == nil {
 		zb0001Len--
 		zb0001Mask |= 0x200
+	}
+	if z.Lenders == nil {
+		zb0001Len--
+		zb0001Mask |= 0x400
+	}
+	if z.Within == "" {
+		zb0001Len--
+		zb0001Mask |= 0x800
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1564,6 +1816,25 @@ func (z *Principal) MarshalMsg(b []byte) (o []byte, err error) {
 					}
 				}
 			}
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "Lenders"
+			o = append(o, 0xa7, 0x4c, 0x65, 0x6e, 0x64, 0x65, 0x72, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Lenders)))
+			for za0004 := range z.Lenders {
+				// map header, size 2
+				// string "AccessorID"
+				o = append(o, 0x82, 0xaa, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x6f, 0x72, 0x49, 0x44)
+				o = msgp.AppendString(o, z.Lenders[za0004].AccessorID)
+				// string "Name"
+				o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+				o = msgp.AppendString(o, z.Lenders[za0004].Name)
+			}
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "Within"
+			o = append(o, 0xa6, 0x57, 0x69, 0x74, 0x68, 0x69, 0x6e)
+			o = msgp.AppendString(o, z.Within)
 		}
 	}
 	return
@@ -1712,6 +1983,60 @@ func (z *Principal) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "Lenders":
+			var zb0006 uint32
+			zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Lenders")
+				return
+			}
+			if cap(z.Lenders) >= int(zb0006) {
+				z.Lenders = (z.Lenders)[:zb0006]
+			} else {
+				z.Lenders = make([]Lender, zb0006)
+			}
+			for za0004 := range z.Lenders {
+				var zb0007 uint32
+				zb0007, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Lenders", za0004)
+					return
+				}
+				for zb0007 > 0 {
+					zb0007--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Lenders", za0004)
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "AccessorID":
+						z.Lenders[za0004].AccessorID, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Lenders", za0004, "AccessorID")
+							return
+						}
+					case "Name":
+						z.Lenders[za0004].Name, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Lenders", za0004, "Name")
+							return
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Lenders", za0004)
+							return
+						}
+					}
+				}
+			}
+		case "Within":
+			z.Within, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Within")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1749,6 +2074,72 @@ func (z *Principal) Msgsize() (s int) {
 			s += z.Limits[za0002][za0003].Msgsize()
 		}
 	}
+	s += 8 + msgp.ArrayHeaderSize
+	for za0004 := range z.Lenders {
+		s += 1 + 11 + msgp.StringPrefixSize + len(z.Lenders[za0004].AccessorID) + 5 + msgp.StringPrefixSize + len(z.Lenders[za0004].Name)
+	}
+	s += 7 + msgp.StringPrefixSize + len(z.Within)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z Remnant) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "Text"
+	o = append(o, 0x82, 0xa4, 0x54, 0x65, 0x78, 0x74)
+	o = msgp.AppendString(o, z.Text)
+	// string "Command"
+	o = append(o, 0xa7, 0x43, 0x6f, 0x6d, 0x6d, 0x61, 0x6e, 0x64)
+	o = msgp.AppendString(o, z.Command)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Remnant) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Text":
+			z.Text, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Text")
+				return
+			}
+		case "Command":
+			z.Command, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Command")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z Remnant) Msgsize() (s int) {
+	s = 1 + 5 + msgp.StringPrefixSize + len(z.Text) + 8 + msgp.StringPrefixSize + len(z.Command)
 	return
 }
 
@@ -2321,21 +2712,39 @@ func (z *Row) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Rule) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 4
-	// string "Resource"
-	o = append(o, 0x84, 0xa8, 0x52, 0x65, 0x73, 0x6f, 0x75, 0x72, 0x63, 0x65)
-	o = msgp.AppendString(o, string(z.Resource))
-	// string "Name"
-	o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
-	o = msgp.AppendString(o, z.Name)
-	// string "Path"
-	o = append(o, 0xa4, 0x50, 0x61, 0x74, 0x68)
-	o = msgp.AppendString(o, z.Path)
-	// string "Capabilities"
-	o = append(o, 0xac, 0x43, 0x61, 0x70, 0x61, 0x62, 0x69, 0x6c, 0x69, 0x74, 0x69, 0x65, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Capabilities)))
-	for za0001 := range z.Capabilities {
-		o = msgp.AppendString(o, string(z.Capabilities[za0001]))
+	// check for omitted fields
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
+	_ = zb0001Mask
+	if z.NamespaceID == "" {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Resource"
+		o = append(o, 0xa8, 0x52, 0x65, 0x73, 0x6f, 0x75, 0x72, 0x63, 0x65)
+		o = msgp.AppendString(o, string(z.Resource))
+		// string "Name"
+		o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.Name)
+		// string "Path"
+		o = append(o, 0xa4, 0x50, 0x61, 0x74, 0x68)
+		o = msgp.AppendString(o, z.Path)
+		// string "Capabilities"
+		o = append(o, 0xac, 0x43, 0x61, 0x70, 0x61, 0x62, 0x69, 0x6c, 0x69, 0x74, 0x69, 0x65, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Capabilities)))
+		for za0001 := range z.Capabilities {
+			o = msgp.AppendString(o, string(z.Capabilities[za0001]))
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "NamespaceID"
+			o = append(o, 0xab, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65, 0x49, 0x44)
+			o = msgp.AppendString(o, z.NamespaceID)
+		}
 	}
 	return
 }
@@ -2403,6 +2812,12 @@ func (z *Rule) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					z.Capabilities[za0001] = Capability(zb0004)
 				}
 			}
+		case "NamespaceID":
+			z.NamespaceID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NamespaceID")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -2421,6 +2836,7 @@ func (z *Rule) Msgsize() (s int) {
 	for za0001 := range z.Capabilities {
 		s += msgp.StringPrefixSize + len(string(z.Capabilities[za0001]))
 	}
+	s += 12 + msgp.StringPrefixSize + len(z.NamespaceID)
 	return
 }
 
@@ -2536,12 +2952,16 @@ func (z Settings) Msgsize() (s int) {
 func (z *Token) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(14)
-	var zb0001Mask uint16 /* 14 bits */
+	zb0001Len := uint32(15)
+	var zb0001Mask uint16 /* 15 bits */
 	_ = zb0001Mask
 	if z.Origin == "" {
 		zb0001Len--
 		zb0001Mask |= 0x2000
+	}
+	if z.Person == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -2611,6 +3031,24 @@ func (z *Token) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Origin"
 			o = append(o, 0xa6, 0x4f, 0x72, 0x69, 0x67, 0x69, 0x6e)
 			o = msgp.AppendString(o, z.Origin)
+		}
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+			// string "Person"
+			o = append(o, 0xa6, 0x50, 0x65, 0x72, 0x73, 0x6f, 0x6e)
+			if z.Person == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				// map header, size 3
+				// string "Method"
+				o = append(o, 0x83, 0xa6, 0x4d, 0x65, 0x74, 0x68, 0x6f, 0x64)
+				o = msgp.AppendString(o, z.Person.Method)
+				// string "Subject"
+				o = append(o, 0xa7, 0x53, 0x75, 0x62, 0x6a, 0x65, 0x63, 0x74)
+				o = msgp.AppendString(o, z.Person.Subject)
+				// string "Name"
+				o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+				o = msgp.AppendString(o, z.Person.Name)
+			}
 		}
 	}
 	return
@@ -2799,6 +3237,58 @@ func (z *Token) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Origin")
 				return
 			}
+		case "Person":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Person = nil
+			} else {
+				if z.Person == nil {
+					z.Person = new(Person)
+				}
+				var zb0006 uint32
+				zb0006, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Person")
+					return
+				}
+				for zb0006 > 0 {
+					zb0006--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Person")
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "Method":
+						z.Person.Method, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Person", "Method")
+							return
+						}
+					case "Subject":
+						z.Person.Subject, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Person", "Subject")
+							return
+						}
+					case "Name":
+						z.Person.Name, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Person", "Name")
+							return
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Person")
+							return
+						}
+					}
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -2831,7 +3321,12 @@ func (z *Token) Msgsize() (s int) {
 	} else {
 		s += msgp.TimeSize
 	}
-	s += 14 + msgp.Int64Size + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 7 + msgp.StringPrefixSize + len(z.Origin)
+	s += 14 + msgp.Int64Size + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 7 + msgp.StringPrefixSize + len(z.Origin) + 7
+	if z.Person == nil {
+		s += msgp.NilSize
+	} else {
+		s += 1 + 7 + msgp.StringPrefixSize + len(z.Person.Method) + 8 + msgp.StringPrefixSize + len(z.Person.Subject) + 5 + msgp.StringPrefixSize + len(z.Person.Name)
+	}
 	return
 }
 

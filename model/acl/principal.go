@@ -1,6 +1,7 @@
 package acl
 
 import (
+	"cmp"
 	"reflect"
 	"slices"
 	"strings"
@@ -38,13 +39,29 @@ type Principal struct {
 	Account *Account `msg:",omitempty"`
 	// Limits must each allow whatever Rules allow. They are set while the caller acts on a role with several authors.
 	Limits []Rules `msg:",omitempty"`
+	// Lenders are those authors.
+	Lenders []Lender `msg:",omitempty"`
+	// Within is set while the caller acts on a RoleBinding, and names its namespace.
+	Within string `msg:",omitempty"`
 }
+
+// Lender is a token whose rights a Kubernetes role or binding passes on.
+type Lender struct{ AccessorID, Name string }
 
 // Account is the Kubernetes ServiceAccount that a token stands for.
 type Account struct {
 	Namespace, Name string
 	// TokenID identifies the token, and AllocID is the pod that it ends with, if any.
 	TokenID, AllocID string
+}
+
+//msgp:ignore Requester
+
+// Requester is who has asked for an account's token. That token ends with the ACL token AccessorID and with the allocation AllocID,
+// where these are set, and at the latest at Expires, unless that is 0.
+type Requester struct {
+	AccessorID, AllocID string
+	Expires             int64
 }
 
 // AccountPrefix begins the user name of a ServiceAccount.
@@ -54,14 +71,24 @@ const AccountPrefix = "system:serviceaccount:"
 func (a *Account) User() string { return AccountPrefix + a.Namespace + ":" + a.Name }
 
 // Ceiling is the most that a Kubernetes role or binding can give: what each of its authors was allowed. A management token adds no limit.
-type Ceiling struct{ Limits []Rules }
+type Ceiling struct {
+	Limits []Rules
+	// Lenders needs feature level Gates.
+	Lenders []Lender `msg:",omitempty"`
+	within  string
+}
 
 // Ceiling returns what the principal can pass on.
 func (p *Principal) Ceiling() Ceiling {
-	if p.Management {
-		return Ceiling{}
+	own := Ceiling{Lenders: p.Lenders, within: p.Within}
+	if p.Kind == KindToken {
+		own.Lenders = []Lender{{p.ID, p.Name}}
 	}
-	return Ceiling{[]Rules{p.Rules}}.And(Ceiling{p.Limits})
+	if p.Management {
+		return own
+	}
+	own.Limits = []Rules{p.Rules}
+	return own.And(Ceiling{Limits: p.Limits})
 }
 
 // And returns the ceiling that allows only what both allow.
@@ -71,16 +98,64 @@ func (c Ceiling) And(other Ceiling) Ceiling {
 			c.Limits = append(slices.Clip(c.Limits), rules)
 		}
 	}
+	for _, l := range other.Lenders {
+		if !c.LentBy(l.AccessorID) {
+			c.Lenders = append(slices.Clip(c.Lenders), l)
+		}
+	}
+	c.within = cmp.Or(c.within, other.within)
 	return c
+}
+
+// LentBy reports whether the token with an accessor is among the authors.
+func (c Ceiling) LentBy(accessor string) bool {
+	return slices.ContainsFunc(c.Lenders, func(l Lender) bool { return l.AccessorID == accessor })
+}
+
+// Authors returns the names of the lenders, separated by commas.
+func (c Ceiling) Authors() string {
+	var names []string
+	for _, l := range c.Lenders {
+		names = append(names, cmp.Or(l.Name, l.AccessorID))
+	}
+	return strings.Join(names, ", ")
+}
+
+// Within returns the ceiling of a RoleBinding: everything in its namespace, and nothing that reaches beyond it. Quota is for the
+// namespace's own ResourceQuotas.
+func Within(namespace string) Ceiling {
+	inside := slices.DeleteFunc(grantable(Namespace), func(c Capability) bool { return c == AllocNodeExec || c == CSIRegisterPlugin })
+	return Ceiling{within: namespace, Limits: []Rules{{
+		{Resource: Namespace, Name: namespace, Capabilities: inside},
+		{Resource: Variables, Name: namespace, Path: "*", Capabilities: grantable(Variables)},
+		{Resource: HostVolume, Name: "*", Capabilities: grantable(HostVolume)},
+		{Resource: Quota, Capabilities: grantable(Quota)},
+	}}}
 }
 
 // With returns the principal with the rights of a ceiling in place of its own.
 func (p *Principal) With(c Ceiling) *Principal {
-	out := &Principal{Kind: KindAccount, ID: p.ID, Name: p.Name, Expires: p.Expires, Account: p.Account, Management: len(c.Limits) == 0}
+	out := &Principal{
+		Kind: KindAccount, ID: p.ID, Name: p.Name, Expires: p.Expires, Account: p.Account,
+		Management: len(c.Limits) == 0, Lenders: c.Lenders, Within: c.within,
+	}
 	if !out.Management {
 		out.Rules, out.Limits = c.Limits[0], c.Limits[1:]
 	}
 	return out
+}
+
+// Label returns the name under which the principal's actions are recorded. For a pod, that includes who has given it its role.
+func (p *Principal) Label() string {
+	if len(p.Lenders) == 0 || p.Account == nil || p.Name != p.Account.User() {
+		return p.Name
+	}
+	return p.Name + " (bound by " + Ceiling{Lenders: p.Lenders}.Authors() + ")"
+}
+
+// IsFormer reports whether the principal has a rule for an earlier namespace of a name.
+func (p *Principal) IsFormer(namespace string) bool {
+	return slices.ContainsFunc(p.Rules, func(r Rule) bool { return r.NamespaceID != "" && r.Name == namespace && len(r.Capabilities) == 0 })
 }
 
 // Workload identifies a task by the claims of its identity. For a periodic or dispatched child, JobID is the

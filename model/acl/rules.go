@@ -69,6 +69,8 @@ const (
 	HostVolumeRegister  Capability = "host-volume-register"
 	HostVolumeRead      Capability = "host-volume-read"
 	HostVolumeDelete    Capability = "host-volume-delete"
+	// ReadCrashes shows the last lines of a crashed task in statuses and alerts, as ReadLogs does too.
+	ReadCrashes Capability = "read-crashes"
 	// ReadServices is implied by ReadJob. Workloads have it without ReadJob.
 	ReadServices Capability = "read-services"
 )
@@ -79,10 +81,30 @@ type Rule struct {
 	Resource     Resource
 	Name, Path   string
 	Capabilities []Capability
+	// NamespaceID is set if Name is that of one namespace. The rule then grants nothing in another namespace of that name.
+	NamespaceID string `msg:",omitempty" json:",omitempty"`
+}
+
+// InNamespaces reports whether the rule's Name selects namespaces.
+func (r *Rule) InNamespaces() bool { return r.Resource == Namespace || r.Resource == Variables }
+
+// Suspended returns the rule without what it grants. It still takes precedence over wider patterns, which it may be meant to restrict.
+func (r Rule) Suspended() Rule {
+	if !slices.Contains(r.Capabilities, Deny) {
+		r.Capabilities = nil
+	}
+	return r
 }
 
 // Rules are the rules of one or more policies.
 type Rules []Rule
+
+// Equal reports whether two lists have the same rules, whichever namespaces these are tied to.
+func (rules Rules) Equal(other Rules) bool {
+	return slices.EqualFunc(rules, other, func(a, b Rule) bool {
+		return a.Resource == b.Resource && a.Name == b.Name && a.Path == b.Path && slices.Equal(a.Capabilities, b.Capabilities)
+	})
+}
 
 // verdict is the combined result of the closest matching rules.
 type verdict struct{ matched, allowed, denied bool }
@@ -107,6 +129,28 @@ func (rules Rules) evaluate(resource Resource, name, path string, c Capability) 
 		v.allowed = !v.denied && (v.allowed || slices.Contains(r.Capabilities, c) || c == "" && len(r.Capabilities) > 0)
 	}
 	return v
+}
+
+// Inherited returns the rules for the namespace parent, rewritten for the namespace child. It returns none if a pattern other
+// than * matches child, or if only * matches parent.
+func (rules Rules) Inherited(parent, child string) (added Rules) {
+	for _, resource := range []Resource{Namespace, Variables} {
+		best := 0
+		for _, r := range rules {
+			if r.Resource == resource {
+				best = max(best, closeness(r.Name, parent))
+			}
+			if r.InNamespaces() && closeness(r.Name, child) > 0 {
+				return nil
+			}
+		}
+		for _, r := range rules {
+			if near := closeness(r.Name, parent); r.Resource == resource && near > 0 && near == best {
+				added = append(added, Rule{Resource: resource, Name: child, Path: r.Path, Capabilities: r.Capabilities})
+			}
+		}
+	}
+	return added
 }
 
 // closeness ranks how closely a pattern matches name. It returns -1 if the pattern does not match.

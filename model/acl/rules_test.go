@@ -3,7 +3,7 @@ package acl
 import "testing"
 
 func rule(resource Resource, name, path string, c ...Capability) Rule {
-	return Rule{resource, name, path, c}
+	return Rule{Resource: resource, Name: name, Path: path, Capabilities: c}
 }
 
 func TestClosestRuleCounts(t *testing.T) {

@@ -3,6 +3,7 @@ package acl
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"strings"
 	"time"
 )
 
@@ -37,6 +38,9 @@ type Policy struct {
 	ModifyIndex uint64
 	// Origin is the region that it was copied from. The servers set it.
 	Origin string `msg:",omitempty" json:",omitempty"`
+	// Former is set in answers. It names the namespaces that were deleted after the policy was applied. The policy grants nothing
+	// under these names until it is applied again.
+	Former []string `msg:",omitempty" json:",omitempty"`
 }
 
 // The types of token.
@@ -63,6 +67,30 @@ type Token struct {
 	ModifyIndex    uint64
 	// Origin is the region that it was copied from. The servers set it.
 	Origin string `msg:",omitempty" json:",omitempty"`
+	// Person is set for a token that a login has made. The servers set it.
+	Person *Person `msg:",omitempty" json:",omitempty"`
+}
+
+// Person is who has logged in, as the identity provider says.
+type Person struct {
+	// Subject identifies the person among the users of the auth method Method.
+	Method, Subject string
+	// Name is the e-mail address, or else the user name or the subject.
+	Name string
+}
+
+// Holder returns the name under which the token's actions are recorded.
+func (t *Token) Holder() string {
+	if t.Person == nil || strings.Contains(t.Name, t.Person.Name) {
+		return t.Name
+	}
+	return t.Person.Name + " (" + t.Name + ")"
+}
+
+// Remnant is something that a deleted token leaves behind, and that may still give its holder access.
+type Remnant struct {
+	// Text says what it is, and Command ends it.
+	Text, Command string
 }
 
 // Digest returns the SHA-256 digest of a token's secret.

@@ -87,7 +87,7 @@ var Vocabularies = map[Resource]Vocabulary{
 		Policies: map[string][]Capability{
 			"deny": {Deny}, "read": words(namespaceReads), "write": words(namespaceWrites), "scale": words("scale-job" + scalingReads),
 		},
-		Capabilities: words(`deny read-services alloc-node-exec csi-register-plugin host-volume-register host-volume-write
+		Capabilities: words(`deny read-services read-crashes alloc-node-exec csi-register-plugin host-volume-register host-volume-write
 			host-volume-delete sentinel-override` + namespaceWrites + submitParts),
 		implies: map[Capability][]Capability{
 			ReadJob: {ReadServices}, ReadFS: {ReadLogs}, SubmitJob: {ParseJob},

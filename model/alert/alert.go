@@ -154,6 +154,9 @@ func (a *Alert) Due(r *Receiver, silenced func(*Alert) bool) string {
 
 // Wants reports whether the receiver's settings select an alert.
 func (r *Receiver) Wants(a *Alert) bool {
+	if id := r.NamespaceIDs[a.Namespace]; id != "" && a.NamespaceID != "" && id != a.NamespaceID {
+		return false
+	}
 	return r.Kind != Heartbeat && a.Covers(r.Severity) && (len(r.Namespaces) == 0 || slices.Contains(r.Namespaces, a.Namespace))
 }
 

@@ -10,52 +10,56 @@ import (
 func (z *Alert) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(21)
-	var zb0001Mask uint32 /* 21 bits */
+	zb0001Len := uint32(22)
+	var zb0001Mask uint32 /* 22 bits */
 	_ = zb0001Mask
 	if z.Namespace == "" {
 		zb0001Len--
 		zb0001Mask |= 0x10
 	}
-	if z.JobID == "" {
+	if z.NamespaceID == "" {
 		zb0001Len--
 		zb0001Mask |= 0x20
 	}
-	if z.NodeID == "" {
+	if z.JobID == "" {
 		zb0001Len--
 		zb0001Mask |= 0x40
 	}
-	if z.ServerID == "" {
+	if z.NodeID == "" {
 		zb0001Len--
 		zb0001Mask |= 0x80
 	}
-	if z.EndedAt == 0 {
+	if z.ServerID == "" {
 		zb0001Len--
-		zb0001Mask |= 0x800
+		zb0001Mask |= 0x100
 	}
-	if z.EndReason == "" {
+	if z.EndedAt == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x1000
 	}
-	if z.SilencedUntil == 0 {
+	if z.EndReason == "" {
 		zb0001Len--
 		zb0001Mask |= 0x2000
 	}
-	if z.JobVersion == 0 {
+	if z.SilencedUntil == 0 {
 		zb0001Len--
-		zb0001Mask |= 0x8000
+		zb0001Mask |= 0x4000
 	}
-	if z.ToldBegin == nil {
+	if z.JobVersion == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x10000
 	}
-	if z.ToldEnd == nil {
+	if z.ToldBegin == nil {
 		zb0001Len--
 		zb0001Mask |= 0x20000
 	}
-	if z.EndedSilent == false {
+	if z.ToldEnd == nil {
 		zb0001Len--
 		zb0001Mask |= 0x40000
+	}
+	if z.EndedSilent == false {
+		zb0001Len--
+		zb0001Mask |= 0x80000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -80,16 +84,21 @@ func (z *Alert) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendString(o, z.Namespace)
 		}
 		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "NamespaceID"
+			o = append(o, 0xab, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65, 0x49, 0x44)
+			o = msgp.AppendString(o, z.NamespaceID)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
 			// string "JobID"
 			o = append(o, 0xa5, 0x4a, 0x6f, 0x62, 0x49, 0x44)
 			o = msgp.AppendString(o, z.JobID)
 		}
-		if (zb0001Mask & 0x40) == 0 { // if not omitted
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
 			// string "NodeID"
 			o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
 			o = msgp.AppendString(o, z.NodeID)
 		}
-		if (zb0001Mask & 0x80) == 0 { // if not omitted
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
 			// string "ServerID"
 			o = append(o, 0xa8, 0x53, 0x65, 0x72, 0x76, 0x65, 0x72, 0x49, 0x44)
 			o = msgp.AppendString(o, z.ServerID)
@@ -103,17 +112,17 @@ func (z *Alert) MarshalMsg(b []byte) (o []byte, err error) {
 		// string "StartedAt"
 		o = append(o, 0xa9, 0x53, 0x74, 0x61, 0x72, 0x74, 0x65, 0x64, 0x41, 0x74)
 		o = msgp.AppendInt64(o, z.StartedAt)
-		if (zb0001Mask & 0x800) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "EndedAt"
 			o = append(o, 0xa7, 0x45, 0x6e, 0x64, 0x65, 0x64, 0x41, 0x74)
 			o = msgp.AppendInt64(o, z.EndedAt)
 		}
-		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
 			// string "EndReason"
 			o = append(o, 0xa9, 0x45, 0x6e, 0x64, 0x52, 0x65, 0x61, 0x73, 0x6f, 0x6e)
 			o = msgp.AppendString(o, z.EndReason)
 		}
-		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
 			// string "SilencedUntil"
 			o = append(o, 0xad, 0x53, 0x69, 0x6c, 0x65, 0x6e, 0x63, 0x65, 0x64, 0x55, 0x6e, 0x74, 0x69, 0x6c)
 			o = msgp.AppendInt64(o, z.SilencedUntil)
@@ -121,12 +130,12 @@ func (z *Alert) MarshalMsg(b []byte) (o []byte, err error) {
 		// string "Key"
 		o = append(o, 0xa3, 0x4b, 0x65, 0x79)
 		o = msgp.AppendString(o, z.Key)
-		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+		if (zb0001Mask & 0x10000) == 0 { // if not omitted
 			// string "JobVersion"
 			o = append(o, 0xaa, 0x4a, 0x6f, 0x62, 0x56, 0x65, 0x72, 0x73, 0x69, 0x6f, 0x6e)
 			o = msgp.AppendUint64(o, z.JobVersion)
 		}
-		if (zb0001Mask & 0x10000) == 0 { // if not omitted
+		if (zb0001Mask & 0x20000) == 0 { // if not omitted
 			// string "ToldBegin"
 			o = append(o, 0xa9, 0x54, 0x6f, 0x6c, 0x64, 0x42, 0x65, 0x67, 0x69, 0x6e)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.ToldBegin)))
@@ -134,7 +143,7 @@ func (z *Alert) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendString(o, z.ToldBegin[za0001])
 			}
 		}
-		if (zb0001Mask & 0x20000) == 0 { // if not omitted
+		if (zb0001Mask & 0x40000) == 0 { // if not omitted
 			// string "ToldEnd"
 			o = append(o, 0xa7, 0x54, 0x6f, 0x6c, 0x64, 0x45, 0x6e, 0x64)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.ToldEnd)))
@@ -142,7 +151,7 @@ func (z *Alert) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendString(o, z.ToldEnd[za0002])
 			}
 		}
-		if (zb0001Mask & 0x40000) == 0 { // if not omitted
+		if (zb0001Mask & 0x80000) == 0 { // if not omitted
 			// string "EndedSilent"
 			o = append(o, 0xab, 0x45, 0x6e, 0x64, 0x65, 0x64, 0x53, 0x69, 0x6c, 0x65, 0x6e, 0x74)
 			o = msgp.AppendBool(o, z.EndedSilent)
@@ -203,6 +212,12 @@ func (z *Alert) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			z.Namespace, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Namespace")
+				return
+			}
+		case "NamespaceID":
+			z.NamespaceID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NamespaceID")
 				return
 			}
 		case "JobID":
@@ -341,7 +356,7 @@ func (z *Alert) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Alert) Msgsize() (s int) {
-	s = 3 + 3 + msgp.StringPrefixSize + len(z.ID) + 5 + msgp.StringPrefixSize + len(z.Kind) + 9 + msgp.StringPrefixSize + len(z.Severity) + 8 + msgp.StringPrefixSize + len(z.Subject) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 6 + msgp.StringPrefixSize + len(z.JobID) + 7 + msgp.StringPrefixSize + len(z.NodeID) + 9 + msgp.StringPrefixSize + len(z.ServerID) + 6 + msgp.StringPrefixSize + len(z.Cause) + 5 + msgp.StringPrefixSize + len(z.Next) + 10 + msgp.Int64Size + 8 + msgp.Int64Size + 10 + msgp.StringPrefixSize + len(z.EndReason) + 14 + msgp.Int64Size + 4 + msgp.StringPrefixSize + len(z.Key) + 11 + msgp.Uint64Size + 10 + msgp.ArrayHeaderSize
+	s = 3 + 3 + msgp.StringPrefixSize + len(z.ID) + 5 + msgp.StringPrefixSize + len(z.Kind) + 9 + msgp.StringPrefixSize + len(z.Severity) + 8 + msgp.StringPrefixSize + len(z.Subject) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 12 + msgp.StringPrefixSize + len(z.NamespaceID) + 6 + msgp.StringPrefixSize + len(z.JobID) + 7 + msgp.StringPrefixSize + len(z.NodeID) + 9 + msgp.StringPrefixSize + len(z.ServerID) + 6 + msgp.StringPrefixSize + len(z.Cause) + 5 + msgp.StringPrefixSize + len(z.Next) + 10 + msgp.Int64Size + 8 + msgp.Int64Size + 10 + msgp.StringPrefixSize + len(z.EndReason) + 14 + msgp.Int64Size + 4 + msgp.StringPrefixSize + len(z.Key) + 11 + msgp.Uint64Size + 10 + msgp.ArrayHeaderSize
 	for za0001 := range z.ToldBegin {
 		s += msgp.StringPrefixSize + len(z.ToldBegin[za0001])
 	}
@@ -357,52 +372,56 @@ func (z *Alert) Msgsize() (s int) {
 func (z *Receiver) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(16)
-	var zb0001Mask uint16 /* 16 bits */
+	zb0001Len := uint32(17)
+	var zb0001Mask uint32 /* 17 bits */
 	_ = zb0001Mask
 	if z.Namespaces == nil {
 		zb0001Len--
 		zb0001Mask |= 0x4
 	}
-	if z.Severity == "" {
+	if z.NamespaceIDs == nil {
 		zb0001Len--
 		zb0001Mask |= 0x8
 	}
-	if z.From == "" {
+	if z.Severity == "" {
 		zb0001Len--
 		zb0001Mask |= 0x10
 	}
-	if z.To == nil {
+	if z.From == "" {
 		zb0001Len--
 		zb0001Mask |= 0x20
 	}
-	if z.Interval == 0 {
+	if z.To == nil {
 		zb0001Len--
 		zb0001Mask |= 0x40
 	}
-	if z.CA == "" {
+	if z.Interval == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x80
 	}
-	if z.URL == "" {
+	if z.CA == "" {
 		zb0001Len--
 		zb0001Mask |= 0x100
 	}
-	if z.Secret == "" {
+	if z.URL == "" {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.Sealed == "" {
+	if z.Secret == "" {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.Problem == "" {
+	if z.Sealed == "" {
 		zb0001Len--
 		zb0001Mask |= 0x800
 	}
-	if z.FailingSince == 0 {
+	if z.Problem == "" {
 		zb0001Len--
 		zb0001Mask |= 0x1000
+	}
+	if z.FailingSince == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x2000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -424,54 +443,63 @@ func (z *Receiver) MarshalMsg(b []byte) (o []byte, err error) {
 			}
 		}
 		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "NamespaceIDs"
+			o = append(o, 0xac, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65, 0x49, 0x44, 0x73)
+			o = msgp.AppendMapHeader(o, uint32(len(z.NamespaceIDs)))
+			for za0002, za0003 := range z.NamespaceIDs {
+				o = msgp.AppendString(o, za0002)
+				o = msgp.AppendString(o, za0003)
+			}
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
 			// string "Severity"
 			o = append(o, 0xa8, 0x53, 0x65, 0x76, 0x65, 0x72, 0x69, 0x74, 0x79)
 			o = msgp.AppendString(o, z.Severity)
 		}
-		if (zb0001Mask & 0x10) == 0 { // if not omitted
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
 			// string "From"
 			o = append(o, 0xa4, 0x46, 0x72, 0x6f, 0x6d)
 			o = msgp.AppendString(o, z.From)
 		}
-		if (zb0001Mask & 0x20) == 0 { // if not omitted
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
 			// string "To"
 			o = append(o, 0xa2, 0x54, 0x6f)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.To)))
-			for za0002 := range z.To {
-				o = msgp.AppendString(o, z.To[za0002])
+			for za0004 := range z.To {
+				o = msgp.AppendString(o, z.To[za0004])
 			}
 		}
-		if (zb0001Mask & 0x40) == 0 { // if not omitted
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
 			// string "Interval"
 			o = append(o, 0xa8, 0x49, 0x6e, 0x74, 0x65, 0x72, 0x76, 0x61, 0x6c)
 			o = msgp.AppendDuration(o, z.Interval)
 		}
-		if (zb0001Mask & 0x80) == 0 { // if not omitted
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
 			// string "CA"
 			o = append(o, 0xa2, 0x43, 0x41)
 			o = msgp.AppendString(o, z.CA)
 		}
-		if (zb0001Mask & 0x100) == 0 { // if not omitted
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "URL"
 			o = append(o, 0xa3, 0x55, 0x52, 0x4c)
 			o = msgp.AppendString(o, z.URL)
 		}
-		if (zb0001Mask & 0x200) == 0 { // if not omitted
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "Secret"
 			o = append(o, 0xa6, 0x53, 0x65, 0x63, 0x72, 0x65, 0x74)
 			o = msgp.AppendString(o, z.Secret)
 		}
-		if (zb0001Mask & 0x400) == 0 { // if not omitted
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "Sealed"
 			o = append(o, 0xa6, 0x53, 0x65, 0x61, 0x6c, 0x65, 0x64)
 			o = msgp.AppendString(o, z.Sealed)
 		}
-		if (zb0001Mask & 0x800) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "Problem"
 			o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
 			o = msgp.AppendString(o, z.Problem)
 		}
-		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
 			// string "FailingSince"
 			o = append(o, 0xac, 0x46, 0x61, 0x69, 0x6c, 0x69, 0x6e, 0x67, 0x53, 0x69, 0x6e, 0x63, 0x65)
 			o = msgp.AppendInt64(o, z.FailingSince)
@@ -538,6 +566,34 @@ func (z *Receiver) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "NamespaceIDs":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NamespaceIDs")
+				return
+			}
+			if z.NamespaceIDs == nil {
+				z.NamespaceIDs = make(map[string]string, zb0003)
+			} else if len(z.NamespaceIDs) > 0 {
+				clear(z.NamespaceIDs)
+			}
+			for zb0003 > 0 {
+				var za0003 string
+				zb0003--
+				var za0002 string
+				za0002, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "NamespaceIDs")
+					return
+				}
+				za0003, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "NamespaceIDs", za0002)
+					return
+				}
+				z.NamespaceIDs[za0002] = za0003
+			}
 		case "Severity":
 			z.Severity, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
@@ -551,21 +607,21 @@ func (z *Receiver) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				return
 			}
 		case "To":
-			var zb0003 uint32
-			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "To")
 				return
 			}
-			if cap(z.To) >= int(zb0003) {
-				z.To = (z.To)[:zb0003]
+			if cap(z.To) >= int(zb0004) {
+				z.To = (z.To)[:zb0004]
 			} else {
-				z.To = make([]string, zb0003)
+				z.To = make([]string, zb0004)
 			}
-			for za0002 := range z.To {
-				z.To[za0002], bts, err = msgp.ReadStringBytes(bts)
+			for za0004 := range z.To {
+				z.To[za0004], bts, err = msgp.ReadStringBytes(bts)
 				if err != nil {
-					err = msgp.WrapError(err, "To", za0002)
+					err = msgp.WrapError(err, "To", za0004)
 					return
 				}
 			}
@@ -647,9 +703,16 @@ func (z *Receiver) Msgsize() (s int) {
 	for za0001 := range z.Namespaces {
 		s += msgp.StringPrefixSize + len(z.Namespaces[za0001])
 	}
+	s += 13 + msgp.MapHeaderSize
+	if z.NamespaceIDs != nil {
+		for za0002, za0003 := range z.NamespaceIDs {
+			_ = za0003
+			s += msgp.StringPrefixSize + len(za0002) + msgp.StringPrefixSize + len(za0003)
+		}
+	}
 	s += 9 + msgp.StringPrefixSize + len(z.Severity) + 5 + msgp.StringPrefixSize + len(z.From) + 3 + msgp.ArrayHeaderSize
-	for za0002 := range z.To {
-		s += msgp.StringPrefixSize + len(z.To[za0002])
+	for za0004 := range z.To {
+		s += msgp.StringPrefixSize + len(z.To[za0004])
 	}
 	s += 9 + msgp.DurationSize + 3 + msgp.StringPrefixSize + len(z.CA) + 4 + msgp.StringPrefixSize + len(z.URL) + 7 + msgp.StringPrefixSize + len(z.Secret) + 7 + msgp.StringPrefixSize + len(z.Sealed) + 8 + msgp.StringPrefixSize + len(z.Problem) + 13 + msgp.Int64Size + 11 + msgp.Int64Size + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size
 	return

@@ -14,8 +14,9 @@ type Alert struct {
 	// Subject names what has the problem, such as "job web".
 	Subject string
 	// Namespace is empty for a cluster-wide alert.
-	Namespace string `msg:",omitempty"`
-	JobID     string `msg:",omitempty" json:",omitempty"`
+	Namespace   string `msg:",omitempty"`
+	NamespaceID string `msg:",omitempty" json:"-"`
+	JobID       string `msg:",omitempty" json:",omitempty"`
 	// A machine that is both a node and a server has both IDs.
 	NodeID   string `msg:",omitempty" json:",omitempty"`
 	ServerID string `msg:",omitempty" json:",omitempty"`
@@ -49,6 +50,8 @@ type Receiver struct {
 	Kind string
 	// Namespaces, if set, selects the alerts of these namespaces and leaves out those of the cluster.
 	Namespaces []string `msg:",omitempty" json:",omitempty"`
+	// NamespaceIDs has their IDs, by name. The receiver gets no alerts of a later namespace of such a name.
+	NamespaceIDs map[string]string `msg:",omitempty" json:",omitempty"`
 	// Severity, if set, is the lowest severity that is sent.
 	Severity string `msg:",omitempty" json:",omitempty"`
 	// From and To are e-mail addresses, each with an optional display name.

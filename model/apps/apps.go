@@ -111,6 +111,8 @@ type Change struct {
 	Service      string
 	Env, Secrets map[string]string
 	UnsetEnv     []string
+	// Plain stores Env as text, even where a value looks secret.
+	Plain bool `json:",omitempty" msg:",omitempty"`
 
 	AddDomains, RemoveDomains []string
 	// DomainPort is the port that serves HTTP. It is needed only if the service does not tell.

@@ -29,6 +29,16 @@ const MaxSettings = 500
 // hardLimit is the key of a container's memory limit, if that is above its reservation.
 const hardLimit = "memory_hard_limit"
 
+// MetaProcess marks the jobs of source code, with their names in the Procfile.
+const MetaProcess = "steppe.process"
+
+// BoundMemory gives a service that has no memory limit one of at least mb.
+func (u Unit) BoundMemory(mb int) {
+	if fmt.Sprint(u.Task.Config[hardLimit]) == "-1" && u.Task.Resources != nil {
+		u.Task.Config[hardLimit] = int64(max(mb, u.Task.Resources.MemoryMB))
+	}
+}
+
 // get returns a setting's value in the unit as text, which is "" for something that is absent.
 func (u Unit) get(s *model.Setting) string {
 	switch r := u.Task.Resources; s.Kind {

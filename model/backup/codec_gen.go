@@ -1811,48 +1811,52 @@ func (z *Settings) Msgsize() (s int) {
 func (z *Volume) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(14)
-	var zb0001Mask uint16 /* 14 bits */
+	zb0001Len := uint32(15)
+	var zb0001Mask uint16 /* 15 bits */
 	_ = zb0001Mask
-	if z.Points == nil {
+	if z.NamespaceID == "" {
 		zb0001Len--
 		zb0001Mask |= 0x10
 	}
-	if z.Problem == "" {
+	if z.Points == nil {
 		zb0001Len--
 		zb0001Mask |= 0x20
 	}
-	if z.Warnings == nil {
+	if z.Problem == "" {
 		zb0001Len--
 		zb0001Mask |= 0x40
 	}
-	if z.Damage == "" {
+	if z.Warnings == nil {
 		zb0001Len--
 		zb0001Mask |= 0x80
 	}
-	if z.Restore == nil {
+	if z.Damage == "" {
 		zb0001Len--
 		zb0001Mask |= 0x100
 	}
-	if z.Record == nil {
+	if z.Restore == nil {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.Deleted == false {
+	if z.Record == nil {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.Progress == nil {
+	if z.Deleted == false {
 		zb0001Len--
 		zb0001Mask |= 0x800
 	}
-	if z.DamagedPoints == nil {
+	if z.Progress == nil {
 		zb0001Len--
 		zb0001Mask |= 0x1000
 	}
-	if z.UntiedJobs == nil {
+	if z.DamagedPoints == nil {
 		zb0001Len--
 		zb0001Mask |= 0x2000
+	}
+	if z.UntiedJobs == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1872,6 +1876,11 @@ func (z *Volume) MarshalMsg(b []byte) (o []byte, err error) {
 		o = append(o, 0xa8, 0x4e, 0x6f, 0x64, 0x65, 0x4e, 0x61, 0x6d, 0x65)
 		o = msgp.AppendString(o, z.NodeName)
 		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "NamespaceID"
+			o = append(o, 0xab, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65, 0x49, 0x44)
+			o = msgp.AppendString(o, z.NamespaceID)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
 			// string "Points"
 			o = append(o, 0xa6, 0x50, 0x6f, 0x69, 0x6e, 0x74, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Points)))
@@ -1883,12 +1892,12 @@ func (z *Volume) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x20) == 0 { // if not omitted
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
 			// string "Problem"
 			o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
 			o = msgp.AppendString(o, z.Problem)
 		}
-		if (zb0001Mask & 0x40) == 0 { // if not omitted
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
 			// string "Warnings"
 			o = append(o, 0xa8, 0x57, 0x61, 0x72, 0x6e, 0x69, 0x6e, 0x67, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Warnings)))
@@ -1896,12 +1905,12 @@ func (z *Volume) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendString(o, z.Warnings[za0002])
 			}
 		}
-		if (zb0001Mask & 0x80) == 0 { // if not omitted
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
 			// string "Damage"
 			o = append(o, 0xa6, 0x44, 0x61, 0x6d, 0x61, 0x67, 0x65)
 			o = msgp.AppendString(o, z.Damage)
 		}
-		if (zb0001Mask & 0x100) == 0 { // if not omitted
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "Restore"
 			o = append(o, 0xa7, 0x52, 0x65, 0x73, 0x74, 0x6f, 0x72, 0x65)
 			if z.Restore == nil {
@@ -1914,7 +1923,7 @@ func (z *Volume) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x200) == 0 { // if not omitted
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "Record"
 			o = append(o, 0xa6, 0x52, 0x65, 0x63, 0x6f, 0x72, 0x64)
 			if z.Record == nil {
@@ -1927,12 +1936,12 @@ func (z *Volume) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x400) == 0 { // if not omitted
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "Deleted"
 			o = append(o, 0xa7, 0x44, 0x65, 0x6c, 0x65, 0x74, 0x65, 0x64)
 			o = msgp.AppendBool(o, z.Deleted)
 		}
-		if (zb0001Mask & 0x800) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "Progress"
 			o = append(o, 0xa8, 0x50, 0x72, 0x6f, 0x67, 0x72, 0x65, 0x73, 0x73)
 			if z.Progress == nil {
@@ -1950,7 +1959,7 @@ func (z *Volume) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendInt64(o, z.Progress.Size)
 			}
 		}
-		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
 			// string "DamagedPoints"
 			o = append(o, 0xad, 0x44, 0x61, 0x6d, 0x61, 0x67, 0x65, 0x64, 0x50, 0x6f, 0x69, 0x6e, 0x74, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.DamagedPoints)))
@@ -1962,7 +1971,7 @@ func (z *Volume) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
 			// string "UntiedJobs"
 			o = append(o, 0xaa, 0x55, 0x6e, 0x74, 0x69, 0x65, 0x64, 0x4a, 0x6f, 0x62, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.UntiedJobs)))
@@ -2014,6 +2023,12 @@ func (z *Volume) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			z.NodeName, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "NodeName")
+				return
+			}
+		case "NamespaceID":
+			z.NamespaceID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NamespaceID")
 				return
 			}
 		case "Points":
@@ -2210,7 +2225,7 @@ func (z *Volume) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Volume) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 5 + msgp.StringPrefixSize + len(z.Name) + 9 + msgp.StringPrefixSize + len(z.NodeName) + 7 + msgp.ArrayHeaderSize
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 5 + msgp.StringPrefixSize + len(z.Name) + 9 + msgp.StringPrefixSize + len(z.NodeName) + 12 + msgp.StringPrefixSize + len(z.NamespaceID) + 7 + msgp.ArrayHeaderSize
 	for za0001 := range z.Points {
 		s += z.Points[za0001].Msgsize()
 	}

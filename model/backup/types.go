@@ -155,6 +155,7 @@ type Point struct {
 type Volume struct {
 	ID, Namespace, Name string
 	NodeName            string
+	NamespaceID         string `msg:",omitempty" json:"-"`
 	// Points are the backups, the newest first.
 	Points []Point `msg:",omitempty" json:",omitempty"`
 	// Problem is why the last attempt to save the volume failed, and Warnings names what the last backup left out.

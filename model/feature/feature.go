@@ -170,10 +170,13 @@ const (
 	// Operations records the operations that the leader drives, keeps deleted volumes in the trash, and runs some work at most once.
 	// Older servers have no table of operations, and would erase a deleted volume.
 	Operations Level = 52
+	// Gates gives namespaces an ID, checks their rules in the state machine, and records who has lent a right. Older servers
+	// would drop the new fields, and accept jobs that the others refuse.
+	Gates Level = 53
 )
 
 // Newest is the highest level that this binary supports.
-const Newest = Operations
+const Newest = Gates
 
 // Description says what a feature level enables.
 type Description struct {
@@ -239,6 +242,7 @@ func All() []Description {
 		{Runtimes, "runtimes", "Containers can have user namespaces and other runtimes, and namespaces can demand signed images."},
 		{Regions, "regions", "Regions can share jobs and logins, and take over from each other."},
 		{Operations, "operations", "The leader drives restores, new passwords and reboots, and deleted volumes go to the trash."},
+		{Gates, "gates", "Namespaces have an ID that rights refer to, and their rules hold for every write of a job."},
 	}
 }
 

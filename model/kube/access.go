@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 )
 
@@ -34,6 +35,11 @@ const (
 
 // SystemNamespaces are shown by the Kubernetes API from the start, and are created with their first object.
 var SystemNamespaces = []string{"kube-node-lease", "kube-public", SystemNamespace}
+
+// IsBuiltInNamespace reports whether every cluster has a namespace of a name.
+func IsBuiltInNamespace(name string) bool {
+	return name == model.DefaultNamespace || slices.Contains(SystemNamespaces, name)
+}
 
 // SameGrant reports whether two versions of a role or binding give the same rights to the same subjects.
 func SameGrant(a, b *Object) bool {

@@ -21,8 +21,8 @@ type Plan struct {
 	Changes []Change `json:",omitempty"`
 	// Unlisted counts the further changes by effect and kind, such as "remove job".
 	Unlisted map[string]int `json:",omitempty"`
-	// Reused names the snapshot's namespaces that were deleted and made again since. After the restore, the tokens of such a
-	// namespace read the data, trash, logs and backups of both.
+	// Reused names the snapshot's namespaces that the restore merges with a later one of their name. The tokens of such a
+	// namespace then read the data, trash, logs and backups of both.
 	Reused []string `json:",omitempty"`
 }
 

@@ -130,6 +130,18 @@ func LastCrash(st *model.TaskState) string {
 	return cause
 }
 
+// DetailOutput is the key of the last lines of a crashed task in the details of its event.
+const DetailOutput = "stderr"
+
+// outputMark precedes those lines, which end any text that has them.
+const outputMark = ", stderr: "
+
+// CutOutput splits a text about a task, such as the cause of an alert, from the task's own output at its end.
+func CutOutput(text string) (words, output string) {
+	words, output, _ = strings.Cut(text, outputMark)
+	return words, output
+}
+
 // exitText is the exit code and the end of standard error, in one line.
 func exitText(e *model.TaskEvent) string {
 	text := fmt.Sprintf("exit code %d", e.ExitCode)
@@ -139,8 +151,8 @@ func exitText(e *model.TaskEvent) string {
 	if e.Message != "" {
 		text += ", " + e.Message
 	}
-	if stderr := e.Details["stderr"]; stderr != "" {
-		text += ", stderr: " + strings.ReplaceAll(stderr, "\n", " | ")
+	if stderr := e.Details[DetailOutput]; stderr != "" {
+		text += outputMark + strings.ReplaceAll(stderr, "\n", " | ")
 	}
 	return text
 }

@@ -554,8 +554,8 @@ func (z *Limit) Msgsize() (s int) {
 func (z *Namespace) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(11)
-	var zb0001Mask uint16 /* 11 bits */
+	zb0001Len := uint32(14)
+	var zb0001Mask uint16 /* 14 bits */
 	_ = zb0001Mask
 	if z.Quota == "" {
 		zb0001Len--
@@ -580,6 +580,18 @@ func (z *Namespace) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Origin == "" {
 		zb0001Len--
 		zb0001Mask |= 0x400
+	}
+	if z.ID == "" {
+		zb0001Len--
+		zb0001Mask |= 0x800
+	}
+	if z.Merged == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1000
+	}
+	if z.Since == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x2000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -658,6 +670,24 @@ func (z *Namespace) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Origin"
 			o = append(o, 0xa6, 0x4f, 0x72, 0x69, 0x67, 0x69, 0x6e)
 			o = msgp.AppendString(o, z.Origin)
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "ID"
+			o = append(o, 0xa2, 0x49, 0x44)
+			o = msgp.AppendString(o, z.ID)
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "Merged"
+			o = append(o, 0xa6, 0x4d, 0x65, 0x72, 0x67, 0x65, 0x64)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Merged)))
+			for za0003 := range z.Merged {
+				o = msgp.AppendString(o, z.Merged[za0003])
+			}
+		}
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+			// string "Since"
+			o = append(o, 0xa5, 0x53, 0x69, 0x6e, 0x63, 0x65)
+			o = msgp.AppendUint64(o, z.Since)
 		}
 	}
 	return
@@ -802,6 +832,37 @@ func (z *Namespace) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Origin")
 				return
 			}
+		case "ID":
+			z.ID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ID")
+				return
+			}
+		case "Merged":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Merged")
+				return
+			}
+			if cap(z.Merged) >= int(zb0003) {
+				z.Merged = (z.Merged)[:zb0003]
+			} else {
+				z.Merged = make([]string, zb0003)
+			}
+			for za0003 := range z.Merged {
+				z.Merged[za0003], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Merged", za0003)
+					return
+				}
+			}
+		case "Since":
+			z.Since, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Since")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -841,7 +902,11 @@ func (z *Namespace) Msgsize() (s int) {
 	} else {
 		s += z.SchedulerConfiguration.Msgsize()
 	}
-	s += 7 + msgp.BoolSize + 7 + msgp.StringPrefixSize + len(z.Origin)
+	s += 7 + msgp.BoolSize + 7 + msgp.StringPrefixSize + len(z.Origin) + 3 + msgp.StringPrefixSize + len(z.ID) + 7 + msgp.ArrayHeaderSize
+	for za0003 := range z.Merged {
+		s += msgp.StringPrefixSize + len(z.Merged[za0003])
+	}
+	s += 6 + msgp.Uint64Size
 	return
 }
 

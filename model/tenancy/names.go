@@ -116,7 +116,8 @@ func hostOf(url string) string {
 // ImageViolation returns why the namespace forbids a task's image, or "" if it is allowed.
 func (n *Namespace) ImageViolation(t *model.Task) string {
 	list := n.rules().Registries
-	if len(list) == 0 || footprint.Driver(t.Driver) != footprint.Container {
+	imageless := t.Config["deployer"] == true || t.Config["pause"] == true // these run Steppe's own program
+	if len(list) == 0 || footprint.Driver(t.Driver) != footprint.Container || imageless {
 		return ""
 	}
 	if archive := t.Config["load"]; archive != nil && archive != "" {
@@ -136,6 +137,20 @@ func (n *Namespace) ImageViolation(t *model.Task) string {
 		return ""
 	}
 	return fmt.Sprintf("the image %s is not from registries (%s)", written, strings.Join(list, ", "))
+}
+
+// HeldImageViolation returns why the namespace forbids an image that the cluster holds, or "". A digest finds such an image
+// whatever name stands before it, so one of its own names must be allowed. n and img may be nil.
+func (n *Namespace) HeldImageViolation(img *images.Image) string {
+	if n == nil || img == nil || img.Namespace != "" || len(n.rules().Registries) == 0 { // a build was held to the rule
+		return ""
+	}
+	for _, name := range img.Names {
+		if n.ImageViolation(&model.Task{Driver: footprint.Container, Config: map[string]any{"image": name.Ref}}) == "" {
+			return ""
+		}
+	}
+	return fmt.Sprintf("the image %s was loaded under no name from registries (%s)", img.Digest, strings.Join(n.rules().Registries, ", "))
 }
 
 // ExportViolation says why the namespace may not mount an NFS export, or returns "".

@@ -21,6 +21,14 @@ type Namespace struct {
 	Closed bool `msg:",omitempty" json:",omitempty"`
 	// Origin is the region that it was copied from. The servers set it.
 	Origin string `msg:",omitempty" json:",omitempty"`
+
+	// ID tells the namespace from others that have had its name. The servers set it, from feature level Gates. It is empty for
+	// the namespaces that every cluster has.
+	ID string `msg:",omitempty" json:",omitempty"`
+	// Merged has the IDs of the namespaces that an operator has declared to be this one.
+	Merged []string `msg:",omitempty" json:"-"`
+	// Since is the log index at which it came back, if another namespace may have had its name in between.
+	Since uint64 `msg:",omitempty" json:"-"`
 }
 
 // ACLScope is the name by which policies grant access to the namespace.

@@ -13,8 +13,7 @@ func (c *Capabilities) RestrictsContent() bool {
 }
 
 // Violations lists how a job breaks the namespace's rules on hosts, backends, registries, exports, root and signatures, and its enforced
-// Pod Security level. Unlike Admits, this is checked only by the leader, when a user submits a job. A stored job therefore
-// keeps running, launching and scaling.
+// Pod Security level. Unlike with Admits, a stored job that has violations keeps launching.
 func (n *Namespace) Violations(job *model.Job) []string {
 	list := podSecurityViolations(n.Meta[PodSecurityEnforce], job)
 	if !n.Capabilities.RestrictsContent() && !n.Capabilities.RestrictsContainers() {

@@ -10,8 +10,8 @@ import (
 func (z *Event) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(21)
-	var zb0001Mask uint32 /* 21 bits */
+	zb0001Len := uint32(22)
+	var zb0001Mask uint32 /* 22 bits */
 	_ = zb0001Mask
 	if z.Index == 0 {
 		zb0001Len--
@@ -25,61 +25,65 @@ func (z *Event) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x10
 	}
-	if z.App == "" {
+	if z.NamespaceID == "" {
 		zb0001Len--
 		zb0001Mask |= 0x20
 	}
-	if z.Job == "" {
+	if z.App == "" {
 		zb0001Len--
 		zb0001Mask |= 0x40
 	}
-	if z.Node == "" {
+	if z.Job == "" {
 		zb0001Len--
 		zb0001Mask |= 0x80
 	}
-	if z.NodeID == "" {
+	if z.Node == "" {
 		zb0001Len--
 		zb0001Mask |= 0x100
 	}
-	if z.AllocID == "" {
+	if z.NodeID == "" {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.Task == "" {
+	if z.AllocID == "" {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.Object == "" {
+	if z.Task == "" {
 		zb0001Len--
 		zb0001Mask |= 0x800
 	}
-	if z.Author == "" {
+	if z.Object == "" {
 		zb0001Len--
 		zb0001Mask |= 0x1000
 	}
-	if z.Reason == "" {
+	if z.Author == "" {
 		zb0001Len--
 		zb0001Mask |= 0x2000
 	}
-	if z.Output == "" {
+	if z.Reason == "" {
 		zb0001Len--
-		zb0001Mask |= 0x10000
+		zb0001Mask |= 0x4000
 	}
-	if z.Hit == nil {
+	if z.Output == "" {
 		zb0001Len--
 		zb0001Mask |= 0x20000
 	}
-	if z.Count == 0 {
+	if z.Hit == nil {
 		zb0001Len--
 		zb0001Mask |= 0x40000
 	}
-	if z.Instances == 0 {
+	if z.Count == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x80000
 	}
-	if z.Until == 0 {
+	if z.Instances == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x100000
+	}
+	if z.Until == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x200000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -108,46 +112,51 @@ func (z *Event) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendString(o, z.Namespace)
 		}
 		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "NamespaceID"
+			o = append(o, 0xab, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65, 0x49, 0x44)
+			o = msgp.AppendString(o, z.NamespaceID)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
 			// string "App"
 			o = append(o, 0xa3, 0x41, 0x70, 0x70)
 			o = msgp.AppendString(o, z.App)
 		}
-		if (zb0001Mask & 0x40) == 0 { // if not omitted
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
 			// string "Job"
 			o = append(o, 0xa3, 0x4a, 0x6f, 0x62)
 			o = msgp.AppendString(o, z.Job)
 		}
-		if (zb0001Mask & 0x80) == 0 { // if not omitted
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
 			// string "Node"
 			o = append(o, 0xa4, 0x4e, 0x6f, 0x64, 0x65)
 			o = msgp.AppendString(o, z.Node)
 		}
-		if (zb0001Mask & 0x100) == 0 { // if not omitted
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "NodeID"
 			o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
 			o = msgp.AppendString(o, z.NodeID)
 		}
-		if (zb0001Mask & 0x200) == 0 { // if not omitted
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "AllocID"
 			o = append(o, 0xa7, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x49, 0x44)
 			o = msgp.AppendString(o, z.AllocID)
 		}
-		if (zb0001Mask & 0x400) == 0 { // if not omitted
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "Task"
 			o = append(o, 0xa4, 0x54, 0x61, 0x73, 0x6b)
 			o = msgp.AppendString(o, z.Task)
 		}
-		if (zb0001Mask & 0x800) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "Object"
 			o = append(o, 0xa6, 0x4f, 0x62, 0x6a, 0x65, 0x63, 0x74)
 			o = msgp.AppendString(o, z.Object)
 		}
-		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
 			// string "Author"
 			o = append(o, 0xa6, 0x41, 0x75, 0x74, 0x68, 0x6f, 0x72)
 			o = msgp.AppendString(o, z.Author)
 		}
-		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
 			// string "Reason"
 			o = append(o, 0xa6, 0x52, 0x65, 0x61, 0x73, 0x6f, 0x6e)
 			o = msgp.AppendString(o, z.Reason)
@@ -158,12 +167,12 @@ func (z *Event) MarshalMsg(b []byte) (o []byte, err error) {
 		// string "Text"
 		o = append(o, 0xa4, 0x54, 0x65, 0x78, 0x74)
 		o = msgp.AppendString(o, z.Text)
-		if (zb0001Mask & 0x10000) == 0 { // if not omitted
+		if (zb0001Mask & 0x20000) == 0 { // if not omitted
 			// string "Output"
 			o = append(o, 0xa6, 0x4f, 0x75, 0x74, 0x70, 0x75, 0x74)
 			o = msgp.AppendString(o, z.Output)
 		}
-		if (zb0001Mask & 0x20000) == 0 { // if not omitted
+		if (zb0001Mask & 0x40000) == 0 { // if not omitted
 			// string "Hit"
 			o = append(o, 0xa3, 0x48, 0x69, 0x74)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Hit)))
@@ -171,17 +180,17 @@ func (z *Event) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendString(o, z.Hit[za0001])
 			}
 		}
-		if (zb0001Mask & 0x40000) == 0 { // if not omitted
+		if (zb0001Mask & 0x80000) == 0 { // if not omitted
 			// string "Count"
 			o = append(o, 0xa5, 0x43, 0x6f, 0x75, 0x6e, 0x74)
 			o = msgp.AppendInt(o, z.Count)
 		}
-		if (zb0001Mask & 0x80000) == 0 { // if not omitted
+		if (zb0001Mask & 0x100000) == 0 { // if not omitted
 			// string "Instances"
 			o = append(o, 0xa9, 0x49, 0x6e, 0x73, 0x74, 0x61, 0x6e, 0x63, 0x65, 0x73)
 			o = msgp.AppendInt(o, z.Instances)
 		}
-		if (zb0001Mask & 0x100000) == 0 { // if not omitted
+		if (zb0001Mask & 0x200000) == 0 { // if not omitted
 			// string "Until"
 			o = append(o, 0xa5, 0x55, 0x6e, 0x74, 0x69, 0x6c)
 			o = msgp.AppendInt64(o, z.Until)
@@ -236,6 +245,12 @@ func (z *Event) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			z.Namespace, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Namespace")
+				return
+			}
+		case "NamespaceID":
+			z.NamespaceID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NamespaceID")
 				return
 			}
 		case "App":
@@ -361,7 +376,7 @@ func (z *Event) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Event) Msgsize() (s int) {
-	s = 3 + 5 + msgp.Int64Size + 6 + msgp.Uint64Size + 5 + msgp.StringPrefixSize + len(z.Kind) + 8 + msgp.BoolSize + 10 + msgp.StringPrefixSize + len(z.Namespace) + 4 + msgp.StringPrefixSize + len(z.App) + 4 + msgp.StringPrefixSize + len(z.Job) + 5 + msgp.StringPrefixSize + len(z.Node) + 7 + msgp.StringPrefixSize + len(z.NodeID) + 8 + msgp.StringPrefixSize + len(z.AllocID) + 5 + msgp.StringPrefixSize + len(z.Task) + 7 + msgp.StringPrefixSize + len(z.Object) + 7 + msgp.StringPrefixSize + len(z.Author) + 7 + msgp.StringPrefixSize + len(z.Reason) + 8 + msgp.StringPrefixSize + len(z.Subject) + 5 + msgp.StringPrefixSize + len(z.Text) + 7 + msgp.StringPrefixSize + len(z.Output) + 4 + msgp.ArrayHeaderSize
+	s = 3 + 5 + msgp.Int64Size + 6 + msgp.Uint64Size + 5 + msgp.StringPrefixSize + len(z.Kind) + 8 + msgp.BoolSize + 10 + msgp.StringPrefixSize + len(z.Namespace) + 12 + msgp.StringPrefixSize + len(z.NamespaceID) + 4 + msgp.StringPrefixSize + len(z.App) + 4 + msgp.StringPrefixSize + len(z.Job) + 5 + msgp.StringPrefixSize + len(z.Node) + 7 + msgp.StringPrefixSize + len(z.NodeID) + 8 + msgp.StringPrefixSize + len(z.AllocID) + 5 + msgp.StringPrefixSize + len(z.Task) + 7 + msgp.StringPrefixSize + len(z.Object) + 7 + msgp.StringPrefixSize + len(z.Author) + 7 + msgp.StringPrefixSize + len(z.Reason) + 8 + msgp.StringPrefixSize + len(z.Subject) + 5 + msgp.StringPrefixSize + len(z.Text) + 7 + msgp.StringPrefixSize + len(z.Output) + 4 + msgp.ArrayHeaderSize
 	for za0001 := range z.Hit {
 		s += msgp.StringPrefixSize + len(z.Hit[za0001])
 	}

@@ -12,9 +12,10 @@ type Event struct {
 	Problem bool `msg:",omitempty" json:",omitempty"`
 
 	// Namespace is empty for an event of a node or of the cluster.
-	Namespace string `msg:",omitempty" json:",omitempty"`
-	App       string `msg:",omitempty" json:",omitempty"`
-	Job       string `msg:",omitempty" json:",omitempty"`
+	Namespace   string `msg:",omitempty" json:",omitempty"`
+	NamespaceID string `msg:",omitempty" json:"-"`
+	App         string `msg:",omitempty" json:",omitempty"`
+	Job         string `msg:",omitempty" json:",omitempty"`
 	// Node is the node's name.
 	Node    string `msg:",omitempty" json:",omitempty"`
 	NodeID  string `msg:",omitempty" json:",omitempty"`

@@ -256,44 +256,52 @@ func (z *Entry) Msgsize() (s int) {
 func (z *Item) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(10)
-	var zb0001Mask uint16 /* 10 bits */
+	zb0001Len := uint32(12)
+	var zb0001Mask uint16 /* 12 bits */
 	_ = zb0001Mask
-	if z.Jobs == nil {
+	if z.NamespaceID == "" {
 		zb0001Len--
 		zb0001Mask |= 0x2
 	}
-	if z.Policies == nil {
+	if z.NameReused == false {
 		zb0001Len--
 		zb0001Mask |= 0x4
 	}
-	if z.Origins == nil {
+	if z.Jobs == nil {
 		zb0001Len--
 		zb0001Mask |= 0x8
 	}
-	if z.Variable == nil {
+	if z.Policies == nil {
 		zb0001Len--
 		zb0001Mask |= 0x10
 	}
-	if z.Tenant == nil {
+	if z.Origins == nil {
 		zb0001Len--
 		zb0001Mask |= 0x20
 	}
-	if z.Object == nil {
+	if z.Variable == nil {
 		zb0001Len--
 		zb0001Mask |= 0x40
 	}
-	if z.Set == "" {
+	if z.Tenant == nil {
 		zb0001Len--
 		zb0001Mask |= 0x80
 	}
-	if z.Attachments == nil {
+	if z.Object == nil {
 		zb0001Len--
 		zb0001Mask |= 0x100
 	}
-	if z.Bindings == nil {
+	if z.Set == "" {
 		zb0001Len--
 		zb0001Mask |= 0x200
+	}
+	if z.Attachments == nil {
+		zb0001Len--
+		zb0001Mask |= 0x400
+	}
+	if z.Bindings == nil {
+		zb0001Len--
+		zb0001Mask |= 0x800
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -308,6 +316,16 @@ func (z *Item) MarshalMsg(b []byte) (o []byte, err error) {
 			return
 		}
 		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "NamespaceID"
+			o = append(o, 0xab, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65, 0x49, 0x44)
+			o = msgp.AppendString(o, z.NamespaceID)
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "NameReused"
+			o = append(o, 0xaa, 0x4e, 0x61, 0x6d, 0x65, 0x52, 0x65, 0x75, 0x73, 0x65, 0x64)
+			o = msgp.AppendBool(o, z.NameReused)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
 			// string "Jobs"
 			o = append(o, 0xa4, 0x4a, 0x6f, 0x62, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Jobs)))
@@ -319,7 +337,7 @@ func (z *Item) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x4) == 0 { // if not omitted
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
 			// string "Policies"
 			o = append(o, 0xa8, 0x50, 0x6f, 0x6c, 0x69, 0x63, 0x69, 0x65, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Policies)))
@@ -331,7 +349,7 @@ func (z *Item) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x8) == 0 { // if not omitted
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
 			// string "Origins"
 			o = append(o, 0xa7, 0x4f, 0x72, 0x69, 0x67, 0x69, 0x6e, 0x73)
 			o = msgp.AppendMapHeader(o, uint32(len(z.Origins)))
@@ -344,7 +362,7 @@ func (z *Item) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x10) == 0 { // if not omitted
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
 			// string "Variable"
 			o = append(o, 0xa8, 0x56, 0x61, 0x72, 0x69, 0x61, 0x62, 0x6c, 0x65)
 			if z.Variable == nil {
@@ -357,7 +375,7 @@ func (z *Item) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x20) == 0 { // if not omitted
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
 			// string "Tenant"
 			o = append(o, 0xa6, 0x54, 0x65, 0x6e, 0x61, 0x6e, 0x74)
 			if z.Tenant == nil {
@@ -370,7 +388,7 @@ func (z *Item) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x40) == 0 { // if not omitted
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
 			// string "Object"
 			o = append(o, 0xa6, 0x4f, 0x62, 0x6a, 0x65, 0x63, 0x74)
 			if z.Object == nil {
@@ -383,12 +401,12 @@ func (z *Item) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x80) == 0 { // if not omitted
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "Set"
 			o = append(o, 0xa3, 0x53, 0x65, 0x74)
 			o = msgp.AppendString(o, z.Set)
 		}
-		if (zb0001Mask & 0x100) == 0 { // if not omitted
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "Attachments"
 			o = append(o, 0xab, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x6d, 0x65, 0x6e, 0x74, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Attachments)))
@@ -406,7 +424,7 @@ func (z *Item) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x200) == 0 { // if not omitted
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "Bindings"
 			o = append(o, 0xa8, 0x42, 0x69, 0x6e, 0x64, 0x69, 0x6e, 0x67, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Bindings)))
@@ -444,6 +462,18 @@ func (z *Item) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			bts, err = z.Entry.UnmarshalMsg(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Entry")
+				return
+			}
+		case "NamespaceID":
+			z.NamespaceID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NamespaceID")
+				return
+			}
+		case "NameReused":
+			z.NameReused, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NameReused")
 				return
 			}
 		case "Jobs":
@@ -650,7 +680,7 @@ func (z *Item) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Item) Msgsize() (s int) {
-	s = 1 + 6 + z.Entry.Msgsize() + 5 + msgp.ArrayHeaderSize
+	s = 1 + 6 + z.Entry.Msgsize() + 12 + msgp.StringPrefixSize + len(z.NamespaceID) + 11 + msgp.BoolSize + 5 + msgp.ArrayHeaderSize
 	for za0001 := range z.Jobs {
 		s += z.Jobs[za0001].Msgsize()
 	}

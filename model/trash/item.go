@@ -46,6 +46,10 @@ type Entry struct {
 // Item is a deleted object in the trash: its Entry together with its content.
 type Item struct {
 	Entry
+	// NamespaceID is that of the namespace which it was deleted from.
+	NamespaceID string `msg:",omitempty"`
+	// NameReused is set for a namespace whose name another one has had since.
+	NameReused bool `msg:",omitempty"`
 	// Jobs are the versions of a job, newest first.
 	Jobs []JobVersion `msg:",omitempty"`
 	// Policies are the network policies that named the job. Without them, the restored job would be unprotected.

@@ -55,7 +55,7 @@ func ToImage(i *plugins.Image) *image.Image {
 	}
 	return &image.Image{
 		Digest: i.Digest, Names: i.Names, Size: i.Size, Ports: i.Ports, Volumes: i.Volumes, VolumesKnown: i.VolumesKnown,
-		Created: ToTime(i.Created), LastUsed: ToTime(i.LastUsed), Tasks: i.Tasks, Trusted: i.Trusted,
+		Created: ToTime(i.Created), LastUsed: ToTime(i.LastUsed), Tasks: i.Tasks, Trusted: i.Trusted, Private: i.Private,
 	}
 }
 
@@ -67,7 +67,7 @@ func FromImage(p *image.Image) *plugins.Image {
 	return &plugins.Image{
 		Digest: p.Digest, Names: filled(p.Names), Size: p.Size, Ports: filled(p.Ports),
 		Volumes: filled(p.Volumes), VolumesKnown: p.VolumesKnown,
-		Created: FromTime(p.Created), LastUsed: FromTime(p.LastUsed), Tasks: filled(p.Tasks), Trusted: p.Trusted,
+		Created: FromTime(p.Created), LastUsed: FromTime(p.LastUsed), Tasks: filled(p.Tasks), Trusted: p.Trusted, Private: p.Private,
 	}
 }
 

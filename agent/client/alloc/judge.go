@@ -59,7 +59,9 @@ func Unassigned(have *msg.AssignedAlloc) *msg.AssignedAlloc {
 	}
 	gone := *have.Alloc
 	gone.DesiredStatus, gone.DesiredDescription = model.DesiredStop, "the servers do not know it any more"
-	return &msg.AssignedAlloc{Alloc: &gone, MapsUsers: have.MapsUsers, Job: have.Job, Trust: have.Trust, NamespaceIndex: have.NamespaceIndex}
+	return &msg.AssignedAlloc{
+		Alloc: &gone, MapsUsers: have.MapsUsers, Job: have.Job, Trust: have.Trust, NamespaceIndex: have.NamespaceIndex, NamespaceID: have.NamespaceID,
+	}
 }
 
 // MustWait reports whether a must wait for b to end on this node, because it replaces b or needs b's ports, cores,

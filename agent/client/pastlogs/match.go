@@ -6,7 +6,10 @@ import (
 	"regexp/syntax"
 	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
+
+	"github.com/steppe-project/steppe/model"
 )
 
 // maxLiterals bounds the literals that a text is searched for. Each takes a pass.
@@ -22,6 +25,10 @@ type matcher struct {
 
 	lower  []byte
 	starts []int
+
+	// slowTime is how long pattern has taken for slowBytes of text.
+	slowTime  time.Duration
+	slowBytes int
 }
 
 func newMatcher(pattern string) (*matcher, error) {
@@ -135,7 +142,25 @@ func (m *matcher) matches(line []byte) bool {
 	if matches, decided := m.quick.match(line); decided {
 		return matches
 	}
-	return m.pattern.Match(line)
+	began := time.Now()
+	matches := m.pattern.Match(line)
+	m.slowTime, m.slowBytes = m.slowTime+time.Since(began), m.slowBytes+len(line)
+	return matches
+}
+
+// A pattern is refused once it has taken slowGrace, if it reads fewer than minRate bytes a second. Usual ones read fifty times as many.
+const (
+	slowGrace = 2 * time.Second
+	minRate   = 200 << 10
+)
+
+// tooSlow returns an error for a pattern that would keep the node busy.
+func (m *matcher) tooSlow() error {
+	if m.slowTime < slowGrace || float64(m.slowBytes) >= minRate*m.slowTime.Seconds() {
+		return nil
+	}
+	return model.Errorf(model.CodeInvalid, "the pattern is too slow: it took %.0f seconds for %d KiB of logs. "+
+		"Add a word that every match has, and use * or + in place of counts such as {500}", m.slowTime.Seconds(), m.slowBytes>>10)
 }
 
 // lineAt returns the text from an offset up to the next newline.

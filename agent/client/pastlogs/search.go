@@ -44,7 +44,7 @@ func Selects(r *msg.NodeLogSearchRequest, in *Instance) bool {
 	q := &r.Query
 	named := in.Job == q.Name || in.App == q.Name || in.JobID == q.Name || q.MayBeAlloc() && strings.HasPrefix(in.AllocID, q.Name)
 	narrowed := (q.Group == "" || q.Group == in.Group) && (q.Task == "" || slices.Contains(in.Tasks, q.Task))
-	return named && narrowed && in.Namespace == r.Namespace && in.Index >= r.MinIndex
+	return named && narrowed && in.Namespace == r.Namespace && r.Reaches(in.NamespaceID, in.Index)
 }
 
 // Search sends the lines that a request asks for, in order of time, from the archives and from the allocations in live.
@@ -152,7 +152,7 @@ func (s *Store) find(x *search) (found []*archive) {
 	parent, _, _ := strings.Cut(q.Name, "/")
 	for _, l := range s.losses {
 		named := l.Job == "" || l.Job == q.Name || l.Job == parent || l.App == q.Name
-		if named && l.Namespace == x.Namespace && l.Index >= x.MinIndex && q.Overlaps(l.From, l.To) {
+		if named && l.Namespace == x.Namespace && x.Reaches(l.NamespaceID, l.Index) && q.Overlaps(l.From, l.To) {
 			x.note(logsearch.Dropped, "logs of %s up to %s are gone, because %s", cmp.Or(l.Job, "some jobs"), clock(l.To), l.Reason)
 		}
 	}
@@ -161,7 +161,7 @@ func (s *Store) find(x *search) (found []*archive) {
 
 // goesOn reports whether the search should continue, and tells the server now and then that it does.
 func (x *search) goesOn() bool {
-	x.err = cmp.Or(x.err, x.ctx.Err())
+	x.err = cmp.Or(x.err, x.ctx.Err(), x.matcher.tooSlow())
 	if x.err == nil && time.Since(x.sent) >= fs.Heartbeat {
 		x.err = x.send(&logsearch.Frame{})
 		x.sent = time.Now()
@@ -284,6 +284,9 @@ func (x *search) lines(from *logsearch.Source, stderr bool) (out []logsearch.Ent
 		time := stamps[0].Time
 		if line := lineAt(x.block.Text, offset); x.Query.Overlaps(time, time) && x.matcher.matches(line) {
 			out = append(out, logsearch.Entry{From: from, Line: logsearch.Line{Time: time, Stderr: stderr, Data: slices.Clone(line)}})
+		}
+		if x.matcher.slowTime > 0 && !x.goesOn() {
+			break
 		}
 	}
 	return out

@@ -70,8 +70,9 @@ type Owner struct {
 	Namespace, App string
 	// Job is the parent of a launch. It is empty if the job is not known any more.
 	Job string
-	// Index is the allocation's CreateIndex, which tells its namespace from a later one of the same name.
-	Index uint64
+	// NamespaceID, or else the allocation's CreateIndex, tells its namespace from others of the same name.
+	NamespaceID string `json:",omitempty"`
+	Index       uint64
 }
 
 // Instance describes an allocation.
@@ -278,7 +279,7 @@ func (s *Store) drop(a *archive, reason string) {
 // remember adds a loss to that of the same job and reason. If there are too many, the oldest forget their job.
 func (s *Store) remember(l loss) {
 	s.losses = slices.DeleteFunc(s.losses, func(old loss) bool {
-		if old.Namespace != l.Namespace || old.Job != l.Job || old.Reason != l.Reason {
+		if old.Namespace != l.Namespace || old.NamespaceID != l.NamespaceID || old.Job != l.Job || old.Reason != l.Reason {
 			return false
 		}
 		l.From = min(l.From, old.From)

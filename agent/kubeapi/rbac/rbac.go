@@ -22,6 +22,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/json"
 
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/kube"
@@ -98,6 +99,8 @@ func Requests(rules []rbacv1.PolicyRule) (all []Request, ok bool) {
 type Grant struct {
 	Rules   []rbacv1.PolicyRule
 	Ceiling acl.Ceiling
+	// Unlimited is set if all its authors had management tokens.
+	Unlimited bool
 	// Dormant, if set, is the role or binding because of which the rules have no effect.
 	Dormant *kube.Key
 }
@@ -113,6 +116,15 @@ func (g Grant) through(row *kube.Object) Grant {
 		g.Dormant = &row.Key
 	} else if row != nil {
 		g.Ceiling = g.Ceiling.And(*row.Ceiling)
+	}
+	return g
+}
+
+// boundIn returns the grant as a binding gives it now. namespace is that of a RoleBinding, which gives nothing outside it, or "".
+func (g Grant) boundIn(snap *state.Snapshot, namespace string) Grant {
+	g.Unlimited, g.Ceiling.Limits = len(g.Ceiling.Limits) == 0, seq.Map(g.Ceiling.Limits, snap.InForce)
+	if namespace != "" {
+		g.Ceiling = g.Ceiling.And(acl.Within(namespace))
 	}
 	return g
 }
@@ -190,7 +202,7 @@ func (r *Roles) decode(snap *state.Snapshot, row *kube.Object) *Object {
 // Grants returns what a user has in a namespace, or in the whole cluster for "". Those with the fewest limits come first.
 func (r *Roles) Grants(snap *state.Snapshot, user authenticationv1.UserInfo, namespace string) (all []Grant) {
 	if slices.Contains(user.Groups, Masters) {
-		return []Grant{{Rules: Everything()}}
+		return []Grant{{Rules: Everything(), Unlimited: true}}
 	}
 	bindings := slices.Collect(snap.ObjectsOfKind(kube.RBAC, "ClusterRoleBinding", ""))
 	if namespace != "" && namespace != model.AllNamespaces {
@@ -198,7 +210,9 @@ func (r *Roles) Grants(snap *state.Snapshot, user authenticationv1.UserInfo, nam
 	}
 	for _, row := range bindings {
 		if b := r.decode(snap, row); b.binds(user) && (row.Key.Namespace == "") == (row.Key.Kind == "ClusterRoleBinding") {
-			all = append(all, r.expand(snap, b.Role(), Grant{}.through(row), map[kube.Key]bool{})...)
+			for _, g := range r.expand(snap, b.Role(), Grant{}.through(row), map[kube.Key]bool{}) {
+				all = append(all, g.boundIn(snap, row.Key.Namespace))
+			}
 		}
 	}
 	slices.SortStableFunc(all, func(a, b Grant) int { return len(a.Ceiling.Limits) - len(b.Ceiling.Limits) })

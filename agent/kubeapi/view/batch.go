@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/defaults"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
-	"github.com/steppe-project/steppe/model/standing"
 )
 
 func jobSource() source {
@@ -125,7 +124,7 @@ func (r *Reader) jobStatus(w *workload) batchv1.JobStatus {
 		}
 		s.Conditions = jobCondition(batchv1.JobFailed, true, obstacle{
 			reason:  choose(failure.Overran(), batchv1.JobReasonDeadlineExceeded, why),
-			message: standing.OfAlloc(standing.Stub(failure)).Cause, since: endOf(failure),
+			message: r.causeOf(failure), since: endOf(failure),
 		})
 	}
 	return s

@@ -173,6 +173,9 @@ func (r *Reader) role(res *kinds.Resource, name Name) (kinds.Object, error) {
 	if role, ok := o.(*rbacv1.ClusterRole); ok {
 		r.aggregate(role)
 	}
+	if row.Ceiling != nil && len(row.Ceiling.Lenders) > 0 {
+		annotate(o, authorsAnnotation, row.Ceiling.Authors())
+	}
 	if row.Ceiling == nil {
 		annotate(o, problemAnnotation, "it "+DormantRole)
 		// kubectl apply sends nothing for an unchanged file, unless its annotation differs.

@@ -42,11 +42,11 @@ func (r *Reader) setPodStatus(pod *corev1.Pod, o *origin, a *model.Allocation) {
 		s.Phase = corev1.PodSucceeded
 	case model.ClientFailed, model.ClientLost:
 		s.Phase = corev1.PodFailed
-		s.Message = standing.OfAlloc(standing.Stub(a)).Cause
+		s.Message = r.causeOf(a)
 		s.Reason = choose(a.Overran(), "DeadlineExceeded", "")
 	case model.ClientUnknown:
 		s.Phase, s.Reason = corev1.PodUnknown, "NodeLost"
-		s.Message = standing.OfAlloc(standing.Stub(a)).Cause
+		s.Message = r.causeOf(a)
 	default:
 		s.Phase = choose(started, corev1.PodRunning, corev1.PodPending)
 	}
@@ -265,4 +265,12 @@ func waitingFor(st *model.TaskState, cause *model.TaskEvent) *corev1.ContainerSt
 func isPullFailure(e *model.TaskEvent) bool {
 	text := e.DisplayMessage
 	return strings.HasPrefix(text, "image ") || strings.Contains(text, "registry") || strings.Contains(text, "pull")
+}
+
+// causeOf says why an allocation has failed or is lost.
+func (r *Reader) causeOf(a *model.Allocation) string {
+	if r.cfg.Mask != nil {
+		a = r.cfg.Mask(r.snap, a)
+	}
+	return standing.OfAlloc(standing.Stub(a)).Cause
 }

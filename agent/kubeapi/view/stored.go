@@ -17,6 +17,9 @@ import (
 // problemAnnotation is added to an object whose stored manifest cannot be decoded. Its value is the reason.
 const problemAnnotation = "steppe.io/problem"
 
+// authorsAnnotation is added to a role or binding. It names the tokens whose rights that passes on.
+const authorsAnnotation = "steppe.io/authors"
+
 // show decodes a stored object; the caller may modify the result. If the manifest cannot be read, the result has only metadata,
 // so that the object is still listed and can be replaced or deleted.
 func show(res *kinds.Resource, row *kube.Object) kinds.Object {

@@ -22,7 +22,7 @@ func Strip(res *kinds.Resource, next, shown, stored kinds.Object) {
 	if stored == nil {
 		stored = res.New()
 	}
-	added := []string{problemAnnotation}
+	added := []string{problemAnnotation, authorsAnnotation}
 	switch o := next.(type) {
 	case *appsv1.Deployment:
 		added = append(added, revisionAnnotation)

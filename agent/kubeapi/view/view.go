@@ -55,6 +55,8 @@ type Config struct {
 	// during a watch.
 	Context context.Context
 	Servers rpc.Caller
+	// Mask, if set, returns an allocation without what the caller may not see.
+	Mask func(*state.Snapshot, *model.Allocation) *model.Allocation
 	// Resources, if set, lists the built-in and the custom resources.
 	Resources func() []*kinds.Resource
 	// Convert, if set, returns a row in the version of a resource that has a conversion webhook.

@@ -10,7 +10,7 @@ import (
 var (
 	ACLBootstrap = rpc.Method[ACLSecretRequest, ACLRowResponse]{Name: "ACL.Bootstrap", Forward: rpc.Leader, Needs: rpc.Public}
 	ACLPut       = rpc.Method[ACLPutRequest, ACLRowResponse]{Name: "ACL.Put", Forward: rpc.Leader, Keyed: true, Needs: rpc.Management}
-	ACLDelete    = rpc.Method[ACLDeleteRequest, WriteMeta]{Name: "ACL.Delete", Forward: rpc.Leader, Keyed: true, Needs: rpc.Management}
+	ACLDelete    = rpc.Method[ACLDeleteRequest, ACLDeleteResponse]{Name: "ACL.Delete", Forward: rpc.Leader, Keyed: true, Needs: rpc.Management}
 	ACLRead      = rpc.Method[ACLQuery, ACLRowsResponse]{Name: "ACL.Read", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
 	ACLOneTime   = rpc.Method[ACLSecretRequest, ACLRowResponse]{Name: "ACL.OneTime", Forward: rpc.Leader, Needs: rpc.AnyToken}
 	ACLInvite    = rpc.Method[NameRequest, ACLRowResponse]{Name: "ACL.Invite", Forward: rpc.Leader, Needs: rpc.Management}
@@ -42,6 +42,13 @@ type ACLDeleteRequest struct {
 	WriteOptions
 	Noun acl.Noun
 	Key  string
+}
+
+// ACLDeleteResponse extends WriteMeta, which older servers answer with.
+type ACLDeleteResponse struct {
+	Index uint64
+	// Remnants is set for a token.
+	Remnants []acl.Remnant `msg:",omitempty"`
 }
 
 // ACLQuery reads ACL objects: the one with the given Key, the role named RoleName, the caller's own token or policies

@@ -298,6 +298,8 @@ type Chunk struct {
 	VariableKey string `msg:",omitempty"`
 	// Take, in the first chunk for SnapshotTake, names the item to restore from the archive.
 	Take *trash.Ref `msg:",omitempty"`
+	// MergeNamespaces, in the first chunk, is that of fsm.Rewind.
+	MergeNamespaces bool `msg:",omitempty"`
 }
 
 // SystemGCRequest garbage-collects all finished objects now, regardless of their age.

@@ -3,6 +3,7 @@ package msg
 import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/images"
 )
 
 // ImageInspect returns the ports and volumes that an image declares, to callers that may run the image. A server picks the
@@ -21,6 +22,8 @@ type ImageInspectRequest struct {
 	Pull bool
 	// Fresh, with Pull, asks the registry even if a node has the tag.
 	Fresh bool `msg:",omitempty" json:"-"`
+	// Trust makes a pull fail for an image that does not meet it.
+	Trust *images.Trust `msg:",omitempty" json:"-"`
 	// NodeID, NamespaceIndex and Login are set by the server.
 	NodeID         string
 	NamespaceIndex uint64         `msg:",omitempty" json:"-"`

@@ -4,6 +4,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/logsearch"
+	"github.com/steppe-project/steppe/model/tenancy"
 )
 
 // LogSearch searches the logs of all instances of an app or job. Any server answers it, by asking the nodes with ClientLogSearch.
@@ -22,10 +23,16 @@ type LogSearchRequest struct {
 // NodeLogSearchRequest is a search that a server has authorized for a namespace.
 type NodeLogSearchRequest struct {
 	Namespace string
-	// MinIndex hides the allocations that were created earlier, in a deleted namespace of the same name.
-	MinIndex uint64
-	Query    logsearch.Query
+	// MinIndex and NamespaceIDs describe the namespace, for a caller who must not get the logs of another one of its name.
+	MinIndex     uint64
+	NamespaceIDs []string `msg:",omitempty"`
+	Query        logsearch.Query
 	// Node is the node's name, and FrameBytes the size that its frames should have.
 	Node       string
 	FrameBytes int
+}
+
+// Reaches reports whether the search covers a record of its namespace's name; see tenancy.Namespace.Owns.
+func (r *NodeLogSearchRequest) Reaches(id string, index uint64) bool {
+	return r.MinIndex == 0 || (&tenancy.Namespace{Merged: r.NamespaceIDs, CreateIndex: r.MinIndex}).Owns(id, index)
 }

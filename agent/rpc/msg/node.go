@@ -85,6 +85,8 @@ type AssignedAlloc struct {
 	MapsUsers bool `msg:",omitempty"`
 	// NamespaceIndex is the CreateIndex of the namespace, which tells it from others that had its name.
 	NamespaceIndex uint64 `msg:",omitempty"`
+	// NamespaceID is stored with the allocation's logs.
+	NamespaceID string `msg:",omitempty"`
 }
 
 // NodeRenewed acknowledges a lease renewal that the servers have recorded.

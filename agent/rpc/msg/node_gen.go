@@ -12,8 +12,8 @@ import (
 func (z *AssignedAlloc) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(7)
-	var zb0001Mask uint8 /* 7 bits */
+	zb0001Len := uint32(8)
+	var zb0001Mask uint8 /* 8 bits */
 	_ = zb0001Mask
 	if z.Images == nil {
 		zb0001Len--
@@ -34,6 +34,10 @@ func (z *AssignedAlloc) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.NamespaceIndex == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x40
+	}
+	if z.NamespaceID == "" {
+		zb0001Len--
+		zb0001Mask |= 0x80
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -110,6 +114,11 @@ func (z *AssignedAlloc) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "NamespaceIndex"
 			o = append(o, 0xae, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
 			o = msgp.AppendUint64(o, z.NamespaceIndex)
+		}
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "NamespaceID"
+			o = append(o, 0xab, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65, 0x49, 0x44)
+			o = msgp.AppendString(o, z.NamespaceID)
 		}
 	}
 	return
@@ -263,6 +272,12 @@ func (z *AssignedAlloc) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "NamespaceIndex")
 				return
 			}
+		case "NamespaceID":
+			z.NamespaceID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NamespaceID")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -314,7 +329,7 @@ func (z *AssignedAlloc) Msgsize() (s int) {
 	} else {
 		s += z.Trust.Msgsize()
 	}
-	s += 10 + msgp.BoolSize + 15 + msgp.Uint64Size
+	s += 10 + msgp.BoolSize + 15 + msgp.Uint64Size + 12 + msgp.StringPrefixSize + len(z.NamespaceID)
 	return
 }
 

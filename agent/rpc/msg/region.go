@@ -15,9 +15,10 @@ var (
 	RegionFollow = rpc.Method[RegionFollowRequest, RegionResponse]{Name: "Region.Follow", Forward: rpc.Leader, Needs: rpc.Management}
 
 	// The leaders of other regions call these.
-	RegionShared    = rpc.Method[SharedRequest, Shared]{Name: "Region.Shared", Forward: rpc.Leader, Idempotent: true, Needs: rpc.ServerOnly}
-	RegionEndpoints = rpc.Method[EndpointsRequest, EndpointsResponse]{Name: "Region.Endpoints", Forward: rpc.Leader, Idempotent: true, Needs: rpc.ServerOnly}
-	RegionContents  = rpc.Method[ContentsRequest, ContentsResponse]{Name: "Region.Contents", Forward: rpc.Leader, Idempotent: true, Needs: rpc.ServerOnly}
+	RegionShared     = rpc.Method[SharedRequest, Shared]{Name: "Region.Shared", Forward: rpc.Leader, Idempotent: true, Needs: rpc.ServerOnly}
+	RegionEndpoints  = rpc.Method[EndpointsRequest, EndpointsResponse]{Name: "Region.Endpoints", Forward: rpc.Leader, Idempotent: true, Needs: rpc.ServerOnly}
+	RegionContents   = rpc.Method[ContentsRequest, ContentsResponse]{Name: "Region.Contents", Forward: rpc.Leader, Idempotent: true, Needs: rpc.ServerOnly}
+	RegionLacksToken = rpc.Method[TokenAbsenceRequest, Empty]{Name: "Region.LacksToken", Forward: rpc.Leader, Idempotent: true, Needs: rpc.ServerOnly}
 )
 
 // RegionQuery asks for the status of a region. If AnyOf is set, the caller must have one of these capabilities in the namespace.
@@ -63,3 +64,6 @@ type ContentsRequest struct{ Source, Namespace string }
 
 // ContentsResponse lists kinds, such as "jobs". It is empty if the region has no such copy.
 type ContentsResponse struct{ Kinds []string }
+
+// TokenAbsenceRequest asks a region to confirm that it does not have a token. It waits a moment for the deletion of a copy.
+type TokenAbsenceRequest struct{ AccessorID string }

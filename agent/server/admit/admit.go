@@ -130,7 +130,7 @@ func handle[Req, Resp any](
 func (h *Handlers) propose(ctx context.Context, requestID string, body fsm.Body, before ...fsm.Body) (fsm.Outcome, error) {
 	out, err := proposal.Writer{Store: h.cfg.Store, Proposer: h.cfg.Proposer}.Propose(ctx, requestID, body, before...)
 	if out.Err != nil {
-		err = Conceal(ctx, out.Err)
+		err = proposal.Conceal(rpc.PrincipalOf(ctx), out.Err)
 	}
 	return out, err
 }

@@ -116,7 +116,7 @@ func (h *Handlers) jobRevert(ctx context.Context, r *msg.JobRevertRequest) (*msg
 		version = tagged.Version
 	}
 	target := snap.JobVersion(job.Namespace, job.ID, version)
-	if err := cmp.Or(checkReach(ctx, target), checkRules(ctx, snap, target)); err != nil {
+	if err := cmp.Or(checkReach(ctx, snap, target), checkRules(ctx, snap, target)); err != nil {
 		return nil, err
 	}
 	eval := h.eval(job, model.TriggerJobRegister, 0, r.RequestID)

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -56,7 +55,7 @@ func expectedRoutes(snap *state.Snapshot, namespace string) []*routing.Entry {
 	if !settings.Tags {
 		return entries
 	}
-	shared := control.Middlewares(snap, namespace)
+	shared := snap.Middlewares(namespace)
 	for job := range snap.Jobs(state.Range{Namespace: namespace}) {
 		if !routing.Publishes(job) || !tags.Uses(job) {
 			continue

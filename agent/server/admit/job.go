@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/errtext"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
@@ -110,6 +111,7 @@ func (h *Handlers) register(ctx context.Context, snap *state.Snapshot, r *msg.Jo
 	}
 	resp := registered(out)
 	warnings := jobWarnings(job, oversubscribes(snap, job))
+	warnings = append(warnings, secretWarnings(snap, job, now)...)
 	warnings = append(warnings, confinementWarnings(h.cfg.Store.Snapshot(), job, now)...)
 	if snap.SchedulerConfig().RestoreHold {
 		warnings = append(warnings, snap.HoldText())
@@ -141,6 +143,7 @@ func (h *Handlers) checkJob(ctx context.Context, snap *state.Snapshot, job *mode
 	}
 	defaultPool(snap, job)
 	job.Canonicalize()
+	h.fitDefaults(snap, job)
 	if job.Region != h.cfg.Region {
 		return model.Errorf(model.CodeInvalid, "No path to region: the job is for region %q, and this is %q: "+
 			"ask for that region (?region=, -region), or change the job's", job.Region, h.cfg.Region)
@@ -161,7 +164,7 @@ func (h *Handlers) checkJob(ctx context.Context, snap *state.Snapshot, job *mode
 	if err := h.checkQueries(job); err != nil {
 		return err
 	}
-	if err := checkReach(ctx, job); err != nil {
+	if err := checkReach(ctx, snap, job); err != nil {
 		return err
 	}
 	if err := job.CheckConditions(snap.Job); err != nil {
@@ -264,6 +267,31 @@ func jobWarnings(job *model.Job, oversubscribe bool) []string {
 		}
 	}
 	return list
+}
+
+// secretWarnings names the variables that a job newly has as text although they look secret. Without access control, and for what
+// was set with -plain, that tells nobody anything.
+func secretWarnings(snap *state.Snapshot, job, now *model.Job) []string {
+	if snap.ACLSettings() == nil {
+		return nil
+	}
+	plain := func(j *model.Job) (names []string) {
+		for _, u := range apps.Units(j) {
+			names = append(names, seq.Select(apps.PlainSecrets(u.Task), func(name string) bool { return u.Setting(apps.KindEnv, name) == nil })...)
+		}
+		return names
+	}
+	names := plain(job)
+	if len(names) > 0 && now != nil {
+		known := plain(now)
+		names = seq.Select(names, func(name string) bool { return !slices.Contains(known, name) })
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	names = seq.Abridge(slices.Compact(slices.Sorted(slices.Values(names))), 5)
+	return []string{fmt.Sprintf("these variables look secret, and everybody who may read job %q sees their values: %s. "+
+		"Move them to steppe env set -secret, a template or a Secret", job.ID, strings.Join(names, ", "))}
 }
 
 // warningsText joins warnings into the single string that responses carry.

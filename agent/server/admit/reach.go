@@ -2,6 +2,7 @@ package admit
 
 import (
 	"context"
+	"fmt"
 	"iter"
 
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -13,7 +14,7 @@ import (
 
 // checkReach checks the submitter's permission for the parts of a job that need an extra one: using a volume, running a CSI
 // plugin, and depending on a job in another namespace.
-func checkReach(ctx context.Context, job *model.Job) error {
+func checkReach(ctx context.Context, snap *state.Snapshot, job *model.Job) error {
 	who := rpc.PrincipalOf(ctx)
 	if who.Management || job == nil {
 		return nil
@@ -22,6 +23,9 @@ func checkReach(ctx context.Context, job *model.Job) error {
 		for _, v := range g.VolumeRequests() {
 			if err := checkVolume(who, job.Namespace, v); err != nil {
 				return err
+			}
+			if who.Within != "" && !v.IsCSI() && len(snap.NodesOffering(v.Source)) > 0 {
+				return rpc.Denied(who, fmt.Sprintf("a ClusterRoleBinding, because the volume %q is a node's, and not of namespace %q", v.Source, who.Within))
 			}
 		}
 		if g.HasCSIPlugin() {

@@ -12,7 +12,7 @@ func TestMountsNeedTheirCapability(t *testing.T) {
 	who := &acl.Principal{Rules: acl.Rules{{Resource: acl.HostVolume, Name: "data", Capabilities: []acl.Capability{acl.MountReadOnly}}}}
 	for v, may := range map[*model.VolumeRequest]bool{{Source: "data", ReadOnly: true}: true, {Source: "data"}: false, {Source: "etc", ReadOnly: true}: false} {
 		job := &model.Job{TaskGroups: []*model.TaskGroup{{Volumes: map[string]*model.VolumeRequest{"v": v}}}}
-		if err := checkReach(rpc.WithPrincipal(t.Context(), who), job); (err == nil) != may {
+		if err := checkReach(rpc.WithPrincipal(t.Context(), who), nil, job); (err == nil) != may {
 			t.Errorf("%+v: %v", v, err)
 		}
 	}
@@ -27,7 +27,7 @@ func TestCSIJobsNeedTheirCapabilities(t *testing.T) {
 	} {
 		for n := range len(needs) + 1 {
 			who := &acl.Principal{Rules: acl.Rules{{Resource: acl.Namespace, Name: "team", Capabilities: needs[:n]}}}
-			err := checkReach(rpc.WithPrincipal(t.Context(), who), &model.Job{Namespace: "team", TaskGroups: []*model.TaskGroup{g}})
+			err := checkReach(rpc.WithPrincipal(t.Context(), who), nil, &model.Job{Namespace: "team", TaskGroups: []*model.TaskGroup{g}})
 			if (err == nil) != (n == len(needs)) {
 				t.Errorf("with %v of %v: %v", needs[:n], needs, err)
 			}

@@ -8,7 +8,6 @@ import (
 	"strconv"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/traffic/frontdoor"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -110,7 +109,7 @@ func routeRemarks(snap *state.Snapshot, job *model.Job) (warnings, notes []strin
 	if snap.FeatureLevel() < feature.Ingress || !tags.Uses(job) {
 		return warnings, nil
 	}
-	entries, differences := tags.Entries(job, control.Middlewares(snap, job.Namespace))
+	entries, differences := tags.Entries(job, snap.Middlewares(job.Namespace))
 	if !snap.IngressSettings().Tags {
 		if len(entries) > 0 {
 			notes = append(notes, "The job has tags for Traefik or Fabio. To have Steppe serve such routes itself, run: steppe ingress set -tags=true")

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -73,7 +72,7 @@ func checkDomains(snap *state.Snapshot, job *model.Job) error {
 			u.Unset(s)
 		}
 	}
-	shared := control.Middlewares(snap, job.Namespace)
+	shared := snap.Middlewares(job.Namespace)
 	without, _ := tags.Entries(plain, shared)
 	with, _ := tags.Entries(job, shared)
 	const advice = "write the host into those tags instead, and if it is set already: steppe domain delete %[3]s %[2]s"

@@ -82,7 +82,7 @@ func (k *TagRoutes) Step(_ time.Time, snap *state.Snapshot) ([]fsm.Command, time
 // tagRoutesDue returns a command for each job of the namespace whose stored routes differ from its tags.
 func tagRoutesDue(snap *state.Snapshot, namespace string) []fsm.Command {
 	var cmds []fsm.Command
-	shared := Middlewares(snap, namespace)
+	shared := snap.Middlewares(namespace)
 	for job := range snap.Jobs(state.Range{Namespace: namespace}) {
 		var entries []*routing.Entry
 		if routing.Publishes(job) && tags.Uses(job) {
@@ -102,15 +102,4 @@ func tagRoutesDue(snap *state.Snapshot, namespace string) []fsm.Command {
 		}
 	}
 	return cmds
-}
-
-// Middlewares returns the Traefik middlewares that the running jobs of a namespace define.
-func Middlewares(snap *state.Snapshot, namespace string) *tags.Definitions {
-	var jobs []*model.Job
-	for job := range snap.Jobs(state.Range{Namespace: namespace}) {
-		if routing.Publishes(job) && tags.Uses(job) {
-			jobs = append(jobs, job)
-		}
-	}
-	return tags.Middlewares(jobs)
 }

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -17,7 +18,7 @@ import (
 )
 
 // CheckCopiesAreEmpty refuses the deletion of a namespace while another region has something in its copy. That region would keep
-// it, and copied policies would give it to the next team with that name. A region that does not answer refuses nothing.
+// it, and could not take a later namespace of that name. A region that does not answer refuses nothing.
 func (h *Handlers) CheckCopiesAreEmpty(ctx context.Context, namespace string) error {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
@@ -35,6 +36,48 @@ func (h *Handlers) CheckCopiesAreEmpty(ctx context.Context, namespace string) er
 	}
 	asking.Wait()
 	return cmp.Or(refusals...)
+}
+
+// confirmTime is how long the deletion of a token waits for the other regions, which normally take a fraction of a second.
+const confirmTime = 3 * time.Second
+
+// Unconfirmed returns the other regions that do not say in time that they lack a token.
+func (h *Handlers) Unconfirmed(ctx context.Context, accessor string) (regions []string) {
+	ctx, cancel := context.WithTimeout(ctx, confirmTime)
+	defer cancel()
+	others := h.cfg.Others()
+	confirmed := make([]bool, len(others))
+	var asking sync.WaitGroup
+	for i, region := range others {
+		asking.Go(func() {
+			_, err := msg.RegionLacksToken.Call(ctx, h.cfg.In(region), &msg.TokenAbsenceRequest{AccessorID: accessor})
+			confirmed[i] = err == nil
+		})
+	}
+	asking.Wait()
+	for i, region := range others {
+		if !confirmed[i] {
+			regions = append(regions, region)
+		}
+	}
+	return regions
+}
+
+// lacksToken answers as soon as this region does not have a token.
+func (h *Handlers) lacksToken(ctx context.Context, r *msg.TokenAbsenceRequest) (*msg.Empty, error) {
+	ctx, cancel := context.WithTimeout(ctx, confirmTime)
+	defer cancel()
+	changes := h.cfg.Store.Watch(state.TopicTable(state.TableACLTokens))
+	defer changes.Close()
+	for {
+		snap, err := h.current(ctx)
+		if err != nil || snap.ACLToken(r.AccessorID) == nil {
+			return &msg.Empty{}, err
+		}
+		if err := changes.Wait(ctx); err != nil {
+			return nil, err
+		}
+	}
 }
 
 // contents lists what would make this region keep its copy of a namespace.

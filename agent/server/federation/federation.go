@@ -80,6 +80,7 @@ func (h *Handlers) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.RegionShared, h.share)
 	rpc.Handle(srv, msg.RegionEndpoints, h.endpoints)
 	rpc.Handle(srv, msg.RegionContents, h.contents)
+	rpc.Handle(srv, msg.RegionLacksToken, h.lacksToken)
 }
 
 // LeaderTasks returns the tasks for one term of leadership.

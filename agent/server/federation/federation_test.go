@@ -381,3 +381,50 @@ func TestOneRegionDoesNothing(t *testing.T) {
 		}
 	}
 }
+
+// mayRead reports whether the token of a team, once copied, reads the jobs of this region's namespace shop.
+func (r *region) mayRead(team string) bool {
+	for range 3 {
+		r.sync()
+	}
+	snap := r.Store.Snapshot()
+	return (&acl.Principal{Rules: identity.RulesOf(snap, snap.ACLTokenOf(team))}).May(acl.Namespace, "shop", acl.ReadJob)
+}
+
+func (r *region) team(name string) {
+	r.namespace(tenancy.Namespace{Name: "shop"})
+	rules := acl.Rules{{Resource: acl.Namespace, Name: "shop", Capabilities: []acl.Capability{acl.ReadJob}}}
+	r.Must(&fsm.PutACL{Row: acl.Row{Policy: &acl.Policy{Name: name, Parsed: rules}}})
+	r.token(name, true, name)
+}
+
+func TestARegionsOwnNamespaceIsNotTheSourcesTeams(t *testing.T) {
+	eu, us := pair(t)
+	us.team("ours")
+	eu.team("theirs")
+	us.follows("eu", false)
+	if us.mayRead("theirs") || !us.mayRead("ours") {
+		t.Errorf("the source's team reads it: %v; its own: %v", us.mayRead("theirs"), us.mayRead("ours"))
+	}
+	us.follows("eu", true)
+	if !us.mayRead("theirs") || !us.mayRead("ours") {
+		t.Error("-replace does not make them one namespace")
+	}
+}
+
+func TestWhatACutOffRegionKeepsIsNotTheNextTeams(t *testing.T) {
+	eu, us := pair(t)
+	eu.team("first")
+	us.follows("eu", false)
+	us.Must(&fsm.PutVariable{Namespace: "shop", Path: "password"})
+	us.cut = true
+	if got := eu.Unconfirmed(t.Context(), "id-first"); !slices.Equal(got, []string{"us"}) {
+		t.Errorf("the unconfirmed regions are %v", got)
+	}
+	eu.Must(&fsm.DeleteNamespace{Name: "shop"})
+	eu.team("second")
+	us.cut = false
+	if us.mayRead("second") || !us.mayRead("first") {
+		t.Errorf("the next team reads it: %v; the first: %v", us.mayRead("second"), us.mayRead("first"))
+	}
+}

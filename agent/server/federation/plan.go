@@ -12,6 +12,8 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -34,6 +36,8 @@ type plan struct {
 	// usable has the policies that mean the same here, and copied the rows that are to be copies.
 	usable map[string]bool
 	copied map[[2]string]bool
+	// others has the names under which this region has another namespace than its source.
+	others map[string]bool
 }
 
 // lostBy returns the Origin of a former copy that its source has lost. It can be changed and deleted like a region's own object.
@@ -55,8 +59,10 @@ func nameOf(row acl.Row) string {
 // planCopies takes over the rows of shared, which come in the order of accessRows.
 func planCopies(snap *state.Snapshot, shared *msg.Shared, replace bool) *plan {
 	p := &plan{snap: snap, source: snap.Follows(), replace: replace, usable: map[string]bool{}, copied: map[[2]string]bool{}}
+	p.others = map[string]bool{}
 	r := snap.Region().Replication
 	p.continued = continues(r, shared)
+	p.planNamespaces(shared, p.continued && shared.Lineage == r.Lineage)
 	for _, row := range shared.Rows {
 		if !p.admit(row) {
 			continue
@@ -78,7 +84,6 @@ func planCopies(snap *state.Snapshot, shared *msg.Shared, replace bool) *plan {
 			p.put = append(p.put, own)
 		}
 	}
-	p.planNamespaces(shared, p.continued && shared.Lineage == r.Lineage)
 	return p
 }
 
@@ -92,8 +97,9 @@ func (p *plan) admit(row acl.Row) bool {
 	switch {
 	case row.Policy != nil:
 		own := p.snap.ACLPolicy(row.Policy.Name)
+		p.translate(row.Policy)
 		copied := own == nil || own.Origin != "" || p.replace
-		p.usable[row.Policy.Name] = copied || reflect.DeepEqual(own.Parsed, row.Policy.Parsed)
+		p.usable[row.Policy.Name] = copied || own.Parsed.Equal(row.Policy.Parsed)
 		if !p.usable[row.Policy.Name] {
 			p.skip(nameOf(row), "this region has a different one of its own, from which copied tokens and roles get no rights")
 		}
@@ -106,6 +112,9 @@ func (p *plan) admit(row acl.Row) bool {
 		return true
 	}
 	t := row.Token
+	if p.snap.FeatureLevel() < feature.Gates {
+		t.Person = nil
+	}
 	t.Policies = slices.DeleteFunc(t.Policies, func(name string) bool { return !p.usable[name] })
 	t.Roles = slices.DeleteFunc(t.Roles, func(l *acl.RoleLink) bool { return !p.copied[[2]string{string(acl.Roles), l.ID}] })
 	own, twin := p.snap.ACLToken(t.AccessorID), p.snap.ACLTokenByDigest(t.Digest)
@@ -113,6 +122,24 @@ func (p *plan) admit(row acl.Row) bool {
 		return p.skip(nameOf(row), "this region has a token of its own with that ID or secret: delete that")
 	}
 	return true
+}
+
+// translate keeps a policy from granting anything in a namespace that only has the name of the source's. From feature level Gates
+// in both regions, the IDs in its rules do that.
+func (p *plan) translate(policy *acl.Policy) {
+	if policy.JobACL != nil && p.others[policy.JobACL.Namespace] {
+		policy.JobACL = nil
+	}
+	policy.Parsed = slices.Clone(policy.Parsed)
+	for i, r := range policy.Parsed {
+		if p.snap.FeatureLevel() < feature.Gates {
+			r.NamespaceID = ""
+		}
+		if r.InNamespaces() && r.NamespaceID == "" && p.others[r.Name] {
+			r = r.Suspended()
+		}
+		policy.Parsed[i] = r
+	}
 }
 
 // givesWay reports whether a row that holds a unique name will be renamed or deleted. A copy will, since the source has given
@@ -147,17 +174,7 @@ func (p *plan) planNamespaces(shared *msg.Shared, deletes bool) {
 	for _, ns := range shared.Namespaces {
 		there[ns.Name] = true
 		ns.Origin = p.source
-		created := deletes && ns.CreateIndex > p.snap.Region().Replication.Index
-		p.created = p.created || created
-		switch now := p.snap.Namespace(ns.Name); {
-		case created && now != nil && now.Origin == p.source: // the next round copies the new one
-			p.replaced = append(p.replaced, &fsm.CopyNamespace{Namespace: *now, Gone: true, Seen: seen})
-		case now != nil && now.Origin == "" && !p.replace && sameRules(*ns, *now):
-		case now != nil && now.Origin == "" && !p.replace && !untouched(now):
-			p.skip(fmt.Sprintf("namespace %q", ns.Name), "this region has a different one of its own")
-		case now == nil || now.Origin != p.source || !sameRules(*ns, *now):
-			p.namespaces = append(p.namespaces, &fsm.CopyNamespace{Namespace: *ns, Seen: seen})
-		}
+		p.planNamespace(ns, deletes && ns.CreateIndex > p.snap.Region().Replication.Index)
 	}
 	for ns := range p.snap.Namespaces(state.Range{}) {
 		if there[ns.Name] || !p.snap.IsCopy(ns.Origin) {
@@ -166,6 +183,29 @@ func (p *plan) planNamespaces(shared *msg.Shared, deletes bool) {
 		c := &fsm.CopyNamespace{Namespace: *ns, Gone: deletes, Seen: seen}
 		c.Namespace.Origin = lostBy(p.source)
 		p.namespaces = append(p.namespaces, c)
+	}
+}
+
+// planNamespace takes over one namespace. created is set if the source has made it since the last round.
+func (p *plan) planNamespace(ns *tenancy.Namespace, created bool) {
+	now, seen := p.snap.Namespace(ns.Name), p.snap.Index()
+	identified := now != nil && now.ID != "" && ns.ID != ""
+	another := identified && !now.Same(ns)
+	p.created = p.created || created && ns.ID == ""
+	own := now != nil && now.Origin != p.source && !p.replace && (now.Origin == "" || another)
+	switch {
+	case now != nil && now.Origin == p.source && (another || created && !identified): // the next round copies the new one
+		p.others[ns.Name] = true
+		p.replaced = append(p.replaced, &fsm.CopyNamespace{Namespace: *now, Gone: true, Seen: seen})
+	case own && (another || !identified && !kube.IsBuiltInNamespace(ns.Name)):
+		p.others[ns.Name] = true
+		p.skip(fmt.Sprintf("namespace %q", ns.Name), "this region has another one of that name, in which copied policies grant nothing. "+
+			"If both are the same team's, follow with -replace")
+	case own && sameRules(*ns, *now):
+	case own && !untouched(now):
+		p.skip(fmt.Sprintf("namespace %q", ns.Name), "this region has a different one of its own")
+	case now == nil || now.Origin != p.source || !sameRules(*ns, *now) || slices.ContainsFunc(ns.IDs(), func(id string) bool { return !now.Is(id) }):
+		p.namespaces = append(p.namespaces, &fsm.CopyNamespace{Namespace: *ns, Seen: seen})
 	}
 }
 
@@ -179,6 +219,7 @@ func sameRules(a, b tenancy.Namespace) bool {
 		a.Meta = b.Meta
 	}
 	a.CreateIndex, a.ModifyIndex, a.Origin = b.CreateIndex, b.ModifyIndex, b.Origin
+	a.ID, a.Merged, a.Since = b.ID, b.Merged, b.Since
 	return reflect.DeepEqual(a, b)
 }
 

@@ -44,6 +44,8 @@ type Config struct {
 	// Front returns the Kubernetes API layer. It may be nil in tests that use neither custom resources nor workloads that wait
 	// for other objects.
 	Front func() Front
+	// CheckSignatures, if set, refuses a job whose images are known to be unsigned.
+	CheckSignatures func(context.Context, *model.Job) error
 }
 
 // Handlers answers the calls of this package.
@@ -90,6 +92,21 @@ func (h *Handlers) Write(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.
 	if err := authorize(rpc.PrincipalOf(ctx), r); err != nil {
 		return nil, err
 	}
+	out, err := h.route(ctx, r)
+	if err != nil || !r.DryRun || h.cfg.CheckSignatures == nil {
+		return out, err
+	}
+	for _, part := range r.Jobs { // after the turn, which must not wait for registries
+		job := part.Job.Copy()
+		job.Canonicalize()
+		if err := h.cfg.CheckSignatures(ctx, job); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+func (h *Handlers) route(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.ObjectsWriteResponse, error) {
 	switch {
 	case r.Plan && h.cfg.Front != nil, len(r.Custom) > 0:
 		return h.writePlan(ctx, r)

@@ -12,7 +12,6 @@ import (
 	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/admit"
 	"github.com/steppe-project/steppe/agent/server/apps/releases"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
@@ -40,7 +39,7 @@ func (h *Handlers) rehearseRelease(ctx context.Context, snap *state.Snapshot, r 
 		return h.rehearse(ctx, snap, r)
 	}
 	who := rpc.PrincipalOf(ctx)
-	c := &releases.Change{Intent: *r.Release, Author: who.Name, NoBackup: r.NoBackup, Target: target, Revision: strconv.FormatUint(snap.Index(), 10)}
+	c := &releases.Change{Intent: *r.Release, Author: who.Label(), NoBackup: r.NoBackup, Target: target, Revision: strconv.FormatUint(snap.Index(), 10)}
 	c.Reason = strings.ToValidUTF8(c.Reason[:min(len(c.Reason), maxReasonBytes)], "")
 	if err := cmp.Or(fsm.Gate(feature.Apps, snap.FeatureLevel()), h.catchUp(ctx, c.Namespace, c.App)); err != nil {
 		return nil, nil, err
@@ -175,7 +174,7 @@ func (h *Handlers) next(ctx context.Context, snap *state.Snapshot, r *apps.Recor
 		}
 		stage, _ := h.stage(snap)
 		if _, err := stage.apply(ctx, &fsm.WriteObjects{Steps: steps}); err != nil {
-			return admit.Conceal(rpc.WithPrincipal(ctx, &acl.Principal{}), err) // everybody in the namespace can read a release
+			return proposal.Conceal(&acl.Principal{}, err) // everybody in the namespace can read a release
 		}
 		return nil
 	})

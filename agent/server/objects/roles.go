@@ -19,17 +19,25 @@ func ceilingOf(who *acl.Principal, snap *state.Snapshot, put *msg.ObjectPut) *ac
 	case old != nil && old.Ceiling != nil && kube.SameGrant(old, &put.Object):
 		return old.Ceiling
 	case put.Grants && who.App == "": // a ceiling could not hold a repository to its app
-		return new(who.Ceiling())
+		return stored(snap, who.Ceiling())
 	}
 	return nil
 }
 
+// stored returns a ceiling with the fields that all servers know.
+func stored(snap *state.Snapshot, c acl.Ceiling) *acl.Ceiling {
+	if snap.FeatureLevel() < feature.Gates {
+		c.Lenders = nil
+	}
+	return &acl.Ceiling{Limits: c.Limits, Lenders: c.Lenders}
+}
+
 // lowerCeiling holds a role or binding that comes back from the trash to the rights of whoever brings it back. o may be nil.
-func lowerCeiling(who *acl.Principal, o *kube.Object) (notes []string) {
+func lowerCeiling(who *acl.Principal, snap *state.Snapshot, o *kube.Object) (notes []string) {
 	if o == nil || o.Ceiling == nil || who.Management {
 		return nil
 	}
-	o.Ceiling = new(o.Ceiling.And(who.Ceiling()))
+	o.Ceiling = stored(snap, o.Ceiling.And(who.Ceiling()))
 	if who.App != "" {
 		o.Ceiling = nil
 	}

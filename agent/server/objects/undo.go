@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/admit"
 	"github.com/steppe-project/steppe/agent/server/proposal"
-	"github.com/steppe-project/steppe/agent/server/query"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/hint"
@@ -38,7 +37,7 @@ func (h *Handlers) find(ctx context.Context, r *msg.TrashRequest, c acl.Capabili
 		return nil, model.Errorf(model.CodeInvalid, `the %s needs one namespace, not "*"`, ref.Label())
 	}
 	found := seq.Select(slices.AppendSeq(slices.Collect(snap.Trash("")), snap.Trash(ref.Namespace)), func(item *trash.Item) bool {
-		return item.Matches(ref) && msg.CheckTrash(who, &item.Entry, c) == nil && !query.HidesTrash(who, snap, item)
+		return item.Matches(ref) && msg.CheckTrash(who, &item.Entry, c) == nil && snap.Reaches(who, item.Namespace, item.NamespaceID, item.Index)
 	})
 	if len(found) > 0 {
 		return found, nil
@@ -55,28 +54,9 @@ func (h *Handlers) erase(ctx context.Context, r *msg.TrashRequest) (*msg.WriteMe
 	if err != nil {
 		return nil, err
 	}
-	if err := checkErase(h.cfg.Store.Snapshot(), found); err != nil {
-		return nil, err
-	}
 	command := &fsm.EraseTrash{Items: seq.Map(found, func(item *trash.Item) trash.Ref { return item.Ref })}
 	out, err := proposal.Writer{Store: h.cfg.Store, Proposer: h.cfg.Host}.Propose(ctx, r.RequestID, command)
 	return &msg.WriteMeta{Index: out.Index}, err
-}
-
-// checkErase refuses to erase a namespace before an earlier one of its name, because NameReused would no longer know of it.
-// Items expire in the order of their deletion, and -forever erases all of a name.
-func checkErase(snap *state.Snapshot, items []*trash.Item) error {
-	if len(items) == 0 || items[0].Tenant == nil {
-		return nil
-	}
-	oldest := items[0]
-	for other := range snap.Trash("") {
-		if other.Tenant != nil && other.Name == oldest.Name && other.Index < oldest.Index {
-			return model.Errorf(model.CodeConflict, "an earlier namespace %q is in the trash, and could then come back with this one's logs and backups. "+
-				"First bring that back or erase it, with -index %d, or erase both without -index", other.Name, other.Index)
-		}
-	}
-	return nil
 }
 
 func (h *Handlers) undo(ctx context.Context, r *msg.TrashRequest) (*msg.TrashResponse, error) {
@@ -150,10 +130,11 @@ func (h *Handlers) undelete(ctx context.Context, requestID string, stored *trash
 	if err != nil {
 		return nil, err
 	}
-	notes = append(notes, lowerCeiling(rpc.PrincipalOf(ctx), item.Object)...)
-	if item.Tenant != nil && item.Index != 0 && snap.NameReused(item.Tenant) { // an item from a backup has no index, and may be another cluster's
-		item.Tenant.CreateIndex = snap.Index() + 1 // its tokens read all that has happened under its name since this index
-		notes = append(notes, "another namespace has had its name since, so only management tokens see the earlier trash, logs and history")
+	notes = append(notes, lowerCeiling(rpc.PrincipalOf(ctx), snap, item.Object)...)
+	if item.Tenant != nil && item.Index != 0 && snap.FeatureLevel() < feature.Gates {
+		if err := checkNameUnused(snap, item); err != nil {
+			return nil, err
+		}
 	}
 	if err := h.rehearseUndo(ctx, snap, command, parts); err != nil {
 		return nil, err
@@ -166,6 +147,16 @@ func (h *Handlers) undelete(ctx context.Context, requestID string, stored *trash
 		Notes:      slices.Concat(notes, remarks(snap, command), removedImages(snap, loaded), missing),
 		Incomplete: len(missing)+len(parts.Later) > 0,
 	})
+}
+
+// checkNameUnused refuses to bring a namespace without an ID back after another one of its name, whose logs and backups it would get.
+func checkNameUnused(snap *state.Snapshot, item *trash.Item) error {
+	if seq.Any(snap.Trash(""), func(other *trash.Item) bool {
+		return other.Tenant != nil && other.Name == item.Name && other.Index > item.Index
+	}) {
+		return fsm.Gate(feature.Gates, snap.FeatureLevel())
+	}
+	return nil
 }
 
 // entailed returns the jobs, policies and objects that change when a trash item is restored.

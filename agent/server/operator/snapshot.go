@@ -138,21 +138,27 @@ func (h *Handlers) snapshotTake(ctx context.Context, st *rpc.Stream[msg.TrashRes
 // chunkSource is the receiving side of an upload.
 type chunkSource interface{ Recv() (*msg.Chunk, error) }
 
-// upload returns a reader for the uploaded archive, and a context that carries the encryption key from the upload's first message.
+// upload returns a reader for the uploaded archive, and a context that carries the encryption key and the options from the upload's first message.
 func upload(ctx context.Context, st chunkSource) (context.Context, *chunkReader) {
 	r := &chunkReader{st: st}
 	_, r.err = r.Read(nil)
-	return secrets.WithKey(ctx, r.key), r
+	return context.WithValue(secrets.WithKey(ctx, r.key), mergeKey{}, r.merge), r
 }
+
+type mergeKey struct{}
+
+// MergesNamespaces reports whether the restore that ctx belongs to was asked to merge namespaces of the same name.
+func MergesNamespaces(ctx context.Context) bool { return ctx.Value(mergeKey{}) == true }
 
 // chunkReader is an io.Reader over a stream of chunk messages.
 type chunkReader struct {
-	st   chunkSource
-	take *trash.Ref
-	rest []byte
-	done bool
-	key  string
-	err  error // the error from reading the first message
+	st    chunkSource
+	take  *trash.Ref
+	rest  []byte
+	done  bool
+	merge bool
+	key   string
+	err   error // the error from reading the first message
 }
 
 // Read implements io.Reader.
@@ -176,7 +182,7 @@ func (r *chunkReader) Read(p []byte) (int, error) {
 		r.rest = c.Data
 		r.done = c.Done
 		r.key = c.VariableKey
-		r.take = c.Take
+		r.take, r.merge = c.Take, c.MergeNamespaces
 	}
 	n := copy(p, r.rest)
 	r.rest = r.rest[n:]

@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/errtext"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 )
@@ -102,8 +103,16 @@ func (v aclView) owns(r acl.Row) bool {
 	})
 }
 
-// current updates the role names in a token to the roles' current names, and leaves out roles that were deleted.
+// current updates the role names in a token to the roles' current names, and leaves out roles that were deleted. In a policy, it sets Former.
 func (v aclView) current(r acl.Row) acl.Row {
+	if r.Policy != nil {
+		p := *r.Policy
+		for _, rule := range seq.Select(p.Parsed, v.snap.IsFormer) {
+			p.Former = append(p.Former, rule.Name)
+		}
+		p.Former = slices.Compact(slices.Sorted(slices.Values(p.Former)))
+		return acl.Row{Policy: &p}
+	}
 	if r.Token == nil {
 		return r
 	}
@@ -135,7 +144,7 @@ func (v aclView) one(r *msg.ACLQuery) ([]acl.Row, error) {
 	case row.Token != nil:
 		return []acl.Row{v.current(row)}, nil
 	}
-	return []acl.Row{row.Public()}, nil
+	return []acl.Row{v.current(row).Public()}, nil
 }
 
 func (v aclView) list(r *msg.ACLQuery) (rows []acl.Row, next string, err error) {

@@ -41,7 +41,7 @@ func (q *Queries) alertList(ctx context.Context, r *msg.AlertQuery) (*msg.AlertL
 					a.Namespace != "" && !visible(&r.QueryOptions, a.Namespace) || !a.VisibleTo(who) {
 					continue
 				}
-				if !who.Management && !a.Fires() && snap.Predates(a.Namespace, a.CreateIndex) {
+				if (!a.Fires() || a.NamespaceID != "") && !snap.Reaches(who, a.Namespace, a.NamespaceID, a.CreateIndex) {
 					continue
 				}
 				public := *a

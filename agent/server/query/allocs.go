@@ -32,7 +32,7 @@ func (q *Queries) allocList(ctx context.Context, r *msg.AllocListRequest) (*msg.
 	return run(ctx, q, &r.QueryOptions, allocTopics(r),
 		func(snap *state.Snapshot) (result[msg.AllocListResponse], error) {
 			rows, index := allocRows(snap, r, from)
-			allocs, next, err := page(permitted(ctx, readJob, rows), &r.QueryOptions, nil,
+			allocs, next, err := page(masked(ctx, q, &r.QueryOptions, permitted(ctx, readJob, rows)), &r.QueryOptions, nil,
 				func(a *model.Allocation) string { return createdToken(a.CreateIndex, a.ID) })
 			resp := &msg.AllocListResponse{Allocs: make([]*model.AllocListStub, 0, len(allocs))}
 			for _, a := range allocs {

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/steppe-project/steppe/agent/mask"
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -36,7 +38,7 @@ func (q *Queries) jobList(ctx context.Context, r *msg.JobListRequest) (*msg.JobL
 	return run(ctx, q, &r.QueryOptions, table(state.TableJobs, state.TableJobSummary),
 		func(snap *state.Snapshot) (result[msg.JobListResponse], error) {
 			rows := snap.Jobs(state.Range{Namespace: namespaceOf(&r.QueryOptions), Prefix: r.Prefix, From: from, Reverse: r.Reverse})
-			jobs, next, err := page(permitted(ctx, msg.JobList.Needs, rows), &r.QueryOptions, nil,
+			jobs, next, err := page(masked(ctx, q, &r.QueryOptions, permitted(ctx, msg.JobList.Needs, rows)), &r.QueryOptions, nil,
 				func(j *model.Job) string { return j.Namespace + "." + j.ID })
 			resp := &msg.JobListResponse{Jobs: make([]*model.JobListStub, 0, len(jobs))}
 			for _, j := range jobs {
@@ -108,6 +110,10 @@ func (q *Queries) jobSubmission(ctx context.Context, r *msg.JobQuery) (*msg.JobS
 		func(snap *state.Snapshot) (result[msg.JobSubmissionResponse], error) {
 			resp := &msg.JobSubmissionResponse{}
 			index := snap.TableIndex(state.TableSubmissions)
+			version := snap.JobVersion(ns, r.JobID, r.Version)
+			if mask.Answer(q.present(), rpc.PrincipalOf(ctx), ns, version) != version {
+				return result[msg.JobSubmissionResponse]{resp, index, ""}, nil // its source has the hidden values too
+			}
 			if s := snap.Submission(ns, r.JobID, r.Version); s != nil {
 				resp.Submission, index = s.Text, s.Index
 			}

@@ -32,6 +32,8 @@ type Config struct {
 	TrashRetention time.Duration
 	// Past is set if Store has the state of that time. Only the methods of AnswersPast may be called then, and need no Secrets.
 	Past time.Time
+	// Present has the current state, if Store does not.
+	Present *state.Store
 }
 
 // Queries holds the read handlers.

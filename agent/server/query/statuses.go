@@ -23,7 +23,8 @@ func (q *Queries) jobStatuses(ctx context.Context, r *msg.JobStatusesRequest) (*
 	tables := []state.Table{state.TableJobs, state.TableAllocs, state.TableDeployments}
 	return run(ctx, q, &r.QueryOptions, table(tables...),
 		func(snap *state.Snapshot) (result[msg.JobStatusesResponse], error) {
-			jobs, next, err := page(permitted(ctx, readJob, slices.Values(statusRows(snap, r, from))), &r.QueryOptions, nil,
+			rows := permitted(ctx, readJob, slices.Values(statusRows(snap, r, from)))
+			jobs, next, err := page(masked(ctx, q, &r.QueryOptions, rows), &r.QueryOptions, nil,
 				func(j *model.Job) string { return createdToken(j.ModifyIndex, statusKey(j).ID) })
 			resp := &msg.JobStatusesResponse{}
 			for _, j := range jobs {

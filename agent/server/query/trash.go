@@ -13,11 +13,6 @@ import (
 	"github.com/steppe-project/steppe/model/trash"
 )
 
-// HidesTrash reports whether an item is hidden from a caller because its namespace is deleted. Several teams may have had that name.
-func HidesTrash(who *acl.Principal, snap *state.Snapshot, item *trash.Item) bool {
-	return !who.Management && (snap.Inherited(item) || item.Namespace != "" && snap.Namespace(item.Namespace) == nil)
-}
-
 func (q *Queries) trashList(ctx context.Context, r *msg.StatusRequest) (*msg.TrashListResponse, error) {
 	who := rpc.PrincipalOf(ctx)
 	return run(ctx, q, &r.QueryOptions, table(state.TableTrash), func(snap *state.Snapshot) (result[msg.TrashListResponse], error) {
@@ -28,7 +23,8 @@ func (q *Queries) trashList(ctx context.Context, r *msg.StatusRequest) (*msg.Tra
 		resp := &msg.TrashListResponse{}
 		for _, item := range items {
 			entry := item.Entry
-			if strings.HasPrefix(entry.Name, r.Prefix) && msg.CheckTrash(who, &entry, acl.List) == nil && !HidesTrash(who, snap, item) {
+			if strings.HasPrefix(entry.Name, r.Prefix) && msg.CheckTrash(who, &entry, acl.List) == nil &&
+				snap.Reaches(who, item.Namespace, item.NamespaceID, item.Index) {
 				entry.ExpireTime = entry.DeleteTime + int64(q.cfg.TrashRetention)
 				resp.Entries = append(resp.Entries, entry)
 			}

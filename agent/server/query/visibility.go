@@ -1,10 +1,13 @@
 package query
 
 import (
+	"cmp"
 	"context"
 	"iter"
 
+	"github.com/steppe-project/steppe/agent/mask"
 	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -39,13 +42,29 @@ func permitted[Row scoped](ctx context.Context, needs rpc.Needs, rows iter.Seq[R
 	}
 }
 
+// masked returns rows as the caller will get them, if a filter is to be applied, whose matches would reveal the rest.
+func masked[Row any](ctx context.Context, q *Queries, o *msg.QueryOptions, rows iter.Seq[Row]) iter.Seq[Row] {
+	if o.Filter == "" {
+		return rows
+	}
+	return func(yield func(Row) bool) {
+		for row := range rows {
+			if !yield(mask.Answer(q.present(), rpc.PrincipalOf(ctx), "", row)) {
+				return
+			}
+		}
+	}
+}
+
+func (q *Queries) present() *state.Snapshot { return cmp.Or(q.cfg.Present, q.cfg.Store).Snapshot() }
+
 // mayRead refuses a caller that may not read a row that was found by its id. The row may be nil.
 func mayRead[Row scoped](ctx context.Context, needs rpc.Needs, row Row) error {
 	var none Row
 	if row == none {
 		return nil
 	}
-	return needs.Check(rpc.PrincipalOf(ctx), row.ACLScope())
+	return needs.CheckFound(rpc.PrincipalOf(ctx), row.ACLScope())
 }
 
 var (

@@ -19,19 +19,16 @@ import (
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/textfile"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 var (
-	secretName  = lazy.Regexp(`(?i)pass|secret|token|credential|private|salt|(key|_pwd?|auth|dsn)(_|$)|^SERVICE_((REAL)?BASE64|HEX)_`)
 	credentials = lazy.Regexp(`://[^/@\s]+@`)
-	secretValue = lazy.Regexp(`(?i):\S+@|(password|pwd|secret|token)["']?\s*[=:]|PRIVATE KEY`)
 	plainName   = lazy.Regexp(`^[A-Z_][A-Z0-9_]*$`)
 )
 
 // LooksSecret reports whether an environment variable seems to hold a password or a key.
-func LooksSecret(name, value string) bool {
-	return value != "" && (secretName().MatchString(name) && !strings.HasSuffix(name, "_FILE") || secretValue().MatchString(value))
-}
+func LooksSecret(name, value string) bool { return apps.LooksSecret(name, value) }
 
 func (p *project) hasPassword(text string) bool {
 	return slices.ContainsFunc(keys(p.passwords), func(name string) bool { return strings.Contains(text, p.passwords[name]) })

@@ -292,7 +292,7 @@ func (p *project) labelSecrets() []string {
 	}
 	slices.Sort(names)
 	p.proxy.secrets = append([]string{}, slices.DeleteFunc(slices.Compact(names), func(name string) bool {
-		return address.MatchString(name) && !secretValue().MatchString(p.passwords[name])
+		return address.MatchString(name) && !LooksSecret("", p.passwords[name])
 	})...)
 	return p.proxy.secrets
 }

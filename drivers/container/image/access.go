@@ -68,6 +68,14 @@ func (i *Image) Serves(t *Tenant) bool { return i.audience.serves(t, i.Loaded) }
 // repository is the part of a name for which a registry grants access.
 func (n Name) repository() string { return n.Host + "/" + n.Repository }
 
+func inRepository(name, repository string) bool {
+	rest, ok := strings.CutPrefix(name, repository)
+	return ok && repository != "" && strings.IndexAny(rest, ":@") == 0
+}
+
+// Private reports whether only some namespaces may use the image.
+func (i *Image) Private() bool { return i.audience.Access == restricted }
+
 // reaches reports whether a pull may reuse a local image. It may if its tenant already has access, or if the image came from
 // the same repository that has just answered this pull. Knowing the digest is not enough, because any registry or archive can
 // claim any digest. The caller holds s.mu.
@@ -76,7 +84,7 @@ func (p *pull) reaches(r *record) bool {
 		return true
 	}
 	for name := range r.Names {
-		if rest, ok := strings.CutPrefix(name, p.repository); ok && p.repository != "" && strings.IndexAny(rest, ":@") == 0 {
+		if inRepository(name, p.repository) {
 			return true
 		}
 	}

@@ -31,8 +31,9 @@ type Image struct {
 	// Layers are the directories of its layers, the topmost first, as overlayfs wants them.
 	Layers []string
 
-	audience audience
-	signers  []string
+	audience     audience
+	repositories []string
+	signers      []string
 }
 
 // Config holds an image's defaults for running a container.

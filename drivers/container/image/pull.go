@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -54,6 +55,16 @@ func (r *Request) name() (Name, error) {
 	return n, nil
 }
 
+// accepts reports whether a local image may stand for the name n without a word from its registry. A digest that a job has written
+// counts only in a repository that is known to have it, because a namespace's rules judge the name.
+func (r *Request) accepts(n Name, img *Image) bool {
+	if n.Digest == "" {
+		return !r.Fresh
+	}
+	return r.Digest != "" || r.Tenant == nil || n.Host == "" || slices.Contains(img.repositories, n.repository()) ||
+		slices.ContainsFunc(img.Names, func(name string) bool { return inRepository(name, n.repository()) })
+}
+
 // Pull makes an image available locally. It contacts a registry if r.Tenant has no access to a local image with that digest or name, if
 // that is not known to meet r.Trust, or if r.Fresh is set and no digest is given. report may be nil, and is never called
 // concurrently.
@@ -62,7 +73,8 @@ func (s *Store) Pull(ctx context.Context, r Request, report func(Progress)) (*Im
 	if err != nil {
 		return nil, err
 	}
-	if img, err := s.Find(n.String()); err == nil && img.Serves(r.Tenant) && (n.Digest != "" || !r.Fresh) && Supply(s.o.Dir, img.Digest, r.BlobDir) {
+	img, err := s.Find(n.String())
+	if err == nil && img.Serves(r.Tenant) && r.accepts(n, img) && Supply(s.o.Dir, img.Digest, r.BlobDir) {
 		if t := r.Tenant; t != nil && t.Exempt {
 			err = s.Keep(img.Digest, t.Namespace)
 		}
@@ -95,7 +107,7 @@ func (s *Store) Pull(ctx context.Context, r Request, report func(Progress)) (*Im
 	if r.Auth != nil || r.Login == nil {
 		return as(r.Auth, "the job")
 	}
-	img, err := as(r.Login, "steppe registry login")
+	img, err = as(r.Login, "steppe registry login")
 	if e := (*registry.Error)(nil); errors.As(err, &e) && e.Kind == registry.Refused { // an expired login must not prevent pulling public images
 		if img, again := as(nil, ""); again == nil {
 			s.o.Log.Warn("an image was pulled without the cluster's login", "error", err)
@@ -211,7 +223,7 @@ func (s *Store) pullFrom(ctx context.Context, src *registry.Client, n Name, p *p
 	}
 	img, err := s.install(ctx, c, []string{n.String()}, p)
 	if err == nil {
-		err = s.noteSigner(n, img.Digest, signer)
+		err = s.noteOrigin(n, img.Digest, signer)
 	}
 	owner := ""
 	if p.owner != "" {

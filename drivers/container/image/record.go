@@ -29,6 +29,8 @@ type record struct {
 	audience
 	// Signers are the signatures that this node has checked, as signedIn writes them.
 	Signers []string `json:",omitempty"`
+	// Repositories have given this node the image. Unlike a name, that stays true when a tag moves.
+	Repositories []string `json:",omitempty"`
 
 	use *use
 }
@@ -66,7 +68,7 @@ func (s *Store) image(r *record) *Image {
 	img := &Image{
 		Digest: r.Digest, Manifest: r.Manifest, Names: sortedKeys(r.Names),
 		Loaded: r.Loaded, Created: r.Created, LastUsed: r.use.last, Users: sortedKeys(r.use.users), Config: r.Config,
-		Layers: make([]string, 0, len(r.Layers)), audience: r.audience, signers: r.Signers,
+		Layers: make([]string, 0, len(r.Layers)), audience: r.audience, signers: r.Signers, repositories: r.Repositories,
 	}
 	seen := make(map[string]bool, len(r.Layers))
 	for _, l := range slices.Backward(r.Layers) {

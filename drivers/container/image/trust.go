@@ -117,13 +117,16 @@ func (s *Store) movedTag(ctx context.Context, src *registry.Client, n Name, t *p
 	return ""
 }
 
-// noteSigner stores that a key has signed an image, so that later starts need no registry. It does nothing for an empty ID.
-func (s *Store) noteSigner(n Name, digest, signer string) error {
-	return s.amend(digest, func(r *record) bool {
-		if signer == "" || slices.Contains(r.Signers, signedIn(n, signer)) {
-			return false
+// noteOrigin stores that the repository of n has an image and, unless signer is empty, that this key has signed it there. Later starts
+// then need no registry.
+func (s *Store) noteOrigin(n Name, digest, signer string) error {
+	return s.amend(digest, func(r *record) (changed bool) {
+		if !slices.Contains(r.Repositories, n.repository()) {
+			r.Repositories, changed = append(slices.Clip(r.Repositories), n.repository()), true
 		}
-		r.Signers = append(slices.Clip(r.Signers), signedIn(n, signer))
-		return true
+		if signer != "" && !slices.Contains(r.Signers, signedIn(n, signer)) {
+			r.Signers, changed = append(slices.Clip(r.Signers), signedIn(n, signer)), true
+		}
+		return changed
 	})
 }

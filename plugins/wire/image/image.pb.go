@@ -304,6 +304,7 @@ type Image struct {
 	Volumes       []string               `protobuf:"bytes,8,rep,name=volumes,proto3" json:"volumes,omitempty"`
 	VolumesKnown  bool                   `protobuf:"varint,9,opt,name=volumes_known,json=volumesKnown,proto3" json:"volumes_known,omitempty"`
 	Trusted       bool                   `protobuf:"varint,10,opt,name=trusted,proto3" json:"trusted,omitempty"`
+	Private       bool                   `protobuf:"varint,11,opt,name=private,proto3" json:"private,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -404,6 +405,13 @@ func (x *Image) GetVolumesKnown() bool {
 func (x *Image) GetTrusted() bool {
 	if x != nil {
 		return x.Trusted
+	}
+	return false
+}
+
+func (x *Image) GetPrivate() bool {
+	if x != nil {
+		return x.Private
 	}
 	return false
 }
@@ -703,7 +711,7 @@ const file_plugins_wire_image_image_proto_rawDesc = "" +
 	"\bProgress\x12\x10\n" +
 	"\x03ref\x18\x01 \x01(\tR\x03ref\x12\x12\n" +
 	"\x04done\x18\x02 \x01(\x03R\x04done\x12\x14\n" +
-	"\x05total\x18\x03 \x01(\x03R\x05total\"\xbd\x02\n" +
+	"\x05total\x18\x03 \x01(\x03R\x05total\"\xd7\x02\n" +
 	"\x05Image\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x14\n" +
 	"\x05names\x18\x02 \x03(\tR\x05names\x12\x12\n" +
@@ -715,7 +723,8 @@ const file_plugins_wire_image_image_proto_rawDesc = "" +
 	"\avolumes\x18\b \x03(\tR\avolumes\x12#\n" +
 	"\rvolumes_known\x18\t \x01(\bR\fvolumesKnown\x12\x18\n" +
 	"\atrusted\x18\n" +
-	" \x01(\bR\atrusted\"!\n" +
+	" \x01(\bR\atrusted\x12\x18\n" +
+	"\aprivate\x18\v \x01(\bR\aprivate\"!\n" +
 	"\vLoadRequest\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"F\n" +
 	"\fLoadResponse\x126\n" +

@@ -239,7 +239,9 @@ func (h *Handlers) delete(ctx context.Context, r *msg.GitRequest) (*msg.Empty, e
 		return nil, err
 	}
 	_, err = h.update(ctx, s, func(c *change) error {
-		switch b := c.Branch(r.Branch); {
+		switch b, who := c.Branch(r.Branch), rpc.PrincipalOf(ctx); {
+		case r.Branch == "" && c.MaxPreviews > 0 && !who.Management:
+			return rpc.Denied(who, "a management token, because only that could connect the repository with its previews again")
 		case r.Branch == "":
 			c.deleted = true
 			c.stop(b)

@@ -151,7 +151,7 @@ func (h *Handlers) start(ctx context.Context, c *change, b *repos.Branch) error 
 	return nil
 }
 
-// jobOf returns a job that has nothing of a user's choice, and so needs no admission. The namespace's quota holds for it.
+// jobOf returns a job that has nothing of a user's choice, and so needs no admission. The namespace's rules and quota hold for it.
 func (h *Handlers) jobOf(c *change) *model.Job {
 	job := model.NewJob(model.JobTypeBatch)
 	job.Region, job.Namespace = h.Region, c.Namespace
@@ -174,6 +174,7 @@ func (h *Handlers) jobOf(c *change) *model.Job {
 	g.Tasks = []*model.Task{t}
 	job.TaskGroups = []*model.TaskGroup{g}
 	job.Canonicalize()
+	c.snap.Namespace(c.Namespace).DropRights(job)
 	return job
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/trash"
 )
 
@@ -22,12 +23,13 @@ func (p *pass) fail(f *failure) {
 	}
 	if len(p.Work.Working) == 0 || !gated && (!p.Work.Guarded || p.wasBroken(f.job)) {
 		p.Serving = 0
+		p.closePorts()
 		p.keepSettings()
 		return
 	}
 	stops := len(p.commands)
 	restored := p.restore()
-	if err := p.try(p.commands); err != nil {
+	if err := p.try(append(slices.Clip(p.commands), put(&p.Record))); err != nil { // the failure lets back what newer rules forbid
 		p.say("it cannot be taken back: %v", err)
 		p.commands, p.Serving = p.commands[:stops], 0
 		return
@@ -42,6 +44,24 @@ func (p *pass) fail(f *failure) {
 		p.Status = apps.TakingBack
 		p.Work = &apps.Work{Guarded: true, Since: p.snap.Index(), Working: p.Work.Working, Cancel: p.Work.Cancel}
 		p.Work.Awaited = seq.Select(restored, func(id string) bool { return slices.Contains(p.Work.Working, id) })
+	}
+}
+
+// closePorts stops the jobs of a project's failed first release that are open on the nodes' addresses. Their author believes that
+// nothing was deployed.
+func (p *pass) closePorts() {
+	if !p.Work.Guarded || len(p.Work.Working) > 0 || !neverLive(p.snap, p.Namespace, p.App) {
+		return
+	}
+	for _, job := range HistoryOf(p.snap, p.Namespace, p.App).Jobs {
+		ports := fsm.StaticPorts(job)
+		for _, port := range state.NodePortsOf(job) {
+			ports = append(ports, port)
+		}
+		if len(ports) > 0 && !job.Stop && !apps.RunsOnce(job) && job.Meta[standing.SetMeta] != "" {
+			p.add(&fsm.DeregisterJob{Namespace: job.Namespace, ID: job.ID, Eval: p.eval(job, model.TriggerJobDeregister)})
+			p.say("%s is stopped, so that port %d does not stay open. The next deploy starts it", job.ID, slices.Min(ports))
+		}
 	}
 }
 

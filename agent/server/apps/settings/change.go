@@ -52,7 +52,7 @@ func (h *Handlers) change(ctx context.Context, r *msg.AppChangeRequest) (*msg.Ap
 		if err := checkDatabaseChange(units[0], c); err != nil {
 			return err
 		}
-		if err := cmp.Or(d.unset(units, c.Unset), d.env(units, c), d.size(units[0], c), d.code(units, c), d.domains(ctx, units[0], c)); err != nil {
+		if err := cmp.Or(d.unset(units, c.Unset), d.env(ctx, units, c), d.size(units[0], c), d.code(units, c), d.domains(ctx, units[0], c)); err != nil {
 			return err
 		}
 		if err := d.settleDatabase(ctx, units[0], c); err != nil {
@@ -75,7 +75,7 @@ func valueBytes(values map[string]string) (size int) {
 	return size
 }
 
-func (d *draft) env(units []apps.Unit, c *apps.Change) error {
+func (d *draft) env(ctx context.Context, units []apps.Unit, c *apps.Change) error {
 	names := slices.Concat(seq.SortedKeys(c.Env), seq.SortedKeys(c.Secrets), c.UnsetEnv)
 	for i, name := range names {
 		if slices.Contains(names[:i], name) {
@@ -96,7 +96,7 @@ func (d *draft) env(units []apps.Unit, c *apps.Change) error {
 		}
 		d.because("%s %s", name, verb)
 		for _, u := range units {
-			if err := d.editVariable(u, name, c); err != nil {
+			if err := d.editVariable(ctx, u, name, c); err != nil {
 				return err
 			}
 		}
@@ -110,7 +110,7 @@ func (d *draft) env(units []apps.Unit, c *apps.Change) error {
 	return nil
 }
 
-func (d *draft) editVariable(u apps.Unit, name string, c *apps.Change) error {
+func (d *draft) editVariable(ctx context.Context, u apps.Unit, name string, c *apps.Change) error {
 	if len(u.Job.Settings) > apps.MaxSettings {
 		return invalid("job %q would have more than %d settings: move some into its file", u.Job.ID, apps.MaxSettings)
 	}
@@ -124,6 +124,15 @@ func (d *draft) editVariable(u apps.Unit, name string, c *apps.Change) error {
 	value, plain := c.Env[name]
 	secret, hidden := c.Secrets[name]
 	switch {
+	case plain && !before.Secret && !c.Plain && apps.LooksSecret(name, value):
+		if err := canHaveSecrets(ctx, u, u.SecretsPath(false)); err != nil {
+			d.warn("%s looks like a secret, but is stored as text, which everybody who may read the job sees. It cannot be encrypted: %v", name, err)
+			u.SetEnv(name, value)
+			break
+		}
+		u.SetSecret(name, "")
+		d.secretsOf(u, false)[name] = value
+		d.note("%s looks like a secret, so it is stored encrypted, as with -secret. To store it as text, unset it and set it with -plain.", name)
 	case hidden || plain && before.Secret: // forgetting -secret must not publish a new password
 		u.SetSecret(name, "")
 		d.secretsOf(u, false)[name] = secret + value

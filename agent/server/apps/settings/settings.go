@@ -260,11 +260,8 @@ func (d *draft) storeSecrets(ctx context.Context, u apps.Unit, databases bool) e
 		return nil
 	}
 	// Check first, or the answer would tell whether a guessed value is the present one.
-	if err := secrets.Authorize(ctx, d.namespace, path, acl.Write); err != nil {
+	if err := canHaveSecrets(ctx, u, path); err != nil {
 		return err
-	}
-	if strings.Contains(u.Job.ID, "/") || model.ValidateVariablePath(path) != nil {
-		return invalid("job %q cannot have secrets: its name may have up to 97 letters, digits and - _ .", u.Job.ID)
 	}
 	now, err := d.variable(ctx, path)
 	if err != nil {
@@ -279,6 +276,17 @@ func (d *draft) storeSecrets(ctx context.Context, u apps.Unit, databases bool) e
 	})
 	if !maps.Equal(items, now.Items) {
 		d.store(now, items)
+	}
+	return nil
+}
+
+// canHaveSecrets returns why the caller cannot write the variable at path for a service, or nil.
+func canHaveSecrets(ctx context.Context, u apps.Unit, path string) error {
+	if err := secrets.Authorize(ctx, u.Job.Namespace, path, acl.Write); err != nil {
+		return err
+	}
+	if strings.Contains(u.Job.ID, "/") || model.ValidateVariablePath(path) != nil {
+		return invalid("job %q cannot have secrets: its name may have up to 97 letters, digits and - _ .", u.Job.ID)
 	}
 	return nil
 }

@@ -15,6 +15,7 @@ import (
 // assignment returns an allocation in the form that is sent to its node.
 func assignment(snap *state.Snapshot, a *model.Allocation) *msg.AssignedAlloc {
 	out := &msg.AssignedAlloc{Alloc: a, Job: a.Job, Trust: imagestore.Trust(snap, a), NamespaceIndex: snap.NamespaceIndex(a.Namespace)}
+	out.NamespaceID = snap.NamespaceID(a.Namespace)
 	out.MapsUsers = snap.Namespace(a.Namespace).MapsUsers(a.Job)
 	if len(a.TaskStates) == 0 {
 		out.Changes = a.TemplateChanges(snap.Alloc)

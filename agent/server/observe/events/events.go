@@ -27,6 +27,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/mask"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -159,7 +160,7 @@ func send(stream *rpc.Stream[msg.EventBatch, msg.EventStreamRequest], who *acl.P
 				return err
 			}
 		}
-		batch = append(batch, e)
+		batch = append(batch, mask.Answer(snap, who, e.Namespace, e))
 	}
 	return flush()
 }
@@ -202,7 +203,10 @@ type filter struct {
 // isFormer reports whether an event is from a deleted namespace, whose name may pass to another team. A subscriber still
 // sees the deletion itself.
 func (f *filter) isFormer(snap *state.Snapshot, e *model.Event) bool {
-	return e.Namespace != "" && e.Index < cmp.Or(snap.NamespaceIndex(e.Namespace), f.began+1)
+	if ns := snap.Namespace(e.Namespace); ns != nil {
+		return !ns.Owns("", e.Index)
+	}
+	return e.Namespace != "" && e.Index <= f.began
 }
 
 func newFilter(req *msg.EventStreamRequest) (*filter, error) {

@@ -26,6 +26,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/query"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/internal/timelog"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model/timeline"
@@ -101,7 +102,7 @@ type Recorder struct {
 
 // Open opens the history, and follows the store from where the history ends. If it cannot be opened, nothing is recorded.
 func Open(cfg Config) *Recorder {
-	r := &Recorder{cfg: cfg, off: reasonOff, scratch: scratch{turn: make(chan struct{}, 1)}}
+	r := &Recorder{cfg: cfg, off: reasonOff, scratch: scratch{turn: keylock.NewPool(1)}}
 	if cfg.Dir == "" {
 		return r
 	}

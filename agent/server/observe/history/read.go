@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/mask"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/query"
@@ -24,21 +25,30 @@ func (r *Recorder) read(ctx context.Context, req *msg.HistoryReadRequest) (*msg.
 	if err := r.admit(ctx, req); err != nil {
 		return nil, err
 	}
-	store, gap, err := r.StateAt(ctx, req.At)
-	switch {
-	case err != nil:
+	out, err := r.answer(ctx, req)
+	if err == nil && out.Gap != nil && req.Applied == 0 {
+		return r.readElsewhere(ctx, req, out.Gap)
+	}
+	return out, err
+}
+
+// answer holds the turn until the answer is made, or each slow read would keep a state of its own in memory. Callers take turns.
+func (r *Recorder) answer(ctx context.Context, req *msg.HistoryReadRequest) (*msg.HistoryReadResponse, error) {
+	release, err := r.scratch.turn.Acquire(ctx, rpc.Party(rpc.PrincipalOf(ctx)))
+	if err != nil {
 		return nil, err
-	case gap != nil && req.Applied > 0:
-		return &msg.HistoryReadResponse{Gap: gap}, nil
-	case gap != nil:
-		return r.readElsewhere(ctx, req, gap)
+	}
+	defer release()
+	store, gap, err := r.stateAt(ctx, req.At)
+	if err != nil || gap != nil {
+		return &msg.HistoryReadResponse{Gap: gap}, err
 	}
 	var guard rpc.Guard
 	if r.cfg.Guard != nil {
 		guard = fixedGuard{r.cfg.Guard, withoutFormerNamespaces(rpc.PrincipalOf(ctx), store.Snapshot(), r.cfg.Store.Snapshot())}
 	}
-	srv := rpc.NewServer(rpc.Config{Guard: guard, Logger: r.cfg.Logger})
-	query.New(query.Config{Store: store, Consensus: r.cfg.Consensus, Past: at(req.At)}).Register(srv)
+	srv := rpc.NewServer(rpc.Config{Guard: guard, Mask: mask.For(r.cfg.Store), Logger: r.cfg.Logger})
+	query.New(query.Config{Store: store, Consensus: r.cfg.Consensus, Past: at(req.At), Present: r.cfg.Store}).Register(srv)
 	answer, err := srv.Unpack(ctx, req.Method, req.Request)
 	return &msg.HistoryReadResponse{Response: answer}, err
 }
@@ -100,7 +110,7 @@ func withoutFormerNamespaces(who *acl.Principal, then, now *state.Snapshot) *acl
 	narrowed := *who
 	narrowed.Rules = slices.Clone(who.Rules)
 	for old := range then.Namespaces(state.Range{}) {
-		if ns := now.Namespace(old.Name); ns != nil && ns.CreateIndex == old.CreateIndex {
+		if old.Same(now.Namespace(old.Name)) {
 			continue
 		}
 		narrowed.Rules = append(narrowed.Rules, acl.Rule{Resource: acl.Namespace, Name: old.Name, Capabilities: []acl.Capability{acl.Deny}})

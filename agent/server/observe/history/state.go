@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/internal/timelog"
 	"github.com/steppe-project/steppe/model/timeline"
 )
@@ -18,25 +19,33 @@ const scratchLife = time.Minute
 
 // scratch is the one state of the past that is in memory.
 type scratch struct {
-	turn  chan struct{} // held to use the other fields
+	turn  *keylock.Pool // held to use the other fields, and the store
 	time  int64
 	store *state.Store
 	used  time.Time
 }
 
 func (s *scratch) dropIfIdle() {
-	select {
-	case s.turn <- struct{}{}:
+	if release, ok := s.turn.TryAcquire(""); ok {
+		defer release()
 		if time.Since(s.used) > scratchLife {
 			s.store = nil
 		}
-		<-s.turn
-	default:
 	}
 }
 
 // StateAt returns this server's record of the state at a time, or the gap in which the time lies. The store is only for reading.
 func (r *Recorder) StateAt(ctx context.Context, t int64) (*state.Store, *timeline.Gap, error) {
+	release, err := r.scratch.turn.Acquire(ctx, "")
+	if err != nil {
+		return nil, nil, err
+	}
+	defer release()
+	return r.stateAt(ctx, t)
+}
+
+// stateAt is StateAt for the holder of the turn.
+func (r *Recorder) stateAt(ctx context.Context, t int64) (*state.Store, *timeline.Gap, error) {
 	if r.off != "" {
 		return nil, &timeline.Gap{To: t, Reason: r.off}, nil
 	}
@@ -45,12 +54,6 @@ func (r *Recorder) StateAt(ctx context.Context, t int64) (*state.Store, *timelin
 		return nil, &timeline.Gap{To: oldest, Reason: reasonExpired}, nil
 	}
 	s := &r.scratch
-	select {
-	case s.turn <- struct{}{}:
-		defer func() { <-s.turn }()
-	case <-ctx.Done():
-		return nil, nil, ctx.Err()
-	}
 	s.used = time.Now()
 	if s.store != nil && s.time == t {
 		return s.store, nil, nil

@@ -130,7 +130,7 @@ func forNodes(ctx context.Context, snap *state.Snapshot, req *msg.LogSearchReque
 	if !rpc.PrincipalOf(ctx).Management {
 		ask.MinIndex = math.MaxUint64
 		if ns := snap.Namespace(ask.Namespace); ns != nil {
-			ask.MinIndex = ns.CreateIndex
+			ask.MinIndex, ask.NamespaceIDs = ns.Start(), ns.IDs()
 		}
 	}
 	return ask, ask.Query.Validate()
@@ -293,6 +293,9 @@ func (n *nodeStream) fail(err error) {
 	n.ended = true
 	n.cancel(nil)
 	note := logsearch.Note{Kind: logsearch.Unanswered, Node: n.name, Text: fmt.Sprintf("Node %s did not answer, so its lines are missing: %v.", n.name, err)}
+	if model.CodeOf(err) == model.CodeInvalid {
+		note.Text = fmt.Sprintf("Node %s has stopped the search, so lines are missing: %v.", n.name, err)
+	}
 	if model.CodeOf(err) == model.CodeNotFound {
 		note.Kind = logsearch.Old
 		note.Text = fmt.Sprintf("Node %s is too old to search its logs: upgrade it, or read its allocations by their ids.", n.name)

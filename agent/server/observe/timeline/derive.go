@@ -28,6 +28,7 @@ import (
 	"github.com/steppe-project/steppe/model/rotation"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/sets"
+	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/timeline"
 )
 
@@ -110,11 +111,14 @@ func (d *deriver) change(c *state.Change) {
 
 // add completes an event, and keeps it. Its text may end with the output of a task, as that of an alert does.
 func (d *deriver) add(e timeline.Event, text string) {
-	text, output, _ := strings.Cut(text, ", stderr: ")
+	text, output := standing.CutOutput(text)
 	e.Output = cmp.Or(e.Output, strings.ReplaceAll(output, " | ", "\n"))
 	e.Output = strings.ToValidUTF8(e.Output[max(0, len(e.Output)-maxOutput):], "?")
 	e.Text = alert.Line(text, maxText)
 	e.Time, e.Index = d.time, d.index
+	if ns := d.snap.Namespace(e.Namespace); ns.Owns("", d.index) { // otherwise the name has passed on since
+		e.NamespaceID = ns.ID
+	}
 	e.Author = cmp.Or(e.Author, d.author)
 	e.Reason = cmp.Or(e.Reason, d.reason)
 	d.events = append(d.events, e)

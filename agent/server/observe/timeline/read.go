@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -127,8 +126,6 @@ type selection struct {
 // rights are a caller's in one namespace.
 type rights struct {
 	jobs, logs, volumes bool
-	// from is the index before which a namespace of this name may have been another team's.
-	from uint64
 }
 
 func newSelection(snap *state.Snapshot, who *acl.Principal, namespace string, q timeline.Query) (*selection, error) {
@@ -185,10 +182,6 @@ func (s *selection) rightsIn(namespace string) rights {
 	}
 	may := func(anyOf ...acl.Capability) bool { return rpc.Can(acl.Namespace, anyOf...).Allows(s.who, namespace) }
 	r = rights{jobs: may(acl.ReadJob), logs: may(acl.ReadLogs, acl.ReadFS), volumes: may(acl.HostVolumeRead, acl.CSIReadVolume)}
-	r.from = math.MaxUint64
-	if ns := s.snap.Namespace(namespace); ns != nil {
-		r.from = ns.CreateIndex
-	}
 	s.rights[namespace] = r
 	return r
 }
@@ -244,7 +237,7 @@ func (s *selection) visible(e *timeline.Event) bool {
 	}
 	r := s.rightsIn(e.Namespace)
 	switch {
-	case !r.jobs || e.Index < r.from:
+	case !r.jobs || !s.snap.Reaches(s.who, e.Namespace, e.NamespaceID, e.Index):
 		return false
 	case e.Kind == timeline.Variable:
 		return s.who.MayVariable(e.Namespace, e.Object, acl.List)

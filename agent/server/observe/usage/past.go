@@ -72,7 +72,7 @@ func (k *Keeper) readPast(ctx context.Context, snap *state.Snapshot, q *msg.Usag
 		return k.disk.read(ctx, from, now, step, func(r *record) {
 			for i := range r.Rows {
 				key := msg.UsageKey(r.Rows[i].Key)
-				if wanted(key, r.Rows[i].Name) && (who.Management || ofPresentNamespace(snap, key)) {
+				if wanted(key, r.Rows[i].Name) && (snap.Reaches(who, key.Namespace, "", key.Created) || exists(snap, key)) {
 					key.Created = 0
 					visit(key, time.Unix(r.From, 0), &r.Rows[i])
 				}
@@ -116,12 +116,6 @@ func (p *past) addRow(at time.Time, r *row, withTasks bool) {
 		}
 		task.mergeInto(p.demands[task.Name], at)
 	}
-}
-
-// ofPresentNamespace is false for the rows of a deleted namespace, whose name another team may have now.
-func ofPresentNamespace(snap *state.Snapshot, key msg.UsageKey) bool {
-	ns := snap.Namespace(key.Namespace)
-	return key.NodeID != "" || ns != nil && (key.Created >= ns.CreateIndex || exists(snap, key))
 }
 
 // listPast lists the series of a window that is longer than a day, also of jobs and nodes that are gone.

@@ -151,10 +151,7 @@ func rowsOf(snap *state.Snapshot, all map[msg.UsageKey]*sum) (rows []row) {
 		namespaces[key.Namespace].requested.Add(s.requested)
 	}
 	for name, s := range namespaces {
-		key := rowKey{Namespace: name}
-		if ns := snap.Namespace(name); ns != nil {
-			key.Created = ns.CreateIndex
-		}
+		key := rowKey{Namespace: name, Created: snap.Namespace(name).Start()}
 		rows = append(rows, row{Key: key, Samples: 1, Used: s.values, Reserved: s.requested})
 	}
 	return rows

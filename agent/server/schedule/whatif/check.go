@@ -42,6 +42,9 @@ func (h *Handlers) jobCheck(ctx context.Context, r *msg.JobCheckRequest) (*msg.J
 		if err == nil {
 			_, err = msg.JobRegister.Call(ctx, admit, register)
 		}
+		if err == nil {
+			err = h.checkSignatures(ctx, registeredJob(w.Store.Snapshot(), register.Job))
+		}
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}

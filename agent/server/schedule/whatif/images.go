@@ -23,6 +23,13 @@ type Images interface {
 	AnonymousVolumes(ctx context.Context, allocs []*model.Allocation) []imagestore.Anonymous
 }
 
+func (h *Handlers) checkSignatures(ctx context.Context, job *model.Job) error {
+	if h.cfg.CheckSignatures == nil {
+		return nil
+	}
+	return h.cfg.CheckSignatures(ctx, job)
+}
+
 func (h *Handlers) explainImages(snap *state.Snapshot, e *insight.Explanation) {
 	job := snap.Job(e.Namespace, e.JobID)
 	if a := snap.Alloc(e.AllocID); a != nil {

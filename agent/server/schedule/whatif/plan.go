@@ -33,6 +33,9 @@ func (h *Handlers) jobPlan(ctx context.Context, r *msg.JobPlanRequest) (*msg.Job
 		return nil, err
 	}
 	job := registeredJob(w.Store.Snapshot(), r.Job)
+	if err := h.checkSignatures(ctx, job); err != nil {
+		return nil, err
+	}
 	now := before.Job(job.Namespace, job.ID)
 	resp := &msg.JobPlanResponse{WriteMeta: msg.WriteMeta{Index: before.Index()}, Warnings: out.Warnings, Notes: out.Notes}
 	if now != nil {

@@ -78,6 +78,8 @@ type Config struct {
 	// Autoscaling says why the autoscaled groups of a job have their counts.
 	Autoscaling func(*model.Job) []string
 	Images      Images
+	// CheckSignatures, if set, refuses a job whose images are known to be unsigned.
+	CheckSignatures func(context.Context, *model.Job) error
 }
 
 // Handlers answers the package's RPC methods.

@@ -54,6 +54,8 @@ type Deps struct {
 	// TimeInDoubt, if set, reports whether the cluster's clock may be wrong. Expired tokens are not deleted meanwhile, so that
 	// they work again once the clock is corrected.
 	TimeInDoubt func() bool
+	// Unconfirmed, if set, returns the other regions that may still accept a deleted token.
+	Unconfirmed func(ctx context.Context, accessor string) []string
 
 	Store    *state.Store
 	Proposer admit.Proposer

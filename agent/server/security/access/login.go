@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/rand"
@@ -17,11 +18,13 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/oauth2"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/feature"
 )
 
 // browserTime is how long a user may take to log in at the identity provider.
@@ -68,7 +71,7 @@ func (h *Handlers) login(ctx context.Context, snap *state.Snapshot, r *msg.ACLLo
 	if err != nil {
 		return nil, err
 	}
-	return h.grant(ctx, mapClaims(m, all))
+	return h.grant(ctx, mapClaims(m, all), personOf(m, all))
 }
 
 // derive computes a secret of an OIDC login, such as its state or nonce, as an HMAC of parts. So the leader stores
@@ -128,7 +131,7 @@ func (h *Handlers) completeAuth(ctx context.Context, snap *state.Snapshot, r *ms
 	if !h.spend(l.State) {
 		return nil, refused("this login was completed before: log in again")
 	}
-	return h.grant(ctx, mapClaims(m, all))
+	return h.grant(ctx, mapClaims(m, all), personOf(m, all))
 }
 
 // spend marks an OAuth state parameter as used, and reports whether this is its first use.
@@ -175,8 +178,23 @@ func (h *Handlers) redeem(ctx context.Context, is *issuer, l acl.Login) (claims,
 	return more, nil
 }
 
+// personOf returns whom the claims of a login are about, or nil if they do not say.
+func personOf(m *acl.AuthMethod, all claims) *acl.Person {
+	subject := plainText(scalar(all["sub"]))
+	name := cmp.Or(plainText(scalar(all["email"])), plainText(scalar(all["preferred_username"])), subject)
+	if name == "" {
+		return nil
+	}
+	return &acl.Person{Method: m.Name, Subject: subject, Name: name}
+}
+
+// plainText makes a claim fit for the name of a token.
+func plainText(text string) string {
+	return strings.ToValidUTF8(strings.Join(strings.FieldsFunc(text[:min(len(text), maxText)], unicode.IsControl), " "), "")
+}
+
 // grant makes the token that the binding rules give to a user.
-func (h *Handlers) grant(ctx context.Context, u user) (*msg.ACLRowResponse, error) {
+func (h *Handlers) grant(ctx context.Context, u user, person *acl.Person) (*msg.ACLRowResponse, error) {
 	m := u.method
 	snap := h.deps.Store.Snapshot()
 	if suspended(snap, m) { // a slow issuer can make a login last through a rotation
@@ -187,11 +205,13 @@ func (h *Handlers) grant(ctx context.Context, u user) (*msg.ACLRowResponse, erro
 		h.deps.Logger.Info("mapped claims of a login", "method", m.Name, "value", u.values, "list", u.lists)
 	}
 	name, _ := u.fill(m.TokenNameFormat)
-	name = strings.Join(strings.FieldsFunc(name[:min(len(name), maxText)], unicode.IsControl), " ")
 	t := &acl.Token{
-		AccessorID: proposal.RandomID(), SecretID: proposal.RandomID(), Name: strings.ToValidUTF8(name, ""), Type: acl.TokenClient,
+		AccessorID: proposal.RandomID(), SecretID: proposal.RandomID(), Name: plainText(name), Type: acl.TokenClient,
 		Global: m.TokenLocality == "global" && snap.Follows() == "", CreateTime: now,
 		ExpirationTTL: m.MaxTokenTTL, ExpirationTime: new(now.Add(time.Duration(m.MaxTokenTTL))),
+	}
+	if snap.FeatureLevel() >= feature.Gates {
+		t.Person = person
 	}
 	for row := range snap.ACLRows(acl.BindingRules, state.Range{}) {
 		if row.Binding.AuthMethod != m.Name {
@@ -210,6 +230,7 @@ func (h *Handlers) grant(ctx context.Context, u user) (*msg.ACLRowResponse, erro
 	if err != nil {
 		return nil, err
 	}
+	rpc.SetCaller(ctx, t)
 	return h.propose(ctx, "", &fsm.PutACL{Row: row})
 }
 

@@ -208,7 +208,7 @@ func TestTheftSuspendsLogins(t *testing.T) {
 	is.log.Must(&fsm.FeatureLevel{Level: feature.Upkeep})
 	is.log.Must(&fsm.PutRotation{DeleteTokens: true})
 	is.fails("steppe acl auth-method update m")(is.login(is.sign(nil)))
-	is.fails("is suspended")(is.d.grant(is.Context(), user{method: m}))
+	is.fails("is suspended")(is.d.grant(is.Context(), user{method: m}, nil))
 
 	is.ok(is.put(&acl.AuthMethod{Name: "m"}))
 	is.ok(is.login(is.sign(nil)))

@@ -30,6 +30,7 @@ func (h *Handlers) put(ctx context.Context, snap *state.Snapshot, r *msg.ACLPutR
 	switch in := r.Row; {
 	case in.Policy != nil:
 		cmd.Row.Policy = new(*in.Policy)
+		cmd.Row.Policy.Former = nil
 		err = h.admitPolicy(cmd.Row.Policy)
 	case in.Msgsize() > maxRowBytes:
 		err = invalid("the %s is larger than %d KB", in.Head().Noun, maxRowBytes>>10)
@@ -58,12 +59,16 @@ func (h *Handlers) put(ctx context.Context, snap *state.Snapshot, r *msg.ACLPutR
 	return h.propose(ctx, r.RequestID, &cmd)
 }
 
-func (h *Handlers) delete(ctx context.Context, _ *state.Snapshot, r *msg.ACLDeleteRequest) (*msg.WriteMeta, error) {
+func (h *Handlers) delete(ctx context.Context, snap *state.Snapshot, r *msg.ACLDeleteRequest) (*msg.ACLDeleteResponse, error) {
 	out, err := h.propose(ctx, r.RequestID, &fsm.DeleteACL{Noun: r.Noun, Keys: []string{r.Key}})
 	if err != nil {
 		return nil, err
 	}
-	return &out.WriteMeta, nil
+	resp := &msg.ACLDeleteResponse{Index: out.Index}
+	if t := snap.ACLRow(r.Noun, r.Key).Token; t != nil {
+		resp.Remnants = h.remnants(ctx, snap, t)
+	}
+	return resp, nil
 }
 
 func checkName(n acl.Noun, name string) error {

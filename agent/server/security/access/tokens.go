@@ -51,7 +51,7 @@ func (h *Handlers) admitToken(snap *state.Snapshot, t *acl.Token) error {
 	case !isUUID(t.AccessorID) || !isUUID(t.SecretID) || t.AccessorID == t.SecretID:
 		return invalid("AccessorID and SecretID of an uploaded token must be two different UUIDs")
 	}
-	t.CreateTime = h.deps.Now()
+	t.CreateTime, t.Person = h.deps.Now(), nil
 	if t.ExpirationTTL != 0 {
 		if t.ExpirationTime != nil {
 			return invalid("set ExpirationTTL or ExpirationTime, not both")
@@ -114,7 +114,7 @@ func keepFixed(t, now *acl.Token) error {
 		return invalid("cannot update a token's expiration: create another token")
 	}
 	t.SecretID, t.Digest = now.SecretID, now.Digest
-	t.CreateTime = now.CreateTime
+	t.CreateTime, t.Person = now.CreateTime, now.Person
 	t.ExpirationTime = now.ExpirationTime
 	t.ExpirationTTL = now.ExpirationTTL
 	return nil
@@ -179,6 +179,7 @@ func (h *Handlers) exchange(ctx context.Context, snap *state.Snapshot, r *msg.AC
 	if err != nil {
 		return nil, err
 	}
+	rpc.SetCaller(ctx, token.Token)
 	out.Row = token
 	return out, nil
 }

@@ -59,7 +59,7 @@ func (g *Guard) Record(ctx context.Context, who *acl.Principal, action string, r
 	cred := rpc.CredentialOf(ctx)
 	req = msg.Start(req)
 	e := entry{
-		Time: time.Now().UTC(), Kind: who.Kind, ID: who.ID, Name: clip(who.Name), From: clip(cred.From), Via: rpc.PeerOf(ctx).Addr,
+		Time: time.Now().UTC(), Kind: who.Kind, ID: who.ID, Name: clip(who.Label()), From: clip(cred.From), Via: rpc.PeerOf(ctx).Addr,
 		Action: action, Result: cmp.Or(string(model.CodeOf(result)), "ok"),
 		Command: cmp.Or(rpc.CommandOf(ctx), commandFor(action, req)), DryRun: isDryRun(reflect.ValueOf(req), 3),
 	}

@@ -89,7 +89,7 @@ func (g *Guard) capable(ctx context.Context, who *acl.Principal, needs rpc.Needs
 		if err != nil {
 			return cmp.Or(somewhere(who, needs), err)
 		}
-		return needs.Check(who, name)
+		return needs.CheckFound(who, name)
 	case needs.Scope == rpc.ScopeRows:
 		return somewhere(who, needs)
 	case needs.Resource != acl.Namespace:

@@ -197,7 +197,7 @@ func (s *Server) lookup(snap *state.Snapshot, secret string) (*acl.Principal, er
 			"%s not found in region %q: it is mistyped or deleted, or of another region, and not copied here (see steppe region status)",
 			errtext.Token, s.Region)
 	}
-	who := &acl.Principal{Kind: acl.KindToken, ID: t.AccessorID, Name: t.Name, Management: t.Type == acl.TokenManagement}
+	who := &acl.Principal{Kind: acl.KindToken, ID: t.AccessorID, Name: t.Holder(), Management: t.Type == acl.TokenManagement}
 	if t.ExpirationTime != nil {
 		who.Expires = t.ExpirationTime.UnixNano()
 		if expired(who, s.Now()) {

@@ -36,6 +36,9 @@ type accountClaims struct {
 	// A requested token does not count for an account that was created after Index, and ends with the ACL token Requester.
 	Index     uint64 `json:"index,omitempty"`
 	Requester string `json:"requester,omitempty"`
+	// It is for the namespace with NamespaceID, and also ends with the allocation whose token asked for it.
+	NamespaceID    string `json:"namespace_id,omitempty"`
+	RequesterAlloc string `json:"requester_allocation,omitempty"`
 	// A delegation has only these: the encoded principal that it stands for, while the secret Parent is valid.
 	Acting []byte `json:"acting,omitempty"`
 	Parent string `json:"parent,omitempty"`
@@ -60,18 +63,24 @@ func (t *Token) apiAudiences() []string {
 func (c *accountClaims) principal(snap *state.Snapshot, tokenID string) (*acl.Principal, error) {
 	account := &acl.Account{Namespace: c.Namespace, Name: c.ServiceAccount.Name, TokenID: tokenID, AllocID: c.AllocID}
 	created, exists := accountIndex(snap, account)
-	a := snap.Alloc(c.AllocID)
-	switch {
+	a, requester := snap.Alloc(c.AllocID), snap.ACLToken(c.Requester)
+	ended := func(id string) bool { return id != "" && (snap.Alloc(id) == nil || snap.Alloc(id).ClientTerminal()) }
+	switch ns := snap.Namespace(c.Namespace); {
 	case !exists:
 		return nil, refused(fmt.Sprintf("is of the ServiceAccount %q, which does not exist in namespace %q", account.Name, account.Namespace))
-	case c.Index != 0 && created > c.Index:
+	case c.Index != 0 && (created > c.Index || ns != nil && account.Name == kube.DefaultAccount && !ns.Owns(c.NamespaceID, c.Index)):
 		return nil, refused("is of a ServiceAccount that was deleted")
-	case c.AllocID != "" && (a == nil || a.ClientTerminal()):
+	case ended(c.AllocID):
 		return nil, refused("belongs to an allocation that has ended")
-	case c.Requester != "" && snap.ACLToken(c.Requester) == nil:
+	case ended(c.RequesterAlloc):
+		return nil, refused("was requested by a pod or task that has ended")
+	case c.Requester != "" && requester == nil:
 		return nil, refused("was requested with a token that has been deleted")
 	}
 	who := &acl.Principal{Kind: acl.KindAccount, ID: cmp.Or(c.AllocID, account.User()), Name: account.User(), Account: account}
+	if requester != nil {
+		who.Name += " (requested by " + cmp.Or(requester.Holder(), requester.AccessorID) + ")"
+	}
 	if c.Task != "" {
 		who.Rules = Of(snap, a, c.Task).Rules
 	}
@@ -111,11 +120,12 @@ func (s *Signer) signForPod(ctx context.Context, task claims, w *model.WorkloadI
 	return &msg.IdentityResponse{Token: token, TTL: w.TTL, Serving: serving}, err
 }
 
-// Request signs a token for an account. If requester is the accessor of an ACL token, it ends with that token.
-func (s *Signer) Request(ctx context.Context, a acl.Account, audiences []string, expires time.Time, requester string) (string, error) {
+// Request signs a token for an account, which ends with its requester.
+func (s *Signer) Request(ctx context.Context, a acl.Account, audiences []string, expires time.Time, by acl.Requester) (string, error) {
 	snap, now := s.Store.Snapshot(), jwt.NewNumericDate(s.Now())
 	c := claimsOf(a, jwt.Claims{ID: rand.Text(), Issuer: s.Issuer, Audience: audiences, IssuedAt: now, NotBefore: now, Expiry: jwt.NewNumericDate(expires)})
-	c.Account.Index, c.Account.Requester = snap.Index(), requester
+	c.Account.Index, c.Account.NamespaceID = snap.Index(), snap.NamespaceID(a.Namespace)
+	c.Account.Requester, c.Account.RequesterAlloc = by.AccessorID, by.AllocID
 	return s.sign(ctx, ActiveKey(snap), c)
 }
 
@@ -136,18 +146,19 @@ func (s *Signer) Review(token string, audiences []string) (*acl.Principal, []str
 	return who, audiences, err
 }
 
-// Requester returns the accessor and the expiry of the ACL token with which an account's token was requested, if any.
-func (s *Signer) Requester(token string) (accessor string, expires int64, err error) {
+// Requester returns what ends the tokens that are requested with an account's token: its pod, or what has requested it in turn.
+func (s *Signer) Requester(token string) (by acl.Requester, err error) {
 	snap := s.Store.Snapshot()
 	t, err := Parse(snap, token)
 	if err != nil || t.claims.Account == nil {
-		return "", 0, err
+		return by, err
 	}
-	accessor = t.claims.Account.Requester
-	if requester := snap.ACLToken(accessor); requester != nil && requester.ExpirationTime != nil {
-		expires = requester.ExpirationTime.UnixNano()
+	c := t.claims.Account
+	by.AccessorID, by.AllocID = c.Requester, cmp.Or(c.RequesterAlloc, c.AllocID)
+	if requester := snap.ACLToken(c.Requester); requester != nil && requester.ExpirationTime != nil {
+		by.Expires = requester.ExpirationTime.UnixNano()
 	}
-	return accessor, expires, nil
+	return by, nil
 }
 
 // TokenRules returns the rules of the ACL token with an accessor.

@@ -26,28 +26,6 @@ func Deploying(snap *state.Snapshot, a *model.Allocation) (*repos.Source, *repos
 	return nil, nil
 }
 
-// RulesOf returns the rules of a token's policies and roles.
-func RulesOf(snap *state.Snapshot, t *acl.Token) (rules acl.Rules) {
-	add := func(name string) {
-		if p := snap.ACLPolicy(name); p != nil && rules == nil {
-			rules = slices.Clip(p.Parsed)
-		} else if p != nil {
-			rules = append(rules, p.Parsed...)
-		}
-	}
-	for _, name := range t.Policies {
-		add(name)
-	}
-	for _, link := range t.Roles {
-		if role := snap.ACLRole(link.ID); role != nil {
-			for _, p := range role.Policies {
-				add(p.Name)
-			}
-		}
-	}
-	return rules
-}
-
 var forDeploys = []acl.Capability{
 	acl.ListJobs, acl.ParseJob, acl.ReadJob, acl.ReadServices, acl.SubmitJob, acl.ReadLogs, acl.HostVolumeRead, acl.HostVolumeCreate,
 	acl.CSIListVolume, acl.CSIReadVolume, acl.CSIWriteVolume, acl.CSIMountVolume,

@@ -213,7 +213,7 @@ func Of(snap *state.Snapshot, a *model.Allocation, task string) *acl.Principal {
 	who := &acl.Principal{Kind: acl.KindWorkload, ID: a.ID, Name: a.Name + "/" + task, Workload: &w}
 	for p := range snap.ACLPolicies() {
 		if p.JobACL.Covers(w) {
-			who.Rules = append(who.Rules, p.Parsed...)
+			who.Rules = append(who.Rules, snap.InForce(p.Parsed)...)
 		}
 	}
 	return who

@@ -20,16 +20,10 @@ func meta(snap *state.Snapshot) msg.QueryMeta {
 	return msg.QueryMeta{Index: max(snap.Index(), 1), KnownLeader: true}
 }
 
-// mayRead reports whether a caller may see a volume's backups. The backups of a deleted volume are hidden from a namespace that
-// was created later under the same name, because it may belong to somebody else. Backups made by another cluster are hidden in
-// the same way.
+// mayRead reports whether a caller may see a volume's backups. Those that another cluster has made are for management tokens.
 func mayRead(who *acl.Principal, snap *state.Snapshot, v *backup.Volume) bool {
-	if who.Management {
-		return true
-	}
-	ns := snap.Namespace(v.Namespace)
-	own := snap.Volume(v.ID) != nil || ns != nil && v.Record != nil && ns.CreateIndex <= v.Record.CreateIndex
-	return own && who.May(acl.Namespace, v.Namespace, acl.HostVolumeRead)
+	own := snap.Volume(v.ID) != nil || v.Record != nil && snap.Reaches(who, v.Namespace, v.NamespaceID, v.Record.CreateIndex)
+	return who.Management || own && who.May(acl.Namespace, v.Namespace, acl.HostVolumeRead)
 }
 
 func isDamaged(p backup.Point) bool { return p.Damaged }

@@ -1,6 +1,7 @@
 package buildjobs
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -90,10 +91,11 @@ func (h *Handlers) base(ctx context.Context, r *msg.BuildBaseRequest) (*msg.Buil
 	if err != nil {
 		return nil, err
 	}
-	if why := snap.Namespace(b.Namespace).ImageViolation(&model.Task{Driver: footprint.Container, Config: map[string]any{"image": r.Name}}); why != "" {
+	ns, img := snap.Namespace(b.Namespace), imageNamed(snap, b, r.Name)
+	task := &model.Task{Driver: footprint.Container, Config: map[string]any{"image": r.Name}}
+	if why := cmp.Or(ns.ImageViolation(task), ns.HeldImageViolation(snap.Image(img.Digest))); why != "" {
 		return nil, model.Errorf(model.CodeDenied, "namespace %q: %s", b.Namespace, why)
 	}
-	img := imageNamed(snap, b, r.Name)
 	if img.Digest == "" {
 		login, err := h.Login(ctx, r.Name)
 		if err != nil {

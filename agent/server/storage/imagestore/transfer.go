@@ -225,6 +225,9 @@ func (s *Store) fetch(ctx context.Context, st *rpc.Stream[msg.ImageFetchReport, 
 	if img == nil || !images.Matches(ref, img.Digest) && !slices.ContainsFunc(img.Names, named) {
 		return model.Errorf(model.CodeNotFound, "task %q names no loaded image", r.Task)
 	}
+	if why := snap.Namespace(a.Namespace).HeldImageViolation(img); why != "" && strings.Contains(ref, "${") { // the gate could not know it
+		return model.Errorf(model.CodeDenied, "namespace %q: %s", a.Namespace, why)
+	}
 	var told time.Time
 	progress := func(left int64) {
 		if time.Since(told) >= time.Second {

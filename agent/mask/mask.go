@@ -1,0 +1,221 @@
+// Package mask removes from an answer what its reader may not see of an object that they may read: the output of tasks, and the
+// former plain values of secrets. Every answer of a server passes through it, so a new method needs no check of its own.
+//
+// Contract and invariants:
+//
+//   - An answer is never changed, because it shares rows with the state. The parts that differ are copied.
+//   - A value belongs to the namespace in the nearest field called Namespace, or else to that of the request.
+package mask
+
+import (
+	"maps"
+	"reflect"
+	"slices"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/standing"
+)
+
+// hidden stands in for a value.
+const hidden = "(secret)"
+
+// Answer returns a value as a principal may see it. present is the current state, also for an answer about the past.
+func Answer[T any](present *state.Snapshot, who *acl.Principal, namespace string, value T) T {
+	if who.Management || who.Kind == acl.KindNode || who.Kind == acl.KindServer {
+		return value
+	}
+	m := &masker{present: present, who: who}
+	if out, changed := m.value(reflect.ValueOf(value), namespace); changed {
+		return out.Interface().(T)
+	}
+	return value
+}
+
+// For returns the Mask of an rpc.Config.
+func For(store *state.Store) func(*acl.Principal, string, rpc.Message) rpc.Message {
+	return func(who *acl.Principal, namespace string, answer rpc.Message) rpc.Message {
+		return Answer(store.Snapshot(), who, namespace, answer)
+	}
+}
+
+type masker struct {
+	present *state.Snapshot
+	who     *acl.Principal
+	secrets map[model.NamespacedID]map[string]uint64
+}
+
+func (m *masker) value(v reflect.Value, namespace string) (out reflect.Value, changed bool) {
+	switch v.Kind() {
+	case reflect.String:
+		if words, output := standing.CutOutput(v.String()); output != "" && !m.readsOutput(namespace) {
+			return reflect.ValueOf(words).Convert(v.Type()), true
+		}
+	case reflect.Interface:
+		return m.value(v.Elem(), namespace)
+	case reflect.Pointer:
+		return m.pointer(v, namespace)
+	case reflect.Struct:
+		return m.fields(v, namespace)
+	case reflect.Slice:
+		return m.elements(v, namespace)
+	case reflect.Map:
+		return m.entries(v, namespace)
+	}
+	return v, false
+}
+
+func (m *masker) pointer(v reflect.Value, namespace string) (reflect.Value, bool) {
+	if v.IsNil() {
+		return v, false
+	}
+	switch row := v.Interface().(type) {
+	case *model.Job:
+		out := m.job(row)
+		return reflect.ValueOf(out), out != row
+	case *model.JobSubmission:
+		return v, false
+	case *model.TaskEvent:
+		if row.Details[standing.DetailOutput] == "" || m.readsOutput(namespace) {
+			return v, false
+		}
+		out := *row
+		out.Details = maps.Clone(row.Details)
+		delete(out.Details, standing.DetailOutput)
+		return reflect.ValueOf(&out), true
+	}
+	target, changed := m.value(v.Elem(), namespace)
+	if !changed {
+		return v, false
+	}
+	out := reflect.New(v.Type().Elem())
+	out.Elem().Set(target)
+	return out, true
+}
+
+func (m *masker) fields(v reflect.Value, namespace string) (out reflect.Value, changed bool) {
+	shape := shapeOf(v.Type())
+	if shape.namespace != nil {
+		if field, err := v.FieldByIndexErr(shape.namespace); err == nil && field.String() != "" {
+			namespace = field.String()
+		}
+	}
+	out = v
+	for _, i := range shape.fields {
+		if field, differs := m.value(v.Field(i), namespace); differs {
+			if !changed {
+				out, changed = reflect.New(v.Type()).Elem(), true
+				out.Set(v)
+			}
+			out.Field(i).Set(field)
+		}
+	}
+	return out, changed
+}
+
+func (m *masker) elements(v reflect.Value, namespace string) (out reflect.Value, changed bool) {
+	out = v
+	for i := 0; i < v.Len() && mayHold(v.Type().Elem()); i++ {
+		if element, differs := m.value(v.Index(i), namespace); differs {
+			if !changed {
+				out, changed = reflect.AppendSlice(reflect.Zero(v.Type()), v), true
+			}
+			out.Index(i).Set(element)
+		}
+	}
+	return out, changed
+}
+
+// entries leaves maps of strings alone, which hold what users have written: variables, labels and meta.
+func (m *masker) entries(v reflect.Value, namespace string) (out reflect.Value, changed bool) {
+	out = v
+	if v.Type().Elem().Kind() == reflect.String {
+		return v, false
+	}
+	for key, value := range v.Seq2() {
+		if entry, differs := m.value(value, namespace); differs {
+			if !changed {
+				out, changed = reflect.MakeMapWithSize(v.Type(), v.Len()), true
+				for key, value := range v.Seq2() {
+					out.SetMapIndex(key, value)
+				}
+			}
+			out.SetMapIndex(key, entry)
+		}
+	}
+	return out, changed
+}
+
+func (m *masker) readsOutput(namespace string) bool {
+	may := func(c acl.Capability) bool { return m.who.May(acl.Namespace, namespace, c) }
+	return may(acl.ReadLogs) || may(acl.ReadCrashes) || m.present.FeatureLevel() < feature.Gates
+}
+
+// job hides the values that are secrets in this version of a job or in a later one. Whoever may submit jobs can read those anyway,
+// and must get the job as it is.
+func (m *masker) job(job *model.Job) *model.Job {
+	may := func(c acl.Capability) bool { return m.who.May(acl.Namespace, job.Namespace, c) }
+	if may(acl.SubmitJob) || may(acl.RegisterJob) {
+		return job
+	}
+	secret := func(name string) bool {
+		if m.secretsOf(job.Namespace, job.ID)[name] >= max(1, job.JobModifyIndex) {
+			return true
+		}
+		owner := m.present.Job(job.Namespace, job.Principal()) // a launch, a cron job and a release command repeat their service's variables
+		return owner != nil && m.secretsOf(job.Namespace, owner.ID)[name]+m.secretsOf(job.Namespace, owner.Principal())[name] > 0
+	}
+	reveals := func(s *model.Setting) bool { return s.Kind == apps.KindEnv && s.File != "" && secret(s.Name) }
+	out := job
+	edit := func() {
+		if out == job {
+			out = job.Copy()
+		}
+	}
+	for i, s := range job.Settings {
+		if reveals(s) {
+			edit()
+			out.Settings[i].File = "=" + hidden
+		}
+	}
+	for i, g := range job.TaskGroups {
+		for j, t := range g.Tasks {
+			for name := range t.Env {
+				if secret(name) {
+					edit()
+					out.TaskGroups[i].Tasks[j].Env[name] = hidden
+				}
+			}
+		}
+	}
+	return out
+}
+
+// secretsOf returns the names of a job's secrets, each with the log index of the last version in which it is one.
+func (m *masker) secretsOf(namespace, id string) map[string]uint64 {
+	key := model.NamespacedID{Namespace: namespace, ID: id}
+	if known, ok := m.secrets[key]; ok {
+		return known
+	}
+	versions := slices.Collect(m.present.JobVersions(namespace, id))
+	for item := range m.present.Trash(namespace) {
+		if len(item.Jobs) > 0 && item.Name == id {
+			versions = append(versions, item.Jobs[0].Job)
+		}
+	}
+	names := map[string]uint64{}
+	for _, version := range versions {
+		for _, name := range apps.SecretNames(version) {
+			names[name] = max(names[name], version.JobModifyIndex)
+		}
+	}
+	if m.secrets == nil {
+		m.secrets = map[model.NamespacedID]map[string]uint64{}
+	}
+	m.secrets[key] = names
+	return names
+}

@@ -1,0 +1,44 @@
+package apps
+
+import (
+	"strings"
+
+	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/model"
+)
+
+var (
+	secretName  = lazy.Regexp(`(?i)pass|secret|token|credential|private|salt|(key|_pwd?|auth|dsn)(_|$)|^SERVICE_((REAL)?BASE64|HEX)_`)
+	secretValue = lazy.Regexp(`(?i):\S+@|(password|pwd|secret|token)["']?\s*[=:]|PRIVATE KEY`)
+)
+
+// LooksSecret reports whether an environment variable seems to hold a password or a key. Every way of setting a variable asks it.
+func LooksSecret(name, value string) bool {
+	return value != "" && (secretName().MatchString(name) && !strings.HasSuffix(name, "_FILE") || secretValue().MatchString(value))
+}
+
+// SecretNames returns the environment variables that a job's tasks get from encrypted variables.
+func SecretNames(job *model.Job) (names []string) {
+	for _, s := range job.Settings {
+		if s.Secret {
+			names = append(names, s.Name)
+		}
+	}
+	for _, g := range job.TaskGroups {
+		for _, t := range g.Tasks {
+			names = append(names, Unit{Task: t}.templated()...)
+		}
+	}
+	return names
+}
+
+// PlainSecrets returns the variables in a task's env block that look secret, and are neither references nor switches.
+func PlainSecrets(t *model.Task) (names []string) {
+	const shortest = 6 // "false", "none" and most numbers are shorter
+	for name, value := range t.Env {
+		if len(value) >= shortest && !strings.Contains(value, "${") && !strings.HasPrefix(value, "/") && LooksSecret(name, value) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
