@@ -26,11 +26,14 @@ var templates = flag.String("templates", "", "the directory templates/compose of
 func TestKindOfDirectory(t *testing.T) {
 	contents := map[string]string{
 		"Dockerfile": "FROM x", "package.json": `{"scripts": {"start": "x"}}`,
+		"docker-compose.dev.yml": "services: {a: {image: x}}", "docker-compose.yml": "services: {a: {image: x, volumes: [./backup.py:/a.py]}}",
 		"compose.yaml": "services: {a: {image: x}} # build: .", "compose.override.yaml": "services:\r\n  a:\r\n    build: .",
 	}
 	for names, want := range map[string]string{
 		"Dockerfile job.hcl": "code", "package.json compose.yaml": "code", "index.html": "code",
 		"Dockerfile compose.yaml compose.override.yaml": "files", "index.html compose.yaml": "files", "compose.yaml": "files", "job.hcl": "files",
+		"Movies.slnx compose.yaml": "Movies.slnx is source code", "index.html contact.php compose.yaml": "contact.php is source code",
+		"Procfile docker-compose.dev.yml": "Procfile is source code", "backup.py docker-compose.yml": "files",
 		"README.md": "there is no Dockerfile", "Cargo.toml compose.yaml": "a project with Cargo.toml",
 	} {
 		r := &run{Options: Options{Path: t.TempDir()}}

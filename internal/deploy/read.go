@@ -49,7 +49,11 @@ func (r *run) read(ctx context.Context) (*apply.Bundle, error) {
 		return r.readCode(ctx)
 	}
 	r.newSet(func(o *convert.Options) { r.offerValues(ctx, o) })
-	return r.set.Read(ctx, []string{r.Path})
+	bundle, err := r.set.Read(ctx, []string{r.Path})
+	if err != nil {
+		return nil, err
+	}
+	return bundle, r.checkProject(bundle)
 }
 
 func (r *run) newSet(conversion func(*convert.Options)) {
@@ -73,13 +77,15 @@ func (r *run) findCode() error {
 	})
 	switch unknown := errors.Is(err, detect.ErrUnknown); {
 	case r.Dockerfile != "" || r.Build.Input.Target != "":
-	case !info.IsDir(), builds, unknown && hasFiles(r.Path):
+	case !info.IsDir(), builds:
 		return nil
+	case unknown && hasFiles(r.Path):
+		return r.checkNoCode()
 	case len(files) == 0:
 	case err != nil:
 		return invalid("%w. To run %s, which builds nothing: steppe deploy %[2]s", err, files[0])
 	case code.Detected != nil && code.Detected.Kind == detect.StaticSite: // the Compose file is likely to mount it
-		return nil
+		return r.checkNoCode()
 	default:
 		r.say("%s builds nothing, so it is not used. To run it instead: steppe deploy %[1]s", files[0])
 	}

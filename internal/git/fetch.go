@@ -53,10 +53,10 @@ type object struct {
 // fetch keeps the objects in a file, so that its memory does not grow with their size.
 type fetch struct {
 	Checkout
-	root                 *os.Root
-	spool                *os.File
-	objects              map[plumbing.Hash]object
-	spooled, files, size int64
+	root    *os.Root
+	spool   *os.File
+	objects map[plumbing.Hash]object
+	spooled int64
 }
 
 // Fetch writes the files at the head of a branch, without history.
@@ -91,7 +91,11 @@ func (r *Remote) Fetch(ctx context.Context, c Checkout) (commit Commit, err erro
 	tree, _, _ := strings.Cut(strings.TrimPrefix(string(text), "tree "), "\n")
 	_, message, _ := strings.Cut(string(text), "\n\n")
 	commit.Subject, _, _ = strings.Cut(message, "\n")
-	return commit, f.writeTree("", f.objects[plumbing.NewHash(tree)])
+	top := f.objects[plumbing.NewHash(tree)]
+	if _, err := f.measure(top, map[object]extent{}); err != nil {
+		return commit, err
+	}
+	return commit, f.writeTree("", top)
 }
 
 func (f *fetch) download(s *session, commit string) error {
@@ -202,8 +206,8 @@ func (f *fetch) patch(base, delta object) (id plumbing.Hash, err error) {
 	return f.store(base.kind, int64(len(data)), bytes.NewReader(data).WriteTo)
 }
 
-// writeTree writes a directory, whose entries are a mode, a space, a name, a zero byte and a hash.
-func (f *fetch) writeTree(dir string, tree object) error {
+// eachEntry visits a directory, whose entries are a mode, a space, a name, a zero byte and a hash.
+func (f *fetch) eachEntry(tree object, visit func(name string, mode filemode.FileMode, o object) error) error {
 	entries, err := f.read(tree)
 	for err == nil && len(entries) > 0 {
 		head, rest, _ := bytes.Cut(entries, []byte{0})
@@ -212,21 +216,48 @@ func (f *fetch) writeTree(dir string, tree object) error {
 		if unknown != nil || len(rest) < len(plumbing.ZeroHash) || strings.Contains(name, "/") {
 			return errDamaged
 		}
-		err = f.write(path.Join(dir, name), mode, f.objects[plumbing.Hash(rest)])
+		err = visit(name, mode, f.objects[plumbing.Hash(rest)])
 		entries = rest[len(plumbing.ZeroHash):]
 	}
 	return err
 }
 
-// write counts the files again, because a small pack can name one object any number of times. It replaces nothing.
+// extent is how much a directory holds.
+type extent struct{ files, bytes int64 }
+
+// measure refuses a directory that is too large before any of it is written. A small pack can name one object any number of
+// times, so known has the directories that were measured.
+func (f *fetch) measure(tree object, known map[object]extent) (extent, error) {
+	sum, measured := known[tree]
+	if measured {
+		return sum, nil
+	}
+	err := f.eachEntry(tree, func(_ string, mode filemode.FileMode, o object) (err error) {
+		var inside extent
+		if mode == filemode.Dir {
+			inside, err = f.measure(o, known)
+		}
+		sum = extent{sum.files + inside.files + 1, sum.bytes + inside.bytes + o.size}
+		if err == nil && (sum.files > f.MaxFiles || sum.bytes > f.MaxBytes) {
+			return f.tooLarge()
+		}
+		return err
+	})
+	known[tree] = sum
+	return sum, err
+}
+
+func (f *fetch) writeTree(dir string, tree object) error {
+	return f.eachEntry(tree, func(name string, mode filemode.FileMode, o object) error {
+		return f.write(path.Join(dir, name), mode, o)
+	})
+}
+
+// write replaces nothing.
 func (f *fetch) write(name string, mode filemode.FileMode, o object) error {
-	f.files++
-	f.size += o.size
 	needed := f.Needed == "" || subpath.Within(name, f.Needed) || subpath.Within(f.Needed, name)
 	start, err := f.read(object{kind: o.kind, at: o.at, size: min(o.size, 4096)})
 	switch {
-	case f.files > f.MaxFiles || f.size > f.MaxBytes:
-		return f.tooLarge()
 	case needed && (mode == filemode.Submodule || bytes.HasPrefix(start, []byte(lfsPointer))):
 		return invalid("%q is a submodule or in Git LFS, and those are not fetched: commit the files themselves, or run steppe deploy in a checkout", name)
 	case mode == filemode.Submodule:

@@ -13,6 +13,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/steppe-project/steppe/internal/build/source"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/textfile"
 )
@@ -50,6 +51,10 @@ type Result struct {
 	Ignore []string
 	// Port is the image's default for PORT, or 0 if the project has only workers.
 	Port int
+	// Site is set if the result is served as files.
+	Site *source.Site
+	// Development is the start command, if that is a server which is meant for development.
+	Development string
 }
 
 // String returns a summary such as "Python (requirements.txt, Procfile)".
@@ -188,6 +193,7 @@ func (p *project) start(before, usual, example string) {
 	if command == "" {
 		p.fail("this is a %s project, but nothing says how to start it: add a Procfile with a line such as web: %s", p.Kind, example)
 	}
+	p.Development = DevelopmentServer(p.files, command)
 	if p.Port != 0 {
 		p.write(fmt.Sprint("ENV PORT=", p.Port), fmt.Sprint("EXPOSE ", p.Port))
 	}
@@ -204,6 +210,14 @@ func WithExec(command string) string {
 		return command
 	}
 	return "exec " + command
+}
+
+// shellWord quotes the name of a file for a shell, if it needs that.
+func shellWord(name string) string {
+	if plainName().MatchString(name) {
+		return name
+	}
+	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
 }
 
 // tag returns the version for a requirement such as "v20.1.0", "^20" or ">=3.9". Of a range it keeps as many numbers as usual has.

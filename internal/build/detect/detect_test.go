@@ -25,6 +25,8 @@ func TestProjects(t *testing.T) {
 		`package.json={"scripts":{"start":"vite","build":"x"}}|pnpm-lock.yaml`: "pnpm run build|FROM nginx",
 		"package.json={}|requirements.txt|Procfile=web: node a":                "Node (package.json, Procfile)",
 		"requirements.txt=Gunicorn\npsycopg2==2|shop/wsgi.py|package.json":     "python:3.13\n|:$PORT shop.wsgi|package.json is not used",
+		`package.json={"main":"a b;c.js"}|a b;c.js`:                            "node 'a b;c.js'",
+		"requirements.txt=flask|app.py=app = Flask(__name__)":                  "pip install --no-cache-dir gunicorn|exec gunicorn",
 		"uv.lock|app/main.py=api = FastAPI()":                                  "uv sync|--port $PORT app.main:api",
 		"requirements.txt|Procfile=\ufeff# x\r\nweb:a && b \"c\" \r\n":         `"-c","a && b \"c\""]`,
 		"requirements.txt|main.py|Procfile=worker: w":                          " . ./\nCMD|exec w",
@@ -34,6 +36,8 @@ func TestProjects(t *testing.T) {
 		"go.mod=module example.test/a/shop/v2|main.go=package main":            "-o bin/ .\n|exec bin/shop\"",
 		"go.mod|a.go=package a|cmd/web/main.go=package main":                   "-o bin/ ./cmd/web\n|exec bin/web",
 		"Gemfile=ruby '3.3.1'|bin/rails|app/assets/a":                          "ruby:3.3.1|assets:precompile|rails server",
+
+		`package.json={"scripts":{"start":"npx @11ty/eleventy --serve --quiet","build":"x"}}`: "FROM nginx",
 	} {
 		dir := fstest.MapFS{}
 		for file := range strings.SplitSeq(files, "|") {
@@ -72,6 +76,24 @@ func TestBuiltinsStayInTheShell(t *testing.T) {
 	for command, want := range map[string]string{"exit 0": "exit 0", ". ./run": ". ./run", "./run": "exec ./run", "exiter": "exec exiter"} {
 		if got := WithExec(command); got != want {
 			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestDevelopmentServers(t *testing.T) {
+	dir := fstest.MapFS{
+		"package.json": {Data: []byte(`{"scripts":{"start":"npm run site","site":"NODE_ENV=x next dev -p 80","dev":"node a.js","loop":"npm run loop"}}`)},
+		"debug.py":     {Data: []byte(`app.run(host="0.0.0.0", debug=True)`)},
+	}
+	for want, commands := range map[bool]string{
+		true: "npm start,vite,vite --host,python manage.py migrate && python manage.py runserver 0:80,flask --app a run,hugo server -D," +
+			"bundle exec jekyll serve,php artisan serve,sh -c 'ng serve',python debug.py,parcel index.html,./node_modules/.bin/astro dev",
+		false: "npm run dev,npm run loop,next start,vite build,vite preview,parcel build a.html,hugo,gunicorn app:app,python a.py,node dev.js,flask db upgrade",
+	} {
+		for command := range strings.SplitSeq(commands, ",") {
+			if got := DevelopmentServer(dir, command); got != "" != want {
+				t.Errorf("%s: got %q", command, got)
+			}
 		}
 	}
 }

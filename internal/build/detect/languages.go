@@ -58,13 +58,20 @@ func (p *project) python(lock string) {
 	if p.first("manage.py") != "" && strings.Contains(packages, "whitenoise") {
 		before = "python manage.py collectstatic --noinput && " // Django's settings need variables that the build lacks
 	}
-	p.start(before, p.pythonCommand(packages), "gunicorn --bind :$PORT app:app")
+	usual := p.pythonCommand(packages)
+	if strings.HasPrefix(usual, "gunicorn") && !strings.Contains(packages, "gunicorn") && p.processes["web"] == "" { // Flask's own server is for development
+		pip := "pip"
+		if lock == "uv.lock" {
+			pip = "uv pip"
+		}
+		p.write("RUN " + pip + " install --no-cache-dir gunicorn")
+	}
+	p.start(before, usual, "gunicorn --bind :$PORT app:app")
 }
 
 func (p *project) pythonCommand(packages string) string {
-	gunicorn := strings.Contains(packages, "gunicorn")
-	if wsgi := p.first("*/wsgi.py"); wsgi != "" && gunicorn {
-		return "gunicorn --bind :$PORT " + path.Dir(wsgi) + ".wsgi"
+	if wsgi := p.first("*/wsgi.py"); wsgi != "" && strings.Contains(packages, "gunicorn") {
+		return "gunicorn --bind :$PORT " + shellWord(path.Dir(wsgi)+".wsgi")
 	}
 	script := p.first("main.py", "app.py", "server.py", "app/main.py")
 	app := pythonApp().FindStringSubmatch(p.read(script))
@@ -76,10 +83,8 @@ func (p *project) pythonCommand(packages string) string {
 		return "python " + script
 	case app[2] != "Flask":
 		return "uvicorn --host 0.0.0.0 --port $PORT " + object
-	case gunicorn:
-		return "gunicorn --bind :$PORT " + object
 	}
-	return "flask --app " + object + " run --host 0.0.0.0 --port $PORT"
+	return "gunicorn --bind :$PORT " + object
 }
 
 func (p *project) ruby() {

@@ -1,12 +1,15 @@
 package detect
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"io/fs"
 	"path"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/build/source"
 	"github.com/steppe-project/steppe/internal/lazy"
 )
 
@@ -36,8 +39,6 @@ http {
 END`
 
 var (
-	// developmentServer matches a start script that is not meant for production.
-	developmentServer = lazy.Regexp(`\b(react-scripts start|vite( dev| serve| --.*)?$|astro dev|vue-cli-service serve|parcel |webpack serve|ng serve)`)
 	// nodeNeedsTools matches dependencies that need a compiler, git or OpenSSL, which the slim image lacks.
 	nodeNeedsTools = lazy.Regexp(`node-gyp["@:]|node-addon-api|prebuild-install|prisma|git\+(ssh|https)://.*#`)
 	// nodeNeedsSource matches a package.json whose installation reads other files of the project.
@@ -51,15 +52,25 @@ func (p *project) site() bool {
 	}
 	index := p.use("index.html", "public/index.html", "dist/index.html", "_site/index.html")
 	if index != "" {
-		p.Kind = StaticSite
+		p.Kind, p.Site = StaticSite, &source.Site{Entry: index, Served: []string{path.Dir(index)}}
 		p.serve(path.Dir(index), "=404")
 	}
 	return index != ""
 }
 
-func (p *project) serve(source, fallback string) {
+// SiteOf returns the site that a Dockerfile serves if that began as the output of this package, or else nil.
+func SiteOf(files fs.FS, dockerfile []byte) *source.Site {
+	if first, _, _ := strings.Cut(nginxConfig, "\n"); bytes.Contains(dockerfile, []byte(first)) {
+		if r, err := Project(files); err == nil {
+			return r.Site
+		}
+	}
+	return nil
+}
+
+func (p *project) serve(from, fallback string) {
 	p.from("nginx:stable-alpine")
-	p.write(fmt.Sprintf(nginxConfig, fallback), "COPY --chmod=755 "+source+" /site")
+	p.write(fmt.Sprintf(nginxConfig, fallback), "COPY --chmod=755 "+from+" /site")
 	p.start("sed s/PORT/$PORT/ /etc/nginx/site.conf >/tmp/nginx.conf && ", "nginx -e stderr -c /tmp/nginx.conf", "")
 }
 
@@ -75,7 +86,7 @@ func (p *project) node() {
 		p.fail("package.json: %w", err)
 	}
 	scripts := pkg.Scripts
-	if scripts.Build != "" && developmentServer().MatchString(scripts.Start) {
+	if scripts.Build != "" && DevelopmentServer(p.files, scripts.Start) != "" {
 		scripts.Start = ""
 	}
 	usual := ""
@@ -83,7 +94,7 @@ func (p *project) node() {
 		usual = "npm start"
 	} else if main := p.first("server.js", path.Clean(cmp.Or(pkg.Main, "index.js")), "app.js"); main == "server.js" ||
 		main != "" && p.first("index.html") == "" {
-		usual = "node " + main
+		usual = "node " + shellWord(main)
 	}
 	static := usual == "" && len(p.processes) == 0
 	if static && scripts.Build == "" && p.site() {
@@ -108,6 +119,7 @@ func (p *project) node() {
 	if static && scripts.Build != "" {
 		p.write(`RUN for d in dist dist/*/browser build out _site public; do [ ! -f $d/index.html ] || exec mv $d $HOME/site; done; \`,
 			`    echo "the build made no index.html: if this is a server, add a start script to package.json" >&2; exit 1`, "")
+		p.Site = &source.Site{Entry: "package.json", Served: []string{"public", "static"}}
 		p.serve("--from=build $HOME/site", "/index.html")
 		return
 	}

@@ -36,6 +36,7 @@ const (
 	cancelTimeout = 600 * time.Millisecond
 	// reasonTimeout is how long a build may take to record why its upload has failed.
 	reasonTimeout = 3 * time.Second
+	maxWithheld   = 10
 )
 
 // Project is a directory and its Dockerfile.
@@ -46,6 +47,7 @@ type Project struct {
 	Dockerfile []byte
 	// Detected is set if the directory has no Dockerfile, and one was written for it.
 	Detected *detect.Result
+	site     *source.Site
 }
 
 // Options are the settings of a build. The project fills in the Key of the request, and the Dockerfile and File of the input.
@@ -75,7 +77,7 @@ func Open(dir, file string) (*Project, error) {
 		if err != nil {
 			return nil, err
 		}
-		return &Project{Dir: dir, Dockerfile: []byte(detected.Dockerfile), Detected: detected}, nil
+		return &Project{Dir: dir, Dockerfile: []byte(detected.Dockerfile), Detected: detected, site: detected.Site}, nil
 	}
 	f, err := os.Open(p.File)
 	if err != nil {
@@ -83,6 +85,7 @@ func Open(dir, file string) (*Project, error) {
 	}
 	defer f.Close()
 	p.Dockerfile, err = io.ReadAll(io.LimitReader(f, dockerfile.MaxBytes+1)) // the parser names the limit
+	p.site = detect.SiteOf(os.DirFS(dir), p.Dockerfile)
 	return p, err
 }
 
@@ -92,6 +95,9 @@ func (p *Project) Build(ctx context.Context, c *api.Client, o Options) (*builds.
 	input, files, err := p.prepare(ctx, &o)
 	if err != nil {
 		return nil, err
+	}
+	if len(files.Withheld) > 0 {
+		o.Say("Not published: %s. To publish a file, add the line !NAME to .dockerignore", strings.Join(seq.Abridge(files.Withheld, maxWithheld), ", "))
 	}
 	b, err := c.Builds().Start(ctx, &o.Request)
 	if model.CodeOf(err) == model.CodeNotFound {
@@ -141,7 +147,7 @@ func (p *Project) prepare(ctx context.Context, o *Options) ([]byte, *source.Cont
 	in := &o.Input
 	in.Dockerfile = p.Dockerfile
 	in.File = cmp.Or(p.File, "Dockerfile")
-	scan := source.Options{Dockerfile: p.File, CacheDir: source.CacheDir(), Secrets: o.SecretFiles, Settings: o.SettingFiles}
+	scan := source.Options{Dockerfile: p.File, CacheDir: source.CacheDir(), Secrets: o.SecretFiles, Settings: o.SettingFiles, Site: p.site}
 	if p.Detected != nil {
 		in.File = "the Dockerfile of steppe build -print"
 		scan.Ignore = p.Detected.Ignore

@@ -19,7 +19,12 @@ import (
 	"github.com/moby/patternmatcher"
 )
 
-const maxLeftOut = 10
+const (
+	maxLeftOut = 10
+	// Each path is compared with each pattern. Beyond manyPatterns, their product is limited to a few seconds' work.
+	manyPatterns   = 1000
+	maxComparisons = 10_000_000
+)
 
 // Options adjust a Scan.
 type Options struct {
@@ -29,6 +34,8 @@ type Options struct {
 	Ignore []string
 	// Secrets are files that stay out. Those of Settings must do so by a rule, because later builds are not told of them.
 	Secrets, Settings []string
+	// Site is set for a static site.
+	Site *Site
 	// CacheDir keeps the hashes between scans. Without it, every file is read.
 	CacheDir string
 }
@@ -39,6 +46,8 @@ type Context struct {
 	Bytes int64
 	// LeftOut has the first few paths that are missing although no pattern says so: secrets, .git, sockets and devices.
 	LeftOut []string
+	// Withheld has the paths that stay out of a Site, each with its reason.
+	Withheld []string
 	// Digest covers names, modes and contents, but no times.
 	Digest   string
 	Manifest []byte
@@ -48,9 +57,10 @@ type Context struct {
 type scanner struct {
 	*Context
 	*rules
-	cache   *cache
-	entries int
-	buffer  []byte
+	site                 *siteScanner
+	cache                *cache
+	entries, comparisons int
+	buffer               []byte
 
 	secrets, settings []string
 }
@@ -68,6 +78,9 @@ func Scan(ctx context.Context, dir string, o Options) (*Context, error) {
 	c := &Context{dir: dir, Manifest: append([]byte(magic), 0, 0, 0, 0)}
 	s := &scanner{Context: c, rules: r, cache: openCache(o.CacheDir, dir), buffer: make([]byte, bufferBytes)}
 	s.secrets, s.settings = namesIn(dir, o.Secrets), namesIn(dir, o.Settings)
+	if s.site, err = newSiteScanner(dir, o.Site); err != nil {
+		return nil, err
+	}
 	if err := s.walk(ctx, ".", patternmatcher.MatchInfo{}); err != nil {
 		return nil, err
 	}
@@ -87,6 +100,17 @@ func (s *scanner) walk(ctx context.Context, dir string, parent patternmatcher.Ma
 	children, err := os.ReadDir(filepath.Join(s.dir, dir))
 	if err != nil {
 		return err
+	}
+	if err := s.site.enter(dir); err != nil {
+		return err
+	}
+	defer s.site.leave()
+	if patterns := len(s.ignored.Patterns()) + s.site.patterns(); patterns > manyPatterns {
+		s.comparisons += patterns * len(children)
+		if s.comparisons > maxComparisons {
+			return fmt.Errorf("%d patterns of files to ignore are too many for so many files: use at most %d, by naming directories or with *",
+				patterns, manyPatterns)
+		}
 	}
 	for _, child := range children {
 		if err := s.visit(ctx, path.Join(dir, child.Name()), child, parent); err != nil {
@@ -111,8 +135,12 @@ func (s *scanner) visit(ctx context.Context, name string, d fs.DirEntry, parent 
 		keep, err = s.allowed.MatchesOrParentMatches(name)
 	case slices.Contains(s.settings, name):
 		return fmt.Errorf("%s has the app's variables, and could end up in its image: list it in .dockerignore, or move it out of the directory", name)
-	default:
-		keep = !slices.Contains(s.secrets, name)
+	case slices.Contains(s.secrets, name):
+		keep = false
+	case !ignored:
+		if out, err := s.withheld(name, d); out || err != nil {
+			return err
+		}
 	}
 	if !keep {
 		if !ignored && len(s.LeftOut) < maxLeftOut {
@@ -129,6 +157,22 @@ func (s *scanner) visit(ctx context.Context, name string, d fs.DirEntry, parent 
 		s.Manifest, s.entries = s.Manifest[:length], entries
 	}
 	return err
+}
+
+// withheld reports whether a path stays out of a Site. A ! line of .dockerignore that names it, with or without *, lets it in.
+func (s *scanner) withheld(name string, d fs.DirEntry) (bool, error) {
+	asked := func(pattern []string) bool {
+		last := pattern[len(pattern)-1]
+		return strings.Trim(last, "*") != "" && matchElements(pattern, strings.Split(name, "/"))
+	}
+	if s.site == nil || slices.ContainsFunc(s.exceptions, asked) {
+		return false, nil
+	}
+	why, err := s.site.withhold(name, d)
+	if why != "" && d.Name()[0] != '.' {
+		s.Withheld = append(s.Withheld, name+" ("+why+")")
+	}
+	return why != "", err
 }
 
 func (s *scanner) add(name string, d fs.DirEntry) error {

@@ -1,0 +1,130 @@
+package source
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/internal/lazy"
+)
+
+var excludesFile = lazy.Regexp(`(?im)^\s*excludesfile\s*=\s*"?([^"#;\r\n]+)`)
+
+// gitPattern is a line of a .gitignore. Docker's matcher cannot stand in, because its ! lines also match all that is below a directory.
+type gitPattern struct {
+	// depth is the number of elements in the path of the file's directory.
+	depth            int
+	elements         []string
+	negated, dirOnly bool
+}
+
+// gitPatterns apply to one directory. The last one that matches decides.
+type gitPatterns []gitPattern
+
+// with adds the patterns of a file, which need not exist.
+func (list gitPatterns) with(file string, depth int) (gitPatterns, error) {
+	text, err := readText(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return list, nil
+	}
+	list = slices.Clip(list)
+	for line := range strings.Lines(string(text)) {
+		line = strings.TrimRight(line, " \r\n")
+		if line == "" || line[0] == '#' {
+			continue
+		}
+		if strings.HasSuffix(line, `\`) { // an escaped space
+			line += " "
+		}
+		p := gitPattern{depth: depth}
+		line, p.negated = strings.CutPrefix(line, "!")
+		line, p.dirOnly = strings.CutSuffix(line, "/")
+		if !strings.Contains(line, "/") {
+			line = "**/" + line
+		}
+		p.elements = strings.Split(strings.ReplaceAll(strings.TrimPrefix(line, "/"), "[!", "[^"), "/")
+		list = append(list, p)
+	}
+	return list, err
+}
+
+// excluding returns the index of the pattern because of which git ignores a path, or -1. It does not look at the path's parents.
+func (list gitPatterns) excluding(names []string, isDir bool) int {
+	for i, p := range slices.Backward(list) {
+		if len(names) <= p.depth || p.dirOnly && !isDir || !matchElements(p.elements, names[p.depth:]) {
+			continue
+		}
+		if p.negated {
+			break
+		}
+		return i
+	}
+	return -1
+}
+
+// matchElements backtracks only to the last **, so that its time is at most the product of the two lengths.
+func matchElements(pattern, names []string) bool {
+	star, resume, i := -1, 0, 0
+	for n := 0; n < len(names); {
+		matched := false
+		if i < len(pattern) {
+			matched, _ = path.Match(pattern[i], names[n]) // as in git, a malformed pattern matches nothing
+		}
+		switch {
+		case i < len(pattern) && pattern[i] == "**":
+			if i == len(pattern)-1 {
+				return true
+			}
+			star, resume, i = i, n, i+1
+		case matched:
+			i, n = i+1, n+1
+		case star < 0:
+			return false
+		default:
+			resume++
+			i, n = star+1, resume
+		}
+	}
+	return i == len(pattern)
+}
+
+// patternsAbove returns the path of a directory within its repository, and the patterns that come from outside the directory.
+func patternsAbove(dir string) (names []string, list gitPatterns, err error) {
+	top := dir
+	for {
+		if _, err := os.Lstat(filepath.Join(top, ".git")); err == nil {
+			break
+		}
+		if top == filepath.Dir(top) {
+			return nil, nil, nil
+		}
+		top, names = filepath.Dir(top), slices.Insert(names, 0, filepath.Base(top))
+	}
+	for _, file := range []string{usersIgnoreFile(), filepath.Join(top, ".git", "info", "exclude")} {
+		if more, err := list.with(file, 0); err == nil { // .git may be a file, and git too reads on without these
+			list = more
+		}
+	}
+	for depth := 0; depth < len(names) && err == nil; depth++ {
+		list, err = list.with(filepath.Join(top, filepath.Join(names[:depth]...), ".gitignore"), depth)
+	}
+	return names, list, err
+}
+
+// usersIgnoreFile returns the value of git's setting core.excludesFile.
+func usersIgnoreFile() string {
+	home, _ := os.UserHomeDir()
+	config := filepath.Join(cmp.Or(os.Getenv("XDG_CONFIG_HOME"), filepath.Join(home, ".config")), "git")
+	for _, file := range []string{filepath.Join(home, ".gitconfig"), filepath.Join(config, "config")} {
+		text, _ := readText(file) // it need not exist
+		if m := excludesFile().FindSubmatch(text); m != nil {
+			return strings.Replace(strings.TrimSpace(string(m[1])), "~/", home+"/", 1)
+		}
+	}
+	return filepath.Join(config, "ignore")
+}
