@@ -48,19 +48,19 @@ func TestServicesKeepToTheRulesOfTheirNamespace(t *testing.T) {
 		status     int
 		says       string
 	}{
-		{core + "services", service("s", `"type":"NodePort","ports":[{"port":80,"nodePort":31000}]`), 422, "belongs to another namespace"},
-		{core + "services", service("s", `"type":"LoadBalancer","ports":[{"port":8080}]`), 422, "node_ports"},
+		{core + "services", service("s", `"type":"NodePort","ports":[{"port":80,"nodePort":31000}]`), 403, "belongs to another namespace"},
+		{core + "services", service("s", `"type":"LoadBalancer","ports":[{"port":8080}]`), 403, "node_ports"},
 		{core + "services", service("s", `"ports":[{"port":80},{"port":81}]`), 422, "a name of its own"},
 		{core + "services", service("s", `"ports":[{"name":"a","port":80},{"name":"b","port":80}]`), 422, "listed twice"},
-		{core + "services", service("s", `"ports":[{"name":"a","port":80},{"name":"b","port":80,"protocol":"UDP","targetPort":53}]`), 422, "one targetPort"},
+		{core + "services", service("s", `"ports":[{"name":"a","port":80},{"name":"b","port":80,"protocol":"UDP","targetPort":53}]`), 403, "one targetPort"},
 		{core + "services", service("s", `"type":"ExternalName","externalName":"a b"`), 422, "host name"},
 		{core + "services", service("s", `"type":"NodePort","ports":[{"port":80}]`), 201, "31001"},
-		{core + "services", service("t", `"type":"NodePort","ports":[{"port":80}]`), 422, "no node port is left"},
-		{core + "endpoints", endpointsAt("198.51.100.1"), 422, "outside_backends"},
-		{core + "endpoints", endpointsAt("127.0.0.1"), 422, "not the IPv4 address"},
-		{core + "endpoints", endpointsAt(foreign.at("spec.clusterIP")), 422, "not the IPv4 address"},
+		{core + "services", service("t", `"type":"NodePort","ports":[{"port":80}]`), 403, "no node port is left"},
+		{core + "endpoints", endpointsAt("198.51.100.1"), 403, "outside_backends"},
+		{core + "endpoints", endpointsAt("127.0.0.1"), 403, "not the IPv4 address"},
+		{core + "endpoints", endpointsAt(foreign.at("spec.clusterIP")), 403, "not the IPv4 address"},
 		{discovery + "endpointslices", kubeObject("discovery.k8s.io/v1", "EndpointSlice", `"name":"s-1","labels":{"kubernetes.io/service-name":"s"}`,
-			`,"addressType":"IPv4","ports":[{"port":80}],"endpoints":[{"addresses":["198.51.100.1"]}]`), 422, "outside_backends"},
+			`,"addressType":"IPv4","ports":[{"port":80}],"endpoints":[{"addresses":["198.51.100.1"]}]`), 403, "outside_backends"},
 		{core + "endpoints", endpointsAt("192.0.2.1"), 201, "192.0.2.1"},
 		{inDefault + "endpoints", endpointsAt("192.0.2.1"), 403, "default"},
 	} {

@@ -93,7 +93,7 @@ func TestObjectsComeInAnyOrder(t *testing.T) {
 func TestOtherJobsAreNotOverwritten(t *testing.T) {
 	f := startFront(t)
 	f.want(200, rootSecret, "PUT /v1/jobs", "{"+jobJSON("default", "mine", "")+"}")
-	f.mentions(f.do(422, "POST "+deploymentsPath, deployment("mine", "", "")).at("message"), `a job "mine" exists`)
+	f.mentions(f.do(403, "POST "+deploymentsPath, deployment("mine", "", "")).at("message"), `a job "mine" exists`)
 
 	f.do(201, "POST "+deploymentsPath, deployment("web", "", ""))
 	f.do(200, "APPLY "+deploymentsPath+"/web?fieldManager=test", deployment("web", `,"args":["bad"]`, ""))
@@ -113,7 +113,7 @@ func TestOtherJobsAreNotOverwritten(t *testing.T) {
 		t.Error("a label has started the job")
 	}
 	f.want(200, rootSecret, "PUT /v1/jobs", "{"+jobJSON("default", "web", "")+"}")
-	f.mentions(f.do(422, postIngress, webIngress("b")).at("message"), "changed by other means")
+	f.mentions(f.do(403, postIngress, webIngress("b")).at("message"), "changed by other means")
 }
 
 func TestReplicasOfAnAutoscaledDeployment(t *testing.T) {
@@ -124,7 +124,7 @@ func TestReplicasOfAnAutoscaledDeployment(t *testing.T) {
 			`"minReplicas":1,"maxReplicas":6,"targetCPUUtilizationPercentage":50}`))
 	f.expect(f.do(200, "MERGE "+deploymentsPath+"/web", `{"spec":{"replicas":5}}`), "spec.replicas", "5")
 	f.mentions(f.do(200, "MERGE "+deploymentsPath+"/web", `{"spec":{"replicas":9}}`).warnings, "make it 6")
-	f.mentions(f.do(422, "MERGE "+deploymentsPath+"/web/scale", `{"spec":{"replicas":0}}`).at("message"), "HorizontalPodAutoscaler")
+	f.mentions(f.do(403, "MERGE "+deploymentsPath+"/web/scale", `{"spec":{"replicas":0}}`).at("message"), "HorizontalPodAutoscaler")
 }
 
 func TestDeletedTokenSeesNoLaterObject(t *testing.T) {
@@ -166,7 +166,7 @@ func TestBadObjectsGetKubernetesCodes(t *testing.T) {
 	}{
 		{400, "POST " + deploymentsPath + "?fieldValidation=Strict", deployment("web", `,"imag":"x"`, ""),
 			`unknown field "spec.template.spec.containers[0].imag"`},
-		{422, "POST " + deploymentsPath, deployment("web", `,"lifecycle":{"postStart":{"tcpSocket":{"port":80}}}`, ""),
+		{403, "POST " + deploymentsPath, deployment("web", `,"lifecycle":{"postStart":{"tcpSocket":{"port":80}}}`, ""),
 			"spec.template.spec.containers[0].lifecycle.postStart.tcpSocket"},
 		{422, "POST " + deploymentsPath, deployment("Web_1", "", ""), "metadata.name"},
 		{409, "PUT " + inDefault + "configmaps/c", first.text(), "the object has been modified"},
@@ -286,7 +286,7 @@ func TestCustomObjects(t *testing.T) {
 	f := startFront(t)
 	f.do(404, "GET "+widgets, "")
 	f.do(201, "POST "+definitions, widgetDefinition)
-	f.do(422, "POST "+definitions, strings.ReplaceAll(widgetDefinition, "widgets", "gadgets"))
+	f.do(403, "POST "+definitions, strings.ReplaceAll(widgetDefinition, "widgets", "gadgets"))
 	f.expect(f.do(200, "GET /apis/example.com/v1", ""), "resources.*.name", "widgets widgets/status")
 	f.mentions(f.do(422, "POST "+widgets, widget(`"name":"w"`, -1)).at("message"), "spec.size")
 	owner := f.do(201, "POST "+widgets, widget(`"name":"w","finalizers":["example.com/clean"]`, 1))
@@ -343,7 +343,7 @@ func TestDeletingANamespaceDeletesItsObjects(t *testing.T) {
 	f.until("the namespace names the finalizer", func() bool {
 		return strings.Contains(f.do(200, "GET "+shop, "").at("status.conditions.*.message"), "a.b/c")
 	})
-	f.mentions(f.do(422, "MERGE "+shop, `{"metadata":{"finalizers":null}}`).at("message"), "Service shop")
+	f.mentions(f.do(403, "MERGE "+shop, `{"metadata":{"finalizers":null}}`).at("message"), "Service shop")
 	f.do(403, "POST "+shop+"/configmaps", kubeObject("v1", "ConfigMap", `"name":"late"`, ""))
 	f.do(200, "MERGE "+shop+"/services/shop", `{"metadata":{"finalizers":null}}`)
 	f.awaitGone(shop)

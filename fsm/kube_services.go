@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/repos"
 )
@@ -72,12 +73,18 @@ func (b *binder) readService(namespace, name string, before *kube.Service) *kube
 		b.refuse(model.CodeInvalid, s, "it has more than %d ports: use a headless Service, which leads to all", maxServicePorts)
 		s.Ports = s.Ports[:maxServicePorts]
 	}
-	if s.Published() && repos.OwnerOf(b.Namespace(namespace)) != "" { // a preview leaves the nodes' ports to production, as its jobs do
+	var exposure kube.Exposure
+	if s.Published() && b.FeatureLevel() >= feature.Gates {
+		exposure = row.Exposure()
+	}
+	preview := repos.OwnerOf(b.Namespace(namespace)) != "" // it leaves the nodes' ports to production, as its jobs do
+	if s.Published() && (preview || exposure.Private != "") {
 		s.Type = ""
 		for i := range s.Ports {
 			s.Ports[i].NodePorts = nil
 		}
 	} else if s.Published() {
+		s.Sources = exposure.Tags()
 		b.assignNodePorts(s, before)
 	}
 	if o := b.Object(kube.Key{Namespace: namespace, Kind: "Endpoints", Name: name}); o != nil && s.Selector == nil {
@@ -173,7 +180,7 @@ func outsideRegistrations(s *kube.Service) (out []*model.ServiceRegistration) {
 		for _, p := range s.AppendPort(nil, to.Port, to.Target) {
 			out = append(out, &model.ServiceRegistration{
 				ID:      fmt.Sprintf("_endpoint-%s-%d-%d-%s-%d", to.Address, p.Port, p.NodePort, s.Name, to.Target),
-				Address: to.Address, Port: to.Target, Tags: s.Traffic.Tags(to.Hostname),
+				Address: to.Address, Port: to.Target, Tags: append(s.Traffic.Tags(to.Hostname), s.Sources...),
 				Route: model.ServiceRoute{VirtualPort: p.Port, Local: at, Remote: at, Weight: 1, Headless: s.Traffic.Headless, NodePort: p.NodePort},
 			})
 		}

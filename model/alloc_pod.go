@@ -2,6 +2,7 @@ package model
 
 import (
 	"maps"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -62,7 +63,7 @@ type PodService struct {
 	NodePort int               `msg:",omitempty" json:",omitempty"`
 	Meta     map[string]string `msg:",omitempty" json:",omitempty"`
 	Traffic  ServiceTraffic
-	// Tags has TagPort with each of the port's names.
+	// Tags has TagPort with each of the port's names, and any TagSource.
 	Tags []string `msg:",omitempty" json:",omitempty"`
 }
 
@@ -82,9 +83,19 @@ const (
 	TagSticky = "steppe-sticky"
 	// TagPort is followed by the name of a port, which may be empty. Such a service has SRV records as in Kubernetes.
 	TagPort = "steppe-port_"
+	// TagSource is followed by a range of addresses. A node port whose service has such tags is open only to those.
+	TagSource = "steppe-from_"
 	// TagAlias makes the service's name another name for the host in the registration's address.
 	TagAlias = "steppe-alias"
 )
+
+// SourceTag returns the TagSource for a range, in the letters that tags may have. Node ports are IPv4, so any other admits nobody.
+func SourceTag(block netip.Prefix) string {
+	if !block.Addr().Is4() {
+		return TagSource + "none"
+	}
+	return TagSource + strings.NewReplacer(".", "-", "/", "_").Replace(block.Masked().String())
+}
 
 // Tags returns the tags of an instance. hostname is its own name below that of the Service, or "".
 func (t ServiceTraffic) Tags(hostname string) (tags []string) {

@@ -32,11 +32,26 @@ const (
 	TagAllPorts = "all-ports"
 	// TagSticky makes a service choose among its endpoints by the client's address.
 	TagSticky = "steppe-sticky"
+	// SourceTag is a tag prefix, followed by a range such as 192-0-2-0_24. An endpoint's node port must then drop all other clients.
+	SourceTag = "steppe-from_"
 	// PortTag is a tag prefix, followed by the name that a Kubernetes Service gives the endpoint's port.
 	PortTag = "steppe-port_"
 	// AliasTag is a tag prefix, followed by the host for which the service's name is another name.
 	AliasTag = "alias="
 )
+
+// SourceRanges reads the tags with SourceTag. limited is false if there is none.
+func SourceRanges(tags []string) (ranges []netip.Prefix, limited bool) {
+	for _, tag := range tags {
+		if text, ok := strings.CutPrefix(tag, SourceTag); ok {
+			limited = true
+			if block, err := netip.ParsePrefix(strings.NewReplacer("-", ".", "_", "/").Replace(text)); err == nil {
+				ranges = append(ranges, block)
+			}
+		}
+	}
+	return ranges, limited
+}
 
 // ParseForwarder parses the address of an upstream name server. The port defaults to 53.
 func ParseForwarder(text string) (netip.AddrPort, error) {

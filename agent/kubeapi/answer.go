@@ -93,6 +93,7 @@ func (q *request) statusOf(err error) *metav1.Status {
 
 func (q *request) convertError(err error) *apierrors.StatusError {
 	var refusal translate.Refusal
+	var unsupported translate.Unsupported
 	code := model.CodeOf(err)
 	switch {
 	case errors.As(err, &refusal):
@@ -100,13 +101,11 @@ func (q *request) convertError(err error) *apierrors.StatusError {
 	case code == model.CodeUnavailable, code == model.CodeNotLeader, errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return apierrors.NewServiceUnavailable(err.Error())
 	case q.res == nil:
-	case code == model.CodeDenied:
+	case code == model.CodeDenied, code == model.CodeInvalid, code == model.CodeConflict, errors.As(err, &unsupported):
+		// Operators answer 422 by deleting the object and creating it again, and 409 by retrying in vain.
 		return apierrors.NewForbidden(q.res.GroupResource(), q.name, err)
 	case code == model.CodeNotFound:
 		return failure(http.StatusNotFound, metav1.StatusReasonNotFound, err.Error())
-	case code == model.CodeInvalid, code == model.CodeConflict:
-		// Report it as invalid. Clients would interpret a conflict as a stale resourceVersion, and retry in vain.
-		return q.invalid(translate.Refusal{{Text: err.Error()}})
 	}
 	return apierrors.NewInternalError(err)
 }

@@ -35,7 +35,7 @@ func (q *request) checkDefinition(row *kube.Object) error {
 		return err
 	}
 	if other := q.resourceOf(q.snap, own.Group, own.Kind); other != nil && other.Plural != own.Plural {
-		return translate.Refusal{{Field: "spec.names.kind", Text: fmt.Sprintf("%s.%s has the kind %s already", other.Plural, other.Group, own.Kind)}}
+		return translate.Unsupported{{Field: "spec.names.kind", Text: fmt.Sprintf("%s.%s has the kind %s already", other.Plural, other.Group, own.Kind)}}
 	}
 	return nil
 }

@@ -170,7 +170,7 @@ func (q *request) finalizersFor(row *kube.Object, policy metav1.DeletionPropagat
 		finalizers = append(finalizers, metav1.FinalizerDeleteDependents)
 	case metav1.DeletePropagationOrphan:
 		if row.Job != "" && !q.is("Pod") {
-			return nil, translate.Refusal{{Field: "propagationPolicy", Text: "pods cannot outlive their " + q.res.Kind + ": leave out --cascade=orphan"}}
+			return nil, translate.Unsupported{{Field: "propagationPolicy", Text: "pods cannot outlive their " + q.res.Kind + ": leave out --cascade=orphan"}}
 		}
 		finalizers = append(finalizers, metav1.FinalizerOrphanDependents)
 	default:

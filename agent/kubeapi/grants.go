@@ -109,7 +109,7 @@ func (q *request) checkEscalation(o *rbac.Object) error {
 	asked, ok := rbac.Requests(rules)
 	switch {
 	case !ok:
-		return translate.Refusal{{Field: "rules", Text: fmt.Sprintf("a role allows at most %d combinations of verb, resource and name", rbac.MaxRequests)}}
+		return translate.Unsupported{{Field: "rules", Text: fmt.Sprintf("a role allows at most %d combinations of verb, resource and name", rbac.MaxRequests)}}
 	case !byRole:
 		return q.checkTokenHolds(rules)
 	}

@@ -30,7 +30,7 @@ import (
 // saveNode writes a node's labels, annotations and taints, which are its meta, and cordons or uncordons it.
 func (q *request) saveNode(next, current *corev1.Node) (kinds.Object, error) {
 	if q.subresource != "" {
-		return nil, translate.Refusal{{Field: "status", Text: "a node's agent reports its status"}}
+		return nil, translate.Unsupported{{Field: "status", Text: "a node's agent reports its status"}}
 	}
 	meta, err := nodeMetaChanges(next, current)
 	switch {
@@ -75,17 +75,17 @@ func (q *request) cordon(id string, closed bool) error {
 func nodeMetaChanges(next, current *corev1.Node) (map[string]*string, error) {
 	for _, key := range []string{corev1.LabelHostname, corev1.LabelOSStable, corev1.LabelArchStable, corev1.LabelTopologyZone, model.MetaTaints} {
 		if next.Labels[key] != current.Labels[key] {
-			return nil, translate.Refusal{{Field: "metadata.labels", Text: key + " comes from the node's agent; the zone is its datacenter"}}
+			return nil, translate.Unsupported{{Field: "metadata.labels", Text: key + " comes from the node's agent; the zone is its datacenter"}}
 		}
 	}
 	for key, value := range next.Labels {
 		if problem := labelProblem(key, value); problem != "" {
-			return nil, translate.Refusal{{Field: "metadata.labels", Text: problem}}
+			return nil, translate.Unsupported{{Field: "metadata.labels", Text: problem}}
 		}
 	}
 	for _, t := range next.Spec.Taints {
 		if problem := labelProblem(t.Key, t.Value); problem != "" || t.Effect != model.TaintNoSchedule && t.Effect != model.TaintNoExecute {
-			return nil, translate.Refusal{{Field: "spec.taints", Text: cmp.Or(problem, "the effect must be NoSchedule or NoExecute")}}
+			return nil, translate.Unsupported{{Field: "spec.taints", Text: cmp.Or(problem, "the effect must be NoSchedule or NoExecute")}}
 		}
 	}
 	changes, had := map[string]*string{}, view.NodeMeta(current)

@@ -83,7 +83,8 @@ func (q *request) admitRow(row *kube.Object, plan *msg.ObjectsWriteRequest) erro
 	if err := q.checkNotTerminating(); err != nil && row.Manifest != nil {
 		return err
 	}
-	if !q.hasAdmission() {
+	stateful := q.is("StatefulSet") && row.Manifest != nil
+	if !stateful && !q.hasAdmission() {
 		return nil
 	}
 	current, err := q.viewOf(q.snap).Get(q.res, q.viewName())
@@ -95,6 +96,12 @@ func (q *request) admitRow(row *kube.Object, plan *msg.ObjectsWriteRequest) erro
 	}
 	next, err := q.res.Show(row)
 	if err != nil {
+		return err
+	}
+	if stateful && current != nil { // a changed claim template would restart a database on an empty volume
+		err = q.res.CheckChange(next, current)
+	}
+	if err != nil || !q.hasAdmission() {
 		return err
 	}
 	if path := row.Key.VariablePath(); path != "" {

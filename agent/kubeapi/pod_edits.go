@@ -45,7 +45,7 @@ func (q *request) relabel(next, current kinds.Object) (kinds.Object, error) {
 		switch value := was.Labels[key]; {
 		case pod.Labels[key] == value:
 		case key == "pod-template-hash" || key == "controller-revision-hash":
-			return nil, translate.Refusal{{Field: "metadata.labels", Text: key + " names the pod's template, and cannot change"}}
+			return nil, translate.Unsupported{{Field: "metadata.labels", Text: key + " names the pod's template, and cannot change"}}
 		case a.Job.Meta[key] == value:
 			q.warn("without the label %s=%s the pod still belongs to its workload, which starts no other in its place", key, value)
 		}

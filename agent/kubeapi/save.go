@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/uuid"
@@ -112,6 +113,19 @@ type edit struct {
 	grants   bool // the write puts a role or binding into effect
 }
 
+// warnOfEffects says where an object does less, or more, than in Kubernetes.
+func (q *request) warnOfEffects(next, current kinds.Object) {
+	if class, ok := next.(*networkingv1.IngressClass); ok {
+		q.warnOfServed(class)
+	}
+	if q.res.Role == kinds.Inert && current == nil {
+		q.warn("%s", q.res.NoEffect)
+	}
+	if secret, ok := next.(*corev1.Secret); ok && secret.Type == corev1.SecretTypeServiceAccountToken && current == nil {
+		q.warn("type: no token is put into it; kubectl create token makes one")
+	}
+}
+
 // save stores an object, and returns it as clients see it then. current is nil for a new one.
 func (q *request) save(verb string, next, current kinds.Object) (kinds.Object, error) {
 	if q.is("Node") && current != nil {
@@ -133,12 +147,7 @@ func (q *request) save(verb string, next, current kinds.Object) (kinds.Object, e
 	if err != nil {
 		return nil, err
 	}
-	if q.res.Role == kinds.Inert && current == nil {
-		q.warn("%s", q.res.NoEffect)
-	}
-	if secret, ok := next.(*corev1.Secret); ok && secret.Type == corev1.SecretTypeServiceAccountToken && current == nil {
-		q.warn("type: no token is put into it; kubectl create token makes one")
-	}
+	q.warnOfEffects(next, current)
 	e, err := q.editOf(kinds.Copy(next), current)
 	if err == nil {
 		err = q.checkOwners(e, current)
@@ -150,7 +159,7 @@ func (q *request) save(verb string, next, current kinds.Object) (kinds.Object, e
 		return nil, err
 	}
 	if e.old != nil && slices.Contains(e.old.Finalizers, contentFinalizer) && !slices.Contains(e.Row.Finalizers, contentFinalizer) {
-		return nil, translate.Refusal{{Field: "metadata.finalizers",
+		return nil, translate.Unsupported{{Field: "metadata.finalizers",
 			Text: contentFinalizer + " goes with the last of its objects: " + cmp.Or(e.old.Waiting, "they are being deleted")}}
 	}
 	if e.old != nil && e.old.DeleteTime != 0 && len(e.Row.Finalizers) == 0 && len(e.old.Finalizers) > 0 {
@@ -208,7 +217,7 @@ func (q *request) checkWritable(current kinds.Object) error {
 		return nil
 	}
 	if over := len(key.VariablePath()) - model.MaxVariablePath; over > 0 {
-		return translate.Refusal{{Field: "metadata.name",
+		return translate.Unsupported{{Field: "metadata.name",
 			Text: fmt.Sprintf("must be no more than %d characters, to fit the path of its variable", len(q.name)-over)}}
 	}
 	if q.res.Namespaced && !q.hasNamespace() && q.writer == nil { // not checked for a `steppe apply` plan, which may create the namespace

@@ -168,7 +168,8 @@ func (q *request) setCount(workload kinds.Object, count int32) (kinds.Object, er
 			return next, q.reach(out.Index)
 		}
 		if model.CodeOf(err) == model.CodeInvalid && job.TaskGroups[0].Autoscaled() {
-			return nil, translate.Refusal{{Field: "spec.replicas", Text: err.Error() + ": change the bounds of its HorizontalPodAutoscaler, or delete that"}}
+			return nil, translate.Unsupported{{Field: "spec.replicas",
+				Text: err.Error() + ": change the bounds of its HorizontalPodAutoscaler, or delete that"}}
 		}
 		if model.CodeOf(err) != model.CodeInvalid || checkRights(q.snap, q.who(), access{q.res, "update", q.namespace, q.name, ""}) != nil {
 			return nil, err

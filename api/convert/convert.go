@@ -60,7 +60,7 @@ type Options struct {
 	OlderRoutes func() bool
 	// BindsLate, if set, reports whether the cluster binds labels, Services, ConfigMaps and service accounts to pods at run time.
 	BindsLate func() bool
-	// ClusterObjects, if set, returns the JSON of the cluster's Kubernetes objects of a kind: StorageClass, RuntimeClass or APIService.
+	// ClusterObjects, if set, returns the JSON of the cluster's Kubernetes objects of a kind: StorageClass, RuntimeClass, IngressClass or APIService.
 	ClusterObjects func(group, kind string) [][]byte
 	// Env (as os.Environ gives it), EnvFiles, Profiles and Project are for Compose.
 	Env, EnvFiles, Profiles []string

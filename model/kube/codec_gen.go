@@ -1429,8 +1429,8 @@ func (z *Revision) Msgsize() (s int) {
 func (z *Service) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(9)
-	var zb0001Mask uint16 /* 9 bits */
+	zb0001Len := uint32(10)
+	var zb0001Mask uint16 /* 10 bits */
 	_ = zb0001Mask
 	if z.Selector == nil {
 		zb0001Len--
@@ -1451,6 +1451,10 @@ func (z *Service) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Alias == "" {
 		zb0001Len--
 		zb0001Mask |= 0x100
+	}
+	if z.Sources == nil {
+		zb0001Len--
+		zb0001Mask |= 0x200
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1519,6 +1523,14 @@ func (z *Service) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Alias"
 			o = append(o, 0xa5, 0x41, 0x6c, 0x69, 0x61, 0x73)
 			o = msgp.AppendString(o, z.Alias)
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "Sources"
+			o = append(o, 0xa7, 0x53, 0x6f, 0x75, 0x72, 0x63, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Sources)))
+			for za0007 := range z.Sources {
+				o = msgp.AppendString(o, z.Sources[za0007])
+			}
 		}
 	}
 	return
@@ -1666,6 +1678,25 @@ func (z *Service) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Alias")
 				return
 			}
+		case "Sources":
+			var zb0006 uint32
+			zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Sources")
+				return
+			}
+			if cap(z.Sources) >= int(zb0006) {
+				z.Sources = (z.Sources)[:zb0006]
+			} else {
+				z.Sources = make([]string, zb0006)
+			}
+			for za0007 := range z.Sources {
+				z.Sources[za0007], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Sources", za0007)
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1702,7 +1733,10 @@ func (z *Service) Msgsize() (s int) {
 	for za0006 := range z.Backends {
 		s += z.Backends[za0006].Msgsize()
 	}
-	s += 6 + msgp.StringPrefixSize + len(z.Alias)
+	s += 6 + msgp.StringPrefixSize + len(z.Alias) + 8 + msgp.ArrayHeaderSize
+	for za0007 := range z.Sources {
+		s += msgp.StringPrefixSize + len(z.Sources[za0007])
+	}
 	return
 }
 

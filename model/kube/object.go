@@ -139,6 +139,8 @@ type Service struct {
 	Backends              []Backend         `msg:",omitempty"`
 	// Alias is the host of an ExternalName.
 	Alias string `msg:",omitempty"`
+	// Sources are the tags of its source ranges. They need feature level Gates.
+	Sources []string `msg:",omitempty"`
 }
 
 // ServicePort is a port of a Service. Target is the name or the number of a pod's port.

@@ -153,7 +153,7 @@ func (s *Service) AppendAll(list []model.PodService, pod *model.AllocPod) []mode
 // AppendPort adds a port to those of one instance, once for each of its node ports. A port takes TCP and UDP, so it is not repeated.
 func (s *Service) AppendPort(list []model.PodService, port, target int) []model.PodService {
 	nodePorts := []int{0}
-	var tags []string
+	tags := slices.Clip(s.Sources)
 	for _, p := range s.Ports {
 		if p.Port == port {
 			tags = append(tags, model.TagPort+p.Name)

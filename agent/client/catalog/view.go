@@ -69,6 +69,10 @@ func (v *view) apply(u *msg.CatalogUpdate, now time.Time) {
 		})
 	}
 	for _, e := range u.Endpoints {
+		if e.LimitedPort != 0 {
+			e = new(*e) // the nodes of one process may share an update
+			e.Route.NodePort = e.LimitedPort
+		}
 		v.edit(e.Namespace, e.Name, func(s *service) {
 			s.endpoints[e.ID] = e
 			if e.Removed {

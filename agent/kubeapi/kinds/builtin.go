@@ -164,8 +164,7 @@ func otherResources() []*Resource {
 		untyped(Metrics+"/v1beta1", "NodeMetrics", "nodes", Derived).clusterWide(),
 		untyped(Metrics+"/v1beta1", "PodMetrics", "pods", Derived),
 		typed[networkingv1.Ingress]("networking.k8s.io/v1", "Ingress", "ingresses ing", Converted),
-		typed[networkingv1.IngressClass]("networking.k8s.io/v1", "IngressClass", "ingressclasses", Inert).clusterWide().
-			because("the ingress of every node serves the routes, and needs no class"),
+		typed[networkingv1.IngressClass]("networking.k8s.io/v1", "IngressClass", "ingressclasses", Stored).clusterWide(),
 		typed[networkingv1.NetworkPolicy]("networking.k8s.io/v1", "NetworkPolicy", "networkpolicies netpol", Converted),
 		typed[policyv1.PodDisruptionBudget]("policy/v1", "PodDisruptionBudget", "poddisruptionbudgets pdb", Converted),
 		typed[rbacv1.ClusterRole](rbac, "ClusterRole", "clusterroles", Stored).clusterWide(),

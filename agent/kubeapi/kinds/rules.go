@@ -75,6 +75,11 @@ func forbiddenChanges(next, current Object) (errs field.ErrorList) {
 		old := current.(*batchv1.Job)
 		fixed(spec.Child("selector"), o.Spec.Selector, old.Spec.Selector, immutable)
 		fixed(spec.Child("template"), o.Spec.Template, old.Spec.Template, immutable)
+	case *appsv1.StatefulSet:
+		old := current.(*appsv1.StatefulSet)
+		fixed(spec.Child("serviceName"), o.Spec.ServiceName, old.Spec.ServiceName, fixedInSet)
+		fixed(spec.Child("podManagementPolicy"), o.Spec.PodManagementPolicy, old.Spec.PodManagementPolicy, fixedInSet)
+		fixed(spec.Child("volumeClaimTemplates"), claimTemplates(o), claimTemplates(old), fixedInSet)
 	case *corev1.Pod:
 		old := current.(*corev1.Pod)
 		takeImages(&old.Spec, &o.Spec)
@@ -111,6 +116,24 @@ func forbiddenChanges(next, current Object) (errs field.ErrorList) {
 		fixed(spec.Child("selector"), selector, old, immutable)
 	}
 	return errs
+}
+
+// fixedInSet begins like the message of Kubernetes, which some tools look for.
+const fixedInSet = "updates to statefulset spec for fields other than replicas, ordinals, template, updateStrategy, revisionHistoryLimit, " +
+	"persistentVolumeClaimRetentionPolicy and minReadySeconds are forbidden: delete the StatefulSet and create it again, which keeps its volumes"
+
+// claimTemplates returns a StatefulSet's templates without the fields that clients send or leave out at will.
+func claimTemplates(set *appsv1.StatefulSet) (list []corev1.PersistentVolumeClaim) {
+	for _, c := range set.Spec.VolumeClaimTemplates {
+		meta := metav1.ObjectMeta{Name: c.Name, Labels: c.Labels, Annotations: c.Annotations}
+		list = append(list, corev1.PersistentVolumeClaim{ObjectMeta: meta, Spec: c.Spec})
+	}
+	return list
+}
+
+// CheckChange returns an error if Kubernetes would not let an object of a built-in kind become next.
+func (r *Resource) CheckChange(next, current Object) error {
+	return forbiddenChanges(r.Effective(next), r.Effective(current)).ToAggregate()
 }
 
 // keepAssigned restores a value that the cluster assigned if the client has left the field empty.

@@ -41,7 +41,7 @@ func DebugTask(ctx context.Context, pod *corev1.Pod, c *corev1.EphemeralContaine
 	}
 	for _, n := range result.Notes {
 		if n.Verdict == convert.Refused {
-			return nil, nil, debugRefusal(c, n.Text)
+			return nil, nil, Unsupported(debugRefusal(c, n.Text))
 		} else if n.Verdict == convert.Differs {
 			warnings = append(warnings, n.Text)
 		}
@@ -71,11 +71,11 @@ func checkEphemeral(c *corev1.EphemeralContainer, beside *model.Task, size int) 
 	case len(validation.IsDNS1123Label(c.Name)) > 0:
 		return debugRefusal(c, "a name has at most 63 lowercase letters, digits and dashes")
 	case size > maxDebugBytes:
-		return debugRefusal(c, fmt.Sprintf("it is larger than %d KiB", maxDebugBytes>>10))
+		return Unsupported(debugRefusal(c, fmt.Sprintf("it is larger than %d KiB", maxDebugBytes>>10)))
 	case beside == nil:
 		return debugRefusal(c, fmt.Sprintf("the pod has no container %.63q to target", c.TargetContainerName))
 	case len(c.VolumeMounts)+len(c.EnvFrom) > 0, slices.ContainsFunc(c.Env, func(e corev1.EnvVar) bool { return e.ValueFrom != nil }):
-		return debugRefusal(c, "it cannot have volumeMounts, envFrom or valueFrom: with --target, that container's files are in /proc/1/root")
+		return Unsupported(debugRefusal(c, "it cannot have volumeMounts, envFrom or valueFrom: with --target, that container's files are in /proc/1/root"))
 	case len(c.Ports)+len(c.Resources.Requests)+len(c.Resources.Limits) > 0, c.Lifecycle != nil, c.RestartPolicy != nil,
 		cmp.Or(c.LivenessProbe, c.ReadinessProbe, c.StartupProbe) != nil:
 		return debugRefusal(c, "an ephemeral container has no ports, resources, probes, hooks or restartPolicy")

@@ -63,7 +63,13 @@ type Change struct {
 	Revived *model.Job
 }
 
-// Refusal is the error for an object that cannot be converted.
+// Unsupported is the error for an object that Kubernetes would accept, and Steppe cannot.
+type Unsupported Refusal
+
+// Error lists the reasons.
+func (u Unsupported) Error() string { return Refusal(u).Error() }
+
+// Refusal is the error for an object that Kubernetes would refuse too.
 type Refusal []kubernetes.FieldNote
 
 // Error lists the reasons.
@@ -131,8 +137,10 @@ func (t *translation) run(ctx context.Context) error {
 	case t.Next == nil:
 		t.remove(old)
 		t.warnings = append(t.warnings, seq.Map(edited.Refusals, noteText)...)
-	case len(edited.Refusals) > 0:
+	case edited.Malformed:
 		return Refusal(edited.Refusals)
+	case len(edited.Refusals) > 0:
+		return Unsupported(edited.Refusals)
 	default:
 		t.Next.Job, t.Next.Memo, t.Next.Waiting = edited.Job, edited.Memo, ""
 	}

@@ -26,6 +26,9 @@ func addressedSource[T kinds.Object](kind string, complete func(r *Reader, o T))
 }
 
 func (r *Reader) ingress(o *networkingv1.Ingress) {
+	if row := r.snap.Object(kube.Key{Group: kube.Networking, Kind: "Ingress", Namespace: o.Namespace, Name: o.Name}); row.Memo[kube.MemoForeign] != "" {
+		return
+	}
 	o.Status = networkingv1.IngressStatus{}
 	for _, address := range r.nodeAddresses() {
 		o.Status.LoadBalancer.Ingress = append(o.Status.LoadBalancer.Ingress, networkingv1.IngressLoadBalancerIngress{IP: address})

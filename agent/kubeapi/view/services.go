@@ -54,6 +54,9 @@ func (r *Reader) service(s *corev1.Service) {
 		return
 	}
 	if bound := r.snap.KubeService(s.Namespace, s.Name); bound != nil {
+		if !bound.Published() {
+			return
+		}
 		for i, p := range bound.Ports[:min(len(bound.Ports), len(s.Spec.Ports))] {
 			s.Spec.Ports[i].NodePort = cmp.Or(s.Spec.Ports[i].NodePort, int32(cmp.Or(p.NodePorts...)))
 		}

@@ -97,6 +97,8 @@ type CatalogEndpoint struct {
 	Claimed             bool     `msg:",omitempty"` // the job chose this address itself, so it is untrusted; see routing.Claimed
 	// Failover marks a ready instance of another region. Ready is not set, so that older nodes leave it alone.
 	Failover bool `msg:",omitempty"`
+	// LimitedPort is the node port of a service with source ranges. Route lacks it, so that older nodes keep it closed.
+	LimitedPort int `msg:",omitempty"`
 }
 
 // CatalogNode is a node of the cluster. An entry without addresses means that the node was removed.

@@ -246,8 +246,8 @@ func (z *CatalogCertificate) Msgsize() (s int) {
 func (z *CatalogEndpoint) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(14)
-	var zb0001Mask uint16 /* 14 bits */
+	zb0001Len := uint32(15)
+	var zb0001Mask uint16 /* 15 bits */
 	_ = zb0001Mask
 	if z.Removed == false {
 		zb0001Len--
@@ -272,6 +272,10 @@ func (z *CatalogEndpoint) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Failover == false {
 		zb0001Len--
 		zb0001Mask |= 0x2000
+	}
+	if z.LimitedPort == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x4000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -338,6 +342,11 @@ func (z *CatalogEndpoint) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Failover"
 			o = append(o, 0xa8, 0x46, 0x61, 0x69, 0x6c, 0x6f, 0x76, 0x65, 0x72)
 			o = msgp.AppendBool(o, z.Failover)
+		}
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+			// string "LimitedPort"
+			o = append(o, 0xab, 0x4c, 0x69, 0x6d, 0x69, 0x74, 0x65, 0x64, 0x50, 0x6f, 0x72, 0x74)
+			o = msgp.AppendInt(o, z.LimitedPort)
 		}
 	}
 	return
@@ -458,6 +467,12 @@ func (z *CatalogEndpoint) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Failover")
 				return
 			}
+		case "LimitedPort":
+			z.LimitedPort, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "LimitedPort")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -476,7 +491,7 @@ func (z *CatalogEndpoint) Msgsize() (s int) {
 	for za0001 := range z.Tags {
 		s += msgp.StringPrefixSize + len(z.Tags[za0001])
 	}
-	s += 6 + msgp.StringPrefixSize + len(z.JobID) + 7 + msgp.BoolSize + 8 + msgp.BoolSize + 9 + msgp.BoolSize
+	s += 6 + msgp.StringPrefixSize + len(z.JobID) + 7 + msgp.BoolSize + 8 + msgp.BoolSize + 9 + msgp.BoolSize + 12 + msgp.IntSize
 	return
 }
 

@@ -4,8 +4,10 @@ import (
 	"context"
 	"slices"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/admit"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -40,11 +42,14 @@ func (h *Handlers) rehearseBindings(ctx context.Context, snap *state.Snapshot, w
 	}
 	stage, _ := h.stage(snap)
 	if _, err := stage.apply(ctx, write); err != nil {
-		return admit.Conceal(ctx, err)
+		return proposal.Conceal(rpc.PrincipalOf(ctx), err)
 	}
 	for _, o := range services {
 		if err := fsm.Gate(feature.Operators, snap.FeatureLevel()); err != nil && !o.Key.Converted() {
 			return err
+		}
+		if e := o.Exposure(); (e.Private != "" || e.Ranges != nil) && snap.FeatureLevel() < feature.Gates { // the port would be open to all
+			return fsm.Gate(feature.Gates, snap.FeatureLevel())
 		}
 		warnings, err := admit.CheckService(snap, stage.machine.Store().Snapshot(), &o)
 		if err != nil {

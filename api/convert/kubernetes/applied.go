@@ -217,7 +217,7 @@ func (c *converter) readRecord(v *model.Variable) *document {
 		return d
 	}
 	d.secrets = strings.Fields(v.Items[recordSecrets])
-	d.guard, d.providers = v.Items[recordGuard], v.Items[recordProviders]
+	d.guard, d.providers, d.foreign = v.Items[recordGuard], v.Items[recordProviders], v.Items[kube.MemoForeign]
 	d.place.Object = d.Kind + " " + d.name
 	d.read(root, "the object", &d.object)
 	d.register()

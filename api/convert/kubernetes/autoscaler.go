@@ -130,7 +130,7 @@ func (d *document) readAnnotation(key string, into any) {
 	line := origin{child(d.node, "metadata", "annotations")}.line(key)
 	roots, err := convert.Documents(convert.Source{Data: []byte(text)})
 	if err != nil || len(roots) != 1 {
-		d.fail(line, "the annotation %s is not JSON", key)
+		d.giveUp(line, "the annotation %s is not JSON", key)
 		return
 	}
 	asFields(roots[0], line)

@@ -42,13 +42,13 @@ func (d *document) spend(cost int) {
 	b.spent += cost
 	switch {
 	case d.templates > maxTemplates:
-		d.fail(0, "it expands to more than %d mounted files, far more than a pod may have: mount fewer keys, or in fewer containers", maxTemplates)
+		d.giveUp(0, "it expands to more than %d mounted files, far more than a pod may have: mount fewer keys, or in fewer containers", maxTemplates)
 	case d.spent > maxObjectCost:
-		d.fail(0, "it expands to more than %d MiB: use fewer containers, mounted keys, variables or ports", maxObjectCost>>20)
+		d.giveUp(0, "it expands to more than %d MiB: use fewer containers, mounted keys, variables or ports", maxObjectCost>>20)
 	case b.spent > maxTotalCost:
-		d.fail(0, "the namespace's objects expand to more than %d MiB: delete some, or use more namespaces", maxTotalCost>>20)
+		d.giveUp(0, "the namespace's objects expand to more than %d MiB: delete some, or use more namespaces", maxTotalCost>>20)
 	case b.ctx.Err() != nil:
-		d.fail(0, "the namespace's objects take too long to convert: delete some, or use more namespaces")
+		d.giveUp(0, "the namespace's objects take too long to convert: delete some, or use more namespaces")
 	default:
 		return
 	}

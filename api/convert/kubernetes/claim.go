@@ -306,7 +306,7 @@ func (d *document) export(s *nfsSource) string {
 	if s.Server == "" || !strings.HasPrefix(s.Path, "/") {
 		d.fail(s.line(""), "nfs needs a server and an absolute path")
 	} else if err != nil {
-		d.fail(s.line("server"), "nfs: %v", err)
+		d.giveUp(s.line("server"), "nfs: %v", err)
 	}
 	if strings.HasSuffix(s.Server, ".svc") || strings.Contains(s.Server, ".svc.") {
 		d.note(s.line("server"), differs, "server: the node looks this name up, and may not know the names of services: write an address that the nodes reach")

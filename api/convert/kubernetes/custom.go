@@ -13,7 +13,7 @@ import (
 
 // storedKinds are the built-in kinds that take effect in the Kubernetes API, and not in a job.
 const storedKinds = "Role ClusterRole RoleBinding ClusterRoleBinding APIService MutatingWebhookConfiguration ValidatingWebhookConfiguration " +
-	"ResourceQuota LimitRange RuntimeClass Endpoints EndpointSlice"
+	"ResourceQuota LimitRange RuntimeClass IngressClass Endpoints EndpointSlice"
 
 // mayStore reports whether an object goes to the Kubernetes API if that serves its kind. unmapped is the kind's rule, or nil.
 func (c *converter) mayStore(group, kind string, unmapped *rule) bool {

@@ -103,6 +103,12 @@ func (d *document) fail(line int, format string, args ...any) {
 	}
 }
 
+// giveUp is like fail, for an object that Kubernetes would accept.
+func (d *document) giveUp(line int, format string, args ...any) {
+	d.all.beyondUs = d.all.beyondUs || d.all.err == nil
+	d.fail(line, format, args...)
+}
+
 // oneOf checks that a field has one of the allowed values. The first allowed value is the default.
 func (d *document) oneOf(in origin, key, value string, allowed ...string) string {
 	if value != "" && !slices.Contains(allowed, value) {

@@ -38,7 +38,9 @@ type Edit struct {
 type Edited struct {
 	// Refusals are the reasons to reject the change. For a malformed object there is exactly one, and the other fields are empty.
 	Refusals []FieldNote
-	Warnings []FieldNote
+	// Malformed is set if Kubernetes would refuse the object too. Otherwise the refusals are about what Steppe lacks.
+	Malformed bool
+	Warnings  []FieldNote
 	// Job and Memo are the values to store in the object's row.
 	Job  string
 	Memo map[string]string
@@ -132,6 +134,7 @@ func (e *Edit) ConvertContext(ctx context.Context, o convert.Options) (*Edited, 
 	out := &Edited{}
 	if after.runWithin(ctx) != nil {
 		out.Refusals = []FieldNote{e.fieldNote(source, after.failure)}
+		out.Malformed = !after.beyondUs && after.failure.File == kube.RecordPath(e.Kind, e.Name)
 		return out, nil
 	}
 	e.report(out, source, before, after)
@@ -253,6 +256,9 @@ func (d *document) memo() (map[string]string, error) {
 	items := map[string]string{}
 	if d.guard != "" {
 		items[recordGuard] = d.guard
+	}
+	if d.foreign != "" {
+		items[kube.MemoForeign] = d.foreign
 	}
 	if d.providers != "" {
 		items[recordProviders] = d.providers

@@ -117,7 +117,7 @@ func (t *task) lookup(line int) func(string) value {
 			t.spend(itemCost + len(p.text) + len(p.call))
 			size += 16 + len(p.text)
 			if size > maxExpansion || t.all.err != nil {
-				t.fail(line, "$(%s) makes the value longer than %d KiB", name, maxExpansion>>10)
+				t.giveUp(line, "$(%s) makes the value longer than %d KiB", name, maxExpansion>>10)
 				return nil
 			}
 		}
@@ -172,7 +172,7 @@ func (t *task) environment() {
 	}
 	for _, e := range t.c.Env {
 		if e.Name == "" || strings.ContainsAny(e.Name, "= \t\n\"'#{") {
-			t.fail(e.line("name"), "a variable needs a name without spaces, quotes or =; its value goes in value")
+			t.giveUp(e.line("name"), "a variable needs a name without spaces, quotes or =; its value goes in value")
 		}
 		var v value
 		switch from := e.ValueFrom; {
@@ -236,7 +236,7 @@ func (t *task) envFrom(from envSource) {
 		return
 	}
 	if !storeKey().MatchString(from.Prefix + "x") {
-		t.fail(from.line("prefix"), "a prefix may have only letters, digits, -, _ and .")
+		t.giveUp(from.line("prefix"), "a prefix may have only letters, digits, -, _ and .")
 	}
 	s := t.store(kind, *ref)
 	if s.items == nil {

@@ -116,7 +116,7 @@ func (w *workload) holdTemplate() {
 	case w.pausedTemplate != "":
 		template, err := readJSON([]byte(w.pausedTemplate))
 		if err != nil {
-			w.fail(line, "paused: the template that it runs cannot be read: resume it")
+			w.giveUp(line, "paused: the template that it runs cannot be read: resume it")
 			return
 		}
 		w.spec.Template = podTemplate{}

@@ -277,7 +277,7 @@ func (d *document) backendRoute(r route, b backendRef, weighted bool) *route {
 	if cmp.Or(b.Kind, "Service") != "Service" || cmp.Or(b.Namespace, d.namespace) != d.namespace {
 		d.note(b.line("name"), refused, "backendRefs: a route leads to a Service of its own namespace: move the HTTPRoute there")
 	} else if b.Name == "" || b.Port == 0 {
-		d.fail(b.line("name"), "a backendRef needs a name and a port")
+		d.giveUp(b.line("name"), "a backendRef needs a name and a port")
 	}
 	r.service, r.port = b.Name, strconv.Itoa(b.Port)
 	if weighted {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -58,6 +59,9 @@ func (d *document) readIngress() {
 	start := len(d.all.result.Notes)
 	var spec ingressSpec
 	d.read(d.Spec, "spec", &spec)
+	if d.leaveIngress(spec) {
+		return
+	}
 	d.checkClass(spec)
 	o := d.readAnnotations()
 	forTraefik := func(text string) bool { return strings.HasPrefix(text, "traefik") }
@@ -108,6 +112,7 @@ func (d *document) checkClass(spec ingressSpec) {
 		class, line = d.Metadata.Annotations[classAnnotation], d.annotationLine(classAnnotation)
 	}
 	switch {
+	case d.Metadata.Annotations[kube.PublicAnnotation] == "true":
 	case class != "" && !hasWord(publicClasses, class):
 		d.note(line, refused, "the class %q may be that of a private controller, and %s", class, remedy)
 	case class == "alb" && d.Metadata.Annotations["alb.ingress.kubernetes.io/scheme"] != "internet-facing":

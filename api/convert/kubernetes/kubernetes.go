@@ -49,6 +49,7 @@ type converter struct {
 	result      convert.Result
 	err         error
 	failure     convert.Note // the place and text of err
+	beyondUs    bool         // err is about a limit of Steppe, and not a mistake
 	noted       map[convert.Note]bool
 	fields      map[reflect.Type]map[string]reflect.StructField
 	documents   []*document
@@ -63,9 +64,9 @@ type converter struct {
 	jobs        map[identity]bool
 	published   map[int]bool // the nodes' ports that Services have taken
 	classes     map[string]*storageClass
-	// runtimeClasses are those of the files.
-	runtimeClasses []*yaml.Node
-	persistent     []*persistentVolume
+	// runtimeClasses and ingressClasses are those of the files.
+	runtimeClasses, ingressClasses []*yaml.Node
+	persistent                     []*persistentVolume
 	routeSet
 }
 
@@ -88,6 +89,7 @@ type document struct {
 	exposed   map[string][]int    // exposed ports by image
 	secrets   []string            // TLS Secrets that were not in the input, but found as cluster variables
 	guard     string              // a refused object that restricted access to this object's routes
+	foreign   string              // see kube.MemoForeign
 	providers string              // see recordProviders
 	backings  map[string]*backing // the CSI and NFS volumes of its claims, by their names
 
@@ -199,6 +201,9 @@ func (c *converter) collect(file string, n *yaml.Node, kind string) {
 	case d.Kind == runtimeClassKind && !slices.Contains(c.runtimeClasses, n):
 		c.runtimeClasses = append(c.runtimeClasses, n)
 		c.collect(file, n, d.Kind) // it is also stored, or noted
+	case d.Kind == "IngressClass" && !slices.Contains(c.ingressClasses, n):
+		c.ingressClasses = append(c.ingressClasses, n)
+		c.collect(file, n, d.Kind)
 	case c.options.Defined != nil && c.mayStore(group, d.Kind, r):
 		c.foreign = append(c.foreign, d)
 	case d.Kind == "StorageClass":

@@ -65,7 +65,7 @@ func (t *task) hook(name string, h *hook) {
 		get, line := h.HTTPGet, h.line("httpGet")
 		port := portNumber(get.Port, t.c)
 		if port == 0 {
-			t.fail(line, "the container has no port named %q: write the hook's port as a number", get.Port)
+			t.giveUp(line, "the container has no port named %q: write the hook's port as a number", get.Port)
 		}
 		b := t.block.Add(name).Set("port", strconv.Itoa(port))
 		t.request(b, h.origin, &get.httpGet, false)

@@ -90,7 +90,7 @@ func (d *document) readPolicy() {
 	var spec policySpec
 	d.read(d.Spec, "spec", &spec)
 	if d.mistyped { // an error even with -force, because a missing field means "all"
-		d.fail(0, "the policy could allow more than it was meant to")
+		d.giveUp(0, "the policy could allow more than it was meant to")
 		return
 	}
 	p := &convert.Policy{From: d.place, Optional: admitsEveryPeer(child(d.node, "spec"))}

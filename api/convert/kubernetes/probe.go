@@ -112,7 +112,7 @@ func (w *workload) fillCheck(b *convert.Block, e endpoint, c container, p *probe
 		w.fail(p.line(""), "a probe needs httpGet, tcpSocket, grpc, or exec with a command")
 	}
 	if n := cmp.Or(portNumber(port, c), portNumber(port, w.containers()...)); n == 0 && p.Exec == nil {
-		w.fail(p.line(""), "the container has no port named %q: write the probe's port as a number", port)
+		w.giveUp(p.line(""), "the container has no port named %q: write the probe's port as a number", port)
 	} else if n != 0 && n != e.target {
 		b.Set("port", strconv.Itoa(n))
 	}

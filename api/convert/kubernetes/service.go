@@ -22,6 +22,7 @@ type service struct {
 	nodePorts map[int][]int // node ports by service port
 	sets      int           // number of StatefulSets that a headless Service selects
 	workloads []*workload
+	exposure  kube.Exposure
 }
 
 func (s *service) headless() bool { return s.ClusterIP == "None" }
@@ -116,6 +117,7 @@ func (d *document) checkService(s *service, found []*workload) {
 	if d.late() {
 		d.checkPortList(s)
 	}
+	d.checkExposure(s, found)
 	if s.ClusterIP != "" && !s.headless() {
 		d.note(s.line("clusterIP"), differs, "clusterIP: the service gets another address; its name stays")
 	}
@@ -144,9 +146,9 @@ func (d *document) checkPortList(s *service) {
 		protocol, target := cmp.Or(p.Protocol, "TCP"), (&workload{document: d}).endpointFor(s, p).target
 		switch {
 		case d.all.editing && (names[p.Name] || p.Name == "" && len(s.Ports) > 1):
-			d.note(p.line("name"), refused, "name: each of several ports needs a name of its own")
+			d.fail(p.line("name"), "name: each of several ports needs a name of its own")
 		case d.all.editing && strings.Contains(protocols[p.Port], protocol):
-			d.note(p.line("port"), refused, "port %d is listed twice for %s: delete one", p.Port, protocol)
+			d.fail(p.line("port"), "port %d is listed twice for %s: delete one", p.Port, protocol)
 		case target != 0 && cmp.Or(targets[p.Port], target) != target && !s.headless():
 			d.note(p.line("port"), refused, oneTarget, p.Port)
 		}
@@ -189,7 +191,7 @@ func (d *document) route(s *service, p servicePort, to []*workload) {
 		}
 		w.announce(e)
 	}
-	if routed && s.Type != "ClusterIP" {
+	if routed && s.Type != "ClusterIP" && s.exposure.Private == "" {
 		d.publish(s, p)
 	}
 	if !routed {
@@ -237,6 +239,9 @@ func (d *document) publish(s *service, p servicePort) {
 // nodePortsOf returns the node ports for e, one per service block, or a single 0 if there are none. It skips a
 // port that the pod itself binds on its node.
 func (w *workload) nodePortsOf(e endpoint) (ports []int) {
+	if e.exposure.Ranges != nil { // a service block cannot enforce them
+		return []int{0}
+	}
 	for _, n := range e.nodePorts[e.port] {
 		if w.pod.HostNetwork && n == e.target || slices.ContainsFunc(w.ports, func(p hostPort) bool { return p.static == n }) {
 			w.note(0, differs, "the pod itself holds port %d, so that is open on its own node only", n)

@@ -388,6 +388,8 @@ type serviceSpec struct {
 	Selector                 labels
 	Ports                    []servicePort
 	PublishNotReadyAddresses bool
+	LoadBalancerClass        string
+	LoadBalancerSourceRanges []string
 }
 
 type servicePort struct {

@@ -72,7 +72,7 @@ func (w *workload) volumes(g *convert.Block) map[string][]mount {
 			m := mount{volumeMount: given, volume: v}
 			m.MountPath, m.SubPath = path.Clean("/"+m.MountPath), w.relative(m.line("subPath"), "subPath", m.SubPath)
 			if m.MountPath == "/" || strings.Contains(m.MountPath+m.SubPath, ":") {
-				w.fail(m.line("mountPath"), "mountPath must be a path such as /data, without a colon")
+				w.giveUp(m.line("mountPath"), "mountPath must be a path such as /data, without a colon")
 			}
 			if m.MountPath == "/var/run/secrets/kubernetes.io/serviceaccount" && !w.late() { // Kubernetes adds this mount to every pod
 				w.note(m.line("mountPath"), dropped, "the service account's files are there if automountServiceAccountToken is true")

@@ -326,7 +326,7 @@ func (w *workload) periodic(b *convert.Block) {
 		zone, schedule, _ = strings.Cut(rest, " ")
 	}
 	if len(strings.Fields(schedule)) != 5 && !strings.HasPrefix(schedule, "@") {
-		w.fail(s.line("schedule"), `schedule needs five fields, as in "0 3 * * *"`)
+		w.giveUp(s.line("schedule"), `schedule needs five fields, as in "0 3 * * *"`)
 	}
 	b.Set("crons", []string{strings.NewReplacer("@midnight", "@daily", "@annually", "@yearly", "?", "*").Replace(schedule)}).Set("time_zone", zone)
 	if w.oneOf(s.origin, "concurrencyPolicy", s.ConcurrencyPolicy, "Allow", "Forbid", "Replace") != "Allow" {

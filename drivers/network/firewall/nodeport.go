@@ -1,6 +1,8 @@
 package firewall
 
 import (
+	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -61,7 +63,8 @@ func rewrite(offset uint32, addr netip.Addr) []expr.Any {
 // machine, and route_localnet would expose the loopback whenever the rules are flushed. So the source of such
 // packets is rewritten to Resolver before connection tracking, and the replies are rewritten back.
 func (s *Services) addNodePorts(c *nftables.Conn, lookup []expr.Any) {
-	var balance, disguise, pass []rule
+	var disguise, pass []rule
+	balance := s.addSourceRanges(c)
 	for _, proto := range protocols {
 		balance = append(balance, rule{protocol(proto), nodeDestination(), lookup})
 		disguise = append(disguise, rule{
@@ -77,4 +80,20 @@ func (s *Services) addNodePorts(c *nftables.Conn, lookup []expr.Any) {
 	chain("to-loopback", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityRef(*nftables.ChainPriorityNATSource+10),
 		rule{single(destAddr, Resolver), single(sourceAddr, localhost), disguised, rewrite(destAddr, localhost)})
 	chain("passing", nftables.ChainTypeFilter, nftables.ChainHookForward, beforePorts, pass...)
+}
+
+// addSourceRanges adds a chain for each node port that has Sources, and returns the rules that jump to those.
+func (s *Services) addSourceRanges(c *nftables.Conn) (jumps []rule) {
+	for _, port := range slices.Sorted(maps.Keys(s.Sources)) {
+		var rules []rule
+		for _, block := range s.Sources[port] {
+			rules = append(rules, rule{address(sourceAddr, block), verdict(expr.VerdictReturn, "")})
+		}
+		name := fmt.Sprint("sources-", port)
+		chainsOf(c, s.table)(name, "", nil, nil, append(rules, rule{verdict(expr.VerdictDrop, "")})...)
+		for _, proto := range protocols {
+			jumps = append(jumps, rule{protocol(proto), toPort(port), toMachine(), verdict(expr.VerdictJump, name)})
+		}
+	}
+	return jumps
 }

@@ -63,6 +63,8 @@ type ServicesConfig struct {
 type Services struct {
 	// Sticky has the addresses whose slot follows from the client's address. After a change, the table must be installed again.
 	Sticky map[netip.AddrPort]bool
+	// Sources has the only clients of some node ports. It too takes effect with the next Install.
+	Sources map[uint16][]netip.Prefix
 
 	socket
 	table                 *nftables.Table

@@ -48,6 +48,7 @@ type Balancer struct {
 	machine   machine
 	nodePorts map[uint16]plugins.ServiceName
 	sticky    map[plugins.ServiceName]bool
+	sources   map[plugins.ServiceName]map[uint16][]netip.Prefix
 	noHash    bool
 
 	stale    *staleFlows // the conntrack entries to delete in the next batch
@@ -60,6 +61,7 @@ func New(dir string, log *slog.Logger) *Balancer {
 	id := fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(dir)))
 	return &Balancer{
 		log: log, link: firewall.ServicesLink + id, table: firewall.NewServices(id), sticky: map[plugins.ServiceName]bool{},
+		sources: map[plugins.ServiceName]map[uint16][]netip.Prefix{},
 		planned: map[plugins.ServiceName]firewall.Slots{}, slots: firewall.Slots{}, owners: map[netip.AddrPort]plugins.ServiceName{},
 	}
 }
@@ -82,16 +84,22 @@ func (b *Balancer) Sync(config firewall.ServicesConfig, services []*plugins.Serv
 	touched := map[netip.AddrPort]bool{}
 	for _, name := range removed {
 		delete(b.sticky, name)
+		delete(b.sources, name)
 		b.plan(name, nil, touched)
 	}
 	for _, s := range services {
 		b.plan(s.ServiceName, slotsOf(s), touched)
 		delete(b.sticky, s.ServiceName)
+		delete(b.sources, s.ServiceName)
+		if sources := sourcesOf(s); len(sources) > 0 {
+			b.sources[s.ServiceName] = sources
+		}
 		if slices.ContainsFunc(s.Endpoints, func(e plugins.Endpoint) bool { return slices.Contains(e.Tags, plugins.TagSticky) }) {
 			b.sticky[s.ServiceName] = true
 		}
 	}
 	b.markSticky()
+	b.markSources()
 	repaired, err := b.apply(touched)
 	for _, words := range repaired {
 		b.log.Warn("repaired a network", "what", words)
@@ -112,6 +120,37 @@ func (b *Balancer) markSticky() {
 	}
 	if !b.noHash && !maps.Equal(keys, b.table.Sticky) {
 		b.table.Sticky, b.installed = keys, false
+	}
+}
+
+// sourcesOf returns the source ranges of those node ports of a service that have any.
+func sourcesOf(s *plugins.Service) (sources map[uint16][]netip.Prefix) {
+	for _, e := range s.Endpoints {
+		if e.NodePort == 0 {
+			continue
+		}
+		if ranges, limited := plugins.SourceRanges(e.Tags); limited {
+			if sources == nil {
+				sources = map[uint16][]netip.Prefix{}
+			}
+			sources[uint16(e.NodePort)] = ranges
+		}
+	}
+	return sources
+}
+
+// markSources tells the table the source ranges of the node ports that it has.
+func (b *Balancer) markSources() {
+	all := map[uint16][]netip.Prefix{}
+	for name, sources := range b.sources {
+		for port, ranges := range sources {
+			if b.owners[firewall.NodePort(port)] == name {
+				all[port] = ranges
+			}
+		}
+	}
+	if !maps.EqualFunc(all, b.table.Sources, slices.Equal) {
+		b.table.Sources, b.installed = all, false
 	}
 }
 

@@ -40,3 +40,12 @@ func TestSlots(t *testing.T) {
 		}
 	}
 }
+
+func TestSourceRanges(t *testing.T) {
+	s := &plugins.Service{Endpoints: []plugins.Endpoint{
+		{NodePort: 1, Tags: []string{"steppe-from_192-0-2-0_24", "steppe-from_none"}}, {NodePort: 2, Tags: []string{"steppe-from_none"}}, {NodePort: 3},
+	}}
+	if got, want := fmt.Sprint(sourcesOf(s)), "map[1:[192.0.2.0/24] 2:[]]"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

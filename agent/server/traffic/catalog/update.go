@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"net/netip"
 	"reflect"
+	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -137,6 +139,9 @@ func (b *builder) endpoint(before, after *model.ServiceRegistration) {
 		row.Canary = r.Canary
 		row.Claimed = routing.Claimed(r.Route, b.snap.Alloc(r.AllocID), b.snap.Node(r.NodeID))
 		row.Tags = seq.Select(r.Tags, func(tag string) bool { return model.PlainName(tag, maxLabel, "_-") })
+		if slices.ContainsFunc(row.Tags, func(tag string) bool { return strings.HasPrefix(tag, model.TagSource) }) {
+			row.LimitedPort, row.Route.NodePort = r.Route.NodePort, 0
+		}
 	}
 	u.Endpoints = append(u.Endpoints, row)
 }

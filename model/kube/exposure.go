@@ -1,0 +1,103 @@
+package kube
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+)
+
+// Apply calls this file from feature level Gates, so its results may change only with another level.
+
+const (
+	// PublicAnnotation, as "true" or "false", overrules what Steppe concludes about whether to open a Service or an Ingress.
+	PublicAnnotation = "steppe.io/public"
+	// RangesAnnotation is the older form of loadBalancerSourceRanges.
+	RangesAnnotation = "service.beta.kubernetes.io/load-balancer-source-ranges"
+	// DefaultIngressClass is the annotation of the class of every Ingress that names none.
+	DefaultIngressClass = "ingressclass.kubernetes.io/is-default-class"
+	// MemoForeign says why Steppe does not serve an Ingress.
+	MemoForeign = "foreign"
+	// MaxSourceRanges limits the ranges of one Service, each of which is a rule on every node.
+	MaxSourceRanges = 64
+)
+
+// Exposure says whom the node ports of a Service are for.
+type Exposure struct {
+	// Private names the setting because of which the nodes open no port, or is empty.
+	Private string
+	// Ranges, unless nil, are the only clients, as written.
+	Ranges []string
+}
+
+// IsOwnClass reports whether a class or the name of a controller means Steppe.
+func IsOwnClass(name string) bool { return name == "steppe" || strings.HasPrefix(name, "steppe.io/") }
+
+// ExposureOf judges the type, annotations, loadBalancerClass and loadBalancerSourceRanges of a Service.
+func ExposureOf(kind string, annotations map[string]string, class string, ranges []string) (e Exposure) {
+	if kind != "LoadBalancer" && kind != "NodePort" {
+		return e
+	}
+	if text := strings.TrimSpace(annotations[RangesAnnotation]); len(ranges) == 0 && text != "" {
+		ranges = strings.Split(text, ",")
+	}
+	if len(ranges) > 0 {
+		e.Ranges = seq.Map(ranges, strings.TrimSpace)
+	}
+	switch public := scalar(annotations[PublicAnnotation]); {
+	case public.yes():
+	case public != "":
+		e.Private = PublicAnnotation
+	case kind != "LoadBalancer":
+	case class != "" && !IsOwnClass(class):
+		e.Private = "loadBalancerClass"
+	default:
+		e.Private = internalAnnotation(annotations)
+	}
+	return e
+}
+
+// internalAnnotation returns the annotation that asks a cloud for a balancer in a private network, or "".
+func internalAnnotation(annotations map[string]string) string {
+	for _, key := range seq.SortedKeys(annotations) {
+		name, value := strings.ToLower(key), strings.ToLower(annotations[key])
+		has := func(words ...string) bool {
+			return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(name, word) })
+		}
+		switch {
+		case !has("load-balancer", "loadbalancer", "/elb.", "metallb", "lbipam"), value == "false", value == "":
+		case has("internal", "disable-public"), strings.HasSuffix(name, "-private"),
+			slices.Contains([]string{"internal", "intranet", "private", "inner"}, value):
+			return key
+		case strings.HasSuffix(name, "/aws-load-balancer-type") && (value == "external" || value == "nlb-ip"): // internal unless the scheme says otherwise
+			if annotations["service.beta.kubernetes.io/aws-load-balancer-scheme"] != "internet-facing" {
+				return key
+			}
+		}
+	}
+	return ""
+}
+
+// Exposure reads the manifest of a Service.
+func (o *Object) Exposure() Exposure {
+	var m struct {
+		Metadata objectMeta
+		Spec     struct {
+			Type, LoadBalancerClass  string
+			LoadBalancerSourceRanges []string
+		}
+	}
+	decode(o.Manifest, &m)
+	return ExposureOf(m.Spec.Type, m.Metadata.Annotations, m.Spec.LoadBalancerClass, m.Spec.LoadBalancerSourceRanges)
+}
+
+// Tags returns the tags that make nodes enforce the ranges. One that cannot be read admits nobody.
+func (e Exposure) Tags() (tags []string) {
+	for _, text := range e.Ranges[:min(len(e.Ranges), MaxSourceRanges)] {
+		block, _ := netip.ParsePrefix(text)
+		tags = append(tags, model.SourceTag(block))
+	}
+	return tags
+}
