@@ -45,6 +45,13 @@ export interface Token {
   Roles: { Name: string }[] | null;
   CreateTime: string;
   ExpirationTime?: string;
+  Person?: { Method: string; Name: string };
+}
+
+/** A Remnant is something that a deleted token leaves behind, with the command that ends it. */
+export interface Remnant {
+  Text: string;
+  Command: string;
 }
 
 /** Lists of policies have no Rules. */
@@ -53,6 +60,8 @@ export interface Policy {
   Description: string;
   Rules?: string;
   JobACL?: object | null;
+  /** Former names the deleted namespaces that the policy was for. */
+  Former?: string[];
 }
 
 export interface Role {

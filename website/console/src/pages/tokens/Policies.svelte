@@ -10,6 +10,7 @@
   import FilterBar from '../../ui/FilterBar.svelte';
   import Loaded from '../../ui/Loaded.svelte';
   import NoMatch from '../../ui/NoMatch.svelte';
+  import Status from '../../ui/Status.svelte';
   import PolicyRules from './PolicyRules.svelte';
 
   let { policies }: { policies: Query<Policy[]> } = $props();
@@ -29,7 +30,11 @@
         {#each rows as policy (policy.Name)}
           <li>
             <details bind:open={() => isOpen(policy), (open) => (toggled[`policy ${policy.Name}`] = open)}>
-              <summary><strong>{policy.Name}</strong> {policy.Description}</summary>
+              <summary>
+                <strong>{policy.Name}</strong>
+                {policy.Description}
+                {#if policy.Former}<Status word="for the deleted namespace {policy.Former.join(', ')}" tone="warn" plain />{/if}
+              </summary>
               {#if isOpen(policy)}<PolicyRules name={policy.Name} />{/if}
             </details>
           </li>

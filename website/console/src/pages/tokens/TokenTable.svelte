@@ -1,11 +1,12 @@
 <script lang="ts">
   import { Link, Trash2 } from 'lucide';
-  import type { Token } from '../../api/access';
+  import type { Remnant, Token } from '../../api/access';
   import { path, remove } from '../../api/client';
   import { narrowed } from '../../lib/filters';
   import { count, shortID } from '../../lib/format';
   import { query } from '../../lib/query.svelte';
   import { session } from '../../lib/session.svelte';
+  import { toasts } from '../../lib/toasts.svelte';
   import Action from '../../ui/Action.svelte';
   import Card from '../../ui/Card.svelte';
   import FilterBar from '../../ui/FilterBar.svelte';
@@ -17,10 +18,10 @@
 
   let { invite }: { invite: (token: Token) => Promise<undefined> } = $props();
   const tokens = query<Token[]>(() => '/v1/acl/tokens');
-  const nameOf = (token: Token) => token.Name || shortID(token.AccessorID);
+  const nameOf = (token: Token) => token.Person?.Name || token.Name || shortID(token.AccessorID);
   const isOwn = (token: Token) => token.AccessorID === session.permissions?.AccessorID;
   const all = $derived(tokens.data ?? []);
-  const rows = $derived(narrowed(all, [], (token) => [token.Name, token.AccessorID, rightsOf(token)]));
+  const rows = $derived(narrowed(all, [], (token) => [nameOf(token), token.Name, token.AccessorID, rightsOf(token)]));
 
   function rightsOf(token: Token): string {
     const names = [...(token.Policies ?? []), ...(token.Roles ?? []).map((role) => `role ${role.Name}`)];
@@ -28,7 +29,10 @@
   }
 
   async function destroy(token: Token): Promise<string> {
-    await remove(path`/v1/acl/token/${token.AccessorID}`);
+    const left = await remove<{ Remnants?: Remnant[] } | null>(path`/v1/acl/token/${token.AccessorID}`);
+    for (const { Text, Command } of left?.Remnants ?? []) {
+      toasts.warn(`${Text} Run: ${Command}`);
+    }
     return `${nameOf(token)} is deleted.`;
   }
 </script>
@@ -36,6 +40,7 @@
 {#snippet name(token: Token)}
   <strong title={token.Name}>{nameOf(token)}</strong>
   <span class="mono muted wide">{shortID(token.AccessorID)}</span>
+  {#if token.Person}<span class="muted wide">by {token.Person.Method}</span>{/if}
   {#if isOwn(token)}<Status word="yours" tone="busy" plain />{/if}
 {/snippet}
 {#snippet created(token: Token)}<Time at={token.CreateTime} />{/snippet}

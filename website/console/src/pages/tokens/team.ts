@@ -45,10 +45,16 @@ export async function rightsOf(role: keyof typeof roles, namespace: string): Pro
   if (role === 'administrator') {
     return { Type: 'management', Policies: null };
   }
-  const Name = namespace === '*' ? `team-${role}` : `team-${role}-${namespace}`;
+  const policies = await get<Policy[]>('/v1/acl/policies');
+  const usual = namespace === '*' ? `team-${role}` : `team-${role}-${namespace}`;
+  let Name = usual;
+  // Applying an earlier team's policy again would let that team in.
+  for (let n = 2; policies.some((policy) => policy.Name === Name && policy.Former); n++) {
+    Name = `${usual}-${n}`;
+  }
   const Rules = rules[role](namespace);
   const address = path`/v1/acl/policy/${Name}`;
-  if (!(await get<Policy[]>('/v1/acl/policies')).some((policy) => policy.Name === Name)) {
+  if (!policies.some((policy) => policy.Name === Name)) {
     await put(address, { Name, Description: roles[role], Rules });
   } else if ((await get<Policy>(address)).Rules !== Rules) {
     toasts.warn(`The policy ${Name} differs from the ready-made role. Read it under Policies before you send the link.`);
