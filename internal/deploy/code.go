@@ -59,6 +59,9 @@ func (r *run) readCode(ctx context.Context) (*apply.Bundle, error) {
 		r.say("%s: %s", r.Name, r.code.File)
 	}
 	r.Build.SettingFiles = r.EnvFiles
+	if r.code.Site != nil {
+		r.code.Site.Committed = r.awaitTurn != nil
+	}
 	var image convert.Built
 	r.newSet(func(o *convert.Options) {
 		o.Env, o.EnvFiles = nil, []string{os.DevNull} // the code's .env is for development

@@ -26,14 +26,17 @@ var templates = flag.String("templates", "", "the directory templates/compose of
 func TestKindOfDirectory(t *testing.T) {
 	contents := map[string]string{
 		"Dockerfile": "FROM x", "package.json": `{"scripts": {"start": "x"}}`,
-		"docker-compose.dev.yml": "services: {a: {image: x}}", "docker-compose.yml": "services: {a: {image: x, volumes: [./backup.py:/a.py]}}",
+		"docker-compose.dev.yml": "services: {a: {image: x}}", "docker-compose.yml": "services: {a: {image: x, volumes: [./main.py:/a.py, .:/site]}}",
+		"compose.yml": "services: {a: {build: docker/db}}", "docker-compose.yaml": "services:\n  a:\n    build:\n      context: ./\n",
 		"compose.yaml": "services: {a: {image: x}} # build: .", "compose.override.yaml": "services:\r\n  a:\r\n    build: .",
 	}
 	for names, want := range map[string]string{
 		"Dockerfile job.hcl": "code", "package.json compose.yaml": "code", "index.html": "code",
 		"Dockerfile compose.yaml compose.override.yaml": "files", "index.html compose.yaml": "files", "compose.yaml": "files", "job.hcl": "files",
 		"Movies.slnx compose.yaml": "Movies.slnx is source code", "index.html contact.php compose.yaml": "contact.php is source code",
-		"Procfile docker-compose.dev.yml": "Procfile is source code", "backup.py docker-compose.yml": "files",
+		"Procfile docker-compose.dev.yml": "Procfile is source code", "main.py docker-compose.yml": "files",
+		"pom.xml compose.yml": "pom.xml is source code", "pom.xml docker-compose.yaml": "files",
+		"index.html docker-compose.yml backup.sql": "backup.sql (a dump",
 		"README.md": "there is no Dockerfile", "Cargo.toml compose.yaml": "a project with Cargo.toml",
 	} {
 		r := &run{Options: Options{Path: t.TempDir()}}
@@ -43,12 +46,12 @@ func TestKindOfDirectory(t *testing.T) {
 			}
 		}
 		got := "files"
-		if err := r.findCode(); err != nil {
+		if err := r.findCode(t.Context()); err != nil {
 			got = err.Error()
 		} else if r.code != nil {
 			got = "code"
 		}
-		if !strings.HasPrefix(got, want) {
+		if !strings.HasPrefix(got, want) && !strings.Contains(got, "publish: "+want) {
 			t.Errorf("%s: got %q, want %q", names, got, want)
 		}
 	}

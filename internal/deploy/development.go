@@ -1,16 +1,23 @@
 package deploy
 
 import (
-	"bytes"
+	"cmp"
+	"context"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/apply"
 	"github.com/steppe-project/steppe/internal/build/detect"
+	"github.com/steppe-project/steppe/internal/build/source"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
@@ -18,33 +25,64 @@ import (
 // This file keeps what a project has for its developers' machines from becoming a release.
 
 var (
+	comment = lazy.Regexp(`(?m)(^|\s)#.*$`)
+	// buildsAnything matches a Compose file that builds the whole directory, or whose builds cannot be told from its text.
+	buildsAnything = lazy.Regexp(`(?m)^include\s*:|\bextends\s*:\s*(\{.*|\n.*|\n.*\n.*)\bfile\s*:|` +
+		`\b(build|context)["']?\s*:[ \t]*["']?(\.\.?/?["']?\s*([,}]|$)|\.\./|[$*&])|\bbuild\s*:\s*(args|target|<<)\s*:`)
+	usedPath  = lazy.Regexp(`\b(?:build|context)["']?\s*:[ \t]*["']?([\w./-]+)|(\./[\w./-]+)`)
 	stageLine = lazy.Regexp(`(?im)^\s*FROM\s`)
 	startLine = lazy.Regexp(`(?im)^\s*(?:CMD|ENTRYPOINT)\s+(.*)$`)
 )
 
-// checkNoCode refuses to run a Compose file in place of source code that it neither builds nor mounts.
+// checkNoCode refuses to run Compose files in place of source code, none of which they build or mount.
 func (r *run) checkNoCode() error {
 	dir := os.DirFS(r.Path)
-	var names []string
+	var first, text string
 	for _, pattern := range []string{"*.y*ml", "[^.]*/*.y*ml"} {
-		found, _ := fs.Glob(dir, pattern) // the patterns are valid
-		names = append(names, found...)
-	}
-	for _, name := range names {
-		file := filepath.Join(r.Path, name)
-		text, _ := apply.ReadSource(nil, file, convert.MaxSourceBytes) // apply reports a failure
-		if convert.Recognize(text) != convert.Compose || mayBuild().Match(text) {
-			continue
-		}
-		for _, code := range detect.SourceCode(dir) {
-			if top, _, _ := strings.Cut(code, "/"); !bytes.Contains(text, []byte("./"+top)) {
-				return invalid("%s is source code that Steppe cannot build without a Dockerfile here, and %s builds nothing, so it is probably for "+
-					"development. Add a Dockerfile, or deploy the directory that has the code. To run the Compose file instead: steppe deploy %[2]s",
-					code, file)
+		names, _ := fs.Glob(dir, pattern) // the patterns are valid
+		for _, name := range names {
+			file := filepath.Join(r.Path, name)
+			data, _ := apply.ReadSource(nil, file, convert.MaxSourceBytes) // apply reports a failure
+			if convert.Recognize(data) == convert.Compose {
+				first, text = cmp.Or(first, file), text+comment().ReplaceAllString(string(data), "")+"\n"
 			}
 		}
 	}
-	return nil
+	code := detect.SourceCode(dir)
+	if first == "" || len(code) == 0 || buildsAnything().MatchString(text) || strings.Count(text, "dockerfile:") > strings.Count(text, "context:") {
+		return nil
+	}
+	for _, m := range usedPath().FindAllStringSubmatch(text, -1) {
+		used := path.Clean(m[1] + m[2])
+		if slices.ContainsFunc(code, func(name string) bool { return subpath.Within(name, used) }) {
+			return nil
+		}
+	}
+	return invalid("%s is source code that %s neither builds nor mounts, so that file is probably for development. Deploy the directory that has "+
+		"the code, or give -f and a Dockerfile. To run the Compose file instead: steppe deploy %[2]s", code[0], first)
+}
+
+// checkMountedSite refuses a Compose file that would hand the private files of a static site to a web server.
+func (r *run) checkMountedSite(ctx context.Context, site *source.Site) error {
+	file := apply.ComposeFiles(r.Path)[0]
+	text, _ := apply.ReadSource(nil, file, convert.MaxSourceBytes) // apply reports a failure
+	served := site.Served[0]
+	mounts := regexp.MustCompile(`[\s"'\[](\./)?` + regexp.QuoteMeta(served) + `/?:/`)
+	if r.Force || r.awaitTurn != nil || !mounts.Match(text) {
+		return nil
+	}
+	files, err := source.Scan(ctx, r.Path, source.Options{Site: site})
+	if err != nil {
+		return nil // it has the code of a server, which the Compose file is there to run
+	}
+	private := seq.Select(slices.Concat(files.LeftOut, files.Withheld), func(name string) bool {
+		return name != ".git" && !strings.HasPrefix(name, filepath.Base(file)) && (served == "." || subpath.Below(name, served))
+	})
+	if len(private) == 0 {
+		return nil
+	}
+	return invalid("%s mounts the site's directory, and would publish: %s. Move those out, or delete the Compose file, which a static site "+
+		"does not need. To run it anyway: -force", file, strings.Join(seq.Abridge(private, 10), ", "))
 }
 
 // checkProject refuses a directory's Compose project that would start a server for development.

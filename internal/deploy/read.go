@@ -42,7 +42,7 @@ func (r *run) read(ctx context.Context) (*apply.Bundle, error) {
 	if IsFileURL(r.Path) {
 		return r.readURL(ctx)
 	}
-	if err := r.findCode(); err != nil {
+	if err := r.findCode(ctx); err != nil {
 		return nil, err
 	}
 	if r.code != nil {
@@ -64,7 +64,7 @@ func (r *run) newSet(conversion func(*convert.Options)) {
 }
 
 // findCode sets r.code if the directory is source code. A Compose file beside code is usually for development unless it builds that.
-func (r *run) findCode() error {
+func (r *run) findCode(ctx context.Context) error {
 	info, err := os.Stat(r.Path)
 	if err != nil {
 		return invalid("%w: give a directory, a repository, or the URL of a Compose file that ends in .yaml or .yml", err)
@@ -77,15 +77,18 @@ func (r *run) findCode() error {
 	})
 	switch unknown := errors.Is(err, detect.ErrUnknown); {
 	case r.Dockerfile != "" || r.Build.Input.Target != "":
-	case !info.IsDir(), builds:
+	case !info.IsDir():
 		return nil
-	case unknown && hasFiles(r.Path):
+	case builds, unknown && hasFiles(r.Path):
 		return r.checkNoCode()
 	case len(files) == 0:
 	case err != nil:
 		return invalid("%w. To run %s, which builds nothing: steppe deploy %[2]s", err, files[0])
 	case code.Detected != nil && code.Detected.Kind == detect.StaticSite: // the Compose file is likely to mount it
-		return r.checkNoCode()
+		if err := r.checkNoCode(); err != nil {
+			return err
+		}
+		return r.checkMountedSite(ctx, code.Site)
 	default:
 		r.say("%s builds nothing, so it is not used. To run it instead: steppe deploy %[1]s", files[0])
 	}

@@ -212,14 +212,6 @@ func WithExec(command string) string {
 	return "exec " + command
 }
 
-// shellWord quotes the name of a file for a shell, if it needs that.
-func shellWord(name string) string {
-	if plainName().MatchString(name) {
-		return name
-	}
-	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
-}
-
 // tag returns the version for a requirement such as "v20.1.0", "^20" or ">=3.9". Of a range it keeps as many numbers as usual has.
 func tag(requirement, usual string) string {
 	requirement = strings.TrimSpace(requirement[strings.LastIndex(requirement, "|")+1:])

@@ -27,6 +27,7 @@ func TestProjects(t *testing.T) {
 		"requirements.txt=Gunicorn\npsycopg2==2|shop/wsgi.py|package.json":     "python:3.13\n|:$PORT shop.wsgi|package.json is not used",
 		`package.json={"main":"a b;c.js"}|a b;c.js`:                            "node 'a b;c.js'",
 		"requirements.txt=flask|app.py=app = Flask(__name__)":                  "pip install --no-cache-dir gunicorn|exec gunicorn",
+		`package.json={"scripts":{"start":"gulp watch"}}|index.html`:           "Static site",
 		"uv.lock|app/main.py=api = FastAPI()":                                  "uv sync|--port $PORT app.main:api",
 		"requirements.txt|Procfile=\ufeff# x\r\nweb:a && b \"c\" \r\n":         `"-c","a && b \"c\""]`,
 		"requirements.txt|main.py|Procfile=worker: w":                          " . ./\nCMD|exec w",
@@ -82,13 +83,18 @@ func TestBuiltinsStayInTheShell(t *testing.T) {
 
 func TestDevelopmentServers(t *testing.T) {
 	dir := fstest.MapFS{
-		"package.json": {Data: []byte(`{"scripts":{"start":"npm run site","site":"NODE_ENV=x next dev -p 80","dev":"node a.js","loop":"npm run loop"}}`)},
-		"debug.py":     {Data: []byte(`app.run(host="0.0.0.0", debug=True)`)},
+		"package.json": {Data: []byte(`{"scripts":{"start":"npm run site","site":"NODE_ENV=x next dev -p 80","dev":"node a.js","loop":"npm run loop",
+"both":"if-env NODE_ENV=production && node a.js || vite"}}`)},
+		"debug.py": {Data: []byte("app.run(port=int(os.getenv('PORT')),\n debug=True)")},
 	}
 	for want, commands := range map[bool]string{
-		true: "npm start,vite,vite --host,python manage.py migrate && python manage.py runserver 0:80,flask --app a run,hugo server -D," +
-			"bundle exec jekyll serve,php artisan serve,sh -c 'ng serve',python debug.py,parcel index.html,./node_modules/.bin/astro dev",
-		false: "npm run dev,npm run loop,next start,vite build,vite preview,parcel build a.html,hugo,gunicorn app:app,python a.py,node dev.js,flask db upgrade",
+		true: "npm start,vite,vite --host,python manage.py migrate && python manage.py runserver 0:80,flask --app a run," +
+			"hugo server -D," +
+			"bundle exec jekyll serve,php artisan serve,sh -c 'ng serve',python debug.py," +
+			"parcel index.html,gulp watch,npx serve .,http-server -p 80,./node_modules/.bin/astro dev",
+		false: "npm run both,npm run dev," +
+			"npm run loop,next start,vite build,vite preview,parcel build a.html,hugo," +
+			"gunicorn app:app,python a.py,node dev.js,serve -s dist,./app serve,flask db upgrade",
 	} {
 		for command := range strings.SplitSeq(commands, ",") {
 			if got := DevelopmentServer(dir, command); got != "" != want {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/lazy"
 )
 
@@ -71,7 +72,7 @@ func (p *project) python(lock string) {
 
 func (p *project) pythonCommand(packages string) string {
 	if wsgi := p.first("*/wsgi.py"); wsgi != "" && strings.Contains(packages, "gunicorn") {
-		return "gunicorn --bind :$PORT " + shellWord(path.Dir(wsgi)+".wsgi")
+		return "gunicorn --bind :$PORT " + hint.Word(path.Dir(wsgi)+".wsgi")
 	}
 	script := p.first("main.py", "app.py", "server.py", "app/main.py")
 	app := pythonApp().FindStringSubmatch(p.read(script))

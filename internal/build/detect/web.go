@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/internal/build/source"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/lazy"
 )
 
@@ -39,6 +40,8 @@ http {
 END`
 
 var (
+	// rendersOnServer matches the frameworks whose build is no static site.
+	rendersOnServer = lazy.Regexp(`\b(next|nux[ti]|remix|react-router|strapi)\b`)
 	// nodeNeedsTools matches dependencies that need a compiler, git or OpenSSL, which the slim image lacks.
 	nodeNeedsTools = lazy.Regexp(`node-gyp["@:]|node-addon-api|prebuild-install|prisma|git\+(ssh|https)://.*#`)
 	// nodeNeedsSource matches a package.json whose installation reads other files of the project.
@@ -86,7 +89,9 @@ func (p *project) node() {
 		p.fail("package.json: %w", err)
 	}
 	scripts := pkg.Scripts
-	if scripts.Build != "" && DevelopmentServer(p.files, scripts.Start) != "" {
+	hasPage := p.first("index.html", "dist/index.html") != ""
+	reloads := hasPage && strings.Contains(text, `"browser-sync"`) && !strings.Contains(text, `"express"`) // often from a script of its own
+	if reloads || (hasPage || scripts.Build != "" && !rendersOnServer().MatchString(scripts.Start)) && DevelopmentServer(p.files, scripts.Start) != "" {
 		scripts.Start = ""
 	}
 	usual := ""
@@ -94,7 +99,7 @@ func (p *project) node() {
 		usual = "npm start"
 	} else if main := p.first("server.js", path.Clean(cmp.Or(pkg.Main, "index.js")), "app.js"); main == "server.js" ||
 		main != "" && p.first("index.html") == "" {
-		usual = "node " + shellWord(main)
+		usual = "node " + hint.Word(main)
 	}
 	static := usual == "" && len(p.processes) == 0
 	if static && scripts.Build == "" && p.site() {

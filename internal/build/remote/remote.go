@@ -36,7 +36,7 @@ const (
 	cancelTimeout = 600 * time.Millisecond
 	// reasonTimeout is how long a build may take to record why its upload has failed.
 	reasonTimeout = 3 * time.Second
-	maxWithheld   = 10
+	maxWithheld   = 100
 )
 
 // Project is a directory and its Dockerfile.
@@ -47,7 +47,8 @@ type Project struct {
 	Dockerfile []byte
 	// Detected is set if the directory has no Dockerfile, and one was written for it.
 	Detected *detect.Result
-	site     *source.Site
+	// Site is set for a static site.
+	Site *source.Site
 }
 
 // Options are the settings of a build. The project fills in the Key of the request, and the Dockerfile and File of the input.
@@ -77,7 +78,7 @@ func Open(dir, file string) (*Project, error) {
 		if err != nil {
 			return nil, err
 		}
-		return &Project{Dir: dir, Dockerfile: []byte(detected.Dockerfile), Detected: detected, site: detected.Site}, nil
+		return &Project{Dir: dir, Dockerfile: []byte(detected.Dockerfile), Detected: detected, Site: detected.Site}, nil
 	}
 	f, err := os.Open(p.File)
 	if err != nil {
@@ -85,7 +86,7 @@ func Open(dir, file string) (*Project, error) {
 	}
 	defer f.Close()
 	p.Dockerfile, err = io.ReadAll(io.LimitReader(f, dockerfile.MaxBytes+1)) // the parser names the limit
-	p.site = detect.SiteOf(os.DirFS(dir), p.Dockerfile)
+	p.Site = detect.SiteOf(os.DirFS(dir), p.Dockerfile)
 	return p, err
 }
 
@@ -147,7 +148,7 @@ func (p *Project) prepare(ctx context.Context, o *Options) ([]byte, *source.Cont
 	in := &o.Input
 	in.Dockerfile = p.Dockerfile
 	in.File = cmp.Or(p.File, "Dockerfile")
-	scan := source.Options{Dockerfile: p.File, CacheDir: source.CacheDir(), Secrets: o.SecretFiles, Settings: o.SettingFiles, Site: p.site}
+	scan := source.Options{Dockerfile: p.File, CacheDir: source.CacheDir(), Secrets: o.SecretFiles, Settings: o.SettingFiles, Site: p.Site}
 	if p.Detected != nil {
 		in.File = "the Dockerfile of steppe build -print"
 		scan.Ignore = p.Detected.Ignore

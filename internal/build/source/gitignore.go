@@ -10,10 +10,16 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/go-git/go-git/v5/plumbing/format/index"
+
 	"github.com/steppe-project/steppe/internal/lazy"
 )
 
 var excludesFile = lazy.Regexp(`(?im)^\s*excludesfile\s*=\s*"?([^"#;\r\n]+)`)
+
+// classes rewrites git's character classes for path.Match.
+var classes = strings.NewReplacer("[:digit:]", "0-9", "[:alpha:]", "a-zA-Z", "[:alnum:]", "a-zA-Z0-9", "[:upper:]", "A-Z", "[:lower:]", "a-z",
+	"[:xdigit:]", "0-9a-fA-F", "[:space:]", " \t", "[!", "[^", "[]", `[\]`, "[-", `[\-`, "-]", `\-]`)
 
 // gitPattern is a line of a .gitignore. Docker's matcher cannot stand in, because its ! lines also match all that is below a directory.
 type gitPattern struct {
@@ -47,7 +53,7 @@ func (list gitPatterns) with(file string, depth int) (gitPatterns, error) {
 		if !strings.Contains(line, "/") {
 			line = "**/" + line
 		}
-		p.elements = strings.Split(strings.ReplaceAll(strings.TrimPrefix(line, "/"), "[!", "[^"), "/")
+		p.elements = strings.Split(classes.Replace(strings.TrimPrefix(line, "/")), "/")
 		list = append(list, p)
 	}
 	return list, err
@@ -114,6 +120,25 @@ func patternsAbove(dir string) (names []string, list gitPatterns, err error) {
 		list, err = list.with(filepath.Join(top, filepath.Join(names[:depth]...), ".gitignore"), depth)
 	}
 	return names, list, err
+}
+
+// trackedFiles returns the paths in the index of the repository some levels above a directory, and their directories. An index that
+// cannot be read has none, which withholds more.
+func trackedFiles(dir string, levels int) map[string]bool {
+	f, err := os.Open(filepath.Join(dir, strings.Repeat("../", levels), ".git", "index"))
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	var list index.Index
+	_ = index.NewDecoder(f).Decode(&list) // the entries come before the extensions that it may not know
+	tracked := map[string]bool{}
+	for _, e := range list.Entries {
+		for name := e.Name; name != "." && !tracked[name]; name = path.Dir(name) {
+			tracked[name] = true
+		}
+	}
+	return tracked
 }
 
 // usersIgnoreFile returns the value of git's setting core.excludesFile.

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"io/fs"
@@ -17,18 +18,26 @@ import (
 // sniffBytes is how much of a file is read to tell what it is.
 const sniffBytes = 64 << 10
 
+const archives = `tar|tgz|gz|bz2|xz|zst|zip|7z|rar`
+
 var (
 	forBrowsers = lazy.Regexp(`(?i)\.(html?|css|[cm]?js|map|wasm|svg|png|jpe?g|gif|webp|avif|ico|woff2?|[ot]tf|pdf|mp[34]|webm|ogg)$`)
-	keyName     = lazy.Regexp(`(?i)\.(key|p12|pfx|jks|keystore|ppk|kdbx|env|tfstate|tfvars)$|^(id_(rsa|dsa|ecdsa|ed25519)|htpasswd|kubeconfig)$|` +
-		`^(secrets?|credentials|(docker-)?compose(\.\w+)?)\.(json|ya?ml|toml|txt)$`)
+	// buildInput matches the settings and generated code that a build reads, and that git often ignores.
+	buildInput = lazy.Regexp(`^\.|\.([cm]?[jt]sx?|json|s?css)$`)
+	keyName    = lazy.Regexp(`(?i)\.(key|p12|pfx|der|jks|keystore|ppk|kdbx|env)$|\.(tfstate|tfvars)\b|accesskeys|^(id_(rsa|dsa|ecdsa|ed25519)|web\.config)$|` +
+		`^(env|secrets?|credentials|passwords?|htpasswd|kubeconfig|client_secret|s?ftp-config|(docker-)?compose)([._-].*)?$`)
 	keyText  = lazy.Regexp(`PRIVATE KEY( BLOCK)?-----(\s|\\[nr])+([\w+/]{40}|Proc-Type:|Version:|Comment:)|AGE-SECRET-KEY-1`)
-	dumpName = lazy.Regexp(`(?i)\.(sql|dump|dmp|sqlite3?|db|rdb|bson|bak|old|orig|swp|log)(\.(gz|bz2|xz|zst|zip))?$|~$|` +
-		`^(backup|dump).*\.(tar|tgz|gz|zip)$`)
+	dumpName = lazy.Regexp(`(?i)\.(sql|dump|dmp|sqlite3?|db|mdb|rdb|bson|bak|backup|old|orig|save|swp|log)(-wal|-shm)?(\.(\d+|` + archives + `))*$|` +
+		`[~#]$|(^|/)(error_log|nohup\.out)$|(backup|dump).*\.(` + archives + `)$`)
 	dumpText    = lazy.Regexp(`\A(SQLite format 3|PGDMP|REDIS0|(--\s+)*-- (PostgreSQL database|MySQL|MariaDB) dump)`)
-	programName = lazy.Regexp(`(?i)\.(pyc?|rb|go|java|cs|rs|pl|exs?|inc)$`)
-	serverName  = lazy.Regexp(`(?i)\.(php\d?|phtml|aspx?|cshtml|jsp|cgi)$|^((server|app|[aw]sgi|manage)\.py|(server|app)\.rb|config\.ru)$`)
-	scriptName  = lazy.Regexp(`(?i)\.([cm]?js|ts|py)$`)
-	serverText  = lazy.Regexp(`(?m)^\s*(from|import) (flask|fastapi|django|bottle|aiohttp|tornado|http\.server|socketserver)\b|` +
+	programName = lazy.Regexp(`(?i)\.(pyc?|rb|go|java|cs|rs|pl|exs?|inc)$|\.php[._-]`)
+	programText = lazy.Regexp(`\A\s*<\?php`)
+	// function matches the code of a hosting service's serverless functions, if its path is one of theirs.
+	function = lazy.Regexp(`(?m)^(api|(netlify/|supabase/)?(edge-)?functions)/.*\n(?s:.*)` +
+		`(exports\.handler|module\.exports *=.*\breq|export (const|(async )?function) (handler|onRequest\w*|GET|POST)\b|export default.*\breq)`)
+	serverName = lazy.Regexp(`(?i)\.(php\d?|phtml|aspx?|cshtml|jsp|cgi)$|^((server|app|[aw]sgi|manage)\.py|(server|app)\.rb|config\.ru)$`)
+	scriptName = lazy.Regexp(`(?i)\.([cm]?js|ts|py)$`)
+	serverText = lazy.Regexp(`(?m)^\s*(from|import) (flask|fastapi|django|bottle|aiohttp|tornado|http\.server|socketserver)\b|` +
 		`^\s*((const|let|var) .{1,80}= *require\(|import .{1,80} from )["'](express|koa|fastify|hono|@hapi/hapi)["']|` +
 		`^.{0,80}\b((Deno|Bun)\.serve|https?(["']\))?\.createServer)\(|^\s*(import|const) \{.{0,40}\bcreateServer\b`)
 )
@@ -39,6 +48,8 @@ type Site struct {
 	Entry string
 	// Served are the directories whose files are published as they are.
 	Served []string
+	// Committed is set if the files are those of a commit, of which git ignores none.
+	Committed bool
 }
 
 // siteScanner judges the files of a Site. All methods accept nil.
@@ -51,6 +62,11 @@ type siteScanner struct {
 	git []gitPatterns
 	// open is set if everybody may read Entry, so that another mode is no accident of the umask.
 	open bool
+	// tracked has the paths in git's index, with their directories. generated is set if git ignores Entry.
+	tracked   map[string]bool
+	generated bool
+	// page is the beginning of Entry.
+	page []byte
 }
 
 func newSiteScanner(dir string, site *Site) (*siteScanner, error) {
@@ -58,9 +74,9 @@ func newSiteScanner(dir string, site *Site) (*siteScanner, error) {
 		return nil, nil
 	}
 	above, patterns, err := patternsAbove(dir)
-	s := &siteScanner{Site: *site, dir: dir, above: above, git: []gitPatterns{patterns}}
-	if info, err := os.Stat(filepath.Join(dir, site.Entry)); err == nil {
-		s.open = info.Mode()&0o004 != 0
+	s := &siteScanner{Site: *site, dir: dir, above: above, git: []gitPatterns{patterns}, tracked: trackedFiles(dir, len(above))}
+	if text, mode, err := sniff(filepath.Join(dir, site.Entry)); err == nil {
+		s.page, s.open = text, mode&0o004 != 0
 	}
 	return s, err
 }
@@ -81,7 +97,7 @@ func (s *siteScanner) enter(dir string) error {
 	entry := s.inRepository(s.Entry)
 	for n := 1; n <= len(entry) && within(s.Entry, dir); {
 		if i := patterns.excluding(entry[:n], n < len(entry)); i >= 0 {
-			patterns = slices.Concat(patterns[:i], patterns[i+1:])
+			patterns, s.generated = slices.Concat(patterns[:i], patterns[i+1:]), true
 		} else {
 			n++
 		}
@@ -108,32 +124,82 @@ func (s *siteScanner) withhold(name string, d fs.DirEntry) (why string, err erro
 	if s == nil {
 		return "", nil
 	}
-	if s.git[len(s.git)-1].excluding(s.inRepository(name), d.IsDir()) >= 0 {
+	at := slices.IndexFunc(s.Served, func(dir string) bool { return within(name, dir) })
+	isInput := at < 0 && (within(name, "src") && d.IsDir() || !d.IsDir() && buildInput().MatchString(d.Name()))
+	isOutput := at >= 0 && s.generated && (d.IsDir() || forBrowsers().MatchString(name))
+	switch {
+	case !isInput && !isOutput && s.ignores(name, d.IsDir()):
 		return "git ignores it", nil
-	}
-	hidden := strings.Contains(strings.ReplaceAll("/"+name, "/.well-known/", "/"), "/.") // from the web server
-	if hidden || !d.Type().IsRegular() || !slices.ContainsFunc(s.Served, func(dir string) bool { return within(name, dir) }) {
+	case at < 0 || isHidden(name):
 		return "", nil
+	case d.Type() == fs.ModeSymlink:
+		return s.judgeLink(name, s.Served[at])
+	case d.IsDir():
+		info, err := d.Info()
+		if err == nil && s.open && info.Mode()&0o055 == 0 && !within(s.Entry, name) {
+			return "only its owner may read it", nil
+		}
+		return "", err
 	}
+	return s.judgeFile(name, s.Served[at])
+}
+
+// ignores reports whether git ignores a path, for its own sake or that of a directory.
+func (s *siteScanner) ignores(name string, isDir bool) bool {
+	names := s.inRepository(name)
+	if s.Committed || s.tracked[strings.Join(names, "/")] {
+		return false
+	}
+	for n := len(s.above) + 1; n <= len(names); n++ {
+		if s.git[len(s.git)-1].excluding(names[:n], isDir || n < len(names)) >= 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// isHidden reports whether the web server hides a path.
+func isHidden(name string) bool {
+	return strings.Contains(strings.ReplaceAll("/"+name+"/", "/.well-known/", "/"), "/.")
+}
+
+// judgeLink lets a link lead only to what is judged under its own name.
+func (s *siteScanner) judgeLink(name, served string) (why string, err error) {
+	target, err := os.Readlink(filepath.Join(s.dir, name))
+	if to := path.Join(path.Dir(name), filepath.ToSlash(target)); filepath.IsAbs(target) || to != "." && isHidden(to) || !within(to, served) {
+		return "a link that leaves the site", err
+	}
+	return "", err
+}
+
+func (s *siteScanner) judgeFile(name, served string) (why string, err error) {
 	base := path.Base(name)
 	if forBrowsers().MatchString(base) && !scriptName().MatchString(base) {
 		return "", nil
 	}
 	text, mode, err := sniff(filepath.Join(s.dir, name))
+	address := strings.TrimPrefix(name, served+"/")
+	linked := slices.ContainsFunc([]string{`"`, `'`, `"/`, `"./`}, func(before string) bool {
+		return bytes.Contains(s.page, []byte(before+address+before[:1]))
+	})
+	isServer := scriptName().MatchString(base) && (serverText().Match(text) || function().MatchString(name+"\n"+string(text)))
 	switch {
 	case err != nil:
 		return "", err
-	case serverName().MatchString(base) || scriptName().MatchString(base) && serverText().Match(text):
+	case isServer || serverName().MatchString(base) && !(linked && path.Ext(base) == ".py"): // browsers run Python too
 		return "", fmt.Errorf("this looks like a static site, but %s is the code of a server, which would be published and not run. To run it, "+
 			"add a Dockerfile, or a Procfile and the file that lists its packages. "+
 			"Otherwise add the line %[1]s to .dockerignore, or !%[1]s to publish it", name)
-	case keyName().MatchString(base) || keyText().Match(text):
+	case keyName().MatchString(base) && !forBrowsers().MatchString(base) && !linked || keyText().Match(text):
 		return "it may hold secrets", nil
-	case dumpName().MatchString(base) || dumpText().Match(text):
+	case programText().Match(text):
+		return "source code", nil
+	case linked || forBrowsers().MatchString(base):
+	case dumpName().MatchString(name) || dumpText().Match(text):
 		return "a dump or backup", nil
 	case programName().MatchString(base):
 		return "source code", nil
-	case s.open && mode&0o044 == 0 && !forBrowsers().MatchString(base):
+	case s.open && mode&0o044 == 0:
 		return "only its owner may read it", nil
 	}
 	return "", nil

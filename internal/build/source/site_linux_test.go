@@ -29,7 +29,7 @@ func TestSiteAgreesWithGit(t *testing.T) {
 	files := strings.Fields("index.html a.txt b.json mine.txt x/a.txt x/b.json x/x/a.txt x/y/z/a.txt y/x/b.json #c.txt !d.txt")
 	for _, lines := range []string{
 		"a.txt", "/a.txt", "site/a.txt", "x", "x/", "/x", "x/*", "x/**", "x/**/a.txt", "**/x/b.json", "*.txt\n!x", "*.txt\n!x/a.txt", "x\n!x/a.txt",
-		"[!a].json", "?.txt  \r\n", "#c.txt", `\#c.txt`, `\!d.txt`, "a.txt/", "*.json\n!/b.json", "\ufeffa.txt", "[",
+		"[!a].json", "?.txt  \r\n", "#c.txt", `\#c.txt`, `\!d.txt`, "a.txt/", "*.json\n!/b.json", "\ufeffa.txt", "[", "[[:lower:]].txt", "[a-].txt", "[]a].txt",
 	} {
 		for _, place := range []string{".gitignore", "site/.gitignore", "site/x/.gitignore", ".git/info/exclude"} {
 			top := t.TempDir()
@@ -67,6 +67,15 @@ func TestSiteHasNoKeyDumpOrServer(t *testing.T) {
 		{"old/backup.sql.gz", "", "", withheld},
 		{"data", "SQLite format 3", "", withheld},
 		{"prod.env", "", "", withheld},
+		{"config.php.save", "", "", withheld},
+		{"notes", "<?php", "", withheld},
+		{"backups/2026.tar.gz", "", "", withheld},
+		{"terraform.tfstate.backup", "", "", withheld},
+		{"secrets.prod.yaml", "", "", withheld},
+		{"env.js", "", "", served},
+		{"downloads/kit.zip", "", "", served},
+		{"linked.py", "", "", served},
+		{"netlify/functions/pay.js", "exports.handler = pay", "", refused},
 		{"tools/build.py", "", "", withheld},
 		{"private", "", "", withheld},
 		{"examples/a.sql", "", "!examples/*.sql", served},
@@ -78,7 +87,7 @@ func TestSiteHasNoKeyDumpOrServer(t *testing.T) {
 		{"index.js", `const express = require("express")`, "", refused},
 		{"api/a.js", `require('http').createServer(handle)`, "", refused},
 	} {
-		dir := write(write(write(t.TempDir(), "", "index.html"), c.text, c.name), c.dockerignore, ".dockerignore")
+		dir := write(write(write(t.TempDir(), `<script src="./linked.py">`, "index.html"), c.text, c.name), c.dockerignore, ".dockerignore")
 		_ = os.Chmod(dir+"/private", 0o600) // one case has it
 		names, err := siteFiles(t, dir, "index.html")
 		got := map[bool]string{true: served, false: withheld}[slices.Contains(names, c.name)]
@@ -98,5 +107,34 @@ func TestTooManyPatternsForTheFiles(t *testing.T) {
 	}
 	if _, err := Scan(t.Context(), dir, Options{}); err == nil || !strings.Contains(err.Error(), "50000 patterns") {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestLinksStayInTheSite(t *testing.T) {
+	dir := write(t.TempDir(), "", "index.html", ".secret/token")
+	for name, target := range map[string]string{"home.html": "index.html", "a": ".secret/token", "b": "/", "c": "../x"} {
+		must(0, os.Symlink(target, dir+"/"+name))
+	}
+	c := must(Scan(t.Context(), dir, Options{Site: &Site{Entry: "index.html", Served: []string{"."}}}))
+	if len(c.Withheld) != 3 || strings.Contains(fmt.Sprint(c.Withheld), "home") {
+		t.Errorf("withheld: %v", c.Withheld)
+	}
+}
+
+func TestTrackedFilesAreNotIgnored(t *testing.T) {
+	dir := write(t.TempDir(), "", "index.html", "js/a.js")
+	must(0, exec.Command("sh", "-c", `cd "$0" && git init -q && git add .`, dir).Run())
+	write(write(dir, "", "js/b.js"), "js/", ".gitignore")
+	if got := fmt.Sprint(must(siteFiles(t, dir, "index.html"))); got != "[index.html js/a.js]" {
+		t.Error(got)
+	}
+}
+
+func TestBuiltSiteKeepsItsInputs(t *testing.T) {
+	dir := write(t.TempDir(), "", "package.json", ".npmrc", "src/exports.js", "public/key.json", "posts/draft.md")
+	write(dir, ".npmrc\nexports.js\nkey.json\ndraft.md", ".gitignore")
+	c := must(Scan(t.Context(), dir, Options{Site: &Site{Entry: "package.json", Served: []string{"public"}}}))
+	if got := fmt.Sprint(c.Files, c.Withheld); got != "4 [posts/draft.md (git ignores it) public/key.json (git ignores it)]" {
+		t.Error(got)
 	}
 }
