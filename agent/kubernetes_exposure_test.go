@@ -20,6 +20,10 @@ func TestPrivateLoadBalancerStaysClosed(t *testing.T) {
 		{aws + `scheme":"internal"`, "", false},
 		{aws + `type":"external"`, "", false},
 		{aws + `type":"external",` + aws + `scheme":"internet-facing"`, "", true},
+		{aws + `type":"external",` + aws + `internal":"false"`, "", true},
+		{`"service.beta.kubernetes.io/azure-allowed-ip-ranges":"192.0.2.0/24"`, "", false},
+		{`"metallb.io/address-pool":"internal-pool"`, "", false},
+		{`"lb.stackit.cloud/internal-lb":"true"`, "", false},
 		{`"networking.gke.io/load-balancer-type":"Internal"`, "", false},
 		{`"service.beta.kubernetes.io/azure-load-balancer-internal":"true"`, "", false},
 		{`"service.beta.kubernetes.io/azure-load-balancer-internal":"false"`, "", true},
@@ -41,7 +45,7 @@ func TestSourceRangesReachTheRegistrations(t *testing.T) {
 	service := func(ranges string) string {
 		return kubeObject("v1", "Service", `"name":"s"`, `,"spec":{"type":"LoadBalancer","loadBalancerSourceRanges":[`+ranges+`],"ports":[{"port":80}]}`)
 	}
-	f.do(422, "POST "+inDefault+"services", service(`"192.0.2.1"`))
+	f.do(403, "POST "+inDefault+"services", service(`"192.0.2.1"`))
 	f.do(201, "POST "+inDefault+"services", service(`"192.0.2.7/24","2001:db8::/32"`))
 	f.do(201, "POST "+inDefault+"endpoints", endpointsAt("198.51.100.1"))
 	all := slices.Collect(f.srv.store.Snapshot().Registrations("default", "s"))
@@ -79,6 +83,7 @@ func TestIngressOfAnInstalledControllerIsLeftToIt(t *testing.T) {
 	served("")
 	f.do(200, "DELETE /apis/networking.k8s.io/v1/ingressclasses/traefik", "")
 	f.do(200, "MERGE "+deploymentsPath+"/web", `{"spec":{"minReadySeconds":3}}`)
+	f.do(200, strings.Replace(postIngress, "POST", "MERGE", 1)+"/late", `{"metadata":{"labels":{"a":"b"}}}`)
 	served("")
 	annotate("late", "true")
 	served("late.test")

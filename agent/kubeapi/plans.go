@@ -83,7 +83,7 @@ func (q *request) admitRow(row *kube.Object, plan *msg.ObjectsWriteRequest) erro
 	if err := q.checkNotTerminating(); err != nil && row.Manifest != nil {
 		return err
 	}
-	stateful := q.is("StatefulSet") && row.Manifest != nil
+	stateful := q.res.Kind == "StatefulSet" && q.res.Group == kube.Apps && row.Manifest != nil
 	if !stateful && !q.hasAdmission() {
 		return nil
 	}

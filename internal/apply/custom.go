@@ -71,7 +71,7 @@ func (s *Set) clusterObjects(ctx context.Context) func(group, kind string) [][]b
 	return func(group, kind string) [][]byte {
 		if _, read := known[kind]; !read {
 			var list struct{ Items []json.RawMessage }
-			plural := map[string]string{"StorageClass": "storageclasses", "APIService": "apiservices", "RuntimeClass": "runtimeclasses"}[kind]
+			plural := strings.Replace(strings.ToLower(kind)+"s", "classs", "classes", 1)
 			s.lookUp(ctx, "/apis/"+group+"/v1/"+plural, plural, &list)
 			known[kind] = seq.Map(list.Items, func(item json.RawMessage) []byte { return item })
 		}

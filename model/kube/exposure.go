@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -59,20 +60,27 @@ func ExposureOf(kind string, annotations map[string]string, class string, ranges
 	return e
 }
 
-// internalAnnotation returns the annotation that asks a cloud for a balancer in a private network, or "".
+// internalAnnotation returns the annotation that asks a cloud for a balancer in a private network or for some clients only, or "".
 func internalAnnotation(annotations map[string]string) string {
 	for _, key := range seq.SortedKeys(annotations) {
 		name, value := strings.ToLower(key), strings.ToLower(annotations[key])
 		has := func(words ...string) bool {
 			return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(name, word) })
 		}
+		words := strings.FieldsFunc(value, func(r rune) bool { return !unicode.IsLetter(r) })
+		private := func(word string) bool {
+			return slices.Contains([]string{"internal", "intranet", "private", "inner"}, word)
+		}
 		switch {
-		case !has("load-balancer", "loadbalancer", "/elb.", "metallb", "lbipam"), value == "false", value == "":
+		case value == "false", value == "":
+		case !has("load-balancer", "loadbalancer", "service.beta.kubernetes.io/", "/elb.", "metallb", "lbipam", "-lb", "internallb"):
 		case has("internal", "disable-public"), strings.HasSuffix(name, "-private"),
-			slices.Contains([]string{"internal", "intranet", "private", "inner"}, value):
+			has("allow-rules", "allowed-", "firewall", "-acl", "whitelist"), // Steppe would not enforce the list
+			has("type", "scheme", "pool", "autocreate", "network", "mode") && slices.ContainsFunc(words, private):
 			return key
 		case strings.HasSuffix(name, "/aws-load-balancer-type") && (value == "external" || value == "nlb-ip"): // internal unless the scheme says otherwise
-			if annotations["service.beta.kubernetes.io/aws-load-balancer-scheme"] != "internet-facing" {
+			const aws = "service.beta.kubernetes.io/aws-load-balancer-"
+			if annotations[aws+"scheme"] != "internet-facing" && annotations[aws+"internal"] != "false" {
 				return key
 			}
 		}

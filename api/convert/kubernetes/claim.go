@@ -152,7 +152,7 @@ func (d *document) noteHostClaim(c *claim, asked bool) {
 		}
 	}
 	if len(c.Resources.Requests)+len(c.Resources.Limits) > 0 {
-		d.note(c.line("resources"), differs, "resources: the volume is a directory on one node, and its size is not limited")
+		d.note(c.line("resources"), differs, "resources: the volume is a directory on one node, and its size is not limited unless a quota demands that")
 	}
 	if asked {
 		return

@@ -30,7 +30,7 @@ func (d *document) checkExposure(s *service, found []*workload) {
 	}
 	for _, text := range s.exposure.Ranges {
 		if _, err := netip.ParsePrefix(text); err != nil {
-			d.fail(line, "the source range %.60q must be written like 192.0.2.0/24", text)
+			d.giveUp(line, "the source range %.60q must be written like 192.0.2.0/24", text)
 		}
 	}
 	switch {
@@ -47,8 +47,9 @@ func (d *document) checkExposure(s *service, found []*workload) {
 // keeps its verdict, so that no write of another object opens or closes it.
 func (d *document) leaveIngress(spec ingressSpec) bool {
 	if !d.earlier {
-		switch class, public := cmp.Or(spec.IngressClassName, d.Metadata.Annotations[classAnnotation]), d.Metadata.Annotations[kube.PublicAnnotation]; {
+		switch class, public := d.ingressClass(), d.Metadata.Annotations[kube.PublicAnnotation]; {
 		case public == "true", kube.IsOwnClass(class) && public == "":
+			d.foreign = ""
 		case public != "":
 			d.foreign = "it has the annotation " + kube.PublicAnnotation
 		default:
@@ -62,6 +63,17 @@ func (d *document) leaveIngress(spec ingressSpec) bool {
 			d.foreign, openAnyway)
 	}
 	return d.foreign != ""
+}
+
+func (d *document) ingressClass() string {
+	return cmp.Or(child(d.node, "spec", "ingressClassName").Value, d.Metadata.Annotations[classAnnotation])
+}
+
+// stayForeign keeps an Ingress closed whose IngressClass has gone, as it does while its controller is reinstalled.
+func (d *document) stayForeign(last *document) {
+	if last.foreign != "" && last.Metadata.Annotations[kube.PublicAnnotation] == "" && d.ingressClass() == last.ingressClass() {
+		d.foreign = last.foreign
+	}
 }
 
 // controllerOf finds an IngressClass in the files or the cluster. The name "" means the default one.

@@ -57,6 +57,7 @@ func (d *document) memoForm(items map[string]string, structured map[string]any) 
 
 // succeed decides the form of an object that replaces a stored one.
 func (d *document) succeed(last *document) {
+	d.stayForeign(last)
 	if last.job == "" {
 		return
 	}

@@ -163,7 +163,7 @@ func (t *task) mount(mounts []mount) {
 func (t *task) hostPath(m mount) string {
 	h, line := m.volume.HostPath, m.volume.line("hostPath")
 	if !path.IsAbs(h.Path) {
-		t.fail(line, "hostPath needs an absolute path")
+		t.giveUp(line, "hostPath needs an absolute path")
 	}
 	if hasWord("docker.sock containerd.sock crio.sock", path.Base(h.Path)) {
 		t.note(line, refused, "hostPath: Steppe has no container runtime's socket: delete the volume if the application works without it")
