@@ -105,7 +105,8 @@ func TestDeletedTokenNamesWhatItLeaves(t *testing.T) {
 	for _, r := range out.Remnants {
 		commands = append(commands, r.Command)
 	}
-	const want = "kubectl delete rolebinding a -n shop; kubectl delete role a -n shop; steppe job restart -reschedule -namespace shop JOB"
+	const want = "kubectl delete rolebinding a -n shop; kubectl delete role a -n shop; " +
+		`for job in web; do steppe job restart -reschedule -yes -namespace shop "$job"; done`
 	if got := strings.Join(commands, "; "); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
@@ -147,6 +148,19 @@ func TestPortConflictNamesNoUnreadableJob(t *testing.T) {
 		got := f.want(500, team, "PUT /v1/jobs?idempotency_token=1", job("default", "web"))
 		if strings.Contains(got, "hidden") || !strings.Contains(got, "8080") {
 			t.Error(got)
+		}
+	}
+}
+
+func TestValueThatMovedToASecretLeavesOldReplicaSets(t *testing.T) {
+	f := startFront(t)
+	f.post(201, "v1", "Secret", "default", "s", `,"stringData":{"k":"v"}`)
+	f.do(201, "POST "+deploymentsPath, deployment("web", `,"env":[{"name":"A","value":"`+planted+`"}]`, ""))
+	f.do(200, "PUT "+deploymentsPath+"/web", deployment("web", `,"env":[{"name":"A","valueFrom":{"secretKeyRef":{"name":"s","key":"k"}}}]`, ""))
+	for role, secret := range f.readyMade("team", "default") {
+		list := front{f.guarded, secret}.do(200, "GET "+collection("apps/v1", "ReplicaSet", "default"), "").text()
+		if strings.Contains(list, planted) != (role == "developer") {
+			t.Errorf("the %s gets %s", role, list)
 		}
 	}
 }

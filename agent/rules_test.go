@@ -12,7 +12,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
-	"github.com/steppe-project/steppe/model/standing"
 )
 
 func TestPodSecurityAppliesToWhatIsSubmitted(t *testing.T) {
@@ -143,9 +142,23 @@ func TestSourceCodeGetsDefaultsThatFit(t *testing.T) {
 	f.want(200, rootSecret, "PUT /v1/quota", `{"Name":"q","Limits":[{"RegionLimit":{"MemoryMaxMB":1000}}]}`)
 	f.want(200, rootSecret, "PUT /v1/namespace", `{"Name":"default","Quota":"q","SchedulerConfiguration":{"MaxPriority":20}}`)
 	f.want(200, rootSecret, "PUT /v1/jobs", fmt.Sprintf(`{"Job":{"ID":"web","Meta":{%q:"web",%q:"web"},
-		"TaskGroups":[{"Name":"g","Tasks":[{"Name":"t","Driver":"docker","Config":{"image":"a","memory_hard_limit":-1}}]}]}}`, standing.SetMeta, apps.MetaProcess))
+		"TaskGroups":[{"Name":"g","Tasks":[{"Name":"t","Driver":"docker","Config":{"image":"a","memory_hard_limit":-1}}]}]}}`,
+		model.MetaSearch, apps.MetaProcess))
 	job := f.job("web")
 	if got := fmt.Sprint(job.Priority, job.TaskGroups[0].Tasks[0].Config["memory_hard_limit"]); got != "20 512" {
 		t.Errorf("priority and memory limit are %s", got)
+	}
+}
+
+func TestManifestsGetDefaultsThatFit(t *testing.T) {
+	f := startFront(t)
+	f.want(200, rootSecret, "PUT /v1/quota", `{"Name":"q","Limits":[{"RegionLimit":{"VolumeSizeMB":8000}}]}`)
+	f.want(200, rootSecret, "PUT /v1/namespace", `{"Name":"default","Quota":"q","SchedulerConfiguration":{"MaxPriority":20}}`)
+	f.post(201, "v1", "PersistentVolumeClaim", "default", "disk", `,"spec":{"accessModes":["ReadWriteOnce"],"resources":{"requests":{"storage":"2Gi"}}}`)
+	f.mentions(f.do(201, "POST "+deploymentsPath, withHostVolume).warnings, "disk has 2048 MB")
+	f.do(200, "MERGE "+deploymentsPath+"/db", `{"spec":{"minReadySeconds":3}}`)
+	job := f.job("db")
+	if got := fmt.Sprint(job.Priority, job.TaskGroups[0].VolumeRequests()[0].SizeMB); got != "20 2048" {
+		t.Errorf("priority and size are %s", got)
 	}
 }

@@ -81,7 +81,7 @@ func (c *PutACL) apply(x *tx) (result, error) {
 		return nil, err
 	}
 	if c.Row.Policy != nil {
-		x.bindPolicy(c.Row.Policy)
+		x.bindPolicy(c.Row.Policy, x.index)
 	}
 	if once := c.Row.OneTime; once != nil { // keep one one-time token per ACL token, to bound the table
 		x.dropACL(acl.OneTimeTokens, func(r acl.Row) bool { return r.OneTime.AccessorID == once.AccessorID })

@@ -76,11 +76,25 @@ func (x *tx) identifyAll() {
 	x.bindNames()
 }
 
-// bindNames ties the policies and receivers that name a namespace, and are not tied to one yet, to the present namespace of that name.
+// ownerOf returns the ID of the namespace that a policy or receiver, last written at an index, means by a name: the present one, or
+// else one that was deleted after that.
+func (x *tx) ownerOf(name string, written uint64) (id string) {
+	if ns := x.Txn.Namespace(name); ns != nil {
+		return ns.ID
+	}
+	for item := range x.Trash("") {
+		if item.Tenant != nil && item.Name == name && item.Index > written {
+			id, written = item.Tenant.ID, item.Index
+		}
+	}
+	return id
+}
+
+// bindNames ties the policies and receivers that name a namespace, and are not tied to one yet.
 func (x *tx) bindNames() {
 	for _, p := range slices.Collect(x.ACLPolicies()) {
 		next := *p
-		if !x.IsCopy(p.Origin) && x.bindPolicy(&next) {
+		if !x.IsCopy(p.Origin) && x.bindPolicy(&next, p.ModifyIndex) {
 			x.Put(&next)
 		}
 	}
@@ -92,11 +106,12 @@ func (x *tx) bindNames() {
 	}
 }
 
-func (x *tx) bindPolicy(p *acl.Policy) (changed bool) {
+func (x *tx) bindPolicy(p *acl.Policy, written uint64) (changed bool) {
 	p.Parsed = slices.Clone(p.Parsed)
 	for i, r := range p.Parsed {
-		if id := x.NamespaceID(r.Name); id != "" && r.InNamespaces() && r.NamespaceID == "" {
-			p.Parsed[i].NamespaceID, changed = id, true
+		if r.InNamespaces() && r.NamespaceID == "" {
+			p.Parsed[i].NamespaceID = x.ownerOf(r.Name, written)
+			changed = changed || p.Parsed[i].NamespaceID != ""
 		}
 	}
 	return changed
@@ -105,7 +120,7 @@ func (x *tx) bindPolicy(p *acl.Policy) (changed bool) {
 func (x *tx) bindReceiver(r *alert.Receiver) (changed bool) {
 	r.NamespaceIDs = maps.Clone(r.NamespaceIDs)
 	for _, name := range r.Namespaces {
-		if id := x.NamespaceID(name); id != "" && r.NamespaceIDs[name] == "" {
+		if id := x.ownerOf(name, r.ModifyIndex); id != "" && r.NamespaceIDs[name] == "" {
 			put(&r.NamespaceIDs, name, id)
 			changed = true
 		}

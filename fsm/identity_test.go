@@ -40,3 +40,17 @@ func TestOlderStateKeepsItsRights(t *testing.T) {
 		t.Errorf("the restored namespace has lost its team (%v)", err)
 	}
 }
+
+func TestNamespaceThatWasDeletedBeforeTheUpgradeKeepsItsTeam(t *testing.T) {
+	m := newMachine(t)
+	m.found("ours")
+	rules := acl.Rules{{Resource: acl.Namespace, Name: "team", Capabilities: []acl.Capability{acl.ReadJob}}}
+	m.must(&fsm.FeatureLevel{Level: feature.Operations}, &fsm.EnableACL{}, createTeam())
+	m.must(&fsm.PutACL{Row: acl.Row{Policy: &acl.Policy{Name: "team", Parsed: rules}}})
+	m.must(&fsm.DeleteNamespace{Name: "team"})
+	m.must(&fsm.FeatureLevel{Level: feature.Gates})
+	m.must(createTeam())
+	if teamMay(m.snap(), acl.ReadJob) {
+		t.Error("the earlier team reads the new namespace")
+	}
+}

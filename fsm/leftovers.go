@@ -28,6 +28,9 @@ func (x *tx) dropLeftovers(namespace string) {
 	}
 	deleteAll(x.Txn, seq.Filter(x.AllocsIn(namespace), (*model.Allocation).ClientTerminal))
 	deleteAll(x.Txn, seq.Filter(x.Evals(state.Range{Namespace: namespace}), (*model.Evaluation).Terminal))
+	if x.FeatureLevel() >= feature.Gates { // the retries of its jobs, which may be an hour away
+		deleteAll(x.Txn, seq.Filter(x.Evals(state.Range{Namespace: namespace}), func(e *model.Evaluation) bool { return !e.WaitUntil.IsZero() }))
+	}
 	deleteAll(x.Txn, seq.Filter(x.Silences(), func(s *alert.Silence) bool { return s.Namespace == namespace }))
 	deleteAll(x.Txn, seq.Filter(x.Certificates(), func(c *routing.Certificate) bool { return c.Namespace == namespace }))
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -70,6 +71,20 @@ func (x *tx) precedents(job *model.Job, changes []state.Change) (list []*model.J
 	}
 	return seq.Select(list, func(j *model.Job) bool {
 		return j != nil && j.Namespace == job.Namespace && (j.ID == job.ID || j.ID == job.ParentID)
+	})
+}
+
+// isPrior reports whether a job repeats one that a release in progress has replaced. enforceRules decides whether it may come back.
+func (x *tx) isPrior(job *model.Job) bool {
+	same := func(prior apps.Prior) bool {
+		if prior.Job == nil || prior.Name != job.ID {
+			return false
+		}
+		same, err := message.SameSpec(withoutCounts(prior.Job.Job), withoutCounts(job))
+		return same && err == nil
+	}
+	return x.FeatureLevel() >= feature.Gates && slices.ContainsFunc(x.Releases(job.Namespace, apps.NameOf(job)), func(r *apps.Record) bool {
+		return r.Work != nil && slices.ContainsFunc(r.Work.Priors, same)
 	})
 }
 

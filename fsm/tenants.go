@@ -268,7 +268,7 @@ func (x *tx) admit(next, now *model.Job) error {
 	if ns == nil {
 		return model.Errorf(model.CodeNotFound, "job %q is in nonexistent namespace %q", next.ID, next.Namespace)
 	}
-	if err := ns.Admits(next); err != nil {
+	if err := ns.Admits(next); err != nil && !x.isPrior(next) {
 		return err
 	}
 	if err := x.admitPolicies(next); err != nil {

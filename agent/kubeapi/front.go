@@ -219,11 +219,12 @@ func (q *request) viewConfig() view.Config {
 		Mask: func(snap *state.Snapshot, a *model.Allocation) *model.Allocation {
 			return mask.Answer(snap, q.who(), "", a)
 		},
-		Authority: func(purpose string) (string, error) { return q.cfg.Accounts.Authority(q.ctx, purpose) },
-		Open:      func(v *model.SealedVariable) (*model.Variable, error) { return q.cfg.Secrets.Open(q.ctx, v) },
-		OpenText:  func(owner, text string) (string, error) { return q.cfg.Secrets.OpenText(q.ctx, owner, text) },
-		Resources: func() []*kinds.Resource { return q.resources(q.cfg.Store.Snapshot()) },
-		Convert:   q.convertRow,
+		HidesSecrets: func(namespace string) bool { return !mask.SeesFormerSecrets(q.who(), namespace) },
+		Authority:    func(purpose string) (string, error) { return q.cfg.Accounts.Authority(q.ctx, purpose) },
+		Open:         func(v *model.SealedVariable) (*model.Variable, error) { return q.cfg.Secrets.Open(q.ctx, v) },
+		OpenText:     func(owner, text string) (string, error) { return q.cfg.Secrets.OpenText(q.ctx, owner, text) },
+		Resources:    func() []*kinds.Resource { return q.resources(q.cfg.Store.Snapshot()) },
+		Convert:      q.convertRow,
 	}
 }
 

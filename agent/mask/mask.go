@@ -21,8 +21,8 @@ import (
 	"github.com/steppe-project/steppe/model/standing"
 )
 
-// hidden stands in for a value.
-const hidden = "(secret)"
+// Hidden stands in for a value.
+const Hidden = "(secret)"
 
 // Answer returns a value as a principal may see it. present is the current state, also for an answer about the past.
 func Answer[T any](present *state.Snapshot, who *acl.Principal, namespace string, value T) T {
@@ -80,12 +80,13 @@ func (m *masker) pointer(v reflect.Value, namespace string) (reflect.Value, bool
 	case *model.JobSubmission:
 		return v, false
 	case *model.TaskEvent:
-		if row.Details[standing.DetailOutput] == "" || m.readsOutput(namespace) {
+		if row.Details[standing.DetailOutput]+row.Details[model.DetailTerminationMessage] == "" || m.readsOutput(namespace) {
 			return v, false
 		}
 		out := *row
 		out.Details = maps.Clone(row.Details)
 		delete(out.Details, standing.DetailOutput)
+		delete(out.Details, model.DetailTerminationMessage)
 		return reflect.ValueOf(&out), true
 	}
 	target, changed := m.value(v.Elem(), namespace)
@@ -155,11 +156,15 @@ func (m *masker) readsOutput(namespace string) bool {
 	return may(acl.ReadLogs) || may(acl.ReadCrashes) || m.present.FeatureLevel() < feature.Gates
 }
 
-// job hides the values that are secrets in this version of a job or in a later one. Whoever may submit jobs can read those anyway,
-// and must get the job as it is.
+// SeesFormerSecrets reports whether a caller gets the plain values that have become secrets. Whoever may submit jobs can read
+// those anyway, and must get a job as it is.
+func SeesFormerSecrets(who *acl.Principal, namespace string) bool {
+	return who.May(acl.Namespace, namespace, acl.SubmitJob) || who.May(acl.Namespace, namespace, acl.RegisterJob)
+}
+
+// job hides the values that are secrets in this version of a job or in a later one.
 func (m *masker) job(job *model.Job) *model.Job {
-	may := func(c acl.Capability) bool { return m.who.May(acl.Namespace, job.Namespace, c) }
-	if may(acl.SubmitJob) || may(acl.RegisterJob) {
+	if SeesFormerSecrets(m.who, job.Namespace) {
 		return job
 	}
 	secret := func(name string) bool {
@@ -179,7 +184,7 @@ func (m *masker) job(job *model.Job) *model.Job {
 	for i, s := range job.Settings {
 		if reveals(s) {
 			edit()
-			out.Settings[i].File = "=" + hidden
+			out.Settings[i].File = "=" + Hidden
 		}
 	}
 	for i, g := range job.TaskGroups {
@@ -187,7 +192,7 @@ func (m *masker) job(job *model.Job) *model.Job {
 			for name := range t.Env {
 				if secret(name) {
 					edit()
-					out.TaskGroups[i].Tasks[j].Env[name] = hidden
+					out.TaskGroups[i].Tasks[j].Env[name] = Hidden
 				}
 			}
 		}

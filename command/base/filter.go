@@ -1,6 +1,7 @@
 package base
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"os"
@@ -40,6 +41,10 @@ func (f *Filter) Apply(data []byte, last bool) []byte {
 		if !last && (!utf8.FullRune(data) || escape && colourBegun().Match(data)) {
 			f.held = data
 			break
+		}
+		if rest, erases := bytes.CutPrefix(data, []byte("\x1b[K")); erases { // grep and gcc add it to each colour
+			data = rest
+			continue
 		}
 		if escape && colour().Match(data) {
 			sequence := colour().Find(data)

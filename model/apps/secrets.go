@@ -1,6 +1,7 @@
 package apps
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/internal/lazy"
@@ -41,4 +42,14 @@ func PlainSecrets(t *model.Task) (names []string) {
 		}
 	}
 	return names
+}
+
+// Unsealed names the variables that are secrets in a job now, and text in an earlier version.
+func Unsealed(earlier, now *model.Job) (names []string) {
+	for _, name := range SecretNames(now) {
+		if slices.ContainsFunc(Units(earlier), func(u Unit) bool { return u.Task.Env[name] != "" }) && !slices.Contains(SecretNames(earlier), name) {
+			names = append(names, name)
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(names)))
 }

@@ -22,6 +22,7 @@ const (
 
 // setPodStatus fills in a pod's node and status. The QoS class is already set.
 func (r *Reader) setPodStatus(pod *corev1.Pod, o *origin, a *model.Allocation) {
+	a = r.masked(a)
 	node := r.hostOf(a)
 	pod.Spec.NodeName = node.name
 	s := &pod.Status
@@ -269,8 +270,12 @@ func isPullFailure(e *model.TaskEvent) bool {
 
 // causeOf says why an allocation has failed or is lost.
 func (r *Reader) causeOf(a *model.Allocation) string {
-	if r.cfg.Mask != nil {
-		a = r.cfg.Mask(r.snap, a)
+	return standing.OfAlloc(standing.Stub(r.masked(a))).Cause
+}
+
+func (r *Reader) masked(a *model.Allocation) *model.Allocation {
+	if r.cfg.Mask == nil || a == nil {
+		return a
 	}
-	return standing.OfAlloc(standing.Stub(a)).Cause
+	return r.cfg.Mask(r.snap, a)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -13,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/agent/mask"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -96,7 +98,7 @@ func (r *Reader) derivedReplicaSet(res *kinds.Resource, name Name) kinds.Object 
 	s, d, c := o.(*appsv1.ReplicaSet), r.manifest(w.row).(*appsv1.Deployment), r.census(w)
 	s.Generation = 1
 	s.Annotations[revisionAnnotation] = strconv.FormatInt(revision.Number, 10)
-	s.Spec.Template = *r.templateOf(w, revision)
+	s.Spec.Template = *r.shownTemplate(w, revision)
 	s.Labels = with(s.Spec.Template.Labels, label, revision.Hash)
 	s.Spec.Template.Labels = s.Labels
 	s.Spec.Selector = new(*cmp.Or(d.Spec.Selector, &metav1.LabelSelector{}))
@@ -145,7 +147,7 @@ func (r *Reader) controllerRevision(res *kinds.Resource, name Name) (kinds.Objec
 		if o == nil {
 			continue
 		}
-		c, t := o.(*appsv1.ControllerRevision), r.templateOf(w, revision)
+		c, t := o.(*appsv1.ControllerRevision), r.shownTemplate(w, revision)
 		c.Revision = revision.Number
 		c.Labels = with(t.Labels, choose(kind == "DaemonSet", appsv1.ControllerRevisionHashLabelKey, "controller.kubernetes.io/hash"), revision.Hash)
 		var err error
@@ -155,6 +157,30 @@ func (r *Reader) controllerRevision(res *kinds.Resource, name Name) (kinds.Objec
 		return c, nil
 	}
 	return nil, nil
+}
+
+// shownTemplate returns the template of a revision as the caller may see it.
+func (r *Reader) shownTemplate(w *workload, revision *kube.Revision) *corev1.PodTemplateSpec {
+	t := r.templateOf(w, revision)
+	if r.cfg.HidesSecrets == nil || !r.cfg.HidesSecrets(w.row.Key.Namespace) || revision.Hash == w.revision().Hash {
+		return t
+	}
+	t, now := t.DeepCopy(), r.templateOf(w, w.revision()).Spec
+	secret, whole := map[string]bool{}, false
+	for _, c := range slices.Concat(now.InitContainers, now.Containers) {
+		whole = whole || slices.ContainsFunc(c.EnvFrom, func(from corev1.EnvFromSource) bool { return from.SecretRef != nil })
+		for _, e := range c.Env {
+			secret[e.Name] = secret[e.Name] || e.ValueFrom != nil && e.ValueFrom.SecretKeyRef != nil
+		}
+	}
+	for _, c := range slices.Concat(t.Spec.InitContainers, t.Spec.Containers) {
+		for i, e := range c.Env {
+			if _, stays := secret[e.Name]; e.Value != "" && (secret[e.Name] || whole && !stays) {
+				c.Env[i].Value = mask.Hidden
+			}
+		}
+	}
+	return t
 }
 
 // templatePatch returns the strategic merge patch that sets a workload's pod template. Its keys are sorted, because kubectl

@@ -57,6 +57,8 @@ type Config struct {
 	Servers rpc.Caller
 	// Mask, if set, returns an allocation without what the caller may not see.
 	Mask func(*state.Snapshot, *model.Allocation) *model.Allocation
+	// HidesSecrets, if set, reports whether the caller must not see the plain values that a workload has since moved to Secrets.
+	HidesSecrets func(namespace string) bool
 	// Resources, if set, lists the built-in and the custom resources.
 	Resources func() []*kinds.Resource
 	// Convert, if set, returns a row in the version of a resource that has a conversion webhook.

@@ -3,6 +3,7 @@ package admit
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -11,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 // maxHealth bounds the allocations whose health an operator sets in one request.
@@ -131,6 +133,9 @@ func (h *Handlers) jobRevert(ctx context.Context, r *msg.JobRevertRequest) (*msg
 	warnings, err := checkRevert(snap, job, target, r.CodeAndVariables)
 	if err != nil {
 		return nil, err
+	}
+	for _, name := range apps.Unsealed(cmp.Or(target, job), job) {
+		warnings = append(warnings, fmt.Sprintf("version %d has %s as text, which everybody who may read the job sees: make it a secret again", version, name))
 	}
 	if r.CodeAndVariables && target != nil {
 		warnings = append(warnings, revertCode(ctx, snap, revert, target)...)

@@ -111,7 +111,7 @@ func (h *Handlers) register(ctx context.Context, snap *state.Snapshot, r *msg.Jo
 	}
 	resp := registered(out)
 	warnings := jobWarnings(job, oversubscribes(snap, job))
-	warnings = append(warnings, secretWarnings(snap, job, now)...)
+	warnings = slices.Concat(warnings, secretWarnings(snap, job, now), sizeWarnings(r.Job, job, now))
 	warnings = append(warnings, confinementWarnings(h.cfg.Store.Snapshot(), job, now)...)
 	if snap.SchedulerConfig().RestoreHold {
 		warnings = append(warnings, snap.HoldText())
@@ -143,7 +143,7 @@ func (h *Handlers) checkJob(ctx context.Context, snap *state.Snapshot, job *mode
 	}
 	defaultPool(snap, job)
 	job.Canonicalize()
-	h.fitDefaults(snap, job)
+	h.fitDefaults(ctx, snap, job)
 	if job.Region != h.cfg.Region {
 		return model.Errorf(model.CodeInvalid, "No path to region: the job is for region %q, and this is %q: "+
 			"ask for that region (?region=, -region), or change the job's", job.Region, h.cfg.Region)

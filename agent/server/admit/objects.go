@@ -46,7 +46,7 @@ func (h *Handlers) WriteParts(ctx context.Context, r *msg.ObjectsWriteRequest) (
 		}
 	}
 	for _, job := range r.Jobs {
-		registered, err := h.RegisterPart(ctx, job)
+		registered, err := h.RegisterPart(withObjects(ctx, r.Put), job)
 		if err != nil {
 			return nil, err
 		}

@@ -10,9 +10,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/kube"
-	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -116,27 +114,6 @@ func defaultPool(snap *state.Snapshot, job *model.Job) {
 	namespace := cmp.Or(job.Namespace, model.DefaultNamespace)
 	if ns := snap.Namespace(namespace); ns != nil && job.NodePool == "" {
 		job.NodePool = ns.Pool()
-	}
-}
-
-// sourceMemoryMB is the memory limit of source code under a quota that demands one.
-const sourceMemoryMB = 512
-
-// fitDefaults changes the defaults that the job's namespace would refuse, and for which steppe deploy has no option.
-func (h *Handlers) fitDefaults(snap *state.Snapshot, job *model.Job) {
-	ns := snap.Namespace(job.Namespace)
-	if ns == nil || job.Meta[standing.SetMeta] == "" && job.ActsFor == nil && job.Meta[apps.MetaDatabase] == "" {
-		return
-	}
-	if r := ns.SchedulerConfiguration; r != nil && r.MaxPriority > 0 && job.Priority == model.DefaultPriority {
-		job.Priority = min(job.Priority, r.MaxPriority)
-	}
-	quota := snap.Quota(ns.Quota)
-	if job.Meta[apps.MetaProcess] == "" || quota == nil || quota.Limit(h.cfg.Region) == nil || quota.Limit(h.cfg.Region).MemoryMaxMB == 0 {
-		return
-	}
-	for _, u := range apps.Units(job) {
-		u.BoundMemory(sourceMemoryMB)
 	}
 }
 

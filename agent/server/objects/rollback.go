@@ -192,6 +192,9 @@ func lossesOf(to *apps.Record, back, now *model.Job) (losses []string) {
 				now.ID, s.Name, to.Number, s.Database))
 		}
 	}
+	for _, name := range apps.Unsealed(back, now) {
+		losses = append(losses, fmt.Sprintf("%s has %s as text in v%d, so everybody who may read the job would see that value.", back.ID, name, to.Number))
+	}
 	return losses
 }
 

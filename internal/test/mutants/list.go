@@ -238,7 +238,7 @@ var mutants = []mutant{
 	{"a command's jobs are not held to the rules", "fsm/fsm.go", "err = x.enforceRules(x.Changes()[mark:])", "_ = mark", tests("./fsm")},
 	{"a quota of a tenancy is not asked", "fsm/tenants.go", "if quota := x.Quota(ns.Quota); quota != nil {",
 		"if quota := x.Quota(ns.Quota); quota != nil && false {", simulator},
-	{"the rules of a tenancy are not asked", "fsm/tenants.go", "if err := ns.Admits(next); err != nil {",
+	{"the rules of a tenancy are not asked", "fsm/tenants.go", "if err := ns.Admits(next); err != nil && !x.isPrior(next) {",
 		"if err := ns.Admits(next); err != nil && false {", simulator},
 	{"a tenancy is deleted while jobs go on", "fsm/tenants.go", "if j.Status != model.JobStatusDead || x.hasLiveWork(j) {", "if false {", simulator},
 	{"the scheduler places outside of the tenancy's pool", "sched/place/ask.go", "return a.Pool == model.AllNodePool || a.Pool == pool",

@@ -89,7 +89,7 @@ async function singleSignOn() {
   const page = await newPage();
   await page.goto(`${agent}/ui/jobs?q=picky`);
   await press(page, 'Log in with sso');
-  await see(page, 'Logged in as OIDC-sso');
+  await see(page, '(OIDC-sso)');
   await see(page, '1 application');
   assert.equal(page.url(), `${agent}/ui/jobs?q=picky`);
 }

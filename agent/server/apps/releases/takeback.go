@@ -9,6 +9,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/standing"
+	"github.com/steppe-project/steppe/model/tenancy"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 	"github.com/steppe-project/steppe/model/trash"
 )
 
@@ -50,19 +52,25 @@ func (p *pass) fail(f *failure) {
 // closePorts stops the jobs of a project's failed first release that are open on the nodes' addresses. Their author believes that
 // nothing was deployed.
 func (p *pass) closePorts() {
-	if !p.Work.Guarded || len(p.Work.Working) > 0 || !neverLive(p.snap, p.Namespace, p.App) {
+	if !p.Work.Guarded || !neverLive(p.snap, p.Namespace, p.App) {
 		return
 	}
 	for _, job := range HistoryOf(p.snap, p.Namespace, p.App).Jobs {
-		ports := fsm.StaticPorts(job)
-		for _, port := range state.NodePortsOf(job) {
-			ports = append(ports, port)
-		}
-		if len(ports) > 0 && !job.Stop && !apps.RunsOnce(job) && job.Meta[standing.SetMeta] != "" {
+		if opensPorts(job) && !job.Stop && !apps.RunsOnce(job) && job.Meta[standing.SetMeta] != "" {
 			p.add(&fsm.DeregisterJob{Namespace: job.Namespace, ID: job.ID, Eval: p.eval(job, model.TriggerJobDeregister)})
-			p.say("%s is stopped, so that port %d does not stay open. The next deploy starts it", job.ID, slices.Min(ports))
+			p.say("%s is stopped, so that its ports do not stay open. The next deploy starts it", job.ID)
 		}
 	}
+}
+
+func opensPorts(job *model.Job) bool {
+	for range state.NodePortsOf(job) {
+		return true
+	}
+	return slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool {
+		onHost := func(t *model.Task) bool { return tenancy.Footprint(g, t).Network == footprint.HostNetwork }
+		return len(g.Ports()) > 0 || slices.ContainsFunc(g.Tasks, onHost)
+	})
 }
 
 // keepSettings writes, as stopped, the jobs of a first release that are still waiting and have settings, so that the next attempt finds those.

@@ -320,7 +320,7 @@ func (d *deriver) operation(before, after *operation.Operation) {
 }
 
 func (d *deriver) alert(before, after *alert.Alert) {
-	if after == nil {
+	if after == nil || after.NamespaceID != "" && !d.snap.Namespace(after.Namespace).Is(after.NamespaceID) { // its name may be another team's now
 		return
 	}
 	e := timeline.Event{Kind: timeline.Alert, Namespace: after.Namespace}

@@ -9,14 +9,10 @@ import (
 	"github.com/steppe-project/steppe/agent/server/security/identity"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/hint"
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/kube"
 )
-
-// maxJobsNamed limits the jobs of one namespace that a remnant names.
-const maxJobsNamed = 5
 
 // remnants lists what a token leaves behind. snap is the state from before its deletion.
 func (h *Handlers) remnants(ctx context.Context, snap *state.Snapshot, t *acl.Token) (list []acl.Remnant) {
@@ -45,7 +41,8 @@ func (h *Handlers) remnants(ctx context.Context, snap *state.Snapshot, t *acl.To
 		}
 	}
 	who := &acl.Principal{Rules: identity.RulesOf(snap, t)}
-	return slices.Concat(list, grantsBy(snap, t.AccessorID, who.Rules), taskTokens(snap, who))
+	who.Management = len(who.Rules) == 0 && len(t.Policies)+len(t.Roles) > 0 // its policies are deleted, so it may have reached any job
+	return slices.Concat(list, grantsBy(snap, t, who.Rules), taskTokens(snap, who))
 }
 
 func samePerson(a, b *acl.Person) bool {
@@ -53,7 +50,8 @@ func samePerson(a, b *acl.Person) bool {
 }
 
 // grantsBy lists the Kubernetes roles and bindings that pass on a token's rights.
-func grantsBy(snap *state.Snapshot, accessor string, rules acl.Rules) (list []acl.Remnant) {
+func grantsBy(snap *state.Snapshot, t *acl.Token, rules acl.Rules) (list []acl.Remnant) {
+	samePerson := func(l acl.Lender) bool { return t.Person != nil && l.Name == t.Holder() }
 	for _, kind := range []string{"ClusterRoleBinding", "RoleBinding", "ClusterRole", "Role"} {
 		scope := model.AllNamespaces
 		if strings.HasPrefix(kind, "Cluster") {
@@ -66,7 +64,10 @@ func grantsBy(snap *state.Snapshot, accessor string, rules acl.Rules) (list []ac
 				continue
 			case len(c.Lenders) == 0 && slices.ContainsFunc(c.Limits, rules.Equal):
 				author = "was written with the same rights, perhaps with it" // earlier versions did not record the author
-			case !c.LentBy(accessor):
+			case c.LentBy(t.AccessorID):
+			case slices.ContainsFunc(c.Lenders, samePerson):
+				author = "was written in another login of " + t.Person.Name
+			default:
 				continue
 			}
 			r := acl.Remnant{Command: fmt.Sprintf("kubectl delete %s %s", strings.ToLower(kind), o.Key.Name), Text: "The " + kind + " " + o.Key.Name}
@@ -88,15 +89,15 @@ func taskTokens(snap *state.Snapshot, who *acl.Principal) (list []acl.Remnant) {
 		}
 		var jobs []string
 		for job := range snap.JobsIn(ns.Name) {
-			if job.Status == model.JobStatusRunning && hasTokens(job) {
-				jobs = append(jobs, job.ID)
+			if job.Status == model.JobStatusRunning && !job.IsTemplate() && hasTokens(job) {
+				jobs = append(jobs, hint.Word(job.ID))
 			}
 		}
 		if len(jobs) > 0 {
 			list = append(list, acl.Remnant{
-				Text: fmt.Sprintf("It could copy the tokens of these jobs in namespace %s, which work until their instances are replaced: %s.",
-					ns.Name, strings.Join(seq.Abridge(jobs, maxJobsNamed), ", ")),
-				Command: "steppe job restart -reschedule " + hint.InNamespace(ns.Name, "JOB"),
+				Text: fmt.Sprintf("It could copy the tokens of jobs in namespace %s, which work until their instances are replaced.", ns.Name),
+				Command: fmt.Sprintf("for job in %s; do steppe job restart -reschedule -yes %s; done",
+					strings.Join(jobs, " "), hint.InNamespace(ns.Name, `"$job"`)),
 			})
 		}
 	}
