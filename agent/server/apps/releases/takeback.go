@@ -49,18 +49,22 @@ func (p *pass) fail(f *failure) {
 	}
 }
 
-// closePorts stops the jobs of a project's failed first release that are open on the nodes' addresses. Their author believes that
-// nothing was deployed.
+// closePorts stops a project whose first release has failed, if it is open on the nodes' addresses: its author believes that nothing
+// was deployed. All services stop, so that the next deploy starts and awaits them all.
 func (p *pass) closePorts() {
 	if !p.Work.Guarded || !neverLive(p.snap, p.Namespace, p.App) {
 		return
 	}
-	for _, job := range HistoryOf(p.snap, p.Namespace, p.App).Jobs {
-		if opensPorts(job) && !job.Stop && !apps.RunsOnce(job) && job.Meta[standing.SetMeta] != "" {
-			p.add(&fsm.DeregisterJob{Namespace: job.Namespace, ID: job.ID, Eval: p.eval(job, model.TriggerJobDeregister)})
-			p.say("%s is stopped, so that its ports do not stay open. The next deploy starts it", job.ID)
-		}
+	services := seq.Select(HistoryOf(p.snap, p.Namespace, p.App).Jobs, func(job *model.Job) bool {
+		return !job.Stop && !apps.RunsOnce(job) && job.Meta[standing.SetMeta] != ""
+	})
+	if !slices.ContainsFunc(services, opensPorts) {
+		return
 	}
+	for _, job := range services {
+		p.add(&fsm.DeregisterJob{Namespace: job.Namespace, ID: job.ID, Eval: p.eval(job, model.TriggerJobDeregister)})
+	}
+	p.say("%s is stopped, so that no port stays open. The next deploy starts it", p.App)
 }
 
 func opensPorts(job *model.Job) bool {
