@@ -54,6 +54,7 @@ func (f front) plant(namespace, team string, number int) *tenant {
 	for _, step := range [][2]string{
 		{"PUT /v1/jobs", "{" + strings.Replace(job, `"Driver"`, `"Env":{"LATER":"SECRET"},"Driver"`, 1) + "}"},
 		{"PUT /v1/app/NAME/settings?namespace=NS", `{"Secrets":{"LATER":"SECRET"}}`},
+		{"PUT /v1/job/NAME/revert?namespace=NS", `{"JobID":"NAME","JobVersion":1}`},
 		{"PUT /v1/jobs", "{" + strings.ReplaceAll(job, "NAME", "NAME-gone") + "}"},
 		{"DELETE /v1/job/NAME-gone?purge=true&namespace=NS"},
 		{"PUT /v1/var/NAME?namespace=NS", `{"Items":{"k":"SECRET"}}`},

@@ -46,7 +46,15 @@ func For(store *state.Store) func(*acl.Principal, string, rpc.Message) rpc.Messa
 type masker struct {
 	present *state.Snapshot
 	who     *acl.Principal
-	secrets map[model.NamespacedID]map[string]uint64
+	secrets map[model.NamespacedID]secrets
+}
+
+// secrets describes the secrets in the kept versions of a job.
+type secrets struct {
+	// until has the log index of the last version in which a name is a secret.
+	until map[string]uint64
+	// former has the plain values from before that, as NAME=VALUE. A rollback may bring one back.
+	former map[string]bool
 }
 
 func (m *masker) value(v reflect.Value, namespace string) (out reflect.Value, changed bool) {
@@ -60,6 +68,9 @@ func (m *masker) value(v reflect.Value, namespace string) (out reflect.Value, ch
 	case reflect.Pointer:
 		return m.pointer(v, namespace)
 	case reflect.Struct:
+		if v.Type() == reflect.TypeFor[apps.Service]() {
+			return m.service(v.Interface().(apps.Service), namespace)
+		}
 		return m.fields(v, namespace)
 	case reflect.Slice:
 		return m.elements(v, namespace)
@@ -162,19 +173,22 @@ func SeesFormerSecrets(who *acl.Principal, namespace string) bool {
 	return who.May(acl.Namespace, namespace, acl.SubmitJob) || who.May(acl.Namespace, namespace, acl.RegisterJob)
 }
 
-// job hides the values that are secrets in this version of a job or in a later one.
+// job hides the values that are secrets in this version of a job or in a later one, and those that a rollback has brought back.
 func (m *masker) job(job *model.Job) *model.Job {
 	if SeesFormerSecrets(m.who, job.Namespace) {
 		return job
 	}
+	own := m.secretsOf(job.Namespace, job.ID)
 	secret := func(name string) bool {
-		if m.secretsOf(job.Namespace, job.ID)[name] >= max(1, job.JobModifyIndex) {
+		if own.until[name] >= max(1, job.JobModifyIndex) {
 			return true
 		}
 		owner := m.present.Job(job.Namespace, job.Principal()) // a launch, a cron job and a release command repeat their service's variables
-		return owner != nil && m.secretsOf(job.Namespace, owner.ID)[name]+m.secretsOf(job.Namespace, owner.Principal())[name] > 0
+		return owner != nil && m.secretsOf(job.Namespace, owner.ID).until[name]+m.secretsOf(job.Namespace, owner.Principal()).until[name] > 0
 	}
-	reveals := func(s *model.Setting) bool { return s.Kind == apps.KindEnv && s.File != "" && secret(s.Name) }
+	reveals := func(s *model.Setting) bool {
+		return s.Kind == apps.KindEnv && s.File != "" && (secret(s.Name) || own.former[s.Name+s.File])
+	}
 	out := job
 	edit := func() {
 		if out == job {
@@ -189,8 +203,8 @@ func (m *masker) job(job *model.Job) *model.Job {
 	}
 	for i, g := range job.TaskGroups {
 		for j, t := range g.Tasks {
-			for name := range t.Env {
-				if secret(name) {
+			for name, value := range t.Env {
+				if secret(name) || own.former[name+"="+value] {
 					edit()
 					out.TaskGroups[i].Tasks[j].Env[name] = Hidden
 				}
@@ -200,8 +214,21 @@ func (m *masker) job(job *model.Job) *model.Job {
 	return out
 }
 
-// secretsOf returns the names of a job's secrets, each with the log index of the last version in which it is one.
-func (m *masker) secretsOf(namespace, id string) map[string]uint64 {
+// service hides the values that a rollback has brought back.
+func (m *masker) service(s apps.Service, namespace string) (out reflect.Value, changed bool) {
+	if !SeesFormerSecrets(m.who, namespace) {
+		s.Variables = slices.Clone(s.Variables)
+		for i, v := range s.Variables {
+			if m.secretsOf(namespace, s.Job).former[v.Name+"="+v.Value] {
+				s.Variables[i] = apps.Variable{Name: v.Name, Secret: true, Source: v.Source}
+				changed = true
+			}
+		}
+	}
+	return reflect.ValueOf(s), changed
+}
+
+func (m *masker) secretsOf(namespace, id string) secrets {
 	key := model.NamespacedID{Namespace: namespace, ID: id}
 	if known, ok := m.secrets[key]; ok {
 		return known
@@ -212,15 +239,25 @@ func (m *masker) secretsOf(namespace, id string) map[string]uint64 {
 			versions = append(versions, item.Jobs[0].Job)
 		}
 	}
-	names := map[string]uint64{}
+	found := secrets{until: map[string]uint64{}, former: map[string]bool{}}
 	for _, version := range versions {
 		for _, name := range apps.SecretNames(version) {
-			names[name] = max(names[name], version.JobModifyIndex)
+			found.until[name] = max(found.until[name], version.JobModifyIndex)
+		}
+	}
+	for _, version := range versions {
+		for _, unit := range apps.Units(version) {
+			for _, v := range unit.Variables() {
+				if v.Value != "" && found.until[v.Name] > version.JobModifyIndex {
+					found.former[v.Name+"="+v.Value] = true
+					found.former[v.Name+"="+unit.Task.Env[v.Name]] = true // the job has it escaped
+				}
+			}
 		}
 	}
 	if m.secrets == nil {
-		m.secrets = map[model.NamespacedID]map[string]uint64{}
+		m.secrets = map[model.NamespacedID]secrets{}
 	}
-	m.secrets[key] = names
-	return names
+	m.secrets[key] = found
+	return found
 }

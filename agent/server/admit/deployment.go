@@ -135,7 +135,7 @@ func (h *Handlers) jobRevert(ctx context.Context, r *msg.JobRevertRequest) (*msg
 		return nil, err
 	}
 	for _, name := range apps.Unsealed(cmp.Or(target, job), job) {
-		warnings = append(warnings, fmt.Sprintf("version %d has %s as text, which everybody who may read the job sees: make it a secret again", version, name))
+		warnings = append(warnings, fmt.Sprintf("version %d has %s as text, which readers of the job will come to see: make it a secret again", version, name))
 	}
 	if r.CodeAndVariables && target != nil {
 		warnings = append(warnings, revertCode(ctx, snap, revert, target)...)
