@@ -296,7 +296,7 @@ func withHeader(headers map[string]string, name, value string) map[string]string
 
 // soundsPrivate reports whether the name of a class or gateway suggests that only some clients reach it.
 func soundsPrivate(name string) bool {
-	return slices.ContainsFunc([]string{"internal", "private", "intranet", "tailscale", "vpn", "rilb"}, func(word string) bool {
+	return slices.ContainsFunc([]string{"internal", "private", "intranet", "tailscale", "vpn", "vpc", "rilb"}, func(word string) bool {
 		return strings.Contains(strings.ToLower(name), word)
 	})
 }

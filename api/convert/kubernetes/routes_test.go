@@ -148,6 +148,8 @@ func TestGuardsInOtherObjects(t *testing.T) {
 	route := httpRoute("r", "{"+toWeb+"}")
 	wantRoutes(t, [][]string{
 		{strings.Replace(route, "name: front", "name: front, namespace: internal", 1), "refused", "may be private"},
+		{route + "{apiVersion: gateway.networking.k8s.io/v1, kind: Gateway, metadata: {name: front}, spec: {gatewayClassName: amazon-vpc-lattice}}\n---\n",
+			"refused", "may be private"},
 		{route + envoyGuard, "refused", "SecurityPolicy p guarded it"},
 		{route + strings.Replace(envoyGuard, "HTTPRoute, name: r", "Gateway, name: front", 1), "refused", "SecurityPolicy p guarded it"},
 		{ingress("i", "", ruleTo("/", "web")) + "{kind: ConfigMap, metadata: {name: c}, data: {global-auth-url: x}}\n---\n",
