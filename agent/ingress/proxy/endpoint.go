@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"net/http/httptrace"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -35,8 +36,8 @@ const (
 var (
 	// errConnect means that connecting failed, so the instance received no part of the request.
 	errConnect = errors.New("cannot connect")
-	// errNoAnswer means that the instance closed the connection without responding, and that the request is safe to retry.
-	errNoAnswer = errors.New("the connection ended before an answer")
+	// errNoAnswer means that the instance gave no valid response, and that the request is safe to retry.
+	errNoAnswer = errors.New("no answer")
 	errTimeout  = errors.New("no answer within the route's timeout")
 	errForeign  = errors.New("the address is in the cluster, and does not belong to the route's namespace")
 	// errSilent means that the instance's machine has stopped acknowledging TCP packets, and that the request is safe to retry.
@@ -58,11 +59,7 @@ type endpoint struct {
 	table    *atomic.Pointer[table]
 	failedAt atomic.Pointer[time.Time]
 
-	mu     sync.Mutex
-	closed bool
-	// idle are the connections of sendDirectly, the most recently used last.
-	idle    []*directConn
-	sweeper *time.Timer
+	mu sync.Mutex
 	// transports are made on first use.
 	transports map[purpose]*http.Transport
 }
@@ -82,8 +79,6 @@ func (e *endpoint) unreachable(now time.Time) bool {
 func (e *endpoint) close() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.closed = true
-	e.dropIdle(len(e.idle))
 	for _, t := range e.transports {
 		t.CloseIdleConnections()
 	}
@@ -161,6 +156,9 @@ func (e *endpoint) transport(use purpose) *http.Transport {
 	}
 	e.transports[use] = &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			if use.repeatable {
+				return e.dial(ctx, retrySilence)
+			}
 			conn, err := e.dial(ctx, maxSilence)
 			if err == nil && !use.upgrade && e.protocol == model.RouteHTTP {
 				conn = &uploadConn{Conn: conn, closed: make(chan struct{})}
@@ -178,21 +176,18 @@ func isSafe(method string) bool {
 	return method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions
 }
 
-// isDirect reports whether a request can be sent with sendDirectly.
-func (e *endpoint) isDirect(r *http.Request, body *requestBody) bool {
-	return e.protocol == model.RouteHTTP && body == nil && isSafe(r.Method) && r.Header["Upgrade"] == nil
-}
-
 // roundTrip sends a request and waits for the response's headers. It fails if no progress is made for the duration timeout.
-// inform gets the informational responses to a direct request; ReverseProxy passes on those to any other.
-func (e *endpoint) roundTrip(out *http.Request, body *requestBody, timeout time.Duration, inform func(*http.Response)) (*http.Response, error) {
-	if e.isDirect(out, body) {
-		out.URL.Host = e.address
-		return e.sendDirectly(out, timeout, inform)
-	}
+func (e *endpoint) roundTrip(out *http.Request, body *requestBody, timeout time.Duration) (*http.Response, error) {
+	use := purpose{upgrade: out.Header["Upgrade"] != nil}
+	use.repeatable = isSafe(out.Method) && body == nil && !use.upgrade
 	ctx, cancel := context.WithCancelCause(out.Context()) // it ends with the client's request
 	clock := time.AfterFunc(timeout, func() { cancel(errTimeout) })
 	defer clock.Stop()
+	if use.repeatable && e.protocol == model.RouteHTTP {
+		watch := &silenceWatch{cancel: cancel}
+		defer watch.stop()
+		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: watch.start})
+	}
 	out = out.WithContext(ctx)
 	address := *out.URL // copy the URL, because a Transport that failed may still be reading it
 	address.Host = e.address
@@ -206,13 +201,17 @@ func (e *endpoint) roundTrip(out *http.Request, body *requestBody, timeout time.
 		body.setClock(clock, timeout)
 		defer body.setClock(nil, 0)
 	}
-	response, err := e.transport(purpose{out.Header["Upgrade"] != nil, isSafe(out.Method) && body == nil}).RoundTrip(out)
-	if err != nil && context.Cause(ctx) == errTimeout {
-		return nil, errTimeout
-	}
-	if err == nil && response.StatusCode < http.StatusContinue {
+	response, err := e.transport(use).RoundTrip(out)
+	switch {
+	case err == nil && response.StatusCode < http.StatusContinue:
 		response.Body.Close()
 		return nil, fmt.Errorf("the status %d is not valid", response.StatusCode)
+	case err == nil:
+		return response, nil
+	case ctx.Err() != nil:
+		return nil, context.Cause(ctx)
+	case use.repeatable:
+		return nil, fmt.Errorf("%w: %w", errNoAnswer, err)
 	}
-	return response, err
+	return nil, err
 }

@@ -61,9 +61,6 @@ type exchange struct {
 }
 
 func (port *Port) handle(w http.ResponseWriter, r *http.Request) {
-	if r.ProtoMajor == 2 {
-		growStack(0)
-	}
 	if r.Header["Upgrade"] != nil { // Shutdown does not wait for hijacked connections
 		port.upgrades.Add(1)
 		defer port.upgrades.Done()
@@ -207,13 +204,4 @@ func (x *exchange) logAccess(took time.Duration, received int64) {
 		slog.String("user_agent", short(r.UserAgent())),
 	)
 	_ = x.proxy.access.Handle(r.Context(), line) // the writer reports its own failures
-}
-
-// growStack makes the runtime enlarge the goroutine's stack now, while it is shallow and cheap to copy. Every HTTP/2 request
-// gets a new goroutine, whose stack would otherwise be copied several times deep inside ReverseProxy.
-//
-//go:noinline
-func growStack(i int) byte {
-	var frame [6 << 10]byte
-	return frame[i]
 }

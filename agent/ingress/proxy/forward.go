@@ -34,10 +34,6 @@ func (b *copyBuffers) Put(buffer []byte) { b.pool.Put((*[copyBufferBytes]byte)(b
 
 // forward passes the request to the chosen instance.
 func (x *exchange) forward() {
-	if x.choice.to.isDirect(x.request, x.body) {
-		x.relay()
-		return
-	}
 	if x.body != nil {
 		x.body.limit = x.route.MaxBodyBytes
 		x.body.patience = max(x.body.patience, x.route.Timeout)
@@ -126,14 +122,10 @@ func (x *exchange) ask(b *balancer, out *http.Request, body *requestBody) (*http
 	timeout := cmp.Or(x.route.Timeout, model.DefaultRouteTimeout)
 	repeated := false
 	var firstFailure time.Time
-	inform := x.inform
-	if b != &x.route.instances {
-		inform = func(*http.Response) {}
-	}
 	for {
 		to := x.choice.to
 		x.instance = to.address
-		response, err := to.roundTrip(out, body, timeout, inform)
+		response, err := to.roundTrip(out, body, timeout)
 		if err == nil || out.Context().Err() != nil {
 			return response, err
 		}

@@ -243,17 +243,7 @@ func TestIdleConnections(t *testing.T) {
 	if len(conns) != 1 {
 		t.Errorf("%d connections were made", len(conns))
 	}
-	e := f.table.Load().routes[f.next.Entries[0]].used[0]
-	fmt.Fprint(<-conns, "HTTP/1.1 408 Timeout\r\nContent-Length: 0\r\n\r\n")
-	idle := e.popIdle()
-	eventually(t, "the unasked answer arrives", func() bool { return !idle.quiet() })
-	e.putIdle(idle)
-	if e.takeIdle(time.Now().Add(freshTime)) != nil {
-		t.Error("a connection with an unasked answer is used again")
-	}
-	<-closed
-	f.get("http://h/").want(200, "ok")
-	e.sweep(time.Now().Add(2 * instanceIdleTime))
+	fmt.Fprint(<-conns, "HTTP/1.1 408 Timeout\r\nContent-Length: 0\r\n\r\n") // an unasked answer ends the connection
 	<-closed
 	f.get("http://h/").want(200, "ok")
 	f.instances(service)

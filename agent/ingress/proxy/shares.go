@@ -139,7 +139,7 @@ func (x *exchange) awaitDelivery() {
 		return
 	}
 	if x.sent > 0 || x.Header()["Grpc-Status"] == nil { // do not flush a gRPC error, which must be sent as a single frame
-		x.flush()
+		_ = http.NewResponseController(x.ResponseWriter).Flush() // it fails if the client has left
 	}
 }
 

@@ -1,6 +1,8 @@
 package proxy
 
 import (
+	"net/http/httptrace"
+	"context"
 	"net"
 	"sync"
 	"syscall"
@@ -65,6 +67,47 @@ func watchSilence(conn *net.TCPConn) {
 			watchSilence(conn)
 		}
 	})
+}
+
+// silenceWatch cancels a request with errSilent once its instance's machine has been silent for retrySilence.
+type silenceWatch struct {
+	cancel context.CancelCauseFunc
+
+	mu    sync.Mutex
+	conn  net.Conn // nil before start and after stop
+	timer *time.Timer
+}
+
+// start is called again if http.Transport repeats the request on another connection.
+func (w *silenceWatch) start(got httptrace.GotConnInfo) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.conn = got.Conn
+	if w.timer == nil {
+		w.timer = time.AfterFunc(time.Second, w.check)
+	}
+}
+
+func (w *silenceWatch) check() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.conn == nil {
+		return
+	}
+	if silence, _ := silenceOf(w.conn); silence >= retrySilence { // the transport reports a closed connection
+		w.cancel(errSilent)
+		return
+	}
+	w.timer.Reset(time.Second)
+}
+
+func (w *silenceWatch) stop() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.conn = nil
+	if w.timer != nil {
+		w.timer.Stop()
+	}
 }
 
 // uploadConn delays the error of a write. An instance may answer and close without reading a body, and http.Transport
