@@ -19,7 +19,6 @@ const maxLiterals = 16
 // the literals without which it cannot match.
 type matcher struct {
 	pattern  *regexp.Regexp // nil if the literals decide
-	quick    *automaton     // decides most lines in place of pattern
 	literals [][]byte       // none: every line is tried
 	folds    bool           // the literals are in lower case, and so is the text that they are looked for in
 
@@ -52,10 +51,7 @@ func newMatcher(pattern string) (*matcher, error) {
 	if tree.Op == syntax.OpLiteral && len(needed) == 1 && !m.folds {
 		return m, nil
 	}
-	if m.pattern, err = regexp.Compile(pattern); err != nil {
-		return nil, err
-	}
-	m.quick, err = newAutomaton(tree)
+	m.pattern, err = regexp.Compile(pattern)
 	return m, err
 }
 
@@ -138,9 +134,6 @@ func (m *matcher) candidates(text []byte) []int {
 func (m *matcher) matches(line []byte) bool {
 	if m.pattern == nil {
 		return true
-	}
-	if matches, decided := m.quick.match(line); decided {
-		return matches
 	}
 	began := time.Now()
 	matches := m.pattern.Match(line)
