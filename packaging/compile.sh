@@ -11,11 +11,10 @@ version=github.com/steppe-project/steppe/internal/version
 commit=$(git rev-parse --short HEAD 2>/dev/null || echo unknown)
 date=$(git log -1 --format=%cI 2>/dev/null || echo unknown)
 ldflags="-s -w -X $version.Commit=$commit -X $version.Date=$date"
-modfile=$(./packaging/lazymodules.sh)
 mkdir -p "$(dirname "$out")"
 
 if [ "$GOOS" != linux ]; then
-  CGO_ENABLED=0 exec "$go" build -modfile "$modfile" -ldflags "$ldflags" -o "$out" .
+  CGO_ENABLED=0 exec "$go" build -ldflags "$ldflags" -o "$out" .
 fi
 
 # Packages that embed or link files are compiled again whenever the files' path changes,
@@ -55,6 +54,6 @@ tags=seccomp,netgo,osusergo,runc_nocriu
 ldflags+=' -linkmode external -extldflags "-static"'
 
 # The small program that starts containers is built first, and embedded.
-"$go" build -modfile "$modfile" -tags="$tags" -ldflags "$ldflags" -o "$work/launcher.bin" ./drivers/entry/launcher
+"$go" build -tags="$tags" -ldflags "$ldflags" -o "$work/launcher.bin" ./drivers/entry/launcher
 printf '{"Replace": {"drivers/entry/embedded/launcher.bin": "%s"}}\n' "$work/launcher.bin" >"$work/overlay.json"
-"$go" build -modfile "$modfile" -tags="$tags,steppe_launcher" -overlay "$work/overlay.json" -ldflags "$ldflags" -o "$out" .
+"$go" build -tags="$tags,steppe_launcher" -overlay "$work/overlay.json" -ldflags "$ldflags" -o "$out" .

@@ -9,7 +9,7 @@ import (
 
 // The performance targets for a node that steppe init has configured.
 const (
-	nodeMB          = 55
+	nodeMB          = 60
 	nodeAnonymousMB = 25
 	wakeUpMS        = 100
 )

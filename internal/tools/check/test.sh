@@ -5,13 +5,12 @@
 set -uo pipefail
 cd "$(dirname "$0")/../../.." || exit 1
 timeout=$1 tier=$2 area=${3:-}
-modfile=$(./packaging/lazymodules.sh) || exit 1 # as in make build
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 
 logged() { "$@" 2>&1 | tee -a "$tmp/log" || touch "$tmp/failed"; }
 # make check vets and runs the generators, and make test-upgrade upgrades.
-run() { logged go test -modfile "$modfile" -vet=off -timeout "$timeout" -skip '^Test(Generated|Upgrade)$' "$@"; }
+run() { logged go test -vet=off -timeout "$timeout" -skip '^Test(Generated|Upgrade)$' "$@"; }
 say() { echo "test: ${SECONDS}s: $*"; }
 
 # packages lists those that have tests and start no real agents. make check runs the rules of imports and style.
@@ -40,7 +39,7 @@ shells() {
     grep -vE '/(fsm|agent/(server|render|jobcheck|kubeapi/(kinds|view)|server/control))$'
 }
 
-compile_for_race() { GOGC=400 go list -modfile "$modfile" -race -export -test $(shells) >/dev/null; }
+compile_for_race() { GOGC=400 go list -race -export -test $(shells) >/dev/null; }
 
 # ahead does the work of the tiers rest and race that no clock judges. They then find it in Go's cache.
 ahead() {
@@ -114,7 +113,7 @@ cluster() {
   if wanted console && [ "$(id -u)" = 0 ]; then ./website/console/build.sh browser || exit 1; fi
   say "building the agent"
   export STEPPE_BIN=$tmp/steppe
-  GOGC=400 go build -modfile "$modfile" -tags=seccomp,netgo,osusergo,runc_nocriu,steppe_faults \
+  GOGC=400 go build -tags=seccomp,netgo,osusergo,runc_nocriu,steppe_faults \
     -ldflags='-s -w -linkmode external -extldflags "-static"' -o "$STEPPE_BIN" . || exit 1
 
   # Tests of real agents mostly wait, so they run side by side.
@@ -126,7 +125,7 @@ cluster() {
   agents faults -parallel 3 -skip "$patient"
   wait
   if wanted scaling; then run -count=1 -parallel 3 -run "$patient" ./internal/test/faults; fi
-  if wanted api; then (cd compat && modfile=go.mod run -count=1 ./...) & fi
+  if wanted api; then (cd compat && run -count=1 ./...) & fi
   agents crash
   wait
   if wanted images; then stock_kernel; fi
