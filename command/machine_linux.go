@@ -9,9 +9,9 @@ import (
 	"github.com/steppe-project/steppe/command/cluster"
 	"github.com/steppe-project/steppe/command/doctor"
 	"github.com/steppe-project/steppe/command/upgrade"
-	"github.com/steppe-project/steppe/internal/apply"
-	"github.com/steppe-project/steppe/internal/deploy"
-	"github.com/steppe-project/steppe/internal/upload"
+	"github.com/steppe-project/steppe/engine/apply"
+	"github.com/steppe-project/steppe/engine/deploy"
+	"github.com/steppe-project/steppe/engine/upload"
 )
 
 // machineCommands work on the machine itself, not through the HTTP API.

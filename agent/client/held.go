@@ -18,7 +18,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/shim/settings"
 	"github.com/steppe-project/steppe/drivers/storage/archive"
 	"github.com/steppe-project/steppe/drivers/storage/tree"
-	"github.com/steppe-project/steppe/internal/build/cache"
+	"github.com/steppe-project/steppe/engine/build/cache"
 	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"

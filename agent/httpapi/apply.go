@@ -16,7 +16,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/api"
-	"github.com/steppe-project/steppe/internal/upload"
+	"github.com/steppe-project/steppe/engine/upload"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 )

@@ -8,7 +8,7 @@ import (
 	"github.com/steppe-project/steppe/agent/httpapi"
 	"github.com/steppe-project/steppe/agent/ingress"
 	"github.com/steppe-project/steppe/agent/reexec/welcome"
-	"github.com/steppe-project/steppe/internal/build/builder"
+	"github.com/steppe-project/steppe/engine/build/builder"
 )
 
 // Main runs the program that the arguments name, and reports whether they name one.

@@ -13,9 +13,9 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
-	"github.com/steppe-project/steppe/internal/apply"
-	"github.com/steppe-project/steppe/internal/build/dockerfile"
-	"github.com/steppe-project/steppe/internal/build/remote"
+	"github.com/steppe-project/steppe/engine/apply"
+	"github.com/steppe-project/steppe/engine/build/remote"
+	"github.com/steppe-project/steppe/internal/dockerfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/builds"
 	"github.com/steppe-project/steppe/model/images"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/command/base"
-	"github.com/steppe-project/steppe/internal/build/remote"
+	"github.com/steppe-project/steppe/engine/build/remote"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/builds"

@@ -14,8 +14,8 @@ import (
 	"github.com/steppe-project/steppe/command/build"
 	"github.com/steppe-project/steppe/command/follow"
 	"github.com/steppe-project/steppe/command/region"
-	"github.com/steppe-project/steppe/internal/apply"
-	"github.com/steppe-project/steppe/internal/deploy"
+	"github.com/steppe-project/steppe/engine/apply"
+	"github.com/steppe-project/steppe/engine/deploy"
 	"github.com/steppe-project/steppe/model"
 )
 

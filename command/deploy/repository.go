@@ -15,9 +15,9 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
-	"github.com/steppe-project/steppe/internal/build/remote"
-	"github.com/steppe-project/steppe/internal/deploy"
-	"github.com/steppe-project/steppe/internal/git"
+	"github.com/steppe-project/steppe/engine/build/remote"
+	"github.com/steppe-project/steppe/engine/deploy"
+	"github.com/steppe-project/steppe/engine/git"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"

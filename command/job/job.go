@@ -1,4 +1,4 @@
-// Package job implements the job commands, with run, apply and convert. Package internal/apply reads their files.
+// Package job implements the job commands, with run, apply and convert. Package engine/apply reads their files.
 package job
 
 import (

@@ -8,7 +8,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/region"
-	"github.com/steppe-project/steppe/internal/apply"
+	"github.com/steppe-project/steppe/engine/apply"
 	"github.com/steppe-project/steppe/model"
 )
 

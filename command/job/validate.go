@@ -5,7 +5,7 @@ import (
 	"flag"
 
 	"github.com/steppe-project/steppe/command/base"
-	"github.com/steppe-project/steppe/internal/apply"
+	"github.com/steppe-project/steppe/engine/apply"
 	"github.com/steppe-project/steppe/model/rules"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api/convert/kubernetes"
 	"github.com/steppe-project/steppe/api/jobspec"
-	"github.com/steppe-project/steppe/internal/apply/workload"
+	"github.com/steppe-project/steppe/engine/apply/workload"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/standing"

@@ -1,5 +1,5 @@
 // Package translate turns a change of one Kubernetes object into a request that also writes the jobs and policies
-// which the change affects. It supplies the state to the converter and the planner of steppe apply (internal/apply/workload).
+// which the change affects. It supplies the state to the converter and the planner of steppe apply (engine/apply/workload).
 //
 // Contract and invariants:
 //

@@ -12,7 +12,7 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 
 	"github.com/steppe-project/steppe/api/convert"
-	"github.com/steppe-project/steppe/internal/build/dockerfile"
+	"github.com/steppe-project/steppe/internal/dockerfile"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 )

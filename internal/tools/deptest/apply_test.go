@@ -31,7 +31,7 @@ func productFiles(t *testing.T, pattern string) map[string]string {
 // The import rules cannot see this, because the engine needs os and fmt for files and errors.
 func TestApplyUsesNoStandardStream(t *testing.T) {
 	stream := regexp.MustCompile(`os\.Std(in|out|err)|fmt\.(Print|Scan)`)
-	for _, pattern := range []string{"internal/apply/*.go", "internal/apply/*/*.go"} {
+	for _, pattern := range []string{"engine/apply/*.go", "engine/apply/*/*.go"} {
 		for name, source := range productFiles(t, pattern) {
 			if use := stream.FindString(source); use != "" {
 				t.Errorf("%s uses %s: report through the Session instead", name, use)
@@ -47,6 +47,6 @@ func TestJobCommandsStaySmall(t *testing.T) {
 		lines += strings.Count(source, "\n")
 	}
 	if lines > limit {
-		t.Errorf("command/job has %d lines, want at most %d: planning belongs in internal/apply", lines, limit)
+		t.Errorf("command/job has %d lines, want at most %d: planning belongs in engine/apply", lines, limit)
 	}
 }

@@ -70,8 +70,9 @@ var rules = []rule{
 			"drivers/network/vip", "drivers/network/tunnel", "drivers/network/dns",
 			"drivers/network/resolvconf", "drivers/storage/tree", "drivers/storage/untar", "internal/idrange", "internal/thread", "internal/wake"},
 		why: "drivers know their contract and the OS, not the house and not one another"},
-	{pkgs: "api/...", only: []string{"model", "api", "internal/textfile", "internal/hclmeter", "internal/hcltree", "internal/build/dockerfile"},
+	{pkgs: "api/...", only: []string{"model", "api", "internal/textfile", "internal/hclmeter", "internal/hcltree", "internal/dockerfile"},
 		ban: []string{"github.com/hashicorp/go-memdb", "google.golang.org/grpc"}, why: "the public SDK speaks model over HTTP"},
+	{pkgs: "internal/...", only: []string{"model", "internal"}, why: "it holds small libraries; what uses the API or drivers belongs in engine"},
 	{pkgs: "internal/subpath", only: []string{"-"}, ban: []string{"os", "io", "path/filepath"}, why: "the pure core imports it"},
 	{pkgs: "internal/seq", only: []string{"-"}, ban: []string{"os", "io", "time", "sync"}, why: "the pure core imports it"},
 	{pkgs: "internal/lazy", only: []string{"-"}, ban: []string{"os", "io", "time"}, why: "the pure core imports it"},
@@ -79,10 +80,10 @@ var rules = []rule{
 	{pkgs: "internal/hint", only: []string{"-"}, ban: []string{"os", "io", "time"}, why: "every floor may import it"},
 	{pkgs: "internal/startup", only: []string{"-"}, ban: []string{"github.com"}, why: "it must be initialized early"},
 	{pkgs: "internal/hclmeter", only: []string{"-"}, why: "the SDK and the plugin host evaluate HCL through it"},
-	{pkgs: "internal/apply/...", only: []string{"model", "api", "agent/jobcheck", "internal"},
+	{pkgs: "engine/apply/...", only: []string{"model", "api", "agent/jobcheck", "engine", "internal"},
 		ban: []string{"flag", "log", "golang.org/x/term", "github.com/mattn/go-isatty"}, why: "the engine of apply knows no terminal"},
-	{pkgs: "internal/deploy", only: []string{"model", "api", "internal"}, ban: []string{"flag", "log"}, why: "the engine of deploy knows no terminal"},
-	{pkgs: "internal/upload", only: []string{"model", "api"}, why: "the HTTP API and the command line share it"},
+	{pkgs: "engine/deploy", only: []string{"model", "api", "engine", "internal"}, ban: []string{"flag", "log"}, why: "the engine of deploy knows no terminal"},
+	{pkgs: "engine/upload", only: []string{"model", "api"}, why: "the HTTP API and the command line share it"},
 	{pkgs: "internal/textfile", only: []string{"-"}, why: "the SDK and the configuration read files through it"},
 	{pkgs: "agent/render", only: []string{"model"}, ban: []string{"os", "net"}, why: "a template sees only its input"},
 	{pkgs: "agent/jobcheck", only: []string{"model", "plugins", "drivers", "agent/render"}, why: "the CLI and the HTTP API ask it, and it needs no agent"},
@@ -103,9 +104,10 @@ var rules = []rule{
 		"agent/gossip", "internal", "drivers/storage/backup", "drivers/storage/tree"},
 		why: "the leader alone reaches the address of backups"},
 	{pkgs: "agent/server/...", but: "agent/server/storage/backups", only: []string{"model", "fsm", "sched", "agent/rpc", "agent/loop",
-		"agent/mask",
+		"agent/mask", "engine/git",
 		"agent/server", "agent/consensus", "agent/gossip", "agent/keyring", "agent/trust", "internal"}, why: "siblings on floor 4 never import one another"},
-	{pkgs: "agent/client/...", only: []string{"model", "plugins", "drivers", "agent/rpc", "agent/render", "agent/client", "agent/ingress", "internal"},
+	{pkgs: "agent/client/...", only: []string{"model", "plugins", "drivers", "agent/rpc", "agent/render", "agent/client", "agent/ingress", "internal",
+		"engine/build/builder", "engine/build/cache"},
 		why: "siblings on floor 4 never import one another"},
 	{pkgs: "agent/ingress", only: []string{"model", "plugins", "agent/ingress/proxy", "drivers/shim/cgroup", "internal"},
 		why: "the proxy's process knows only the table that it is given"},
@@ -114,11 +116,11 @@ var rules = []rule{
 	{pkgs: "agent/kubeapi/relay", only: []string{"model", "agent/rpc", "internal/kubestatus"},
 		ban: []string{"k8s.io"}, why: "it passes bytes on, and understands none of them"},
 	{pkgs: "agent/kubeapi/...", only: []string{"model", "fsm/state", "api/convert", "api/jobspec", "agent/rpc", "agent/loop",
-		"agent/jobcheck", "agent/mask", "agent/kubeapi", "internal"}, why: "siblings on floor 4 never import one another"},
-	{pkgs: "agent/httpapi", only: []string{"model", "agent/rpc", "agent/jobcheck", "api", "website", "internal"},
+		"agent/jobcheck", "agent/mask", "agent/kubeapi", "engine/apply/workload", "internal"}, why: "siblings on floor 4 never import one another"},
+	{pkgs: "agent/httpapi", only: []string{"model", "agent/rpc", "agent/jobcheck", "api", "website", "engine/upload", "internal"},
 		why: "siblings on floor 4 never import one another"},
 	{pkgs: "command/cluster", only: []string{"model", "api", "command", "internal", "packaging", "agent", "agent/admin", "agent/config",
-		"agent/doctor", "agent/repair", "agent/trust", "agent/consensus/datadir", "agent/rpc/authority", "agent/rpc/port", "drivers/storage/backup"},
+		"agent/address", "agent/doctor", "agent/repair", "agent/trust", "agent/consensus/datadir", "agent/rpc/authority", "agent/rpc/port", "drivers/storage/backup"},
 		why: "init, join and reset work on an agent's files"},
 	{pkgs: "command/backup/...", only: []string{"model", "api", "command", "internal", "drivers/storage/backup"},
 		why: "backups are also read where there is no cluster"},
@@ -126,9 +128,10 @@ var rules = []rule{
 		why: "the watchdog works without an agent"},
 	{pkgs: "command/upgrade", only: []string{"model", "api", "command", "internal", "agent/admin", "agent/upgrade", "agent/rpc/msg"},
 		why: "it sends orders to agents through root's socket"},
-	{pkgs: "command/agent", only: []string{"model", "command", "internal", "agent", "agent/admin", "agent/config", "agent/upgrade"}, why: "it runs an agent"},
+	{pkgs: "command/agent", only: []string{"model", "command", "internal", "agent", "agent/admin", "agent/config", "agent/logs", "agent/upgrade"},
+		why: "it runs an agent"},
 	{pkgs: "command/...", but: "command/agent command/upgrade command/cluster command/backup command/backup/source command/backup/extract",
-		only: []string{"model", "api", "command", "internal", "agent", "agent/admin", "agent/config", "agent/doctor", "agent/jobcheck"},
+		only: []string{"model", "api", "command", "engine", "internal", "agent", "agent/admin", "agent/config", "agent/doctor", "agent/jobcheck"},
 		why:  "the CLI talks to the HTTP API only"},
 }
 
@@ -141,8 +144,8 @@ var onlyAllowed = map[string][]string{
 	"sim":   {""},
 
 	// users' files are converted outside the agent
-	"api/convert/compose":    {"internal/apply", "internal/deploy"},
-	"api/convert/kubernetes": {"internal/apply", "internal/apply/workload", "agent/kubeapi/translate"},
+	"api/convert/compose":    {"engine/apply", "engine/deploy"},
+	"api/convert/kubernetes": {"engine/apply", "engine/apply/workload", "agent/kubeapi/translate"},
 
 	"model/budget": nil, "model/depends": nil, "model/scaling": nil, // aliases for released programs
 }
@@ -175,6 +178,9 @@ func list(t *testing.T) []pkg {
 
 func (r rule) covers(rel string) bool {
 	if base, ok := strings.CutSuffix(r.pkgs, "/..."); ok {
+		if base == "internal" && (subpath.Within(rel, "internal/test") || subpath.Within(rel, "internal/tools")) {
+			return false
+		}
 		return subpath.Within(rel, base) && !contains(strings.Fields(r.but), rel)
 	}
 	return rel == r.pkgs

@@ -24,7 +24,7 @@ func TestTheMapIsReadInTenMinutes(t *testing.T) {
 }
 
 func TestPagesForDevelopersNamePathsThatExist(t *testing.T) {
-	path := regexp.MustCompile("`((?:agent|api|command|drivers|fsm|internal|model|plugins|sched|sim)/[a-z0-9_/.]+)`")
+	path := regexp.MustCompile("`((?:agent|api|command|drivers|engine|fsm|internal|model|plugins|sched|sim)/[a-z0-9_/.]+)`")
 	for _, page := range []string{"ARCHITECTURE.md", "CONTRIBUTING.md", "internal/docs/mechanisms.md", "internal/docs/invariants.md"} {
 		for _, found := range path.FindAllStringSubmatch(readPage(t, page), -1) {
 			if _, err := os.Stat(filepath.Join(root, found[1])); err != nil {

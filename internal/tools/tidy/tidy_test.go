@@ -213,7 +213,7 @@ func receiverExported(f *ast.FuncDecl) bool {
 func TestTopLevelHoldsOnlyTheHouse(t *testing.T) {
 	allowed := map[string]bool{}
 	for _, n := range strings.Fields(`main.go go.mod go.sum GNUmakefile README.md ARCHITECTURE.md CONTRIBUTING.md CHANGELOG.md
-		SECURITY.md LICENSE .ci .git .gitattributes .gitignore examples internal model plugins sched fsm drivers api agent command sim website
+		SECURITY.md LICENSE .ci .git .gitattributes .gitignore examples engine internal model plugins sched fsm drivers api agent command sim website
 		bench compat packaging bin dist`) {
 		allowed[n] = true
 	}

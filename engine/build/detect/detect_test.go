@@ -1,0 +1,105 @@
+package detect
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+
+	"github.com/steppe-project/steppe/internal/dockerfile"
+)
+
+func TestProjects(t *testing.T) {
+	// The files are NAME=TEXT, and a bar separates them, as it does the wanted parts of the result.
+	for files, want := range map[string]string{
+		"public/index.html":                                                    "Static site|public /site",
+		"index.html|package.json={}":                                           "Static site",
+		"index.html|Procfile=web: python a.py":                                 "there is no Dockerfile",
+		"composer.json|package.json={}":                                        "composer.json needs a Dockerfile",
+		"package.json={":                                                       "package.json: unexpected end",
+		"package.json={}":                                                      "add a Procfile",
+		"package.json={}|server.js|package-lock.json|.nvmrc=v20":               "node:20-slim|package-lock.json ./|npm ci|exec node server.js|PORT=8080",
+		`package.json={"scripts":{"start":"x","prepare":"y"}}|yarn.lock`:       " . ./\nRUN --mount|exec yarn start",
+		`package.json={"scripts":{"start":"vite","build":"x"}}|pnpm-lock.yaml`: "pnpm run build|FROM nginx",
+		"package.json={}|requirements.txt|Procfile=web: node a":                "Node (package.json, Procfile)",
+		"requirements.txt=Gunicorn\npsycopg2==2|shop/wsgi.py|package.json":     "python:3.13\n|:$PORT shop.wsgi|package.json is not used",
+		`package.json={"main":"a b;c.js"}|a b;c.js`:                            "node 'a b;c.js'",
+		"requirements.txt=flask|app.py=app = Flask(__name__)":                  "pip install --no-cache-dir gunicorn|exec gunicorn",
+		`package.json={"scripts":{"start":"gulp watch"}}|index.html`:           "Static site",
+		"uv.lock|app/main.py=api = FastAPI()":                                  "uv sync|--port $PORT app.main:api",
+		"requirements.txt|Procfile=\ufeff# x\r\nweb:a && b \"c\" \r\n":         `"-c","a && b \"c\""]`,
+		"requirements.txt|main.py|Procfile=worker: w":                          " . ./\nCMD|exec w",
+		"requirements.txt|Procfile=web: a\nweb: b":                             "Procfile:2: web is there twice",
+		"requirements.txt|Procfile=python a.py":                                "Procfile:1: write a name",
+		"requirements.txt|Procfile.txt":                                        "rename it",
+		"go.mod=module example.test/a/shop/v2|main.go=package main":            "-o bin/ .\n|exec bin/shop\"",
+		"go.mod|a.go=package a|cmd/web/main.go=package main":                   "-o bin/ ./cmd/web\n|exec bin/web",
+		"Gemfile=ruby '3.3.1'|bin/rails|app/assets/a":                          "ruby:3.3.1|assets:precompile|rails server",
+
+		`package.json={"scripts":{"start":"npx @11ty/eleventy --serve --quiet","build":"x"}}`: "FROM nginx",
+	} {
+		dir := fstest.MapFS{}
+		for file := range strings.SplitSeq(files, "|") {
+			name, text, _ := strings.Cut(file, "=")
+			dir[name] = &fstest.MapFile{Data: []byte(text)}
+		}
+		r, err := Project(dir)
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = r.String() + r.Dockerfile
+			empty := func(string) (*v1.ConfigFile, error) { return new(v1.ConfigFile), nil }
+			if plan, err := dockerfile.New([]byte(r.Dockerfile), dockerfile.Options{Image: empty}); err != nil || len(plan.Warnings) > 0 {
+				t.Errorf("%q: the plan is %+v (%v)", files, plan, err)
+			}
+		}
+		for part := range strings.SplitSeq(want, "|") {
+			if !strings.Contains(got, part) {
+				t.Errorf("%q: no %q in\n%s", files, part, got)
+			}
+		}
+	}
+}
+
+func TestTag(t *testing.T) {
+	for requirement, want := range map[string]string{
+		"": "3.13", "python-3.11.4\n": "3.11.4", ">=3.9": "3.13", ">=3.14": "3.14", ">=3.10.2,<3.12": "3.10", "^3.8 || ^3.11": "3.11", "3.12.x": "3.12",
+		"<3.13, >=3.11": "3.11",
+	} {
+		if got := tag(requirement, "3.13"); got != want {
+			t.Errorf("%q gives %s, want %s", requirement, got, want)
+		}
+	}
+}
+
+func TestBuiltinsStayInTheShell(t *testing.T) {
+	for command, want := range map[string]string{"exit 0": "exit 0", ". ./run": ". ./run", "./run": "exec ./run", "exiter": "exec exiter"} {
+		if got := WithExec(command); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestDevelopmentServers(t *testing.T) {
+	dir := fstest.MapFS{
+		"package.json": {Data: []byte(`{"scripts":{"start":"npm run site","site":"NODE_ENV=x next dev -p 80","dev":"node a.js","loop":"npm run loop",
+"both":"if-env NODE_ENV=production && node a.js || vite"}}`)},
+		"debug.py": {Data: []byte("app.run(port=int(os.getenv('PORT')),\n debug=True)")},
+	}
+	for want, commands := range map[bool]string{
+		true: "npm start,vite,vite --host,python manage.py migrate && python manage.py runserver 0:80,flask --app a run," +
+			"hugo server -D," +
+			"bundle exec jekyll serve,php artisan serve,sh -c 'ng serve',python debug.py," +
+			"parcel index.html,gulp watch,npx serve .,http-server -p 80,./node_modules/.bin/astro dev",
+		false: "npm run both,npm run dev," +
+			"npm run loop,next start,vite build,vite preview,parcel build a.html,hugo," +
+			"gunicorn app:app,python a.py,node dev.js,serve -s dist,./app serve,flask db upgrade",
+	} {
+		for command := range strings.SplitSeq(commands, ",") {
+			if got := DevelopmentServer(dir, command); got != "" != want {
+				t.Errorf("%s: got %q", command, got)
+			}
+		}
+	}
+}

@@ -1,0 +1,205 @@
+package deploy
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/engine/apply"
+	"github.com/steppe-project/steppe/engine/build/detect"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/repos"
+	"github.com/steppe-project/steppe/model/routing"
+	"github.com/steppe-project/steppe/model/standing"
+)
+
+const (
+	web, release = "web", "release"
+	portVariable = "PORT"
+	usualPort    = 8080
+)
+
+// fields is a mapping of a Compose file.
+type fields = map[string]any
+
+// readCode builds source code, and converts the Compose project that runs its processes.
+func (r *run) readCode(ctx context.Context) (*apply.Bundle, error) {
+	dir, err := filepath.Abs(r.Path)
+	if err := cmp.Or(err, r.chooseName(filepath.Base(dir))); err != nil {
+		return nil, err
+	}
+	processes, err := detect.Procfile(os.DirFS(dir))
+	if err := cmp.Or(err, r.checkName(ctx, processes), r.checkWatch(ctx, r.Name)); err != nil {
+		return nil, err
+	}
+	if err := r.checkStart(processes); err != nil {
+		return nil, err
+	}
+	port, err := r.chosenPort(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if r.rules, _, err = r.client.Namespaces().Get(ctx, r.namespace, nil); err != nil {
+		return nil, err
+	}
+	if r.code.Detected != nil {
+		r.say("%s: %s. See the Dockerfile: steppe build -print", r.Name, r.code.Detected)
+	} else {
+		r.say("%s: %s", r.Name, r.code.File)
+	}
+	r.Build.SettingFiles = r.EnvFiles
+	if r.code.Site != nil {
+		r.code.Site.Committed = r.awaitTurn != nil
+	}
+	var image convert.Built
+	r.newSet(func(o *convert.Options) {
+		o.Env, o.EnvFiles = nil, []string{os.DevNull} // the code's .env is for development
+		o.Build = func(convert.Build) (convert.Built, error) { return image, nil }
+	})
+	if image, err = r.set.Build(ctx, r.code, "localhost/"+r.Name, r.Build); err != nil {
+		return nil, err
+	}
+	services, err := r.services(processes, image, port)
+	if err != nil {
+		return nil, err
+	}
+	text, err := yaml.Marshal(fields{"services": services})
+	if err != nil {
+		return nil, err
+	}
+	bundle, err := r.set.ReadCompose(ctx, convert.Source{Name: filepath.Join(r.Path, "Procfile"), Data: bytes.ReplaceAll(text, []byte("$"), []byte("$$"))})
+	if err != nil {
+		return nil, err
+	}
+	for _, job := range bundle.Parsed() {
+		r.rules.DropRights(job)
+	}
+	bundle.SetOrigin(r.Name)
+	return bundle, nil
+}
+
+// jobOf returns the ID of a process's job. The web process has the app's name.
+func (r *run) jobOf(process string) string {
+	if process == web {
+		return r.Name
+	}
+	return r.Name + "-" + NameFor(process)
+}
+
+// checkName refuses to replace an app or a job that was made in another way, and would lose its volumes and variables.
+func (r *run) checkName(ctx context.Context, processes map[string]string) error {
+	for _, text := range r.Databases {
+		engine, _, _ := strings.Cut(text, ":")
+		if name := databaseSuffixes[engine][1:]; processes[name] != "" {
+			return conflict("Procfile: the process %s would have the name of the app's database: rename the process", name)
+		}
+	}
+	jobs, _, err := r.client.Jobs().List(ctx, &api.Query{Params: map[string]string{"meta": "true"}})
+	for _, j := range jobs {
+		own := j.Meta[standing.SetMeta] != "" && apps.NameOf(&model.Job{Meta: j.Meta}) == r.Name
+		if own && j.Meta[apps.MetaProcess] == "" && !r.Force {
+			return conflict("the app %q comes from files, and this is source code: choose another -name, or replace all its jobs with -force", r.Name)
+		}
+		if !own && j.ID == r.Name {
+			return conflict("a job named %q exists, which is not from source code: choose another -name, or remove it with steppe job delete", r.Name)
+		}
+		for name := range processes {
+			if !own && name != release && j.ID == r.jobOf(name) {
+				return conflict("Procfile: the process %s would take the name of the job %q, which is another app's: rename the process", name, j.ID)
+			}
+		}
+	}
+	return err
+}
+
+// chosenPort returns the PORT that the user sets now or has set earlier, or 0.
+func (r *run) chosenPort(ctx context.Context) (int, error) {
+	job, err := r.job(ctx, r.Name)
+	text := r.Env[portVariable]
+	if u, found := apps.UnitOf(job, r.Name, r.Name); found && u.Setting(apps.KindEnv, portVariable) != nil {
+		text = cmp.Or(text, u.Task.Env[portVariable])
+	}
+	port, _ := strconv.Atoi(text)
+	if text != "" && (port < 1 || port > model.MaxPort) {
+		return 0, invalid("PORT=%.20q is not a number from 1 to %d", text, model.MaxPort)
+	}
+	return port, err
+}
+
+// services returns a Compose service for each process.
+func (r *run) services(processes map[string]string, image convert.Built, port int) (map[string]fields, error) {
+	names := seq.Select(seq.SortedKeys(processes), func(name string) bool { return name != web && name != release })
+	if processes[web] != "" || len(names) == 0 || len(image.Ports) > 0 {
+		names = slices.Insert(names, 0, web)
+	}
+	services := map[string]fields{}
+	for i, name := range names {
+		extension := fields{}
+		s := fields{
+			"image": image.Image, "platform": "linux/" + image.Arch, "restart": "always",
+			"deploy": fields{"labels": fields{apps.MetaProcess: name}}, "x-steppe": extension,
+		}
+		if command := processes[name]; command != "" && (name != web || r.code.Detected == nil) { // a written Dockerfile has it as CMD
+			s["entrypoint"] = []string{"/bin/sh", "-c", detect.WithExec(command)}
+		}
+		s["init"] = s["entrypoint"] != nil || r.code.Detected != nil // an image's own init may insist on being process 1
+		if i == 0 && processes[release] != "" {
+			extension[release] = processes[release]
+		}
+		id := r.jobOf(name)
+		if name == web {
+			r.addRoute(extension, r.serve(s, image.Ports, port))
+		}
+		if services[id] != nil {
+			return nil, invalid("Procfile: two processes would be the job %s: rename %s", id, name)
+		}
+		services[id] = s
+	}
+	return services, nil
+}
+
+// serve makes a service the web process, and returns its port. A chosen port stays out of the file's PORT, because a new
+// value there would end the setting.
+func (r *run) serve(s fields, exposed []int, chosen int) int {
+	port := append(exposed, usualPort)[0]
+	if slices.Contains(exposed, routing.DefaultHTTPPort) {
+		port = routing.DefaultHTTPPort
+	}
+	if chosen == 0 && len(exposed) != 1 {
+		r.say("  %-9s %d, as a guess. If the app does not listen at $PORT, deploy with -e PORT=NUMBER", "port", port)
+	}
+	s["environment"] = fields{portVariable: port}
+	if file, err := filepath.Abs(r.code.File); err == nil && r.code.File != "" { // for its HEALTHCHECK
+		s["build"] = fields{"dockerfile": file, "target": r.Build.Input.Target, "args": r.Build.Input.Args}
+	}
+	port = cmp.Or(chosen, port)
+	s["expose"] = []int{port}
+	return port
+}
+
+// addRoute gives the web process a name of its own, unless there is none that its namespace may use.
+func (r *run) addRoute(extension fields, port int) {
+	route := fields{"port": port}
+	switch {
+	case r.routes.Domain != "":
+	case repos.OwnerOf(r.rules) != "": // admission replaces the app's own name with that of the preview
+		route["host"] = r.Name + ".localhost"
+	case r.rules.Capabilities != nil && len(r.rules.Capabilities.RouteHosts) > 0:
+		r.say("The cluster has no domain, so the app is served only under those of -domain.")
+		return
+	default:
+		route["host"] = r.host(r.Name)
+	}
+	extension["routes"] = []fields{route}
+}

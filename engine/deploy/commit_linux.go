@@ -1,0 +1,222 @@
+package deploy
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/api/convert/compose"
+	"github.com/steppe-project/steppe/engine/build/remote"
+	"github.com/steppe-project/steppe/engine/git"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/repos"
+)
+
+const (
+	// CommitProgram is the argument with which the container driver starts ServeCommit.
+	CommitProgram = "__git"
+
+	checkoutDir = "/local/repository"
+	envFile     = "/dev/shm/env"
+	maxSubject  = 100
+	maxLine     = 2000
+
+	maxCommitFiles = 100_000
+	maxCommitBytes = 1 << 30
+	fetchTime      = 5 * time.Minute
+)
+
+// commitRun deploys the head of one branch.
+type commitRun struct {
+	*repos.Order
+	client  *api.Client
+	log     io.Writer
+	outcome repos.Outcome
+}
+
+// ServeCommit is the main function of the task that deploys a commit. A repository's files can name any path of the
+// task's container, so its token and the repository's login are only in its memory.
+func ServeCommit(log io.Writer) error {
+	client, err := api.New(api.Config{Address: "unix:///secrets/api.sock", Token: os.Getenv("NOMAD_TOKEN")})
+	os.Clearenv()
+	// This gives /proc/self/environ, which still has the token, to root.
+	if err := cmp.Or(err, unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0)); err != nil {
+		return err
+	}
+	debug.SetMemoryLimit(repos.TaskMemoryMB << 20 * 3 / 4)
+	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM, unix.SIGINT)
+	defer stop()
+	c := &commitRun{log: log}
+	err = patiently(ctx, func() (err error) {
+		c.Order, err = client.Git().Order(ctx)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	c.client = client.WithNamespace(c.Branch.Namespace)
+	if err := c.deploy(ctx); err != nil {
+		c.outcome.Failure = strings.ReplaceAll(conceal(err.Error(), c.Credentials.Env, envFile), " -force", " -force (only in a checkout)")
+		c.outcome.Retry = c.outcome.Retry || remote.Passing(err)
+	}
+	return patiently(ctx, func() error { return client.Git().Report(ctx, &c.outcome) })
+}
+
+// conceal hides the repository's secret variables in a failure, which anybody who may see the app can read.
+func conceal(text string, env map[string]string, file string) string {
+	const leastSecret = 6                                          // a shorter value would match ordinary words and numbers
+	secrets, _ := compose.ReadEnv([]string{file}, func(string) {}) // there may be no such file
+	values := slices.Collect(maps.Values(secrets))
+	for name, value := range env {
+		if apps.LooksSecret(name, value) {
+			values = append(values, value)
+		}
+	}
+	slices.SortFunc(values, func(a, b string) int { return len(b) - len(a) })
+	for _, value := range values {
+		if len(value) >= leastSecret {
+			text = strings.ReplaceAll(text, value, "***")
+		}
+	}
+	return text
+}
+
+// patiently repeats a call while there is no agent or no leader. The leader ends a task that takes too long.
+func patiently(ctx context.Context, call func() error) error {
+	for {
+		if err := call(); !remote.Passing(err) || !wake.Sleep(ctx, time.Second) {
+			return err
+		}
+	}
+}
+
+func (c *commitRun) say(text string) {
+	indent := len(text) - len(strings.TrimLeft(text, " "))
+	fmt.Fprintln(c.log, text[:indent]+alert.Line(text, maxLine))
+}
+
+// fetch enters a checkout, and returns the reason of its release.
+func (c *commitRun) fetch(ctx context.Context) (string, error) {
+	origin, err := git.Parse(c.Source.Repository)
+	if err := cmp.Or(err, os.RemoveAll(checkoutDir), os.Mkdir(checkoutDir, 0o700), os.Chdir(checkoutDir)); err != nil {
+		return "", err
+	}
+	origin.Login, origin.HostKey = c.Credentials, c.Source.HostKey
+	c.say(fmt.Sprintf("Fetching %s of %s", c.Branch.Name, c.Source.Repository))
+	needed := c.Source.Dir
+	if filepath.Ext(needed) != "" { // a file needs those beside it
+		needed = strings.TrimSuffix(filepath.Dir(needed), ".")
+	}
+	commit, err := origin.Fetch(ctx, git.Checkout{
+		Branch: c.Branch.Name, Into: ".", Needed: needed, MaxFiles: maxCommitFiles, MaxBytes: maxCommitBytes, Timeout: fetchTime,
+	})
+	c.outcome.Commit = commit.ID
+	if err != nil {
+		c.outcome.Retry = model.CodeOf(err) != model.CodeInvalid
+		return "", fmt.Errorf("%s: %w", c.Source.Repository, err)
+	}
+	if _, err := os.Stat(filepath.Join(".", c.Source.Dir)); err != nil {
+		return "", invalid("the commit has no %q: correct -dir", c.Source.Dir)
+	}
+	if strings.Contains(commit.Subject, apps.NoBackupTag) {
+		c.client = c.client.WithoutBackup()
+	}
+	return fmt.Sprintf("%.7s %s", commit.ID, alert.Line(commit.Subject, maxSubject)), nil
+}
+
+func (c *commitRun) deploy(ctx context.Context) (err error) {
+	defer os.RemoveAll(checkoutDir)
+	s := c.Source
+	o := Options{
+		Path: cmp.Or(s.Dir, "."), Name: s.App, Domains: s.Domains, Databases: s.Databases, Env: c.Credentials.Env, Prune: s.Prune,
+		Dockerfile: s.Dockerfile, Say: c.say, Log: c.log, preview: c.Branch.Namespace != s.Namespace,
+	}
+	o.Build.Input.Target, o.Build.Request.MemoryMB = s.Target, s.MemoryMB
+	if o.Reason, err = c.fetch(ctx); err != nil {
+		return err
+	}
+	if len(c.Credentials.EnvFile) > 0 {
+		o.EnvFiles = []string{envFile}
+		if err := os.WriteFile(envFile, c.Credentials.EnvFile, 0o600); err != nil {
+			return err
+		}
+	}
+	// If an earlier attempt has begun the release, a second one must not repeat a failed migration, or undo a rollback.
+	begun := func(r *apps.Release) bool {
+		return r.Reason == o.Reason && r.Author == s.Actor() && r.CreateTime >= c.Branch.SeenTime
+	}
+	if err := c.follow(ctx, begun); err != nil {
+		return err
+	}
+	o.awaitTurn = func(isCode bool) error {
+		c.outcome.Settled = isCode
+		return c.watch(ctx, func(list []*apps.Release) bool { // a release command is never interrupted
+			return len(list) == 0 || !list[0].Status.Active() || list[0].Status == apps.Starting
+		})
+	}
+	result, err := Run(ctx, c.client, o)
+	if err == nil && result.Release != nil {
+		err = c.follow(ctx, func(r *apps.Release) bool { return r.Number == result.Release.Number })
+	}
+	if err != nil {
+		return err
+	}
+	return patiently(ctx, func() (err error) {
+		c.outcome.URLs, err = URLs(ctx, c.client, result)
+		return err
+	})
+}
+
+// watch reads the app's releases until a condition holds.
+func (c *commitRun) watch(ctx context.Context, reached func([]*apps.Release) bool) error {
+	return patiently(ctx, func() error {
+		for q := (&api.Query{Wait: time.Minute}); ; {
+			list, meta, err := c.client.Apps().Releases(ctx, c.Source.App, q)
+			if notFound(err) || model.CodeOf(err) == model.CodeInvalid { // there is no such app yet
+				return nil
+			}
+			if err != nil || reached(list) {
+				return err
+			}
+			q.Index = meta.Index
+		}
+	})
+}
+
+// follow prints the steps of a release, if there is one, and returns an error unless that ends as the live one.
+func (c *commitRun) follow(ctx context.Context, is func(*apps.Release) bool) error {
+	var r *apps.Release
+	shown := 0
+	err := c.watch(ctx, func(list []*apps.Release) bool {
+		for r = seq.Find(slices.Values(list), is); r != nil && shown < len(r.Steps); shown++ {
+			c.say("  " + r.Steps[shown])
+		}
+		return r == nil || !r.Status.Active()
+	})
+	switch {
+	case err != nil || r == nil:
+		return err
+	case r.Status == apps.Live:
+		c.say(fmt.Sprintf("v%d is live: %s", r.Number, r.Reason))
+		return nil
+	case r.FailedAlloc != "":
+		c.say(fmt.Sprintf("Look at: steppe logs -namespace %s %.8s", r.Namespace, r.FailedAlloc))
+	}
+	return fmt.Errorf("v%d %s: %s", r.Number, r.Status, cmp.Or(r.Failure, "a later release has taken its place"))
+}

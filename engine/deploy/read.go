@@ -1,0 +1,167 @@
+package deploy
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"net/url"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/engine/apply"
+	"github.com/steppe-project/steppe/engine/build/detect"
+	"github.com/steppe-project/steppe/engine/build/remote"
+	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/textfile"
+)
+
+const downloadTimeout = time.Minute
+
+var (
+	fileURL = lazy.Regexp(`(?i)^https?://[^?#]+\.ya?ml([?#]|$)`)
+	// mayBuild matches a Compose file that builds an image, or includes one that may.
+	mayBuild = lazy.Regexp(`(?m)^[^#\n]*\b(build|include|extends)["']?\s*:`)
+)
+
+// IsFileURL reports whether a text is the URL of a Compose file, rather than that of a repository.
+func IsFileURL(text string) bool { return fileURL().MatchString(text) }
+
+// read finds out what Path is, builds its images, and converts it.
+func (r *run) read(ctx context.Context) (*apply.Bundle, error) {
+	if IsFileURL(r.Path) {
+		return r.readURL(ctx)
+	}
+	if err := r.findCode(ctx); err != nil {
+		return nil, err
+	}
+	if r.code != nil {
+		return r.readCode(ctx)
+	}
+	r.newSet(func(o *convert.Options) { r.offerValues(ctx, o) })
+	bundle, err := r.set.Read(ctx, []string{r.Path})
+	if err != nil {
+		return nil, err
+	}
+	return bundle, r.checkProject(bundle)
+}
+
+func (r *run) newSet(conversion func(*convert.Options)) {
+	r.set = apply.NewSet(&apply.Session{Client: r.client, Note: r.Say, Warn: r.warn, Log: r.Log, Spread: r.Spread}, apply.Options{
+		Set: r.Name, Project: r.Name, Reason: r.Reason, Prune: r.Prune || r.code != nil, Force: r.Force, EnvFiles: r.EnvFiles,
+		Register: api.Register{KeepScaled: true}, Build: r.Build, Conversion: conversion, KeepMounts: !r.preview,
+	})
+}
+
+// findCode sets r.code if the directory is source code. A Compose file beside code is usually for development unless it builds that.
+func (r *run) findCode(ctx context.Context) error {
+	info, err := os.Stat(r.Path)
+	if err != nil {
+		return invalid("%w: give a directory, a repository, or the URL of a Compose file that ends in .yaml or .yml", err)
+	}
+	code, err := remote.Open(r.Path, r.Dockerfile)
+	files := apply.ComposeFiles(r.Path)
+	builds := slices.ContainsFunc(files, func(name string) bool {
+		text, _ := apply.ReadSource(nil, name, convert.MaxSourceBytes) // apply reports a failure
+		return mayBuild().Match(text)
+	})
+	switch unknown := errors.Is(err, detect.ErrUnknown); {
+	case r.Dockerfile != "" || r.Build.Input.Target != "":
+	case !info.IsDir():
+		return nil
+	case builds, unknown && hasFiles(r.Path):
+		return r.checkNoCode()
+	case len(files) == 0:
+	case err != nil:
+		return invalid("%w. To run %s, which builds nothing: steppe deploy %[2]s", err, files[0])
+	case code.Detected != nil && code.Detected.Kind == detect.StaticSite: // the Compose file is likely to mount it
+		if err := r.checkNoCode(); err != nil {
+			return err
+		}
+		return r.checkMountedSite(ctx, code.Site)
+	default:
+		r.say("%s builds nothing, so it is not used. To run it instead: steppe deploy %[1]s", files[0])
+	}
+	r.code = code
+	return err
+}
+
+// hasFiles reports whether a directory has anything that apply would read.
+func hasFiles(dir string) (found bool) {
+	_ = fs.WalkDir(os.DirFS(dir), ".", func(name string, _ fs.DirEntry, _ error) error {
+		found = slices.Contains([]string{".hcl", ".nomad", ".yaml", ".yml", ".json"}, strings.ToLower(filepath.Ext(name)))
+		if found {
+			return fs.SkipAll
+		}
+		return nil
+	})
+	return found
+}
+
+// chooseName names the app after a directory or a file, unless it has a name.
+func (r *run) chooseName(after string) error {
+	r.Name = cmp.Or(r.Name, NameFor(after))
+	if r.Name == "" || r.Name != NameFor(r.Name) {
+		return invalid("%.60q cannot name an app: give a -name of up to %d lower-case letters, digits and single hyphens", cmp.Or(r.Name, after), maxName)
+	}
+	return nil
+}
+
+func (r *run) readURL(ctx context.Context) (*apply.Bundle, error) {
+	address, err := url.Parse(r.Path)
+	if err != nil || r.Dockerfile != "" {
+		return nil, invalid("write a URL such as https://example.com/shop.yaml, and no -f")
+	}
+	dir, file := path.Split(address.Path)
+	name := strings.TrimSuffix(file, path.Ext(file))
+	if strings.HasPrefix(strings.TrimPrefix(name, "docker-"), "compose") && r.Name == "" { // its directory is often main or docker
+		return nil, invalid("many apps have a file %s: name this one, as in -name %s", file, cmp.Or(NameFor(path.Base(dir)), "shop"))
+	}
+	if err := r.chooseName(name); err != nil {
+		return nil, err
+	}
+	text, err := download(ctx, r.Path)
+	if err != nil {
+		return nil, invalid("%s%s: %w", address.Host, address.Path, err)
+	}
+	r.newSet(func(o *convert.Options) {
+		o.Env, o.EnvFiles, o.Standalone = nil, []string{os.DevNull}, true
+		r.offerValues(ctx, o)
+	})
+	return r.set.ReadCompose(ctx, convert.Source{Name: file, Data: text})
+}
+
+// download fetches a Compose file. Its errors leave out the URL, which may have a token.
+func download(ctx context.Context, address string) ([]byte, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
+	if err != nil {
+		return nil, errors.Unwrap(err)
+	}
+	response, err := (&http.Client{Timeout: downloadTimeout}).Do(request)
+	if err != nil {
+		return nil, errors.Unwrap(err)
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(io.LimitReader(response.Body, convert.MaxSourceBytes+1))
+	switch {
+	case response.StatusCode != http.StatusOK:
+		return nil, fmt.Errorf("the server answers %s", response.Status)
+	case len(text) > convert.MaxSourceBytes:
+		return nil, fmt.Errorf("it is larger than %d MiB", convert.MaxSourceBytes>>20)
+	case bytes.HasPrefix(bytes.TrimSpace(text), []byte("<")):
+		return nil, errors.New("it is a web page: use the address of the raw file")
+	case err == nil && convert.Recognize(text) != convert.Compose:
+		return nil, errors.New("it is no Compose file: download it, and use steppe apply")
+	}
+	return textfile.Decode(text), err
+}
