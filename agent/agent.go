@@ -16,6 +16,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/steppe-project/steppe/agent/address"
 	"github.com/steppe-project/steppe/agent/certs"
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/consensus/autopilot"
@@ -24,6 +25,9 @@ import (
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/httpapi"
 	"github.com/steppe-project/steppe/agent/keyring"
+	"github.com/steppe-project/steppe/agent/lifecycle"
+	"github.com/steppe-project/steppe/agent/logs"
+	"github.com/steppe-project/steppe/agent/metrics"
 	"github.com/steppe-project/steppe/agent/repair"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -36,13 +40,13 @@ import (
 // Agent is the Steppe process of one machine. It acts as a server, a client or both.
 type Agent struct {
 	cfg  *config.Config
-	logs *Logs
+	logs *logs.Hub
 	log  *slog.Logger
 
 	id       string
 	name     string
 	dir      *datadir.Dir
-	ends     endpoints
+	ends     address.Endpoints
 	ring     *keyring.Ring
 	cert     certs.Keeper
 	enroller certs.Enroller
@@ -81,9 +85,9 @@ type Agent struct {
 
 // New opens the resources that can fail: the data directory, the ports and the Raft log. The caller must then call
 // Run.
-func New(cfg *config.Config, logs *Logs) (*Agent, error) {
-	a := &Agent{cfg: cfg, logs: logs, log: logs.Logger(), leave: make(chan struct{}), restarts: make(chan struct{}, 1),
-		started: time.Now(), localAtStart: localAddresses()}
+func New(cfg *config.Config, hub *logs.Hub) (*Agent, error) {
+	a := &Agent{cfg: cfg, logs: hub, log: hub.Logger(), leave: make(chan struct{}), restarts: make(chan struct{}, 1),
+		started: time.Now(), localAtStart: address.Local()}
 	if err := a.open(); err != nil {
 		return nil, errors.Join(err, a.release())
 	}
@@ -107,13 +111,13 @@ func (a *Agent) open() (err error) {
 			return fmt.Errorf("cannot read the host name; set name in the configuration: %w", err)
 		}
 	}
-	if a.ends, err = resolve(a.cfg); err != nil {
+	if a.ends, err = address.Resolve(a.cfg); err != nil {
 		return err
 	}
-	if a.httpLn, err = listen("http", a.ends.http.bind); err != nil {
+	if a.httpLn, err = address.Listen("http", a.ends.HTTP.Bind); err != nil {
 		return err
 	}
-	a.ends.http.advertise = withPort(a.ends.http.advertise, a.httpLn)
+	a.ends.HTTP.Advertise = address.WithPort(a.ends.HTTP.Advertise, a.httpLn)
 	if err := a.secure(); err != nil {
 		return err
 	}
@@ -124,7 +128,7 @@ func (a *Agent) open() (err error) {
 		return err
 	}
 	a.pool = rpc.NewPool(a.cert.Security, a.log.With("component", "rpc"))
-	if a.registry, err = newRegistry(); err != nil {
+	if a.registry, err = metrics.NewRegistry(); err != nil {
 		return err
 	}
 	if err := a.newGuard(); err != nil {
@@ -157,7 +161,7 @@ func (a *Agent) secure() error {
 		return err
 	}
 	a.cert = certs.Keeper{
-		Config: a.cfg, ID: a.id, Name: a.name, HTTPAddr: a.ends.http.advertise, RPCAddr: a.ends.rpc.advertise, DataDir: a.dir, Ring: a.ring,
+		Config: a.cfg, ID: a.id, Name: a.name, HTTPAddr: a.ends.HTTP.Advertise, RPCAddr: a.ends.RPC.Advertise, DataDir: a.dir, Ring: a.ring,
 		Now: wallClock(), Log: a.log, Servers: router{a}.Servers, Removed: &a.removed, OnRemoval: a.noteRemoval, OnRenewal: a.noteReadmission,
 	}
 	return a.cert.Open()
@@ -213,18 +217,18 @@ func (a *Agent) Run(ctx context.Context) error {
 		case <-ctx.Done():
 		}
 	}()
-	parts := append([]*part{{name: "gossip", run: a.gossip.Run}, a.peersPart()}, a.wanParts()...)
+	parts := append([]*lifecycle.Part{{Name: "gossip", Run: a.gossip.Run}, a.peersPart()}, a.wanParts()...)
 	if a.srv != nil {
 		parts = append(parts, a.serverParts()...)
 	}
-	parts = append(parts, &part{name: "certificates", run: a.cert.Run, early: true}, &part{name: "openness", run: a.sayOpen}, a.farewell())
+	parts = append(parts, &lifecycle.Part{Name: "certificates", Run: a.cert.Run, Early: true}, &lifecycle.Part{Name: "openness", Run: a.sayOpen}, a.farewell())
 	if a.cl != nil {
-		parts = append(parts, &part{name: "client", run: a.runClient, early: true})
+		parts = append(parts, &lifecycle.Part{Name: "client", Run: a.runClient, Early: true})
 	}
-	parts = append(parts, a.httpPart(), &part{name: "local socket", run: a.serveLocal, early: true})
+	parts = append(parts, a.httpPart(), &lifecycle.Part{Name: "local socket", Run: a.serveLocal, Early: true})
 	a.log.Info("agent started", "name", a.name, "id", a.id, "version", version.Short(), "http", a.httpURL(),
 		"server", a.cfg.Server.Enabled, "client", a.cfg.Client.Enabled)
-	err := runParts(ctx, a.log, parts)
+	err := lifecycle.Run(ctx, a.log, parts)
 	if a.srv != nil {
 		err = errors.Join(err, a.srv.server.Close())
 	}
@@ -235,9 +239,9 @@ func (a *Agent) Run(ctx context.Context) error {
 // httpURL returns the URL of the agent's HTTP API.
 func (a *Agent) httpURL() string {
 	if a.cert.ServesTLS() {
-		return "https://" + a.ends.http.advertise
+		return "https://" + a.ends.HTTP.Advertise
 	}
-	return "http://" + a.ends.http.advertise
+	return "http://" + a.ends.HTTP.Advertise
 }
 
 // handOver is how long a leader that is shutting down waits for another server to take over. After that it exits, and the
@@ -245,8 +249,8 @@ func (a *Agent) httpURL() string {
 const handOver = 80 * time.Millisecond
 
 // farewell returns the agent component that transfers Raft leadership at shutdown, after the agent's own last writes.
-func (a *Agent) farewell() *part {
-	return &part{name: "farewell", run: func(ctx context.Context) error {
+func (a *Agent) farewell() *lifecycle.Part {
+	return &lifecycle.Part{Name: "farewell", Run: func(ctx context.Context) error {
 		<-ctx.Done()
 		soon, cancel := context.WithTimeout(context.WithoutCancel(ctx), handOver)
 		defer cancel()
@@ -259,12 +263,12 @@ func (a *Agent) farewell() *part {
 	}}
 }
 
-func (a *Agent) httpPart() *part {
+func (a *Agent) httpPart() *lifecycle.Part {
 	conns := 0
 	if a.cfg.Limits.HTTPMaxConns != nil {
 		conns = *a.cfg.Limits.HTTPMaxConns
 	}
-	return &part{name: "http", run: func(ctx context.Context) error {
+	return &lifecycle.Part{Name: "http", Run: func(ctx context.Context) error {
 		conf := httpapi.Config{
 			Servers: a.servers(), Agent: (*httpAgent)(a), ID: a.id, Region: a.cfg.Region, Gatherer: a.registry, Guard: a.guard,
 			Logger: a.log.With("component", "http"), Headers: a.cfg.HTTPHeaders, Debug: a.cfg.EnableDebug,

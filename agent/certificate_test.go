@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/config"
+	"github.com/steppe-project/steppe/agent/logs"
 	"github.com/steppe-project/steppe/agent/rpc/port"
 )
 
@@ -19,7 +20,7 @@ func TestCertificateWrittenDuringTheStartIsRead(t *testing.T) {
 	cfg.Ports = &config.Ports{WAN: -1}
 	cfg.Server.Enabled = true
 	cfg.Encrypt = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="
-	a := must(New(cfg, must(NewLogs(cfg, io.Discard))))
+	a := must(New(cfg, must(logs.New(cfg, io.Discard))))
 	must(0, a.cert.Dir.Found(a.cert.Identity(), port.StageOwn))
 
 	ctx, cancel := context.WithCancel(t.Context())

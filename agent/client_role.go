@@ -111,7 +111,7 @@ type reach struct{ a *Agent }
 // Addrs implements session.Servers.
 func (r reach) Addrs() []string {
 	if r.a.srv != nil {
-		return []string{r.a.ends.rpc.advertise}
+		return []string{r.a.ends.RPC.Advertise}
 	}
 	if r.a.removed.Load() {
 		return nil
@@ -121,7 +121,7 @@ func (r reach) Addrs() []string {
 
 // At implements session.Servers.
 func (r reach) At(addr string) rpc.Caller {
-	if r.a.srv != nil && addr == r.a.ends.rpc.advertise {
+	if r.a.srv != nil && addr == r.a.ends.RPC.Advertise {
 		return r.a.srv.rpc.Caller()
 	}
 	return r.a.pool.At(addr)
@@ -176,7 +176,7 @@ func (a *Agent) clientConfig() (client.Config, error) {
 	conf.ImageDir = filepath.Join(a.cfg.DataDir, "images")
 	conf.PluginDir = cmp.Or(a.cfg.PluginDir, filepath.Join(a.cfg.DataDir, "plugins"))
 	conf.Dev = a.cfg.Dev
-	conf.HTTPAddr = a.ends.http.advertise
+	conf.HTTPAddr = a.ends.HTTP.Advertise
 	conf.TLS = a.cert.ServesTLS()
 	conf.Servers, conf.Handlers = reach{a}, rpc.NewServer(rpc.Config{Guard: a.guard, Logger: a.log.With("component", "rpc")})
 	conf.Plugins = map[string]driverset.Block{}
@@ -209,7 +209,7 @@ func (a *Agent) clientConfig() (client.Config, error) {
 	setResources(&conf, a.cfg)
 	conf.NetworkInterface = cl.NetworkInterface
 	conf.BindWildcard = cl.BindWildcard
-	if advertised, err := netip.ParseAddrPort(a.ends.serf.advertise); err == nil {
+	if advertised, err := netip.ParseAddrPort(a.ends.Serf.Advertise); err == nil {
 		conf.ClusterAddr = advertised.Addr()
 	}
 	conf.MaxKillTimeout = config.Duration(cl.MaxKillTimeout)

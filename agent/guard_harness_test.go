@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/config"
+	"github.com/steppe-project/steppe/agent/logs"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/authority"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -69,7 +70,7 @@ func startGuarded(t testing.TB, more string) *guarded {
 
 func runGuarded(t testing.TB, cfg *config.Config) *guarded {
 	log := must(os.Create(cfg.DataDir + ".log"))
-	g := &guarded{Agent: must(New(cfg, must(NewLogs(cfg, log)))), t: t,
+	g := &guarded{Agent: must(New(cfg, must(logs.New(cfg, log)))), t: t,
 		web: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}, Timeout: time.Minute}}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
@@ -91,7 +92,7 @@ func (g *guarded) bootstrap() {
 
 func (g *guarded) open(secret, request, body string) *http.Response {
 	method, path, _ := strings.Cut(request, " ")
-	r := must(http.NewRequest(method, "http://"+g.ends.http.advertise+path, strings.NewReader(body)))
+	r := must(http.NewRequest(method, "http://"+g.ends.HTTP.Advertise+path, strings.NewReader(body)))
 	r.Header.Set("X-Nomad-Token", secret)
 	return must(g.web.Do(r))
 }
@@ -162,5 +163,5 @@ func startWithNode(t *testing.T) (*guarded, rpc.Caller) {
 	security.SetOwn(port.Own{CA: ca.Cert, Stage: port.StageOwn, Leaf: tls.Certificate{Certificate: chain, PrivateKey: key}})
 	pool := rpc.NewPool(security, g.log)
 	t.Cleanup(pool.Close)
-	return g, pool.At(g.ends.rpc.advertise)
+	return g, pool.At(g.ends.RPC.Advertise)
 }

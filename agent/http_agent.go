@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/steppe-project/steppe/agent/address"
 	"github.com/steppe-project/steppe/agent/admin"
 	"github.com/steppe-project/steppe/agent/consensus/diskspace"
 	"github.com/steppe-project/steppe/agent/gossip"
@@ -127,13 +128,13 @@ func (f *httpAgent) Monitor(ctx context.Context, level string, asJSON bool) (<-c
 // Join implements httpapi.Membership.
 func (f *httpAgent) Join(ctx context.Context, addrs []string, wan bool) (int, error) {
 	pool := f.gossip
-	at := gossipAddr
+	at := address.Gossip
 	if wan {
 		if pool = f.wan; pool == nil {
 			return 0, model.Errorf(model.CodeInvalid,
 				"this agent takes no part in the federation of regions: it is not a server, or its ports.wan is -1; ask another agent")
 		}
-		at = wanAddr
+		at = address.WAN
 	}
 	return pool.Join(ctx, seq.Map(addrs, at))
 }
@@ -201,4 +202,13 @@ func (a *Agent) trouble() string {
 		}
 	}
 	return ""
+}
+
+// diskStats returns the disk statistics for /v1/agent/self.
+func diskStats(st diskspace.Status) map[string]string {
+	return map[string]string{
+		"level": st.Level.String(), "free_bytes": strconv.FormatInt(st.FreeBytes, 10),
+		"reserve_bytes": strconv.FormatInt(st.ReserveBytes, 10), "held_bytes": strconv.FormatInt(st.HeldBytes, 10),
+		"needed_bytes": strconv.FormatInt(st.NeededBytes, 10),
+	}
 }

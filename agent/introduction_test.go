@@ -19,7 +19,7 @@ func TestIntroductionBindsNameAndPool(t *testing.T) {
 	var token struct{ JWT string }
 	must(0, json.Unmarshal([]byte(g.want(200, rootSecret, route, `{"NodeName":"n","NodePool":"edge"}`)), &token))
 	enter := func(token, name string) error {
-		return failure(trust.Dir(t.TempDir()).Join(t.Context(), g.ends.rpc.advertise, must(join.Parse(token)), ownNode, name))
+		return failure(trust.Dir(t.TempDir()).Join(t.Context(), g.ends.RPC.Advertise, must(join.Parse(token)), ownNode, name))
 	}
 	register := func(name, pool string) error {
 		n := testNode(ownNode)

@@ -66,7 +66,7 @@ func (f front) send(request, body string) *http.Response {
 	} else {
 		method = http.MethodPatch
 	}
-	r := must(http.NewRequest(method, "http://"+f.ends.http.advertise+path, strings.NewReader(body)))
+	r := must(http.NewRequest(method, "http://"+f.ends.HTTP.Advertise+path, strings.NewReader(body)))
 	r.Header.Set("Authorization", "Bearer "+f.secret)
 	r.Header.Set("Content-Type", contentType)
 	return must(f.web.Do(r))

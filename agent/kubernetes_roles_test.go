@@ -102,7 +102,7 @@ func (f front) store(kind, namespace, name, rest string, grants bool) {
 // may reports whether a request gets past the permissions. headers are names and values in turn.
 func (f front) may(request, body string, headers ...string) bool {
 	method, path, _ := strings.Cut(request, " ")
-	r := must(http.NewRequest(method, "http://"+f.ends.http.advertise+path, strings.NewReader(body)))
+	r := must(http.NewRequest(method, "http://"+f.ends.HTTP.Advertise+path, strings.NewReader(body)))
 	r.Header.Set("Authorization", "Bearer "+f.secret)
 	r.Header.Set("Content-Type", "application/json")
 	for pair := range slices.Chunk(headers, 2) {

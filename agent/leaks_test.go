@@ -183,7 +183,7 @@ func (f front) kubernetesProbes(x *tenant, own string) (all []probe) {
 func (f front) answerTo(p probe) string {
 	ctx, cancel := context.WithCancel(f.t.Context())
 	defer cancel()
-	r := must(http.NewRequestWithContext(ctx, p.method, "http://"+f.ends.http.advertise+p.target, strings.NewReader(p.body)))
+	r := must(http.NewRequestWithContext(ctx, p.method, "http://"+f.ends.HTTP.Advertise+p.target, strings.NewReader(p.body)))
 	r.Header.Set("Authorization", "Bearer "+f.secret)
 	r.Header.Set("Content-Type", map[bool]string{true: "application/merge-patch+json", false: "application/json"}[p.method == "PATCH"])
 	resp, err := f.web.Do(r)

@@ -11,14 +11,14 @@ import (
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/consensus/autopilot"
 	"github.com/steppe-project/steppe/agent/httpapi"
+	"github.com/steppe-project/steppe/agent/orders"
 	"github.com/steppe-project/steppe/agent/repair"
 	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/query"
 	"github.com/steppe-project/steppe/agent/server/security/auth"
-	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/rotation"
 )
 
 // localRoutes are the HTTP API routes that the local administrator's Unix socket serves. They show only this machine's jobs and allocations.
@@ -44,13 +44,17 @@ func (a *Agent) serveLocal(ctx context.Context) error {
 	for _, route := range localRoutes {
 		mux.HandleFunc(route, a.answerLocally)
 	}
-	a.upkeepRoutes(mux)
+	var relay *orders.Relay
+	if a.srv != nil {
+		relay = a.srv.orders
+	}
+	relay.Routes(mux)
+	mux.HandleFunc("GET "+admin.MachinePath, admin.Handler(func(r *http.Request) (any, error) { return a.upkeep.Do(r.Context(), new(msg.UpkeepRequest)) }))
 	mux.HandleFunc("GET "+admin.StandingPath, func(w http.ResponseWriter, r *http.Request) {
 		_ = json.NewEncoder(w).Encode(a.standing(r.Context())) // fails only if the caller has hung up
 	})
 	mux.HandleFunc("PUT "+admin.LeavePath, localAction(a.Leave))
 	mux.HandleFunc("PUT "+admin.ResignPath, localAction(a.resign))
-	mux.HandleFunc("PUT "+rotation.TheftPath, a.reportTheft)
 	mux.HandleFunc("/", localAction(func(context.Context) error {
 		return model.Errorf(model.CodeNotFound, "%s only shows this machine's tasks: ask the cluster for anything else", admin.File)
 	}))
@@ -58,19 +62,7 @@ func (a *Agent) serveLocal(ctx context.Context) error {
 }
 
 func localAction(do func(context.Context) error) http.HandlerFunc {
-	statuses := map[model.Code]int{model.CodeNotFound: http.StatusNotFound, model.CodeConflict: http.StatusConflict}
-	return func(w http.ResponseWriter, r *http.Request) {
-		err := do(context.WithoutCancel(r.Context()))
-		if err == nil {
-			return
-		}
-		status, ok := statuses[model.CodeOf(err)]
-		if !ok {
-			status = http.StatusInternalServerError
-		}
-		w.Header().Set(api.CodeHeader, string(model.CodeOf(err)))
-		http.Error(w, err.Error(), status)
-	}
+	return admin.Handler(func(r *http.Request) (any, error) { return nil, do(context.WithoutCancel(r.Context())) })
 }
 
 // answerLocally runs the ordinary handlers over a state that holds this node's allocations alone.

@@ -19,7 +19,7 @@ func TestVariableLocks(t *testing.T) {
 		return g.token(name, fmt.Sprintf("namespace \"default\" {\nvariables {\npath \"*\" { capabilities = [%s] }\n}\n}", capabilities)).SecretID
 	}
 	user, reader, writer := token("user", `"read", "write", "list", "destroy"`), token("reader", `"read"`), token("writer", `"write"`)
-	vars := must(api.New(api.Config{Address: g.ends.http.advertise, Token: user})).Variables()
+	vars := must(api.New(api.Config{Address: g.ends.HTTP.Advertise, Token: user})).Variables()
 	g.putVariable("a", planted)
 	g.want(403, reader, "PUT /v1/var/a?lock-acquire", "{}")
 	for _, bad := range []string{`{"TTL":"1ms"}`, `{"TTL":"soon"}`, `{"LockDelay":"-1s"}`} {

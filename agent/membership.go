@@ -1,13 +1,15 @@
 package agent
 
 import (
-	"net"
+	"context"
+	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 
+	"github.com/steppe-project/steppe/agent/address"
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/gossip"
+	"github.com/steppe-project/steppe/agent/lifecycle"
+	"github.com/steppe-project/steppe/agent/repair"
 	"github.com/steppe-project/steppe/agent/upgrade"
 	"github.com/steppe-project/steppe/internal/version"
 	"github.com/steppe-project/steppe/model"
@@ -19,14 +21,14 @@ const rpcProtocol = 1
 func (a *Agent) meta() gossip.Meta {
 	m := gossip.Meta{
 		Name: a.name, Region: a.cfg.Region, Datacenter: a.cfg.Datacenter, Client: a.cfg.Client.Enabled,
-		HTTPAddr: a.ends.http.advertise, Build: version.Number, Protocol: rpcProtocol, Superseded: a.superseded, OnTrial: upgrade.OnTrial(),
+		HTTPAddr: a.ends.HTTP.Advertise, Build: version.Number, Protocol: rpcProtocol, Superseded: a.superseded, OnTrial: upgrade.OnTrial(),
 	}
 	if a.cl != nil {
 		m.Unserved, _ = a.cl.client.Unserved()
 	}
 	if a.srv != nil {
 		m.Server = true
-		m.RPCAddr = a.ends.rpc.advertise
+		m.RPCAddr = a.ends.RPC.Advertise
 		m.Expect = a.cfg.Server.BootstrapExpect
 		m.Bootstrapped, m.Cluster = a.srv.host.Bootstrapped(), a.srv.host.Cluster()
 		m.NonVoter = a.cfg.Server.NonVoting
@@ -49,7 +51,7 @@ func (a *Agent) newGossip() error {
 	if err == nil || model.CodeOf(err) != model.CodeConflict || a.cfg.WantsSerfPort() {
 		return err
 	}
-	a.ends.serf = a.ends.serf.anyPort()
+	a.ends.Serf = a.ends.Serf.AnyPort()
 	if err := a.openGossip(); err != nil {
 		return err
 	}
@@ -69,7 +71,7 @@ func (a *Agent) openGossip() (err error) {
 		join = append(join, a.successor)
 	}
 	a.gossip, err = gossip.New(gossip.Config{
-		ID: a.id, Bind: a.ends.serf.bind, Advertise: a.ends.serf.advertise, Meta: a.meta(), Keys: a.ring.Keys(), Seal: a.cert.Seal,
+		ID: a.id, Bind: a.ends.Serf.Bind, Advertise: a.ends.Serf.Advertise, Meta: a.meta(), Keys: a.ring.Keys(), Seal: a.cert.Seal,
 		RetryJoin: join, Remembered: remembered, Logger: a.log.With("component", "gossip"),
 		Retired: a.retiredClusters(), OnRecovery: a.noteRecovery,
 	})
@@ -142,25 +144,46 @@ func (a *Agent) joinAddrs() []string {
 		c.Servers, c.ServerJoin.RetryJoin, c.ServerJoin.StartJoin} {
 		for _, addr := range list {
 			if !config.IsDiscovery(addr) {
-				out = append(out, gossipAddr(addr))
+				out = append(out, address.Gossip(addr))
 			}
 		}
 	}
 	return out
 }
 
-func withDefaultPort(addr string, port int) string {
-	if _, _, err := net.SplitHostPort(addr); err == nil {
-		return addr
-	}
-	return net.JoinHostPort(strings.Trim(addr, "[]"), strconv.Itoa(port))
+func (a *Agent) peersFile() *gossip.PeersFile {
+	return &gossip.PeersFile{Path: filepath.Join(a.dir.Path(), repair.PeersFile)}
 }
 
-// gossipAddr converts a join address to a gossip address. It accepts host, host:port, or a host with the RPC port
-// as in Nomad's configuration.
-func gossipAddr(addr string) string {
-	if host, port, err := net.SplitHostPort(addr); err == nil && port == strconv.Itoa(config.DefaultRPCPort) {
-		return net.JoinHostPort(host, strconv.Itoa(config.DefaultSerfPort))
+// rememberedPeers returns the gossip addresses of the peers that the agent saved during its last run.
+func (a *Agent) rememberedPeers() []string {
+	peers, err := a.peersFile().Read()
+	if err != nil {
+		a.log.Warn("cannot read the saved addresses of other agents", "error", err)
 	}
-	return withDefaultPort(addr, config.DefaultSerfPort)
+	return peers
+}
+
+// peersPart keeps the peers file up to date, and removes it when the agent leaves the cluster permanently.
+func (a *Agent) peersPart() *lifecycle.Part {
+	return &lifecycle.Part{Name: "peers", Run: func(ctx context.Context) error {
+		file, sub := a.peersFile(), a.gossip.Subscribe()
+		defer sub.Close()
+		for {
+			_, err := sub.Next(ctx)
+			switch {
+			case err != nil && ctx.Err() == nil:
+				return err
+			case err != nil && a.leaving.Load():
+				return file.Remove()
+			case err != nil:
+				return nil
+			}
+			members := a.members()
+			a.cert.NoteMembers(members)
+			if err := file.Write(a.id, members); err != nil {
+				a.log.Warn("cannot save the addresses of other agents", "error", err)
+			}
+		}
+	}}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/address"
 	"github.com/steppe-project/steppe/agent/certs"
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc/port"
@@ -14,17 +15,17 @@ import (
 
 // openWarning returns a warning if other machines can use this agent without access control, and otherwise "".
 func (a *Agent) openWarning() string {
-	beyond := func(e endpoint) bool { return !net.ParseIP(certs.HostOf(e.bind)).IsLoopback() }
-	at := a.ends.http
+	beyond := func(e address.Endpoint) bool { return !net.ParseIP(certs.HostOf(e.Bind)).IsLoopback() }
+	at := a.ends.HTTP
 	if !beyond(at) || a.cfg.TLS.VerifyHTTPSClient {
-		if at = a.ends.rpc; a.srv == nil || a.cert.Security.Encrypted() || !beyond(at) {
+		if at = a.ends.RPC; a.srv == nil || a.cert.Security.Encrypted() || !beyond(at) {
 			return ""
 		}
 	}
 	if a.closed() {
 		return ""
 	}
-	return "this agent is open beyond loopback without access control: whoever reaches " + at.advertise +
+	return "this agent is open beyond loopback without access control: whoever reaches " + at.Advertise +
 		" can run programs as root on every node. End that with: steppe operator secure"
 }
 

@@ -5,9 +5,11 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/steppe-project/steppe/agent/address"
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/consensus/datadir"
+	"github.com/steppe-project/steppe/agent/logs"
 	"github.com/steppe-project/steppe/agent/repair"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -16,7 +18,7 @@ import (
 
 // Recover makes a stopped server the only member of its cluster; see consensus.Recover. addr is the address at which other
 // agents will reach it.
-func Recover(cfg *config.Config, logs *Logs, write, left bool) (r *consensus.Recovery, id, addr string, err error) {
+func Recover(cfg *config.Config, hub *logs.Hub, write, left bool) (r *consensus.Recovery, id, addr string, err error) {
 	if !cfg.Server.Enabled {
 		return nil, "", "", model.Errorf(model.CodeInvalid,
 			"this is not a server's configuration: pass the one that a surviving server's agent is started with")
@@ -24,7 +26,7 @@ func Recover(cfg *config.Config, logs *Logs, write, left bool) (r *consensus.Rec
 	if _, err := os.Stat(filepath.Join(cfg.DataDir, "server", "raft")); err != nil {
 		return nil, "", "", model.Errorf(model.CodeInvalid, "no server has run in the data directory %s: %w", cfg.DataDir, err)
 	}
-	ends, err := resolve(cfg)
+	ends, err := address.Resolve(cfg)
 	if err != nil {
 		return nil, "", "", err
 	}
@@ -42,10 +44,10 @@ func Recover(cfg *config.Config, logs *Logs, write, left bool) (r *consensus.Rec
 		return nil, "", "", err
 	}
 	r, err = consensus.Recover(consensus.Config{
-		ID: dir.ID(), Addr: ends.rpc.advertise, Dir: raft, Machine: fsm.NewAt(state.New(), newestLevel()), Logger: logs.Logger(),
+		ID: dir.ID(), Addr: ends.RPC.Advertise, Dir: raft, Machine: fsm.NewAt(state.New(), newestLevel()), Logger: hub.Logger(),
 	}, write, left)
 	if err == nil && write {
 		err = repair.Machine{Config: cfg}.Reinstate()
 	}
-	return r, dir.ID(), ends.rpc.advertise, err
+	return r, dir.ID(), ends.RPC.Advertise, err
 }

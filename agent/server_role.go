@@ -6,13 +6,17 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/address"
 	"github.com/steppe-project/steppe/agent/certs"
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/kubeapi"
+	"github.com/steppe-project/steppe/agent/lifecycle"
 	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/mask"
+	"github.com/steppe-project/steppe/agent/metrics"
+	"github.com/steppe-project/steppe/agent/orders"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/rpc/port"
@@ -21,9 +25,11 @@ import (
 	"github.com/steppe-project/steppe/agent/server/objects"
 	"github.com/steppe-project/steppe/agent/server/observe/history"
 	"github.com/steppe-project/steppe/agent/server/observe/usage"
+	"github.com/steppe-project/steppe/agent/server/operator"
 	"github.com/steppe-project/steppe/agent/server/schedule/autoscaler"
 	"github.com/steppe-project/steppe/agent/server/security/access"
 	"github.com/steppe-project/steppe/agent/server/security/auth"
+	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/agent/server/timekeeper"
 	"github.com/steppe-project/steppe/agent/trust"
 	"github.com/steppe-project/steppe/fsm"
@@ -42,6 +48,7 @@ type serverRole struct {
 	rpc      *rpc.Server
 	server   *server.Server
 	auth     *auth.Server
+	orders   *orders.Relay
 	front    http.Handler // the Kubernetes API
 }
 
@@ -87,7 +94,7 @@ func connsOf(limit *int) int {
 
 // newServer builds the server role; nothing runs yet but the Raft host.
 func (a *Agent) newServer() error {
-	if err := a.checkServiceRange(); err != nil {
+	if err := address.CheckServiceRange(a.cfg.Server.ServiceRange, a.log); err != nil {
 		return err
 	}
 	s := &serverRole{store: state.New()}
@@ -95,11 +102,11 @@ func (a *Agent) newServer() error {
 	a.srv = s
 	a.cert.Store = s.store
 	conns := connsOf(a.cfg.Limits.RPCMaxConns)
-	l, err := listen("rpc", a.ends.rpc.bind)
+	l, err := address.Listen("rpc", a.ends.RPC.Bind)
 	if err != nil {
 		return err
 	}
-	a.ends.rpc.advertise = withPort(a.ends.rpc.advertise, l)
+	a.ends.RPC.Advertise = address.WithPort(a.ends.RPC.Advertise, l)
 	s.listener = port.NewListener(port.ListenerConfig{Listener: l, Security: a.cert.Security, Enroll: a.enroller.Enroll,
 		MaxConnsPerIP: conns, Logger: a.log.With("component", "rpc")})
 	dir, err := a.dir.Sub("server", "raft")
@@ -111,11 +118,12 @@ func (a *Agent) newServer() error {
 		clockFile = filepath.Join(filepath.Dir(dir), "clock.json")
 	}
 	wall := timekeeper.OpenWall(timekeeper.ThisMachine(wallClock()), clockFile)
+	restorer := a.restorer()
 	s.host, err = consensus.Open(consensus.Config{
-		ID: a.id, Addr: a.ends.rpc.advertise, Dir: dir, Streams: s.listener.Raft(), AddrOf: a.rpcAddrOf,
-		Reserve: int64(a.cfg.Server.DiskReserveMB) << 20, Machine: fsm.NewAt(s.store, newestLevel()), CheckState: a.checkState, Logger: a.log,
+		ID: a.id, Addr: a.ends.RPC.Advertise, Dir: dir, Streams: s.listener.Raft(), AddrOf: a.rpcAddrOf,
+		Reserve: int64(a.cfg.Server.DiskReserveMB) << 20, Machine: fsm.NewAt(s.store, newestLevel()), CheckState: restorer.Check, Logger: a.log,
 		Now: wall.Now, BeforeLeading: func(ctx context.Context) { s.server.BeforeLeading(ctx) }, Author: s.author,
-		Adopt: a.adoptState, Deleted: func() int64 { return s.store.Churn().Deleted }, Probe: true, Backend: a.cfg.Server.RaftLogStore.Backend,
+		Adopt: restorer.Adopt, Deleted: func() int64 { return s.store.Churn().Deleted }, Probe: true, Backend: a.cfg.Server.RaftLogStore.Backend,
 	})
 	if err != nil {
 		return err
@@ -131,7 +139,7 @@ func (a *Agent) newServer() error {
 		Store: s.store, Host: s.host, RPC: s.rpc, Tunnels: s.tunnels, Pool: a.pool, Members: a.members, Federated: a.federated, Forget: a.forget,
 		Logger: a.log, Metrics: a.registry, Guard: a.guard,
 		LeaderTasks: func() []loop.Task { return []loop.Task{front.CollectorTask(auth.AsRoot), front.TaintTask(auth.AsRoot)} },
-		PlanRestore: a.planRestore, Wall: wall, Keeper: &a.cert, Dismiss: func(id string) { a.gossip.Dismiss(id, true) },
+		PlanRestore: restorer.Plan, Wall: wall, Keeper: &a.cert, Dismiss: func(id string) { a.gossip.Dismiss(id, true) },
 		Front: func() objects.Front { return front }, ReadAudit: a.guard.ReadAudit,
 	})
 	if err != nil {
@@ -149,12 +157,16 @@ func (a *Agent) newServer() error {
 	rpc.Handle(s.rpc, msg.AgentTrust, a.cert.MoveTrust)
 	rpc.Handle(s.rpc, msg.AgentFollow, a.cert.Follow)
 	rpc.HandleStream(s.rpc, msg.KubernetesRelay, a.serveRelayed)
-	for _, c := range append(rpcFigures(s.rpc), diskFigures(s.host)...) {
-		if err := a.registry.Register(c); err != nil {
-			return err
-		}
+	return metrics.RegisterServer(a.registry, s.store, s.host, s.rpc)
+}
+
+func (a *Agent) restorer() *operator.Restorer {
+	return &operator.Restorer{
+		Region: a.cfg.Region, Understands: newestLevel(), Store: a.srv.store, Members: a.members,
+		Now:       func() time.Time { return a.srv.host.Now() },
+		Secrets:   func() *secrets.Handlers { return a.srv.server.Secrets() },
+		Certified: func() bool { return a.cert.Own.Load() != nil },
 	}
-	return a.registry.Register(newJobCollector(s.store, func() bool { return s.host.Leadership().Self }))
 }
 
 func (a *Agent) serverConfig() server.Config {
@@ -164,7 +176,7 @@ func (a *Agent) serverConfig() server.Config {
 		schedulers = *s.NumSchedulers
 	}
 	return server.Config{
-		ID: a.id, Addr: a.ends.rpc.advertise, Region: a.cfg.Region, Schedulers: schedulers,
+		ID: a.id, Addr: a.ends.RPC.Advertise, Region: a.cfg.Region, Schedulers: schedulers,
 		LeaseTTL:    config.Duration(s.MinHeartbeatTTL) + config.Duration(s.HeartbeatGrace),
 		Understands: newestLevel(), Initial: initialSettings(a.cfg), ServiceRange: s.ServiceRange, Issuer: s.OIDCIssuer,
 		ACL: accessConfig(a.cfg, a.guarded.IsSet()), KeyDir: filepath.Join(a.dir.Path(), trust.KeysDir),
@@ -204,17 +216,17 @@ func accessConfig(c *config.Config, wasOn bool) access.Config {
 	return out
 }
 
-func (a *Agent) serverParts() []*part {
+func (a *Agent) serverParts() []*lifecycle.Part {
 	s := a.srv
-	return []*part{
-		{name: "rpc listener", run: s.listener.Run},
-		{name: "raft", run: s.host.Run},
-		{name: "rpc", run: func(ctx context.Context) error { return s.rpc.Run(ctx, s.listener.RPC()) }},
-		{name: "reboot", run: a.finishReboot, early: true},
-		{name: "guard", run: s.auth.Run},
-		{name: "server", run: s.server.Run},
-		{name: "revocations", run: a.cert.WatchRevocations},
-		{name: "membership", run: a.watchMembers},
+	return []*lifecycle.Part{
+		{Name: "rpc listener", Run: s.listener.Run},
+		{Name: "raft", Run: s.host.Run},
+		{Name: "rpc", Run: func(ctx context.Context) error { return s.rpc.Run(ctx, s.listener.RPC()) }},
+		{Name: "reboot", Run: a.finishReboot, Early: true},
+		{Name: "guard", Run: s.auth.Run},
+		{Name: "server", Run: s.server.Run},
+		{Name: "revocations", Run: a.cert.WatchRevocations},
+		{Name: "membership", Run: a.watchMembers},
 	}
 }
 

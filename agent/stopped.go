@@ -11,12 +11,14 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/address"
 	"github.com/steppe-project/steppe/agent/admin"
 	"github.com/steppe-project/steppe/agent/certs"
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/consensus/datadir"
 	"github.com/steppe-project/steppe/agent/gossip"
+	"github.com/steppe-project/steppe/agent/logs"
 	"github.com/steppe-project/steppe/agent/repair"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/port"
@@ -32,7 +34,7 @@ type Stopped struct {
 
 // OpenStopped reads a stopped agent's data directory. The caller must call Close.
 func OpenStopped(cfg *config.Config) *Stopped {
-	logs, err := NewLogs(cfg, io.Discard)
+	hub, err := logs.New(cfg, io.Discard)
 	s := &Stopped{a: &Agent{cfg: cfg}}
 	s.Fault = err
 	if _, statErr := os.Stat(filepath.Join(cfg.DataDir, "server", "raft")); statErr == nil {
@@ -42,11 +44,11 @@ func OpenStopped(cfg *config.Config) *Stopped {
 	if err != nil {
 		return s
 	}
-	s.a.log = logs.Logger()
+	s.a.log = hub.Logger()
 	if s.HasLog {
 		asServer := *cfg
 		asServer.Server.Enabled = true
-		found, _, _, err := Recover(&asServer, logs, false, false)
+		found, _, _, err := Recover(&asServer, hub, false, false)
 		s.HasLog = !errors.Is(err, consensus.ErrNeverMember)
 		if err == nil {
 			s.Servers = found.Servers
@@ -62,7 +64,7 @@ func (s *Stopped) connect() (err error) {
 		return err
 	}
 	a.id = a.dir.ID()
-	if a.ends, err = resolve(a.cfg); err != nil {
+	if a.ends, err = address.Resolve(a.cfg); err != nil {
 		return err
 	}
 	if err := a.secure(); err != nil {
@@ -72,7 +74,7 @@ func (s *Stopped) connect() (err error) {
 		a.cert.Security.SetOwn(*own)
 	}
 	a.pool = rpc.NewPool(a.cert.Security, a.log)
-	s.ID, s.Addr = a.id, a.ends.rpc.advertise
+	s.ID, s.Addr = a.id, a.ends.RPC.Advertise
 	s.Pool = a.pool
 	for _, seat := range s.Servers {
 		if seat.ID != a.id {
@@ -99,7 +101,7 @@ func (s *Stopped) certificate() *port.Own {
 func (s *Stopped) peers() []string {
 	all := append(s.a.rememberedPeers(), s.a.joinAddrs()...)
 	slices.Sort(all)
-	return slices.DeleteFunc(slices.Compact(all), func(addr string) bool { return addr == s.a.ends.serf.advertise })
+	return slices.DeleteFunc(slices.Compact(all), func(addr string) bool { return addr == s.a.ends.Serf.Advertise })
 }
 
 // Close releases the data directory.
@@ -126,7 +128,7 @@ func (s *Stopped) leaveGossip(ctx context.Context) error {
 	if a.name == "" {
 		a.name, _ = os.Hostname() // the name is only for display
 	}
-	pool, err := gossip.New(gossip.Config{ID: a.id, Bind: a.ends.serf.bind, Advertise: a.ends.serf.advertise,
+	pool, err := gossip.New(gossip.Config{ID: a.id, Bind: a.ends.Serf.Bind, Advertise: a.ends.Serf.Advertise,
 		Meta: a.meta(), Keys: a.ring.Keys(), Logger: a.log})
 	if err != nil {
 		return err

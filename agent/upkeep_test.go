@@ -27,7 +27,7 @@ func TestOrdersComeOnlyFromServersOfTheRegion(t *testing.T) {
 		security.SetOwn(port.Own{CA: ca.Cert, Stage: port.StageOwn, Leaf: tls.Certificate{Certificate: chain, PrivateKey: key}})
 		pool := rpc.NewPool(security, g.log)
 		t.Cleanup(pool.Close)
-		return rpc.InRegion(pool.At(g.ends.rpc.advertise), g.cfg.Region)
+		return rpc.InRegion(pool.At(g.ends.RPC.Advertise), g.cfg.Region)
 	}
 	open := startGuarded(t, "allow_upgrade = true")
 	toNode := []string{"steppe-node", ownNode}
@@ -43,7 +43,7 @@ func TestOrdersComeOnlyFromServersOfTheRegion(t *testing.T) {
 		{"another region", g, serverOf("other"), nil, "this server is of region"},
 		{"another region, for a node", g, serverOf("other"), toNode, "this server is of region"},
 		{"a server, without the setting", g, serverOf(g.cfg.Region), nil, "allow_upgrade"},
-		{"a peer without a certificate", open, open.pool.At(open.ends.rpc.advertise), nil, "certificate of a server"},
+		{"a peer without a certificate", open, open.pool.At(open.ends.RPC.Advertise), nil, "certificate of a server"},
 		{"root, in a cluster without certificates", open, open.servers(), nil, "operator secure"},
 	} {
 		ctx := metadata.AppendToOutgoingContext(rpc.WithCredential(t.Context(), rpc.Credential{Secret: rootSecret}), c.headers...)

@@ -50,7 +50,7 @@ func says(t *testing.T, got any, want string) {
 }
 
 func (g *guarded) api() *api.Client {
-	return must(api.New(api.Config{Address: g.ends.http.advertise, Token: rootSecret}))
+	return must(api.New(api.Config{Address: g.ends.HTTP.Advertise, Token: rootSecret}))
 }
 
 func (g *guarded) putVariable(path, value string) {
@@ -322,7 +322,7 @@ func TestRestartTurns(t *testing.T) {
 // BenchmarkWatch has a server and a node's watcher in one process, connected over loopback.
 func BenchmarkWatch(b *testing.B) {
 	g := startGuarded(b, withACL)
-	ids, w := g.placeMany(100, 100), g.watcher(func() rpc.Caller { return g.pool.At(g.ends.rpc.advertise) })
+	ids, w := g.placeMany(100, 100), g.watcher(func() rpc.Caller { return g.pool.At(g.ends.RPC.Advertise) })
 	changed := make(chan struct{}, 1)
 	follow := func(i int) *watch.Handle {
 		h := w.Watch(msg.WatchQuery{AllocID: ids[i%100], Task: "t", Kind: msg.WatchVariable, Name: fmt.Sprint("v", i)}, func() { changed <- struct{}{} })

@@ -5,8 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/address"
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/gossip"
+	"github.com/steppe-project/steppe/agent/lifecycle"
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
@@ -16,14 +18,14 @@ func (a *Agent) newWAN() (err error) {
 	if a.srv == nil || a.cfg.Ports.WAN == config.NoWAN {
 		return nil
 	}
-	serf := endpoint{a.ends.serf.bind, a.gossip.Addr()}
-	if a.cfg.Ports.WAN != 0 && a.ends.wan.bind == serf.bind {
+	serf := address.Endpoint{Bind: a.ends.Serf.Bind, Advertise: a.gossip.Addr()}
+	if a.cfg.Ports.WAN != 0 && a.ends.WAN.Bind == serf.Bind {
 		if a.cfg.Advertise.WAN != "" {
-			serf.advertise = a.ends.wan.advertise
+			serf.Advertise = a.ends.WAN.Advertise
 		}
 		return a.openWAN(serf, true)
 	}
-	if err = a.openWAN(a.ends.wan, false); err == nil || a.cfg.WantsWAN() {
+	if err = a.openWAN(a.ends.WAN, false); err == nil || a.cfg.WantsWAN() {
 		return err
 	}
 	// Failing to bind a port that the operator did not configure must not stop the agent.
@@ -35,11 +37,11 @@ func (a *Agent) newWAN() (err error) {
 
 // openWAN binds the WAN gossip endpoint, unless share is true, in which case the WAN pool uses the port of the
 // region's pool.
-func (a *Agent) openWAN(at endpoint, share bool) (err error) {
-	join := seq.Map(a.cfg.Server.RetryJoinWAN, wanAddr)
+func (a *Agent) openWAN(at address.Endpoint, share bool) (err error) {
+	join := seq.Map(a.cfg.Server.RetryJoinWAN, address.WAN)
 	slices.Sort(join)
 	a.wan, err = gossip.New(gossip.Config{
-		ID: a.id, WAN: true, LAN: a.gossip, SharePort: share, Bind: at.bind, Advertise: at.advertise,
+		ID: a.id, WAN: true, LAN: a.gossip, SharePort: share, Bind: at.Bind, Advertise: at.Advertise,
 		Meta: wanMeta(a.meta()), Keys: a.ring.Keys(), Seal: a.cert.Seal,
 		RetryJoin: slices.Compact(join), Logger: a.log.With("component", "gossip", "pool", "wan"),
 	})
@@ -56,11 +58,11 @@ func wanMeta(m gossip.Meta) gossip.Meta {
 }
 
 // wanParts returns the parts that run WAN gossip, if it is on.
-func (a *Agent) wanParts() []*part {
+func (a *Agent) wanParts() []*lifecycle.Part {
 	if a.wan == nil {
 		return nil
 	}
-	return []*part{{name: "wan gossip", run: a.wan.Run}, {name: "federation", run: a.federate}}
+	return []*lifecycle.Part{{Name: "wan gossip", Run: a.wan.Run}, {Name: "federation", Run: a.federate}}
 }
 
 // matesEvery is how often to retry joining this region's other servers to the WAN pool.
@@ -148,6 +150,3 @@ func serversToTry(members []gossip.Member, region string) []string {
 	}
 	return failed
 }
-
-// wanAddr adds the default WAN port to an address that has none.
-func wanAddr(addr string) string { return withDefaultPort(addr, config.DefaultWANPort) }

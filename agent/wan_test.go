@@ -7,8 +7,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/steppe-project/steppe/agent/address"
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/gossip"
+	"github.com/steppe-project/steppe/agent/logs"
 )
 
 // A taken port stops an agent only if its configuration asks for that port.
@@ -25,21 +27,21 @@ func TestTakenDefaultPorts(t *testing.T) {
 	cfg.Server.DiskReserveMB = 1
 	*cfg.Ports = config.Ports{WAN: config.NoWAN}
 	var said bytes.Buffer
-	logs, _ := NewLogs(cfg, &said)
-	a, err := New(cfg, logs)
+	hub, _ := logs.New(cfg, &said)
+	a, err := New(cfg, hub)
 	if err != nil {
 		t.Fatal(err)
 	}
 	// The listener stands in for the default ports, which no test may take.
 	cfg.Ports.Serf, cfg.Ports.WAN = config.DefaultSerfPort, config.DefaultWANPort
-	a.ends.wan = endpoint{taken.Addr().String(), taken.Addr().String()}
+	a.ends.WAN = address.Endpoint{Bind: taken.Addr().String(), Advertise: taken.Addr().String()}
 	if err := a.newWAN(); err != nil || a.wan.Addr() != a.gossip.Addr() {
 		t.Fatalf("a server that did not ask for federation: %v", err)
 	}
 	_, _ = a.wan.Close(), a.gossip.Close()
 	cfg.Server.RetryJoinWAN = []string{taken.Addr().String()}
 	noWAN := a.newWAN()
-	a.ends.serf = a.ends.wan
+	a.ends.Serf = a.ends.WAN
 	if noWAN == nil || a.newGossip() == nil {
 		t.Error("a server went on without a port that it needs")
 	}

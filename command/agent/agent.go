@@ -12,6 +12,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent"
 	"github.com/steppe-project/steppe/agent/config"
+	agentlogs "github.com/steppe-project/steppe/agent/logs"
 	"github.com/steppe-project/steppe/agent/upgrade"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/version"
@@ -89,7 +90,7 @@ func (r *run) configuration() (*config.Config, error) {
 }
 
 // reloadLog reopens the log file and reloads the log level, on SIGHUP.
-func (r *run) reloadLog(out *logOutput, logs *agent.Logs) {
+func (r *run) reloadLog(out *logOutput, logs *agentlogs.Hub) {
 	if err := out.reopen(); err != nil {
 		logs.Logger().Error("log_file was not reopened", "error", err)
 	}
@@ -145,7 +146,7 @@ func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	defer out.close()
-	logs, err := agent.NewLogs(cfg, out)
+	logs, err := agentlogs.New(cfg, out)
 	if err != nil {
 		return err
 	}

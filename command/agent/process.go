@@ -8,6 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent"
 	"github.com/steppe-project/steppe/agent/config"
+	agentlogs "github.com/steppe-project/steppe/agent/logs"
 	"github.com/steppe-project/steppe/agent/upgrade"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/memtrim"
@@ -22,7 +23,7 @@ const renewPause = time.Second
 type process struct {
 	*run
 	cfg              *config.Config
-	logs             *agent.Logs
+	logs             *agentlogs.Hub
 	out              *logOutput
 	signals, hangups <-chan os.Signal
 	reexec           bool // an upgrade has stopped the agent

@@ -7,6 +7,7 @@ import (
 	"github.com/steppe-project/steppe/agent"
 	"github.com/steppe-project/steppe/agent/admin"
 	"github.com/steppe-project/steppe/agent/config"
+	agentlogs "github.com/steppe-project/steppe/agent/logs"
 	"github.com/steppe-project/steppe/command/base"
 )
 
@@ -53,7 +54,7 @@ func (r *recovery) Run(_ context.Context, o *base.IO, _ []string) error {
 		return &base.Exit{Code: base.ExitError, Text: "The configuration has errors:\n" + err.Error()}
 	}
 	cfg.LogLevel = "ERROR" // the command prints its own progress
-	logs, err := agent.NewLogs(cfg, o.Err)
+	logs, err := agentlogs.New(cfg, o.Err)
 	if err != nil {
 		return err
 	}

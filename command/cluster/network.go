@@ -9,7 +9,7 @@ import (
 	"fmt"
 	"net/netip"
 
-	"github.com/steppe-project/steppe/agent"
+	"github.com/steppe-project/steppe/agent/address"
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
@@ -88,7 +88,7 @@ func (m *machine) obstacle(p netip.Prefix) (string, error) {
 			return fmt.Sprintf("the %s %s", setting[0], used), nil
 		}
 	}
-	to, found, err := agent.RouteInto(p)
+	to, found, err := address.RouteInto(p)
 	if err != nil {
 		return "", fmt.Errorf("this machine's routes cannot be read: %w. To go on without the network, give -network=false", err)
 	}

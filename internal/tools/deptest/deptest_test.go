@@ -96,7 +96,7 @@ var rules = []rule{
 	{pkgs: "agent/consensus/logstore", only: []string{"internal/durable", "agent/consensus/checksum", "agent/consensus/segments"},
 		why: "a log is stored and copied as it is"},
 	{pkgs: "agent/gossip", only: []string{"model", "internal"}, why: "membership is a fact, not a decision"},
-	{pkgs: "agent/admin", only: []string{"api", "internal/peercred", "internal/sockpath"}, why: "the agent and the commands on its machine share it"},
+	{pkgs: "agent/admin", only: []string{"api", "model", "internal/peercred", "internal/sockpath"}, why: "the agent and the commands on its machine share it"},
 	{pkgs: "agent/keyring", only: []string{"model"}, why: "keys are kept for whoever encrypts"},
 	{pkgs: "agent/trust", only: []string{"model", "agent/rpc", "internal/durable"}, why: "the agent and steppe join share it"},
 	{pkgs: "agent/loop", only: []string{"model", "fsm"}, why: "the runner knows components by their interface"},

@@ -1,7 +1,9 @@
-package agent
+// Package metrics exports an agent's figures to Prometheus, under the names that dashboards for Nomad expect.
+package metrics
 
 import (
 	"runtime"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -10,15 +12,17 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
+	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/fsm/state"
 )
 
 // sinkExpiry is how long a metric is kept after Raft or gossip last reported it.
 const sinkExpiry = 10 * time.Minute
 
-// newRegistry returns a registry with the process's metrics and those that Raft and memberlist write to their
+// NewRegistry returns a registry with the process's metrics and those that Raft and memberlist write to their
 // global sink.
-func newRegistry() (*prometheus.Registry, error) {
+func NewRegistry() (*prometheus.Registry, error) {
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(newRuntimeCollector(), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	sink, err := armonprom.NewPrometheusSinkFrom(armonprom.PrometheusOpts{Registerer: reg, Expiration: sinkExpiry})
@@ -33,6 +37,17 @@ func newRegistry() (*prometheus.Registry, error) {
 		return nil, err
 	}
 	return reg, nil
+}
+
+// RegisterServer adds the metrics that only a server has.
+func RegisterServer(reg *prometheus.Registry, store *state.Store, host *consensus.Host, calls *rpc.Server) error {
+	jobs := newJobCollector(store, func() bool { return host.Leadership().Self })
+	for _, c := range slices.Concat(rpcFigures(calls), diskFigures(host), []prometheus.Collector{jobs}) {
+		if err := reg.Register(c); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // rpcFigures returns the counters of RPCs that a server received over the network.

@@ -1,4 +1,4 @@
-package agent
+package metrics
 
 import (
 	"testing"
@@ -8,7 +8,7 @@ import (
 
 // memberlist's size of the local state is nonsense, and not passed on.
 func TestNonsenseIsNotExported(t *testing.T) {
-	reg, err := newRegistry()
+	reg, err := NewRegistry()
 	if err != nil {
 		t.Fatal(err)
 	}

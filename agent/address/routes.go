@@ -1,8 +1,9 @@
-package agent
+package address
 
 import (
 	"cmp"
 	"fmt"
+	"log/slog"
 	"net/netip"
 
 	"github.com/vishvananda/netlink"
@@ -12,17 +13,16 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// checkServiceRange rejects a service range that overlaps one of this machine's routes. For the default range it
+// CheckServiceRange rejects a service range that overlaps one of this machine's routes. For the default range it
 // only warns, because the cluster may use another range, or have no services.
-func (a *Agent) checkServiceRange() error {
-	setting := a.cfg.Server.ServiceRange
+func CheckServiceRange(setting string, log *slog.Logger) error {
 	p, err := model.ParseServiceRange(cmp.Or(setting, model.DefaultServiceRange))
 	if err != nil {
 		return err
 	}
 	routes, err := netlink.RouteList(nil, netlink.FAMILY_V4)
 	if err != nil {
-		a.log.Warn("server.service_range cannot be compared with the machine's routes", "error", err)
+		log.Warn("server.service_range cannot be compared with the machine's routes", "error", err)
 		return nil
 	}
 	to, found := overlappingRoute(p, routes, ownRoute)
@@ -33,7 +33,7 @@ func (a *Agent) checkServiceRange() error {
 	if setting != "" {
 		return err
 	}
-	a.log.Warn(err.Error())
+	log.Warn(err.Error())
 	return nil
 }
 

@@ -1,4 +1,5 @@
-package agent
+// Package logs is the agent's logger, which also streams its lines to the readers of steppe monitor.
+package logs
 
 import (
 	"bytes"
@@ -39,8 +40,8 @@ func parseLevel(name string) (slog.Level, error) {
 	return 0, model.Errorf(model.CodeInvalid, "Unknown log level: %q is not one of trace, debug, info, warn, error", name)
 }
 
-// Logs is the agent's log handler. It writes to the configured outputs and to all log monitors.
-type Logs struct {
+// Hub distributes the agent's log. It writes to the configured outputs and to all log monitors.
+type Hub struct {
 	mu       sync.RWMutex
 	monitors map[*monitor]struct{}
 	out      slog.Handler
@@ -77,9 +78,9 @@ func (b *lineBuffer) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// NewLogs creates the agent's logger, which writes to w in the configured format.
-func NewLogs(cfg *config.Config, w io.Writer) (*Logs, error) {
-	l := &Logs{monitors: map[*monitor]struct{}{}}
+// New creates the agent's logger, which writes to w in the configured format.
+func New(cfg *config.Config, w io.Writer) (*Hub, error) {
+	l := &Hub{monitors: map[*monitor]struct{}{}}
 	if err := l.SetLevel(cfg.LogLevel); err != nil {
 		return nil, err
 	}
@@ -88,7 +89,7 @@ func NewLogs(cfg *config.Config, w io.Writer) (*Logs, error) {
 }
 
 // SetLevel changes the minimum log level.
-func (l *Logs) SetLevel(name string) error {
+func (l *Hub) SetLevel(name string) error {
 	level, err := parseLevel(name)
 	if err == nil {
 		l.level.Set(level)
@@ -110,10 +111,10 @@ func newHandler(w io.Writer, level slog.Leveler, asJSON, source bool) slog.Handl
 }
 
 // Logger is the root logger.
-func (l *Logs) Logger() *slog.Logger { return slog.New(&fanout{logs: l, out: l.out}) }
+func (l *Hub) Logger() *slog.Logger { return slog.New(&fanout{logs: l, out: l.out}) }
 
 // Monitor streams the log lines at or above the given level until ctx ends.
-func (l *Logs) Monitor(ctx context.Context, level string, asJSON bool) (<-chan []byte, error) {
+func (l *Hub) Monitor(ctx context.Context, level string, asJSON bool) (<-chan []byte, error) {
 	lv, err := parseLevel(level)
 	if err != nil {
 		return nil, err
@@ -150,7 +151,7 @@ func (l *Logs) Monitor(ctx context.Context, level string, asJSON bool) (<-chan [
 // fanout is the slog.Handler that writes each record to the output and, with the same attributes and groups, to
 // every monitor.
 type fanout struct {
-	logs *Logs
+	logs *Hub
 	out  slog.Handler
 	wrap []func(slog.Handler) slog.Handler
 }

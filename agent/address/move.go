@@ -1,7 +1,8 @@
-package agent
+package address
 
 import (
 	"context"
+	"log/slog"
 	"net"
 	"net/netip"
 	"os"
@@ -21,29 +22,27 @@ const (
 	addressPoll = 5 * time.Second
 )
 
-// AwaitMove blocks until the machine loses an address that the agent uses and gains a replacement, and then
-// returns true. The caller then stops the agent and creates a new one; tasks keep running. reread returns the
-// configuration that the new agent would have. AwaitMove returns false when ctx ends.
-func (a *Agent) AwaitMove(ctx context.Context, reread func() (*config.Config, error)) bool {
+// AwaitMove blocks until the machine loses one of the used addresses and gains a replacement, and then returns true. atStart
+// is what Local returned when the agent started, and reread returns the configuration that a new agent would have. AwaitMove
+// returns false when ctx ends.
+func AwaitMove(ctx context.Context, log *slog.Logger, used, atStart []netip.Addr, reread func() (*config.Config, error)) bool {
 	notices := addressNotices(ctx)
-	used := a.usedAddresses()
-	used = slices.DeleteFunc(used, func(addr netip.Addr) bool { return !slices.Contains(a.localAtStart, addr) })
+	used = slices.DeleteFunc(used, func(addr netip.Addr) bool { return !slices.Contains(atStart, addr) })
 	for told := ""; ; {
-		now := localAddresses()
+		now := Local()
 		lost := slices.DeleteFunc(slices.Clone(used), func(addr netip.Addr) bool { return slices.Contains(now, addr) })
 		var outward []netip.Addr
 		if len(lost) > 0 { // listing them takes a dump of all addresses for each link
 			outward = config.OutwardIPs()
 		}
-		if from, to, ok := successor(lost, a.localAtStart, outward); ok {
+		if from, to, ok := successor(lost, atStart, outward); ok {
 			obstacle := moveObstacle(reread, lost)
 			if obstacle == "" {
-				a.log.Warn("the machine's address has changed: the agent is restarting, and its tasks keep running", "from", from, "to", to)
-				a.vacate()
+				log.Warn("the machine's address has changed: the agent is restarting, and its tasks keep running", "from", from, "to", to)
 				return true
 			}
 			if obstacle != told {
-				a.log.Error("the machine's address has changed, and the agent cannot follow: "+obstacle, "from", from, "to", to)
+				log.Error("the machine's address has changed, and the agent cannot follow: "+obstacle, "from", from, "to", to)
 			}
 			told = obstacle
 		}
@@ -56,15 +55,6 @@ func (a *Agent) AwaitMove(ctx context.Context, reread func() (*config.Config, er
 		if !wake.Sleep(ctx, addressSettle) {
 			return false
 		}
-	}
-}
-
-// vacate prepares the agent to stop after the machine has lost its address. Connections from that address are dead, so it opens
-// new ones, which are needed to tell the servers that the agent is restarting.
-func (a *Agent) vacate() {
-	a.pool.Redial()
-	if err := a.gossip.Vacate(); err != nil {
-		a.log.Debug("the other agents will accept the new address only after the old one times out", "error", err)
 	}
 }
 
@@ -88,11 +78,11 @@ func moveObstacle(reread func() (*config.Config, error), lost []netip.Addr) stri
 	if err != nil {
 		return "its configuration files have faults: a restart of the agent names them" // omit the error itself, which may quote a secret key
 	}
-	ends, err := resolve(cfg)
+	ends, err := Resolve(cfg)
 	if err != nil {
 		return err.Error()
 	}
-	for _, addr := range ends.addresses() {
+	for _, addr := range ends.Addresses() {
 		if slices.Contains(lost, addr) {
 			return "its configuration names " + addr.String() + " in advertise, addresses or bind_addr: write the new address there, or leave the setting out"
 		}
@@ -100,10 +90,10 @@ func moveObstacle(reread func() (*config.Config, error), lost []netip.Addr) stri
 	return ""
 }
 
-// addresses returns the addresses that the agent binds and advertises.
-func (e endpoints) addresses() []netip.Addr {
+// Addresses returns the addresses that the agent binds and advertises.
+func (e Endpoints) Addresses() []netip.Addr {
 	var out []netip.Addr
-	for _, at := range []string{e.http.bind, e.http.advertise, e.rpc.bind, e.rpc.advertise, e.serf.bind, e.serf.advertise} {
+	for _, at := range []string{e.HTTP.Bind, e.HTTP.Advertise, e.RPC.Bind, e.RPC.Advertise, e.Serf.Bind, e.Serf.Advertise} {
 		if p, err := netip.ParseAddrPort(at); err == nil {
 			out = append(out, p.Addr().Unmap())
 		}
@@ -111,24 +101,8 @@ func (e endpoints) addresses() []netip.Addr {
 	return out
 }
 
-// usedAddresses returns the agent's addresses plus the node's IPv4 addresses. The node's IPv6 addresses are left out, because
-// they may be temporary ones that change every day.
-func (a *Agent) usedAddresses() []netip.Addr {
-	out := a.ends.addresses()
-	if a.cl == nil {
-		return out
-	}
-	for _, link := range a.cl.client.Node().NodeResources.NodeNetworks {
-		for _, at := range link.Addresses {
-			if addr, err := netip.ParseAddr(at.Address); err == nil && addr.Is4() {
-				out = append(out, addr)
-			}
-		}
-	}
-	return out
-}
-
-func localAddresses() []netip.Addr {
+// Local returns the addresses of this machine.
+func Local() []netip.Addr {
 	all, _ := net.InterfaceAddrs() // on an error, no replacement address is found either
 	var out []netip.Addr
 	for _, a := range all {

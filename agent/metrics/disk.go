@@ -1,22 +1,11 @@
-package agent
+package metrics
 
 import (
-	"strconv"
-
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/consensus/diskspace"
 )
-
-// diskStats returns the disk statistics for /v1/agent/self.
-func diskStats(st diskspace.Status) map[string]string {
-	return map[string]string{
-		"level": st.Level.String(), "free_bytes": strconv.FormatInt(st.FreeBytes, 10),
-		"reserve_bytes": strconv.FormatInt(st.ReserveBytes, 10), "held_bytes": strconv.FormatInt(st.HeldBytes, 10),
-		"needed_bytes": strconv.FormatInt(st.NeededBytes, 10),
-	}
-}
 
 // diskFigures are the metrics of a server's disk.
 func diskFigures(h *consensus.Host) []prometheus.Collector {

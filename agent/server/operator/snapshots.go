@@ -1,0 +1,119 @@
+package operator
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/gossip"
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/agent/server/security/secrets"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/rewind"
+)
+
+// Restorer turns a snapshot into the state that a restore installs.
+type Restorer struct {
+	Region      string
+	Understands feature.Level
+	Store       *state.Store
+	Now         func() time.Time
+	Members     func() []gossip.Member
+	Secrets     func() *secrets.Handlers
+	// Certified reports whether the agent has a certificate of the cluster's own authority.
+	Certified func() bool
+}
+
+// load reads a snapshot into a scratch store, and refuses one that is unreadable or from another region.
+func (r *Restorer) load(ctx context.Context, from io.Reader) (*state.Store, error) {
+	s := state.New()
+	if err := fsm.NewAt(s, r.Understands).Restore(from); err != nil {
+		return nil, err
+	}
+	for j := range s.Snapshot().Jobs(state.Range{}) {
+		if j.Region != "" && j.Region != r.Region {
+			return nil, model.Errorf(model.CodeInvalid, "the snapshot is of region %q, as its job %q tells, and this is region %q",
+				j.Region, j.ID, r.Region)
+		}
+	}
+	return s, r.Secrets().CheckSnapshot(ctx, s.Snapshot())
+}
+
+// Check refuses a snapshot that cannot be restored, before anything is replaced.
+func (r *Restorer) Check(ctx context.Context, from io.Reader) error {
+	s, err := r.load(ctx, from)
+	if err != nil {
+		return err
+	}
+	return r.merge(ctx, s, r.Store.Snapshot())
+}
+
+// Plan previews the changes that restoring a snapshot would make; see Adopt.
+func (r *Restorer) Plan(ctx context.Context, from io.Reader) (*rewind.Plan, error) {
+	s, err := r.load(ctx, from)
+	if err != nil {
+		return nil, err
+	}
+	live, saved := r.Store.Snapshot(), s.Snapshot()
+	if err := r.merge(ctx, s, live); err != nil {
+		return nil, err
+	}
+	return fsm.PlanRewind(live, saved, s.Snapshot()), nil
+}
+
+// merge copies into a snapshot the running cluster's rows that a restore must not roll back.
+func (r *Restorer) merge(ctx context.Context, s *state.Store, live *state.Snapshot) error {
+	now := r.Now()
+	eval := func(id model.NamespacedID, job *model.Job) *model.Evaluation {
+		return proposal.Eval(proposal.RandomID(), model.TriggerJobRegister, id, job, now)
+	}
+	restore := fsm.Rewind{Live: live, Time: now.UnixNano(), Eval: eval, MergeNamespaces: MergesNamespaces(ctx)}
+	if err := restore.Merge(s); err != nil {
+		return err
+	}
+	state.KeepAccess(s, live)                         // another cluster's snapshot must not turn access control off
+	state.KeepToken(s, live, rpc.PrincipalOf(ctx).ID) // the restore must not lock out the operator who runs it
+	if r.Certified() {
+		fsm.KeepTrust(s, live)
+	}
+	return nil
+}
+
+// Adopt prepares a snapshot's state for restoring. If the snapshot comes from another cluster, it pauses scheduling,
+// because that cluster may still run the same jobs. The changes are made before Raft installs the state, so no server ever acts
+// on the unmodified snapshot.
+func (r *Restorer) Adopt(ctx context.Context, from io.Reader) (io.WriterTo, error) {
+	s, err := r.load(ctx, from)
+	if err != nil {
+		return nil, err
+	}
+	adopted, err := r.Secrets().AdoptSnapshot(ctx, s.Snapshot())
+	if err != nil {
+		return nil, err
+	}
+	live := r.Store.Snapshot()
+	if err := r.merge(ctx, s, live); err != nil {
+		return nil, err
+	}
+	if !adopted {
+		fsm.KeepVariableKey(s, live)
+	}
+	if fsm.SameCluster(s.Snapshot(), live) {
+		return s.Snapshot(), nil
+	}
+	for _, m := range r.Members() {
+		if m.Meta.Server && m.Status != gossip.StatusLeft && feature.Level(m.Meta.Level) < feature.Holds {
+			return nil, model.Errorf(model.CodeConflict,
+				"the snapshot is of another cluster, and server %s is too old to keep its jobs on hold: upgrade that server first", m.Meta.Name)
+		}
+	}
+	ours := live.ClusterMetadata()
+	if ours == nil { // the cluster has only just been bootstrapped
+		ours = &model.ClusterMetadata{ClusterID: proposal.RandomID(), CreateTime: r.Now().UnixNano()}
+	}
+	return fsm.OnHold(s, ours), nil
+}
