@@ -407,7 +407,10 @@ func (k *Keeper) renewAt(ctx context.Context, addr string) error {
 			return err
 		}
 	case k.Raft == nil && k.cutOff() && len(g.Keys.Gossip) > 0: // it may have missed a change by hand
-		if err := cmp.Or(k.Ring.Change(keyring.Install, g.Keys.Gossip[0]), k.Ring.Change(keyring.Use, g.Keys.Gossip[0])); err != nil {
+		if err := k.Ring.Change(keyring.Install, g.Keys.Gossip[0]); err != nil {
+			return err
+		}
+		if err := k.Ring.Change(keyring.Use, g.Keys.Gossip[0]); err != nil {
 			return err
 		}
 	}
@@ -421,7 +424,13 @@ func (k *Keeper) renewAt(ctx context.Context, addr string) error {
 	// Adopt the server's stage of the migration to certificates, in case this client was down during `operator secure`.
 	next := port.Own{CA: chain[1], Stage: max(g.Stage, k.Stage()), Leaf: tls.Certificate{Certificate: g.Chain, PrivateKey: own.Leaf.PrivateKey}}
 	k.useCertificate(next)
-	return cmp.Or(k.sealGossip(&next, nil), k.Dir.Save(next.Leaf, next.Stage), k.OnRenewal())
+	if err := k.sealGossip(&next, nil); err != nil {
+		return err
+	}
+	if err := k.Dir.Save(next.Leaf, next.Stage); err != nil {
+		return err
+	}
+	return k.OnRenewal()
 }
 
 // askRenewal requests a certificate renewal from one server. If that server refuses, it tries the others, because only the

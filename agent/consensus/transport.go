@@ -94,7 +94,10 @@ func (t *transport) ask(command any, body io.Reader) (raft.RPCResponse, bool) {
 
 // receive checks a message from another server, adapts it if needed, and passes it to Raft.
 func (t *transport) receive(rpc raft.RPC) {
-	err := cmp.Or(t.CheckRecipient(rpc.Command), t.checkDuplicate(rpc), t.hang.aside())
+	err := cmp.Or(t.CheckRecipient(rpc.Command), t.checkDuplicate(rpc))
+	if err == nil {
+		err = t.hang.aside()
+	}
 	if err != nil {
 		rpc.Respond(nil, err)
 		return

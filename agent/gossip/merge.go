@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -29,7 +28,10 @@ func (p *Pool) NotifyMerge(peers []*memberlist.Node) error {
 		if err != nil || n.State != memberlist.StateAlive {
 			continue
 		}
-		if err := cmp.Or(p.foreign(m), p.rival(n.Name, m)); err != nil {
+		if err := p.foreign(m); err != nil {
+			return err
+		}
+		if err := p.rival(n.Name, m); err != nil {
 			return err
 		}
 	}

@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -291,7 +290,10 @@ func (p *Pool) NotifyAlive(n *memberlist.Node) error {
 	}
 	if err == nil {
 		p.learnRecovery(n, m)
-		err = cmp.Or(p.foreign(m), p.unproven(n.Name, m, n.Meta))
+		err = p.foreign(m)
+		if err == nil {
+			err = p.unproven(n.Name, m, n.Meta)
+		}
 	}
 	if err == nil && p.Retired(m) {
 		err = errors.New("its cluster was recovered without it: run steppe join on its machine")

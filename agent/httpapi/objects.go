@@ -76,7 +76,10 @@ func (s *Server) writeObjects(q *request) (any, error) {
 		req.Op = "check"
 	}
 	warnings, err := q.addJobs(req, body.Jobs)
-	if err = cmp.Or(err, q.addObjects(req, &body)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := q.addObjects(req, &body); err != nil {
 		return nil, err
 	}
 	q.addParts(req, &body)

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -54,7 +53,11 @@ func (q *request) run(h Handler) (any, error) {
 			return nil, err
 		}
 	}
-	if err := cmp.Or(q.parseAt(), q.parseQuery()); err != nil {
+	err := q.parseAt()
+	if err == nil {
+		err = q.parseQuery()
+	}
+	if err != nil {
 		return nil, asBadRequest(err)
 	}
 	if q.route.Here && q.foreign() {

@@ -135,7 +135,10 @@ func (s *Server) putVariable(q *request) (any, error) {
 		Lock      *model.VariableLock
 	}
 	r, err := q.variableRequest()
-	switch err = cmp.Or(err, q.body(&body, locking)); {
+	if err == nil {
+		err = q.body(&body, locking)
+	}
+	switch {
 	case err != nil:
 		return nil, err
 	case len(body.Items) == 0 && !locking:
@@ -154,7 +157,10 @@ func (s *Server) putVariable(q *request) (any, error) {
 func (s *Server) deleteVariable(q *request) (any, error) {
 	var body struct{ Lock *model.VariableLock }
 	r, err := q.variableRequest()
-	if err = cmp.Or(err, q.body(&body, true)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := q.body(&body, true); err != nil {
 		return nil, err
 	}
 	r.Lock = body.Lock

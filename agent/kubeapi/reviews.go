@@ -180,7 +180,10 @@ func (q *request) signToken(r *authenticationv1.TokenRequest) (err error) {
 		return apierrors.NewServiceUnavailable("accounts have tokens once all servers are upgraded: see steppe operator feature list")
 	}
 	if o, err := reader.Get(q.res, q.viewName()); o == nil {
-		return cmp.Or(err, q.notFound())
+		if err != nil {
+			return err
+		}
+		return q.notFound()
 	}
 	if ref := r.Spec.BoundObjectRef; ref != nil {
 		name := view.Name{Namespace: q.namespace, Name: ref.Name}

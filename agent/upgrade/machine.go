@@ -171,7 +171,13 @@ func (m *Machine) restart() {
 func (m *Machine) begin(old *record, req *msg.UpkeepRequest, digest string) error {
 	path, err := os.Executable()
 	var disk unix.Statfs_t
-	if err := cmp.Or(err, old.discard(), unix.Statfs(path, &disk)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := old.discard(); err != nil {
+		return err
+	}
+	if err := unix.Statfs(path, &disk); err != nil {
 		return err
 	}
 	free, needed := int64(disk.Bavail)*disk.Bsize, req.Size+spareBytes
@@ -214,11 +220,23 @@ func (r *record) write(req *msg.UpkeepRequest) error {
 
 func (r *record) check(ctx context.Context) error {
 	if r.PackageDigest != "" {
-		if err := cmp.Or(verify(r.deb(), r.PackageDigest), durable.Sync(r.deb())); err != nil {
+		if err := verify(r.deb(), r.PackageDigest); err != nil {
+			return err
+		}
+		if err := durable.Sync(r.deb()); err != nil {
 			return err
 		}
 	}
-	if err := cmp.Or(verify(r.binary(), r.Digest), os.Chmod(r.binary(), 0o755), durable.Sync(r.binary()), durable.SyncDir(r.dir())); err != nil {
+	if err := verify(r.binary(), r.Digest); err != nil {
+		return err
+	}
+	if err := os.Chmod(r.binary(), 0o755); err != nil {
+		return err
+	}
+	if err := durable.Sync(r.binary()); err != nil {
+		return err
+	}
+	if err := durable.SyncDir(r.dir()); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.Timeout)
@@ -237,7 +255,10 @@ func (r *record) check(ctx context.Context) error {
 	}
 	out, err = run(ctx, r.binary(), append(append([]string{}, os.Args[1:]...), "-describe")...)
 	var b Build
-	switch err = cmp.Or(err, json.Unmarshal(out, &b)); {
+	if err == nil {
+		err = json.Unmarshal(out, &b)
+	}
+	switch {
 	case err != nil:
 		return fmt.Errorf("the new binary does not accept the agent's configuration: %w", err)
 	case b.Level < feature.Newest:
@@ -275,7 +296,13 @@ func (r *record) install(ctx context.Context) (err error) {
 	} else if exists(r.binary()) {
 		err = os.Rename(r.binary(), r.Installed)
 	}
-	return cmp.Or(err, durable.SyncDir(filepath.Dir(r.Installed)), verify(r.Installed, r.Digest))
+	if err != nil {
+		return err
+	}
+	if err := durable.SyncDir(filepath.Dir(r.Installed)); err != nil {
+		return err
+	}
+	return verify(r.Installed, r.Digest)
 }
 
 func run(ctx context.Context, program string, args ...string) ([]byte, error) {

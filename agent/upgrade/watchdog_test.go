@@ -1,7 +1,9 @@
 package upgrade
 
 import (
+	"errors"
 	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -37,5 +39,18 @@ func TestNewAgentMustDoWhatTheOldOneDid(t *testing.T) {
 		if got := r.problem(&s); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
+	}
+}
+
+func TestBinaryWithAWrongDigestStaysUnexecutable(t *testing.T) {
+	r := &record{path: filepath.Join(t.TempDir(), "record"), ID: "id", Installed: filepath.Join(t.TempDir(), "steppe"), Digest: "another"}
+	if err := errors.Join(os.MkdirAll(r.dir(), 0o755), r.write(&msg.UpkeepRequest{Data: []byte("#!/bin/sh\n")})); err != nil {
+		t.Fatal(err)
+	}
+	if r.check(t.Context()) == nil {
+		t.Error("the binary was accepted")
+	}
+	if info, err := os.Stat(r.binary()); err != nil || info.Mode()&0o111 != 0 {
+		t.Errorf("the binary is executable or gone: %v", err)
 	}
 }

@@ -32,7 +32,10 @@ var statusCommand = &base.Command{
 			return err
 		}
 		if done, err := o.Data(data, s); done {
-			return cmp.Or(err, problem(s))
+			if err != nil {
+				return err
+			}
+			return problem(s)
 		}
 		if s.Config == nil {
 			o.Print(notSetUp)

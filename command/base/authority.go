@@ -29,7 +29,9 @@ func ReplaceAuthority(old, next, token string) (path string, err error) {
 		}
 		files, err := filepath.Glob(filepath.Join(dir, "ca-*.pem")) // contexts and variables may name the earlier files
 		for _, file := range append(seq.Select(files, isOurs), filepath.Join(dir, name)) {
-			err = cmp.Or(err, durable.WriteFile(file, []byte(next), 0o644))
+			if err == nil {
+				err = durable.WriteFile(file, []byte(next), 0o644)
+			}
 		}
 		return err
 	})

@@ -58,8 +58,10 @@ func writeNew(path, text string, mode os.FileMode) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteString(text)
-	return cmp.Or(err, f.Sync(), f.Close())
+	if _, err = f.WriteString(text); err == nil {
+		err = f.Sync()
+	}
+	return cmp.Or(err, f.Close())
 }
 
 // Pairs returns the keys and values of a map, one a row, in order.

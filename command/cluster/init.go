@@ -140,10 +140,16 @@ func (m *machine) createCluster(ctx context.Context, o *base.IO, keys map[string
 	if m.noStart {
 		o.Say("Start the agent with: %s\nThen steppe join-token create prints the line for further machines.", m.startLine())
 	} else if err := m.start(ctx, o, func(ctx context.Context, c *api.Client) error {
-		if err := cmp.Or(m.member(ctx, c), isOperator(ctx, c)); err != nil {
+		if err := m.member(ctx, c); err != nil {
 			return err
 		}
-		if err := cmp.Or(w.invite(ctx, c), m.enableACME(ctx, c)); err != nil {
+		if err := isOperator(ctx, c); err != nil {
+			return err
+		}
+		if err := w.invite(ctx, c); err != nil {
+			return err
+		}
+		if err := m.enableACME(ctx, c); err != nil {
 			return err
 		}
 		local, _ := m.localHost()

@@ -212,7 +212,13 @@ func (m *machine) check() error {
 		}
 	}
 	m.cfg = config.Default()
-	if err := cmp.Or(os.WriteFile(draft, m.text(), 0o600), config.Load(files, m.cfg), m.cfg.ResolveTemplates()); err != nil {
+	if err := os.WriteFile(draft, m.text(), 0o600); err != nil {
+		return err
+	}
+	if err := config.Load(files, m.cfg); err != nil {
+		return err
+	}
+	if err := m.cfg.ResolveTemplates(); err != nil {
 		return err
 	}
 	if c := m.cfg; c.DataDir != m.dataDir || c.Region != m.region || c.Key() != "" || c.TLS.RPC ||
@@ -310,7 +316,10 @@ func (m *machine) id() (string, error) {
 // write calls the given function to put the credentials into the data directory, and then writes the configuration.
 // In this order no agent can start on the network without credentials.
 func (m *machine) write(credentials func(*datadir.Dir) error) error {
-	if err := cmp.Or(durable.MkdirAll(m.configDir, 0o755), m.stopService()); err != nil {
+	if err := durable.MkdirAll(m.configDir, 0o755); err != nil {
+		return err
+	}
+	if err := m.stopService(); err != nil {
 		return err
 	}
 	dir, err := datadir.Open(m.dataDir)
@@ -386,7 +395,13 @@ func (m *machine) remember(o *base.IO, addresses ...string) {
 			_, err = base.SaveToken(address, m.token)
 		}
 	}
-	if err = cmp.Or(err, base.SaveDefault(m.localURL(), m.token != ""), base.SaveDataDir(m.localURL(), m.dataDir)); err != nil {
+	if err == nil {
+		err = base.SaveDefault(m.localURL(), m.token != "")
+	}
+	if err == nil {
+		err = base.SaveDataDir(m.localURL(), m.dataDir)
+	}
+	if err != nil {
 		o.Say("Warning: your commands need NOMAD_ADDR, NOMAD_CACERT and NOMAD_TOKEN, which were not saved: %v", err)
 	}
 	if all, _ := base.ReadContexts(); all.InUse() != base.NoContext {

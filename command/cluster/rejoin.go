@@ -151,12 +151,18 @@ func (c *joinCmd) retireOld(ctx context.Context, o *base.IO, addr string, t join
 		}
 	}
 	if replaces {
-		if err := cmp.Or(c.stopService(), m.StopAgent(ctx, false)); err != nil {
+		if err := c.stopService(); err != nil {
+			return err
+		}
+		if err := m.StopAgent(ctx, false); err != nil {
 			return err
 		}
 	}
 	if replaces && !a.stays {
-		if err := cmp.Or(c.forgetMembership(o, t, m), m.ForgetNode(ctx)); err != nil {
+		if err := c.forgetMembership(o, t, m); err != nil {
+			return err
+		}
+		if err := m.ForgetNode(ctx); err != nil {
 			return err
 		}
 	}

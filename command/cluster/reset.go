@@ -242,7 +242,10 @@ func (r *reset) leave(ctx context.Context, o *base.IO, m repair.Machine) error {
 			return err
 		}
 	}
-	if err := cmp.Or(r.disableService(), m.StopAgent(ctx, false)); err != nil {
+	if err := r.disableService(); err != nil {
+		return err
+	}
+	if err := m.StopAgent(ctx, false); err != nil {
 		return err
 	}
 	if left || !exists(r.dir().Path("agent-id")) {
@@ -266,7 +269,11 @@ func (r *reset) forget(ctx context.Context, m repair.Machine) error {
 	if err := m.ForgetNode(ctx); err != nil {
 		return err
 	}
-	if err := cmp.Or(r.dir().Joined(), r.forgetCluster()); err != nil || !r.uninstall {
+	err := r.dir().Joined()
+	if err == nil {
+		err = r.forgetCluster()
+	}
+	if err != nil || !r.uninstall {
 		return err
 	}
 	if r.volumes {
@@ -279,7 +286,7 @@ func (r *reset) forget(ctx context.Context, m repair.Machine) error {
 			}
 		}
 	}
-	if err := cmp.Or(m.RemoveFiles(), r.removeService()); err != nil {
+	if err := errors.Join(m.RemoveFiles(), r.removeService()); err != nil {
 		return err
 	}
 	for _, path := range r.ownFiles() {

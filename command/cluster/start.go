@@ -95,7 +95,10 @@ type process struct {
 func startService(binary string) (*process, error) {
 	if systemctl("cat", unit) != nil { // installed without the package
 		text := strings.Replace(packaging.Unit, "/usr/bin/steppe", strconv.Quote(strings.ReplaceAll(binary, "%", "%%")), 1)
-		if err := cmp.Or(durable.WriteFile(unitFile, []byte(text), 0o644), systemctl("daemon-reload")); err != nil {
+		if err := durable.WriteFile(unitFile, []byte(text), 0o644); err != nil {
+			return nil, err
+		}
+		if err := systemctl("daemon-reload"); err != nil {
 			return nil, err
 		}
 	}

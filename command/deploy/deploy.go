@@ -4,6 +4,7 @@ package deploy
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"os"
 	"slices"
@@ -86,7 +87,7 @@ func (d *deployer) Run(ctx context.Context, o *base.IO, args []string) (err erro
 	}
 	out, err := d.release(ctx, o, nil)
 	if d.json {
-		return cmp.Or(err, o.PrintJSON(out))
+		return errors.Join(err, o.PrintJSON(out))
 	}
 	return err
 }
@@ -119,7 +120,7 @@ func (d *deployer) spread(ctx context.Context, o *base.IO) error {
 		return err
 	})
 	if d.json {
-		return cmp.Or(err, o.PrintJSON(results))
+		return errors.Join(err, o.PrintJSON(results))
 	}
 	return err
 }

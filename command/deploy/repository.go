@@ -3,6 +3,7 @@ package deploy
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -112,7 +113,10 @@ func (r *repository) read(o *base.IO, in *deploy.Options) error {
 // connect has the cluster deploy a repository.
 func (d *deployer) connect(ctx context.Context, o *base.IO) error {
 	origin, err := git.Parse(d.options.Path)
-	if err := cmp.Or(err, d.repository.read(o, &d.options)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := d.repository.read(o, &d.options); err != nil {
 		return err
 	}
 	app := cmp.Or(d.options.Name, deploy.NameFor(strings.TrimSuffix(path.Base(origin.URL.Path), ".git")), "app")
@@ -157,7 +161,7 @@ func sayDeleted(o *base.IO, before []*repos.Source, now *repos.Source) {
 // printURLs prints the URLs of a deployed branch, or else all as JSON, and passes a failure on.
 func printURLs(o *base.IO, asJSON bool, all any, b *repos.Branch, failure error) error {
 	if asJSON {
-		return cmp.Or(failure, o.PrintJSON(all))
+		return errors.Join(failure, o.PrintJSON(all))
 	}
 	if failure == nil && b.Status == repos.Deployed {
 		for _, url := range b.URLs {

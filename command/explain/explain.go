@@ -73,7 +73,10 @@ func (c *command) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	if done, err := o.Data(c.DataOptions, e); done {
-		return cmp.Or(err, missing(e))
+		if err != nil {
+			return err
+		}
+		return missing(e)
 	}
 	status, err := standings(ctx, o, e)
 	if err != nil {

@@ -108,7 +108,7 @@ func (a *applier) Run(ctx context.Context, o *base.IO, args []string) error {
 		err = a.carryOut(ctx, &text, set, b)
 	}
 	if a.json {
-		return cmp.Or(err, o.PrintJSON(set.Result(err)))
+		return errors.Join(err, o.PrintJSON(set.Result(err)))
 	}
 	return err
 }

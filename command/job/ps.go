@@ -3,6 +3,7 @@ package job
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"net"
@@ -39,7 +40,7 @@ func (p *ps) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&p.all, "a", false, "Include tasks that have ended.")
 	fs.BoolVar(&p.quiet, "q", false, "Print only the ids of the allocations.")
 	for _, name := range []string{"aq", "qa"} {
-		fs.BoolFunc(name, base.Unlisted, func(value string) error { return cmp.Or(fs.Set("a", value), fs.Set("q", value)) })
+		fs.BoolFunc(name, base.Unlisted, func(value string) error { return errors.Join(fs.Set("a", value), fs.Set("q", value)) })
 	}
 }
 

@@ -1,7 +1,6 @@
 package job
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -114,7 +113,7 @@ func (a *applier) spread(ctx context.Context, o *base.IO, block *model.Multiregi
 		return err
 	})
 	if a.json {
-		return cmp.Or(err, o.PrintJSON(results))
+		return errors.Join(err, o.PrintJSON(results))
 	}
 	return err
 }

@@ -1,7 +1,6 @@
 package job
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -192,7 +191,10 @@ func (r *runAny) start(ctx context.Context, o *base.IO, images *apply.ImageIndex
 			return err
 		}
 		losses, err := r.KeepVolumes(ctx, session(o), images, name)
-		if err := cmp.Or(err, r.accept(ctx, o, losses, "To save the data: "+apply.HowToSave)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := r.accept(ctx, o, losses, "To save the data: "+apply.HowToSave); err != nil {
 			return err
 		}
 		l, err := r.load(o, name)

@@ -255,7 +255,9 @@ func Each(ctx context.Context, shares []*Share, do func(*Share) error) (first er
 	for _, s := range shares {
 		first = cmp.Or(first, ctx.Err())
 		if ctx.Err() == nil {
-			first = cmp.Or(first, reported(s.IO, do(s)))
+			if err := reported(s.IO, do(s)); first == nil {
+				first = err
+			}
 		}
 	}
 	return first

@@ -75,14 +75,14 @@ func (u *undo) check(args []string) (err error) {
 	case 1:
 		err = model.Errorf(model.CodeInvalid, "give a kind and a name, as in steppe undo job web or steppe undo var db/main; steppe undo lists them")
 	}
-	if u.from != "" {
-		err = cmp.Or(err, u.refuse("is for the trash, and cannot go with -from", "index", "erase"))
+	if err == nil && u.from != "" {
+		err = u.refuse("is for the trash, and cannot go with -from", "index", "erase")
 	}
-	if u.from == "" || u.fromFile() {
-		err = cmp.Or(err, u.refuse("needs -from with the address of backups", "at", "key-file", "endpoint", "s3-endpoint", "s3-region", "s3-ca-cert"))
+	if err == nil && (u.from == "" || u.fromFile()) {
+		err = u.refuse("needs -from with the address of backups", "at", "key-file", "endpoint", "s3-endpoint", "s3-region", "s3-ca-cert")
 	}
-	if !u.fromFile() {
-		err = cmp.Or(err, u.refuse("needs -from with a snapshot's file; the key of backups goes to -key-file", "key"))
+	if err == nil && !u.fromFile() {
+		err = u.refuse("needs -from with a snapshot's file; the key of backups goes to -key-file", "key")
 	}
 	return err
 }

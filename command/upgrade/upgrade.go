@@ -240,7 +240,10 @@ func (c *upgradeCmd) try(ctx context.Context, m *machine) error {
 
 func (c *upgradeCmd) restart(ctx context.Context, m *machine, op string) error {
 	// An agent that cannot reach a leader cannot announce its stop, and its tasks would be replaced.
-	if err := cmp.Or(c.await(ctx, m, c.patience, healthy), c.spare(ctx, m, c.patience)); err != nil {
+	if err := c.await(ctx, m, c.patience, healthy); err != nil {
+		return err
+	}
+	if err := c.spare(ctx, m, c.patience); err != nil {
 		return err
 	}
 	return c.step(ctx, m, op)

@@ -4,7 +4,6 @@ import (
 	"archive/tar"
 	"bufio"
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -177,7 +176,11 @@ const tarBlockBytes = 512
 // so in that case it appends an entry without its data, to make them fail.
 func copyArchive(to io.Writer, from io.Reader) (err error) {
 	w := bufio.NewWriterSize(to, 64<<10)
-	defer func() { err = cmp.Or(err, w.Flush()) }()
+	defer func() {
+		if flushed := w.Flush(); err == nil {
+			err = flushed
+		}
+	}()
 	var header bytes.Buffer // what Next has read: the padding of the last entry, and the header of the next
 	tee := &struct{ io.Writer }{}
 	archive := tar.NewReader(io.TeeReader(from, tee))

@@ -33,7 +33,10 @@ func (p *planner) joinGroupIPC() error {
 	namespace, shm := filepath.Join(dir, tasks.GroupIPCNamespace), filepath.Join(dir, tasks.GroupShm)
 	err := os.MkdirAll(shm, 0o700)
 	if err == nil {
-		err = cmp.Or(entry.PinIPCNamespace(namespace), mountMemory(shm, cmp.Or(p.t.shmBytes, oci.DefaultShmBytes), tmpfsFlags, "1777"))
+		err = entry.PinIPCNamespace(namespace)
+		if err == nil {
+			err = mountMemory(shm, cmp.Or(p.t.shmBytes, oci.DefaultShmBytes), tmpfsFlags, "1777")
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("ipc_mode = %q: %w", modeGroup, err)
@@ -47,7 +50,14 @@ func (p *planner) joinGroupIPC() error {
 func mountMemory(dir string, size int64, flags uintptr, mode string) error {
 	var inner, outer unix.Stat_t
 	var fs unix.Statfs_t
-	if err := cmp.Or(unix.Stat(dir, &inner), unix.Stat(filepath.Dir(dir), &outer), unix.Statfs(dir, &fs)); err != nil {
+	err := unix.Stat(dir, &inner)
+	if err == nil {
+		err = unix.Stat(filepath.Dir(dir), &outer)
+	}
+	if err == nil {
+		err = unix.Statfs(dir, &fs)
+	}
+	if err != nil {
 		return &os.PathError{Op: "stat", Path: dir, Err: err}
 	}
 	if inner.Dev != outer.Dev {

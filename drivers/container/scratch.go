@@ -1,7 +1,6 @@
 package container
 
 import (
-	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -39,7 +38,11 @@ func (p *planner) scratch(m mount) (*configs.Mount, error) {
 		top = entry.Source{Base: p.memoryScratch(m), Path: "."}
 		makingIPC.Lock()
 		defer makingIPC.Unlock()
-		if err := cmp.Or(os.MkdirAll(top.Base, 0o700), mountMemory(top.Base, m.memoryBytes, unix.MS_NOSUID|unix.MS_NODEV, "777")); err != nil {
+		err := os.MkdirAll(top.Base, 0o700)
+		if err == nil {
+			err = mountMemory(top.Base, m.memoryBytes, unix.MS_NOSUID|unix.MS_NODEV, "777")
+		}
+		if err != nil {
 			return nil, fmt.Errorf("scratch %s: %w", m.source, err)
 		}
 	}

@@ -1,7 +1,6 @@
 package container
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -22,7 +21,11 @@ func (p *planner) terminationLog() error {
 		return nil
 	}
 	file := private(p.c, terminationFile)
-	if err := cmp.Or(os.WriteFile(file, nil, 0o666), os.Chmod(file, 0o666)); err != nil {
+	err := os.WriteFile(file, nil, 0o666)
+	if err == nil {
+		err = os.Chmod(file, 0o666)
+	}
+	if err != nil {
 		return fmt.Errorf("termination_log: %w", err)
 	}
 	p.spec.Config.Mounts = append(p.spec.Config.Mounts, oci.Bind(file, filepath.Clean(p.t.terminationLog), false))

@@ -1,7 +1,6 @@
 package container
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,7 +46,10 @@ func trial(imageDir, allocDir string, userns bool) error {
 		return err
 	}
 	defer os.RemoveAll(run)
-	err = cmp.Or(os.Mkdir(filepath.Join(layer, "dir"), 0o755), os.WriteFile(filepath.Join(layer, "file"), nil, 0o644))
+	err = os.Mkdir(filepath.Join(layer, "dir"), 0o755)
+	if err == nil {
+		err = os.WriteFile(filepath.Join(layer, "file"), nil, 0o644)
+	}
 	img := &entry.Image{Layers: []string{layer}, Dir: run}
 	if err == nil && userns {
 		return img.TryUsers(changeFiles)
@@ -77,7 +79,16 @@ func scratchDir(dir string) (string, error) {
 // overlay's upper directory and then fail at one of these.
 func changeFiles(root string) error {
 	file, dir := filepath.Join(root, "file"), filepath.Join(root, "dir")
-	return cmp.Or(os.Chmod(file, 0o600), os.Remove(file), os.Remove(dir), os.Mkdir(dir, 0o755))
+	if err := os.Chmod(file, 0o600); err != nil {
+		return err
+	}
+	if err := os.Remove(file); err != nil {
+		return err
+	}
+	if err := os.Remove(dir); err != nil {
+		return err
+	}
+	return os.Mkdir(dir, 0o755)
 }
 
 // unsupportedFileSystems names the file systems that cannot be an overlay's upper directory, by magic number.

@@ -1,7 +1,6 @@
 package container
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -275,7 +274,10 @@ func makeOnMachine(dir string) error {
 	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	return cmp.Or(os.MkdirAll(dir, 0o755), os.Chmod(dir, 0o755))
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	return os.Chmod(dir, 0o755)
 }
 
 // resolveSource resolves a mount source relative to the task's directory or the group's shared directory. For any other
@@ -313,7 +315,10 @@ func makeInside(base, path string) error {
 	if _, err := root.Lstat(path); !errors.Is(err, os.ErrNotExist) {
 		return nil // any problem with it is reported when it is mounted
 	}
-	if err := cmp.Or(makeInside(base, filepath.Dir(path)), root.MkdirAll(path, 0o777)); err != nil {
+	if err := makeInside(base, filepath.Dir(path)); err != nil {
+		return err
+	}
+	if err := root.MkdirAll(path, 0o777); err != nil {
 		return err
 	}
 	return root.Chmod(path, 0o777) // the umask would deny access to the image's user

@@ -47,7 +47,10 @@ func (d *Driver) ExecTask(ctx context.Context, id string, command []string, time
 	}
 	r, err := d.runtime.ExecSync(ctx, &api.ExecSyncRequest{ContainerId: t.container, Cmd: command, Timeout: seconds(timeout)})
 	if err != nil {
-		return nil, cmp.Or(ctx.Err(), failed("run the command", err))
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		return nil, failed("run the command", err)
 	}
 	bounded := func(output []byte) []byte { return output[:min(len(output), plugins.MaxExecOutput)] }
 	return &plugins.ExecResult{Stdout: bounded(r.Stdout), Stderr: bounded(r.Stderr), Exit: plugins.ExitResult{ExitCode: int(r.ExitCode)}}, nil
@@ -69,7 +72,10 @@ func (d *Driver) ExecTaskStreaming(ctx context.Context, id string, opts *plugins
 		ContainerId: t.container, Cmd: opts.Command, Tty: opts.TTY, Stdin: true, Stdout: true, Stderr: !opts.TTY,
 	})
 	if err != nil {
-		return nil, cmp.Or(ctx.Err(), failed("run the command", err))
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		return nil, failed("run the command", err)
 	}
 	exit, err := stream(ctx, r.Url, opts)
 	if err != nil {

@@ -1,7 +1,6 @@
 package cri
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -105,7 +104,10 @@ func (d *Driver) start(ctx context.Context, c *plugins.TaskConfig, f *container.
 	s.Path, s.Args = "/proc/self/exe", []string{"steppe", followArg, d.runtime.socket, dir}
 	s.Files, s.OOMScoreAdj = nil, nil
 	s.Join = f.Plan.Scope.JoinFiles() // the agent takes a task whose cgroup is empty for one that it cannot pause
-	return cmp.Or(unstage(dir), os.WriteFile(filepath.Join(dir, idFile), []byte(id), 0o600))
+	if err := unstage(dir); err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, idFile), []byte(id), 0o600)
 }
 
 // usesNamespace reports whether the network plugin serves a task through rules or sockets inside its network namespace.
@@ -126,7 +128,11 @@ func (d *Driver) stage(c *plugins.TaskConfig, f *container.Foreign, dir string) 
 	}
 	for name, text := range f.Plan.Shim.Files {
 		file := filepath.Join(dir, name)
-		if err := cmp.Or(os.WriteFile(file, text, 0o644), os.Chmod(file, 0o644)); err != nil {
+		err := os.WriteFile(file, text, 0o644)
+		if err == nil {
+			err = os.Chmod(file, 0o644)
+		}
+		if err != nil {
 			return nil, plugins.Recoverable(err)
 		}
 	}

@@ -1,7 +1,6 @@
 package entry
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -68,7 +67,13 @@ func (v Anonymous) fillFile(f *os.File) error {
 	}
 	from, err := os.Readlink(fmt.Sprint("/proc/self/fd/", f.Fd())) // the path with the image's symbolic links resolved
 	draft := v.Dir + ".draft"
-	if err := cmp.Or(err, os.MkdirAll(filepath.Dir(v.Dir), 0o755), os.RemoveAll(draft)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(v.Dir), 0o755); err != nil {
+		return err
+	}
+	if err := os.RemoveAll(draft); err != nil {
 		return err
 	}
 	if err := copyEntry(from, draft); err != nil {
@@ -98,7 +103,10 @@ func (m *Merge) run(root int) error {
 	if err := moveEntries(draft, m.Dir); err != nil {
 		return err
 	}
-	return cmp.Or(os.RemoveAll(draft), os.Mkdir(m.Work, 0o700))
+	if err := os.RemoveAll(draft); err != nil {
+		return err
+	}
+	return os.Mkdir(m.Work, 0o700)
 }
 
 // hasFiles reports whether the image has a directory with something in it at path.

@@ -51,7 +51,10 @@ func giveToGroup(fd, gid int, top bool) error {
 	default:
 		return nil
 	}
-	return unlessSquashed(cmp.Or(unix.Chown(self, -1, gid), unix.Chmod(self, mode)))
+	if err := unix.Chown(self, -1, gid); err != nil {
+		return unlessSquashed(err)
+	}
+	return unlessSquashed(unix.Chmod(self, mode))
 }
 
 func giveEntriesToGroup(path string, gid int) error {

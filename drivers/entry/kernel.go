@@ -1,7 +1,6 @@
 package entry
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -58,7 +57,13 @@ func (s *Spec) mountCgroupsV1(root int, m *configs.Mount) error {
 	defer top.Close()
 	dir := int(top.Fd())
 	for _, b := range binds {
-		if err := cmp.Or(os.MkdirAll(b.Source, 0o755), unix.Mkdirat(dir, b.Destination, 0o755), bindBelow(dir, &b.Mount)); err != nil {
+		if err := os.MkdirAll(b.Source, 0o755); err != nil {
+			return err
+		}
+		if err := unix.Mkdirat(dir, b.Destination, 0o755); err != nil {
+			return err
+		}
+		if err := bindBelow(dir, &b.Mount); err != nil {
 			return err
 		}
 		for _, controller := range b.sharing {

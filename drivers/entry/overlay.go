@@ -1,7 +1,6 @@
 package entry
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -72,9 +71,14 @@ func (i *Image) mountByPaths(root, upper, work string) error {
 		}
 	}
 	_ = unix.FsconfigSetFlag(fs, "volatile") // optional: only an optimization
-	err = cmp.Or(unix.FsconfigSetString(fs, "upperdir", upper), unix.FsconfigSetString(fs, "workdir", work))
+	err = unix.FsconfigSetString(fs, "upperdir", upper)
+	if err == nil {
+		err = unix.FsconfigSetString(fs, "workdir", work)
+	}
 	for _, feature := range i.featuresOff() {
-		err = cmp.Or(err, unix.FsconfigSetString(fs, feature, "off"))
+		if err == nil {
+			err = unix.FsconfigSetString(fs, feature, "off")
+		}
 	}
 	if err == nil {
 		err = unix.FsconfigCreate(fs)

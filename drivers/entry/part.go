@@ -98,7 +98,10 @@ func (c *copier) makeDir(name string) error {
 	if _, err := c.volume.Lstat(name); !errors.Is(err, fs.ErrNotExist) || name == "." {
 		return err
 	}
-	if err := cmp.Or(c.makeDir(filepath.Dir(name)), c.volume.MkdirAll(name, 0o777)); err != nil {
+	if err := c.makeDir(filepath.Dir(name)); err != nil {
+		return err
+	}
+	if err := c.volume.MkdirAll(name, 0o777); err != nil {
 		return err
 	}
 	dir, err := c.volume.OpenFile(name, unix.O_DIRECTORY, 0)
@@ -219,7 +222,10 @@ func (c *copier) setAside(name string) error {
 	for n := 1; ; n++ {
 		to := fmt.Sprintf("%s/%s.%d", replacedDir, name, n)
 		if _, err := c.volume.Lstat(to); err != nil {
-			return cmp.Or(c.volume.MkdirAll(filepath.Dir(to), 0o755), c.volume.Rename(name, to))
+			if err := c.volume.MkdirAll(filepath.Dir(to), 0o755); err != nil {
+				return err
+			}
+			return c.volume.Rename(name, to)
 		}
 	}
 }
@@ -234,7 +240,10 @@ func (c *copier) copyIfChanged(from *os.Root, source, name string) error {
 	if err != nil || sum == last.Sum {
 		return err
 	}
-	if err := cmp.Or(c.makeDir(filepath.Dir(name)), c.draftCopy(from, source)); err != nil {
+	if err := c.makeDir(filepath.Dir(name)); err != nil {
+		return err
+	}
+	if err := c.draftCopy(from, source); err != nil {
 		return err
 	}
 	if have, err := sumOf(c.volume, name); !errors.Is(err, fs.ErrNotExist) && (err != nil || have != sum && have != last.Sum) {
@@ -248,7 +257,10 @@ func (c *copier) copyIfChanged(from *os.Root, source, name string) error {
 
 func (c *copier) draftCopy(from *os.Root, source string) error {
 	if target, err := from.Readlink(source); err == nil {
-		return cmp.Or(c.volume.RemoveAll(draftFile), c.volume.Symlink(target, draftFile))
+		if err := c.volume.RemoveAll(draftFile); err != nil {
+			return err
+		}
+		return c.volume.Symlink(target, draftFile)
 	}
 	info, err := from.Lstat(source)
 	if err != nil {

@@ -1,7 +1,6 @@
 package entry
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -105,7 +104,10 @@ func cloneMount(m *configs.Mount) (int, error) {
 	if m.RecAttr != nil {
 		all.Attr_set, all.Attr_clr = m.RecAttr.Attr_set, m.RecAttr.Attr_clr
 	}
-	err = cmp.Or(unix.MountSetattr(from, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &all), unix.MountSetattr(from, "", unix.AT_EMPTY_PATH, &own))
+	err = unix.MountSetattr(from, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &all)
+	if err == nil {
+		err = unix.MountSetattr(from, "", unix.AT_EMPTY_PATH, &own)
+	}
 	if err != nil {
 		unix.Close(from)
 		return -1, os.NewSyscallError("mount_setattr", err)

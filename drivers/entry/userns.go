@@ -64,7 +64,10 @@ func (i *Image) mountMapped(u *Users, users *os.File, scratch, root string) erro
 		s := Source{Path: dir, At: filepath.Join(scratch, strconv.Itoa(n))}
 		fd, err := unix.OpenTree(unix.AT_FDCWD, dir, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 		if err == nil {
-			err = cmp.Or(mapMount(fd, users), s.place(fd), unix.Close(fd))
+			if err = mapMount(fd, users); err == nil {
+				err = s.place(fd)
+			}
+			err = cmp.Or(err, unix.Close(fd))
 		}
 		if err != nil {
 			return fmt.Errorf("the file system of %s has no idmapped mounts; ext4, xfs and btrfs have: %w", dir, err)
@@ -92,7 +95,13 @@ func (u *Users) asRoot(f func() error) error {
 		return os.NewSyscallError("prctl", err)
 	}
 	become := func(id, bits int) error {
-		return cmp.Or(unix.Prctl(unix.PR_SET_SECUREBITS, uintptr(bits), 0, 0, 0), unix.Setfsuid(id), unix.Setfsgid(id))
+		if err := unix.Prctl(unix.PR_SET_SECUREBITS, uintptr(bits), 0, 0, 0); err != nil {
+			return err
+		}
+		if err := unix.Setfsuid(id); err != nil {
+			return err
+		}
+		return unix.Setfsgid(id)
 	}
 	if err = become(u.Root, bits|keepCapabilities); err == nil {
 		err = f()
@@ -110,7 +119,10 @@ func (i *Image) TryUsers(use func(root string) error) error {
 	defer users.Close()
 	return inOwnMounts(func() error {
 		root := filepath.Join(i.Dir, "root")
-		if err := cmp.Or(os.MkdirAll(root, 0o755), i.mountMapped(u, users, filepath.Join(i.Dir, "mapped"), root)); err != nil {
+		if err := os.MkdirAll(root, 0o755); err != nil {
+			return err
+		}
+		if err := i.mountMapped(u, users, filepath.Join(i.Dir, "mapped"), root); err != nil {
 			return err
 		}
 		defer unix.Unmount(root, unix.MNT_DETACH)
@@ -138,7 +150,10 @@ func (s *Spec) enterUsers(warn func(string)) error {
 			return fmt.Errorf("give %s to the container's users: %w", dir, err)
 		}
 	}
-	if err := cmp.Or(s.stage(warn), s.setOuterSysctls()); err != nil {
+	if err := s.stage(warn); err != nil {
+		return err
+	}
+	if err := s.setOuterSysctls(); err != nil {
 		return err
 	}
 	// The keyring that libcontainer makes would count against the 200 keys that the kernel allows all containers of a range

@@ -1,7 +1,6 @@
 package entry
 
 import (
-	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -41,7 +40,14 @@ func (s *Spec) stage(warn func(string)) error {
 	defer users.Close()
 	// The root also exists below the tmpfs, because libcontainer starts the container's further commands in that directory.
 	root := filepath.Join(stageDir, "root")
-	if err := cmp.Or(os.MkdirAll(root, 0o755), unix.Mount("tmpfs", stageDir, "tmpfs", 0, "mode=755"), os.Mkdir(root, 0o755)); err != nil {
+	err = os.MkdirAll(root, 0o755)
+	if err == nil {
+		err = unix.Mount("tmpfs", stageDir, "tmpfs", 0, "mode=755")
+	}
+	if err == nil {
+		err = os.Mkdir(root, 0o755)
+	}
+	if err != nil {
 		return fmt.Errorf("mount %s: %w", stageDir, err)
 	}
 	s.Config.Rootfs = root

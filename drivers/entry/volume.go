@@ -1,7 +1,6 @@
 package entry
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -157,7 +156,10 @@ func copyTree(base, dir string) error {
 	dirs := map[string]*unix.Stat_t{}
 	err := filepath.WalkDir(base+"/.", func(at string, e fs.DirEntry, err error) error {
 		var st unix.Stat_t
-		if err := cmp.Or(err, unix.Lstat(at, &st)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := unix.Lstat(at, &st); err != nil {
 			return err
 		}
 		to := filepath.Join(dir, strings.TrimPrefix(at, base))
@@ -173,7 +175,9 @@ func copyTree(base, dir string) error {
 		return copyEntry(at, to)
 	})
 	for to, st := range dirs { // restore the directories' mtimes, which adding entries has changed
-		err = cmp.Or(err, setTimes(to, st))
+		if err == nil {
+			err = setTimes(to, st)
+		}
 	}
 	return err
 }

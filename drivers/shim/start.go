@@ -2,7 +2,6 @@ package shim
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,7 +78,11 @@ func makeControlDir(c *Config) error {
 	for name, text := range c.Files {
 		path := filepath.Join(c.Dir, name)
 		// Any user in the container must be able to read them, whatever the agent's umask is.
-		if err := cmp.Or(os.WriteFile(path, text, 0o644), os.Chmod(path, 0o644)); err != nil {
+		err := os.WriteFile(path, text, 0o644)
+		if err == nil {
+			err = os.Chmod(path, 0o644)
+		}
+		if err != nil {
 			os.RemoveAll(c.Dir)
 			return fmt.Errorf("cannot write the task's %s: %w", name, err)
 		}

@@ -186,7 +186,13 @@ func (s *Set) read(ctx context.Context, paths []string, composed ...convert.Sour
 	if err := all.convert(ctx, convert.Compose, s.project, options); err != nil { // Compose first, because the set is named after the project
 		return nil, err
 	}
-	if err := cmp.Or(all.convert(ctx, convert.Kubernetes, s.manifests, options), storage.failure(!b.converts), all.parse(o)); err != nil {
+	if err := all.convert(ctx, convert.Kubernetes, s.manifests, options); err != nil {
+		return nil, err
+	}
+	if err := storage.failure(!b.converts); err != nil {
+		return nil, err
+	}
+	if err := all.parse(o); err != nil {
 		return nil, err
 	}
 	if len(all.jobs)+len(all.Variables)+len(all.Policies)+len(all.Notes) == 0 && !(b.prunesAll() && b.setGiven) {

@@ -115,7 +115,13 @@ func (c *Container) HCL(name string) ([]byte, error) {
 		return nil, err
 	}
 	c.mountVolumes(task, name)
-	if err := cmp.Or(c.writeEnv(task, name), c.resources(task), c.service(task, name)); err != nil {
+	if err := c.writeEnv(task, name); err != nil {
+		return nil, err
+	}
+	if err := c.resources(task); err != nil {
+		return nil, err
+	}
+	if err := c.service(task, name); err != nil {
 		return nil, err
 	}
 	c.namedPorts(task, name, ports)

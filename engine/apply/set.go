@@ -1,7 +1,6 @@
 package apply
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -135,7 +134,10 @@ func (s *Set) compare(ctx context.Context, b *Bundle) error {
 	if err := s.namespaces(ctx, b); err != nil {
 		return err
 	}
-	if err := cmp.Or(unlessAbsent(s.unlisted), s.addCustom(ctx)); err != nil {
+	if err := unlessAbsent(s.unlisted); err != nil {
+		return err
+	}
+	if err := s.addCustom(ctx); err != nil {
 		return err
 	}
 	s.recordProject(b)
@@ -168,7 +170,10 @@ func (s *Set) compare(ctx context.Context, b *Bundle) error {
 		}
 	}
 	s.steps = unguardingLast(s.steps)
-	if err := cmp.Or(s.addRecords(ctx), s.leftPolicies(b)); err != nil {
+	if err := s.addRecords(ctx); err != nil {
+		return err
+	}
+	if err := s.leftPolicies(b); err != nil {
 		return err
 	}
 	s.leftVariables(gone)
@@ -272,7 +277,11 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 	if d.affected {
 		workload.JoinSet(job, d.Set)
 		req = &api.Register{PreserveCounts: d.KeepCount, KeepScaled: true}
-	} else if err := cmp.Or(s.checkRegions(l, have), s.claim(l, have), s.settle(ctx, job, have)); err != nil || d.Waiting != "" {
+	} else if err := s.checkRegions(l, have); err != nil {
+		return err
+	} else if err := s.claim(l, have); err != nil {
+		return err
+	} else if err := s.settle(ctx, job, have); err != nil || d.Waiting != "" {
 		return err
 	}
 	st := s.add(VerbCreate, "job", job.Namespace, job.ID, nil)

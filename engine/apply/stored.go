@@ -78,7 +78,9 @@ func (x *storageIndex) stored(q convert.VolumeQuery) convert.Stored {
 	// Jobs also reveal static volumes, and those that the token may not list.
 	if _, found := all.byName[name]; !found && !all.hasJobs && (q.WantsCSI || all.denied) {
 		all.hasJobs = true
-		x.err = cmp.Or(x.err, unlessAbsent(x.readJobs(q.Namespace, all)))
+		if err := unlessAbsent(x.readJobs(q.Namespace, all)); x.err == nil {
+			x.err = err
+		}
 	}
 	return all.byName[name]
 }

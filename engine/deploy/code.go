@@ -36,7 +36,10 @@ type fields = map[string]any
 // readCode builds source code, and converts the Compose project that runs its processes.
 func (r *run) readCode(ctx context.Context) (*apply.Bundle, error) {
 	dir, err := filepath.Abs(r.Path)
-	if err := cmp.Or(err, r.chooseName(filepath.Base(dir))); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := r.chooseName(filepath.Base(dir)); err != nil {
 		return nil, err
 	}
 	processes, err := detect.Procfile(os.DirFS(dir))

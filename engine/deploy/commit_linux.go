@@ -56,7 +56,10 @@ func ServeCommit(log io.Writer) error {
 	client, err := api.New(api.Config{Address: "unix:///secrets/api.sock", Token: os.Getenv("NOMAD_TOKEN")})
 	os.Clearenv()
 	// This gives /proc/self/environ, which still has the token, to root.
-	if err := cmp.Or(err, unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil {
 		return err
 	}
 	debug.SetMemoryLimit(repos.TaskMemoryMB << 20 * 3 / 4)
@@ -114,7 +117,16 @@ func (c *commitRun) say(text string) {
 // fetch enters a checkout, and returns the reason of its release.
 func (c *commitRun) fetch(ctx context.Context) (string, error) {
 	origin, err := git.Parse(c.Source.Repository)
-	if err := cmp.Or(err, os.RemoveAll(checkoutDir), os.Mkdir(checkoutDir, 0o700), os.Chdir(checkoutDir)); err != nil {
+	if err != nil {
+		return "", err
+	}
+	if err := os.RemoveAll(checkoutDir); err != nil {
+		return "", err
+	}
+	if err := os.Mkdir(checkoutDir, 0o700); err != nil {
+		return "", err
+	}
+	if err := os.Chdir(checkoutDir); err != nil {
 		return "", err
 	}
 	origin.Login, origin.HostKey = c.Credentials, c.Source.HostKey

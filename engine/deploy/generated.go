@@ -112,9 +112,11 @@ func (r *run) storeGenerated(ctx context.Context, b *apply.Bundle) error {
 		return nil
 	}
 	if len(g.fresh) > 0 && len(g.stored.Items) == 0 && !r.Force {
-		if volume, err := b.ExistingVolume(); volume != "" || err != nil {
-			return cmp.Or(err, conflict("the volume %s has data, which new values of %s would not open. Bring the old ones back with steppe undo var %s, "+
-				"give them with -e, choose another -name, or go on with -force", volume, strings.Join(g.fresh, ", "), g.stored.Path))
+		if volume, err := b.ExistingVolume(); err != nil {
+			return err
+		} else if volume != "" {
+			return conflict("the volume %s has data, which new values of %s would not open. Bring the old ones back with steppe undo var %s, "+
+				"give them with -e, choose another -name, or go on with -force", volume, strings.Join(g.fresh, ", "), g.stored.Path)
 		}
 	}
 	_, _, err := r.client.Variables().Put(ctx, &model.Variable{Path: g.stored.Path, Items: g.items}, &g.stored.ModifyIndex, nil)

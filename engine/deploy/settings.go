@@ -62,7 +62,10 @@ func (r *run) addSettings(ctx context.Context, b *apply.Bundle) error {
 	for _, u := range seq.Select(units, func(u apps.Unit) bool { return u == main || u.Image() != "" && u.Image() == main.Image() }) {
 		values, err := r.inherited(ctx, app, u)
 		maps.Copy(values, asked)
-		if err := cmp.Or(err, r.admit(ctx, u.Job.ID, values)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := r.admit(ctx, u.Job.ID, values); err != nil {
 			return err
 		}
 		if len(values) > 0 {
@@ -102,8 +105,11 @@ func (r *run) askedValues(ctx context.Context, app *apps.App) (map[string]value,
 			return nil, conflict("both -db and a variable give %s: leave one out. The database %s stays", d.Variable, d.Name)
 		}
 		login, err := r.variable(ctx, acl.JobVariables+"/"+d.Name)
-		if err != nil || login.Items["password"] == "" {
-			return nil, cmp.Or(err, conflict("the password of %s is gone: steppe undo var %s/%[1]s", d.Name, acl.JobVariables))
+		if err != nil {
+			return nil, err
+		}
+		if login.Items["password"] == "" {
+			return nil, conflict("the password of %s is gone: steppe undo var %s/%[1]s", d.Name, acl.JobVariables)
 		}
 		address := strings.Replace(d.URL, apps.PasswordMark, url.QueryEscape(login.Items["password"]), 1)
 		values[d.Variable] = value{text: address, database: d.Name, secret: true}
@@ -170,8 +176,11 @@ func (r *run) admit(ctx context.Context, id string, values map[string]value) err
 			continue
 		}
 		job, err := r.job(ctx, v.database)
+		if err != nil {
+			return err
+		}
 		if job == nil || job.Stop {
-			return cmp.Or(err, conflict("the database %s is stopped or deleted: start it, or use steppe db detach", v.database))
+			return conflict("the database %s is stopped or deleted: start it, or use steppe db detach", v.database)
 		}
 		r.set.Await(job.ID)
 		rules := cmp.Or(job.TaskGroups[0].NetworkPolicy, &model.NetworkPolicy{}).Inbound

@@ -123,8 +123,11 @@ func (f *fetch) tooLarge() error {
 // unpack needs no checksum, because every object is found by the hash of its content.
 func (f *fetch) unpack(pack *packfile.Scanner) error {
 	_, count, err := pack.Header()
-	if err != nil || int64(count) > f.MaxFiles {
-		return cmp.Or(err, f.tooLarge())
+	if err != nil {
+		return err
+	}
+	if int64(count) > f.MaxFiles {
+		return f.tooLarge()
 	}
 	deltas := map[plumbing.Hash][]object{} // by their base
 	var ready []plumbing.Hash
@@ -196,8 +199,10 @@ func (f *fetch) patch(base, delta object) (id plumbing.Hash, err error) {
 	}
 	changes, err := f.read(delta)
 	_, skip := binary.Uvarint(changes) // a delta begins with the sizes of its base and of its result
-	if size, _ := binary.Uvarint(changes[max(skip, 0):]); err != nil || size > maxHeldBytes {
-		return id, cmp.Or(err, errNotHeld())
+	if size, _ := binary.Uvarint(changes[max(skip, 0):]); err != nil {
+		return id, err
+	} else if size > maxHeldBytes {
+		return id, errNotHeld()
 	}
 	data, err := packfile.PatchDelta(from, changes)
 	if err != nil {

@@ -3,8 +3,8 @@
 package host
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -86,7 +86,7 @@ func Use(ctx context.Context, o Options, config map[string]any, use func(*Proces
 	if err == nil {
 		err = use(p, d)
 	}
-	if err = cmp.Or(err, p.Stop(ctx)); err != nil {
+	if err = errors.Join(err, p.Stop(ctx)); err != nil {
 		return fmt.Errorf("plugin %s: %w", o.Name, err)
 	}
 	return nil

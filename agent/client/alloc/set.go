@@ -1,7 +1,6 @@
 package alloc
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -408,7 +407,7 @@ func (s *Set) StopAll(ctx context.Context) error {
 		}
 	}
 	s.mu.Unlock()
-	return cmp.Or(stopAll(ctx, first), stopAll(ctx, last))
+	return errors.Join(stopAll(ctx, first), stopAll(ctx, last))
 }
 
 func stopAll(ctx context.Context, runners []*Runner) error {

@@ -155,7 +155,10 @@ func (s *source) fetch() error {
 	}
 	defer f.Close()
 	size, err := io.Copy(io.MultiWriter(f, check), s.downloadBudget().of(in))
-	if err = cmp.Or(err, check.verify()); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := check.verify(); err != nil {
 		return err
 	}
 	// Limit memory, because a header of a few bytes can make a decompressor allocate gigabytes.

@@ -84,7 +84,10 @@ func (m *Manager) shareMounts(pluginID string) error {
 		// Leave the parent mount's peer group first, or every mount below the directory would appear twice.
 		err = unix.Mount("", dir, "", unix.MS_PRIVATE, "")
 	}
-	if err := cmp.Or(err, unix.Mount("", dir, "", unix.MS_SHARED, "")); err != nil {
+	if err == nil {
+		err = unix.Mount("", dir, "", unix.MS_SHARED, "")
+	}
+	if err != nil {
 		return fmt.Errorf("share the mounts in %s: %w", dir, err)
 	}
 	return nil

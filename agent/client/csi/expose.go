@@ -1,7 +1,6 @@
 package csi
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -26,7 +25,13 @@ func Expose(target string, block bool, t Task) (string, error) {
 		// the machine's other users.
 		private := filepath.Join(dir, "devices")
 		path := filepath.Join(private, fileName(t.Task.Name))
-		return path, cmp.Or(makeDirs(0o700, private), copyDevice(target, path), os.Chmod(path, 0o666))
+		if err := makeDirs(0o700, private); err != nil {
+			return path, err
+		}
+		if err := copyDevice(target, path); err != nil {
+			return path, err
+		}
+		return path, os.Chmod(path, 0o666)
 	case !block:
 		return target, os.Chmod(dir, passable)
 	}
@@ -35,7 +40,13 @@ func Expose(target string, block bool, t Task) (string, error) {
 		return "", err
 	}
 	path := filepath.Join(dir, "device-"+fileName(t.Task.Name))
-	return path, cmp.Or(copyDevice(target, path), os.Lchown(path, int(u.UID), int(u.GID)), os.Chmod(dir, passable))
+	if err := copyDevice(target, path); err != nil {
+		return path, err
+	}
+	if err := os.Lchown(path, int(u.UID), int(u.GID)); err != nil {
+		return path, err
+	}
+	return path, os.Chmod(dir, passable)
 }
 
 // copyDevice copies a device file. It replaces any earlier copy, because the device number may have changed at a reboot.

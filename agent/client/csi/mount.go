@@ -236,7 +236,10 @@ func (t *mounting) mount(grant *msg.CSIGrantResponse) error {
 		return err
 	}
 	at := m.onMachine(v)
-	if err := cmp.Or(m.makeShared(v.PluginID, string(at)), makeDirs(0o700, at.targetDir(t.AllocID))); err != nil {
+	if err := m.makeShared(v.PluginID, string(at)); err != nil {
+		return err
+	}
+	if err := makeDirs(0o700, at.targetDir(t.AllocID)); err != nil {
 		return err
 	}
 	args := v.arguments(e, t.AllocID)

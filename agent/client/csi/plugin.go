@@ -165,7 +165,13 @@ func (m *Manager) makeTaskDir(t Task, name string, rec taskRecord) error {
 		outer = 0o700
 		inner = 0o777
 	}
-	if err := cmp.Or(makeDirs(passable, m.cfg.Dir, filepath.Dir(dir)), makeDirs(outer, dir), makeDirs(inner, sockets)); err != nil {
+	if err := makeDirs(passable, m.cfg.Dir, filepath.Dir(dir)); err != nil {
+		return err
+	}
+	if err := makeDirs(outer, dir); err != nil {
+		return err
+	}
+	if err := makeDirs(inner, sockets); err != nil {
 		return err
 	}
 	if !t.Isolated && t.User != "" {

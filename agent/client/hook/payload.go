@@ -41,7 +41,10 @@ func payload(_ context.Context, b *Build) error {
 		return err
 	}
 	_, err = f.Write(b.Job.Payload)
-	return cmp.Or(err, f.Chmod(payloadMode), f.Close()) // Chmod overrides the umask
+	if err == nil {
+		err = f.Chmod(payloadMode) // this overrides the umask
+	}
+	return cmp.Or(err, f.Close())
 }
 
 // makeReadable makes the missing directories of a path, open to every user whatever the umask is.
@@ -49,5 +52,11 @@ func makeReadable(root *os.Root, dir string) error {
 	if _, err := root.Stat(dir); !os.IsNotExist(err) || dir == "." {
 		return err
 	}
-	return cmp.Or(makeReadable(root, path.Dir(dir)), root.Mkdir(dir, 0o755), root.Chmod(dir, 0o755))
+	if err := makeReadable(root, path.Dir(dir)); err != nil {
+		return err
+	}
+	if err := root.Mkdir(dir, 0o755); err != nil {
+		return err
+	}
+	return root.Chmod(dir, 0o755)
 }

@@ -197,7 +197,10 @@ func (s *syslog) write(ctx context.Context, batch []chunk) error {
 		_, err := w.Write(append(append(frame, ' '), record...))
 		return err
 	})
-	return cmp.Or(err, w.Flush())
+	if err != nil {
+		return err
+	}
+	return w.Flush()
 }
 
 // records calls emit with one syslog record per line. A line whose record would exceed limit is split into several records.

@@ -147,8 +147,8 @@ const (
 	minRate   = 200 << 10
 )
 
-// tooSlow returns an error for a pattern that would keep the node busy.
-func (m *matcher) tooSlow() error {
+// checkSpeed returns an error for a pattern that would keep the node busy.
+func (m *matcher) checkSpeed() error {
 	if m.slowTime < slowGrace || float64(m.slowBytes) >= minRate*m.slowTime.Seconds() {
 		return nil
 	}

@@ -45,10 +45,10 @@ func TestCostlyPatternsAreRefused(t *testing.T) {
 	if err := q.Validate(); !strings.Contains(fmt.Sprint(err), "too large") {
 		t.Errorf("a pattern of 100,000 instructions: got %v, want a refusal", err)
 	}
-	if err := (&matcher{slowTime: slowGrace, slowBytes: minRate}).tooSlow(); !strings.Contains(fmt.Sprint(err), "too slow") {
+	if err := (&matcher{slowTime: slowGrace, slowBytes: minRate}).checkSpeed(); !strings.Contains(fmt.Sprint(err), "too slow") {
 		t.Errorf("a slow pattern: got %v, want a refusal", err)
 	}
-	if err := (&matcher{slowTime: slowGrace, slowBytes: 10 * minRate}).tooSlow(); err != nil {
+	if err := (&matcher{slowTime: slowGrace, slowBytes: 10 * minRate}).checkSpeed(); err != nil {
 		t.Errorf("a usual pattern on much text: %v", err)
 	}
 }

@@ -161,7 +161,7 @@ func (s *Store) find(x *search) (found []*archive) {
 
 // goesOn reports whether the search should continue, and tells the server now and then that it does.
 func (x *search) goesOn() bool {
-	x.err = cmp.Or(x.err, x.ctx.Err(), x.matcher.tooSlow())
+	x.err = cmp.Or(x.err, x.ctx.Err(), x.matcher.checkSpeed())
 	if x.err == nil && time.Since(x.sent) >= fs.Heartbeat {
 		x.err = x.send(&logsearch.Frame{})
 		x.sent = time.Now()

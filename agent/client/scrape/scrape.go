@@ -109,7 +109,11 @@ func (s *Scraper) readings(now time.Time, pages []*page) (out []usage.Reading) {
 		for _, found := range p.searches {
 			m := found.metric
 			r := usage.Reading{AllocID: p.instance.AllocID, Metric: m.Name, Value: found.sum}
-			if err := cmp.Or(p.err, found.problem()); err != nil {
+			err := p.err
+			if err == nil {
+				err = found.problem()
+			}
+			if err != nil {
 				r.Value = 0
 				r.Problem = fmt.Sprintf("port %s: %v", p.port, err)
 			} else if found.isCounter() {

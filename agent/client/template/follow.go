@@ -115,7 +115,9 @@ func (s *Set) keep(p *pass) {
 	}
 	err := s.write(p)
 	if accepted := err == nil && s.accept(p); accepted || len(p.outputs) > 0 {
-		err = cmp.Or(err, s.save())
+		if failed := s.save(); err == nil {
+			err = failed
+		}
 	}
 	if err != nil {
 		p.err = err

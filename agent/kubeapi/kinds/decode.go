@@ -2,7 +2,6 @@ package kinds
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -91,7 +90,10 @@ func (r *Resource) decodeJSON(body []byte) (o Object, strict []string, err error
 		return nil, nil, err
 	}
 	var head metav1.PartialObjectMetadata
-	if err := cmp.Or(jsontree.Measure(object, r.goType()), jsontree.Measure(object["metadata"], reflect.TypeOf(head.ObjectMeta))); err != nil {
+	if err := jsontree.Measure(object, r.goType()); err != nil {
+		return nil, nil, err
+	}
+	if err := jsontree.Measure(object["metadata"], reflect.TypeOf(head.ObjectMeta)); err != nil {
 		return nil, nil, err
 	}
 	unknown, err := kjson.UnmarshalStrict(jsontree.Encode(jsontree.Only(object, "apiVersion", "kind", "metadata")), &head)

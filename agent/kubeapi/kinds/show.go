@@ -2,7 +2,6 @@ package kinds
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"time"
@@ -182,7 +181,10 @@ func Template(revision *kube.Revision) (*corev1.PodTemplateSpec, error) {
 	if !readExact(revision.Template, t) {
 		*t = corev1.PodTemplateSpec{}
 		object, err := jsontree.Stored(revision.Template)
-		if err = cmp.Or(err, jsontree.Into(object, t)); err != nil {
+		if err == nil {
+			err = jsontree.Into(object, t)
+		}
+		if err != nil {
 			return nil, fmt.Errorf("reading the template of revision %d: %w", revision.Number, err)
 		}
 	}

@@ -2,7 +2,6 @@ package streams
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -54,7 +53,10 @@ func (q *request) log() error {
 			q.w.Header().Set("Content-Type", "text/plain")
 			q.w.Header().Set("X-Content-Type-Options", "nosniff")
 		}
-		return cmp.Or(out.frame(f), http.NewResponseController(q.w).Flush())
+		if err := out.frame(f); err != nil {
+			return err
+		}
+		return http.NewResponseController(q.w).Flush()
 	})
 	if err != nil && began {
 		panic(http.ErrAbortHandler) // abort, so that the client notices that the log is incomplete

@@ -151,7 +151,10 @@ func (h *Handlers) checkJob(ctx context.Context, snap *state.Snapshot, job *mode
 	if err := model.ProblemsError(rules.Problems(job)); err != nil {
 		return err
 	}
-	if err := cmp.Or(h.checkRegions(snap, job), checkApp(ctx, snap, job), fitPreview(snap, job)); err != nil {
+	if err := cmp.Or(h.checkRegions(snap, job), checkApp(ctx, snap, job)); err != nil {
+		return err
+	}
+	if err := fitPreview(snap, job); err != nil {
 		return err
 	}
 	job.SettleOrder()

@@ -261,10 +261,14 @@ func TestALossDeletesNothing(t *testing.T) {
 	// Its own snapshot takes the namespace back, and leaves access control as it is.
 	eu.Must(&fsm.DeleteACL{Noun: acl.Tokens, Keys: []string{"id-revoked"}})
 	scratch, merged := state.New(), new(bytes.Buffer)
-	if err := cmp.Or(fsm.New(scratch).Restore(&early), fsm.Rewind{Live: eu.Store.Snapshot()}.Merge(scratch)); err != nil {
+	err := fsm.New(scratch).Restore(&early)
+	if err == nil {
+		err = fsm.Rewind{Live: eu.Store.Snapshot()}.Merge(scratch)
+	}
+	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := scratch.Snapshot().WriteTo(merged); cmp.Or(err, eu.Restore(merged)) != nil {
+	if _, err := scratch.Snapshot().WriteTo(merged); err != nil || eu.Restore(merged) != nil {
 		t.Fatal("the restore has failed", err)
 	}
 	us.sync()

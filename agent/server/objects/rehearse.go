@@ -108,8 +108,13 @@ func (h *Handlers) rehearse(ctx context.Context, snap *state.Snapshot, r *msg.Ob
 	}
 	write.Steps = stage.steps
 	out.Index, out.Warnings = snap.Index(), append(warnings, out.Warnings...)
-	return write, out, cmp.Or(checkNamespaces(stage.machine.Store().Snapshot(), write.Put), h.rehearseWhole(ctx, snap, r, write),
-		h.rehearseBindings(ctx, snap, write, out))
+	if err := checkNamespaces(stage.machine.Store().Snapshot(), write.Put); err != nil {
+		return write, out, err
+	}
+	if err := h.rehearseWhole(ctx, snap, r, write); err != nil {
+		return write, out, err
+	}
+	return write, out, h.rehearseBindings(ctx, snap, write, out)
 }
 
 func (h *Handlers) variableCommands(ctx context.Context, list []msg.VariableRequest) (commands []fsm.Body, err error) {

@@ -41,7 +41,10 @@ func (h *Handlers) rehearseRelease(ctx context.Context, snap *state.Snapshot, r 
 	who := rpc.PrincipalOf(ctx)
 	c := &releases.Change{Intent: *r.Release, Author: who.Label(), NoBackup: r.NoBackup, Target: target, Revision: strconv.FormatUint(snap.Index(), 10)}
 	c.Reason = strings.ToValidUTF8(c.Reason[:min(len(c.Reason), maxReasonBytes)], "")
-	if err := cmp.Or(fsm.Gate(feature.Apps, snap.FeatureLevel()), h.catchUp(ctx, c.Namespace, c.App)); err != nil {
+	if err := fsm.Gate(feature.Apps, snap.FeatureLevel()); err != nil {
+		return nil, nil, err
+	}
+	if err := h.catchUp(ctx, c.Namespace, c.App); err != nil {
 		return nil, nil, err
 	}
 	if err := fsm.Gate(feature.Operations, snap.FeatureLevel()); err != nil && c.NoBackup {

@@ -1,8 +1,8 @@
 package objects
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -29,7 +29,7 @@ func (w *world) release(ctx context.Context, image, secret string) error {
 		Jobs: []msg.JobRegisterRequest{r}, Variables: []msg.VariableRequest{{Path: "nomad/jobs/web", Items: map[string]string{"key": secret}}},
 		Release: &apps.Intent{Namespace: "default", App: "web", Guarded: true},
 	})
-	return cmp.Or(err, w.ReleaseTask().Run(w.ctx))
+	return errors.Join(err, w.ReleaseTask().Run(w.ctx))
 }
 
 func TestReleaseCommandNamesTheOperationInItsWay(t *testing.T) {

@@ -28,7 +28,10 @@ func (h *Handlers) rollback(ctx context.Context, r *msg.RollbackRequest) (*msg.R
 	defer h.end()
 	namespace := r.RequestNamespace()
 	app, err := releases.Find(snap, namespace, r.Name)
-	if err = cmp.Or(fsm.Gate(feature.Apps, snap.FeatureLevel()), err, h.catchUp(ctx, namespace, app)); err != nil {
+	if err := cmp.Or(fsm.Gate(feature.Apps, snap.FeatureLevel()), err); err != nil {
+		return nil, err
+	}
+	if err := h.catchUp(ctx, namespace, app); err != nil {
 		return nil, err
 	}
 	snap = h.cfg.Store.Snapshot()

@@ -106,7 +106,10 @@ func Apply(sources []convert.Source, o convert.Options, cluster Cluster) (*Appli
 		}
 		d.succeed(last)
 	}
-	if err := cmp.Or(before.run(), c.run()); err != nil {
+	if err := before.run(); err != nil {
+		return nil, err
+	}
+	if err := c.run(); err != nil {
 		return nil, err
 	}
 	return c.since(before)
@@ -206,8 +209,13 @@ func (c *converter) readRecord(v *model.Variable) *document {
 	d.stored = []byte(v.Items[kube.RecordManifest])
 	d.waits, d.isManaged = v.Items[RecordWaiting] != "", v.Items[RecordManaged] != ""
 	manifest, err := c.readStored(v, d.stored)
-	err = cmp.Or(err, json.Unmarshal([]byte(cmp.Or(v.Items[recordPorts], "{}")), &d.exposed), d.recallForm(v.Items))
-	if cmp.Or(err, json.Unmarshal([]byte(cmp.Or(v.Items[recordLabels], "null")), &d.keptLabels)) != nil {
+	if err == nil {
+		err = json.Unmarshal([]byte(cmp.Or(v.Items[recordPorts], "{}")), &d.exposed)
+	}
+	if err == nil {
+		err = d.recallForm(v.Items)
+	}
+	if err != nil || json.Unmarshal([]byte(cmp.Or(v.Items[recordLabels], "null")), &d.keptLabels) != nil {
 		d.fail(0, "the variable is not the record of an applied object")
 		return d
 	}

@@ -169,7 +169,10 @@ func (r *stageRound) run(ctx context.Context, from Walker, known, previous Listi
 	r.copiers, ctx = errgroup.WithContext(ctx)
 	r.copiers.SetLimit(min(maxCopiers, runtime.GOMAXPROCS(0)))
 	err = from.Walk(ctx, func(f *Found) error { return r.visit(ctx, f) })
-	return r.next, cmp.Or(r.copiers.Wait(), err, r.next.w.Flush())
+	if err := cmp.Or(r.copiers.Wait(), err); err != nil {
+		return r.next, err
+	}
+	return r.next, r.next.w.Flush()
 }
 
 func (r *stageRound) visit(ctx context.Context, f *Found) error {

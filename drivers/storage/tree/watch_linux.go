@@ -116,7 +116,10 @@ func (w *Watch) Walk(ctx context.Context, visit func(*Found) error) (err error) 
 		}
 		return w.remember(f)
 	})
-	if err := cmp.Or(err, w.list.w.Flush()); err != nil || len(w.seen) < w.writers.MinWatched {
+	if err == nil {
+		err = w.list.w.Flush()
+	}
+	if err != nil || len(w.seen) < w.writers.MinWatched {
 		w.Close()
 		return err
 	}

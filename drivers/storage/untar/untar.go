@@ -8,7 +8,6 @@ package untar
 
 import (
 	"archive/tar"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -233,5 +232,8 @@ func (w *Writer) Commit() error {
 		return err
 	}
 	defer top.Close()
-	return cmp.Or(w.Finish(), os.NewSyscallError("syncfs", unix.Syncfs(int(top.Fd()))))
+	if err := w.Finish(); err != nil {
+		return err
+	}
+	return os.NewSyscallError("syncfs", unix.Syncfs(int(top.Fd())))
 }

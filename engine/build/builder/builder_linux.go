@@ -194,7 +194,7 @@ func (b *build) upload(ctx context.Context, read func(io.Reader) (wanted []byte,
 	if answer.Wanted, err = read(bufio.NewReaderSize(impatient{ctx, conn}, 256<<10)); err != nil {
 		answer.Error = b.explain(ctx, err).Error()
 	}
-	return cmp.Or(err, json.NewEncoder(conn).Encode(answer))
+	return errors.Join(err, json.NewEncoder(conn).Encode(answer))
 }
 
 // impatient reads an upload until it stalls or the build ends.
@@ -205,7 +205,10 @@ type impatient struct {
 
 // Read implements io.Reader.
 func (i impatient) Read(p []byte) (int, error) {
-	if err := cmp.Or(context.Cause(i.ctx), i.conn.SetReadDeadline(time.Now().Add(uploadPatience))); err != nil {
+	if err := context.Cause(i.ctx); err != nil {
+		return 0, err
+	}
+	if err := i.conn.SetReadDeadline(time.Now().Add(uploadPatience)); err != nil {
 		return 0, err
 	}
 	return i.conn.Read(p)

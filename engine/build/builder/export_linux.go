@@ -60,7 +60,10 @@ func (b *build) export(ctx context.Context, plan *dockerfile.Plan) (*Result, err
 	manifest := v1.Manifest{SchemaVersion: 2, MediaType: types.OCIManifestSchema1, Annotations: map[string]string{image.AnnotationNamespace: b.Build.Namespace}}
 	for _, l := range blobs {
 		described, err := l.describe()
-		if err := cmp.Or(err, link(l.file, filepath.Join(dir, l.Digest.Hex))); err != nil {
+		if err != nil {
+			return nil, err
+		}
+		if err := link(l.file, filepath.Join(dir, l.Digest.Hex)); err != nil {
 			return nil, err
 		}
 		manifest.Layers = append(manifest.Layers, described)
@@ -91,7 +94,10 @@ func writeJSON(dir string, kind types.MediaType, value any) (v1.Descriptor, erro
 	sum := sha256.New()
 	sum.Write(text)
 	d := v1.Descriptor{MediaType: kind, Size: int64(len(text)), Digest: hashOf(sum)}
-	return d, cmp.Or(err, os.WriteFile(filepath.Join(dir, d.Digest.Hex), text, 0o600))
+	if err != nil {
+		return d, err
+	}
+	return d, os.WriteFile(filepath.Join(dir, d.Digest.Hex), text, 0o600)
 }
 
 // describe takes the size and the compression from the file, since the manifest of a loaded base may have neither right.
@@ -134,13 +140,19 @@ func pack(ctx context.Context, layer *cache.Entry) (l blob, err error) {
 		_, err := archive.Export(ctx, tree.Dir(dir), "", w)
 		return err
 	}, io.MultiWriter(untilDone{ctx}, zipped, plain))
-	if err := cmp.Or(err, zipped.Close(), buffered.Flush(), f.Close()); err != nil {
+	if err = cmp.Or(err, zipped.Close()); err == nil {
+		err = buffered.Flush()
+	}
+	if err := cmp.Or(err, f.Close()); err != nil {
 		return l, err
 	}
 	l = blob{Digest: hashOf(packed), DiffID: hashOf(plain), Created: time.Now().UTC().Truncate(time.Second)}
 	l.file = filepath.Join(layer.Dir, l.Digest.Hex)
 	text, err := json.Marshal(&l)
-	if err := cmp.Or(err, link(f.Name(), l.file)); err != nil {
+	if err != nil {
+		return l, err
+	}
+	if err := link(f.Name(), l.file); err != nil {
 		return l, err
 	}
 	return l, os.WriteFile(note, text, 0o600)

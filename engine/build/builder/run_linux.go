@@ -157,7 +157,10 @@ func (s *step) cacheSource(ctx context.Context, m dockerfile.Mount) (string, err
 	}
 	dir := filepath.Join(s.caches[m.ID].Dir, fmt.Sprintf("files-%d-%d-%o", m.UID, m.GID, m.Mode))
 	if err := os.Mkdir(dir, 0o700); !errors.Is(err, fs.ErrExist) {
-		return dir, cmp.Or(err, setOwner(dir, m))
+		if err != nil {
+			return dir, err
+		}
+		return dir, setOwner(dir, m)
 	}
 	return dir, nil
 }
@@ -171,7 +174,10 @@ func (s *step) memoryFile(m dockerfile.Mount, data []byte) (string, error) {
 		users.Memory = append(users.Memory, dir)
 	}
 	file := filepath.Join(dir, "file")
-	return file, cmp.Or(os.WriteFile(file, data, 0o600), setOwner(file, m))
+	if err := os.WriteFile(file, data, 0o600); err != nil {
+		return file, err
+	}
+	return file, setOwner(file, m)
 }
 
 func setOwner(path string, m dockerfile.Mount) error {
@@ -189,7 +195,10 @@ func (s *step) makeMountPoints(root string) error {
 			continue
 		}
 		if info, _ := os.Stat(m.Source); m.IsBind() && info != nil && !info.IsDir() {
-			err = cmp.Or(os.MkdirAll(filepath.Dir(at), 0o755), unix.Mknod(at, unix.S_IFREG|0o644, 0))
+			err = os.MkdirAll(filepath.Dir(at), 0o755)
+			if err == nil {
+				err = unix.Mknod(at, unix.S_IFREG|0o644, 0)
+			}
 		} else {
 			err = os.MkdirAll(at, 0o755)
 		}

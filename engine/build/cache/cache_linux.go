@@ -88,7 +88,13 @@ func (c Cache) New(ctx context.Context) (*Entry, error) {
 // Put makes a finished entry the one that Find returns for a key.
 func (c Cache) Put(key string, e *Entry) error {
 	link := filepath.Join(e.Dir, "key")
-	if err := cmp.Or(e.Change(), os.MkdirAll(c.key(""), 0o700), os.Symlink(filepath.Join("..", "entries", filepath.Base(e.Dir)), link)); err != nil {
+	if err := e.Change(); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(c.key(""), 0o700); err != nil {
+		return err
+	}
+	if err := os.Symlink(filepath.Join("..", "entries", filepath.Base(e.Dir)), link); err != nil {
 		return err
 	}
 	return os.Rename(link, c.key(key))
@@ -117,11 +123,16 @@ func (c Cache) Take(ctx context.Context, name string) (*Entry, error) {
 	if !intact(e.Dir) {
 		rest, _ := os.ReadDir(e.Dir) // an unreadable directory fails below
 		for _, f := range rest {
-			err = cmp.Or(err, os.RemoveAll(filepath.Join(e.Dir, f.Name())))
+			if err == nil {
+				err = os.RemoveAll(filepath.Join(e.Dir, f.Name()))
+			}
 		}
 	}
 	if err == nil {
-		err = cmp.Or(e.Change(), e.touch())
+		err = e.Change()
+		if err == nil {
+			err = e.touch()
+		}
 	}
 	if err != nil {
 		e.Close()
@@ -141,7 +152,10 @@ func (e *Entry) Change() error {
 		return err
 	}
 	if err := os.Remove(filepath.Join(e.Dir, source.SizeFile)); !errors.Is(err, fs.ErrNotExist) {
-		return cmp.Or(err, durable.SyncDir(e.Dir))
+		if err != nil {
+			return err
+		}
+		return durable.SyncDir(e.Dir)
 	}
 	return nil
 }
@@ -168,10 +182,12 @@ func (c Cache) Settle(ctx context.Context) (err error) {
 	for _, e := range source.NewestFirst(c.entry("")) {
 		dir := c.entry(e.Name())
 		if _, synced := source.SizeOf(dir); !synced && intact(dir) {
-			err = cmp.Or(err, ifUnused(dir, func() (err error) {
+			if failed := ifUnused(dir, func() (err error) {
 				changed[dir], err = changeTime(dir)
 				return err
-			}))
+			}); err == nil {
+				err = failed
+			}
 		}
 	}
 	flush := sync.OnceValue(c.sync)
@@ -183,7 +199,7 @@ func (c Cache) Settle(ctx context.Context) (err error) {
 		if err := flush(); err != nil {
 			return err
 		}
-		err = cmp.Or(err, ifUnused(dir, func() error {
+		if failed := ifUnused(dir, func() error {
 			if now, err := changeTime(dir); !now.Equal(before) {
 				return err
 			}
@@ -191,9 +207,13 @@ func (c Cache) Settle(ctx context.Context) (err error) {
 			if err != nil {
 				return err
 			}
-			return cmp.Or(os.WriteFile(filepath.Join(dir, source.SizeFile), strconv.AppendInt(nil, size, 10), 0o600),
-				os.Chtimes(dir, time.Time{}, used.ModTime()))
-		}))
+			if err := os.WriteFile(filepath.Join(dir, source.SizeFile), strconv.AppendInt(nil, size, 10), 0o600); err != nil {
+				return err
+			}
+			return os.Chtimes(dir, time.Time{}, used.ModTime())
+		}); err == nil {
+			err = failed
+		}
 	}
 	_, failure := c.Trim(c.Limit())
 	return cmp.Or(err, failure)
@@ -220,7 +240,10 @@ func (c Cache) sync() error {
 func measure(ctx context.Context, dir string) (size int64) {
 	err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		var st unix.Stat_t
-		err = cmp.Or(err, ctx.Err(), unix.Lstat(path, &st))
+		err = cmp.Or(err, ctx.Err())
+		if err == nil {
+			err = unix.Lstat(path, &st)
+		}
 		size += max(st.Blocks*512, leastFileBytes)
 		return err
 	})
@@ -241,7 +264,7 @@ func (c Cache) Trim(limit int64) (freed int64, err error) {
 			total += size
 			continue
 		}
-		err = cmp.Or(err, ifUnused(dir, func() error {
+		if failed := ifUnused(dir, func() error {
 			if stays() { // a build has just finished it
 				return nil
 			}
@@ -250,14 +273,21 @@ func (c Cache) Trim(limit int64) (freed int64, err error) {
 			if os.Rename(dir, aside) != nil {
 				aside = dir // the disk is full
 			}
-			return cmp.Or(os.RemoveAll(filepath.Join(aside, bootFile)), os.RemoveAll(aside))
-		}))
+			if err := os.RemoveAll(filepath.Join(aside, bootFile)); err != nil {
+				return err
+			}
+			return os.RemoveAll(aside)
+		}); err == nil {
+			err = failed
+		}
 	}
 	keys, _ := os.ReadDir(c.key(""))
 	for _, k := range keys {
 		if _, gone := os.Stat(c.key(k.Name())); gone != nil {
-			err = cmp.Or(err, os.RemoveAll(c.key(k.Name())))
+			if failed := os.RemoveAll(c.key(k.Name())); err == nil {
+				err = failed
+			}
 		}
 	}
-	return freed, cmp.Or(err, c.Sources(limit).Trim())
+	return freed, errors.Join(err, c.Sources(limit).Trim())
 }

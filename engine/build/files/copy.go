@@ -152,7 +152,13 @@ func (w *writer) directory(name string) (string, error) {
 			return "", fmt.Errorf("/%s is a file in the image, where a directory is needed", e.Path)
 		}
 		_, err := w.Create(e)
-		if err := cmp.Or(err, w.SetMetadata(e), w.room.Take(tree.EntryBytes)); err != nil {
+		if err != nil {
+			return "", err
+		}
+		if err := w.SetMetadata(e); err != nil {
+			return "", err
+		}
+		if err := w.room.Take(tree.EntryBytes); err != nil {
 			return "", err
 		}
 	}
@@ -208,7 +214,13 @@ func (w *writer) put(ctx context.Context, e *tree.Entry, data io.Reader) error {
 		return fmt.Errorf("/%s cannot be in an image, where .wh. marks a deleted file: rename it", e.Path)
 	}
 	mode, err := w.copy.Mode(e.Mode&^tree.TypeMask, e.IsDir())
-	if err := cmp.Or(err, w.room.Take(tree.EntryBytes), w.makeWay(e)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := w.room.Take(tree.EntryBytes); err != nil {
+		return err
+	}
+	if err := w.makeWay(e); err != nil {
 		return err
 	}
 	e.Mode = e.Type() | mode
@@ -245,7 +257,11 @@ func (w *writer) makeWay(e *tree.Entry) (err error) {
 func fill(ctx context.Context, to io.Writer, from io.Reader, room *tree.Room) error {
 	for {
 		n, err := io.Copy(to, io.LimitReader(from, chunkBytes))
-		if err := cmp.Or(err, context.Cause(ctx), room.Take(n)); err != nil || n < chunkBytes {
+		err = cmp.Or(err, context.Cause(ctx))
+		if err == nil {
+			err = room.Take(n)
+		}
+		if err != nil || n < chunkBytes {
 			return err
 		}
 	}

@@ -80,7 +80,10 @@ func (t *Tree) Offer(manifest io.Reader) (wanted []byte, err error) {
 		}
 		isDir[keyOf(e.path)] = e.Mode.IsDir()
 		total += e.Size
-		if err := cmp.Or(checkLimits(i+1, total), room.Take(tree.EntryBytes)); err != nil {
+		if err := checkLimits(i+1, total); err != nil {
+			return err
+		}
+		if err := room.Take(tree.EntryBytes); err != nil {
 			return err
 		}
 		if i%8 == 0 {
@@ -105,10 +108,18 @@ func (t *Tree) begin() (*os.File, error) {
 	entries, err := os.ReadDir(t.home)
 	for _, e := range entries {
 		if !e.IsDir() {
-			err = cmp.Or(err, os.Remove(filepath.Join(t.home, e.Name())))
+			if err == nil {
+				err = os.Remove(filepath.Join(t.home, e.Name()))
+			}
 		}
 	}
-	if err := cmp.Or(err, os.MkdirAll(t.Dir, 0o755), os.Chmod(t.Dir, 0o755)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := os.MkdirAll(t.Dir, 0o755); err != nil {
+		return nil, err
+	}
+	if err := os.Chmod(t.Dir, 0o755); err != nil {
 		return nil, err
 	}
 	return os.Create(filepath.Join(t.home, offerFile))
@@ -134,7 +145,10 @@ func (t *Tree) update(e *entry, buffer []byte) (missing bool, err error) {
 	case 0:
 		return true, nil
 	case fs.ModeDir:
-		return false, cmp.Or(os.Mkdir(name, 0o700), setMetadata(name, e))
+		if err := os.Mkdir(name, 0o700); err != nil {
+			return false, err
+		}
+		return false, setMetadata(name, e)
 	case fs.ModeSymlink:
 		return false, os.Symlink(e.target, name)
 	}
@@ -197,7 +211,10 @@ func (t *Tree) Receive(files io.Reader) error {
 		if err == nil && sum != e.Sum {
 			err = fmt.Errorf("%s changed during the upload, or the upload broke off: try again", e.path)
 		}
-		return cmp.Or(err, f.Close(), setMetadata(f.Name(), e))
+		if err := cmp.Or(err, f.Close()); err != nil {
+			return err
+		}
+		return setMetadata(f.Name(), e)
 	})
 	if err != nil {
 		return err

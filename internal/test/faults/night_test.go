@@ -1,7 +1,6 @@
 package faults
 
 import (
-	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -186,6 +185,9 @@ func (n *night) morning() {
 		if err != nil || len(audit.Missing) > 0 {
 			return fmt.Errorf("%v %v", audit, err)
 		}
-		return cmp.Or(n.w1.Nodes(1), n.says("filling", "logs", "shop", "-since", "1h"))
+		if err := n.w1.Nodes(1); err != nil {
+			return err
+		}
+		return n.says("filling", "logs", "shop", "-since", "1h")
 	})
 }

@@ -1,7 +1,6 @@
 package faults
 
 import (
-	"cmp"
 	"crypto/rand"
 	"encoding/json"
 	"flag"
@@ -63,7 +62,10 @@ func newPullSite(t *testing.T, servers, nodes int) *pullSite {
 		if err == nil {
 			_, err = s.server.API.Cluster().ActivateFeature(short(), 0)
 		}
-		return cmp.Or(err, s.server.Nodes(nodes))
+		if err != nil {
+			return err
+		}
+		return s.server.Nodes(nodes)
 	})
 	return s
 }

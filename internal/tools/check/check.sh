@@ -12,6 +12,7 @@ out=$(gofmt -l $(git ls-files '*.go')) || true
 go vet -cgocall=false ./... || say "go vet"
 GOOS=windows CGO_ENABLED=0 go build -gcflags='all=-N -l -dwarf=false' -o /dev/null . || say "the command line does not build for Windows"
 go tool staticcheck -checks 'all,-ST1000,-ST1003,-ST1005,-ST1016,-ST1020,-ST1021,-ST1022,-ST1023' ./... || say "staticcheck"
+go run ./internal/tools/errchain ./... || say "steps in cmp.Or"
 go mod tidy -diff >/dev/null || say "go.mod is not tidy: run go mod tidy"
 go test -count=1 ./internal/tools/deptest/... ./internal/tools/tidy/... || say "import or style rules"
 # shellcheck disable=SC2086 # a list of commits

@@ -36,7 +36,10 @@ func (r *reader) fabio() error {
 			earlier, found := options[key]
 			options[key] = setting{value: value, twice: found && (earlier.twice || earlier.value != value)}
 		}
-		if err := cmp.Or(options.unambiguous(), r.urlPrefix(fields[0][len(fabioPrefix):], options)); err != nil {
+		if err := options.unambiguous(); err != nil {
+			return err
+		}
+		if err := r.urlPrefix(fields[0][len(fabioPrefix):], options); err != nil {
 			return err
 		}
 	}
@@ -78,7 +81,19 @@ func (r *reader) urlPrefix(prefix string, s settings) error {
 	if s.takeBelow("register") {
 		r.note("register has no effect")
 	}
-	if err := cmp.Or(fabioRedirect(c, s), fabioPath(route, s), fabioAllow(route, s), r.fabioShare(route, s), s.understood()); err != nil {
+	if err := fabioRedirect(c, s); err != nil {
+		return err
+	}
+	if err := fabioPath(route, s); err != nil {
+		return err
+	}
+	if err := fabioAllow(route, s); err != nil {
+		return err
+	}
+	if err := r.fabioShare(route, s); err != nil {
+		return err
+	}
+	if err := s.understood(); err != nil {
 		return err
 	}
 	return r.add(c)

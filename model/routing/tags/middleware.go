@@ -60,7 +60,10 @@ func (r *reader) resolve(names []string) ([]middleware, error) {
 		}
 		members, err := options.takeList("middlewares")
 		names = append(members, names...)
-		if err := cmp.Or(err, options.understood()); err != nil {
+		if err == nil {
+			err = options.understood()
+		}
+		if err != nil {
 			return nil, fmt.Errorf("middleware %.80q: %w", name, err)
 		}
 	}

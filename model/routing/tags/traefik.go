@@ -204,7 +204,10 @@ func (r *reader) router(s settings, backends map[string]backend) error {
 	}
 	own, listErr := s.takeList("middlewares")
 	middlewares, err := r.resolve(append(names, own...))
-	if err := cmp.Or(listErr, err, s.understood()); err != nil {
+	if err := cmp.Or(listErr, err); err != nil {
+		return err
+	}
+	if err := s.understood(); err != nil {
 		return err
 	}
 	for _, m := range matches {

@@ -113,7 +113,10 @@ func (h *Handlers) poll(ctx context.Context, of *repos.Source, edit func(*change
 		found = h.list(ctx, s, login)
 	}
 	return h.update(ctx, s, func(c *change) error {
-		return cmp.Or(ctx.Err(), edit(c, found))
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		return edit(c, found)
 	})
 }
 

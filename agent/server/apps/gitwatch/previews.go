@@ -186,7 +186,9 @@ func (h *Handlers) collect(ctx context.Context) (err error) {
 func (h *Handlers) erase(ctx context.Context, snap *state.Snapshot, namespace string) (err error) {
 	all := state.Range{Namespace: namespace}
 	for job := range snap.JobsIn(namespace) {
-		err = cmp.Or(err, h.propose(ctx, purge(job, h.Now())))
+		if err == nil {
+			err = h.propose(ctx, purge(job, h.Now()))
+		}
 	}
 	if seq.Any(h.Store.Snapshot().Allocs(all), func(a *model.Allocation) bool { return !a.ClientTerminal() }) || err != nil {
 		return cmp.Or(err, errors.New("its instances are stopping"))
@@ -197,13 +199,22 @@ func (h *Handlers) erase(ctx context.Context, snap *state.Snapshot, namespace st
 		err = cmp.Or(err, failure)
 	}
 	for v := range snap.Variables(all) {
-		err = cmp.Or(err, h.propose(ctx, &fsm.DeleteVariable{Namespace: namespace, Path: v.Path, Forever: true}))
+		if err == nil {
+			err = h.propose(ctx, &fsm.DeleteVariable{Namespace: namespace, Path: v.Path, Forever: true})
+		}
 	}
 	for o := range snap.ObjectsIn(namespace) {
-		err = cmp.Or(err, h.propose(ctx, &fsm.WriteObjects{Delete: []kube.Ref{{Key: o.Key, ModifyIndex: o.ModifyIndex}}}))
+		if err == nil {
+			err = h.propose(ctx, &fsm.WriteObjects{Delete: []kube.Ref{{Key: o.Key, ModifyIndex: o.ModifyIndex}}})
+		}
 	}
 	for p := range seq.Filter(snap.NetworkPolicies(all), func(p *policy.Policy) bool { return !p.Derived() }) {
-		err = cmp.Or(err, h.propose(ctx, &fsm.DeleteNetworkPolicy{Namespace: namespace, Name: p.Name}))
+		if err == nil {
+			err = h.propose(ctx, &fsm.DeleteNetworkPolicy{Namespace: namespace, Name: p.Name})
+		}
 	}
-	return cmp.Or(err, h.propose(ctx, &fsm.DeleteNamespace{Name: namespace, Forever: true}))
+	if err != nil {
+		return err
+	}
+	return h.propose(ctx, &fsm.DeleteNamespace{Name: namespace, Forever: true})
 }

@@ -43,7 +43,10 @@ func (h *Handlers) change(ctx context.Context, r *msg.AppChangeRequest) (*msg.Ap
 			return err
 		}
 		if !sets {
-			return cmp.Or(d.removeCron(c.RemoveCron), d.addCron(c.AddCron))
+			if err := d.removeCron(c.RemoveCron); err != nil {
+				return err
+			}
+			return d.addCron(c.AddCron)
 		}
 		units, err := d.services()
 		if err != nil {
@@ -52,7 +55,19 @@ func (h *Handlers) change(ctx context.Context, r *msg.AppChangeRequest) (*msg.Ap
 		if err := checkDatabaseChange(units[0], c); err != nil {
 			return err
 		}
-		if err := cmp.Or(d.unset(units, c.Unset), d.env(ctx, units, c), d.size(units[0], c), d.code(units, c), d.domains(ctx, units[0], c)); err != nil {
+		if err := d.unset(units, c.Unset); err != nil {
+			return err
+		}
+		if err := d.env(ctx, units, c); err != nil {
+			return err
+		}
+		if err := d.size(units[0], c); err != nil {
+			return err
+		}
+		if err := d.code(units, c); err != nil {
+			return err
+		}
+		if err := d.domains(ctx, units[0], c); err != nil {
 			return err
 		}
 		if err := d.settleDatabase(ctx, units[0], c); err != nil {

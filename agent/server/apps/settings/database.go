@@ -267,7 +267,10 @@ func (d *draft) attach(ctx context.Context, r *apps.NewDatabase) error {
 	e := engines[r.Engine]
 	name := cmp.Or(r.Variable, e.variable)
 	units, err := d.services()
-	if err := cmp.Or(err, apps.CheckEnv(name, ""), secrets.Authorize(ctx, d.namespace, passwordPath(r.Name), acl.Read)); err != nil {
+	if err := cmp.Or(err, apps.CheckEnv(name, "")); err != nil {
+		return err
+	}
+	if err := secrets.Authorize(ctx, d.namespace, passwordPath(r.Name), acl.Read); err != nil {
 		return err
 	}
 	v, err := d.variable(ctx, passwordPath(r.Name))

@@ -1,7 +1,6 @@
 package history
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -199,7 +198,10 @@ func (r *Recorder) scanEvents(ctx context.Context, from, to time.Time, emit func
 	}
 	if err == nil {
 		_, err = r.events.Scan(from, to, func(t time.Time, record []byte) error {
-			if err := cmp.Or(ctx.Err(), notesUntil(t)); err != nil {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			if err := notesUntil(t); err != nil {
 				return err
 			}
 			_, events := parse(record)

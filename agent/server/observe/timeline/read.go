@@ -86,7 +86,10 @@ func (h *Handlers) read(ctx context.Context, r *msg.TimelineQuery) (*timeline.Ti
 		}
 		return ctx.Err() == nil
 	})
-	if err = cmp.Or(err, ctx.Err(), s.unknown(span)); err != nil {
+	if err := cmp.Or(err, ctx.Err()); err != nil {
+		return nil, err
+	}
+	if err := s.unknown(span); err != nil {
 		return nil, err
 	}
 	out := &timeline.Timeline{Since: span.Since, Until: span.Until, Events: f.events(), Gaps: gaps}

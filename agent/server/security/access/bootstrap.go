@@ -152,7 +152,10 @@ func (h *Handlers) bootstrap(ctx context.Context, r *msg.ACLSecretRequest) (*msg
 		}
 	}
 	snap := h.deps.Store.Snapshot()
-	if err := cmp.Or(err, h.ready(snap), cmd.Check(snap)); err != nil { // checked here so that anonymous callers cannot fill the log
+	if err == nil {
+		err = cmp.Or(h.ready(snap), cmd.Check(snap))
+	}
+	if err != nil { // checked here so that anonymous callers cannot fill the log
 		return nil, err
 	}
 	out, err := h.enable(ctx, cmd)

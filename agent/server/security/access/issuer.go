@@ -154,7 +154,10 @@ func (is *issuer) verify(ctx context.Context, raw, clientID string, now time.Tim
 	var std jwt.Claims
 	token, err := verifier.Verify(ctx, raw)
 	if err == nil {
-		err = cmp.Or(token.Claims(&all), token.Claims(&std))
+		err = token.Claims(&all)
+		if err == nil {
+			err = token.Claims(&std)
+		}
 	}
 	if err != nil {
 		return nil, refused("%.300s", err)

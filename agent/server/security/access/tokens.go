@@ -33,7 +33,10 @@ func isUUID(s string) bool { return len(s) == 36 && uuid.Validate(s) == nil }
 // admitToken validates a token that is being created, updated or uploaded, and fills in its missing fields. An upload creates a
 // token whose accessor ID and secret ID the caller supplies.
 func (h *Handlers) admitToken(snap *state.Snapshot, t *acl.Token) error {
-	if err := cmp.Or(checkText("token's name", t.Name), linkRights(snap, t)); err != nil {
+	if err := checkText("token's name", t.Name); err != nil {
+		return err
+	}
+	if err := linkRights(snap, t); err != nil {
 		return err
 	}
 	if now := snap.ACLToken(t.AccessorID); now != nil {

@@ -197,7 +197,9 @@ func (h *Handlers) CheckSnapshot(ctx context.Context, snap *state.Snapshot) erro
 func (h *Handlers) AdoptSnapshot(ctx context.Context, snap *state.Snapshot) (adopted bool, err error) {
 	keys, err := h.keysOf(ctx, snap)
 	for _, k := range keys {
-		err = cmp.Or(err, h.spread(ctx, k))
+		if failed := h.spread(ctx, k); err == nil {
+			err = failed
+		}
 	}
 	return len(keys) > 0, err
 }

@@ -211,7 +211,9 @@ func (h *Handlers) include(ctx context.Context, r *msg.BackupIncludeRequest) (*m
 		volumes, err = h.pathToInclude(ctx, snap, namespace, in)
 	}
 	for i := range volumes {
-		err = cmp.Or(err, setPolicy(rpc.PrincipalOf(ctx), snap, &volumes[i], !in.Exclude))
+		if failed := setPolicy(rpc.PrincipalOf(ctx), snap, &volumes[i], !in.Exclude); err == nil {
+			err = failed
+		}
 	}
 	if err != nil {
 		return nil, err

@@ -93,7 +93,8 @@ func (h *Handlers) look(ctx context.Context, snap *state.Snapshot, c *backup.Con
 	if err != nil || !c.Follows() {
 		return err
 	}
-	text := problem(cmp.Or(failure, h.trouble(snap)))
+	trouble := h.trouble(snap)
+	text := problem(cmp.Or(failure, trouble))
 	if text == c.Recovery.Following.Problem {
 		return nil
 	}
@@ -206,7 +207,10 @@ func (h *Handlers) take(ctx context.Context, s *site, c *backup.Config, run *eng
 	}
 	defer unlock()
 	dir := filepath.Join(filepath.Dir(h.cfg.KeyDir), "standby")
-	if err := cmp.Or(os.RemoveAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
+	if err := os.RemoveAll(dir); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	saved, err := savedstate.Read(dir, func(dir string) error { return s.Repository(engine.StateRepository).Restore(ctx, run.State, dir, nil) })

@@ -77,7 +77,9 @@ func (r *run) saveImages(ctx context.Context, record *engine.Run) (failure error
 		case now != nil && !now.Removed && len(now.Holders) > 0:
 			failure = cmp.Or(failure, fmt.Errorf("image %s was not saved: %w", img, unsaved))
 		}
-		failure = cmp.Or(failure, r.markImage(ctx, img.Digest, savedTo))
+		if err := r.markImage(ctx, img.Digest, savedTo); failure == nil {
+			failure = err
+		}
 	}
 	return failure
 }

@@ -88,21 +88,28 @@ func (r *restorer) step(ctx context.Context, snap *state.Snapshot, c *backup.Con
 		all = seq.Select(all, func(o *backup.Volume) bool { return o.Restore.Pending() })
 		switch {
 		case v != nil && opensAsIs(snap, row):
-			failed = cmp.Or(failed, r.openAsIs(ctx, snap, row))
+			if err := r.openAsIs(ctx, snap, row); failed == nil {
+				failed = err
+			}
 		case last != nil && last.runs():
 		case v == nil || v.State != model.VolumeReady:
-			failed = cmp.Or(failed,
-				r.advance(ctx, row, &model.HostVolume{ID: row.ID}, fsm.AdvanceRestore{Phase: backup.Failed, Problem: "the volume was deleted"}))
+			if err := r.advance(ctx, row, &model.HostVolume{ID: row.ID}, fsm.AdvanceRestore{Phase: backup.Failed, Problem: "the volume was deleted"}); failed == nil {
+				failed = err
+			}
 		case row.Restore.Unplaced || row.Restore.Phase == backup.Missing:
 		case row.Restore.Phase == backup.Running && v.Closed != model.VolumeRestoring:
 			why := whatIsLeft("the leader changed during the restore", row.Restore)
-			failed = cmp.Or(failed, r.advance(ctx, row, v, fsm.AdvanceRestore{Phase: backup.Failed, Problem: why}))
+			if err := r.advance(ctx, row, v, fsm.AdvanceRestore{Phase: backup.Failed, Problem: why}); failed == nil {
+				failed = err
+			}
 		case lost != nil:
 			end := fsm.AdvanceRestore{Phase: backup.Failed, Problem: fmt.Sprintf("the restore of volume %q has failed: %s", lost.Name, lost.Restore.Problem)}
 			if v.Closed == model.VolumeRestoring {
 				end.Phase = backup.Missing // restoring only this volume would mix data from two points in time
 			}
-			failed = cmp.Or(failed, r.advance(ctx, row, v, end))
+			if err := r.advance(ctx, row, v, end); failed == nil {
+				failed = err
+			}
 		case slices.ContainsFunc(all, func(o *backup.Volume) bool { return !r.mayStart(snap, o) }):
 		case last != nil && last.config == c.ModifyIndex && time.Since(last.ended) < backoff(last.count, firstRestoreRetry, lastRestoreRetry):
 		case busy < parallelVolumes:

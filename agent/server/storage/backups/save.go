@@ -286,7 +286,9 @@ func (r *run) beginRecord(ctx context.Context, now *backup.Config, started time.
 		record.State = r.ownLast(runs)[len(runs)-1].State
 	}
 	r.startSets(ctx, r.record == nil)
-	r.unsaved = cmp.Or(r.unsaved, r.saveImages(ctx, record))
+	if err := r.saveImages(ctx, record); r.unsaved == nil {
+		r.unsaved = err
+	}
 	r.earlier, r.record, r.requested = runs, record, now.Saving.Requested
 	return nil
 }
@@ -367,7 +369,10 @@ func (r *run) saveState(ctx context.Context) (id string, err error) {
 		return "", errors.New("the leader lacks the key of the variables: see steppe var key import")
 	}
 	dir := filepath.Join(filepath.Dir(r.cfg.KeyDir), "backup")
-	if err := cmp.Or(os.RemoveAll(dir), os.MkdirAll(filepath.Join(dir, backup.KeysDir), 0o700)); err != nil {
+	if err := os.RemoveAll(dir); err != nil {
+		return "", err
+	}
+	if err := os.MkdirAll(filepath.Join(dir, backup.KeysDir), 0o700); err != nil {
 		return "", err
 	}
 	defer os.RemoveAll(dir)
@@ -376,8 +381,13 @@ func (r *run) saveState(ctx context.Context) (id string, err error) {
 		return "", err
 	}
 	_, err = r.cfg.Host.SaveSnapshot(ctx, f)
-	if err = cmp.Or(err, f.Close(), os.WriteFile(filepath.Join(dir, backup.RegionFile), []byte(r.cfg.Region+"\n"), 0o600),
-		copyKeys(r.cfg.KeyDir, dir), r.checkKey()); err != nil {
+	if err := cmp.Or(err, f.Close()); err != nil {
+		return "", err
+	}
+	if err := os.WriteFile(filepath.Join(dir, backup.RegionFile), []byte(r.cfg.Region+"\n"), 0o600); err != nil {
+		return "", err
+	}
+	if err := cmp.Or(copyKeys(r.cfg.KeyDir, dir), r.checkKey()); err != nil {
 		return "", err
 	}
 	info, err := r.site.Repository(engine.StateRepository).SaveDir(ctx, dir)
@@ -405,7 +415,9 @@ func copyKeys(from, to string) error {
 		if err == nil && backup.IsSavedKey(f.Name()) {
 			var key []byte
 			key, err = os.ReadFile(filepath.Join(from, f.Name()))
-			err = cmp.Or(err, os.WriteFile(filepath.Join(to, backup.KeysDir, f.Name()), key, 0o600))
+			if err == nil {
+				err = os.WriteFile(filepath.Join(to, backup.KeysDir, f.Name()), key, 0o600)
+			}
 		}
 	}
 	return err

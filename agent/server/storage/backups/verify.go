@@ -158,5 +158,5 @@ func (h *Handlers) recordDamage(ctx context.Context, c *backup.Config, found *fi
 	if len(runs) > 0 {
 		_, err = h.writer.Propose(ctx, "", &fsm.RecordBackups{ConfigIndex: c.CreateIndex, Runs: runs})
 	}
-	return cmp.Or(err, h.putVolumes(ctx, c, volumes))
+	return errors.Join(err, h.putVolumes(ctx, c, volumes))
 }

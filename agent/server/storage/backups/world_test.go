@@ -150,7 +150,16 @@ func (w *world) copy(ctx context.Context, stream *rpc.Stream[msg.CopyMessage, ms
 		if err := conn.AwaitConsent(); err != nil {
 			return err
 		}
-		if err := cmp.Or(w.swapping(), os.RemoveAll(dir), os.MkdirAll(filepath.Dir(dir), 0o700), os.Rename(draft, dir)); err != nil {
+		if err := w.swapping(); err != nil {
+			return err
+		}
+		if err := os.RemoveAll(dir); err != nil {
+			return err
+		}
+		if err := os.MkdirAll(filepath.Dir(dir), 0o700); err != nil {
+			return err
+		}
+		if err := os.Rename(draft, dir); err != nil {
 			return err
 		}
 	} else if info, err := repository.SaveDir(ctx, dir); err != nil {

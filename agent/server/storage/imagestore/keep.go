@@ -44,7 +44,9 @@ func (s *Store) keep(ctx context.Context) error {
 	failure := s.collect(ctx)
 	nodes, silence := s.reachable(ctx)
 	for img := range s.cfg.State.Snapshot().Images() {
-		failure = cmp.Or(failure, s.tend(ctx, img.Digest, nodes, true))
+		if err := s.tend(ctx, img.Digest, nodes, true); failure == nil {
+			failure = err
+		}
 	}
 	return cmp.Or(failure, silence)
 }
@@ -174,10 +176,14 @@ func (s *Store) tend(ctx context.Context, digest string, nodes []*model.Node, tr
 	}
 	// Only the first failure is recorded, because each write to the state triggers another check of all images.
 	if (problem == "") != (img.Problem == "") && ctx.Err() == nil {
-		failure = cmp.Or(failure, s.propose(ctx, &fsm.TrackImage{Digest: digest, Problem: &problem}))
+		if err := s.propose(ctx, &fsm.TrackImage{Digest: digest, Problem: &problem}); failure == nil {
+			failure = err
+		}
 	}
 	if trim {
-		failure = cmp.Or(failure, s.trim(ctx, img, chosen))
+		if err := s.trim(ctx, img, chosen); failure == nil {
+			failure = err
+		}
 	}
 	return failure
 }

@@ -3,6 +3,7 @@ package imagestore
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -50,7 +51,7 @@ func (s *Store) export(ctx context.Context, st *rpc.Stream[msg.ImagePart, msg.Im
 // sendBlob sends a blob and its end, or the order to discard it.
 func sendBlob(send func(*msg.ImagePart) error, in io.Reader) error {
 	_, err := io.CopyBuffer(msg.ImagePartWriter(send), in, make([]byte, msg.ImagePartBytes))
-	return cmp.Or(err, send(&msg.ImagePart{End: err == nil, Again: err != nil}))
+	return errors.Join(err, send(&msg.ImagePart{End: err == nil, Again: err != nil}))
 }
 
 // copyImage takes an image from the first of the given regions that has it, unless that is this one.

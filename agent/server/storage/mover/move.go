@@ -116,7 +116,10 @@ func (a *attempt) check(context.Context) error {
 	case a.to == nil:
 		return final{fmt.Errorf("node %s is gone", a.move.NodeName)}
 	}
-	return cmp.Or(a.absent(first.NodeID, first.NodeName), a.absent(a.to.ID, a.to.Name))
+	if err := a.absent(first.NodeID, first.NodeName); err != nil {
+		return err
+	}
+	return a.absent(a.to.ID, a.to.Name)
 }
 
 // prepare does the part of a volume move that is possible while the job is still running.

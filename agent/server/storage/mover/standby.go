@@ -171,7 +171,10 @@ func (m *Mover) renew(ctx context.Context, set *copies.Set, to *model.Node) erro
 func (m *Mover) renewTogether(ctx context.Context, volumes []*model.HostVolume, to *model.Node, first bool) ([]*msg.CopyResult, error) {
 	v := volumes[0]
 	ctx, stop := watched(ctx, func(context.Context) error {
-		return cmp.Or(m.absent(v.NodeID, v.NodeName), m.absent(to.ID, to.Name))
+		if err := m.absent(v.NodeID, v.NodeName); err != nil {
+			return err
+		}
+		return m.absent(to.ID, to.Name)
 	})
 	defer stop()
 	places := m.renewals

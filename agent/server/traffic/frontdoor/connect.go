@@ -98,7 +98,7 @@ func (d *Door) try(ctx context.Context, z *routing.Zone) error {
 	if err == nil && !slices.Contains(all, trial[0]) {
 		err = fmt.Errorf("the TXT record %s was added, but is not listed", trial[0].Name)
 	}
-	return cmp.Or(err, p.Apply(ctx, nil, trial))
+	return errors.Join(err, p.Apply(ctx, nil, trial))
 }
 
 func (d *Door) connect(ctx context.Context, r *msg.ZoneRequest) (*msg.WriteMeta, error) {

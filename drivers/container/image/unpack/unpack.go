@@ -181,7 +181,10 @@ func (w *writer) makeParents(name string) error {
 		return nil
 	}
 	parent := path.Dir(name)
-	if err := cmp.Or(tree.CheckPath(name), w.makeParents(parent)); err != nil {
+	if err := tree.CheckPath(name); err != nil {
+		return err
+	}
+	if err := w.makeParents(parent); err != nil {
 		return err
 	}
 	var st unix.Stat_t
