@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/schedule/worker"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/sim/engine"
 	"github.com/steppe-project/steppe/sim/watch"
@@ -214,7 +215,7 @@ func (p *looper) settle(cmds []fsm.Command, got proposed, wake time.Time) {
 	if refused == 0 && got.err == nil {
 		p.backoff = 0
 	} else {
-		p.backoff = min(max(2*p.backoff, backoffMin), backoffMax)
+		p.backoff = retry.Double(p.backoff, backoffMin, backoffMax)
 		if again := p.l.s.clock().Add(p.backoff); wake.IsZero() || again.Before(wake) {
 			wake = again
 		}

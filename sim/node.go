@@ -202,7 +202,7 @@ func (w *world) serverNames() []string {
 func (n *node) failed(addr string, stood bool) {
 	all := n.w.serverNames()
 	pause := n.rota.Ended(n.w.Now, addr, stood, all)
-	n.life.After(pause+n.w.Between(0, pause/2), n.connect)
+	n.life.After(pause-n.w.Between(0, pause/4), n.connect)
 }
 
 // probe asks a silent server whether it still runs, as production does.

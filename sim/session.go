@@ -2,10 +2,12 @@ package sim
 
 import (
 	"context"
-	"github.com/steppe-project/steppe/sim/engine"
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/retry"
+	"github.com/steppe-project/steppe/sim/engine"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/nodes/liveness"
@@ -204,7 +206,7 @@ func (ss *session) enroll(then func()) {
 			case ss.closed:
 			case err == nil && ss.node == node:
 				ss.s.whenApplied(index, func() { ss.enrolling = false; then() })
-			case err == nil, repeatable(err):
+			case err == nil, retry.Transient(err):
 				ss.srv.After(retryPause, try)
 			default:
 				ss.close()
@@ -212,12 +214,6 @@ func (ss *session) enroll(then func()) {
 		})
 	}
 	try()
-}
-
-// repeatable reports whether an error is temporary, so that the call should be retried.
-func repeatable(err error) bool {
-	c := model.CodeOf(err)
-	return c == model.CodeUnavailable || c == model.CodeNotLeader
 }
 
 // whenApplied calls f when this server has applied the entry.
@@ -393,7 +389,7 @@ func (ss *session) tell() {
 			case err == nil:
 				ss.down(func() { ss.n.acked(seq) })
 				ss.tell()
-			case repeatable(err):
+			case retry.Transient(err):
 				ss.srv.After(retryPause, try)
 			default:
 				ss.close()

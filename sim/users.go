@@ -6,6 +6,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/retry"
 )
 
 // markKey is the job meta key whose unique value identifies each job version that a simulated user writes.
@@ -34,7 +35,7 @@ func (w *world) writes(name string) writeFunc {
 					s.ask(func(ctx context.Context, at *server) error { return handle(ctx, at.rpc.Caller(), rid) }, reply)
 				})
 			}, func(err error) {
-				if err != nil && repeatable(err) {
+				if err != nil && retry.Transient(err) {
 					w.After(w.Between(20*time.Millisecond, 500*time.Millisecond), try)
 					return
 				}

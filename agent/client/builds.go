@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/engine/build/builder"
 	"github.com/steppe-project/steppe/engine/build/cache"
 	"github.com/steppe-project/steppe/internal/keylock"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/builds"
@@ -167,13 +168,12 @@ func (c *Client) openBuild(ctx context.Context, r *alloc.Runner, allocID string)
 
 // atLeader repeats a call through a change of leader.
 func atLeader[Req, Resp any](ctx context.Context, c *Client, m rpc.Method[Req, Resp], r *Req) (*Resp, error) {
-	for waited := time.Duration(0); ; waited += time.Second {
-		out, err := atServer(c, m)(ctx, r)
-		code := model.CodeOf(err)
-		if code != model.CodeUnavailable && code != model.CodeNotLeader || waited > leaderPatience || !wake.Sleep(ctx, time.Second) {
-			return out, err
-		}
-	}
+	var out *Resp
+	err := retry.Policy{First: time.Second / 4, Max: time.Second, Patience: leaderPatience}.Do(ctx, func() (err error) {
+		out, err = atServer(c, m)(ctx, r)
+		return err
+	})
+	return out, err
 }
 
 // serve returns when the allocation has ended. If the process dies without a result, the leader takes the reason from the task's events.

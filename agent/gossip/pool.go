@@ -14,6 +14,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/ratelog"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -159,8 +160,8 @@ func (p *Pool) tell(m Meta) error {
 // answers and again whenever no server is known, retries failed members, and forgets those that are long gone.
 func (p *Pool) Run(ctx context.Context) error {
 	defer func() { _ = p.Close() }() // the normal path calls Close below, and reports its error
-	retry := time.NewTimer(0)
-	defer retry.Stop()
+	again := time.NewTimer(0)
+	defer again.Stop()
 	backoff := retryMin
 	longest := retryMax
 	todo := p.candidates()
@@ -173,7 +174,7 @@ func (p *Pool) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return p.Close()
-		case <-retry.C:
+		case <-again.C:
 			if len(p.cfg.RetryJoin) == 0 {
 				continue
 			}
@@ -182,12 +183,12 @@ func (p *Pool) Run(ctx context.Context) error {
 			}
 			if len(todo) > 0 && !p.leaving.Load() {
 				todo = p.retryJoin(ctx, todo, backoff)
-				backoff = min(2*backoff, longest)
+				backoff = retry.Double(backoff, retryMin, longest)
 			} else {
 				backoff = retryMin
 			}
 			p.tried.Store(true)
-			retry.Reset(backoff)
+			again.Reset(retry.Jitter(backoff))
 		case <-tick.C:
 			p.table.reap(time.Now())
 			if !p.leaving.Load() {

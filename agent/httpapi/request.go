@@ -16,6 +16,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 )
@@ -221,7 +222,7 @@ func (q *request) writeError(err error) {
 		}
 	}
 	text := err.Error()
-	if code == model.CodeNotLeader || code == model.CodeUnavailable {
+	if retry.Transient(err) {
 		q.s.cfg.Logger.Debug("request failed", "path", q.loggedPath(), "error", err)
 	}
 	q.w.Header().Set("Content-Type", "text/plain; charset=utf-8")

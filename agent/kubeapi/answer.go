@@ -15,6 +15,7 @@ import (
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/translate"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -98,7 +99,7 @@ func (q *request) convertError(err error) *apierrors.StatusError {
 	switch {
 	case errors.As(err, &refusal):
 		return q.invalid(refusal)
-	case code == model.CodeUnavailable, code == model.CodeNotLeader, errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+	case retry.TransientOrLate(err), errors.Is(err, context.Canceled):
 		return apierrors.NewServiceUnavailable(err.Error())
 	case q.res == nil:
 	case code == model.CodeDenied, code == model.CodeInvalid, code == model.CodeConflict, errors.As(err, &unsupported):

@@ -11,6 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -176,7 +177,7 @@ func (l *looper) step(ctx context.Context, snap *state.Snapshot, info Step, bega
 	if info.Refused == 0 && info.Err == nil {
 		l.backoff = 0
 	} else {
-		l.backoff = min(max(2*l.backoff, backoffMin), backoffMax)
+		l.backoff = retry.Double(l.backoff, backoffMin, backoffMax)
 		if again := l.Clock.Now().Add(l.backoff); wake.IsZero() || again.Before(wake) {
 			wake = again
 		}

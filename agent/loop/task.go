@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
@@ -81,7 +82,7 @@ func (t Task) loop(ctx context.Context, store *state.Store, logger *slog.Logger)
 			if failed.add(err, cmp.Or(t.MaxBackoff, defaultMaxBackoff)) {
 				logger.Log(ctx, cmp.Or(t.Level, slog.LevelWarn), t.Failure, "error", err)
 			}
-			pause = failed.backoff
+			pause = retry.Jitter(failed.backoff)
 		}
 		var paused, due <-chan time.Time
 		if pause > 0 {
@@ -112,7 +113,7 @@ func (f *failures) add(err error, maxBackoff time.Duration) bool {
 	if f.since.IsZero() {
 		f.since = time.Now()
 	}
-	f.backoff = min(max(2*f.backoff, firstRetry), maxBackoff)
+	f.backoff = retry.Double(f.backoff, firstRetry, maxBackoff)
 	if time.Since(f.since) < quietTime || err.Error() == f.logged {
 		return false
 	}

@@ -2,9 +2,9 @@ package rpc
 
 import (
 	"context"
-	"math/rand/v2"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -28,7 +28,7 @@ func follow[T any](
 	here func() (T, error), there func(context.Context, *conn) (T, error),
 ) (T, error) {
 	var trouble time.Time // when the current series of failures began
-	backoff := forwardBackoffMin
+	delays := retry.Backoff{First: forwardBackoffMin, Max: forwardBackoffMax}
 	for {
 		addr, self, changed := s.cfg.Router.Leader()
 		var out T
@@ -51,19 +51,18 @@ func follow[T any](
 		}
 		if trouble.IsZero() || time.Since(began) > forwardPatience/2 {
 			trouble = time.Now()
-			backoff = forwardBackoffMin
+			delays.Reset()
 		}
 		if time.Since(trouble) > forwardPatience {
 			return out, err
 		}
-		wait := time.NewTimer(backoff/2 + rand.N(backoff/2))
-		backoff = min(2*backoff, forwardBackoffMax)
+		wait := time.NewTimer(delays.Next())
 		select {
 		case <-changed:
 			wait.Stop()
 			// Pause briefly even after a change of leader, because leadership may be flapping.
-			backoff = forwardBackoffMin
-			time.Sleep(backoff/2 + rand.N(backoff/2))
+			delays.Reset()
+			time.Sleep(retry.Jitter(forwardBackoffMin))
 		case <-wait.C:
 		case <-ctx.Done():
 			wait.Stop()

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/steppe-project/steppe/agent/rpc/port"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -158,7 +159,7 @@ func (p *Pool) serversOf(region string, list func() []string) *Servers {
 // blame marks a server as bad for an exponentially growing time. The caller holds mu.
 func (s *Servers) blame(addr string) {
 	b := s.bad[addr]
-	b.penalty = min(max(2*b.penalty, badServerMin), badServerMax)
+	b.penalty = retry.Double(b.penalty, badServerMin, badServerMax)
 	b.until = time.Now().Add(b.penalty)
 	s.bad[addr] = b
 	if s.current == addr {

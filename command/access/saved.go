@@ -11,6 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/model/acl"
 )
 
@@ -39,7 +40,7 @@ func logOut(fs *flag.FlagSet) action {
 
 func forget(ctx context.Context, o *base.IO, yes bool) error {
 	if !yes {
-		if t, err := lookUp(ctx, o, o.Login()); err == nil && isPermanent(t) || err != nil && base.Passing(err) {
+		if t, err := lookUp(ctx, o, o.Login()); err == nil && isPermanent(t) || err != nil && retry.NotRefused(err) {
 			o.Say("This may be the only copy of a management token.")
 			if err := o.Confirm(ctx); err != nil {
 				return err

@@ -130,24 +130,18 @@ func localPort(a *model.Allocation, task, port string) string {
 
 // untilEnd waits for the allocation to end, and returns an error that says so. It returns nil if ctx ends first.
 func untilEnd(ctx context.Context, o *base.IO, id string) error {
-	var index uint64
-	for {
-		var meta api.Meta
-		a, err := base.Patiently(ctx, o, o.Say, func(ctx context.Context) (a *model.Allocation, err error) {
-			a, meta, err = o.Client.Allocations().Get(ctx, id, &api.Query{Index: index, Wait: watchWait})
-			return a, err
-		})
-		switch {
-		case ctx.Err() != nil:
-			return nil
-		case err != nil:
-			return err
-		case a.ClientTerminal():
-			return model.Errorf(model.CodeUnavailable, "allocation %s has ended: it is %s",
-				base.ShortID(id, false), base.Clean(standing.OfAlloc(standing.Stub(a)).String()))
-		}
-		index = meta.Index
+	changes := base.Watch(o, api.Query{Wait: watchWait}, func(ctx context.Context, q *api.Query) (*model.Allocation, api.Meta, error) {
+		return o.Client.Allocations().Get(ctx, id, q)
+	})
+	a, err := changes.Until(ctx, (*model.Allocation).ClientTerminal)
+	switch {
+	case ctx.Err() != nil:
+		return nil
+	case err != nil:
+		return err
 	}
+	return model.Errorf(model.CodeUnavailable, "allocation %s has ended: it is %s",
+		base.ShortID(id, false), base.Clean(standing.OfAlloc(standing.Stub(a)).String()))
 }
 
 // traffic forwards connections to one allocation.

@@ -189,18 +189,18 @@ func (s *logSession) watch(ctx context.Context, first []*model.AllocListStub, so
 	for _, a := range first {
 		named[a.ID] = true
 	}
-	q := &api.Query{Namespace: s.namespace, Wait: jobWait}
+	changes := base.Watch(s.o, api.Query{Namespace: s.namespace, Wait: jobWait},
+		func(ctx context.Context, q *api.Query) ([]*model.AllocListStub, api.Meta, error) {
+			return s.o.Client.Jobs().Allocations(ctx, s.jobID, true, q)
+		})
+	changes.OnSilence = s.o.SaySilence(s.printer.note)
 	for s.printer.failed() == nil {
 		for _, src := range sources {
 			readers.Go(func() { src.follow(ctx, s) })
 		}
 		wake.Sleep(ctx, jobPace)
 		idle := s.reading() == 0
-		allocs, err := base.Patiently(ctx, s.o, s.printer.note, func(ctx context.Context) ([]*model.AllocListStub, error) {
-			allocs, meta, err := s.o.Client.Jobs().Allocations(ctx, s.jobID, true, q)
-			q.Index = meta.Index
-			return allocs, err
-		})
+		allocs, err := changes.Next(ctx)
 		if err != nil {
 			return err
 		}

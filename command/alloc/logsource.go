@@ -12,6 +12,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
@@ -93,7 +94,7 @@ func (src *source) follow(ctx context.Context, s *logSession) {
 		switch {
 		case failure == nil || ctx.Err() != nil:
 			return
-		case !base.Passing(failure) || src.over.Load() && attempts >= quietAttempts:
+		case !retry.NotRefused(failure) || src.over.Load() && attempts >= quietAttempts:
 			src.unread = true
 			s.printer.note("%s cannot be read: %v", src, failure)
 			return

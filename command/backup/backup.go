@@ -52,12 +52,13 @@ func follow(ctx context.Context, o *base.IO, look func(context.Context) (volumes
 	if o.Live {
 		defer screen.Draw(nil)
 	}
+	var volumes []*backup.Volume
+	looks := base.Poll(o, pollEvery, func(ctx context.Context) (ended bool, err error) {
+		volumes, ended, err = look(ctx)
+		return ended, err
+	})
 	for {
-		var volumes []*backup.Volume
-		ended, err := base.Patiently(ctx, o, o.Say, func(ctx context.Context) (ended bool, err error) {
-			volumes, ended, err = look(ctx)
-			return ended, err
-		})
+		ended, err := looks.Next(ctx)
 		if ended || err != nil {
 			return err
 		}
@@ -82,11 +83,6 @@ func follow(ctx context.Context, o *base.IO, look func(context.Context) (volumes
 		}
 		if o.Live {
 			screen.Draw(lines)
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(pollEvery):
 		}
 	}
 }

@@ -30,6 +30,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -194,7 +195,7 @@ func (c *Command) report(o *IO, err error) int {
 	switch {
 	case errors.Is(err, api.ErrNoAgent):
 		o.Say("Is an agent running there? Start one with `steppe agent -dev`, or name another with -address or STEPPE_ADDR.")
-	case o.Client != nil && errors.As(err, new(*model.Error)) && Passing(err):
+	case o.Client != nil && errors.As(err, new(*model.Error)) && retry.NotRefused(err):
 		o.diagnose()
 	}
 	return cmp.Or(c.Fault, ExitError)

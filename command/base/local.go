@@ -14,6 +14,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/errtext"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -52,7 +53,7 @@ func (o *IO) useLocal(probe string) {
 		return
 	case model.CodeOf(err) == model.CodeDenied && cfg.Token == "":
 		why = "You have no token"
-	case ctx.Err() == nil && (!Passing(err) || isRefused(err)):
+	case ctx.Err() == nil && (!retry.NotRefused(err) || isRefused(err)):
 		return
 	}
 	local, err := api.New(api.Config{Address: "unix://" + socket, Namespace: cfg.Namespace, NoBackup: cfg.NoBackup})

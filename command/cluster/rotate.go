@@ -12,7 +12,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
-	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/engine/poll"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/rotation"
 )
@@ -175,6 +175,8 @@ func beginRotation(ctx context.Context, c *api.Client, r rotation.Request) (*rot
 func followRotation(ctx context.Context, o *base.IO, s *rotation.Status, read func(context.Context) (*rotation.Status, error)) (*rotation.Status, error) {
 	var step, problem string
 	var since time.Time
+	reads := poll.Every(pollEvery, read)
+	reads.Patience = leaderPatience
 	for s.Rotation.Step() != "" && s.Rotation.Step() != rotation.Pause {
 		if step != s.Rotation.Step() {
 			step, since = s.Rotation.Step(), time.Now()
@@ -183,9 +185,8 @@ func followRotation(ctx context.Context, o *base.IO, s *rotation.Status, read fu
 			problem = s.Problem
 			o.Say("  %s", base.Clean(problem))
 		}
-		wake.Sleep(ctx, pollEvery)
 		var err error
-		if s, err = insist(ctx, read); err != nil {
+		if s, err = reads.Next(ctx); err != nil {
 			return nil, fmt.Errorf("%w\nThe leader goes on with the rotation. To follow it, run this again", err)
 		}
 	}

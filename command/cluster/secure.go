@@ -15,6 +15,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/join"
 )
@@ -76,11 +77,8 @@ func (s *secure) Run(ctx context.Context, o *base.IO, _ []string) error {
 
 // patiently retries a call while the agents are reconnecting.
 func patiently(ctx context.Context, call func() error) error {
-	for end := time.Now().Add(10 * time.Second); ; time.Sleep(4 * pollEvery) {
-		if err := call(); model.CodeOf(err) != model.CodeUnavailable || errors.Is(err, api.ErrNoAgent) || ctx.Err() != nil || time.Now().After(end) {
-			return err
-		}
-	}
+	runs := func(err error) bool { return retry.Transient(err) && !errors.Is(err, api.ErrNoAgent) }
+	return retry.Policy{First: 4 * pollEvery, Max: time.Second, Patience: 10 * time.Second, If: runs}.Do(ctx, call)
 }
 
 func (s *secure) move(ctx context.Context, prepare bool) (out *join.Secured, err error) {

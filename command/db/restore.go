@@ -11,7 +11,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/follow"
-	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/operation"
 )
@@ -131,26 +131,23 @@ func (s *source) Read(p []byte) (int, error) {
 // upload sends a dump. A file is sent again after an interruption.
 func upload(ctx context.Context, o *base.IO, op *operation.Operation, dump *source, isFile bool) error {
 	file, _ := dump.Reader.(io.ReaderAt)
-	for attempt := 1; ; attempt++ {
+	again := func(err error) bool { return isFile && retry.Transient(err) }
+	return retry.Policy{First: time.Second, Max: 2 * time.Second, Attempts: uploadAttempts, If: again}.Do(ctx, func() error {
 		if isFile {
 			dump = &source{Reader: io.NewSectionReader(file, 0, 1<<62), failed: dump.failed}
 		}
 		sent := make(chan error, 1)
 		// This goroutine may be blocked in a read of standard input, which nothing interrupts, so the command cannot wait for it.
 		go func(dump io.Reader) { sent <- o.Client.Apps().UploadDump(ctx, op, dump) }(dump)
-		var err error
 		select {
-		case err = <-sent:
-		case err = <-dump.failed:
+		case err := <-sent:
+			return err
+		case err := <-dump.failed:
 			return err
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		if code := model.CodeOf(err); !isFile || attempt == uploadAttempts || code != model.CodeUnavailable && code != model.CodeNotLeader {
-			return err
-		}
-		wake.Sleep(ctx, time.Second)
-	}
+	})
 }
 
 // abandon ends a restore whose upload has failed, and returns the best reason. When the leader refuses a dump, the connection may break

@@ -180,7 +180,9 @@ func warner(o *base.IO) func(error) {
 func followCommit(ctx context.Context, o *base.IO, s *repos.Source, branch string, log io.Writer, unread func(error)) error {
 	var said string
 	outputs := map[string]*api.Output{} // by allocation
-	q := &api.Query{Namespace: s.Namespace, Wait: logInterval}
+	changes := base.Watch(o, api.Query{Namespace: s.Namespace, Wait: logInterval}, func(ctx context.Context, q *api.Query) (*repos.Source, api.Meta, error) {
+		return o.Client.Git().Get(ctx, s.App, q)
+	})
 	for {
 		b := s.Branch(branch)
 		if b == nil {
@@ -207,11 +209,7 @@ func followCommit(ctx context.Context, o *base.IO, s *repos.Source, branch strin
 			o.Say("Waiting: %s", base.Clean(b.Reason))
 		}
 		said = b.Reason
-		now, err := base.Patiently(ctx, o, o.Say, func(ctx context.Context) (*repos.Source, error) {
-			now, meta, err := o.Client.Git().Get(ctx, s.App, q)
-			q.Index = meta.Index
-			return now, err
-		})
+		now, err := changes.Next(ctx)
 		if ctx.Err() != nil {
 			o.Say("No longer following; the deploy continues. See: steppe git status %s", s.App)
 		}

@@ -109,6 +109,9 @@ func follow(ctx context.Context, o *base.IO, d *model.Deployment) error {
 	}
 	o.Say("Deployment %s of job %q, version %d", base.ShortID(d.ID, false), base.Clean(d.JobID), d.JobVersion)
 	said := ""
+	changes := base.Watch(o, api.Query{Index: d.ModifyIndex, Wait: followWait}, func(ctx context.Context, q *api.Query) (*model.Deployment, api.Meta, error) {
+		return o.Client.Deployments().Get(ctx, d.ID, q)
+	})
 	for {
 		if screen != nil {
 			screen.Draw(Lines(d, time.Now()))
@@ -123,10 +126,7 @@ func follow(ctx context.Context, o *base.IO, d *model.Deployment) error {
 		if !d.Active() {
 			return Conclude(o, d)
 		}
-		next, err := base.Patiently(ctx, o, o.Say, func(ctx context.Context) (*model.Deployment, error) {
-			next, _, err := o.Client.Deployments().Get(ctx, d.ID, &api.Query{Index: d.ModifyIndex, Wait: followWait})
-			return next, err
-		})
+		next, err := changes.Next(ctx)
 		if err != nil {
 			return err
 		}

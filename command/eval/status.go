@@ -33,11 +33,11 @@ func (s *status) Flags(fs *flag.FlagSet) {
 
 func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	e, err := o.Eval(ctx, args[0])
-	for err == nil && s.monitor && e.Status == model.EvalPending {
-		e, err = base.Patiently(ctx, o, o.Say, func(ctx context.Context) (*model.Evaluation, error) {
-			next, _, err := o.Client.Evaluations().Get(ctx, e.ID, &api.Query{Index: e.ModifyIndex})
-			return next, err
+	if err == nil && s.monitor && e.Status == model.EvalPending {
+		changes := base.Watch(o, api.Query{Index: e.ModifyIndex}, func(ctx context.Context, q *api.Query) (*model.Evaluation, api.Meta, error) {
+			return o.Client.Evaluations().Get(ctx, e.ID, q)
 		})
+		e, err = changes.Until(ctx, func(now *model.Evaluation) bool { return now.Status != model.EvalPending })
 	}
 	if err != nil {
 		return err

@@ -99,10 +99,12 @@ func (f *Follower) loop(ctx context.Context, changed <-chan struct{}) error {
 	f.display.begin(f.jobID, f.evalID)
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+	reads := base.Poll(f.o, 0, f.Read)
+	reads.OnSilence = f.o.SaySilence(f.display.Say)
 	var v *rollout.View
 	for look := true; ; {
 		if look {
-			next, err := base.Patiently(ctx, f.o, f.display.Say, f.Read)
+			next, err := reads.Next(ctx)
 			if err != nil {
 				return err
 			}

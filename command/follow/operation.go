@@ -86,17 +86,15 @@ type operationWatch struct {
 }
 
 func (w *operationWatch) await(ctx context.Context) error {
-	q := &api.Query{Namespace: w.op.Namespace, Wait: followWait}
-	read := func(ctx context.Context) (*operation.Operation, error) {
-		now, meta, err := w.o.Client.Operations().Get(ctx, w.op.ID, q)
-		q.Index = meta.Index
-		return now, err
-	}
+	changes := base.Watch(w.o, api.Query{Namespace: w.op.Namespace, Wait: followWait},
+		func(ctx context.Context, q *api.Query) (*operation.Operation, api.Meta, error) {
+			return w.o.Client.Operations().Get(ctx, w.op.ID, q)
+		})
 	for w.print(); w.op.Status.Active(); w.print() {
 		if w.enough != nil && w.enough(w.op) {
 			return nil
 		}
-		now, err := base.Patiently(ctx, w.o, w.o.Say, read)
+		now, err := changes.Next(ctx)
 		if err != nil {
 			if ctx.Err() == nil {
 				w.o.Say("The operation goes on without this command. To follow it: %s", statusCommand(w.op))

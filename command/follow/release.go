@@ -9,7 +9,6 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 )
@@ -49,12 +48,10 @@ func Release(ctx context.Context, o *base.IO, r *apps.Release) error {
 
 // AwaitRelease updates *r until the release has ended, and passes its steps to say.
 func AwaitRelease(ctx context.Context, o *base.IO, r *apps.Release, say func(format string, args ...any)) error {
-	q := &api.Query{Namespace: r.Namespace, Wait: followWait}
-	read := func(ctx context.Context) ([]*apps.Release, error) {
-		list, meta, err := o.Client.Apps().Releases(ctx, r.App, q)
-		q.Index = meta.Index
-		return list, err
-	}
+	changes := base.Watch(o, api.Query{Namespace: r.Namespace, Wait: followWait}, func(ctx context.Context, q *api.Query) ([]*apps.Release, api.Meta, error) {
+		return o.Client.Apps().Releases(ctx, r.App, q)
+	})
+	changes.Pause, changes.OnSilence = pace, o.SaySilence(say)
 	for shown := 0; ; {
 		for ; shown < len(r.Steps); shown++ {
 			say("  %s", base.Clean(r.Steps[shown]))
@@ -62,8 +59,7 @@ func AwaitRelease(ctx context.Context, o *base.IO, r *apps.Release, say func(for
 		if !r.Status.Active() {
 			return nil
 		}
-		wake.Sleep(ctx, pace)
-		list, err := base.Patiently(ctx, o, say, read)
+		list, err := changes.Next(ctx)
 		if errors.Is(err, context.Canceled) {
 			say("No longer following; the release continues. See: steppe releases %s", base.InNamespace(r.Namespace, r.App))
 		}

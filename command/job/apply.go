@@ -20,7 +20,6 @@ import (
 	"github.com/steppe-project/steppe/command/region"
 	"github.com/steppe-project/steppe/engine/apply"
 	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/standing"
@@ -217,10 +216,9 @@ func (a *applier) follow(ctx context.Context, o *base.IO, steps []*apply.Step) e
 func awaitPlacement(ctx context.Context, o *base.IO, job *model.Job) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	for ; ctx.Err() == nil; wake.Sleep(ctx, 50*time.Millisecond) {
-		if allocs, _, err := o.Client.Jobs().Allocations(ctx, job.ID, false, &api.Query{Namespace: job.Namespace}); err != nil ||
-			slices.ContainsFunc(allocs, standing.Live) {
-			return
-		}
-	}
+	changes := base.Watch(o, api.Query{Namespace: job.Namespace}, func(ctx context.Context, q *api.Query) ([]*model.AllocListStub, api.Meta, error) {
+		return o.Client.Jobs().Allocations(ctx, job.ID, false, q)
+	})
+	// Following the job reports any error.
+	_, _ = changes.Until(ctx, func(allocs []*model.AllocListStub) bool { return slices.ContainsFunc(allocs, standing.Live) })
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/follow"
+	"github.com/steppe-project/steppe/engine/poll"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
@@ -285,8 +286,9 @@ func (r *restart) replace(ctx context.Context, o *base.IO, job *model.Job, old *
 		return err
 	}
 	f := follow.New(o, job.ID, job.Namespace, evalID, r.verbose)
-	for ; ; wake.Sleep(ctx, follow.Settle/4) {
-		v, err := base.Patiently(ctx, o, func(string, ...any) {}, f.Read)
+	reads := poll.Every(follow.Settle/4, f.Read)
+	for {
+		v, err := reads.Next(ctx)
 		if err != nil {
 			return err
 		}
@@ -307,12 +309,12 @@ func (r *restart) replace(ctx context.Context, o *base.IO, job *model.Job, old *
 // startup checks, and have kept running briefly. Any further restart counts as a crash.
 func comesBack(ctx context.Context, o *base.IO, job *model.Job, id string, restarts map[string]uint64) error {
 	var since time.Time
-	for q := (&api.Query{Wait: follow.Settle / 4}); ; {
-		a, err := base.Patiently(ctx, o, func(string, ...any) {}, func(ctx context.Context) (*model.AllocListStub, error) {
-			a, meta, err := o.Client.Allocations().Get(ctx, id, q)
-			q.Index = meta.Index
-			return standing.Stub(a), err
-		})
+	changes := poll.Changes(api.Query{Wait: follow.Settle / 4}, func(ctx context.Context, q *api.Query) (*model.AllocListStub, api.Meta, error) {
+		a, meta, err := o.Client.Allocations().Get(ctx, id, q)
+		return standing.Stub(a), meta, err
+	})
+	for {
+		a, err := changes.Next(ctx)
 		if err != nil {
 			return err
 		}

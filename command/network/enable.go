@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/engine/poll"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model/mesh"
 )
@@ -196,22 +197,13 @@ func troubled(n *mesh.NodeStatus) bool { return n.Ready() && n.Supported && n.Pr
 func awaitNodes(ctx context.Context, api cluster) (*mesh.Status, error) {
 	most := 0
 	progress := time.Now()
-	for {
-		status, err := api.Status(ctx)
-		if err != nil {
-			return nil, err
-		}
+	return poll.Every(pollEvery, api.Status).Until(ctx, func(status *mesh.Status) bool {
 		if joined := len(status.Testable()); joined > most {
 			most = joined
 			progress = time.Now()
 		}
-		if !slices.ContainsFunc(status.Nodes, joining) || time.Since(progress) > joinPatience {
-			return status, nil
-		}
-		if !wake.Sleep(ctx, pollEvery) {
-			return nil, ctx.Err()
-		}
-	}
+		return !slices.ContainsFunc(status.Nodes, joining) || time.Since(progress) > joinPatience
+	})
 }
 
 // faults returns a line for each node that does not work, and for each pair of nodes that cannot reach each other.

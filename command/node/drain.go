@@ -10,7 +10,6 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
-	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -181,9 +180,10 @@ type drainWatch struct {
 
 func (w *drainWatch) follow(ctx context.Context) error {
 	w.said, w.reasoned = map[string]string{}, time.Now()
+	reads := base.Poll(w.o, 0, w.read)
 	for {
-		began := time.Now()
-		now, err := base.Patiently(ctx, w.o, w.o.Say, w.read)
+		began := time.Now().Add(reads.Pause)
+		now, err := reads.Next(ctx)
 		if err != nil {
 			return w.interrupted(err)
 		}
@@ -201,7 +201,7 @@ func (w *drainWatch) follow(ctx context.Context) error {
 			w.reason(ctx, now.allocs)
 			w.reasoned = time.Now()
 		}
-		wake.Sleep(ctx, max(drainPoll, min(drainRest*time.Since(began), drainMaxPoll)))
+		reads.Pause = max(drainPoll, min(drainRest*time.Since(began), drainMaxPoll))
 	}
 }
 

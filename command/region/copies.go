@@ -255,9 +255,8 @@ func Each(ctx context.Context, shares []*Share, do func(*Share) error) (first er
 	for _, s := range shares {
 		first = cmp.Or(first, ctx.Err())
 		if ctx.Err() == nil {
-			if err := reported(s.IO, do(s)); first == nil {
-				first = err
-			}
+			err := reported(s.IO, do(s))
+			first = cmp.Or(first, err)
 		}
 	}
 	return first

@@ -16,7 +16,6 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/engine/apply"
 	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/rollout"
@@ -201,11 +200,12 @@ func (r *Rollout) update(ctx context.Context, region string, step Step) error {
 }
 
 func await(ctx context.Context, o *base.IO, id model.NamespacedID, number int) error {
+	reads := base.Poll(o, awaitPace, func(ctx context.Context) (*Copy, error) {
+		c := inspect(ctx, o.Client, id)
+		return c, c.err
+	})
 	for said := ""; ; {
-		c, err := base.Patiently(ctx, o, o.Say, func(ctx context.Context) (*Copy, error) {
-			c := inspect(ctx, o.Client, id)
-			return c, c.err
-		})
+		c, err := reads.Next(ctx)
 		switch {
 		case err != nil:
 			return err
@@ -223,9 +223,6 @@ func await(ctx context.Context, o *base.IO, id model.NamespacedID, number int) e
 		if text := strings.TrimSuffix(c.Word+": "+c.Detail, ": "); text != said {
 			said = text
 			o.Say("Job %q is %s", base.Clean(id.ID), base.Clean(text))
-		}
-		if !wake.Sleep(ctx, awaitPace) {
-			return ctx.Err()
 		}
 	}
 }

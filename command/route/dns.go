@@ -12,7 +12,6 @@ import (
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
-	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/routing"
 )
@@ -96,11 +95,9 @@ func (c *dnsConnect) Run(ctx context.Context, o *base.IO, args []string) (err er
 
 // awaitResult returns the status once it is done, or the last one.
 func awaitResult(ctx context.Context, o *base.IO, done func(*routing.DNSStatus) bool) (*routing.DNSStatus, error) {
-	for began := time.Now(); ; wake.Sleep(ctx, resultPoll) {
-		if s, err := o.Client.Ingress().DNS(ctx); err != nil || done(s) || time.Since(began) > resultPatience {
-			return s, err
-		}
-	}
+	reads := base.Poll(o, resultPoll, o.Client.Ingress().DNS)
+	reads.Timeout = resultPatience
+	return reads.Until(ctx, done)
 }
 
 func printZone(o *base.IO, z routing.ZoneStatus) {

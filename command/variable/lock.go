@@ -13,6 +13,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
@@ -142,20 +143,14 @@ func (l *lock) acquire(ctx context.Context, o *base.IO, v *model.Variable) (*hol
 			failures = 0
 			waiting()
 			l.awaitChange(ctx, vars, conflict.Current)
-		case !mayPass(err) || failures == l.retries:
+		case !retry.NotRefused(err) || failures == l.retries:
 			return nil, err
 		default:
 			failures++
-			wake.Sleep(ctx, retryPause)
+			wake.Sleep(ctx, retry.Jitter(retryPause))
 		}
 	}
 	return nil, ctx.Err()
-}
-
-// mayPass reports whether a request can succeed if it is sent again.
-func mayPass(err error) bool {
-	code := model.CodeOf(err)
-	return code != model.CodeInvalid && code != model.CodeDenied
 }
 
 // awaitChange returns when it is worth asking for the lock again.

@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -177,9 +178,8 @@ const tarBlockBytes = 512
 func copyArchive(to io.Writer, from io.Reader) (err error) {
 	w := bufio.NewWriterSize(to, 64<<10)
 	defer func() {
-		if flushed := w.Flush(); err == nil {
-			err = flushed
-		}
+		flushed := w.Flush()
+		err = cmp.Or(err, flushed)
 	}()
 	var header bytes.Buffer // what Next has read: the padding of the last entry, and the header of the next
 	tee := &struct{ io.Writer }{}

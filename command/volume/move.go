@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/engine/poll"
 	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -84,9 +84,9 @@ func (m *move) Run(ctx context.Context, o *base.IO, args []string) error {
 	return followMove(ctx, o, v, all[0].Move.NodeID, users)
 }
 
-// read returns a volume as it is now, with its allocations.
-func read(ctx context.Context, o *base.IO, v *model.HostVolume) (*model.HostVolume, error) {
-	return base.Patiently(ctx, o, o.Say, func(ctx context.Context) (*model.HostVolume, error) {
+// watch returns a poller for a volume with its allocations.
+func watch(o *base.IO, v *model.HostVolume) *poll.Poller[*model.HostVolume] {
+	return base.Poll(o, followPause, func(ctx context.Context) (*model.HostVolume, error) {
 		now, _, err := o.Client.Volumes().Get(ctx, v.ID, inNamespace(v.Namespace))
 		return now, err
 	})
@@ -94,7 +94,7 @@ func read(ctx context.Context, o *base.IO, v *model.HostVolume) (*model.HostVolu
 
 // runningUsers returns the service jobs with an instance that uses a volume and is meant to run.
 func runningUsers(ctx context.Context, o *base.IO, v *model.HostVolume) (jobs []string, err error) {
-	if v, err = read(ctx, o, v); err != nil {
+	if v, err = watch(o, v).Next(ctx); err != nil {
 		return nil, err
 	}
 	for _, a := range v.Allocations {
@@ -107,9 +107,9 @@ func runningUsers(ctx context.Context, o *base.IO, v *model.HostVolume) (jobs []
 
 // followMove prints the progress of a volume's move to a node until it has ended, and the given jobs run again.
 func followMove(ctx context.Context, o *base.IO, v *model.HostVolume, nodeID string, jobs []string) error {
-	said := ""
+	said, reads := "", watch(o, v)
 	for {
-		now, err := read(ctx, o, v)
+		now, err := reads.Next(ctx)
 		if err != nil {
 			o.Say("No longer following; the move continues. See: %s", commandFor("status", v))
 			return err
@@ -129,7 +129,6 @@ func followMove(ctx context.Context, o *base.IO, v *model.HostVolume, nodeID str
 		if now.Move.Phase == model.MoveDone {
 			return awaitUsers(ctx, o, now, jobs)
 		}
-		wake.Sleep(ctx, followPause)
 	}
 }
 
@@ -141,8 +140,8 @@ func awaitUsers(ctx context.Context, o *base.IO, v *model.HostVolume, jobs []str
 	}
 	began := time.Now()
 	looked := began
-	for ; len(waiting) > 0; wake.Sleep(ctx, followPause) {
-		now, err := read(ctx, o, v)
+	for reads := watch(o, v); len(waiting) > 0; {
+		now, err := reads.Next(ctx)
 		if err != nil {
 			return err
 		}

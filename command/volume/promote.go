@@ -9,7 +9,6 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/follow"
-	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/copies"
@@ -90,17 +89,19 @@ func (p *promote) Run(ctx context.Context, o *base.IO, args []string) error {
 // plan asks the servers what failing over to the volume's standby copy would do. It waits until they have marked the old node as down.
 func (p *promote) plan(ctx context.Context, o *base.IO, v *model.HostVolume) (*copies.Promotion, error) {
 	said := false
-	for end := time.Now().Add(promotePatience); ; wake.Sleep(ctx, promotePause) {
-		plan, err := base.Patiently(ctx, o, o.Say, func(ctx context.Context) (*copies.Promotion, error) {
-			return o.Client.Volumes().Promote(ctx, v.Namespace, v.ID, api.PromoteOptions{DryRun: true, Force: p.force})
-		})
+	plans := base.Poll(o, promotePause, func(ctx context.Context) (*copies.Promotion, error) {
+		return o.Client.Volumes().Promote(ctx, v.Namespace, v.ID, api.PromoteOptions{DryRun: true, Force: p.force})
+	})
+	plans.Timeout = promotePatience
+	for {
+		plan, err := plans.Next(ctx)
 		switch {
 		case err != nil || plan.Wait == "":
 			return plan, err
 		case p.dryRun:
 			o.Say("Not possible yet: %s", base.Clean(plan.Wait))
 			return plan, nil
-		case time.Now().After(end):
+		case plans.Expired():
 			return nil, model.Errorf(model.CodeConflict, "nothing was changed: %s", base.Clean(plan.Wait))
 		case !said:
 			said = true

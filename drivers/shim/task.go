@@ -101,7 +101,7 @@ func (t *Task) Signal(sig syscall.Signal) error {
 // Kill ends the task and all its descendants and waits until they are gone and
 // the exit is recorded.
 func (t *Task) Kill(ctx context.Context) error {
-	for wait := 20 * time.Millisecond; ; wait = min(2*wait, time.Second) {
+	for wait := 20 * time.Millisecond; ; wait = 200 * time.Millisecond {
 		// The shim kills the descendants once the main process is dead. If that takes too long, the whole cgroup
 		// is killed as well.
 		err := signalProcess(t.pid, t.start, unix.SIGKILL)

@@ -277,11 +277,7 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 	if d.affected {
 		workload.JoinSet(job, d.Set)
 		req = &api.Register{PreserveCounts: d.KeepCount, KeepScaled: true}
-	} else if err := s.checkRegions(l, have); err != nil {
-		return err
-	} else if err := s.claim(l, have); err != nil {
-		return err
-	} else if err := s.settle(ctx, job, have); err != nil || d.Waiting != "" {
+	} else if err := s.takeOver(ctx, l, job, have); err != nil || d.Waiting != "" {
 		return err
 	}
 	st := s.add(VerbCreate, "job", job.Namespace, job.ID, nil)
@@ -429,4 +425,15 @@ func keysDiff[V comparable](before, after map[string]V) string {
 		}
 	}
 	return strings.Join(lines, "\n")
+}
+
+// takeOver labels a job for this set and gives it its settings, if the set may write it.
+func (s *Set) takeOver(ctx context.Context, l *JobFile, job, have *model.Job) error {
+	if err := s.checkRegions(l, have); err != nil {
+		return err
+	}
+	if err := s.claim(l, have); err != nil {
+		return err
+	}
+	return s.settle(ctx, job, have)
 }

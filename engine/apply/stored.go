@@ -78,9 +78,8 @@ func (x *storageIndex) stored(q convert.VolumeQuery) convert.Stored {
 	// Jobs also reveal static volumes, and those that the token may not list.
 	if _, found := all.byName[name]; !found && !all.hasJobs && (q.WantsCSI || all.denied) {
 		all.hasJobs = true
-		if err := unlessAbsent(x.readJobs(q.Namespace, all)); x.err == nil {
-			x.err = err
-		}
+		err := unlessAbsent(x.readJobs(q.Namespace, all))
+		x.err = cmp.Or(x.err, err)
 	}
 	return all.byName[name]
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/engine/upload"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
@@ -33,8 +34,8 @@ func runUpload(client *api.Client, r *upload.Request) (*api.ApplyResult, error) 
 	})
 	ctx := context.Background() // no cancellation needed: the agent kills this process
 	digest, err := s.planUpload(ctx)
-	switch code := model.CodeOf(err); {
-	case code == model.CodeUnavailable || code == model.CodeNotLeader:
+	switch {
+	case retry.Transient(err):
 		return nil, err
 	case digest == "":
 	case r.Mode == upload.Plan:

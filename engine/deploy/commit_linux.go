@@ -18,10 +18,10 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert/compose"
-	"github.com/steppe-project/steppe/engine/build/remote"
 	"github.com/steppe-project/steppe/engine/git"
+	"github.com/steppe-project/steppe/engine/poll"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/seq"
-	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/apps"
@@ -76,7 +76,7 @@ func ServeCommit(log io.Writer) error {
 	c.client = client.WithNamespace(c.Branch.Namespace)
 	if err := c.deploy(ctx); err != nil {
 		c.outcome.Failure = strings.ReplaceAll(conceal(err.Error(), c.Credentials.Env, envFile), " -force", " -force (only in a checkout)")
-		c.outcome.Retry = c.outcome.Retry || remote.Passing(err)
+		c.outcome.Retry = c.outcome.Retry || retry.Transient(err)
 	}
 	return patiently(ctx, func() error { return client.Git().Report(ctx, &c.outcome) })
 }
@@ -102,11 +102,7 @@ func conceal(text string, env map[string]string, file string) string {
 
 // patiently repeats a call while there is no agent or no leader. The leader ends a task that takes too long.
 func patiently(ctx context.Context, call func() error) error {
-	for {
-		if err := call(); !remote.Passing(err) || !wake.Sleep(ctx, time.Second) {
-			return err
-		}
-	}
+	return retry.Policy{First: time.Second / 4, Max: 2 * time.Second}.Do(ctx, call)
 }
 
 func (c *commitRun) say(text string) {
@@ -197,18 +193,14 @@ func (c *commitRun) deploy(ctx context.Context) (err error) {
 
 // watch reads the app's releases until a condition holds.
 func (c *commitRun) watch(ctx context.Context, reached func([]*apps.Release) bool) error {
-	return patiently(ctx, func() error {
-		for q := (&api.Query{Wait: time.Minute}); ; {
-			list, meta, err := c.client.Apps().Releases(ctx, c.Source.App, q)
-			if notFound(err) || model.CodeOf(err) == model.CodeInvalid { // there is no such app yet
-				return nil
-			}
-			if err != nil || reached(list) {
-				return err
-			}
-			q.Index = meta.Index
-		}
+	changes := poll.Changes(api.Query{Wait: time.Minute}, func(ctx context.Context, q *api.Query) ([]*apps.Release, api.Meta, error) {
+		return c.client.Apps().Releases(ctx, c.Source.App, q)
 	})
+	_, err := changes.Until(ctx, reached)
+	if notFound(err) || model.CodeOf(err) == model.CodeInvalid { // there is no such app yet
+		return nil
+	}
+	return err
 }
 
 // follow prints the steps of a release, if there is one, and returns an error unless that ends as the live one.

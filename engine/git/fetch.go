@@ -199,9 +199,10 @@ func (f *fetch) patch(base, delta object) (id plumbing.Hash, err error) {
 	}
 	changes, err := f.read(delta)
 	_, skip := binary.Uvarint(changes) // a delta begins with the sizes of its base and of its result
-	if size, _ := binary.Uvarint(changes[max(skip, 0):]); err != nil {
+	if err != nil {
 		return id, err
-	} else if size > maxHeldBytes {
+	}
+	if size, _ := binary.Uvarint(changes[max(skip, 0):]); size > maxHeldBytes {
 		return id, errNotHeld()
 	}
 	data, err := packfile.PatchDelta(from, changes)

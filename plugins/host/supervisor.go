@@ -6,10 +6,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/proxy"
 )
@@ -181,20 +181,12 @@ func (s *Supervisor) Run(ctx context.Context) error {
 		}
 		log.Error("plugin is not running", "error", err, "again_in", backoff)
 		select {
-		case <-time.After(backoff):
+		case <-time.After(retry.Jitter(backoff)):
 		case <-ctx.Done():
 			return nil
 		}
-		backoff = nextBackoff(backoff)
+		backoff = retry.Double(backoff, firstBackoff, maxBackoff)
 	}
-}
-
-// nextBackoff doubles a backoff and adds jitter, so that plugins do not restart in lockstep.
-func nextBackoff(d time.Duration) time.Duration {
-	if d == 0 {
-		return firstBackoff
-	}
-	return min(maxBackoff, d*2+rand.N(d/4+1))
 }
 
 // up returns a ready plugin process. It reuses the one from an earlier agent run if that is still running and has the current

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-version"
+
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -195,18 +196,6 @@ func TestSupervisorCannotSave(t *testing.T) {
 	full := errors.New("no space left")
 	s, _ := supervised(t, SupervisorConfig{Options: stubOptions(t, "driver"), Save: func(*Reattach) error { return full }})
 	eventually(t, "the error", func() bool { return errors.Is(s.Status().Err, full) })
-}
-
-func TestBackoff(t *testing.T) {
-	d := time.Duration(0)
-	for range 20 {
-		if d = nextBackoff(d); d > maxBackoff {
-			t.Fatalf("waits %s", d)
-		}
-	}
-	if d != maxBackoff {
-		t.Errorf("waits %s in the end", d)
-	}
 }
 
 func TestInspect(t *testing.T) {

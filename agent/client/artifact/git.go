@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/retry"
 )
 
 var commitID = lazy.Regexp(`^[0-9a-f]{7,64}$`)
@@ -53,9 +54,9 @@ func (s *source) clone() error {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 		out, err := cmd.CombinedOutput()
 		if ctx.Err() != nil {
-			return retryable{fmt.Errorf("git took longer than git_timeout, %v", s.Config.GitTimeout)}
+			return retry.AsTransient(fmt.Errorf("git took longer than git_timeout, %v", s.Config.GitTimeout))
 		} else if err != nil {
-			return retryable{fmt.Errorf("git %s: %.500s", args[0], strings.Join(strings.Fields(string(out)), " "))}
+			return retry.AsTransient(fmt.Errorf("git %s: %.500s", args[0], strings.Join(strings.Fields(string(out)), " ")))
 		}
 	}
 	return nil

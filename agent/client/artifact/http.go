@@ -17,6 +17,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/retry"
 )
 
 const maxRedirects = 10
@@ -50,11 +52,11 @@ func (s *source) get(u *url.URL) (io.ReadCloser, error) {
 	_ = headers(req, nil) // cannot fail here: headers returns errors only for redirects
 	resp, err := client.Do(req)
 	if err != nil {
-		return nil, retryable{errors.Unwrap(err)} // unwrap to keep the URL out of the message
+		return nil, retry.AsTransient(errors.Unwrap(err)) // unwrap to keep the URL out of the message
 	}
 	if resp.StatusCode != http.StatusOK {
 		resp.Body.Close()
-		return nil, retryable{fmt.Errorf("the server answered %d %s", resp.StatusCode, http.StatusText(resp.StatusCode))}
+		return nil, retry.AsTransient(fmt.Errorf("the server answered %d %s", resp.StatusCode, http.StatusText(resp.StatusCode)))
 	}
 	if err := s.downloadBudget().spend(resp.ContentLength); err != nil {
 		return nil, errors.Join(err, resp.Body.Close())
@@ -132,7 +134,7 @@ type body struct{ io.ReadCloser }
 func (b body) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if err != nil && err != io.EOF {
-		err = retryable{fmt.Errorf("the download broke off: %w", err)}
+		err = retry.AsTransient(fmt.Errorf("the download broke off: %w", err))
 	}
 	return n, err
 }

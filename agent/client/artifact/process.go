@@ -9,10 +9,12 @@ import (
 	"path"
 	"path/filepath"
 	"runtime"
+	"time"
 	"unsafe"
 
-	"github.com/cenkalti/backoff/v5"
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/retry"
 )
 
 const (
@@ -44,7 +46,7 @@ func Main(args []string) (handled bool) {
 		out.Path, err = serve()
 	}
 	if err != nil {
-		out.Error, out.Permanent = err.Error(), !errors.As(err, new(retryable))
+		out.Error, out.Permanent = err.Error(), !retry.Transient(err)
 	}
 	_ = json.NewEncoder(os.Stdout).Encode(out) // the agent treats a missing response as an error
 	return true
@@ -91,9 +93,6 @@ func confine() error {
 	return nil
 }
 
-// retryable marks an error that may not recur on another attempt.
-type retryable struct{ error }
-
 // serve fetches into the working directory, and returns the result's path.
 func serve() (string, error) {
 	var o request
@@ -105,13 +104,15 @@ func serve() (string, error) {
 		return "", err
 	}
 	unix.Umask(0o022)
-	_, err = backoff.Retry(context.Background(), func() (any, error) {
-		err := errors.Join(os.RemoveAll(tree), os.Mkdir(tree, 0o755), s.fetch())
-		if err != nil && !errors.As(err, new(retryable)) {
-			err = backoff.Permanent(err)
+	err = retry.Policy{First: 500 * time.Millisecond, Max: time.Second, Attempts: tries}.Do(context.Background(), func() error {
+		if err := os.RemoveAll(tree); err != nil {
+			return err
 		}
-		return nil, err
-	}, backoff.WithMaxTries(tries))
+		if err := os.Mkdir(tree, 0o755); err != nil {
+			return err
+		}
+		return s.fetch()
+	})
 	if err != nil {
 		return "", err
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
@@ -60,18 +61,17 @@ func (w *watcher) awaitHealth(ctx context.Context, timeout time.Duration) error 
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var last error
-	for pause := firstProbe; ; pause = min(2*pause, slowestProbe) {
+	err := retry.Policy{First: firstProbe, Max: slowestProbe, If: func(error) bool { return true }}.Do(limited, func() error {
 		err := w.probe(limited)
-		if err == nil {
-			return nil
-		}
 		if last == nil || limited.Err() == nil {
 			last = err
 		}
-		if !wake.Sleep(limited, pause) {
-			return last
-		}
+		return err
+	})
+	if err != nil {
+		return last
 	}
+	return nil
 }
 
 // probe checks the plugin's health once, and publishes the result.

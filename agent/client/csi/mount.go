@@ -12,6 +12,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/drivers/storage/csi"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -61,7 +62,8 @@ type mounting struct {
 func (m *Manager) Mount(ctx context.Context, use Use) (string, error) {
 	t := m.beginMount(use)
 	defer t.end()
-	for pause := firstRetry; ; pause = min(2*pause, slowestMount) {
+	delays := retry.Backoff{First: firstRetry, Max: slowestMount}
+	for {
 		changed := m.pluginChange()
 		target, err := t.try(ctx)
 		var withheld notGranted
@@ -71,8 +73,8 @@ func (m *Manager) Mount(ctx context.Context, use Use) (string, error) {
 		case err == nil:
 			return target, nil
 		case errors.As(err, &withheld):
-			pause = firstRetry // no backoff, because the request has already blocked on the leader
-		case model.CodeOf(err) != model.CodeUnavailable:
+			delays.Reset() // no backoff, because the request has already blocked on the leader
+		case !retry.Transient(err):
 			return "", plugins.Recoverable(fmt.Errorf("volume %q cannot be mounted: %w", use.Claim.Name, err))
 		}
 		if words := fmt.Sprintf(model.WaitingForVolume+" %q: %v", use.Claim.Name, err); words != t.toldWaiting {
@@ -81,7 +83,7 @@ func (m *Manager) Mount(ctx context.Context, use Use) (string, error) {
 		}
 		select {
 		case <-changed:
-		case <-time.After(pause):
+		case <-time.After(delays.Next()):
 		case <-ctx.Done():
 			return "", ctx.Err()
 		}

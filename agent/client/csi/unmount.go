@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
@@ -45,7 +46,8 @@ func (m *Manager) sweepSoon(v *volume) <-chan struct{} {
 
 func (m *Manager) sweep(v *volume, s *sweeper) {
 	logged := ""
-	for pause := firstRetry; ; pause = min(2*pause, slowestSweep) {
+	delays := retry.Backoff{First: firstRetry, Max: slowestSweep}
+	for {
 		m.mu.Lock()
 		changed := m.changed
 		tried := s.tried
@@ -64,7 +66,7 @@ func (m *Manager) sweep(v *volume, s *sweeper) {
 		select {
 		case <-s.wake:
 		case <-changed:
-		case <-time.After(pause):
+		case <-time.After(delays.Next()):
 		case <-m.ctx.Done():
 		}
 	}

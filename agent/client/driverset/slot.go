@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
@@ -213,13 +214,14 @@ func (sl *slot) events(ctx context.Context, source plugins.EventSource) {
 
 // follow calls stream, and calls it again after a pause whenever it returns, until ctx ends.
 func (sl *slot) follow(ctx context.Context, stream func() error) {
-	for pause := retryMin; ctx.Err() == nil; pause = min(2*pause, retryMax) {
+	delays := retry.Backoff{First: retryMin, Max: retryMax}
+	for ctx.Err() == nil {
 		err := stream()
 		if ctx.Err() != nil {
 			return
 		}
 		sl.log.Debug("driver stream ended", "error", err)
-		wake.Sleep(ctx, pause)
+		delays.Sleep(ctx)
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"log/slog"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/retry"
 )
 
 // probation is how long a stream is sent in separate requests after the receiver has refused it. Otherwise a stream that
@@ -35,7 +37,7 @@ func (s *Shipper) waits(st *stream, now time.Time) bool {
 
 // longer returns the next backoff delay after another failure.
 func (s *Shipper) longer(pause time.Duration) time.Duration {
-	return min(max(2*pause, s.timing.poll), s.timing.pause)
+	return retry.Double(pause, s.timing.poll, s.timing.pause)
 }
 
 // holdBack pauses a stream that was refused when sent alone. All such streams share one retry rate, so that a receiver that

@@ -12,6 +12,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/client/fs"
 	"github.com/steppe-project/steppe/internal/ratelog"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/wake"
 )
 
@@ -190,7 +191,7 @@ func (s *Shipper) deliver(ctx context.Context, batch []chunk) {
 	case !answered || !answer.mayConcernOneStream():
 		s.fail(text([]byte(cause(err).Error())))
 		s.pause = s.longer(s.pause)
-		pause = max(pause, s.pause)
+		pause = max(pause, retry.Jitter(s.pause))
 	case len(marks) == 1:
 		s.holdBack(marks[0].stream, answer)
 		return

@@ -13,6 +13,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/routing"
@@ -142,7 +143,7 @@ func (s *secrets) held() (map[string]*routing.KeyPair, map[string]*routing.Users
 // run fetches missing secrets until ctx ends, and calls fetched whenever new ones have arrived.
 func (s *secrets) run(ctx context.Context, fetched func()) {
 	var again <-chan time.Time
-	pause := fetchMin
+	var pause time.Duration
 	for {
 		select {
 		case <-s.wanted:
@@ -154,14 +155,15 @@ func (s *secrets) run(ctx context.Context, fetched func()) {
 		s.save()
 		if complete {
 			again = nil
-			pause = fetchMin
+			pause = 0
 			continue
 		}
-		if pause < fetchMax && 2*pause >= fetchMax {
+		next := retry.Double(pause, fetchMin, fetchMax)
+		if next == fetchMax && pause < fetchMax {
 			s.cfg.Logger.Warn("the ingress lacks certificates or users, because no server has given them yet", "error", err)
 		}
-		again = time.After(pause)
-		pause = min(2*pause, fetchMax)
+		pause = next
+		again = time.After(retry.Jitter(pause))
 	}
 }
 

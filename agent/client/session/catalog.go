@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/wake"
 )
 
@@ -55,8 +56,8 @@ func (s *Session) Withdrawn(ctx context.Context, allocID string, ids []string) {
 	patience := time.AfterFunc(withdrawPatience, cancel)
 	defer patience.Stop()
 	index := uint64(0)
-	for pause := askMin; ctx.Err() == nil; pause = min(2*pause, askMax) {
-		wake.Sleep(ctx, pause)
+	delays := retry.Backoff{First: askMin, Max: askMax}
+	for delays.Sleep(ctx) {
 		addr := s.Server()
 		if addr == "" {
 			continue

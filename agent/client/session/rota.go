@@ -3,6 +3,8 @@ package session
 import (
 	"slices"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/retry"
 )
 
 // Rota chooses which server to try next, and when. Each round tries every server, starting with those that gossip
@@ -61,6 +63,6 @@ func (r *Rota) Ended(now time.Time, addr string, established bool, all []string)
 		return PauseMin
 	}
 	r.tried = nil
-	r.pause = min(max(2*r.pause, PauseMin), PauseMax)
+	r.pause = retry.Double(r.pause, PauseMin, PauseMax)
 	return r.pause
 }

@@ -39,12 +39,13 @@ import (
 	"github.com/steppe-project/steppe/agent/client/report"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
 
 const (
-	// PauseMin and PauseMax bound the backoff between attempts to open a session. PauseMax plus jitter is shorter
+	// PauseMin and PauseMax bound the backoff between attempts to open a session. PauseMax is shorter
 	// than a lease, so that after a long outage every node reconnects before the servers mark it down.
 	PauseMin = 20 * time.Millisecond
 	PauseMax = 1200 * time.Millisecond
@@ -152,7 +153,7 @@ func (s *Session) Run(ctx context.Context) error {
 			addr = rota.Next(time.Now(), s.cfg.Servers.Addrs(), s.Servers(), rand.IntN)
 		}
 		if addr == "" {
-			wake.Sleep(ctx, PauseMin+jitter(PauseMin))
+			wake.Sleep(ctx, retry.Jitter(PauseMin))
 			continue
 		}
 		established, err := s.once(ctx, addr)
@@ -166,7 +167,7 @@ func (s *Session) Run(ctx context.Context) error {
 			continue
 		}
 		s.cfg.Logger.Warn("session with server ended", "server", addr, "error", err, "again_in", pause)
-		wake.Sleep(ctx, pause+jitter(pause))
+		wake.Sleep(ctx, retry.Jitter(pause))
 	}
 	return nil
 }
@@ -175,8 +176,6 @@ func (s *Session) Run(ctx context.Context) error {
 type moved struct{ to string }
 
 func (m *moved) Error() string { return "the server asked to go on with " + m.to }
-
-func jitter(d time.Duration) time.Duration { return time.Duration(rand.Int64N(int64(d)/2 + 1)) }
 
 // once runs one session to its end. established is true if the node registered.
 func (s *Session) once(ctx context.Context, addr string) (established bool, err error) {

@@ -5,6 +5,7 @@ import (
 	"hash/fnv"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -57,7 +58,7 @@ func (s *Status) backOff(p model.RestartPolicy) time.Duration {
 	if ran && s.FinishedAt.Sub(s.StartedAt)/2 >= p.MaxDelay {
 		s.BackOff = 0
 	}
-	s.BackOff = min(max(2*s.BackOff, p.Delay, time.Second), p.MaxDelay)
+	s.BackOff = retry.Double(s.BackOff, max(p.Delay, time.Second), p.MaxDelay)
 	return s.BackOff
 }
 

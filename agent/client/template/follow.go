@@ -115,9 +115,8 @@ func (s *Set) keep(p *pass) {
 	}
 	err := s.write(p)
 	if accepted := err == nil && s.accept(p); accepted || len(p.outputs) > 0 {
-		if failed := s.save(); err == nil {
-			err = failed
-		}
+		failed := s.save()
+		err = cmp.Or(err, failed)
 	}
 	if err != nil {
 		p.err = err

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/wake"
 )
 
@@ -85,7 +86,7 @@ func (l *Listener) Run(ctx context.Context) error {
 	defer l.greeters.Wait()
 	defer l.rpc.Close()
 	defer l.raft.Close()
-	delay := time.Duration(0)
+	delays := retry.Backoff{First: 5 * time.Millisecond, Max: time.Second}
 	for {
 		nc, err := l.cfg.Listener.Accept()
 		if ctx.Err() != nil {
@@ -99,12 +100,12 @@ func (l *Listener) Run(ctx context.Context) error {
 		}
 		if err != nil {
 			// Out of file descriptors, or an aborted connection: retry with a backoff.
-			delay = min(max(2*delay, 5*time.Millisecond), time.Second)
+			delay := delays.Next()
 			l.cfg.Logger.Warn("cannot accept a connection", "error", err, "retry_in", delay)
 			wake.Sleep(ctx, delay)
 			continue
 		}
-		delay = 0
+		delays.Reset()
 		l.accept(ctx, nc)
 	}
 }

@@ -196,7 +196,8 @@ func lossesOf(to *apps.Record, back, now *model.Job) (losses []string) {
 		}
 	}
 	for _, name := range apps.Unsealed(back, now) {
-		losses = append(losses, fmt.Sprintf("%s has %s as text in v%d, so that value would no longer be encrypted, and readers of the job would come to see it.", back.ID, name, to.Number))
+		losses = append(losses, fmt.Sprintf("%s has %s as text in v%d, so it would no longer be encrypted, and readers of the job would come to see it.",
+			back.ID, name, to.Number))
 	}
 	return losses
 }

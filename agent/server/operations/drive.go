@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/operation"
@@ -153,7 +154,7 @@ func (d *Driver) repeat(ctx context.Context, op *operation.Operation, step Step)
 	for ctx.Err() == nil {
 		run := &Run{Operation: *cmp.Or(d.cfg.Store.Snapshot().Operation(op.ID), op), Began: began, driver: d, progress: progress}
 		err := step.Run(ctx, run)
-		if !Waits(err) {
+		if !retry.Transient(err) {
 			return run.next, err
 		}
 		// The limit begins anew with each leader, so that a cluster that was off for a day does not fail what it finds.

@@ -37,12 +37,6 @@ func Wait(format string, args ...any) error {
 	return model.Errorf(model.CodeUnavailable, format, args...)
 }
 
-// Waits reports whether a step that returns err is called again.
-func Waits(err error) bool {
-	code := model.CodeOf(err)
-	return code == model.CodeUnavailable || code == model.CodeNotLeader
-}
-
 // Cancellation is the error with which a step says that somebody has cancelled the work that it watches.
 type Cancellation string
 

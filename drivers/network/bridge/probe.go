@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/network/firewall"
 	"github.com/steppe-project/steppe/drivers/network/tunnel"
 	"github.com/steppe-project/steppe/internal/netns"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -126,9 +127,10 @@ func (p prober) asks(network string) bool {
 	defer conn.Close()
 	server := &dns.Conn{Conn: conn}
 	question := new(dns.Msg).SetQuestion(plugins.ServiceDomain+".", dns.TypeA)
-	for wait := probeAgain; time.Now().Before(p.deadline); wait *= 2 {
+	waits := retry.Backoff{First: probeAgain, Max: time.Until(p.deadline)}
+	for time.Now().Before(p.deadline) {
 		err := server.WriteMsg(question)
-		end := time.Now().Add(wait)
+		end := time.Now().Add(waits.Next())
 		if network == "tcp4" || end.After(p.deadline) {
 			end = p.deadline
 		}

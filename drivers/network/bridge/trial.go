@@ -17,6 +17,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/steppe-project/steppe/internal/netns"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -121,7 +122,7 @@ func (d *Driver) tried() trialResult {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.pause = min(2*t.pause, lastRetry)
+	t.pause = retry.Double(t.pause, firstRetry, lastRetry)
 	if t.last.err == nil {
 		t.pause = firstRetry
 	}

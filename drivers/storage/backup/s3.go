@@ -21,10 +21,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"github.com/steppe-project/steppe/internal/retry"
 )
 
 const (
@@ -178,33 +179,28 @@ func (c *watchedConn) outcome(n int, err error) (int, error) {
 func (s *s3Store) call(ctx context.Context, what string, request func(context.Context) error) error {
 	limited, cancel := context.WithTimeout(ctx, s3CallTimeout)
 	defer cancel()
-	delays := backoff.NewExponentialBackOff()
-	delays.InitialInterval = s.stall / 40
-	delays.Multiplier = 2
-	delays.MaxInterval = s.stall / 2
-	var last error
 	attempts, began := 0, time.Now()
-	_, err := backoff.Retry(limited, func() (struct{}, error) {
+	policy := retry.Policy{First: s.stall / 40, Max: s.stall / 2, Patience: patientStalls * s.stall, If: func(err error) bool {
+		absent := !s.answered.Load() && (attempts >= firstAttempts || time.Since(began) > 2*s.stall)
+		return !absent && mayPass(err)
+	}}
+	err := policy.Do(limited, func() error {
 		attempts++
-		last = request(limited)
-		if last == nil || minio.ToErrorResponse(last).StatusCode != 0 {
+		err := request(limited)
+		if err == nil || minio.ToErrorResponse(err).StatusCode != 0 {
 			s.answered.Store(true)
 		}
-		absent := !s.answered.Load() && (attempts >= firstAttempts || time.Since(began) > 2*s.stall)
-		if last != nil && (absent || !mayPass(last)) {
-			return struct{}{}, backoff.Permanent(last)
-		}
-		return struct{}{}, last
-	}, backoff.WithBackOff(delays), backoff.WithMaxElapsedTime(patientStalls*s.stall))
+		return err
+	})
 	switch {
 	case err == nil:
 		return nil
-	case ctx.Err() != nil && minio.ToErrorResponse(last).StatusCode != 0:
-		return fmt.Errorf("%w: bucket %s: %v", err, s.bucket, s.explain(last))
+	case ctx.Err() != nil && minio.ToErrorResponse(err).StatusCode != 0:
+		return fmt.Errorf("%w: bucket %s: %v", context.Cause(ctx), s.bucket, s.explain(err))
 	case ctx.Err() != nil:
-		return err
+		return context.Cause(ctx)
 	}
-	return fmt.Errorf("bucket %s at %s: %s: %w", s.bucket, s.client.EndpointURL().Host, what, s.explain(last))
+	return fmt.Errorf("bucket %s at %s: %s: %w", s.bucket, s.client.EndpointURL().Host, what, s.explain(err))
 }
 
 func (s *s3Store) Put(ctx context.Context, name string, data []byte) error {

@@ -11,6 +11,8 @@ import (
 	"os"
 
 	"github.com/minio/minio-go/v7"
+
+	"github.com/steppe-project/steppe/internal/retry"
 )
 
 // mayPass reports whether a request's error may be transient, so that a retry is worthwhile.
@@ -20,13 +22,7 @@ func mayPass(err error) bool {
 		return false
 	}
 	answer := minio.ToErrorResponse(err)
-	switch answer.StatusCode {
-	case 0, http.StatusRequestTimeout, http.StatusTooManyRequests:
-		return true
-	case http.StatusNotImplemented, http.StatusInsufficientStorage:
-		return false
-	}
-	return answer.StatusCode >= 500 || answer.Code == "RequestTimeout" || answer.Code == "BadDigest"
+	return answer.StatusCode == 0 || retry.TransientStatus(answer.StatusCode) || answer.Code == "RequestTimeout" || answer.Code == "BadDigest"
 }
 
 // explain adds the likely cause to the error of a request.

@@ -145,9 +145,8 @@ func (b *build) readBase(name, dir string) (*v1.ConfigFile, error) {
 	all, err := os.ReadDir(dir)
 	for _, f := range all {
 		if !slices.Contains(needed, "sha256:"+f.Name()) {
-			if failed := os.Remove(filepath.Join(dir, f.Name())); err == nil {
-				err = failed
-			}
+			failed := os.Remove(filepath.Join(dir, f.Name()))
+			err = cmp.Or(err, failed)
 		}
 	}
 	return &config, err

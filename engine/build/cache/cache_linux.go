@@ -182,12 +182,11 @@ func (c Cache) Settle(ctx context.Context) (err error) {
 	for _, e := range source.NewestFirst(c.entry("")) {
 		dir := c.entry(e.Name())
 		if _, synced := source.SizeOf(dir); !synced && intact(dir) {
-			if failed := ifUnused(dir, func() (err error) {
+			failed := ifUnused(dir, func() (err error) {
 				changed[dir], err = changeTime(dir)
 				return err
-			}); err == nil {
-				err = failed
-			}
+			})
+			err = cmp.Or(err, failed)
 		}
 	}
 	flush := sync.OnceValue(c.sync)
@@ -199,7 +198,7 @@ func (c Cache) Settle(ctx context.Context) (err error) {
 		if err := flush(); err != nil {
 			return err
 		}
-		if failed := ifUnused(dir, func() error {
+		failed := ifUnused(dir, func() error {
 			if now, err := changeTime(dir); !now.Equal(before) {
 				return err
 			}
@@ -211,9 +210,8 @@ func (c Cache) Settle(ctx context.Context) (err error) {
 				return err
 			}
 			return os.Chtimes(dir, time.Time{}, used.ModTime())
-		}); err == nil {
-			err = failed
-		}
+		})
+		err = cmp.Or(err, failed)
 	}
 	_, failure := c.Trim(c.Limit())
 	return cmp.Or(err, failure)
@@ -264,7 +262,7 @@ func (c Cache) Trim(limit int64) (freed int64, err error) {
 			total += size
 			continue
 		}
-		if failed := ifUnused(dir, func() error {
+		failed := ifUnused(dir, func() error {
 			if stays() { // a build has just finished it
 				return nil
 			}
@@ -277,16 +275,14 @@ func (c Cache) Trim(limit int64) (freed int64, err error) {
 				return err
 			}
 			return os.RemoveAll(aside)
-		}); err == nil {
-			err = failed
-		}
+		})
+		err = cmp.Or(err, failed)
 	}
 	keys, _ := os.ReadDir(c.key(""))
 	for _, k := range keys {
 		if _, gone := os.Stat(c.key(k.Name())); gone != nil {
-			if failed := os.RemoveAll(c.key(k.Name())); err == nil {
-				err = failed
-			}
+			failed := os.RemoveAll(c.key(k.Name()))
+			err = cmp.Or(err, failed)
 		}
 	}
 	return freed, errors.Join(err, c.Sources(limit).Trim())

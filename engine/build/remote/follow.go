@@ -9,7 +9,8 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/api"
-	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/engine/poll"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/builds"
 )
@@ -47,19 +48,15 @@ func Follow(ctx context.Context, c *api.Client, b *builds.Build, say func(format
 
 func placed(b *builds.Build) bool { return b.Status != builds.Pending }
 
-// Passing reports whether an error only means that there is no agent or no leader at the moment.
-func Passing(err error) bool {
-	return model.CodeOf(err) == model.CodeUnavailable || model.CodeOf(err) == model.CodeNotLeader
-}
-
 // await reads the build again until a condition holds.
 func (f *follower) await(ctx context.Context, reached func(*builds.Build) bool) error {
-	index := f.build.ModifyIndex
-	for answered := time.Now(); !reached(f.build); {
-		b, meta, err := f.client.Builds().Get(ctx, f.build.ID, &api.Query{Index: index, Wait: patience / 4})
-		if Passing(err) && time.Since(answered) < patience && wake.Sleep(ctx, retryPause) {
-			continue
-		}
+	changes := poll.Changes(api.Query{Index: f.build.ModifyIndex, Wait: patience / 4},
+		func(ctx context.Context, q *api.Query) (*builds.Build, api.Meta, error) {
+			return f.client.Builds().Get(ctx, f.build.ID, q)
+		})
+	changes.Patience = patience
+	for !reached(f.build) {
+		b, err := changes.Next(ctx)
 		if err != nil {
 			return err
 		}
@@ -67,8 +64,6 @@ func (f *follower) await(ctx context.Context, reached func(*builds.Build) bool) 
 			f.say("%s", b.Reason)
 		}
 		f.build = b
-		index = meta.Index
-		answered = time.Now()
 	}
 	return nil
 }
@@ -81,11 +76,8 @@ func (f *follower) follow(ctx context.Context) error {
 	running, stop := context.WithCancel(ctx)
 	var copying sync.WaitGroup
 	copying.Go(func() {
-		for Passing(CopyLog(running, f.client, allocID, output, f.log)) {
-			if !wake.Sleep(running, retryPause) {
-				return
-			}
-		}
+		// CopyRest reads what this misses, and reports the error.
+		_ = retry.Policy{First: retryPause, Max: retryPause}.Do(running, func() error { return CopyLog(running, f.client, allocID, output, f.log) })
 	})
 	err := f.await(ctx, (*builds.Build).Ended)
 	stop()

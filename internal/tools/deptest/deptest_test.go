@@ -119,8 +119,8 @@ var rules = []rule{
 		"agent/jobcheck", "agent/mask", "agent/kubeapi", "engine/apply/workload", "internal"}, why: "siblings on floor 4 never import one another"},
 	{pkgs: "agent/httpapi", only: []string{"model", "agent/rpc", "agent/jobcheck", "api", "website", "engine/upload", "internal"},
 		why: "siblings on floor 4 never import one another"},
-	{pkgs: "command/cluster", only: []string{"model", "api", "command", "internal", "packaging", "agent", "agent/admin", "agent/config",
-		"agent/address", "agent/doctor", "agent/repair", "agent/trust", "agent/consensus/datadir", "agent/rpc/authority", "agent/rpc/port", "drivers/storage/backup"},
+	{pkgs: "command/cluster", only: []string{"model", "api", "command", "engine/poll", "internal", "packaging", "agent", "agent/admin",
+		"agent/config", "agent/address", "agent/doctor", "agent/repair", "agent/trust", "agent/consensus/datadir", "agent/rpc/authority", "agent/rpc/port", "drivers/storage/backup"},
 		why: "init, join and reset work on an agent's files"},
 	{pkgs: "command/backup/...", only: []string{"model", "api", "command", "internal", "drivers/storage/backup"},
 		why: "backups are also read where there is no cluster"},
@@ -186,9 +186,15 @@ func (r rule) covers(rel string) bool {
 	return rel == r.pkgs
 }
 
+// core reports whether a rule is for packages that have no clock and no dice, or that third parties link.
+func (r rule) core() bool {
+	top, _, _ := strings.Cut(r.pkgs, "/")
+	return top == "model" || top == "sched" || top == "fsm" || top == "plugins" && r.pkgs != "plugins/host"
+}
+
 func (r rule) allows(imp string) bool {
 	if ours, ok := strings.CutPrefix(imp, module); ok {
-		if contains(pure, ours) {
+		if contains(pure, ours) || ours == "internal/retry" && !r.core() {
 			return true
 		}
 		for _, b := range r.ban {

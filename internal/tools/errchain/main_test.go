@@ -6,11 +6,21 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
+	"io"
+	"os"
+	"os/exec"
+	"strings"
 	"testing"
 )
 
 func TestOnlyLaterStepsAreReported(t *testing.T) {
-	imports := importer.ForCompiler(token.NewFileSet(), "source", nil)
+	imports := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) {
+		file, err := exec.Command("go", "list", "-export", "-f", "{{.Export}}", path).Output()
+		if err != nil {
+			return nil, err
+		}
+		return os.Open(strings.TrimSpace(string(file)))
+	})
 	for chain, want := range map[string]int{
 		"cmp.Or(verify(), chmod())":                                1,
 		"cmp.Or(err, chmod(), checkSize(), verify())":              2,

@@ -115,3 +115,27 @@ func TestOnlyTheLogNeedsEarlyFeatureLevels(t *testing.T) {
 		}
 	}
 }
+
+var (
+	doubling    = regexp.MustCompile(`(?i)^(2 \* [\w.]*(pause|delay|backoff|wait|rest|penalty)|[\w.]*(pause|delay|backoff|wait|retry)\w* (\* 2|<< .*))$`)
+	transientBy = regexp.MustCompile(`^\S+ (==|!=) model.Code(Unavailable|NotLeader) (\|\||&&) \S+ (==|!=) model.Code(Unavailable|NotLeader)$`)
+)
+
+func TestRetriesHaveOnePackage(t *testing.T) {
+	for _, f := range productFiles(t) {
+		for n := range ast.Preorder(f.File) {
+			text := ""
+			switch n := n.(type) {
+			case *ast.BinaryExpr:
+				text = types.ExprString(n)
+			case *ast.AssignStmt:
+				if n.Tok == token.MUL_ASSIGN {
+					text = types.ExprString(n.Lhs[0]) + " * " + types.ExprString(n.Rhs[0])
+				}
+			}
+			if !f.within("internal/retry", "model") && (doubling.MatchString(text) || transientBy.MatchString(text)) {
+				t.Errorf("%s: %s: use internal/retry", f.at(n), text)
+			}
+		}
+	}
+}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
-	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 )
@@ -138,7 +138,7 @@ func checkUndoOfOthers(ctx context.Context, r *restore) error {
 		switch {
 		case r.All: // the way back must be open when the server does not start
 			return nil
-		case !operations.Waits(err) || r.justBegan():
+		case !retry.Transient(err) || r.justBegan():
 			return err
 		}
 		return refuse("its accounts and other databases would go back too, and it is not there to say whether they have changed")

@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/apps/dumps/dumpfile"
 	"github.com/steppe-project/steppe/agent/server/nodes/remoteexec"
 	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
@@ -216,12 +217,12 @@ func (r *restore) swap(ctx context.Context) error { return r.engine.swap(ctx, r)
 func (r *restore) finish(ctx context.Context) error {
 	undo := "steppe db restore -undo " + r.here()
 	err := r.clean(ctx)
-	if operations.Waits(err) && !r.isPostgres() {
+	if retry.Transient(err) && !r.isPostgres() {
 		if err := r.giveUpIfCrashing(ctx); err != nil {
 			return err
 		}
 	}
-	if operations.Waits(err) && r.justBegan() {
+	if retry.Transient(err) && r.justBegan() {
 		return operations.Wait("waiting for %s to start", r.job.ID)
 	} else if err != nil {
 		return fmt.Errorf("%w. The new data is in place. For the earlier, end this with steppe operation cancel -force, and run %s", err, undo)

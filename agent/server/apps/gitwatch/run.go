@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/security/identity"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
@@ -72,7 +73,7 @@ func (h *Handlers) drive(ctx context.Context, s *repos.Source, seen *repos.Branc
 		return edit((*change).follow)
 	}
 	refusal := edit(func(c *change, b *repos.Branch) error { return h.start(ctx, c, b) })
-	if code := model.CodeOf(refusal); refusal == nil || ctx.Err() != nil || code == model.CodeUnavailable || code == model.CodeNotLeader {
+	if refusal == nil || ctx.Err() != nil || retry.Transient(refusal) {
 		return refusal
 	}
 	return edit(func(c *change, b *repos.Branch) error {

@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/hint"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -96,7 +97,7 @@ func (h *Handlers) generatePassword(ctx context.Context, run *operations.Run) er
 		}
 		return d.rotate(ctx, job, v)
 	})
-	if operations.Waits(err) {
+	if retry.Transient(err) {
 		return err
 	} else if err != nil {
 		return fmt.Errorf("the password was not changed: %w", err)

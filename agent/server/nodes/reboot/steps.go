@@ -11,6 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/operations"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
@@ -60,9 +61,9 @@ func (h *Handlers) step(do func(*turn, context.Context) error) func(context.Cont
 		switch {
 		case err == nil:
 			return nil
-		case operations.Waits(err) && !t.late():
+		case retry.Transient(err) && !t.late():
 			return operations.Wait("%s: %v", t.m.Name, err)
-		case operations.Waits(err):
+		case retry.Transient(err):
 			return fmt.Errorf("%s is not ready after %v: %s", t.m.Name, t.Timeout, err.Error())
 		}
 		return fmt.Errorf("%s: %w", t.m.Name, err)

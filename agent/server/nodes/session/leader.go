@@ -2,35 +2,14 @@ package session
 
 import (
 	"context"
-	"errors"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/internal/wake"
-	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/internal/retry"
 )
 
 // retry repeats a call to the leader, with backoff, for as long as the session lasts and the error is transient.
 func (s *session) retry(call func(context.Context) error) error {
-	pause := retryMin
-	for {
-		err := call(s.ctx)
-		if err == nil || s.ctx.Err() != nil || !isTransient(err) {
-			return err
-		}
-		if !wake.Sleep(s.ctx, pause) {
-			return context.Cause(s.ctx)
-		}
-		pause = min(2*pause, retryMax)
-	}
-}
-
-// isTransient reports whether a call to the leader failed only because the cluster is temporarily unavailable.
-func isTransient(err error) bool {
-	switch model.CodeOf(err) {
-	case model.CodeUnavailable, model.CodeNotLeader:
-		return true
-	}
-	return errors.Is(err, context.DeadlineExceeded)
+	return retry.Policy{First: retryMin, Max: retryMax, If: retry.TransientOrLate}.Do(s.ctx, func() error { return call(s.ctx) })
 }
 
 // registerAgain registers the node with the leader again, because its description changed or the leader does not

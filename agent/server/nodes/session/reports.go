@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
@@ -119,7 +120,8 @@ func (h *Hub) gatherReports() []pendingReport {
 // forward sends a batch to the leader and acknowledges it to the nodes. It retries for as long as the error is
 // transient.
 func (h *Hub) forward(ctx context.Context, batch []pendingReport) {
-	for pause := retryMin; ; pause = min(2*pause, retryMax) {
+	delays := retry.Backoff{First: retryMin, Max: retryMax}
+	for {
 		batch = pruneBatch(batch)
 		if len(batch) == 0 || ctx.Err() != nil {
 			return
@@ -128,11 +130,11 @@ func (h *Hub) forward(ctx context.Context, batch []pendingReport) {
 		if err == nil {
 			return
 		}
-		if !isTransient(err) {
+		if !retry.TransientOrLate(err) {
 			h.forwardEach(ctx, batch)
 			return
 		}
-		if !wake.Sleep(ctx, pause) {
+		if !delays.Sleep(ctx) {
 			return
 		}
 	}

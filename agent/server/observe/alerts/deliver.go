@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model/alert"
@@ -145,7 +146,8 @@ func newMessage(status string, alerts []*alert.Alert) *notify.Message {
 
 // deliver sends a message until the receiver has confirmed it, or none of its alerts is due any more.
 func (h *Handlers) deliver(ctx context.Context, r *alert.Receiver, m *notify.Message) {
-	for pause := firstRetry; ; pause = min(2*pause, lastRetry) {
+	delays := retry.Backoff{First: firstRetry, Max: lastRetry}
+	for {
 		// A leader that has been replaced, or has not applied its predecessor's confirmations, must not send.
 		if !h.leads(ctx) {
 			return
@@ -165,7 +167,7 @@ func (h *Handlers) deliver(ctx context.Context, r *alert.Receiver, m *notify.Mes
 			return
 		}
 		h.record(ctx, r, err)
-		wait := pause
+		wait := delays.Next()
 		if limited := new(notify.RetryError); errors.As(err, &limited) {
 			wait = max(wait, min(limited.After, longestRetry))
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -53,12 +54,8 @@ func due(eval *model.Evaluation, now time.Time) time.Time {
 	if eval.Attempts == 0 {
 		return at
 	}
-	backoff := backoffMax
-	if shift := eval.Attempts - 1; shift < 16 {
-		backoff = min(backoffMax, backoffMin<<shift)
-	}
-	if retry := now.Add(backoff); retry.After(at) {
-		return retry
+	if again := now.Add(retry.Delay(int(eval.Attempts), backoffMin, backoffMax)); again.After(at) {
+		return again
 	}
 	return at
 }

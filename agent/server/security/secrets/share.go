@@ -197,9 +197,8 @@ func (h *Handlers) CheckSnapshot(ctx context.Context, snap *state.Snapshot) erro
 func (h *Handlers) AdoptSnapshot(ctx context.Context, snap *state.Snapshot) (adopted bool, err error) {
 	keys, err := h.keysOf(ctx, snap)
 	for _, k := range keys {
-		if failed := h.spread(ctx, k); err == nil {
-			err = failed
-		}
+		failed := h.spread(ctx, k)
+		err = cmp.Or(err, failed)
 	}
 	return len(keys) > 0, err
 }

@@ -211,9 +211,8 @@ func (h *Handlers) include(ctx context.Context, r *msg.BackupIncludeRequest) (*m
 		volumes, err = h.pathToInclude(ctx, snap, namespace, in)
 	}
 	for i := range volumes {
-		if failed := setPolicy(rpc.PrincipalOf(ctx), snap, &volumes[i], !in.Exclude); err == nil {
-			err = failed
-		}
+		failed := setPolicy(rpc.PrincipalOf(ctx), snap, &volumes[i], !in.Exclude)
+		err = cmp.Or(err, failed)
 	}
 	if err != nil {
 		return nil, err

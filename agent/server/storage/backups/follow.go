@@ -18,6 +18,7 @@ import (
 	engine "github.com/steppe-project/steppe/drivers/storage/backup"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/savedstate"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/backup"
@@ -73,7 +74,7 @@ func (h *Handlers) follower() step {
 		}
 		err := h.look(ctx, snap, c)
 		looks++
-		pause := backoff(looks, time.Second, followEvery)
+		pause := retry.Delay(looks, time.Second, followEvery)
 		due = time.Now().Add(pause)
 		return pause, err
 	}

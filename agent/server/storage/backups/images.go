@@ -77,9 +77,8 @@ func (r *run) saveImages(ctx context.Context, record *engine.Run) (failure error
 		case now != nil && !now.Removed && len(now.Holders) > 0:
 			failure = cmp.Or(failure, fmt.Errorf("image %s was not saved: %w", img, unsaved))
 		}
-		if err := r.markImage(ctx, img.Digest, savedTo); failure == nil {
-			failure = err
-		}
+		unmarked := r.markImage(ctx, img.Digest, savedTo)
+		failure = cmp.Or(failure, unmarked)
 	}
 	return failure
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/errtext"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
@@ -88,30 +89,26 @@ func (r *restorer) step(ctx context.Context, snap *state.Snapshot, c *backup.Con
 		all = seq.Select(all, func(o *backup.Volume) bool { return o.Restore.Pending() })
 		switch {
 		case v != nil && opensAsIs(snap, row):
-			if err := r.openAsIs(ctx, snap, row); failed == nil {
-				failed = err
-			}
+			err := r.openAsIs(ctx, snap, row)
+			failed = cmp.Or(failed, err)
 		case last != nil && last.runs():
 		case v == nil || v.State != model.VolumeReady:
-			if err := r.advance(ctx, row, &model.HostVolume{ID: row.ID}, fsm.AdvanceRestore{Phase: backup.Failed, Problem: "the volume was deleted"}); failed == nil {
-				failed = err
-			}
+			err := r.advance(ctx, row, &model.HostVolume{ID: row.ID}, fsm.AdvanceRestore{Phase: backup.Failed, Problem: "the volume was deleted"})
+			failed = cmp.Or(failed, err)
 		case row.Restore.Unplaced || row.Restore.Phase == backup.Missing:
 		case row.Restore.Phase == backup.Running && v.Closed != model.VolumeRestoring:
 			why := whatIsLeft("the leader changed during the restore", row.Restore)
-			if err := r.advance(ctx, row, v, fsm.AdvanceRestore{Phase: backup.Failed, Problem: why}); failed == nil {
-				failed = err
-			}
+			err := r.advance(ctx, row, v, fsm.AdvanceRestore{Phase: backup.Failed, Problem: why})
+			failed = cmp.Or(failed, err)
 		case lost != nil:
 			end := fsm.AdvanceRestore{Phase: backup.Failed, Problem: fmt.Sprintf("the restore of volume %q has failed: %s", lost.Name, lost.Restore.Problem)}
 			if v.Closed == model.VolumeRestoring {
 				end.Phase = backup.Missing // restoring only this volume would mix data from two points in time
 			}
-			if err := r.advance(ctx, row, v, end); failed == nil {
-				failed = err
-			}
+			err := r.advance(ctx, row, v, end)
+			failed = cmp.Or(failed, err)
 		case slices.ContainsFunc(all, func(o *backup.Volume) bool { return !r.mayStart(snap, o) }):
-		case last != nil && last.config == c.ModifyIndex && time.Since(last.ended) < backoff(last.count, firstRestoreRetry, lastRestoreRetry):
+		case last != nil && last.config == c.ModifyIndex && time.Since(last.ended) < retry.Delay(last.count, firstRestoreRetry, lastRestoreRetry):
 		case busy < parallelVolumes:
 			busy++
 			r.start(ctx, c, snap, all)

@@ -286,9 +286,8 @@ func (r *run) beginRecord(ctx context.Context, now *backup.Config, started time.
 		record.State = r.ownLast(runs)[len(runs)-1].State
 	}
 	r.startSets(ctx, r.record == nil)
-	if err := r.saveImages(ctx, record); r.unsaved == nil {
-		r.unsaved = err
-	}
+	unsaved := r.saveImages(ctx, record)
+	r.unsaved = cmp.Or(r.unsaved, unsaved)
 	r.earlier, r.record, r.requested = runs, record, now.Saving.Requested
 	return nil
 }

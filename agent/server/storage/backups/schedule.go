@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/cron"
@@ -73,17 +74,9 @@ func scheduleVerification(c *backup.Config, now time.Time) {
 	}
 }
 
-// backoff returns the retry delay after the given number of consecutive failures.
-func backoff(attempts int, first, last time.Duration) time.Duration {
-	if attempts == 0 {
-		return 0
-	}
-	return min(first<<min(attempts-1, 20), last)
-}
-
 // retryAt returns when work that has failed is tried again, in unix nanoseconds.
 func retryAt(a backup.Activity) int64 {
-	return a.Ended + int64(backoff(a.Attempts, firstRetry, lastRetry))
+	return a.Ended + int64(retry.Delay(a.Attempts, firstRetry, lastRetry))
 }
 
 // conclude records the result of a backup or verification in a. before is the value that a had when the work began.

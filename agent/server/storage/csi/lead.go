@@ -10,6 +10,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -264,7 +265,7 @@ func (l *leader) finish(o outcome) {
 	}
 	a := attempts[o.slot.nodeID]
 	a.cancel = nil
-	next := min(max(2*a.backoff, firstRetry), maxRetry)
+	next := retry.Double(a.backoff, firstRetry, maxRetry)
 	if next == maxRetry && a.backoff < maxRetry { // brief failures are normal while a task or a plugin ends
 		l.cfg.Logger.Warn("a step for a volume keeps failing; retrying",
 			"namespace", o.slot.volume.Namespace, "volume", o.slot.volume.ID, "node_id", o.slot.nodeID, "step", a.action, "error", o.err)

@@ -44,9 +44,8 @@ func (s *Store) keep(ctx context.Context) error {
 	failure := s.collect(ctx)
 	nodes, silence := s.reachable(ctx)
 	for img := range s.cfg.State.Snapshot().Images() {
-		if err := s.tend(ctx, img.Digest, nodes, true); failure == nil {
-			failure = err
-		}
+		err := s.tend(ctx, img.Digest, nodes, true)
+		failure = cmp.Or(failure, err)
 	}
 	return cmp.Or(failure, silence)
 }
@@ -176,14 +175,12 @@ func (s *Store) tend(ctx context.Context, digest string, nodes []*model.Node, tr
 	}
 	// Only the first failure is recorded, because each write to the state triggers another check of all images.
 	if (problem == "") != (img.Problem == "") && ctx.Err() == nil {
-		if err := s.propose(ctx, &fsm.TrackImage{Digest: digest, Problem: &problem}); failure == nil {
-			failure = err
-		}
+		untracked := s.propose(ctx, &fsm.TrackImage{Digest: digest, Problem: &problem})
+		failure = cmp.Or(failure, untracked)
 	}
 	if trim {
-		if err := s.trim(ctx, img, chosen); failure == nil {
-			failure = err
-		}
+		untrimmed := s.trim(ctx, img, chosen)
+		failure = cmp.Or(failure, untrimmed)
 	}
 	return failure
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/copies"
 	"github.com/steppe-project/steppe/model/images"
@@ -171,8 +172,8 @@ func (s *standbys) attempt(ctx context.Context, nodeID string, key need, p *pull
 	digest, err := s.cfg.Pull(ctx, nodeID, p.alloc, p.task, cmp.Or(key.digest, p.digest))
 	p.err = err
 	if err != nil {
-		p.pause = min(max(2*p.pause, pullRetry), maxPullRetry)
-		p.due = time.Now().Add(p.pause)
+		p.pause = retry.Double(p.pause, pullRetry, maxPullRetry)
+		p.due = time.Now().Add(retry.Jitter(p.pause))
 		return
 	}
 	p.digest = digest

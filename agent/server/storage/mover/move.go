@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
@@ -84,7 +85,7 @@ func (m *Mover) runMove(ctx context.Context, id string) {
 		if _, err := m.propose(ctx, next); err == nil && next.Phase == model.MoveFailed {
 			return
 		}
-		wake.Sleep(ctx, firstRetry<<a.move.Attempts)
+		wake.Sleep(ctx, retry.Jitter(retry.Delay(a.move.Attempts+1, firstRetry, maxBackoff)))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
@@ -134,7 +135,7 @@ func (t tasks) backOff(k kind, volumes []*model.HostVolume, first time.Duration)
 	defer t.mu.Unlock()
 	for _, v := range volumes {
 		failures := t.pauses[pauseKey{k, v.ID}].failures
-		wait := min(first<<min(failures, 16), maxBackoff)
+		wait := retry.Jitter(retry.Delay(failures+1, first, maxBackoff))
 		t.pauses[pauseKey{k, v.ID}] = pause{until: time.Now().Add(wait), failures: failures + 1}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -136,7 +137,7 @@ func (s *Starter) eachDatabase(do func(Logins, context.Context, *operations.Run,
 			return err
 		}
 		for _, name := range databasesOn(run.Snapshot(), c.Volumes) {
-			if err := do(s.Logins, ctx, run, name); operations.Waits(err) {
+			if err := do(s.Logins, ctx, run, name); retry.Transient(err) {
 				return err
 			} else if err != nil {
 				return errors.New("the data is in place, but " + err.Error())

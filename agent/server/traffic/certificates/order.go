@@ -16,6 +16,7 @@ import (
 
 	"github.com/mholt/acmez/v3/acme"
 
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model/routing"
 )
@@ -106,7 +107,8 @@ func (a *attempt) obtain(ctx context.Context, row *routing.Certificate) error {
 		a.sealedKey = row.Progress.OrderKey
 		a.key, err = a.keys.open(ctx, hostOwner(a.host), a.sealedKey)
 	}
-	for pause := firstPoll; err == nil; pause = min(2*pause, lastPoll) {
+	delays := retry.Backoff{First: firstPoll, Max: lastPoll}
+	for err == nil {
 		if err = a.readOrder(ctx); err != nil {
 			break
 		}
@@ -121,7 +123,7 @@ func (a *attempt) obtain(ctx context.Context, row *routing.Certificate) error {
 		default:
 			return a.whyInvalid(ctx)
 		}
-		if err == nil && a.order.Status != acme.StatusReady && !wake.Sleep(ctx, max(pause, a.last.retryAfter)) {
+		if err == nil && a.order.Status != acme.StatusReady && !wake.Sleep(ctx, max(delays.Next(), a.last.retryAfter)) {
 			err = ctx.Err()
 		}
 	}

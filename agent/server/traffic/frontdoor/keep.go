@@ -15,6 +15,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/server/traffic/frontdoor/provider"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model/alert"
@@ -101,7 +102,7 @@ func (k *keeper) step(ctx context.Context, snap *state.Snapshot, z *routing.Zone
 	err := k.compare(ctx, snap, out, now)
 	if err != nil {
 		out.problem = alert.Line(err.Error(), alert.MaxText)
-		k.pause = min(max(2*k.pause, tick), recheck)
+		k.pause = retry.Double(k.pause, tick, recheck)
 		k.due = now.Add(k.pause)
 	}
 	if err == nil || errors.Is(err, errHeld) {

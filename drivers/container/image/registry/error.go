@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
+
+	"github.com/steppe-project/steppe/internal/retry"
 )
 
 // Kind says what went wrong.
@@ -127,7 +129,7 @@ func (c *Client) refusal(said *transport.Error) *Error {
 		e.Kind, e.Text = Refused, c.refused(text)
 	case status == http.StatusTooManyRequests:
 		e.Kind, e.Text = Limited, "it is rate-limiting this node ("+text+"): log in with steppe registry login, or use a mirror"
-	case status >= 500 || status == http.StatusRequestTimeout:
+	case retry.TransientStatus(status):
 		e.Kind, e.Text = Unreachable, fmt.Sprintf("it has a server error (%d): %s", status, text)
 	default:
 		e.Text = fmt.Sprintf("unexpected answer %d: %s", status, text)

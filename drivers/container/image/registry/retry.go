@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/retry"
 )
 
 const (
@@ -16,7 +18,7 @@ const (
 // retry calls ask until it succeeds or fails permanently. It gives up after five failures, or after two in which the registry
 // sent nothing. It never retries sooner than the registry has asked.
 func (c *Client) retry(ctx context.Context, ask func() error) error {
-	pause := c.o.Pause
+	delays := retry.Backoff{First: c.o.Pause, Max: maxPause}
 	stalled := 0
 	for failed := 1; ; failed++ {
 		err := ask()
@@ -30,13 +32,12 @@ func (c *Client) retry(ctx context.Context, ask func() error) error {
 		if stalled == stalls || e.After > maxPause || e.Kind == Limited && c.o.Impatient {
 			return err
 		}
-		wait := time.NewTimer(min(max(pause, e.After), maxPause))
+		wait := time.NewTimer(max(delays.Next(), e.After))
 		select {
 		case <-wait.C:
 		case <-ctx.Done():
 			wait.Stop()
 			return context.Cause(ctx)
 		}
-		pause *= 2
 	}
 }
