@@ -82,7 +82,7 @@ func (t Task) loop(ctx context.Context, store *state.Store, logger *slog.Logger)
 			if failed.add(err, cmp.Or(t.MaxBackoff, defaultMaxBackoff)) {
 				logger.Log(ctx, cmp.Or(t.Level, slog.LevelWarn), t.Failure, "error", err)
 			}
-			pause = retry.Jitter(failed.backoff)
+			pause = failed.backoff
 		}
 		var paused, due <-chan time.Time
 		if pause > 0 {

@@ -48,7 +48,7 @@ const (
 	// PauseMin and PauseMax bound the backoff between attempts to open a session. PauseMax is shorter
 	// than a lease, so that after a long outage every node reconnects before the servers mark it down.
 	PauseMin = 20 * time.Millisecond
-	PauseMax = 1200 * time.Millisecond
+	PauseMax = 1700 * time.Millisecond
 	// distrust is how long a server is avoided after a session with it ended, if there are others.
 	distrust = 10 * time.Second
 	// RegisterTimeout bounds the wait for a registration, and allows for a leader election. The shorter
