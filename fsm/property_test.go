@@ -644,7 +644,7 @@ func checkDeployments(t *rapid.T, s *state.Snapshot) {
 		}
 		live, healthy := map[string]int{}, map[string]int{}
 		for a := range s.AllocsByDeployment(d.ID) {
-			if a.Terminal() {
+			if a.Terminal() || a.ClientStatus == model.ClientUnknown { // a deployment does not count on a disconnected node
 				continue
 			}
 			live[a.TaskGroup]++
