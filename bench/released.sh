@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Builds the commit LAST_RELEASE of the makefile as bin/steppe-released, once. Without the history it builds nothing.
+# Builds the last version of packaging/releases.txt as bin/steppe-released, once. Without the history it builds nothing.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-commit=$(sed -n 's/^LAST_RELEASE := //p' GNUmakefile)
+commit=$(awk '!/^#/ && NF {last = $2} END {print substr(last, 1, 8)}' packaging/releases.txt)
 binary=$PWD/bin/steppe-$commit
 rm -f bin/steppe-released
 if [ ! -x "$binary" ]; then

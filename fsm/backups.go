@@ -43,11 +43,12 @@ func (x *tx) wantBackups(volumes []string) {
 		return
 	}
 	next := *x.BackupConfig()
-	next.Wanted, next.ModifyIndex = map[string]uint64{}, x.index
-	maps.Copy(next.Wanted, x.BackupConfig().Wanted)
+	wanted := map[string]uint64{}
+	maps.Copy(wanted, next.WantedVolumes())
 	for _, id := range volumes {
-		next.Wanted[id] = x.index
+		wanted[id] = x.index
 	}
+	next.Wanted, next.ModifyIndex = &backup.Wanted{Volumes: wanted}, x.index
 	x.Put(&next)
 }
 

@@ -266,10 +266,17 @@ func (z *Config) MarshalMsg(b []byte) (o []byte, err error) {
 		if (zb0001Mask & 0x100) == 0 { // if not omitted
 			// string "Wanted"
 			o = append(o, 0xa6, 0x57, 0x61, 0x6e, 0x74, 0x65, 0x64)
-			o = msgp.AppendMapHeader(o, uint32(len(z.Wanted)))
-			for za0001, za0002 := range z.Wanted {
-				o = msgp.AppendString(o, za0001)
-				o = msgp.AppendUint64(o, za0002)
+			if z.Wanted == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				// map header, size 1
+				// string "Volumes"
+				o = append(o, 0x81, 0xa7, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73)
+				o = msgp.AppendMapHeader(o, uint32(len(z.Wanted.Volumes)))
+				for za0001, za0002 := range z.Wanted.Volumes {
+					o = msgp.AppendString(o, za0001)
+					o = msgp.AppendUint64(o, za0002)
+				}
 			}
 		}
 		if (zb0001Mask & 0x200) == 0 { // if not omitted
@@ -377,32 +384,66 @@ func (z *Config) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				return
 			}
 		case "Wanted":
-			var zb0002 uint32
-			zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "Wanted")
-				return
-			}
-			if z.Wanted == nil {
-				z.Wanted = make(map[string]uint64, zb0002)
-			} else if len(z.Wanted) > 0 {
-				clear(z.Wanted)
-			}
-			for zb0002 > 0 {
-				var za0002 uint64
-				zb0002--
-				var za0001 string
-				za0001, bts, err = msgp.ReadStringBytes(bts)
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Wanted = nil
+			} else {
+				if z.Wanted == nil {
+					z.Wanted = new(Wanted)
+				}
+				var zb0002 uint32
+				zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Wanted")
 					return
 				}
-				za0002, bts, err = msgp.ReadUint64Bytes(bts)
-				if err != nil {
-					err = msgp.WrapError(err, "Wanted", za0001)
-					return
+				for zb0002 > 0 {
+					zb0002--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Wanted")
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "Volumes":
+						var zb0003 uint32
+						zb0003, bts, err = msgp.ReadMapHeaderBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Wanted", "Volumes")
+							return
+						}
+						if z.Wanted.Volumes == nil {
+							z.Wanted.Volumes = make(map[string]uint64, zb0003)
+						} else if len(z.Wanted.Volumes) > 0 {
+							clear(z.Wanted.Volumes)
+						}
+						for zb0003 > 0 {
+							var za0002 uint64
+							zb0003--
+							var za0001 string
+							za0001, bts, err = msgp.ReadStringBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Wanted", "Volumes")
+								return
+							}
+							za0002, bts, err = msgp.ReadUint64Bytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Wanted", "Volumes", za0001)
+								return
+							}
+							z.Wanted.Volumes[za0001] = za0002
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Wanted")
+							return
+						}
+					}
 				}
-				z.Wanted[za0001] = za0002
 			}
 		case "Displaced":
 			z.Displaced, bts, err = msgp.ReadBoolBytes(bts)
@@ -465,11 +506,16 @@ func (z *Config) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Config) Msgsize() (s int) {
-	s = 1 + 12 + z.Destination.Msgsize() + 9 + z.Settings.Msgsize() + 7 + msgp.StringPrefixSize + len(z.Sealed) + 10 + msgp.StringPrefixSize + len(z.FreshKeys) + 8 + msgp.BoolSize + 7 + z.Saving.Msgsize() + 10 + z.Verifying.Msgsize() + 10 + msgp.Int64Size + 7 + msgp.MapHeaderSize
-	if z.Wanted != nil {
-		for za0001, za0002 := range z.Wanted {
-			_ = za0002
-			s += msgp.StringPrefixSize + len(za0001) + msgp.Uint64Size
+	s = 1 + 12 + z.Destination.Msgsize() + 9 + z.Settings.Msgsize() + 7 + msgp.StringPrefixSize + len(z.Sealed) + 10 + msgp.StringPrefixSize + len(z.FreshKeys) + 8 + msgp.BoolSize + 7 + z.Saving.Msgsize() + 10 + z.Verifying.Msgsize() + 10 + msgp.Int64Size + 7
+	if z.Wanted == nil {
+		s += msgp.NilSize
+	} else {
+		s += 1 + 8 + msgp.MapHeaderSize
+		if z.Wanted.Volumes != nil {
+			for za0001, za0002 := range z.Wanted.Volumes {
+				_ = za0002
+				s += msgp.StringPrefixSize + len(za0001) + msgp.Uint64Size
+			}
 		}
 	}
 	s += 10 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.Yielded) + 9 + msgp.StringPrefixSize + len(z.Unpruned) + 9
@@ -2258,6 +2304,90 @@ func (z *Volume) Msgsize() (s int) {
 	s += 11 + msgp.ArrayHeaderSize
 	for za0004 := range z.UntiedJobs {
 		s += msgp.StringPrefixSize + len(z.UntiedJobs[za0004])
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *Wanted) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 1
+	// string "Volumes"
+	o = append(o, 0x81, 0xa7, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73)
+	o = msgp.AppendMapHeader(o, uint32(len(z.Volumes)))
+	for za0001, za0002 := range z.Volumes {
+		o = msgp.AppendString(o, za0001)
+		o = msgp.AppendUint64(o, za0002)
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Wanted) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Volumes":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Volumes")
+				return
+			}
+			if z.Volumes == nil {
+				z.Volumes = make(map[string]uint64, zb0002)
+			} else if len(z.Volumes) > 0 {
+				clear(z.Volumes)
+			}
+			for zb0002 > 0 {
+				var za0002 uint64
+				zb0002--
+				var za0001 string
+				za0001, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Volumes")
+					return
+				}
+				za0002, bts, err = msgp.ReadUint64Bytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Volumes", za0001)
+					return
+				}
+				z.Volumes[za0001] = za0002
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Wanted) Msgsize() (s int) {
+	s = 1 + 8 + msgp.MapHeaderSize
+	if z.Volumes != nil {
+		for za0001, za0002 := range z.Volumes {
+			_ = za0002
+			s += msgp.StringPrefixSize + len(za0001) + msgp.Uint64Size
+		}
 	}
 	return
 }

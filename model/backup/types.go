@@ -23,8 +23,8 @@ type Config struct {
 	Saving, Verifying Activity
 	// OverdueAt is when backups count as overdue, unless a run has saved everything by then.
 	OverdueAt int64
-	// Wanted has the IDs of the volumes that a release has migrated, each with the log index at which it asked for a new backup.
-	Wanted map[string]uint64 `msg:",omitempty" json:"-"`
+	// Wanted is nil unless a release has asked for a new backup.
+	Wanted *Wanted `msg:",omitempty" json:"-"`
 	// Displaced is set if the last run found that another cluster has taken over the destination.
 	Displaced bool `msg:",omitempty" json:",omitempty"`
 	// Yielded is the floating address that this cluster leaves to the one that has taken the destination over.
@@ -37,6 +37,20 @@ type Config struct {
 	// CreateIndex changes whenever the destination changes.
 	CreateIndex uint64
 	ModifyIndex uint64
+}
+
+// Wanted is a type of its own, so that a Config stays comparable for released programs.
+type Wanted struct {
+	// Volumes has the IDs of the volumes that a release has migrated, each with the log index at which it asked.
+	Volumes map[string]uint64
+}
+
+// WantedVolumes returns the volumes of Wanted, or nil.
+func (c *Config) WantedVolumes() map[string]uint64 {
+	if c.Wanted == nil {
+		return nil
+	}
+	return c.Wanted.Volumes
 }
 
 // Destination is where backups are kept.

@@ -10,6 +10,8 @@
 //	}
 package insight
 
+//go:generate go tool msgp -file . -o codec_gen.go -tests=false -io=false
+
 import (
 	"time"
 

@@ -26,6 +26,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
+//go:generate go tool msgp -file jobdiff.go -o codec_gen.go -tests=false -io=false
+
 // Types of a difference.
 const (
 	None    = "None"

@@ -53,7 +53,7 @@ func TestUpgrade(t *testing.T) {
 	c.SameState()
 
 	client := c.Clients[0]
-	if faults.PreviousCommit() == faults.FirstRelease { // its client cannot use certificates
+	if faults.PreviousVersion() == faults.FirstRelease { // its client cannot use certificates
 		c.prints(c.Servers[0], false, "node c1", "operator", "secure")
 	}
 	client.Signal(syscall.SIGTERM)

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"github.com/steppe-project/steppe/internal/tools/releases"
 )
 
 // Root is the repository's root, seen from this package's tests.
@@ -96,19 +98,28 @@ func buildAt(root, out string, flags ...string) error {
 	return nil
 }
 
-// FirstRelease is the commit of the oldest release, from which an upgrade changes the most.
-const FirstRelease = "3de4281"
+// FirstRelease is the oldest version, from which an upgrade changes the most.
+const FirstRelease = "0.1.0"
 
-// PreviousCommit is the commit that STEPPE_PREVIOUS names, or else FirstRelease.
-func PreviousCommit() string {
+// PreviousVersion is the version or commit that STEPPE_PREVIOUS names, or else FirstRelease.
+func PreviousVersion() string {
 	return cmp.Or(os.Getenv("STEPPE_PREVIOUS"), FirstRelease)
 }
 
-// Previous builds the binary of PreviousCommit. It skips the test if the Git history is unavailable, as in a shallow clone or a
+// Previous builds the binary of PreviousVersion. It skips the test if the Git history is unavailable, as in a shallow clone or a
 // source archive.
 func Previous(t testing.TB) string {
 	t.Helper()
-	commit := PreviousCommit()
+	commit := PreviousVersion()
+	released, err := releases.Read(Root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, r := range released {
+		if r.Version == commit {
+			commit = r.Commit
+		}
+	}
 	name := exec.Command("git", "rev-parse", "--verify", "--quiet", commit+"^{commit}")
 	name.Dir = Root
 	id, err := name.Output()

@@ -1,7 +1,7 @@
 // Command promises fails if a program that was written against a release might no longer compile. It runs apidiff on
 // the promised packages, and accepts only the changes in exceptions.txt. Run it in the module's root:
 //
-//	go run ./internal/tools/promises COMMIT...
+//	go run ./internal/tools/promises
 package main
 
 import (
@@ -13,6 +13,8 @@ import (
 	"strings"
 
 	"golang.org/x/exp/apidiff"
+
+	"github.com/steppe-project/steppe/internal/tools/releases"
 )
 
 //go:embed exceptions.txt
@@ -25,18 +27,22 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
+	released, err := releases.Read(".")
+	if err != nil {
+		log.Fatal(err)
+	}
 	failed := false
-	for _, commit := range os.Args[1:] {
-		if exec.Command("git", "cat-file", "-e", commit).Run() != nil {
-			log.Printf("NOT checked against %s, which this clone lacks: run git fetch --unshallow", commit)
+	for _, r := range released {
+		if exec.Command("git", "cat-file", "-e", r.Commit).Run() != nil {
+			log.Printf("NOT checked against %s, which this clone lacks: run git fetch --unshallow", r.Version)
 			continue
 		}
-		changes, err := compare(commit, present)
+		changes, err := compare(r.Commit, present)
 		if err != nil {
-			log.Fatalf("%s: %v", commit, err)
+			log.Fatalf("%s: %v", r.Version, err)
 		}
 		for _, change := range changes {
-			log.Printf("breaks programs of %s: %s", commit, change)
+			log.Printf("breaks programs of %s: %s", r.Version, change)
 			failed = true
 		}
 	}
@@ -60,6 +66,9 @@ func compare(commit string, present *tree) (changes []string, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if names, err = released.withExposed(names); err != nil {
+		return nil, err
+	}
 	for _, name := range names {
 		before, err := released.Import(module + name)
 		if err != nil {
@@ -67,7 +76,8 @@ func compare(commit string, present *tree) (changes []string, err error) {
 		}
 		after, err := present.Import(module + name)
 		if err != nil {
-			return nil, err
+			changes = append(changes, fmt.Sprintf("%s: %v", name, err))
+			continue
 		}
 		for _, c := range apidiff.Changes(before, after).Changes {
 			if text := name + ": " + strings.ReplaceAll(c.Message, module, ""); !c.Compatible && !excepted(text) {
@@ -78,4 +88,9 @@ func compare(commit string, present *tree) (changes []string, err error) {
 	return changes, nil
 }
 
-func excepted(change string) bool { return strings.Contains(exceptions, "\n"+change+"\n") }
+func excepted(change string) bool {
+	if constant, _, ok := strings.Cut(change, ": value changed from "); ok {
+		change = constant + ": value changed"
+	}
+	return strings.Contains(exceptions, "\n"+change+"\n")
+}

@@ -28,7 +28,7 @@ type tree struct {
 
 // presentTree returns the tree in the working directory.
 func presentTree() (*tree, error) {
-	list := exec.Command("go", "list", "-deps", "-export", "-f", "{{.ImportPath}} {{.Export}}", "./api/...", "./model", "./plugins/...")
+	list := exec.Command("go", "list", "-deps", "-export", "-f", "{{.ImportPath}} {{.Export}}", "./api/...", "./model/...", "./plugins/...")
 	list.Stderr = os.Stderr
 	out, err := list.Output()
 	if err != nil {

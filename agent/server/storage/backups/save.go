@@ -75,7 +75,7 @@ func anyAvailable(snap *state.Snapshot, volumes []*model.HostVolume) bool {
 // owed reports whether the last backup run left a volume without a new backup, or a release has asked for one.
 func owed(snap *state.Snapshot, v *model.HostVolume) bool {
 	saved := snap.BackupVolume(v.ID)
-	_, migrated := cmp.Or(snap.BackupConfig(), &backup.Config{}).Wanted[v.ID]
+	_, migrated := cmp.Or(snap.BackupConfig(), &backup.Config{}).WantedVolumes()[v.ID]
 	return migrated || saved.Last() == nil || saved.Problem != "" || seq.Any(awaiting(snap), func(r *apps.Record) bool {
 		_, wanted := r.Work.Volumes[v.ID]
 		return wanted
@@ -98,7 +98,7 @@ func (h *Handlers) saveIfDue(ctx context.Context, snap *state.Snapshot, c *backu
 	now, last := h.cfg.Now().UnixNano(), c.Saving
 	scheduled := last.Requested > last.Served || now >= last.Next
 	switch waiting := seq.Select(included(snap), func(v *model.HostVolume) bool { return owed(snap, v) }); {
-	case scheduled, len(c.Wanted) > 0, len(slices.Collect(awaiting(snap))) > 0:
+	case scheduled, c.Wanted != nil, len(slices.Collect(awaiting(snap))) > 0:
 	case exposed(snap, c) && last.Problem == "": // the run fails at once, and so raises the alert before the next one is due
 	case last.OK() || last.Canceled:
 		return time.Duration(last.Next - now), nil
@@ -152,13 +152,13 @@ func (r *run) noteSuccess(c *backup.Config, before backup.Activity) {
 
 // wantedAfter returns the requests for backups that were made after a log index. A run that began there has dealt with the
 // others: if it has failed to save a volume, that is tried again like any other.
-func wantedAfter(c *backup.Config, index uint64) map[string]uint64 {
-	rest := maps.Clone(c.Wanted)
+func wantedAfter(c *backup.Config, index uint64) *backup.Wanted {
+	rest := maps.Clone(c.WantedVolumes())
 	maps.DeleteFunc(rest, func(_ string, asked uint64) bool { return asked <= index })
 	if len(rest) == 0 {
 		return nil
 	}
-	return rest
+	return &backup.Wanted{Volumes: rest}
 }
 
 var errCanceled = errors.New("it was canceled")
