@@ -1,4 +1,4 @@
-// Package packaging embeds the files of the system package that steppe init and steppe join need.
+// Package packaging embeds what the binary needs of a release: the files of the system package, and the licence notices.
 package packaging
 
 import _ "embed"
@@ -12,3 +12,8 @@ var Unit string
 //
 //go:embed steppe.hcl
 var Config string
+
+// Notices has the licences of all that is linked into the binary or bundled with it. internal/tools/notices writes the file.
+//
+//go:embed notices_gen.txt
+var Notices string

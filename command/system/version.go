@@ -2,24 +2,41 @@ package system
 
 import (
 	"context"
+	"flag"
+	"io"
 
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/version"
+	"github.com/steppe-project/steppe/packaging"
 )
 
 // Version is "version".
 var Version = &base.Command{
 	Name: "version", Synopsis: "Print the version", Offline: true,
 	Long:    "Prints the version of this binary, not of the agent that -address names; that one is in server list and node status.",
-	Example: "steppe version\nsteppe version -json",
-	New:     base.WithData(printVersion),
+	Example: "steppe version\nsteppe version -json\nsteppe version -licenses",
+	New:     func() base.Runner { return &versionCmd{} },
 }
 
-func printVersion(_ context.Context, o *base.IO, _ []string, data base.DataOptions) error {
+type versionCmd struct {
+	base.DataOptions
+	licenses bool
+}
+
+func (v *versionCmd) Flags(fs *flag.FlagSet) {
+	v.DataFlags(fs)
+	fs.BoolVar(&v.licenses, "licenses", false, "Print the licences of Steppe and of all software that it contains.")
+}
+
+func (v *versionCmd) Run(_ context.Context, o *base.IO, _ []string) error {
 	build := map[string]string{"Version": version.Number, "Revision": version.Commit, "BuildDate": version.Date}
-	if done, err := o.Data(data, build); done {
+	text := version.Full() + "\n"
+	if v.licenses {
+		build["Licenses"], text = packaging.Notices, packaging.Notices
+	}
+	if done, err := o.Data(v.DataOptions, build); done {
 		return err
 	}
-	o.Print("%s", version.Full())
-	return nil
+	_, err := io.WriteString(o.Out, text)
+	return err
 }

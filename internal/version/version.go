@@ -1,18 +1,16 @@
-// Package version says what this binary is. Commit and Date are stamped by the
-// build (see GNUmakefile); Number changes with a release.
+// Package version says what this binary is.
 package version
 
 import "runtime"
-
-// Number is the semantic version of this source tree.
-const Number = "0.3.0"
 
 // Compat is the version of the API and job language that clients and
 // constraints on ${attr.nomad.version} may count on.
 const Compat = "1.11.0"
 
-// Commit and Date are set with -ldflags -X.
+// packaging/compile.sh sets Commit and Date with -ldflags -X, and for a release candidate also Number.
 var (
+	// Number is the semantic version of this source tree.
+	Number = "0.3.0"
 	Commit = "unknown"
 	Date   = "unknown"
 )

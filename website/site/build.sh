@@ -18,7 +18,12 @@ trap 'rm -rf "$lib"' EXIT
 join docsify/dist/docsify.min.js prismjs/components/prism-{bash,go,hcl,json,yaml}.min.js >"$lib/docsify.js"
 join docsify/dist/themes/core.min.css >"$lib/docsify.css"
 join minisearch/dist/es/index.js >"$lib/minisearch.js"
-join {docsify,marked,prismjs}/LICENSE common-tags/license.md tinydate/license minisearch/LICENSE.txt >"$lib/LICENSES.txt"
+# The notices have the form that Vite gives those of the console. docsify's source map names the packages that it bundles.
+bundled=$(grep -oP 'node_modules/\K(@[\w.-]+/)?[\w.-]+(?=/)' node_modules/docsify/dist/docsify.min.js.map)
+for package in $(printf '%s\n' "$bundled" "$(node -p 'Object.keys(require("./package.json").devDependencies).join("\n")')" | LC_ALL=C sort -u); do
+  node -p "const p = require('./node_modules/$package/package.json'); '\n## ' + p.name + ' - ' + p.version + ' (' + p.license + ')\n'"
+  cat "node_modules/$package"/[Ll][Ii][Cc][Ee][Nn][Ss][Ee]*
+done >"$lib/LICENSES.txt"
 
 if [ "${1:-}" = check ]; then
   diff -rq "$lib" lib

@@ -40,7 +40,7 @@ debian_server() {
   debian "$root" --architectures=amd64 --variant=minbase --include="linux-image-cloud-amd64,systemd-sysv,udev,dbus,apparmor,curl,iproute2,nftables,procps${2:+,$2}"
   mkdir -p "$files"
   DIST=$files ./packaging/build.sh linux/amd64 >/dev/null
-  rm "$files"/*.tar.gz
+  rm "$files"/*.{tar.gz,rpm,json}
   cp "internal/test/vm/$1" "$files/guest.sh"
   cp internal/test/vm/common-guest.sh "$files/"
 

@@ -120,7 +120,8 @@ var rules = []rule{
 	{pkgs: "agent/httpapi", only: []string{"model", "agent/rpc", "agent/jobcheck", "api", "website", "engine/upload", "internal"},
 		why: "siblings on floor 4 never import one another"},
 	{pkgs: "command/cluster", only: []string{"model", "api", "command", "engine/poll", "internal", "packaging", "agent", "agent/admin",
-		"agent/config", "agent/address", "agent/doctor", "agent/repair", "agent/trust", "agent/consensus/datadir", "agent/rpc/authority", "agent/rpc/port", "drivers/storage/backup"},
+		"agent/config", "agent/address", "agent/doctor", "agent/repair", "agent/trust",
+		"agent/consensus/datadir", "agent/rpc/authority", "agent/rpc/port", "drivers/storage/backup"},
 		why: "init, join and reset work on an agent's files"},
 	{pkgs: "command/backup/...", only: []string{"model", "api", "command", "internal", "drivers/storage/backup"},
 		why: "backups are also read where there is no cluster"},
@@ -131,8 +132,9 @@ var rules = []rule{
 	{pkgs: "command/agent", only: []string{"model", "command", "internal", "agent", "agent/admin", "agent/config", "agent/logs", "agent/upgrade"},
 		why: "it runs an agent"},
 	{pkgs: "command/...", but: "command/agent command/upgrade command/cluster command/backup command/backup/source command/backup/extract",
-		only: []string{"model", "api", "command", "engine", "internal", "agent", "agent/admin", "agent/config", "agent/doctor", "agent/jobcheck"},
-		why:  "the CLI talks to the HTTP API only"},
+		only: []string{"model", "api", "command", "engine", "internal", "packaging", "agent", "agent/admin", "agent/config", "agent/doctor",
+			"agent/jobcheck"},
+		why: "the CLI talks to the HTTP API only"},
 }
 
 // pure lists the packages without side effects that every floor may use.

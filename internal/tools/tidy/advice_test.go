@@ -25,7 +25,7 @@ func TestNobodyIsToldToEmptyADataDirectory(t *testing.T) {
 		}
 	}
 	files := slices.DeleteFunc(goFiles(t), func(path string) bool { return strings.HasSuffix(path, "_test.go") })
-	for _, pattern := range []string{"*.md", "website/docs/*.md", "website/docs/*/*.md", "examples/*/*.md", "packaging/*"} {
+	for _, pattern := range []string{"*.md", "website/docs/*.md", "website/docs/*/*.md", "examples/*/*.md", "packaging/*.*", "packaging/p[or]*"} {
 		pages, err := filepath.Glob(filepath.Join(root, pattern))
 		if err != nil {
 			t.Fatal(err)

@@ -213,8 +213,8 @@ func receiverExported(f *ast.FuncDecl) bool {
 func TestTopLevelHoldsOnlyTheHouse(t *testing.T) {
 	allowed := map[string]bool{}
 	for _, n := range strings.Fields(`main.go go.mod go.sum GNUmakefile README.md ARCHITECTURE.md CONTRIBUTING.md CHANGELOG.md
-		SECURITY.md LICENSE .ci .git .gitattributes .gitignore examples engine internal model plugins sched fsm drivers api agent command sim website
-		bench compat packaging bin dist`) {
+		SECURITY.md LICENSE .ci .git .github .gitattributes .gitignore examples engine internal model plugins sched fsm drivers api agent command sim
+		website bench compat packaging bin dist`) {
 		allowed[n] = true
 	}
 	entries, err := os.ReadDir(root)
