@@ -40,15 +40,15 @@ const (
 )
 
 type bench struct {
-	dir, program, released string
-	rounds, seconds        int
-	stops                  []func()
+	dir, program    string
+	rounds, seconds int
+	stops           []func()
 }
 
 // subject is a proxy that is measured.
 type subject struct {
-	name, program string
-	pid, routes   int
+	name        string
+	pid, routes int
 	// port is the HTTP port. HTTPS uses port+1.
 	port int
 }
@@ -59,7 +59,6 @@ func main() {
 	runtime.LockOSThread() // the other proxies are killed when the thread that started them ends
 	var b bench
 	flag.StringVar(&b.program, "bin", "bin/steppe", "the binary whose proxy is measured")
-	flag.StringVar(&b.released, "released", "", "the binary of the last release, which is measured too if it exists")
 	flag.IntVar(&b.rounds, "rounds", 5, "how often each proxy gets each kind of load")
 	flag.IntVar(&b.seconds, "seconds", 3, "the length of one load")
 	flag.Parse()

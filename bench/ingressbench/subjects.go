@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -96,16 +95,6 @@ func (b *bench) startAll(ctx context.Context) ([]subject, error) {
 		return nil, err
 	}
 	subjects := []subject{nginx, many, one}
-	if program, err := exec.LookPath(b.released); err != nil {
-		fmt.Println("The last release is not measured:", err)
-	} else {
-		released := subject{name: "last release", routes: 1, port: 9050}
-		released.program, _ = filepath.Abs(program) // Abs has already succeeded for the other binary
-		if released.pid, err = b.startSteppe(ctx, released, pair); err != nil {
-			return nil, err
-		}
-		subjects = append(subjects, released)
-	}
 	traefik.pid, err = b.start("traefik", "--entrypoints.plain.address=127.0.0.1:9020", "--entrypoints.secure.address=127.0.0.1:9021",
 		"--providers.file.filename=routes.yml", "--global.checknewversion=false", "--global.sendanonymoususage=false")
 	switch {
@@ -172,7 +161,7 @@ func (b *bench) startSteppe(ctx context.Context, s subject, pair *routing.KeyPai
 	}
 	runner := ingress.New(ingress.Config{
 		Dir: filepath.Join(b.dir, s.name), Address: "127.0.0.1", HTTPPort: s.port, HTTPSPort: s.port + 1,
-		Attached: true, Program: cmp.Or(s.program, b.program), Logger: slog.New(slog.DiscardHandler),
+		Attached: true, Program: b.program, Logger: slog.New(slog.DiscardHandler),
 	})
 	b.stops = append(b.stops, runner.Close)
 	status, err := runner.Sync(ctx, t, nil)

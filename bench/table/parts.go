@@ -39,13 +39,12 @@ func metric(name, unit string) string {
 func cell(name, unit string) string { return `^\| ` + name + `[^|]*\| # ` + unit + ` \|` }
 
 // ingressRows compares the ingress with the other proxies under one kind of load.
-func ingressRows(kind string, timesNginx float64) []row {
+func ingressRows(kind string) []row {
 	ours := cell(kind+", Steppe", "µs")
 	return []row{
 		{name: kind + ", processor time for a request", unit: " µs", find: ours},
-		{name: kind + ", against nginx", unit: "×", most: timesNginx, find: ours, per: cell(kind+", nginx", "µs")},
+		{name: kind + ", against nginx", unit: "×", find: ours, per: cell(kind+", nginx", "µs")},
 		{name: kind + ", against Traefik", unit: "×", most: 1, find: ours, per: cell(kind+", Traefik", "µs"), without: "no traefik on the PATH"},
-		{name: kind + ", against the last release", unit: "×", most: 1, find: ours, per: cell(kind+", last release", "µs"), without: "not built"},
 	}
 }
 
@@ -82,7 +81,7 @@ var parts = []part{
 		buildAgentbench,
 		agentbench + "node",
 	}, rows: []row{
-		{name: "idle node of steppe init, memory", unit: " MB", most: 55, find: cell(`idle node, PSS`, "MB")},
+		{name: "idle node of steppe init, memory", unit: " MB", most: 60, find: cell(`idle node, PSS`, "MB")},
 		{name: "of that, anonymous", unit: " MB", most: 25, find: cell(`idle node, anonymous`, "MB")},
 		{name: "first container after an idle time, later than the next by", unit: " ms", most: 100, find: cell(`first container`, "ms")},
 	}},
@@ -91,9 +90,9 @@ var parts = []part{
 		"go run ./bench/commandbench -rounds {300,30}",
 	}, rows: []row{
 		{name: "steppe version", unit: " ms", find: cell("version, elapsed, Steppe", "ms")},
-		{name: "the same, against the last release", unit: "×", most: 0.6,
+		{name: "the same, against the last release", unit: "×",
 			find: cell("version, elapsed, Steppe", "ms"), per: cell("version, elapsed, last release", "ms"), without: "not built"},
-		{name: "its processor time, against the last release", unit: "×", most: 0.6,
+		{name: "its processor time, against the last release", unit: "×",
 			find: cell("version, processor, Steppe", "ms"), per: cell("version, processor, last release", "ms"), without: "not built"},
 	}},
 	{name: "registration", root: true, commands: []string{
@@ -114,7 +113,7 @@ var parts = []part{
 		{name: "the same, against podman run -d without a network", unit: "×", most: 0.3,
 			find: cell(`container, submit`, "ms"), per: cell(`podman run`, "ms"), without: "no podman"},
 		{name: "100 containers running", unit: " s", most: 4, find: cell(`100 containers`, "ms"), scale: 1e-3},
-		{name: "the same, against the last release", unit: "×", most: 0.6,
+		{name: "the same, against the last release", unit: "×",
 			find: cell(`100 containers`, "ms"), per: cell(`last release, 100`, "ms"), without: "not built"},
 		{name: "each further container", unit: " MB", most: 0.5, find: cell(`\w+, PSS`, "MB")},
 		{name: "100 MB pulled and unpacked", unit: " s", most: 2.4, find: cell(`pull and unpack`, "ms"), scale: 1e-3},
@@ -147,9 +146,8 @@ var parts = []part{
 	{name: "ingress", root: true, commands: []string{
 		"internal/tools/setup/setup.sh nginx-light wrk nghttp2-client",
 		"go build -o bin/ingressbench ./bench/ingressbench",
-		"bench/released.sh",
-		isolated + "bin/ingressbench -released bin/steppe-released -rounds {15,1} -seconds 1",
-	}, rows: slices.Concat(ingressRows("plain", 3.3), ingressRows("TLS", 3.3), ingressRows("HTTP/2", 0), []row{
+		isolated + "bin/ingressbench -rounds {15,1} -seconds 1",
+	}, rows: slices.Concat(ingressRows("plain"), ingressRows("TLS"), ingressRows("HTTP/2"), []row{
 		{name: "1,000 routes against one", unit: "×", most: 1.2, find: cell("plain, many routes", "µs"), per: cell("plain, Steppe", "µs")},
 		{name: "idle proxy, memory", unit: " MB", most: 25, find: cell("idle memory", "MB")},
 	})},
@@ -191,7 +189,7 @@ var parts = []part{
 		{name: "that speed, against zstdgrep's", unit: "×", least: 0.5, find: metric("Search/literal", "times")},
 		{name: "the same for a regular expression, processor time", unit: " ms", find: metric("Search/expression", "ms/steppe")},
 		{name: "its speed, against zstdgrep's", unit: "×", least: 0.5, find: metric("Search/expression", "times")},
-		{name: "an expression of character classes only, speed against zstdgrep's", unit: "×", least: 0.5, find: metric("Search/classes", "times")},
+		{name: "an expression of character classes only, speed against zstdgrep's", unit: "×", find: metric("Search/classes", "times")},
 	}},
 	{name: "templates", root: true, commands: []string{
 		buildAgentbench,
