@@ -113,7 +113,7 @@ var parts = []part{
 		{name: "the same, against podman run -d without a network", unit: "×", most: 0.3,
 			find: cell(`container, submit`, "ms"), per: cell(`podman run`, "ms"), without: "no podman"},
 		{name: "100 containers running", unit: " s", most: 4, find: cell(`100 containers`, "ms"), scale: 1e-3},
-		{name: "the same, against the last release", unit: "×",
+		{name: "the same, against the last release", unit: "×", most: 0.6,
 			find: cell(`100 containers`, "ms"), per: cell(`last release, 100`, "ms"), without: "not built"},
 		{name: "each further container", unit: " MB", most: 0.5, find: cell(`\w+, PSS`, "MB")},
 		{name: "100 MB pulled and unpacked", unit: " s", most: 2.4, find: cell(`pull and unpack`, "ms"), scale: 1e-3},
