@@ -1,13 +1,13 @@
 package proxy
 
 import (
-	"net/http/httptrace"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/netip"
 	"sync"
 	"sync/atomic"

@@ -1,9 +1,9 @@
 package proxy
 
 import (
-	"net/http/httptrace"
 	"context"
 	"net"
+	"net/http/httptrace"
 	"sync"
 	"syscall"
 	"time"
