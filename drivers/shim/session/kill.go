@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"path/filepath"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -68,13 +71,24 @@ func killLeaves(leader int, family map[int]int) {
 }
 
 // runnable reports whether a process runs, or waits for the processor.
-func runnable(pid int) bool {
-	stat, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat") // the process may have exited
-	return bytes.HasPrefix(stat[bytes.LastIndexByte(stat, ')')+1:], []byte(" R"))
+func runnable(pid int) bool { return stateIn("/proc/"+strconv.Itoa(pid)+"/stat") == "R" }
+
+// mayBeForking reports whether a thread of a process that has been sent SIGSTOP is still running, or blocked in the kernel.
+func mayBeForking(pid int) bool {
+	threads, _ := filepath.Glob("/proc/" + strconv.Itoa(pid) + "/task/*/stat") // the pattern is valid
+	return slices.ContainsFunc(threads, func(file string) bool { return strings.ContainsAny(stateIn(file), "RD") })
+}
+
+// stateIn returns the state's letter in a stat file of /proc, or "" if the process has exited.
+func stateIn(file string) (state string) {
+	stat, _ := os.ReadFile(file)
+	_, _ = fmt.Sscan(string(stat[bytes.LastIndexByte(stat, ')')+1:]), &state)
+	return state
 }
 
 // killFamily stops all processes before it kills any, so that none escapes by forking or being reparented.
 func killFamily(leader int, family map[int]int) {
+	last := time.Now().Add(starvedWait)
 	stopped := map[int]bool{}
 	for round, more := 0, true; more && round < maxRounds; round++ {
 		findFamily(leader, family)
@@ -83,6 +97,12 @@ func killFamily(leader int, family map[int]int) {
 			if !stopped[pid] {
 				stopped[pid], more = true, true
 				_ = unix.Kill(pid, unix.SIGSTOP) // the process may have exited
+			}
+		}
+		// The kernel completes a fork that is under way, and the next search must find that child.
+		for pid := range family {
+			for time.Now().Before(last) && mayBeForking(pid) {
+				time.Sleep(time.Millisecond)
 			}
 		}
 	}
