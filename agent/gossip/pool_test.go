@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"strings"
 	"sync"
@@ -209,14 +211,7 @@ func TestFailedMemberIsFoundAgain(t *testing.T) {
 
 func TestRetryJoinUntilItWorks(t *testing.T) {
 	t.Parallel()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr := ln.Addr().String()
-	if err := ln.Close(); err != nil {
-		t.Fatal(err)
-	}
+	addr := unusedAddr()
 	a := start(t, "a", func(c *Config) { c.RetryJoin = []string{addr} })
 	waitFor(t, "a first failure", func() bool { return strings.Contains(a.log.String(), "no agent listens there") })
 	start(t, "b", func(c *Config) { c.Bind = addr })
@@ -226,14 +221,7 @@ func TestRetryJoinUntilItWorks(t *testing.T) {
 // TestRetryJoinInCompany: having been found by somebody is not having joined.
 func TestRetryJoinInCompany(t *testing.T) {
 	t.Parallel()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr := ln.Addr().String()
-	if err := ln.Close(); err != nil {
-		t.Fatal(err)
-	}
+	addr := unusedAddr()
 	a := start(t, "a", func(c *Config) { c.RetryJoin = []string{addr} })
 	b := start(t, "b")
 	if _, err := b.Join(testCtx(t), []string{a.Addr()}); err != nil {
@@ -248,14 +236,7 @@ func TestRetryJoinInCompany(t *testing.T) {
 // look on until one is.
 func TestClientsLookForServers(t *testing.T) {
 	t.Parallel()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr := ln.Addr().String()
-	if err := ln.Close(); err != nil {
-		t.Fatal(err)
-	}
+	addr := unusedAddr()
 	client := func(c *Config) { c.Meta.Server, c.Meta.Client = false, true }
 	a := start(t, "a", client)
 	b := start(t, "b", client, func(c *Config) { c.RetryJoin = []string{a.Addr(), addr} })
@@ -421,4 +402,10 @@ func TestCloseWhileOthersKnock(t *testing.T) {
 		close(stop)
 		knocking.Wait()
 	}
+}
+
+// unusedAddr returns an address for a member that starts later. A port that the kernel has handed out and got back could go to
+// any other socket meanwhile, so this one is below that range, on a loopback address of its own.
+func unusedAddr() string {
+	return fmt.Sprintf("127.%d.%d.%d:14648", 1+rand.N(250), rand.N(250), 1+rand.N(250))
 }
