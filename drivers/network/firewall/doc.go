@@ -10,7 +10,8 @@
 //	words, err := t.Differences() // what others have changed; Install mends it
 //
 // Invariants:
-//   - A table changes in one transaction or not at all. A published port is one element of one map.
+//   - A table changes in one transaction or not at all. While one is replaced, a copy stands in for it.
+//   - A published port is one element of one map.
 //   - A bridge's table is named "steppe-" plus the bridge's name. Other tables are changed only to let the
 //     bridge's traffic through chains that would block it, with rules in a form that their owners can parse.
 //     Remove undoes that.

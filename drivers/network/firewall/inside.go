@@ -39,10 +39,7 @@ func (in Inside) Install() error {
 		}
 	}
 	var s socket
-	err := s.run(func(c *nftables.Conn) error {
-		t := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: "steppe"}
-		dropTable(c, t)
-		c.AddTable(t)
+	err := s.replaceTable(&nftables.Table{Family: nftables.TableFamilyIPv4, Name: "steppe"}, func(c *nftables.Conn, t *nftables.Table) error {
 		guardLoopback(c, t)
 		chain := chainsOf(c, t)
 		chain("local", nftables.ChainTypeNAT, nftables.ChainHookOutput, nftables.ChainPriorityNATDest, local...)

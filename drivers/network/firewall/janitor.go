@@ -26,6 +26,7 @@ const (
 type Janitor struct {
 	socket
 	swept uint32 // the last ruleset generation that had nothing stale
+	seen  uint32 // the generation of the last sweep
 }
 
 // Close closes the netlink connection.
@@ -52,15 +53,25 @@ func (j *Janitor) Sweep(served func(link string) bool, probed func(netip.Addr) b
 	}
 	names := map[string]bool{}
 	rules := staleRules(others, served, names)
-	chains = slices.DeleteFunc(chains, func(c *nftables.Chain) bool { return !isStale(c, served, probed) })
+	// A stand-in lasts for one transaction. If none has happened since the last sweep, it is abandoned.
+	quiet, replacing := j.seen == now, slices.ContainsFunc(chains, inStandIn)
+	j.seen = now
+	chains = slices.DeleteFunc(chains, func(c *nftables.Chain) bool {
+		if inStandIn(c) {
+			return !quiet
+		}
+		return !isStale(c, served, probed)
+	})
 	if len(rules)+len(chains) == 0 {
-		j.swept = now
+		if !replacing {
+			j.swept = now
+		}
 		return nil, nil
 	}
 	err = j.runIn(now, func(c *nftables.Conn) error {
 		for _, chain := range chains {
 			names[chain.Table.Name] = true
-			c.DelTable(chain.Table)
+			dropTable(c, chain.Table)
 		}
 		return deleteRules(c, rules)
 	})

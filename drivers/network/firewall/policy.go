@@ -62,9 +62,9 @@ func (p *Policy) table() *nftables.Table {
 	return &nftables.Table{Family: nftables.TableFamilyIPv4, Name: policyPrefix + p.config.Bridge}
 }
 
-// set returns the table's nftables set with the given number. Numbers start at 1.
-func (p *Policy) set(n int) *nftables.Set {
-	return &nftables.Set{Table: p.table(), ID: uint32(2 + n), Name: fmt.Sprint("set-", n), KeyType: nftables.TypeIPAddr, KeyByteOrder: binaryutil.BigEndian}
+// peerSet returns a policy table's nftables set with the given number. Numbers start at 1.
+func peerSet(t *nftables.Table, n int) *nftables.Set {
+	return &nftables.Set{Table: t, ID: uint32(2 + n), Name: fmt.Sprint("set-", n), KeyType: nftables.TypeIPAddr, KeyByteOrder: binaryutil.BigEndian}
 }
 
 // Sync installs a configuration in the kernel. If no policy applies, the table is removed.
@@ -84,14 +84,14 @@ func (p *Policy) changeMembers(was [][]netip.Addr) error {
 	return p.run(func(c *nftables.Conn) error {
 		var errs []error
 		for i, members := range p.sets {
-			set := p.set(i + 1)
+			set := peerSet(p.table(), i+1)
 			errs = append(errs, chunked(c.SetDeleteElements, set, membersBut(was[i], members)), chunked(c.SetAddElements, set, membersBut(members, was[i])))
 		}
 		return errors.Join(errs...)
 	})
 }
 
-// replace swaps the whole table in one transaction, and carries the counters over.
+// replace swaps the whole table, and carries the counters over.
 func (p *Policy) replace() error {
 	p.installed = false
 	described, _ := json.Marshal(p.config) // these types always encode successfully
@@ -100,14 +100,12 @@ func (p *Policy) replace() error {
 	for _, g := range p.config.Guards {
 		counts[inboundChain(g.ID)], counts[outboundChain(g.ID)] = p.Refused(g.ID)
 	}
-	err := p.run(func(c *nftables.Conn) error {
-		dropTable(c, p.table())
-		if len(p.config.Guards) == 0 {
-			return nil
-		}
-		c.AddTable(p.table())
-		return p.addRules(c, counts)
-	})
+	var err error
+	if len(p.config.Guards) == 0 {
+		err = p.removeTable(p.table())
+	} else {
+		err = p.replaceTable(p.table(), func(c *nftables.Conn, t *nftables.Table) error { return p.addRules(c, t, counts) })
+	}
 	if err != nil {
 		return fmt.Errorf("rules of network policies: %w", err)
 	}
@@ -185,11 +183,11 @@ func (p *Policy) compare(c *nftables.Conn) error {
 		return errChanged
 	}
 	for i, members := range p.sets {
-		if !hasElements(c, p.set(i+1), membersBut(members, nil)) {
+		if !hasElements(c, peerSet(p.table(), i+1), membersBut(members, nil)) {
 			return errChanged
 		}
 	}
-	for _, d := range p.directions() {
+	for _, d := range directionsOf(p.table()) {
 		if got, err := c.GetSetElements(d.jumps); err != nil || len(got) != len(d.elements(p.config.Guards)) {
 			return errChanged
 		}

@@ -30,10 +30,10 @@ type direction struct {
 	own, other uint32
 }
 
-// directions returns the outbound direction, and then the inbound one.
-func (p *Policy) directions() [2]direction {
+// directionsOf returns the outbound direction, and then the inbound one.
+func directionsOf(t *nftables.Table) [2]direction {
 	jumps := func(id uint32, name string) *nftables.Set {
-		return &nftables.Set{Table: p.table(), ID: id, Name: name, IsMap: true, KeyType: nftables.TypeIPAddr, DataType: nftables.TypeVerdict}
+		return &nftables.Set{Table: t, ID: id, Name: name, IsMap: true, KeyType: nftables.TypeIPAddr, DataType: nftables.TypeVerdict}
 	}
 	return [2]direction{
 		{jumps(1, "outbound"), outboundChain, func(g Guarded) *plugins.Filter { return g.Outbound }, sourceAddr, destAddr},
@@ -97,12 +97,12 @@ func outside(offset uint32, of netip.Prefix) []expr.Any {
 }
 
 // addRules adds the sets and chains. counts has the initial value of each chain's counter.
-func (p *Policy) addRules(c *nftables.Conn, counts map[string]uint64) error {
-	t, directions := p.table(), p.directions()
+func (p *Policy) addRules(c *nftables.Conn, t *nftables.Table, counts map[string]uint64) error {
+	directions := directionsOf(t)
 	chain := chainsOf(c, t)
 	var errs []error
 	for i, members := range p.sets {
-		errs = append(errs, c.AddSet(p.set(i+1), nil), chunked(c.SetAddElements, p.set(i+1), membersBut(members, nil)))
+		errs = append(errs, c.AddSet(peerSet(t, i+1), nil), chunked(c.SetAddElements, peerSet(t, i+1), membersBut(members, nil)))
 	}
 	for _, d := range directions {
 		for _, g := range p.config.Guards {
@@ -160,7 +160,7 @@ func (p *Policy) guardRules(g Guarded, d direction, refused uint64) []rule {
 	for _, r := range d.filter(g).Rules {
 		var peer []expr.Any
 		if r.Set > 0 {
-			peer = isOneOf(d.other, p.set(r.Set))
+			peer = isOneOf(d.other, peerSet(d.jumps.Table, r.Set))
 		} else if r.Range.Bits() > 0 {
 			peer = address(d.other, r.Range)
 		}

@@ -1,10 +1,8 @@
 package firewall
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
-	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -79,7 +77,10 @@ type Services struct {
 
 // NewServices returns the table for the link ServicesLink+id. Install creates it in the kernel.
 func NewServices(id string) *Services {
-	t := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: servicesPrefix + id}
+	return servicesIn(&nftables.Table{Family: nftables.TableFamilyIPv4, Name: servicesPrefix + id})
+}
+
+func servicesIn(t *nftables.Table) *Services {
 	pair := nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeInetService)
 	// TypeClassID holds the index of the chosen target, in host byte order; see setPriority.
 	slot := nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeInetService, nftables.TypeClassID)
@@ -96,36 +97,37 @@ func NewServices(id string) *Services {
 func (s *Services) Close() error { return s.disconnect() }
 
 // Remove removes the table, if it exists.
-func (s *Services) Remove() error {
-	return s.run(func(c *nftables.Conn) error {
-		dropTable(c, s.table)
-		return nil
-	})
-}
+func (s *Services) Remove() error { return s.removeTable(s.table) }
 
-// Install replaces the table in one transaction.
+// Install creates or replaces the table.
 func (s *Services) Install(config ServicesConfig, slots Slots) error {
 	s.config, s.chains = config, map[string]string{}
 	var err error
 	if s.verified, err = s.generation(); err != nil {
 		return err
 	}
-	err = s.commit(func(c *nftables.Conn) error {
-		dropTable(c, s.table)
-		c.AddTable(s.table)
-		if err := errors.Join(c.AddSet(s.services, nil), c.AddSet(s.endpoints, nil), c.AddSet(s.nodePorts, nil), c.AddSet(s.otherPorts, nil)); err != nil {
-			return err
-		}
-		s.addRules(c)
-		for _, n := range s.missingPicks(slots) {
-			s.addPick(c, n)
-		}
-		return s.changeElements(c, nil, slots)
+	before := s.commits
+	err = s.replaceTable(s.table, func(c *nftables.Conn, t *nftables.Table) error {
+		next := servicesIn(t)
+		next.config, next.Sticky, next.Sources = config, s.Sticky, s.Sources
+		return next.fill(c, slots)
 	})
 	if err != nil {
 		return err
 	}
-	return s.noteChains()
+	return errors.Join(s.stayVerified(s.commits-before), s.noteChains())
+}
+
+// fill adds everything to an empty table.
+func (s *Services) fill(c *nftables.Conn, slots Slots) error {
+	if err := errors.Join(c.AddSet(s.services, nil), c.AddSet(s.endpoints, nil), c.AddSet(s.nodePorts, nil), c.AddSet(s.otherPorts, nil)); err != nil {
+		return err
+	}
+	s.addRules(c)
+	for _, n := range s.missingPicks(slots) {
+		s.addPick(c, n)
+	}
+	return s.changeElements(c, nil, slots)
 }
 
 // Change sets the targets of the virtual addresses in next, in one transaction. An empty list removes the address. The
@@ -158,13 +160,18 @@ func (s *Services) Lead() error {
 	})
 }
 
-// commit runs a transaction. The table remains verified if no other transaction happened in between.
+// commit runs a transaction.
 func (s *Services) commit(build func(c *nftables.Conn) error) error {
 	if err := s.run(build); err != nil {
 		return err
 	}
+	return s.stayVerified(1)
+}
+
+// stayVerified keeps the table verified after a number of its own transactions, if no other happened in between.
+func (s *Services) stayVerified(transactions uint32) error {
 	now, err := s.generation()
-	if now == s.verified+1 {
+	if now == s.verified+transactions {
 		s.verified = now
 	}
 	return err
@@ -370,107 +377,13 @@ func repeated(slots, some Slots) (nodePorts, otherPorts []nftables.SetElement) {
 	return nodePorts, otherPorts
 }
 
-// hasElements reports whether a set has exactly these elements.
-func hasElements(c *nftables.Conn, set *nftables.Set, want []nftables.SetElement) bool {
-	values := func(elements []nftables.SetElement) map[string]string {
-		out := map[string]string{}
-		for _, e := range elements {
-			out[string(e.Key)] = string(e.Val)
-		}
-		return out
-	}
-	got, err := c.GetSetElements(set)
-	return err == nil && maps.Equal(values(got), values(want))
-}
-
-// noteChains remembers the chains that were just added.
-func (s *Services) noteChains() error {
-	return s.withConn(func(c *nftables.Conn) error { return s.readChains(c, s.chains) })
-}
-
-// readChains reads the table's chains from the kernel, and adds those that are missing to the given map.
-func (s *Services) readChains(c *nftables.Conn, into map[string]string) error {
-	chains, err := c.ListChainsOfTableFamily(s.table.Family)
-	if err != nil {
-		return err
-	}
-	for _, ch := range chains {
-		if ch.Table.Name != s.table.Name || into[ch.Name] != "" {
-			continue
-		}
-		if into[ch.Name], err = s.describe(ch); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// Untouched reports, with one netlink request, whether nobody else has changed any rule since the last check.
-func (s *Services) Untouched() bool {
-	now, err := s.generation()
-	return err == nil && now == s.verified
-}
-
-// Has reports whether the kernel still has the installed rules, and exactly the given targets.
-func (s *Services) Has(slots Slots) bool {
-	// A dump can miss elements while the kernel resizes a map, so a difference must be seen twice.
-	for range 2 {
-		now, err := s.generation()
-		if err == nil && s.withConn(func(c *nftables.Conn) error { return s.compare(c, slots) }) == nil {
-			s.verified = now
-			return true
-		}
-	}
-	return false
-}
-
-var errChanged = errors.New("the table was changed")
-
-func (s *Services) compare(c *nftables.Conn, slots Slots) error {
-	if t, err := c.ListTableOfFamily(s.table.Name, s.table.Family); err != nil || t.Flags != 0 {
-		return errChanged // the table is missing or dormant (disabled)
-	}
-	chains := map[string]string{}
-	if err := s.readChains(c, chains); err != nil || !maps.Equal(chains, s.chains) {
-		return errChanged
-	}
-	services, err := c.GetSetElements(s.services)
-	if err != nil || len(services) != len(slots) {
-		return errChanged
-	}
-	total := 0
-	for _, e := range services {
-		n := len(slots[parsePair(e.Key)])
-		// Search the raw bytes for the chain's name, because the library does not decode verdicts.
-		if !bytes.Contains(e.Val, []byte(pick{n, s.Sticky[parsePair(e.Key)]}.name()+"\x00")) {
-			return errChanged
-		}
-		total += n
-	}
-	endpoints, err := c.GetSetElements(s.endpoints)
-	if err != nil || len(endpoints) != total {
-		return errChanged
-	}
-	for _, e := range endpoints {
-		targets, slot := slots[parsePair(e.Key)], binary.NativeEndian.Uint32(e.Key[len(e.Key)-4:])
-		if slot >= uint32(len(targets)) || targets[slot] != parsePair(e.Val) {
-			return errChanged
-		}
-	}
-	nodePorts, otherPorts := repeated(slots, slots)
-	if !hasElements(c, s.nodePorts, nodePorts) || !hasElements(c, s.otherPorts, otherPorts) {
-		return errChanged
-	}
-	return nil
-}
-
 // Published returns the targets of the ports that any agent on this machine has published.
 func (s *Services) Published() (map[netip.AddrPort]netip.AddrPort, error) {
 	out := map[netip.AddrPort]netip.AddrPort{}
 	err := s.withConn(func(c *nftables.Conn) error {
 		chains, err := c.ListChainsOfTableFamily(s.table.Family)
 		for _, ch := range chains {
-			if !strings.HasPrefix(ch.Table.Name, tablePrefix) || ch.Name != publishChain && ch.Name != membersChain {
+			if !strings.HasPrefix(ch.Table.Name, tablePrefix) || inStandIn(ch) || ch.Name != publishChain && ch.Name != membersChain {
 				continue
 			}
 			elements, err := c.GetSetElements(portMap(ch.Table, ch.Name == membersChain))

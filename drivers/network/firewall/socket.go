@@ -17,6 +17,8 @@ import (
 type socket struct {
 	conn *nftables.Conn
 	raw  *netlink.Conn // underlies conn; for requests that the library lacks
+	// commits counts the transactions of run, each of which raises the ruleset's generation.
+	commits uint32
 }
 
 // maxTransaction bounds the bytes of a transaction, which is one datagram, and of its answers.
@@ -62,6 +64,7 @@ func (s *socket) run(build func(c *nftables.Conn) error) error {
 		if err := build(c); err != nil {
 			return err
 		}
+		s.commits++
 		return c.Flush()
 	})
 }

@@ -110,12 +110,9 @@ func (f *Table) Install(r Config) error {
 	return errors.Join(f.replace(), f.addPassRules())
 }
 
-// replace swaps the whole table in one transaction.
+// replace swaps the whole table.
 func (f *Table) replace() error {
-	err := f.run(func(c *nftables.Conn) error {
-		t := f.table()
-		dropTable(c, t)
-		c.AddTable(t)
+	err := f.replaceTable(f.table(), func(c *nftables.Conn, t *nftables.Table) error {
 		if err := errors.Join(c.AddSet(portMap(t, false), nil), c.AddSet(portMap(t, true), nil), c.AddSet(memberSet(t), nil)); err != nil {
 			return err
 		}
@@ -123,7 +120,7 @@ func (f *Table) replace() error {
 		if err := addMeshRules(c, t, f.rules); err != nil {
 			return err
 		}
-		return errors.Join(f.changePorts(c.SetAddElements, f.ports), chunked(c.SetAddElements, memberSet(t), membersBut(f.members, nil)))
+		return errors.Join(changePorts(t, c.SetAddElements, f.ports), chunked(c.SetAddElements, memberSet(t), membersBut(f.members, nil)))
 	})
 	if err != nil {
 		return err
@@ -146,12 +143,12 @@ func (f *Table) Know(ports map[Port]Target) {
 }
 
 // changePorts adds or deletes ports, each in its map.
-func (f *Table) changePorts(change func(*nftables.Set, []nftables.SetElement) error, ports map[Port]Target) error {
+func changePorts(t *nftables.Table, change func(*nftables.Set, []nftables.SetElement) error, ports map[Port]Target) error {
 	all := map[bool][]nftables.SetElement{}
 	for k, v := range ports {
 		all[v.MembersOnly] = append(all[v.MembersOnly], element(k, v))
 	}
-	return errors.Join(chunked(change, portMap(f.table(), false), all[false]), chunked(change, portMap(f.table(), true), all[true]))
+	return errors.Join(chunked(change, portMap(t, false), all[false]), chunked(change, portMap(t, true), all[true]))
 }
 
 // SetMembers sets the addresses of the machines that may reach the ports marked MembersOnly.
@@ -203,7 +200,7 @@ func (f *Table) Publish(ports map[Port]Target) error {
 		f.ports[k] = v
 	}
 	err := f.run(func(c *nftables.Conn) error {
-		return errors.Join(f.changePorts(c.SetDeleteElements, moved), f.changePorts(c.SetAddElements, ports))
+		return errors.Join(changePorts(f.table(), c.SetDeleteElements, moved), changePorts(f.table(), c.SetAddElements, ports))
 	})
 	if err == nil {
 		return nil
@@ -225,7 +222,7 @@ func (f *Table) Withdraw(ports []Port) error {
 	if len(gone) == 0 || !f.exists {
 		return nil
 	}
-	if f.run(func(c *nftables.Conn) error { return f.changePorts(c.SetDeleteElements, gone) }) == nil {
+	if f.run(func(c *nftables.Conn) error { return changePorts(f.table(), c.SetDeleteElements, gone) }) == nil {
 		return nil
 	}
 	return f.replace()
@@ -239,10 +236,7 @@ func (f *Table) Remove(bridge string) error {
 	if err := f.removePassRules(); err != nil {
 		return err
 	}
-	err := f.run(func(c *nftables.Conn) error {
-		dropTable(c, f.table())
-		return nil
-	})
+	err := f.removeTable(f.table())
 	f.exists = f.exists && err != nil
 	return err
 }
