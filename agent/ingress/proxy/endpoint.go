@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"net/http/httptrace"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -166,7 +165,7 @@ func (e *endpoint) transport(use purpose) *http.Transport {
 			return conn, err
 		},
 		DialTLSContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return e.dialTLS(ctx, offered) },
-		Protocols:      protocols, DisableCompression: true, ExpectContinueTimeout: time.Second,
+		Protocols:      protocols, Proxy: limitSends, DisableCompression: true, ExpectContinueTimeout: time.Second,
 		MaxIdleConnsPerHost: maxIdleConns, IdleConnTimeout: idleTime, MaxResponseHeaderBytes: maxResponseHeaderBytes,
 	}
 	return e.transports[use]
@@ -183,12 +182,12 @@ func (e *endpoint) roundTrip(out *http.Request, body *requestBody, timeout time.
 	ctx, cancel := context.WithCancelCause(out.Context()) // it ends with the client's request
 	clock := time.AfterFunc(timeout, func() { cancel(errTimeout) })
 	defer clock.Stop()
+	sent := &sends{transport: e.transport(use), repeatable: use.repeatable, http2: e.protocol == model.RouteH2C && !use.upgrade}
 	if use.repeatable && e.protocol == model.RouteHTTP {
-		watch := &silenceWatch{cancel: cancel}
-		defer watch.stop()
-		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: watch.start})
+		sent.silence = &silenceWatch{cancel: cancel}
+		defer sent.silence.stop()
 	}
-	out = out.WithContext(ctx)
+	out = out.WithContext(sent.attach(ctx))
 	address := *out.URL // copy the URL, because a Transport that failed may still be reading it
 	address.Host = e.address
 	address.Scheme = "http"
@@ -201,7 +200,7 @@ func (e *endpoint) roundTrip(out *http.Request, body *requestBody, timeout time.
 		body.setClock(clock, timeout)
 		defer body.setClock(nil, 0)
 	}
-	response, err := e.transport(use).RoundTrip(out)
+	response, err := sent.transport.RoundTrip(out)
 	switch {
 	case err == nil && response.StatusCode < http.StatusContinue:
 		response.Body.Close()
