@@ -157,9 +157,11 @@ func abandon(ctx context.Context, o *base.IO, op *operation.Operation, cause err
 		now, err := o.Client.Operations().Cancel(ctx, op, false)
 		if err == nil && now.Cancelled {
 			_ = follow.WatchOperation(ctx, o, now) // it only says that it was cancelled
-		}
-		if err == nil && now.Cancelled || err != nil && model.CodeOf(err) != model.CodeConflict {
 			return failure(ctx, "the dump could not be uploaded, and nothing was changed", cause)
+		}
+		if err != nil && model.CodeOf(err) != model.CodeConflict { // perhaps only the upload's answer was lost
+			return failure(ctx, "the upload was not confirmed, and the restore could not be cancelled. If the whole dump has arrived, "+
+				"it replaces the data. See steppe operation status "+here(o, op.ID), cause)
 		}
 	}
 	return follow.Operation(ctx, o, op, false)

@@ -2,6 +2,7 @@ package system
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"io"
 
@@ -37,9 +38,13 @@ func (m *monitor) Run(ctx context.Context, o *base.IO, _ []string) error {
 }
 
 // unlessInterrupted returns nil if ctx was cancelled, since Ctrl-C is the normal way to end a streaming command.
+// These streams have no end of their own, so any other is an error.
 func unlessInterrupted(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return nil
+	}
+	if err == nil {
+		return errors.New("the agent has ended the stream: it may be stopping, or your token has expired or was deleted")
 	}
 	return err
 }

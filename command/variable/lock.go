@@ -136,7 +136,10 @@ func (l *lock) acquire(ctx context.Context, o *base.IO, v *model.Variable) (*hol
 		switch {
 		case err == nil:
 			return &holder{vars: vars, held: held, ttl: l.ttl, delay: l.delay, since: sent}, nil
-		case errors.As(err, &conflict) && l.earlyReturn:
+		case errors.As(err, &conflict) && l.earlyReturn && failures > 0:
+			return nil, model.Errorf(model.CodeConflict, "variable %q is locked, perhaps by this command's own request, whose answer was lost. "+
+				"The command was not run: try again in %v", v.Path, l.ttl+l.delay)
+		case conflict != nil && l.earlyReturn:
 			o.Say("Variable %q is locked, so the command was not run", v.Path)
 			return nil, nil
 		case conflict != nil:
