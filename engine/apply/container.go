@@ -80,7 +80,7 @@ func (c *Container) HCL(name string) ([]byte, error) {
 	if c.Once {
 		job.SetAttributeValue("type", cty.StringVal(model.JobTypeBatch))
 		// Turn off alerts, because the user who runs this one-off job sees its result directly.
-		job.SetAttributeValue("meta", cty.ObjectVal(map[string]cty.Value{alert.MetaAlerts: cty.StringVal(alert.Off)}))
+		job.SetAttributeValue("meta", cty.ObjectVal(map[string]cty.Value{alert.MetaAlerts: cty.StringVal(alert.Off), apps.MetaOnce: cty.StringVal("true")}))
 	} else if c.Release != "" {
 		job.SetAttributeValue("meta", cty.ObjectVal(map[string]cty.Value{apps.MetaRelease: cty.StringVal(c.Release)}))
 	}

@@ -8,7 +8,20 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/api/jobspec"
+	"github.com/steppe-project/steppe/model/apps"
 )
+
+func TestOnceMeansAtMostOnce(t *testing.T) {
+	for _, once := range []bool{false, true} {
+		text, err := (&Container{Image: "busybox", Count: 1, Once: once}).HCL("migrate")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if parsed, err := jobspec.Parse("migrate.hcl", text, jobspec.Options{}); err != nil || apps.AtMostOnce(parsed.Job) != once {
+			t.Errorf("-once=%t: %v\n%s", once, err, text)
+		}
+	}
+}
 
 func TestBadLineOfAnEnvFileIsNotQuoted(t *testing.T) {
 	_, _, err := (&Container{Secrets: []string{"9So0/JS7=="}}).readEnv()

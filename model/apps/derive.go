@@ -52,9 +52,14 @@ func Derive(job *model.Job, group, task, id string, command []string) *model.Job
 	return out
 }
 
-// AtMostOnce reports whether a job is a release command, a cron job or one of its runs. An instance of it that may have started is
-// neither started again nor replaced, because it may have done a part of its work.
-func AtMostOnce(job *model.Job) bool { return job != nil && job.ActsFor != nil }
+// MetaOnce is the meta key that steppe run -once sets to "true".
+const MetaOnce = "steppe.once"
+
+// AtMostOnce reports whether a job is a release command, a cron job, one of its runs, or a container of steppe run -once. An instance
+// of it that may have started is neither started again nor replaced, because it may have done a part of its work.
+func AtMostOnce(job *model.Job) bool {
+	return job != nil && (job.ActsFor != nil || job.Type == model.JobTypeBatch && job.Meta[MetaOnce] == "true")
+}
 
 // CutOff describes such an instance after it has become lost.
 const CutOff = "It was cut off, and is not started again"

@@ -84,7 +84,7 @@ func (l *Launcher) Observe(changes []state.Change) {
 // note records a job's current version. job is nil if it was purged.
 func (l *Launcher) note(key string, job *model.Job) {
 	delete(l.runs, key)
-	if apps.AtMostOnce(job) && job.ParentID != "" && !job.Stop && job.Status != model.JobStatusDead {
+	if job != nil && job.ActsFor != nil && job.ParentID != "" && !job.Stop && job.Status != model.JobStatusDead {
 		l.runs[key] = job
 	}
 	if job == nil || job.Periodic == nil || job.Stop || !job.Periodic.Enabled {
