@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# make package: build.sh OS/ARCH... writes dist/. Linux gets a Debian package, an RPM package and a tarball of the same files.
+# make package: build.sh OS/ARCH... writes dist/. Linux gets a Debian package, an RPM package and a tarball.
 # macOS and Windows get an archive of the command line. Each has a list of its components. The same commit, compilers and
 # C libraries give the same files in any folder.
 set -euo pipefail
@@ -28,8 +28,9 @@ compile() {
   "$go" run ./internal/tools/notices -sbom "$3" -version "$version" "${libraries[@]}" >"$dist/steppe-$version-$1-$2.cdx.json"
 }
 
+# A tarball has nothing in /etc and /var, where tar would replace a cluster's configuration, or a link to its data.
 tarball() {
-  tar -C "$work" --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner \
+  tar -C "$work" --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner --exclude="steppe-$version/etc" \
     -czf "$dist/steppe-$version-$1-$2.tar.gz" "steppe-$version"
 }
 
@@ -39,19 +40,24 @@ package() {
     "$("$go" -C packaging/tools tool -n nfpm)" package --config packaging/nfpm.yaml --packager "$2" --target "$dist/$3" >/dev/null
 }
 
+# copy FROM TO leaves out what git ignores, such as somebody's .env beside an example.
+copy() {
+  cp -r "$1/." "$2/"
+  [ ! -e .git ] || git -C "$1" ls-files -z --others --ignored --exclude-standard --directory | (cd "$2" && xargs -0 rm -rf --)
+}
+
 linux() {
   local arch=$1 doc=$root/usr/share/doc/steppe
   compile linux "$arch" "$root/usr/bin/steppe"
   install -D -m 644 packaging/steppe.service "$root/usr/lib/systemd/system/steppe.service"
   install -D -m 640 packaging/steppe.hcl "$root/etc/steppe.d/steppe.hcl"
-  install -d -m 711 "$root/var/lib/steppe"
   install -D -m 644 LICENSE "$doc/copyright"
   install -m 644 packaging/notices_gen.txt "$doc/NOTICES.txt"
   install -d "$doc/demo" "$doc/examples" "$doc/manual" "$root/usr/share/bash-completion/completions"
   install -m 755 internal/tools/demo/demo.sh internal/tools/demo/image.sh "$doc/demo/"
-  cp -r examples/. "$doc/examples/"
+  copy examples "$doc/examples"
   find "$doc/examples" -name '*.go' -delete
-  cp -r website/docs/. "$doc/manual/"
+  copy website/docs "$doc/manual"
   chmod -R u=rwX,go=rX "$doc" # the checkout's modes depend on somebody's umask
   ./bin/steppe completion bash >"$root/usr/share/bash-completion/completions/steppe"
   find "$root" -exec touch -d "@$SOURCE_DATE_EPOCH" {} +

@@ -76,6 +76,10 @@ main() {
     *[-_]"$installed"[-_.]*) echo "Steppe $installed is installed as $folder/steppe" ;;
     *) fail "$file was not installed, and $folder/steppe is still version $installed" ;;
   esac
+  found=$(command -v steppe) && [ ! "$found" -ef "$folder/steppe" ] && echo "Warning: the PATH leads to another steppe, $found" >&2
+  if [ $kind = binary ] && systemctl is-active --quiet steppe 2>/dev/null; then
+    echo "The agent runs its earlier binary until: sudo systemctl restart steppe"
+  fi
 }
 
 # A script that was cut short on its way does nothing.

@@ -37,7 +37,8 @@ jobs:
         with:
           name: release
           path: files
-      - run: find files -type f -exec gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See CHANGELOG.md." {} +
+      - run: find files -type f -exec gh release create "$GITHUB_REF_NAME" --draft --prerelease="$CANDIDATE" --verify-tag --notes "See CHANGELOG.md." {} +
         env:
+          CANDIDATE: ${{ contains(github.ref_name, '-') }}
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}

@@ -25,6 +25,7 @@ import (
 const (
 	maxBinaryBytes = 1 << 30
 	debMagic       = "!<arch>\n"
+	rpmMagic       = "\xed\xab\xee\xdb"
 )
 
 // release is the new binary for one architecture.
@@ -50,6 +51,10 @@ func openRelease(name string) (_ *release, err error) {
 		return nil, err
 	}
 	in := bufio.NewReader(whole(f))
+	if begins(in, rpmMagic) {
+		return nil, fmt.Errorf("%s is an RPM package: install it on one machine after the other, the servers first. "+
+			"Or give the tarball, after which rpm goes on listing the old version", name)
+	}
 	if begins(in, debMagic) {
 		r.deb, r.debDigest = whole(f), r.digest
 		in, err = packageData(in)

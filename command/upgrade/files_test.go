@@ -17,7 +17,7 @@ func TestFiles(t *testing.T) {
 	t.Chdir(t.TempDir())
 	const script = `umask 022; mkdir -p p/usr/bin p/DEBIAN sums; cp /bin/sh binary; cp binary p/usr/bin/steppe
 		printf 'Package: steppe\nVersion: 1\nArchitecture: all\nMaintainer: m\nDescription: d\n' >p/DEBIAN/control
-		tar -czf tarball p; tar -czf other p/DEBIAN; dpkg-deb -Zxz -b p xz; dpkg-deb -Zzstd -b p zstd; : >empty
+		tar -czf tarball p; tar -czf other p/DEBIAN; dpkg-deb -Zxz -b p xz; dpkg-deb -Zzstd -b p zstd; : >empty; printf '\355\253\356\333' >rpm
 		head -c -4 tarball >cut-tarball; head -c 9000 xz >cut-package; head -c 9000 binary >cut-binary
 		cd sums; cp ../binary good; cp good changed; cp good unlisted; sha256sum good changed >SHA256SUMS; echo >>changed`
 	if out, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
@@ -31,7 +31,7 @@ func TestFiles(t *testing.T) {
 	}
 	for name, want := range map[string]string{
 		"cut-tarball": "is damaged", "cut-package": "is damaged", "cut-binary": "cut short", "empty": "is damaged", "other": "was not found",
-		"sums/changed": "not the one in sums/SHA256SUMS", "sums/unlisted": "does not list", "sums": "is a directory",
+		"sums/changed": "not the one in sums/SHA256SUMS", "sums/unlisted": "does not list", "sums": "is a directory", "rpm": "is an RPM package",
 	} {
 		if _, err := openRelease(name); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %q", name, err, want)

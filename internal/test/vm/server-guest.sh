@@ -110,6 +110,8 @@ step "after a reset, a restore gives the database its volume back"
 steppe operator snapshot save backup.snap
 steppe var key export variables.key
 steppe reset -yes -force
+dpkg -i steppe_*.deb # an upgrade must not start the agent again
+[ "$(systemctl is-active steppe)" = inactive ]
 nothing_is_left
 steppe init >init.out
 steppe operator snapshot restore -key variables.key backup.snap
