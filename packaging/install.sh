@@ -4,6 +4,8 @@
 #   sudo sh install.sh https://example.com/steppe/1.2.0             the package for this system, or else the binary
 #   sh install.sh https://example.com/steppe/1.2.0 ~/.local/bin     only the binary, into that folder
 set -eu
+umask 022
+PATH=$PATH:/usr/sbin:/sbin # dpkg needs them, and su leaves them out
 fail() { echo "install: $*" >&2; exit 1; }
 
 fetch() {
@@ -34,12 +36,26 @@ choose() {
   fi
 }
 
+# rank prints the first version in a text so that versions sort as text, with a candidate before its release.
+rank() {
+  echo "$1" | grep -Eo '[0-9]+[.][0-9]+[.][0-9]+(-[a-z]+[.][0-9]+)?' |
+    awk -F '[.-]' 'NR == 1 { printf "v%05d%05d%05d%s%05d\n", $1, $2, $3, (NF > 3 ? $4 : "zz"), $5 }'
+}
+
+# The package manager cannot be asked, because steppe upgrade may have replaced the program since.
+refuse_downgrade() {
+  present=$("$folder/steppe" version 2>/dev/null | head -n 1)
+  printf '%s\n' "$(rank "$present")" "$(rank "$file")" | LC_ALL=C sort -c 2>/dev/null ||
+    fail "$folder/steppe is $present, which is newer than $file. An older agent may not open its data: see Upgrading in the manual"
+}
+
 install_binary() {
   tar -xzf "$work/$file" -C "$work" --strip-components=1
   binary=$work/usr/bin/steppe
   [ -f "$binary" ] || binary=$work/steppe
   # A running binary cannot be written to, but it can be replaced.
-  { install -m 755 "$binary" "$folder/steppe.new" && mv -f "$folder/steppe.new" "$folder/steppe"; } || fail "cannot write to $folder"
+  { install -m 755 "$binary" "$folder/steppe.new" && mv -f "$folder/steppe.new" "$folder/steppe"; } ||
+    { rm -f "$folder/steppe.new"; fail "cannot write to $folder"; }
 }
 
 main() {
@@ -62,6 +78,7 @@ main() {
   line=$(tr -d '\r' <"$work/SHA256SUMS" | grep -E "^[0-9a-f]{64} [ *]$pattern\$") || fail "$address/SHA256SUMS lists no $kind file for $system on $arch"
   [ "$(echo "$line" | wc -l)" -eq 1 ] || fail "$address has several versions: give the address of one release"
   file=${line##*[ *]}
+  refuse_downgrade
   fetch "$file"
   if command -v sha256sum >/dev/null; then sum=$(sha256sum <"$work/$file"); else sum=$(shasum -a 256 <"$work/$file"); fi
   [ "${sum%% *}" = "${line%% *}" ] || fail "$file does not have the checksum in SHA256SUMS, so nothing was installed"

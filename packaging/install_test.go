@@ -76,6 +76,17 @@ func TestInstallPicksTheFileOfTheMachine(t *testing.T) {
 	}
 }
 
+func TestInstallNeverDowngrades(t *testing.T) {
+	address, _ := serveRelease(t)
+	for present, newer := range map[string]bool{"0.10.0": false, "1.2.0-rc.2": false, "1.2.0": false, "1.2.1-rc.1": true, "1.10.0": true} {
+		folder := t.TempDir()
+		write(t, folder+"/steppe", "#!/bin/sh\necho Steppe v"+present)
+		if out, err := install(t, "Linux", "x86_64", "", address, folder); (err != nil) != newer || strings.Contains(out, "is newer") != newer {
+			t.Errorf("over %s: %v, %s", present, err, out)
+		}
+	}
+}
+
 func TestInstallRefuses(t *testing.T) {
 	address, dir := serveRelease(t)
 	write(t, dir+"/steppe-1.2.0-linux-amd64.tar.gz", "changed")

@@ -23,5 +23,9 @@ scripts:
   postinstall: packaging/postinst
   preremove: packaging/prerm
   postremove: packaging/postrm
+overrides:
+  rpm: # dnf removes what a package recommends even if the package itself refuses to go
+    recommends: [ca-certificates]
+    suggests: [btrfs-progs]
 rpm:
   buildhost: reproducible
