@@ -102,13 +102,14 @@ func (f *Follower) loop(ctx context.Context, changed <-chan struct{}) error {
 	reads := base.Poll(f.o, 0, f.Read)
 	reads.OnSilence = f.o.SaySilence(f.display.Say)
 	var v *rollout.View
+	var readAt time.Time
 	for look := true; ; {
 		if look {
 			next, err := reads.Next(ctx)
 			if err != nil {
 				return err
 			}
-			v = next
+			v, readAt = next, time.Now()
 		}
 		p := rollout.Measure(v)
 		rest := f.settling(p, v)
@@ -131,7 +132,7 @@ func (f *Follower) loop(ctx context.Context, changed <-chan struct{}) error {
 		case <-changed:
 			look = true
 		case <-timer.C:
-			look = rest > 0 || v.Waits != nil
+			look = rest > 0 || v.Waits != nil || time.Since(readAt) > followWait // an agent that is gone reports no change
 		}
 	}
 }

@@ -252,6 +252,9 @@ func (w *drainWatch) tell(n *model.Node, allocs []*model.Allocation) {
 	var left []string
 	for _, a := range allocs {
 		now, name := w.state(a), base.Clean(w.o.Name(a.Namespace, a.Name))
+		if a.ClientStatus == model.ClientLost && n.Status == model.NodeStatusDown {
+			now = lost
+		}
 		if n.DrainStrategy == nil && now != ended && now != stays {
 			continue // the drain was called off
 		}
@@ -273,6 +276,7 @@ func (w *drainWatch) tell(n *model.Node, allocs []*model.Allocation) {
 // What a drain does with an instance.
 const (
 	ended   = "has ended"
+	lost    = "is lost with its node, and may still run"
 	stays   = "stays: a system job"
 	runsOut = "ends by itself, or at the deadline"
 	waits   = "waits until others of its group are healthy elsewhere"

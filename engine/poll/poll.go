@@ -24,6 +24,9 @@ const (
 	defaultPatience = 5 * time.Minute
 	// quietTime is how long no server may answer before the user is told.
 	quietTime = 3 * time.Second
+	// readTime bounds a read, beyond the Wait of a blocking query. TCP takes up to 15 minutes to notice a machine that is gone.
+	readTime    = time.Minute
+	defaultWait = 30 * time.Second
 )
 
 // Poller reads a value repeatedly.
@@ -43,16 +46,25 @@ type Poller[T any] struct {
 
 // Every returns a poller that reads with a pause in between.
 func Every[T any](pause time.Duration, read func(context.Context) (T, error)) *Poller[T] {
-	return &Poller[T]{Pause: pause, read: read}
+	return &Poller[T]{Pause: pause, read: within(readTime, read)}
+}
+
+func within[T any](limit time.Duration, read func(context.Context) (T, error)) func(context.Context) (T, error) {
+	return func(ctx context.Context) (T, error) {
+		ctx, cancel := context.WithTimeout(ctx, limit)
+		defer cancel()
+		return read(ctx)
+	}
 }
 
 // Changes returns a poller whose reads block until the value is newer than the last one, or the query's Wait is over.
 func Changes[T any](q api.Query, read func(context.Context, *api.Query) (T, api.Meta, error)) *Poller[T] {
-	return Every(0, func(ctx context.Context) (T, error) {
+	q.Wait = cmp.Or(q.Wait, defaultWait)
+	return &Poller[T]{read: within(q.Wait+readTime, func(ctx context.Context) (T, error) {
 		value, meta, err := read(ctx, &q)
 		q.Index = meta.Index // after an error it is 0, so the next server answers at once
 		return value, err
-	})
+	})}
 }
 
 // Next returns the next value. The first call does not pause. If ctx ends, the error is that of ctx.

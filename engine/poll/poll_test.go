@@ -34,6 +34,20 @@ func TestChangesOutlastAnElection(t *testing.T) {
 	})
 }
 
+func TestSilentAgentEndsAWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := Changes(api.Query{}, func(ctx context.Context, _ *api.Query) (int, api.Meta, error) {
+			<-ctx.Done()
+			return 0, api.Meta{}, ctx.Err()
+		})
+		var told error
+		p.OnSilence = func(err error) { told = err }
+		if _, err := p.Next(t.Context()); !errors.Is(err, context.DeadlineExceeded) || told == nil {
+			t.Errorf("got %v, and the user was told %v", err, told)
+		}
+	})
+}
+
 func TestWhatEndsAWait(t *testing.T) {
 	refusal := model.Errorf(model.CodeDenied, "no")
 	for name, c := range map[string]struct {

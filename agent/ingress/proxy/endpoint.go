@@ -150,7 +150,7 @@ func (e *endpoint) transport(use purpose) *http.Transport {
 		e.transports = map[purpose]*http.Transport{}
 	}
 	idleTime := unsafeIdleTime
-	if use.repeatable || !protocols.HTTP1() { // HTTP/2 announces a close, so no request is lost to one
+	if use.repeatable || !protocols.HTTP1() { // HTTP/2 announces a close
 		idleTime = instanceIdleTime
 	}
 	e.transports[use] = &http.Transport{
