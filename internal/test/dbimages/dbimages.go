@@ -19,6 +19,10 @@ import (
 //go:embed build.sh entrypoints
 var sources embed.FS
 
+// OutsideVar is the environment variable that tells an isolated test process where the machine's network namespace is. The packages
+// are downloaded there.
+const OutsideVar = "STEPPE_TEST_OUTSIDE"
+
 // Name returns the name of the image of an engine: postgres, mariadb or valkey. Its tag is no version, so db create needs -version
 // where the version matters.
 func Name(engine string) string { return "localhost/" + engine + ":test" }
@@ -54,7 +58,11 @@ func Archive(engine string) (string, error) {
 	if _, err := os.Stat(file); err == nil {
 		return file, nil
 	}
-	out, err := exec.Command("bash", "-c", string(build), "build.sh", engine, Name(engine), file, string(entrypoint)).CombinedOutput()
+	args := []string{"bash", "-c", string(build), "build.sh", engine, Name(engine), file, string(entrypoint)}
+	if outside := os.Getenv(OutsideVar); outside != "" {
+		args = append([]string{"nsenter", "--net=" + outside}, args...)
+	}
+	out, err := exec.Command(args[0], args[1:]...).CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("building the image of %s: %w\n%s", engine, err, out)
 	}

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/steppe-project/steppe/internal/test/dbimages"
 	"github.com/steppe-project/steppe/internal/tools/releases"
 )
 
@@ -49,7 +50,7 @@ func Main(m *testing.M) int {
 }
 
 // outsideVar is the environment variable that tells an isolated test process where the host's network namespace is.
-const outsideVar = "STEPPE_FAULTS_OUTSIDE"
+const outsideVar = dbimages.OutsideVar
 
 // apart runs this test binary again in a new network namespace.
 func apart() int {

@@ -11,7 +11,6 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/internal/test/dbimages"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
@@ -136,7 +135,7 @@ func TestInterruptedOperations(t *testing.T) {
 }
 
 func newInterrupted(t *testing.T) *interrupted {
-	image := databaseImage(*interruptEngine)
+	image := must(dbimages.Archive(*interruptEngine))
 	s := &interrupted{hold: filepath.Join(t.TempDir(), "hold")}
 	s.upkept = newUpkeptAt(t, 3, 0, feature.Newest, "STEPPE_FAULTS_HOLD_STEP="+s.hold)
 	for _, a := range s.nodes[1:] {
@@ -316,13 +315,4 @@ func (s *interrupted) judge(kind interruptible, op *operation.Operation, step st
 		}
 	}
 	s.write("old")
-}
-
-// databaseImage returns an engine's archive. Building it downloads packages, for which the tests' own network has no route.
-func databaseImage(engine string) (archive string) {
-	must(0, netns.Within(os.Getenv(outsideVar), func() (err error) {
-		archive, err = dbimages.Archive(engine)
-		return err
-	}))
-	return archive
 }

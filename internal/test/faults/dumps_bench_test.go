@@ -58,7 +58,7 @@ func (f dumpFormat) measure(b *testing.B) {
 	s := NewSite(b, Loopback)
 	a := s.Agent("one", "server {\n enabled = true\n bootstrap_expect = 1\n}\nclient {\n enabled = true\n}\n")
 	a.Start()
-	awaitOutput(s, a, dbimages.Name(f.engine), "image", "load", databaseImage(f.engine))
+	awaitOutput(s, a, dbimages.Name(f.engine), "image", "load", must(dbimages.Archive(f.engine)))
 	a.succeeds("db", "create", f.engine, "-name", "db", "-image", dbimages.Name(f.engine))
 	rows := strconv.Itoa(*dumpMB << 10)
 	shell := func(script string, args ...string) (out string, took time.Duration) {
