@@ -8,7 +8,6 @@ import (
 
 	"github.com/steppe-project/steppe/agent/reexec"
 	"github.com/steppe-project/steppe/command"
-	_ "github.com/steppe-project/steppe/internal/startup" // tunes the garbage collector for short commands
 )
 
 func main() {

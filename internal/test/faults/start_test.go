@@ -3,7 +3,6 @@ package faults
 import (
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -61,15 +60,5 @@ func TestRefusals(t *testing.T) {
 	says("a file for a data directory", other.DataDir, "directory")
 	if err := first.Nodes(1); err != nil {
 		t.Errorf("the first agent minds: %v", err)
-	}
-}
-
-// This guards internal/startup, which depends on the order in which Go initializes packages.
-func TestShortCommandCollectsNoGarbage(t *testing.T) {
-	t.Parallel()
-	cmd := exec.Command(Binary, "version")
-	cmd.Env = []string{"GODEBUG=gctrace=1,gcstoptheworld=1"} // a concurrent collection might not end before the process
-	if out, err := cmd.CombinedOutput(); err != nil || strings.Contains(string(out), "gc 1 @") {
-		t.Errorf("got %s (%v), want the version and no collection", out, err)
 	}
 }

@@ -78,7 +78,6 @@ var rules = []rule{
 	{pkgs: "internal/lazy", only: []string{"-"}, ban: []string{"os", "io", "time"}, why: "the pure core imports it"},
 	{pkgs: "internal/errtext", only: []string{"-"}, ban: []string{"os", "io", "time"}, why: "the pure core imports it"},
 	{pkgs: "internal/hint", only: []string{"-"}, ban: []string{"os", "io", "time"}, why: "every floor may import it"},
-	{pkgs: "internal/startup", only: []string{"-"}, ban: []string{"github.com"}, why: "it must be initialized early"},
 	{pkgs: "internal/hclmeter", only: []string{"-"}, why: "the SDK and the plugin host evaluate HCL through it"},
 	{pkgs: "engine/apply/...", only: []string{"model", "api", "agent/jobcheck", "engine", "internal"},
 		ban: []string{"flag", "log", "golang.org/x/term", "github.com/mattn/go-isatty"}, why: "the engine of apply knows no terminal"},
