@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"net/url"
+	"strings"
 
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/operation"
@@ -19,6 +20,17 @@ func appPath(name string) string { return "/v1/app/" + url.PathEscape(name) }
 // Get reads an app by its name, or by that of one of its jobs or services.
 func (a Apps) Get(ctx context.Context, name string, q *Query) (*apps.App, Meta, error) {
 	return getObject[apps.App](ctx, a.c, appPath(name), q)
+}
+
+// Create makes an app that has no release yet, so that it can be given settings.
+func (a Apps) Create(ctx context.Context, name string, q *Query) (*apps.Result, error) {
+	return put[apps.Result](ctx, a.c, appPath(name), q, nil)
+}
+
+// Values returns the variables that were set for an app's main service or for APP/SERVICE, with the values of secrets. That needs
+// the permission to read the variables that hold them. With names, it returns only those.
+func (a Apps) Values(ctx context.Context, name string, names []string, q *Query) ([]apps.Variable, error) {
+	return withoutMeta(get[[]apps.Variable](ctx, a.c, appPath(name)+"/variables", with(q, "names", strings.Join(names, ","))))
 }
 
 // Change edits an app's settings. It returns once the release has begun.

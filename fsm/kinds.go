@@ -213,6 +213,7 @@ var kinds = map[Kind]kind{
 
 	360: {new(PutRelease), new(ReleaseResult), feature.Apps, Tracks},
 	361: {new(SkipCanaries), nil, feature.Apps, Tracks},
+	362: {new(PutApp), nil, feature.AppRecords, Adds},
 
 	370: {new(PutSource), nil, feature.Apps, Tracks},
 

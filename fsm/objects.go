@@ -126,7 +126,7 @@ func (s Step) Decode() (Body, error) {
 	sample := kinds[Kind(s.Kind)].command
 	switch sample.(type) {
 	case *RegisterJob, *DeregisterJob, *PutVariable, *DeleteVariable, *PutNetworkPolicy, *DeleteNetworkPolicy, *UpsertNamespace:
-	case *PutRelease, *SkipCanaries, *PromoteDeployment, *DeploymentStatus:
+	case *PutApp, *PutRelease, *SkipCanaries, *PromoteDeployment, *DeploymentStatus:
 	case *BeginRestore, *BeginRestores, *BeginMove, *SwitchVolumes: // these begin operations
 	default:
 		return nil, model.Errorf(model.CodeInternal, "a command of kind %d cannot be written with objects", s.Kind)

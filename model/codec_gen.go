@@ -30054,8 +30054,8 @@ func (z ServiceWeights) Msgsize() (s int) {
 func (z *Setting) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(9)
-	var zb0001Mask uint16 /* 9 bits */
+	zb0001Len := uint32(13)
+	var zb0001Mask uint16 /* 13 bits */
 	_ = zb0001Mask
 	if z.Name == "" {
 		zb0001Len--
@@ -30080,6 +30080,22 @@ func (z *Setting) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.PortGiven == false {
 		zb0001Len--
 		zb0001Mask |= 0x100
+	}
+	if z.Own == false {
+		zb0001Len--
+		zb0001Mask |= 0x200
+	}
+	if z.Build == false {
+		zb0001Len--
+		zb0001Mask |= 0x400
+	}
+	if z.Inherited == false {
+		zb0001Len--
+		zb0001Mask |= 0x800
+	}
+	if z.Part == "" {
+		zb0001Len--
+		zb0001Mask |= 0x1000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -30124,6 +30140,26 @@ func (z *Setting) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "PortGiven"
 			o = append(o, 0xa9, 0x50, 0x6f, 0x72, 0x74, 0x47, 0x69, 0x76, 0x65, 0x6e)
 			o = msgp.AppendBool(o, z.PortGiven)
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "Own"
+			o = append(o, 0xa3, 0x4f, 0x77, 0x6e)
+			o = msgp.AppendBool(o, z.Own)
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "Build"
+			o = append(o, 0xa5, 0x42, 0x75, 0x69, 0x6c, 0x64)
+			o = msgp.AppendBool(o, z.Build)
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "Inherited"
+			o = append(o, 0xa9, 0x49, 0x6e, 0x68, 0x65, 0x72, 0x69, 0x74, 0x65, 0x64)
+			o = msgp.AppendBool(o, z.Inherited)
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "Part"
+			o = append(o, 0xa4, 0x50, 0x61, 0x72, 0x74)
+			o = msgp.AppendString(o, z.Part)
 		}
 	}
 	return
@@ -30201,6 +30237,30 @@ func (z *Setting) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "PortGiven")
 				return
 			}
+		case "Own":
+			z.Own, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Own")
+				return
+			}
+		case "Build":
+			z.Build, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Build")
+				return
+			}
+		case "Inherited":
+			z.Inherited, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Inherited")
+				return
+			}
+		case "Part":
+			z.Part, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Part")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -30215,7 +30275,7 @@ func (z *Setting) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Setting) Msgsize() (s int) {
-	s = 1 + 6 + msgp.StringPrefixSize + len(z.Group) + 5 + msgp.StringPrefixSize + len(z.Task) + 5 + msgp.StringPrefixSize + len(z.Kind) + 5 + msgp.StringPrefixSize + len(z.Name) + 5 + msgp.StringPrefixSize + len(z.File) + 7 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.Database) + 5 + msgp.StringPrefixSize + len(z.Port) + 10 + msgp.BoolSize
+	s = 1 + 6 + msgp.StringPrefixSize + len(z.Group) + 5 + msgp.StringPrefixSize + len(z.Task) + 5 + msgp.StringPrefixSize + len(z.Kind) + 5 + msgp.StringPrefixSize + len(z.Name) + 5 + msgp.StringPrefixSize + len(z.File) + 7 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.Database) + 5 + msgp.StringPrefixSize + len(z.Port) + 10 + msgp.BoolSize + 4 + msgp.BoolSize + 6 + msgp.BoolSize + 10 + msgp.BoolSize + 5 + msgp.StringPrefixSize + len(z.Part)
 	return
 }
 

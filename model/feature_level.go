@@ -14,6 +14,8 @@ func (j *Job) FeatureLevel() feature.Level {
 	switch {
 	case j == nil:
 		return feature.Base
+	case slices.ContainsFunc(j.Settings, (*Setting).needsAppRecords):
+		return feature.AppRecords
 	case j.Multiregion != nil, slices.ContainsFunc(j.TaskGroups, (*TaskGroup).HasFailover):
 		return feature.Regions
 	case slices.ContainsFunc(j.TaskGroups, asksOtherRuntime):

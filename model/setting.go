@@ -1,5 +1,7 @@
 package model
 
+import "slices"
+
 // Setting marks a value of a job that a command has set, and that the job's file does not take away. The value itself is in
 // its usual place in the job. Package apps has the kinds and the rules.
 type Setting struct {
@@ -15,6 +17,44 @@ type Setting struct {
 	// Port serves a domain. Unless PortGiven is set, it is only used while the file does not tell the port.
 	Port      string `msg:",omitempty" json:",omitempty"`
 	PortGiven bool   `msg:",omitempty" json:",omitempty"`
+
+	// Own marks a setting that was made for this service alone. The others are the app's, so a new process gets them.
+	Own bool `msg:",omitempty" json:",omitempty"`
+	// Build marks a variable that builds get too.
+	Build bool `msg:",omitempty" json:",omitempty"`
+	// Inherited marks a setting that a preview has from its app, and that follows the app's changes.
+	Inherited bool `msg:",omitempty" json:",omitempty"`
+	// Part is set if the variable has one part of the URL of its Database, such as "host".
+	Part string `msg:",omitempty" json:",omitempty"`
+}
+
+// SettingVolume is the kind of a setting that mounts a volume, which all instances of an app share. Its name is the path.
+const SettingVolume = "volume"
+
+func (s *Setting) needsAppRecords() bool {
+	if s == nil {
+		return false
+	}
+	switch s.Kind {
+	case "env", "withheld", "domain", "image", "count", "cpu", "memory", "autoscale", "release":
+		return s.Own || s.Build || s.Inherited || s.Part != ""
+	}
+	return true
+}
+
+// sharesVolume reports whether a setting has mounted one of a group's volumes.
+func (j *Job) sharesVolume(g *TaskGroup, r *VolumeRequest) bool {
+	for _, t := range g.Tasks {
+		for _, m := range t.VolumeMounts {
+			mounts := func(s *Setting) bool {
+				return s != nil && s.Kind == SettingVolume && s.Group == g.Name && s.Name == m.Destination
+			}
+			if m != nil && m.Volume == r.Name && slices.ContainsFunc(j.Settings, mounts) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // KeepSettings asks for a job's settings to be kept when its file is registered.

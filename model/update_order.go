@@ -27,23 +27,23 @@ func (j *Job) SettleOrder() {
 			continue
 		}
 		g.Update.Canary = 0
-		g.Update.AutoPromote = j.Type == JobTypeService && g.Update.MaxParallel > 0 && g.canStartFirst()
+		g.Update.AutoPromote = j.Type == JobTypeService && g.Update.MaxParallel > 0 && j.canStartFirst(g)
 		if g.Update.AutoPromote {
 			g.Update.Canary = 1
 		}
 	}
 }
 
-// canStartFirst reports whether the group serves a route, and shares no data or port between its instances. A worker does
-// not start first, because two versions would take from one queue.
-func (g *TaskGroup) canStartFirst() bool {
+// canStartFirst reports whether the group serves a route, and has no port or data that only one instance may use. A worker
+// does not start first, because two versions would take from one queue.
+func (j *Job) canStartFirst(g *TaskGroup) bool {
 	fixedPort := func(n *NetworkResource) bool { return n != nil && len(n.ReservedPorts) > 0 }
 	usesNode := func(t *Task) bool { return t == nil || t.Config["network_mode"] == "host" || writesOutside(t) }
 	keepsDisk := g.EphemeralDisk != nil && (g.EphemeralDisk.Sticky || g.EphemeralDisk.Migrate)
 	if g.Stateful != nil || g.Gang != nil || keepsDisk || slices.ContainsFunc(g.Networks, fixedPort) || slices.ContainsFunc(g.Tasks, usesNode) {
 		return false
 	}
-	return g.HasRoutes() && len(g.VolumeRequests()) == 0
+	return g.HasRoutes() && !slices.ContainsFunc(g.VolumeRequests(), func(r *VolumeRequest) bool { return !j.sharesVolume(g, r) })
 }
 
 // writesOutside reports whether a container mounts a path of its machine for writing.

@@ -90,6 +90,8 @@ func weigh(row any) storedIn {
 		return storedIn{namespace: r.Namespace, Stored: tenancy.Stored{Bytes: r.Msgsize()}}
 	case *apps.Record:
 		return storedIn{namespace: r.Namespace, Stored: tenancy.Stored{Bytes: r.Bytes}}
+	case *apps.Definition:
+		return storedIn{namespace: r.Namespace, Stored: tenancy.Stored{Bytes: r.Msgsize()}}
 	case *Submission:
 		return storedIn{namespace: r.Namespace, Stored: tenancy.Stored{Bytes: r.Msgsize()}}
 	}

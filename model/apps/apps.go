@@ -1,15 +1,16 @@
-// Package apps describes applications as their owners see them. An app is no kind of workload: it is the set of jobs that one
-// `steppe apply` manages, or a lone job.
+// Package apps describes applications as their owners see them. An app is no kind of workload: its jobs are those that one
+// `steppe deploy` or `steppe apply` manages, or a lone job.
 //
 // Contract and invariants:
 //
-//   - An app has no row. It is derived from its jobs, and its settings are stored in them.
+//   - An app's Definition holds its settings until a release has put them into its jobs. No value is kept in both.
 //   - A setting stays until it is unset, or until the file changes the same value.
 //   - A release records an app's jobs, image digests and variables. At most one release of an app is in progress.
 package apps
 
 import (
 	"path"
+	"time"
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/policy"
@@ -59,6 +60,10 @@ type App struct {
 	Services  []Service
 	Crons     []Cron
 	Databases []Database
+	// Waiting is set until a release has taken the app's settings. Its only service then stands for the main one, and has no Job.
+	Waiting bool `json:",omitempty"`
+	// PreviewVariables are what previews get, instead of the app's variables.
+	PreviewVariables []Variable `json:",omitempty"`
 }
 
 // Service is the main task of one of an app's groups.
@@ -72,7 +77,14 @@ type Service struct {
 	Image                string
 	Count, CPU, MemoryMB int
 	ReleaseCommand       string `json:",omitempty"`
-	// Set lists those of "image", "count", "cpu", "memory", "autoscale" and "release" that are settings.
+	// Process is the name in the Procfile, if the service is from source code.
+	Process string `json:",omitempty"`
+	// Start is the start command, if that is a setting. Health is the path of the health check, and Port serves the routes.
+	Start, Health string        `json:",omitempty"`
+	Port          int           `json:",omitempty"`
+	StopTimeout   time.Duration `json:",omitempty"`
+	// Set lists those of "image", "count", "cpu", "memory", "autoscale", "release", "start", "health", "port" and "stop-timeout"
+	// that are settings.
 	Set       []string
 	Variables []Variable
 	Domains   []Domain
@@ -84,22 +96,41 @@ type Variable struct {
 	Name, Value string
 	Secret      bool
 	Source      Source
+	// Build is set if builds get the variable too.
+	Build bool `json:",omitempty"`
+	// Database is set if the value is the URL of that database, or a Part of it: "host", "port", "user", "password" or "name".
+	Database, Part string `json:",omitempty"`
 }
 
 // Domain is a host name under which a service is served.
 type Domain struct {
 	Host   string
 	Source Source
+	// Redirect is where the host sends its visitors, and User is the name that goes with its password.
+	Redirect, User string `json:",omitempty"`
+	Compress       bool   `json:",omitempty"`
+}
+
+// DomainRules change how hosts are served. A nil field stays as it is, and an empty text ends the rule.
+type DomainRules struct {
+	// Redirect is a host or a URL, and Login is USER:PASSWORD.
+	Redirect, Login *string
+	Compress        *bool
 }
 
 // Volume is a volume that a service mounts.
-type Volume struct{ Name, Path string }
+type Volume struct {
+	Name, Path string
+	Source     Source `json:",omitempty"`
+}
 
 // Cron is a command that runs on a schedule, with the image and variables of a service's live release.
 type Cron struct {
 	// Name is chosen by the servers if it is empty.
 	Name, Schedule, TimeZone string
 	Command                  []string
+	// Timeout, if above zero, ends a run that takes longer.
+	Timeout time.Duration `json:",omitempty" msg:",omitempty"`
 	// Job, Service and Stopped are set in answers.
 	Job, Service string
 	Stopped      bool `json:",omitempty"`
@@ -113,14 +144,28 @@ type Change struct {
 	UnsetEnv     []string
 	// Plain stores Env as text, even where a value looks secret.
 	Plain bool `json:",omitempty" msg:",omitempty"`
+	// EnvFile is the text of a .env file, whose values are stored encrypted unless Plain is set. Env and Secrets override it.
+	EnvFile string `json:",omitempty" msg:",omitempty"`
+	// Build gives the variables to builds too.
+	Build bool `json:",omitempty" msg:",omitempty"`
+	// Previews changes the variables of the app's previews, instead of its own.
+	Previews bool `json:",omitempty" msg:",omitempty"`
 
 	AddDomains, RemoveDomains []string
+	// DomainRules are for the hosts in AddDomains, which the app may have already.
+	DomainRules *DomainRules `json:",omitempty" msg:",omitempty"`
 	// DomainPort is the port that serves HTTP. It is needed only if the service does not tell.
 	DomainPort int
 
 	Image, ReleaseCommand string
 	CPU, MemoryMB         int
 	Count                 *int
+	// Start is a shell command, and Health the path of an HTTP check.
+	Start, Health string        `json:",omitempty" msg:",omitempty"`
+	Port          int           `json:",omitempty" msg:",omitempty"`
+	StopTimeout   time.Duration `json:",omitempty" msg:",omitempty"`
+	// AddVolumes and RemoveVolumes are paths in the containers. A volume that is removed keeps its data.
+	AddVolumes, RemoveVolumes []string `json:",omitempty" msg:",omitempty"`
 	// Unset lists names as in Service.Set, whose values return to those of the file.
 	Unset []string
 

@@ -88,6 +88,8 @@ type Attachment struct {
 	For string
 	// Variable receives the database's URL. The default is DATABASE_URL, or REDIS_URL for valkey.
 	Variable string
+	// Parts also gives the parts of the URL, under the names that the engine's clients read, such as PGHOST.
+	Parts bool `json:",omitempty" msg:",omitempty"`
 	// Detach takes the access away instead.
 	Detach bool
 	// Force replaces instances even if they have data in no named volume.

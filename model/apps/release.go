@@ -2,7 +2,7 @@ package apps
 
 //go:generate go tool msgp -file release.go -tests=false -io=false
 
-//msgp:ignore Intent Rollback Result
+//msgp:ignore Intent Deploy Rollback Result
 
 // Status is the state of a release.
 type Status string
@@ -49,6 +49,10 @@ type Release struct {
 	Migrated int64 `msg:",omitempty" json:",omitempty"`
 	// NoBackup is set if its author chose to run the release commands without a backup.
 	NoBackup bool `msg:",omitempty" json:",omitempty"`
+	// Commit is the git commit of its code, if that is known.
+	Commit string `msg:",omitempty" json:",omitempty"`
+	// WatchedUntil is set while the release is live, and would be taken back after a crash loop or a jump in server errors.
+	WatchedUntil int64 `msg:",omitempty" json:",omitempty"`
 }
 
 // Part is one job of a release.
@@ -72,6 +76,21 @@ type Intent struct {
 	Gates []string `json:",omitempty"`
 	// Commands maps the ID of a job to its release command, which a shell runs in the job's new image.
 	Commands map[string]string `json:",omitempty"`
+	// Deploy is set if the jobs come from the app's source. The leader then adds the app's settings to them.
+	Deploy *Deploy `json:",omitempty" msg:",omitempty"`
+}
+
+// Deploy is what a release brings besides its jobs.
+type Deploy struct {
+	// Commit is the git commit of the code, if that is known.
+	Commit string `json:",omitempty"`
+	// BuildArgs names the arguments that the Dockerfile of source code declares.
+	BuildArgs []string `json:",omitempty"`
+	// Env, Secrets and Domains become settings, as those of a Change do.
+	Env, Secrets map[string]string `json:",omitempty"`
+	Domains      []string          `json:",omitempty"`
+	// Databases maps the names of existing databases to how they are attached. For is not used.
+	Databases map[string]Attachment `json:",omitempty"`
 }
 
 // Rollback asks for the code and variables of an earlier release.

@@ -136,8 +136,8 @@ func (z *Part) Msgsize() (s int) {
 func (z *Release) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(18)
-	var zb0001Mask uint32 /* 18 bits */
+	zb0001Len := uint32(20)
+	var zb0001Mask uint32 /* 20 bits */
 	_ = zb0001Mask
 	if z.Parts == nil {
 		zb0001Len--
@@ -158,6 +158,14 @@ func (z *Release) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.NoBackup == false {
 		zb0001Len--
 		zb0001Mask |= 0x20000
+	}
+	if z.Commit == "" {
+		zb0001Len--
+		zb0001Mask |= 0x40000
+	}
+	if z.WatchedUntil == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x80000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -237,6 +245,16 @@ func (z *Release) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "NoBackup"
 			o = append(o, 0xa8, 0x4e, 0x6f, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70)
 			o = msgp.AppendBool(o, z.NoBackup)
+		}
+		if (zb0001Mask & 0x40000) == 0 { // if not omitted
+			// string "Commit"
+			o = append(o, 0xa6, 0x43, 0x6f, 0x6d, 0x6d, 0x69, 0x74)
+			o = msgp.AppendString(o, z.Commit)
+		}
+		if (zb0001Mask & 0x80000) == 0 { // if not omitted
+			// string "WatchedUntil"
+			o = append(o, 0xac, 0x57, 0x61, 0x74, 0x63, 0x68, 0x65, 0x64, 0x55, 0x6e, 0x74, 0x69, 0x6c)
+			o = msgp.AppendInt64(o, z.WatchedUntil)
 		}
 	}
 	return
@@ -398,6 +416,18 @@ func (z *Release) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "NoBackup")
 				return
 			}
+		case "Commit":
+			z.Commit, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Commit")
+				return
+			}
+		case "WatchedUntil":
+			z.WatchedUntil, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "WatchedUntil")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -420,7 +450,7 @@ func (z *Release) Msgsize() (s int) {
 	for za0002 := range z.Steps {
 		s += msgp.StringPrefixSize + len(z.Steps[za0002])
 	}
-	s += 8 + msgp.StringPrefixSize + len(z.Failure) + 12 + msgp.StringPrefixSize + len(z.FailedAlloc) + 11 + msgp.StringPrefixSize + len(z.FailedTask) + 9 + msgp.BoolSize + 8 + msgp.IntSize + 9 + msgp.IntSize + 9 + msgp.Int64Size + 9 + msgp.BoolSize
+	s += 8 + msgp.StringPrefixSize + len(z.Failure) + 12 + msgp.StringPrefixSize + len(z.FailedAlloc) + 11 + msgp.StringPrefixSize + len(z.FailedTask) + 9 + msgp.BoolSize + 8 + msgp.IntSize + 9 + msgp.IntSize + 9 + msgp.Int64Size + 9 + msgp.BoolSize + 7 + msgp.StringPrefixSize + len(z.Commit) + 13 + msgp.Int64Size
 	return
 }
 

@@ -173,10 +173,13 @@ const (
 	// Gates gives namespaces an ID, checks their rules in the state machine, and records who has lent a right. Older servers
 	// would drop the new fields, and accept jobs that the others refuse.
 	Gates Level = 53
+	// AppRecords gives apps a record and more kinds of setting, and watches a release after it is live. Older servers have no
+	// table of apps, and would drop the new fields.
+	AppRecords Level = 54
 )
 
 // Newest is the highest level that this binary supports.
-const Newest = Gates
+const Newest = AppRecords
 
 // Description says what a feature level enables.
 type Description struct {
@@ -243,6 +246,7 @@ func All() []Description {
 		{Regions, "regions", "Regions can share jobs and logins, and take over from each other."},
 		{Operations, "operations", "The leader drives restores, new passwords and reboots, and deleted volumes go to the trash."},
 		{Gates, "gates", "Namespaces have an ID that rights refer to, and their rules hold for every write of a job."},
+		{AppRecords, "app-records", "Apps exist before their first release and take more settings, and a live release is watched."},
 	}
 }
 

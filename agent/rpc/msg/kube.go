@@ -104,6 +104,8 @@ type ObjectsWriteRequest struct {
 	Set    *sets.Change  `msg:",omitempty"`
 	// Release makes the write a release of an app.
 	Release *apps.Intent `msg:",omitempty"`
+	// App is the new record of an app. Only the leader sets it.
+	App *apps.Definition `msg:"-"`
 }
 
 // ObjectPut stores an object. The leader sets its generation, revisions and indexes, and a new object's UID unless it has one.

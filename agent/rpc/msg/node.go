@@ -87,6 +87,8 @@ type AssignedAlloc struct {
 	NamespaceIndex uint64 `msg:",omitempty"`
 	// NamespaceID is stored with the allocation's logs.
 	NamespaceID string `msg:",omitempty"`
+	// AppEnv tells the tasks of an app its URL, release and commit. A node keeps the first value that it gets.
+	AppEnv map[string]string `msg:",omitempty"`
 }
 
 // NodeRenewed acknowledges a lease renewal that the servers have recorded.

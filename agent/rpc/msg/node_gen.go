@@ -12,8 +12,8 @@ import (
 func (z *AssignedAlloc) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(8)
-	var zb0001Mask uint8 /* 8 bits */
+	zb0001Len := uint32(9)
+	var zb0001Mask uint16 /* 9 bits */
 	_ = zb0001Mask
 	if z.Images == nil {
 		zb0001Len--
@@ -38,6 +38,10 @@ func (z *AssignedAlloc) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.NamespaceID == "" {
 		zb0001Len--
 		zb0001Mask |= 0x80
+	}
+	if z.AppEnv == nil {
+		zb0001Len--
+		zb0001Mask |= 0x100
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -119,6 +123,15 @@ func (z *AssignedAlloc) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "NamespaceID"
 			o = append(o, 0xab, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65, 0x49, 0x44)
 			o = msgp.AppendString(o, z.NamespaceID)
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "AppEnv"
+			o = append(o, 0xa6, 0x41, 0x70, 0x70, 0x45, 0x6e, 0x76)
+			o = msgp.AppendMapHeader(o, uint32(len(z.AppEnv)))
+			for za0005, za0006 := range z.AppEnv {
+				o = msgp.AppendString(o, za0005)
+				o = msgp.AppendString(o, za0006)
+			}
 		}
 	}
 	return
@@ -278,6 +291,34 @@ func (z *AssignedAlloc) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "NamespaceID")
 				return
 			}
+		case "AppEnv":
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AppEnv")
+				return
+			}
+			if z.AppEnv == nil {
+				z.AppEnv = make(map[string]string, zb0004)
+			} else if len(z.AppEnv) > 0 {
+				clear(z.AppEnv)
+			}
+			for zb0004 > 0 {
+				var za0006 string
+				zb0004--
+				var za0005 string
+				za0005, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "AppEnv")
+					return
+				}
+				za0006, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "AppEnv", za0005)
+					return
+				}
+				z.AppEnv[za0005] = za0006
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -329,7 +370,13 @@ func (z *AssignedAlloc) Msgsize() (s int) {
 	} else {
 		s += z.Trust.Msgsize()
 	}
-	s += 10 + msgp.BoolSize + 15 + msgp.Uint64Size + 12 + msgp.StringPrefixSize + len(z.NamespaceID)
+	s += 10 + msgp.BoolSize + 15 + msgp.Uint64Size + 12 + msgp.StringPrefixSize + len(z.NamespaceID) + 7 + msgp.MapHeaderSize
+	if z.AppEnv != nil {
+		for za0005, za0006 := range z.AppEnv {
+			_ = za0006
+			s += msgp.StringPrefixSize + len(za0005) + msgp.StringPrefixSize + len(za0006)
+		}
+	}
 	return
 }
 

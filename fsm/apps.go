@@ -1,0 +1,29 @@
+package fsm
+
+import (
+	"cmp"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+)
+
+// PutApp stores the record of an app. It is a step of WriteObjects, so that it is applied together with the app's jobs and
+// secrets. It fails with conflict unless the record's ModifyIndex is that of the row, or 0 for a new one. No value.
+type PutApp struct{ App apps.Definition }
+
+func (c *PutApp) apply(x *tx) (result, error) {
+	next := c.App
+	if next.Name == "" {
+		return nil, model.Errorf(model.CodeInvalid, "an app needs a name")
+	}
+	if x.Txn.Namespace(next.Namespace) == nil {
+		return nil, model.Errorf(model.CodeNotFound, "namespace %q not found", next.Namespace)
+	}
+	now := cmp.Or(x.App(next.Namespace, next.Name), &apps.Definition{CreateTime: x.time})
+	if now.ModifyIndex != next.ModifyIndex {
+		return nil, changedMeanwhile("the app " + next.Name)
+	}
+	next.CreateTime, next.ModifyIndex = now.CreateTime, x.index
+	x.Put(&next)
+	return nil, nil
+}

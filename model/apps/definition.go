@@ -1,0 +1,33 @@
+package apps
+
+import "github.com/steppe-project/steppe/model"
+
+//go:generate go tool msgp -file definition.go -tests=false -io=false
+
+// Definition is the record of an app. An app that has jobs and nothing to store here has an empty one, which takes no row.
+type Definition struct {
+	Namespace, Name string
+	// Waiting has the app's settings until a release takes them, and Previews has the variables of its previews. Each is a job
+	// that never runs, so that its settings are checked, stored and shown like those of any other.
+	Waiting  *model.Job `msg:",omitempty"`
+	Previews *model.Job `msg:",omitempty"`
+	// BuildArgs names the arguments that the Dockerfile of the last deploy has declared.
+	BuildArgs []string `msg:",omitempty"`
+	// CreateTime is in unix nanoseconds.
+	CreateTime  int64
+	ModifyIndex uint64
+}
+
+// ACLScope is the name by which access control grants access to the app.
+func (d *Definition) ACLScope() string { return d.Namespace }
+
+// SecretPaths returns the paths of the variables that hold the record's secrets. Not all of them need exist.
+func (d *Definition) SecretPaths() (paths []string) {
+	for _, job := range []*model.Job{d.Waiting, d.Previews} {
+		if job != nil {
+			u := Units(job)[0]
+			paths = append(paths, u.SecretsPath(false), u.SecretsPath(true))
+		}
+	}
+	return paths
+}
