@@ -107,6 +107,7 @@ func (x *tx) run(c *Command) Outcome {
 		if err == nil {
 			x.deriveRegistrations(x.Changes()[mark:])
 			x.dropOutlivedPolicies(x.Changes()[mark:])
+			x.dropOutlivedRecords(x.Changes()[mark:])
 			err = x.boundTrash(x.Changes()[mark:])
 			x.dropOutlivedReleases(x.Changes()[mark:])
 			x.dropRemains(x.Changes()[mark:])

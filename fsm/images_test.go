@@ -23,6 +23,7 @@ func (d draw) imaging() fsm.Body {
 		&built,
 		&fsm.PutSource{Source: repos.Source{Namespace: "default", App: d.of("a", "b")}, Delete: d.yes()},
 		&fsm.PutApp{App: apps.Definition{Namespace: "default", Name: d.of("a", "b")}},
+		&fsm.DeleteApp{Namespace: "default", Name: d.of("a", "b")},
 		&fsm.PutBuild{Build: builds.Build{Namespace: "default", ID: built.BuildID, Status: d.of(builds.Running, builds.Failed)}},
 		&fsm.TrackImage{Digest: digest, AddHolder: d.node(), SavedTo: new(d.of("", "/b"))},
 		&fsm.TrackImage{Digest: digest, DropHolder: d.node(), Problem: new(d.of("", "full"))},

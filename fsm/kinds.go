@@ -214,6 +214,7 @@ var kinds = map[Kind]kind{
 	360: {new(PutRelease), new(ReleaseResult), feature.Apps, Tracks},
 	361: {new(SkipCanaries), nil, feature.Apps, Tracks},
 	362: {new(PutApp), nil, feature.AppRecords, Adds},
+	365: {new(DeleteApp), nil, feature.AppRecords, Frees},
 
 	370: {new(PutSource), nil, feature.Apps, Tracks},
 

@@ -442,5 +442,6 @@ func (r *rewinder) keepTrash(live *state.Snapshot) error {
 			}
 		}
 	}
+	r.trashLaterRecords(live)
 	return r.boundTrash(r.Changes()[mark:])
 }

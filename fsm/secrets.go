@@ -62,6 +62,9 @@ func (visit SecretVisitor) Row(row any) {
 	case *trash.Item:
 		visit.variable(r.Variable)
 		visit.Row(r.Object)
+		if r.Source != nil {
+			visit.Row(r.Source)
+		}
 	case *repos.Source:
 		visit.text("repository "+r.Repository+" of "+r.Key(), &r.Sealed)
 	case *model.CSIVolume:

@@ -135,6 +135,9 @@ func (c *DeleteNamespace) apply(x *tx) (result, error) {
 	for v := range x.CSIVolumes(state.Range{Namespace: c.Name}) {
 		return nil, model.Errorf(model.CodeConflict, "namespace %q has volumes, such as %q: delete or deregister them first", c.Name, v.ID)
 	}
+	for _, record := range slices.Collect(x.Apps(state.Range{Namespace: c.Name})) {
+		x.removeRecord(record, c.Forever)
+	}
 	if err := x.dropApplyRecords(c.Name, c.Forever); err != nil {
 		return nil, err
 	}

@@ -175,6 +175,9 @@ func CheckUndelete(snap *state.Snapshot, item *trash.Item) error {
 		item.Kind == trash.Variable && snap.Variable(item.Namespace, item.Name) != nil,
 		item.Kind == trash.Namespace && snap.Namespace(item.Name) != nil:
 		return model.Errorf(model.CodeConflict, "a %s %s", item.Label(), advice)
+	case takenByApp(snap, item):
+		return model.Errorf(model.CodeConflict, "a new app %q exists, and undo replaces nothing: delete it first with steppe app delete, "+
+			"and then choose the earlier one with -index %d", appOf(item), item.Index)
 	case item.Kind == trash.HostVolume:
 		return checkVolumeReturns(snap, item)
 	case item.ObjectKey != nil && (snap.Object(*item.ObjectKey) != nil || snap.Variable(item.Namespace, item.ObjectKey.VariablePath()) != nil):
@@ -223,6 +226,8 @@ func (c *Undelete) restoreContent(x *tx) error {
 		v.ModifyIndex = x.index
 		x.Put(v)
 		x.announceUsers(v.Namespace, v.Path, x.index)
+	case item.Kind == trash.App:
+		return x.reviveApp(item)
 	case item.Tenant != nil:
 		return c.restoreNamespace(x)
 	case item.Kind == trash.HostVolume:
@@ -277,6 +282,9 @@ func (c *Undelete) restoreJob(x *tx) error {
 		}
 	}
 	if _, err := c.Register.apply(x); err != nil {
+		return err
+	}
+	if err := x.reviveRecordOf(&c.Item); err != nil {
 		return err
 	}
 	switch {

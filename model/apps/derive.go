@@ -148,6 +148,7 @@ func FollowCron(cron, service *model.Job) *model.Job {
 	next := Derive(service, g.Name, g.Tasks[0].Name, cron.ID, CommandOf(cron))
 	if next != nil {
 		next.Periodic, next.Stop = cron.Periodic, cron.Stop
+		next.TaskGroups[0].MaxRunDuration = g.MaxRunDuration
 	}
 	return next
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/tinylib/msgp/msgp"
 )
@@ -256,8 +257,8 @@ func (z *Entry) Msgsize() (s int) {
 func (z *Item) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(12)
-	var zb0001Mask uint16 /* 12 bits */
+	zb0001Len := uint32(16)
+	var zb0001Mask uint16 /* 16 bits */
 	_ = zb0001Mask
 	if z.NamespaceID == "" {
 		zb0001Len--
@@ -303,8 +304,24 @@ func (z *Item) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x800
 	}
+	if z.Record == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1000
+	}
+	if z.Source == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2000
+	}
+	if z.Parts == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4000
+	}
+	if z.Volumes == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8000
+	}
 	// variable map header, size zb0001Len
-	o = append(o, 0x80|uint8(zb0001Len))
+	o = msgp.AppendMapHeader(o, zb0001Len)
 
 	// skip if no fields are to be emitted
 	if zb0001Len != 0 {
@@ -434,6 +451,44 @@ func (z *Item) MarshalMsg(b []byte) (o []byte, err error) {
 					err = msgp.WrapError(err, "Bindings", za0006)
 					return
 				}
+			}
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "Record"
+			o = append(o, 0xa6, 0x52, 0x65, 0x63, 0x6f, 0x72, 0x64)
+			o = msgp.AppendBytes(o, z.Record)
+		}
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+			// string "Source"
+			o = append(o, 0xa6, 0x53, 0x6f, 0x75, 0x72, 0x63, 0x65)
+			if z.Source == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Source.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Source")
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+			// string "Parts"
+			o = append(o, 0xa5, 0x50, 0x61, 0x72, 0x74, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Parts)))
+			for za0007 := range z.Parts {
+				o, err = z.Parts[za0007].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Parts", za0007)
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+			// string "Volumes"
+			o = append(o, 0xa7, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Volumes)))
+			for za0008 := range z.Volumes {
+				o = msgp.AppendString(o, z.Volumes[za0008])
 			}
 		}
 	}
@@ -666,6 +721,67 @@ func (z *Item) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Record":
+			z.Record, bts, err = msgp.ReadBytesBytes(bts, z.Record)
+			if err != nil {
+				err = msgp.WrapError(err, "Record")
+				return
+			}
+		case "Source":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Source = nil
+			} else {
+				if z.Source == nil {
+					z.Source = new(repos.Source)
+				}
+				bts, err = z.Source.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Source")
+					return
+				}
+			}
+		case "Parts":
+			var zb0008 uint32
+			zb0008, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Parts")
+				return
+			}
+			if cap(z.Parts) >= int(zb0008) {
+				z.Parts = (z.Parts)[:zb0008]
+			} else {
+				z.Parts = make([]Ref, zb0008)
+			}
+			for za0007 := range z.Parts {
+				bts, err = z.Parts[za0007].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Parts", za0007)
+					return
+				}
+			}
+		case "Volumes":
+			var zb0009 uint32
+			zb0009, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Volumes")
+				return
+			}
+			if cap(z.Volumes) >= int(zb0009) {
+				z.Volumes = (z.Volumes)[:zb0009]
+			} else {
+				z.Volumes = make([]string, zb0009)
+			}
+			for za0008 := range z.Volumes {
+				z.Volumes[za0008], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Volumes", za0008)
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -680,7 +796,7 @@ func (z *Item) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Item) Msgsize() (s int) {
-	s = 1 + 6 + z.Entry.Msgsize() + 12 + msgp.StringPrefixSize + len(z.NamespaceID) + 11 + msgp.BoolSize + 5 + msgp.ArrayHeaderSize
+	s = 3 + 6 + z.Entry.Msgsize() + 12 + msgp.StringPrefixSize + len(z.NamespaceID) + 11 + msgp.BoolSize + 5 + msgp.ArrayHeaderSize
 	for za0001 := range z.Jobs {
 		s += z.Jobs[za0001].Msgsize()
 	}
@@ -720,6 +836,20 @@ func (z *Item) Msgsize() (s int) {
 	s += 9 + msgp.ArrayHeaderSize
 	for za0006 := range z.Bindings {
 		s += z.Bindings[za0006].Msgsize()
+	}
+	s += 7 + msgp.BytesPrefixSize + len(z.Record) + 7
+	if z.Source == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Source.Msgsize()
+	}
+	s += 6 + msgp.ArrayHeaderSize
+	for za0007 := range z.Parts {
+		s += z.Parts[za0007].Msgsize()
+	}
+	s += 8 + msgp.ArrayHeaderSize
+	for za0008 := range z.Volumes {
+		s += msgp.StringPrefixSize + len(z.Volumes[za0008])
 	}
 	return
 }

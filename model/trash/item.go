@@ -1,4 +1,4 @@
-// Package trash describes deleted jobs, variables, volumes, namespaces and Kubernetes objects, which can be brought back.
+// Package trash describes deleted apps, jobs, variables, volumes, namespaces and Kubernetes objects, which can be brought back.
 //
 // Contract and invariants:
 //
@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -20,7 +21,7 @@ import (
 // Ref names something that was deleted.
 type Ref struct {
 	Namespace string
-	// Kind is Job, Variable, HostVolume, Namespace, or the kind of a Kubernetes object.
+	// Kind is App, Job, Variable, HostVolume, Namespace, or the kind of a Kubernetes object.
 	Kind string
 	Name string
 	// Index is the log index of the deletion, which distinguishes items with the same name. In a request, 0 means the newest.
@@ -65,6 +66,13 @@ type Item struct {
 	// Attachments and Bindings gave rights to a namespace's tasks and accounts until it was deleted. A binding has only its key and manifest.
 	Attachments []Attachment  `msg:",omitempty"`
 	Bindings    []kube.Object `msg:",omitempty"`
+	// Record is the encoded apps.Definition of an app. It is in the app's own item, or else in that of its last job.
+	Record []byte `msg:",omitempty"`
+	// Source is an app's repository.
+	Source *repos.Source `msg:",omitempty"`
+	// Parts are the items that were deleted with an app. Volumes has the IDs of its volumes, which follow once it has stopped.
+	Parts   []Ref    `msg:",omitempty"`
+	Volumes []string `msg:",omitempty"`
 }
 
 // Attachment says to which tasks an ACL policy was attached.

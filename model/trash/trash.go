@@ -18,6 +18,8 @@ const (
 	Namespace = "namespace"
 	// HostVolume is the kind of an item that stands for the Volume rows that name it.
 	HostVolume = "volume"
+	// App is the kind of an item that stands for a whole app, whose jobs, variables and volumes have items of their own.
+	App = "app"
 )
 
 // DefaultRetention is how long an item stays unless the servers are configured otherwise.
