@@ -56,6 +56,8 @@ type Config struct {
 	Reason string
 	// NoBackup has the releases that the client begins run their release commands without a backup before them.
 	NoBackup bool
+	// NoWatch has those releases go live and stay live whatever they answer.
+	NoWatch bool
 	// At, if set, is the Query.At of all requests, so that the client can only read the past.
 	At time.Time
 }
@@ -274,6 +276,9 @@ func (c *Client) send(ctx context.Context, method, path string, q *Query, body i
 	}
 	if c.cfg.Token != "" {
 		req.Header.Set(tokenHeader, c.cfg.Token)
+	}
+	if c.cfg.NoWatch {
+		req.Header.Set(NoWatchHeader, "true")
 	}
 	if c.cfg.NoBackup {
 		req.Header.Set(NoBackupHeader, "true")

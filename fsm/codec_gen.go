@@ -7768,8 +7768,8 @@ func (z *PutReceiver) Msgsize() (s int) {
 func (z *PutRelease) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(6)
-	var zb0001Mask uint8 /* 6 bits */
+	zb0001Len := uint32(7)
+	var zb0001Mask uint8 /* 7 bits */
 	_ = zb0001Mask
 	if z.Work == nil {
 		zb0001Len--
@@ -7786,6 +7786,10 @@ func (z *PutRelease) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Backup == nil {
 		zb0001Len--
 		zb0001Mask |= 0x20
+	}
+	if z.Past == false {
+		zb0001Len--
+		zb0001Mask |= 0x40
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -7835,6 +7839,11 @@ func (z *PutRelease) MarshalMsg(b []byte) (o []byte, err error) {
 			for za0002 := range z.Backup {
 				o = msgp.AppendString(o, z.Backup[za0002])
 			}
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "Past"
+			o = append(o, 0xa4, 0x50, 0x61, 0x73, 0x74)
+			o = msgp.AppendBool(o, z.Past)
 		}
 	}
 	return
@@ -7931,6 +7940,12 @@ func (z *PutRelease) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Past":
+			z.Past, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Past")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -7959,6 +7974,7 @@ func (z *PutRelease) Msgsize() (s int) {
 	for za0002 := range z.Backup {
 		s += msgp.StringPrefixSize + len(z.Backup[za0002])
 	}
+	s += 5 + msgp.BoolSize
 	return
 }
 
@@ -9845,8 +9861,8 @@ func (z *ResealedRow) Msgsize() (s int) {
 func (z *RevertJob) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(9)
-	var zb0001Mask uint16 /* 9 bits */
+	zb0001Len := uint32(10)
+	var zb0001Mask uint16 /* 10 bits */
 	_ = zb0001Mask
 	if z.KeepCounts == false {
 		zb0001Len--
@@ -9855,6 +9871,10 @@ func (z *RevertJob) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Variables == nil {
 		zb0001Len--
 		zb0001Mask |= 0x100
+	}
+	if z.OnlyCode == false {
+		zb0001Len--
+		zb0001Mask |= 0x200
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -9906,6 +9926,11 @@ func (z *RevertJob) MarshalMsg(b []byte) (o []byte, err error) {
 					return
 				}
 			}
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "OnlyCode"
+			o = append(o, 0xa8, 0x4f, 0x6e, 0x6c, 0x79, 0x43, 0x6f, 0x64, 0x65)
+			o = msgp.AppendBool(o, z.OnlyCode)
 		}
 	}
 	return
@@ -10007,6 +10032,12 @@ func (z *RevertJob) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "OnlyCode":
+			z.OnlyCode, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "OnlyCode")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -10031,6 +10062,7 @@ func (z *RevertJob) Msgsize() (s int) {
 	for za0001 := range z.Variables {
 		s += z.Variables[za0001].Msgsize()
 	}
+	s += 9 + msgp.BoolSize
 	return
 }
 

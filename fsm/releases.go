@@ -26,6 +26,8 @@ type PutRelease struct {
 	Paths   []string `msg:",omitempty"`
 	// Backup has the IDs of volumes of which the leader is to make a backup now.
 	Backup []string `msg:",omitempty"`
+	// Past has Capture copy the versions that the parts name, instead of the present ones.
+	Past bool `msg:",omitempty"`
 }
 
 // ReleaseResult is the result of PutRelease.
@@ -46,12 +48,15 @@ func (c *PutRelease) apply(x *tx) (result, error) {
 		}
 	}
 	if !next.Status.Active() {
-		next.Work, next.EndTime = nil, cmp.Or(next.EndTime, x.time)
+		next.EndTime = cmp.Or(next.EndTime, x.time)
+	}
+	if !next.Status.Active() && next.WatchedUntil == 0 {
+		next.Work = nil
 	} else if next.Work == nil {
 		return nil, model.Errorf(model.CodeInvalid, "a release that is in progress needs its work")
 	}
 	if c.Capture {
-		x.capture(&next, c.Paths)
+		x.capture(&next, c.Paths, c.Past)
 	}
 	for _, part := range next.Parts {
 		for _, digest := range slices.Sorted(maps.Values(part.Images)) {
@@ -75,10 +80,14 @@ func (x *tx) putRelease(r apps.Record) {
 	x.Put(&r)
 }
 
-func (x *tx) capture(r *apps.Record, paths []string) {
+func (x *tx) capture(r *apps.Record, paths []string, past bool) {
 	r.Jobs, r.Variables = nil, nil
 	for i, part := range r.Parts {
-		if job := x.Job(r.Namespace, part.Job); job != nil {
+		job := x.Job(r.Namespace, part.Job)
+		if past {
+			job = x.JobVersion(r.Namespace, part.Job, part.Version)
+		}
+		if job != nil {
 			r.Parts[i].Version = job.Version
 			r.Jobs = append(r.Jobs, x.WithSource(job))
 		}
@@ -176,7 +185,7 @@ func (x *tx) settleTrashedReleases(namespace, app string, left *trash.Item) {
 func (x *tx) moveReleases(history []*apps.Record, deleted uint64) {
 	for _, r := range history {
 		next := *r
-		next.Deleted, next.Work = deleted, nil
+		next.Deleted, next.Work, next.WatchedUntil = deleted, nil, 0
 		if r.Status.Active() {
 			next.Status, next.Serving, next.EndTime, next.Failure = apps.Cancelled, 0, x.time, cmp.Or(r.Failure, "the app was deleted")
 		}
@@ -201,7 +210,13 @@ func (x *tx) eraseFromReleases(namespace, kind, name string) {
 }
 
 // cancelReleaseCommands keeps a restored state from running release commands, which may have run since it was saved.
+// It also ends the watches, because the troubles of a restored cluster say nothing about a release.
 func (x *tx) cancelReleaseCommands() {
+	for _, r := range slices.Collect(x.WatchedReleases()) {
+		next := *r
+		next.Work, next.WatchedUntil = nil, 0
+		x.putRelease(next)
+	}
 	for _, r := range slices.Collect(x.ActiveReleases()) {
 		if len(r.Work.Stages) > 0 {
 			next := *r

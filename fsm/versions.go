@@ -29,9 +29,14 @@ type RevertJob struct {
 	// KeepCounts leaves the groups their present counts, and Variables are written with the job. Both need feature level Apps.
 	KeepCounts bool          `msg:",omitempty"`
 	Variables  []PutVariable `msg:",omitempty"`
+	// OnlyCode keeps all that the rollback of an app keeps, such as domains and databases.
+	OnlyCode bool `msg:",omitempty"`
 }
 
 func (c *RevertJob) needs() feature.Level {
+	if c.OnlyCode {
+		return feature.AppRecords
+	}
 	if c.KeepCounts || len(c.Variables) > 0 {
 		return feature.Apps
 	}
@@ -59,6 +64,10 @@ func (c *RevertJob) apply(x *tx) (result, error) {
 	to := withoutShrinking(withAutoscaledCounts(x.JobVersion(c.Namespace, c.ID, c.Version), now), now)
 	if err := model.CheckRevert(now, to, c.Version); err != nil {
 		return nil, err
+	}
+	if c.OnlyCode {
+		to = apps.RolledBack(to, now)
+		to.SettleOrder()
 	}
 	if c.KeepCounts {
 		to = withCountsOf(to, now)

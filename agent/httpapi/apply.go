@@ -125,6 +125,7 @@ func (q *request) runUpload(ctx context.Context, r *upload.Request) (json.RawMes
 func (q *request) serveAsCaller(w http.ResponseWriter, r *http.Request) {
 	r.Header = http.Header{"X-Nomad-Token": {q.query.AuthToken}, api.ReasonHeader: q.r.Header[api.ReasonHeader]}
 	r.Header[api.NoBackupHeader] = q.r.Header[api.NoBackupHeader]
+	r.Header[api.NoWatchHeader] = q.r.Header[api.NoWatchHeader]
 	r.RemoteAddr = q.r.RemoteAddr
 	q.s.handler.ServeHTTP(w, r)
 }

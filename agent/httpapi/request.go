@@ -165,7 +165,7 @@ func (q *request) writeOptions() msg.WriteOptions {
 	}
 	return msg.WriteOptions{
 		Region: q.query.Region, Namespace: q.query.Namespace, AuthToken: q.query.AuthToken, RequestID: id, From: q.r.RemoteAddr,
-		NoBackup: q.r.Header.Get(api.NoBackupHeader) == "true",
+		NoBackup: q.r.Header.Get(api.NoBackupHeader) == "true", NoWatch: q.r.Header.Get(api.NoWatchHeader) == "true",
 	}
 }
 

@@ -56,7 +56,7 @@ func (o *IO) useLocal(probe string) {
 	case ctx.Err() == nil && (!retry.NotRefused(err) || isRefused(err)):
 		return
 	}
-	local, err := api.New(api.Config{Address: "unix://" + socket, Namespace: cfg.Namespace, NoBackup: cfg.NoBackup})
+	local, err := api.New(api.Config{Address: "unix://" + socket, Namespace: cfg.Namespace, NoBackup: cfg.NoBackup, NoWatch: cfg.NoWatch})
 	if err != nil {
 		return
 	}

@@ -15,7 +15,10 @@ import (
 // TableReleases holds the releases of apps.
 const TableReleases Table = "releases"
 
-const releasesActive = 1
+const (
+	releasesActive = iota + 1
+	releasesWatched
+)
 
 var releaseSchema = declare(schema[apps.Record]{
 	name: TableReleases, section: 81, after: countStored[apps.Record],
@@ -25,6 +28,7 @@ var releaseSchema = declare(schema[apps.Record]{
 	indexes: []index[apps.Record]{
 		{order: compareReleases},
 		{order: compareReleases, has: func(r *apps.Record) bool { return r.Status.Active() }},
+		{order: compareReleases, has: func(r *apps.Record) bool { return r.WatchedUntil != 0 }},
 	},
 })
 
@@ -58,6 +62,20 @@ func (s *Snapshot) AllReleases() iter.Seq[*apps.Record] { return releaseSchema.a
 // ActiveReleases yields the releases that are in progress.
 func (s *Snapshot) ActiveReleases() iter.Seq[*apps.Record] {
 	return releaseSchema.tree(s, releasesActive).All()
+}
+
+// WatchedReleases yields the releases that have gone live, and may yet be taken back. One that a later release has replaced stays
+// among them for its time, because its code may run on.
+func (s *Snapshot) WatchedReleases() iter.Seq[*apps.Record] {
+	return releaseSchema.tree(s, releasesWatched).All()
+}
+
+// ReleasePromotes reports whether a job's canaries are promoted by a release in progress, which first compares their answers with
+// those of the old instances.
+func (s *Snapshot) ReleasePromotes(job *model.Job) bool {
+	return slices.ContainsFunc(s.Releases(job.Namespace, apps.NameOf(job)), func(r *apps.Record) bool {
+		return r.Status.Active() && r.Work.Watch && slices.Contains(r.Work.Awaited, job.ID) && slices.Contains(r.Work.Working, job.ID)
+	})
 }
 
 // WithSource returns a job version with its source text.

@@ -54,6 +54,7 @@ const (
 	FloatingDown     = "floating_address_down"
 	CopiesStale      = "copies_stale"
 	TrashFull        = "trash_full"
+	ReleaseFailed    = "release_failed"
 )
 
 // Kinds lists the kinds of alert.
@@ -61,7 +62,7 @@ var Kinds = []string{
 	OutOfMemory, CrashLoop, Unplaced, DeploymentFailed, RunFailed, NoInstances, NodeDown, ServerDown, DiskFull, TunnelDown, ClockWrong, CertificateEnds,
 	BackupFailed, BackupOverdue, BackupUnverified, StandbyBehind, StandbyPromoted,
 	InstanceDown, RouteErrors, NoCertificate, RenewalFailed, LogsStuck, LogsLost, CommitFailed, RepositoryDown, HostDown, DNSFailing, FloatingDown,
-	CopiesStale, TrashFull,
+	CopiesStale, TrashFull, ReleaseFailed,
 }
 
 // A node has the attribute AttrLogsStuck while its log destination is not accepting some logs, and AttrLogsLost for a few

@@ -29,7 +29,7 @@ type Record struct {
 	Variables []*model.SealedVariable `msg:",omitempty"`
 	// Loaded has the digests of the images that came from the cluster, and not from a registry.
 	Loaded []string `msg:",omitempty"`
-	// Work is set while the release is in progress.
+	// Work is set while the release is in progress, or is watched.
 	Work        *Work `msg:",omitempty"`
 	Bytes       int
 	ModifyIndex uint64
@@ -58,6 +58,11 @@ type Work struct {
 	Priors  []Prior  `msg:",omitempty"`
 	// Cancel, if set, says why the release is not to go on.
 	Cancel string `msg:",omitempty"`
+	// Watch has the answers of new instances compared with those of the old ones, and the release watched once it is live.
+	Watch bool `msg:",omitempty"`
+	// Previous is the release that this one has replaced, and Watched are the jobs whose faults would bring that back.
+	Previous int      `msg:",omitempty"`
+	Watched  []string `msg:",omitempty"`
 }
 
 // Stage is a part of a release that is written in one log entry. Its commands have passed admission with their author's rights.

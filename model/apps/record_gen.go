@@ -777,8 +777,8 @@ func (z *Stage) Msgsize() (s int) {
 func (z *Work) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(13)
-	var zb0001Mask uint16 /* 13 bits */
+	zb0001Len := uint32(16)
+	var zb0001Mask uint16 /* 16 bits */
 	_ = zb0001Mask
 	if z.Volumes == nil {
 		zb0001Len--
@@ -812,8 +812,20 @@ func (z *Work) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x1000
 	}
+	if z.Watch == false {
+		zb0001Len--
+		zb0001Mask |= 0x2000
+	}
+	if z.Previous == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x4000
+	}
+	if z.Watched == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8000
+	}
 	// variable map header, size zb0001Len
-	o = append(o, 0x80|uint8(zb0001Len))
+	o = msgp.AppendMapHeader(o, zb0001Len)
 
 	// skip if no fields are to be emitted
 	if zb0001Len != 0 {
@@ -909,6 +921,24 @@ func (z *Work) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Cancel"
 			o = append(o, 0xa6, 0x43, 0x61, 0x6e, 0x63, 0x65, 0x6c)
 			o = msgp.AppendString(o, z.Cancel)
+		}
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+			// string "Watch"
+			o = append(o, 0xa5, 0x57, 0x61, 0x74, 0x63, 0x68)
+			o = msgp.AppendBool(o, z.Watch)
+		}
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+			// string "Previous"
+			o = append(o, 0xa8, 0x50, 0x72, 0x65, 0x76, 0x69, 0x6f, 0x75, 0x73)
+			o = msgp.AppendInt(o, z.Previous)
+		}
+		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+			// string "Watched"
+			o = append(o, 0xa7, 0x57, 0x61, 0x74, 0x63, 0x68, 0x65, 0x64)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Watched)))
+			for za0009 := range z.Watched {
+				o = msgp.AppendString(o, z.Watched[za0009])
+			}
 		}
 	}
 	return
@@ -1121,6 +1151,37 @@ func (z *Work) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Cancel")
 				return
 			}
+		case "Watch":
+			z.Watch, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Watch")
+				return
+			}
+		case "Previous":
+			z.Previous, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Previous")
+				return
+			}
+		case "Watched":
+			var zb0009 uint32
+			zb0009, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Watched")
+				return
+			}
+			if cap(z.Watched) >= int(zb0009) {
+				z.Watched = (z.Watched)[:zb0009]
+			} else {
+				z.Watched = make([]string, zb0009)
+			}
+			for za0009 := range z.Watched {
+				z.Watched[za0009], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Watched", za0009)
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1135,7 +1196,7 @@ func (z *Work) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Work) Msgsize() (s int) {
-	s = 1 + 8 + msgp.BoolSize + 9 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.Revision) + 6 + msgp.Uint64Size + 6 + msgp.Int64Size + 8 + msgp.MapHeaderSize
+	s = 3 + 8 + msgp.BoolSize + 9 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.Revision) + 6 + msgp.Uint64Size + 6 + msgp.Int64Size + 8 + msgp.MapHeaderSize
 	if z.Volumes != nil {
 		for za0001, za0002 := range z.Volumes {
 			_ = za0002
@@ -1170,6 +1231,9 @@ func (z *Work) Msgsize() (s int) {
 	for za0008 := range z.Priors {
 		s += z.Priors[za0008].Msgsize()
 	}
-	s += 7 + msgp.StringPrefixSize + len(z.Cancel)
+	s += 7 + msgp.StringPrefixSize + len(z.Cancel) + 6 + msgp.BoolSize + 9 + msgp.IntSize + 8 + msgp.ArrayHeaderSize
+	for za0009 := range z.Watched {
+		s += msgp.StringPrefixSize + len(z.Watched[za0009])
+	}
 	return
 }

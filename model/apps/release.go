@@ -1,5 +1,10 @@
 package apps
 
+import (
+	"fmt"
+	"strings"
+)
+
 //go:generate go tool msgp -file release.go -tests=false -io=false
 
 //msgp:ignore Intent Deploy Rollback Result
@@ -27,6 +32,9 @@ func (s Status) Active() bool {
 // NoBackupTag, in the subject of a commit, has its release run without a backup before its release commands.
 const NoBackupTag = "[no backup]"
 
+// NoWatchTag, in the subject of a commit, has its release go live and stay live whatever it answers.
+const NoWatchTag = "[no watch]"
+
 // Release is a release as the API shows it. Times are unix nanoseconds.
 type Release struct {
 	Namespace, App      string
@@ -53,6 +61,24 @@ type Release struct {
 	Commit string `msg:",omitempty" json:",omitempty"`
 	// WatchedUntil is set while the release is live, and would be taken back after a crash loop or a jump in server errors.
 	WatchedUntil int64 `msg:",omitempty" json:",omitempty"`
+	// Withdrawn is set if the release has failed after it went live.
+	Withdrawn bool `msg:",omitempty" json:",omitempty"`
+	// Dropped describes the changes of settings that were taken back with it.
+	Dropped []string `msg:",omitempty" json:",omitempty"`
+}
+
+// Aftermath says in sentences what serves after a release that has not stayed live, and which settings went with it.
+func (r *Release) Aftermath() (sentences []string) {
+	switch {
+	case r.Serving > 0 && r.Withdrawn:
+		sentences = append(sentences, fmt.Sprintf("v%d serves again.", r.Serving))
+	case r.Serving > 0:
+		sentences = append(sentences, fmt.Sprintf("v%d still serves.", r.Serving))
+	}
+	if len(r.Dropped) > 0 {
+		sentences = append(sentences, fmt.Sprintf("Dropped with v%d, so repeat it with the next attempt: %s.", r.Number, strings.Join(r.Dropped, ", ")))
+	}
+	return sentences
 }
 
 // Part is one job of a release.
@@ -106,4 +132,6 @@ type Result struct {
 	// Release is nil if nothing changes.
 	Release         *Release
 	Notes, Warnings []string
+	// OtherRegions are the app's regions that the change has not reached. The last of the Warnings then names them.
+	OtherRegions []string `json:",omitempty" msg:",omitempty"`
 }

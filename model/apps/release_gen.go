@@ -136,8 +136,8 @@ func (z *Part) Msgsize() (s int) {
 func (z *Release) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(20)
-	var zb0001Mask uint32 /* 20 bits */
+	zb0001Len := uint32(22)
+	var zb0001Mask uint32 /* 22 bits */
 	_ = zb0001Mask
 	if z.Parts == nil {
 		zb0001Len--
@@ -166,6 +166,14 @@ func (z *Release) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.WatchedUntil == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x80000
+	}
+	if z.Withdrawn == false {
+		zb0001Len--
+		zb0001Mask |= 0x100000
+	}
+	if z.Dropped == nil {
+		zb0001Len--
+		zb0001Mask |= 0x200000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -255,6 +263,19 @@ func (z *Release) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "WatchedUntil"
 			o = append(o, 0xac, 0x57, 0x61, 0x74, 0x63, 0x68, 0x65, 0x64, 0x55, 0x6e, 0x74, 0x69, 0x6c)
 			o = msgp.AppendInt64(o, z.WatchedUntil)
+		}
+		if (zb0001Mask & 0x100000) == 0 { // if not omitted
+			// string "Withdrawn"
+			o = append(o, 0xa9, 0x57, 0x69, 0x74, 0x68, 0x64, 0x72, 0x61, 0x77, 0x6e)
+			o = msgp.AppendBool(o, z.Withdrawn)
+		}
+		if (zb0001Mask & 0x200000) == 0 { // if not omitted
+			// string "Dropped"
+			o = append(o, 0xa7, 0x44, 0x72, 0x6f, 0x70, 0x70, 0x65, 0x64)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Dropped)))
+			for za0003 := range z.Dropped {
+				o = msgp.AppendString(o, z.Dropped[za0003])
+			}
 		}
 	}
 	return
@@ -428,6 +449,31 @@ func (z *Release) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "WatchedUntil")
 				return
 			}
+		case "Withdrawn":
+			z.Withdrawn, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Withdrawn")
+				return
+			}
+		case "Dropped":
+			var zb0005 uint32
+			zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Dropped")
+				return
+			}
+			if cap(z.Dropped) >= int(zb0005) {
+				z.Dropped = (z.Dropped)[:zb0005]
+			} else {
+				z.Dropped = make([]string, zb0005)
+			}
+			for za0003 := range z.Dropped {
+				z.Dropped[za0003], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Dropped", za0003)
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -450,7 +496,10 @@ func (z *Release) Msgsize() (s int) {
 	for za0002 := range z.Steps {
 		s += msgp.StringPrefixSize + len(z.Steps[za0002])
 	}
-	s += 8 + msgp.StringPrefixSize + len(z.Failure) + 12 + msgp.StringPrefixSize + len(z.FailedAlloc) + 11 + msgp.StringPrefixSize + len(z.FailedTask) + 9 + msgp.BoolSize + 8 + msgp.IntSize + 9 + msgp.IntSize + 9 + msgp.Int64Size + 9 + msgp.BoolSize + 7 + msgp.StringPrefixSize + len(z.Commit) + 13 + msgp.Int64Size
+	s += 8 + msgp.StringPrefixSize + len(z.Failure) + 12 + msgp.StringPrefixSize + len(z.FailedAlloc) + 11 + msgp.StringPrefixSize + len(z.FailedTask) + 9 + msgp.BoolSize + 8 + msgp.IntSize + 9 + msgp.IntSize + 9 + msgp.Int64Size + 9 + msgp.BoolSize + 7 + msgp.StringPrefixSize + len(z.Commit) + 13 + msgp.Int64Size + 10 + msgp.BoolSize + 8 + msgp.ArrayHeaderSize
+	for za0003 := range z.Dropped {
+		s += msgp.StringPrefixSize + len(z.Dropped[za0003])
+	}
 	return
 }
 

@@ -49,6 +49,30 @@ type RouteSample struct {
 	Rates RouteRates
 	// Quiet is the time since the last request for an instance ended; 0 while such a request is in progress.
 	Quiet time.Duration
+	// Answers has the route's present and recent instances. It is empty unless one of them has lately answered with a server error.
+	Answers []Answers `msg:",omitempty" json:",omitempty"`
+}
+
+// Limits of the Answers of a route on one node.
+const (
+	MaxAnswers   = 64
+	MaxPageBytes = 200
+)
+
+// Answers counts how one instance has answered the last requests of a route.
+type Answers struct {
+	// Instance is the ID of its service registration.
+	Instance    string
+	All, Errors uint32
+	// OfOneClient is the largest number of those errors that a single client may have got. InARow counts the errors since the last good answer.
+	OfOneClient, InARow uint32
+	// BrokenPage is a path that had worked for anonymous visitors until this instance answered it with an error, or "".
+	BrokenPage string
+}
+
+// Valid reports whether counts received from another process are plausible.
+func (a Answers) Valid() bool {
+	return a.OfOneClient <= a.Errors && a.Errors <= a.All && len(a.BrokenPage) <= MaxPageBytes
 }
 
 // RouteRates holds a route's per-second rates. Unlike latencies, these can be summed.

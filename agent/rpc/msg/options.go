@@ -57,6 +57,8 @@ type WriteOptions struct {
 	From      string `msg:",omitempty"` // the user's address, for the audit log
 	// NoBackup has a release that the write begins run its release commands without a backup.
 	NoBackup bool `msg:",omitempty"`
+	// NoWatch has such a release go live and stay live whatever it answers.
+	NoWatch bool `msg:",omitempty"`
 }
 
 // RequestRegion is the region that must answer.

@@ -337,8 +337,8 @@ func (z WriteMeta) Msgsize() (s int) {
 func (z *WriteOptions) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(6)
-	var zb0001Mask uint8 /* 6 bits */
+	zb0001Len := uint32(7)
+	var zb0001Mask uint8 /* 7 bits */
 	_ = zb0001Mask
 	if z.From == "" {
 		zb0001Len--
@@ -347,6 +347,10 @@ func (z *WriteOptions) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.NoBackup == false {
 		zb0001Len--
 		zb0001Mask |= 0x20
+	}
+	if z.NoWatch == false {
+		zb0001Len--
+		zb0001Mask |= 0x40
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -374,6 +378,11 @@ func (z *WriteOptions) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "NoBackup"
 			o = append(o, 0xa8, 0x4e, 0x6f, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70)
 			o = msgp.AppendBool(o, z.NoBackup)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "NoWatch"
+			o = append(o, 0xa7, 0x4e, 0x6f, 0x57, 0x61, 0x74, 0x63, 0x68)
+			o = msgp.AppendBool(o, z.NoWatch)
 		}
 	}
 	return
@@ -433,6 +442,12 @@ func (z *WriteOptions) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "NoBackup")
 				return
 			}
+		case "NoWatch":
+			z.NoWatch, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NoWatch")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -447,6 +462,6 @@ func (z *WriteOptions) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *WriteOptions) Msgsize() (s int) {
-	s = 1 + 7 + msgp.StringPrefixSize + len(z.Region) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 10 + msgp.StringPrefixSize + len(z.AuthToken) + 10 + msgp.StringPrefixSize + len(z.RequestID) + 5 + msgp.StringPrefixSize + len(z.From) + 9 + msgp.BoolSize
+	s = 1 + 7 + msgp.StringPrefixSize + len(z.Region) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 10 + msgp.StringPrefixSize + len(z.AuthToken) + 10 + msgp.StringPrefixSize + len(z.RequestID) + 5 + msgp.StringPrefixSize + len(z.From) + 9 + msgp.BoolSize + 8 + msgp.BoolSize
 	return
 }
