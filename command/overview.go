@@ -22,8 +22,8 @@ type helpRow struct {
 // firstScreen is what `steppe help` lists, everyday commands first. A test keeps it within 40 lines of 80 columns.
 var firstScreen = []helpSection{
 	{"Run applications", []helpRow{
-		{"deploy, run", "Build and release your code; run an image or a job file"},
-		{"apply", "Run a directory of job, Compose or Kubernetes files"},
+		{"deploy, run, apply", "Run your code; an image; job, Compose or Kubernetes files"},
+		{"app", "Create, list, show, restore, export and delete apps"},
 		{"env, domain, set", "Change an app's variables; host names; image and size"},
 		{"releases, rollback", "List an app's releases; go back to an earlier one"},
 		{"plan, validate", "Preview a change to a job; check a job file"},

@@ -11,6 +11,8 @@ func (s *Server) appRoutes() []Route {
 	return []Route{
 		get("/v1/app/{id}", "Read an app's services with their settings, its cron jobs and its databases.", s.readApp),
 		put("/v1/app/{id}/settings", "Change an app's settings in one release, or add or remove a cron job.", s.changeApp),
+		get("/v1/apps", "List the apps, each with its status.", s.listApps),
+		get("/v1/app/{id}/status", "Read the whole of an app: its status, source, release, processes and settings.", s.appStatus),
 		get("/v1/databases", "List databases, or create one.", s.listDatabases).with(http.MethodPut, s.createDatabase),
 		put("/v1/database/{id}/apps", "Give an app access to a database, or take it away.", s.attachDatabase),
 		put("/v1/database/{id}/delete", "Start the operation that moves a database to the trash.", s.deleteDatabase),

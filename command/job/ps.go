@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps/overview"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -87,6 +88,9 @@ func (p *ps) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	table := make([][]string, len(rows))
 	for i, r := range rows {
+		if !p.Verbose {
+			r.Runs = overview.ShortImage(r.Runs)
+		}
 		table[i] = []string{r.ID, r.Runs, r.Status, strings.Join(r.Ports, ", "), r.Job, r.Task, r.Node}
 	}
 	if len(rows) == 0 && o.OnlyLocal {

@@ -18,14 +18,18 @@ func (q *Queries) gitList(ctx context.Context, r *msg.StatusRequest) (*msg.GitLi
 	tables := []state.Table{state.TableSources, state.TableReleases}
 	return run(ctx, q, &r.QueryOptions, table(tables...), func(snap *state.Snapshot) (result[msg.GitListResponse], error) {
 		rows := permitted(ctx, msg.GitList.Needs, snap.Sources(state.Range{Namespace: r.RequestNamespace(), Prefix: r.Prefix}))
-		sources := seq.Map(slices.Collect(rows), (*repos.Source).Copy)
-		for _, s := range sources {
-			for _, b := range seq.Select(s.Branches(), func(b *repos.Branch) bool { return b.Status == repos.Deployed }) {
-				b.Reason = sinceDeploy(snap, s, b)
-			}
-		}
+		sources := seq.Map(slices.Collect(rows), func(s *repos.Source) *repos.Source { return sourceView(snap, s) })
 		return result[msg.GitListResponse]{&msg.GitListResponse{Sources: sources}, tableIndex(snap, tables...), ""}, nil
 	})
+}
+
+// sourceView returns a source as the API shows it.
+func sourceView(snap *state.Snapshot, stored *repos.Source) *repos.Source {
+	s := stored.Copy()
+	for _, b := range seq.Select(s.Branches(), func(b *repos.Branch) bool { return b.Status == repos.Deployed }) {
+		b.Reason = sinceDeploy(snap, s, b)
+	}
+	return s
 }
 
 // sinceDeploy says what has become of a branch's deployed commit, or returns "" if it runs.

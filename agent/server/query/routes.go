@@ -81,13 +81,19 @@ func routeStatus(snap *state.Snapshot, e *routing.Entry, nodes *routing.Nodes, o
 		name, _ := auth.Service()
 		s.AuthDown = name != "" && !seq.Any(snap.Registrations(e.Namespace, name), (*model.ServiceRegistration).Ready)
 	}
-	if c := snap.Certificate(e.Host); c != nil && e.Served() && e.Route.HTTPS != model.HTTPSOff {
-		s.Certificate = &routing.CertificateStatus{
-			Source: c.Source, Issuer: c.Issuer, NotAfter: c.NotAfter, Lapsed: c.Lapsed, RenewAt: c.RenewAt, Problem: c.Problem, RetryAt: c.RetryAt,
-		}
-	}
+	s.Certificate = certificateOf(snap, e)
 	s.URL = nodes.URL(e, s.Certificate)
 	return s
+}
+
+func certificateOf(snap *state.Snapshot, e *routing.Entry) *routing.CertificateStatus {
+	c := snap.Certificate(e.Host)
+	if c == nil || !e.Served() || e.Route.HTTPS == model.HTTPSOff {
+		return nil
+	}
+	return &routing.CertificateStatus{
+		Source: c.Source, Issuer: c.Issuer, NotAfter: c.NotAfter, Lapsed: c.Lapsed, RenewAt: c.RenewAt, Problem: c.Problem, RetryAt: c.RetryAt,
+	}
 }
 
 func claimed(snap *state.Snapshot, r *model.ServiceRegistration) bool {

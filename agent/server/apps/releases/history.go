@@ -34,7 +34,12 @@ type History struct {
 
 // HistoryOf reads the history of an app.
 func HistoryOf(snap *state.Snapshot, namespace, app string) *History {
-	h := &History{Jobs: apps.Of(snap.JobsIn(namespace), app).Jobs}
+	return HistoryOfJobs(snap, namespace, app, apps.Of(snap.JobsIn(namespace), app).Jobs)
+}
+
+// HistoryOfJobs is HistoryOf for a caller that has the app's own jobs. It reads no others, so a list may call it for each app.
+func HistoryOfJobs(snap *state.Snapshot, namespace, app string, jobs []*model.Job) *History {
+	h := &History{Jobs: jobs}
 	h.Records = seq.Map(snap.Releases(namespace, app), func(r *apps.Record) *apps.Record { return new(*r) })
 	switch active, live := h.Active(), h.Live(); {
 	case len(h.Jobs) == 0:

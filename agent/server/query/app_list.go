@@ -1,0 +1,233 @@
+package query
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/apps/releases"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/apps/overview"
+	"github.com/steppe-project/steppe/model/builds"
+	"github.com/steppe-project/steppe/model/repos"
+	"github.com/steppe-project/steppe/model/routing"
+	"github.com/steppe-project/steppe/model/standing"
+)
+
+var overviewTables = slices.Concat(appTables, []state.Table{
+	state.TableApps, state.TableReleases, state.TableSources, state.TableBuilds, state.TableRoutes, state.TableCertificates,
+	state.TableJobSummary, state.TableAllocs, state.TableDeployments,
+})
+
+// appParts are the rows that belong to one app. Any of them may be missing.
+type appParts struct {
+	namespace, name string
+	jobs            []*model.Job
+	record          *apps.Definition
+	source          *repos.Source
+	build           *builds.Build // the newest
+	released        bool
+}
+
+// appIndex has apps by namespace and name.
+type appIndex map[model.NamespacedID]*appParts
+
+func (index appIndex) add(namespace, name string) *appParts {
+	id := model.NamespacedID{Namespace: namespace, ID: name}
+	if index[id] == nil {
+		index[id] = &appParts{namespace: namespace, name: name}
+	}
+	return index[id]
+}
+
+// indexApps finds the apps of a namespace, or with "" of all, in one pass over each table.
+func indexApps(snap *state.Snapshot, namespace string) appIndex {
+	index, scope := appIndex{}, state.Range{Namespace: namespace}
+	helpers := map[model.NamespacedID]bool{} // the jobs that fetch and build code
+	for s := range snap.Sources(scope) {
+		index.add(s.Namespace, s.App).source = s
+		for _, b := range s.Branches() {
+			helpers[model.NamespacedID{Namespace: s.Namespace, ID: b.Job}] = true
+		}
+	}
+	for b := range snap.Builds(scope) {
+		helpers[model.NamespacedID{Namespace: b.Namespace, ID: b.JobID()}] = true
+	}
+	for job := range snap.Jobs(scope) {
+		if job.ParentID == "" && job.ActsFor == nil && !helpers[model.NamespacedID{Namespace: job.Namespace, ID: job.ID}] {
+			app := index.add(job.Namespace, apps.NameOf(job))
+			app.jobs = append(app.jobs, job)
+		}
+	}
+	for d := range snap.Apps(scope) {
+		index.add(d.Namespace, d.Name).record = d
+	}
+	for r := range snap.AllReleases() {
+		if r.Deleted == 0 && (namespace == "" || r.Namespace == namespace) {
+			index.add(r.Namespace, r.App).released = true
+		}
+	}
+	index.addBuilds(snap, scope)
+	return index
+}
+
+// addBuilds gives each app the newest build of an image that it runs, or that is named after it.
+func (index appIndex) addBuilds(snap *state.Snapshot, scope state.Range) {
+	newest := map[model.NamespacedID]*builds.Build{}
+	for b := range snap.Builds(scope) {
+		if id := imageID(b.Namespace, b.Name); newest[id] == nil || b.CreateIndex > newest[id].CreateIndex {
+			newest[id] = b
+		}
+	}
+	for _, app := range index {
+		images := seq.Map(apps.Units(app.jobs...), apps.Unit.Image)
+		if len(images) == 0 {
+			images = []string{"localhost/" + app.name}
+		}
+		for _, image := range images {
+			if b := newest[imageID(app.namespace, image)]; b != nil && (app.build == nil || b.CreateIndex > app.build.CreateIndex) {
+				app.build = b
+			}
+		}
+	}
+}
+
+func imageID(namespace, image string) model.NamespacedID {
+	name, _, _ := strings.Cut(image, "@")
+	return model.NamespacedID{Namespace: namespace, ID: strings.TrimSuffix(name, ":latest")}
+}
+
+func (p *appParts) databases() []string {
+	if p.record != nil && p.record.Waiting != nil {
+		return apps.DatabasesOf(append(slices.Clip(p.jobs), p.record.Waiting)...)
+	}
+	return apps.DatabasesOf(p.jobs...)
+}
+
+func (p *appParts) kind() overview.Kind {
+	has := func(key string) bool {
+		return slices.ContainsFunc(p.jobs, func(job *model.Job) bool { return job.Meta[key] != "" })
+	}
+	switch {
+	case len(p.jobs) == 0:
+		return ""
+	case has(apps.MetaProcess):
+		return overview.Code
+	case has(standing.SetMeta):
+		return overview.Files
+	case has(apps.MetaDatabase):
+		return overview.Database
+	}
+	return overview.Job
+}
+
+func (q *Queries) appList(ctx context.Context, r *msg.StatusRequest) (*msg.AppListResponse, error) {
+	return run(ctx, q, &r.QueryOptions, table(overviewTables...), func(snap *state.Snapshot) (res result[msg.AppListResponse], err error) {
+		rows := slices.Collect(masked(ctx, q, &r.QueryOptions, slices.Values(listApps(ctx, snap, namespaceOf(&r.QueryOptions), r.Prefix))))
+		res.resp, res.index = &msg.AppListResponse{}, tableIndex(snap, overviewTables...)
+		res.resp.Apps, res.next, err = pageOf(rows, &r.QueryOptions, func(s *overview.Summary) string { return s.Namespace + " " + s.Name })
+		return res, err
+	})
+}
+
+// listApps returns the apps that the caller may read, in no order.
+func listApps(ctx context.Context, snap *state.Snapshot, namespace, prefix string) (rows []*overview.Summary) {
+	index, who, nodes := indexApps(snap, namespace), rpc.PrincipalOf(ctx), ingressNodes(snap, false)
+	attached := map[model.NamespacedID]bool{}
+	for _, app := range index {
+		for _, name := range app.databases() {
+			attached[model.NamespacedID{Namespace: app.namespace, ID: name}] = true
+		}
+	}
+	for id, app := range index {
+		switch owner := previewOf(snap, app.namespace); {
+		case !strings.HasPrefix(app.name, prefix) || !readJob.Allows(who, app.namespace):
+		case attached[id] && app.kind() == overview.Database:
+		case owner != "" && namespace == "" && readJob.Allows(who, owner): // the row of its app counts it
+		default:
+			history := &releases.History{}
+			if app.released { // working one out for each of many plain jobs would take long
+				history = releases.HistoryOfJobs(snap, app.namespace, app.name, app.jobs)
+			}
+			rows = append(rows, app.summary(snap, history, &nodes))
+		}
+	}
+	return rows
+}
+
+// previewOf returns the namespace of the app whose preview a namespace holds, or "".
+func previewOf(snap *state.Snapshot, namespace string) string {
+	owner, _, _ := strings.Cut(repos.OwnerOf(snap.Namespace(namespace)), "/")
+	return owner
+}
+
+func newestRelease(h *releases.History) *apps.Release {
+	if len(h.Records) == 0 {
+		return nil
+	}
+	return releases.View(h.Records[len(h.Records)-1])
+}
+
+func (p *appParts) summary(snap *state.Snapshot, history *releases.History, nodes *routing.Nodes) *overview.Summary {
+	s := &overview.Summary{Namespace: p.namespace, Name: p.name, Kind: p.kind(), Databases: p.databases(), URLs: urlsOf(snap, p.jobs, nodes)}
+	facts := overview.Facts{Release: newestRelease(history), Build: p.build, Repository: p.source}
+	var images []string
+	for _, job := range p.jobs {
+		row := jobRow(snap, job)
+		facts.Jobs = append(facts.Jobs, row)
+		images = append(images, seq.Map(row.Images, overview.ShortImage)...)
+		s.Jobs = append(s.Jobs, job.ID)
+		s.ChangeTime = max(s.ChangeTime, job.SubmitTime)
+		s.Running += row.Running
+		if row.Standing.Word != standing.Complete {
+			s.Wanted += row.Wanted
+		}
+	}
+	for _, name := range s.Databases {
+		if job := snap.Job(p.namespace, name); job != nil {
+			facts.Databases = append(facts.Databases, jobRow(snap, job))
+		}
+	}
+	s.Standing = facts.Standing()
+	s.ChangeTime = max(s.ChangeTime, cmp.Or(facts.Release, &apps.Release{}).CreateTime, cmp.Or(p.record, &apps.Definition{}).CreateTime)
+	if live := history.Live(); live != nil {
+		s.Release = live.Number
+	}
+	switch {
+	case p.source != nil:
+		s.Source, s.Previews = p.source.Repository, len(p.source.Previews)
+		s.ChangeTime = max(s.ChangeTime, p.source.Main.SeenTime)
+	case s.Kind == overview.Code && previewOf(snap, p.namespace) == "" && slices.Contains(images, "code of "+p.name):
+		s.Source = "uploaded code"
+	default:
+		slices.Sort(images)
+		s.Source = strings.Join(seq.Abridge(slices.Compact(images), 3), ", ")
+	}
+	return s
+}
+
+// urlsOf returns the addresses at which jobs are served. Those that their owner has chosen come first.
+func urlsOf(snap *state.Snapshot, jobs []*model.Job, nodes *routing.Nodes) []string {
+	var chosen, others []string
+	seen := map[string]bool{"": true}
+	for _, job := range jobs {
+		for e := range seq.Filter(snap.RoutesOfJob(job.Namespace, job.ID), (*routing.Entry).Served) {
+			url := strings.TrimSuffix(nodes.URL(e, certificateOf(snap, e)), "/")
+			switch {
+			case seen[url]:
+			case e.Generated || strings.HasSuffix(e.Host, ".localhost"):
+				others = append(others, url)
+			default:
+				chosen = append(chosen, url)
+			}
+			seen[url] = true
+		}
+	}
+	return append(chosen, others...)
+}

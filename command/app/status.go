@@ -1,0 +1,233 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/apps/overview"
+	"github.com/steppe-project/steppe/model/repos"
+	"github.com/steppe-project/steppe/model/standing"
+)
+
+// List is "app list".
+var List = &base.Command{
+	Name: "app list", Synopsis: "List the apps",
+	Long:    "Each app has one row, which includes its databases, cron jobs and previews. A database has a row of its own while no app uses it.",
+	Example: "steppe app list\nsteppe app list -namespace '*'",
+	New:     base.WithData(listApps),
+}
+
+// Status is "app status".
+var Status = &base.Command{
+	Name: "app status", Synopsis: "Show the whole of an app", Args: "APP", MinArgs: 1, MaxArgs: 1,
+	Long:    "Shows its state, source and release, with its processes, databases, volumes, domains, cron jobs, previews and regions.",
+	Example: "steppe app status shop",
+	New:     base.WithData(showStatus),
+}
+
+const (
+	// shownInstances of each process keep the status on one screen.
+	shownInstances = 5
+	regionPatience = 5 * time.Second
+)
+
+func listApps(ctx context.Context, o *base.IO, _ []string, data base.DataOptions) error {
+	list, _, err := o.Client.Apps().List(ctx, nil)
+	if err != nil {
+		return err
+	}
+	if done, err := o.Data(data, list); done {
+		return err
+	}
+	if len(list) == 0 {
+		o.Say("No apps. To make one of the code in this directory: steppe deploy")
+		return nil
+	}
+	rows := base.Rows(list, func(s *overview.Summary) []string {
+		return []string{
+			o.Name(s.Namespace, s.Name), s.Standing.Word, upOf(s.Running, s.Wanted), releaseName(s.Release),
+			base.Dash(cmp.Or(s.URLs...)), base.Dash(s.Source), base.Ago(s.ChangeTime),
+		}
+	})
+	standings := seq.Map(list, func(s *overview.Summary) standing.Standing { return s.Standing })
+	o.CauseTable([]string{"App", "Status", "Up", "Release", "URL", "Source", "Changed"}, rows, standings)
+	return nil
+}
+
+func upOf(running, wanted int) string {
+	if running+wanted == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%d/%d", running, wanted)
+}
+
+func releaseName(number int) string {
+	if number == 0 {
+		return "-"
+	}
+	return fmt.Sprint("v", number)
+}
+
+func showStatus(ctx context.Context, o *base.IO, args []string, data base.DataOptions) error {
+	s, _, err := o.Client.Apps().Status(ctx, args[0], nil)
+	if err != nil {
+		return err
+	}
+	if done, err := o.Data(data, s); done {
+		return err
+	}
+	o.Fields("App", o.Name(s.Namespace, s.Name), "Status", s.Standing.String(), "URL", base.Dash(strings.Join(seq.Abridge(s.URLs, 3), ", ")),
+		"Source", describeSource(s), "Release", describeLive(s.Live))
+	// The first column names each table, so they need no titles.
+	table := func(rows [][]string, header ...string) {
+		if len(rows) > 0 {
+			o.Print("")
+			o.Table(header, rows)
+		}
+	}
+	table(processRows(s), "Process", "Status", "Up", "Memory", "Runs")
+	table(instanceRows(s), "Instance", "ID", "Node", "Created", "Restarts", "Status")
+	table(databaseRows(s), "Database", "Engine", "Status")
+	table(volumeRows(s), "Volume", "Used By")
+	table(domainRows(s), "Domain", "Leads To", "Rules")
+	table(cronRows(s), "Cron", "Schedule", "Command")
+	table(previewRows(s), "Preview", "Commit", "URL", "Status")
+	table(regionRows(ctx, o, s), "Region", "Up", "Release", "Status")
+	for _, d := range s.Settings.Databases {
+		for _, warning := range d.Warnings {
+			o.Say("Warning: %s", base.Clean(d.Name+": "+warning))
+		}
+	}
+	return nil
+}
+
+func describeSource(s *overview.Status) string {
+	r := s.Repository
+	switch {
+	case r == nil || r.Main.Name == "":
+		return base.Dash(s.Source)
+	case r.Watch:
+		return fmt.Sprintf("%s, follows %s, now at %.7s", s.Source, r.Main.Name, r.Main.Commit)
+	}
+	return fmt.Sprintf("%s, %s at %.7s", s.Source, r.Main.Name, r.Main.Commit)
+}
+
+func describeLive(r *apps.Release) string {
+	if r == nil {
+		return "none is live"
+	}
+	text := fmt.Sprintf("v%d, %s", r.Number, base.Ago(r.CreateTime))
+	if r.Author != "" {
+		text += " by " + r.Author
+	}
+	if r.Reason != "" {
+		text += ": " + r.Reason
+	}
+	if left := time.Unix(0, r.WatchedUntil).Sub(base.Now()); left > 0 {
+		text += fmt.Sprintf(" (watched for another %s)", left.Round(time.Second))
+	}
+	return text
+}
+
+func processRows(s *overview.Status) [][]string {
+	services := map[string]apps.Service{}
+	for _, service := range s.Settings.Services {
+		services[service.Name] = service
+	}
+	return base.Rows(s.Processes, func(p overview.Process) []string {
+		service := services[p.Service]
+		runs := cmp.Or(service.Start, overview.ShortImage(service.Image))
+		return []string{p.Name, p.Standing.Word, upOf(p.Running, p.Wanted), base.Bytes(int64(service.MemoryMB) << 20), base.Dash(runs)}
+	})
+}
+
+func instanceRows(s *overview.Status) (rows [][]string) {
+	for _, p := range s.Processes {
+		troubled := seq.Select(p.Instances, func(a standing.AllocRow) bool { return a.Standing.Cause != "" })
+		all := append(troubled, seq.Select(p.Instances, func(a standing.AllocRow) bool { return a.Standing.Cause == "" })...)
+		for _, a := range all[:min(len(all), shownInstances)] {
+			rows = append(rows, []string{p.Name, base.ShortID(a.ID, false), a.NodeName, base.Ago(a.CreateTime), fmt.Sprint(a.Restarts), a.Standing.String()})
+		}
+		if more := len(all) - shownInstances; more > 0 {
+			rows = append(rows, []string{p.Name, "", "", "", "", fmt.Sprintf("%d more: see steppe ps", more)})
+		}
+	}
+	return rows
+}
+
+func databaseRows(s *overview.Status) [][]string {
+	return base.Rows(s.Settings.Databases, func(d apps.Database) []string {
+		return []string{d.Name, d.Engine + " " + d.Version, cmp.Or(s.DatabaseStandings[d.Name].String(), "deleted")}
+	})
+}
+
+func volumeRows(s *overview.Status) (rows [][]string) {
+	var volumes []apps.Volume
+	for _, service := range s.Settings.Services {
+		for _, v := range service.Volumes {
+			if i := slices.Index(volumes, v); i >= 0 {
+				rows[i][1] += ", " + cmp.Or(service.Process, service.Name)
+			} else {
+				volumes = append(volumes, v)
+				rows = append(rows, []string{cmp.Or(v.Path, v.Name), cmp.Or(service.Process, service.Name)})
+			}
+		}
+	}
+	return rows
+}
+
+func domainRows(s *overview.Status) (rows [][]string) {
+	for _, service := range s.Settings.Services {
+		for _, d := range service.Domains {
+			var rules []string
+			if d.Redirect != "" {
+				rules = append(rules, "redirect")
+			}
+			if d.User != "" {
+				rules = append(rules, "password of "+d.User)
+			}
+			if d.Compress {
+				rules = append(rules, "compressed")
+			}
+			rows = append(rows, []string{d.Host, cmp.Or(d.Redirect, service.Process, service.Name), base.Dash(strings.Join(rules, ", "))})
+		}
+	}
+	return rows
+}
+
+func cronRows(s *overview.Status) [][]string {
+	return base.Rows(s.Settings.Crons, func(c apps.Cron) []string {
+		schedule := strings.TrimSpace(c.Schedule + " " + c.TimeZone)
+		if c.Stopped {
+			schedule += " (stopped)"
+		}
+		return []string{c.Name, schedule, strings.Join(c.Command, " ")}
+	})
+}
+
+func previewRows(s *overview.Status) [][]string {
+	return base.Rows(cmp.Or(s.Repository, &repos.Source{}).Previews, func(b repos.Branch) []string {
+		return []string{b.Name, fmt.Sprintf("%.7s", b.Commit), base.Dash(cmp.Or(b.URLs...)), standing.Standing{Word: b.Status, Cause: b.Reason}.String()}
+	})
+}
+
+// regionRows asks each region, because none knows how the others are doing.
+func regionRows(ctx context.Context, o *base.IO, s *overview.Status) [][]string {
+	return base.Rows(s.Regions, func(name string) []string {
+		ctx, cancel := context.WithTimeout(ctx, regionPatience)
+		defer cancel()
+		there, _, err := o.InRegion(name).Client.Apps().Status(ctx, s.Name, &api.Query{Namespace: s.Namespace})
+		if err != nil {
+			return []string{name, "-", "-", "unknown: " + err.Error()}
+		}
+		return []string{name, upOf(there.Running, there.Wanted), describeLive(there.Live), there.Standing.String()}
+	})
+}
