@@ -33,6 +33,11 @@ func (a Apps) Values(ctx context.Context, name string, names []string, q *Query)
 	return withoutMeta(get[[]apps.Variable](ctx, a.c, appPath(name)+"/variables", with(q, "names", strings.Join(names, ","))))
 }
 
+// BuildValues is like Values for the variables that the app's next build gets, if its Dockerfile declares these arguments.
+func (a Apps) BuildValues(ctx context.Context, name string, args []string, q *Query) ([]apps.Variable, error) {
+	return a.Values(ctx, name, args, with(q, "build", "true"))
+}
+
 // Change edits an app's settings. It returns once the release has begun.
 func (a Apps) Change(ctx context.Context, name string, change *apps.Change, q *Query) (*apps.Result, error) {
 	return put[apps.Result](ctx, a.c, appPath(name)+"/settings", q, change)

@@ -53,6 +53,8 @@ type ObjectList struct {
 	Commits bool
 	// Releases is set if Commit can make a release.
 	Releases bool `json:",omitempty"`
+	// Deploys is set if the servers read the Deploy of a release.
+	Deploys bool `json:",omitempty"`
 	// BindsLate is set if Services, labels and the keys of ConfigMaps are bound to new pods at run time.
 	BindsLate bool `json:",omitempty"`
 }
@@ -121,6 +123,8 @@ type ObjectsWritten struct {
 	Release *apps.Release `json:",omitempty"`
 	// Warnings are about the parts of the request other than its jobs.
 	Warnings []string
+	// Notes are about the settings of the release's app.
+	Notes []string `json:",omitempty"`
 }
 
 // List reads the objects of a namespace. It fails with model.CodeNotFound if the cluster keeps none yet.

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -24,6 +25,11 @@ func (c *PutApp) apply(x *tx) (result, error) {
 		return nil, changedMeanwhile("the app " + next.Name)
 	}
 	next.CreateTime, next.ModifyIndex = now.CreateTime, x.index
+	for _, path := range now.SecretPaths() { // a release has copied them to the app's jobs
+		if v := x.Variable(next.Namespace, path); v != nil && !slices.Contains(next.SecretPaths(), path) && x.Lock(v.Namespace, path) == nil {
+			x.Delete(v)
+		}
+	}
 	x.Put(&next)
 	return nil, nil
 }

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"net/http"
+	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model/apps"
@@ -9,7 +10,9 @@ import (
 
 func (s *Server) appRoutes() []Route {
 	return []Route{
-		get("/v1/app/{id}", "Read an app's services with their settings, its cron jobs and its databases.", s.readApp),
+		get("/v1/app/{id}", "Read an app's services with their settings, its cron jobs and its databases, or create an app.", s.readApp).
+			with(http.MethodPut, s.createApp),
+		get("/v1/app/{id}/variables", "Read the variables that were set for an app, with the values of its secrets.", s.readAppValues),
 		put("/v1/app/{id}/settings", "Change an app's settings in one release, or add or remove a cron job.", s.changeApp),
 		get("/v1/apps", "List the apps, each with its status.", s.listApps),
 		get("/v1/app/{id}/status", "Read the whole of an app: its status, source, release, processes and settings.", s.appStatus),
@@ -27,6 +30,29 @@ func (s *Server) readApp(q *request) (any, error) {
 	}
 	q.meta(out.QueryMeta)
 	return out.App, nil
+}
+
+func (s *Server) createApp(q *request) (any, error) {
+	out, err := msg.AppCreate.Call(q.r.Context(), q.servers(), &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id")})
+	if err != nil {
+		return nil, err
+	}
+	q.index(out.Index)
+	return out.Result, nil
+}
+
+func (s *Server) readAppValues(q *request) (any, error) {
+	build, err := q.flag("build")
+	if err != nil {
+		return nil, err
+	}
+	names := strings.FieldsFunc(q.param("names"), func(r rune) bool { return r == ',' })
+	r := &msg.AppValuesRequest{QueryOptions: q.query, Name: q.r.PathValue("id"), Names: names, Build: build}
+	out, err := msg.AppValues.Call(q.r.Context(), q.servers(), r)
+	if err != nil {
+		return nil, err
+	}
+	return orEmpty(out.Variables), nil
 }
 
 func (s *Server) changeApp(q *request) (any, error) {

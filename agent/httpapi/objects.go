@@ -31,7 +31,7 @@ func (s *Server) listObjects(q *request) (any, error) {
 		return nil, err
 	}
 	q.meta(out.QueryMeta)
-	list := api.ObjectList{Basis: out.Basis, Commits: out.Commits, Releases: out.Releases, BindsLate: out.BindsLate,
+	list := api.ObjectList{Basis: out.Basis, Commits: out.Commits, Releases: out.Releases, Deploys: out.Deploys, BindsLate: out.BindsLate,
 		Objects: make([]api.StoredObject, len(out.Objects))}
 	for i, o := range out.Objects {
 		list.Objects[i] = api.StoredObject{
@@ -92,6 +92,7 @@ func (s *Server) writeObjects(q *request) (any, error) {
 	q.index(out.Index)
 	written := api.ObjectsWritten{Stale: out.Stale, Custom: out.Custom, Bases: orEmpty(out.Bases), Jobs: []*api.Registered{}, Warnings: orEmpty(out.Warnings)}
 	written.Release = out.Release
+	written.Notes = out.Notes
 	fillRelease(written.Release)
 	for i, job := range out.Jobs {
 		if job.Warnings != "" {

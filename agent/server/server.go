@@ -275,6 +275,9 @@ func (s *Server) registerObjects(admission admit.Config) {
 	s.relay = noderelay.New(noderelay.Config{Store: d.Store, Server: d.RPC, Tunnels: d.Tunnels, Login: s.logins.Login})
 	s.objects = objects.New(objects.Config{
 		Store: d.Store, Host: d.Host, Secrets: s.secrets, Admission: admission, Now: d.Now, Front: d.Front, CheckSignatures: s.relay.CheckSignatures,
+		Derive: func(ctx context.Context, r *msg.ObjectsWriteRequest, write msg.ObjectsWriter) (*msg.ObjectsWriteResponse, error) {
+			return s.settings.Derive(ctx, r, write)
+		},
 	})
 	s.objects.Register(d.RPC)
 }
@@ -304,6 +307,7 @@ func (s *Server) register() {
 		DeleteVolume: admit.New(admission).VolumeDelete, CopyVolume: s.backups.CopyVolume, CopyDatabase: changes.CopyDatabase,
 	})
 	s.git.Register(srv)
+	changes.Repositories = s.git
 	whatif.New(whatif.Config{
 		Source: s.worlds, Proposer: d.Host, Now: d.Now, Admit: s.admitIn, Region: s.cfg.Region, LeaseTTL: s.cfg.LeaseTTL, Contact: s.contact,
 		Autoscaling: s.scaler.Explain, Images: s.images, CheckSignatures: s.relay.CheckSignatures,

@@ -3,29 +3,71 @@ package app
 import (
 	"context"
 	"flag"
+	"strings"
 
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 )
 
 var domainAdd = &base.Command{
-	Name: "domain add", Synopsis: "Serve an app under further host names", Args: "APP HOST...", MinArgs: 2, MaxArgs: -1,
+	Name: "domain add", Synopsis: "Serve an app under further host names, or change how", Args: "APP HOST...", MinArgs: 2, MaxArgs: -1,
 	Long: "If the service has a route, the new host gets its rules, such as paths and a password. " +
-		"The HOST auto is a name below the cluster's domain." + aboutSettings,
-	Example: "steppe domain add shop shop.example.com\nsteppe domain add -port 9000 shop/admin admin.example.com",
-	New:     func() base.Runner { return &domainAdding{} },
+		"The HOST auto is a name below the cluster's domain. For a host that the app has, the options change only what you name." + aboutSettings,
+	Example: "steppe domain add shop shop.example.com\nsteppe domain add -port 9000 shop/admin admin.example.com\n" +
+		"steppe domain add shop www.example.com -redirect example.com\nsteppe domain add shop staging.example.com -user team",
+	New: func() base.Runner { return &domainAdding{} },
 }
 
-type domainAdding struct{ changing }
+type domainAdding struct {
+	changing
+	flags          *flag.FlagSet
+	redirect, user string
+	compress       bool
+}
 
 func (d *domainAdding) Flags(fs *flag.FlagSet) {
 	d.changing.Flags(fs)
 	fs.IntVar(&d.change.DomainPort, "port", 0, "The `port` at which the service speaks HTTP. Default: that of its route, its only one, or 80 if it has that.")
+	fs.StringVar(&d.redirect, "redirect", "", "Send visitors on to this `host` or URL, with their path. -redirect= ends that.")
+	fs.StringVar(&d.user, "user", "", "Ask visitors for this user `name` and a password, which is read from standard input or asked for. -user= ends that.")
+	fs.BoolVar(&d.compress, "compress", false, "Compress text. -compress=false ends that.")
+	d.flags = fs
+}
+
+func (d *domainAdding) readRules(ctx context.Context, o *base.IO) error {
+	var rules apps.DomainRules
+	if base.Given(d.flags, "redirect") {
+		rules.Redirect = &d.redirect
+	}
+	if base.Given(d.flags, "compress") {
+		rules.Compress = &d.compress
+	}
+	if base.Given(d.flags, "user") {
+		rules.Login = new("")
+	}
+	if strings.Contains(d.user, ":") {
+		return model.Errorf(model.CodeInvalid, "-user takes only the name: the password is read from standard input")
+	}
+	if d.user != "" {
+		password, err := readSecret(ctx, o, "Password")
+		if err != nil {
+			return err
+		}
+		rules.Login = new(d.user + ":" + password)
+	}
+	if rules != (apps.DomainRules{}) {
+		d.change.DomainRules = &rules
+	}
+	return nil
 }
 
 func (d *domainAdding) Run(ctx context.Context, o *base.IO, args []string) error {
 	d.change.AddDomains = args[1:]
-	if err := d.send(ctx, o, args[0]); err != nil || d.change.DryRun {
+	if err := d.readRules(ctx, o); err != nil {
+		return err
+	}
+	if err := d.send(ctx, o, args[0]); err != nil || d.change.DryRun || d.stored {
 		return err
 	}
 	if args[1] == apps.AutoHost {
@@ -75,7 +117,21 @@ func listDomains(ctx context.Context, o *base.IO, args []string, data base.DataO
 	if done, err := o.Data(data, rows); done {
 		return err
 	}
-	o.TableOr("No domains. To add one: steppe domain add APP HOST", []string{"Host", "Service", "From"},
-		base.Rows(rows, func(r row) []string { return []string{r.Host, r.Service, string(r.Source)} }))
+	o.TableOr("No domains. To add one: steppe domain add APP HOST", []string{"Host", "Service", "From", "Rules"},
+		base.Rows(rows, func(r row) []string { return []string{r.Host, r.Service, string(r.Source), rulesOf(r.Domain)} }))
 	return nil
+}
+
+func rulesOf(d apps.Domain) string {
+	var rules []string
+	if d.Redirect != "" {
+		rules = append(rules, "redirects to "+d.Redirect)
+	}
+	if d.User != "" {
+		rules = append(rules, "password of "+d.User)
+	}
+	if d.Compress {
+		rules = append(rules, "compressed")
+	}
+	return strings.Join(rules, ", ")
 }

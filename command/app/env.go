@@ -8,32 +8,69 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/envfile"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 )
 
 var envSet = &base.Command{
-	Name: "env set", Synopsis: "Set an app's environment variables or secrets", Args: "APP NAME=VALUE...", MinArgs: 2, MaxArgs: -1,
-	Long:    "Sets variables in the app's main service, and in its other services that run the same image." + aboutSettings,
-	Example: "steppe env set shop MODE=fast WORKERS=4\nsteppe env set -secret shop STRIPE_KEY\nsteppe env set -secret shop/worker SSH_KEY < id_ed25519",
-	New:     func() base.Runner { return &envSetting{} },
+	Name: "env set", Synopsis: "Set an app's environment variables or secrets", Args: "APP [NAME=VALUE...]", MinArgs: 1, MaxArgs: -1,
+	Long: "Sets variables in the app's main service, and in its other services that run the same image. " +
+		"The build of source code gets those that frameworks publish, such as VITE_*, those that its Dockerfile declares with ARG, " +
+		"and those of -build." + aboutSettings,
+	Example: "steppe env set shop MODE=fast WORKERS=4\nsteppe env set shop -file .env.production\nsteppe env set -previews shop MODE=test\n" +
+		"steppe env set -secret shop STRIPE_KEY\nsteppe env set -secret shop/worker SSH_KEY < id_ed25519",
+	New: func() base.Runner { return &envSetting{} },
 }
 
 type envSetting struct {
 	changing
 	secret bool
+	files  base.Strings
 }
+
+const previewsUsage = "Use the variables that all of the app's previews get, instead of its own."
 
 func (e *envSetting) Flags(fs *flag.FlagSet) {
 	e.changing.Flags(fs)
 	fs.BoolVar(&e.secret, "secret", false, "Store the values encrypted. The value of a NAME without one is read from standard input, or asked for.")
 	fs.BoolVar(&e.change.Plain, "plain", false, "Store the values as text, even if they look like passwords or keys.")
+	fs.Var(&e.files, "file", "A `file` of NAME=value lines, or - to paste them. Their values are stored encrypted, unless you give -plain.")
+	fs.BoolVar(&e.change.Build, "build", false, "Give the variables to the app's builds too, until they are unset.")
+	fs.BoolVar(&e.change.Previews, "previews", false, previewsUsage)
+}
+
+// readFile checks the file here too, so that a mistake has its name.
+func (e *envSetting) readFile(o *base.IO, name string) error {
+	if name == "-" && base.Terminal(o.In) != nil {
+		o.Say("Paste the variables, and then press Ctrl-D.")
+	}
+	data, err := o.ReadFile(name, envfile.MaxBytes)
+	if err != nil {
+		return err
+	}
+	if name == "-" {
+		name = "standard input"
+	}
+	if _, err := envfile.ParseAlone(data); err != nil {
+		return model.Errorf(model.CodeInvalid, "%s, %v. Nothing was changed", name, err)
+	}
+	e.change.EnvFile = string(textfile.Decode(data))
+	return nil
 }
 
 func (e *envSetting) Run(ctx context.Context, o *base.IO, args []string) error {
 	if e.secret && e.change.Plain {
 		return model.Errorf(model.CodeInvalid, "-secret and -plain exclude each other")
+	}
+	if len(e.files) > 1 || len(e.files) == 0 && len(args) == 1 {
+		return model.Errorf(model.CodeInvalid, "give the variables as NAME=VALUE, or in one -file")
+	}
+	for _, name := range e.files {
+		if err := e.readFile(o, name); err != nil {
+			return err
+		}
 	}
 	values := map[string]string{}
 	for i, arg := range args[1:] {
@@ -61,8 +98,8 @@ func (e *envSetting) Run(ctx context.Context, o *base.IO, args []string) error {
 	return e.send(ctx, o, args[0])
 }
 
-// readValue reads a secret. A single line loses the line end that echo and editors add. Several lines keep theirs, which keys need.
-func readValue(ctx context.Context, o *base.IO, name string) (value string, err error) {
+// readSecret reads a secret. A single line loses the line end that echo and editors add. Several lines keep theirs, which keys need.
+func readSecret(ctx context.Context, o *base.IO, name string) (value string, err error) {
 	if tty := base.Terminal(o.In); tty != nil {
 		value, err = o.AskSecret(ctx, tty, name+": ")
 	} else {
@@ -73,6 +110,11 @@ func readValue(ctx context.Context, o *base.IO, name string) (value string, err 
 	if line := strings.TrimRight(value, "\r\n"); !strings.Contains(line, "\n") {
 		value = line
 	}
+	return value, err
+}
+
+func readValue(ctx context.Context, o *base.IO, name string) (string, error) {
+	value, err := readSecret(ctx, o, name)
 	if err == nil && value == "" {
 		err = model.Errorf(model.CodeInvalid, "standard input has no value for %s: for an empty one, write %[1]s=", name)
 	}
@@ -88,6 +130,11 @@ var envUnset = &base.Command{
 
 type envUnsetting struct{ changing }
 
+func (e *envUnsetting) Flags(fs *flag.FlagSet) {
+	e.changing.Flags(fs)
+	fs.BoolVar(&e.change.Previews, "previews", false, previewsUsage)
+}
+
 func (e *envUnsetting) Run(ctx context.Context, o *base.IO, args []string) error {
 	e.change.UnsetEnv = args[1:]
 	return e.send(ctx, o, args[0])
@@ -97,15 +144,36 @@ var envList = &base.Command{
 	Name: "env list", Synopsis: "List an app's environment variables, and where they come from", Args: "APP", MinArgs: 1, MaxArgs: 1,
 	Long:    "The values of secrets are not shown. Variables from the image, and from templates that you have written, are not listed.",
 	Example: "steppe env list shop\nsteppe env list shop/worker",
-	New:     base.WithData(listEnv),
+	New:     func() base.Runner { return &envListing{} },
 }
 
-func listEnv(ctx context.Context, o *base.IO, args []string, data base.DataOptions) error {
+type envListing struct {
+	data     base.DataOptions
+	previews bool
+}
+
+func (e *envListing) Flags(fs *flag.FlagSet) {
+	e.data.DataFlags(fs)
+	fs.BoolVar(&e.previews, "previews", false, previewsUsage)
+}
+
+func (e *envListing) services(ctx context.Context, o *base.IO, name string) ([]apps.Service, error) {
+	if !e.previews {
+		return services(ctx, o, name)
+	}
+	app, _, err := o.Client.Apps().Get(ctx, name, nil)
+	if err != nil {
+		return nil, err
+	}
+	return []apps.Service{{Name: "previews", Variables: app.PreviewVariables}}, nil
+}
+
+func (e *envListing) Run(ctx context.Context, o *base.IO, args []string) error {
 	type row struct {
 		Service string
 		apps.Variable
 	}
-	list, err := services(ctx, o, args[0])
+	list, err := e.services(ctx, o, args[0])
 	if err != nil {
 		return err
 	}
@@ -115,12 +183,15 @@ func listEnv(ctx context.Context, o *base.IO, args []string, data base.DataOptio
 			rows = append(rows, row{s.Name, v})
 		}
 	}
-	if done, err := o.Data(data, rows); done {
+	if done, err := o.Data(e.data, rows); done {
 		return err
 	}
 	o.TableOr("No variables. To set one: steppe env set APP NAME=VALUE", []string{"Service", "Name", "From", "Value"}, base.Rows(rows, func(r row) []string {
 		if r.Secret {
 			r.Value = "(secret)"
+		}
+		if r.Build {
+			r.Source += ", also for builds"
 		}
 		return []string{r.Service, r.Name, string(r.Source), r.Value}
 	}))

@@ -17,7 +17,7 @@ import (
 
 // SettingCommands lists the commands that show and change an app's settings.
 func SettingCommands() []*base.Command {
-	return []*base.Command{setCommand, envSet, envUnset, envList, domainAdd, domainDelete, domainList, cronAdd, cronDelete, cronList}
+	return []*base.Command{appCreate, setCommand, envSet, envUnset, envList, domainAdd, domainDelete, domainList, cronAdd, cronDelete, cronList}
 }
 
 const aboutSettings = "\n\nThe change is a release, which is taken back if it crashes. It stays through later runs of the app's files, " +
@@ -27,6 +27,8 @@ const aboutSettings = "\n\nThe change is a release, which is taken back if it cr
 type changing struct {
 	change apps.Change
 	detach bool
+	// stored is set once the change is kept for a later deploy.
+	stored bool
 }
 
 func (c *changing) Flags(fs *flag.FlagSet) {
@@ -44,6 +46,8 @@ func (c *changing) send(ctx context.Context, o *base.IO, app string) error {
 	case c.change.DryRun:
 		out.Release = nil
 		out.Notes = append(out.Notes, "The change would be accepted. Nothing was changed.")
+	case out.Stored:
+		c.stored = true
 	case out.Release == nil && c.change.AddCron == nil && c.change.RemoveCron == "":
 		out.Notes = []string{"It is set like that already."}
 	}
@@ -63,11 +67,13 @@ func services(ctx context.Context, o *base.IO, name string) ([]apps.Service, err
 }
 
 var setCommand = &base.Command{
-	Name: "set", Synopsis: "Change an app's image, size, count or release command", Args: "APP", MinArgs: 1, MaxArgs: 1,
-	Long: "Changes only what you name. -image also goes to the app's other services that run the same image, and lasts until the next run of the files. " +
+	Name: "set", Synopsis: "Change an app's size, volumes, commands, health path or image", Args: "APP", MinArgs: 1, MaxArgs: 1,
+	Long: "Changes only what you name. -image, -volume and -stop-timeout also go to the app's other services that run the same image. " +
+		"-image lasts until the next run of the files. " +
 		"Without such options, it shows the present values." + aboutSettings,
-	Example: "steppe set shop -memory 1g -image nginx:1.29\nsteppe set shop/worker -count 3\nsteppe set shop -unset memory\nsteppe set shop",
-	New:     func() base.Runner { return &setting{} },
+	Example: "steppe set shop -volume /app/media -health /up -start 'node dist/main.js'\n" +
+		"steppe set shop -memory 1g -image nginx:1.29\nsteppe set shop/worker -count 3\nsteppe set shop -unset memory\nsteppe set shop",
+	New: func() base.Runner { return &setting{} },
 }
 
 type setting struct {
@@ -85,12 +91,19 @@ func (s *setting) Flags(fs *flag.FlagSet) {
 	fs.IntVar(&s.change.CPU, "cpu", 0, "The processor share of each instance, in `MHz`.")
 	fs.IntVar(&s.count, "count", 0, "The `number` of instances.")
 	fs.StringVar(&s.change.ReleaseCommand, "release", "", "A shell `command`, such as a migration, that runs once in each new image.")
+	fs.StringVar(&s.change.Start, "start", "", "The shell `command` that starts the service, in place of the image's or the Procfile's.")
+	fs.StringVar(&s.change.Health, "health", "", "A `path`, such as /up, that an instance must answer without an error to get requests.")
+	fs.IntVar(&s.change.Port, "port", 0, "The `port` at which the service listens. Its routes, checks and PORT follow.")
+	fs.DurationVar(&s.change.StopTimeout, "stop-timeout", 0, "The `time` that an instance has to stop before it is killed, such as 25s.")
+	fs.Var((*base.Strings)(&s.change.AddVolumes), "volume", "Keep this `directory` in a volume that all instances and cron jobs share. May be repeated.")
+	fs.Var((*base.Strings)(&s.change.RemoveVolumes), "remove-volume", "Stop mounting the volume at this `directory`. It keeps its files. May be repeated.")
 	fs.Var((*base.Strings)(&s.change.Unset), "unset",
-		"Go back to the file's value of a `setting`: image, memory, cpu, count, autoscale or release. May be repeated.")
+		"Go back to the file's value of a `setting`: image, memory, cpu, count, autoscale, release, start, health, port or stop-timeout. May be repeated.")
 }
 
 func (s *setting) Run(ctx context.Context, o *base.IO, args []string) (err error) {
-	given := seq.Select([]string{"image", "memory", "cpu", "count", "release", "unset"}, func(name string) bool { return base.Given(s.flags, name) })
+	options := []string{"image", "memory", "cpu", "count", "release", "start", "health", "port", "stop-timeout", "volume", "remove-volume", "unset"}
+	given := seq.Select(options, func(name string) bool { return base.Given(s.flags, name) })
 	if len(given) == 0 {
 		return showServices(ctx, o, args[0])
 	}
@@ -122,5 +135,21 @@ func showServices(ctx context.Context, o *base.IO, name string) error {
 			base.Dash(s.ReleaseCommand), base.Dash(strings.Join(s.Set, ", ")),
 		}
 	}))
+	var rows [][]string
+	for _, s := range list {
+		values := map[string]string{
+			apps.KindStart: s.Start, apps.KindHealth: s.Health, apps.KindPort: strconv.Itoa(s.Port), apps.KindStopTimeout: s.StopTimeout.String(),
+		}
+		for _, kind := range seq.Select(s.Set, func(kind string) bool { return values[kind] != "" }) {
+			rows = append(rows, []string{s.Name, kind, values[kind]})
+		}
+		for _, v := range seq.Select(s.Volumes, func(v apps.Volume) bool { return v.Source == apps.FromSetting }) {
+			rows = append(rows, []string{s.Name, apps.KindVolume, v.Path})
+		}
+	}
+	if len(rows) > 0 {
+		o.Title("Further Settings")
+		o.Table([]string{"Service", "Setting", "Value"}, rows)
+	}
 	return nil
 }

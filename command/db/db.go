@@ -29,6 +29,7 @@ var create = &base.Command{
 
 const (
 	variableUsage = "The `name` of the variable for the URL, which replaces one that the app has. Default: DATABASE_URL, or REDIS_URL for valkey."
+	partsUsage    = "Also give the parts of the URL, as PGHOST, MYSQL_HOST or REDIS_HOST and their like."
 	forceUsage    = "Replace the app's instances even if they have data in no named volume."
 	detachUsage   = "Do not wait for the database or the app's release."
 )
@@ -43,6 +44,7 @@ type creating struct {
 func (c *creating) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&c.request.For, "for", "", "The `app`, or APP/SERVICE, that gets the database's URL.")
 	fs.StringVar(&c.request.Variable, "variable", "", variableUsage)
+	fs.BoolVar(&c.request.Parts, "parts", false, partsUsage)
 	fs.StringVar(&c.request.Name, "name", "", "The database's `name`. Default: APP-db, or APP-cache for valkey.")
 	fs.StringVar(&c.request.Version, "version", "", "The engine's major `version`. Default: that of -image, else 17, 11.4 or 8.")
 	fs.StringVar(&c.request.Image, "image", "", "An `image` that works like the engine's official one, such as one with extensions.")
@@ -117,6 +119,7 @@ func (a *attaching) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&a.noWait, "detach", false, detachUsage)
 	if !a.request.Detach {
 		fs.StringVar(&a.request.Variable, "variable", "", variableUsage)
+		fs.BoolVar(&a.request.Parts, "parts", false, partsUsage)
 	}
 }
 
@@ -127,7 +130,7 @@ func (a *attaching) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	o.Result("Databases", out.Database)
-	if out.Release == nil {
+	if out.Release == nil && !out.Stored {
 		o.Say("The app's variables need no change. The database's policy now matches them.")
 	}
 	err = follow.Change(ctx, o, &out.Result, a.noWait)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"flag"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 
@@ -51,7 +52,7 @@ func (d *deployer) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&o.Name, "name", "", "The app's `name`. Default: that of the Compose project, the directory or the URL's file.")
 	fs.Var((*base.Strings)(&o.Domains), "domain", "Serve the app under this `host` name. Can be repeated.")
 	fs.Var((*base.Strings)(&o.Databases), "db", "Give the app a database of this `engine`, unless it has one: postgres, mariadb or valkey, "+
-		"or with a version, as in postgres:18. Can be repeated.")
+		"or with a version, as in postgres:18. postgres,parts also gives PGHOST and its like, and postgres,variable=NAME names the URL. Can be repeated.")
 	fs.Var(&d.env, "e", "A `variable` KEY=value, or KEY for the value it has here. Can be repeated.")
 	fs.Var((*base.Strings)(&o.EnvFiles), "env-file", "A `file` of KEY=value lines, which are stored encrypted. It is read like Compose's .env, "+
 		"so put single quotes around a value with $ or #.")
@@ -95,7 +96,7 @@ func (d *deployer) Run(ctx context.Context, o *base.IO, args []string) (err erro
 // release deploys in the region of o, and prints the URLs unless they go into the JSON.
 func (d *deployer) release(ctx context.Context, o *base.IO, spread *apply.Spread) (out outcome, err error) {
 	options := d.options
-	options.Spread, options.Log = spread, o.Err
+	options.Spread, options.Log, options.Commit = spread, o.Err, headOf(ctx, options.Path)
 	options.Say = func(text string) { o.Say("%s", base.Clean(text)) }
 	if out.ApplyResult, err = deploy.Run(ctx, o.Client, options); err == nil && !spread.Rehearsing() {
 		err = d.follow(ctx, o, &out)
@@ -106,6 +107,15 @@ func (d *deployer) release(ctx context.Context, o *base.IO, spread *apply.Spread
 		}
 	}
 	return out, err
+}
+
+// headOf returns the commit that a directory has checked out, or "" if it is no checkout or git is not installed.
+func headOf(ctx context.Context, dir string) string {
+	out, err := exec.CommandContext(ctx, "git", "-C", dir, "rev-parse", "--verify", "HEAD").Output()
+	if err != nil {
+		return ""
+	}
+	return strings.TrimSpace(string(out))
 }
 
 // spread deploys in one region after the other.

@@ -28,6 +28,7 @@ import (
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 // Options say how files are read and applied.
@@ -46,6 +47,8 @@ type Options struct {
 	Register api.Register
 	// Reason describes the release.
 	Reason string
+	// Deploy is set by steppe deploy, which completes it before Plan.
+	Deploy *apps.Deploy
 	// Build has options for all builds.
 	Build remote.Options
 	// Conversion, if set, changes the options with which files are converted.
@@ -61,7 +64,7 @@ type Options struct {
 func NewSet(o *Session, options Options) *Set {
 	return &Set{
 		options: &options, o: o, bundle: &Bundle{}, wanted: map[string]string{}, decided: map[string]decision{}, objects: newObjectIndex(o),
-		edits: map[*model.Job][]Edit{}, clusterWide: map[string]bool{},
+		clusterWide: map[string]bool{},
 	}
 }
 
@@ -89,7 +92,13 @@ func (s *Set) ReadCompose(ctx context.Context, file convert.Source) (*Bundle, er
 // Plan computes the steps that would make the cluster match the files, and has the servers validate them. It changes nothing.
 func (s *Set) Plan(ctx context.Context) ([]*Step, error) {
 	_, _ = s.objects.list(ctx, namespaceOf(s.o)) // if this fails, the steps are taken one by one, as with older servers
+	if err := s.checkOwner(ctx); err != nil {
+		return nil, err
+	}
 	if err := s.compare(ctx, s.bundle); err != nil {
+		return nil, err
+	}
+	if err := s.addDeploy(); err != nil {
 		return nil, err
 	}
 	if err := s.checkData(); err != nil {

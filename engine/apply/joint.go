@@ -110,6 +110,9 @@ func (j *joint) write(ctx context.Context, steps []*Step) error {
 		if migrates || len(w.Release.Gates) > 0 || slices.ContainsFunc(j.set.bundle.jobs, hasCommand) {
 			return model.Errorf(model.CodeInvalid, "the project has a migration, and is too large for one release: move large files into an image")
 		}
+		if j.set.options.Deploy.HasSettings() {
+			return model.Errorf(model.CodeInvalid, "the project is too large for one release: deploy it without -db and -domain, and add them by command")
+		}
 		j.set.o.warn("%d steps are written apart from the others, so they are no release, and a failure does not take them back", len(steps))
 		w.Release = nil
 	}
@@ -130,6 +133,9 @@ func (j *joint) write(ctx context.Context, steps []*Step) error {
 	}
 	for _, st := range steps {
 		st.done = true
+	}
+	for _, text := range out.Notes {
+		j.set.o.note("%s", text)
 	}
 	for _, text := range out.Warnings {
 		j.set.o.warn("%s", text)

@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert/compose"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/standing"
 )
@@ -108,7 +109,8 @@ func (s *Set) noteUnmounted(have, next *model.Job) {
 		for _, m := range t.VolumeMounts {
 			moved := slices.ContainsFunc(successor.VolumeMounts, func(other *model.VolumeMount) bool { return other.Volume == m.Volume })
 			where := pathOfJob(m.Destination, have)
-			if !m.ReadOnly && !moved && !isMounted(successor, m.Destination) && !slices.Contains(s.detached, where) {
+			kept := apps.Unit{Job: have, Group: have.TaskGroups[0], Task: t}.Setting(apps.KindVolume, m.Destination) != nil
+			if !m.ReadOnly && !moved && !kept && !isMounted(successor, m.Destination) && !slices.Contains(s.detached, where) {
 				s.unmounted = append(s.unmounted, where)
 			}
 		}

@@ -21,6 +21,7 @@ type objectIndex struct {
 	inTable, inVariables bool
 	commits              bool // the leader can commit a whole plan in one transaction
 	releases             bool // and make it a release
+	deploys              bool // and add settings to that
 	bindsLate            bool
 }
 
@@ -42,7 +43,7 @@ func (x *objectIndex) list(ctx context.Context, namespace string) (*api.ObjectLi
 	}
 	x.lists[namespace], x.inTable = list, true
 	x.commits = list.Commits
-	x.releases = list.Releases
+	x.releases, x.deploys = list.Releases, list.Deploys
 	x.bindsLate = list.BindsLate
 	return list, nil
 }

@@ -27,7 +27,7 @@ func (s *Set) intent(steps []*Step) *apps.Intent {
 	}
 	in := &apps.Intent{
 		Namespace: jobs[0].Job.Namespace, App: apps.NameOf(jobs[0].Job), Reason: s.options.Reason,
-		Guarded: s.guarded(), Supersede: true, Commands: map[string]string{}, Gates: slices.Clone(s.awaited),
+		Guarded: s.guarded(), Supersede: true, Commands: map[string]string{},
 	}
 	for _, l := range jobs {
 		if l.Job.Namespace != in.Namespace || l.Region != jobs[0].Region {
@@ -40,6 +40,9 @@ func (s *Set) intent(steps []*Step) *apps.Intent {
 	changes := false
 	for _, st := range steps {
 		changes = changes || st.kind == "job" || st.kind == "variable" && !st.hidden
+		if st.kind == kindDeploy {
+			in.Deploy, changes = s.options.Deploy, true
+		}
 		if st.request != nil && st.Job.Type == model.JobTypeService {
 			in.Commands[st.Job.ID] = apps.ReleaseCommand(st.Job)
 		}

@@ -93,9 +93,6 @@ type Set struct {
 	recorded        map[string]map[string]string // the items of those records as stored in the cluster
 	decided         map[string]decision          // planned change for each Kubernetes workload, by job key
 
-	edits   map[*model.Job][]Edit
-	awaited []string // the jobs of other apps that the release waits for
-
 	place      *projectPlace     // the Compose project, if the files have one
 	endangered []string          // paths at which an update would lose data
 	detached   []string          // paths at which an update would detach an anonymous volume
@@ -277,7 +274,7 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 	if d.affected {
 		workload.JoinSet(job, d.Set)
 		req = &api.Register{PreserveCounts: d.KeepCount, KeepScaled: true}
-	} else if err := s.takeOver(ctx, l, job, have); err != nil || d.Waiting != "" {
+	} else if err := s.takeOver(l, have); err != nil || d.Waiting != "" {
 		return err
 	}
 	st := s.add(VerbCreate, "job", job.Namespace, job.ID, nil)
@@ -325,7 +322,7 @@ func (s *Set) job(ctx context.Context, l *JobFile) error {
 
 // noteSettings says which values of an unchanged job are not those of its file.
 func (s *Set) noteSettings(job *model.Job, plan *api.JobPlan) {
-	if first, _, _ := strings.Cut(plan.Note, "\n"); len(job.Settings) > 0 && first != "" {
+	if first, _, _ := strings.Cut(plan.Note, "\n"); len(job.Settings) > 0 && job.Meta[apps.MetaProcess] == "" && first != "" {
 		s.o.note("%s", first)
 	}
 }
@@ -427,13 +424,10 @@ func keysDiff[V comparable](before, after map[string]V) string {
 	return strings.Join(lines, "\n")
 }
 
-// takeOver labels a job for this set and gives it its settings, if the set may write it.
-func (s *Set) takeOver(ctx context.Context, l *JobFile, job, have *model.Job) error {
+// takeOver labels a job for this set, if the set may write it.
+func (s *Set) takeOver(l *JobFile, have *model.Job) error {
 	if err := s.checkRegions(l, have); err != nil {
 		return err
 	}
-	if err := s.claim(l, have); err != nil {
-		return err
-	}
-	return s.settle(ctx, job, have)
+	return s.claim(l, have)
 }

@@ -2,40 +2,52 @@ package apply
 
 import (
 	"context"
+	"slices"
 
-	"github.com/steppe-project/steppe/engine/apply/workload"
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
 )
 
-// An Edit adds settings to a job, and returns the variables with their secrets. Those join no set, so nothing prunes them.
-type Edit func() ([]*model.Variable, error)
+// kindDeploy is the kind of a step that writes nothing itself. It has the leader look at an app whose files are unchanged, because
+// its settings or the tags of its images may be new.
+const kindDeploy = "deploy"
 
-// Settle has Plan edit one of the bundle's jobs, once that has the settings of its present version.
-func (s *Set) Settle(job *model.Job, edit Edit) { s.edits[job] = append(s.edits[job], edit) }
+func (s *Set) addDeploy() error {
+	deploy := s.options.Deploy
+	switch {
+	case deploy == nil:
+	case s.objects.deploys && s.intent([]*Step{{kind: kindDeploy}}) != nil:
+		s.add(VerbUpdate, kindDeploy, "", s.Name(), &api.ObjectsWrite{}).hidden = true
+	case deploy.HasSettings() && s.objects.deploys:
+		return model.Errorf(model.CodeInvalid, "these files are no app of one namespace and region, so they take no settings")
+	case deploy.HasSettings():
+		return model.Errorf(model.CodeConflict, "the cluster is older than this command: upgrade it, or deploy without -e, -env-file, -db and -domain")
+	}
+	return nil
+}
 
-// Await has the release wait until a service of another app is healthy.
-func (s *Set) Await(job string) { s.awaited = append(s.awaited, job) }
-
-// settle makes a job's edits. The servers add no settings to a job that has some, so it merges the present ones as they would.
-func (s *Set) settle(ctx context.Context, job, have *model.Job) error {
-	if len(s.edits[job]) == 0 {
+// checkOwner keeps files that happen to have an app's name from taking the place of its source code or its repository.
+func (s *Set) checkOwner(ctx context.Context) error {
+	isProcess := func(l *JobFile) bool { return l.Job.Meta[apps.MetaProcess] != "" }
+	if s.options.Force || !s.objects.releases || s.Name() == "" || len(s.bundle.jobs) == 0 || slices.ContainsFunc(s.bundle.jobs, isProcess) {
 		return nil
 	}
-	pool := job.NodePool
-	apps.Merge(job, have, &apps.Keep{KeepSettings: *apps.KeepUnchanged(job, s.replaced, s.rewritten)})
-	job.NodePool = pool // the namespace chooses the default
-	for _, edit := range s.edits[job] {
-		variables, err := edit()
-		if err != nil {
-			return err
-		}
-		for _, v := range variables {
-			if err := s.variable(ctx, v); err != nil {
-				return err
-			}
+	rename := "-name"
+	if s.options.Deploy == nil { // a deploy knows whether it comes from that repository
+		rename = "-set"
+		if source, _, err := s.o.Client.Git().Get(ctx, s.Name(), nil); err == nil && source.Watch {
+			return model.Errorf(model.CodeConflict, "the app %q follows %s: push there, give these files another name with -set, "+
+				"or replace it until the next commit with -force", source.App, source.Repository)
 		}
 	}
-	workload.Canonicalize(job)
-	return nil
+	app, _, err := s.o.Client.Apps().Get(ctx, s.Name(), nil)
+	switch code := model.CodeOf(err); {
+	case err == nil && app.Name == s.Name() && slices.ContainsFunc(app.Services, func(s apps.Service) bool { return s.Process != "" }):
+		return model.Errorf(model.CodeConflict, "the app %q comes from source code, and these files have the same name: "+
+			"give them another with %s, or replace the app with -force -prune", app.Name, rename)
+	case code == model.CodeNotFound || code == model.CodeInvalid || code == model.CodeDenied: // the files may be for other namespaces
+		return nil
+	}
+	return err
 }

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 
 	"go.yaml.in/yaml/v3"
 
@@ -25,8 +24,7 @@ import (
 )
 
 const (
-	web, release = "web", "release"
-	portVariable = "PORT"
+	web, release = apps.WebProcess, "release"
 	usualPort    = 8080
 )
 
@@ -49,7 +47,7 @@ func (r *run) readCode(ctx context.Context) (*apply.Bundle, error) {
 	if err := r.checkStart(processes); err != nil {
 		return nil, err
 	}
-	port, err := r.chosenPort(ctx)
+	port, err := r.chosenPort()
 	if err != nil {
 		return nil, err
 	}
@@ -65,6 +63,10 @@ func (r *run) readCode(ctx context.Context) (*apply.Bundle, error) {
 	if r.code.Site != nil {
 		r.code.Site.Committed = r.awaitTurn != nil
 	}
+	if err := r.addBuildVariables(ctx); err != nil {
+		return nil, err
+	}
+	r.createApp(ctx)
 	var image convert.Built
 	r.newSet(func(o *convert.Options) {
 		o.Env, o.EnvFiles = nil, []string{os.DevNull} // the code's .env is for development
@@ -77,6 +79,10 @@ func (r *run) readCode(ctx context.Context) (*apply.Bundle, error) {
 	if err != nil {
 		return nil, err
 	}
+	return r.convertServices(ctx, services)
+}
+
+func (r *run) convertServices(ctx context.Context, services map[string]fields) (*apply.Bundle, error) {
 	text, err := yaml.Marshal(fields{"services": services})
 	if err != nil {
 		return nil, err
@@ -88,8 +94,21 @@ func (r *run) readCode(ctx context.Context) (*apply.Bundle, error) {
 	for _, job := range bundle.Parsed() {
 		r.rules.DropRights(job)
 	}
+	r.noteImageVolumes(bundle)
 	bundle.SetOrigin(r.Name)
 	return bundle, nil
+}
+
+// noteImageVolumes says what a VOLUME means that the web process has for the first time.
+func (r *run) noteImageVolumes(b *apply.Bundle) {
+	for _, u := range seq.Select(apps.Units(b.Parsed()...), func(u apps.Unit) bool { return u.Process() == web }) {
+		for _, m := range u.Task.VolumeMounts {
+			if !slices.ContainsFunc(r.web().Volumes, func(v apps.Volume) bool { return v.Path == m.Destination }) {
+				r.say("  %-9s %s: each instance has its own, so a release stops the old one first. For uploads, share one: steppe set %s -volume %[2]s",
+					"volume", m.Destination, r.Name)
+			}
+		}
+	}
 }
 
 // jobOf returns the ID of a process's job. The web process has the app's name.
@@ -102,9 +121,8 @@ func (r *run) jobOf(process string) string {
 
 // checkName refuses to replace an app or a job that was made in another way, and would lose its volumes and variables.
 func (r *run) checkName(ctx context.Context, processes map[string]string) error {
-	for _, text := range r.Databases {
-		engine, _, _ := strings.Cut(text, ":")
-		if name := databaseSuffixes[engine][1:]; processes[name] != "" {
+	for _, d := range r.databases {
+		if name := databaseSuffixes[d.Engine][1:]; processes[name] != "" {
 			return conflict("Procfile: the process %s would have the name of the app's database: rename the process", name)
 		}
 	}
@@ -127,23 +145,34 @@ func (r *run) checkName(ctx context.Context, processes map[string]string) error 
 }
 
 // chosenPort returns the PORT that the user sets now or has set earlier, or 0.
-func (r *run) chosenPort(ctx context.Context) (int, error) {
-	job, err := r.job(ctx, r.Name)
-	text := r.Env[portVariable]
-	if u, found := apps.UnitOf(job, r.Name, r.Name); found && u.Setting(apps.KindEnv, portVariable) != nil {
-		text = cmp.Or(text, u.Task.Env[portVariable])
+func (r *run) chosenPort() (int, error) {
+	text := r.Env[apps.EnvPort]
+	for _, v := range r.web().Variables {
+		if v.Name == apps.EnvPort && v.Source == apps.FromSetting {
+			text = cmp.Or(text, v.Value)
+		}
+	}
+	if text == "" && slices.Contains(r.web().Set, apps.KindPort) {
+		return r.web().Port, nil
 	}
 	port, _ := strconv.Atoi(text)
 	if text != "" && (port < 1 || port > model.MaxPort) {
 		return 0, invalid("PORT=%.20q is not a number from 1 to %d", text, model.MaxPort)
 	}
-	return port, err
+	return port, nil
+}
+
+// createApp makes the app before its first build, so that it can be given what a failed build has lacked.
+func (r *run) createApp(ctx context.Context) {
+	if r.before.Name == "" && r.Spread == nil {
+		_, _ = r.client.Apps().Create(ctx, r.Name, nil) // older servers cannot, and the release reports any other obstacle
+	}
 }
 
 // services returns a Compose service for each process.
 func (r *run) services(processes map[string]string, image convert.Built, port int) (map[string]fields, error) {
 	names := seq.Select(seq.SortedKeys(processes), func(name string) bool { return name != web && name != release })
-	if processes[web] != "" || len(names) == 0 || len(image.Ports) > 0 {
+	if processes[web]+r.web().Start != "" || len(names) == 0 || len(image.Ports) > 0 {
 		names = slices.Insert(names, 0, web)
 	}
 	services := map[string]fields{}
@@ -154,7 +183,11 @@ func (r *run) services(processes map[string]string, image convert.Built, port in
 			"deploy": fields{"labels": fields{apps.MetaProcess: name}}, "x-steppe": extension,
 		}
 		if command := processes[name]; command != "" && (name != web || r.code.Detected == nil) { // a written Dockerfile has it as CMD
-			s["entrypoint"] = []string{"/bin/sh", "-c", detect.WithExec(command)}
+			command = apps.WithExec(command)
+			if name == web && bytes.Contains(r.code.Dockerfile, []byte(apps.EnvBeforeStart)) { // it began as a written one
+				command = apps.BeforeStart + command
+			}
+			s["entrypoint"] = []string{"/bin/sh", "-c", command}
 		}
 		s["init"] = s["entrypoint"] != nil || r.code.Detected != nil // an image's own init may insist on being process 1
 		if i == 0 && processes[release] != "" {
@@ -179,14 +212,16 @@ func (r *run) serve(s fields, exposed []int, chosen int) int {
 	if slices.Contains(exposed, routing.DefaultHTTPPort) {
 		port = routing.DefaultHTTPPort
 	}
-	if chosen == 0 && len(exposed) != 1 {
+	if chosen == 0 && len(exposed) != 1 && r.code.Site == nil {
 		r.say("  %-9s %d, as a guess. If the app does not listen at $PORT, deploy with -e PORT=NUMBER", "port", port)
 	}
-	s["environment"] = fields{portVariable: port}
+	s["environment"] = fields{apps.EnvPort: port}
 	if file, err := filepath.Abs(r.code.File); err == nil && r.code.File != "" { // for its HEALTHCHECK
 		s["build"] = fields{"dockerfile": file, "target": r.Build.Input.Target, "args": r.Build.Input.Args}
 	}
-	port = cmp.Or(chosen, port)
+	if before := r.web(); before.Job != "" && before.Process == "" { // older servers do not have the route follow PORT
+		port = cmp.Or(chosen, port)
+	}
 	s["expose"] = []int{port}
 	return port
 }

@@ -159,6 +159,7 @@ func (c *commitRun) deploy(ctx context.Context) (err error) {
 	if o.Reason, err = c.fetch(ctx); err != nil {
 		return err
 	}
+	o.Commit = c.outcome.Commit
 	if len(c.Credentials.EnvFile) > 0 {
 		o.EnvFiles = []string{envFile}
 		if err := os.WriteFile(envFile, c.Credentials.EnvFile, 0o600); err != nil {

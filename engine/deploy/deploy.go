@@ -38,7 +38,9 @@ type Options struct {
 	Path string
 	// Name is the app's. The default is that of the Compose project, the directory or the URL's file.
 	Name, Reason string
-	// Databases are written ENGINE or ENGINE:VERSION.
+	// Commit is the git commit of the files, if that is known.
+	Commit string
+	// Databases are written as apps.ParseDatabase reads them.
 	Domains, Databases []string
 	// Env and EnvFiles have settings for source code, and the values of a Compose file's variables.
 	Env      map[string]string
@@ -73,6 +75,10 @@ type run struct {
 	rules     *tenancy.Namespace // of the code's namespace
 	fromFiles map[string]string  // the values of EnvFiles
 	generated generated
+	databases []apps.NewDatabase
+	// before is the app that source code at Path would update, and asked is what its release brings besides the jobs.
+	before *apps.App
+	asked  apps.Deploy
 }
 
 func invalid(format string, args ...any) error {
@@ -100,20 +106,21 @@ func NameFor(text string) string {
 // the app's name. If nothing changes, it has a Release only if the app's last one is in progress, or has failed with none serving.
 func Run(ctx context.Context, client *api.Client, o Options) (*api.ApplyResult, error) {
 	r := &run{Options: o, client: client, namespace: cmp.Or(client.Config().Namespace, model.DefaultNamespace)}
+	r.asked = apps.Deploy{Commit: o.Commit, Force: o.Force}
 	err := r.deploy(ctx)
 	if r.set == nil {
 		return &api.ApplyResult{Set: r.Name, Problems: []api.FileMessage{{Message: err.Error()}}}, err
 	}
 	result := r.set.Result(err)
 	switch {
-	case err != nil:
+	case err != nil || result.Release != nil:
 	case !slices.ContainsFunc(result.Steps, func(s api.ApplyStep) bool { return s.Verb != string(apply.VerbUnchanged) }):
 		r.say("Nothing to change in %s.", result.Set)
 		list, _, _ := client.Apps().Releases(ctx, result.Set, nil) // files need not make an app
 		if len(list) > 0 && (list[0].Status.Active() || list[0].Status == apps.Failed && list[0].Serving == 0) {
 			result.Release = list[0]
 		}
-	case result.Release == nil:
+	default:
 		r.say("The changes are written, and make no release. See: steppe status")
 	}
 	return result, err
@@ -189,7 +196,12 @@ func (r *run) prepare(ctx context.Context) (err error) {
 		}
 	}
 	for _, text := range r.Databases {
-		if engine, _, _ := strings.Cut(text, ":"); databaseSuffixes[engine] == "" {
+		want, err := apps.ParseDatabase(text)
+		if err != nil {
+			return err
+		}
+		r.databases = append(r.databases, want)
+		if databaseSuffixes[want.Engine] == "" {
 			return invalid("%.40q is no kind of database: write one of %s", text, strings.Join(seq.SortedKeys(databaseSuffixes), ", "))
 		}
 	}

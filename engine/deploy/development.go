@@ -108,7 +108,9 @@ func (r *run) checkProject(bundle *apply.Bundle) error {
 func (r *run) checkStart(processes map[string]string) error {
 	dir := os.DirFS(r.Path)
 	server := detect.DevelopmentServer(dir, processes[web])
-	if r.code.Detected != nil {
+	if start := r.web().Start; start != "" {
+		server = detect.DevelopmentServer(dir, start)
+	} else if r.code.Detected != nil {
 		server = r.code.Detected.Development
 	} else if processes[web] == "" && r.Build.Input.Target == "" {
 		if own := detect.DevelopmentServer(dir, startCommand(string(r.code.Dockerfile))); own != "" {

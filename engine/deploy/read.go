@@ -24,6 +24,8 @@ import (
 	"github.com/steppe-project/steppe/engine/build/remote"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/textfile"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 const downloadTimeout = time.Minute
@@ -42,6 +44,9 @@ func (r *run) read(ctx context.Context) (*apply.Bundle, error) {
 	if IsFileURL(r.Path) {
 		return r.readURL(ctx)
 	}
+	if err := r.findApp(ctx); err != nil {
+		return nil, err
+	}
 	if err := r.findCode(ctx); err != nil {
 		return nil, err
 	}
@@ -59,8 +64,30 @@ func (r *run) read(ctx context.Context) (*apply.Bundle, error) {
 func (r *run) newSet(conversion func(*convert.Options)) {
 	r.set = apply.NewSet(&apply.Session{Client: r.client, Note: r.Say, Warn: r.warn, Log: r.Log, Spread: r.Spread}, apply.Options{
 		Set: r.Name, Project: r.Name, Reason: r.Reason, Prune: r.Prune || r.code != nil, Force: r.Force, EnvFiles: r.EnvFiles,
-		Register: api.Register{KeepScaled: true}, Build: r.Build, Conversion: conversion, KeepMounts: !r.preview,
+		Register: api.Register{KeepScaled: true}, Build: r.Build, Conversion: conversion, KeepMounts: !r.preview, Deploy: &r.asked,
 	})
+}
+
+// findApp reads the app that the directory would update if it is source code, because its start command bears on that.
+func (r *run) findApp(ctx context.Context) error {
+	dir, err := filepath.Abs(r.Path)
+	if name := cmp.Or(r.Name, NameFor(filepath.Base(dir))); err == nil && name != "" {
+		r.before, err = r.app(ctx, name)
+	}
+	if model.CodeOf(err) == model.CodeDenied { // files may be for another namespace, and source code is refused later
+		r.before, err = &apps.App{}, nil
+	}
+	return err
+}
+
+// web returns the settings of that app's web process, which are empty if it has none.
+func (r *run) web() apps.Service {
+	for _, s := range cmp.Or(r.before, &apps.App{}).Services {
+		if r.before.Waiting || s.Job == r.before.Name {
+			return s
+		}
+	}
+	return apps.Service{}
 }
 
 // findCode sets r.code if the directory is source code. A Compose file beside code is usually for development unless it builds that.
@@ -69,7 +96,7 @@ func (r *run) findCode(ctx context.Context) error {
 	if err != nil {
 		return invalid("%w: give a directory, a repository, or the URL of a Compose file that ends in .yaml or .yml", err)
 	}
-	code, err := remote.Open(r.Path, r.Dockerfile)
+	code, err := remote.OpenApp(r.Path, r.Dockerfile, r.web().Start)
 	files := apply.ComposeFiles(r.Path)
 	builds := slices.ContainsFunc(files, func(name string) bool {
 		text, _ := apply.ReadSource(nil, name, convert.MaxSourceBytes) // apply reports a failure

@@ -113,8 +113,26 @@ func (s *Snapshot) VariableFor(a *model.Allocation, namespace, path string) *mod
 	return present
 }
 
-// ReleasedDigest returns the digest that a release has recorded for an image of a service's version, or "".
+// ReleaseOf returns the release that a new instance of a job's version belongs to, or nil if its app has none.
+func (s *Snapshot) ReleaseOf(job *model.Job) *apps.Record {
+	history := s.Releases(job.Namespace, apps.NameOf(job))
+	for _, r := range slices.Backward(history) {
+		writes := r.Status.Active() && r.Status != apps.TakingBack && job.ParentID == "" && job.JobModifyIndex > r.Work.Since
+		if writes || r.Status == apps.Live {
+			return r
+		}
+	}
+	if len(history) == 0 {
+		return nil
+	}
+	return history[len(history)-1]
+}
+
+// ReleasedDigest returns the digest that a release has recorded for an image of a job's version, or "".
 func (s *Snapshot) ReleasedDigest(job *model.Job, image string) string {
+	if r := s.ReleaseOf(job); r != nil && (job.ActsFor != nil || r.Status == apps.Migrating) { // the release has no copy of the job
+		return r.Digests(cmp.Or(job.Principal(), job.ID))[image]
+	}
 	for _, r := range slices.Backward(s.Releases(job.Namespace, apps.NameOf(job))) {
 		if then := r.Job(job.ID); then != nil && then.JobModifyIndex == job.JobModifyIndex && !apps.RunsOnce(job) {
 			return r.Digests(job.ID)[image]

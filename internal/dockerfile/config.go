@@ -22,8 +22,11 @@ var (
 // apply expands an instruction, and adds it to the stage's steps or to its configuration.
 func (s *scope) apply(command instructions.Command) error {
 	s.text = strings.Join(strings.FieldsFunc(fmt.Sprint(command), func(r rune) bool { return r == ' ' || r == '\t' }), " ")
-	if c, ok := command.(*instructions.ArgCommand); ok {
+	switch c := command.(type) {
+	case *instructions.ArgCommand:
 		return s.declare(c)
+	case *instructions.EnvCommand:
+		return s.env(c)
 	}
 	if c, ok := command.(instructions.SupportsSingleWordExpansion); ok {
 		if err := c.Expand(s.expand); err != nil {
@@ -50,10 +53,6 @@ func (s *scope) apply(command instructions.Command) error {
 func (s *scope) configure(command instructions.Command) error {
 	config := &s.image.Config
 	switch c := command.(type) {
-	case *instructions.EnvCommand:
-		for _, pair := range c.Env {
-			s.setEnv(pair.Key, pair.Value)
-		}
 	case *instructions.LabelCommand:
 		for _, pair := range c.Labels {
 			put(&config.Labels, pair.Key, pair.Value)

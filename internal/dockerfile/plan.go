@@ -25,6 +25,8 @@ type Options struct {
 	Name   string
 	Target string
 	Args   map[string]string
+	// Variables are the app's. An ARG takes one, unless Args has its name.
+	Variables map[string]Variable
 	// Arch is the builder's architecture. The default is that of this process.
 	Arch string
 	// Outline passes over what Steppe cannot build, for a caller that only wants to know about an image that Docker may build.

@@ -36,6 +36,8 @@ type planner struct {
 	// factors are the lengths of the word that is being expanded and of its variables. replacements counts its ${A//a/b}.
 	factors      []int
 	replacements int
+	// usedSecret names a secret that has gone into that word.
+	usedSecret string
 }
 
 // scope is the state of a stage between two instructions.
@@ -45,6 +47,8 @@ type scope struct {
 	index  int // in the plan
 	image  v1.ConfigFile
 	values map[string]string // of ARG
+	// secrets maps the names in values to the secret that each is made from, if any.
+	secrets map[string]string
 	// hiding has the names whose ARG came after their ENV. As in BuildKit, the later one counts, though not in the image.
 	hiding map[string]bool
 	ownCmd bool
@@ -113,7 +117,8 @@ func (p *planner) planStage(i int) (*scope, error) {
 	if s.envIndex("PATH") < 0 {
 		s.setEnv("PATH", defaultPath)
 	}
-	s.values, s.hiding = maps.Clone(base.values), maps.Clone(base.hiding)
+	s.values, s.secrets, s.hiding = maps.Clone(base.values), maps.Clone(base.secrets), maps.Clone(base.hiding)
+	s.addVariables()
 	for _, trigger := range base.image.Config.OnBuild {
 		if err := s.trigger(trigger); err != nil {
 			return nil, p.at(line, fmt.Errorf("ONBUILD %.100s: %w", trigger, err))
@@ -215,26 +220,6 @@ func (s *scope) trigger(text string) error {
 	return s.apply(c)
 }
 
-func (s *scope) declare(c *instructions.ArgCommand) (err error) {
-	for _, arg := range c.Args {
-		value, ok := s.options.Args[arg.Key]
-		if !ok && arg.Value != nil {
-			ok = true
-			value, err = s.expand(*arg.Value)
-		} else if !ok {
-			value, ok = s.global.values[arg.Key]
-		}
-		if err != nil {
-			return err
-		}
-		if ok {
-			put(&s.values, arg.Key, value)
-			put(&s.hiding, arg.Key, true)
-		}
-	}
-	return nil
-}
-
 func (s *scope) envIndex(name string) int {
 	return slices.IndexFunc(s.image.Config.Env, func(pair string) bool { return strings.HasPrefix(pair, name+"=") })
 }
@@ -253,6 +238,8 @@ func (s *scope) Get(name string) (string, bool) {
 	value, ok := s.values[name]
 	if i := s.envIndex(name); i >= 0 && !s.hiding[name] {
 		value, ok = s.image.Config.Env[i][len(name)+1:], true
+	} else {
+		s.usedSecret = cmp.Or(s.usedSecret, s.secrets[name])
 	}
 	s.factors = append(s.factors, len(value))
 	if s.spend(len(value)+s.overflow()) != nil {
@@ -292,7 +279,7 @@ func (p *planner) overflow() int {
 
 // begin notes the text that is expanded next. Only replacements within one another multiply.
 func (p *planner) begin(text string) {
-	p.factors, p.replacements = []int{len(text)}, 0
+	p.factors, p.replacements, p.usedSecret = []int{len(text)}, 0, ""
 	if replacement().MatchString(text) {
 		p.replacements = 1
 	}
@@ -302,9 +289,15 @@ func (p *planner) begin(text string) {
 }
 
 func (s *scope) expand(word string) (string, error) {
+	word, _, err := s.expandValue(word)
+	return word, cmp.Or(err, s.checkNoSecret())
+}
+
+// expandValue is for the value of a variable, which may be made from a secret.
+func (s *scope) expandValue(word string) (value, secret string, err error) {
 	s.begin(word)
-	word, _, err := shell.NewLex(s.escape).ProcessWord(word, s)
-	return word, cmp.Or(s.spend(0), err)
+	value, _, err = shell.NewLex(s.escape).ProcessWord(word, s)
+	return value, s.usedSecret, cmp.Or(s.spend(0), err)
 }
 
 func (s *scope) expandHeredoc(text string) (string, error) {
@@ -312,7 +305,7 @@ func (s *scope) expandHeredoc(text string) (string, error) {
 	lexer := shell.NewLex('\\')
 	lexer.SkipProcessQuotes = true
 	text, _, err := lexer.ProcessWord(text, s)
-	return text, cmp.Or(s.spend(0), err)
+	return text, cmp.Or(s.spend(0), err, s.checkNoSecret())
 }
 
 func put[V any](m *map[string]V, key string, value V) {

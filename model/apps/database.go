@@ -118,3 +118,23 @@ type DatabaseResult struct {
 	EvalID string `json:",omitempty"`
 	Result
 }
+
+// ParseDatabase reads the value of steppe deploy's -db: ENGINE[:VERSION][,parts][,variable=NAME]. It does not check the engine.
+func ParseDatabase(text string) (d NewDatabase, err error) {
+	options := strings.Split(text, ",")
+	d.Engine, d.Version, _ = strings.Cut(options[0], ":")
+	for _, option := range options[1:] {
+		switch name, isVariable := strings.CutPrefix(strings.TrimSpace(option), "variable="); {
+		case isVariable:
+			if err := CheckEnv(name, ""); err != nil {
+				return d, err
+			}
+			d.Variable = name
+		case name == "parts":
+			d.Parts = true
+		default:
+			return d, model.Errorf(model.CodeInvalid, "%.40q is no option of a database: write postgres,parts or postgres,variable=NAME", option)
+		}
+	}
+	return d, nil
+}

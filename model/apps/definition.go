@@ -31,3 +31,25 @@ func (d *Definition) SecretPaths() (paths []string) {
 	}
 	return paths
 }
+
+// StandIn returns a job without settings for Waiting or Previews. The role keeps its secrets apart from those of the app's real jobs.
+func StandIn(namespace, app, role string) *model.Job {
+	job := model.NewJob(model.JobTypeService)
+	job.Namespace, job.ID = namespace, app
+	g := model.NewTaskGroup(job)
+	t := model.NewTask(g)
+	g.Name, t.Name = "steppe-"+role, "main"
+	t.Driver, t.Config = "docker", map[string]any{"image": "localhost/none"}
+	t.Services = []*model.Service{{Name: "main", PortLabel: "8080"}}
+	g.Tasks, job.TaskGroups = []*model.Task{t}, []*model.TaskGroup{g}
+	job.Canonicalize()
+	return job
+}
+
+// WaitingJobs returns Waiting if that has settings. The record may be nil.
+func (d *Definition) WaitingJobs() []*model.Job {
+	if d == nil || d.Waiting == nil || len(d.Waiting.Settings) == 0 {
+		return nil
+	}
+	return []*model.Job{d.Waiting}
+}

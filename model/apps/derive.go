@@ -97,13 +97,18 @@ func ConfigText(text string) string {
 	return strings.NewReplacer("${", "$${", "%{", "%%{").Replace(text)
 }
 
+// plainText undoes ConfigText.
+func plainText(text string) string {
+	return strings.NewReplacer("$${", "${", "%%{", "%{").Replace(text)
+}
+
 // CommandOf returns the command of a derived job.
 func CommandOf(job *model.Job) []string {
 	config := job.TaskGroups[0].Tasks[0].Config
 	args, _ := config["args"].([]any)
 	return seq.Map(append([]any{config["command"]}, args...), func(word any) string {
 		text, _ := word.(string)
-		return strings.NewReplacer("$${", "${", "%%{", "%{").Replace(text)
+		return plainText(text)
 	})
 }
 

@@ -53,7 +53,7 @@ func (u Unit) pattern(only string) (host, port string) {
 		for _, r := range s.Routes {
 			switch {
 			case r.Redirect != nil || cmp.Or(only, number) != number:
-			case r.Guarded():
+			case r.Guarded() && (only != "" || u.Setting(KindLogin, hostsOf(r)[0]) == nil): // a password does not choose the port
 				return hostsOf(r)[0], number
 			case host == "":
 				host, port = hostsOf(r)[0], number
@@ -97,11 +97,15 @@ func (u Unit) AddDomain(host string, port int) error {
 	if slices.Contains(u.Hosts(), host) {
 		return u.checkServed(host, port)
 	}
+	pattern, _ := u.pattern(ports[0])
 	s := u.Mark(KindDomain, host)
 	s.Port, s.PortGiven = ports[0], port != 0
 	u.put(s, present)
 	if s.File == present { // it was the file's, and had been removed
 		u.Unset(s)
+	}
+	for _, rule := range u.rulesOf(pattern) { // as settings of its own, so that it keeps them if the pattern loses them
+		u.put(u.Mark(rule.Kind, host), u.get(rule))
 	}
 	return nil
 }
@@ -124,6 +128,9 @@ func routesOf(s *model.Service, host string) []*model.Route {
 func (u Unit) RemoveDomain(host string) error {
 	if !slices.Contains(u.Hosts(), host) {
 		return model.Errorf(model.CodeNotFound, "%s has no domain %s; it has: %s", u.Name(), host, cmp.Or(choices(u.Hosts()), "none"))
+	}
+	for _, rule := range u.rulesOf(host) {
+		u.Unset(rule)
 	}
 	if s := u.Setting(KindDomain, host); s != nil && s.File == "" {
 		u.Unset(s)
@@ -152,7 +159,11 @@ func (u Unit) addHost(setting *model.Setting) {
 	if told := u.HTTPPorts(); !setting.PortGiven && len(told) == 1 {
 		port = told[0]
 	}
+	pattern, _ := u.pattern(port)
 	add := func(s *model.Service, r model.Route) {
+		for _, rule := range u.rulesOf(pattern) {
+			applyRule(&r, rule.Kind, "")
+		}
 		r.Hosts, r.Certificate = nil, ""
 		r.Weight = 0 // with a weight, it would share its requests with another app's route instead of conflicting
 		if setting.Name != AutoHost {
@@ -160,7 +171,6 @@ func (u Unit) addHost(setting *model.Setting) {
 		}
 		s.Routes = append(s.Routes, &r)
 	}
-	pattern, _ := u.pattern(port)
 	if pattern == "" {
 		add(u.serviceAt(port), model.Route{Path: "/"})
 		return
@@ -207,5 +217,5 @@ func (u Unit) removeHost(host string) {
 		}
 		s.Routes = kept
 	}
-	u.Task.Services = slices.DeleteFunc(u.Task.Services, func(s *model.Service) bool { return s.Meta[metaAdded] != "" && len(s.Routes) == 0 })
+	u.Task.Services = slices.DeleteFunc(u.Task.Services, func(s *model.Service) bool { return s.Meta[metaAdded] != "" && len(s.Routes)+len(s.Checks) == 0 })
 }

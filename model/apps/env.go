@@ -57,22 +57,20 @@ func HoldsDatabaseURLs(path string) bool { return strings.Contains(path, "/~data
 
 // EnvSettings returns the settings of the unit's environment variables.
 func (u Unit) EnvSettings() []*model.Setting {
-	return seq.Select(u.Job.Settings, func(s *model.Setting) bool {
-		return s.Kind == KindEnv && s.Group == u.Group.Name && s.Task == u.Task.Name
-	})
+	return seq.Select(u.Settings(), func(s *model.Setting) bool { return s.Kind == KindEnv })
 }
 
 // SetEnv sets an environment variable, whose value reaches the task as it is.
 func (u Unit) SetEnv(name, value string) {
 	s := u.Mark(KindEnv, name)
-	s.Secret, s.Database = false, ""
+	s.Secret, s.Database, s.Part = false, "", ""
 	u.put(s, "="+reference().ReplaceAllString(value, "$$$0"))
 }
 
 // SetSecret makes the task read an environment variable from SecretsPath. database is "" for an ordinary secret.
 func (u Unit) SetSecret(name, database string) {
 	s := u.Mark(KindEnv, name)
-	s.Secret, s.Database = true, database
+	s.Secret, s.Database, s.Part = true, database, ""
 	u.put(s, "")
 }
 
@@ -104,9 +102,9 @@ func (u Unit) Variables() []Variable {
 	}
 	for _, s := range u.EnvSettings() {
 		if s.Database != "" {
-			all[s.Name] = Variable{Name: s.Name, Secret: true, Source: FromDatabase}
+			all[s.Name] = Variable{Name: s.Name, Secret: true, Source: FromDatabase, Database: s.Database, Part: s.Part}
 		} else if s.Secret || u.get(s) != "" {
-			all[s.Name] = Variable{Name: s.Name, Value: u.envValue(s.Name), Secret: s.Secret, Source: FromSetting}
+			all[s.Name] = Variable{Name: s.Name, Value: u.envValue(s.Name), Secret: s.Secret, Source: FromSetting, Build: s.Build}
 		}
 	}
 	return seq.Map(seq.SortedKeys(all), func(name string) Variable { return all[name] })

@@ -152,17 +152,24 @@ func (t *Target) Select(service string) error {
 		t.Named = named(Units(t.Jobs...), t.App+"-"+service)
 	}
 	if len(t.Named) == 0 {
+		t.Named = seq.Select(Units(t.Jobs...), func(u Unit) bool { return service != "" && u.Process() == service })
+	}
+	if len(t.Named) == 0 {
 		return model.Errorf(model.CodeNotFound, "app %q has no service %q: write one of %s", t.App, service, t.choices(Units(t.Jobs...)))
 	}
 	return nil
 }
 
-// Main returns the service that was named. Otherwise it is the only one, the only one with a route, or the only one that keeps running.
+// Main returns the service that was named. Otherwise it is the only one, the only one with a route, the web process, or the
+// only one that keeps running.
 func (t *Target) Main() (Unit, error) {
 	units := t.Named
 	if len(units) == 0 {
 		units = Units(t.Jobs...)
 		routed := seq.Select(units, func(u Unit) bool { return u.Group.HasRoutes() && u.Task == MainTask(u.Group) })
+		if web := seq.Select(units, func(u Unit) bool { return u.Process() == WebProcess }); len(routed) != 1 {
+			routed = web
+		}
 		lasting := seq.Select(units, func(u Unit) bool { return u.Job.Type != model.JobTypeBatch })
 		if len(routed) == 1 {
 			units = routed
@@ -174,6 +181,15 @@ func (t *Target) Main() (Unit, error) {
 		return Unit{}, model.Errorf(model.CodeInvalid, "app %q has several services: write one of %s", t.App, t.choices(units))
 	}
 	return units[0], nil
+}
+
+// Lead returns a service that has the settings of the whole app: the main one, or any process of source code.
+func (t *Target) Lead() (Unit, error) {
+	main, err := t.Main()
+	if units := Units(t.Jobs...); err != nil && len(t.Named) == 0 && len(units) > 0 && units[0].Process() != "" {
+		return units[0], nil
+	}
+	return main, err
 }
 
 // UsersOf names the apps that have the URL of a database.

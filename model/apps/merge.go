@@ -41,14 +41,34 @@ func Merge(job, now *model.Job, keep *Keep) (notes []string) {
 			kept = append(kept, carry(*s, old, sent, job, keep != nil))
 		}
 	}
-	finish(job)
-	if keep != nil && len(kept) > 0 {
+	for _, s := range dropVoid(job, now) {
+		const why = "it has no such host or port any more"
+		ended[why] = append(ended[why], Describe(s))
+		kept = slices.DeleteFunc(kept, func(text string) bool { return text == Describe(s) })
+	}
+	Finish(job)
+	if keep != nil && len(kept) > 0 && job.Meta[MetaProcess] == "" { // source code has no file that could disagree
 		notes = append(notes, fmt.Sprintf("Job %q keeps what was set by command: %s.", job.ID, strings.Join(kept, ", ")))
 	}
 	for _, why := range seq.SortedKeys(ended) {
 		notes = append(notes, fmt.Sprintf("Job %q loses its setting of %s: %s.", job.ID, strings.Join(ended[why], ", "), why))
 	}
 	return notes
+}
+
+// dropVoid ends the settings that a job has no place for, and returns them.
+func dropVoid(job, now *model.Job) (void []*model.Setting) {
+	for _, s := range slices.Clone(job.Settings) {
+		u, _ := UnitOf(job, s.Group, s.Task)
+		if (IsRule(s.Kind) || s.Kind == KindHealth) && u.get(s) == "" {
+			u.Unset(s)
+			void = append(void, s)
+			if old, found := UnitOf(now, s.Group, s.Task); found && s.Kind == KindLogin {
+				u.KeepLogin(old, s.Name)
+			}
+		}
+	}
+	return void
 }
 
 // ending says why a setting ends with the job that was sent, or returns "" if it stays.
@@ -76,6 +96,7 @@ func ending(s *model.Setting, old Unit, job *model.Job, keep *Keep) string {
 	case variable && slices.Contains(keep.Except, s.Name):
 		return "the files have a new value"
 	case s.Kind == KindEnv && value == "" && (s.Secret || old.get(s) != ""): // moving a password out of the file must not lose it
+	case s.Kind == KindVolume && (value == "" || IsImageVolume(sent.VolumeAt(s.Name))): // a VOLUME that comes or goes must not hide the data
 	case value != s.File:
 		return "the file has a new value"
 	}
@@ -105,10 +126,11 @@ func carry(s model.Setting, old Unit, sent, job *model.Job, isFile bool) string 
 	return Describe(&s)
 }
 
-func finish(job *model.Job) {
+// Finish must follow the changes of a job's settings.
+func Finish(job *model.Job) {
 	for _, g := range job.TaskGroups {
 		for _, t := range g.Tasks {
-			Unit{job, g, t}.WriteTemplate()
+			Unit{job, g, t}.followSettings()
 		}
 	}
 	job.Canonicalize()
@@ -116,7 +138,7 @@ func finish(job *model.Job) {
 
 // survivesRollback reports whether a setting is no part of a release's code and variables.
 func survivesRollback(s *model.Setting) bool {
-	return s.Kind == KindDomain || s.Kind == KindCount || s.Kind == KindAutoscale || s.Database != ""
+	return s.Kind == KindDomain || IsRule(s.Kind) || s.Kind == KindVolume || s.Kind == KindCount || s.Kind == KindAutoscale || s.Database != ""
 }
 
 // WithAttachments returns an earlier version of a database with the present network policy, which lists the apps that are
@@ -134,7 +156,7 @@ func WithAttachments(earlier, now *model.Job) *model.Job {
 	return job
 }
 
-// RolledBack returns an earlier version of a job with the counts, autoscaling, domains and databases of the present one.
+// RolledBack returns an earlier version of a job with the counts, autoscaling, domains, shared volumes and databases of the present one.
 func RolledBack(earlier, now *model.Job) *model.Job {
 	job := WithAttachments(earlier, now).Copy()
 	for _, s := range seq.Select(job.Settings, survivesRollback) {
@@ -145,8 +167,9 @@ func RolledBack(earlier, now *model.Job) *model.Job {
 	for _, s := range seq.Select(now.Settings, survivesRollback) {
 		old, _ := UnitOf(now, s.Group, s.Task)
 		u, found := UnitOf(job, s.Group, s.Task)
-		if found && s.Database != "" {
-			u.SetSecret(s.Name, s.Database)
+		if found && old.Task != nil && s.Database != "" {
+			u.Adopt(old, s)
+			u.Setting(s.Kind, s.Name).Own = s.Own
 		} else if found && old.Task != nil {
 			carry(*s, old, job, job, false)
 		}
@@ -157,7 +180,7 @@ func RolledBack(earlier, now *model.Job) *model.Job {
 			Unit{job, target, MainTask(target)}.matchHosts(Unit{now, g, MainTask(g)})
 		}
 	}
-	finish(job)
+	Finish(job)
 	return job
 }
 

@@ -57,8 +57,8 @@ type Release struct {
 	Migrated int64 `msg:",omitempty" json:",omitempty"`
 	// NoBackup is set if its author chose to run the release commands without a backup.
 	NoBackup bool `msg:",omitempty" json:",omitempty"`
-	// Commit is the git commit of its code, if that is known.
-	Commit string `msg:",omitempty" json:",omitempty"`
+	// Commit is the git commit of its code, if that is known, and URL is the app's address when the release began.
+	Commit, URL string `msg:",omitempty" json:",omitempty"`
 	// WatchedUntil is set while the release is live, and would be taken back after a crash loop or a jump in server errors.
 	WatchedUntil int64 `msg:",omitempty" json:",omitempty"`
 	// Withdrawn is set if the release has failed after it went live.
@@ -102,8 +102,10 @@ type Intent struct {
 	Gates []string `json:",omitempty"`
 	// Commands maps the ID of a job to its release command, which a shell runs in the job's new image.
 	Commands map[string]string `json:",omitempty"`
-	// Deploy is set if the jobs come from the app's source. The leader then adds the app's settings to them.
+	// Deploy is set by steppe deploy.
 	Deploy *Deploy `json:",omitempty" msg:",omitempty"`
+	// Digests has what the leader has found the tags of images to mean now. A job that runs another digest gets new instances.
+	Digests map[string]string `json:"-" msg:"-"`
 }
 
 // Deploy is what a release brings besides its jobs.
@@ -112,11 +114,17 @@ type Deploy struct {
 	Commit string `json:",omitempty"`
 	// BuildArgs names the arguments that the Dockerfile of source code declares.
 	BuildArgs []string `json:",omitempty"`
-	// Env, Secrets and Domains become settings, as those of a Change do.
+	// Env, Secrets and Domains become settings, as those of a Change do, and Force is as there.
 	Env, Secrets map[string]string `json:",omitempty"`
 	Domains      []string          `json:",omitempty"`
+	Force        bool              `json:",omitempty"`
 	// Databases maps the names of existing databases to how they are attached. For is not used.
 	Databases map[string]Attachment `json:",omitempty"`
+}
+
+// HasSettings reports whether the deploy, which may be nil, asks for settings.
+func (d *Deploy) HasSettings() bool {
+	return d != nil && len(d.Env)+len(d.Secrets)+len(d.Domains)+len(d.Databases) > 0
 }
 
 // Rollback asks for the code and variables of an earlier release.
@@ -129,7 +137,9 @@ type Rollback struct {
 
 // Result is the answer to a change of an app.
 type Result struct {
-	// Release is nil if nothing changes.
+	// Stored is set if the change needs no release, because it is for a later deploy.
+	Stored bool `json:",omitempty" msg:",omitempty"`
+	// Release is nil if no job changes.
 	Release         *Release
 	Notes, Warnings []string
 	// OtherRegions are the app's regions that the change has not reached. The last of the Warnings then names them.

@@ -136,8 +136,8 @@ func (z *Part) Msgsize() (s int) {
 func (z *Release) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(22)
-	var zb0001Mask uint32 /* 22 bits */
+	zb0001Len := uint32(23)
+	var zb0001Mask uint32 /* 23 bits */
 	_ = zb0001Mask
 	if z.Parts == nil {
 		zb0001Len--
@@ -159,21 +159,17 @@ func (z *Release) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x20000
 	}
-	if z.Commit == "" {
-		zb0001Len--
-		zb0001Mask |= 0x40000
-	}
 	if z.WatchedUntil == 0 {
-		zb0001Len--
-		zb0001Mask |= 0x80000
-	}
-	if z.Withdrawn == false {
 		zb0001Len--
 		zb0001Mask |= 0x100000
 	}
-	if z.Dropped == nil {
+	if z.Withdrawn == false {
 		zb0001Len--
 		zb0001Mask |= 0x200000
+	}
+	if z.Dropped == nil {
+		zb0001Len--
+		zb0001Mask |= 0x400000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -254,22 +250,23 @@ func (z *Release) MarshalMsg(b []byte) (o []byte, err error) {
 			o = append(o, 0xa8, 0x4e, 0x6f, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70)
 			o = msgp.AppendBool(o, z.NoBackup)
 		}
-		if (zb0001Mask & 0x40000) == 0 { // if not omitted
-			// string "Commit"
-			o = append(o, 0xa6, 0x43, 0x6f, 0x6d, 0x6d, 0x69, 0x74)
-			o = msgp.AppendString(o, z.Commit)
-		}
-		if (zb0001Mask & 0x80000) == 0 { // if not omitted
+		// string "Commit"
+		o = append(o, 0xa6, 0x43, 0x6f, 0x6d, 0x6d, 0x69, 0x74)
+		o = msgp.AppendString(o, z.Commit)
+		// string "URL"
+		o = append(o, 0xa3, 0x55, 0x52, 0x4c)
+		o = msgp.AppendString(o, z.URL)
+		if (zb0001Mask & 0x100000) == 0 { // if not omitted
 			// string "WatchedUntil"
 			o = append(o, 0xac, 0x57, 0x61, 0x74, 0x63, 0x68, 0x65, 0x64, 0x55, 0x6e, 0x74, 0x69, 0x6c)
 			o = msgp.AppendInt64(o, z.WatchedUntil)
 		}
-		if (zb0001Mask & 0x100000) == 0 { // if not omitted
+		if (zb0001Mask & 0x200000) == 0 { // if not omitted
 			// string "Withdrawn"
 			o = append(o, 0xa9, 0x57, 0x69, 0x74, 0x68, 0x64, 0x72, 0x61, 0x77, 0x6e)
 			o = msgp.AppendBool(o, z.Withdrawn)
 		}
-		if (zb0001Mask & 0x200000) == 0 { // if not omitted
+		if (zb0001Mask & 0x400000) == 0 { // if not omitted
 			// string "Dropped"
 			o = append(o, 0xa7, 0x44, 0x72, 0x6f, 0x70, 0x70, 0x65, 0x64)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Dropped)))
@@ -443,6 +440,12 @@ func (z *Release) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Commit")
 				return
 			}
+		case "URL":
+			z.URL, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "URL")
+				return
+			}
 		case "WatchedUntil":
 			z.WatchedUntil, bts, err = msgp.ReadInt64Bytes(bts)
 			if err != nil {
@@ -496,7 +499,7 @@ func (z *Release) Msgsize() (s int) {
 	for za0002 := range z.Steps {
 		s += msgp.StringPrefixSize + len(z.Steps[za0002])
 	}
-	s += 8 + msgp.StringPrefixSize + len(z.Failure) + 12 + msgp.StringPrefixSize + len(z.FailedAlloc) + 11 + msgp.StringPrefixSize + len(z.FailedTask) + 9 + msgp.BoolSize + 8 + msgp.IntSize + 9 + msgp.IntSize + 9 + msgp.Int64Size + 9 + msgp.BoolSize + 7 + msgp.StringPrefixSize + len(z.Commit) + 13 + msgp.Int64Size + 10 + msgp.BoolSize + 8 + msgp.ArrayHeaderSize
+	s += 8 + msgp.StringPrefixSize + len(z.Failure) + 12 + msgp.StringPrefixSize + len(z.FailedAlloc) + 11 + msgp.StringPrefixSize + len(z.FailedTask) + 9 + msgp.BoolSize + 8 + msgp.IntSize + 9 + msgp.IntSize + 9 + msgp.Int64Size + 9 + msgp.BoolSize + 7 + msgp.StringPrefixSize + len(z.Commit) + 4 + msgp.StringPrefixSize + len(z.URL) + 13 + msgp.Int64Size + 10 + msgp.BoolSize + 8 + msgp.ArrayHeaderSize
 	for za0003 := range z.Dropped {
 		s += msgp.StringPrefixSize + len(z.Dropped[za0003])
 	}

@@ -18,6 +18,14 @@ func LooksSecret(name, value string) bool {
 	return value != "" && (secretName().MatchString(name) && !strings.HasSuffix(name, "_FILE") || secretValue().MatchString(value))
 }
 
+// PublicNames matches the names of the variables that frameworks write into the code that browsers get.
+const PublicNames = `(VITE|((NEXT|NUXT|EXPO)_)?PUBLIC|REACT_APP|VUE_APP|GATSBY)_\w+`
+
+var publicName = lazy.Regexp("^" + PublicNames + "$")
+
+// IsPublic reports whether a variable has one of the PublicNames. Builds always get those.
+func IsPublic(name string) bool { return publicName().MatchString(name) }
+
 // SecretNames returns the environment variables that a job's tasks get from encrypted variables.
 func SecretNames(job *model.Job) (names []string) {
 	for _, s := range job.Settings {

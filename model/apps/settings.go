@@ -6,7 +6,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -21,6 +23,15 @@ const (
 	KindMemory    = "memory"
 	KindAutoscale = "autoscale"
 	KindRelease   = "release"
+
+	KindVolume      = model.SettingVolume
+	KindStart       = "start"
+	KindHealth      = "health"
+	KindPort        = "port" // source code has only the variable PORT, which its routes follow
+	KindStopTimeout = "stop-timeout"
+	KindRedirect    = "redirect"
+	KindLogin       = "password"
+	KindCompress    = "compression"
 )
 
 // MaxSettings limits the settings of a job.
@@ -63,6 +74,18 @@ func (u Unit) get(s *model.Setting) string {
 		return scalingText(u.Group.Scaling)
 	case KindRelease:
 		return ReleaseCommand(u.Job)
+	case KindVolume:
+		return u.getVolume(s.Name)
+	case KindStart:
+		return u.getStart()
+	case KindHealth:
+		return u.Health()
+	case KindPort:
+		return strconv.Itoa(u.Port())
+	case KindStopTimeout:
+		return u.Task.KillTimeout.String()
+	case KindRedirect, KindLogin, KindCompress:
+		return u.Rule(s.Kind, s.Name)
 	}
 	return ""
 }
@@ -86,8 +109,7 @@ func scalingText(p *model.ScalingPolicy) string {
 	if len(spec.Policy) == 0 {
 		spec.Policy = nil
 	}
-	text, _ := json.Marshal(spec) // a valid policy has no NaN
-	return string(text)
+	return jsonText(spec)
 }
 
 // put writes a value in the form of get. A malformed number becomes 0, which validation then judges.
@@ -123,6 +145,18 @@ func (u Unit) put(s *model.Setting, value string) {
 		u.Group.Count = u.Group.ClampCount(u.Group.Count)
 	case KindRelease:
 		putIf(&u.Job.Meta, MetaRelease, value, value != "")
+	case KindVolume:
+		u.putVolume(s.Name, value)
+	case KindStart:
+		u.putStart(value)
+	case KindHealth:
+		u.putHealth(value)
+	case KindPort:
+		u.movePort(a)
+	case KindStopTimeout:
+		u.Task.KillTimeout, _ = time.ParseDuration(value)
+	case KindRedirect, KindLogin, KindCompress:
+		u.putRule(s.Kind, s.Name, value)
 	}
 }
 
@@ -138,7 +172,7 @@ func putIf[V any](m *map[string]V, key string, value V, wanted bool) {
 
 // Setting returns one of the unit's settings, or nil.
 func (u Unit) Setting(kind, name string) *model.Setting {
-	ofGroup := kind == KindCount || kind == KindAutoscale || kind == KindDomain
+	ofGroup := kind == KindCount || kind == KindAutoscale || kind == KindDomain || IsRule(kind)
 	for _, s := range u.Job.Settings {
 		if s.Kind == kind && s.Name == name && (kind == KindRelease || s.Group == u.Group.Name && (ofGroup || s.Task == u.Task.Name)) {
 			return s
@@ -155,10 +189,23 @@ func (u Unit) Mark(kind, name string) *model.Setting {
 		s.File = u.get(s)
 		u.Job.Settings = append(u.Job.Settings, s)
 	}
+	s.Inherited = false
 	return s
 }
 
-// Set sets the image, the count, the CPU in MHz, the memory in MB or the release command.
+// Adopt gives the unit a setting of another, with its value. The caller copies the value of a secret.
+func (u Unit) Adopt(from Unit, s *model.Setting) {
+	own := u.Mark(s.Kind, s.Name)
+	own.Secret, own.Database, own.Part, own.Build = s.Secret, s.Database, s.Part, s.Build
+	u.put(own, from.get(s))
+}
+
+// Settings returns the settings that were made for the unit's task.
+func (u Unit) Settings() []*model.Setting {
+	return seq.Select(u.Job.Settings, func(s *model.Setting) bool { return s.Group == u.Group.Name && s.Task == u.Task.Name })
+}
+
+// Set sets a value that has no name, such as the image, the count, the CPU in MHz, the memory in MB or the release command.
 func (u Unit) Set(kind, value string) { u.put(u.Mark(kind, ""), value) }
 
 // Unset ends a setting, and brings back the file's value.
@@ -174,8 +221,12 @@ func Describe(s *model.Setting) string {
 		return "secret " + s.Name
 	case s.Kind == KindEnv || s.Kind == KindWithheld:
 		return "variable " + s.Name
-	case s.Kind == KindRelease:
-		return "release command"
+	case s.Kind == KindRelease || s.Kind == KindStart:
+		return s.Kind + " command"
+	case s.Kind == KindHealth:
+		return "health path"
+	case IsRule(s.Kind):
+		return s.Kind + " of " + s.Name
 	}
 	return strings.TrimSpace(s.Kind + " " + s.Name)
 }

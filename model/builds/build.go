@@ -3,7 +3,7 @@
 package builds
 
 //go:generate go tool msgp -file build.go -o codec_gen.go -tests=false -io=false
-//msgp:ignore Request Input Login Receipt
+//msgp:ignore Request Input Variable Login Receipt
 
 // The states of a build.
 const (
@@ -85,14 +85,27 @@ type Input struct {
 	Target     string
 	Args       map[string]string
 	Secrets    map[string][]byte
+	// Variables are those of the app. An ARG of the name takes one, unless Args has it.
+	Variables []Variable `json:",omitempty"`
 	// NoCache runs every step, and asks registries for newer base images.
 	NoCache bool
 	// Login is for a push.
 	Login Login
 }
 
+// Variable is an environment variable of the app that is being built.
+type Variable struct {
+	Name, Value string
+	// Always gives it to every RUN, also without an ARG. Secret keeps it out of the image and the log.
+	Always, Secret bool
+}
+
 // Login is a user of a registry.
 type Login struct{ Username, Password string }
 
 // Receipt answers an upload. After the manifest, Wanted has a bit for each file that the node lacks.
-type Receipt struct{ Wanted []byte }
+type Receipt struct {
+	Wanted []byte
+	// Variables counts those of the Input that the build has understood. Older nodes ignore them.
+	Variables int `json:",omitempty"`
+}

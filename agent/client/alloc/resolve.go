@@ -75,6 +75,7 @@ func (v *resolver) build(task string) hook.Build {
 	b := hook.Build{
 		Alloc: v.of.Alloc, Job: v.of.Job, Group: v.of.Group, Task: &model.Task{}, Node: v.node, Region: v.r.deps.Region,
 		Dir: v.r.dir, Caps: &plugins.Capabilities{FSIsolation: plugins.FSImage}, Attached: &attach.Task{Ports: v.given.Task(task).Ports},
+		AppEnv: v.r.Assigned().AppEnv,
 	}
 	for _, t := range v.of.Group.Tasks {
 		if t.Name == task {

@@ -203,7 +203,7 @@ func (s *Set) admit(a *msg.AssignedAlloc) (fresh *Runner, changed bool, err erro
 	case err != nil || verdict == Nothing:
 		return nil, false, err
 	case verdict == Update:
-		a.MapsUsers = have.MapsUsers
+		a.MapsUsers, a.AppEnv = have.MapsUsers, have.AppEnv
 		r.update(a)
 		return nil, true, nil
 	case s.closed:

@@ -189,7 +189,7 @@ func (p *startPlan) describe(ctx context.Context) (*driverset.Driver, *hook.Buil
 	b := &hook.Build{
 		TaskID: p.id, Alloc: p.assigned.alloc, Job: p.assigned.job, Group: p.assigned.group, Task: p.task,
 		Node: r.deps.Node(), Region: r.deps.Region, Dir: r.dir, Caps: driver.Caps, Schema: driver.Schema, HostEnv: r.deps.HostEnv, Attached: p.attachments(),
-		Tokens: p.tokenEnv, MapsUsers: r.Assigned().MapsUsers,
+		Tokens: p.tokenEnv, MapsUsers: r.Assigned().MapsUsers, AppEnv: r.Assigned().AppEnv,
 	}
 	return driver, b, nil
 }

@@ -39,6 +39,8 @@ type Build struct {
 	Rendered map[string]string
 	// MapsUsers is set if the namespace puts the task into a user namespace.
 	MapsUsers bool
+	// AppEnv has what the servers tell the task of its app.
+	AppEnv map[string]string
 
 	Env    *Env
 	Config *plugins.TaskConfig

@@ -95,6 +95,9 @@ func newEnv(b *Build, user string) *Env {
 	e.addResources(b)
 	e.addPorts(b.Task.Name, b.ports(), b.attached())
 	e.addMeta(b)
+	for k, v := range inOrder(b.AppEnv) {
+		e.set(k, v)
+	}
 	for k, v := range inOrder(b.attached().Env) {
 		e.set(k, v)
 	}

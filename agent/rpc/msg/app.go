@@ -1,7 +1,10 @@
 package msg
 
 import (
+	"cmp"
+
 	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 )
@@ -10,6 +13,9 @@ import (
 var (
 	AppGet    = rpc.Method[IDQuery, AppResponse]{Name: "App.Get", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
 	AppChange = rpc.Method[AppChangeRequest, AppChangeResponse]{Name: "App.Change", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
+	AppCreate = rpc.Method[NameRequest, AppChangeResponse]{Name: "App.Create", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
+	// AppValues also needs the permission to read the variables that hold the secrets.
+	AppValues = rpc.Method[AppValuesRequest, AppValuesResponse]{Name: "App.Values", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.SubmitJob).Audited()}
 
 	DatabaseList   = rpc.Method[StatusRequest, DatabasesResponse]{Name: "Database.List", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
 	DatabaseCreate = rpc.Method[DatabaseRequest, DatabaseResponse]{Name: "Database.Create", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
@@ -36,6 +42,17 @@ type AppChangeRequest struct {
 	Name   string
 	Change apps.Change
 }
+
+// AppValuesRequest asks for the variables in Names, or for all. With Build, it asks for those in Names and those that every build gets.
+type AppValuesRequest struct {
+	QueryOptions
+	Name  string
+	Names []string
+	Build bool
+}
+
+// AppValuesResponse has variables by name, with the values of secrets.
+type AppValuesResponse struct{ Variables []apps.Variable }
 
 // AppChangeResponse has the release that has begun.
 type AppChangeResponse struct {
@@ -78,4 +95,12 @@ type ExtensionsResponse struct{ Extensions []apps.Extension }
 type DatabaseResponse struct {
 	WriteMeta
 	Result apps.DatabaseResult
+}
+
+// Keep returns what the registration keeps of the settings of a job's present version, or nil if it takes the job as it was sent.
+func (r *JobRegisterRequest) Keep(now *model.Job) *apps.Keep {
+	if !r.KeepScaled && r.KeepSettings == nil || now == nil || r.Job.JobModifyIndex == now.JobModifyIndex {
+		return nil
+	}
+	return &apps.Keep{ResetCounts: !r.KeepScaled, KeepSettings: *cmp.Or(r.KeepSettings, &model.KeepSettings{})}
 }

@@ -39,6 +39,8 @@ type ObjectsListResponse struct {
 	Commits bool `msg:",omitempty"`
 	// Releases is set if it also accepts the field Release.
 	Releases bool `msg:",omitempty"`
+	// Deploys is set if the servers read the Deploy of a release.
+	Deploys bool `msg:",omitempty"`
 	// BindsLate is set if Services, labels and the keys of ConfigMaps are bound to new pods at run time.
 	BindsLate bool `msg:",omitempty"`
 }
@@ -135,6 +137,7 @@ type ObjectsWriteResponse struct {
 	Release *apps.Release `msg:",omitempty"`
 	// Warnings are about the parts of the request other than its jobs.
 	Warnings []string
+	Notes    []string `msg:",omitempty"`
 }
 
 // CheckObject refuses a caller that may not read, write or destroy a Kubernetes object.

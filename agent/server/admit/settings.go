@@ -1,6 +1,7 @@
 package admit
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -33,14 +34,7 @@ func (h *Handlers) settle(ctx context.Context, snap *state.Snapshot, r *msg.JobR
 		job.Settings = nil
 		return nil, nil
 	}
-	var keep *apps.Keep
-	if (r.KeepScaled || r.KeepSettings != nil) && now != nil && job.JobModifyIndex != now.JobModifyIndex {
-		keep = &apps.Keep{ResetCounts: !r.KeepScaled}
-		if r.KeepSettings != nil {
-			keep.KeepSettings = *r.KeepSettings
-		}
-	}
-	notes := apps.Merge(job, now, keep)
+	notes := apps.Merge(job, now, r.Keep(now))
 	if len(job.Settings) == 0 {
 		return notes, nil
 	}
@@ -85,4 +79,17 @@ func checkDomains(snap *state.Snapshot, job *model.Job) error {
 			job.ID, added[0].Name, apps.NameOf(job))
 	}
 	return nil
+}
+
+// checkWaiting refuses a registration that would start an app without the settings in its record. Only a release takes those.
+func checkWaiting(snap *state.Snapshot, job *model.Job) error {
+	if job == nil || snap.Count(state.TableApps) == 0 {
+		return nil
+	}
+	namespace, app := cmp.Or(job.Namespace, model.DefaultNamespace), apps.NameOf(job)
+	if len(snap.App(namespace, app).WaitingJobs()) == 0 || snap.Job(namespace, job.ID) != nil {
+		return nil
+	}
+	return model.Errorf(model.CodeConflict, "the app %q has settings for its first release, which this job would not get: "+
+		"use steppe deploy -name %[1]s, or first run steppe app delete %[1]s", app)
 }

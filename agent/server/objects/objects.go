@@ -46,6 +46,8 @@ type Config struct {
 	Front func() Front
 	// CheckSignatures, if set, refuses a job whose images are known to be unsigned.
 	CheckSignatures func(context.Context, *model.Job) error
+	// Derive, if set, adds an app's settings to a release of its files, and then writes that.
+	Derive func(context.Context, *msg.ObjectsWriteRequest, msg.ObjectsWriter) (*msg.ObjectsWriteResponse, error)
 }
 
 // Handlers answers the calls of this package.
@@ -92,7 +94,7 @@ func (h *Handlers) Write(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.
 	if err := authorize(rpc.PrincipalOf(ctx), r); err != nil {
 		return nil, err
 	}
-	out, err := h.route(ctx, r)
+	out, err := h.derive(ctx, r)
 	if err != nil || !r.DryRun || h.cfg.CheckSignatures == nil {
 		return out, err
 	}
@@ -104,6 +106,14 @@ func (h *Handlers) Write(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.
 		}
 	}
 	return out, nil
+}
+
+// derive comes before the turn, because it may wait for registries. A retry needs only the first answer.
+func (h *Handlers) derive(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.ObjectsWriteResponse, error) {
+	if !r.Plan || r.Release == nil || h.cfg.Derive == nil || r.RequestID != "" && h.cfg.Store.Snapshot().Request(r.RequestID) != nil {
+		return h.route(ctx, r)
+	}
+	return h.cfg.Derive(ctx, r, h.route)
 }
 
 func (h *Handlers) route(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.ObjectsWriteResponse, error) {
@@ -153,7 +163,7 @@ func (h *Handlers) write(ctx context.Context, snap *state.Snapshot, r *msg.Objec
 		return h.commit(ctx, fsm.Command{Kind: fsm.Kind(done.Kind), RequestID: r.RequestID}, r.Release, out)
 	}
 	stores := slices.ContainsFunc(r.Variables, func(v msg.VariableRequest) bool { return len(v.Items) > 0 })
-	adds := len(r.Delete) == 0 && r.Op != "delete" && (stores || len(r.Jobs)+len(r.Policies)+len(r.Namespaces) > 0)
+	adds := len(r.Delete) == 0 && r.Op != "delete" && (stores || r.App != nil || len(r.Jobs)+len(r.Policies)+len(r.Namespaces) > 0)
 	if err := h.expand(ctx, snap, r); err != nil {
 		return nil, err
 	}
@@ -183,6 +193,9 @@ func (h *Handlers) checkRoom(r *msg.ObjectsWriteRequest, write *fsm.WriteObjects
 	var namespaces []string
 	for i := range write.Put {
 		namespaces = append(namespaces, write.Put[i].Key.Namespace)
+	}
+	if r.App != nil {
+		namespaces = append(namespaces, r.App.Namespace)
 	}
 	for i := range r.Variables {
 		namespaces = append(namespaces, r.Variables[i].RequestNamespace())
@@ -224,12 +237,15 @@ func (h *Handlers) commit(ctx context.Context, cmd fsm.Command, intent *apps.Int
 // the request is authorized during the dry run.
 func authorize(who *acl.Principal, r *msg.ObjectsWriteRequest) error {
 	parts := len(r.Put) + len(r.Delete) + len(r.Variables) + len(r.Namespaces) + len(r.Jobs) + len(r.Purge) + len(r.Policies) + len(r.DeletePolicies)
-	if parts+len(r.Pods)+len(r.Custom) == 0 && r.Set == nil && r.Release == nil {
+	if parts+len(r.Pods)+len(r.Custom) == 0 && r.Set == nil && r.Release == nil && r.App == nil {
 		return cmp.Or(msg.JobRegister.Needs.Check(who, r.RequestNamespace()), error(model.Errorf(model.CodeInvalid, "the request has nothing to write")))
 	}
 	var refusal error
 	if r.Release != nil {
 		refusal = msg.JobRegister.Needs.Check(who, r.Release.Namespace)
+	}
+	if r.App != nil && who.App != "" && who.App != r.App.Name {
+		refusal = model.Errorf(model.CodeDenied, "Permission denied: this repository may change only the app %q", who.App)
 	}
 	written := map[string]bool{}
 	for i := range r.Put {

@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -78,7 +79,7 @@ func (h *Handlers) rehearse(ctx context.Context, snap *state.Snapshot, r *msg.Ob
 	}
 	snap = h.cfg.Store.Snapshot()
 	stale := &msg.ObjectsWriteResponse{WriteMeta: msg.WriteMeta{Index: snap.Index()}, Stale: true}
-	if write.Stale(snap) || slices.ContainsFunc(r.Jobs, func(j msg.JobRegisterRequest) bool { return jobChanged(snap, &j, r.Purge) }) {
+	if write.Stale(snap) || appChanged(snap, r.App) || slices.ContainsFunc(r.Jobs, func(j msg.JobRegisterRequest) bool { return jobChanged(snap, &j, r.Purge) }) {
 		return nil, stale, nil
 	}
 	for _, n := range r.Namespaces {
@@ -106,6 +107,11 @@ func (h *Handlers) rehearse(ctx context.Context, snap *state.Snapshot, r *msg.Ob
 	if err != nil {
 		return nil, nil, err
 	}
+	if r.App != nil {
+		if _, err := stage.apply(ctx, &fsm.PutApp{App: *r.App}); err != nil {
+			return nil, nil, err
+		}
+	}
 	write.Steps = stage.steps
 	out.Index, out.Warnings = snap.Index(), append(warnings, out.Warnings...)
 	if err := checkNamespaces(stage.machine.Store().Snapshot(), write.Put); err != nil {
@@ -126,6 +132,11 @@ func (h *Handlers) variableCommands(ctx context.Context, list []msg.VariableRequ
 		commands = append(commands, cmd)
 	}
 	return commands, nil
+}
+
+// appChanged reports whether the stored record differs from the one that next, which may be nil, was made from.
+func appChanged(snap *state.Snapshot, next *apps.Definition) bool {
+	return next != nil && cmp.Or(snap.App(next.Namespace, next.Name), &apps.Definition{}).ModifyIndex != next.ModifyIndex
 }
 
 // jobChanged reports whether the stored job differs from the version that a registration expects to replace.

@@ -12,7 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 )
 
-var appTables = []state.Table{state.TableJobs, state.TableVariables, state.TableVolumes, state.TableBackupConfig, state.TableBackupVolumes}
+var appTables = []state.Table{state.TableApps, state.TableJobs, state.TableVariables, state.TableVolumes, state.TableBackupConfig, state.TableBackupVolumes}
 
 func (q *Queries) appGet(ctx context.Context, r *msg.IDQuery) (*msg.AppResponse, error) {
 	return run(ctx, q, &r.QueryOptions, table(appTables...), func(snap *state.Snapshot) (result[msg.AppResponse], error) {

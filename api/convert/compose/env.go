@@ -11,14 +11,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
-	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/envfile"
 	"github.com/steppe-project/steppe/internal/lazy"
-	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model/apps"
 )
 
@@ -92,48 +90,34 @@ func Files(dir string, o convert.Options) ([]string, error) {
 	return files, nil
 }
 
-// parseEnv parses an env file. Unlike compose-go's errors, its errors do not quote the file, which may hold secrets.
-func (p *project) parseEnv(name string, data []byte, format string, known types.Mapping) (map[string]string, error) {
-	text := string(textfile.Decode(data))
+// parseEnv parses an env file.
+func (p *project) parseEnv(name string, data []byte, format string, known types.Mapping) (values map[string]string, err error) {
+	var unset []int
+	lines, err := envfile.Lines(data)
+	if format == "raw" {
+		values = rawEnv(lines, known)
+	} else if err == nil {
+		values, unset, err = envfile.Parse(lines, known)
+	}
+	if at, ok := errors.AsType[*envfile.Error](err); ok {
+		return nil, fault(convert.Place{File: name, Line: at.Line}, "%s", at.Text)
+	}
+	for _, line := range unset {
+		p.note(convert.Place{File: name, Line: line}, differs, "a $NAME in this line is not set, and is empty: put a literal value in single quotes")
+	}
+	return values, err
+}
+
+func rawEnv(lines []string, known types.Mapping) map[string]string {
 	values := map[string]string{}
-	lines := strings.Split(text, "\n")
-	for i, line := range lines {
-		if !utf8.ValidString(line) || strings.ContainsAny(line, "\x00\r") {
-			return nil, fault(convert.Place{File: name, Line: i + 1}, "the line is not plain text: save the file as UTF-8, with Unix or Windows line ends")
-		}
+	for _, line := range lines {
 		if key, value, ok := strings.Cut(strings.TrimLeft(line, " \t"), "="); ok && !strings.HasPrefix(key, "#") {
 			values[key] = value
 		} else if value, ok := known[key]; ok {
 			values[key] = value
 		}
 	}
-	if format == "raw" {
-		return values, nil
-	}
-	if err := checkEnvGrowth(name, lines, known); err != nil {
-		return nil, err
-	}
-	missing := map[string]bool{}
-	values, err := dotenv.UnmarshalWithLookup(text+"\n", func(key string) (string, bool) {
-		value, ok := known[key]
-		missing[key] = !ok
-		return value, ok
-	})
-	if err != nil {
-		at := convert.Place{File: name, Line: 1}
-		if _, scanErr := fmt.Sscanf(err.Error(), "line %d", &at.Line); scanErr != nil {
-			return nil, fault(at, "a ${...} in the file is malformed, or required and not set: put literal values in single quotes")
-		}
-		at.Line = min(at.Line, len(lines))
-		return nil, fault(at, "the line is not NAME=value, or a quote before it is not closed")
-	}
-	for key, absent := range missing {
-		i := slices.IndexFunc(lines, func(l string) bool { return strings.Contains(l, "$"+key) || strings.Contains(l, "${"+key+"}") })
-		if _, set := values[key]; absent && !set && i >= 0 {
-			p.note(convert.Place{File: name, Line: i + 1}, differs, "a $NAME in this line is not set, and is empty: put a literal value in single quotes")
-		}
-	}
-	return values, nil
+	return values
 }
 
 func (s *service) environment() error {

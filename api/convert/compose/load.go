@@ -21,6 +21,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/envfile"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
@@ -109,7 +110,7 @@ func (p *project) substitute(text string, lookup template.Mapping) (string, erro
 	result, err := template.Substitute(text, func(name string) (string, bool) {
 		value, ok := lookup(name)
 		p.growth += len(value)
-		if p.growth > maxGrowth {
+		if p.growth > envfile.MaxGrowth {
 			return "", true
 		}
 		filled = filled || value != ""
@@ -119,8 +120,8 @@ func (p *project) substitute(text string, lookup template.Mapping) (string, erro
 		}
 		return value, ok
 	})
-	if p.growth > maxGrowth {
-		return "", errGrowth
+	if p.growth > envfile.MaxGrowth {
+		return "", envfile.ErrGrowth
 	}
 	if missing, ok := errors.AsType[*template.MissingRequiredError](err); ok && p.hasPassword(missing.Reason) { // as in ${KEY:?$PASSWORD}
 		missing.Reason = ""

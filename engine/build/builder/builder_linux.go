@@ -7,7 +7,7 @@
 // Invariants:
 //   - This process and its containers share the task's limits.
 //   - Every key in the cache derives from the tenant.
-//   - Secrets are only in memory, and in no key.
+//   - Secrets are only in memory. Only those among an app's variables go into the hash of a step, so that a change repeats it.
 package builder
 
 import (
@@ -145,6 +145,9 @@ func (b *build) run(ctx context.Context) (_ *Result, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := b.checkLayers(ctx); err != nil {
+		return nil, err
+	}
 	result, err := b.export(ctx, plan)
 	if err == nil && b.Build.Push {
 		err = b.push(ctx, result)
@@ -194,6 +197,7 @@ func (b *build) upload(ctx context.Context, read func(io.Reader) (wanted []byte,
 	if answer.Wanted, err = read(bufio.NewReaderSize(impatient{ctx, conn}, 256<<10)); err != nil {
 		answer.Error = b.explain(ctx, err).Error()
 	}
+	answer.Variables = len(b.input.Variables)
 	return errors.Join(err, json.NewEncoder(conn).Encode(answer))
 }
 

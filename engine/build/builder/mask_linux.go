@@ -26,6 +26,11 @@ func (b *build) newMask(out io.Writer) *mask {
 	for _, secret := range b.input.Secrets {
 		m.add(secret)
 	}
+	for _, v := range b.input.Variables {
+		if v.Secret {
+			m.add([]byte(v.Value))
+		}
+	}
 	slices.SortFunc(m.secrets, func(a, b []byte) int { return len(b) - len(a) })
 	return m
 }

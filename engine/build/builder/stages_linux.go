@@ -47,7 +47,7 @@ type stage struct {
 func (b *build) execute(ctx context.Context) (*dockerfile.Plan, error) {
 	file := cmp.Or(b.input.File, "Dockerfile")
 	plan, err := dockerfile.New(b.input.Dockerfile, dockerfile.Options{
-		Name: file, Target: b.input.Target, Args: b.input.Args,
+		Name: file, Target: b.input.Target, Args: b.input.Args, Variables: b.variables(),
 		Image: func(name string) (*v1.ConfigFile, error) {
 			config, err := b.fetchBase(ctx, name)
 			return config, b.explain(ctx, err)

@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/engine/build/source"
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/textfile"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 const (
@@ -29,7 +30,6 @@ const (
 var (
 	processLine   = lazy.Regexp(`^([\w-]+)\s*:\s*(\S.*)$`)
 	versionNumber = lazy.Regexp(`\d+(\.\d+){0,2}`)
-	compound      = lazy.Regexp(`[;&|(]|^\w+=|^(exec|exit|eval|cd|command|export|\.|:)( |$)`)
 	nodeCommand   = lazy.Regexp(`^(node|npm|npx|yarn|pnpm|bun) `)
 )
 
@@ -68,9 +68,26 @@ type project struct {
 }
 
 // Project recognizes the project at the top of files.
-func Project(files fs.FS) (*Result, error) {
+func Project(files fs.FS) (*Result, error) { return recognize(files, "") }
+
+// Starting is Project for an app whose start command, if it has one, shows it to be a server. The image keeps a usable guess as its
+// own command, which holds again when that setting ends.
+func Starting(files fs.FS, start string) (*Result, error) {
+	guess, err := Project(files)
+	if start != "" && (err != nil || guess.Site != nil || guess.Development != "") {
+		if server, failure := recognize(files, start); failure == nil {
+			return server, nil
+		}
+	}
+	return guess, err
+}
+
+func recognize(files fs.FS, start string) (*Result, error) {
 	p := &project{files: files, Result: Result{Port: defaultPort, Ignore: []string{"**/node_modules"}}}
 	p.processes, p.err = Procfile(files)
+	if start != "" && p.err == nil {
+		p.processes["web"] = start
+	}
 	// Projects in all languages have a package.json for their assets, so it counts last unless the Procfile starts Node.
 	switch other := p.first("composer.json", "index.php", "Cargo.toml", "pom.xml", "build.gradle", "build.gradle.kts", "mix.exs"); {
 	case nodeCommand().MatchString(p.processes["web"]) && p.use("package.json") != "":
@@ -200,16 +217,8 @@ func (p *project) start(before, usual, example string) {
 	var list strings.Builder
 	encoder := json.NewEncoder(&list)
 	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode([]string{"/bin/sh", "-c", before + WithExec(command)}) // strings always encode
+	_ = encoder.Encode([]string{"/bin/sh", "-c", before + apps.WithExec(command)}) // strings always encode
 	p.Dockerfile += "CMD " + list.String()
-}
-
-// WithExec has a simple command replace its shell, which would not pass signals on.
-func WithExec(command string) string {
-	if compound().MatchString(command) {
-		return command
-	}
-	return "exec " + command
 }
 
 // tag returns the version for a requirement such as "v20.1.0", "^20" or ">=3.9". Of a range it keeps as many numbers as usual has.

@@ -73,14 +73,6 @@ func TestTag(t *testing.T) {
 	}
 }
 
-func TestBuiltinsStayInTheShell(t *testing.T) {
-	for command, want := range map[string]string{"exit 0": "exit 0", ". ./run": ". ./run", "./run": "exec ./run", "exiter": "exec exiter"} {
-		if got := WithExec(command); got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
-	}
-}
-
 func TestDevelopmentServers(t *testing.T) {
 	dir := fstest.MapFS{
 		"package.json": {Data: []byte(`{"scripts":{"start":"npm run site","site":"NODE_ENV=x next dev -p 80","dev":"node a.js","loop":"npm run loop",

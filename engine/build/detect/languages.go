@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 var (
@@ -57,7 +58,7 @@ func (p *project) python(lock string) {
 	}
 	before := ""
 	if p.first("manage.py") != "" && strings.Contains(packages, "whitenoise") {
-		before = "python manage.py collectstatic --noinput && " // Django's settings need variables that the build lacks
+		before = apps.BeforeStart // Django's settings need variables that the build lacks
 	}
 	usual := p.pythonCommand(packages)
 	if strings.HasPrefix(usual, "gunicorn") && !strings.Contains(packages, "gunicorn") && p.processes["web"] == "" { // Flask's own server is for development
@@ -66,6 +67,9 @@ func (p *project) python(lock string) {
 			pip = "uv pip"
 		}
 		p.write("RUN " + pip + " install --no-cache-dir gunicorn")
+	}
+	if before != "" {
+		p.write("ENV " + apps.EnvBeforeStart + `="python manage.py collectstatic --noinput"`)
 	}
 	p.start(before, usual, "gunicorn --bind :$PORT app:app")
 }

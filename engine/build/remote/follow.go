@@ -25,10 +25,11 @@ const (
 
 // follower follows one build.
 type follower struct {
-	client *api.Client
-	build  *builds.Build
-	say    func(format string, args ...any)
-	log    io.Writer
+	variables int // in the input
+	client    *api.Client
+	build     *builds.Build
+	say       func(format string, args ...any)
+	log       io.Writer
 	// unread says why the log is incomplete.
 	unread error
 }

@@ -8,6 +8,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/pbkdf2"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -37,6 +38,7 @@ const (
 	// reasonTimeout is how long a build may take to record why its upload has failed.
 	reasonTimeout = 3 * time.Second
 	maxWithheld   = 100
+	keyRounds     = 200_000
 )
 
 // Project is a directory and its Dockerfile.
@@ -63,7 +65,10 @@ type Options struct {
 }
 
 // Open reads a Dockerfile. If file is empty, it takes the directory's Dockerfile or Containerfile, or else writes one.
-func Open(dir, file string) (*Project, error) {
+func Open(dir, file string) (*Project, error) { return OpenApp(dir, file, "") }
+
+// OpenApp is Open for an app that may have a start command.
+func OpenApp(dir, file, start string) (*Project, error) {
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 		return nil, model.Errorf(model.CodeInvalid, "%s is not a directory: give the one that has the files to build", dir)
 	}
@@ -74,7 +79,7 @@ func Open(dir, file string) (*Project, error) {
 		}
 	}
 	if p.File == "" {
-		detected, err := detect.Project(os.DirFS(dir))
+		detected, err := detect.Starting(os.DirFS(dir), start)
 		if err != nil {
 			return nil, err
 		}
@@ -113,7 +118,7 @@ func (p *Project) Build(ctx context.Context, c *api.Client, o Options) (*builds.
 		o.Say("%s is up to date", b.Name)
 		return b, nil
 	}
-	f := &follower{client: c, build: b, say: o.Say, log: o.Log}
+	f := &follower{client: c, build: b, say: o.Say, log: o.Log, variables: len(o.Input.Variables)}
 	if err := f.drive(ctx, input, files); err != nil {
 		soon, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 		defer cancel()
@@ -168,6 +173,13 @@ func (p *Project) prepare(ctx context.Context, o *Options) ([]byte, *source.Cont
 	if !in.NoCache {
 		o.Request.Key = fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", files.Digest, in.Dockerfile, in.Target, in.Args)))
 	}
+	if !in.NoCache && len(in.Variables) > 0 { // whoever may list builds sees the key, so guessing a secret must be slow
+		key, err := pbkdf2.Key(sha256.New, fmt.Sprintf("%#v", in.Variables), []byte(o.Request.Key), keyRounds, sha256.Size)
+		if err != nil {
+			return nil, nil, err
+		}
+		o.Request.Key = fmt.Sprintf("%x", key)
+	}
 	return input, files, nil
 }
 
@@ -194,6 +206,9 @@ func (f *follower) upload(ctx context.Context, input []byte, files *source.Conte
 	receipt, err := f.client.Builds().Upload(ctx, f.build.AllocID, io.MultiReader(bytes.NewReader(input), bytes.NewReader(files.Manifest)))
 	if err != nil {
 		return err
+	}
+	if receipt.Variables != f.variables {
+		return fmt.Errorf("the agent of %s, or the one that was asked, is too old to give a build the app's variables: upgrade it", f.build.NodeName)
 	}
 	count, size := files.Size(receipt.Wanted)
 	leftOut := ""

@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/internal/lazy"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/internal/textfile"
+	"github.com/steppe-project/steppe/model/apps"
 )
 
 const maxIgnoreBytes = 256 << 10
@@ -25,7 +26,7 @@ const maxIgnoreBytes = 256 << 10
 var (
 	envExample = lazy.Regexp(`\.(example|sample|template|dist|defaults)$`)
 	// publicEnv matches a file whose variables are all meant for the code that browsers get, and which a build reads.
-	publicEnv = lazy.Regexp(`\A(\s*(#|(export )?(VITE|((NEXT|NUXT|EXPO)_)?PUBLIC|REACT_APP|VUE_APP|GATSBY)_\w+ *=).*(\n|\z))*\s*\z`)
+	publicEnv = lazy.Regexp(`\A(\s*(#|(export )?` + apps.PublicNames + ` *=).*(\n|\z))*\s*\z`)
 )
 
 // private reports whether a file usually holds secrets or history. It needs a ! line with its own name, since

@@ -210,23 +210,34 @@ func (s *gitShop) deployOnce() {
 	s.cli("git", "delete", "web")
 }
 
-func (s *gitShop) preview() {
-	s.sh("git -C web checkout -qb fix")
-	s.pushed(s.commit("ENV VERSION=fix", ""))
-	s.cli("git", "logs", "web", "fix")
-	s.prints("://fix--web.test", "preview", "list")
-	s.prints(`"Idle": 900000000000`, "job", "inspect", "-namespace", "preview-fix--web", "web")
-	s.Await("the preview serves, without production's secret", Patience, func() error {
+func (s *gitShop) previewServes(page string) {
+	s.t.Helper()
+	s.Await("the preview serves "+page, Patience, func() error {
 		resp, err := s.visitor(s.nodes[0], nil, false).Get("http://fix--web.test/")
 		if err != nil {
 			return err
 		}
 		defer resp.Body.Close()
-		if got := string(must(io.ReadAll(resp.Body))); got != "fix " {
+		if got := string(must(io.ReadAll(resp.Body))); got != page {
 			return fmt.Errorf("it serves %q", got)
 		}
 		return nil
 	})
+}
+
+func (s *gitShop) preview() {
+	s.sh("git -C web checkout -qb fix")
+	s.pushed(s.commit("ARG BUILT\nENV VERSION=fix$BUILT", ""))
+	s.cli("git", "logs", "web", "fix")
+	s.prints("://fix--web.test", "preview", "list")
+	s.prints(`"Idle": 900000000000`, "job", "inspect", "-namespace", "preview-fix--web", "web")
+	s.previewServes("fix ") // without production's secret
+	s.cli("env", "set", "-previews", "web", "TOKEN=test", "BUILT=ed")
+	s.cli("git", "logs", "web", "fix")
+	s.previewServes("fixed test")
+	s.cli("env", "set", "-detach", "-namespace", "preview-fix--web", "web", "BUILT=ing")
+	s.cli("git", "logs", "web", "fix")
+	s.previewServes("fixing test")
 	s.t.Log("a new rule reaches the preview")
 	s.sh(`echo '{"Name":"default","Capabilities":{"NoRoot":true}}' >strict.json; echo '{"Name":"default"}' >plain.json`)
 	s.prints("Warning: in preview-fix--web, job", "namespace", "apply", s.repo+"/strict.json")

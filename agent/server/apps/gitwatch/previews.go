@@ -80,19 +80,50 @@ func lists(s *repos.Source, namespace string) bool {
 	return s != nil && slices.ContainsFunc(s.Previews, func(b repos.Branch) bool { return b.Namespace == namespace })
 }
 
-// databasesOf returns the database and the cache of the app that its previews get too: those in the usual variables. Any
-// others may be another app's.
+// databasesOf returns the database and the cache of the app that its previews get too: those in the usual variables, or else
+// those with the names that -db gives. Any others may be another app's.
 func databasesOf(snap *state.Snapshot, s *repos.Source) []*model.Job {
-	chosen := map[string]*model.Job{} // by variable
-	for _, job := range apps.Of(snap.JobsIn(s.Namespace), s.App).Jobs {
+	usual, named := map[string]*model.Job{}, map[string]*model.Job{} // by the usual variable
+	for _, job := range jobsOf(snap, s) {
 		for _, setting := range job.Settings {
-			database := snap.Job(s.Namespace, setting.Database)
-			if database != nil && setting.Name == settings.UsualVariable(database) && (chosen[setting.Name] == nil || job.ID == s.App) {
-				chosen[setting.Name] = database
+			switch database := snap.Job(s.Namespace, setting.Database); {
+			case database == nil || settings.UsualVariable(database) == "":
+			case setting.Name == settings.UsualVariable(database) && (usual[setting.Name] == nil || job.ID == s.App):
+				usual[setting.Name] = database
+			case database.ID == s.App+"-db" || database.ID == s.App+"-cache":
+				named[settings.UsualVariable(database)] = database
 			}
 		}
 	}
-	return seq.Map(seq.SortedKeys(chosen), func(variable string) *model.Job { return chosen[variable] })
+	maps.Copy(named, usual)
+	return seq.Map(seq.SortedKeys(named), func(variable string) *model.Job { return named[variable] })
+}
+
+func jobsOf(snap *state.Snapshot, s *repos.Source) []*model.Job {
+	return append(apps.Of(snap.JobsIn(s.Namespace), s.App).Jobs, snap.App(s.Namespace, s.App).WaitingJobs()...)
+}
+
+// databaseOption returns the -db with which a preview gets its own database in the same variables as the app.
+func databaseOption(snap *state.Snapshot, s *repos.Source, database *model.Job) string {
+	var parts, variable string
+	usual := false
+	for _, job := range jobsOf(snap, s) {
+		for _, setting := range job.Settings {
+			switch {
+			case setting.Database != database.ID:
+			case setting.Part != "":
+				parts = ",parts"
+			case setting.Name == settings.UsualVariable(database):
+				usual = true
+			default:
+				variable = ",variable=" + setting.Name
+			}
+		}
+	}
+	if usual {
+		variable = ""
+	}
+	return database.Meta[apps.MetaDatabase] + parts + variable
 }
 
 // previewNamespace has the quota and the rules of the app's namespace, and takes nothing from a node.

@@ -240,11 +240,18 @@ func (h *Handlers) order(ctx context.Context, _ *msg.GitRequest) (*repos.Order, 
 		if b != &c.Main {
 			out.Credentials.Env, out.Credentials.EnvFile = nil, nil
 			out.Source.Domains, out.Source.Prune = nil, true
-			out.Source.Databases = seq.Map(databasesOf(c.snap, c.Source), func(job *model.Job) string { return job.Meta[apps.MetaDatabase] })
+			out.Source.Databases = seq.Map(databasesOf(c.snap, c.Source), func(job *model.Job) string { return databaseOption(c.snap, c.Source, job) })
 		}
 		return err
 	})
 	return out, err
+}
+
+// keptSettings reports whether a commit has got as far as the app's first release, whose settings stay even if it fails.
+func (c *change) keptSettings(b *repos.Branch) bool {
+	all := c.snap.Releases(b.Namespace, c.App)
+	own := func(r *apps.Record) bool { return r.Author == c.Actor() && r.CreateTime >= b.StartTime }
+	return c.snap.App(b.Namespace, c.App) != nil && slices.ContainsFunc(all, own) && !slices.ContainsFunc(all, (*apps.Record).WasLive)
 }
 
 func (h *Handlers) report(ctx context.Context, r *msg.GitRequest) (*msg.Empty, error) {
@@ -258,12 +265,12 @@ func (h *Handlers) report(ctx context.Context, r *msg.GitRequest) (*msg.Empty, e
 				return build.CreateIndex > b.JobIndex && n != nil && !n.Ready()
 			})
 			c.fail(b, o.Failure, o.Retry || disturbed)
-			return nil
+		} else {
+			c.stop(b)
+			b.Status, b.Deployed = repos.Deployed, b.Commit
+			b.URLs = o.URLs[:min(len(o.URLs), maxURLs)]
 		}
-		c.stop(b)
-		b.Status, b.Deployed = repos.Deployed, b.Commit
-		b.URLs = o.URLs[:min(len(o.URLs), maxURLs)]
-		if b != &c.Main {
+		if b != &c.Main || o.Failure != "" && !c.keptSettings(b) {
 			return nil
 		}
 		// These are settings now. Asking for them again would undo the user's later changes.

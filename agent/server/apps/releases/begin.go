@@ -118,20 +118,21 @@ func (c *Change) isGate(job *model.Job) bool {
 }
 
 // Renewed returns the jobs that need new instances, whether or not their files have changed: those that read a changed variable,
-// the gates that have to run, and those that a rollback takes to another image of the same name.
+// the gates that have to run, and those that get another image of the same name.
 func (c *Change) Renewed() []*model.Job {
 	return seq.Select(c.jobs, func(job *model.Job) bool {
 		reads := c.Guarded && slices.ContainsFunc(c.paths, func(path string) bool { return c.reads(job, path) })
+		moved := len(MovedTags(c.Before, c.was(job), c.Digests)) > 0
 		switch {
 		case c.first || c.ofObject(job.Namespace, job.ID):
 			return false
 		case c.isGate(job):
 			done, f := completion(c.After, job)
-			return reads || f != nil || !done && job.Status == model.JobStatusDead || Replaces(c.was(job), job)
+			return reads || moved || f != nil || !done && job.Status == model.JobStatusDead || Replaces(c.was(job), job)
 		case job.Stop || apps.RunsOnce(job):
 			return false
 		}
-		return reads && !job.IsTemplate() || c.Target != nil && OtherImages(c.Before, c.was(job), c.Target)
+		return moved || reads && !job.IsTemplate() || c.Target != nil && OtherImages(c.Before, c.was(job), c.Target)
 	})
 }
 
@@ -186,8 +187,12 @@ func (c *Change) Begin(steps []fsm.Step, now time.Time) (*apps.Release, []fsm.St
 	if c.Target != nil {
 		p.Restores = c.Target.Number
 	}
+	c.identify(&p.Release, h)
 	if err := c.takeOver(h, p); err != nil {
 		return nil, nil, err
+	}
+	if len(c.Before.App(c.Namespace, c.App).WaitingJobs()) > 0 && h.Live() == nil {
+		p.Work.Working = nil // taking it back would delete the jobs to which it moves the record's settings
 	}
 	known := slices.Concat(c.paths, seq.SortedKeys(apps.FirstValues(h.Records)))
 	p.Work.Paths = seq.Select(slices.Compact(slices.Sorted(slices.Values(known))), c.isRead)
@@ -272,6 +277,10 @@ func (c *Change) describe(p *pass) {
 		case was != nil && !(c.writes(job) && slices.Contains(c.Deployed, job.ID)):
 			digests = Digests(c.Before, was)
 		}
+		if c.writes(job) {
+			digests = imagesOf(job, digests)
+			maps.Copy(digests, c.Digests)
+		}
 		p.Parts = append(p.Parts, apps.Part{Job: job.ID, Version: job.Version, Changed: c.writes(job), Images: imagesOf(job, digests)})
 		if c.writes(job) && (!apps.RunsOnce(job) || c.isGate(job)) && !slices.Contains(p.Work.Awaited, job.ID) {
 			p.Work.Awaited = append(p.Work.Awaited, job.ID)
@@ -289,7 +298,8 @@ func (c *Change) summary() string {
 	for _, job := range seq.Select(c.jobs, c.writes) {
 		changed = append(changed, job.ID)
 		for _, name := range seq.SortedKeys(imagesOf(job, nil)) {
-			if _, old := had[name]; !old && !slices.Contains(fresh, name) {
+			moved := slices.Contains(MovedTags(c.Before, c.was(job), c.Digests), name)
+			if _, old := had[name]; (!old || moved) && !slices.Contains(fresh, name) {
 				fresh = append(fresh, name)
 			}
 		}

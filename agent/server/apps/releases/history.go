@@ -200,7 +200,7 @@ func View(r *apps.Record) *apps.Release { return new(r.Release) }
 
 // Find returns the name of the app that a user means. An app whose first release command has not succeeded has only releases.
 func Find(snap *state.Snapshot, namespace, name string) (app string, err error) {
-	if len(snap.Releases(namespace, name)) > 0 {
+	if len(snap.Releases(namespace, name)) > 0 || snap.App(namespace, name) != nil {
 		return name, nil
 	}
 	if namespace == model.AllNamespaces {

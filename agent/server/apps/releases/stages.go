@@ -136,7 +136,7 @@ func (o *order) waits(step fsm.Step, ranked bool) bool {
 		job := o.After.Job(c.Job.Namespace, c.Job.ID)
 		needs := o.sharesCode(job) || len(apps.DatabasesOf(job)) > 0
 		return job.Namespace == o.Namespace && o.writes(job) && !o.ofObject(job.Namespace, job.ID) && (ranked || !o.first || needs)
-	case *fsm.DeleteNetworkPolicy:
+	case *fsm.DeleteNetworkPolicy, *fsm.PutApp:
 		return true
 	}
 	return false

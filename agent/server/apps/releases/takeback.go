@@ -78,8 +78,10 @@ func opensPorts(job *model.Job) bool {
 }
 
 // keepSettings writes, as stopped, the jobs of a first release that are still waiting and have settings, so that the next attempt finds those.
+// That is only for settings that are not in the app's record, such as those of an older command line.
 func (p *pass) keepSettings() {
-	if len(p.Work.Stages) == 0 || !neverLive(p.snap, p.Namespace, p.App) {
+	recorded := len(p.snap.App(p.Namespace, p.App).WaitingJobs()) > 0
+	if recorded || len(p.Work.Stages) == 0 || !neverLive(p.snap, p.Namespace, p.App) {
 		return
 	}
 	for _, encoded := range p.Work.Stages[len(p.Work.Stages)-1].Commands {

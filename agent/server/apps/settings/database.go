@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
-	"github.com/steppe-project/steppe/agent/server/traffic/netpolicy"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/lazy"
@@ -41,7 +40,7 @@ func (h *Handlers) createDatabase(ctx context.Context, r *msg.DatabaseRequest) (
 	switch {
 	case !known:
 		return nil, invalid("%.40q is no kind of database: write one of %s", want.Engine, strings.Join(seq.SortedKeys(engines), ", "))
-	case want.Name == "" || want.Detach || want.For == "" && want.Variable != "":
+	case want.Name == "" || want.Detach || want.For == "" && (want.Variable != "" || want.Parts):
 		return nil, invalid("say which app the database is for, with -for, or only give it a -name")
 	case !plainName().MatchString(want.Name):
 		return nil, invalid("%.70q cannot name a database: give a -name of up to 63 lower-case letters, digits and -", want.Name)
@@ -150,6 +149,9 @@ func (d *draft) checkName(name string) error {
 			return conflict("job %q already uses the name %s: choose another -name", job.ID, name)
 		}
 	}
+	if d.snap.App(d.namespace, name) != nil {
+		return conflict("an app already has the name %s: choose another -name", name)
+	}
 	if d.snap.KubeService(d.namespace, name) != nil {
 		return conflict("a Kubernetes Service already has the name %s: choose another -name", name)
 	}
@@ -219,120 +221,6 @@ func (d *draft) sizeUnderQuota(volume string) int {
 	return size
 }
 
-// admit makes a database's network policy follow the jobs of an app.
-func (d *draft) admit(database *model.Job, jobs []*model.Job) {
-	g := database.TaskGroups[0]
-	if !d.snap.MeshConfig().InUse() {
-		return
-	}
-	g.NetworkPolicy = cmp.Or(g.NetworkPolicy, &model.NetworkPolicy{})
-	if g.NetworkPolicy.Inbound == nil { // it is new, or the network was off when its apps were attached
-		g.NetworkPolicy.Inbound = &model.NetworkRules{Allow: []*model.NetworkRule{{Job: database.ID}}}
-		jobs = append(slices.Collect(d.snap.JobsIn(d.namespace)), jobs...)
-	}
-	rules := g.NetworkPolicy.Inbound
-	for _, job := range jobs {
-		names := func(r *model.NetworkRule) bool { return r.Job == job.ID && r.Namespace == "" }
-		switch uses := slices.Contains(apps.DatabasesOf(job), database.ID); {
-		case job.ID == database.ID || job.ParentID != "":
-		case !uses:
-			rules.Allow = slices.DeleteFunc(rules.Allow, names)
-		case !slices.ContainsFunc(rules.Allow, names):
-			rules.Allow = append(rules.Allow, &model.NetworkRule{Job: job.ID})
-		}
-	}
-}
-
-// connect gives an app a database's URL or takes it away, and returns the app's jobs.
-func (d *draft) connect(ctx context.Context, r *apps.NewDatabase) ([]*model.Job, error) {
-	if r.For == "" {
-		return nil, nil
-	}
-	d.force = r.Force
-	err := d.open(r.For, "")
-	switch {
-	case err != nil:
-	case r.Detach:
-		err = d.detach(r.Name)
-	default:
-		err = d.attach(ctx, r)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return d.app.Jobs, d.release(ctx, "")
-}
-
-func (d *draft) attach(ctx context.Context, r *apps.NewDatabase) error {
-	e := engines[r.Engine]
-	name := cmp.Or(r.Variable, e.variable)
-	units, err := d.services()
-	if err := cmp.Or(err, apps.CheckEnv(name, "")); err != nil {
-		return err
-	}
-	if err := secrets.Authorize(ctx, d.namespace, passwordPath(r.Name), acl.Read); err != nil {
-		return err
-	}
-	v, err := d.variable(ctx, passwordPath(r.Name))
-	if err != nil {
-		return err
-	}
-	database := d.snap.Job(d.namespace, r.Name)
-	if database == nil { // a new one does not exist during the rehearsal
-		database = &model.Job{ID: r.Name}
-	} else {
-		if v.Items["password"] == "" {
-			return conflict("the variable %s with the database's password is gone: steppe undo %s", v.Path, hint.InNamespace(d.namespace, "var "+v.Path))
-		}
-		d.intent.Gates = []string{r.Name}
-	}
-	for _, u := range units {
-		s := cmp.Or(u.Setting(apps.KindEnv, name), &model.Setting{})
-		switch why, _ := netpolicy.Outside(u.Group); {
-		case u.Job.Meta[apps.MetaDatabase] != "":
-			return invalid("%s is a database, and not an app that uses one", u.Name())
-		case why != "" && d.snap.MeshConfig().InUse():
-			return conflict(`the database's policy cannot admit %s, because %s: give it network { mode = "bridge" }`, u.Name(), why)
-		case s.Database != r.Name && u.HasVariable(name) && r.Variable == "":
-			return conflict("%s has a %s: to replace it, give -variable %[2]s, or else name another variable", u.Name(), name)
-		case s.Database != r.Name && s.Database != "":
-			d.note("%s no longer leads to %s. To close that to the app: steppe db detach %s %s",
-				name, s.Database, hint.InNamespace(d.namespace, s.Database), d.app.App)
-		}
-		u.SetSecret(name, r.Name)
-		u.WriteTemplate()
-		d.secretsOf(u, true)[name] = e.urlOf(database, v.Items["password"])
-		if command := apps.ReleaseCommand(u.Job); command != "" && r.Engine != "valkey" { // a new database has no tables yet
-			d.intent.Commands[u.Job.ID] = command
-		}
-	}
-	d.noteShared(units)
-	d.because("%s attached as %s", r.Name, name)
-	return nil
-}
-
-func (d *draft) detach(database string) error {
-	units := d.app.Named
-	if len(units) == 0 {
-		units = apps.Units(d.app.Jobs...)
-	}
-	for _, u := range units {
-		for _, s := range seq.Select(u.EnvSettings(), func(s *model.Setting) bool { return s.Database == database }) {
-			if u.Job.Stop {
-				return errStopped(u.Job)
-			}
-			u.Unset(s)
-			u.WriteTemplate()
-			d.secretsOf(u, true)
-			d.because("%s detached", database)
-		}
-	}
-	if len(d.reasons) == 0 && d.snap.Job(d.namespace, database) == nil {
-		return model.Errorf(model.CodeNotFound, "no database is named %q: see steppe db list", database)
-	}
-	return nil
-}
-
 // imageVersion returns the part of an image's tag that decides the format of the data, or "".
 func imageVersion(engine, image string) string {
 	name, _, _ := strings.Cut(image, "@")
@@ -366,6 +254,8 @@ func checkDatabaseChange(u apps.Unit, c *apps.Change) error {
 		return nil
 	case c.Count != nil || len(c.AddDomains) > 0 || c.ReleaseCommand != "":
 		return invalid("%s is a database: it has one instance, and neither domains nor a release command", u.Name())
+	case c.Start+c.Health != "" || c.Port != 0 || len(c.AddVolumes) > 0:
+		return invalid("%s is a database: its command, check, port and volume are those of its engine", u.Name())
 	case c.Image != "" && !sameTag(c.Image, u.Image()) && imageVersion(engine, c.Image) != imageVersion(engine, ":"+version):
 		return invalid("%s has the data of %s %s, and the image's tag does not name that version: "+
 			"to upgrade, create another database, and use steppe db dump and restore", u.Name(), engine, version)

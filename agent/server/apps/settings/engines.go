@@ -26,6 +26,8 @@ type engine struct {
 	suffix string
 	// variable receives url, in which the user, the password, the host, the port and the database are filled in.
 	variable, url string
+	// parts maps the variables that the engine's clients read to the parts of that URL.
+	parts map[string]string
 	// password and superuser name the environment variables with the passwords of the apps and of the superuser.
 	password, superuser string
 	// user is the one to which the image's entrypoint changes if it starts as root.
@@ -42,18 +44,21 @@ var engines = map[string]engine{
 	"postgres": {
 		image: "postgres", version: "17", port: 5432, memoryMB: 512, suffix: "-db",
 		variable: "DATABASE_URL", url: "postgresql://%s:%s@%s:%d/%s?sslmode=disable", // the only mode that all usual clients take alike
+		parts:    map[string]string{"PGHOST": "host", "PGPORT": "port", "PGUSER": "user", "PGPASSWORD": "password", "PGDATABASE": "name"},
 		password: "APP_PASSWORD", superuser: "POSTGRES_PASSWORD", user: "postgres",
 		check: "pg_isready -h 127.0.0.1 -U postgres", prepare: preparePostgres, tune: tunePostgres,
 	},
 	"mariadb": {
 		image: "mariadb", version: "11.4", port: 3306, memoryMB: 512, suffix: "-db",
 		variable: "DATABASE_URL", url: "mysql://%s:%s@%s:%d/%s",
+		parts:    map[string]string{"MYSQL_HOST": "host", "MYSQL_PORT": "port", "MYSQL_USER": "user", "MYSQL_PASSWORD": "password", "MYSQL_DATABASE": "name"},
 		password: "MARIADB_PASSWORD", superuser: "MARIADB_ROOT_PASSWORD", user: "mysql",
 		check: `MYSQL_PWD="$MARIADB_PASSWORD" mariadb-admin -h 127.0.0.1 -u app ping`, prepare: prepareMariaDB, tune: tuneMariaDB,
 	},
 	"valkey": {
 		image: "valkey/valkey", version: "8", port: 6379, memoryMB: 256, suffix: "-cache",
 		variable: "REDIS_URL", url: "redis://%s:%s@%s:%d%s",
+		parts:    map[string]string{"REDIS_HOST": "host", "REDIS_PORT": "port", "REDIS_USER": "user", "REDIS_PASSWORD": "password"},
 		password: "REDISCLI_AUTH", user: "999",
 		check: "valkey-cli ping | grep PONG", prepare: prepareValkey, tune: tuneValkey,
 	},
@@ -124,6 +129,14 @@ func volumeName(name string) string { return name + apps.DataSuffix }
 func (e engine) urlOf(job *model.Job, password string) string {
 	user, database := apps.LoginOf(job)
 	return fmt.Sprintf(e.url, user, strings.ReplaceAll(url.QueryEscape(password), "+", "%20"), job.ID, e.port, database)
+}
+
+// partOf returns a part of that URL, or all of it for "".
+func (e engine) partOf(job *model.Job, password, part string) string {
+	user, database := apps.LoginOf(job)
+	return map[string]string{
+		"": e.urlOf(job, password), "host": job.ID, "port": strconv.Itoa(e.port), "user": user, "password": password, "name": database,
+	}[part]
 }
 
 // hasOwner reports whether a database's superuser has a password of its own, which its apps do not know.

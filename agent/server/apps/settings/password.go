@@ -130,8 +130,8 @@ func (h *Handlers) edit(ctx context.Context, run *operations.Run, build func(*dr
 
 // databaseURL is an item of a variable from which a job's tasks get a database's URL.
 type databaseURL struct {
-	job        *model.Job
-	path, item string
+	job              *model.Job
+	path, item, part string
 }
 
 // urlsOf lists the URLs of a database. Cron jobs and release commands read those of their service.
@@ -139,7 +139,7 @@ func urlsOf(snap *state.Snapshot, database *model.Job) (urls []databaseURL) {
 	for job := range seq.Filter(snap.JobsIn(database.Namespace), func(job *model.Job) bool { return job.Principal() == "" && job.ParentID == "" }) {
 		for _, u := range apps.Units(job) {
 			for _, s := range seq.Select(u.EnvSettings(), func(s *model.Setting) bool { return s.Database == database.ID }) {
-				urls = append(urls, databaseURL{job, u.SecretsPath(true), s.Name})
+				urls = append(urls, databaseURL{job, u.SecretsPath(true), s.Name, s.Part})
 			}
 		}
 	}
@@ -176,7 +176,7 @@ func (d *draft) updateURLs(ctx context.Context, name string) error {
 	if err != nil || database == nil || own.Items[itemPassword] == "" {
 		return err
 	}
-	url, urls := engines[database.Meta[apps.MetaDatabase]].urlOf(database, own.Items[itemPassword]), urlsOf(d.snap, database)
+	e, urls := engines[database.Meta[apps.MetaDatabase]], urlsOf(d.snap, database)
 	for _, path := range slices.Compact(seq.Map(urls, func(u databaseURL) string { return u.path })) {
 		v, err := d.variable(ctx, path)
 		if err != nil {
@@ -185,7 +185,7 @@ func (d *draft) updateURLs(ctx context.Context, name string) error {
 		items := map[string]string{}
 		maps.Copy(items, v.Items)
 		for _, u := range seq.Select(urls, func(u databaseURL) bool { return u.path == path }) {
-			items[u.item] = url
+			items[u.item] = e.partOf(database, own.Items[itemPassword], u.part)
 		}
 		if !maps.Equal(items, v.Items) {
 			d.store(v, items)

@@ -1,19 +1,20 @@
 // Package settings changes apps on the leader: their settings, cron jobs and databases.
 //
 // A change edits copies of the app's jobs, and hands them to the same write as `steppe apply`. So each part passes admission
-// with its author's permissions, and a change that is refused changes nothing.
+// with its author's permissions, and a change that is refused changes nothing. Before an app's first release, the same code edits
+// a job in its record, and Derive later moves those settings to the real ones.
 package settings
 
 import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/apps/releases"
 	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/agent/server/storage/imagestore"
@@ -22,7 +23,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sched/reconcile"
@@ -41,13 +41,20 @@ type Handlers struct {
 	Caller rpc.Caller
 	// Node returns a caller for a node.
 	Node func(id string) rpc.Caller
+	// Repositories deploys commits again.
+	Repositories interface {
+		Rebuild(ctx context.Context, namespace, app string) error
+		RenewPreviews(ctx context.Context, namespace, app string) (int, error)
+	}
 
 	driver *operations.Driver
 }
 
 // Register adds the handlers to srv. Package query answers reads.
 func (h *Handlers) Register(srv *rpc.Server) {
+	rpc.Handle(srv, msg.AppCreate, h.create)
 	rpc.Handle(srv, msg.AppChange, h.change)
+	rpc.Handle(srv, msg.AppValues, h.readValues)
 	rpc.Handle(srv, msg.DatabaseCreate, h.createDatabase)
 	rpc.Handle(srv, msg.DatabaseAttach, h.attachDatabase)
 	rpc.Handle(srv, msg.DatabaseDelete, h.deleteDatabase)
@@ -82,7 +89,23 @@ type draft struct {
 	reasons []string
 	force   bool // data in anonymous volumes may be lost
 	result  apps.Result
+	// role is set if app has a job of the record, in place of its own.
+	role string
+	// deploys is set if the draft completes a deploy. Otherwise built names the changed variables that builds get.
+	deploys bool
+	built   []string
 }
+
+func (h *Handlers) newDraft(ctx context.Context, o msg.WriteOptions) (*draft, error) {
+	if _, err := h.ReadIndex(ctx); err != nil {
+		return nil, err
+	}
+	d := &draft{Handlers: h, snap: h.Store.Snapshot(), namespace: o.RequestNamespace(), values: map[string]map[string]string{}}
+	d.write.WriteOptions = o
+	return d, fsm.Gate(feature.Apps, d.snap.FeatureLevel())
+}
+
+func (d *draft) hasRecords() bool { return d.snap.FeatureLevel() >= feature.AppRecords }
 
 // attempts is how often a change is made anew because its jobs were written meanwhile.
 const attempts = 3
@@ -92,12 +115,8 @@ var errRaced = conflict("the app is being changed by somebody else: try again")
 // commit lets build fill a draft, and writes it. app names the app that it releases, if any.
 func (h *Handlers) commit(ctx context.Context, o msg.WriteOptions, app string, build func(*draft) error) (*msg.AppChangeResponse, error) {
 	for range attempts {
-		if _, err := h.ReadIndex(ctx); err != nil {
-			return nil, err
-		}
-		d := &draft{Handlers: h, snap: h.Store.Snapshot(), namespace: o.RequestNamespace(), values: map[string]map[string]string{}}
-		d.write.WriteOptions = o
-		if err := fsm.Gate(feature.Apps, d.snap.FeatureLevel()); err != nil {
+		d, err := h.newDraft(ctx, o)
+		if err != nil {
 			return nil, err
 		}
 		if o.RequestID != "" && d.snap.Request(o.RequestID) != nil {
@@ -106,7 +125,7 @@ func (h *Handlers) commit(ctx context.Context, o msg.WriteOptions, app string, b
 		if err := build(d); err != nil {
 			return nil, err
 		}
-		if len(d.write.Jobs)+len(d.write.Variables)+len(d.write.Purge) == 0 {
+		if len(d.write.Jobs)+len(d.write.Variables)+len(d.write.Purge)+len(d.intent.Digests) == 0 && d.write.App == nil {
 			return &msg.AppChangeResponse{WriteMeta: msg.WriteMeta{Index: d.snap.Index()}, Result: d.result}, nil
 		}
 		out, err := h.Write(ctx, &d.write)
@@ -151,6 +170,13 @@ func (d *draft) open(name, service string) error {
 	if err != nil {
 		return err
 	}
+	if waits(found) {
+		d.openStandIn(found.App, roleWaiting)
+		if service != "" && service != found.App {
+			return errNoServices(found.App)
+		}
+		return nil
+	}
 	// Look it up again among copies, so that the services that it names can be edited.
 	if d.app, err = apps.Find(slices.Values(append(seq.Map(found.Jobs, (*model.Job).Copy), found.Crons...)), name); err != nil {
 		return err
@@ -167,7 +193,7 @@ func (d *draft) services() ([]apps.Unit, error) {
 	if why := locked(d.snap, d.app.Jobs...); why != "" {
 		return nil, conflict("%s", why)
 	}
-	main, err := d.app.Main()
+	main, err := d.app.Lead()
 	switch {
 	case err != nil:
 		return nil, err
@@ -190,8 +216,10 @@ func (d *draft) services() ([]apps.Unit, error) {
 	return units, nil
 }
 
-// register adds a job to the write, with the source of its present version.
-func (d *draft) register(job *model.Job) {
+func (d *draft) register(job *model.Job) { d.write.Jobs = append(d.write.Jobs, d.registration(job)) }
+
+// registration writes a job with the source of its present version.
+func (d *draft) registration(job *model.Job) msg.JobRegisterRequest {
 	r := msg.JobRegisterRequest{WriteOptions: msg.WriteOptions{Namespace: d.namespace}, Job: job, EnforceIndex: true, Settled: true}
 	if now := d.snap.Job(d.namespace, job.ID); now != nil {
 		r.JobModifyIndex = now.JobModifyIndex
@@ -199,29 +227,41 @@ func (d *draft) register(job *model.Job) {
 			r.Submission = source.Text
 		}
 	}
-	d.write.Jobs = append(d.write.Jobs, r)
+	return r
 }
+
+// settle completes a job that may have been edited since it was like before, and adds its new secrets to the write.
+func (d *draft) settle(ctx context.Context, job, before *model.Job) (changed, newSecrets bool, err error) {
+	if newSecrets, err = d.storeSecretsOf(ctx, job); err != nil {
+		return false, false, err
+	}
+	same, err := message.SameSpec(job, before)
+	if !same {
+		apps.Finish(job)
+	}
+	return !same || newSecrets, newSecrets, err
+}
+
+func (d *draft) reason() string { return strings.Join(seq.Abridge(d.reasons, 5), ", ") }
 
 // release adds the jobs and secrets that have changed to the write, and makes that a release.
 func (d *draft) release(ctx context.Context, reason string) error {
+	if d.role != "" {
+		return d.storeStandIn(ctx)
+	}
 	for _, job := range d.app.Jobs {
-		stored := len(d.write.Variables)
-		for _, u := range apps.Units(job) {
-			for _, databases := range []bool{false, true} {
-				if err := d.storeSecrets(ctx, u, databases); err != nil {
-					return err
-				}
-			}
-		}
-		same, err := message.SameSpec(job, d.snap.Job(d.namespace, job.ID))
+		now := d.snap.Job(d.namespace, job.ID)
+		changed, newSecrets, err := d.settle(ctx, job, now)
 		if err != nil {
 			return err
 		}
-		if same && stored == len(d.write.Variables) {
-			delete(d.intent.Commands, job.ID)
+		if !changed {
+			if len(releases.MovedTags(d.snap, now, d.intent.Digests)) == 0 {
+				delete(d.intent.Commands, job.ID)
+			}
 			continue
 		}
-		if err := d.checkData(ctx, job, stored < len(d.write.Variables)); err != nil {
+		if err := d.checkData(ctx, job, newSecrets); err != nil {
 			return err
 		}
 		d.register(job)
@@ -229,7 +269,7 @@ func (d *draft) release(ctx context.Context, reason string) error {
 			d.note("The batch job %q has changed, so it runs again.", job.ID)
 		}
 	}
-	d.intent.Reason = cmp.Or(reason, strings.Join(seq.Abridge(d.reasons, 5), ", "))
+	d.intent.Reason = cmp.Or(reason, d.reason())
 	d.write.Release = &d.intent
 	return nil
 }
@@ -250,58 +290,6 @@ func (d *draft) checkData(ctx context.Context, job *model.Job, newSecrets bool) 
 		d.warn("the node of task %q did not say whether its image has a VOLUME, whose data would be lost", v.Task)
 	}
 	return nil
-}
-
-// storeSecrets writes one of a service's two variables, with the items that its settings still name.
-func (d *draft) storeSecrets(ctx context.Context, u apps.Unit, databases bool) error {
-	path := u.SecretsPath(databases)
-	values, touched := d.values[path]
-	if !touched {
-		return nil
-	}
-	// Check first, or the answer would tell whether a guessed value is the present one.
-	if err := canHaveSecrets(ctx, u, path); err != nil {
-		return err
-	}
-	now, err := d.variable(ctx, path)
-	if err != nil {
-		return err
-	}
-	items := map[string]string{}
-	maps.Copy(items, now.Items)
-	maps.Copy(items, values)
-	maps.DeleteFunc(items, func(name, _ string) bool {
-		s := u.Setting(apps.KindEnv, name)
-		return s == nil || !s.Secret || (s.Database != "") != databases
-	})
-	if !maps.Equal(items, now.Items) {
-		d.store(now, items)
-	}
-	return nil
-}
-
-// canHaveSecrets returns why the caller cannot write the variable at path for a service, or nil.
-func canHaveSecrets(ctx context.Context, u apps.Unit, path string) error {
-	if err := secrets.Authorize(ctx, u.Job.Namespace, path, acl.Write); err != nil {
-		return err
-	}
-	if strings.Contains(u.Job.ID, "/") || model.ValidateVariablePath(path) != nil {
-		return invalid("job %q cannot have secrets: its name may have up to 97 letters, digits and - _ .", u.Job.ID)
-	}
-	return nil
-}
-
-// variable decrypts a variable, whoever asks. One that does not exist is empty.
-func (d *draft) variable(ctx context.Context, path string) (*model.Variable, error) {
-	if sealed := d.snap.Variable(d.namespace, path); sealed != nil {
-		return d.Secrets.Open(ctx, sealed)
-	}
-	return &model.Variable{Path: path}, nil
-}
-
-func (d *draft) store(v *model.Variable, items map[string]string) {
-	d.write.Variables = append(d.write.Variables,
-		msg.VariableRequest{WriteOptions: msg.WriteOptions{Namespace: d.namespace}, Path: v.Path, Items: items, CAS: &v.ModifyIndex})
 }
 
 func (d *draft) note(format string, args ...any) { addOnce(&d.result.Notes, format, args...) }

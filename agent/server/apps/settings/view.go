@@ -23,7 +23,15 @@ func find(snap *state.Snapshot, namespace, name string) (*apps.Target, error) {
 	if namespace == model.AllNamespaces {
 		return nil, invalid(`an app needs one namespace, not "*"`)
 	}
-	return apps.Find(snap.JobsIn(namespace), name)
+	app, _, named := strings.Cut(name, "/")
+	switch job := waitingJob(snap, namespace, app); {
+	case job == nil:
+		return apps.Find(snap.JobsIn(namespace), name)
+	case named:
+		return nil, errNoServices(app)
+	default:
+		return &apps.Target{App: app, Jobs: []*model.Job{job}}, nil
+	}
 }
 
 func setOf(job *model.Job) string { return job.Meta[standing.SetMeta] }
@@ -59,8 +67,10 @@ func View(snap *state.Snapshot, keys *secrets.Handlers, namespace, name string) 
 			Name: t.Label(u), Job: u.Job.ID, Group: u.Group.Name, Task: u.Task.Name, Main: u == main, Named: slices.Contains(t.Named, u), Stopped: u.Job.Stop,
 			Image: u.Image(), Count: u.Group.Count, CPU: u.Task.Resources.CPU, MemoryMB: u.Task.Resources.MemoryMB, ReleaseCommand: apps.ReleaseCommand(u.Job),
 			Set: kindsSet(snap, u), Variables: u.Variables(), Domains: domainsOf(snap, u), Volumes: volumesOf(u),
+			Process: u.Process(), Start: u.Start(), Health: u.Health(), Port: u.Port(), StopTimeout: u.Task.KillTimeout,
 		})
 	}
+	addRecord(snap, app, waits(t))
 	for _, job := range t.Crons {
 		c := apps.Cron{Name: cronName(job), Schedule: job.Periodic.Spec, TimeZone: job.Periodic.TimeZone, Command: apps.CommandOf(job)}
 		c.Job, c.Stopped = job.ID, job.Stop
@@ -79,6 +89,43 @@ func View(snap *state.Snapshot, keys *secrets.Handlers, namespace, name string) 
 	return app, nil
 }
 
+// addRecord adds what an app's record knows to its description.
+func addRecord(snap *state.Snapshot, app *apps.App, waiting bool) {
+	record := recordOf(snap, app.Namespace, app.Name)
+	if record.Previews != nil {
+		app.PreviewVariables = apps.Units(record.Previews)[0].Variables()
+	}
+	markBuilt := func(list []apps.Variable) {
+		for i, v := range list {
+			list[i].Build = v.Source != apps.FromFile && (v.Build || apps.IsPublic(v.Name) || slices.Contains(record.BuildArgs, v.Name))
+		}
+	}
+	markBuilt(app.PreviewVariables)
+	for _, s := range app.Services {
+		if s.Process != "" || waiting {
+			markBuilt(s.Variables)
+		}
+	}
+	if !waiting {
+		return
+	}
+	s := &app.Services[0]
+	app.Waiting, s.Job, s.Group, s.Task, s.Image = true, "", "", "", ""
+	for kind, value := range map[string]*int{apps.KindCPU: &s.CPU, apps.KindMemory: &s.MemoryMB, apps.KindPort: &s.Port} {
+		if !slices.Contains(s.Set, kind) { // the release decides
+			*value = 0
+		}
+	}
+	if !slices.Contains(s.Set, apps.KindStopTimeout) {
+		s.StopTimeout = 0
+	}
+	if parent := parentOf(snap, app.Namespace, app.Name); parent != "" && s.Start == "" { // its first build needs to know
+		if lead, err := apps.Of(snap.JobsIn(parent), app.Name).Lead(); err == nil {
+			s.Start = lead.Start()
+		}
+	}
+}
+
 // scaled reports whether `job scale` has replaced the file's count.
 func scaled(snap *state.Snapshot, u apps.Unit) bool {
 	origin, found := cmp.Or(snap.ScalingEvents(u.Job.Namespace, u.Job.ID), &state.ScalingEvents{}).Origins[u.Group.Name]
@@ -86,8 +133,13 @@ func scaled(snap *state.Snapshot, u apps.Unit) bool {
 }
 
 func kindsSet(snap *state.Snapshot, u apps.Unit) []string {
-	return seq.Select([]string{apps.KindImage, apps.KindCount, apps.KindCPU, apps.KindMemory, apps.KindAutoscale, apps.KindRelease}, func(kind string) bool {
-		return u.Setting(kind, "") != nil || kind == apps.KindCount && scaled(snap, u)
+	kinds := []string{
+		apps.KindImage, apps.KindCount, apps.KindCPU, apps.KindMemory, apps.KindAutoscale, apps.KindRelease,
+		apps.KindStart, apps.KindHealth, apps.KindPort, apps.KindStopTimeout,
+	}
+	return seq.Select(kinds, func(kind string) bool {
+		return u.Setting(kind, "") != nil || kind == apps.KindCount && scaled(snap, u) ||
+			kind == apps.KindPort && readsPort(u) && u.Setting(apps.KindEnv, apps.EnvPort) != nil
 	})
 }
 
@@ -106,7 +158,10 @@ func domainsOf(snap *state.Snapshot, u apps.Unit) []apps.Domain {
 		return nil
 	}
 	return seq.Map(u.Hosts(), func(host string) apps.Domain {
-		d := apps.Domain{Host: host, Source: apps.FromFile}
+		d := apps.Domain{Host: host, Source: apps.FromFile, Redirect: u.Rule(apps.KindRedirect, host), Compress: u.Rule(apps.KindCompress, host) != ""}
+		if user, _, inline := strings.Cut(u.Rule(apps.KindLogin, host), ":"); inline {
+			d.User = user
+		}
 		if u.Setting(apps.KindDomain, host) != nil {
 			d.Source = apps.FromSetting
 		}
@@ -120,12 +175,16 @@ func domainsOf(snap *state.Snapshot, u apps.Unit) []apps.Domain {
 func volumesOf(u apps.Unit) (volumes []apps.Volume) {
 	for _, m := range u.Task.VolumeMounts {
 		if r := u.Group.Volumes[m.Volume]; r != nil {
-			volumes = append(volumes, apps.Volume{Name: r.SourceFor(0), Path: m.Destination})
+			v := apps.Volume{Name: r.SourceFor(0), Path: m.Destination, Source: apps.FromFile}
+			if u.Setting(apps.KindVolume, m.Destination) != nil {
+				v.Source = apps.FromSetting
+			}
+			volumes = append(volumes, v)
 		}
 	}
 	mounts, _ := u.Task.Config["volumes"].([]any)
 	for _, r := range u.Task.NamedVolumes() {
-		v := apps.Volume{Name: r.Source}
+		v := apps.Volume{Name: r.Source, Source: apps.FromFile}
 		for _, mount := range mounts {
 			if rest, found := strings.CutPrefix(fmt.Sprint(mount), r.Source+":"); found {
 				v.Path, _, _ = strings.Cut(rest, ":")
@@ -163,7 +222,7 @@ func oldURLs(snap *state.Snapshot, keys *secrets.Handlers, database, job *model.
 		return nil
 	}
 	for _, u := range apps.Units(job) {
-		for _, s := range seq.Select(u.EnvSettings(), func(s *model.Setting) bool { return s.Database == database.ID }) {
+		for _, s := range seq.Select(u.EnvSettings(), func(s *model.Setting) bool { return s.Database == database.ID && s.Part == "" }) {
 			if has := item(u.SecretsPath(true), s.Name); has != "" && has != e.urlOf(database, password) {
 				warnings = append(warnings, fmt.Sprintf("%s has an old password: steppe db attach %s %s %s/%[1]s",
 					u.Name(), hint.InNamespace(job.Namespace, "-variable "+s.Name), database.ID, apps.NameOf(job)))
@@ -210,6 +269,11 @@ func DatabaseView(snap *state.Snapshot, keys *secrets.Handlers, job *model.Job) 
 				addOnce(&d.Warnings, "its network policy shuts out %s: steppe db attach %s %s", other.ID, job.ID, apps.NameOf(other))
 			}
 			d.Warnings = append(d.Warnings, oldURLs(snap, keys, job, other)...)
+		}
+	}
+	for record := range snap.Apps(state.Range{Namespace: job.Namespace}) {
+		if slices.Contains(apps.DatabasesOf(record.WaitingJobs()...), job.ID) {
+			addOnce(&d.Apps, "%s", record.Name)
 		}
 	}
 	if repos.OwnerOf(snap.Namespace(job.Namespace)) != "" { // its data is disposable, and its namespace is closed

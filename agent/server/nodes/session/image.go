@@ -18,7 +18,7 @@ func assignment(snap *state.Snapshot, a *model.Allocation) *msg.AssignedAlloc {
 	out.NamespaceID = snap.NamespaceID(a.Namespace)
 	out.MapsUsers = snap.Namespace(a.Namespace).MapsUsers(a.Job)
 	if len(a.TaskStates) == 0 {
-		out.Changes = a.TemplateChanges(snap.Alloc)
+		out.Changes, out.AppEnv = a.TemplateChanges(snap.Alloc), appEnv(snap, a.Job)
 	}
 	g := a.Job.Group(a.TaskGroup)
 	if g == nil {

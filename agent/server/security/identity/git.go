@@ -86,5 +86,6 @@ func InApp(snap *state.Snapshot, app string, job *model.Job) bool {
 	if job.Meta[apps.MetaDatabase] == "" || apps.NameOf(job) != job.ID {
 		return apps.NameOf(job) == app
 	}
-	return slices.Contains(append(apps.DatabasesOf(apps.Of(snap.JobsIn(job.Namespace), app).Jobs...), app+"-db", app+"-cache"), job.ID)
+	own := append(apps.Of(snap.JobsIn(job.Namespace), app).Jobs, snap.App(job.Namespace, app).WaitingJobs()...)
+	return slices.Contains(append(apps.DatabasesOf(own...), app+"-db", app+"-cache"), job.ID)
 }

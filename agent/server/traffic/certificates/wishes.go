@@ -65,6 +65,11 @@ func whyNoOrders(settings *routing.Settings, wanted map[string]wish, host string
 const wildcardProblem = "a wildcard needs the dns-01 challenge, and so steppe dns connect and, outside the default namespace, an entry in route_hosts; " +
 	"or store a certificate in a variable and name it in the route's certificate attribute"
 
+// Orders reports whether a host that gets a route will get a certificate by ACME.
+func Orders(settings *routing.Settings, host string) bool {
+	return settings.Email != "" && orderable(settings, host)
+}
+
 // orderable reports whether the ACME server may issue a certificate for a name. Only Let's Encrypt is known to refuse names
 // that are not public.
 func orderable(settings *routing.Settings, name string) bool {

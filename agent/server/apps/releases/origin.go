@@ -1,0 +1,87 @@
+package releases
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/server/traffic/certificates"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/routing"
+)
+
+// identify gives a new release the commit and the URL that its instances are told.
+func (c *Change) identify(r *apps.Release, h *History) {
+	if c.Before.FeatureLevel() < feature.AppRecords {
+		return
+	}
+	sameCode := !slices.ContainsFunc(c.jobs, func(job *model.Job) bool {
+		return !slices.Equal(seq.SortedKeys(imagesOf(job, nil)), seq.SortedKeys(imagesOf(cmp.Or(c.was(job), &model.Job{}), nil)))
+	})
+	switch {
+	case c.Deploy != nil:
+		r.Commit = c.Deploy.Commit
+	case c.Target != nil:
+		r.Commit = c.Target.Commit
+	case h.Present != nil && sameCode:
+		r.Commit = h.Present.Commit
+	}
+	r.URL = mainURL(c.After, c.jobs)
+}
+
+// mainURL returns an app's address, or "". The domain that was added first goes before those of the files, and those before generated ones.
+func mainURL(snap *state.Snapshot, jobs []*model.Job) string {
+	var best *routing.Entry
+	bestRank := 0
+	for _, job := range jobs {
+		for e := range snap.RoutesOfJob(job.Namespace, job.ID) {
+			if e.Host == "" || strings.Contains(e.Host, "*") || e.Route.Redirect != nil {
+				continue
+			}
+			rank := slices.IndexFunc(job.Settings, func(s *model.Setting) bool { return s.Kind == apps.KindDomain && s.Name == e.Host })
+			if rank < 0 && (e.Generated || strings.HasSuffix(e.Host, ".localhost")) {
+				rank = apps.MaxSettings + 1
+			} else if rank < 0 {
+				rank = apps.MaxSettings
+			}
+			if best == nil || rank < bestRank || rank == bestRank && len(e.Route.Path) < len(best.Route.Path) {
+				best, bestRank = e, rank
+			}
+		}
+	}
+	if best == nil {
+		return ""
+	}
+	return URLOf(snap, best)
+}
+
+// URLOf returns the address of a route without a final slash, as it will be once its certificate has arrived.
+func URLOf(snap *state.Snapshot, e *routing.Entry) string {
+	nodes := routing.Nodes{HTTPPort: routing.DefaultHTTPPort, HTTPSPort: routing.DefaultHTTPSPort}
+	serves := func(n *model.Node) bool {
+		return n.Attributes[routing.AttrHTTPPort]+n.Attributes[routing.AttrHTTPSPort] != ""
+	}
+	if n := seq.Find(snap.Nodes(state.Range{}), serves); n != nil {
+		nodes.HTTPPort, _ = strconv.Atoi(n.Attributes[routing.AttrHTTPPort]) // 0 for a port that is turned off
+		nodes.HTTPSPort, _ = strconv.Atoi(n.Attributes[routing.AttrHTTPSPort])
+	}
+	var expected *routing.CertificateStatus
+	if has := snap.Certificate(e.Host); has != nil && has.Redirects() || e.Route.Certificate != "" || certificates.Orders(snap.IngressSettings(), e.Host) {
+		expected = &routing.CertificateStatus{Source: routing.SourceACME}
+	}
+	return strings.TrimSuffix(nodes.URL(e, expected), "/")
+}
+
+// MovedTags returns the names of the images that a job, which may be nil, runs with another digest than the given one.
+func MovedTags(snap *state.Snapshot, job *model.Job, digests map[string]string) []string {
+	if job == nil || len(digests) == 0 {
+		return nil
+	}
+	runs := Digests(snap, job)
+	return seq.Select(seq.SortedKeys(runs), func(name string) bool { return runs[name] != "" && digests[name] != "" && runs[name] != digests[name] })
+}

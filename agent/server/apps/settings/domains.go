@@ -1,0 +1,173 @@
+package settings
+
+import (
+	"context"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"golang.org/x/crypto/bcrypt"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/apps/releases"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/routing"
+)
+
+// maxPasswordBytes is the most that bcrypt reads.
+const maxPasswordBytes = 72
+
+func (d *draft) domains(ctx context.Context, u apps.Unit, c *apps.Change) error {
+	if c.DomainPort < 0 || c.DomainPort > model.MaxPort {
+		return invalid("%d is not a port: write a number from 1 to %d", c.DomainPort, model.MaxPort)
+	}
+	for _, host := range seq.Map(c.AddDomains, model.CanonicalHost) { // first, so that a renamed domain keeps its rules
+		if err := d.checkHost(host); err != nil {
+			return err
+		}
+		port := c.DomainPort
+		if port == 0 && len(u.HTTPPorts()) == 0 {
+			port = d.exposedPort(ctx, u.Image())
+		}
+		if !slices.Contains(u.Hosts(), d.written(u, host)) {
+			d.because("%s added", host)
+		}
+		if err := u.AddDomain(d.written(u, host), port); err != nil {
+			return err
+		}
+	}
+	for _, host := range seq.Map(c.RemoveDomains, model.CanonicalHost) {
+		d.because("%s removed", host)
+		if err := u.RemoveDomain(d.written(u, host)); err != nil {
+			return err
+		}
+	}
+	if c.DomainRules == nil {
+		return nil
+	}
+	return d.setRules(u, seq.Map(c.AddDomains, model.CanonicalHost), c.DomainRules)
+}
+
+// written returns a host as the service's job has it.
+func (d *draft) written(u apps.Unit, host string) string {
+	if host == generatedHost(d.snap, u) {
+		return apps.AutoHost
+	}
+	return host
+}
+
+func (d *draft) setRules(u apps.Unit, hosts []string, rules *apps.DomainRules) (err error) {
+	if len(hosts) == 0 {
+		return invalid("the rules of a domain need its host, in AddDomains")
+	}
+	values := map[string]string{}
+	if rules.Redirect != nil {
+		if values[apps.KindRedirect], err = d.redirectTarget(u, hosts, *rules.Redirect); err != nil {
+			return err
+		}
+	}
+	if rules.Login != nil {
+		if values[apps.KindLogin], err = userLine(*rules.Login, u.Rule(apps.KindLogin, d.written(u, hosts[0]))); err != nil {
+			return err
+		}
+	}
+	if rules.Compress != nil {
+		values[apps.KindCompress] = map[bool]string{true: "on"}[*rules.Compress]
+	}
+	for _, host := range hosts {
+		for _, kind := range seq.SortedKeys(values) {
+			if err := u.SetRule(kind, d.written(u, host), values[kind]); err != nil {
+				return err
+			}
+			if values[kind] == "" {
+				d.because("no %s for %s", kind, host)
+			} else {
+				d.because("%s for %s", kind, host)
+			}
+		}
+	}
+	if values[apps.KindLogin] != "" || rules.Redirect != nil && *rules.Redirect == "" {
+		d.warnOfOpenHosts(u)
+	}
+	return nil
+}
+
+// warnOfOpenHosts names the hosts that lead around the password of another.
+func (d *draft) warnOfOpenHosts(u apps.Unit) {
+	open := u.OpenHosts()
+	if i := slices.Index(open, apps.AutoHost); i >= 0 {
+		open[i] = generatedHost(d.snap, u)
+	}
+	if len(open) > 0 && slices.ContainsFunc(u.Settings(), func(s *model.Setting) bool { return s.Kind == apps.KindLogin }) {
+		d.warn("%s is also served WITHOUT a password, at %s: set one there too, or use steppe domain delete", u.Name(), strings.Join(open, ", "))
+	}
+}
+
+// redirectTarget returns the URL for a host or a URL, or "" for "".
+func (d *draft) redirectTarget(u apps.Unit, hosts []string, text string) (string, error) {
+	if text == "" {
+		return "", nil
+	}
+	full := text
+	if !strings.Contains(text, "://") {
+		host, path, _ := strings.Cut(text, "/")
+		full = releases.URLOf(d.snap, &routing.Entry{Host: model.CanonicalHost(host), Route: &model.Route{Path: "/" + path}})
+	}
+	to, err := url.Parse(full)
+	if err != nil || to.Scheme != "http" && to.Scheme != "https" || to.User != nil || strings.ContainsAny(full, "?#*") || len(full) > maxNameBytes ||
+		model.CheckHost(model.CanonicalHost(to.Hostname())) != nil {
+		return "", invalid("%.80q is no target of a redirect: write a host such as example.com, or a URL without a query", text)
+	}
+	if host := model.CanonicalHost(to.Hostname()); slices.Contains(hosts, host) || u.Rule(apps.KindRedirect, d.written(u, host)) != "" {
+		return "", invalid("%s would redirect too: name the host that serves the app", host)
+	}
+	return strings.TrimSuffix(full, "/"), nil
+}
+
+// userLine returns the htpasswd line for USER:PASSWORD, or "" for "". It keeps the present line if that has the same.
+func userLine(login, present string) (string, error) {
+	if login == "" {
+		return "", nil
+	}
+	user, password, _ := strings.Cut(login, ":")
+	if user == "" || password == "" || len(user) > maxNameBytes || len(password) > maxPasswordBytes || strings.ContainsFunc(login, unicode.IsControl) {
+		return "", invalid("a login needs a user, and a password of one line with at most %d bytes", maxPasswordBytes)
+	}
+	if hash, same := strings.CutPrefix(present, user+":"); same && bcrypt.CompareHashAndPassword([]byte(hash), []byte(password)) == nil {
+		return present, nil
+	}
+	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.DefaultCost)
+	return user + ":" + string(hash), err
+}
+
+// checkHost refuses a host name that the service cannot have. Admission refuses those of other namespaces, without naming jobs.
+func (d *draft) checkHost(host string) error {
+	if err := model.CheckHost(host); err != nil {
+		return invalid("%v", err)
+	}
+	for e := range d.snap.RoutesOfHost(host) {
+		if job := d.snap.Job(e.Namespace, e.JobID); job != nil && e.Namespace == d.namespace && apps.NameOf(job) != d.app.App {
+			return conflict("%s is taken by the app %q: first run steppe domain delete %[2]s %[1]s", host, apps.NameOf(job))
+		}
+	}
+	return nil
+}
+
+// exposedPort returns the HTTP port that an image declares, or 0 if that is not known.
+func (d *draft) exposedPort(ctx context.Context, image string) int {
+	out, err := msg.ImageInspect.Call(ctx, d.Caller, &msg.ImageInspectRequest{WriteOptions: msg.WriteOptions{Namespace: d.namespace}, Ref: image})
+	if err != nil || len(out.Images) == 0 {
+		return 0
+	}
+	ports := seq.Select(out.Images[0].Ports, func(text string) bool { return !strings.HasSuffix(text, "/udp") })
+	for _, text := range ports {
+		if port, _ := strconv.Atoi(strings.TrimSuffix(text, "/tcp")); port == routing.DefaultHTTPPort || len(ports) == 1 {
+			return port
+		}
+	}
+	return 0
+}

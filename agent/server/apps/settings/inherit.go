@@ -1,0 +1,216 @@
+package settings
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strconv"
+
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+)
+
+// This file passes settings on: from an app's record to its first jobs, from its processes to a new one, and from an app to its previews.
+
+// isShared reports whether a kind of setting goes to all the services that run an app's image, and not only to the main one.
+func isShared(kind string) bool {
+	return kind == apps.KindEnv || kind == apps.KindVolume || kind == apps.KindStopTimeout
+}
+
+// markScope records whether a shared setting was made for one service alone.
+func (d *draft) markScope(u apps.Unit, kind, name string) {
+	if s := u.Setting(kind, name); s != nil {
+		s.Own = len(d.app.Named) > 0 && d.hasRecords()
+	}
+}
+
+// adopt copies a setting as it is.
+func (d *draft) adopt(ctx context.Context, u, from apps.Unit, s *model.Setting) (err error) {
+	if had := u.Setting(s.Kind, s.Name); had != nil && had.Secret {
+		d.secretsOf(u, had.Database != "")
+	}
+	u.Adopt(from, s)
+	if s.Secret {
+		d.secretsOf(u, s.Database != "")[s.Name], err = d.storedSecret(ctx, from, s)
+	}
+	return err
+}
+
+// equipNewServices gives the app's shared settings to the services that are new, and run its image.
+func (v *derivation) equipNewServices(ctx context.Context) error {
+	lead, err := v.present.Lead()
+	if err != nil { // the app is new, or has no settings as a whole
+		return nil
+	}
+	successor, stays := apps.UnitOf(v.plain[lead.Job.ID], lead.Group.Name, lead.Task.Name)
+	for _, u := range apps.Units(v.app.Jobs...) {
+		_, existed := apps.UnitOf(v.stored(u.Job.ID), u.Group.Name, u.Task.Name)
+		sameCode := u.Process() != "" && lead.Process() != "" || stays && u.Image() != "" && u.Image() == successor.Image()
+		if existed || !sameCode {
+			continue
+		}
+		for _, s := range seq.Select(lead.Settings(), func(s *model.Setting) bool { return isShared(s.Kind) }) {
+			if err := v.share(ctx, u, lead, s); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// share gives a new service the app's value of one of the lead's settings, unless its file has another.
+func (v *derivation) share(ctx context.Context, u, lead apps.Unit, s *model.Setting) error {
+	from := lead
+	for _, other := range apps.Units(v.present.Jobs...) { // if the lead has its own value, another service may have the app's
+		if theirs := other.Setting(s.Kind, s.Name); s.Own && theirs != nil && other.Image() == lead.Image() {
+			from, s = other, theirs
+		}
+	}
+	switch mounted := u.VolumeAt(s.Name); {
+	case s.Own || u.Setting(s.Kind, s.Name) != nil:
+		return nil
+	case s.Kind == apps.KindEnv && u.Process() == "" && u.HasVariable(s.Name) && s.File != "="+u.Task.Env[s.Name]:
+		v.note("%s has the %s of its file, and not the one that was set for %s.", u.Name(), s.Name, v.app.App)
+		return nil
+	case s.Kind == apps.KindVolume && mounted != nil && !apps.IsImageVolume(mounted):
+		return nil
+	case s.Database != "":
+		if _, err := v.engineOf(s.Database); err != nil {
+			return err
+		}
+		addOnce(&v.intent.Gates, "%s", s.Database)
+	}
+	if err := v.adopt(ctx, u, from, s); err != nil {
+		return err
+	}
+	u.Setting(s.Kind, s.Name).Inherited = s.Inherited
+	return nil
+}
+
+// takeWaiting gives the app's first jobs the settings of its record.
+func (d *draft) takeWaiting(ctx context.Context, from apps.Unit) error {
+	units, err := d.services()
+	if err != nil {
+		return conflict("%s has settings for its main service, and its files have none: remove them (see steppe set %[1]s), "+
+			"and make them for APP/SERVICE after the deploy", d.app.App)
+	}
+	// A domain may bring the port that the others need, and must not copy the rule of another that it never had.
+	domains := seq.Select(from.Settings(), func(s *model.Setting) bool { return s.Kind == apps.KindDomain })
+	others := seq.Select(from.Settings(), func(s *model.Setting) bool { return s.Kind != apps.KindDomain })
+	for _, s := range slices.Concat(domains, others) {
+		if err := d.take(ctx, units, from, s); err != nil {
+			return model.Errorf(model.CodeOf(err), "the %s, which was set before the first release: %w", apps.Describe(s), err)
+		}
+	}
+	if len(from.OpenHosts()) == 0 { // its author could not protect the names that come with the release
+		for _, s := range seq.Select(others, func(s *model.Setting) bool { return s.Kind == apps.KindLogin }) {
+			units[0].KeepLogin(from, s.Name)
+		}
+	}
+	d.warnOfOpenHosts(units[0])
+	return nil
+}
+
+// take makes the setting of an unlike job for services, of which the first is the main one, with the checks of its command.
+func (d *draft) take(ctx context.Context, units []apps.Unit, from apps.Unit, s *model.Setting) error {
+	switch main := units[0]; {
+	case s.Database != "": // its password may have changed
+		engine, err := d.engineOf(s.Database)
+		if err != nil {
+			return err
+		}
+		return d.link(ctx, units, &apps.NewDatabase{Engine: engine, Name: s.Database}, map[string]string{s.Name: s.Part})
+	case s.Kind == apps.KindVolume:
+		return d.addVolume(units, s.Name)
+	case s.Kind == apps.KindDomain:
+		c := &apps.Change{AddDomains: []string{s.Name}}
+		if s.PortGiven || len(main.HTTPPorts()) != 1 && from.Setting(apps.KindPort, "") != nil {
+			c.DomainPort, _ = strconv.Atoi(s.Port) // it was written from a number
+		}
+		return d.domains(ctx, main, c)
+	case apps.IsRule(s.Kind):
+		return main.SetRule(s.Kind, s.Name, from.Rule(s.Kind, s.Name))
+	case s.Kind == apps.KindStart:
+		return d.setStart(main, from.Start())
+	case s.Kind == apps.KindHealth:
+		return d.setHealth(main, from.Health())
+	case s.Kind == apps.KindPort:
+		return d.setPort(main, from.Port())
+	case s.Kind == apps.KindEnv && s.Name == apps.EnvPort:
+		if err := d.beforeNewPort(main, from.Task.Env[s.Name]); err != nil {
+			return err
+		}
+	case !isShared(s.Kind):
+		units = units[:1]
+	}
+	for _, u := range units {
+		if err := d.adopt(ctx, u, from, s); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// inheritance is a setting that a preview gets.
+type inheritance struct {
+	*model.Setting
+	from apps.Unit
+}
+
+// inheritances returns what a preview gets from its app: the variables for previews, and the settings without which its code would not run.
+func (d *draft) inheritances() (list []inheritance) {
+	parent := parentOf(d.snap, d.namespace, d.app.App)
+	if lead, err := apps.Of(d.snap.JobsIn(parent), d.app.App).Lead(); err == nil {
+		needed := []string{apps.KindStart, apps.KindHealth, apps.KindPort, apps.KindStopTimeout, apps.KindVolume, apps.KindRelease}
+		for _, s := range lead.Settings() {
+			if slices.Contains(needed, s.Kind) || s.Kind == apps.KindEnv && s.Name == apps.EnvPort && !s.Secret {
+				list = append(list, inheritance{s, lead})
+			}
+		}
+	}
+	if job := recordOf(d.snap, parent, d.app.App).Previews; job != nil {
+		for _, s := range job.Settings {
+			list = append(list, inheritance{s, apps.Units(job)[0]})
+		}
+	}
+	return list
+}
+
+// followParent brings what a preview has from its app up to date. What was set in the preview itself stays.
+func (d *draft) followParent(ctx context.Context) error {
+	if parentOf(d.snap, d.namespace, d.app.App) == "" || !d.hasRecords() {
+		return nil
+	}
+	wanted := d.inheritances()
+	for _, u := range apps.Units(d.app.Jobs...) {
+		for _, s := range u.Settings() {
+			if s.Inherited && !slices.ContainsFunc(wanted, func(w inheritance) bool { return w.Kind == s.Kind && w.Name == s.Name }) {
+				d.secretsOf(u, false)
+				u.Unset(s)
+			}
+		}
+	}
+	if len(wanted) == 0 {
+		return nil
+	}
+	all, err := d.services()
+	if err != nil {
+		return err
+	}
+	for _, w := range wanted {
+		units := seq.Select(all, func(u apps.Unit) bool {
+			return cmp.Or(u.Setting(w.Kind, w.Name), &model.Setting{Inherited: true}).Inherited && (isShared(w.Kind) || u == all[0])
+		})
+		if len(units) == 0 {
+			continue
+		}
+		if err := d.take(ctx, units, w.from, w.Setting); err != nil {
+			return model.Errorf(model.CodeOf(err), "the %s, which the preview gets from its app: %w", apps.Describe(w.Setting), err)
+		}
+		for _, u := range units {
+			cmp.Or(u.Setting(w.Kind, w.Name), &model.Setting{}).Inherited = true
+		}
+	}
+	return nil
+}

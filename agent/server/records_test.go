@@ -1,0 +1,80 @@
+package server_test
+
+import (
+	"testing"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+)
+
+func (s *shop) set(c apps.Change) error {
+	_, err := msg.AppChange.Call(s.t.Context(), s.call, &msg.AppChangeRequest{Name: "shop", Change: c})
+	return err
+}
+
+func (s *shop) valueOf(name string) string {
+	s.t.Helper()
+	out, err := msg.AppValues.Call(s.t.Context(), s.call, &msg.AppValuesRequest{Name: "shop", Names: []string{name}})
+	if err != nil || len(out.Variables) != 1 {
+		s.t.Fatalf("got %+v, %v, want %s", out, err, name)
+	}
+	return out.Variables[0].Value
+}
+
+// fromFiles makes a write look like that of steppe deploy.
+func fromFiles(r *msg.ObjectsWriteRequest, asked apps.Deploy) *msg.ObjectsWriteRequest {
+	r.Plan, r.Release.Deploy = true, &asked
+	return r
+}
+
+func TestSettingsWaitForTheFirstRelease(t *testing.T) {
+	s := newShop(t, 3)
+	s.must(msg.AppCreate.Call(s.t.Context(), s.call, &msg.NameRequest{Name: "shop"}))
+	s.must(nil, s.set(apps.Change{EnvFile: "FIRST=one", AddDomains: []string{"www.localhost"}}))
+	_, err := msg.JobRegister.Call(s.t.Context(), s.call, &msg.JobRegisterRequest{Job: web("a")})
+	s.wantText(err, "has settings for its first release")
+
+	s.fate["web-release a"] = "crash"
+	s.await(s.begin(fromFiles(withCommand(deploy("one", web("a"))), apps.Deploy{Secrets: map[string]string{"SECOND": "two"}})), apps.Failed)
+	s.want("the job after a failed command", s.job("web"), (*model.Job)(nil))
+	s.must(nil, s.set(apps.Change{Env: map[string]string{"FIRST": "changed"}}))
+
+	s.fate["web-release b"] = "wait"
+	second := s.begin(fromFiles(withCommand(deploy("one", web("b"))), apps.Deploy{Commit: "abc"}))
+	s.instance("web-release", "b")
+	s.wantText(s.set(apps.Change{Env: map[string]string{"LATE": "1"}}), "still migrating")
+	waiting := s.store.Snapshot().App(model.DefaultNamespace, "shop").SecretPaths()[0]
+	s.handOver()
+	delete(s.fate, "web-release b")
+	live := s.await(second, apps.Live)
+	s.want("the release", live.Commit+" "+live.URL, "abc http://www.localhost")
+	s.want("the values", s.valueOf("FIRST")+" "+s.valueOf("SECOND"), "changed two")
+	s.want("the record's job", s.store.Snapshot().App(model.DefaultNamespace, "shop").Waiting, (*model.Job)(nil))
+	s.want("the record's secrets", s.store.Snapshot().Variable(model.DefaultNamespace, waiting), (*model.SealedVariable)(nil))
+
+	s.must(nil, s.set(apps.Change{Env: map[string]string{"LATE": "1"}}))
+	s.want("the commit after a setting", s.await(second+1, apps.Live).Commit, "abc")
+}
+
+func TestBadSettingsChangeNothing(t *testing.T) {
+	s := newShop(t, 1)
+	s.must(msg.AppCreate.Call(s.t.Context(), s.call, &msg.NameRequest{Name: "shop"}))
+	before := s.store.Snapshot().App(model.DefaultNamespace, "shop")
+	host := []string{"a.localhost"}
+	for want, c := range map[string]apps.Change{
+		"not a health path":        {Health: "https://a.localhost/up"},
+		"not the path of a volume": {AddVolumes: []string{"media:/media"}},
+		"its own /secrets":         {AddVolumes: []string{"/app/../secrets/a"}},
+		"line 2":                   {EnvFile: "A=1\nB"},
+		"from 1 to 65535":          {Secrets: map[string]string{"PORT": "http"}},
+		"would redirect too":       {AddDomains: host, DomainRules: &apps.DomainRules{Redirect: new("A.localhost")}},
+		"a login needs":            {AddDomains: host, DomainRules: &apps.DomainRules{Login: new("team:")}},
+		"only variables":           {Previews: true, Start: "serve"},
+		"no code yet":              {Image: "nginx"},
+	} {
+		c.Env = map[string]string{"GOOD": "1"}
+		s.wantText(s.set(c), want)
+	}
+	s.want("the record", s.store.Snapshot().App(model.DefaultNamespace, "shop"), before)
+}

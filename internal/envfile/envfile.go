@@ -1,0 +1,163 @@
+// Package envfile reads .env files as Compose does. Its errors never quote a file, which may hold secrets.
+package envfile
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/compose-spec/compose-go/v2/dotenv"
+
+	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/internal/textfile"
+)
+
+// MaxGrowth bounds the bytes that ${NAME} adds to a file. Nested references can double a value with each line.
+const MaxGrowth = 16 << 20
+
+// These limit what ParseAlone reads, because servers call it.
+const (
+	MaxBytes   = 256 << 10
+	maxDollars = 500
+)
+
+// ErrGrowth says that a file has passed MaxGrowth.
+var ErrGrowth = fmt.Errorf("${...} adds more than %d MiB of text: look for values that are built from one another", MaxGrowth>>20)
+
+const notAssignment = "the line is not NAME=value, or a quote before it is not closed"
+
+var (
+	reference  = lazy.Regexp(`\$\{?(\w+)`)
+	assignment = lazy.Regexp(`^\s*(?:export\s+)?([^=:#]*?)\s*([=:]|$)`)
+)
+
+// Error is a mistake at a line.
+type Error struct {
+	Line int
+	Text string
+}
+
+// Error implements error.
+func (e *Error) Error() string { return fmt.Sprintf("line %d: %s", e.Line, e.Text) }
+
+// Lines decodes a file, and refuses one that is not text.
+func Lines(data []byte) ([]string, error) {
+	lines := strings.Split(string(textfile.Decode(data)), "\n")
+	for i, line := range lines {
+		if !utf8.ValidString(line) || strings.ContainsAny(line, "\x00\r") {
+			return nil, &Error{i + 1, "the line is not plain text: save the file as UTF-8, with Unix or Windows line ends"}
+		}
+	}
+	return lines, nil
+}
+
+// Parse returns the values of a file that may refer to the known ones, and the numbers of the lines with a $NAME that is not set.
+func Parse(lines []string, known map[string]string) (values map[string]string, unset []int, err error) {
+	missing := map[string]bool{}
+	values, err = parse(lines, known, func(name string) (string, bool) {
+		value, ok := known[name]
+		missing[name] = !ok
+		return value, ok
+	})
+	for name, absent := range missing {
+		if _, set := values[name]; absent && !set && firstUse(lines, name) > 0 {
+			unset = append(unset, firstUse(lines, name))
+		}
+	}
+	slices.Sort(unset)
+	return values, unset, err
+}
+
+// ParseAlone reads a file that may refer only to its own earlier lines. It refuses what Compose would leave out or take for empty.
+func ParseAlone(data []byte) (map[string]string, error) {
+	if len(data) > MaxBytes || bytes.Count(data, []byte("$")) > maxDollars {
+		return nil, fmt.Errorf("which may have %d KiB and %d dollar signs, has more: divide it", MaxBytes>>10, maxDollars)
+	}
+	lines, err := Lines(data)
+	if err != nil {
+		return nil, err
+	}
+	assigned, bare := map[string]int{}, map[string]int{} // the first line of each name
+	for i, line := range slices.Backward(lines) {
+		if m := assignment().FindStringSubmatch(line); m != nil && m[2] != "" {
+			assigned[m[1]] = i + 1
+		} else if m != nil {
+			bare[m[1]] = i + 1
+		}
+	}
+	var fault error
+	values, err := parse(lines, nil, func(name string) (string, bool) {
+		switch used := firstUse(lines, name); {
+		case fault != nil:
+		case bare[name] > 0:
+			fault = &Error{bare[name], notAssignment}
+		case assigned[name] > 0 && (used == 0 || assigned[name] < used):
+			return "", false // the parser has it
+		case used > 0:
+			fault = &Error{used, "it has a $NAME that no earlier line sets: put a value with $ in single quotes"}
+		}
+		return "", true // otherwise the parser logs the name, which may be a part of a password
+	})
+	if _, nameless := values[""]; nameless && fault == nil {
+		fault = &Error{assigned[""], notAssignment}
+	}
+	switch {
+	case fault != nil:
+		return nil, fault
+	case err == nil && len(values) == 0:
+		return nil, errors.New("which needs lines such as NAME=value, has none")
+	}
+	return values, err
+}
+
+// firstUse returns the number of the first line that refers to a variable without a default, or 0.
+func firstUse(lines []string, name string) int {
+	return 1 + slices.IndexFunc(lines, func(l string) bool {
+		return (strings.Contains(l, "$"+name) || strings.Contains(l, "${"+name+"}")) && !strings.HasPrefix(strings.TrimSpace(l), "#")
+	})
+}
+
+func parse(lines []string, known map[string]string, lookUp dotenv.LookupFn) (map[string]string, error) {
+	if err := checkGrowth(lines, known); err != nil {
+		return nil, err
+	}
+	values, err := dotenv.UnmarshalWithLookup(strings.Join(lines, "\n")+"\n", lookUp)
+	if err == nil {
+		return values, nil
+	}
+	line := 1
+	if _, err := fmt.Sscanf(err.Error(), "line %d", &line); err != nil {
+		return nil, &Error{1, "a ${...} in the file is malformed, or required and not set: put literal values in single quotes"}
+	}
+	return nil, &Error{min(line, len(lines)), notAssignment}
+}
+
+// checkGrowth computes how long an env file's values will be after interpolation, so that oversized ones are refused before
+// compose-go builds them.
+func checkGrowth(lines []string, known map[string]string) error {
+	lengths := map[string]int{}
+	growth := 0
+	key := ""
+	for i, line := range lines {
+		// A line that sets nothing continues the value before it.
+		length := lengths[key]
+		if at := strings.IndexAny(line, "=:"); at >= 0 {
+			key = strings.TrimSpace(strings.TrimPrefix(strings.TrimSpace(line[:at]), "export "))
+			length = 0
+		}
+		length += len(line)
+		for _, match := range reference().FindAllStringSubmatch(line, -1) {
+			added := max(lengths[match[1]], len(known[match[1]]))
+			length += added
+			growth += added
+			if growth > MaxGrowth {
+				return &Error{i + 1, ErrGrowth.Error()}
+			}
+		}
+		lengths[key] = length
+	}
+	return nil
+}

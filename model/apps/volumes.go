@@ -1,0 +1,78 @@
+package apps
+
+import (
+	"encoding/json"
+	"fmt"
+	"hash/crc32"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/internal/lazy"
+	"github.com/steppe-project/steppe/model"
+)
+
+var (
+	plainVolume = lazy.Regexp(`^[a-zA-Z0-9][\w-]{0,49}(/\w{1,20}){1,3}$`)
+	notInVolume = lazy.Regexp(`[^a-zA-Z0-9]+`)
+)
+
+// VolumeName returns the name of the volume that an app shares at a clean path, such as shop.app-media.
+func VolumeName(app, dir string) string {
+	if plainVolume().MatchString(app+dir) && !strings.Contains(app, "/") {
+		return app + "." + strings.ReplaceAll(dir[1:], "/", "-")
+	}
+	words := strings.Trim(notInVolume().ReplaceAllString(app+dir, "-"), "-")
+	return strings.TrimPrefix(fmt.Sprintf("%.80s-%08x", words, crc32.ChecksumIEEE([]byte(app+":"+dir))), "-")
+}
+
+// IsImageVolume reports whether a volume was made for a VOLUME of an image, so that each instance has its own. r may be nil.
+func IsImageVolume(r *model.VolumeRequest) bool {
+	return r != nil && strings.Contains(r.Name, ".anonymous_")
+}
+
+// VolumeAt returns what the unit mounts at a clean path, or nil. Of a mount in the driver's config, it has only the Source.
+func (u Unit) VolumeAt(dir string) *model.VolumeRequest {
+	for _, m := range u.Task.VolumeMounts {
+		if r := u.Group.Volumes[m.Volume]; r != nil && path.Clean(m.Destination) == dir {
+			named := *r
+			named.Name = m.Volume
+			return &named
+		}
+	}
+	mounts, _ := u.Task.Config["volumes"].([]any)
+	for _, mount := range mounts {
+		if parts := strings.Split(fmt.Sprint(mount), ":"); len(parts) > 1 && path.Clean(parts[1]) == dir {
+			return &model.VolumeRequest{Source: parts[0]}
+		}
+	}
+	return nil
+}
+
+// Mount mounts a host volume that other instances use too, and that is made on first use. sizeMB may be 0.
+func (u Unit) Mount(dir, volume string, sizeMB int) {
+	r := &model.VolumeRequest{Name: VolumeName("shared", dir), Type: model.VolumeTypeHost, Source: volume, Create: true, SizeMB: sizeMB}
+	u.put(u.Mark(KindVolume, dir), jsonText(r))
+}
+
+func (u Unit) getVolume(dir string) string {
+	if r := u.VolumeAt(dir); r != nil {
+		return jsonText(r)
+	}
+	return ""
+}
+
+func (u Unit) putVolume(dir, text string) {
+	old := u.VolumeAt(dir)
+	u.Task.VolumeMounts = slices.DeleteFunc(u.Task.VolumeMounts, func(m *model.VolumeMount) bool { return path.Clean(m.Destination) == dir })
+	mountsOld := func(t *model.Task) bool {
+		return slices.ContainsFunc(t.VolumeMounts, func(m *model.VolumeMount) bool { return m.Volume == old.Name })
+	}
+	if old != nil && !slices.ContainsFunc(u.Group.Tasks, mountsOld) {
+		putIf(&u.Group.Volumes, old.Name, nil, false)
+	}
+	if r := new(model.VolumeRequest); json.Unmarshal([]byte(text), r) == nil && r.Name != "" {
+		put(&u.Group.Volumes, r.Name, r)
+		u.Task.VolumeMounts = append(u.Task.VolumeMounts, &model.VolumeMount{Volume: r.Name, Destination: dir, PropagationMode: "private"})
+	}
+}
