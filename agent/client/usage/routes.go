@@ -67,6 +67,7 @@ func (before routeCounters) until(now time.Time, counts []ingress.Counts) *usage
 			}
 			sample := &out.Routes[position[id]]
 			sample.Rates.Add(rates)
+			sample.Answers = append(sample.Answers, m.Answers...)
 			sample.Quiet = min(sample.Quiet, m.Quiet)
 		}
 	}

@@ -126,6 +126,13 @@ func (x *exchange) ask(b *balancer, out *http.Request, body *requestBody) (*http
 		to := x.choice.to
 		x.instance = to.address
 		response, err := to.roundTrip(out, body, timeout)
+		switch {
+		case b != &x.route.instances || out.Context().Err() != nil:
+		case err == nil:
+			x.noteAnswer(x.choice.id, out, response.StatusCode)
+		case errors.Is(err, errTimeout), errors.Is(err, errNoAnswer):
+			x.noteAnswer(x.choice.id, out, http.StatusBadGateway)
+		}
 		if err == nil || out.Context().Err() != nil {
 			return response, err
 		}

@@ -36,6 +36,8 @@ type Metrics struct {
 	Quiet       time.Duration
 	// Serial changes when the counters are reset.
 	Serial uint64
+	// Answers is empty unless an instance has lately answered with a server error.
+	Answers []usage.Answers `json:",omitempty"`
 }
 
 // meter guards the metrics of a route.
@@ -45,6 +47,7 @@ type meter struct {
 	// busy is the number of in-flight requests that have passed all checks. The field changed is the time of its last change.
 	busy    int
 	changed time.Time
+	answers answerLog
 }
 
 // addBusy adjusts the route's count of requests in flight: 1 when a request begins, -1 when it ends. It returns how long the
@@ -98,5 +101,8 @@ func (m *meter) end(status int, took time.Duration, received, sent int64) {
 func (m *meter) read() Metrics {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.at(time.Now())
+	now := time.Now()
+	out := m.at(now)
+	out.Answers = m.answers.read(now)
+	return out
 }

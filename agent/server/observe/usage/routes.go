@@ -1,6 +1,7 @@
 package usage
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/usage"
@@ -35,6 +37,7 @@ func (r *report) acceptRoutes(snap *state.Snapshot, in *usage.IngressReport) {
 		}
 		if known[s.ID] && s.Rates.Valid() && s.Quiet >= 0 {
 			delete(known, s.ID)
+			s.Answers = seq.Select(s.Answers[:min(len(s.Answers), usage.MaxAnswers)], usage.Answers.Valid)
 			r.routes[s.ID] = s
 			r.Ingress.Routes = append(r.Ingress.Routes, s)
 		}
@@ -126,6 +129,22 @@ func (k *Keeper) Quiet(namespace, jobID, group string) (from, until time.Time, o
 // RouteRates returns the present rates of the routes that have had requests lately, summed over all nodes.
 func (k *Keeper) RouteRates() map[usage.RouteID]usage.RouteRates {
 	return totalRates(ingressReports(k.freshReports(k.now())))
+}
+
+// Answers returns what each node has counted of the answers of a route's instances.
+func (k *Keeper) Answers(e *routing.Entry) (list []usage.Answers) {
+	id, now := routeID(e), k.now()
+	k.reportsMu.Lock()
+	defer k.reportsMu.Unlock()
+	for _, r := range k.reports {
+		if now.Sub(r.at) <= fresh {
+			list = append(list, r.routes[id].Answers...)
+		}
+	}
+	slices.SortFunc(list, func(a, b usage.Answers) int {
+		return cmp.Or(cmp.Compare(a.Instance, b.Instance), cmp.Compare(a.BrokenPage, b.BrokenPage))
+	})
+	return list
 }
 
 func totalRates(heard []*report) map[usage.RouteID]usage.RouteRates {
