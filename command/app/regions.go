@@ -49,20 +49,20 @@ func (r *rollback) spread(ctx context.Context, shares []*region.Share, app, home
 	if target == nil {
 		return cmp.Or[error](err, model.Errorf(model.CodeNotFound, "no release of %q was live in every region: roll back with -region", app))
 	}
-	if len(history) > 0 && target != history[0] && maps.Equal(target.rollouts, history[0].rollouts) {
-		return model.Errorf(model.CodeConflict, "release %d of region %q differs only by a change that was made in that region alone: roll back with -region",
-			target.number, lead.Jobs[0].Region)
-	}
+	bySetting := target != history[0] && maps.Equal(target.rollouts, history[0].rollouts)
 	numbers := map[*region.Share]int{lead: r.request.To}
 	for _, s := range shares {
-		if s == lead || !slices.ContainsFunc(s.Jobs, func(job *model.Job) bool { return job.Rollout() != target.rollouts[job.ID] }) {
+		if s == lead || !bySetting && !slices.ContainsFunc(s.Jobs, func(job *model.Job) bool { return job.Rollout() != target.rollouts[job.ID] }) {
 			continue
 		}
-		history, err := servedReleases(ctx, s, app)
-		same := seq.Find(slices.Values(history), func(s *served) bool { return maps.Equal(s.rollouts, target.rollouts) })
+		theirs, err := servedReleases(ctx, s, app)
+		if err != nil {
+			return err
+		}
+		same := counterpart(target, history, theirs)
 		if same == nil {
-			return cmp.Or[error](err, model.Errorf(model.CodeNotFound, "that release was never live in region %q: "+
-				"name another one, or roll back with -region. Nothing was changed", s.Jobs[0].Region))
+			return model.Errorf(model.CodeNotFound, "that release was never live in region %q, or the regions have had different settings since: "+
+				"name another one, or roll back with -region. Nothing was changed", s.Jobs[0].Region)
 		}
 		numbers[s] = same.number
 	}
@@ -79,7 +79,22 @@ func (r *rollback) spread(ctx context.Context, shares []*region.Share, app, home
 // served is a release that was live, with the rollout of each of its jobs.
 type served struct {
 	number   int
+	reason   string
+	rollback bool
 	rollouts map[string]int
+}
+
+// counterpart returns the release of another region that stands for target, or nil. A setting makes a release and no rollout, so
+// within a rollout both regions must have had the same releases since.
+func counterpart(target *served, ours, theirs []*served) *served {
+	ofRollout := func(s *served) bool { return maps.Equal(s.rollouts, target.rollouts) }
+	ours, theirs = seq.Select(ours, ofRollout), seq.Select(theirs, ofRollout)
+	later := slices.Index(ours, target)
+	same := func(a, b *served) bool { return a.reason == b.reason || a.rollback && b.rollback }
+	if later >= len(theirs) || !slices.EqualFunc(ours[:later], theirs[:later], same) {
+		return nil
+	}
+	return theirs[later]
 }
 
 // servedReleases returns those of one region, the newest first.
@@ -97,7 +112,7 @@ func servedReleases(ctx context.Context, s *region.Share, app string) (out []*se
 	}
 	releases, _, err := s.IO.Client.Apps().Releases(ctx, app, nil)
 	for _, r := range seq.Select(releases, func(r *apps.Release) bool { return r.Status == apps.Live || r.Status == apps.Replaced }) {
-		next := &served{number: r.Number, rollouts: map[string]int{}}
+		next := &served{number: r.Number, reason: r.Reason, rollback: r.Restores != 0, rollouts: map[string]int{}}
 		for _, part := range r.Parts {
 			next.rollouts[part.Job] = rollouts[part.Job][part.Version]
 		}

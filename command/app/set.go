@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/follow"
+	"github.com/steppe-project/steppe/command/region"
 	"github.com/steppe-project/steppe/engine/apply"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -39,10 +40,12 @@ func (c *changing) Flags(fs *flag.FlagSet) {
 }
 
 func (c *changing) send(ctx context.Context, o *base.IO, app string) error {
-	out, err := o.Client.Apps().Change(ctx, app, &c.change, nil)
+	return region.Change(ctx, o, app, &c.change, func(o *base.IO, out *apps.Result) error { return c.follow(ctx, o, out) })
+}
+
+// follow shows what the change has done in one region.
+func (c *changing) follow(ctx context.Context, o *base.IO, out *apps.Result) error {
 	switch {
-	case err != nil:
-		return err
 	case c.change.DryRun:
 		out.Release = nil
 		out.Notes = append(out.Notes, "The change would be accepted. Nothing was changed.")

@@ -32,6 +32,7 @@ type Copy struct {
 	deployment *model.Deployment // of the job's version
 	reverted   *model.Job        // the version before, if it has failed and was taken back
 	allocs     []*model.AllocListStub
+	secrets    map[string]string // nil if they are not known
 	err        error
 }
 
@@ -118,11 +119,16 @@ func leftOut(ctx context.Context, o *base.IO, job *model.Job) []*Copy {
 func Section(ctx context.Context, o *base.IO, job *model.Job) {
 	if job.Rollout() > 0 {
 		o.Title("Regions")
-		table(o, o.Out, append(copiesOf(ctx, o, idOf(job), job.Multiregion.Names()), leftOut(ctx, o, job)...))
+		table(ctx, o, o.Out, append(copiesOf(ctx, o, idOf(job), job.Multiregion.Names()), leftOut(ctx, o, job)...))
 	}
 }
 
-func table(o *base.IO, w io.Writer, all []*Copy) {
+func table(ctx context.Context, o *base.IO, w io.Writer, all []*Copy) {
+	for _, c := range all {
+		if c.Job != nil && len(all) > 1 {
+			c.secrets = readSecrets(ctx, o.Client.WithRegion(c.Region), c.Job)
+		}
+	}
 	ahead := slices.MaxFunc(all, func(a, b *Copy) int { return a.Job.Rollout() - b.Job.Rollout() })
 	newest := ahead.Job.Rollout()
 	differ := false
@@ -140,12 +146,17 @@ func table(o *base.IO, w io.Writer, all []*Copy) {
 		case c.Job.Rollout() < newest:
 			rollout, differ = rollout+" (behind)", true
 		}
+		detail := c.Detail
+		if ahead.Job != nil && c != ahead && slices.Contains(ahead.Job.Multiregion.Names(), c.Region) {
+			text, differs := c.compareWith(ahead)
+			detail, differ = strings.Trim(detail+"; "+text, "; "), differ || differs
+		}
 		running := seq.Select(c.allocs, func(a *model.AllocListStub) bool { return a.ClientStatus == model.ClientRunning })
-		return []string{c.Region, rollout, fmt.Sprint(c.Job.Version), strconv.Itoa(len(running)), c.Word, base.Dash(c.Detail)}
+		return []string{c.Region, rollout, fmt.Sprint(c.Job.Version), strconv.Itoa(len(running)), c.Word, base.Dash(detail)}
 	})
 	base.WriteTable(w, []string{"Region", "Rollout", "Version", "Running", "Status", "Detail"}, rows)
 	if differ && newest > 0 {
-		o.Say("The regions differ. Unless a rollout is still under way, run its command again to finish it, or revert it.")
+		o.Say("The regions differ. Unless a rollout is still under way, run its command or the setting again for all of them, or revert it.")
 	}
 }
 

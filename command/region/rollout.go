@@ -30,7 +30,7 @@ type Names []string
 
 // Flag registers the option.
 func (n *Names) Flag(fs *flag.FlagSet) {
-	fs.Func("regions", "Roll out to these `regions` in turn, with commas between them. For a multiregion block: only to these of its regions.", n.set)
+	fs.Func("regions", "Roll out to these `regions` in turn, with commas between them. The app keeps its other regions, which stay as they are.", n.set)
 }
 
 func (n *Names) set(text string) error {
@@ -92,7 +92,13 @@ func (r *Rollout) Run(ctx context.Context, o *base.IO, step Step) error {
 	}
 	for _, id := range slices.SortedFunc(maps.Keys(r.numbers), func(a, b model.NamespacedID) int { return strings.Compare(a.ID, b.ID) }) {
 		o.Say("\nJob %q, rollout %d:", base.Clean(id.ID), r.numbers[id])
-		table(o, o.Err, copiesOf(ctx, o, id, r.spread.Regions))
+		all := copiesOf(ctx, o, id, r.spread.Regions)
+		table(ctx, o, o.Err, all)
+		remembered := cmp.Or(all[0].Job, &model.Job{}).Multiregion.Names()
+		if rest := seq.Select(remembered, func(name string) bool { return !slices.Contains(r.spread.Regions, name) }); len(rest) > 0 {
+			o.Say("This rollout has left out %s. To bring all regions to it: -regions %s",
+				base.Clean(strings.Join(rest, ", ")), base.Clean(strings.Join(remembered, ",")))
+		}
 	}
 	return err
 }

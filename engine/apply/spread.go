@@ -37,6 +37,8 @@ type rolloutNumber struct {
 	newest, unused int
 	// changes is set if the files differ from the newest rollout, or that has failed. Otherwise the command resumes that one.
 	changes bool
+	// regions are those that the job has already.
+	regions []string
 }
 
 // Rehearsing reports whether nothing may be written yet. s may be nil.
@@ -65,16 +67,17 @@ func (s *Spread) Localize(ctx context.Context, o *Session, l *JobFile) error {
 	switch {
 	case l.Region != "" || job.Rollout() > 0:
 		return model.Errorf(model.CodeInvalid, "job %q is for region %q alone, so it cannot go to several: remove its region", job.ID, job.Region)
-	case job.Multiregion == nil:
-		job.Multiregion = (&model.Job{Multiregion: s.Block}).Copy().Multiregion
-	case !slices.Contains(job.Multiregion.Names(), region):
+	case job.Multiregion != nil && !slices.Contains(job.Multiregion.Names(), region):
 		return model.Errorf(model.CodeInvalid, "the multiregion block of job %q does not name region %q", job.ID, region)
 	}
 	number, err := s.number(ctx, o.Client, job)
 	if err != nil {
 		return err
 	}
-	job.Localize(region, number)
+	if job.Multiregion == nil {
+		job.Multiregion = s.blockWith(number.regions)
+	}
+	job.Localize(region, number.newest)
 	for ref := range images.Refs(job) {
 		if _, err := s.bring(ctx, o, job.Namespace, ref); err != nil {
 			return err
@@ -83,11 +86,23 @@ func (s *Spread) Localize(ctx context.Context, o *Session, l *JobFile) error {
 	return nil
 }
 
-func (s *Spread) number(ctx context.Context, client *api.Client, job *model.Job) (int, error) {
+// blockWith returns the block for a job whose file has none. The job keeps the regions that it has, in their order, so that a
+// rollout to some of them does not part it from the others.
+func (s *Spread) blockWith(had []string) *model.Multiregion {
+	block := &model.Multiregion{Strategy: new(*s.Block.Strategy)}
+	for _, name := range slices.Concat(had, s.Block.Names()) {
+		if !slices.Contains(block.Names(), name) {
+			block.Regions = append(block.Regions, &model.MultiregionRegion{Name: name})
+		}
+	}
+	return block
+}
+
+func (s *Spread) number(ctx context.Context, client *api.Client, job *model.Job) (*rolloutNumber, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if n := s.rollouts[idOf(job)]; n != nil {
-		return n.newest, nil
+		return n, nil
 	}
 	n, failed := &rolloutNumber{unused: 1}, 0
 	q := &api.Query{Namespace: job.Namespace}
@@ -95,17 +110,18 @@ func (s *Spread) number(ctx context.Context, client *api.Client, job *model.Job)
 		jobs := client.WithRegion(region).Jobs()
 		versions, _, err := jobs.Versions(ctx, job.ID, q)
 		if err != nil && !notFound(err) {
-			return 0, fmt.Errorf("region %q: %w", region, err)
+			return nil, fmt.Errorf("region %q: %w", region, err)
 		}
 		if len(versions) == 0 {
 			continue
 		}
 		now := versions[0]
+		n.regions = append(n.regions, now.Multiregion.Names()...)
 		n.newest = max(n.newest, now.Rollout())
 		n.unused = max(n.unused, slices.Max(seq.Map(versions, (*model.Job).Rollout))+1)
 		d, _, err := jobs.Deployment(ctx, job.ID, q)
 		if err != nil {
-			return 0, fmt.Errorf("region %q: %w", region, err)
+			return nil, fmt.Errorf("region %q: %w", region, err)
 		}
 		if d != nil && d.IsOf(now) && d.Status == model.DeploymentFailed {
 			failed = max(failed, now.Rollout())
@@ -117,7 +133,7 @@ func (s *Spread) number(ctx context.Context, client *api.Client, job *model.Job)
 		s.rollouts = map[model.NamespacedID]*rolloutNumber{}
 	}
 	s.rollouts[idOf(job)] = n
-	return n.newest, nil
+	return n, nil
 }
 
 // Differs tells the rehearsal that the files would change a region's job. s may be nil.

@@ -167,8 +167,13 @@ func (s *spread) changedVariable() {
 	}
 	s.says(false, "give -regions eu,us", "apply", dir)
 	s.says(true, `(?s)eu: v3 is live.*us: v3 is live`, "rollback", "shop")
-	s.says(true, "", "apply", "-regions", "eu", dir)
-	s.says(true, "also runs in region us", "stop", "front")
+	s.says(true, `(?s)eu: v4 is live.*us: v4 is live`, "env", "set", "-secret", "shop", "KEY=leaked")
+	s.says(true, "for region eu alone, and shop also runs in us", "env", "set", "-region", "eu", "-secret", "shop", "KEY=new")
+	s.says(true, "other secrets than eu", "job", "status", "front")
+	s.says(false, "different settings", "rollback", "shop")
+	s.says(true, "has left out us", "apply", "-regions", "eu", dir)
+	s.says(false, "give -regions eu,us", "apply", dir)
+	s.says(true, `(?s)eu: .*is stopped.*us: .*is stopped`, "stop", "front")
 }
 
 func (s *spread) oneLogin() {

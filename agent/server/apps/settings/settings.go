@@ -126,7 +126,7 @@ func (h *Handlers) commit(ctx context.Context, o msg.WriteOptions, app string, b
 			return nil, err
 		}
 		if len(d.write.Jobs)+len(d.write.Variables)+len(d.write.Purge)+len(d.intent.Digests) == 0 && d.write.App == nil {
-			return &msg.AppChangeResponse{WriteMeta: msg.WriteMeta{Index: d.snap.Index()}, Result: d.result}, nil
+			return &msg.AppChangeResponse{WriteMeta: msg.WriteMeta{Index: d.snap.Index()}, Result: d.withRegions()}, nil
 		}
 		out, err := h.Write(ctx, &d.write)
 		if err != nil {
@@ -161,7 +161,7 @@ func (d *draft) answer(out *msg.ObjectsWriteResponse) *msg.AppChangeResponse {
 	for _, job := range out.Jobs {
 		d.result.Warnings = append(d.result.Warnings, strings.Split(job.Warnings, "\n* ")[1:]...)
 	}
-	return &msg.AppChangeResponse{WriteMeta: out.WriteMeta, Result: d.result}
+	return &msg.AppChangeResponse{WriteMeta: out.WriteMeta, Result: d.withRegions()}
 }
 
 // open looks up the app that the draft changes.
