@@ -20,7 +20,8 @@ import (
 var Revert = &base.Command{
 	Name: "job revert", Synopsis: "Take a job back to an older version", Args: "JOB [VERSION|TAG]", MinArgs: 1, MaxArgs: 2,
 	Long: "Submits an older version of the job again, as a new version. If you name no version, it uses the last stable one before the current one " +
-		"that differs in more than counts, keeps the present counts, and takes back the values that apply stored for the job. " +
+		"that differs in more than counts, and keeps the present counts, domains and databases. " +
+		"With the version come the values that its release had stored in variables. " +
 		"Any deployment in progress is cancelled, and canaries are skipped. Instances are replaced according to that version's update block. " +
 		"The command follows the update like job run, and has the same exit codes. Reverting a stopped job starts it again.\n" +
 		"A job of several regions returns to the same rollout in all of them, unless you give -region.",

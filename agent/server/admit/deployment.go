@@ -8,6 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/apps/releases"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -130,15 +131,19 @@ func (h *Handlers) jobRevert(ctx context.Context, r *msg.JobRevertRequest) (*msg
 		Namespace: job.Namespace, ID: job.ID, Version: version, EnforcePrior: r.EnforcePrior, IfVersion: r.PriorVersion,
 		DeploymentID: proposal.ID("deployment of evaluation", eval.ID), Eval: eval,
 	}
-	warnings, err := checkRevert(snap, job, target, r.CodeAndVariables)
+	warnings, err := checkRevert(snap, revert, job, target, r.CodeAndVariables)
 	if err != nil {
 		return nil, err
 	}
 	for _, name := range apps.Unsealed(cmp.Or(target, job), job) {
 		warnings = append(warnings, fmt.Sprintf("version %d has %s as text, which readers of the job will come to see: make it a secret again", version, name))
 	}
-	if r.CodeAndVariables && target != nil {
+	switch {
+	case target == nil:
+	case r.CodeAndVariables:
 		warnings = append(warnings, revertCode(ctx, snap, revert, target)...)
+	case releases.Replaces(job, target): // starting a stopped job is a revert too, and must leave its variables alone
+		warnings = append(warnings, revertValues(ctx, snap, revert, target)...)
 	}
 	out, err := h.propose(ctx, r.RequestID, revert)
 	if err != nil {

@@ -17,13 +17,17 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 )
 
-// revertCode makes a revert keep the counts, and bring back the values that the target's files had stored in variables. It
-// returns warnings about what it cannot do.
+// revertCode makes a revert do for one job what a rollback does for an app. It returns warnings about what it cannot do.
 func revertCode(ctx context.Context, snap *state.Snapshot, c *fsm.RevertJob, target *model.Job) (warnings []string) {
 	if snap.FeatureLevel() < feature.Apps {
 		return []string{"the counts are those of that version too, until all servers are upgraded"}
 	}
 	c.KeepCounts = true
+	return revertValues(ctx, snap, c, target)
+}
+
+// revertValues makes a revert bring back the values that the target's release had in variables.
+func revertValues(ctx context.Context, snap *state.Snapshot, c *fsm.RevertJob, target *model.Job) (warnings []string) {
 	history := snap.Releases(target.Namespace, apps.NameOf(target))
 	var values map[string]*model.SealedVariable
 	for i, r := range history {
@@ -43,9 +47,9 @@ func revertCode(ctx context.Context, snap *state.Snapshot, c *fsm.RevertJob, tar
 	return warnings
 }
 
-// checkRevert refuses a revert to an image that is gone. One that ends a domain or a database's attachment gets a warning, or is
-// refused if only code and variables were meant to go back.
-func checkRevert(snap *state.Snapshot, now, target *model.Job, onlyCode bool) (warnings []string, err error) {
+// checkRevert refuses a revert to an image that is gone. One that would end a domain or a database's attachment gets a warning, or
+// is made to keep them if only code and variables were meant to go back.
+func checkRevert(snap *state.Snapshot, c *fsm.RevertJob, now, target *model.Job, onlyCode bool) (warnings []string, err error) {
 	if target == nil {
 		return nil, nil
 	}
@@ -63,9 +67,13 @@ func checkRevert(snap *state.Snapshot, now, target *model.Job, onlyCode bool) (w
 	if err != nil || len(lost) == 0 {
 		return nil, err
 	}
+	if onlyCode && snap.FeatureLevel() >= feature.AppRecords {
+		c.OnlyCode = true
+		return nil, nil
+	}
 	text := fmt.Sprintf("version %d lacks the setting of %s", target.Version, strings.Join(seq.Map(lost, apps.Describe), ", "))
 	if onlyCode {
-		return nil, model.Errorf(model.CodeConflict, "%s, so nothing was changed: steppe rollback %s keeps domains and databases", text, apps.NameOf(now))
+		return nil, model.Errorf(model.CodeConflict, "%s, which a revert keeps only once all servers are upgraded: name the version to do without", text)
 	}
 	return []string{text + ": set it again with steppe domain or steppe db attach"}, nil
 }
