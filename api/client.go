@@ -277,12 +277,7 @@ func (c *Client) send(ctx context.Context, method, path string, q *Query, body i
 	if c.cfg.Token != "" {
 		req.Header.Set(tokenHeader, c.cfg.Token)
 	}
-	if c.cfg.NoWatch {
-		req.Header.Set(NoWatchHeader, "true")
-	}
-	if c.cfg.NoBackup {
-		req.Header.Set(NoBackupHeader, "true")
-	}
+	c.setReleaseHeaders(req)
 	if c.cfg.Reason != "" {
 		req.Header.Set(ReasonHeader, url.PathEscape(c.cfg.Reason))
 	}

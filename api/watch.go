@@ -1,5 +1,7 @@
 package api
 
+import "net/http"
+
 // NoWatchHeader has the value "true" for Config.NoWatch.
 const NoWatchHeader = "X-Steppe-No-Watch"
 
@@ -8,4 +10,14 @@ func (c *Client) WithoutWatch() *Client {
 	other := *c
 	other.cfg.NoWatch = true
 	return &other
+}
+
+// setReleaseHeaders passes on the options for a release that a request may begin.
+func (c *Client) setReleaseHeaders(req *http.Request) {
+	if c.cfg.NoWatch {
+		req.Header.Set(NoWatchHeader, "true")
+	}
+	if c.cfg.NoBackup {
+		req.Header.Set(NoBackupHeader, "true")
+	}
 }

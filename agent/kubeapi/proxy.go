@@ -1,7 +1,6 @@
 package kubeapi
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"log/slog"
@@ -13,13 +12,13 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
 	"github.com/steppe-project/steppe/agent/kubeapi/webhook"
+	"github.com/steppe-project/steppe/agent/rpc/allocport"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 )
 
@@ -32,41 +31,13 @@ func (f *Front) backend(namespace, service, port string) (string, error) {
 	return addresses[rand.IntN(len(addresses))], nil
 }
 
-// dial connects to ALLOCATION:PORT through the pod's node, as a forwarded port does. So a server needs no route to pods, and no
-// object can point it at any other address.
+// dial connects to ALLOCATION:PORT through the pod's node.
 func (f *Front) dial(ctx context.Context, _, address string) (net.Conn, error) {
-	lasting, cancel := context.WithCancel(context.Background()) // the connection is kept for later requests
-	defer context.AfterFunc(ctx, cancel)()
-	defer time.AfterFunc(catchUpPatience, cancel).Stop()
+	ctx, cancel := context.WithTimeout(ctx, catchUpPatience)
+	defer cancel()
 	start := new(msg.ForwardStart)
 	start.AllocID, start.Port, _ = strings.Cut(address, ":")
-	st, err := msg.ClientConnect.Open(lasting, f.cfg.Servers)
-	if err == nil {
-		_ = st.Send(&msg.ForwardData{Start: start}) // if the stream has ended, Recv tells why
-		_, err = st.Recv()
-	}
-	if err != nil {
-		cancel()
-		return nil, err
-	}
-	near, far := net.Pipe() // net/http needs deadlines, which a stream does not have
-	go func() {             // ends when either end of the pipe is closed
-		defer cancel()
-		for buffer := make([]byte, 32<<10); ; {
-			n, err := far.Read(buffer)
-			if err != nil {
-				return
-			}
-			_ = st.Send(&msg.ForwardData{Data: bytes.Clone(buffer[:n])})
-		}
-	}()
-	go func() { // ends with the stream
-		defer far.Close()
-		for m, err := st.Recv(); err == nil && !m.End; m, err = st.Recv() {
-			_, _ = far.Write(m.Data)
-		}
-	}()
-	return near, nil
+	return allocport.Dial(ctx, f.cfg.Servers, start)
 }
 
 // verb returns the request's verb, as roles name it.

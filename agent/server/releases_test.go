@@ -134,6 +134,7 @@ func (s *shop) work() {
 			continue
 		case a.ServerTerminal() || fate == "" && apps.RunsOnce(a.Job):
 			up.ClientStatus, task.State = model.ClientComplete, model.TaskDead
+			task.Events = cmp.Or(a.TaskStates["main"], task).Events
 		case fate == "crash":
 			task.State = model.TaskPending
 			task.Events = []*model.TaskEvent{{Type: model.EventTerminated, DisplayMessage: "Exit Code: 3"}, {Type: model.EventRestarting, Time: 1}}

@@ -278,6 +278,7 @@ func (s *Server) registerObjects(admission admit.Config) {
 		Derive: func(ctx context.Context, r *msg.ObjectsWriteRequest, write msg.ObjectsWriter) (*msg.ObjectsWriteResponse, error) {
 			return s.settings.Derive(ctx, r, write)
 		},
+		Caller: d.RPC.Caller(), Answers: s.usage.Answers,
 	})
 	s.objects.Register(d.RPC)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/engine/outcome"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -45,13 +46,16 @@ func (l *releaseList) Run(ctx context.Context, o *base.IO, args []string) error 
 	o.TableOr("", []string{"Release", "Status", "Reason", "Author", "Created"}, base.Rows(list, func(r *apps.Release) []string {
 		return []string{fmt.Sprint("v", r.Number), string(r.Status), base.Dash(r.Reason), base.Dash(r.Author), base.Ago(r.CreateTime)}
 	}))
+	for _, r := range seq.Select(list, func(r *apps.Release) bool { return r.Status == apps.Live && r.WatchedUntil != 0 }) {
+		o.Say("v%d is still watched, and is taken back if it crashes or its server errors jump.", r.Number)
+	}
 	if number != 0 {
-		showRelease(o, list[0])
+		showRelease(ctx, o, list[0])
 	}
 	return nil
 }
 
-func showRelease(o *base.IO, r *apps.Release) {
+func showRelease(ctx context.Context, o *base.IO, r *apps.Release) {
 	o.Title("Jobs")
 	o.TableOr("", []string{"Job", "Version", "Images"}, base.Rows(r.Parts, func(p apps.Part) []string {
 		names := seq.Map(seq.SortedKeys(p.Images), func(name string) string { return strings.TrimSpace(fmt.Sprintf("%s %.19s", name, p.Images[name])) })
@@ -60,6 +64,10 @@ func showRelease(o *base.IO, r *apps.Release) {
 	lines := r.Steps
 	if r.Failure != "" {
 		lines = append(lines, string(r.Status)+": "+r.Failure)
+	}
+	lines = append(lines, outcome.Output(ctx, o.Client, r)...)
+	if len(r.Dropped) > 0 {
+		lines = append(lines, "dropped with it: "+strings.Join(r.Dropped, ", "))
 	}
 	if r.FailedAlloc != "" {
 		lines = append(lines, "its output: steppe logs "+base.ShortID(r.FailedAlloc, false))

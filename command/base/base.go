@@ -152,6 +152,9 @@ func (o *IO) connect(fs *flag.FlagSet) (err error) {
 }
 
 func (c *Command) execute(fs *flag.FlagSet, r Runner, o *IO, args []string) error {
+	if err := o.checkWatchFlags(fs); err != nil {
+		return err
+	}
 	if !c.Offline {
 		if err := o.connect(fs); err != nil {
 			return err

@@ -36,6 +36,7 @@ func (c *Command) flags(fs *flag.FlagSet, o *IO, r Runner) {
 	c.reasonFlag(fs, o)
 	c.atFlag(fs, o)
 	c.backupFlag(fs, o)
+	c.watchFlags(fs, o)
 	c.outcomeFlag(fs, o)
 	c.synonymFlags(fs)
 }

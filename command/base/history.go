@@ -3,6 +3,7 @@ package base
 import (
 	"cmp"
 	"flag"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -49,6 +50,28 @@ func (c *Command) backupFlag(fs *flag.FlagSet, o *IO) {
 	if slices.Contains(strings.Split(migrators, ","), cmp.Or(c.Alias, c.Name)) {
 		fs.BoolVar(&o.client.NoBackup, "no-backup", false, "Run the release command without a backup before it, for when none can be made.")
 	}
+}
+
+// watchFlags gives the options about the watch over a release to the commands that make one. They hold for all of their requests.
+func (c *Command) watchFlags(fs *flag.FlagSet, o *IO) {
+	name := cmp.Or(c.Alias, c.Name)
+	watched := slices.Contains(strings.Split(migrators+",domain add,domain delete", ","), name)
+	if watched || name == "rollback" {
+		fs.BoolVar(&o.client.NoWatch, "no-watch", false, "Let the release go live even if it answers with server errors, and never take it back after that.")
+	}
+	if watched || name == "git sync" {
+		fs.BoolVar(&o.WaitsForWatch, "wait-watch", false, "Also wait for the minute in which the live release is watched, and fail if it is taken back.")
+	}
+}
+
+// checkWatchFlags refuses a wait that another option rules out.
+func (o *IO) checkWatchFlags(fs *flag.FlagSet) error {
+	for _, name := range []string{"detach", "no-watch"} {
+		if f := fs.Lookup(name); o.WaitsForWatch && f != nil && f.Value.String() == "true" {
+			return fmt.Errorf("-wait-watch does not go with -%s: leave one out", name)
+		}
+	}
+	return nil
 }
 
 // pastReaders are the commands that can show the past.

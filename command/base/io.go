@@ -29,6 +29,8 @@ type IO struct {
 	OnlyLocal bool
 	// ContextName is the context that the command uses, or "".
 	ContextName string
+	// WaitsForWatch is true if a release is to be followed until it can no longer be taken back.
+	WaitsForWatch bool
 
 	wantsOutcome        bool
 	outcome             *outcome // nil without -json

@@ -16,6 +16,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/command/follow"
 	"github.com/steppe-project/steppe/engine/build/remote"
 	"github.com/steppe-project/steppe/engine/deploy"
 	"github.com/steppe-project/steppe/engine/git"
@@ -64,6 +65,9 @@ func (r *repository) refuse(why string, names ...string) error {
 func (r *repository) chosen(argument string) (bool, error) {
 	if git.IsAddress(argument) && !deploy.IsFileURL(argument) {
 		if err := r.refuse("is not stored with a repository: push a commit whose first line has "+apps.NoBackupTag, "no-backup"); err != nil {
+			return true, err
+		}
+		if err := r.refuse("is not stored with a repository: push a commit whose first line has "+apps.NoWatchTag, "no-watch"); err != nil {
 			return true, err
 		}
 		return true, r.refuse("does not work with a repository: run steppe deploy in a checkout", "build-arg", "secret", "no-cache", "arch", "reason", "force")
@@ -175,6 +179,20 @@ func warner(o *base.IO) func(error) {
 	return func(err error) { o.Say("Warning: %v", err) }
 }
 
+// awaitWatch follows the watch over the release of a deployed commit, if the user has asked for that.
+func awaitWatch(ctx context.Context, o *base.IO, s *repos.Source, b *repos.Branch) error {
+	if !o.WaitsForWatch {
+		return nil
+	}
+	list, _, err := o.Client.Apps().Releases(ctx, s.App, &api.Query{Namespace: b.Namespace})
+	for _, r := range list {
+		if r.Author == s.Actor() && r.CreateTime >= b.SeenTime {
+			return follow.Watch(ctx, o, r)
+		}
+	}
+	return err
+}
+
 // followCommit copies the log of a branch's commit until that is deployed or has failed, and keeps *s up to date. unread
 // is told if the log is incomplete.
 func followCommit(ctx context.Context, o *base.IO, s *repos.Source, branch string, log io.Writer, unread func(error)) error {
@@ -202,7 +220,7 @@ func followCommit(ctx context.Context, o *base.IO, s *repos.Source, branch strin
 		case b.Status == repos.Failed:
 			return fmt.Errorf("commit %.7s was not deployed: %s", b.Commit, b.Reason)
 		case b.Ended():
-			return nil
+			return awaitWatch(ctx, o, s, b)
 		case s.Main.Deployed == "" && s.Main.Status == repos.Failed:
 			return fmt.Errorf("the preview follows once the app itself is deployed, and that has failed: %s", s.Main.Reason)
 		case b.Reason != said && b.Reason != "":

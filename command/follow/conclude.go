@@ -3,16 +3,15 @@ package follow
 import (
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/route"
 	"github.com/steppe-project/steppe/command/service"
 	"github.com/steppe-project/steppe/command/why"
+	"github.com/steppe-project/steppe/engine/outcome"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/rollout"
@@ -21,12 +20,8 @@ import (
 const (
 	// maxFailed is the most failed instances that are described in full.
 	maxFailed = 3
-	// lastEvents and lastLines are the numbers of events and stderr lines shown for a failed task.
+	// lastEvents is the number of events shown for a failed task.
 	lastEvents = 4
-	lastLines  = 5
-	// tailBytes is how much of a failed task's stderr is read to find its last lines, and tailTime is the timeout for that read.
-	tailBytes = 4 << 10
-	tailTime  = 2 * time.Second
 )
 
 // conclude reports the outcome, its cause and what to do about it, and returns the command's result.
@@ -238,32 +233,11 @@ func (f *Follower) task(ctx context.Context, i rollout.Instance, name string, wi
 	if !withLog || st.StartedAt.IsZero() || !st.Failed && st.Restarts == 0 {
 		return
 	}
-	lines := lastOutput(ctx, f.o, i.ID, name, true)
+	lines := outcome.LastLines(ctx, f.o.Client, i.ID, name, true)
 	if len(lines) > 0 {
 		f.o.Say("  the end of its standard error:")
 	}
 	for _, l := range lines {
 		f.o.Say("    | %s", base.Clean(l))
 	}
-}
-
-// lastOutput returns the last lines of a task's stdout or stderr. It ignores errors, since the task's failure has been
-// reported already.
-func lastOutput(ctx context.Context, o *base.IO, alloc, task string, stderr bool) []string {
-	ctx, cancel := context.WithTimeout(ctx, tailTime)
-	defer cancel()
-	r, err := o.Client.Allocations().Logs(ctx, alloc, api.Logs{Task: task, Stderr: stderr, FromEnd: true, Offset: tailBytes})
-	if err != nil {
-		return nil
-	}
-	defer r.Close()
-	text, err := io.ReadAll(io.LimitReader(r, tailBytes))
-	if err != nil {
-		return nil
-	}
-	lines := strings.Split(strings.TrimRight(string(text), "\n"), "\n")
-	if len(lines) == 1 && lines[0] == "" {
-		return nil
-	}
-	return lines[max(0, len(lines)-lastLines):]
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/engine/outcome"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -15,30 +16,47 @@ import (
 
 // Release prints the steps of a release and its outcome, and keeps *r up to date. It returns an Exit unless the release went live.
 func Release(ctx context.Context, o *base.IO, r *apps.Release) error {
-	if err := AwaitRelease(ctx, o, r, o.Say); err != nil {
+	if err := awaitRelease(ctx, o, r, 0, false); err != nil {
 		return err
 	}
-	switch r.Status {
-	case apps.Live, apps.Replaced:
-		o.Say("v%d is live%s", r.Number, strings.TrimSuffix(": "+base.Clean(r.Reason), ": "))
+	if !r.WasLive() {
+		return sayFailure(ctx, o, r)
+	}
+	o.Say("v%d is live%s", r.Number, strings.TrimSuffix(": "+base.Clean(r.Reason), ": "))
+	switch {
+	case r.WatchedUntil != 0 && o.WaitsForWatch:
+		o.Say(outcome.Watched)
+	case r.WatchedUntil != 0:
+		o.Say(outcome.Watched + " To wait for that, add -wait-watch.")
+	case o.WaitsForWatch:
+		o.Say("This release is not watched, so there is nothing to wait for.")
+	}
+	return Watch(ctx, o, r)
+}
+
+// Watch waits for the end of a live release's watch, if the user has asked for that. It returns an Exit if the release is taken back.
+func Watch(ctx context.Context, o *base.IO, r *apps.Release) error {
+	if !o.WaitsForWatch || r.WatchedUntil == 0 && !r.Withdrawn {
 		return nil
-	case apps.Cancelled:
+	}
+	if err := awaitRelease(ctx, o, r, len(r.Steps), true); err != nil {
+		return err
+	}
+	if !r.WasLive() {
+		return sayFailure(ctx, o, r)
+	}
+	o.Say("The watch is over, and v%d is %s.", r.Number, r.Status)
+	return nil
+}
+
+func sayFailure(ctx context.Context, o *base.IO, r *apps.Release) error {
+	if r.Status == apps.Cancelled {
 		o.Say("v%d was cancelled: %s", r.Number, base.Clean(r.Failure))
-	default:
+	} else {
 		o.Say("v%d failed: %s", r.Number, base.Clean(r.Failure))
 	}
-	if r.FailedTask != "" {
-		for _, stderr := range []bool{false, true} {
-			for _, line := range lastOutput(ctx, o, r.FailedAlloc, r.FailedTask, stderr) {
-				o.Say("  | %s", base.Clean(line))
-			}
-		}
-	}
-	if r.Serving > 0 {
-		o.Say("v%d still serves.", r.Serving)
-	}
-	if r.FailedAlloc != "" {
-		o.Say("Look at: steppe alloc status %s; steppe logs %[1]s", base.InNamespace(r.Namespace, base.ShortID(r.FailedAlloc, false)))
+	for _, line := range outcome.Explain(ctx, o.Client, r) {
+		o.Say("%s", base.Clean(line))
 	}
 	if r.Unplaced {
 		return &base.Exit{Code: base.ExitPlacement}
@@ -46,22 +64,22 @@ func Release(ctx context.Context, o *base.IO, r *apps.Release) error {
 	return &base.Exit{Code: base.ExitError}
 }
 
-// AwaitRelease updates *r until the release has ended, and passes its steps to say.
-func AwaitRelease(ctx context.Context, o *base.IO, r *apps.Release, say func(format string, args ...any)) error {
+// awaitRelease updates *r until the release has ended, or with watch until its watch has too. It prints the steps after those already shown.
+func awaitRelease(ctx context.Context, o *base.IO, r *apps.Release, shown int, watch bool) error {
 	changes := base.Watch(o, api.Query{Namespace: r.Namespace, Wait: followWait}, func(ctx context.Context, q *api.Query) ([]*apps.Release, api.Meta, error) {
 		return o.Client.Apps().Releases(ctx, r.App, q)
 	})
-	changes.Pause, changes.OnSilence = pace, o.SaySilence(say)
-	for shown := 0; ; {
+	changes.Pause, changes.OnSilence = pace, o.SaySilence(o.Say)
+	for {
 		for ; shown < len(r.Steps); shown++ {
-			say("  %s", base.Clean(r.Steps[shown]))
+			o.Say("  %s", base.Clean(r.Steps[shown]))
 		}
-		if !r.Status.Active() {
+		if !r.Status.Active() && (!watch || r.WatchedUntil == 0) {
 			return nil
 		}
 		list, err := changes.Next(ctx)
 		if errors.Is(err, context.Canceled) {
-			say("No longer following; the release continues. See: steppe releases %s", base.InNamespace(r.Namespace, r.App))
+			o.Say("No longer following; the release continues. See: steppe releases %s", base.InNamespace(r.Namespace, r.App))
 		}
 		if err != nil {
 			return err

@@ -3,6 +3,7 @@ package deploy
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -19,6 +20,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert/compose"
 	"github.com/steppe-project/steppe/engine/git"
+	"github.com/steppe-project/steppe/engine/outcome"
 	"github.com/steppe-project/steppe/engine/poll"
 	"github.com/steppe-project/steppe/internal/retry"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -78,7 +80,14 @@ func ServeCommit(log io.Writer) error {
 		c.outcome.Failure = strings.ReplaceAll(conceal(err.Error(), c.Credentials.Env, envFile), " -force", " -force (only in a checkout)")
 		c.outcome.Retry = c.outcome.Retry || retry.Transient(err)
 	}
-	return patiently(ctx, func() error { return client.Git().Report(ctx, &c.outcome) })
+	if ctx.Err() != nil {
+		return errors.New("this attempt was stopped before it had finished")
+	}
+	err = patiently(ctx, func() error { return client.Git().Report(ctx, &c.outcome) })
+	if ctx.Err() != nil { // the leader stops the task as soon as it has the report, which may be before its answer arrives
+		return nil
+	}
+	return err
 }
 
 // conceal hides the repository's secret variables in a failure, which anybody who may see the app can read.
@@ -144,6 +153,9 @@ func (c *commitRun) fetch(ctx context.Context) (string, error) {
 	}
 	if strings.Contains(commit.Subject, apps.NoBackupTag) {
 		c.client = c.client.WithoutBackup()
+	}
+	if strings.Contains(commit.Subject, apps.NoWatchTag) {
+		c.client = c.client.WithoutWatch()
 	}
 	return fmt.Sprintf("%.7s %s", commit.ID, alert.Line(commit.Subject, maxSubject)), nil
 }
@@ -219,9 +231,13 @@ func (c *commitRun) follow(ctx context.Context, is func(*apps.Release) bool) err
 		return err
 	case r.Status == apps.Live:
 		c.say(fmt.Sprintf("v%d is live: %s", r.Number, r.Reason))
+		if r.WatchedUntil != 0 {
+			c.say(outcome.Watched)
+		}
 		return nil
-	case r.FailedAlloc != "":
-		c.say(fmt.Sprintf("Look at: steppe logs -namespace %s %.8s", r.Namespace, r.FailedAlloc))
+	}
+	for _, line := range outcome.Explain(ctx, c.client, r) {
+		c.say(line)
 	}
 	return fmt.Errorf("v%d %s: %s", r.Number, r.Status, cmp.Or(r.Failure, "a later release has taken its place"))
 }

@@ -71,10 +71,11 @@ func (s *Snapshot) WatchedReleases() iter.Seq[*apps.Record] {
 }
 
 // ReleasePromotes reports whether a job's canaries are promoted by a release in progress, which first compares their answers with
-// those of the old instances.
+// those of the old instances. That includes the canaries of a release that it has superseded, while its own wait for a migration.
 func (s *Snapshot) ReleasePromotes(job *model.Job) bool {
+	changes := func(prior apps.Prior) bool { return prior.Job != nil && prior.Name == job.ID }
 	return slices.ContainsFunc(s.Releases(job.Namespace, apps.NameOf(job)), func(r *apps.Record) bool {
-		return r.Status.Active() && r.Work.Watch && slices.Contains(r.Work.Awaited, job.ID) && slices.Contains(r.Work.Working, job.ID)
+		return r.Status.Active() && r.Work.Watch && slices.ContainsFunc(r.Work.Priors, changes) && slices.Contains(r.Work.Working, job.ID)
 	})
 }
 

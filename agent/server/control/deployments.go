@@ -18,7 +18,7 @@ import (
 // Deployments drives each deployment to its end:
 //
 //   - When health changes, it creates an evaluation for the next step.
-//   - When the canaries are healthy, it promotes them if auto_promote is set.
+//   - When the canaries are healthy, it promotes them if auto_promote is set, unless a release does that.
 //   - When all instances are new and healthy, the deployment succeeds and the version is stable.
 //   - When progress_deadline passes, the deployment fails and auto_revert applies. Without a
 //     deadline, one unhealthy allocation fails it.
@@ -53,7 +53,7 @@ func (w *Deployments) Name() string { return "deployments" }
 // Reads implements loop.Component. Allocations are not needed, because deployments hold the
 // counters.
 func (w *Deployments) Reads() []state.Table {
-	return []state.Table{state.TableDeployments, state.TableEvals, state.TableJobs, state.TableNodes}
+	return []state.Table{state.TableDeployments, state.TableEvals, state.TableJobs, state.TableNodes, state.TableReleases}
 }
 
 // Reset implements loop.Component.
@@ -247,7 +247,7 @@ func (p *deploymentPass) running(d *model.Deployment, job *model.Job) {
 		p.end(d, model.DeploymentFailed, why)
 		return
 	}
-	if groups := p.promotable(d); len(groups) > 0 {
+	if groups := p.promotable(d); len(groups) > 0 && !p.snap.ReleasePromotes(job) {
 		p.cmds = append(p.cmds, proposal.Of(&fsm.PromoteDeployment{ID: d.ID, Groups: groups, Eval: p.eval(d)}))
 		return
 	}

@@ -30,6 +30,8 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/routing"
+	"github.com/steppe-project/steppe/model/usage"
 )
 
 // Config is what Handlers needs.
@@ -48,6 +50,9 @@ type Config struct {
 	CheckSignatures func(context.Context, *model.Job) error
 	// Derive, if set, adds an app's settings to a release of its files, and then writes that.
 	Derive func(context.Context, *msg.ObjectsWriteRequest, msg.ObjectsWriter) (*msg.ObjectsWriteResponse, error)
+	// Caller reaches this server's other handlers, and Answers has the ingress's counts for a route. Only ReleaseTask needs them.
+	Caller  rpc.Caller
+	Answers func(*routing.Entry) []usage.Answers
 }
 
 // Handlers answers the calls of this package.
@@ -56,11 +61,14 @@ type Handlers struct {
 	// turn serializes changes from their dry run to their commit, so that each dry run sees the result of the previous change.
 	turn *keylock.Pool
 	// end releases the turn lock. Only the lock's holder may use it.
-	end func()
+	end    func()
+	senses senses
 }
 
 // New makes the handlers.
-func New(cfg Config) *Handlers { return &Handlers{cfg: cfg, turn: keylock.NewPool(1)} }
+func New(cfg Config) *Handlers {
+	return &Handlers{cfg: cfg, turn: keylock.NewPool(1), senses: newSenses(cfg)}
+}
 
 // Register adds the handlers to srv.
 func (h *Handlers) Register(srv *rpc.Server) {

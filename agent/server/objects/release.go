@@ -30,6 +30,8 @@ const (
 	// The leader looks at the releases every quickLook while one has begun a stage within the last minute, and else every slowLook.
 	quickLook = 40 * time.Millisecond
 	slowLook  = time.Second
+	// watchLook is the pace for releases that are live and watched.
+	watchLook = 250 * time.Millisecond
 )
 
 // rehearseRelease is rehearse for a write that may be a release. target is set for a rollback.
@@ -40,6 +42,7 @@ func (h *Handlers) rehearseRelease(ctx context.Context, snap *state.Snapshot, r 
 	}
 	who := rpc.PrincipalOf(ctx)
 	c := &releases.Change{Intent: *r.Release, Author: who.Label(), NoBackup: r.NoBackup, Target: target, Revision: strconv.FormatUint(snap.Index(), 10)}
+	c.NoWatch = r.NoWatch
 	c.Reason = strings.ToValidUTF8(c.Reason[:min(len(c.Reason), maxReasonBytes)], "")
 	if err := fsm.Gate(feature.Apps, snap.FeatureLevel()); err != nil {
 		return nil, nil, err
@@ -132,30 +135,40 @@ func (h *Handlers) ReleaseTask() loop.Task {
 	run := func(ctx context.Context) (err error) {
 		began, pause := time.Now(), time.Duration(0)
 		snap := h.cfg.Store.Snapshot()
-		for r := range snap.ActiveReleases() {
+		for _, r := range slices.AppendSeq(slices.Collect(snap.ActiveReleases()), snap.WatchedReleases()) {
 			pause = cmp.Or(pause, slowLook)
-			if h.cfg.Now().Sub(time.Unix(0, r.Work.Began)) < time.Minute {
+			if !r.Status.Active() {
+				pause = min(pause, watchLook)
+			} else if h.cfg.Now().Sub(time.Unix(0, r.Work.Began)) < time.Minute {
 				pause = quickLook
 			}
 			if len(h.next(ctx, snap, r, "")) > 0 {
 				err = errors.Join(err, h.drive(ctx, r))
 			}
 		}
+		h.senses.Start(ctx)
 		due = time.Time{}
 		if pause > 0 {
 			due = time.Now().Add(max(pause, min(10*time.Since(began), slowLook))) // many releases must not keep a core busy
 		}
 		return err
 	}
-	return loop.Task{Run: run, Tables: []state.Table{state.TableReleases}, Due: func() time.Time { return due }, Failure: "cannot go on with a release"}
+	return loop.Task{
+		Run: run, Close: h.senses.Close, Tables: []state.Table{state.TableReleases}, Due: func() time.Time { return due },
+		Failure: "cannot go on with a release",
+	}
 }
 
 func (h *Handlers) drive(ctx context.Context, r *apps.Record) error {
-	if _, err := h.begin(ctx); err != nil {
+	snap, err := h.begin(ctx)
+	if err != nil {
 		return err
 	}
 	defer h.end()
-	return h.catchUp(ctx, r.Namespace, r.App)
+	if r = snap.Release(r.Namespace, r.App, r.Number); r == nil || r.Work == nil {
+		return nil
+	}
+	return h.advance(ctx, "", h.next(ctx, snap, r, ""))
 }
 
 // catchUp takes the next step of an app's release, if one is due. The caller holds the turn lock.
@@ -170,7 +183,7 @@ func (h *Handlers) catchUp(ctx context.Context, namespace, app string) error {
 }
 
 func (h *Handlers) next(ctx context.Context, snap *state.Snapshot, r *apps.Record, cancel string) []fsm.Body {
-	return releases.Next(snap, r, h.cfg.Now(), cancel, func(commands []fsm.Body) error {
+	return releases.Next(snap, r, h.cfg.Now(), cancel, h.senses, func(commands []fsm.Body) error {
 		steps, err := fsm.Steps(commands)
 		if err != nil {
 			return err

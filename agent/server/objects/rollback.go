@@ -102,11 +102,14 @@ func (h *Handlers) chooseRollback(ctx context.Context, snap *state.Snapshot, his
 	for _, job := range history.Jobs {
 		if o := snap.ObjectOfJob(job.Namespace, job.ID); o != nil {
 			return nil, model.Errorf(model.CodeInvalid, "%q has the Kubernetes %s %q, which must match its manifest: "+
-				"use kubectl rollout undo, helm rollback or steppe job revert", app, o.Key.Kind, o.Key.Name)
+				"use kubectl rollout undo or helm rollback, or apply the earlier manifest", app, o.Key.Kind, o.Key.Name)
 		}
 	}
 	newest := math.MaxInt
 	for i, r := range slices.Backward(history.Records) {
+		if r.Number == number && r.Withdrawn {
+			return nil, model.Errorf(model.CodeInvalid, "v%d of %q was taken back: deploy it again, or choose from steppe releases %[2]s", number, app)
+		}
 		if r.Number == number && !r.WasLive() {
 			return nil, model.Errorf(model.CodeInvalid, "v%d of %q has never been live: choose another from steppe releases %[2]s", number, app)
 		}
@@ -132,7 +135,7 @@ func (h *Handlers) chooseRollback(ctx context.Context, snap *state.Snapshot, his
 		return nil, model.Errorf(model.CodeNotFound, "%q has no release v%d (any more): see steppe releases %[1]s", app, number)
 	}
 	return nil, model.Errorf(model.CodeConflict, "%q has no earlier release with other code or variables for a service that runs: "+
-		"see steppe releases %[1]s, or for the versions of one job, steppe job revert", app)
+		"see steppe releases %[1]s", app)
 }
 
 // planRollback plans the return to the first of some releases.

@@ -36,9 +36,14 @@ func sourceView(snap *state.Snapshot, stored *repos.Source) *repos.Source {
 func sinceDeploy(snap *state.Snapshot, s *repos.Source, b *repos.Branch) string {
 	jobs := apps.Of(snap.JobsIn(b.Namespace), s.App).Jobs
 	live := seq.Find(slices.Values(snap.Releases(b.Namespace, s.App)), func(r *apps.Record) bool { return r.Status == apps.Live })
+	withdrawn := seq.Find(slices.Values(snap.Releases(b.Namespace, s.App)), func(r *apps.Record) bool {
+		return r.Withdrawn && live != nil && r.Number > live.Number && r.CreateTime > b.StartTime && strings.HasPrefix(r.Reason, fmt.Sprintf("%.7s", b.Commit))
+	})
 	switch {
 	case !slices.ContainsFunc(jobs, func(job *model.Job) bool { return !job.Stop }):
 		return "the app is stopped or deleted"
+	case withdrawn != nil:
+		return fmt.Sprintf("v%d was taken back: %s", withdrawn.Number, withdrawn.Failure)
 	case b == &s.Main && live != nil && live.CreateTime > b.StartTime && !strings.HasPrefix(live.Reason, fmt.Sprintf("%.7s", b.Commit)):
 		return fmt.Sprintf("changed since, by v%d: %s", live.Number, live.Reason)
 	case slices.ContainsFunc(jobs, (*model.Job).AllIdle):

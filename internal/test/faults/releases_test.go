@@ -17,9 +17,10 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/standing"
 )
 
-var withWrk = flag.Bool("wrk", false, "TestReleases also loads the site with wrk")
+var withWrk = flag.Bool("wrk", false, "TestReleases also loads the site with wrk, and TestWatchedReleases runs")
 
 const siteImage = "localhost/site:1"
 
@@ -81,8 +82,8 @@ func (s *shop) killLeader() {
 	s.complete()
 }
 
-// loadWithWrk sends requests until the returned function is called. None may fail.
-func (s *shop) loadWithWrk() (stop func()) {
+// loadWithWrk sends requests until the returned function is called.
+func (s *shop) loadWithWrk(mayFail bool) (stop func()) {
 	var out bytes.Buffer
 	wrk := exec.Command("nsenter", "--net=/run/netns/"+s.space("hub"), "nice", "wrk", "-t1", "-c4", "-d1h", "--timeout", "30s",
 		"-H", "Host: web.test", "http://"+s.nodes[0].Addr)
@@ -92,7 +93,8 @@ func (s *shop) loadWithWrk() (stop func()) {
 		s.must(wrk.Process.Signal(os.Interrupt))
 		s.must(wrk.Wait())
 		s.t.Log(out.String())
-		if text := out.String(); !strings.Contains(text, "requests in") || strings.Contains(text, "Non-2xx") || strings.Contains(text, "Socket errors") {
+		failed := strings.Contains(out.String(), "Non-2xx") || strings.Contains(out.String(), "Socket errors")
+		if !strings.Contains(out.String(), "requests in") || failed && !mayFail {
 			s.t.Error("requests of wrk have failed")
 		}
 	}
@@ -129,13 +131,17 @@ func TestReleases(t *testing.T) {
 	roots := s.ingressAuthority()
 	s.served(roots, "https://web.test/")
 	if *withWrk {
-		defer s.loadWithWrk()()
+		defer s.loadWithWrk(false)()
 	}
 	s.visitDuring(roots, func() {
 		migrate("2", 1, http.StatusOK)
 		s.ended(apps.Live, "2 ")
 
 		s.cli(s.runSite("crash", "-d")...)
+		s.killLeader()
+		s.ended(apps.Failed, "2 ")
+
+		s.cli(s.runSite("error", "-d")...)
 		s.killLeader()
 		s.ended(apps.Failed, "2 ")
 
@@ -155,6 +161,38 @@ func TestReleases(t *testing.T) {
 	if n := migrations.Load(); n != 2 {
 		t.Errorf("%d migrations have run, want 2", n)
 	}
+}
+
+// TestWatchedReleases lets releases go bad after they are live, under load.
+func TestWatchedReleases(t *testing.T) {
+	if !*withWrk {
+		t.Skip("it takes minutes: run it with -wrk")
+	}
+	s := newReleasedShop(t)
+	defer s.loadWithWrk(true)()
+	fails := func(version string, texts ...string) {
+		out, err := s.nodes[0].CLI(s.runSite(version, "-wait-watch")...)
+		for _, text := range append(texts, "is live", "v1 serves again") {
+			if err == nil || !strings.Contains(out+err.Error(), text) {
+				t.Fatalf("the version %s gives %v, want %q: %s", version, err, text, out)
+			}
+		}
+		s.ended(apps.Failed, "1 ")
+	}
+	fails("late", "the last words")
+	list, _, err := s.nodes[0].API.Apps().Releases(short(), "web", nil)
+	s.must(err)
+	crashed, _, err := s.nodes[0].API.Allocations().Get(short(), list[0].FailedAlloc, nil)
+	s.must(err)
+	first := slices.Collect(standing.Failures(crashed.TaskStates[list[0].FailedTask]))[0]
+	took := time.Duration(list[0].EndTime - first.Time)
+	t.Log("from the crash until the old code is healthy:", took)
+	if took > 5*time.Second {
+		t.Error("that is more than five seconds")
+	}
+	fails("decay", "with a server error")
+	s.cli(s.runSite("2", "-wait-watch")...)
+	s.ended(apps.Live, "2 ")
 }
 
 // BenchmarkReleases times the commands for a changed variable and for a version that crashes.

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/policy"
 )
@@ -23,6 +24,8 @@ type Change struct {
 	Author string
 	// NoBackup runs the release commands without a backup before them.
 	NoBackup bool
+	// NoWatch lets the release go live and stay live whatever it answers.
+	NoWatch bool
 	// Revision is the value of apps.MetaRevision for the jobs that Renewed and CommandJobs return.
 	Revision string
 	// Before and After are the states around the whole write.
@@ -184,6 +187,7 @@ func (c *Change) Begin(steps []fsm.Step, now time.Time) (*apps.Release, []fsm.St
 			Reason: cmp.Or(c.Reason, c.summary()), CreateTime: now.UnixNano()},
 		Work: &apps.Work{Guarded: c.Guarded, Rollback: c.Target != nil, Revision: c.Revision, Since: c.Before.Index(), Began: now.UnixNano()},
 	}}
+	p.Work.Watch = c.Guarded && !c.NoWatch && c.Before.FeatureLevel() >= feature.AppRecords
 	if c.Target != nil {
 		p.Restores = c.Target.Number
 	}
@@ -200,6 +204,8 @@ func (c *Change) Begin(steps []fsm.Step, now time.Time) (*apps.Release, []fsm.St
 		record := put(r)
 		if r == h.Present {
 			record.Release.Parts, record.Capture, record.Paths = partsOf(c.Before, h.Jobs, r), true, p.Work.Paths
+		} else if r.ModifyIndex == 0 {
+			record.Capture, record.Past = true, true
 		}
 		if record.Capture || r.Status != c.Before.Release(r.Namespace, r.App, r.Number).Status {
 			p.add(record)

@@ -28,8 +28,9 @@ const maxSteps = 100
 // pass decides the next step of one release. It changes its own copy of the record.
 type pass struct {
 	apps.Record
-	snap *state.Snapshot
-	now  time.Time
+	snap   *state.Snapshot
+	now    time.Time
+	senses Senses
 	// try returns the error that commands would fail with.
 	try      func([]fsm.Body) error
 	commands []fsm.Body
@@ -39,23 +40,26 @@ type pass struct {
 
 // Next returns the commands that take a release a step further, to be committed together, or none if it has to wait. With a
 // reason to cancel, they end it. try rehearses commands on the snapshot.
-func Next(snap *state.Snapshot, r *apps.Record, now time.Time, cancel string, try func([]fsm.Body) error) []fsm.Body {
-	p := &pass{Record: *r, snap: snap, now: now, try: try}
+func Next(snap *state.Snapshot, r *apps.Record, now time.Time, cancel string, senses Senses, try func([]fsm.Body) error) []fsm.Body {
+	p := &pass{Record: *r, snap: snap, now: now, senses: senses, try: try}
 	p.Work = new(*r.Work)
 	p.Work.Cancel = cmp.Or(p.Work.Cancel, cancel)
 	switch {
 	case p.Work.Cancel != "" && p.Status != apps.TakingBack:
 		p.fail(&failure{text: p.Work.Cancel})
-	case !snap.SchedulerConfig().RestoreHold:
+	case snap.SchedulerConfig().RestoreHold:
+	case p.Status.Active():
 		p.step()
+	default:
+		p.watch()
 	}
 	moved := p.Status != r.Status || len(p.Work.Stages) != len(r.Work.Stages)
-	if !moved && len(p.commands) == 0 && len(p.Steps) == len(r.Steps) {
+	if !moved && len(p.commands) == 0 && len(p.Steps) == len(r.Steps) && p.WatchedUntil == r.WatchedUntil {
 		return nil
 	}
 	record := put(&p.Record)
 	record.Backup = p.migrated
-	if moved && p.Status.Active() {
+	if moved && (p.Status.Active() || p.WatchedUntil != 0) {
 		p.Work.Began = now.UnixNano()
 		record.Work, record.Capture, record.Paths = p.Work, p.Status == apps.Starting, p.Work.Paths
 	}
@@ -100,6 +104,9 @@ func (p *pass) step() {
 	default:
 		p.noteMigration()
 		p.nextStage()
+	}
+	if p.Withdrawn && !p.Status.Active() { // they had followed it when it went live
+		p.updateCrons(apps.Of(p.snap.JobsIn(p.Namespace), p.App))
 	}
 }
 
@@ -269,12 +276,10 @@ func (p *pass) goLive() {
 		}
 	}
 	app := apps.Of(p.snap.JobsIn(p.Namespace), p.App)
+	previous := p.snap.Release(p.Namespace, p.App, p.Serving)
 	p.Status, p.Serving, p.Parts = apps.Live, 0, partsOf(p.snap, app.Jobs, &p.Record)
-	for _, cron := range app.Crons {
-		if err := p.follow(cron); err != nil {
-			p.say("the cron job %s stays as it was: %v", cron.ID, err)
-		}
-	}
+	p.beginWatch(previous)
+	p.updateCrons(app)
 	if c := p.snap.BackupConfig(); p.Migrated != 0 && c != nil && !c.Settings.Disabled {
 		p.backUpAgain(app.Jobs)
 	}
@@ -297,6 +302,14 @@ func (p *pass) backUpAgain(jobs []*model.Job) {
 		if v != nil && v.BackedUp() && !slices.Contains(p.migrated, v.ID) {
 			p.migrated = append(p.migrated, v.ID)
 			p.say("a backup of volume %s follows, with the migrated data", v.Name)
+		}
+	}
+}
+
+func (p *pass) updateCrons(app *apps.Target) {
+	for _, cron := range app.Crons {
+		if err := p.follow(cron); err != nil {
+			p.say("the cron job %s stays as it was: %v", cron.ID, err)
 		}
 	}
 }

@@ -6,6 +6,7 @@
 //   - Each stage is written in one log entry with the record's progress, so a new leader neither repeats nor skips one.
 //   - Until the release commands have succeeded, only the jobs that they depend on and the network policies are changed.
 //   - A release first records what it replaces, also if that was written without a release.
+//   - A watch never stands in the way of another change. In doubt about whose fault something is, it leaves the release live.
 //   - A job that runs to completion is never run by a rollback, nor by taking a release back.
 package releases
 
@@ -18,14 +19,18 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/trash"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
+// reasonFirst is the reason of what an app ran before its first stored release.
+const reasonFirst = "as it ran"
+
 // History is an app's releases, brought up to date with the changes that were made without a release.
 type History struct {
-	// Records are copies, oldest first. The last one has no ModifyIndex if it is not stored yet.
+	// Records are copies, oldest first. Those that are not stored yet have no ModifyIndex.
 	Records []*apps.Record
 	// Present describes the app's jobs and variables as they are now. It is nil if the app has no jobs.
 	Present *apps.Record
@@ -45,6 +50,7 @@ func HistoryOfJobs(snap *state.Snapshot, namespace, app string, jobs []*model.Jo
 	case len(h.Jobs) == 0:
 	case active != nil && active.Status == apps.Starting:
 		h.Present = active
+	case active == nil && snap.FeatureLevel() >= feature.AppRecords && h.addUnrecorded(snap, namespace, app):
 	case live != nil && (h.matches(snap, live) || active != nil):
 		h.Present = live
 	case active == nil:
@@ -68,7 +74,7 @@ func (h *History) findPresent(snap *state.Snapshot, namespace, app string) {
 			return
 		}
 	}
-	h.Present = &apps.Record{Release: apps.Release{Namespace: namespace, App: app, Number: h.next(), Reason: "as it ran"}}
+	h.Present = &apps.Record{Release: apps.Release{Namespace: namespace, App: app, Number: h.next(), Reason: reasonFirst}}
 	if len(h.Records) > 0 {
 		h.Present.Reason = "changed without a release"
 	}
@@ -85,7 +91,7 @@ func (h *History) makeLive(r *apps.Record) {
 	if live := h.Live(); live != nil {
 		live.Status = apps.Replaced
 	}
-	r.Status, r.Serving, r.Unplaced = apps.Live, 0, false
+	r.Status, r.Serving, r.Unplaced, r.Withdrawn, r.Dropped = apps.Live, 0, false, false, nil
 	r.Failure, r.FailedAlloc, r.FailedTask = "", "", ""
 }
 

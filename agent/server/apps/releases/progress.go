@@ -10,6 +10,7 @@ import (
 
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/errtext"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
@@ -110,7 +111,7 @@ func crash(a *model.Allocation, since int64) (f *failure) {
 			case model.EventRestartSignal, model.EventStarted:
 				cause, asked = "", e.Type == model.EventRestartSignal
 			case model.EventTerminated:
-				cause = "ended with " + strings.Replace(e.DisplayMessage, "Exit Code:", "exit code", 1)
+				cause = endedWith(e)
 			case model.EventDriverFailure, model.EventSetupFailure:
 				cause = "could not start: " + e.DisplayMessage
 			}
@@ -159,11 +160,14 @@ func (p *pass) judge(id string) (bool, *failure) {
 	}
 	for _, a := range live {
 		if at, _ := reconcile.StartedAt(a); a.FailingCheck() != "" && p.now.Sub(at) > checkGrace {
-			p.say("%s", a.FailingCheck())
+			p.say("%s", notReady(a))
 			break
 		}
 	}
 	p.promote(job, d)
+	if f := p.promoteCompared(job, d); f != nil {
+		return false, f
+	}
 	ready := !outdated && !p.evaluating(job) && !slices.ContainsFunc(live, func(a *model.Allocation) bool {
 		at, healthy := readiness.HealthyAt(a, job, job.Group(a.TaskGroup))
 		return !healthy || at.After(p.now)
@@ -176,6 +180,15 @@ func (p *pass) judge(id string) (bool, *failure) {
 		return true, nil
 	}
 	return !d.Active() && (len(live) >= desired(job) || job.Type == model.JobTypeSystem), nil
+}
+
+// notReady describes an instance that fails a check while it starts, as those of good releases do too.
+func notReady(a *model.Allocation) string {
+	why := a.FailingCheck()
+	if at := strings.Index(why, string(errtext.PortClosed)); at >= 0 {
+		return fmt.Sprintf("waiting for %s to open its port: %s", a.JobID, why[at:])
+	}
+	return fmt.Sprintf("waiting for %s to become healthy: so far, %s", a.JobID, why)
 }
 
 func hasAllGroups(job *model.Job, live []*model.Allocation) bool {
@@ -246,6 +259,26 @@ func (p *pass) promote(job *model.Job, d *model.Deployment) {
 			p.say("the canaries of %s are healthy: promote them with steppe job promote %[1]s", job.ID)
 		}
 	}
+}
+
+// promoteCompared takes the place of auto_promote. It moves the traffic once all canaries are healthy, and answer as well as the old instances.
+func (p *pass) promoteCompared(job *model.Job, d *model.Deployment) *failure {
+	if !d.Active() || d.Status == model.DeploymentPaused || !p.snap.ReleasePromotes(job) {
+		return nil
+	}
+	groups := seq.Select(d.UnpromotedGroups(), func(group string) bool { return d.TaskGroups[group].AutoPromote })
+	for _, group := range groups {
+		if s := d.TaskGroups[group]; s.HealthyCanaries(p.snap.Alloc) < s.DesiredCanaries {
+			return nil
+		}
+		if passed, f := p.compare(job, d, group); !passed {
+			return f
+		}
+	}
+	if len(groups) > 0 {
+		p.add(&fsm.PromoteDeployment{ID: d.ID, Groups: groups, Eval: p.eval(job, model.TriggerDeployment)})
+	}
+	return nil
 }
 
 // evaluating reports whether the scheduler has yet to look at a job.

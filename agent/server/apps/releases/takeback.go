@@ -1,6 +1,7 @@
 package releases
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/steppe-project/steppe/fsm"
@@ -8,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
@@ -36,10 +38,20 @@ func (p *pass) fail(f *failure) {
 		p.commands, p.Serving = p.commands[:stops], 0
 		return
 	}
-	if live := p.snap.Release(p.Namespace, p.App, p.Serving); live != nil && len(restored) > 0 {
+	if live := p.snap.Release(p.Namespace, p.App, p.Serving); live != nil && (len(restored) > 0 || p.Withdrawn) {
 		again := put(live) // this gives the restored versions the digests that the live release ran
 		again.Capture, again.Paths = true, seq.Map(live.Variables, func(v *model.SealedVariable) string { return v.Path })
+		if p.Withdrawn {
+			again.Release.Status = apps.Live
+		}
+		if p.Withdrawn && live.WatchedUntil != 0 { // it was replaced too soon to prove itself
+			again.Work = new(*live.Work)
+			again.Work.Began, again.Release.WatchedUntil = p.now.UnixNano(), p.now.Add(WatchTime).UnixNano()
+		}
 		p.add(again)
+	}
+	if p.snap.FeatureLevel() >= feature.AppRecords {
+		p.Dropped = p.dropped()
 	}
 	if len(restored) > 0 {
 		p.say("taking back %s", listed(restored))
@@ -47,6 +59,37 @@ func (p *pass) fail(f *failure) {
 		p.Work = &apps.Work{Guarded: true, Since: p.snap.Index(), Working: p.Work.Working, Cancel: p.Work.Cancel}
 		p.Work.Awaited = seq.Select(restored, func(id string) bool { return slices.Contains(p.Work.Working, id) })
 	}
+}
+
+// maxDropped bounds the settings that a failed release names.
+const maxDropped = 20
+
+// dropped describes the changes of settings that end with the release: those that its commands take back, and those that it has not written yet.
+func (p *pass) dropped() (list []string) {
+	for _, command := range p.commands {
+		if back, ok := command.(*fsm.RegisterJob); ok {
+			list = append(list, apps.DroppedSettings(cmp.Or(p.snap.Job(p.Namespace, back.Job.ID), back.Job), back.Job)...)
+		}
+	}
+	for _, stage := range p.Work.Stages {
+		for _, encoded := range stage.Commands {
+			command, _ := fsm.Step(encoded).Decode() // the rehearsal has decoded it before
+			if next, ok := command.(*fsm.RegisterJob); ok && next.Job.ActsFor == nil {
+				list = append(list, apps.DroppedSettings(next.Job, cmp.Or(p.snap.Job(p.Namespace, next.Job.ID), next.Job))...)
+			}
+		}
+	}
+	list = seq.Abridge(slices.Compact(slices.Sorted(slices.Values(list))), maxDropped)
+	changed := func(prior apps.Prior) bool { return prior.Variable != nil && p.isOwnValue(prior) }
+	if slices.ContainsFunc(p.Work.Priors, changed) {
+		list = append(list, "any new value of a secret (the earlier values are in use)")
+	}
+	return list
+}
+
+// isOwnValue reports whether a variable is one that a rollback would bring back.
+func (p *pass) isOwnValue(prior apps.Prior) bool {
+	return slices.Contains(p.Work.Paths, prior.Name) && !apps.HoldsDatabaseURLs(prior.Name)
 }
 
 // closePorts stops a project whose first release has failed, if it is open on the nodes' addresses: its author believes that nothing
@@ -151,6 +194,7 @@ func (p *pass) restore() (jobs []string) {
 		case slices.ContainsFunc(changes, same):
 		case table == state.TableJobs && unwritten[prior.Name] && !prior.Inherited:
 		case table == state.TableVariables && !model.SameSecret(prior.Data, dataOf(p.snap.Variable(prior.Namespace, prior.Name))):
+		case table == state.TableVariables && p.Withdrawn && !p.isOwnValue(prior):
 		default:
 			oldest := p.Work.Priors[slices.IndexFunc(p.Work.Priors, same)]
 			oldest.Counts = prior.Counts
@@ -190,6 +234,10 @@ func (p *pass) restoreRow(prior apps.Prior) bool {
 
 func (p *pass) restoreJob(prior apps.Prior) bool {
 	job, now := prior.Job.Job.Copy(), p.snap.Job(prior.Namespace, prior.Name)
+	if p.Withdrawn && now != nil { // its author was told that it is live, so a new domain or its password must not vanish
+		job = apps.RolledBack(job, now)
+		job.SettleOrder()
+	}
 	job.SubmitTime = 0
 	register := &fsm.RegisterJob{Job: job, Submission: prior.Job.Source, EnforceIndex: true, Eval: p.eval(job, model.TriggerJobRegister)}
 	switch {

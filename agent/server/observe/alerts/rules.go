@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/repos"
@@ -51,6 +52,7 @@ const (
 	routesKey  = "routes/"
 	hostKey    = "host/"
 	sourceKey  = "git/"
+	releaseKey = "release/"
 	standbyKey = "standby/"
 	trashKey   = alert.TrashFull + "/"
 	backupKey  = "backup/" // followed by a namespace, or by nothing for the cluster
@@ -137,7 +139,7 @@ func (r *Rules) RunsOnHold() {}
 func (r *Rules) Reads() []state.Table {
 	return []state.Table{state.TableJobs, state.TableAllocs, state.TableEvals, state.TableDeployments,
 		state.TableNodes, state.TableCertificates, state.TableAlerts,
-		state.TableBackupConfig, state.TableBackupVolumes, state.TableVolumeCopies, state.TableSources}
+		state.TableBackupConfig, state.TableBackupVolumes, state.TableVolumeCopies, state.TableSources, state.TableReleases}
 }
 
 // Reset implements loop.Component.
@@ -163,6 +165,9 @@ func (r *Rules) Reset(snap *state.Snapshot) {
 	}
 	for s := range snap.Sources(state.Range{}) {
 		r.note(s)
+	}
+	for release := range snap.AllReleases() {
+		r.note(release)
 	}
 	for a := range snap.Alerts() {
 		r.note(a)
@@ -206,6 +211,8 @@ func (r *Rules) note(row any) {
 		r.touch(backupKey + row.Namespace)
 	case *repos.Source:
 		r.touch(sourceKey + row.Key())
+	case *apps.Record:
+		r.touch(releaseKey + row.Namespace + "/" + row.App)
 	case *alert.Alert:
 		r.touch(row.Key)
 	}
@@ -317,6 +324,8 @@ func (r *Rules) look(p *pass, key string) {
 		rep = p.standby(name)
 	case sourceKey:
 		rep = p.source(name)
+	case releaseKey:
+		rep = p.release(name, firing)
 	case backupKey:
 		rep = p.backups(name, firing)
 	case trashKey:

@@ -1,7 +1,10 @@
 // Command sh is the application of TestReleases. It has that name because a release command is run by the image's shell.
 //
-//	sh              serves its version and its secret, and the version "crash" ends soon after it has begun to listen
+//	sh              serves its version and its secret
 //	sh -c URL       is a migration, which succeeds if the URL answers with 200
+//
+// Some versions are bad. "crash" ends soon after it has begun to listen, and "late" after ten seconds. "error" answers with 500,
+// and "decay" does so after five seconds.
 package main
 
 import (
@@ -20,13 +23,14 @@ func main() {
 		}
 		return
 	}
-	if os.Getenv("VERSION") == "crash" {
-		time.AfterFunc(300*time.Millisecond, func() { log.Fatal("the last words") })
+	version, began := os.Getenv("VERSION"), time.Now()
+	if life, ends := map[string]time.Duration{"crash": 300 * time.Millisecond, "late": 10 * time.Second}[version]; ends {
+		time.AfterFunc(life, func() { log.Fatal("the last words") })
 	}
 	log.Fatal(http.ListenAndServe(":80", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		if os.Getenv("VERSION") == "crash" {
+		if version == "crash" || version == "error" || version == "decay" && time.Since(began) > 5*time.Second {
 			w.WriteHeader(http.StatusInternalServerError)
 		}
-		fmt.Fprint(w, os.Getenv("VERSION"), " ", os.Getenv("TOKEN"))
+		fmt.Fprint(w, version, " ", os.Getenv("TOKEN"))
 	})))
 }

@@ -1,0 +1,277 @@
+package releases
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/standing"
+)
+
+// WatchTime is how long a live release can still fail.
+const WatchTime = time.Minute
+
+const (
+	// crashLoop is the number of ends that are too many, whatever their kind and the number of instances.
+	crashLoop = 3
+	// crashMemory is how long before a release the crashes of a service excuse those after it.
+	crashMemory = 10 * time.Minute
+	// withoutWatch is the advice for a release that is judged wrongly.
+	withoutWatch = "add -no-watch to the command, or " + apps.NoWatchTag + " to a commit's first line"
+)
+
+// beginWatch decides whether a release that goes live in the place of another is watched.
+func (p *pass) beginWatch(previous *apps.Record) {
+	if !p.Work.Watch || p.Work.Rollback || previous == nil { // the way back from a rollback leads to what its author has fled from
+		return
+	}
+	var watched []string
+	for _, part := range p.Parts {
+		job, prior := p.snap.Job(p.Namespace, part.Job), p.priorJob(part.Job)
+		switch {
+		case job.Meta[apps.MetaDatabase] != "": // an earlier version may not read its data any more
+			return
+		case apps.RunsOnce(job) || job.IsTemplate() || p.wasBroken(job.ID):
+		case prior != nil && !slices.Equal(apps.DatabasesOf(prior.Job), apps.DatabasesOf(job)):
+			p.say("it is not watched, because v%d has other databases", previous.Number)
+			return
+		case prior == nil && part.Changed, prior != nil && Replaces(prior.Job, job):
+			watched = append(watched, job.ID)
+		}
+	}
+	if len(watched) > 0 || previous.WatchedUntil > p.now.UnixNano() {
+		p.Work.Previous, p.Work.Watched = previous.Number, watched
+		p.WatchedUntil = p.now.Add(WatchTime).UnixNano()
+	}
+}
+
+// watch takes a live release back if its services have gone bad, and otherwise ends the watch in time. It also answers for the
+// services of the releases just before it, so that a quick setting does not end the watch over new code.
+func (p *pass) watch() {
+	if slices.ContainsFunc(p.snap.Releases(p.Namespace, p.App), func(r *apps.Record) bool { return r.Status.Active() }) {
+		return // that one may be the repair
+	}
+	if p.Status == apps.Live && p.judgeLive() {
+		return
+	}
+	if left := time.Unix(0, p.WatchedUntil).Sub(p.now); left <= 0 || left > 2*WatchTime { // the latter, if the clock was set back
+		p.WatchedUntil = 0
+	}
+}
+
+// judgeLive reports whether it has found something that ends the watch, or soon will.
+func (p *pass) judgeLive() bool {
+	for _, own := range p.Jobs {
+		if now := p.snap.Job(p.Namespace, own.Job.ID); !apps.RunsOnce(own.Job) && (Replaces(own.Job, now) || now.Stop != own.Job.Stop) {
+			p.endWatch("the watch has ended, because %s was changed or stopped", own.Job.ID)
+			return true
+		}
+	}
+	var chain []*apps.Record
+	for r := &p.Record; r != nil && r.WatchedUntil != 0; r = p.snap.Release(p.Namespace, p.App, r.Work.Previous) {
+		chain = append(chain, r)
+		its := &pass{Record: *r, snap: p.snap, now: p.now, senses: p.senses}
+		for _, id := range r.Work.Watched {
+			f := its.fault(id)
+			if f == nil {
+				continue
+			}
+			if excuse, known := p.excuse(f, r); excuse != "" {
+				p.endWatch("%s. The release stays, and its watch has ended, because %s", f.text, excuse)
+			} else if known {
+				p.withdraw(f, chain)
+			}
+			return true
+		}
+	}
+	return false
+}
+
+func (p *pass) endWatch(format string, args ...any) {
+	p.say(format, args...)
+	p.WatchedUntil = 0
+}
+
+// fault returns what is wrong with the instances that the release has given a job, unless the old ones had the same trouble.
+func (p *pass) fault(id string) *failure {
+	job, prior := p.snap.Job(p.Namespace, id), p.priorJob(id)
+	if Replaces(p.Job(id), job) {
+		return nil
+	}
+	current, _ := instances(p.snap, job)
+	fresh := seq.Select(current, func(a *model.Allocation) bool { return a.CreateIndex > p.Work.Since })
+	var old []*model.Allocation
+	if prior != nil {
+		old, _ = instances(p.snap, prior.Job)
+	}
+	if f := cmp.Or(p.crashes(job, fresh, old), p.failingChecks(job, fresh)); f != nil || p.now.UnixNano() > p.WatchedUntil {
+		return f
+	}
+	return p.errorJump(job, fresh, old)
+}
+
+// exit is an end of a task that nobody has asked for.
+type exit struct {
+	*model.TaskEvent
+	alloc *model.Allocation
+	task  string
+}
+
+// exitsOf lists the exits within a span of time. A task that is lost with its driver has no exit code, and is left out.
+func exitsOf(allocs []*model.Allocation, from, until int64) (exits []exit) {
+	for _, a := range allocs {
+		for _, task := range seq.SortedKeys(a.TaskStates) {
+			for e := range standing.Failures(a.TaskStates[task]) {
+				if e.Type == model.EventTerminated && e.ExitCode >= 0 && from < e.Time && e.Time <= until {
+					exits = append(exits, exit{e, a, task})
+				}
+			}
+		}
+	}
+	return exits
+}
+
+// isCrash is false for a task that was ended from outside or with its machine, and for a worker that ends itself after some work.
+func (e exit) isCrash() bool {
+	signal := syscall.Signal(cmp.Or(e.Signal, e.ExitCode-128))
+	if signal == syscall.SIGKILL || signal == syscall.SIGTERM {
+		return e.Details["oom_killed"] == "true"
+	}
+	return e.ExitCode != 0 || e.Signal != 0 || e.alloc.Job.Group(e.alloc.TaskGroup).HasRoutes()
+}
+
+// crashes fails a job once half of its instances have crashed. Waiting for a lone instance to crash again would only keep the site down.
+func (p *pass) crashes(job *model.Job, fresh, old []*model.Allocation) *failure {
+	before := seq.Select(exitsOf(old, p.CreateTime-int64(crashMemory), p.CreateTime), func(e exit) bool {
+		return !e.alloc.Healthy() || e.Time > e.alloc.DeploymentStatus.Timestamp.UnixNano() // not while it waited for its database to start
+	})
+	if slices.ContainsFunc(before, exit.isCrash) {
+		return nil
+	}
+	exits := exitsOf(fresh, p.Work.Began, p.WatchedUntil)
+	crashed := seq.Select(exits, exit.isCrash)
+	for _, e := range exits {
+		loops := len(seq.Select(exits, func(other exit) bool { return other.alloc.Name == e.alloc.Name && other.task == e.task })) >= crashLoop
+		if loops && len(before) == 0 || e.isCrash() && 2*len(crashed) >= desired(job) {
+			after := time.Duration(e.Time - p.Work.Began).Round(time.Second)
+			return failed(job.ID, "%s %s, %v after v%d went live", job.ID, endedWith(e.TaskEvent), after, p.Number).blaming(e.alloc, e.task)
+		}
+	}
+	return nil
+}
+
+func endedWith(e *model.TaskEvent) string {
+	return "ended with " + strings.Replace(e.DisplayMessage, "Exit Code:", "exit code", 1)
+}
+
+// failingChecks fails a job whose instances were all healthy, and have failed a check for some time. The ingress answers in their
+// place, so they have no errors to count. An instance that has started anew gets its time.
+func (p *pass) failingChecks(job *model.Job, fresh []*model.Allocation) *failure {
+	latest := min(p.now.Add(-checkGrace).UnixNano(), p.WatchedUntil)
+	fails := func(c *model.CheckState) bool {
+		return c.Status == model.CheckCritical && !c.Ignored && c.Since < latest
+	}
+	live := seq.Select(fresh, func(a *model.Allocation) bool { return !a.Terminal() })
+	sick := seq.Select(live, func(a *model.Allocation) bool {
+		return runsSince(a, p.Work.Began) && slices.ContainsFunc(a.Services, func(s *model.AllocService) bool { return slices.ContainsFunc(s.Checks, fails) })
+	})
+	if len(sick) == 0 || len(sick) < len(live) {
+		return nil
+	}
+	return failed(job.ID, "%s is no longer healthy: %s", job.ID, sick[0].FailingCheck()).blaming(sick[0], "")
+}
+
+// runsSince reports whether an instance has run without a break since a time.
+func runsSince(a *model.Allocation, since int64) bool {
+	for _, task := range a.TaskStates {
+		if task.State == model.TaskPending && !task.StartedAt.IsZero() || task.StartedAt.After(time.Unix(0, since)) {
+			return false
+		}
+	}
+	return !a.Terminal() && a.ClientStatus == model.ClientRunning
+}
+
+// excuse names something other than the release r that would explain a failure. known is false while nodes are being asked.
+func (p *pass) excuse(f *failure, r *apps.Record) (excuse string, known bool) {
+	job := p.snap.Job(p.Namespace, f.job)
+	for o := range p.snap.OperationsIn(p.Namespace) {
+		if o.Status.Active() && slices.Contains(o.Apps, p.App) {
+			return o.Name() + " is in progress", true
+		}
+	}
+	for v := range p.snap.Variables(state.Range{Namespace: p.Namespace}) {
+		if v.ModifyTime > p.Work.Began && apps.Reads(job, v.Path) {
+			return "a variable that it reads has changed since", true
+		}
+	}
+	known = true
+	for _, other := range seq.Select(p.backing(job), func(other *model.Job) bool { return !slices.Contains(r.Work.Watched, other.ID) }) {
+		steady := seq.Find(p.snap.AllocsByJob(other.Namespace, other.ID), func(a *model.Allocation) bool {
+			return runsSince(a, r.Work.Began) && a.FailingCheck() == ""
+		})
+		if steady == nil {
+			return other.ID + " was down too", true
+		}
+		outcome := p.senses.Reach(steady.ID, fmt.Sprint(p.App, p.Number))
+		if outcome.Done && outcome.Failed {
+			return "the node of " + other.ID + " does not answer", true
+		}
+		known = known && outcome.Done
+	}
+	return "", known
+}
+
+// backing returns the services that a job may need: its databases, its dependencies, and those of its app that run other images.
+func (p *pass) backing(job *model.Job) []*model.Job {
+	list := dependencies(p.snap, job)
+	for _, id := range apps.DatabasesOf(job) {
+		list = append(list, p.snap.Job(p.Namespace, id))
+	}
+	own := seq.SortedKeys(imagesOf(job, nil))
+	for _, id := range p.Work.Working {
+		if other := p.snap.Job(p.Namespace, id); other != nil && desired(other) > 0 && !slices.Equal(own, seq.SortedKeys(imagesOf(other, nil))) {
+			list = append(list, other)
+		}
+	}
+	return seq.Select(list, func(other *model.Job) bool {
+		return other != nil && !apps.RunsOnce(other) && !other.IsTemplate() && !other.AllIdle()
+	})
+}
+
+// withdraw takes back the live release, and with it the earlier ones in chain, of which the last has brought the fault.
+func (p *pass) withdraw(f *failure, chain []*apps.Record) {
+	back := p.snap.Release(p.Namespace, p.App, chain[len(chain)-1].Work.Previous)
+	if back == nil {
+		p.endWatch("%s. The release stays, because the one before it is no longer kept", f.text)
+		return
+	}
+	live := p.Release
+	for _, r := range chain[1:] {
+		p.Work.Priors, p.Work.Paths = slices.Concat(r.Work.Priors, p.Work.Priors), slices.Concat(r.Work.Paths, p.Work.Paths)
+	}
+	p.Withdrawn, p.Serving, p.WatchedUntil, p.EndTime = true, back.Number, 0, 0
+	p.fail(f)
+	if p.Serving == 0 { // a step says why it cannot be taken back
+		live.Steps = p.Steps
+		p.Release = live
+		p.endWatch("the release stays, although %s", f.text)
+		return
+	}
+	for _, r := range chain[1:] {
+		with := put(r)
+		with.Release.Status, with.Release.Withdrawn, with.Release.Serving, with.Release.WatchedUntil = apps.Failed, true, back.Number, 0
+		with.Release.Failure, with.Release.FailedAlloc, with.Release.FailedTask = f.text, f.alloc, f.task
+		p.add(with)
+	}
+	if slices.ContainsFunc(chain, func(r *apps.Record) bool { return r.Migrated != 0 }) {
+		p.say("what the release command did to the data stays")
+	}
+	p.say("if the release is not to blame, %s", withoutWatch)
+}

@@ -1,0 +1,33 @@
+package objects
+
+import (
+	"context"
+	"net"
+
+	"github.com/steppe-project/steppe/agent/rpc/allocport"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/apps/probe"
+	"github.com/steppe-project/steppe/model/routing"
+	"github.com/steppe-project/steppe/model/usage"
+)
+
+// senses implements releases.Senses, with calls that older nodes answer too.
+type senses struct {
+	*probe.Prober
+	answers func(*routing.Entry) []usage.Answers
+}
+
+func newSenses(cfg Config) senses {
+	return senses{answers: cfg.Answers, Prober: probe.New(probe.Config{
+		Dial: func(ctx context.Context, start *msg.ForwardStart) (net.Conn, error) {
+			return allocport.Dial(ctx, cfg.Caller, start)
+		},
+		Ping: func(ctx context.Context, allocID string) error {
+			_, err := msg.ClientAllocChecks.Call(ctx, cfg.Caller, &msg.AllocFileRequest{AllocID: allocID})
+			return err
+		},
+	})}
+}
+
+// Answers implements releases.Senses.
+func (s senses) Answers(e *routing.Entry) []usage.Answers { return s.answers(e) }

@@ -1,0 +1,81 @@
+package alerts
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/standing"
+)
+
+// releaseMemory is how long the alert for a failed release fires, unless a later one goes live.
+const releaseMemory = time.Hour
+
+// release checks the newest failed release of an app.
+func (p *pass) release(key string, firing []*alert.Alert) report {
+	namespace, app, _ := strings.Cut(key, "/")
+	history := p.snap.Releases(namespace, app)
+	if len(history) == 0 || p.snap.FeatureLevel() < feature.AppRecords {
+		return report{gone: "the app was deleted"}
+	}
+	rep := report{about: alert.Alert{Subject: "app " + app, Namespace: namespace}}
+	memory := releaseMemory
+	for _, r := range slices.Backward(history) {
+		if r.WasLive() { // a failure that was repaired at once is still reported
+			memory, rep.gone = 3*tick, fmt.Sprintf("v%d is live", r.Number)
+		}
+		if !p.isAlarming(r) {
+			continue
+		}
+		if r.Status.Active() || p.within(r.EndTime, memory) {
+			f := finding{kind: alert.ReleaseFailed, severity: alert.Warning, exact: true, cause: p.whyReleaseFailed(r)}
+			f.next = fmt.Sprint(command("releases", namespace, app), " ", r.Number)
+			if a := firingOf(firing, f.kind); a != nil && a.Next == f.next {
+				f.exact = false // the same release, whose instance may have been collected since
+			}
+			rep.findings = []finding{f}
+		}
+		break
+	}
+	return rep
+}
+
+// isAlarming reports whether a release has failed, and has written a job whose alerts are on. Those of previews are off, and
+// the record of a job that was written by itself changes no part: its deployment has its own alert.
+func (p *pass) isAlarming(r *apps.Record) bool {
+	if r.Status != apps.Failed && (r.Status != apps.TakingBack || r.Work.Cancel != "") {
+		return false
+	}
+	return slices.ContainsFunc(r.Parts, func(part apps.Part) bool {
+		job := cmp.Or(p.snap.Job(r.Namespace, part.Job), r.Job(part.Job))
+		if a := p.snap.Alloc(r.FailedAlloc); job == nil && a != nil { // a first release has only the job of its command
+			job = a.Job
+		}
+		return part.Changed && (job == nil || job.Meta[alert.MetaAlerts] != alert.Off)
+	})
+}
+
+func (p *pass) whyReleaseFailed(r *apps.Record) string {
+	text := fmt.Sprintf("v%d failed", r.Number)
+	if r.Serving > 0 {
+		text += fmt.Sprintf(", and the app is back at v%d", r.Serving)
+	}
+	if len(r.Dropped) > 0 {
+		text += ", without " + alert.Line(strings.Join(r.Dropped, ", "), alert.MaxText/4)
+	}
+	text += ": " + r.Failure
+	task := cmp.Or(p.snap.Alloc(r.FailedAlloc), &model.Allocation{}).TaskStates[r.FailedTask]
+	for e := range standing.Failures(cmp.Or(task, &model.TaskState{})) {
+		crash := standing.LastCrash(&model.TaskState{Events: []*model.TaskEvent{e}})
+		if words, output := standing.CutOutput(crash); output != "" {
+			return text + strings.TrimPrefix(crash, words) // with its mark, by which it is kept from those who may not read logs
+		}
+	}
+	return text
+}

@@ -1,0 +1,35 @@
+package alerts
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/feature"
+)
+
+func TestAlertsOfReleases(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.put(&feature.Active{Level: feature.AppRecords})
+		end := func(number int, status apps.Status) {
+			w.put(&apps.Record{Bytes: 1, Release: apps.Release{
+				Namespace: "default", App: "shop", Number: number, Status: status, EndTime: time.Now().UnixNano(),
+				Parts: []apps.Part{{Job: "web", Changed: true}}, Failure: "web ended", Serving: 1, Dropped: []string{"secret KEY"},
+			}})
+		}
+		end(2, apps.Cancelled)
+		w.after(30 * time.Second)
+		for number := 3; number <= 4; number++ {
+			end(number, apps.Failed)
+			w.after(30*time.Second, "warning release_failed app shop")
+		}
+		end(5, apps.Live)
+		w.after(30 * time.Second)
+		end(6, apps.Failed)
+		end(7, apps.Live)
+		w.after(30 * time.Second)
+		w.episodes(3, "back at v1, without secret KEY: web ended")
+	})
+}

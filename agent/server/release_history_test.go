@@ -1,0 +1,74 @@
+package server_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+)
+
+func (s *shop) history() string {
+	out, err := msg.ReleaseList.Call(s.t.Context(), s.call, &msg.IDQuery{ID: "shop"})
+	s.must(out, err)
+	return fmt.Sprint(seq.Map(out.Releases, func(r *apps.Release) string { return fmt.Sprintf("v%d %s", r.Number, r.Status) }))
+}
+
+// run writes a job by itself, as job run does, and waits for its deployment.
+func (s *shop) run(job *model.Job) {
+	s.register(job)
+	s.until("stable version", func() bool {
+		s.work()
+		return s.job(job.ID).Stable
+	})
+}
+
+func (s *shop) wantRollback(to int, id, code string) {
+	s.t.Helper()
+	number, err := s.rollBack(to)
+	s.must(nil, err)
+	s.await(number, apps.Live)
+	s.want("the code of "+id, codeOf(s.job(id)), code)
+}
+
+func TestEachRunOfAJobIsARelease(t *testing.T) {
+	s := newShop(t, 1)
+	s.await(s.begin(deploy("one", web("a"), worker("mail", "a"))), apps.Live)
+	s.run(web("b"))
+	s.run(worker("mail", "b"))
+	s.run(web("c"))
+	s.scale(2)
+	s.want("the history", s.history(), "[v4 live v3 replaced v2 replaced v1 replaced]")
+	s.wantRollback(0, "web", "b")
+	s.want("the code of mail", codeOf(s.job("mail")), "b")
+	s.want("the stored history", s.history(), "[v5 live v4 replaced v3 replaced v2 replaced v1 replaced]")
+	s.wantRollback(0, "mail", "a")
+	s.wantRollback(0, "web", "a")
+	s.wantRollback(4, "web", "c")
+}
+
+func TestNumbersOfReleasesOutlastDroppedVersions(t *testing.T) {
+	s := newShop(t, 1)
+	const runs = model.MaxKeptVersions + 3
+	for i := 1; i < runs; i++ {
+		s.register(worker("web", fmt.Sprint(i)))
+	}
+	s.run(worker("web", "last"))
+	s.wantRollback(runs-2, "web", fmt.Sprint(runs-2))
+}
+
+func TestRevertBringsBackValuesAndKeepsDomains(t *testing.T) {
+	s := newShop(t, 1)
+	s.await(s.begin(deploy("right", web("a"))), apps.Live)
+	s.await(s.begin(deploy("wrong", web("b"))), apps.Live)
+	s.must(msg.JobRevert.Call(t.Context(), s.call, &msg.JobRevertRequest{JobID: "web", Version: 0}))
+	s.wantSecret(nil, "right")
+	s.want("the history", s.history(), "[v3 live v2 replaced v1 replaced]")
+
+	s.change(apps.Change{AddDomains: []string{"shop.test"}})
+	s.must(msg.JobRevert.Call(t.Context(), s.call, &msg.JobRevertRequest{JobID: "web", Version: 1, CodeAndVariables: true}))
+	s.want("the code", codeOf(s.job("web")), "b")
+	s.wantText(apps.Units(s.job("web"))[0].Hosts(), "shop.test")
+}
