@@ -1,6 +1,7 @@
 package apps
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -97,8 +98,16 @@ func (u Unit) Port() (port int) {
 }
 
 func (u Unit) mainPort() string {
-	if u.Process() == WebProcess && len(u.Task.Services) > 0 { // its only route may be a domain with another port
-		return u.Task.Services[0].PortLabel
+	if u.Process() == WebProcess {
+		follows := func(r *model.Route) bool {
+			return !cmp.Or(u.Setting(KindDomain, hostsOf(r)[0]), &model.Setting{}).PortGiven
+		}
+		for _, s := range u.Task.Services {
+			if slices.ContainsFunc(s.Routes, follows) || slices.ContainsFunc(s.Checks, isHealthCheck) {
+				return s.PortLabel
+			}
+		}
+		return u.Task.Env[EnvPort]
 	}
 	if ports := u.HTTPPorts(); len(ports) == 1 {
 		return ports[0]

@@ -127,6 +127,21 @@ func TestNewCheckOrPortNeedsNewInstances(t *testing.T) {
 	}
 }
 
+func TestRouteOfSourceCodeFollowsPORT(t *testing.T) {
+	for _, port := range []string{"80", "53", "3000"} {
+		job := webFile("a.test")
+		u := Units(job)[0]
+		job.Meta = map[string]string{MetaProcess: WebProcess}
+		routed := u.Task.Services[0]
+		u.Task.Services = []*model.Service{{Name: "shop", PortLabel: "53"}, routed}
+		u.SetEnv(EnvPort, port)
+		Finish(job)
+		if problems := rules.Problems(job); routed.PortLabel != port || len(problems) > 0 {
+			t.Errorf("with PORT=%s the route leads to %s: %v", port, routed.PortLabel, problems)
+		}
+	}
+}
+
 func TestVolumeNames(t *testing.T) {
 	names := map[string]bool{}
 	for _, app := range []string{"shop", "shop-app", "shop/app", "_"} {

@@ -51,7 +51,7 @@ func (h *Handlers) deleteDatabase(ctx context.Context, r *msg.DatabaseDeleteRequ
 		if job == nil || job.Meta[apps.MetaDatabase] == "" {
 			return errNoDatabase(r.Name)
 		}
-		d.write.DryRun, users = true, apps.UsersOf(d.snap.JobsIn(d.namespace), r.Name)
+		d.write.DryRun, users = true, apps.UsersOf(d.snap.JobsAndWaiting(d.namespace), r.Name)
 		start.Holds = []string{operation.HoldJob(r.Name)}
 		for _, v := range d.snap.VolumesNamed(d.namespace, volumeName(r.Name)) {
 			start.Holds = append(start.Holds, operation.HoldVolume(v.ID))
@@ -109,7 +109,7 @@ func (h *Handlers) detachApps(ctx context.Context, run *operations.Run) error {
 	for _, app := range plan.Users {
 		snap := run.Snapshot()
 		own := seq.Select(snap.Releases(run.Namespace, app), func(r *apps.Record) bool { return r.CreateTime >= run.CreateTime })
-		switch attached := slices.Contains(apps.UsersOf(snap.JobsIn(run.Namespace), run.Subject), app); {
+		switch attached := slices.Contains(apps.UsersOf(snap.JobsAndWaiting(run.Namespace), run.Subject), app); {
 		case slices.ContainsFunc(own, func(r *apps.Record) bool { return r.Status.Active() }):
 			return operations.Wait("waiting for the release of %s without the URL", app)
 		case attached && len(own) > 0:
@@ -130,7 +130,7 @@ func (h *Handlers) detachApps(ctx context.Context, run *operations.Run) error {
 
 func (h *Handlers) trashJob(ctx context.Context, run *operations.Run) error {
 	return h.edit(ctx, run, func(d *draft) error {
-		if users := apps.UsersOf(d.snap.JobsIn(d.namespace), run.Subject); len(users) > 0 {
+		if users := apps.UsersOf(d.snap.JobsAndWaiting(d.namespace), run.Subject); len(users) > 0 {
 			return fmt.Errorf("%s is not deleted, because %s was attached meanwhile", run.Subject, users[0])
 		}
 		if job := d.snap.Job(d.namespace, run.Subject); job != nil && job.CreateIndex < run.CreateIndex {

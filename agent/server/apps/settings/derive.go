@@ -201,6 +201,7 @@ func (v *derivation) keepAsked(ctx context.Context) (wrote bool, err error) {
 	}
 	_, err = v.commit(ctx, msg.WriteOptions{Namespace: v.namespace}, v.app.App, func(d *draft) error {
 		d.openStandIn(v.app.App, roleWaiting)
+		d.deploys = true
 		if err := d.applyAsked(ctx, v.asked); err != nil {
 			return err
 		}

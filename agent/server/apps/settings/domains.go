@@ -26,7 +26,7 @@ func (d *draft) domains(ctx context.Context, u apps.Unit, c *apps.Change) error 
 		return invalid("%d is not a port: write a number from 1 to %d", c.DomainPort, model.MaxPort)
 	}
 	for _, host := range seq.Map(c.AddDomains, model.CanonicalHost) { // first, so that a renamed domain keeps its rules
-		if err := d.checkHost(host); err != nil {
+		if err := d.checkHost(u, host); err != nil {
 			return err
 		}
 		port := c.DomainPort
@@ -145,9 +145,12 @@ func userLine(login, present string) (string, error) {
 }
 
 // checkHost refuses a host name that the service cannot have. Admission refuses those of other namespaces, without naming jobs.
-func (d *draft) checkHost(host string) error {
+func (d *draft) checkHost(u apps.Unit, host string) error {
 	if err := model.CheckHost(host); err != nil {
 		return invalid("%v", err)
+	}
+	if d.deploys || slices.Contains(u.Hosts(), host) { // another app may serve other paths of it
+		return nil
 	}
 	for e := range d.snap.RoutesOfHost(host) {
 		if job := d.snap.Job(e.Namespace, e.JobID); job != nil && e.Namespace == d.namespace && apps.NameOf(job) != d.app.App {
