@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/apps/overview"
 	"github.com/steppe-project/steppe/model/builds"
+	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/repos"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/standing"
@@ -86,11 +87,11 @@ func (index appIndex) addBuilds(snap *state.Snapshot, scope state.Range) {
 		}
 	}
 	for _, app := range index {
-		images := seq.Map(apps.Units(app.jobs...), apps.Unit.Image)
-		if len(images) == 0 {
-			images = []string{"localhost/" + app.name}
+		names := seq.Map(apps.Units(app.jobs...), apps.Unit.Image)
+		if len(names) == 0 {
+			names = []string{"localhost/" + app.name}
 		}
-		for _, image := range images {
+		for _, image := range names {
 			if b := newest[imageID(app.namespace, image)]; b != nil && (app.build == nil || b.CreateIndex > app.build.CreateIndex) {
 				app.build = b
 			}
@@ -100,7 +101,7 @@ func (index appIndex) addBuilds(snap *state.Snapshot, scope state.Range) {
 
 func imageID(namespace, image string) model.NamespacedID {
 	name, _, _ := strings.Cut(image, "@")
-	return model.NamespacedID{Namespace: namespace, ID: strings.TrimSuffix(name, ":latest")}
+	return model.NamespacedID{Namespace: namespace, ID: strings.TrimSuffix(strings.TrimSuffix(name, ":latest"), images.AppTag)}
 }
 
 func (p *appParts) databases() []string {
@@ -177,11 +178,11 @@ func newestRelease(h *releases.History) *apps.Release {
 func (p *appParts) summary(snap *state.Snapshot, history *releases.History, nodes *routing.Nodes) *overview.Summary {
 	s := &overview.Summary{Namespace: p.namespace, Name: p.name, Kind: p.kind(), Databases: p.databases(), URLs: urlsOf(snap, p.jobs, nodes)}
 	facts := overview.Facts{Release: newestRelease(history), Build: p.build, Repository: p.source}
-	var images []string
+	var names []string
 	for _, job := range p.jobs {
 		row := jobRow(snap, job)
 		facts.Jobs = append(facts.Jobs, row)
-		images = append(images, seq.Map(row.Images, overview.ShortImage)...)
+		names = append(names, seq.Map(row.Images, overview.ShortImage)...)
 		s.Jobs = append(s.Jobs, job.ID)
 		s.ChangeTime = max(s.ChangeTime, job.SubmitTime)
 		s.Running += row.Running
@@ -203,16 +204,16 @@ func (p *appParts) summary(snap *state.Snapshot, history *releases.History, node
 	case p.source != nil:
 		s.Source, s.Previews = p.source.Repository, len(p.source.Previews)
 		s.ChangeTime = max(s.ChangeTime, p.source.Main.SeenTime)
-	case s.Kind == overview.Code && previewOf(snap, p.namespace) == "" && slices.Contains(images, "code of "+p.name):
+	case s.Kind == overview.Code && previewOf(snap, p.namespace) == "" && slices.Contains(names, "code of "+p.name):
 		s.Source = "uploaded code"
 	default:
-		slices.Sort(images)
-		s.Source = strings.Join(seq.Abridge(slices.Compact(images), 3), ", ")
+		slices.Sort(names)
+		s.Source = strings.Join(seq.Abridge(slices.Compact(names), 3), ", ")
 	}
 	return s
 }
 
-// urlsOf returns the addresses at which jobs are served. Those that their owner has chosen come first.
+// urlsOf returns the addresses at which jobs are served. Those that their owner has chosen come first, unless they redirect.
 func urlsOf(snap *state.Snapshot, jobs []*model.Job, nodes *routing.Nodes) []string {
 	var chosen, others []string
 	seen := map[string]bool{"": true}
@@ -221,7 +222,7 @@ func urlsOf(snap *state.Snapshot, jobs []*model.Job, nodes *routing.Nodes) []str
 			url := strings.TrimSuffix(nodes.URL(e, certificateOf(snap, e)), "/")
 			switch {
 			case seen[url]:
-			case e.Generated || strings.HasSuffix(e.Host, ".localhost"):
+			case e.Generated || e.Route.Redirect != nil || strings.HasSuffix(e.Host, ".localhost"):
 				others = append(others, url)
 			default:
 				chosen = append(chosen, url)

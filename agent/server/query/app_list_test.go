@@ -46,7 +46,7 @@ func manyApps() *state.Snapshot {
 	for _, row := range []any{
 		command, launch, appJob(ns, "build-1", nil), appJob(ns, "git-shop-1", nil), appJob(ns, "build-tools", nil), appJob(ns, "spare", database),
 		appJob("team", "wiki", nil),
-		&builds.Build{Namespace: ns, ID: "1", Name: "localhost/first", Status: builds.Running},
+		&builds.Build{Namespace: ns, ID: "1", Name: "localhost/first:built", Status: builds.Running},
 		&tenancy.Namespace{Name: previewNamespace, Meta: map[string]string{repos.MetaPreview: "default/shop"}},
 		&repos.Source{Namespace: ns, App: "shop", Previews: []repos.Branch{{Name: "fix", Namespace: previewNamespace, Job: "git-shop-1"}}},
 		&repos.Source{Namespace: ns, App: "first"},
@@ -110,7 +110,7 @@ func BenchmarkListApps(b *testing.B) {
 		for i := range count {
 			job := appJob(model.DefaultNamespace, fmt.Sprint("app-", i), nil)
 			txn.Put(job)
-			txn.Put(&apps.Record{Release: apps.Release{Namespace: job.Namespace, App: job.ID, Number: 1, Status: apps.Live}})
+			txn.Put(&apps.Record{Release: apps.Release{Namespace: job.Namespace, App: job.ID, Number: 1, Status: apps.Live}, Bytes: 1})
 		}
 		b.Run(fmt.Sprint(count), func(b *testing.B) {
 			for b.Loop() {

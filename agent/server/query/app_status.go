@@ -97,7 +97,8 @@ func processesOf(snap *state.Snapshot, app *appParts) (processes []overview.Proc
 			}
 			alone := *job
 			alone.TaskGroups = []*model.TaskGroup{g}
-			if counts := standing.NewJobRow(&alone, own, snap.JobSummary(job.Namespace, job.ID), nil); p.Standing.Word != standing.Complete {
+			if p.Standing.Word != standing.Complete {
+				counts := standing.NewJobRow(&alone, own, snap.JobSummary(job.Namespace, job.ID), nil)
 				p.Wanted, p.Running = counts.Wanted, counts.Running
 			}
 			processes = append(processes, p)

@@ -14,6 +14,13 @@ import (
 
 var appTables = []state.Table{state.TableApps, state.TableJobs, state.TableVariables, state.TableVolumes, state.TableBackupConfig, state.TableBackupVolumes}
 
+func (q *Queries) registerApps(srv *rpc.Server) {
+	rpc.Handle(srv, msg.AppGet, q.appGet)
+	rpc.Handle(srv, msg.DatabaseList, q.databaseList)
+	rpc.Handle(srv, msg.AppList, q.appList)
+	rpc.Handle(srv, msg.AppStatus, q.appStatus)
+}
+
 func (q *Queries) appGet(ctx context.Context, r *msg.IDQuery) (*msg.AppResponse, error) {
 	return run(ctx, q, &r.QueryOptions, table(appTables...), func(snap *state.Snapshot) (result[msg.AppResponse], error) {
 		app, err := settings.View(snap, q.cfg.Secrets, r.RequestNamespace(), r.ID)

@@ -44,10 +44,7 @@ func New(cfg Config) *Queries { return &Queries{cfg: cfg} }
 
 // Register adds the handlers to srv.
 func (q *Queries) Register(srv *rpc.Server) {
-	rpc.Handle(srv, msg.AppGet, q.appGet)
-	rpc.Handle(srv, msg.DatabaseList, q.databaseList)
-	rpc.Handle(srv, msg.AppList, q.appList)
-	rpc.Handle(srv, msg.AppStatus, q.appStatus)
+	q.registerApps(srv)
 	rpc.Handle(srv, msg.JobGet, q.jobGet)
 	rpc.Handle(srv, msg.JobList, q.jobList)
 	rpc.Handle(srv, msg.JobStatuses, q.jobStatuses)
