@@ -168,7 +168,7 @@ func (p *pass) one(ctx context.Context, index int, t *model.Template, force bool
 	} else if err != nil {
 		return err
 	}
-	env, err := envOf(t, r.Text)
+	env, err := render.EnvOf(t, r.Text)
 	if t.Directory {
 		_, err = render.Files(r.Text, 0)
 	}

@@ -258,7 +258,7 @@ func (s *Set) review(b *hook.Build, ran bool) {
 		if errors.Is(err, fs.ErrNotExist) {
 			f.Sum = ""
 		} else if f.Sum == "" && len(data) > 0 { // do not adopt an empty file: a power loss may have truncated it
-			if f.Env, err = envOf(t, string(data)); err == nil {
+			if f.Env, err = render.EnvOf(t, string(data)); err == nil {
 				f.Sum, f.Acted = sum(string(data)), sum(string(data))
 			}
 		}

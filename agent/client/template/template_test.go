@@ -13,6 +13,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/client/allocdir"
 	"github.com/steppe-project/steppe/agent/client/hook"
+	"github.com/steppe-project/steppe/agent/render"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
@@ -378,7 +379,7 @@ func TestEnv(t *testing.T) {
 		`A="hunter2\`:                                 "not closed",
 		`A="a"hunter2"`:                               "follows its closing quote",
 	} {
-		env, err := envOf(&model.Template{Envvars: true}, text)
+		env, err := render.EnvOf(&model.Template{Envvars: true}, text)
 		if got := fmt.Sprintf("%q %v", env, err); !strings.Contains(got, want) || strings.Contains(got, "hunter2") {
 			t.Errorf("%q: %s, want %s", text, got, want)
 		}
@@ -386,7 +387,7 @@ func TestEnv(t *testing.T) {
 }
 
 func TestEnvAfterByteOrderMark(t *testing.T) {
-	env, err := envOf(&model.Template{Envvars: true}, "\uFEFFA=1\r\n")
+	env, err := render.EnvOf(&model.Template{Envvars: true}, "\uFEFFA=1\r\n")
 	if err != nil || env["A"] != "1" {
 		t.Errorf("%q %v", env, err)
 	}

@@ -82,6 +82,7 @@ var rules = []rule{
 	{pkgs: "engine/apply/...", only: []string{"model", "api", "agent/jobcheck", "engine", "internal"},
 		ban: []string{"flag", "log", "golang.org/x/term", "github.com/mattn/go-isatty"}, why: "the engine of apply knows no terminal"},
 	{pkgs: "engine/deploy", only: []string{"model", "api", "engine", "internal"}, ban: []string{"flag", "log"}, why: "the engine of deploy knows no terminal"},
+	{pkgs: "engine/export", only: []string{"model", "api", "agent/render", "internal"}, ban: []string{"flag", "log"}, why: "it reads an app through the API"},
 	{pkgs: "engine/upload", only: []string{"model", "api"}, why: "the HTTP API and the command line share it"},
 	{pkgs: "internal/textfile", only: []string{"-"}, why: "the SDK and the configuration read files through it"},
 	{pkgs: "agent/render", only: []string{"model"}, ban: []string{"os", "net"}, why: "a template sees only its input"},

@@ -16,6 +16,7 @@ var tarReaders = map[string]string{
 	"command/volume/export.go":           "checks that a stream is whole",
 	"drivers/container/image/repack.go":  "copies one archive into another",
 	"drivers/container/image/archive.go": "stores the members of a saved image under names of its own",
+	"engine/export/rootfs.go":            "copies the layers of an image into one archive",
 }
 
 // Each further extractor would need its own guards against names and links that lead outside.

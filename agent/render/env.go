@@ -1,4 +1,4 @@
-package template
+package render
 
 import (
 	"encoding/json"
@@ -9,8 +9,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// envOf parses the output of a template with env = true. Its errors never quote the output, which may hold secrets.
-func envOf(t *model.Template, text string) (map[string]string, error) {
+// EnvOf parses the output of a template with env = true. Its errors never quote the output, which may hold secrets.
+func EnvOf(t *model.Template, text string) (map[string]string, error) {
 	if !t.Envvars {
 		return nil, nil
 	}

@@ -1,0 +1,82 @@
+package export
+
+import (
+	"archive/tar"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/apps"
+)
+
+// layerOf takes entries of the forms DIR/, NAME=CONTENT and LINK>TARGET.
+func layerOf(t *testing.T, entries string) io.Reader {
+	var out bytes.Buffer
+	w := tar.NewWriter(&out)
+	for entry := range strings.FieldsSeq(entries) {
+		name, content, _ := strings.Cut(entry, "=")
+		h := &tar.Header{Name: name, Size: int64(len(content))}
+		if link, target, isLink := strings.Cut(entry, ">"); isLink {
+			h = &tar.Header{Name: link, Linkname: target, Typeflag: tar.TypeLink}
+		}
+		if err := w.WriteHeader(h); err != nil {
+			t.Fatal(err)
+		}
+		fmt.Fprint(w, content)
+	}
+	if err := w.Close(); err != nil {
+		t.Fatal(err)
+	}
+	return &out
+}
+
+func TestLayersAreMerged(t *testing.T) {
+	for layers, want := range map[string]string{
+		"./ ./a=1 b=2 | a=3":                        "a=3 b=2",
+		"d/ d/a=1 b=2 | .wh.d":                      "b=2",
+		"d/ d/a=1 | d/ d/b=2":                       "d d/a=1 d/b=2",
+		"d/ d/a=1 d/e/x=1 | d/e/y=2 d/.wh..wh..opq": "d d/e/y=2",
+		"d/ d/a=1 | d=2":                            "d=2",
+		"z=1 a>z b>z | .wh.z":                       "a=1 b>a",
+		"a=1 b>a | a=2":                             "a=2 b=1",
+		"../../a=1":                                 "a=1",
+	} {
+		spool, err := os.Create(filepath.Join(t.TempDir(), "spool"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		files := &rootfs{spool: spool}
+		for layer := range strings.SplitSeq(layers, "|") {
+			err = errors.Join(err, files.apply(layerOf(t, layer)))
+		}
+		var merged bytes.Buffer
+		if err := errors.Join(err, files.write(&merged), spool.Close()); err != nil {
+			t.Fatal(err)
+		}
+		var got []string
+		r := tar.NewReader(&merged)
+		for h, err := r.Next(); err == nil; h, err = r.Next() {
+			content, _ := io.ReadAll(r)
+			got = append(got, h.Name+map[byte]string{tar.TypeReg: "=" + string(content), tar.TypeLink: ">" + h.Linkname}[h.Typeflag])
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s: got %q, want %s", layers, got, want)
+		}
+	}
+}
+
+func TestGuardedHostIsNotExported(t *testing.T) {
+	routes := []*model.Route{{Hosts: []string{"shop.test", "open.test"}}, {Hosts: []string{"shop.test"}, Path: "/admin", BasicAuth: &model.RouteBasicAuth{}}}
+	u := apps.Unit{Group: &model.TaskGroup{Services: []*model.Service{{Routes: routes}}}}
+	s := &service{project: &project{units: []apps.Unit{u}}, Unit: u, extension: fields{}}
+	s.addRoutes(routes, 80)
+	if got := fmt.Sprint(s.extension["routes"]); got != "[map[host:open.test port:80]]" || len(s.leftOut) != 1 {
+		t.Errorf("routes = %s, left out: %q; want only open.test, and a word about shop.test", got, s.leftOut)
+	}
+}
