@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/steppe-project/steppe/fsm/state"
@@ -41,8 +42,9 @@ func (x *tx) purgeCompanions(job *model.Job, forever, collected bool) {
 			x.discard(item)
 		}
 	}
+	ofRecord := cmp.Or(x.App(job.Namespace, job.ID), &apps.Definition{}).SecretPaths() // these go with the record
 	for _, v := range slices.Collect(x.Variables(state.Range{Namespace: job.Namespace, Prefix: acl.OwnedVariables(job.ID)})) {
-		if x.Lock(v.Namespace, v.Path) == nil {
+		if x.Lock(v.Namespace, v.Path) == nil && !slices.Contains(ofRecord, v.Path) {
 			remove(x.VariableItem(v))
 			x.Delete(v)
 		}

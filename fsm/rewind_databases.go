@@ -23,15 +23,24 @@ func (r *rewinder) keepDatabaseLogins() {
 		}
 	}
 	for job := range r.saved.Jobs(state.Range{}) {
-		live := r.Live.Job(job.Namespace, job.ID)
-		if live == nil {
-			continue
+		r.keepURLs(job, r.Live.Job(job.Namespace, job.ID))
+	}
+	for record := range r.saved.Apps(state.Range{}) {
+		if live := r.Live.App(record.Namespace, record.Name); live != nil {
+			r.keepURLs(record.Waiting, live.Waiting)
 		}
-		now := attachments(live)
-		for path, then := range attachments(job) {
-			if maps.Equal(then, now[path]) { // otherwise the present URLs lead to other databases
-				r.keepVariable(job.Namespace, path)
-			}
+	}
+}
+
+// keepURLs keeps the URLs of a job's databases. Either version of the job may be nil.
+func (r *rewinder) keepURLs(saved, live *model.Job) {
+	if saved == nil || live == nil {
+		return
+	}
+	now := attachments(live)
+	for path, then := range attachments(saved) {
+		if maps.Equal(then, now[path]) { // otherwise the present URLs lead to other databases
+			r.keepVariable(saved.Namespace, path)
 		}
 	}
 }

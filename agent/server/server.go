@@ -301,7 +301,8 @@ func (s *Server) register() {
 	s.settings = changes
 	changes.Register(srv)
 	changes.AddOperations(s.operations)
-	s.restores.Logins = changes
+	s.objects.AddOperations(s.operations)
+	s.restores.Logins, s.restores.Caller = changes, srv.Caller()
 	dumps.New(dumps.Config{Store: d.Store, Driver: s.operations, Node: srv.Node}).Register(srv)
 	s.git = gitwatch.New(gitwatch.Config{
 		Store: d.Store, Host: d.Host, Secrets: s.secrets, Region: s.cfg.Region, Now: d.Now,

@@ -161,10 +161,16 @@ func (s *gcPass) expireTrash() {
 // jobs selects finished jobs for removal. A job is removed with all its evaluations and allocations, or not at all.
 func (s *gcPass) jobs() {
 	awaited := awaitedJobs(s.snap)
+	shown := map[*model.Job]bool{} // the last runs of cron jobs, which come before their runs in the table
 	for job := range s.snap.Jobs(state.Range{}) {
+		if job.ActsFor != nil && job.Periodic != nil {
+			for _, run := range s.snap.NewestRuns(job) {
+				shown[run] = true
+			}
+		}
 		batch := job.Type == model.JobTypeBatch || job.Type == model.JobTypeSysbatch
 		switch {
-		case job.Status != model.JobStatusDead:
+		case job.Status != model.JobStatusDead, shown[job]:
 		case job.IsChild():
 			s.job(job, s.cfg.Job)
 		case batch && !job.Stop && !awaited[model.NamespacedID{Namespace: job.Namespace, ID: job.ID}]:

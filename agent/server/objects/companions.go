@@ -48,14 +48,11 @@ func (h *Handlers) undeleteData(ctx context.Context, job *trash.Item) error {
 	if err := fsm.CheckUndelete(snap, job); err != nil {
 		return err
 	}
-	volume, password := job.Name+apps.DataSuffix, acl.JobVariables+"/"+job.Name
+	volume := job.Name + apps.DataSuffix
 	data := seq.Find(snap.Trash(job.Namespace), func(item *trash.Item) bool {
 		return item.Kind == trash.HostVolume && item.Name == volume && item.Index > job.Index && len(snap.VolumesNamed(job.Namespace, volume)) == 0
 	})
-	login := seq.Find(snap.Trash(job.Namespace), func(item *trash.Item) bool {
-		return item.Kind == trash.Variable && item.Name == password && item.Index > job.Index && snap.Variable(job.Namespace, password) == nil
-	})
-	for _, item := range []*trash.Item{data, login} {
+	for _, item := range []*trash.Item{data, loginOf(snap, job)} {
 		if item == nil {
 			continue
 		}
@@ -68,6 +65,16 @@ func (h *Handlers) undeleteData(ctx context.Context, job *trash.Item) error {
 		}
 	}
 	return nil
+}
+
+// loginOf returns the item with the password of a deleted database, or nil.
+func loginOf(snap *state.Snapshot, job *trash.Item) *trash.Item {
+	if job.Jobs[0].Job.Meta[apps.MetaDatabase] == "" || snap.Variable(job.Namespace, passwordOf(job.Name)) != nil {
+		return nil
+	}
+	return seq.Find(snap.Trash(job.Namespace), func(item *trash.Item) bool {
+		return item.Kind == trash.Variable && item.Name == passwordOf(job.Name) && item.Index > job.Index
+	})
 }
 
 // undeleteCompanions brings back those of the items that accompany a restored job.

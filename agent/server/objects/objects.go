@@ -20,6 +20,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/admit"
+	"github.com/steppe-project/steppe/agent/server/operations"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/fsm"
@@ -63,6 +64,7 @@ type Handlers struct {
 	// end releases the turn lock. Only the lock's holder may use it.
 	end    func()
 	senses senses
+	driver *operations.Driver
 }
 
 // New makes the handlers.
@@ -75,6 +77,7 @@ func (h *Handlers) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.ObjectsWrite, h.Write)
 	rpc.Handle(srv, msg.ObjectsIndex, h.index)
 	rpc.Handle(srv, msg.Rollback, h.rollback)
+	rpc.Handle(srv, msg.AppDelete, h.deleteApp)
 	rpc.Handle(srv, msg.TrashUndo, h.undo)
 	rpc.Handle(srv, msg.TrashErase, h.erase)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/apps/releases"
+	"github.com/steppe-project/steppe/agent/server/storage/restores"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -149,7 +150,7 @@ func (h *Handlers) planRollback(ctx context.Context, snap *state.Snapshot, jobs 
 		case apps.RunsOnce(then.Job):
 		case !slices.Contains(jobs, now):
 			note("%s has left the app since, and does not come back: see steppe undo.", then.Job.ID)
-		case now.Stop:
+		case now.Stop && !restores.AwaitsRelease(snap, now):
 			note("%s is stopped, and stays as it is.", now.ID)
 		default:
 			then.Job = apps.RolledBack(then.Job, now)

@@ -51,6 +51,9 @@ func (h *Handlers) find(ctx context.Context, r *msg.TrashRequest, c acl.Capabili
 
 func (h *Handlers) erase(ctx context.Context, r *msg.TrashRequest) (*msg.WriteMeta, error) {
 	found, err := h.find(ctx, r, acl.Destroy)
+	if err == nil {
+		found, err = withParts(h.cfg.Store.Snapshot(), rpc.PrincipalOf(ctx), found)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -70,12 +73,16 @@ func (h *Handlers) undo(ctx context.Context, r *msg.TrashRequest) (*msg.TrashRes
 		return h.commitUndo(ctx, r.RequestID, &fsm.Undelete{Item: trash.Item{Entry: trash.Entry{Ref: ref}}}, trash.Restored{})
 	}
 	item := found[len(found)-1]
+	if item.Kind == trash.App {
+		return h.undeleteApp(ctx, r.RequestID, item)
+	}
 	if err := h.undeleteData(ctx, item); err != nil {
 		return nil, err
 	}
 	out, err := h.undelete(ctx, r.RequestID, item, nil)
 	if err == nil {
 		h.undeleteCompanions(ctx, item, slices.Collect(h.cfg.Store.Snapshot().Trash(item.Namespace)), out)
+		out.Restored.Notes = append(out.Restored.Notes, restOfApp(h.cfg.Store.Snapshot(), item)...)
 	}
 	return out, err
 }
@@ -84,6 +91,9 @@ func (h *Handlers) undo(ctx context.Context, r *msg.TrashRequest) (*msg.TrashRes
 func (h *Handlers) Take(ctx context.Context, saved *state.Snapshot, ref trash.Ref) (*msg.TrashResponse, error) {
 	if ref.Kind == trash.HostVolume {
 		return nil, model.Errorf(model.CodeInvalid, "a saved state has no data of volumes: use steppe volume restore")
+	}
+	if ref.Kind == trash.App {
+		return nil, model.Errorf(model.CodeInvalid, "only the trash has whole apps: take each job with steppe undo job -from, and then use steppe app restore")
 	}
 	item := saved.ItemNamed(ref)
 	if item == nil {
@@ -106,23 +116,39 @@ func (h *Handlers) Take(ctx context.Context, saved *state.Snapshot, ref trash.Re
 // undelete runs admission on a trash item with the caller's permissions, and commits the item together with the changes that
 // restoring it causes.
 func (h *Handlers) undelete(ctx context.Context, requestID string, stored *trash.Item, loaded []*images.Image) (*msg.TrashResponse, error) {
-	command := &fsm.Undelete{Images: loaded}
-	item := &command.Item
-	encoded, err := stored.MarshalMsg(nil) // for a deep copy
-	if err == nil {
-		_, err = item.UnmarshalMsg(encoded)
-	}
-	if err == nil {
-		err = h.cfg.Secrets.ResealItem(ctx, item)
-	}
+	command, err := h.undeleteCommand(ctx, stored)
 	if err != nil {
 		return nil, err
 	}
+	command.Images = loaded
 	snap, err := h.begin(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer h.end()
+	restored, err := h.prepareUndo(ctx, snap, command)
+	if err != nil {
+		return nil, err
+	}
+	return h.commitUndo(ctx, requestID, command, *restored)
+}
+
+// undeleteCommand returns a command with a copy of an item, whose secrets have the present key.
+func (h *Handlers) undeleteCommand(ctx context.Context, stored *trash.Item) (*fsm.Undelete, error) {
+	command := new(fsm.Undelete)
+	encoded, err := stored.MarshalMsg(nil)
+	if err == nil {
+		_, err = command.Item.UnmarshalMsg(encoded)
+	}
+	if err == nil {
+		err = h.cfg.Secrets.ResealItem(ctx, &command.Item)
+	}
+	return command, err
+}
+
+// prepareUndo completes and checks a command. The caller holds the turn lock.
+func (h *Handlers) prepareUndo(ctx context.Context, snap *state.Snapshot, command *fsm.Undelete) (*trash.Restored, error) {
+	item := &command.Item
 	if err := fsm.CheckUndelete(snap, item); err != nil {
 		return nil, err
 	}
@@ -143,10 +169,10 @@ func (h *Handlers) undelete(ctx context.Context, requestID string, stored *trash
 		notes = append(notes, fmt.Sprintf("it does not rejoin the set %s, so -prune will not remove it: %v", item.Set, err))
 	}
 	missing := missingVariables(rpc.PrincipalOf(ctx), snap, item)
-	return h.commitUndo(ctx, requestID, command, trash.Restored{
-		Notes:      slices.Concat(notes, remarks(snap, command), removedImages(snap, loaded), missing),
+	return &trash.Restored{
+		Notes:      slices.Concat(notes, remarks(snap, command), removedImages(snap, command.Images), missing),
 		Incomplete: len(missing)+len(parts.Later) > 0,
-	})
+	}, nil
 }
 
 // checkNameUnused refuses to bring a namespace without an ID back after another one of its name, whose logs and backups it would get.

@@ -104,13 +104,20 @@ type Request struct {
 	DryRun bool
 }
 
+// StartedBy returns the operation that a request has started, or nil.
+func StartedBy(snap *state.Snapshot, requestID string) *operation.Operation {
+	return snap.Operation(idFor(requestID))
+}
+
+func idFor(requestID string) string { return proposal.ID("operation", requestID) }
+
 // Start records an operation, whose author is the principal of ctx.
 func (d *Driver) Start(ctx context.Context, r Request) (*operation.Operation, error) {
 	if _, err := d.cfg.Host.ReadIndex(ctx); err != nil {
 		return nil, err
 	}
 	snap := d.cfg.Store.Snapshot()
-	id := proposal.ID("operation", cmp.Or(r.RequestID, proposal.RandomID()))
+	id := idFor(cmp.Or(r.RequestID, proposal.RandomID()))
 	if first := snap.Operation(id); first != nil {
 		return first, nil
 	}

@@ -16,6 +16,7 @@ var appTables = []state.Table{state.TableApps, state.TableJobs, state.TableVaria
 
 func (q *Queries) registerApps(srv *rpc.Server) {
 	rpc.Handle(srv, msg.AppGet, q.appGet)
+	rpc.Handle(srv, msg.AppCrons, q.appCrons)
 	rpc.Handle(srv, msg.DatabaseList, q.databaseList)
 	rpc.Handle(srv, msg.AppList, q.appList)
 	rpc.Handle(srv, msg.AppStatus, q.appStatus)

@@ -5,11 +5,15 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/internal/hint"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/apps"
+	"github.com/steppe-project/steppe/model/feature"
 )
 
 // These limit an app's cron jobs, which every release writes anew.
@@ -50,6 +54,10 @@ func (d *draft) addCron(c *apps.Cron) error {
 		return invalid("a command has at most %d words and %d KiB: put it into a script of the image", maxCronWords, apps.MaxValueBytes>>10)
 	case len(c.Schedule)+len(c.TimeZone) > maxScheduleBytes:
 		return invalid("a schedule with its time zone has at most %d bytes", maxScheduleBytes)
+	case c.Timeout != 0 && c.Timeout < time.Second:
+		return invalid("a run's time limit is at least a second, and not %v", c.Timeout)
+	case c.Timeout != 0 && d.snap.FeatureLevel() < feature.AppRecords: // an older leader would drop it at the next release
+		return fsm.Gate(feature.AppRecords, d.snap.FeatureLevel())
 	}
 	units, err := d.services()
 	if err != nil {
@@ -80,11 +88,26 @@ func (d *draft) addCron(c *apps.Cron) error {
 		return conflict("app %q has %d cron jobs, which is the limit", d.app.App, maxCrons)
 	}
 	job := apps.Derive(u.Job, u.Group.Name, u.Task.Name, id, c.Command)
-	job.Periodic = periodic
+	job.Periodic, job.TaskGroups[0].MaxRunDuration = periodic, c.Timeout
 	d.register(job)
-	d.note("Cron job %s runs at %q (%s). To run it now: steppe job periodic force %s", name, c.Schedule, periodic.TimeZone, id)
+	d.note("Cron job %s runs at %q (%s). To run it now: steppe cron run %s %[1]s",
+		name, c.Schedule, periodic.TimeZone, hint.InNamespace(d.namespace, d.app.App))
+	d.explainSchedule(job)
 	for _, label := range apps.UnsharedVolumes(u.Group) {
 		d.warn("it runs without the volume %s, which only one instance may use", u.Group.Volumes[label].Source)
 	}
 	return nil
+}
+
+// explainSchedule shows how a schedule is read, because other programs read the same text differently.
+func (d *draft) explainSchedule(job *model.Job) {
+	next := seq.Map(nextRuns(job, time.Now()), func(at time.Time) string { return at.Format("Mon 2006-01-02 15:04:05") })
+	if len(next) == 0 {
+		d.warn("the schedule has no time in the future, so it runs only when you ask")
+	} else {
+		d.note("Its next runs: %s.", strings.Join(next, ", "))
+	}
+	if fields := strings.Fields(job.Periodic.Spec); len(fields) == 6 {
+		d.warn("of six fields, the first is the minute and the last is the year. If the first means seconds, write seven: '%s *'", strings.Join(fields, " "))
+	}
 }

@@ -72,12 +72,7 @@ func View(snap *state.Snapshot, keys *secrets.Handlers, namespace, name string) 
 	}
 	addRecord(snap, app, waits(t))
 	for _, job := range t.Crons {
-		c := apps.Cron{Name: cronName(job), Schedule: job.Periodic.Spec, TimeZone: job.Periodic.TimeZone, Command: apps.CommandOf(job)}
-		c.Job, c.Stopped = job.ID, job.Stop
-		if u, found := apps.UnitOf(snap.Job(namespace, job.ActsFor.Job), job.TaskGroups[0].Name, job.TaskGroups[0].Tasks[0].Name); found {
-			c.Service = t.Label(u)
-		}
-		app.Crons = append(app.Crons, c)
+		app.Crons = append(app.Crons, cronView(snap, t, job))
 	}
 	for _, id := range apps.DatabasesOf(t.Jobs...) {
 		if job := snap.Job(namespace, id); job != nil {

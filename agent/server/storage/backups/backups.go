@@ -124,6 +124,7 @@ func (h *Handlers) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.BackupInclude, h.include)
 	rpc.Handle(srv, msg.BackupRestore, h.requestRestore)
 	rpc.Handle(srv, msg.BackupRestoreJob, h.requestJobRestore)
+	rpc.Handle(srv, msg.AppRestore, h.requestAppRestore)
 	rpc.Handle(srv, msg.BackupRelease, h.Release)
 	rpc.HandleStream(srv, msg.ServerBackupDir, ServeDirectory)
 }

@@ -25,16 +25,33 @@ var mayReadJob = rpc.Can(acl.Namespace, acl.ReadJob)
 
 // requestJobRestore records the restores of a job's volumes under one ID.
 func (h *Handlers) requestJobRestore(ctx context.Context, r *msg.BackupRestoreJobRequest) (*msg.BackupRestoreJobResponse, error) {
-	in, body := r.Restore, &fsm.BeginRestores{}
+	in := r.Restore
 	snap, _, err := h.configured(ctx)
 	j := &jobRestore{JobRestoreRequest: in, who: rpc.PrincipalOf(ctx), snap: snap, namespace: r.RequestNamespace()}
-	if err := cmp.Or(err, mayReadJob.Check(j.who, j.namespace), h.writer.Gate(body)); err != nil {
+	if err := cmp.Or(err, mayReadJob.Check(j.who, j.namespace), h.writer.Gate(&fsm.BeginRestores{})); err != nil {
 		return nil, err
 	}
 	if err := j.find(); err != nil {
 		return nil, err
 	}
 	j.chooseRun()
+	body, err := h.planTogether(ctx, j)
+	if err != nil {
+		return nil, err
+	}
+	points := seq.Map(j.plan.Volumes, func(p backup.RestorePlan) string { return p.Restore.Point.ID })
+	if len(in.Expect) > 0 && !slices.Equal(points, in.Expect) {
+		return nil, conflict("the volumes of job %q or their backups have changed since the plan was shown, so nothing was restored: try again", in.Job)
+	}
+	change := changeOf(restores.JobRestore, in.Job, body, j.plan.Volumes...)
+	change.DryRun, j.plan.Warnings = in.DryRun, append(j.plan.Warnings, missed(j.who, snap, change)...)
+	j.plan.Operation, err = h.cfg.Restores.Begin(ctx, change)
+	return &msg.BackupRestoreJobResponse{WriteMeta: msg.WriteMeta{Index: h.cfg.Store.Snapshot().Index()}, Plan: j.plan}, err
+}
+
+// planTogether plans the restore of each volume, and returns the command that begins all of them.
+func (h *Handlers) planTogether(ctx context.Context, j *jobRestore) (*fsm.BeginRestores, error) {
+	snap, body := j.snap, &fsm.BeginRestores{}
 	j.chooseNodes(h.presence(snap))
 	id := proposal.RandomID()
 	for _, q := range j.volumes {
@@ -57,21 +74,14 @@ func (h *Handlers) requestJobRestore(ctx context.Context, r *msg.BackupRestoreJo
 		if n := snap.Node(plan.Volume.NodeID); !copies.KnowsSets(n) {
 			return nil, conflict("node %s needs a newer agent to restore volumes together: upgrade it, or stop the job and restore each volume", n.Name)
 		}
-		plan.Restore.ID, plan.Restore.Job = id, in.Job
+		plan.Restore.ID, plan.Restore.Job = id, j.Job
 		begin := one.(*fsm.BeginRestore)
 		begin.Restore = plan.Restore
 		body.Restores = append(body.Restores, *begin)
 		j.plan.Volumes = append(j.plan.Volumes, plan)
 	}
 	j.checkInstants()
-	points := seq.Map(j.plan.Volumes, func(p backup.RestorePlan) string { return p.Restore.Point.ID })
-	if len(in.Expect) > 0 && !slices.Equal(points, in.Expect) {
-		return nil, conflict("the volumes of job %q or their backups have changed since the plan was shown, so nothing was restored: try again", in.Job)
-	}
-	change := changeOf(restores.JobRestore, in.Job, body, j.plan.Volumes...)
-	change.DryRun, j.plan.Warnings = in.DryRun, append(j.plan.Warnings, missed(j.who, snap, change)...)
-	j.plan.Operation, err = h.cfg.Restores.Begin(ctx, change)
-	return &msg.BackupRestoreJobResponse{WriteMeta: msg.WriteMeta{Index: h.cfg.Store.Snapshot().Index()}, Plan: j.plan}, err
+	return body, nil
 }
 
 // jobRestore is a request to restore a job's volumes, together with the volumes that it resolves to.
@@ -91,16 +101,29 @@ func (j *jobRestore) warn(format string, args ...any) {
 	}
 }
 
-// find resolves the volumes that the job writes to, plus any other volumes written by an instance that also writes to one of them.
 func (j *jobRestore) find() error {
 	job := j.snap.Job(j.namespace, j.Job)
 	if job == nil {
 		return model.Errorf(model.CodeNotFound, "no job %.128q. If it was deleted, bring it back first, or use steppe volume restore", j.Job)
 	}
-	own, wanted, err := j.written(job)
-	if err != nil {
+	if err := j.findWrittenBy(job); err != nil || len(j.volumes) > 0 {
 		return err
 	}
+	return model.Errorf(model.CodeNotFound, "job %q writes to no volume that backups include: see steppe backup status", j.Job)
+}
+
+// findWrittenBy resolves the volumes that jobs write to, plus any other volumes written by an instance that also writes to one of them.
+func (j *jobRestore) findWrittenBy(jobs ...*model.Job) error {
+	var own []*model.HostVolume
+	var wanted []string
+	for _, job := range jobs {
+		live, deleted, err := j.written(job)
+		if err != nil {
+			return err
+		}
+		own, wanted = append(own, live...), append(wanted, deleted...)
+	}
+	wanted = slices.Compact(slices.Sorted(slices.Values(wanted)))
 	for _, v := range own {
 		if !v.BackedUp() && v.Namespace == j.namespace {
 			j.warn("Volume %s is not included in backups, and stays as it is.", v.Name)
@@ -128,9 +151,6 @@ func (j *jobRestore) find() error {
 			return err
 		}
 		j.volumes = append(j.volumes, q)
-	}
-	if len(j.volumes) == 0 {
-		return model.Errorf(model.CodeNotFound, "job %q writes to no volume that backups include: see steppe backup status", j.Job)
 	}
 	slices.SortFunc(j.volumes, func(a, b *restoreRequest) int { return byName(a.sources[0], b.sources[0]) })
 	return nil

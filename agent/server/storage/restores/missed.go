@@ -43,19 +43,41 @@ func appsOn(snap *state.Snapshot, volumes ...Volume) (names []string) {
 	return slices.Compact(names)
 }
 
+// UsersOf names the apps that keep data in a volume, or only read it.
+func UsersOf(snap *state.Snapshot, namespace, volume string) []string {
+	names := appsOn(snap, Volume{Namespace: namespace, Name: volume})
+	for job := range snap.JobsIn(namespace) {
+		for _, g := range job.TaskGroups {
+			if slices.ContainsFunc(g.VolumeRequests(), func(r *model.VolumeRequest) bool { return r.Source == volume }) {
+				names = append(names, apps.NameOf(job))
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
 // Missed describes, for each app, the releases that are newer than the data that some volumes get, and how to run their migration
 // again. That is left to the user, who may be going back to the time before a bad migration.
-func Missed(snap *state.Snapshot, volumes ...Volume) (warnings []string) {
+func Missed(snap *state.Snapshot, volumes ...Volume) []string {
+	return (&Change{Volumes: volumes}).missed(snap)
+}
+
+// missed leaves out an app whose release goes back with its data.
+func (c *Change) missed(snap *state.Snapshot) (warnings []string) {
 	oldest := map[string]int64{}
-	for _, v := range seq.Select(volumes, func(v Volume) bool { return v.At != 0 }) {
+	for _, v := range seq.Select(c.Volumes, func(v Volume) bool { return v.At != 0 }) {
 		for _, app := range appsOn(snap, v) {
 			if at, known := oldest[app]; !known || v.At < at {
 				oldest[app] = v.At
 			}
 		}
 	}
+	if c.App.Release != 0 {
+		delete(oldest, c.Subject)
+	}
 	for _, app := range seq.SortedKeys(oldest) {
-		if text := missedBy(snap, volumes[0].Namespace, app, oldest[app]); text != "" {
+		if text := missedBy(snap, c.Volumes[0].Namespace, app, oldest[app]); text != "" {
 			warnings = append(warnings, text)
 		}
 	}

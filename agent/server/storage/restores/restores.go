@@ -3,6 +3,7 @@
 // data has missed are named.
 //
 // Contract: the operation is committed together with the command that begins the replacement, so neither exists without the other.
+// Only the restore of an app commits that command in a step, because it may have to stop the app first.
 package restores
 
 import (
@@ -45,8 +46,9 @@ type Logins interface {
 
 // Starter begins restores and promotions.
 type Starter struct {
-	// Logins must be set before the server runs.
+	// Logins and Caller, which reaches this server's other handlers, must be set before the server runs.
 	Logins Logins
+	Caller rpc.Caller
 
 	driver *operations.Driver
 	writer proposal.Writer
@@ -69,6 +71,7 @@ func New(driver *operations.Driver, writer proposal.Writer) *Starter {
 		Name: Promotion, Needs: msg.VolumePromote.Needs, Cancel: s.cancelMove,
 		Steps: append([]operations.Step{{Name: "promote", Run: awaitPromotion}}, after...),
 	})
+	driver.Add(s.appKind())
 	return s
 }
 
@@ -80,6 +83,7 @@ type Change struct {
 	Volumes []Volume
 	// Abandons is set if the data that the volumes have now is out of reach, so that no operation on it can end.
 	Abandons bool
+	App      AppChange `json:",omitzero"`
 	// Command begins the change. A dry run may have none.
 	Command fsm.Body `json:"-"`
 	DryRun  bool     `json:"-"`
@@ -113,6 +117,10 @@ func (s *Starter) Begin(ctx context.Context, c Change) (*operation.Operation, er
 		_, err := s.writer.Propose(ctx, "", c.Command)
 		return nil, err
 	}
+	return s.driver.Start(ctx, requestFor(snap, c))
+}
+
+func requestFor(snap *state.Snapshot, c Change) operations.Request {
 	r := operations.Request{Kind: c.Kind, Namespace: c.Volumes[0].Namespace, Subject: c.Subject, Data: c, With: c.Command, DryRun: c.DryRun}
 	for _, v := range c.Volumes {
 		r.Holds = append(r.Holds, operation.HoldVolume(v.ID))
@@ -127,7 +135,7 @@ func (s *Starter) Begin(ctx context.Context, c Change) (*operation.Operation, er
 		// The command itself is refused while another restore or move is replacing the data.
 		return c.Abandons || slices.Contains([]string{JobRestore, VolumeRestore, Promotion}, other.Kind)
 	}
-	return s.driver.Start(ctx, r)
+	return r
 }
 
 func (s *Starter) eachDatabase(do func(Logins, context.Context, *operations.Run, string) error) func(context.Context, *operations.Run) error {
@@ -149,7 +157,7 @@ func (s *Starter) eachDatabase(do func(Logins, context.Context, *operations.Run,
 
 // report says what the data of a change has missed.
 func report(ctx context.Context, run *operations.Run, snap *state.Snapshot, c *Change, done []string) error {
-	for _, text := range append(done, seq.Map(Missed(snap, c.Volumes...), func(text string) string { return "Warning: " + text })...) {
+	for _, text := range append(done, seq.Map(c.missed(snap), func(text string) string { return "Warning: " + text })...) {
 		if err := run.Say(ctx, "%s", text); err != nil {
 			return err
 		}
