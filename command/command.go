@@ -94,6 +94,7 @@ func Tree() []*base.Command {
 	list = append(list, network.Commands()...)
 	list = append(list, alerts.Commands()...)
 	list = append(list, app.SettingCommands()...)
+	list = append(list, app.VerbCommands()...)
 	list = append(list, db.Commands()...)
 	list = append(list, operation.Commands()...)
 	list = append(list, region.Commands()...)

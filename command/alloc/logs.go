@@ -7,6 +7,7 @@ import (
 	"flag"
 	"regexp"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
@@ -23,7 +24,8 @@ var Logs = &base.Command{
 	Local: base.LocalTasks,
 	Long: `Prints the standard output and error of an allocation's tasks, or of all instances of a job, ` +
 		`in the order in which they were written. A task's standard error is printed to standard error, unless -stderr is given. ` +
-		`With more than one task, each line begins with its instance and allocation, and -n and -c apply to each task separately.
+		`With more than one task, each line begins with its instance and allocation, and -n and -c apply to each task separately. ` +
+		`Of a periodic job, it prints the last run.
 With -since, -until or -grep, the nodes search all instances of that time, also replaced ones and those of a job that is gone. ` +
 		`The name may then be an app, and -n counts all lines together. Lines that begin with ==> say what is missing.
 With -f, the command keeps following across restarts of tasks and agents, and continues with the new allocation after an update. ` +
@@ -71,6 +73,11 @@ func (l *logs) Run(ctx context.Context, o *base.IO, args []string) error {
 		return nil // Ctrl-C is the normal way to end
 	}
 	return err
+}
+
+// PrintLogs prints the output of a job, as the command does.
+func PrintLogs(ctx context.Context, o *base.IO, job string, follow bool) error {
+	return (&logs{tail: tail{follow: follow}, job: true, noPrefix: true}).Run(ctx, o, []string{job})
 }
 
 // prepare turns the options into a search, and into a request for the output of single tasks.
@@ -155,10 +162,12 @@ func (s *logSession) resolve(ctx context.Context, args []string, a *model.Alloca
 		s.task, err = named(a, args, s.task)
 		return []*model.AllocListStub{s.only}, err
 	}
-	s.jobID, s.namespace = job.ID, job.Namespace
 	if job.IsTemplate() {
-		return nil, model.Errorf(model.CodeNotFound, "job %q only launches others: name one of its children. See: steppe job status %s", job.ID, job.ID)
+		if job, err = s.lastRun(ctx, job); err != nil {
+			return nil, err
+		}
 	}
+	s.jobID, s.namespace = job.ID, job.Namespace
 	if s.task, err = taskArgument(args, s.task); err != nil {
 		return nil, err
 	}
@@ -184,6 +193,22 @@ func (s *logSession) resolve(ctx context.Context, args []string, a *model.Alloca
 		s.printer.note("earlier instances are left out. To see them: steppe logs -since 7d %s", job.ID)
 	}
 	return shown, nil
+}
+
+// lastRun returns the newest child of a periodic or parameterized job.
+func (s *logSession) lastRun(ctx context.Context, parent *model.Job) (*model.Job, error) {
+	q := &api.Query{Namespace: parent.Namespace, Prefix: parent.ID + "/", Filter: "ParentID == " + strconv.Quote(parent.ID), Reverse: true, PerPage: 1}
+	runs, _, err := s.o.Client.Jobs().List(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	earlier := "steppe logs -since 7d " + base.InNamespace(parent.Namespace, parent.ID)
+	if len(runs) == 0 {
+		return nil, model.Errorf(model.CodeNotFound, "job %q has no recent run. For earlier ones: %s", parent.ID, earlier)
+	}
+	s.printer.note("its last run, of %s. For earlier ones: %s", base.Ago(runs[0].SubmitTime), earlier)
+	run, _, err := s.o.Client.Jobs().Get(ctx, runs[0].ID, &api.Query{Namespace: parent.Namespace})
+	return run, err
 }
 
 // hasEarlier reports whether a job has had other allocations than those shown, though the servers may have collected them.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"strings"
+	"time"
 
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model/apps"
@@ -24,6 +25,7 @@ type cronAdding struct{ cron apps.Cron }
 func (c *cronAdding) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&c.cron.Name, "name", "", "The cron job's `name`. It replaces one of that name. Default: a number.")
 	fs.StringVar(&c.cron.TimeZone, "time-zone", "", "The `zone` of the schedule. Default: UTC.")
+	fs.DurationVar(&c.cron.Timeout, "timeout", 0, "End a run after this `duration`, and count it as failed. Default: no limit.")
 }
 
 func (c *cronAdding) Run(ctx context.Context, o *base.IO, args []string) error {
@@ -45,25 +47,33 @@ var cronDelete = &base.Command{
 
 var cronList = &base.Command{
 	Name: "cron list", Synopsis: "List an app's cron jobs", Args: "APP", MinArgs: 1, MaxArgs: 1,
-	Long:    "Each is a periodic job, whose runs steppe job status lists.",
+	Long:    "Shows when each runs next, and how its last run has ended. steppe cron logs prints the output.",
 	Example: "steppe cron list shop",
 	New:     base.WithData(listCrons),
 }
 
 func listCrons(ctx context.Context, o *base.IO, args []string, data base.DataOptions) error {
-	app, _, err := o.Client.Apps().Get(ctx, args[0], nil)
+	crons, err := readCrons(ctx, o, args[0])
 	if err != nil {
 		return err
 	}
-	if done, err := o.Data(data, append([]apps.Cron{}, app.Crons...)); done {
+	if done, err := o.Data(data, append([]apps.CronStatus{}, crons...)); done {
 		return err
 	}
-	rows := base.Rows(app.Crons, func(c apps.Cron) []string {
+	rows := base.Rows(crons, func(c apps.CronStatus) []string {
+		next, last := "-", "-"
 		if c.Stopped {
 			c.Schedule += " (stopped)"
 		}
-		return []string{c.Name, c.Schedule, c.TimeZone, base.Dash(c.Service), c.Job, strings.Join(c.Command, " ")}
+		if len(c.Next) > 0 {
+			next = "in " + base.Age(time.Until(time.Unix(0, c.Next[0])))
+		}
+		if len(c.Runs) > 0 {
+			last = base.Ago(c.Runs[0].StartTime) + ", " + outcome(c.Runs[0])
+		}
+		return []string{c.Name, c.Schedule, c.TimeZone, base.Dash(c.Service), c.Job, strings.Join(c.Command, " "), next, last}
 	})
-	o.TableOr("No cron jobs. To add one: steppe cron add APP SCHEDULE COMMAND", []string{"Name", "Schedule", "Time Zone", "Service", "Job", "Command"}, rows)
+	header := []string{"Name", "Schedule", "Time Zone", "Service", "Job", "Command", "Next Run", "Last Run"}
+	o.TableOr("No cron jobs. To add one: steppe cron add APP SCHEDULE COMMAND", header, rows)
 	return nil
 }

@@ -114,6 +114,15 @@ func (d *dumping) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&d.round, "round", false, "Let MariaDB round the values of FLOAT columns to six digits. Without it, a dump that would change one is refused.")
 }
 
+// WriteDump writes what "db dump" does.
+func WriteDump(ctx context.Context, o *base.IO, name string, round bool, w io.Writer) error {
+	i, err := find(ctx, o, name)
+	if err != nil {
+		return err
+	}
+	return i.run(ctx, nil, w, i.dump, strconv.FormatBool(round))
+}
+
 func fileOf(args []string) string {
 	if len(args) < 2 || args[1] == "-" {
 		return ""

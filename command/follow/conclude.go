@@ -39,7 +39,7 @@ func (f *Follower) conclude(ctx context.Context, v *rollout.View, p *rollout.Pro
 	case rollout.Stopped:
 		what := "is stopped"
 		if v.Job == nil {
-			what = "is stopped and forgotten"
+			what = "is stopped and deleted"
 		}
 		if v.Eval.TriggeredBy != model.TriggerJobDeregister && (v.Job == nil || v.Job.JobModifyIndex > v.Eval.JobModifyIndex) {
 			f.display.Final(base.Yellow, "Job %q %s: somebody stopped it meanwhile", id, what)

@@ -266,7 +266,7 @@ func TestFollowingAStop(t *testing.T) {
 	if err := result(t, done); err != nil {
 		t.Fatal(err)
 	}
-	if got := untimed(talk); !strings.Contains(got, "running (stopping)") || !strings.Contains(got, "T  Job \"j\" is stopped and forgotten") {
+	if got := untimed(talk); !strings.Contains(got, "running (stopping)") || !strings.Contains(got, "T  Job \"j\" is stopped and deleted") {
 		t.Error(got)
 	}
 }

@@ -41,7 +41,7 @@ func (s *stop) Flags(fs *flag.FlagSet) {
 	s.TrashFlags(fs)
 	fs.BoolVar(&s.purge, "purge", false, "Move the job and its history to the trash. A new job of that name continues the version numbers "+
 		"until the old allocations have been collected.")
-	fs.BoolVar(&s.app, "app", false, "Take the names as those of apps, and act on all of their jobs. Databases of steppe db stay.")
+	fs.BoolVar(&s.app, "app", false, "Take the names as those of apps, and act on all of their jobs. Unlike with app delete, their data stays.")
 	fs.BoolVar(&s.yes, "yes", false, "Stop the job even if JOB is only a prefix of its id.")
 	fs.BoolVar(&s.noShutdownDelay, "no-shutdown-delay", false, "Skip the shutdown_delay of groups and tasks.")
 	fs.IntVar(&s.evalPriority, "eval-priority", 0, "The evaluation's `priority`, 1 to 100. Default: the job's.")

@@ -20,11 +20,11 @@ import (
 // Command is "undo".
 var Command = &base.Command{
 	Name: "undo", Synopsis: "List what was deleted, or bring it back", Args: "[KIND NAME]", MaxArgs: 2,
-	Long: `Deleted jobs, variables, volumes, namespaces and Kubernetes objects stay in the trash for seven days. Without arguments, the command lists it.
-KIND is job, var, volume, namespace, or a Kubernetes kind such as deployment or secret. The item comes back with its versions, unless its name is taken.
-A job that was running starts again, and is followed like job run. A volume comes back with its data.
+	Long: `Deleted apps, jobs, variables, volumes, namespaces and Kubernetes objects stay in the trash for seven days. Without arguments, the command lists it.
+KIND is app, job, var, volume, namespace, or a Kubernetes kind such as deployment or secret. The item comes back with its versions, unless its name is taken.
+A job that was running starts again, and is followed like job run. A volume comes back with its data, and an app with all that app delete took.
 With -from, the item is taken out of a snapshot or a backup, and nothing else changes. That needs a management token.`,
-	Example: "steppe undo\nsteppe undo job web\nsteppe undo volume pgdata\nsteppe undo job web -from s3://backups/prod -at " +
+	Example: "steppe undo\nsteppe undo app shop\nsteppe undo job web\nsteppe undo volume pgdata\nsteppe undo job web -from s3://backups/prod -at " +
 		"2026-12-26\nsteppe undo -erase var db/main",
 	New: func() base.Runner { return &undo{} },
 }
@@ -45,7 +45,7 @@ func (u *undo) Flags(fs *flag.FlagSet) {
 	u.data.DataFlags(fs)
 	fs.Uint64Var(&u.index, "index", 0, "The `index` in the list, if the name was deleted several times. Default: the newest, and for -erase all.")
 	fs.BoolVar(&u.erase, "erase", false, "Erase the item from the trash for good, instead of bringing it back.")
-	fs.BoolVar(&u.yes, "yes", false, "Do not ask before -erase erases a volume's data.")
+	fs.BoolVar(&u.yes, "yes", false, "Do not ask before -erase erases the data of a volume or an app.")
 	fs.BoolVar(&u.detach, "detach", false, "Do not wait for a job to start.")
 	fs.StringVar(&u.from, "from", "", "Take the item from this `source` instead of the trash: a snapshot's file, or the address of backups.")
 	fs.StringVar(&u.key, "key", "", "For a variable in another cluster's snapshot, the `file` that var key export wrote there.")
@@ -123,6 +123,9 @@ func (u *undo) Run(ctx context.Context, o *base.IO, args []string) error {
 	for _, note := range out.Notes {
 		o.Say("Note: %s", base.Clean(note))
 	}
+	if out.Entry.Kind == trash.App {
+		o.Say("What was running starts again: see steppe app status %s", base.InNamespace(out.Entry.Namespace, out.Entry.Name))
+	}
 	if out.EvalID == "" || u.detach || out.Incomplete {
 		return nil
 	}
@@ -130,7 +133,7 @@ func (u *undo) Run(ctx context.Context, o *base.IO, args []string) error {
 }
 
 func (u *undo) eraseItem(ctx context.Context, o *base.IO, ref trash.Ref) error {
-	if ref.Kind == trash.HostVolume {
+	if ref.Kind == trash.HostVolume || ref.Kind == trash.App {
 		effect := "This erases the data of every deleted " + ref.Label() + " for good."
 		if ref.Index != 0 {
 			effect = "This erases the data of that " + ref.Label() + " for good."

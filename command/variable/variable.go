@@ -161,11 +161,11 @@ func (p *purge) Run(ctx context.Context, o *base.IO, args []string) error {
 	path := cleanPath(args[0])
 	_, err := o.Client.Variables().Delete(ctx, path, p.cas, p.TrashQuery(nil))
 	if model.CodeOf(err) == model.CodeNotFound {
-		o.Say("Nothing was purged: %v", named(o, path, err))
+		o.Say("Nothing was deleted: %v", named(o, path, err))
 		return nil
 	}
 	if err == nil {
-		o.Say("Purged variable %q", path)
+		o.Say("Deleted variable %q", path)
 		p.SayTrashed(ctx, o, trash.Ref{Kind: trash.Variable, Name: path})
 	}
 	return err

@@ -46,31 +46,40 @@ func (e *export) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
-	var warnings []string
-	write := func(w io.Writer) error {
-		archive, err := o.Client.Volumes().Export(ctx, v.Namespace, v.ID)
-		if err != nil {
-			return err
-		}
-		defer archive.Close()
-		if err := copyArchive(w, archive); err != nil {
-			return model.Errorf(model.CodeConflict, "the export broke off, and the archive is incomplete: %w", err)
-		}
-		if summary := archive.Summary(); summary != nil {
-			warnings = summary.Warnings
-		}
-		return nil
-	}
+	write := func(w io.Writer) error { return download(ctx, o, v, w) }
 	if file == "-" {
 		err = write(o.Out)
 	} else {
 		err = writeArchiveFile(file, write)
 	}
-	sayWarnings(o, warnings)
 	if err == nil && file != "-" {
 		o.Say("Wrote volume %s to %s", base.Clean(v.Name), file)
 	}
 	return err
+}
+
+// WriteArchive writes the files of the host volume of a name as a tar archive.
+func WriteArchive(ctx context.Context, o *base.IO, name string, w io.Writer) error {
+	v, err := findForArchive(ctx, o, name, "", true)
+	if err != nil {
+		return err
+	}
+	return download(ctx, o, v, w)
+}
+
+func download(ctx context.Context, o *base.IO, v *model.HostVolume, w io.Writer) error {
+	archive, err := o.Client.Volumes().Export(ctx, v.Namespace, v.ID)
+	if err != nil {
+		return err
+	}
+	defer archive.Close()
+	if err := copyArchive(w, archive); err != nil {
+		return model.Errorf(model.CodeConflict, "the export broke off, and the archive is incomplete: %w", err)
+	}
+	if summary := archive.Summary(); summary != nil {
+		sayWarnings(o, summary.Warnings)
+	}
+	return nil
 }
 
 func sayWarnings(o *base.IO, warnings []string) {

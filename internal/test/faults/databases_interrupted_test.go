@@ -70,6 +70,19 @@ var interruptibles = []interruptible{
 		},
 	},
 	{
+		kind: "app restore", steps: []string{"stop", "restore", "start", "release", "apps"}, replaces: true, mayFail: []string{"restore"},
+		prepare: func(s *interrupted) []string {
+			s.withNewData(func() { s.cli("backup", "run") })
+			s.cli("env", "set", "shop", "AFTER="+s.newest().ID) // a release that the backup does not fit
+			s.cli("db", "password", "shop-db")
+			return []string{"app", "restore", "-yes", "shop"}
+		},
+	},
+	{
+		kind: "app delete", steps: []string{"data"},
+		prepare: func(*interrupted) []string { return []string{"app", "delete", "-yes", "shop"} },
+	},
+	{
 		kind: "volume promote", steps: []string{"promote", "start", "apps"}, sample: [2]string{"start", commandKilled},
 		replaces: true, mayFail: []string{"promote"},
 		prepare: func(s *interrupted) []string {
@@ -300,6 +313,12 @@ func (s *interrupted) judge(kind interruptible, op *operation.Operation, step st
 	done := op.Status == operation.Done
 	if op.Kind != kind.kind || !done && !slices.Contains(kind.mayFail, step) {
 		s.t.Fatalf("got %+v, want a %s that is done", op, kind.kind)
+	}
+	if kind.kind == "app delete" {
+		s.cli("undo", "app", "shop")
+	}
+	if strings.Contains(strings.Join(op.Log, "\n"), "shop stays stopped") {
+		s.cli("job", "start", "shop")
 	}
 	got, want := s.inApp(clients[*interruptEngine][1]), "old old"
 	if done && kind.replaces {
