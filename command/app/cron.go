@@ -69,7 +69,7 @@ func listCrons(ctx context.Context, o *base.IO, args []string, data base.DataOpt
 			next = "in " + base.Age(time.Until(time.Unix(0, c.Next[0])))
 		}
 		if len(c.Runs) > 0 {
-			last = base.Ago(c.Runs[0].StartTime) + ", " + outcome(c.Runs[0])
+			last = base.Ago(c.Runs[0].StartTime) + ", " + runStatus(c.Runs[0])
 		}
 		return []string{c.Name, c.Schedule, c.TimeZone, base.Dash(c.Service), c.Job, strings.Join(c.Command, " "), next, last}
 	})

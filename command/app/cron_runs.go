@@ -49,8 +49,8 @@ func readCrons(ctx context.Context, o *base.IO, name string) ([]apps.CronStatus,
 	return seq.Map(app.Crons, func(c apps.Cron) apps.CronStatus { return apps.CronStatus{Cron: c} }), nil
 }
 
-// outcome leaves out the run's last lines, which the commands print anyway.
-func outcome(run apps.CronRun) string {
+// runStatus leaves out the run's last lines, which the commands print anyway.
+func runStatus(run apps.CronRun) string {
 	cause, _ := standing.CutOutput(run.Cause)
 	return base.Clean(standing.Standing{Word: run.Status, Cause: cause}.String())
 }
@@ -96,7 +96,7 @@ func (r *cronRunning) Run(ctx context.Context, o *base.IO, args []string) error 
 		return err
 	}
 	if run.Status != standing.Complete {
-		return fmt.Errorf("cron job %s: %s", c.Name, outcome(run))
+		return fmt.Errorf("cron job %s: %s", c.Name, runStatus(run))
 	}
 	o.Say("Cron job %s is complete.", base.Clean(c.Name))
 	return nil
@@ -150,7 +150,7 @@ func (l *cronLogging) Run(ctx context.Context, o *base.IO, args []string) error 
 		c.Runs = c.Runs[:1]
 	}
 	for _, run := range slices.Backward(c.Runs) {
-		o.Say("==> the run of %s, %s", base.Time(time.Unix(0, run.StartTime)), outcome(run))
+		o.Say("==> the run of %s, %s", base.Time(time.Unix(0, run.StartTime)), runStatus(run))
 		if follows := l.follow && run.EndTime == 0; follows || run.AllocID != "" {
 			err = errors.Join(err, alloc.PrintLogs(ctx, o, run.Job, follows))
 		}
