@@ -156,7 +156,8 @@ func table(ctx context.Context, o *base.IO, w io.Writer, all []*Copy) {
 	})
 	base.WriteTable(w, []string{"Region", "Rollout", "Version", "Running", "Status", "Detail"}, rows)
 	if differ && newest > 0 {
-		o.Say("The regions differ. Unless a rollout is still under way, run its command or the setting again for all of them, or revert it.")
+		o.Say("The regions differ. " +
+			"Unless a rollout is still under way, run its command again to finish it, or revert it. Repeat a setting that one lacks.")
 	}
 }
 

@@ -84,7 +84,7 @@ func (h *Handlers) change(ctx context.Context, r *msg.AppChangeRequest) (*msg.Ap
 	})
 	if err == nil && last != nil && !c.DryRun {
 		last.buildAgain(ctx)
-		out.Result = last.result
+		out.Result = last.withRegions()
 	}
 	return out, err
 }
