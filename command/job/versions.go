@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/command/region"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/jobdiff"
 )
 
@@ -112,8 +113,12 @@ func revertTarget(ctx context.Context, o *base.IO, job *model.Job, args []string
 	return &api.Revert{JobID: job.ID, JobVersion: stable.Version, EnforcePriorVersion: &job.Version, CodeAndVariables: true}, nil
 }
 
-// onlyScaled reports whether a job differs from an earlier version at most in its counts.
+// onlyScaled reports whether a job differs from an earlier version at most in its counts, and in the new settings that a revert keeps.
 func onlyScaled(earlier, now *model.Job) bool {
+	if len(now.Settings) > len(earlier.Settings) {
+		earlier = apps.RolledBack(earlier, now)
+		earlier.SettleOrder()
+	}
 	earlier = earlier.Copy()
 	earlier.Settings = now.Settings // they only say where the values come from
 	for _, g := range earlier.TaskGroups {
