@@ -169,6 +169,20 @@ func TestCrashesWithAnotherCauseLeaveARelease(t *testing.T) {
 	}
 }
 
+func TestBrokenWorkerDoesNotHideABadRelease(t *testing.T) {
+	s := newShop(t, 1)
+	s.fate["mail a"], s.fate["mail b"], s.fate["web b"] = "crash", "crash", "wait"
+	s.await(s.begin(deploy("one", web("a"), worker("mail", "a"))), apps.Failed)
+	serving := s.instance("web", "a")
+	s.work()
+	number := s.begin(deploy("one", web("b"), worker("mail", "b")))
+	s.instance("mail", "b")
+	s.work()
+	s.fate["web b"] = "crash"
+	s.wantText(s.await(number, apps.Failed).Failure, "web ended")
+	s.want("the instance that serves", s.instance("web", "a").ID, serving.ID)
+}
+
 // visit adds requests of which a share fails, each for another client.
 func visit(dice *rand.Rand, counts *usage.Answers, requests int, share float64) {
 	for range requests {

@@ -172,6 +172,10 @@ func TestGit(t *testing.T) {
 		s.fails("Dockerfile:2", "git", "logs", "web")
 		s.prints("commit_failed", "alert", "list", "-json")
 		s.ended(apps.Live, "2 production")
+
+		s.pushed(s.commit("ENV VERSION=crash", ""))
+		s.fails("the last words", "git", "logs", "web")
+		s.ended(apps.Failed, "2 production")
 	})
 	s.Await("the preview has gone with its branch", Patience, func() error {
 		if out := s.cli("namespace", "list"); strings.Contains(out, "preview") {

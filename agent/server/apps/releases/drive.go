@@ -158,17 +158,34 @@ func (p *pass) progress() (done bool, f *failure) {
 		return p.backedUp(late)
 	}
 	done = true
+	// The failure of a service that was broken before takes nothing back. So it waits for the verdict on the others' canaries,
+	// which would otherwise get the traffic unseen.
+	var stillBroken *failure
+	comparing := false
 	for _, id := range p.Work.Awaited {
 		reached, f := p.judge(id)
 		if !reached && f == nil && late && !deploymentOf(p.snap, p.snap.Job(p.Namespace, id)).Active() {
 			f = failed(id, "%s was not done within an hour", id)
 		}
-		if f != nil {
+		if f != nil && (!p.Work.Watch || !p.wasBroken(id) || len(p.Work.Stages) > 0) {
 			return false, f
 		}
-		done = done && reached
+		done, stillBroken = done && reached, cmp.Or(stillBroken, f)
+		comparing = comparing || f == nil && !reached && p.willCompare(p.snap.Job(p.Namespace, id))
 	}
-	return done, nil
+	if comparing {
+		return false, nil
+	}
+	return done, stillBroken
+}
+
+// willCompare reports whether a job has canaries that are yet to be judged, and that wait for no other job of the release.
+func (p *pass) willCompare(job *model.Job) bool {
+	d := deploymentOf(p.snap, job)
+	automatic := func(group string) bool { return d.TaskGroups[group].AutoPromote }
+	awaited := func(other *model.Job) bool { return slices.Contains(p.Work.Awaited, other.ID) }
+	return (p.evaluating(job) || d.Active() && slices.ContainsFunc(d.UnpromotedGroups(), automatic)) &&
+		p.snap.ReleasePromotes(job) && !slices.ContainsFunc(dependencies(p.snap, job), awaited)
 }
 
 // backedUp reports whether the backup that package backups makes for the release has succeeded.
