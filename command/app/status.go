@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/command/region"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/apps"
 	"github.com/steppe-project/steppe/model/apps/overview"
@@ -33,11 +33,8 @@ var Status = &base.Command{
 	New:     base.WithData(showStatus),
 }
 
-const (
-	// shownInstances of each process keep the status on one screen.
-	shownInstances = 5
-	regionPatience = 5 * time.Second
-)
+// shownInstances of each process keep the status on one screen.
+const shownInstances = 5
 
 func listApps(ctx context.Context, o *base.IO, _ []string, data base.DataOptions) error {
 	list, _, err := o.Client.Apps().List(ctx, nil)
@@ -84,6 +81,12 @@ func showStatus(ctx context.Context, o *base.IO, args []string, data base.DataOp
 	if done, err := o.Data(data, s); done {
 		return err
 	}
+	var crons []apps.CronStatus
+	if len(s.Settings.Crons) > 0 {
+		if crons, _, err = o.Client.Apps().Crons(ctx, s.Name, nil); err != nil {
+			return err
+		}
+	}
 	o.Fields("App", o.Name(s.Namespace, s.Name), "Status", s.Standing.String(), "URL", base.Dash(strings.Join(seq.Abridge(s.URLs, 3), ", ")),
 		"Source", describeSource(s), "Release", describeLive(s.Live))
 	// The first column names each table, so they need no titles.
@@ -98,15 +101,14 @@ func showStatus(ctx context.Context, o *base.IO, args []string, data base.DataOp
 	table(databaseRows(s), "Database", "Engine", "Status")
 	table(volumeRows(s), "Volume", "Used By")
 	table(domainRows(s), "Domain", "Leads To", "Rules")
-	table(cronRows(s), "Cron", "Schedule", "Command")
+	table(cronRows(crons), "Cron", "Schedule", "Command", "Last Run")
 	table(previewRows(s), "Preview", "Commit", "URL", "Status")
-	table(regionRows(ctx, o, s), "Region", "Up", "Release", "Status")
 	for _, d := range s.Settings.Databases {
 		for _, warning := range d.Warnings {
 			o.Say("Warning: %s", base.Clean(d.Name+": "+warning))
 		}
 	}
-	return nil
+	return showRegions(ctx, o, s)
 }
 
 func describeSource(s *overview.Status) string {
@@ -203,13 +205,17 @@ func domainRows(s *overview.Status) (rows [][]string) {
 	return rows
 }
 
-func cronRows(s *overview.Status) [][]string {
-	return base.Rows(s.Settings.Crons, func(c apps.Cron) []string {
+func cronRows(crons []apps.CronStatus) [][]string {
+	return base.Rows(crons, func(c apps.CronStatus) []string {
 		schedule := strings.TrimSpace(c.Schedule + " " + c.TimeZone)
 		if c.Stopped {
 			schedule += " (stopped)"
 		}
-		return []string{c.Name, schedule, strings.Join(c.Command, " ")}
+		last := "-"
+		if len(c.Runs) > 0 {
+			last = base.Ago(c.Runs[0].StartTime) + ", " + c.Runs[0].Status
+		}
+		return []string{c.Name, schedule, strings.Join(c.Command, " "), last}
 	})
 }
 
@@ -219,15 +225,20 @@ func previewRows(s *overview.Status) [][]string {
 	})
 }
 
-// regionRows asks each region, because none knows how the others are doing.
-func regionRows(ctx context.Context, o *base.IO, s *overview.Status) [][]string {
-	return base.Rows(s.Regions, func(name string) []string {
-		ctx, cancel := context.WithTimeout(ctx, regionPatience)
-		defer cancel()
-		there, _, err := o.InRegion(name).Client.Apps().Status(ctx, s.Name, &api.Query{Namespace: s.Namespace})
+// showRegions compares what each region runs.
+func showRegions(ctx context.Context, o *base.IO, s *overview.Status) error {
+	if len(s.Regions) == 0 {
+		return nil
+	}
+	for _, id := range s.Jobs {
+		job, _, err := o.Client.Jobs().Get(ctx, id, nil)
 		if err != nil {
-			return []string{name, "-", "-", "unknown: " + err.Error()}
+			return err
 		}
-		return []string{name, upOf(there.Running, there.Wanted), describeLive(there.Live), there.Standing.String()}
-	})
+		if len(s.Jobs) > 1 && job.Rollout() > 0 {
+			o.Title("Process " + id)
+		}
+		region.Section(ctx, o, job)
+	}
+	return nil
 }
